@@ -86,10 +86,9 @@ func (f *Files) TLS() *tls.Config {
 		GetClientCertificate:   func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return f.current().cert, nil },
 	}
 	static := cfg.Clone()
-	static.NextProtos = []string{"h2", "http/1.1"} // crypto/tls ignores those that http.Server adds to cfg
 	cfg.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		c := static.Clone()
-		c.ClientCAs = f.CAs()
+		c.ClientCAs, c.NextProtos = f.CAs(), cfg.NextProtos // http.Server adds h2 to cfg
 		return c, nil
 	}
 	return cfg

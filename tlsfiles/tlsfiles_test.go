@@ -105,6 +105,7 @@ func TestTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	server := f.TLS()
+	server.NextProtos = append(server.NextProtos, "h2") // as http.Server does
 	accepted := func(cert, key []byte) bool {
 		pair, err := tls.X509KeyPair(cert, key)
 		if err != nil {
