@@ -125,11 +125,15 @@ func (s *server) header(rev replkv.Revision) *pb.ResponseHeader {
 	return &pb.ResponseHeader{ClusterId: t.cluster, MemberId: t.member, Revision: int64(rev), RaftTerm: t.raft}
 }
 
+// catchUpTime is how long a serializable read waits for a member that lags behind. After that, the
+// client can try another member.
+const catchUpTime = 7 * time.Second
+
 // revision returns the revision that this member has applied. It waits until that includes every
 // revision that the member has returned to a client, unless the member has lost its leader: like
 // etcd, it then serves what it has.
 func (s *server) revision(ctx context.Context) (replkv.Revision, error) {
-	for {
+	for began := time.Now(); time.Since(began) < catchUpTime; {
 		told := replkv.Revision(s.told.Load())
 		if rev, err := s.db.Revision(ctx, replkv.AtLeast(1)); err != nil || rev >= told || !s.now().led {
 			return rev, err
@@ -138,6 +142,7 @@ func (s *server) revision(ctx context.Context) (replkv.Revision, error) {
 		s.db.Revision(wait, replkv.AtLeast(told)) // if this fails, the next round returns the reason
 		cancel()
 	}
+	return 0, rpctypes.ErrGRPCTimeout
 }
 
 // compacted returns the oldest revision that etcd's clients can read (see Compact), or 0 if nothing

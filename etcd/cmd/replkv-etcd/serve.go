@@ -179,8 +179,10 @@ func (o *options) serve(ctx context.Context, cfg replkv.Config, members []member
 	defer cancel()
 	callsEnded, cancelCalls := context.WithTimeout(ctx, callTime)
 	go func() {
-		web.Shutdown(callsEnded)
-		server.GracefulStop() // tells clients to use other members
+		var servers sync.WaitGroup
+		servers.Go(func() { web.Shutdown(callsEnded) })
+		servers.Go(server.GracefulStop) // tells clients to use other members
+		servers.Wait()
 		cancelCalls()
 	}()
 	<-callsEnded.Done()
