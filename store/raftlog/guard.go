@@ -204,7 +204,12 @@ func (g *Guard) close() error {
 	case !ok:
 		return cmp.Or(err, floorErr)
 	case errors.Is(err, ErrStalled):
-		go closer.Close() // may wait until the disk recovers
+		go func() { // may wait until the disk recovers
+			if g.worker != nil {
+				<-g.worker.ended
+			}
+			closer.Close()
+		}()
 		return err
 	}
 	if err := closer.Close(); err != nil {
