@@ -209,9 +209,11 @@ func (s *Session) acquire(ctx context.Context, name string, take func(context.Co
 	if err = take(within, p); err == nil && p.doubt {
 		// Write the gate now, because the store refuses that write once its quota is exceeded. If this
 		// fails, leave tries again.
-		if p.shut(within); p.owner.Load() == 0 {
+		short, cancel := context.WithTimeout(within, time.Second)
+		if p.shut(short); p.owner.Load() == 0 {
 			err = errDeleted
 		}
+		cancel()
 	}
 	if err == nil {
 		err = s.Err()
