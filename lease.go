@@ -70,10 +70,7 @@ func (db *DB) KeepAliveOnce(ctx context.Context, id LeaseID) (time.Duration, err
 
 // KeepAlive keeps a lease alive until ctx is done or the lease ends. See kv.Lessor.
 func (db *DB) KeepAlive(ctx context.Context, id LeaseID) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(db.ctx, func() { cancel(db.stopped()) })()
-	return keepalive.Run(ctx, db.cfg.RequestTimeout, func(ctx context.Context) (time.Duration, error) {
+	return keepalive.Run(ctx, db.ctx, db.cfg.RequestTimeout, func(ctx context.Context) (time.Duration, error) {
 		s, err := db.leaseState(ctx, "KeepAlive", id, db.leases.KeepAlives)
 		return s.TTL, err
 	}, nil)

@@ -44,7 +44,7 @@ func TestCloseEndsKeepAlive(t *testing.T) {
 	if err := db.Close(); err != nil {
 		t.Error(err)
 	}
-	if err := <-ended; !errors.Is(err, ErrClosed) {
+	if err := <-ended; !errors.Is(err, ErrClosed) || errors.Is(err, context.Canceled) {
 		t.Errorf("KeepAlive: %v", err)
 	}
 }

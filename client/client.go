@@ -26,7 +26,7 @@ type Client struct {
 	current   atomic.Int64                // index of the endpoint that handled the last call
 	closed    atomic.Bool
 	ctx       context.Context // canceled by Close
-	cancel    context.CancelFunc
+	cancel    context.CancelCauseFunc
 	writes    writer
 	reads     reader
 	queues    optimistic.Turns // for Update
@@ -46,7 +46,7 @@ func Dial(cfg Config) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{timeout: cfg.RequestTimeout, silence: cfg.WatchTimeout}
-	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.writes.init(c)
 	c.reads.c = c
 	opts := cfg.dialOptions()
@@ -132,7 +132,7 @@ func (c *Client) Close() error {
 	}
 	c.writes.close()
 	c.reads.close()
-	c.cancel()
+	c.cancel(kv.ErrClosed)
 	var errs []error
 	c.mu.Lock()
 	for _, e := range c.dialed {

@@ -52,7 +52,7 @@ func TestCloseEndsKeepAlive(t *testing.T) {
 		go func() { ended <- c.KeepAlive(context.Background(), id) }()
 		<-asked
 		c.Close()
-		if err := <-ended; !errors.Is(err, kv.ErrClosed) {
+		if err := <-ended; !errors.Is(err, kv.ErrClosed) || errors.Is(err, context.Canceled) {
 			t.Errorf("asks %v: %v", asks, err)
 		}
 	}

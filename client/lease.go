@@ -75,10 +75,7 @@ func (c *Client) KeepAliveOnce(ctx context.Context, id kv.LeaseID) (time.Duratio
 // KeepAlive keeps a lease alive until ctx is done, the lease has ended (kv.ErrLeaseNotFound), or
 // the server rejects this client. See kv.Lessor.
 func (c *Client) KeepAlive(ctx context.Context, id kv.LeaseID) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(c.ctx, func() { cancel(kv.ErrClosed) })()
-	return keepalive.Run(ctx, c.timeout, func(ctx context.Context) (time.Duration, error) {
+	return keepalive.Run(ctx, c.ctx, c.timeout, func(ctx context.Context) (time.Duration, error) {
 		return c.keepAlive(ctx, "KeepAlive", id)
 	}, func(err error) bool {
 		code := codes.OK

@@ -21,7 +21,8 @@ func (r *result) Error() string { return r.text }
 // finds nothing in the cause.
 func Ended(ctx context.Context) error {
 	cause := context.Cause(ctx)
-	if cause == nil || cause == ctx.Err() {
+	// A context may have been canceled with what Ended returned for another one.
+	if _, inner := cause.(*ended); inner || cause == nil || cause == ctx.Err() || cause == context.DeadlineExceeded {
 		return cause
 	}
 	return &ended{ctx.Err(), cause}

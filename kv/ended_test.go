@@ -25,6 +25,10 @@ func TestEnded(t *testing.T) {
 	if errors.Is(err, ErrNotFound) || errors.Is(err, context.DeadlineExceeded) || OutcomeOf(err) != OutcomeUnknown {
 		t.Errorf("%v seems to be the result of this call", err)
 	}
+	inner, stop := context.WithCancelCause(context.Background())
+	if stop(err); Ended(inner) != err {
+		t.Errorf("a context that ended because of another one: %v", Ended(inner))
+	}
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		t.Errorf("%v seems to come from this call's disk: %v", err, errno)
 	}

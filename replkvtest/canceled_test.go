@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/kv"
@@ -70,4 +72,20 @@ func TestForeignErrno(t *testing.T) {
 	if db.Err() != nil {
 		t.Errorf("the store has stopped: %v", db.Err())
 	}
+}
+
+// TestTimeoutIsNoCancellation checks that a write whose deadline has passed does not match
+// context.Canceled, which programs take for an interruption by the user.
+func TestTimeoutIsNoCancellation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3)
+		leader := c.Leader()
+		c.Partition([]int{leader})
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		if _, err := c.DB(leader).Set(ctx, "k", nil); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+			t.Error(err)
+		}
+		c.Heal()
+	})
 }

@@ -5,6 +5,8 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"github.com/replkv/replkv/kv"
 )
 
 // Rate is a token bucket for bytes. Callers reserve their bytes in the order of their calls, and
@@ -21,7 +23,7 @@ type Rate struct {
 // that the limit is meant to prevent.
 const rateSlack = 20 * time.Millisecond
 
-// Wait returns nil once n more bytes may be sent. If ctx is done first, it returns the cause.
+// Wait returns nil once n more bytes may be sent. If ctx is done first, it returns kv.Ended(ctx).
 func (r *Rate) Wait(ctx context.Context, n int) error {
 	if r.PerSecond <= 0 {
 		return nil
@@ -41,7 +43,7 @@ func (r *Rate) Wait(ctx context.Context, n int) error {
 	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return kv.Ended(ctx)
 	}
 }
 
@@ -62,7 +64,7 @@ func (p *pacedReader) Read(b []byte) (int, error) {
 		err = p.rate.Wait(p.ctx, n)
 	}
 	if err == nil && p.ctx.Err() != nil {
-		err = context.Cause(p.ctx)
+		err = kv.Ended(p.ctx)
 	}
 	if err != nil {
 		return 0, err

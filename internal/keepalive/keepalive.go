@@ -14,11 +14,13 @@ import (
 // retryPause is the pause after a failed attempt.
 const retryPause = 100 * time.Millisecond
 
-// Run keeps a lease alive until ctx is done. once sends a single keep-alive and returns the TTL.
-// Run calls it three times per TTL. A call may take at most patience, and no longer than the lease
-// has left, because a call that tries several members must reach a working one in time. After an
-// error, Run tries again, unless final or over returns true for that error. over may be nil.
-func Run(ctx context.Context, patience time.Duration, once func(context.Context) (time.Duration, error), over func(error) bool) error {
+// Run keeps a lease alive until ctx or stop is done. stop is done when the store or client closes.
+//
+// once sends a single keep-alive and returns the TTL. Run calls it three times per TTL. A call may
+// take at most patience, and no longer than the lease has left, because a call that tries several
+// members must reach a working one in time. After an error, Run tries again, unless final or over
+// returns true for that error. over may be nil.
+func Run(ctx, stop context.Context, patience time.Duration, once func(context.Context) (time.Duration, error), over func(error) bool) error {
 	for {
 		wait, err := attempt(ctx, patience, once)
 		switch {
@@ -32,11 +34,11 @@ func Run(ctx context.Context, patience time.Duration, once func(context.Context)
 		default:
 			wait = retryPause
 		}
-		t := time.NewTimer(wait)
 		select {
-		case <-t.C:
+		case <-time.After(wait):
+		case <-stop.Done():
+			return &kv.Error{Op: "KeepAlive", Outcome: kv.OutcomeOf(err), Err: context.Cause(stop)}
 		case <-ctx.Done():
-			t.Stop()
 			return &kv.Error{Op: "KeepAlive", Outcome: kv.OutcomeOf(err), Err: kv.Ended(ctx)}
 		}
 	}

@@ -15,7 +15,7 @@ func TestRun(t *testing.T) {
 		began := time.Now()
 		var at []time.Duration
 		answers := []error{nil, nil, kv.ErrNoLeader, errHang, nil, kv.ErrLeaseNotFound}
-		err := Run(context.Background(), 5*time.Second, func(ctx context.Context) (time.Duration, error) {
+		err := Run(context.Background(), context.Background(), 5*time.Second, func(ctx context.Context) (time.Duration, error) {
 			at = append(at, time.Since(began))
 			err := answers[len(at)-1]
 			if err == errHang {
@@ -43,11 +43,11 @@ func TestRunEnds(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		once := func(context.Context) (time.Duration, error) { return time.Minute, nil }
-		if err := Run(ctx, time.Second, once, nil); !errors.Is(err, context.DeadlineExceeded) || kv.OutcomeOf(err) != kv.OutcomeDone {
+		if err := Run(ctx, context.Background(), time.Second, once, nil); !errors.Is(err, context.DeadlineExceeded) || kv.OutcomeOf(err) != kv.OutcomeDone {
 			t.Errorf("%v, %v", err, kv.OutcomeOf(err))
 		}
 		closed := func(context.Context) (time.Duration, error) { return 0, kv.ErrClosed }
-		if err := Run(context.Background(), time.Second, closed, func(error) bool { return true }); !errors.Is(err, kv.ErrClosed) {
+		if err := Run(context.Background(), context.Background(), time.Second, closed, func(error) bool { return true }); !errors.Is(err, kv.ErrClosed) {
 			t.Error(err)
 		}
 	})

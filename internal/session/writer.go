@@ -197,7 +197,7 @@ func (w *Writer) sendAlone(ctx, limit context.Context, p *pendingOp) {
 	}
 	sending, cancel := context.WithCancelCause(limit)
 	defer cancel(nil)
-	defer context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })()
+	defer context.AfterFunc(ctx, func() { cancel(kv.Ended(ctx)) })()
 	w.send(sending, b)
 }
 
