@@ -237,7 +237,7 @@ func (db *DB) run() {
 	if db.listener == nil {
 		return
 	}
-	var opts []grpc.ServerOption
+	opts := []grpc.ServerOption{grpc.ForceServerCodecV2(transport.Codec{})}
 	if db.cfg.PeerTLS != nil {
 		opts = append(opts, grpc.Creds(credentials.NewTLS(db.cfg.listenerTLS())))
 	}

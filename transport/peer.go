@@ -368,6 +368,7 @@ func (t *Transport) dialOptions(p *peer, c *conn) []grpc.DialOption {
 	opts := []grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
 		grpc.WithNoProxy(),
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(Codec{})),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(laneIdle),
 		// A fixed window also disables gRPC's bandwidth estimation, which sends a ping for nearly every
