@@ -141,6 +141,7 @@ type applier struct {
 	batch  *pebble.Batch // nil for read-only transactions
 	config []byte        // set by a configuration entry in the open batch
 	over   overlay
+	ops    []command.Op // buffer for batchOps
 
 	chain   hash.Hash
 	scratch []byte   // encoded effects that have not been written to chain yet
@@ -161,7 +162,7 @@ type applier struct {
 // adopt replaces the applier's state with one that has just been loaded.
 func (a *applier) adopt(s *Store, st State, sess sessions, m members) {
 	a.s, a.st, a.limits, a.sessions, a.members = s, st, s.opts.limits, sess, m
-	a.chain, a.openResults = sha256.New(), make(map[resultID][]byte)
+	a.chain, a.openResults, a.ops = sha256.New(), make(map[resultID][]byte), make([]command.Op, preloadKeys)
 }
 
 func (a *applier) begin(e *engine) {
@@ -301,7 +302,7 @@ func (a *applier) command(e *Entry) ([]*command.BatchResult, error) {
 func (a *applier) batchOps(b *command.Batch) (*command.BatchResult, error) {
 	res := &command.BatchResult{Status: command.Applied, Ops: make([]command.OpResult, b.Len())}
 	noRoom := 0
-	err := b.Ops(func(i int, op *command.Op) error {
+	err := b.OpsAhead(a.ops, a.index.preload, func(i int, op *command.Op) error {
 		var r command.OpResult
 		var err error
 		if noRoom < maxNoRoom || !op.Returns() {

@@ -46,8 +46,7 @@ type index struct {
 	rows   []keyRow
 	values []byte
 
-	places  []place // buffer for preload, which only apply calls
-	cleared uint64  // deletions up to this revision have no rows left in spaceDeleted; used only by the janitor
+	cleared uint64 // deletions up to this revision have no rows left in spaceDeleted; used only by the janitor
 
 	mu struct {
 		sync.RWMutex
@@ -105,25 +104,11 @@ func (x *index) newest(key []byte) (version, error) {
 	return newestRow(x.db, key)
 }
 
-// preload loads the records of a batch's keys into the processor's cache. If apply looked up one key
-// after the other, it would wait for main memory several times for each. Here, the processor waits
-// for many keys at once, because no step depends on the previous one.
-func (x *index) preload(b *command.Batch) {
+// preload is memory.preload for the keys of operations.
+func (x *index) preload(ops []command.Op) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	x.places = x.places[:0]
-	_ = b.Ops(func(_ int, op *command.Op) error { // apply will report the error
-		if p, ok := x.mu.young.places[maphash.Bytes(x.mu.seed, op.Key)]; ok {
-			x.places = append(x.places, p)
-		}
-		return nil
-	})
-	sum := 0
-	for _, p := range x.places {
-		r := x.mu.young.record(p)
-		sum += int(r[0]) + int(r[64]) // the head, the key and the version are in two lines of the cache
-	}
-	runtime.KeepAlive(sum) // otherwise, the compiler would remove the loop
+	x.mu.preload(len(ops), func(i int) uint64 { return maphash.Bytes(x.mu.seed, ops[i].Key) })
 }
 
 // value returns the value that key was set to at revision mod, or nil if it is not in memory.
@@ -141,8 +126,11 @@ func (x *index) value(key []byte, mod uint64) []byte {
 func (x *index) publish(changes []change, st State, show func()) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	for i := range changes {
-		x.changeLocked(&changes[i])
+	for part := range slices.Chunk(changes, preloadKeys) {
+		x.mu.preload(len(part), func(i int) uint64 { return maphash.String(x.mu.seed, part[i].key) })
+		for i := range part {
+			x.changeLocked(&part[i])
+		}
 	}
 	// Only a change ends a segment. The new segment therefore begins after all revisions whose rows
 	// have been written, so x.change does not have to write the segment's row.
@@ -299,9 +287,12 @@ func (x *index) takeRows() []keyRow {
 			continue // a newer record exists for the key
 		}
 		r.setFlags(r.flags() &^ recordChanged)
+		// The keys are copied, because sorting is much faster if they are close to each other.
 		from := len(values)
+		values = appendUserKey(values, r.key())
+		middle := len(values)
 		values = append(binary.AppendUvarint(values, r.mod()), r.encoded()...)
-		rows = append(rows, keyRow{r.key(), values[from:]})
+		rows = append(rows, keyRow{values[from:middle], values[middle:]})
 	}
 	x.rows, x.values, x.mu.changed = rows, values, x.mu.changed[:from]
 	return rows
@@ -313,12 +304,8 @@ func (x *index) writeRows(rows []keyRow) error {
 	for part := range slices.Chunk(rows, x.sizes.step) {
 		runtime.Gosched() // lets writers commit in between
 		b := x.db.NewBatch()
-		for i := range part {
-			r := &part[i]
-			op := b.SetDeferred(1+len(r.key), len(r.value))
-			appendUserKey(op.Key[:0], r.key)
-			copy(op.Value, r.value)
-			if err := op.Finish(); err != nil {
+		for _, r := range part {
+			if err := b.Set(r.key, r.value, nil); err != nil {
 				return err
 			}
 		}

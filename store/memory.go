@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"hash/maphash"
+	"runtime"
 )
 
 // memory caches the newest version of each recently used key, and most of the values. A key moves
@@ -105,6 +106,31 @@ func (m *memory) spot(key []byte) (s spot) {
 
 // find returns the record of key, or nil if there is none.
 func (m *memory) find(key []byte) record { return m.spot(key).record }
+
+// preloadKeys is how many keys are preloaded at a time. With hundreds, the processor has forgotten
+// the first ones by the time they are used.
+const preloadKeys = 32
+
+// preload loads the records of n keys into the processor's cache. A single lookup waits for main
+// memory several times. Here, these waits overlap, because the steps of each loop are independent.
+func (m *memory) preload(n int, hash func(i int) uint64) {
+	var hashes [preloadKeys]uint64
+	for i := range n {
+		hashes[i] = hash(i)
+	}
+	places := make([]place, 0, preloadKeys)
+	for _, h := range hashes[:n] {
+		if p, ok := m.young.places[h]; ok {
+			places = append(places, p)
+		}
+	}
+	sum := byte(0)
+	for _, p := range places {
+		r := m.young.record(p)
+		sum += r[0] + r[64] // the head, the key and the version are in two lines of the cache
+	}
+	runtime.KeepAlive(sum) // otherwise, the compiler would remove the loop
+}
 
 // change records a change. It caches the value if the previous value was cached, or if there is
 // plenty of room: nothing has been dropped recently, or young is less than half full.

@@ -220,9 +220,6 @@ func (a *applier) sessionBatch(b *command.Batch) (*command.BatchResult, error) {
 			return a.keptAnswer(s, r)
 		}
 		a.member = s.member
-		if b.Len() > 1 {
-			a.index.preload(b)
-		}
 		var err error
 		if res, err = a.batchOps(b); err != nil {
 			return nil, err

@@ -63,14 +63,26 @@ func (b *Batch) Len() int { return b.n }
 // Ops calls fn with each operation in order. It stops at the first error, whether it comes from fn
 // or from decoding.
 func (b *Batch) Ops(fn func(i int, op *Op) error) error {
+	return b.OpsAhead(make([]Op, 1), func([]Op) {}, fn)
+}
+
+// OpsAhead is like Ops, but decodes as many operations at a time as fit into buf. It passes them to
+// ahead before it calls fn with the first of them.
+func (b *Batch) OpsAhead(buf []Op, ahead func([]Op), fn func(i int, op *Op) error) error {
+	defer clear(buf[:min(len(buf), b.n)]) // the operations refer to the batch's memory
 	d := decoder{b: b.ops}
-	var op Op
-	for i := range b.n {
-		if err := decodeOp(&d, &op); err != nil {
-			return err
+	for first := 0; first < b.n; first += len(buf) {
+		ops := buf[:min(len(buf), b.n-first)]
+		for i := range ops {
+			if err := decodeOp(&d, &ops[i]); err != nil {
+				return err
+			}
 		}
-		if err := fn(i, &op); err != nil {
-			return err
+		ahead(ops)
+		for i := range ops {
+			if err := fn(first+i, &ops[i]); err != nil {
+				return err
+			}
 		}
 	}
 	return d.finish("batch")
