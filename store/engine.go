@@ -39,6 +39,7 @@ type engine struct {
 	tables    atomic.Int64 // number of tables created by flushes and compactions since the engine was opened
 	failed    *engineFailure
 	index     *index
+	scheduler *disk.Scheduler
 	// removing is the revision up to which history has been or is being removed. It is set before the
 	// first removal commits. A reader that loads it after taking a snapshot therefore knows what may
 	// be missing from the snapshot.
@@ -74,7 +75,7 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 	tuneMalloc()
 	failed := &engineFailure{report: fail, ch: make(chan struct{})}
 	fs, opened, damaged, closing := disk.ForEngine(o.FS, dir, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
-	e := &engine{dir: dir, closing: closing, closed: make(chan struct{}), failed: failed}
+	e := &engine{dir: dir, closing: closing, closed: make(chan struct{}), failed: failed, scheduler: disk.NewScheduler()}
 	opts := &pebble.Options{
 		FS:                          fs,
 		FormatMajorVersion:          formatVersion,
@@ -107,7 +108,7 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 		opts.Levels[i].FilterPolicy = disk.Yielding(bloom.FilterPolicy(10))
 		opts.Levels[i].FilterType = pebble.TableFilter
 	}
-	opts.Experimental.CompactionScheduler = disk.NewScheduler()
+	opts.Experimental.CompactionScheduler = e.scheduler
 	opts.Experimental.SpanPolicyFunc = e.spanPolicy
 	opts.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		// Disable the rewriting of blob files, because Pebble panics if a rewrite is interrupted
@@ -140,6 +141,7 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 			if isErrno(i.Err) {
 				failed.park(fmt.Errorf("state: flush: %w", i.Err))
 			}
+			e.scheduler.Move(i.Output, e.ordered)
 			e.measure()
 		},
 		// A compaction that fills the disk does not lose any data, and Pebble removes its output. Pebble
@@ -171,6 +173,7 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 	}
 	opened()
 	e.db = db
+	e.scheduler.Start(db)
 	e.refs.Store(1)
 	_ = e.measureNow() // if it fails, so will everything else
 	return e, nil
@@ -196,6 +199,11 @@ func (e *engine) spanPolicy(k []byte) (policy pebble.SpanPolicy, end []byte, err
 		}
 	}
 	return policy, nil, nil
+}
+
+// ordered reports whether a table that begins with k contains rows that were written in order.
+func (e *engine) ordered(k []byte) bool {
+	return (k[0] == spaceChange || k[0] == spaceList) && bytes.Compare(k, numberKey(k[0], uint64(e.removing.Load())+1)) >= 0
 }
 
 // isErrno reports whether err comes from the operating system.
@@ -286,6 +294,7 @@ func (e *engine) release() {
 		e.closing()
 		e.closeErr = e.whileWell(func() (err error) {
 			defer unpanic(&err)
+			e.scheduler.Stop()
 			return e.db.Close()
 		})
 	}

@@ -34,9 +34,9 @@ type janitor struct {
 const sweepDelay = time.Second
 
 // rowDelay is how often the rows of changed keys are written if there are no scans. With 100,000
-// keys at full load, this saves more than half of the row writes. After a crash, the changes made
+// keys at full load, this saves five out of six row writes. After a crash, the changes made
 // since the rows were last written have to be read again.
-const rowDelay = 5 * time.Second
+const rowDelay = 10 * time.Second
 
 func startJanitor(s *Store) *janitor {
 	j := &janitor{s: s, wake: make(chan struct{}, 1), sweep: make(chan chan<- error), quit: make(chan struct{}), done: make(chan struct{})}
@@ -64,9 +64,7 @@ func (j *janitor) run() {
 	defer close(j.done)
 	removal, rows := time.NewTimer(0), time.NewTimer(0)
 	removal.Stop()
-	defer removal.Stop()
 	rows.Stop()
-	defer rows.Stop()
 	due := false                   // whether the removal timer is running
 	waiting, scans := false, false // whether the rows timer is running, and whether there were scans before it last fired
 	for {
@@ -156,11 +154,7 @@ func (j *janitor) remove(all bool) error {
 		}
 	}
 	x.cleared = max(x.cleared, edge)
-	for {
-		s, next, ok := x.dirtiest(all)
-		if !ok {
-			break
-		}
+	for s, next, ok := x.dirtiest(all); ok; s, next, ok = x.dirtiest(all) {
 		if err := x.clean(s, next, edge, j.quit); err != nil {
 			return err
 		}
@@ -404,12 +398,7 @@ func (s *Store) Sweep() error {
 	result := make(chan error, 1)
 	select {
 	case s.janitor.sweep <- result:
-	case <-s.janitor.done:
-		return kv.ErrClosed
-	}
-	select {
-	case err := <-result:
-		return err
+		return <-result
 	case <-s.janitor.done:
 		return kv.ErrClosed
 	}
@@ -433,7 +422,7 @@ func (s *Store) Reclaim(ctx context.Context, part int) error {
 		return err
 	}
 	defer e.release()
-	if err := ctx.Err(); err != nil { // Pebble may not notice
+	if err := ctx.Err(); err != nil {
 		return err
 	}
 	if !e.index.worthReclaiming(part) {
@@ -445,7 +434,7 @@ func (s *Store) Reclaim(ctx context.Context, part int) error {
 	if err := e.flush(true); err != nil { // Pebble learns what has been removed only during a flush
 		return err
 	}
-	return asCorrupt(e.whileWell(func() error { return e.db.Compact(ctx, []byte{0}, []byte{0xff}, false) }))
+	return asCorrupt(e.whileWell(func() error { return e.scheduler.Compact(ctx, []byte{0}, []byte{0xff}) }))
 }
 
 func (x *index) worthReclaiming(part int) bool {

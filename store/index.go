@@ -265,8 +265,8 @@ func (x *index) writeLocked(end bool) (State, error) {
 }
 
 // maxBehind is the maximum number of changes that load should have to read after a crash. Reading
-// them takes 0.6 s.
-const maxBehind = 512 << 10
+// them takes about 1.2 s.
+const maxBehind = 1 << 20
 
 // behind reports whether load would have to read too many changes. The janitor usually prevents
 // this, but it does not write any rows while only a few keys keep changing.

@@ -109,7 +109,10 @@ func (s *Store) Install(in *Incoming) error {
 	eng, err := openEngine(dir, s.opts, false, s.fail)
 	var c contents
 	if err == nil {
-		if c, err = s.checkInstalled(eng, in.StreamInfo); err != nil {
+		if c, err = s.load(eng); err == nil {
+			err = in.check(c.state, c.config)
+		}
+		if err != nil {
 			err = errors.Join(err, eng.end())
 		}
 	}
@@ -125,23 +128,13 @@ func (s *Store) Install(in *Incoming) error {
 	}
 	s.adopt(eng, c)
 	s.janitor.look() // Swept starts at 0 for the new engine
-	oldDir := old.dir
 	old.onClose = func() {
-		if err := fs.RemoveAll(oldDir); err != nil {
+		if err := fs.RemoveAll(old.dir); err != nil {
 			s.opts.Logger.Warn("state: could not delete the old engine; it will be deleted at the next start", "error", err)
 		}
 	}
 	old.release()
 	return nil
-}
-
-// checkInstalled loads the state from the files and compares it with the header.
-func (s *Store) checkInstalled(eng *engine, h StreamInfo) (contents, error) {
-	c, err := s.load(eng)
-	if err == nil {
-		err = h.check(c.state, c.config)
-	}
-	return c, err
 }
 
 // check returns an error if the files of a stream do not match its header.

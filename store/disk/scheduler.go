@@ -1,26 +1,94 @@
 package disk
 
-import "github.com/cockroachdb/pebble/v2"
+import (
+	"context"
+	"sync"
 
-// scheduler is Pebble's own scheduler for compactions, except that it does not wake up every 100 ms.
-// Those wake-ups took a quarter of the CPU time of an idle cluster. Pebble reports each flush and the
-// end of each compaction, after which it may allow another one. It does not report that it also
-// allows one more for a manual compaction, which may therefore wait for the one in progress.
-type scheduler struct {
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// Scheduler starts the compactions of one database, including manual ones.
+//
+// It is Pebble's own scheduler, except that it does not wake up every 100 ms. Those wake-ups took a
+// quarter of the CPU time of an idle cluster. Pebble reports each flush and the end of each
+// compaction, after which it may allow another one. It does not report that it also allows one more
+// for a manual compaction, which may therefore wait for the one in progress.
+type Scheduler struct {
 	*pebble.ConcurrencyLimitScheduler
+	ctx    context.Context // canceled by Stop
+	cancel context.CancelFunc
+	manual sync.WaitGroup
+
+	mu sync.Mutex
+	db *pebble.DB // nil before Start and after Stop; guarded by mu
 }
 
-// NewScheduler returns a scheduler for one database.
-func NewScheduler() pebble.CompactionScheduler {
-	return scheduler{pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()}
+// NewScheduler returns a scheduler for pebble.Options.
+func NewScheduler() *Scheduler {
+	s := &Scheduler{ConcurrencyLimitScheduler: pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	return s
 }
 
 // UpdateGetAllowedWithoutPermission is called after each flush. It starts a waiting compaction if
 // Pebble allows one more than before.
-func (s scheduler) UpdateGetAllowedWithoutPermission() {
+func (s *Scheduler) UpdateGetAllowedWithoutPermission() {
 	go func() { // Done needs a lock that the caller holds
 		if allowed, grant := s.TrySchedule(); allowed {
 			grant.Done() // starts waiting compactions
 		}
 	}()
+}
+
+// Start allows manual compactions. Call it once db is open.
+func (s *Scheduler) Start(db *pebble.DB) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.db = db
+}
+
+// Stop cancels the manual compactions. Call it before closing the database.
+func (s *Scheduler) Stop() {
+	s.Start(nil)
+	// Pebble panics if it starts a compaction that was canceled after it had been picked
+	// (compaction.go:2080). After Unregister, it starts none.
+	s.Unregister()
+	s.cancel()
+	s.manual.Wait()
+}
+
+// Compact compacts a range of keys. If ctx is done first, the compaction continues in the background.
+func (s *Scheduler) Compact(ctx context.Context, from, to []byte) error {
+	select {
+	case err := <-s.begin(from, to):
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Move moves new tables out of level 0, if want accepts their first key. It does not block.
+//
+// Pebble leaves a table that overlaps no other one in level 0 until that level has 500 files. From
+// then on, it compacts level 0 after every flush, and rewrites the tables that do overlap each time.
+func (s *Scheduler) Move(tables []pebble.TableInfo, want func(first []byte) bool) {
+	for _, t := range tables {
+		if want(t.Smallest.UserKey) {
+			// The bounds must differ. Pebble reports errors to its event listener.
+			s.begin(t.Smallest.UserKey, append(t.Largest.Clone().UserKey, 0))
+		}
+	}
+}
+
+// begin requests a manual compaction. The channel receives the result.
+func (s *Scheduler) begin(from, to []byte) <-chan error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	done := make(chan error, 1)
+	if db := s.db; db != nil {
+		s.manual.Go(func() { done <- db.Compact(s.ctx, from, to, false) })
+	} else {
+		done <- ErrClosing
+	}
+	return done
 }
