@@ -105,7 +105,7 @@ func TestWrongOrder(t *testing.T) {
 	_, getErr := c.Get(ctx, "after")
 	_, setErr := c.Set(ctx, "after", nil)
 	for _, err := range []error{getErr, setErr} {
-		if !errors.Is(err, replkv.ErrClosed) || replkv.OutcomeOf(err) != replkv.OutcomeNotDone {
+		if !errors.Is(err, replkv.ErrNoLeader) || replkv.OutcomeOf(err) != replkv.OutcomeNotDone {
 			t.Errorf("a call to a closed store: %v, outcome %v", err, replkv.OutcomeOf(err))
 		}
 	}
