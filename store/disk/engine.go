@@ -73,6 +73,7 @@ type forEngine struct {
 	opened  atomic.Bool
 	damaged atomic.Bool
 	closing atomic.Bool
+	unread  unreadValues
 }
 
 const markerPrefix = "marker."
@@ -114,6 +115,9 @@ func (e *forEngine) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 	}
 	switch {
 	case isValues(base):
+		if f.Fd() != vfs.InvalidFd { // a real file
+			e.unread.created(name)
+		}
 		f = &valueFile{newBufferedFile(f), e.fatal}
 	case isTable(base):
 		writing.Add(1)
@@ -132,6 +136,7 @@ func (e *forEngine) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) 
 		return f, err
 	}
 	if err == nil {
+		f = &notedFile{f, &e.unread.read}
 		if err = checkValues(f); err != nil {
 			f.Close()
 		}

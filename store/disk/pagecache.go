@@ -1,0 +1,48 @@
+package disk
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// unreadValues removes new blob files from the page cache of the operating system, as long as nobody
+// reads such files.
+//
+// The store has the newest values in its own memory, so most blob files are never read. At full load,
+// they would displace 2 GB of the application's cached files every minute.
+type unreadValues struct {
+	read atomic.Bool // whether any blob file has been read since the last one was created
+
+	mu    sync.Mutex
+	names []string // the files that were created since the last read, oldest first; guarded by mu
+}
+
+// cachedValueFiles is how many of the newest blob files always stay cached, for watches that lag behind.
+const cachedValueFiles = 4
+
+// created records a new blob file.
+func (u *unreadValues) created(name string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.read.Swap(false) {
+		u.names = nil
+	}
+	u.names = append(u.names, name)
+	if len(u.names) > cachedValueFiles {
+		uncache(u.names[0])
+		u.names = u.names[1:]
+	}
+}
+
+// notedFile is a blob file that notes when it is read.
+type notedFile struct {
+	vfs.File
+	read *atomic.Bool
+}
+
+func (f *notedFile) ReadAt(p []byte, at int64) (int, error) {
+	f.read.Store(true)
+	return f.File.ReadAt(p, at)
+}
