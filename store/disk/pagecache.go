@@ -11,7 +11,7 @@ import (
 // reads such files.
 //
 // The store has the newest values in its own memory, so most blob files are never read. At full load,
-// they would displace 2 GB of the application's cached files every minute.
+// they would displace more than 1 GB of the application's cached files every minute.
 type unreadValues struct {
 	read atomic.Bool // whether any blob file has been read since the last one was created
 
