@@ -117,14 +117,11 @@ func (db *DB) drop(c *store.Checkpoint) {
 }
 
 func (db *DB) copyBackup(ctx context.Context, w io.Writer, c *store.Checkpoint) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(db.ctx, cancel)()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(db.ctx, func() { cancel(db.stopped()) })()
 	r := c.Reader(db.group.Cluster())
 	_, err := io.CopyBuffer(struct{ io.Writer }{w}, db.fsm.rate.Reader(ctx, r), make([]byte, 64<<10))
-	if err != nil && db.ctx.Err() != nil {
-		err = db.stopped()
-	}
 	return errors.Join(err, r.Close())
 }
 
