@@ -55,8 +55,8 @@ func corruptTable(t *testing.T, fromEnd int64) {
 		l = open()
 		l.seq = seq
 	}
-	patience := time.After(time.Minute)
-	for n := 0; ; n++ {
+	patience := time.After(5 * time.Second)
+	for {
 		select {
 		case err := <-fatal:
 			if !errors.Is(err, kv.ErrCorrupt) {
@@ -70,9 +70,10 @@ func corruptTable(t *testing.T, fromEnd int64) {
 			t.Fatal("the damage was not detected")
 		default:
 		}
-		_, err := l.s.Apply([]Entry{l.entry([]*command.Op{{Kind: command.Set, Key: benchKey(n), Value: make([]byte, 500)}})})
+		// Each new table spans all keys, so Pebble soon compacts it with the damaged ones.
+		_, err := l.s.Apply([]Entry{l.entry([]*command.Op{{Kind: command.Set, Key: benchKey(0)}, {Kind: command.Set, Key: benchKey(1999)}})})
 		if err == nil {
-			_, err = l.s.Flush()
+			err = l.s.eng.Load().flush(true)
 		}
 		if err != nil && !errors.Is(err, kv.ErrCorrupt) {
 			t.Fatal(err)
