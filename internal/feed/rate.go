@@ -23,7 +23,7 @@ type Rate struct {
 // that the limit is meant to prevent.
 const rateSlack = 20 * time.Millisecond
 
-// Wait returns nil once n more bytes may be sent. If ctx is done first, it returns kv.Ended(ctx).
+// Wait returns nil once n more bytes may be sent. If ctx is done first, it returns the cause.
 func (r *Rate) Wait(ctx context.Context, n int) error {
 	if r.PerSecond <= 0 {
 		return nil
@@ -43,7 +43,7 @@ func (r *Rate) Wait(ctx context.Context, n int) error {
 	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
-		return kv.Ended(ctx)
+		return context.Cause(ctx)
 	}
 }
 
@@ -61,9 +61,7 @@ type pacedReader struct {
 func (p *pacedReader) Read(b []byte) (int, error) {
 	n, err := p.r.Read(b)
 	if err == nil {
-		err = p.rate.Wait(p.ctx, n)
-	}
-	if err == nil && p.ctx.Err() != nil {
+		_ = p.rate.Wait(p.ctx, n) // fails only if ctx is done
 		err = kv.Ended(p.ctx)
 	}
 	if err != nil {

@@ -45,7 +45,7 @@ func TestByteRate(t *testing.T) {
 		gone := errors.New("gone")
 		time.AfterFunc(time.Millisecond, func() { cancel(gone) })
 		began = time.Now()
-		if err := r.Wait(ctx, 1<<30); !errors.Is(err, gone) || time.Since(began) != time.Millisecond {
+		if err := r.Wait(ctx, 1<<30); err != gone || time.Since(began) != time.Millisecond {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 
@@ -89,7 +89,7 @@ func TestFeedEnds(t *testing.T) {
 		waits <- err
 	}()
 	cancel(kv.ErrClosed)
-	if err := <-waits; !errors.Is(err, kv.ErrClosed) {
+	if err := <-waits; err != kv.ErrClosed {
 		t.Error(err)
 	}
 }
