@@ -130,13 +130,12 @@ func (e *forEngine) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 func (e *forEngine) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := e.FS.Open(name, opts...)
 	if err == nil && isTable(name) {
-		f = &readFile{f, &e.damaged}
+		f = &readFile{File: f, fs: e, values: isValues(name)}
 	}
 	if !isValues(name) {
 		return f, err
 	}
 	if err == nil {
-		f = &notedFile{f, &e.unread.read}
 		if err = checkValues(f); err != nil {
 			f.Close()
 		}
@@ -153,11 +152,15 @@ func (e *forEngine) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) 
 // readFile is a table or blob file that has been opened for reading.
 type readFile struct {
 	vfs.File
-	damaged *atomic.Bool
+	fs     *forEngine
+	values bool
 }
 
 func (f *readFile) ReadAt(p []byte, at int64) (int, error) {
-	if f.damaged.Load() {
+	if f.values {
+		f.fs.unread.read.Store(true)
+	}
+	if f.fs.damaged.Load() {
 		<-time.After(10 * time.Millisecond)
 	}
 	return f.File.ReadAt(p, at)

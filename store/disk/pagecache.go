@@ -3,12 +3,9 @@ package disk
 import (
 	"sync"
 	"sync/atomic"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// unreadValues removes new blob files from the page cache of the operating system, as long as nobody
-// reads such files.
+// unreadValues removes new blob files from the page cache while the store is not reading any.
 //
 // The store has the newest values in its own memory, so most blob files are never read. At full load,
 // they would displace more than 1 GB of the application's cached files every minute.
@@ -34,15 +31,4 @@ func (u *unreadValues) created(name string) {
 		uncache(u.names[0])
 		u.names = u.names[1:]
 	}
-}
-
-// notedFile is a blob file that notes when it is read.
-type notedFile struct {
-	vfs.File
-	read *atomic.Bool
-}
-
-func (f *notedFile) ReadAt(p []byte, at int64) (int, error) {
-	f.read.Store(true)
-	return f.File.ReadAt(p, at)
 }

@@ -14,6 +14,10 @@ import (
 
 // TestUnreadValuesLeaveThePageCache checks that older blob files stay cached only if blob files are being read.
 func TestUnreadValuesLeaveThePageCache(t *testing.T) {
+	var fs unix.Statfs_t
+	if unix.Statfs(t.TempDir(), &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC && fs.Type != unix.XFS_SUPER_MAGIC {
+		t.Skip("this file system may keep its files in memory")
+	}
 	for _, read := range []bool{false, true} {
 		dir := t.TempDir()
 		name := func(i int) string { return filepath.Join(dir, fmt.Sprint(i, ".blob")) }
@@ -34,9 +38,6 @@ func TestUnreadValuesLeaveThePageCache(t *testing.T) {
 		first := cached(t, name(0))
 		if !cached(t, name(1)) {
 			t.Skip("the kernel has emptied its cache")
-		}
-		if uncache(name(1)); cached(t, name(1)) {
-			t.Skip("this file system keeps its files in memory")
 		}
 		if first != read {
 			t.Errorf("a blob file was read: %v; the oldest one is cached: %v", read, first)
