@@ -76,26 +76,26 @@ func (c *Checkpoint) link(e *engine) error {
 		return err
 	}
 	after, _, err := durableState(e.db)
-	if err == nil && before != after {
-		before, config, err = c.s.readCheckpoint(c.dir)
-	}
 	if err != nil {
 		return err
 	}
+	if before != after {
+		return c.read()
+	}
 	c.State, c.Config = before, config
-	c.files, err = listFiles(c.s.opts, c.dir)
-	return err
+	return c.list(func(string) bool { return true })
 }
 
-// readCheckpoint reads the state from a checkpoint's files.
-func (s *Store) readCheckpoint(dir string) (State, []byte, error) {
-	e, err := openEngine(dir, s.opts, true, s.fail)
+// read opens the files in c.dir to find their state, and lists those that belong to it.
+func (c *Checkpoint) read() error {
+	e, err := openEngine(c.dir, c.s.opts, true, c.s.fail)
 	if err != nil {
-		return State{}, nil, err
+		return err
 	}
-	st, err := loadState(e.db)
-	config, err2 := getCopy(e.db, configKey)
-	return st, config, errors.Join(err, err2, e.end())
+	if c.State, err = loadState(e.db); err == nil {
+		c.Config, err = getCopy(e.db, configKey)
+	}
+	return errors.Join(err, c.list(disk.NeededBy(e.db)), e.end())
 }
 
 // durableState reads the flushed state and configuration.
@@ -120,23 +120,24 @@ func durableState(db *pebble.DB) (st State, config []byte, err error) {
 	return st, config, errors.Join(err, asCorrupt(it.Error()), it.Close())
 }
 
-func listFiles(o Options, dir string) ([]fileInfo, error) {
-	names, err := o.FS.List(dir)
+// list adds the needed files in c.dir to c.files.
+func (c *Checkpoint) list(needed func(name string) bool) error {
+	fs := c.s.opts.FS
+	names, err := fs.List(c.dir)
 	if err != nil {
-		return nil, fmt.Errorf("state: %w", err)
+		return fmt.Errorf("state: %w", err)
 	}
 	slices.Sort(names)
-	var out []fileInfo
 	for _, n := range names {
-		st, err := o.FS.Stat(o.FS.PathJoin(dir, n))
+		st, err := fs.Stat(fs.PathJoin(c.dir, n))
 		if err != nil {
-			return nil, fmt.Errorf("state: %w", err)
+			return fmt.Errorf("state: %w", err)
 		}
-		if !st.IsDir() && n != "LOCK" { // left behind by an engine that was open there
-			out = append(out, fileInfo{n, st.Size()})
+		if !st.IsDir() && needed(n) {
+			c.files = append(c.files, fileInfo{n, st.Size()})
 		}
 	}
-	return out, nil
+	return nil
 }
 
 // Close deletes the checkpoint's files. Call it only once.

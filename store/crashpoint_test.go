@@ -164,6 +164,25 @@ func (p *pair) survives(left disk.FS) error {
 	return nil
 }
 
+// recovers copies a store after the crash without opening it first, as replkv.Recover does. The copy
+// must be as complete as the store.
+func (p *pair) recovers(left disk.FS, name string) error {
+	if p.durable[name] == 0 { // the store may not exist yet
+		return nil
+	}
+	c, err := Stopped("m/"+name, Options{FS: left})
+	if err != nil {
+		return err
+	}
+	r := c.Reader([16]byte{})
+	defer r.Close()
+	s, _, err := Restore("copy", Options{FS: disk.NewMem(), CacheBytes: 1 << 20, MemTableBytes: 128 << 10}, r)
+	if err != nil {
+		return err
+	}
+	return errors.Join(p.whole(s, p.durable[name]), s.Close())
+}
+
 func (p *pair) whole(s *Store, durable uint64) error {
 	st := s.State()
 	if st.Index < durable {
@@ -220,6 +239,11 @@ func pairs(t *testing.T, fault faultfs.Fault, most int) (wrong int) {
 		}
 		for seed, fs := range left {
 			crashes++
+			if fault == nil {
+				if err := errors.Join(p.recovers(fs, "a"), p.recovers(fs, "b")); err != nil {
+					t.Errorf("crash %d after operation %d: recover: %v", seed, k, err)
+				}
+			}
 			if err := p.survives(fs); err != nil {
 				wrong++
 				if fault == nil {
@@ -261,7 +285,7 @@ func stride(n, most int) int {
 }
 
 // TestCrashPoints checks that a crash after any disk operation leaves each store with a complete
-// state that includes everything that was durable.
+// state that includes everything that was durable. It also recovers each store from its files.
 func TestCrashPoints(t *testing.T) { pairs(t, nil, crashPoints()) }
 
 // TestCrashPointsDetectSkippedSync checks that TestCrashPoints would notice a missing Sync.

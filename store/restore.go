@@ -90,10 +90,7 @@ func Stopped(dir string, o Options) (*Checkpoint, error) {
 		return nil, err
 	}
 	c := &Checkpoint{s: s, dir: fs.PathJoin(dir, name), stopped: true}
-	if c.State, c.Config, err = s.readCheckpoint(c.dir); err != nil {
-		return nil, err
-	}
-	if c.files, err = listFiles(s.opts, c.dir); err != nil {
+	if err := c.read(); err != nil {
 		return nil, err
 	}
 	return c, nil

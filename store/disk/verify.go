@@ -3,6 +3,7 @@ package disk
 import (
 	"context"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/sstable/blob"
@@ -10,6 +11,25 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/colblk"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
+
+// NeededBy returns a function that reports whether a copy of db needs a file from its directory. The
+// database must be read-only.
+//
+// A crash during a flush or a compaction leaves unfinished tables and blob files. They would fail
+// Verify, but they contain nothing that the database uses.
+func NeededBy(db *pebble.DB) func(name string) bool {
+	used := map[string]bool{}
+	v := db.DebugCurrentVersion() // Pebble has no other list of the blob files
+	for _, level := range v.Levels {
+		for t := range level.All() {
+			used[t.TableBacking.DiskFileNum.String()+".sst"] = true
+		}
+	}
+	for b := range v.BlobFiles.All() {
+		used[b.Physical.FileNum.String()+".blob"] = true
+	}
+	return func(name string) bool { return used[name] || !isTable(name) && name != "LOCK" }
+}
 
 // Verify verifies the checksums of all blocks in a table or blob file. It does not check other
 // files, because the engine reads them completely when it opens them.
