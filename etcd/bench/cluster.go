@@ -25,6 +25,7 @@ const (
 type cluster struct {
 	servers []*exec.Cmd
 	clients []*clientv3.Client
+	keys    int // how many keys fill has loaded
 }
 
 // start returns a cluster. The caller must close it, even if start fails.

@@ -39,17 +39,18 @@ func parallel(n int, fn func(i int) error) (wait func() error) {
 }
 
 // fill writes all keys in batches.
-func (c *cluster) fill(ctx context.Context) error {
+func (c *cluster) fill(ctx context.Context, keys int) error {
+	c.keys = keys
 	const batch = 100
 	var next atomic.Int64
 	return parallel(4*clients, func(i int) error {
 		for {
 			from := int(next.Add(batch)) - batch
-			if from >= *keys {
+			if from >= keys {
 				return nil
 			}
 			var puts []clientv3.Op
-			for k := from; k < min(from+batch, *keys); k++ {
+			for k := from; k < min(from+batch, keys); k++ {
 				puts = append(puts, clientv3.OpPut(key(k), value()))
 			}
 			if _, err := c.clients[i%clients].Txn(ctx).Then(puts...).Commit(); err != nil {
@@ -60,13 +61,13 @@ func (c *cluster) fill(ctx context.Context) error {
 }
 
 // load measures how many times per second the callers can run op.
-func load(callers int, op func(context.Context, *clientv3.Client) error) func(context.Context, *cluster) (result, error) {
+func load(callers int, op func(ctx context.Context, c *clientv3.Client, keys int) error) func(context.Context, *cluster) (result, error) {
 	return func(ctx context.Context, c *cluster) (result, error) {
 		var done atomic.Int64
 		var stop atomic.Bool
 		wait := parallel(callers, func(i int) error {
 			for !stop.Load() {
-				if err := op(ctx, c.clients[i%clients]); err != nil {
+				if err := op(ctx, c.clients[i%clients], c.keys); err != nil {
 					return err
 				}
 				done.Add(1)
@@ -90,16 +91,16 @@ func (c *cluster) during(done *atomic.Int64) result {
 }
 
 func put(callers int) func(context.Context, *cluster) (result, error) {
-	return load(callers, func(ctx context.Context, c *clientv3.Client) error {
-		_, err := c.Put(ctx, key(rand.IntN(*keys)), value())
+	return load(callers, func(ctx context.Context, c *clientv3.Client, keys int) error {
+		_, err := c.Put(ctx, key(rand.IntN(keys)), value())
 		return err
 	})
 }
 
 // get measures linearizable reads of n keys.
 func get(callers, n int) func(context.Context, *cluster) (result, error) {
-	return load(callers, func(ctx context.Context, c *clientv3.Client) error {
-		from := rand.IntN(*keys - n + 1)
+	return load(callers, func(ctx context.Context, c *clientv3.Client, keys int) error {
+		from := rand.IntN(keys - n + 1)
 		var opts []clientv3.OpOption
 		if n > 1 {
 			opts = append(opts, clientv3.WithRange(key(from+n)))
@@ -173,6 +174,8 @@ func idleWatches(ctx context.Context, c *cluster) error {
 
 // settle is how long the servers may take to write the loaded keys to disk before they count as idle.
 const settle = 5 * time.Second
+
+func memory(_ context.Context, c *cluster) (result, error) { return result{value: c.memory()}, nil }
 
 // idleMemory returns how much memory idle watches use.
 func idleMemory(ctx context.Context, c *cluster) (result, error) {
