@@ -2,7 +2,6 @@ package store
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -67,7 +66,7 @@ func (s *Store) Changes(q ChangesQuery) (page ChangesPage, err error) {
 	}
 	// Take the snapshot first, and then read the compacted revision from it.
 	snap := e.db.NewSnapshot()
-	defer func() { err = errors.Join(err, snap.Close()) }()
+	defer e.scheduler.Release(snap)
 	st, err := loadState(snap)
 	if err != nil {
 		return page, err

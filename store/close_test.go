@@ -61,3 +61,22 @@ func TestCloseEndsCompactions(t *testing.T) {
 		}
 	})
 }
+
+// TestSnapshotsAreClosed checks that an idle store closes the snapshots of finished scans. Open
+// snapshots keep old data on disk.
+func TestSnapshotsAreClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openMem(t, disk.NewMem())
+		for scans := range 3 {
+			for range scans {
+				if _, _, _, err := s.Scan(kv.Prefix("k"), Page{}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			<-time.After(time.Second) // virtual time
+			if n := s.eng.Load().db.Metrics().Snapshots.Count; n != 0 {
+				t.Fatalf("%d snapshots are open after %d scans", n, scans)
+			}
+		}
+	})
+}

@@ -46,9 +46,8 @@ type engine struct {
 	removing atomic.Int64
 }
 
-// engineFailure parks Pebble's goroutines (blocks them forever) if they cannot continue. In this
-// situation, Pebble expects the process to exit, but only the member stops. The engine cannot be
-// closed, because a parked goroutine may hold Pebble's mutex.
+// engineFailure records that Pebble cannot continue. Pebble expects the process to exit, but only
+// the member stops. The engine cannot be closed, because Pebble would wait for the failed work.
 type engineFailure struct {
 	report func(error)
 	once   sync.Once
@@ -56,13 +55,17 @@ type engineFailure struct {
 	ch     chan struct{} // closed on the first error
 }
 
-// park reports err and never returns.
-func (f *engineFailure) park(err error) {
+func (f *engineFailure) set(err error) {
 	f.once.Do(func() {
 		f.err = err
 		close(f.ch)
 	})
 	f.report(err)
+}
+
+// park reports err and never returns. Readers hang if the caller holds Pebble's mutex.
+func (f *engineFailure) park(err error) {
+	f.set(err)
 	select {}
 }
 
@@ -127,19 +130,18 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 				damaged()
 				fail(fmt.Errorf("state: %w", asCorrupt(err)))
 			}
-			if e.hasFailed() {
-				select {} // otherwise, Pebble would keep retrying without a pause
+			if e.hasFailed() { // Pebble would keep retrying without a pause
+				runtime.Goexit() // unlike park, this runs the deferred call that unlocks Pebble's mutex
 			}
 		},
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			damaged()
 			fail(fmt.Errorf("%w: state: %s: %w", kv.ErrCorrupt, i.Path, i.Details))
 		},
-		// After a failed flush, Pebble would keep retrying without a pause, and the call waiting for the
-		// flush would never return.
+		// Pebble does not report a failed flush to the call that waits for it.
 		FlushEnd: func(i pebble.FlushInfo) {
 			if isErrno(i.Err) {
-				failed.park(fmt.Errorf("state: flush: %w", i.Err))
+				failed.set(fmt.Errorf("state: flush: %w", i.Err))
 			}
 			e.scheduler.Move(i.Output, e.ordered)
 			e.measure()
@@ -148,7 +150,7 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 		// then retries, with a pause added by package disk.
 		CompactionEnd: func(i pebble.CompactionInfo) {
 			if isErrno(i.Err) && !errors.Is(i.Err, syscall.ENOSPC) {
-				failed.park(fmt.Errorf("state: compaction: %w", i.Err))
+				failed.set(fmt.Errorf("state: compaction: %w", i.Err))
 			}
 			e.measure()
 		},
@@ -248,7 +250,7 @@ func (e *engine) checkpoint(dir string) error {
 }
 
 // whileWell runs fn, but stops waiting for it once the engine has failed, because a parked
-// goroutine may hold Pebble's mutex forever.
+// goroutine may hold the lock of Pebble's manifest forever.
 func (e *engine) whileWell(fn func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- fn() }()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -124,7 +123,7 @@ func (s *Store) LeaseKeys(id kv.LeaseID) (keys []string, there bool, err error) 
 	}
 	defer e.release()
 	snap := e.db.NewSnapshot()
-	defer func() { err = errors.Join(err, snap.Close()) }()
+	defer e.scheduler.Release(snap)
 	row, err := getCopy(snap, leaseKey(id))
 	if row == nil || err != nil {
 		return nil, false, err
@@ -142,7 +141,7 @@ func (s *Store) HashLeases() (index uint64, sum [32]byte, err error) {
 	}
 	defer e.release()
 	snap := e.db.NewSnapshot()
-	defer func() { err = errors.Join(err, snap.Close()) }()
+	defer e.scheduler.Release(snap)
 	st, err := loadState(snap)
 	if err != nil {
 		return 0, sum, err

@@ -251,10 +251,10 @@ func (v *View) Close() error {
 	if v.e == nil {
 		return nil
 	}
-	err := v.snap.Close()
+	v.e.scheduler.Release(v.snap)
 	v.e.release()
 	v.e = nil
-	return err
+	return nil
 }
 
 // Get returns the item stored under key. The caller owns the item.

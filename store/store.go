@@ -334,7 +334,7 @@ func (s *Store) Close() error {
 	if closing {
 		return nil
 	}
-	if s.eng.Load().hasFailed() { // a parked goroutine may hold Pebble's mutex
+	if s.eng.Load().hasFailed() { // apply and the janitor may be waiting for a flush that has failed
 		s.janitor.cancel()
 		s.eng.Store(nil)
 		return ErrEngineLeft

@@ -33,6 +33,10 @@ import (
 //     The process cannot recover from the panic, because Pebble then unlocks a mutex that is not
 //     locked (db.go:2835). Errors that occur while creating a log are therefore passed to fatal.
 //
+//   - If Pebble cannot write the MANIFEST, it locks its mutex and calls Fatalf, which must not return
+//     (version_set.go:671). Readers would wait for that mutex forever. These errors are therefore
+//     passed to fatal before Pebble sees them.
+//
 //   - If Open fails to flush, Pebble retries forever (open.go:536). If Open fails after tables have
 //     been created, Pebble closes files that its goroutines are still using for compactions or
 //     statistics, which causes a panic (file_cache.go:517). Therefore, once the first table exists,
@@ -88,9 +92,15 @@ func isValues(name string) bool { return strings.HasSuffix(name, ".blob") }
 
 func isLog(name string) bool { return strings.HasSuffix(name, ".log") }
 
+// isManifest reports whether name is a MANIFEST or marker of the engine, and not of a checkpoint.
+func (e *forEngine) isManifest(name string) bool {
+	base := e.PathBase(name)
+	return (strings.HasPrefix(base, "MANIFEST") || strings.HasPrefix(base, markerPrefix)) && name == e.PathJoin(e.dir, base)
+}
+
 // check passes a write error to fatal if Pebble cannot handle it.
 func (e *forEngine) check(name string, err error) error {
-	if err != nil && (isLog(name) && e.opened.Load() || e.tables.Load() && !e.opened.Load()) {
+	if err != nil && ((isLog(name) || e.isManifest(name)) && e.opened.Load() || e.tables.Load() && !e.opened.Load()) {
 		e.fatal(err)
 	}
 	return err
@@ -110,8 +120,10 @@ func (e *forEngine) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 	if err != nil {
 		return nil, e.check(name, err)
 	}
-	if !e.opened.Load() {
-		f = &engineFile{f, e}
+	if e.isManifest(name) {
+		f = &engineFile{f, e, name}
+	} else if !e.opened.Load() {
+		f = &engineFile{f, e, ""}
 	}
 	switch {
 	case isValues(base):
@@ -228,26 +240,27 @@ func (d *engineDir) Sync() error {
 	return err
 }
 
-// engineFile is a file that was created before Pebble had finished opening the database.
+// engineFile is a MANIFEST, a marker, or a file that was created while Pebble opened the database.
 type engineFile struct {
 	vfs.File
-	fs *forEngine
+	fs       *forEngine
+	manifest string // name of a MANIFEST or marker, otherwise empty
 }
 
 func (f *engineFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
-	return n, f.fs.check("", err)
+	return n, f.fs.check(f.manifest, err)
 }
 
-func (f *engineFile) Sync() error { return f.fs.check("", f.File.Sync()) }
+func (f *engineFile) Sync() error { return f.fs.check(f.manifest, f.File.Sync()) }
 
-func (f *engineFile) SyncData() error { return f.fs.check("", f.File.SyncData()) }
+func (f *engineFile) SyncData() error { return f.fs.check(f.manifest, f.File.SyncData()) }
 
 func (f *engineFile) SyncTo(n int64) (bool, error) {
 	full, err := f.File.SyncTo(n)
-	return full, f.fs.check("", err)
+	return full, f.fs.check(f.manifest, err)
 }
 
 func (f *engineFile) Preallocate(offset, length int64) error {
-	return f.fs.check("", f.File.Preallocate(offset, length))
+	return f.fs.check(f.manifest, f.File.Preallocate(offset, length))
 }

@@ -3,6 +3,7 @@ package disk
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -17,10 +18,11 @@ type Scheduler struct {
 	*pebble.ConcurrencyLimitScheduler
 	ctx    context.Context // canceled by Stop
 	cancel context.CancelFunc
-	manual sync.WaitGroup
+	tasks  sync.WaitGroup
 
-	mu sync.Mutex
-	db *pebble.DB // nil before Start and after Stop; guarded by mu
+	mu       sync.Mutex
+	db       *pebble.DB         // nil before Start and after Stop; guarded by mu
+	released []*pebble.Snapshot // not closed yet; guarded by mu
 }
 
 // NewScheduler returns a scheduler for pebble.Options.
@@ -47,14 +49,49 @@ func (s *Scheduler) Start(db *pebble.DB) {
 	s.db = db
 }
 
-// Stop cancels the manual compactions. Call it before closing the database.
+// Stop cancels the manual compactions and closes the released snapshots. Call it before closing the
+// database.
 func (s *Scheduler) Stop() {
 	s.Start(nil)
 	// Pebble panics if it starts a compaction that was canceled after it had been picked
 	// (compaction.go:2080). After Unregister, it starts none.
 	s.Unregister()
 	s.cancel()
-	s.manual.Wait()
+	s.tasks.Wait()
+	s.closeReleased()
+}
+
+// releaseDelay lets one goroutine close many snapshots. With a goroutine for each, a scan of ten keys
+// took 28 µs instead of 16.
+const releaseDelay = 10 * time.Millisecond
+
+// Release closes a snapshot in the background. Do not call it after Stop.
+//
+// When a snapshot closes, Pebble looks for a compaction, and waits for any write of the MANIFEST. If
+// that write has failed, it waits forever.
+func (s *Scheduler) Release(snap *pebble.Snapshot) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.released) == 0 {
+		time.AfterFunc(releaseDelay, func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if s.db != nil {
+				s.tasks.Go(s.closeReleased)
+			}
+		})
+	}
+	s.released = append(s.released, snap)
+}
+
+func (s *Scheduler) closeReleased() {
+	s.mu.Lock()
+	released := s.released
+	s.released = nil
+	s.mu.Unlock()
+	for _, snap := range released {
+		_ = snap.Close() // never fails
+	}
 }
 
 // Compact compacts a range of keys. If ctx is done first, the compaction continues in the background.
@@ -86,7 +123,10 @@ func (s *Scheduler) begin(from, to []byte) <-chan error {
 	defer s.mu.Unlock()
 	done := make(chan error, 1)
 	if db := s.db; db != nil {
-		s.manual.Go(func() { done <- db.Compact(s.ctx, from, to, false) })
+		s.tasks.Go(func() {
+			s.closeReleased() // they would keep garbage alive
+			done <- db.Compact(s.ctx, from, to, false)
+		})
 	} else {
 		done <- ErrClosing
 	}
