@@ -60,7 +60,7 @@ func (f *engineFailure) set(err error) {
 		f.err = err
 		close(f.ch)
 	})
-	f.report(err)
+	f.report(f.err)
 }
 
 // park reports err and never returns. Readers hang if the caller holds Pebble's mutex.
@@ -77,7 +77,7 @@ const formatVersion = pebble.FormatValueSeparation
 func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine, error) {
 	tuneMalloc()
 	failed := &engineFailure{report: fail, ch: make(chan struct{})}
-	fs, opened, damaged, closing := disk.ForEngine(o.FS, dir, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
+	fs, opened, damaged, closing := disk.ForEngine(o.FS, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
 	e := &engine{dir: dir, closing: closing, closed: make(chan struct{}), failed: failed, scheduler: disk.NewScheduler()}
 	opts := &pebble.Options{
 		FS:                          fs,
@@ -306,7 +306,7 @@ func (e *engine) release() {
 	close(e.closed)
 }
 
-// end closes an engine that has no other users, and waits until the directory is unlocked.
+// end closes the engine once its readers have finished, and waits until the directory is unlocked.
 func (e *engine) end() error {
 	e.release()
 	<-e.closed

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -78,5 +79,52 @@ func TestCallsReturnAfterFailure(t *testing.T) {
 				t.Fatal("a call did not return")
 			}
 		})
+	}
+}
+
+// TestFailureDuringStall checks that Close and new scans do not wait for an Apply that is waiting for
+// a flush that fails.
+func TestFailureDuringStall(t *testing.T) {
+	fs := faultfs.New(disk.NewMem())
+	s, err := Open("state", Options{FS: fs, MemTableBytes: 128 << 10})
+	if err != nil {
+		t.Fatal(err)
+	}
+	e, fail := s.eng.Load(), make(chan struct{})
+	fs.SetFault(func(o faultfs.Op) error {
+		if !o.Is(faultfs.Sync, ".sst") {
+			return nil
+		}
+		<-fail
+		return syscall.EIO
+	})
+	go func() {
+		_, err := s.Apply([]Entry{openSessionEntry(1)})
+		set := &command.Op{Kind: command.Set, Key: []byte("k"), Value: make([]byte, 10_000)}
+		for i := uint64(2); err == nil; i++ {
+			_, err = s.Apply([]Entry{encodeEntry(i, encodeBatch(testSession, i, i-1, set))})
+		}
+	}()
+	for tick := time.Tick(time.Millisecond); !e.stalled.Load(); {
+		<-tick
+	}
+	done := make(chan error, 2)
+	go func() { done <- s.Close() }()
+	<-s.janitor.quit // Close has begun
+	close(fail)
+	<-e.failed.ch
+	go func() {
+		_, _, _, err := s.Scan(kv.Prefix("k"), Page{})
+		done <- err
+	}()
+	for range 2 {
+		select {
+		case err := <-done:
+			if err == nil {
+				t.Error("a call succeeded")
+			}
+		case <-time.After(20 * time.Second):
+			t.Fatal("a call did not return")
+		}
 	}
 }

@@ -45,10 +45,8 @@ func startJanitor(s *Store) *janitor {
 	return j
 }
 
-func (j *janitor) cancel() { j.once.Do(func() { close(j.quit) }) }
-
 func (j *janitor) stop() {
-	j.cancel()
+	j.once.Do(func() { close(j.quit) })
 	<-j.done
 }
 

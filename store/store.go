@@ -279,6 +279,9 @@ func (s *Store) acquire() (*engine, error) {
 		if e == nil {
 			return nil, kv.ErrClosed
 		}
+		if e.hasFailed() {
+			return nil, e.failed.err
+		}
 		if e.tryAcquire() {
 			return e, nil
 		}
@@ -334,22 +337,23 @@ func (s *Store) Close() error {
 	if closing {
 		return nil
 	}
-	if s.eng.Load().hasFailed() { // apply and the janitor may be waiting for a flush that has failed
-		s.janitor.cancel()
+	var e *engine
+	live := s.eng.Load()
+	err := live.whileWell(func() error { // apply and the janitor may be waiting for a flush that fails
+		s.janitor.stop()
+		s.apply.Lock()
+		defer s.apply.Unlock()
+		e = s.eng.Swap(nil)
+		return nil
+	})
+	if live.hasFailed() {
 		s.eng.Store(nil)
 		return ErrEngineLeft
 	}
-	s.janitor.stop()
-	s.apply.Lock()
-	e := s.eng.Swap(nil)
-	s.apply.Unlock()
-	var err error
 	if fatal == nil {
 		err = e.flush(true) // Pebble's Close does not flush
 	}
-	e.release()
-	<-e.closed
-	return errors.Join(err, e.closeErr)
+	return errors.Join(err, e.end())
 }
 
 // Size returns how much disk space the store's files take up. It does not wait for the disk.

@@ -58,8 +58,11 @@ import (
 //
 // Pebble's Close waits for compactions, which can take a long time. Once the closing function has
 // been called, writing a table fails with ErrClosing.
-func ForEngine(fs FS, dir string, fatal func(error)) (out FS, opened, damaged, closing func()) {
-	e := &forEngine{FS: fs, dir: dir, fatal: fatal}
+//
+// A failed engine stays open, and its directory may be replaced. Once failed is closed, an attempt to
+// create or remove a file therefore calls fatal.
+func ForEngine(fs FS, dir string, failed <-chan struct{}, fatal func(error)) (out FS, opened, damaged, closing func()) {
+	e := &forEngine{FS: fs, dir: dir, failed: failed, fatal: fatal}
 	if names, err := fs.List(dir); err == nil && slices.ContainsFunc(names, isTable) {
 		e.tables.Store(true)
 	}
@@ -72,6 +75,7 @@ var ErrClosing = errors.New("the engine is closing")
 type forEngine struct {
 	FS
 	dir     string
+	failed  <-chan struct{}
 	fatal   func(error)
 	tables  atomic.Bool // at least one table exists
 	opened  atomic.Bool
@@ -106,7 +110,21 @@ func (e *forEngine) check(name string, err error) error {
 	return err
 }
 
+func (e *forEngine) haltIfFailed() {
+	select {
+	case <-e.failed:
+		e.fatal(ErrClosing)
+	default:
+	}
+}
+
+func (e *forEngine) Remove(name string) error {
+	e.haltIfFailed()
+	return e.FS.Remove(name)
+}
+
 func (e *forEngine) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	e.haltIfFailed()
 	base := e.PathBase(name)
 	if isTable(base) {
 		e.tables.Store(true)

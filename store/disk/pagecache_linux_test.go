@@ -21,7 +21,7 @@ func TestUnreadValuesLeaveThePageCache(t *testing.T) {
 	for _, read := range []bool{false, true} {
 		dir := t.TempDir()
 		name := func(i int) string { return filepath.Join(dir, fmt.Sprint(i, ".blob")) }
-		e, _, _, _ := ForEngine(vfs.Default, dir, func(err error) { t.Error(err) })
+		e, _, _, _ := ForEngine(vfs.Default, dir, nil, func(err error) { t.Error(err) })
 		for i := range cachedValueFiles + 1 {
 			f, err := e.Create(name(i), flushCategory)
 			if err != nil {

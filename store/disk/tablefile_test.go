@@ -14,7 +14,7 @@ import (
 func TestTablesDoNotWait(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		e, _, _, _ := ForEngine(vfs.Default, dir, func(err error) { t.Error(err) })
+		e, _, _, _ := ForEngine(vfs.Default, dir, nil, func(err error) { t.Error(err) })
 		var files []vfs.File
 		for _, name := range []string{"1.sst", "1.blob"} {
 			f, err := e.Create(filepath.Join(dir, name), flushCategory)
