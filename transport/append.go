@@ -59,7 +59,12 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 
 // appendOne sends a request that fits into a message.
 func (p *peer) appendOne(req *raft.AppendEntriesRequest) (*raft.AppendEntriesResponse, error) {
-	m, err := p.append(encodeAppendRequest(req))
+	// raft's follower commits up to the end of its own log, although the entries after the request may
+	// be an earlier leader's. So the commit index must not exceed what the request verifies.
+	last, _ := lastOf(req)
+	encoded := encodeAppendRequest(req)
+	encoded.LeaderCommitIndex = min(req.LeaderCommitIndex, last)
+	m, err := p.append(encoded)
 	if err == nil {
 		err = p.t.credible(m.GetTerm(), m.GetLastLog())
 	}
@@ -86,7 +91,7 @@ func logBytes(l *raft.Log) int { return len(l.Data) + len(l.Extensions) + logFra
 // limit.
 //
 // Each part is a request that a leader could have sent: its entries follow those of the previous
-// part, and its commit index does not exceed what the receiver has verified.
+// part.
 func splitAppend(r *raft.AppendEntriesRequest) ([]*raft.AppendEntriesRequest, error) {
 	// Apart from the entries, only the addresses in the header vary in size.
 	//lint:ignore SA1019 raft still sends the deprecated field
@@ -102,7 +107,6 @@ func splitAppend(r *raft.AppendEntriesRequest) ([]*raft.AppendEntriesRequest, er
 			part := rest
 			part.Entries = r.Entries[from:i]
 			last := r.Entries[i-1]
-			part.LeaderCommitIndex = min(r.LeaderCommitIndex, last.Index)
 			parts = append(parts, &part)
 			rest.PrevLogEntry, rest.PrevLogTerm = last.Index, last.Term
 			size, from = base, i

@@ -254,3 +254,25 @@ func TestPacedResponses(t *testing.T) {
 		}
 	})
 }
+
+// TestCommitStopsAtVerifiedEntry checks that a follower does not commit an earlier leader's entries
+// that come after the end of a request. The new leader may have other entries at these indexes.
+func TestCommitStopsAtVerifiedEntry(t *testing.T) {
+	for _, sent := range []int{0, 1} {
+		bubble(t, func(t *testing.T, n *memnet.Network) {
+			a, b := start(t, n, "a"), startRaft(t, n, "b", nil)
+			old := entries(0, 5, 10)
+			next := appendRequest("a", old[2:2+sent])
+			next.Term, next.PrevLogEntry, next.PrevLogTerm, next.LeaderCommitIndex = 3, 2, old[1].Term, 9
+			for _, req := range []*raft.AppendEntriesRequest{appendRequest("a", old), next} {
+				var resp raft.AppendEntriesResponse
+				if err := a.AppendEntries("b", "b:1", req, &resp); err != nil || !resp.Success {
+					t.Fatalf("%+v, %v", resp, err)
+				}
+			}
+			if got, want := b.CommitIndex(), uint64(2+sent); got != want {
+				t.Errorf("the follower committed %d entries, but the leader verified %d", got, want)
+			}
+		})
+	}
+}

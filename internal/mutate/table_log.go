@@ -145,6 +145,13 @@ var ofReplication = []mutant{
 		by:   trial{profile: "partitions", why: differ + "|" + watched + "|" + stale},
 	},
 	{
+		name: "a follower commits entries that the leader has not verified",
+		file: "transport/append.go",
+		old:  "min(req.LeaderCommitIndex, last)",
+		new:  "min(req.LeaderCommitIndex, last+1)",
+		by:   trial{pkg: "transport", run: "^TestCommitStopsAtVerifiedEntry$", why: `but the leader verified`},
+	},
+	{
 		name: "a response from a wiped member counts",
 		file: "transport/identity.go",
 		old:  "return t.checkIdentity(id)\n}\n\nfunc (t *Transport) checkIdentity",
