@@ -47,8 +47,8 @@ func (n *nemesis) slowed(i int, fault faultfs.Fault) (well func()) {
 }
 
 // failingDisk makes a member's disk return errors until repair is called. Only the raft log and the
-// floor file are affected. After an error in any other file, a goroutine in Pebble would block
-// forever while holding a mutex, which would stop virtual time. The other files are covered by
+// floor file are affected. After an error in any other file, a goroutine in Pebble may block
+// forever, and the engine cannot be closed, so the simulation could not end. The other files are covered by
 // tests in replkvtest and store, which run in real time.
 func (n *nemesis) failingDisk() string {
 	i, ok := n.victim()
