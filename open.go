@@ -110,7 +110,9 @@ func (db *DB) dataDir() datadir.Config {
 	c := db.cfg.dataDir()
 	c.State.OnFatal, c.State.OnMembers, c.State.OnLease = db.fatal, func() { db.group.Changed() },
 		func(id LeaseID, l store.Lease, there bool) { db.leases.Changed(id, l, there) }
-	c.State.OnTxn = func(txn *Txn, succeeded bool, member string) { db.turns.Applied(txn, succeeded, member == db.cfg.ID) }
+	c.State.OnTxn = func(txn *Txn, succeeded bool, member string) {
+		db.turns.Applied(txn, succeeded, member, member == db.cfg.ID)
+	}
 	c.Guard.OnFatal = db.fatal
 	return c
 }

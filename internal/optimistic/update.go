@@ -38,9 +38,10 @@ type turn struct {
 	taken bool
 	queue []chan struct{} // waiting callers; empty unless taken is set
 
-	won   bool          // whether the latest commit came from this member
-	owed  chan struct{} // closed when another member has committed; nil unless this member should wait for that
-	until time.Time     // when to stop waiting
+	won    bool            // whether the latest commit came from this member
+	beaten map[string]bool // members that lost to this member, and have not committed since
+	owed   chan struct{}   // closed when all of them have committed; nil if there are none
+	until  time.Time       // when to stop waiting
 }
 
 // patience limits how long an Update waits for its turn. The Update whose turn it is may be slow,
