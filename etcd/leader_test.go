@@ -2,12 +2,14 @@ package etcd_test
 
 import (
 	"context"
+	"errors"
 	"net"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc"
@@ -111,6 +113,34 @@ func TestSerializableWhenCutOff(t *testing.T) {
 		next := must[*pb.PutResponse](t)(pb.NewKVClient(inMemory(t, c.DB(c.Leader()))).Put(ctx, put))
 		if r := must[*pb.WatchResponse](t)(watch.Recv()); r.Header.Revision != next.Header.Revision {
 			t.Errorf("got %v, not the write at %v", r, next)
+		}
+	})
+}
+
+// TestCompactionIsSeenAtOnce compacts through each member, and then asks each member for the
+// history. A follower that lags behind must refuse too.
+func TestCompactionIsSeenAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx, key := replkvtest.NewCluster(t, 3), within(t, time.Minute), []byte("k")
+		c.Delay(c.Leader(), (c.Leader()+1)%3, 10*time.Millisecond)
+		var members []pb.KVClient
+		for i := range 3 {
+			members = append(members, pb.NewKVClient(inMemory(t, c.DB(i))))
+		}
+		for i, writer := range members {
+			compact := func() int64 {
+				rev := must[*pb.PutResponse](t)(writer.Put(ctx, &pb.PutRequest{Key: key})).Header.Revision
+				must[*pb.CompactionResponse](t)(writer.Compact(ctx, &pb.CompactionRequest{Revision: rev}))
+				return rev
+			}
+			for j, reader := range members {
+				if _, err := reader.Range(ctx, &pb.RangeRequest{Key: key, Revision: compact() - 1}); !errors.Is(err, rpctypes.ErrGRPCCompacted) {
+					t.Errorf("Range on member %d after Compact on member %d: %v", j, i, err)
+				}
+				if _, err := reader.Compact(ctx, &pb.CompactionRequest{Revision: compact()}); !errors.Is(err, rpctypes.ErrGRPCCompacted) {
+					t.Errorf("Compact on member %d after Compact on member %d: %v", j, i, err)
+				}
+			}
 		}
 	})
 }

@@ -186,10 +186,13 @@ func idleMemory(ctx context.Context, c *cluster) (result, error) {
 }
 
 // idleCPU returns how many ms of CPU time the servers use per second while they have idle watches.
+// It measures longer than the other rows, because the kernel counts in steps of 10 ms, and because
+// servers work in bursts. For example, replkv writes its index 10 s after the loading has begun.
 func idleCPU(ctx context.Context, c *cluster) (result, error) {
+	const period = 30 * time.Second
 	err := idleWatches(ctx, c)
 	time.Sleep(settle)
 	before := c.cpu()
-	time.Sleep(*duration)
-	return result{value: float64((c.cpu() - before).Milliseconds()) / duration.Seconds()}, err
+	time.Sleep(period)
+	return result{value: float64((c.cpu() - before).Milliseconds()) / period.Seconds()}, err
 }
