@@ -3,6 +3,10 @@ package replkvtest
 import (
 	"context"
 	"errors"
+	"io"
+	"log/slog"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -147,6 +151,43 @@ func TestRefusingMemberReachable(t *testing.T) {
 			if m.ID == c.in.Members[lead].ID && (m.LastError != nil || m.LastContact.IsZero()) {
 				t.Errorf("LastError %v, last contact %v", m.LastError, m.LastContact)
 			}
+		}
+	})
+}
+
+// TestLeaderNoticedLate sends a request to a new leader while a slow logger keeps the member from
+// handling the election. The member must not cancel that request afterwards. Its outcome would be
+// unknown, and Remove would conclude that it has removed the member.
+func TestLeaderNoticedLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const latency = electionTimeout / 20
+		var slow atomic.Bool
+		logging := make(chan struct{})
+		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
+			cfg.Logger = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+				if i == 0 && a.Value.String() == "new leader" && slow.Swap(false) {
+					close(logging)
+					time.Sleep(latency / 2)
+				}
+				return a
+			}}))
+		}))
+		transfer := func(to int) {
+			if err := c.DB(to).TransferLeadership(t.Context(), c.in.Members[to].ID); err != nil {
+				t.Error(err)
+			}
+		}
+		transfer(1)
+		c.wait("member 0 to know the leader", func() bool { return c.DB(0).Status().LeaderID == c.in.Members[1].ID })
+		synctest.Wait()
+		c.Delay(0, 2, latency)
+		slow.Store(true)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() { transfer(2) })
+		<-logging
+		if _, err := c.DB(0).Remove(t.Context(), "unknown"); !errors.Is(err, replkv.ErrMemberNotFound) {
+			t.Errorf("Remove of an unknown member: %v", err)
 		}
 	})
 }

@@ -23,8 +23,8 @@ type Leader struct {
 // maybe is true if a failed attempt may have had an effect.
 func (n *Node) AtLeader(ctx context.Context, try func(ctx context.Context, l Leader) error, final func(error) bool) (maybe bool, err error) {
 	for {
-		leadership := n.Leadership()
-		if err = n.attempt(ctx, leadership, try); err == nil {
+		l, leadership := n.leader.current()
+		if err = n.attempt(ctx, leadership, l, try); err == nil {
 			return maybe, nil
 		}
 		maybe = maybe || kv.OutcomeOf(err) != kv.OutcomeNotDone
@@ -37,9 +37,8 @@ func (n *Node) AtLeader(ctx context.Context, try func(ctx context.Context, l Lea
 
 // attempt calls try once. If the leader is another member, try's ctx is canceled when the leader
 // changes, because a deposed or unreachable leader may never respond.
-func (n *Node) attempt(ctx, leadership context.Context, try func(ctx context.Context, l Leader) error) error {
-	var l Leader
-	switch l.ID, l.Addr, l.Self = n.Leader(); {
+func (n *Node) attempt(ctx, leadership context.Context, l Leader, try func(ctx context.Context, l Leader) error) error {
+	switch {
 	case l.Self:
 		return try(ctx, l)
 	case l.ID == "":

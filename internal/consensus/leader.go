@@ -29,15 +29,17 @@ type leaderWatch struct {
 	asked    atomic.Bool // the leader has asked this member to take over as leader
 	led      Election    // the latest one with a leader; only used by changed
 
-	mu         sync.Mutex      // guards the fields below
-	leadership context.Context // canceled at the next change of leader or term
+	mu         sync.Mutex // guards the fields below
+	leader     string
+	term       uint64
+	leadership context.Context // canceled when leader or term changes
 	change     context.CancelFunc
 	election   Election // the latest change
 }
 
 func newLeaderWatch(node *Node) *leaderWatch {
 	w := &leaderWatch{node: node, observed: make(chan raft.Observation, 64)}
-	w.leadership, w.change = context.WithCancel(context.Background())
+	w.leadership, w.change = context.WithCancel(node.cfg.Ctx)
 	w.observer = raft.NewObserver(w.observed, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.RaftState:
@@ -57,9 +59,6 @@ func (w *leaderWatch) run() {
 	for {
 		select {
 		case <-w.node.cfg.Ctx.Done():
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			w.change()
 			return
 		case <-w.observed:
 		case <-tick.C:
@@ -69,8 +68,8 @@ func (w *leaderWatch) run() {
 		if id != leader || t != term {
 			w.changed(string(leader), string(id), term, t)
 			term, leader = t, id
-			w.wake()
 		}
+		w.current() // cancels the requests to a former leader
 		w.node.cfg.OnLook()
 		if t != epoch && w.node.Raft().State() == raft.Leader {
 			epoch = t
@@ -122,18 +121,19 @@ func (w *leaderWatch) last() Election {
 	return w.election
 }
 
-func (w *leaderWatch) wake() {
+// current returns the leader, and a context that is canceled at the next change of leader or term.
+// It asks raft itself. If only run did that, it could notice a leader late, and cancel requests that
+// have already been sent to that leader.
+func (w *leaderWatch) current() (l Leader, leadership context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.change()
-	w.leadership, w.change = context.WithCancel(context.Background())
-}
-
-// current returns a context that is canceled at the next change of leader or term.
-func (w *leaderWatch) current() context.Context {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.leadership
+	l.ID, l.Addr, l.Self = w.node.Leader()
+	if term, _ := w.node.Term(); l.ID != w.leader || term != w.term {
+		w.change()
+		w.leader, w.term = l.ID, term
+		w.leadership, w.change = context.WithCancel(w.node.cfg.Ctx)
+	}
+	return l, w.leadership
 }
 
 // proposeEpoch commits the first command of the term. Until that command has been applied, this
@@ -183,7 +183,10 @@ func (n *Node) Term() (term uint64, led bool) {
 }
 
 // Leadership returns a context that is canceled at the next change of leader or term.
-func (n *Node) Leadership() context.Context { return n.leader.current() }
+func (n *Node) Leadership() context.Context {
+	_, leadership := n.leader.current()
+	return leadership
+}
 
 // LastElection returns the latest change of leader.
 func (n *Node) LastElection() Election { return n.leader.last() }
