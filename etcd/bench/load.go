@@ -1,8 +1,8 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -12,7 +12,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const warmUp = 500 * time.Millisecond
+// turn is how long one system is under load before the other takes over.
+const turn = 500 * time.Millisecond
 
 func key(i int) string { return fmt.Sprintf("key/%08d", i) }
 
@@ -24,18 +25,15 @@ func value() string {
 	return string(b)
 }
 
-// parallel runs fn n times concurrently. It returns a function that waits for all runs and returns
-// their errors.
-func parallel(n int, fn func(i int) error) (wait func() error) {
+// parallel runs fn n times concurrently, and returns one of the errors.
+func parallel(n int, fn func(i int) error) error {
 	errs := make([]error, n)
 	var running sync.WaitGroup
 	for i := range n {
 		running.Go(func() { errs[i] = fn(i) })
 	}
-	return func() error {
-		running.Wait()
-		return errors.Join(errs...)
-	}
+	running.Wait()
+	return cmp.Or(errs...)
 }
 
 // fill writes all keys in batches.
@@ -57,60 +55,104 @@ func (c *cluster) fill(ctx context.Context, keys int) error {
 				return err
 			}
 		}
-	})()
+	})
 }
 
-// load measures how many times per second the callers can run op.
-func load(callers int, op func(ctx context.Context, c *clientv3.Client, keys int) error) func(context.Context, *cluster) (result, error) {
-	return func(ctx context.Context, c *cluster) (result, error) {
-		var done atomic.Int64
-		var stop atomic.Bool
-		wait := parallel(callers, func(i int) error {
-			for !stop.Load() {
-				if err := op(ctx, c.clients[i%clients], c.keys); err != nil {
-					return err
-				}
-				done.Add(1)
+// A workload prepares a cluster, and returns the operation that its callers repeat.
+type workload func(context.Context, *cluster) (op func(caller int) error, err error)
+
+// inTurns measures how many units per second the callers complete. Each operation has the given
+// number of units. The clusters take short turns, because the speed of a shared machine can change
+// by a factor of two within a minute.
+func inTurns(callers, units int, w workload) measurement {
+	return func(ctx context.Context, clusters pair[*cluster]) (results pair[result], err error) {
+		var ops pair[func(int) error]
+		for i, c := range clusters {
+			if ops[i], err = w(ctx, c); err == nil {
+				_, err = repeat(callers, ops[i]) // warms up
 			}
-			return nil
-		})
-		time.Sleep(warmUp)
-		r := c.during(&done)
-		stop.Store(true)
-		return r, wait()
+			if err != nil {
+				return results, fmt.Errorf("%s: %w", systems[i], err)
+			}
+		}
+		for i, c := range clusters {
+			results[i].cpu = -c.cpu() // includes the work that a system leaves for the other's turn
+		}
+		for n := range max(1, int(*duration/turn)) {
+			for _, i := range order(n) {
+				began := time.Now()
+				done, err := repeat(callers, ops[i])
+				if err != nil {
+					return results, fmt.Errorf("%s: %w", systems[i], err)
+				}
+				results[i].values = append(results[i].values, float64(done*units)/time.Since(began).Seconds())
+				results[i].units += done * units
+			}
+		}
+		for i, c := range clusters {
+			results[i].cpu += c.cpu()
+		}
+		return results, nil
 	}
 }
 
-// during waits for the duration of a measurement, and returns by how much done increased per
-// second.
-func (c *cluster) during(done *atomic.Int64) result {
-	began, cpu, before := time.Now(), c.cpu(), done.Load()
-	time.Sleep(*duration)
-	n := float64(done.Load() - before)
-	return result{value: n / time.Since(began).Seconds(), cpu: float64((c.cpu() - cpu).Microseconds()) / n}
+// repeat lets the callers run op for one turn, and returns how often they did.
+func repeat(callers int, op func(caller int) error) (int, error) {
+	var done atomic.Int64
+	end := time.Now().Add(turn)
+	err := parallel(callers, func(i int) error {
+		for time.Now().Before(end) {
+			if err := op(i); err != nil {
+				return err
+			}
+			done.Add(1)
+		}
+		return nil
+	})
+	return int(done.Load()), err
 }
 
-func put(callers int) func(context.Context, *cluster) (result, error) {
-	return load(callers, func(ctx context.Context, c *clientv3.Client, keys int) error {
-		_, err := c.Put(ctx, key(rand.IntN(keys)), value())
-		return err
-	})
+// together reads a value from both clusters at the same time.
+func together(read func(context.Context, *cluster) (float64, error)) measurement {
+	return func(ctx context.Context, clusters pair[*cluster]) (results pair[result], err error) {
+		err = parallel(len(clusters), func(i int) error {
+			value, err := read(ctx, clusters[i])
+			if err != nil {
+				return fmt.Errorf("%s: %w", systems[i], err)
+			}
+			results[i].values = []float64{value}
+			return nil
+		})
+		return results, err
+	}
 }
 
-// get measures linearizable reads of n keys.
-func get(callers, n int) func(context.Context, *cluster) (result, error) {
-	return load(callers, func(ctx context.Context, c *clientv3.Client, keys int) error {
-		from := rand.IntN(keys - n + 1)
-		var opts []clientv3.OpOption
-		if n > 1 {
-			opts = append(opts, clientv3.WithRange(key(from+n)))
-		}
-		res, err := c.Get(ctx, key(from), opts...)
-		if err == nil && len(res.Kvs) != n {
-			err = fmt.Errorf("got %d keys instead of %d", len(res.Kvs), n)
-		}
+func put(ctx context.Context, c *cluster) (func(int) error, error) {
+	return func(caller int) error {
+		_, err := c.clients[caller%clients].Put(ctx, key(rand.IntN(c.keys)), value())
 		return err
-	})
+	}, nil
+}
+
+// get makes linearizable reads of n keys.
+func get(n int) workload {
+	return func(ctx context.Context, c *cluster) (func(int) error, error) {
+		if n > c.keys {
+			return nil, fmt.Errorf("cannot read %d of %d keys", n, c.keys)
+		}
+		return func(caller int) error {
+			from := rand.IntN(c.keys - n + 1)
+			var opts []clientv3.OpOption
+			if n > 1 {
+				opts = append(opts, clientv3.WithRange(key(from+n)))
+			}
+			res, err := c.clients[caller%clients].Get(ctx, key(from), opts...)
+			if err == nil && len(res.Kvs) != n {
+				err = fmt.Errorf("got %d keys instead of %d", len(res.Kvs), n)
+			}
+			return err
+		}, nil
+	}
 }
 
 // watch starts n watches, and waits until the servers have created them. It calls event for every
@@ -129,12 +171,13 @@ func (c *cluster) watch(ctx context.Context, n int, key func(i int) string, even
 			}
 		}()
 		return nil
-	})()
+	})
 }
 
-// fanOut writes a key whenever all watchers have received the previous value.
-func fanOut(ctx context.Context, c *cluster) (result, error) {
-	const watchers = 1000
+const watchers = 1000
+
+// fanOut writes a key, and waits until all watchers have received the value.
+func fanOut(ctx context.Context, c *cluster) (func(int) error, error) {
 	var events atomic.Int64
 	all := make(chan struct{}, 1)
 	err := c.watch(ctx, watchers, func(int) string { return "fan-out" }, func() {
@@ -142,57 +185,49 @@ func fanOut(ctx context.Context, c *cluster) (result, error) {
 			all <- struct{}{}
 		}
 	})
-	if err != nil {
-		return result{}, err
-	}
-	var stop atomic.Bool
-	wait := parallel(1, func(int) error {
-		for !stop.Load() {
-			if _, err := c.clients[0].Put(ctx, "fan-out", value()); err != nil {
-				return err
-			}
-			select {
-			case <-all:
-			case <-ctx.Done():
-				return ctx.Err()
-			}
+	return func(int) error {
+		if _, err := c.clients[0].Put(ctx, "fan-out", value()); err != nil {
+			return err
 		}
-		return nil
-	})
-	time.Sleep(warmUp)
-	r := c.during(&events)
-	stop.Store(true)
-	return r, wait()
+		select {
+		case <-all:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}, err
 }
+
+// settle is how long the servers may take to finish earlier work before they count as idle.
+const settle = 5 * time.Second
 
 // idleWatches watches 5,000 keys that never change.
 func idleWatches(ctx context.Context, c *cluster) error {
 	err := c.watch(ctx, 5000, func(i int) string { return fmt.Sprint("idle/", i) }, func() {})
-	time.Sleep(warmUp)
+	time.Sleep(settle)
 	return err
 }
 
-// settle is how long the servers may take to write the loaded keys to disk before they count as idle.
-const settle = 5 * time.Second
-
-func memory(_ context.Context, c *cluster) (result, error) { return result{value: c.memory()}, nil }
+func memory(_ context.Context, c *cluster) (float64, error) {
+	time.Sleep(settle)
+	return c.memory(), nil
+}
 
 // idleMemory returns how much memory idle watches use.
-func idleMemory(ctx context.Context, c *cluster) (result, error) {
+func idleMemory(ctx context.Context, c *cluster) (float64, error) {
 	time.Sleep(settle)
 	before := c.memory()
 	err := idleWatches(ctx, c)
-	return result{value: c.memory() - before}, err
+	return c.memory() - before, err
 }
 
 // idleCPU returns how many ms of CPU time the servers use per second while they have idle watches.
 // It measures longer than the other rows, because the kernel counts in steps of 10 ms, and because
 // servers work in bursts. For example, replkv writes its index 10 s after the loading has begun.
-func idleCPU(ctx context.Context, c *cluster) (result, error) {
+func idleCPU(ctx context.Context, c *cluster) (float64, error) {
 	const period = 30 * time.Second
 	err := idleWatches(ctx, c)
-	time.Sleep(settle)
 	before := c.cpu()
 	time.Sleep(period)
-	return result{value: float64((c.cpu() - before).Milliseconds()) / period.Seconds()}, err
+	return float64((c.cpu() - before).Milliseconds()) / period.Seconds(), err
 }

@@ -1,5 +1,6 @@
 // Command bench compares replkv-etcd with etcd. Both run as clusters of three processes with
-// default durability, and etcd's client generates the load. It needs Linux.
+// default durability, and etcd's client generates the load. The two clusters run side by side and
+// receive the load in short turns. It needs Linux.
 //
 //	go -C etcd run ./bench
 //	go -C etcd run ./bench -keys 3000000 -rows get
@@ -20,47 +21,58 @@ import (
 )
 
 var (
-	rounds   = flag.Int("rounds", 3, "how many times to run each system; the results are medians")
-	duration = flag.Duration("duration", 3*time.Second, "duration of each measurement")
+	rounds   = flag.Int("rounds", 3, "how many times to start new clusters; the results are medians")
+	duration = flag.Duration("duration", 3*time.Second, "how long each system is under load for a row in each round")
 	keys     = flag.Int("keys", 0, "number of keys to load before the measurements (default: depends on the row)")
 	only     = flag.String("rows", ".", "regular expression for the rows to measure")
 	dir      = flag.String("dir", "", "directory for the data (default: the system's temporary directory)")
 )
 
-var systems = []string{"go.etcd.io/etcd/server/v3", "./cmd/replkv-etcd"}
+// A pair has an element for etcd and one for replkv.
+type pair[T any] [2]T
 
-// result contains the measured value, in the row's unit, and the servers' CPU time in µs per
-// operation.
-type result struct{ value, cpu float64 }
+var systems = pair[string]{"go.etcd.io/etcd/server/v3", "./cmd/replkv-etcd"}
 
-func (r *result) time() string {
-	if r.cpu == 0 {
+// order returns the systems in the order of the nth round or turn, so that each begins equally often.
+func order(n int) pair[int] { return pair[int]{n % 2, 1 - n%2} }
+
+// result contains what was measured for one system in one row.
+type result struct {
+	values []float64     // the other system's value with the same index was measured at about the same time
+	cpu    time.Duration // of the servers
+	units  int           // operations or events that they served in that time
+}
+
+func (r result) cpuPerUnit() string {
+	if r.units == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%.0f µs", r.cpu)
+	return fmt.Sprintf("%.1f µs", float64(r.cpu.Microseconds())/float64(r.units))
 }
+
+type measurement func(context.Context, pair[*cluster]) (pair[result], error)
 
 type row struct {
 	name, unit string
-	keys       int // consecutive rows with the same number of keys share a cluster
-	run        func(context.Context, *cluster) (result, error)
+	keys       int // consecutive rows with the same number of keys share their clusters
+	run        measurement
 }
 
 var rows = []row{
 	// With more keys, the watches would fit into memory that the loading has left unused.
-	{"memory for 5,000 idle watches", " MB", 100, idleMemory},
-	{"memory", " MB", 50_000, memory},
-	{"CPU time with 5,000 idle watches", " ms/s", 50_000, idleCPU},
-	{"put, 1 client", "/s", 50_000, put(1)},
-	{"put, 64 clients", "/s", 50_000, put(64)},
-	{"put, 512 clients", "/s", 50_000, put(512)},
-	{"get, 1 client", "/s", 50_000, get(1, 1)},
-	{"get, 64 clients", "/s", 50_000, get(64, 1)},
-	{"get, 512 clients", "/s", 50_000, get(512, 1)},
-	{"range of 10 keys, 64 clients", "/s", 50_000, get(64, 10)},
-	{"range of 50,000 keys, 1 client", "/s", 50_000, get(1, 50_000)},
-	{"one key to 1,000 watchers", " events/s", 50_000, fanOut},
-	{"memory of a large store", " MB", 3_000_000, memory},
+	{"memory for 5,000 idle watches", " MB", 100, together(idleMemory)},
+	{"memory", " MB", 50_000, together(memory)},
+	{"CPU time with 5,000 idle watches", " ms/s", 50_000, together(idleCPU)},
+	{"put, 1 client", "/s", 50_000, inTurns(1, 1, put)},
+	{"put, 64 clients", "/s", 50_000, inTurns(64, 1, put)},
+	{"put, 512 clients", "/s", 50_000, inTurns(512, 1, put)},
+	{"get, 1 client", "/s", 50_000, inTurns(1, 1, get(1))},
+	{"get, 64 clients", "/s", 50_000, inTurns(64, 1, get(1))},
+	{"get, 512 clients", "/s", 50_000, inTurns(512, 1, get(1))},
+	{"range of 10 keys, 64 clients", "/s", 50_000, inTurns(64, 1, get(10))},
+	{"range of 50,000 keys, 1 client", "/s", 50_000, inTurns(1, 1, get(50_000))},
+	{"one key to 1,000 watchers", " events/s", 50_000, inTurns(1, watchers, fanOut)},
+	{"memory of a large store", " MB", 3_000_000, together(memory)},
 }
 
 func main() {
@@ -92,7 +104,7 @@ func run() error {
 			return fmt.Errorf("build %s: %w", pkg, err)
 		}
 	}
-	fmt.Println("| | keys | etcd | replkv | replkv / etcd | server CPU of etcd | of replkv |\n|---|---|---|---|---|---|---|")
+	fmt.Println("| | keys | etcd | replkv | replkv / etcd | replkv is ahead in | server CPU of etcd | of replkv |\n|---|---|---|---|---|---|---|---|")
 	for len(rows) > 0 {
 		n := 1
 		for n < len(rows) && rows[n].keys == rows[0].keys {
@@ -106,61 +118,71 @@ func run() error {
 	return nil
 }
 
-// compare measures rows with the same number of keys on both systems in turn, and prints them.
+// compare measures rows with the same number of keys, and prints them.
 func compare(work string, rows []row) error {
-	results := make([][2][]result, len(rows))
+	results := make([]pair[result], len(rows))
 	for round := range *rounds {
-		for turn := range systems {
-			system := (round + turn) % len(systems)
-			if err := measure(binary(work, system), filepath.Join(work, "data"), rows, func(i int, r result) {
-				results[i][system] = append(results[i][system], r)
-				fmt.Fprintf(os.Stderr, "round %d, %s, %s: %.0f%s, %.0f µs\n", round+1, systems[system], rows[i].name, r.value, rows[i].unit, r.cpu)
-			}); err != nil {
-				return fmt.Errorf("%s: %w", systems[system], err)
-			}
+		if err := measure(work, round, rows, results); err != nil {
+			return err
 		}
 	}
 	for i, r := range rows {
-		etcd, replkv := median(results[i][0]), median(results[i][1])
-		fmt.Printf("| %s | %d | %.0f%s | %.0f%s | %.2f | %s | %s |\n",
-			r.name, r.keys, etcd.value, r.unit, replkv.value, r.unit, replkv.value/etcd.value, etcd.time(), replkv.time())
+		fmt.Println(r.format(results[i]))
 	}
 	return nil
 }
 
-func binary(work string, system int) string { return filepath.Join(work, fmt.Sprint("server", system)) }
-
-func median(all []result) (m result) {
-	for _, field := range []func(*result) *float64{func(r *result) *float64 { return &r.value }, func(r *result) *float64 { return &r.cpu }} {
-		var values []float64
-		for i := range all {
-			values = append(values, *field(&all[i]))
+// format returns a line of the table.
+func (r row) format(results pair[result]) string {
+	etcd, replkv := results[0], results[1]
+	var ratios []float64
+	ahead := 0
+	for i, theirs := range etcd.values {
+		ours := replkv.values[i]
+		ratios = append(ratios, ours/theirs)
+		if speed := etcd.units > 0; speed && ours > theirs || !speed && ours < theirs {
+			ahead++
 		}
-		slices.Sort(values)
-		*field(&m) = values[len(values)/2]
 	}
-	return m
+	return fmt.Sprintf("| %s | %d | %.0f%s | %.0f%s | %.2f | %d of %d | %s | %s |", r.name, r.keys, median(etcd.values), r.unit,
+		median(replkv.values), r.unit, median(ratios), ahead, len(ratios), etcd.cpuPerUnit(), replkv.cpuPerUnit())
 }
 
-// measure runs all rows on a new cluster.
-func measure(binary, dir string, rows []row, report func(int, result)) (err error) {
-	defer os.RemoveAll(dir)
-	c, err := start(binary, dir)
-	defer func() { err = errors.Join(err, c.close()) }()
-	if err != nil {
-		return err
-	}
-	if err := c.fill(context.Background(), rows[0].keys); err != nil {
-		return fmt.Errorf("load keys: %w", err)
+func binary(work string, system int) string { return filepath.Join(work, fmt.Sprint("server", system)) }
+
+func median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
+}
+
+// measure runs all rows on a new cluster of each system, and adds to the rows' results.
+func measure(work string, round int, rows []row, results []pair[result]) (err error) {
+	data := filepath.Join(work, "data")
+	defer os.RemoveAll(data)
+	var clusters pair[*cluster]
+	for _, i := range order(round) {
+		c, failure := start(binary(work, i), filepath.Join(data, fmt.Sprint(i)))
+		defer func() { err = errors.Join(err, c.close()) }()
+		if failure != nil {
+			return fmt.Errorf("start %s: %w", systems[i], failure)
+		}
+		if err := c.fill(context.Background(), rows[0].keys); err != nil {
+			return fmt.Errorf("load keys into %s: %w", systems[i], err)
+		}
+		clusters[i] = c
 	}
 	for i, r := range rows {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // also ends the watches
-		one, err := r.run(ctx, c)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute+4**duration) // also ends the watches
+		measured, err := r.run(ctx, clusters)
 		cancel()
 		if err != nil {
 			return fmt.Errorf("%s: %w", r.name, err)
 		}
-		report(i, one)
+		fmt.Fprintln(os.Stderr, "round", round+1, r.format(measured))
+		for system, m := range measured {
+			sum := &results[i][system]
+			sum.values, sum.cpu, sum.units = append(sum.values, m.values...), sum.cpu+m.cpu, sum.units+m.units
+		}
 	}
 	return nil
 }
