@@ -60,30 +60,25 @@ func (j *janitor) look() {
 
 func (j *janitor) run() {
 	defer close(j.done)
-	removal, rows := time.NewTimer(0), time.NewTimer(0)
-	removal.Stop()
-	rows.Stop()
-	due := false                   // whether the removal timer is running
-	waiting, scans := false, false // whether the rows timer is running, and whether there were scans before it last fired
+	var removal, rows <-chan time.Time // nil unless that work is scheduled
+	scans := false                     // whether there were scans before rows last fired
 	for {
 		select {
 		case <-j.quit:
 			return
 		case <-j.wake:
-			if !waiting {
-				waiting = true
-				rows.Reset(rowDelay)
+			if rows == nil {
+				rows = time.After(rowDelay)
 			}
 			j.report(j.tidy(scans))
-			if !due && j.s.State().Compacted > j.s.Swept() {
-				due = true
-				removal.Reset(sweepDelay)
+			if removal == nil && j.s.State().Compacted > j.s.Swept() {
+				removal = time.After(sweepDelay)
 			}
-		case <-rows.C:
-			waiting, scans = false, j.s.scanned.Swap(false)
+		case <-rows:
+			rows, scans = nil, j.s.scanned.Swap(false)
 			j.report(j.tidy(true))
-		case <-removal.C:
-			due = false
+		case <-removal:
+			removal = nil
 			j.report(j.remove(false))
 			j.look() // more may have been compacted while remove was running
 		case result := <-j.sweep:
@@ -134,7 +129,7 @@ func (j *janitor) remove(all bool) error {
 		e.swept.Store(int64(compacted)) // the compaction does not cover any new segment
 		return nil
 	}
-	if err := x.settle(compacted, all); err != nil {
+	if err := x.settle(compacted, all, j.quit); err != nil {
 		return err
 	}
 	edge, err := x.dropSegments()
@@ -164,7 +159,7 @@ func (j *janitor) remove(all bool) error {
 // settle settles the segments (see segment) up to a compacted revision. It ignores later
 // compactions, because watchers may still be reading the history that they cover. If end is true,
 // settle first ends the newest segment.
-func (x *index) settle(compacted uint64, end bool) error {
+func (x *index) settle(compacted uint64, end bool, quit <-chan struct{}) error {
 	// The lists are complete up to x.indexed. If the compaction is newer, write the rest first.
 	if end || compacted > x.indexed.Load() {
 		x.writing.Lock()
@@ -181,9 +176,15 @@ func (x *index) settle(compacted uint64, end bool) error {
 		if !ok {
 			return nil
 		}
+		began := time.Now()
 		list, err := readList(x.db, first)
 		if err != nil {
 			return err
+		}
+		select {
+		case <-quit:
+			return kv.ErrClosed
+		case <-time.After(3 * time.Since(began)): // sorting one list after another would starve the writers
 		}
 		err = x.change(func(b *pebble.Batch) error {
 			x.mu.segments.settle(first, list, 8*uint64(x.sizes.segmentChanges))
@@ -237,8 +238,7 @@ func (x *index) dropSegments() (edge uint64, err error) {
 			if s.gone == s.changes {
 				x.mu.removed.gone += s.changes
 				x.mu.removed.wasted += s.bytes
-				next := (*l)[i+1].first
-				if err := b.DeleteRange(numberKey(spaceChange, s.first), numberKey(spaceChange, next), nil); err != nil {
+				if err := b.DeleteRange(numberKey(spaceChange, s.first), numberKey(spaceChange, (*l)[i+1].first), nil); err != nil {
 					return err
 				}
 			} else if n := len(kept); n == 0 || !x.sizes.join(&kept[n-1], &s) {

@@ -112,7 +112,7 @@ func TestLateCompactionWaits(t *testing.T) {
 	e.removing.Store(int64(compacted))
 	l.do(1, &command.Op{Kind: command.Delete, Key: setK.Key})
 	l.do(1, &command.Op{Kind: command.Compact, Revision: uint64(compacted) + 1})
-	if err := e.index.settle(uint64(compacted), true); err != nil {
+	if err := e.index.settle(uint64(compacted), true, nil); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := e.index.dropSegments(); err != nil {
@@ -138,7 +138,7 @@ func TestInterruptedRemoval(t *testing.T) {
 		}
 		rev := uint64(l.s.State().Revision)
 		l.do(1, &command.Op{Kind: command.Compact, Revision: rev})
-		if err := l.s.eng.Load().index.settle(rev, true); err != nil {
+		if err := l.s.eng.Load().index.settle(rev, true, nil); err != nil {
 			t.Fatal(err)
 		}
 		if err := l.s.Close(); err != nil {
