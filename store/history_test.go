@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -185,6 +186,23 @@ func TestSegmentBeginsWithChange(t *testing.T) {
 	}
 	if n := len(x.mu.segments); n != segments {
 		t.Errorf("%d segments instead of %d", n, segments)
+	}
+}
+
+// TestSettleEndsOnClose checks that Close does not have to wait until all segments are settled.
+func TestSettleEndsOnClose(t *testing.T) {
+	l := &leaseLog{t: t, s: openWith(t, Options{FS: vfs.NewMem(), SmallPieces: true}), index: 1}
+	if _, err := l.s.Apply([]Entry{openSessionEntry(1)}); err != nil {
+		t.Fatal(err)
+	}
+	l.s.janitor.stop()
+	for range 500 {
+		l.do(1, setK)
+	}
+	rev := uint64(l.s.State().Revision)
+	l.do(1, &command.Op{Kind: command.Compact, Revision: rev})
+	if err := l.s.eng.Load().index.settle(rev, false, l.s.janitor.quit); !errors.Is(err, kv.ErrClosed) {
+		t.Errorf("settle returned %v after the janitor was stopped, want %v", err, kv.ErrClosed)
 	}
 }
 
