@@ -354,12 +354,8 @@ func (x *index) load(st State) error {
 func rows(r pebble.Reader, lower, upper []byte, err *error) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		for k, it := range rowKeys(r, lower, upper, err) {
-			b, verr := readValue(it)
-			if verr != nil {
-				*err = verr
-				return
-			}
-			if !yield(k, b) {
+			var b []byte
+			if b, *err = readValue(it); *err != nil || !yield(k, b) {
 				return
 			}
 		}
