@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/radix"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -203,7 +204,7 @@ func readList(r pebble.Reader, first uint64) (list []uint64, err error) {
 			list, b = append(list, first+uint64(d)), b[n:]
 		}
 	}
-	slices.Sort(list) // because settle, during which writers wait, is then much faster
+	radix.Sort(list) // because settle, during which writers wait, is then much faster
 	return list, err
 }
 
