@@ -92,8 +92,9 @@ type Config struct {
 	Events EventListener
 
 	// ElectionTimeout is how long a follower waits for its leader, and a candidate for votes, before
-	// an election begins. The actual time is up to twice as long. It must exceed the longest pause of
-	// the disk and of the process, or there will be unnecessary elections. Default 1 s.
+	// an election begins. The actual time is up to twice as long. By default, a leader steps down
+	// after half of ElectionTimeout without answers. So ElectionTimeout must exceed twice the longest
+	// pause of the disk and of the process, or there will be unnecessary elections. Default 1 s.
 	ElectionTimeout time.Duration
 	// HeartbeatInterval is how often a leader contacts its followers. Ten intervals must take longer
 	// than the slowest fsync. The default and the maximum are a tenth of ElectionTimeout.
