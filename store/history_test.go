@@ -129,10 +129,7 @@ func TestLateCompactionWaits(t *testing.T) {
 func TestInterruptedRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := Options{FS: disk.NewMem(), SmallPieces: true}
-		l := &leaseLog{t: t, s: openWith(t, o), index: 1}
-		if _, err := l.s.Apply([]Entry{openSessionEntry(1)}); err != nil {
-			t.Fatal(err)
-		}
+		l := leaseLogOf(t, openWith(t, o))
 		l.s.janitor.stop()
 		for range 100 {
 			l.do(1, setK)
@@ -162,10 +159,7 @@ func TestInterruptedRemoval(t *testing.T) {
 // missing when the previous segment is settled.
 func TestSegmentBeginsWithChange(t *testing.T) {
 	fs := disk.NewMem()
-	l := &leaseLog{t: t, s: openWith(t, Options{FS: fs, SmallPieces: true}), index: 1}
-	if _, err := l.s.Apply([]Entry{openSessionEntry(1)}); err != nil {
-		t.Fatal(err)
-	}
+	l := leaseLogOf(t, openWith(t, Options{FS: fs, SmallPieces: true}))
 	l.s.janitor.stop()
 	for range 20 {
 		l.do(1, setK)
@@ -189,12 +183,9 @@ func TestSegmentBeginsWithChange(t *testing.T) {
 	}
 }
 
-// TestSettleEndsOnClose checks that Close does not have to wait until all segments are settled.
-func TestSettleEndsOnClose(t *testing.T) {
-	l := &leaseLog{t: t, s: openWith(t, Options{FS: vfs.NewMem(), SmallPieces: true}), index: 1}
-	if _, err := l.s.Apply([]Entry{openSessionEntry(1)}); err != nil {
-		t.Fatal(err)
-	}
+// TestSettleEndsOnStop checks that settle ends once the janitor is stopped, because Close waits for it.
+func TestSettleEndsOnStop(t *testing.T) {
+	l := leaseLogOf(t, openWith(t, Options{FS: vfs.NewMem(), SmallPieces: true}))
 	l.s.janitor.stop()
 	for range 500 {
 		l.do(1, setK)
@@ -208,10 +199,7 @@ func TestSettleEndsOnClose(t *testing.T) {
 
 // TestLargeGarbage checks that large values are removed even if there are many more small ones.
 func TestLargeGarbage(t *testing.T) {
-	l := &leaseLog{t: t, s: openWith(t, Options{FS: vfs.NewMem(), SmallPieces: true}), index: 1}
-	if _, err := l.s.Apply([]Entry{openSessionEntry(1)}); err != nil {
-		t.Fatal(err)
-	}
+	l := leaseLogOf(t, openWith(t, Options{FS: vfs.NewMem(), SmallPieces: true}))
 	small := 0
 	add := func(n int) {
 		for range n {

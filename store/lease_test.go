@@ -23,8 +23,10 @@ type leaseLog struct {
 
 func newLeaseLog(t *testing.T) *leaseLog { return newLeaseLogOn(t, vfs.NewMem()) }
 
-func newLeaseLogOn(t *testing.T, fs vfs.FS) *leaseLog {
-	l := &leaseLog{t: t, s: openMem(t, fs), index: 1}
+func newLeaseLogOn(t *testing.T, fs vfs.FS) *leaseLog { return leaseLogOf(t, openMem(t, fs)) }
+
+func leaseLogOf(t *testing.T, s *Store) *leaseLog {
+	l := &leaseLog{t: t, s: s, index: 1}
 	if _, err := l.s.Apply([]Entry{openSessionEntry(1)}); err != nil {
 		t.Fatal(err)
 	}
