@@ -3,7 +3,7 @@ package radix
 
 import "slices"
 
-// Each pass sorts by one digit. The counters for this many bits fit into the processor's first cache.
+// Each pass sorts by one digit. The counters for this many bits fit into the L1 cache.
 const (
 	digitBits = 11
 	digits    = 1 << digitBits

@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// numbers returns n random numbers that are at least least, and at most the given number of bits
-// larger.
+// numbers returns n numbers. Each is the sum of least and a random number of the given bit length.
 func numbers(n int, least uint64, bits int) []uint64 {
 	rng := rand.New(rand.NewPCG(least, uint64(bits)))
 	list := make([]uint64, n)
