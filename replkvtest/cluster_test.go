@@ -143,6 +143,32 @@ func TestReadNeedsConfirmation(t *testing.T) {
 	})
 }
 
+// TestLeaderOutlastsPause checks that a leader stays in office if the network pauses for less than
+// the election timeout, and that it steps down after a longer pause.
+func TestLeaderOutlastsPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3)
+		db := c.DB(c.Leader())
+		term := db.Status().Term
+		c.Partition()
+		time.AfterFunc(electionTimeout*7/10, c.Heal)
+		if _, err := db.Set(t.Context(), "k", []byte("v")); err != nil {
+			t.Fatal(err)
+		}
+		if st := db.Status(); st.Role != "leader" || st.Term != term {
+			t.Fatalf("after a short pause, the leader of term %d is %s in term %d", term, st.Role, st.Term)
+		}
+
+		c.Partition()
+		began := time.Now()
+		c.wait("the leader to step down", func() bool { return db.Status().Role != "leader" })
+		if took := time.Since(began); took > electionTimeout*5/4 {
+			t.Errorf("the leader stepped down after %v, want about %v", took, electionTimeout)
+		}
+		c.Heal()
+	})
+}
+
 // TestLongElectionTimeout checks that this package waits long enough for elections.
 func TestLongElectionTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

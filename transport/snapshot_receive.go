@@ -70,7 +70,7 @@ func (s raftServer) InstallSnapshot(rpc pb.RaftTransport_InstallSnapshotServer) 
 
 // installation is a snapshot that raft is reading or installing. Meanwhile, raft's main goroutine
 // does not respond to requests, so the transport responds to the leader's heartbeats instead.
-// Otherwise, a leader that needs this member for its quorum would step down after half an election
+// Otherwise, a leader that needs this member for its quorum would step down after an election
 // timeout and restart the snapshot after its next election, and a large snapshot would never
 // finish. These responses are correct, because raft cannot leave the leader's term until the
 // installation ends.

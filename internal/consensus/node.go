@@ -118,7 +118,9 @@ func (n *Node) Start() error {
 		// There are no other members, so become the leader quickly.
 		c.ElectionTimeout, c.HeartbeatTimeout = 50*time.Millisecond, 50*time.Millisecond
 	}
-	c.LeaderLeaseTimeout = c.HeartbeatTimeout / 2
+	// A leader without answers waits as long as its followers do. raft refuses a HeartbeatTimeout below
+	// this one, and lookForLeader shortens it by a nanosecond.
+	c.LeaderLeaseTimeout = c.HeartbeatTimeout - time.Nanosecond
 	// SendCommit normally tells idle followers of a commit, so raft rarely has to. But with a longer
 	// timeout, SendAhead would no longer work after a pause, because it needs recent requests from raft.
 	c.CommitTimeout = n.cfg.HeartbeatInterval
