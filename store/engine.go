@@ -291,7 +291,7 @@ func (e *engine) release() {
 		return
 	}
 	if e.hasFailed() {
-		e.closeErr = ErrEngineLeft
+		e.closeErr = fmt.Errorf("%w: %w", ErrEngineLeft, e.failed.err)
 	} else {
 		e.closing()
 		e.closeErr = e.whileWell(func() (err error) {

@@ -72,8 +72,8 @@ func TestCallsReturnAfterFailure(t *testing.T) {
 			}()
 			select {
 			case err := <-closed:
-				if !errors.Is(err, ErrEngineLeft) {
-					t.Errorf("Close: %v", err)
+				if !errors.Is(err, ErrEngineLeft) || !errors.Is(err, syscall.EIO) {
+					t.Errorf("Close: %v, want ErrEngineLeft with its cause", err)
 				}
 			case <-time.After(20 * time.Second):
 				t.Fatal("a call did not return")

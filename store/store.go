@@ -348,7 +348,7 @@ func (s *Store) Close() error {
 	})
 	if live.hasFailed() {
 		s.eng.Store(nil)
-		return ErrEngineLeft
+		return fmt.Errorf("%w: %w", ErrEngineLeft, live.failed.err)
 	}
 	if fatal == nil {
 		err = e.flush(true) // Pebble's Close does not flush
