@@ -35,7 +35,7 @@ func steady(spec load.Spec, dir string, w io.Writer) (load.Measure, map[string]f
 			first = last
 		}
 		longest = max(longest, m.PauseMicros/1000)
-		fmt.Fprintf(w, "%s%8d%8.2f\n", row((time.Duration(n)*interval).Round(time.Second/10), last, 1), m.Errors, m.OthersCPU)
+		fmt.Fprintf(w, "%s %7d%8.2f\n", row((time.Duration(n)*interval).Round(time.Second/10), last, 1), m.Errors, m.OthersCPU)
 	}
 	m := load.Run(spec)
 	var ratio columns
