@@ -118,8 +118,8 @@ func (n *Node) Start() error {
 		// There are no other members, so become the leader quickly.
 		c.ElectionTimeout, c.HeartbeatTimeout = 50*time.Millisecond, 50*time.Millisecond
 	}
-	// A leader without answers waits as long as its followers do. raft refuses a HeartbeatTimeout below
-	// this one, and lookForLeader shortens it by a nanosecond.
+	// A leader that gets no answers waits as long as its followers do. The lease is a nanosecond shorter
+	// because lookForLeader shortens HeartbeatTimeout by that much, and raft refuses a longer lease.
 	c.LeaderLeaseTimeout = c.HeartbeatTimeout - time.Nanosecond
 	// SendCommit normally tells idle followers of a commit, so raft rarely has to. But with a longer
 	// timeout, SendAhead would no longer work after a pause, because it needs recent requests from raft.
