@@ -44,6 +44,10 @@ type tally struct {
 // patience is how long an operation may continue after the end of a run.
 const patience = 15 * time.Second
 
+// backoff is how long a caller waits after an error. Otherwise, the callers would take all CPU time
+// from a system that refuses operations.
+const backoff = 100 * time.Millisecond
+
 // Run executes Op with the given number of callers. It returns the result for the time between the
 // warm-up and the end of the run, or for the last interval if there are several.
 func Run(spec Spec) Measure {
@@ -105,7 +109,10 @@ func (c *Caller) loop(op func(context.Context, *Caller) error, p *pauses, until 
 				p.succeeded(now)
 			}
 		}
-		start = now
+		if start = now; err != nil {
+			time.Sleep(backoff)
+			start = time.Now()
+		}
 	}
 }
 

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log/slog"
 	"net"
+	"os"
 	"time"
 
 	"google.golang.org/grpc"
@@ -48,10 +50,11 @@ func (c *cluster) open(dir string) error {
 		listeners = append(listeners, l)
 		table = append(table, replkv.Member{ID: fmt.Sprint("m", i), Addr: l.Addr().String()})
 	}
+	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	for i, m := range table {
 		rounds := &readRounds{}
 		db, err := replkv.Open(replkv.Config{Dir: system.MemberDir(dir, i), ID: m.ID, Addr: m.Addr, Listener: listeners[i],
-			InitialCluster: table, InsecurePeers: true, HistoryAge: *history, CacheBytes: *cache,
+			InitialCluster: table, InsecurePeers: true, HistoryAge: *history, CacheBytes: *cache, Logger: log,
 			PeerDialOptions: []grpc.DialOption{rounds.option()}})
 		if err != nil {
 			return err
