@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
@@ -154,7 +155,7 @@ func BenchmarkScan(b *testing.B) {
 func BenchmarkSweep(b *testing.B) {
 	l := newLoader(b, Options{})
 	l.s.janitor.stop()
-	l.s.janitor.quit = make(chan struct{})
+	l.s.janitor.ctx = context.Background()
 	const versions = 10
 	rng := rand.New(rand.NewPCG(1, 1))
 	keys := (b.N + versions - 1) / versions

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -230,6 +231,11 @@ func (e *engine) flush(rows bool) error {
 		return fmt.Errorf("state: flush: %w", err)
 	}
 	return nil
+}
+
+// compact compacts the tables that overlap a range of keys.
+func (e *engine) compact(ctx context.Context, from, to []byte) error {
+	return asCorrupt(e.whileWell(func() error { return e.scheduler.Compact(ctx, from, to) }))
 }
 
 // checkpoint hard-links the engine's files into dir. It recovers from the panic that Pebble raises

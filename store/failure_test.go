@@ -110,7 +110,7 @@ func TestFailureDuringStall(t *testing.T) {
 	}
 	done := make(chan error, 2)
 	go func() { done <- s.Close() }()
-	<-s.janitor.quit // Close has begun
+	<-s.janitor.ctx.Done() // Close has begun
 	close(fail)
 	<-e.failed.ch
 	go func() {

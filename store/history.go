@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -24,8 +23,8 @@ type janitor struct {
 	s     *Store
 	wake  chan struct{} // capacity 1: there may be work to do
 	sweep chan chan<- error
-	quit  chan struct{}
-	once  sync.Once // closes quit
+	ctx   context.Context // canceled by stop, with kv.ErrClosed as the cause
+	quit  context.CancelCauseFunc
 	done  chan struct{}
 }
 
@@ -39,14 +38,15 @@ const sweepDelay = time.Second
 const rowDelay = 10 * time.Second
 
 func startJanitor(s *Store) *janitor {
-	j := &janitor{s: s, wake: make(chan struct{}, 1), sweep: make(chan chan<- error), quit: make(chan struct{}), done: make(chan struct{})}
+	j := &janitor{s: s, wake: make(chan struct{}, 1), sweep: make(chan chan<- error), done: make(chan struct{})}
+	j.ctx, j.quit = context.WithCancelCause(context.Background())
 	j.look() // an earlier removal may have been interrupted
 	go j.run()
 	return j
 }
 
 func (j *janitor) stop() {
-	j.once.Do(func() { close(j.quit) })
+	j.quit(kv.ErrClosed)
 	<-j.done
 }
 
@@ -64,7 +64,7 @@ func (j *janitor) run() {
 	scans := false                     // whether there were scans before rows last fired
 	for {
 		select {
-		case <-j.quit:
+		case <-j.ctx.Done():
 			return
 		case <-j.wake:
 			if rows == nil {
@@ -129,7 +129,7 @@ func (j *janitor) remove(all bool) error {
 		e.swept.Store(int64(compacted)) // the compaction does not cover any new segment
 		return nil
 	}
-	if err := x.settle(compacted, all, j.quit); err != nil {
+	if err := x.settle(j.ctx, compacted, all); err != nil {
 		return err
 	}
 	edge, err := x.dropSegments()
@@ -140,17 +140,17 @@ func (j *janitor) remove(all bool) error {
 		if from, err = x.dropDeleted(from, edge); err != nil {
 			return err
 		}
-		select {
-		case <-j.quit:
-			return kv.ErrClosed
-		default:
+		if err := context.Cause(j.ctx); err != nil {
+			return err
 		}
 	}
 	x.cleared = max(x.cleared, edge)
 	for s, next, ok := x.dirtiest(all); ok; s, next, ok = x.dirtiest(all) {
-		if err := x.clean(s, next, edge, j.quit); err != nil {
+		if err := x.clean(j.ctx, s, next, edge); err != nil {
 			return err
 		}
+		// Free the old copies before making more. The engine stops the store if an error is serious.
+		_ = e.compact(j.ctx, numberKey(spaceChange, s.first), numberKey(spaceChange, next))
 	}
 	e.swept.Store(int64(compacted))
 	return nil
@@ -159,7 +159,7 @@ func (j *janitor) remove(all bool) error {
 // settle settles the segments (see segment) up to a compacted revision. It ignores later
 // compactions, because watchers may still be reading the history that they cover. If end is true,
 // settle first ends the newest segment.
-func (x *index) settle(compacted uint64, end bool, quit <-chan struct{}) error {
+func (x *index) settle(ctx context.Context, compacted uint64, end bool) error {
 	// The lists are complete up to x.indexed. If the compaction is newer, write the rest first.
 	if end || compacted > x.indexed.Load() {
 		x.writing.Lock()
@@ -182,8 +182,8 @@ func (x *index) settle(compacted uint64, end bool, quit <-chan struct{}) error {
 			return err
 		}
 		select {
-		case <-quit:
-			return kv.ErrClosed
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		case <-time.After(3 * time.Since(began)): // sorting one list after another would starve the writers
 		}
 		err = x.change(func(b *pebble.Batch) error {
@@ -305,7 +305,7 @@ func (x *index) dirtiest(all bool) (s segment, next uint64, ok bool) {
 
 // clean removes the changes in a segment that are no longer needed. It rewrites the others, because
 // Pebble never shrinks a blob file and deletes one only when nothing refers to it any more.
-func (x *index) clean(s segment, next, edge uint64, quit <-chan struct{}) (err error) {
+func (x *index) clean(ctx context.Context, s segment, next, edge uint64) (err error) {
 	lower, upper := numberKey(spaceChange, s.first), numberKey(spaceChange, next)
 	shared := map[uint64]bool{} // revisions that have several changes
 	last := uint64(0)
@@ -351,12 +351,7 @@ func (x *index) clean(s segment, next, edge uint64, quit <-chan struct{}) (err e
 		if int(b.Count()) < x.sizes.step && b.Len() < maxApplyBytes {
 			continue
 		}
-		select {
-		case <-quit:
-			return kv.ErrClosed
-		default:
-		}
-		err = errors.Join(b.Commit(pebble.NoSync), b.Close())
+		err = errors.Join(b.Commit(pebble.NoSync), b.Close(), context.Cause(ctx))
 		b = x.db.NewBatch()
 		if err != nil {
 			return err
@@ -432,7 +427,7 @@ func (s *Store) Reclaim(ctx context.Context, part int) error {
 	if err := e.flush(true); err != nil { // Pebble learns what has been removed only during a flush
 		return err
 	}
-	return asCorrupt(e.whileWell(func() error { return e.scheduler.Compact(ctx, []byte{0}, []byte{0xff}) }))
+	return e.compact(ctx, []byte{0}, numberKey(spaceChange, uint64(e.swept.Load())+1)) // later changes are all needed
 }
 
 func (x *index) worthReclaiming(part int) bool {

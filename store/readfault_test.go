@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -71,7 +72,7 @@ func TestApplyReadFails(t *testing.T) {
 					t.Fatal(err)
 				}
 				s.janitor.stop()
-				s.janitor.quit = make(chan struct{})
+				s.janitor.ctx = context.Background()
 				var n atomic.Int64
 				fs.SetFault(func(o faultfs.Op) error {
 					if (o.Is(faultfs.Read, ".sst") || o.Is(faultfs.Read, ".blob")) && n.Add(1) == k {

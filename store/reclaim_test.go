@@ -5,11 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
 // noise returns incompressible bytes that depend only on the seed.
@@ -158,4 +162,78 @@ func TestReclaimSkipsSmallGarbage(t *testing.T) {
 	if err := l.s.Reclaim(t.Context(), 1); !errors.Is(err, kv.ErrClosed) {
 		t.Errorf("Reclaim after Close: %v", err)
 	}
+}
+
+// TestReclaimNeedsLittleSpace checks that Reclaim does not need free space in proportion to the
+// state. It runs when the disk is nearly full, and a flush that finds no space stops the member.
+func TestReclaimNeedsLittleSpace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 350 MB")
+	}
+	for name, c := range map[string]struct {
+		changes, size int
+		key           func(change int) int
+		compacted     int // percentage of the changes
+	}{
+		"old history":       {200_000, 1000, func(i int) int { return i % 1000 }, 20},
+		"scattered garbage": {15_000, 10_000, func(i int) int { return i * min(1, i%10) }, 100},
+	} {
+		t.Run(name, func(t *testing.T) {
+			mem := vfs.NewMem()
+			fs := faultfs.New(mem)
+			l := newLeaseLogOn(t, fs)
+			l.s.eng.Load().index.sizes.segmentBytes = 4 << 20
+			for i := 0; i < c.changes; {
+				var ops []*command.Op
+				for n := 0; n < 100_000; n, i = n+c.size, i+1 {
+					// Pebble keeps keys in its tables, where compactions rewrite them.
+					ops = append(ops, &command.Op{Kind: command.Set, Key: noise(uint64(c.key(i)), 900), Value: noise(uint64(i), c.size-900)})
+				}
+				l.do(1, ops...)
+			}
+			if _, err := l.s.Flush(); err != nil {
+				t.Fatal(err)
+			}
+			before := used(mem)
+			var mu sync.Mutex
+			peak := before
+			fs.SetFault(func(o faultfs.Op) error {
+				if o.Is(faultfs.Sync, "MANIFEST") { // the new files are complete, and the old ones still exist
+					mu.Lock()
+					defer mu.Unlock()
+					peak = max(peak, used(mem))
+				}
+				return nil
+			})
+			rev := l.s.State().Revision * kv.Revision(c.compacted) / 100
+			l.want(command.OK, 1, &command.Op{Kind: command.Compact, Revision: uint64(rev)})
+			if err := l.s.Reclaim(t.Context(), 64); err != nil {
+				t.Fatal(err)
+			}
+			after := liveSize(t, l.s)
+			mu.Lock()
+			defer mu.Unlock()
+			t.Logf("%d MiB before, %d at the peak, %d after", before>>20, peak>>20, after>>20)
+			if peak > before+before/3 {
+				t.Error("Reclaim needed too much space")
+			}
+			if after > before-before/20 {
+				t.Error("Reclaim freed too little space")
+			}
+		})
+	}
+}
+
+// used returns the size of the files of the state.
+func used(fs vfs.FS) (bytes int64) {
+	dirs, _ := fs.List("state")
+	for _, dir := range dirs {
+		names, _ := fs.List(fs.PathJoin("state", dir))
+		for _, name := range names {
+			if info, err := fs.Stat(fs.PathJoin("state", dir, name)); err == nil {
+				bytes += info.Size()
+			}
+		}
+	}
+	return bytes
 }

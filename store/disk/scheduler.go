@@ -1,7 +1,9 @@
 package disk
 
 import (
+	"bytes"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -94,14 +96,51 @@ func (s *Scheduler) closeReleased() {
 	}
 }
 
-// Compact compacts a range of keys. If ctx is done first, the compaction continues in the background.
+// Compact compacts a range of keys. If ctx is done first, the current step continues in the background.
+//
+// It works in steps, because a compaction keeps its input until its output is complete. A single
+// compaction would need as much free space as the range takes up.
 func (s *Scheduler) Compact(ctx context.Context, from, to []byte) error {
-	select {
-	case err := <-s.begin(from, to):
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
+	ends, err := s.steps(from, to)
+	for _, end := range ends {
+		select {
+		case err = <-s.begin(from, end):
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+		if err != nil {
+			break
+		}
+		from = end
 	}
+	return err
+}
+
+// stepBytes is the approximate size of the tables in one step of Compact.
+const stepBytes = 16 << 20
+
+// steps divides a range of keys into steps, and returns where each of them ends.
+func (s *Scheduler) steps(from, to []byte) (ends [][]byte, err error) {
+	s.mu.Lock()
+	db := s.db
+	s.mu.Unlock()
+	if db == nil {
+		return nil, ErrClosing
+	}
+	levels, err := db.SSTables(pebble.WithKeyRangeFilter(from, to))
+	if err != nil {
+		return nil, err
+	}
+	tables := slices.Concat(levels...)
+	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int { return bytes.Compare(a.Smallest.UserKey, b.Smallest.UserKey) })
+	size := uint64(0)
+	for _, t := range tables {
+		if first := t.Smallest.UserKey; size >= stepBytes && bytes.Compare(from, first) < 0 && bytes.Compare(first, to) < 0 {
+			ends, from, size = append(ends, first), first, 0
+		}
+		size += t.Size
+	}
+	return append(ends, to), nil
 }
 
 // Move moves new tables out of level 0, if want accepts their first key. It does not block.
