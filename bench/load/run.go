@@ -109,10 +109,11 @@ func (c *Caller) loop(op func(context.Context, *Caller) error, p *pauses, until 
 				p.succeeded(now)
 			}
 		}
-		if start = now; err != nil {
+		if err != nil {
 			time.Sleep(backoff)
-			start = time.Now()
+			now = time.Now()
 		}
+		start = now
 	}
 }
 
