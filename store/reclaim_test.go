@@ -165,7 +165,7 @@ func TestReclaimSkipsSmallGarbage(t *testing.T) {
 }
 
 // TestReclaimNeedsLittleSpace checks that Reclaim does not need free space in proportion to the
-// state. It runs when the disk is nearly full, and a flush that finds no space stops the member.
+// state. Members call Reclaim when the disk is nearly full, and they stop if a flush finds no space.
 func TestReclaimNeedsLittleSpace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes 350 MB")
@@ -176,7 +176,7 @@ func TestReclaimNeedsLittleSpace(t *testing.T) {
 		compacted     int // percentage of the changes
 	}{
 		"old history":       {200_000, 1000, func(i int) int { return i % 1000 }, 20},
-		"scattered garbage": {15_000, 10_000, func(i int) int { return i * min(1, i%10) }, 100},
+		"scattered garbage": {15_000, 10_000, func(i int) int { return i * min(1, i%10) }, 100}, // every tenth change goes to key 0
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem := vfs.NewMem()
@@ -186,7 +186,7 @@ func TestReclaimNeedsLittleSpace(t *testing.T) {
 			for i := 0; i < c.changes; {
 				var ops []*command.Op
 				for n := 0; n < 100_000; n, i = n+c.size, i+1 {
-					// Pebble keeps keys in its tables, where compactions rewrite them.
+					// The keys are long, because compactions rewrite keys but not values in blob files.
 					ops = append(ops, &command.Op{Kind: command.Set, Key: noise(uint64(c.key(i)), 900), Value: noise(uint64(i), c.size-900)})
 				}
 				l.do(1, ops...)
