@@ -276,6 +276,7 @@ func TestShutdownWithEntriesInFlight(t *testing.T) {
 			if _, _, err := node.Commit(t.Context(), epoch); err != nil {
 				t.Fatal(err)
 			}
+			synctest.Wait() // raft may still be applying an entry, which reads slow
 			node.cfg.FSM.(*counter).slow = time.Second
 			for range entriesInFlight {
 				go node.Submit(t.Context(), epoch)
@@ -294,6 +295,7 @@ func TestCanceledSubmit(t *testing.T) {
 		if _, _, err := node.Commit(t.Context(), epoch); err != nil {
 			t.Fatal(err)
 		}
+		synctest.Wait() // raft may still be applying an entry, which reads slow
 		node.cfg.FSM.(*counter).slow = time.Second
 		ctx, cancel := context.WithCancelCause(t.Context())
 		time.AfterFunc(time.Second/2, func() { cancel(notDone(kv.ErrOverloaded)) })
