@@ -236,7 +236,7 @@ func TestSnapshotClearsAcknowledgements(t *testing.T) {
 		consume(t, start(t, n, "b"), func(rpc raft.RPC) {
 			if _, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
 				echo(rpc)
-				p.f.logs = nil // as raft v1.8.0 does
+				p.f.logs = nil // as raft v1.7.3 does
 				return
 			}
 			p.f.answer(rpc)

@@ -31,7 +31,7 @@ func (l *watchedLog) rebase(st store.State) {
 	l.base.Store(&raft.Log{Index: st.Index, Term: st.Term, Type: raft.LogNoop})
 }
 
-// GetLog returns base if the log does not contain that entry. raft v1.8.0 empties the log when it
+// GetLog returns base if the log does not contain that entry. raft v1.7.3 empties the log when it
 // installs a snapshot, and then knows the snapshot's last entry only until another entry arrives.
 // If that entry was sent ahead of the leader's regular append, raft would refuse the append,
 // because it continues from the snapshot. The leader would then go back through its log one entry

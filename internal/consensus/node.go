@@ -197,7 +197,7 @@ func (n *Node) Shutdown() error {
 	return n.Raft().Shutdown().Error()
 }
 
-// endWithRaft makes the future return raft.ErrRaftShutdown once raft has shut down. raft v1.8.0 never
+// endWithRaft makes the future return raft.ErrRaftShutdown once raft has shut down. raft v1.7.3 never
 // completes some futures that are pending at that time, because it does not set their ShutdownCh.
 func (n *Node) endWithRaft(future raft.Future) {
 	if v := reflect.Indirect(reflect.ValueOf(future)); v.Kind() == reflect.Struct {

@@ -42,9 +42,9 @@
 // The durability of acknowledged writes depends on bolt, whose two meta pages make each commit
 // atomic, and on a disk that honors fsync. replkv's own crash tests use raftlog.
 //
-// This package needs raft-boltdb/v2 v2.3.0, because v2.3.1 does not build with hashicorp/raft
-// v1.8.0. No other package in replkv imports this one, so an application that has v2.3.1 in its
-// module graph still builds as long as it does not import this package itself. raft-boltdb imports
+// This package requires raft-boltdb/v2 v2.3.0, because v2.3.1 would keep an application from raising
+// go-metrics, and with it raft, memberlist and serf. No other package in replkv imports this one, so
+// only applications that import it are affected by raft-boltdb's version. raft-boltdb imports
 // the old boltdb/bolt, which supports only the architectures 386, amd64, arm, arm64, ppc64(le) and
 // s390x. raft-boltdb also reports metrics to the global sink of armon/go-metrics, which discards
 // them unless the application sets one.
