@@ -2,7 +2,6 @@ package disk
 
 import (
 	"errors"
-	"io"
 	"os"
 	"slices"
 	"sync"
@@ -52,10 +51,6 @@ func (f osFS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File
 
 func (f osFS) List(dir string) ([]string, error) {
 	return whenFree(func() ([]string, error) { return f.FS.List(dir) })
-}
-
-func (f osFS) Lock(name string) (io.Closer, error) {
-	return whenFree(func() (io.Closer, error) { return f.FS.Lock(name) })
 }
 
 // Unwrap returns the wrapped file system.
@@ -126,12 +121,4 @@ func (r *reserve) fill() {
 		}
 		r.files = append(r.files, f)
 	}
-}
-
-// spareLock is the lock on an open store's directory. Closing it also releases the store's reserve.
-type spareLock struct{ io.Closer }
-
-func (l spareLock) Close() error {
-	spares.grow(-spareFiles)
-	return l.Closer.Close()
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	iofs "io/fs"
-	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -110,25 +109,4 @@ func ReadFile(fs FS, name string, limit int64) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %s is longer than %d bytes", kv.ErrCorrupt, name, limit)
 	}
 	return b, nil
-}
-
-// Lock locks a store's directory, or returns kv.ErrDirLocked if it is already locked. On
-// the operating system's file system, it also reserves file descriptors, which are released when
-// the lock is closed.
-func Lock(fs FS, dir string) (io.Closer, error) {
-	l, err := fs.Lock(fs.PathJoin(dir, "LOCK"))
-	if err == nil && fs == Default {
-		spares.grow(spareFiles)
-		l = spareLock{l}
-	}
-	if err == nil {
-		return l, nil
-	}
-	if errors.Is(err, iofs.ErrPermission) || errors.Is(err, iofs.ErrNotExist) {
-		return nil, err
-	}
-	if errno, ok := errors.AsType[syscall.Errno](err); ok && errno != syscall.EAGAIN && errno != syscall.EACCES {
-		return nil, err // some other error, such as an I/O error; no other process holds the lock
-	}
-	return nil, fmt.Errorf("%w: %s: %w", kv.ErrDirLocked, dir, err)
 }
