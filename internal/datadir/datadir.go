@@ -86,6 +86,7 @@ type Dir struct {
 // kv.ErrInvalidConfig, kv.ErrDirLocked, kv.ErrWrongCluster, kv.ErrRemoved, kv.ErrStaleIdentity,
 // kv.ErrFormatTooNew or kv.ErrCorrupt.
 func Open(cfg Config) (*Dir, error) {
+	cfg.Dir = disk.Resolve(cfg.FS, cfg.Dir)
 	d := &Dir{cfg: &cfg}
 	if err := d.open(); err != nil {
 		d.Close() // only the first error matters

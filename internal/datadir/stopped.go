@@ -46,6 +46,7 @@ type stopped struct {
 }
 
 func (c *Config) openStopped(dir string) (*stopped, error) {
+	dir = disk.Resolve(c.FS, dir)
 	b, err := disk.ReadFile(c.FS, c.FS.PathJoin(dir, identityName), maxIdentityBytes)
 	if err != nil {
 		return nil, err // return before locking, because that creates a file even if the directory contains no member

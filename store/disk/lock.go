@@ -31,8 +31,9 @@ func Lock(fs FS, dir string) (io.Closer, error) {
 	return nil, fmt.Errorf("%w: %s: %w", kv.ErrDirLocked, dir, err)
 }
 
-func (f osFS) Lock(name string) (io.Closer, error) {
-	return whenFree(func() (io.Closer, error) { return f.FS.Lock(name) })
+// Lock returns an error that matches syscall.EAGAIN if the file is already locked.
+func (osFS) Lock(name string) (io.Closer, error) {
+	return whenFree(func() (io.Closer, error) { return lockFile(name) })
 }
 
 // spareLock is the lock on an open store's directory. Closing it also releases the store's reserve.
