@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
@@ -138,7 +139,10 @@ func (db *DB) openTransport() (err error) {
 		Resolve:   func(id string) (string, bool) { return db.group.Resolve(id) }, // looked up lazily, because db.group is created after the transport
 		CheckPeer: func(id transport.Identity) error { return db.group.CheckPeer(id) },
 		CheckVote: func(last uint64) error { return db.group.CheckVote(last) },
-		Dial:      db.cfg.Dial, DialOptions: db.cfg.PeerDialOptions,
+		CastVote: func(ctx context.Context, candidate string, req *raft.RequestVoteRequest) bool {
+			return db.node.CastVote(ctx, candidate, req)
+		},
+		Dial: db.cfg.Dial, DialOptions: db.cfg.PeerDialOptions,
 		TLS: db.cfg.PeerTLS, CAs: db.cfg.PeerCAs, PeerID: db.cfg.PeerID, Insecure: db.cfg.InsecurePeers || db.cfg.Addr == "",
 		Handler: &db.peers, Unapplied: db.unapplied, Pace: db.state.Pace, Logger: db.log,
 		Term: func() (uint64, bool) { return db.node.Term() }, Voter: func() string { return db.node.Voter() },

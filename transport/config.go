@@ -9,6 +9,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv/kv"
@@ -74,6 +75,11 @@ type Config struct {
 	// start an election (TimeoutNow). If it returns an error, the request is not passed to raft. By
 	// default, raft receives all requests. CheckVote must not block.
 	CheckVote func(lastLogIndex uint64) error
+	// CastVote is called after raft has granted a vote, with the candidate's verified ID. If it returns
+	// false, the vote is refused. raft tells candidates apart only by their addresses, so set CastVote
+	// if a member can start at another member's former address. It may block until ctx is done. It
+	// may be nil.
+	CastVote func(ctx context.Context, candidate string, req *raft.RequestVoteRequest) bool
 	// Voter returns the ID of any voter in this member's newest configuration. It must not block. If
 	// it is nil, this member does not vote for a candidate until it knows that the candidate is a
 	// voter.

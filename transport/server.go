@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,9 +37,16 @@ func (s raftServer) AppendEntries(ctx context.Context, m *pb.AppendEntriesReques
 }
 
 func (s raftServer) RequestVote(ctx context.Context, m *pb.RequestVoteRequest) (*pb.RequestVoteResponse, error) {
-	resp, err := serve[*raft.RequestVoteResponse](ctx, s.t, m, m.GetTerm(), m.GetLastLogIndex(), s.t.validVote)
+	var candidate string
+	resp, err := serve[*raft.RequestVoteResponse](ctx, s.t, m, m.GetTerm(), m.GetLastLogIndex(), func(id Identity, m *pb.RequestVoteRequest) (*raft.RequestVoteRequest, error) {
+		candidate = cmp.Or(id.From, string(m.GetRpcHeader().GetId())) // a plain Jille node has no identity
+		return s.t.validVote(id, m)
+	})
 	if err != nil {
 		return nil, err
+	}
+	if resp.Granted && s.t.cfg.CastVote != nil {
+		resp.Granted = s.t.cfg.CastVote(ctx, candidate, decodeVoteRequest(m))
 	}
 	return encodeVoteResponse(resp), nil
 }

@@ -83,7 +83,8 @@ func (t *Transport) credible(term, index uint64) error {
 //
 // raft refuses candidates that are not voters in this member's configuration, but that
 // configuration may lack the latest change. If that change made the candidate a voter, and no other
-// member's log is as long, nobody could be elected without asVoter.
+// member's log is as long, nobody could be elected without asVoter. Config.CastVote receives the
+// real ID.
 func (t *Transport) asVoter(h *raft.RPCHeader) {
 	if t.cfg.Voter != nil {
 		h.ID = []byte(t.cfg.Voter())

@@ -63,8 +63,7 @@ func (w *leaderWatch) run() {
 		case <-w.observed:
 		case <-tick.C:
 		}
-		_, id := w.node.Raft().LeaderWithID()
-		t := w.node.Raft().CurrentTerm()
+		id, t := leaderAndTerm(w.node.Raft())
 		if id != leader || t != term {
 			w.changed(string(leader), string(id), term, t)
 			term, leader = t, id
@@ -74,6 +73,16 @@ func (w *leaderWatch) run() {
 		if t != epoch && w.node.Raft().State() == raft.Leader {
 			epoch = t
 			w.proposeEpoch(t)
+		}
+	}
+}
+
+// leaderAndTerm returns the current term and the leader of that same term, if it is known.
+func leaderAndTerm(r *raft.Raft) (raft.ServerID, uint64) {
+	for {
+		term := r.CurrentTerm()
+		if _, id := r.LeaderWithID(); r.CurrentTerm() == term {
+			return id, term
 		}
 	}
 }

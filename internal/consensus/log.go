@@ -50,6 +50,16 @@ func (l *watchedLog) GetLog(index uint64, entry *raft.Log) error {
 	return err
 }
 
+// last returns the newest entry of the log, or base if that is newer.
+func (l *watchedLog) last() (raft.Log, error) {
+	entry := *l.base.Load()
+	index, err := l.LastIndex()
+	if err == nil && index > entry.Index {
+		err = l.GetLog(index, &entry)
+	}
+	return entry, err
+}
+
 func (l *watchedLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
 func (l *watchedLog) StoreLogs(entries []*raft.Log) error {

@@ -92,6 +92,7 @@ type Node struct {
 	reads              *reads
 	leader             *leaderWatch
 	log                *watchedLog
+	ballot             *ballot
 	applied, revisions waitList
 	down               chan struct{} // closed once raft has shut down
 }
@@ -103,6 +104,7 @@ func New(cfg Config) *Node {
 	n.entries = newEntryQueue(n)
 	n.reads = newReads(n)
 	n.log = &watchedLog{Guard: cfg.Log, node: n}
+	n.ballot = &ballot{log: n.log}
 	n.Rebase(cfg.State())
 	n.Applied(cfg.State())
 	return n
@@ -134,6 +136,9 @@ func (n *Node) Start() error {
 	c.NoLegacyTelemetry = true
 	c.Logger = raftLogger{log: n.cfg.Logger}
 	return n.cfg.Log.Start(func() error {
+		if err := n.ballot.load(); err != nil {
+			return err
+		}
 		if err := n.replay(); err != nil {
 			return err
 		}

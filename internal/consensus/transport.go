@@ -137,6 +137,9 @@ func (t *watchedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, 
 	if err := t.node.cfg.MayVote(); err != nil {
 		return err
 	}
+	if !t.node.ballot.reserve(req.Term, t.node.cfg.ID) {
+		return errVoted
+	}
 	err := t.Peers.RequestVote(id, to, req, resp)
 	t.note(id, err)
 	return err

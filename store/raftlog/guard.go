@@ -99,8 +99,8 @@ var (
 //
 // Before Start, the Guard returns errors unchanged. After that, the first error is fatal: the Guard
 // passes it to OnFatal and ends the calling goroutine with runtime.Goexit. Every later call also
-// ends its goroutine. For this reason, only raft's own goroutines may call the LogStore and
-// StableStore methods. All other methods can be called on any goroutine.
+// ends its goroutine. For this reason, only goroutines that may end, such as raft's own, may call
+// the LogStore and StableStore methods. All other methods can be called on any goroutine.
 //
 // raft's goroutines run their deferred functions, so a leader steps down, futures fail, and
 // Shutdown().Error() returns. If raft is called after that, the resulting future may never
@@ -120,6 +120,8 @@ type Guard struct {
 	sizer  sizer   // nil if the store does not count bytes
 	keeper *keeper // writes the floor; nil if there is none
 	pins   pins
+	// tornVote is set while the stored candidate may belong to an older vote than the stored term.
+	tornVote atomic.Bool
 
 	closeOnce sync.Once
 	closeErr  error

@@ -13,6 +13,9 @@ const (
 	keyLastVoteCand = "LastVoteCand"
 )
 
+// noCandidate stands for the candidate of a torn vote. No address contains a zero byte.
+const noCandidate = "\x00"
+
 // CheckFloor compares the store with GuardOptions.Floor. It describes what is missing, or returns
 // "" if nothing is. Call it once, before Start and before anything changes the log.
 //
@@ -20,6 +23,9 @@ const (
 // remembers. The caller must then call RaiseStable, and must not allow the member to vote until
 // Whole has returned. Until then, the floor changes only when there is a new term or a leader
 // removes conflicting entries.
+//
+// CheckFloor also detects a crash between the two writes of a vote, which leaves the new term with
+// the previous candidate. Until the next vote, Get then returns a candidate that no member matches.
 func (g *Guard) CheckFloor() (problem string, err error) {
 	if g.keeper == nil {
 		return "", nil
@@ -31,6 +37,7 @@ func (g *Guard) CheckFloor() (problem string, err error) {
 	}
 	h.Applied = g.keeper.applied()
 	problem = s.Check(h)
+	g.tornVote.Store(h.VoteTerm > s.VoteTerm && cutCandidate(h.Candidate) == s.Candidate)
 	k := g.keeper
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -59,7 +66,7 @@ func (g *Guard) held(floorIndex uint64) (h Held, end raft.Log, err error) {
 	if h.VoteTerm, err = g.stable(keyLastVoteTerm); err != nil {
 		return h, end, err
 	}
-	candidate, err := g.Get([]byte(keyLastVoteCand))
+	candidate, err := g.get([]byte(keyLastVoteCand))
 	if err != nil && !isKeyNotFound(err) {
 		return h, end, err
 	}
@@ -159,6 +166,7 @@ func (g *Guard) keepVote(key, value []byte) error {
 	if g.keeper == nil || string(key) != keyLastVoteCand {
 		return nil
 	}
+	g.tornVote.Store(false)
 	term, err := g.stable(keyLastVoteTerm)
 	if err != nil {
 		return err

@@ -90,6 +90,14 @@ func (g *Guard) Set(key, value []byte) error {
 
 // Get implements raft.StableStore.
 func (g *Guard) Get(key []byte) (value []byte, err error) {
+	value, err = g.get(key)
+	if err == nil && string(key) == keyLastVoteCand && g.tornVote.Load() {
+		return []byte(noCandidate), nil
+	}
+	return value, err
+}
+
+func (g *Guard) get(key []byte) (value []byte, err error) {
 	err = g.read("Get", func() error {
 		value, err = g.store.Get(key)
 		return err

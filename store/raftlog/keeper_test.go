@@ -417,3 +417,27 @@ func TestGuardedRaftFloor(t *testing.T) {
 		time.Sleep(time.Minute)
 	})
 }
+
+// TestTornVote crashes between the two writes of a vote. The previous candidate must not appear to
+// have the vote of the new term, and the member has lost nothing.
+func TestTornVote(t *testing.T) {
+	var applied atomic.Uint64
+	mem, store := disk.NewMem(), raft.NewInmemStore()
+	term, candidate := []byte("LastVoteTerm"), []byte("LastVoteCand")
+	g := keeping(t, store, mem, &applied)
+	must(t, g.SetUint64(term, 2), g.Set(candidate, []byte("a:1")), g.SetUint64(term, 3))
+	for range 2 {
+		mem = disk.CrashHard(mem)
+		g = keeping(t, store, mem, &applied)
+		if problem, err := g.CheckFloor(); problem != "" || err != nil {
+			t.Fatal(problem, err)
+		}
+		if got, err := g.Get(candidate); err != nil || string(got) == "a:1" || len(got) == 0 {
+			t.Errorf("the vote of term 3 is for %q, %v; want a candidate that does not exist", got, err)
+		}
+	}
+	must(t, g.SetUint64(term, 4), g.Set(candidate, []byte("a:1")))
+	if got, err := g.Get(candidate); err != nil || string(got) != "a:1" {
+		t.Errorf("the vote of term 4 is for %q, %v", got, err)
+	}
+}
