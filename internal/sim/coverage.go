@@ -51,6 +51,8 @@ const (
 	countKept      = "leases kept alive"
 
 	countLeaseCalls    = "successful lease calls"
+	countSwapped       = "addresses swapped"
+	countCrashInVote   = "crashes between writes to the stable store"
 	countSnapshotAgain = "whole snapshots sent twice"
 )
 
@@ -60,6 +62,7 @@ var sometimes = []string{
 	countElections, countSnapshots, countSent, countInstalled, countLost, countTorn, countUnknown, countUnknownIf, countUnknownOn,
 	countConflicts, countFlips, countRefused, countHarmless, countFailed, countReplaced, countJoined, countRemoved, countPromoted, countCompacted,
 	countLocks, countSessions, countExpired, countKept, countForced, countAgain, countSnapshotAgain, countDone, countDemoted, countStalls,
+	countSwapped, countCrashInVote,
 }
 
 // often lists events that must have happened after only a few seeds.

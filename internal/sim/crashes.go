@@ -33,6 +33,7 @@ func (n *nemesis) crashNow(i int) {
 // left after the crash, but a stalled disk would make Close leak goroutines.
 func (n *nemesis) crashTo(i int, left func(*disk.Mem) *disk.Mem) {
 	v := n.members[i]
+	v.life.over.Store(true)
 	n.c.CrashTo(i, func(fs *disk.Mem) *disk.Mem {
 		fs = left(fs)
 		v.disk.SetFault(nil)
@@ -95,10 +96,7 @@ func tear(rng *rand.Rand, written, synced []byte) []byte {
 
 // crashAll simulates a power failure of all members.
 func (n *nemesis) crashAll() string {
-	for _, i := range n.c.Up() {
-		if i == n.damaged || n.c.DB(i).Err() != nil {
-			continue // a damaged member must not lose more data, and a member that has stopped must be examined first
-		}
+	for _, i := range n.healthy() {
 		n.crashNow(i)
 		n.later(3*time.Second, "restarts "+n.c.Members[i].ID, func() { n.open(i) })
 	}
@@ -111,26 +109,37 @@ func (n *nemesis) crashAt() string {
 	if !ok || !n.spare() {
 		return ""
 	}
+	crash, restart := n.prepareCrash(i)
+	fs := n.members[i].disk
+	fs.CrashAfter(fs.Ops()+n.rng.IntN(40), crash)
+	n.later(6*time.Second, "restarts "+n.c.Members[i].ID, restart)
+	return fmt.Sprintf("%s, within 40 operations", n.name(i))
+}
+
+// prepareCrash returns a power failure of member i for its disk's CrashAfter, and a function that
+// restarts the member if the power has failed.
+func (n *nemesis) prepareCrash(i int) (crash, restart func()) {
 	m, v := n.c.Members[i], n.members[i]
-	ops := v.disk.Ops() + n.rng.IntN(40)
 	seed := n.rng.Uint64()
 	var left atomic.Pointer[disk.Mem]
-	fs := m.FS
-	v.disk.CrashAfter(ops-v.disk.Ops(), func() {
-		n.c.Net.Kill(m.Host()) // must come first, so that nothing that this member does later is visible
+	fs, faulty, life, host := m.FS, v.disk, v.life, m.Host()
+	crash = func() {
+		if life.over.Swap(true) {
+			return
+		}
+		n.c.Net.Kill(host) // must come first, so that nothing that this member does later is visible
 		left.Store(n.after(fs, seed))
-	})
-	n.later(6*time.Second, "restarts "+m.ID, func() {
-		v.disk.CrashAfter(0, nil) // in case the crash has not happened yet
-		if m.Down || m.FS != fs {
+	}
+	return crash, func() {
+		faulty.CrashAfter(0, nil) // in case the crash has not happened yet
+		if m.Down || v.life != life {
 			return // the member went down for a different reason
 		}
 		if after := left.Load(); after != nil {
 			n.crashTo(i, func(*disk.Mem) *disk.Mem { return after })
 		}
 		n.open(i)
-	})
-	return fmt.Sprintf("%s, within 40 operations", n.name(i))
+	}
 }
 
 // restart shuts a member down and starts it again.

@@ -105,10 +105,13 @@ func (n *nemesis) narrow() string {
 		return ""
 	}
 	rate := 2000 + n.rng.IntN(50_000)
+	host := n.c.Members[i].Host() // another member may be there when the fault ends
 	set := func(rate int) {
-		for _, j := range n.others(i) {
-			n.c.Net.Rate(n.c.Members[i].Host(), n.c.Members[j].Host(), rate)
-			n.c.Net.Rate(n.c.Members[j].Host(), n.c.Members[i].Host(), rate)
+		for _, other := range n.c.Members {
+			if other.Host() != host {
+				n.c.Net.Rate(host, other.Host(), rate)
+				n.c.Net.Rate(other.Host(), host, rate)
+			}
 		}
 	}
 	set(rate)

@@ -30,6 +30,8 @@ type nemesis struct {
 	stranded bool        // whether Pebble may have leaked goroutines after a disk failure
 	changes  chan func() // functions to run once a membership change has finished
 	changing bool
+	winners  chan int    // receives each member that wins an election
+	onWinner func(i int) // called for the next winner; may be nil
 
 	duplicates *duplicates
 }
@@ -37,6 +39,7 @@ type nemesis struct {
 // victim is what the nemesis knows about a member.
 type victim struct {
 	disk    *faultfs.FS  // the disk since the member was last started
+	life    *life        // its latest start
 	step    atomic.Int64 // offset of its clock in nanoseconds
 	failing error        // the error that its disk returns; nil if the disk works
 	slow    int          // number of faults that slow down or stall its disk, which would make Close time out
@@ -64,6 +67,9 @@ var harms = []harm{
 	{"crash", 4, (*nemesis).crash},
 	{"crash all", 1, (*nemesis).crashAll},
 	{"crash at an operation", 2, (*nemesis).crashAt},
+	{"crash in a vote", 2, (*nemesis).crashInVote},
+	{"swap", 1, (*nemesis).swap},
+	{"swap with the successor", 1, (*nemesis).swapWithSuccessor},
 	{"restart", 1, (*nemesis).restart},
 	{"partition", 2, (*nemesis).partition},
 	{"cut off", 2, (*nemesis).cutOff},
@@ -87,18 +93,27 @@ var harms = []harm{
 }
 
 func newNemesis(r *run) *nemesis {
-	return &nemesis{r: r, c: r.c, rng: r.cfg.random(streamNemesis), damaged: -1, lags: -1, changes: make(chan func(), 1), duplicates: newDuplicates(r)}
+	return &nemesis{r: r, c: r.c, rng: r.cfg.random(streamNemesis), damaged: -1, lags: -1, changes: make(chan func(), 1), winners: make(chan int),
+		duplicates: newDuplicates(r)}
 }
 
-// edges gives a member a clock and a disk that the nemesis can control.
-func (n *nemesis) edges(i int, e *hook.Edges) {
+// member returns what the nemesis knows about member i, which may be new.
+func (n *nemesis) member(i int) *victim {
 	for len(n.members) <= i {
 		n.members = append(n.members, &victim{})
 	}
-	v := n.members[i]
+	return n.members[i]
+}
+
+// smallPieces is false for member 0, which uses the same segment sizes as in production.
+func smallPieces(i int) bool { return i > 0 }
+
+// edges gives a member a clock and a disk that the nemesis can control.
+func (n *nemesis) edges(i int, e *hook.Edges) {
+	v := n.member(i)
 	v.disk, v.failing = faultfs.New(e.FS), nil
 	e.FS = v.disk
-	e.SmallPieces = i > 0 // member 0 uses the same segment sizes as in production
+	e.SmallPieces = smallPieces(i)
 	if e.TrailingLogs = n.r.plan.entries; v.eager {
 		v.eager, e.TrailingLogs = false, 0 // so that the member truncates its log even if the leader does not
 	}
@@ -164,6 +179,12 @@ func (n *nemesis) wait(ctx context.Context, next time.Time) bool {
 	case f := <-n.changes:
 		f()
 		return true
+	case i := <-n.winners:
+		if f := n.onWinner; f != nil {
+			n.onWinner = nil
+			f(i)
+		}
+		return true
 	case <-timer.C:
 	}
 	if first < 0 {
@@ -205,9 +226,15 @@ func (n *nemesis) later(most time.Duration, what string, do func()) {
 	n.pending = append(n.pending, undo{time.Now().Add(d), what, do})
 }
 
+// healthy returns the members that may be harmed. A damaged member must not lose more data, and a
+// member that has stopped must be examined first.
+func (n *nemesis) healthy() []int {
+	return slices.DeleteFunc(n.c.Up(), func(i int) bool { return i == n.damaged || n.c.DB(i).Err() != nil })
+}
+
 // victim returns a member that is up, preferably the leader.
 func (n *nemesis) victim() (int, bool) {
-	up := slices.DeleteFunc(n.c.Up(), func(i int) bool { return i == n.damaged || n.c.DB(i).Err() != nil })
+	up := n.healthy()
 	if len(up) == 0 {
 		return 0, false
 	}
@@ -310,6 +337,7 @@ func (n *nemesis) start(i int) error {
 // heal ends all faults and waits until the cluster is healthy.
 func (n *nemesis) heal() error {
 	n.c.Net.Heal()
+	n.onWinner = nil
 	const patience = 10 * time.Minute
 	for began := time.Now(); len(n.pending) > 0 || n.changing; { // ending one fault may schedule the end of another
 		if time.Since(began) > patience {

@@ -21,7 +21,7 @@ func (p *profile) has(name string) bool { return p.weights == nil || p.weights[n
 
 // The seed selects one of these profiles, so that some runs have only one kind of fault.
 var profiles = []profile{
-	{"crashes", map[string]int{"crash": 6, "crash all": 1, "crash at an operation": 4, "restart": 1}},
+	{"crashes", map[string]int{"crash": 6, "crash all": 1, "crash at an operation": 4, "crash in a vote": 2, "swap": 1, "restart": 1}},
 	{"partitions", map[string]int{"partition": 3, "cut off": 3, "ring": 2, "cut one way": 3, "reset": 2, "stall": 3, "lag": 3}},
 	{"slow network", map[string]int{"delay": 4, "narrow": 2, "reset": 3, "cut off": 1}},
 	{"crashes and partitions", map[string]int{"crash": 4, "crash at an operation": 2, "partition": 2, "cut off": 2, "ring": 1, "cut one way": 2, "crash all": 1, "restart": 1, "stall": 1, "lag": 1}},
@@ -29,6 +29,7 @@ var profiles = []profile{
 	{"members", map[string]int{"join": 4, "non-voter": 4, "remove": 4, "transfer": 3, "crash": 2, "cut off": 2, "partition": 1}},
 	{"snapshots", map[string]int{"snapshots": 4, "crash": 2, "partition": 2, "cut off": 3, "duplicate": 2, "remove": 1, "join": 1}},
 	{"duplicates", map[string]int{"duplicate": 6, "cut off": 2, "cut one way": 2, "crash": 2, "delay": 1, "transfer": 1, "snapshots": 1}},
+	{"elections", map[string]int{"swap with the successor": 4, "crash in a vote": 3, "swap": 1, "transfer": 1, "duplicate": 1}},
 	{"everything", nil},
 	{"everything, again", nil},
 }

@@ -29,7 +29,7 @@ func serverAddr(i int) string { return fmt.Sprintf("m%d:2", i) }
 // previous server lost its listener when the host was killed.
 func (m *remotes) serve(i int) error {
 	m.stop(i)
-	l, err := m.r.c.Net.Listen(serverAddr(i))
+	l, err := m.r.c.Net.Listen(m.r.c.Members[i].Host() + ":2")
 	if err != nil {
 		return err
 	}

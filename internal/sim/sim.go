@@ -44,6 +44,7 @@ type run struct {
 	work    []workload
 	nemesis *nemesis
 	remotes *remotes
+	leaders leaders
 	past    *past // nil if we do not know what was committed
 
 	acknowledged int // number of operations that were acknowledged during the faults
@@ -264,6 +265,8 @@ func (r *run) configure(i int, cfg *replkv.Config) {
 	cfg.Events = r.events(cfg.ID)
 	cfg.Logger = slog.New(memberLog{log: r.log, who: cfg.ID})
 	cfg.PeerDialOptions = append(cfg.PeerDialOptions, r.nemesis.duplicates.options()...)
+	r.nemesis.watchElections(i, cfg)
+	r.nemesis.watchStable(i, cfg)
 	r.nemesis.eager(i, cfg)
 	r.log.add(cfg.ID, "opens")
 }

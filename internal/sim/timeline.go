@@ -63,9 +63,6 @@ func (r *run) events(who string) replkv.EventListener {
 	}
 	return replkv.EventListener{
 		LeaderChanged: func(e replkv.Election) {
-			if e.LeaderID == who {
-				r.count(countElections)
-			}
 			r.log.add(who, "leader of term %d: %q (%s)", e.Term, e.LeaderID, e.Reason)
 		},
 		MembershipChanged: func(m replkv.Membership) { r.log.add(who, "members: %+v", m) },
