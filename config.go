@@ -151,6 +151,11 @@ type Config struct {
 	// Default 0: no limit. Minimum 1 MiB.
 	QuotaBytes int64
 
+	// AutoUpgrade raises the cluster's format as soon as all members run a release that knows a newer
+	// one, as Upgrade does. There is then no way back to the previous release. Set it on all members
+	// that can become the leader.
+	AutoUpgrade bool
+
 	edges hook.Edges
 }
 

@@ -121,6 +121,7 @@ func everyCall(conn grpc.ClientConnInterface, session []byte) map[string]func(co
 		"Watch after": stream(kv.Watch, &replkvv1.WatchRequest{Range: all, AfterRevision: proto.Int64(1)}),
 		"Revision":    unary(kv.Revision, &replkvv1.RevisionRequest{}),
 		"Compact":     unary(cluster.Compact, &replkvv1.CompactRequest{Revision: 1}),
+		"Upgrade":     unary(cluster.Upgrade, &replkvv1.UpgradeRequest{}),
 		"OpenSession": unary(kv.OpenSession, &replkvv1.OpenSessionRequest{}),
 		"Write":       unary(kv.Write, &replkvv1.WriteRequest{Session: session, Seq: 1, Operations: set}),
 

@@ -18,6 +18,8 @@ type (
 	Item = kv.Item
 	// Revision is a version of the store. Each transaction that changes something creates a new one.
 	Revision = kv.Revision
+	// Format is a version of what a cluster stores and replicates.
+	Format = kv.Format
 	// LeaseID identifies a lease.
 	LeaseID = kv.LeaseID
 	// LeaseInfo describes a lease.
@@ -172,6 +174,7 @@ var (
 	ErrUnsafeChange      = kv.ErrUnsafeChange
 	ErrStaleIdentity     = kv.ErrStaleIdentity
 	ErrFormatTooNew      = kv.ErrFormatTooNew
+	ErrUpgradeNeeded     = kv.ErrUpgradeNeeded
 	ErrDirLocked         = kv.ErrDirLocked
 	ErrCorrupt           = kv.ErrCorrupt
 	ErrAlreadyRegistered = kv.ErrAlreadyRegistered
@@ -304,8 +307,9 @@ func TxnOp(t Txn) Op { return kv.TxnOp(t) }
 
 // Limits for the TTL of a lease.
 const (
-	MinLeaseTTL = kv.MinLeaseTTL
-	MaxLeaseTTL = kv.MaxLeaseTTL
+	MinLeaseTTL     = kv.MinLeaseTTL
+	MaxLeaseTTL     = kv.MaxLeaseTTL
+	MaxLongLeaseTTL = kv.MaxLongLeaseTTL
 )
 
 // WithLease attaches the key being set to a lease. The key is deleted when the lease ends.

@@ -15,7 +15,7 @@ import (
 )
 
 // TestLeasesAreLimited checks that a Grant above the limit fails with a retryable error that states
-// the limit. It also checks that the TTL is limited, so that abandoned leases always expire.
+// the limit. It also checks that the TTL is limited.
 func TestLeasesAreLimited(t *testing.T) {
 	db := openSingle(t, t.TempDir())
 	err := db.statusError("Grant", &command.OpResult{Status: command.Full})
@@ -23,7 +23,7 @@ func TestLeasesAreLimited(t *testing.T) {
 		!strings.Contains(err.Error(), "1048576") {
 		t.Errorf("got %v (%v, %v)", err, OutcomeOf(err), code)
 	}
-	if _, err := db.Grant(t.Context(), 31*24*time.Hour); !errors.Is(err, ErrInvalidArgument) {
+	if _, err := db.Grant(t.Context(), MaxLongLeaseTTL+time.Second); !errors.Is(err, ErrInvalidArgument) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -102,7 +102,7 @@ func (db *DB) open() (err error) {
 	}
 	db.run()
 	db.log.Info("store opened", "version", version(), "cluster", fmt.Sprintf("%x", db.group.Cluster()), "revision", db.state.State().Revision,
-		"addr", db.cfg.Addr, "dir", db.cfg.Dir)
+		"format", db.group.Format(), "addr", db.cfg.Addr, "dir", db.cfg.Dir)
 	return nil
 }
 
@@ -124,7 +124,7 @@ func (c *Config) dataDir() datadir.Config {
 		first = []Member{{ID: c.ID, Addr: datadir.LocalAddr}}
 	}
 	return datadir.Config{FS: c.edges.FS, Dir: c.Dir, ID: c.ID, Addr: c.Addr, Token: c.ClusterToken, First: first, Join: c.Join,
-		Logger: c.Logger, Failpoint: c.edges.Failpoint,
+		Logger: c.Logger, Founding: !c.edges.Format1, Failpoint: c.edges.Failpoint,
 		LogStore: func(dir string) (raftlog.Store, error) { return c.LogStore(dir) },
 		State:    store.Options{CacheBytes: c.CacheBytes, SmallPieces: c.edges.SmallPieces},
 		Guard:    raftlog.GuardOptions{TrailingBytes: c.TrailingLogBytes, Deadline: c.WriteDeadline}}
@@ -135,7 +135,7 @@ func (db *DB) openTransport() (err error) {
 	id := db.dir.Identity.Claim()
 	db.trans, err = transport.New(transport.Config{
 		ID: db.cfg.ID, Addr: addr,
-		Cluster: db.dir.Identity.Cluster(), Incarnation: id.Incarnation, Since: id.Since, Starts: membership.Starts(id.Starts),
+		Cluster: db.dir.Identity.Cluster(), Incarnation: id.Incarnation, Since: id.Since, Starts: membership.Starts(id.Starts), Release: db.cfg.release(),
 		Resolve:   func(id string) (string, bool) { return db.group.Resolve(id) }, // looked up lazily, because db.group is created after the transport
 		CheckPeer: func(id transport.Identity) error { return db.group.CheckPeer(id) },
 		CheckVote: func(last uint64) error { return db.group.CheckVote(last) },
@@ -210,7 +210,7 @@ func (db *DB) newNode() *consensus.Node {
 func (db *DB) newGroup() *membership.Group {
 	return membership.New(membership.Config{
 		ID: db.cfg.ID, Addr: db.cfg.Addr, First: db.cfg.InitialCluster, Join: db.cfg.Join, InsecurePeers: db.cfg.InsecurePeers,
-		ElectionTimeout: db.cfg.ElectionTimeout, RequestTimeout: db.cfg.RequestTimeout,
+		ElectionTimeout: db.cfg.ElectionTimeout, RequestTimeout: db.cfg.RequestTimeout, Release: db.cfg.release(), AutoUpgrade: db.cfg.AutoUpgrade,
 		Dir: db.dir, Peers: db.trans, Node: db.node, Logger: db.log,
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal})
 }

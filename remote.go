@@ -58,7 +58,7 @@ func (b serviceBackend) Write(ctx context.Context, w *batch.Batch) ([]batch.Resu
 	if err := db.check(ctx); err != nil {
 		return nil, db.wrap("Write", OutcomeNotDone, err)
 	}
-	raw := db.encode(w)
+	raw := db.encode(ctx, w)
 	if len(raw) > db.cfg.maxBatchBytes() {
 		return nil, db.wrap("Write", OutcomeNotDone, fmt.Errorf("%w: the batch is %d bytes long; the limit is %d bytes", ErrTooLarge, len(raw), db.cfg.maxBatchBytes()))
 	}
@@ -103,7 +103,8 @@ func (b serviceBackend) admit(n int64) error {
 // encode encodes a batch. An operation that this member refuses is replaced with an invalid one, so
 // that apply refuses it too. The batch is proposed anyway: if another member has already accepted
 // it, the client receives the original result.
-func (db *DB) encode(b *batch.Batch) []byte {
+func (db *DB) encode(ctx context.Context, b *batch.Batch) []byte {
+	var tooLow error // remembered, so that a batch waits for the format only once
 	raw := command.AppendBatchHeader(nil, command.SessionID(b.Session), b.Seq, b.LowWater, len(b.Writes))
 	for i := range b.Writes {
 		w := &b.Writes[i]
@@ -126,6 +127,12 @@ func (db *DB) encode(b *batch.Batch) []byte {
 		}
 		if err == nil {
 			err = db.quota.Admit(&op)
+		}
+		if err == nil && op.Needs() > db.group.Format() {
+			if tooLow == nil {
+				tooLow = db.needFormat(ctx, op.Needs())
+			}
+			err = tooLow
 		}
 		if err != nil {
 			w.Refused, op = err, command.Op{Kind: command.Delete}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/peer"
@@ -31,6 +30,10 @@ func Authorize(fn func(ctx context.Context, a Access) error) ServiceOption {
 	return func(o *service.Options) { o.Authorize = fn }
 }
 
+// LongLeases lets remote clients use TTLs above MaxLeaseTTL. Clients that abandon such leases can
+// use up the limit on leases for good, so allow this only to clients that you trust.
+func LongLeases() ServiceOption { return func(o *service.Options) { o.LongLeases = true } }
+
 // RegisterClient mounts the services for reading and writing data on the application's gRPC server.
 // The server's interceptors authenticate the callers, and Authorize decides what each caller may
 // do. Without Authorize, every caller may read and write everything.
@@ -44,11 +47,24 @@ func (db *DB) RegisterClient(s grpc.ServiceRegistrar, opts ...ServiceOption) err
 	return nil
 }
 
-// RegisterAdmin mounts the service for administering the store: status, members, backups and
-// compaction. Its callers can read all data and remove members, so mount it on a server that only
+// RegisterAdmin mounts the service for administering the store: status, members, backups, upgrades
+// and compaction. Its callers can read all data and remove members, so mount it on a server that only
 // operators can reach, or pass Authorize. See RegisterClient.
+//
+// The service refuses callers that present the certificate of a removed member, until another
+// operator adds that member again. This needs format 2 at the time of the removal.
 func (db *DB) RegisterAdmin(s grpc.ServiceRegistrar, opts ...ServiceOption) error {
-	if err := service.RegisterAdmin(s, serviceBackend{db}, serviceOptions(opts)); err != nil {
+	o := serviceOptions(opts)
+	authorize := o.Authorize
+	o.Authorize = func(ctx context.Context, a Access) error {
+		if authorize != nil {
+			if err := authorize(ctx, a); err != nil {
+				return err
+			}
+		}
+		return db.refuseRemoved(ctx, a)
+	}
+	if err := service.RegisterAdmin(s, serviceBackend{db}, o); err != nil {
 		return fmt.Errorf("replkv: RegisterAdmin: %w", err)
 	}
 	return nil
@@ -108,8 +124,8 @@ func caller(ctx context.Context) string {
 		return "application"
 	}
 	name := p.Addr.String()
-	if info, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(info.State.PeerCertificates) > 0 {
-		name = fmt.Sprintf("%s (%s)", name, info.State.PeerCertificates[0].Subject)
+	if cert := callerCertificate(ctx); cert != nil {
+		name = fmt.Sprintf("%s (%s)", name, cert.Subject)
 	}
 	return name
 }
@@ -123,7 +139,7 @@ func (b serviceBackend) Backup(ctx context.Context, w io.Writer, opts ...ReadOpt
 	return err
 }
 
-// Status extends DB.Status with the cluster's ID, the version, and whether this member can
+// Status extends DB.Status with the cluster's ID, and whether this member can
 // currently serve a linearizable read.
 func (b serviceBackend) Status(ctx context.Context) (*replkvv1.StatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.cfg.ElectionTimeout)
@@ -131,7 +147,7 @@ func (b serviceBackend) Status(ctx context.Context) (*replkvv1.StatusResponse, e
 	ready := b.Ready(ctx) == nil
 	s, cluster := b.DB.Status(), b.group.Cluster()
 	out := s.toProto()
-	out.Ready, out.Cluster, out.Version = ready, cluster[:], version()
+	out.Ready, out.Cluster = ready, cluster[:]
 	return out, nil
 }
 
@@ -141,14 +157,14 @@ func (s *Status) toProto() *replkvv1.StatusResponse {
 		Revision: int64(s.Revision), CompactedRevision: int64(s.CompactedRevision),
 		LastContact: timeToProto(s.LastContact), StateBytes: s.StateBytes, LogBytes: s.LogBytes, Disk: s.Disk,
 		MembershipIndex: s.MembershipIndex, MayVote: s.MayVote, Leases: int64(s.Leases), QuotaBytes: s.QuotaBytes, QuotaExceeded: s.QuotaExceeded, Error: errorText(s.Err),
-		CertificateExpires: timeToProto(s.CertificateExpires)}
+		CertificateExpires: timeToProto(s.CertificateExpires), Version: s.Version, Format: uint32(s.Format), NewestFormat: uint32(s.NewestFormat)}
 	if e := s.LastElection; !e.At.IsZero() {
 		out.LastElection = &replkvv1.Election{At: timeToProto(e.At), Term: e.Term, LeaderId: e.LeaderID, Reason: e.Reason}
 	}
 	for _, m := range s.Members {
 		out.Members = append(out.Members, &replkvv1.Member{Id: m.ID, Address: m.Addr, Voter: !m.Nonvoter,
 			Peer: &replkvv1.PeerState{LastError: errorText(m.LastError), LastContact: timeToProto(m.LastContact),
-				MatchIndex: m.MatchIndex, Lag: m.Lag}})
+				MatchIndex: m.MatchIndex, Lag: m.Lag, Version: m.Version, NewestFormat: uint32(m.NewestFormat)}})
 	}
 	return out
 }

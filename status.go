@@ -19,6 +19,11 @@ type Status struct {
 	LeaderAddr string
 	Term       uint64
 
+	// Version is this member's version of replkv. Format is the cluster's format, and NewestFormat the
+	// newest one that this member knows. See DB.Upgrade.
+	Version              string
+	Format, NewestFormat Format
+
 	CommitIndex  uint64 // newest entry that this member knows to be committed
 	AppliedIndex uint64 // newest entry applied to the state machine
 	LastLogIndex uint64
@@ -73,6 +78,10 @@ type MemberStatus struct {
 	// MatchIndex is the index of the newest log entry that the member is known to have, and Lag is how
 	// many entries it is missing. Both are set only on the leader.
 	MatchIndex, Lag uint64
+	// Version and NewestFormat are as in Status, as the member has last reported them. They are zero if
+	// it has not been heard from since Open. A release of format 1 reports no version.
+	Version      string
+	NewestFormat Format
 }
 
 // Status returns what this member knows. It never blocks, and still works after the store has
@@ -85,6 +94,8 @@ func (db *DB) Status() Status {
 		LastElection: Election(db.node.LastElection()), MayVote: db.group.MayVote() == nil, Disk: db.disk(), Leases: db.state.LeaseCount(), Watchers: db.watches.Watchers()}
 	leads := false
 	s.QuotaBytes = db.cfg.QuotaBytes
+	own := db.group.Peer(db.cfg.ID).Release
+	s.Version, s.Format, s.NewestFormat = own.Version, st.Format(), own.Format
 	if s.Err == nil {
 		s.QuotaExceeded = db.quota.Refusal() != nil
 		s.Role = role(db.node.Raft().State())
@@ -101,7 +112,7 @@ func (db *DB) Status() Status {
 	for _, m := range db.node.Configuration().Servers {
 		n := db.group.Peer(string(m.ID))
 		row := MemberStatus{Member: Member{ID: string(m.ID), Addr: string(m.Address), Nonvoter: m.Suffrage != raft.Voter},
-			LastError: n.Err, LastContact: n.Contact}
+			LastError: n.Err, LastContact: n.Contact, Version: n.Release.Version, NewestFormat: n.Release.Format}
 		if row.ID == db.cfg.ID {
 			row.LastContact, n.Matched = now, s.LastLogIndex
 		}

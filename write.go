@@ -23,6 +23,10 @@ func (db *DB) write(ctx context.Context, name string, op *command.Op) (command.O
 		db.counts.writeErrors.Add(1)
 		return command.OpResult{}, db.wrap(name, OutcomeNotDone, err)
 	}
+	if err := db.needFormat(ctx, op.Needs()); err != nil {
+		db.counts.writeErrors.Add(1)
+		return command.OpResult{}, db.callError(ctx, name, OutcomeNotDone, err)
+	}
 	began := time.Now()
 	a := db.writes.Do(ctx, db.limit(ctx), op)
 	if a.Err == nil && a.Result.Status == command.OK {

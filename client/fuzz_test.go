@@ -125,7 +125,7 @@ func (s *fuzzStream) RecvMsg(m any) error {
 var errBadAnswer = errors.New("the returned value is out of range")
 
 func inBounds(l kv.LeaseInfo) error {
-	if l.TTL < 0 || l.TTL > kv.MaxLeaseTTL || l.Remaining < 0 || l.Remaining > kv.MaxLeaseTTL {
+	if l.TTL < 0 || l.TTL > kv.MaxLongLeaseTTL || l.Remaining < 0 || l.Remaining > kv.MaxLongLeaseTTL {
 		return errBadAnswer
 	}
 	return nil

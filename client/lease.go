@@ -108,7 +108,7 @@ func (c *Client) keepAlive(ctx context.Context, op string, id kv.LeaseID) (time.
 func ttlToProto(ttl time.Duration) int64 { return (ttl + time.Millisecond - 1).Milliseconds() }
 
 func millis(ms int64) time.Duration {
-	return time.Duration(max(0, min(ms, kv.MaxLeaseTTL.Milliseconds()))) * time.Millisecond
+	return time.Duration(max(0, min(ms, kv.MaxLongLeaseTTL.Milliseconds()))) * time.Millisecond
 }
 
 // TimeToLive returns a lease and its remaining time. See kv.Lessor.

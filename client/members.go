@@ -92,6 +92,15 @@ func (c *Client) TransferLeadership(ctx context.Context, to string) error {
 	})
 }
 
+// Upgrade raises the cluster's format to the newest one that the member it reaches knows. See
+// replkv.DB.Upgrade.
+func (c *Client) Upgrade(ctx context.Context) error {
+	return c.do(ctx, "Upgrade", settles, func(ctx context.Context, s services, opts ...grpc.CallOption) error {
+		_, err := s.Upgrade(ctx, &replkvv1.UpgradeRequest{}, opts...)
+		return err
+	})
+}
+
 // Compact deletes the history before revision rev. From then on, reads at earlier revisions fail
 // with kv.ErrCompacted. Compact itself returns kv.ErrCompacted if that history is already gone, and
 // kv.ErrFutureRevision if rev does not exist yet.

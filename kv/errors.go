@@ -41,6 +41,8 @@ var (
 	// ErrTxnTooOld means that a View or Update held its revision open for too long.
 	ErrTxnTooOld     = newResult("transaction is too old")
 	ErrResultDropped = newResult("call succeeded, but its result was too large to return")
+	// ErrUpgradeNeeded means that the call needs a higher Format than the cluster has. It was not done.
+	ErrUpgradeNeeded = newResult("the cluster must be upgraded")
 )
 
 // Outcome reports whether a write that returned an error was applied.

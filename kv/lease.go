@@ -6,12 +6,16 @@ import (
 	"time"
 )
 
-// Limits for the TTL of a lease. The maximum is long enough for web sessions whose users are away
-// for a month. A lease can be kept alive forever, but an abandoned lease counts towards the limit
-// on leases until it expires, so the TTL must be bounded.
+// Limits for the TTL of a lease.
 const (
 	MinLeaseTTL = time.Second
+	// MaxLeaseTTL is the longest TTL that every cluster accepts from every caller. An abandoned lease
+	// counts towards the limit on leases until it expires, so servers refuse longer ones from remote
+	// clients with ErrInvalidArgument, unless the application allows them (replkv.LongLeases). In a
+	// cluster of format 1, longer ones fail with ErrUpgradeNeeded.
 	MaxLeaseTTL = 30 * 24 * time.Hour
+	// MaxLongLeaseTTL is the longest TTL of all, about 285 years, as in etcd.
+	MaxLongLeaseTTL = 9_000_000_000 * time.Second
 )
 
 // LeaseInfo describes a lease.
@@ -31,8 +35,8 @@ type LeaseInfo struct {
 // longer if the leader changes. No lease expires while there is no leader.
 type Lessor interface {
 	// Grant creates a lease. It returns ErrInvalidArgument if ttl is not between MinLeaseTTL and
-	// MaxLeaseTTL, ErrOverloaded if there are already 2^20 leases, and ErrConflict if the requested ID
-	// is in use.
+	// MaxLongLeaseTTL, ErrOverloaded if there are already 2^20 leases, and ErrConflict if the requested
+	// ID is in use. See MaxLeaseTTL for leases above 30 days.
 	Grant(ctx context.Context, ttl time.Duration, opts ...GrantOption) (LeaseID, error)
 	// Revoke ends a lease. It returns ErrLeaseNotFound if the lease does not exist.
 	Revoke(ctx context.Context, id LeaseID) error
@@ -82,8 +86,8 @@ func KeepLease() SetOption { return setOption(func(o *SetOptions) { o.KeepLease 
 // The key has its own lease, which ends with the key. If you attach other keys to that lease
 // (WithLease), they all expire together. In that case, renew it only with KeepAliveOnce, because
 // another Set with TTL would give the key a new lease. The Set fails with ErrInvalidArgument if d
-// is not between MinLeaseTTL and MaxLeaseTTL, and with ErrOverloaded if there are already 2^20
-// leases.
+// is not between MinLeaseTTL and MaxLongLeaseTTL, and with ErrOverloaded if there are already 2^20
+// leases. See MaxLeaseTTL for a d above 30 days.
 //
 // Each such key costs about 340 bytes of memory on the leader and 60 bytes on every disk, and its
 // Set takes twice as much CPU time. Renewing the key during the first half of d writes nothing to
@@ -132,8 +136,8 @@ func validateAttach(id LeaseID, ttl time.Duration) error {
 
 // ValidateLeaseTTL returns an ErrInvalidArgument if ttl is not a valid TTL for a lease.
 func ValidateLeaseTTL(ttl time.Duration) error {
-	if ttl < MinLeaseTTL || ttl > MaxLeaseTTL {
-		return fmt.Errorf("%w: the TTL must be between %v and %v", ErrInvalidArgument, MinLeaseTTL, MaxLeaseTTL)
+	if ttl < MinLeaseTTL || ttl > MaxLongLeaseTTL {
+		return fmt.Errorf("%w: the TTL must be between %v and %v", ErrInvalidArgument, MinLeaseTTL, MaxLongLeaseTTL)
 	}
 	return nil
 }

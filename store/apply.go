@@ -369,11 +369,15 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 		if !inSession && op.Term == 0 {
 			return res, fmt.Errorf("%w: %w: %v", kv.ErrCorrupt, errNeedsSession, op.Kind)
 		}
-	case command.OpenSession, command.Admit:
+	case command.OpenSession, command.Admit, command.Raise:
 		if inSession { // the operation could end the session that its own batch uses
 			res.Status = command.Invalid
 			return res, nil
 		}
+	}
+	if op.Needs() > a.st.Format() {
+		res.Status = command.Invalid
+		return res, nil
 	}
 	switch op.Kind {
 	case command.Set:
@@ -398,6 +402,8 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 		res.Status, err = a.admit(op)
 	case command.Compact:
 		res.Status, err = a.compact(op)
+	case command.Raise:
+		res.Status, err = a.raise(op)
 	default:
 		err = fmt.Errorf("%w: unknown operation %v", kv.ErrFormatTooNew, op.Kind)
 	}

@@ -20,6 +20,7 @@ const (
 	spaceDeleted = 0x08 // revision (8) + user key: a key deleted at this revision
 	spaceSegment = 0x09 // first revision (8) -> segment of the changes
 	spaceList    = 0x0a // first revision of a segment (8) + revision (8) -> part of its list
+	spaceRemoved = 0x0c // member id -> when it was removed; from format 2 on
 	spaceKey     = 0x10 // user key -> its newest version, without the value
 	spaceChange  = 0x20 // revision (8) + user key -> version and value
 )

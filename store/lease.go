@@ -52,7 +52,7 @@ func (l *Lease) append(dst []byte) []byte {
 
 func decodeLease(b []byte) (Lease, error) {
 	v, rest, err := decodeRow("lease", b, leaseVersion, 6)
-	if err == nil && (len(rest) > 0 || v[0] > 1 || v[2] > command.MaxLeaseTTL || v[3] > v[2]) {
+	if err == nil && (len(rest) > 0 || v[0] > 1 || v[2] > command.MaxLongLeaseTTL || v[3] > v[2]) {
 		err = fmt.Errorf("%w: invalid lease row: flags %#x, TTL %d ms, %d ms remaining, %d trailing bytes", kv.ErrCorrupt, v[0], v[2], v[3], len(rest))
 	}
 	if err != nil {

@@ -54,7 +54,7 @@ func (a *applier) setLease(l Lease) error {
 func (a *applier) grant(op *command.Op) (command.OpStatus, error) {
 	id := kv.LeaseID(op.Lease)
 	switch {
-	case op.Lease == 0 || op.Lease > command.MaxLeaseID || op.TTL < command.MinLeaseTTL || op.TTL > command.MaxLeaseTTL:
+	case op.Lease == 0 || op.Lease > command.MaxLeaseID || op.TTL < command.MinLeaseTTL || op.TTL > command.MaxLongLeaseTTL:
 		return command.Invalid, nil
 	case a.hasLease(id):
 		return command.Exists, nil
@@ -90,7 +90,7 @@ func (a *applier) renew(op *command.Op) (command.OpStatus, error) {
 	if status != command.OK {
 		return status, nil
 	}
-	if op.Term == 0 || millis(op.TTL) > l.TTL || op.TTL > command.MaxLeaseTTL {
+	if op.Term == 0 || millis(op.TTL) > l.TTL || op.TTL > command.MaxLongLeaseTTL {
 		return command.Invalid, nil
 	}
 	l.Remaining = millis(op.TTL)

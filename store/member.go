@@ -18,7 +18,7 @@ import (
 // not remember this start, because such a directory is a copy or was restored from a backup.
 //
 // Every member in the newest configuration has a row, and so do members that are about to be added.
-// Removed members have no row. If a removed member is added again, its old directory can still be
+// Removed members have no such row. If a removed member is added again, its old directory can still be
 // recognized, because it records an older configuration.
 type Member struct {
 	Incarnation [16]byte      // identifies its directory; zero if no directory has registered yet
@@ -179,6 +179,9 @@ func (a *applier) configure(index uint64, refs []Ref) error {
 		was := m
 		if m.Added == 0 {
 			m.Added = index
+			if err := a.noteAdded(r.ID); err != nil {
+				return err
+			}
 		}
 		m.Promote = m.Promote && !r.Voter
 		if m != was {
@@ -194,7 +197,7 @@ func (a *applier) configure(index uint64, refs []Ref) error {
 		delete(a.members, id)
 		a.membersChanged = true
 		a.scratch = append(a.scratch, id...) // included in the hash of effects
-		if err := a.batch.Delete(memberKey(id), nil); err != nil {
+		if err := errors.Join(a.batch.Delete(memberKey(id), nil), a.noteRemoved(id, index)); err != nil {
 			return err
 		}
 		if err := a.endSessionsOf(id); err != nil {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -28,27 +29,58 @@ type State struct {
 	// Chain is a running hash of the effects of all entries. It reveals whether the same commands have
 	// had different effects on two members.
 	Chain [32]byte
+
+	raised kv.Format // 0 in format 1; see Format
 }
 
-const stateVersion = 1
+// A state of format 1 has a row of version 1. Releases of that format refuse version 2, and with it
+// the directory, snapshots and backups. Version 2 ends with the format.
+const (
+	stateVersion       = 1
+	stateVersionRaised = 2
+)
 
 func (s *State) append(dst []byte) []byte {
-	dst = append(dst, stateVersion)
+	version := byte(stateVersion)
+	if s.raised != 0 {
+		version = stateVersionRaised
+	}
+	dst = append(dst, version)
 	for _, v := range [...]uint64{s.Index, s.Term, s.CommandTerm, uint64(s.Revision),
 		uint64(s.Compacted), s.TimeMillis, s.ConfigIndex} {
 		dst = binary.AppendUvarint(dst, v)
 	}
-	return append(dst, s.Chain[:]...)
+	dst = append(dst, s.Chain[:]...)
+	if version == stateVersionRaised {
+		dst = binary.AppendUvarint(dst, uint64(s.raised))
+	}
+	return dst
 }
 
 func decodeState(b []byte) (State, error) {
-	v, chain, err := decodeRow("state", b, stateVersion, 7)
+	version := byte(stateVersion)
+	if len(b) > 0 && b[0] == stateVersionRaised {
+		version = stateVersionRaised
+	}
+	v, rest, err := decodeRow("state", b, version, 7)
 	if err != nil {
 		return State{}, err
 	}
-	if len(chain) != len(State{}.Chain) {
-		return State{}, fmt.Errorf("%w: state row has a hash of %d bytes, want 32", kv.ErrCorrupt, len(chain))
+	s := State{Index: v[0], Term: v[1], CommandTerm: v[2], Revision: kv.Revision(v[3]),
+		Compacted: kv.Revision(v[4]), TimeMillis: v[5], ConfigIndex: v[6]}
+	if len(rest) < len(s.Chain) {
+		return State{}, fmt.Errorf("%w: state row has a hash of %d bytes, want 32", kv.ErrCorrupt, len(rest))
 	}
-	return State{Index: v[0], Term: v[1], CommandTerm: v[2], Revision: kv.Revision(v[3]),
-		Compacted: kv.Revision(v[4]), TimeMillis: v[5], ConfigIndex: v[6], Chain: [32]byte(chain)}, nil
+	r := reader{b: rest[copy(s.Chain[:], rest):]}
+	if version == stateVersionRaised {
+		format := r.uvarint()
+		if format < uint64(command.Format2) || format > uint64(command.NewestFormat) { // checked first, because a later format may add fields
+			return State{}, errFormatTooNew(format)
+		}
+		s.raised = kv.Format(format)
+	}
+	if len(r.b) > 0 {
+		return State{}, fmt.Errorf("%w: state row has %d trailing bytes", kv.ErrCorrupt, len(r.b))
+	}
+	return s, nil
 }

@@ -12,7 +12,7 @@ import (
 
 func (a *applier) set(op *command.Op) (command.OpResult, error) {
 	res := command.OpResult{Status: command.OK}
-	if len(op.Key) == 0 || op.TTL != 0 && (op.TTL < command.MinLeaseTTL || op.TTL > command.MaxLeaseTTL) {
+	if len(op.Key) == 0 || op.TTL != 0 && (op.TTL < command.MinLeaseTTL || op.TTL > command.MaxLongLeaseTTL) {
 		res.Status = command.Invalid
 		return res, nil
 	}

@@ -39,6 +39,7 @@ type Config struct {
 	Incarnation [16]byte
 	Since       uint64
 	Starts      []Start
+	Release     Release // not sent if its Format is 0
 
 	// Dial opens a connection to addr. By default, it uses TCP, resolves the name each time, and uses
 	// keep-alive probes to detect dead connections.
@@ -172,6 +173,7 @@ type Identity struct {
 	Incarnation [16]byte // identifies From's directory
 	Since       uint64   // index of a configuration that included this directory
 	Starts      []Start  // each time From's directory was opened, oldest first; the last is the current one
+	Release     Release  // what From runs
 }
 
 // Start describes one opening of a member's directory.
@@ -189,6 +191,9 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("%w: transport needs an address", kv.ErrInvalidConfig)
 	case c.TLS == nil && !c.Insecure:
 		return c, fmt.Errorf("%w: set PeerTLS, or InsecurePeers if the network is trusted", kv.ErrInvalidConfig)
+	}
+	if !validVersion(c.Release.Version) {
+		c.Release.Version = "" // gRPC would refuse every call
 	}
 	if c.Dial == nil {
 		c.Dial = dialTCP

@@ -52,7 +52,7 @@ func (t *Transport) setSelf(change func(*Identity)) {
 // self is this member's identity in decoded and encoded form.
 type self struct {
 	Identity
-	value string
+	value, release string
 }
 
 // newSelf encodes an identity:
@@ -74,7 +74,7 @@ func newSelf(id Identity) *self {
 		hex.EncodeToString(id.Incarnation[:]),
 		strconv.FormatUint(id.Since, 10),
 		strings.Join(starts, ","),
-	}, ";")}
+	}, ";"), id.Release.encode()}
 }
 
 // ValidAddr reports whether an address can be part of the identity that is sent to peers. gRPC
@@ -84,7 +84,12 @@ func ValidAddr(addr string) bool {
 }
 
 // to returns the metadata for an RPC or response to the member with this id.
-func (s *self) to(id string) []string { return []string{keyIdentity, s.value, keyTo, id} }
+func (s *self) to(id string) []string {
+	if s.Release.Format == 0 {
+		return []string{keyIdentity, s.value, keyTo, id}
+	}
+	return []string{keyIdentity, s.value, keyTo, id, keyRelease, s.release}
+}
 
 // outgoing adds this member's identity and the ID of the intended receiver to an RPC.
 func (t *Transport) outgoing(ctx context.Context, to string) context.Context {
@@ -204,7 +209,7 @@ func (t *Transport) checkIdentity(id Identity) error {
 	if _, ok := errors.AsType[*kv.Error](err); ok {
 		return wireerr.ToStatus(err)
 	}
-	if errors.Is(err, kv.ErrRemoved) || errors.Is(err, kv.ErrStaleIdentity) {
+	if errors.Is(err, kv.ErrRemoved) || errors.Is(err, kv.ErrStaleIdentity) || errors.Is(err, kv.ErrFormatTooNew) {
 		return refuse(err)
 	}
 	return status.Errorf(codes.PermissionDenied, "peer %q: %v", id.From, err)
@@ -253,6 +258,9 @@ func (t *Transport) parseIdentity(md metadata.MD) (id Identity, present bool, er
 		t.parsed.put(value[0], id)
 	}
 	id.To = to[0]
+	if id.Release, err = parseRelease(md); err != nil {
+		return Identity{}, true, err
+	}
 	return id, true, nil
 }
 

@@ -52,7 +52,7 @@ func New(cfg Config) (*Transport, error) {
 	t := &Transport{cfg: cfg, rpcs: make(chan raft.RPC)}
 	t.ctx, t.stop = context.WithCancelCause(context.Background())
 	t.self.Store(newSelf(Identity{Cluster: cfg.Cluster, Group: cfg.Group, From: cfg.ID, Addr: cfg.Addr,
-		Incarnation: cfg.Incarnation, Since: cfg.Since, Starts: cfg.Starts}))
+		Incarnation: cfg.Incarnation, Since: cfg.Since, Starts: cfg.Starts, Release: cfg.Release}))
 	t.mu.peers = make(map[string]*peer)
 	return t, nil
 }

@@ -289,7 +289,7 @@ func TestNewerVersions(t *testing.T) {
 	op := AppendOp(nil, &Op{Kind: Delete, Key: []byte("k")})
 	newerOp, newerKind := bytes.Clone(op), bytes.Clone(op)
 	newerOp[1]++
-	newerKind[0] = byte(Renew) + 1
+	newerKind[0] = byte(len(kindNames))
 	envelope := AppendEnvelope(nil, Envelope{})
 	envelope[0]++
 	result := AppendResult(nil, &BatchResult{Status: Applied})

@@ -13,6 +13,8 @@ const (
 	MaxLeaseID  = math.MaxInt64
 	MinLeaseTTL = 1_000
 	MaxLeaseTTL = 30 * 24 * 3600 * 1000 // 30 days; see kv.MaxLeaseTTL
+	// MaxLongLeaseTTL replaces MaxLeaseTTL from Format2 on; see kv.MaxLongLeaseTTL.
+	MaxLongLeaseTTL = 9_000_000_000_000
 )
 
 // Millis converts d to milliseconds. It rounds up, so that nothing expires early.

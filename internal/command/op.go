@@ -3,6 +3,7 @@ package command
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 
 	"github.com/replkv/replkv/kv"
 )
@@ -22,10 +23,11 @@ const (
 	Grant       Kind = 10
 	Revoke      Kind = 11 // requested by a user, or proposed because the lease has expired
 	Renew       Kind = 12 // records a lease's remaining time according to the leader's clock
+	Raise       Kind = 13 // raises the format; proposed only after all members have confirmed that they know it
 )
 
 var kindNames = [...]string{Set: "Set", Delete: "Delete", DeleteRange: "DeleteRange", Epoch: "Epoch", OpenSession: "OpenSession",
-	Compact: "Compact", Admit: "Admit", Txn: "Txn", Grant: "Grant", Revoke: "Revoke", Renew: "Renew"}
+	Compact: "Compact", Admit: "Admit", Txn: "Txn", Grant: "Grant", Revoke: "Revoke", Renew: "Renew", Raise: "Raise"}
 
 // known reports whether this version of the code supports k.
 func (k Kind) known() bool { return int(k) < len(kindNames) && kindNames[k] != "" }
@@ -73,6 +75,9 @@ type Op struct {
 	// does not match the current term, the operation is refused. It is 0 if a user revoked the lease.
 	Term       uint64
 	Generation uint64 // only with Term: distinguishes successive leases with the same ID
+
+	Format      kv.Format // Raise
+	ConfigIndex uint64    // Raise: the configuration whose members have confirmed the format
 }
 
 // Start records that a member's directory was opened.
@@ -174,6 +179,8 @@ func (op *Op) appendBody(dst []byte) []byte {
 		dst = AppendTxn(dst, op.Txn)
 	case Grant, Revoke, Renew:
 		dst = op.appendLease(dst)
+	case Raise:
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(op.Format)), op.ConfigIndex)
 	}
 	return dst
 }
@@ -249,6 +256,8 @@ func (op *Op) bodyLen() int {
 		n = len(AppendTxn(nil, op.Txn)) // encodes the transaction twice, which is cheap compared with applying it
 	case Grant, Revoke, Renew:
 		n = op.leaseLen()
+	case Raise:
+		n = uvarintLen(uint64(op.Format)) + uvarintLen(op.ConfigIndex)
 	}
 	return n
 }
@@ -303,6 +312,9 @@ func (op *Op) decodeBody(d *decoder) {
 		op.Txn = d.txn(1)
 	case Grant, Revoke, Renew:
 		op.decodeLease(d)
+	case Raise:
+		op.Format = kv.Format(min(d.uvarint(), math.MaxUint32))
+		op.ConfigIndex = d.uvarint()
 	}
 }
 

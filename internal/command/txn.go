@@ -162,7 +162,7 @@ func (d *decoder) branch(depth int) []kv.Op {
 		case kv.OpSet:
 			op.Lease = kv.LeaseID(d.uvarint())
 			if d.stepFlags(op)&stepTTL != 0 {
-				op.TTL = time.Duration(min(d.uvarint(), MaxLeaseTTL+1)) * time.Millisecond // Validate refuses a TTL that is too long
+				op.TTL = time.Duration(min(d.uvarint(), MaxLongLeaseTTL+1)) * time.Millisecond // Validate refuses a TTL that is too long
 			}
 			op.Value = d.bytes()
 		case kv.OpGet:

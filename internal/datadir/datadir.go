@@ -32,6 +32,8 @@ type Config struct {
 	First  []kv.Member
 	Join   []string
 	Logger *slog.Logger
+	// Founding makes an empty cluster that this directory founds raise its format by itself.
+	Founding bool
 
 	// LogStore opens raft's log in a directory.
 	LogStore func(dir string) (raftlog.Store, error)

@@ -24,6 +24,8 @@ type Edges struct {
 	// SmallPieces makes the state start a new segment after a few changes instead of 64,000, and the
 	// raft log start a new file after 16 KiB. This lets short tests cover all of the code.
 	SmallPieces bool
+	// Format1 makes the member appear to the others as a release of format 1, and found clusters as one.
+	Format1 bool
 }
 
 // Open opens a store with these edges. cfg must be a replkv.Config, and the result is a *replkv.DB.

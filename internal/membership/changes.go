@@ -63,7 +63,8 @@ func retriable(err error) bool {
 	if transport.RefusedAs(err) != nil {
 		return true // either the leader rejects this member's identity, or another member is using the leader's address
 	}
-	for _, final := range []error{kv.ErrInvalidArgument, kv.ErrConflict, kv.ErrMemberNotFound, kv.ErrUnsafeChange, kv.ErrRemoved, kv.ErrStaleIdentity, kv.ErrWrongCluster} {
+	for _, final := range []error{kv.ErrInvalidArgument, kv.ErrConflict, kv.ErrMemberNotFound, kv.ErrUnsafeChange, kv.ErrRemoved, kv.ErrStaleIdentity, kv.ErrWrongCluster,
+		kv.ErrFormatTooNew, kv.ErrUpgradeNeeded} {
 		if errors.Is(err, final) {
 			return false
 		}
@@ -75,6 +76,8 @@ func retriable(err error) bool {
 func (g *Group) check(req *peerpb.ChangeRequest) error {
 	switch kind := req.GetKind(); {
 	case req.Join != nil, kind == peerpb.ChangeKind_CHANGE_MEMBERS, kind == peerpb.ChangeKind_CHANGE_TRANSFER && req.GetId() == "":
+		return nil
+	case kind == peerpb.ChangeKind_CHANGE_UPGRADE:
 		return nil
 	case kind == peerpb.ChangeKind_CHANGE_ADD_NONVOTER, kind == peerpb.ChangeKind_CHANGE_ADD_VOTER:
 		if g.cfg.Addr == "" {
@@ -112,7 +115,11 @@ func (m *members) change(ctx context.Context, req *peerpb.ChangeRequest) (kv.Mem
 		defer t.Stop()
 		patience = t.C
 	}
-	tick := time.NewTicker(10 * time.Millisecond)
+	retry := 10 * time.Millisecond
+	if req.GetKind() == peerpb.ChangeKind_CHANGE_UPGRADE { // each attempt asks all members
+		retry = m.g.cfg.ElectionTimeout / 8
+	}
+	tick := time.NewTicker(retry)
 	defer tick.Stop()
 	conditional := req.GetConditional()
 	begun := false // an earlier step has already added the member, which will become a voter later
@@ -174,6 +181,8 @@ func (m *members) step(ctx context.Context, req *peerpb.ChangeRequest, condition
 		return m.remove(ctx, table, req.GetId())
 	case peerpb.ChangeKind_CHANGE_TRANSFER:
 		return table, m.transfer(ctx, table, req.GetId())
+	case peerpb.ChangeKind_CHANGE_UPGRADE:
+		return table, m.upgrade(ctx, table, kv.Format(req.GetFormat()), req.GetAutomatic())
 	}
 	return table, m.not(fmt.Errorf("%w: unknown kind of change %v", kv.ErrInvalidArgument, req.GetKind()))
 }
@@ -290,6 +299,9 @@ func (m *members) addVoter(ctx context.Context, table kv.Membership, id, addr st
 		case who.Cluster != [16]byte{} && who.Cluster != m.g.Cluster():
 			return table, m.not(fmt.Errorf("%w: %s at %s belongs to another cluster", kv.ErrWrongCluster, id, addr))
 		}
+		if err := m.g.checkRelease(id, who.Release); err != nil {
+			return table, m.not(err)
+		}
 		if table, err = m.add(ctx, table, id, addr, who.Incarnation[:], true); err != nil {
 			return table, err
 		}
@@ -320,6 +332,9 @@ func (m *members) join(ctx context.Context, req *peerpb.JoinRequest) (kv.Members
 	defer m.unlock()
 	table, err := m.table(ctx)
 	if err != nil {
+		return table, m.not(err)
+	}
+	if err := m.g.checkRelease(req.GetId(), transport.Release{Format: kv.Format(req.GetFormat())}); err != nil {
 		return table, m.not(err)
 	}
 	if _, in := table.Find(req.GetId()); !in {

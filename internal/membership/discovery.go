@@ -251,7 +251,7 @@ func (s *discovery) inquire(greetings []greeting) {
 // join asks the members in Config.Join to add this member.
 func (s *discovery) join() {
 	token, incarnation := s.g.cfg.Dir.Identity.Token(), s.g.cfg.Dir.Identity.Claim().Incarnation
-	m := &peerpb.JoinRequest{Token: token[:], Id: s.g.cfg.ID, Addr: s.g.cfg.Addr, Incarnation: incarnation[:]}
+	m := &peerpb.JoinRequest{Token: token[:], Id: s.g.cfg.ID, Addr: s.g.cfg.Addr, Incarnation: incarnation[:], Format: uint32(s.g.cfg.Release.Format)}
 	for _, addr := range s.g.cfg.Join {
 		if addr == s.g.cfg.Addr {
 			continue
@@ -271,7 +271,7 @@ func (s *discovery) join() {
 		case errors.Is(err, kv.ErrStaleIdentity):
 			s.g.RefuseIf(err)
 			return
-		case errors.Is(err, kv.ErrWrongCluster), errors.Is(err, kv.ErrInvalidArgument), errors.Is(err, kv.ErrConflict):
+		case errors.Is(err, kv.ErrWrongCluster), errors.Is(err, kv.ErrInvalidArgument), errors.Is(err, kv.ErrConflict), errors.Is(err, kv.ErrFormatTooNew):
 			s.g.cfg.Fatal(fmt.Errorf("join %s: %w", addr, err))
 			return
 		}

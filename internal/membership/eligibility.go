@@ -68,7 +68,7 @@ func (p *eligibility) changed() {
 	}
 }
 
-// run flushes the state whenever its table of members has changed. After a crash, this member has
+// run flushes the state whenever its members or its format have changed. After a crash, this member has
 // only the flushed state until there is a leader again, but it must already know which directories
 // to refuse.
 func (p *eligibility) run() {
@@ -155,7 +155,7 @@ func Starts(starts []command.Start) []transport.Start {
 }
 
 // CheckPeer refuses a peer if, according to this member's applied state, the peer's ID belongs to
-// another directory.
+// another directory, or the peer does not know the cluster's format.
 func (g *Group) CheckPeer(id transport.Identity) error {
 	if id.From == g.cfg.ID {
 		return fmt.Errorf("%w: two processes are using the ID %s", kv.ErrStaleIdentity, id.From)
@@ -165,6 +165,10 @@ func (g *Group) CheckPeer(id transport.Identity) error {
 		claim.Starts[i] = command.Start(s)
 	}
 	if err := g.cfg.Dir.State.Judge(id.From, claim); err != nil {
+		return err
+	}
+	g.peers.runs(id.From, id.Release)
+	if err := g.checkRelease(id.From, id.Release); err != nil {
 		return err
 	}
 	if id.Addr != "" && g.peers.foundAt(id.From, id.Addr) {

@@ -3,7 +3,7 @@
 // On every member, it discovers the other members, joins the cluster, and decides whether this
 // member may vote. A member may not vote if its directory has lost acknowledged data, or if the
 // cluster has refused that directory. On the leader, the package adds, promotes, moves and removes
-// members, one change at a time.
+// members, one change at a time, and raises the format.
 package membership
 
 import (
@@ -30,6 +30,8 @@ type Config struct {
 	Join                            []string
 	InsecurePeers                   bool
 	ElectionTimeout, RequestTimeout time.Duration
+	Release                         transport.Release // what this member runs
+	AutoUpgrade                     bool
 
 	Dir    *datadir.Dir
 	Peers  *transport.Transport
@@ -65,6 +67,7 @@ func New(cfg Config) *Group {
 // Run starts the group's goroutines.
 func (g *Group) Run() {
 	g.cfg.Go(g.eligibility.run)
+	g.cfg.Go(g.upgradeByItself)
 	if g.cfg.Addr != "" {
 		g.cfg.Go((&discovery{g: g, outage: outage{g: g}}).run)
 	}
@@ -126,12 +129,17 @@ type Peer struct {
 	Err     error     // error from the latest request to the peer
 	Contact time.Time // when the peer last responded
 	Matched uint64    // on the leader: index of the newest entry that the peer is known to have
+	// Release is what the peer has last reported. It is zero if the peer has not been heard from.
+	Release transport.Release
 }
 
 // Peer returns what this member knows about another member.
 func (g *Group) Peer(id string) Peer {
 	x := g.peers.get(id)
-	return Peer{x.err, x.contact, x.matched}
+	if id == g.cfg.ID {
+		x.release = transport.Release{Format: newest(g.cfg.Release), Version: g.cfg.Release.Version}
+	}
+	return Peer{x.err, x.contact, x.matched, x.release}
 }
 
 // wrap returns err with the given outcome, which replaces any outcome that err already has.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/replkv/replkv/internal/wireerr"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport"
 )
 
 // peerTable records what this member knows about the other members.
@@ -26,6 +27,7 @@ type peerState struct {
 	addr    string // the address that the peer has reported for itself, or ""
 	err     error  // error from the latest RPC to the peer
 	contact time.Time
+	release transport.Release // zero if the peer has not been heard from
 	// matched is the index of the newest entry that the peer is known to have. caughtUp is the time
 	// since which the peer has lacked at most underWay entries. It is zero if the peer lacks more.
 	matched  uint64
@@ -125,6 +127,14 @@ func (n *peerTable) foundAt(id, addr string) bool {
 	}
 	x.addr = addr
 	return true
+}
+
+// runs records the release that a member has reported for itself.
+func (n *peerTable) runs(id string, r transport.Release) {
+	r.Format = newest(r)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.of(id).release = r
 }
 
 // keep forgets all peers that are not in members. If a member's configured address has changed,

@@ -375,6 +375,13 @@ func (a *authorized) Compact(ctx context.Context, rev kv.Revision) error {
 	return a.b.Compact(ctx, rev)
 }
 
+func (a *authorized) Upgrade(ctx context.Context) error {
+	if err := a.may(ctx, kv.AccessAdmin, "Upgrade"); err != nil {
+		return err
+	}
+	return a.b.Upgrade(ctx)
+}
+
 func (a *authorized) Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) error {
 	if err := a.may(ctx, kv.AccessAdmin, "Backup"); err != nil {
 		return err

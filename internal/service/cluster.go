@@ -70,6 +70,13 @@ func (s *clusterServer) Compact(ctx context.Context, req *replkvv1.CompactReques
 	return &replkvv1.CompactResponse{}, nil
 }
 
+func (s *clusterServer) Upgrade(ctx context.Context, _ *replkvv1.UpgradeRequest) (*replkvv1.UpgradeResponse, error) {
+	if err := s.b.Upgrade(ctx); err != nil {
+		return nil, writeError("Upgrade", err)
+	}
+	return &replkvv1.UpgradeResponse{}, nil
+}
+
 // change executes a membership change. The backend validates the arguments.
 func change(op string, do func() (kv.Membership, error)) (*replkvv1.Membership, error) {
 	m, err := do()

@@ -26,8 +26,8 @@ const maxLeaseLists = 4
 // leaseTTL converts a TTL from milliseconds. It checks the limits first, because the multiplication
 // could overflow.
 func leaseTTL(ms int64) (time.Duration, error) {
-	if ms < kv.MinLeaseTTL.Milliseconds() || ms > kv.MaxLeaseTTL.Milliseconds() {
-		return 0, invalid("the TTL is %d ms, but must be between %d and %d ms", ms, kv.MinLeaseTTL.Milliseconds(), kv.MaxLeaseTTL.Milliseconds())
+	if ms < kv.MinLeaseTTL.Milliseconds() || ms > kv.MaxLongLeaseTTL.Milliseconds() {
+		return 0, invalid("the TTL is %d ms, but must be between %d and %d ms", ms, kv.MinLeaseTTL.Milliseconds(), kv.MaxLongLeaseTTL.Milliseconds())
 	}
 	return time.Duration(ms) * time.Millisecond, nil
 }

@@ -42,6 +42,8 @@ type Backend interface {
 	Leases(ctx context.Context) ([]kv.LeaseInfo, error)
 	// Compact removes the history before a revision.
 	Compact(ctx context.Context, rev kv.Revision) error
+	// Upgrade raises the format.
+	Upgrade(ctx context.Context) error
 	// Backup writes all data to w.
 	Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) error
 	// Status returns the member's status. The caller may modify the result.
@@ -63,6 +65,8 @@ const maxMessageBytes = 4<<20 - 64<<10
 type Options struct {
 	// Authorize allows or refuses each call. If it is nil, all calls are allowed.
 	Authorize func(context.Context, kv.Access) error
+	// LongLeases allows TTLs above kv.MaxLeaseTTL.
+	LongLeases bool
 }
 
 // Register adds the services that read and write data to s. It must be called before the server
@@ -92,6 +96,9 @@ func RegisterAdmin(s grpc.ServiceRegistrar, b Backend, o Options) error {
 func prepare(s grpc.ServiceRegistrar, b Backend, o Options, names []string) (Backend, error) {
 	if s == nil || b == nil {
 		return nil, fmt.Errorf("%w: the server and the backend must not be nil", kv.ErrInvalidArgument)
+	}
+	if !o.LongLeases {
+		b = shortLeases{b}
 	}
 	if o.Authorize != nil {
 		b = &authorized{b: b, ask: o.Authorize}

@@ -54,6 +54,7 @@ var table = []struct {
 	{kv.ErrNoLeader, codes.Unavailable, "NO_LEADER"}, // before the errors about unreachable members, because another member may be able to reach the leader
 	{kv.ErrWrongCluster, codes.FailedPrecondition, "WRONG_CLUSTER"},
 	{kv.ErrFormatTooNew, codes.FailedPrecondition, "FORMAT_TOO_NEW"},
+	{kv.ErrUpgradeNeeded, codes.FailedPrecondition, "UPGRADE_NEEDED"},
 	{kv.ErrDirLocked, codes.FailedPrecondition, "DIR_LOCKED"},
 	{kv.ErrCorrupt, codes.DataLoss, "CORRUPT"},
 	{kv.ErrAlreadyRegistered, codes.AlreadyExists, "ALREADY_REGISTERED"},

@@ -35,6 +35,7 @@ const (
 	ChangeKind_CHANGE_REMOVE       ChangeKind = 4
 	ChangeKind_CHANGE_TRANSFER     ChangeKind = 5 // transfers leadership to id, or to any voter if id is ""
 	ChangeKind_CHANGE_MEMBERS      ChangeKind = 6 // changes nothing; only returns the members
+	ChangeKind_CHANGE_UPGRADE      ChangeKind = 7 // raises the format
 )
 
 // Enum value maps for ChangeKind.
@@ -47,6 +48,7 @@ var (
 		4: "CHANGE_REMOVE",
 		5: "CHANGE_TRANSFER",
 		6: "CHANGE_MEMBERS",
+		7: "CHANGE_UPGRADE",
 	}
 	ChangeKind_value = map[string]int32{
 		"CHANGE_UNKNOWN":      0,
@@ -56,6 +58,7 @@ var (
 		"CHANGE_REMOVE":       4,
 		"CHANGE_TRANSFER":     5,
 		"CHANGE_MEMBERS":      6,
+		"CHANGE_UPGRADE":      7,
 	}
 )
 
@@ -438,8 +441,9 @@ type HelloResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LeaderId      string                 `protobuf:"bytes,1,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"` // "" if none is known
 	LeaderAddr    string                 `protobuf:"bytes,2,opt,name=leader_addr,json=leaderAddr,proto3" json:"leader_addr,omitempty"`
-	Running       bool                   `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"` // this member has, or once had, more than the first entry of its cluster's log
-	Members       []*Member              `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`  // the members and addresses that this member knows
+	Running       bool                   `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`   // this member has, or once had, more than the first entry of its cluster's log
+	Members       []*Member              `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`    // the members and addresses that this member knows
+	Founding      bool                   `protobuf:"varint,5,opt,name=founding,proto3" json:"founding,omitempty"` // this member has founded an empty cluster that has yet to raise its format
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -500,6 +504,13 @@ func (x *HelloResponse) GetMembers() []*Member {
 		return x.Members
 	}
 	return nil
+}
+
+func (x *HelloResponse) GetFounding() bool {
+	if x != nil {
+		return x.Founding
+	}
+	return false
 }
 
 type Member struct {
@@ -570,6 +581,7 @@ type JoinRequest struct {
 	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	Addr          string `protobuf:"bytes,3,opt,name=addr,proto3" json:"addr,omitempty"`
 	Incarnation   []byte `protobuf:"bytes,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Format        uint32 `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"` // the newest format that it knows; 0 means format 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -630,6 +642,13 @@ func (x *JoinRequest) GetIncarnation() []byte {
 		return x.Incarnation
 	}
 	return nil
+}
+
+func (x *JoinRequest) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
 }
 
 type JoinResponse struct {
@@ -702,6 +721,8 @@ type ChangeRequest struct {
 	// If set, a Join that another member forwards; the other fields are then
 	// ignored.
 	Join          *JoinRequest `protobuf:"bytes,6,opt,name=join,proto3" json:"join,omitempty"`
+	Format        uint32       `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`       // CHANGE_UPGRADE: the new format
+	Automatic     bool         `protobuf:"varint,8,opt,name=automatic,proto3" json:"automatic,omitempty"` // CHANGE_UPGRADE: only if the cluster would also raise its format by itself
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -776,6 +797,20 @@ func (x *ChangeRequest) GetJoin() *JoinRequest {
 		return x.Join
 	}
 	return nil
+}
+
+func (x *ChangeRequest) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
+func (x *ChangeRequest) GetAutomatic() bool {
+	if x != nil {
+		return x.Automatic
+	}
+	return false
 }
 
 type ChangeResponse struct {
@@ -1011,33 +1046,37 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
 	"over_quota\x18\x03 \x01(\bR\toverQuota\"\x0e\n" +
-	"\fHelloRequest\"\x99\x01\n" +
+	"\fHelloRequest\"\xb5\x01\n" +
 	"\rHelloResponse\x12\x1b\n" +
 	"\tleader_id\x18\x01 \x01(\tR\bleaderId\x12\x1f\n" +
 	"\vleader_addr\x18\x02 \x01(\tR\n" +
 	"leaderAddr\x12\x18\n" +
 	"\arunning\x18\x03 \x01(\bR\arunning\x120\n" +
-	"\amembers\x18\x04 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\"H\n" +
+	"\amembers\x18\x04 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\x12\x1a\n" +
+	"\bfounding\x18\x05 \x01(\bR\bfounding\"H\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x1a\n" +
-	"\bnonvoter\x18\x03 \x01(\bR\bnonvoter\"i\n" +
+	"\bnonvoter\x18\x03 \x01(\bR\bnonvoter\"\x81\x01\n" +
 	"\vJoinRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\fR\x05token\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
 	"\x04addr\x18\x03 \x01(\tR\x04addr\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\fR\vincarnation\"p\n" +
+	"\vincarnation\x18\x04 \x01(\fR\vincarnation\x12\x16\n" +
+	"\x06format\x18\x05 \x01(\rR\x06format\"p\n" +
 	"\fJoinResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x120\n" +
-	"\amembers\x18\x03 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\"\xd1\x01\n" +
+	"\amembers\x18\x03 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\"\x87\x02\n" +
 	"\rChangeRequest\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.replkv.peer.v1.ChangeKindR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
 	"\x04addr\x18\x03 \x01(\tR\x04addr\x12 \n" +
 	"\vconditional\x18\x04 \x01(\bR\vconditional\x12\x19\n" +
 	"\bif_index\x18\x05 \x01(\x04R\aifIndex\x12/\n" +
-	"\x04join\x18\x06 \x01(\v2\x1b.replkv.peer.v1.JoinRequestR\x04join\"X\n" +
+	"\x04join\x18\x06 \x01(\v2\x1b.replkv.peer.v1.JoinRequestR\x04join\x12\x16\n" +
+	"\x06format\x18\a \x01(\rR\x06format\x12\x1c\n" +
+	"\tautomatic\x18\b \x01(\bR\tautomatic\"X\n" +
 	"\x0eChangeResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x120\n" +
 	"\amembers\x18\x02 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\"@\n" +
@@ -1051,7 +1090,7 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"LeaseState\x12\x15\n" +
 	"\x06ttl_ms\x18\x01 \x01(\x03R\x05ttlMs\x12!\n" +
 	"\fremaining_ms\x18\x02 \x01(\x03R\vremainingMs\x12\x18\n" +
-	"\apending\x18\x03 \x01(\bR\apending*\x9f\x01\n" +
+	"\apending\x18\x03 \x01(\bR\apending*\xb3\x01\n" +
 	"\n" +
 	"ChangeKind\x12\x12\n" +
 	"\x0eCHANGE_UNKNOWN\x10\x00\x12\x17\n" +
@@ -1060,7 +1099,8 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x0eCHANGE_PROMOTE\x10\x03\x12\x11\n" +
 	"\rCHANGE_REMOVE\x10\x04\x12\x13\n" +
 	"\x0fCHANGE_TRANSFER\x10\x05\x12\x12\n" +
-	"\x0eCHANGE_MEMBERS\x10\x062\x8b\x04\n" +
+	"\x0eCHANGE_MEMBERS\x10\x06\x12\x12\n" +
+	"\x0eCHANGE_UPGRADE\x10\a2\x8b\x04\n" +
 	"\x04Peer\x12J\n" +
 	"\aConfirm\x12\x1e.replkv.peer.v1.ConfirmRequest\x1a\x1f.replkv.peer.v1.ConfirmResponse\x12P\n" +
 	"\tReadIndex\x12 .replkv.peer.v1.ReadIndexRequest\x1a!.replkv.peer.v1.ReadIndexResponse\x12J\n" +

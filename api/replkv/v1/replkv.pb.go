@@ -3234,8 +3234,12 @@ type StatusResponse struct {
 	// When the certificate that the member presents to its peers expires; unset
 	// if it has none.
 	CertificateExpires *timestamppb.Timestamp `protobuf:"bytes,27,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The cluster's format, and the newest one that this member knows. Releases of
+	// format 1 set neither.
+	Format        uint32 `protobuf:"varint,28,opt,name=format,proto3" json:"format,omitempty"`
+	NewestFormat  uint32 `protobuf:"varint,29,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -3457,6 +3461,20 @@ func (x *StatusResponse) GetCertificateExpires() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *StatusResponse) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetNewestFormat() uint32 {
+	if x != nil {
+		return x.NewestFormat
+	}
+	return 0
+}
+
 type Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3536,7 +3554,12 @@ type PeerState struct {
 	// leader.
 	MatchIndex uint64 `protobuf:"varint,3,opt,name=match_index,json=matchIndex,proto3" json:"match_index,omitempty"`
 	// Number of log entries that the member lacks; only set by the leader.
-	Lag           uint64 `protobuf:"varint,4,opt,name=lag,proto3" json:"lag,omitempty"`
+	Lag uint64 `protobuf:"varint,4,opt,name=lag,proto3" json:"lag,omitempty"`
+	// The member's version of replkv and the newest format that it knows, as it has last
+	// reported them. Both are unset if it has not been heard from. A release of format 1
+	// reports no version.
+	Version       string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
+	NewestFormat  uint32 `protobuf:"varint,6,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3595,6 +3618,20 @@ func (x *PeerState) GetMatchIndex() uint64 {
 func (x *PeerState) GetLag() uint64 {
 	if x != nil {
 		return x.Lag
+	}
+	return 0
+}
+
+func (x *PeerState) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *PeerState) GetNewestFormat() uint32 {
+	if x != nil {
+		return x.NewestFormat
 	}
 	return 0
 }
@@ -4516,6 +4553,78 @@ func (x *ErrorDetail) GetOp() string {
 	return ""
 }
 
+type UpgradeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpgradeRequest) Reset() {
+	*x = UpgradeRequest{}
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpgradeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpgradeRequest) ProtoMessage() {}
+
+func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
+func (*UpgradeRequest) Descriptor() ([]byte, []int) {
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{71}
+}
+
+type UpgradeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpgradeResponse) Reset() {
+	*x = UpgradeResponse{}
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpgradeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpgradeResponse) ProtoMessage() {}
+
+func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
+func (*UpgradeResponse) Descriptor() ([]byte, []int) {
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{72}
+}
+
 var File_api_replkv_v1_replkv_proto protoreflect.FileDescriptor
 
 const file_api_replkv_v1_replkv_proto_rawDesc = "" +
@@ -4734,7 +4843,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\rLeasesRequest\">\n" +
 	"\x0eLeasesResponse\x12,\n" +
 	"\x06leases\x18\x01 \x03(\v2\x14.replkv.v1.LeaseInfoR\x06leases\"\x0f\n" +
-	"\rStatusRequest\"\xaa\a\n" +
+	"\rStatusRequest\"\xe7\a\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
@@ -4765,19 +4874,23 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x0equota_exceeded\x18\x18 \x01(\bR\rquotaExceeded\x12\x18\n" +
 	"\acluster\x18\x19 \x01(\fR\acluster\x12\x18\n" +
 	"\aversion\x18\x1a \x01(\tR\aversion\x12K\n" +
-	"\x13certificate_expires\x18\x1b \x01(\v2\x1a.google.protobuf.TimestampR\x12certificateExpires\"r\n" +
+	"\x13certificate_expires\x18\x1b \x01(\v2\x1a.google.protobuf.TimestampR\x12certificateExpires\x12\x16\n" +
+	"\x06format\x18\x1c \x01(\rR\x06format\x12#\n" +
+	"\rnewest_format\x18\x1d \x01(\rR\fnewestFormat\"r\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12(\n" +
-	"\x04peer\x18\x04 \x01(\v2\x14.replkv.v1.PeerStateR\x04peer\"\x9c\x01\n" +
+	"\x04peer\x18\x04 \x01(\v2\x14.replkv.v1.PeerStateR\x04peer\"\xdb\x01\n" +
 	"\tPeerState\x12\x1d\n" +
 	"\n" +
 	"last_error\x18\x01 \x01(\tR\tlastError\x12=\n" +
 	"\flast_contact\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\vlastContact\x12\x1f\n" +
 	"\vmatch_index\x18\x03 \x01(\x04R\n" +
 	"matchIndex\x12\x10\n" +
-	"\x03lag\x18\x04 \x01(\x04R\x03lag\"\x7f\n" +
+	"\x03lag\x18\x04 \x01(\x04R\x03lag\x12\x18\n" +
+	"\aversion\x18\x05 \x01(\tR\aversion\x12#\n" +
+	"\rnewest_format\x18\x06 \x01(\rR\fnewestFormat\"\x7f\n" +
 	"\bElection\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +
@@ -4833,7 +4946,9 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x0eleader_address\x18\x04 \x01(\tR\rleaderAddress\x12\x1a\n" +
 	"\brevision\x18\x05 \x01(\x03R\brevision\x12-\n" +
 	"\x12compacted_revision\x18\x06 \x01(\x03R\x11compactedRevision\x12\x0e\n" +
-	"\x02op\x18\a \x01(\tR\x02op*F\n" +
+	"\x02op\x18\a \x01(\tR\x02op\"\x10\n" +
+	"\x0eUpgradeRequest\"\x11\n" +
+	"\x0fUpgradeResponse*F\n" +
 	"\aOutcome\x12\x13\n" +
 	"\x0fOUTCOME_UNKNOWN\x10\x00\x12\x14\n" +
 	"\x10OUTCOME_NOT_DONE\x10\x01\x12\x10\n" +
@@ -4857,7 +4972,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\tKeepAlive\x12\x1b.replkv.v1.KeepAliveRequest\x1a\x1c.replkv.v1.KeepAliveResponse\x12@\n" +
 	"\n" +
 	"TimeToLive\x12\x1c.replkv.v1.TimeToLiveRequest\x1a\x14.replkv.v1.LeaseInfo\x12?\n" +
-	"\x06Leases\x12\x18.replkv.v1.LeasesRequest\x1a\x19.replkv.v1.LeasesResponse0\x012\xe7\x04\n" +
+	"\x06Leases\x12\x18.replkv.v1.LeasesRequest\x1a\x19.replkv.v1.LeasesResponse0\x012\xa9\x05\n" +
 	"\aCluster\x12=\n" +
 	"\x06Status\x12\x18.replkv.v1.StatusRequest\x1a\x19.replkv.v1.StatusResponse\x12;\n" +
 	"\aMembers\x12\x19.replkv.v1.MembersRequest\x1a\x15.replkv.v1.Membership\x12=\n" +
@@ -4867,7 +4982,8 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x06Remove\x12\x18.replkv.v1.RemoveRequest\x1a\x15.replkv.v1.Membership\x12a\n" +
 	"\x12TransferLeadership\x12$.replkv.v1.TransferLeadershipRequest\x1a%.replkv.v1.TransferLeadershipResponse\x12@\n" +
 	"\aCompact\x12\x19.replkv.v1.CompactRequest\x1a\x1a.replkv.v1.CompactResponse\x12?\n" +
-	"\x06Backup\x12\x18.replkv.v1.BackupRequest\x1a\x19.replkv.v1.BackupResponse0\x012\xcb\x01\n" +
+	"\x06Backup\x12\x18.replkv.v1.BackupRequest\x1a\x19.replkv.v1.BackupResponse0\x01\x12@\n" +
+	"\aUpgrade\x12\x19.replkv.v1.UpgradeRequest\x1a\x1a.replkv.v1.UpgradeResponse2\xcb\x01\n" +
 	"\x06TextKV\x12<\n" +
 	"\x03Set\x12\x19.replkv.v1.TextSetRequest\x1a\x1a.replkv.v1.TextSetResponse\x12<\n" +
 	"\x03Get\x12\x19.replkv.v1.TextGetRequest\x1a\x1a.replkv.v1.TextGetResponse\x12E\n" +
@@ -4886,7 +5002,7 @@ func file_api_replkv_v1_replkv_proto_rawDescGZIP() []byte {
 }
 
 var file_api_replkv_v1_replkv_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_api_replkv_v1_replkv_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_api_replkv_v1_replkv_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_api_replkv_v1_replkv_proto_goTypes = []any{
 	(Outcome)(0),                       // 0: replkv.v1.Outcome
 	(Compare_Target)(0),                // 1: replkv.v1.Compare.Target
@@ -4963,7 +5079,9 @@ var file_api_replkv_v1_replkv_proto_goTypes = []any{
 	(*TextDeleteRequest)(nil),          // 72: replkv.v1.TextDeleteRequest
 	(*TextDeleteResponse)(nil),         // 73: replkv.v1.TextDeleteResponse
 	(*ErrorDetail)(nil),                // 74: replkv.v1.ErrorDetail
-	(*timestamppb.Timestamp)(nil),      // 75: google.protobuf.Timestamp
+	(*UpgradeRequest)(nil),             // 75: replkv.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),            // 76: replkv.v1.UpgradeResponse
+	(*timestamppb.Timestamp)(nil),      // 77: google.protobuf.Timestamp
 }
 var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
 	6,  // 0: replkv.v1.GetRequest.read:type_name -> replkv.v1.ReadOptions
@@ -5013,12 +5131,12 @@ var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
 	6,  // 44: replkv.v1.RevisionRequest.read:type_name -> replkv.v1.ReadOptions
 	50, // 45: replkv.v1.LeasesResponse.leases:type_name -> replkv.v1.LeaseInfo
 	55, // 46: replkv.v1.StatusResponse.members:type_name -> replkv.v1.Member
-	75, // 47: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
+	77, // 47: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
 	57, // 48: replkv.v1.StatusResponse.last_election:type_name -> replkv.v1.Election
-	75, // 49: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
+	77, // 49: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
 	56, // 50: replkv.v1.Member.peer:type_name -> replkv.v1.PeerState
-	75, // 51: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
-	75, // 52: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
+	77, // 51: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
+	77, // 52: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
 	55, // 53: replkv.v1.Membership.members:type_name -> replkv.v1.Member
 	6,  // 54: replkv.v1.BackupRequest.read:type_name -> replkv.v1.ReadOptions
 	0,  // 55: replkv.v1.ErrorDetail.outcome:type_name -> replkv.v1.Outcome
@@ -5048,40 +5166,42 @@ var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
 	64, // 79: replkv.v1.Cluster.TransferLeadership:input_type -> replkv.v1.TransferLeadershipRequest
 	41, // 80: replkv.v1.Cluster.Compact:input_type -> replkv.v1.CompactRequest
 	66, // 81: replkv.v1.Cluster.Backup:input_type -> replkv.v1.BackupRequest
-	68, // 82: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
-	70, // 83: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
-	72, // 84: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
-	9,  // 85: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
-	11, // 86: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
-	14, // 87: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
-	17, // 88: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
-	17, // 89: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
-	24, // 90: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
-	27, // 91: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
-	29, // 92: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
-	38, // 93: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
-	40, // 94: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
-	32, // 95: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
-	35, // 96: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
-	44, // 97: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
-	46, // 98: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
-	48, // 99: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
-	50, // 100: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
-	52, // 101: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
-	54, // 102: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
-	58, // 103: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
-	58, // 104: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
-	58, // 105: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
-	58, // 106: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
-	58, // 107: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
-	65, // 108: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
-	42, // 109: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
-	67, // 110: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
-	69, // 111: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
-	71, // 112: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
-	73, // 113: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
-	85, // [85:114] is the sub-list for method output_type
-	56, // [56:85] is the sub-list for method input_type
+	75, // 82: replkv.v1.Cluster.Upgrade:input_type -> replkv.v1.UpgradeRequest
+	68, // 83: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
+	70, // 84: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
+	72, // 85: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
+	9,  // 86: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
+	11, // 87: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
+	14, // 88: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
+	17, // 89: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
+	17, // 90: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
+	24, // 91: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
+	27, // 92: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
+	29, // 93: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
+	38, // 94: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
+	40, // 95: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
+	32, // 96: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
+	35, // 97: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
+	44, // 98: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
+	46, // 99: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
+	48, // 100: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
+	50, // 101: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
+	52, // 102: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
+	54, // 103: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
+	58, // 104: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
+	58, // 105: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
+	58, // 106: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
+	58, // 107: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
+	58, // 108: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
+	65, // 109: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
+	42, // 110: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
+	67, // 111: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
+	76, // 112: replkv.v1.Cluster.Upgrade:output_type -> replkv.v1.UpgradeResponse
+	69, // 113: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
+	71, // 114: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
+	73, // 115: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
+	86, // [86:116] is the sub-list for method output_type
+	56, // [56:86] is the sub-list for method input_type
 	56, // [56:56] is the sub-list for extension type_name
 	56, // [56:56] is the sub-list for extension extendee
 	0,  // [0:56] is the sub-list for field type_name
@@ -5117,7 +5237,7 @@ func file_api_replkv_v1_replkv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_replkv_v1_replkv_proto_rawDesc), len(file_api_replkv_v1_replkv_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   71,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

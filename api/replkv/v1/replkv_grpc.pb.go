@@ -870,6 +870,7 @@ const (
 	Cluster_TransferLeadership_FullMethodName = "/replkv.v1.Cluster/TransferLeadership"
 	Cluster_Compact_FullMethodName            = "/replkv.v1.Cluster/Compact"
 	Cluster_Backup_FullMethodName             = "/replkv.v1.Cluster/Backup"
+	Cluster_Upgrade_FullMethodName            = "/replkv.v1.Cluster/Upgrade"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -904,6 +905,10 @@ type ClusterClient interface {
 	// Backup streams all data, as of one revision. Concatenate the data in all messages
 	// to get a backup for replkv.Restore. It is complete only if the stream ends with OK.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error)
+	// Upgrade raises the cluster's format to the newest one that this member knows. It
+	// cannot be undone. It fails with UNSAFE_CHANGE unless every member confirms that it
+	// knows the format.
+	Upgrade(ctx context.Context, in *UpgradeRequest, opts ...grpc.CallOption) (*UpgradeResponse, error)
 }
 
 type clusterClient struct {
@@ -1013,6 +1018,16 @@ func (c *clusterClient) Backup(ctx context.Context, in *BackupRequest, opts ...g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Cluster_BackupClient = grpc.ServerStreamingClient[BackupResponse]
 
+func (c *clusterClient) Upgrade(ctx context.Context, in *UpgradeRequest, opts ...grpc.CallOption) (*UpgradeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UpgradeResponse)
+	err := c.cc.Invoke(ctx, Cluster_Upgrade_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServer is the server API for Cluster service.
 // All implementations must embed UnimplementedClusterServer
 // for forward compatibility.
@@ -1045,6 +1060,10 @@ type ClusterServer interface {
 	// Backup streams all data, as of one revision. Concatenate the data in all messages
 	// to get a backup for replkv.Restore. It is complete only if the stream ends with OK.
 	Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error
+	// Upgrade raises the cluster's format to the newest one that this member knows. It
+	// cannot be undone. It fails with UNSAFE_CHANGE unless every member confirms that it
+	// knows the format.
+	Upgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
 	mustEmbedUnimplementedClusterServer()
 }
 
@@ -1081,6 +1100,9 @@ func (UnimplementedClusterServer) Compact(context.Context, *CompactRequest) (*Co
 }
 func (UnimplementedClusterServer) Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error {
 	return status.Error(codes.Unimplemented, "method Backup not implemented")
+}
+func (UnimplementedClusterServer) Upgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Upgrade not implemented")
 }
 func (UnimplementedClusterServer) mustEmbedUnimplementedClusterServer() {}
 func (UnimplementedClusterServer) testEmbeddedByValue()                 {}
@@ -1258,6 +1280,24 @@ func _Cluster_Backup_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Cluster_BackupServer = grpc.ServerStreamingServer[BackupResponse]
 
+func _Cluster_Upgrade_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UpgradeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Upgrade(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Upgrade_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Upgrade(ctx, req.(*UpgradeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Cluster_ServiceDesc is the grpc.ServiceDesc for Cluster service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1296,6 +1336,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Compact",
 			Handler:    _Cluster_Compact_Handler,
+		},
+		{
+			MethodName: "Upgrade",
+			Handler:    _Cluster_Upgrade_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -233,7 +233,7 @@ func ttls(t *testing.T, s Leased) {
 	_, err = s.TimeToLive(ctx, id)
 	want(t, err, kv.ErrLeaseNotFound)
 
-	for _, opts := range [][]kv.SetOption{{kv.TTL(0)}, {kv.TTL(-forever)}, {kv.TTL(time.Second - 1)}, {kv.TTL(kv.MaxLeaseTTL + 1)}, {kv.TTL(forever), kv.WithLease(id)}} {
+	for _, opts := range [][]kv.SetOption{{kv.TTL(0)}, {kv.TTL(-forever)}, {kv.TTL(time.Second - 1)}, {kv.TTL(kv.MaxLongLeaseTTL + 1)}, {kv.TTL(forever), kv.WithLease(id)}} {
 		_, err := s.Set(ctx, "bad", nil, opts...)
 		want(t, err, kv.ErrInvalidArgument)
 		_, err = s.Update(ctx, func(tx *kv.Tx) error { return tx.Set("bad", nil, opts...) })
@@ -359,7 +359,7 @@ func timeToLive(t *testing.T, s Leased) {
 
 func badLeases(t *testing.T, s Leased) {
 	ctx := t.Context()
-	for _, ttl := range []time.Duration{0, -1, time.Second - 1, kv.MaxLeaseTTL + 1, math.MaxInt64, math.MinInt64} {
+	for _, ttl := range []time.Duration{0, -1, time.Second - 1, kv.MaxLongLeaseTTL + 1, math.MaxInt64, math.MinInt64} {
 		_, err := s.Grant(ctx, ttl)
 		want(t, err, kv.ErrInvalidArgument)
 	}

@@ -72,6 +72,12 @@ func (f *Fake) TransferLeadership(ctx context.Context, to string) error {
 	return err
 }
 
+// Upgrade does nothing, because a Fake has no format.
+func (f *Fake) Upgrade(ctx context.Context) error {
+	defer f.mu.Unlock()
+	return f.begin(ctx, "Upgrade")
+}
+
 var validID = regexp.MustCompile(`^[a-z0-9.-]{1,63}$`)
 
 func (f *Fake) change(ctx context.Context, op, id string, opts []kv.MemberOption, do func() error) (kv.Membership, error) {

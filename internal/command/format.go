@@ -1,0 +1,43 @@
+package command
+
+import (
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+// The formats. A change to commands, rows, results, the hash of effects, or the rules and limits of
+// apply must take effect only from a format on that no release has fixed yet.
+const (
+	// Format1 is the format of a state that has never been raised.
+	Format1 kv.Format = 1
+	// Format2 has long leases, and remembers the IDs of removed members.
+	Format2 kv.Format = 2
+
+	NewestFormat = Format2
+)
+
+// Needs returns the lowest format in which op is valid. Members do not propose op in a lower one,
+// and apply refuses it there.
+func (op *Op) Needs() kv.Format {
+	switch {
+	case (op.Kind == Set || op.Kind == Grant) && op.TTL > MaxLeaseTTL,
+		op.Kind == Txn && LongestTTL(op.Txn) > kv.MaxLeaseTTL:
+		return Format2
+	}
+	return Format1
+}
+
+// LongestTTL returns the longest TTL in any branch of t.
+func LongestTTL(t *kv.Txn) (ttl time.Duration) {
+	for _, branch := range [...][]kv.Op{t.Then, t.Else} {
+		for i := range branch {
+			if op := &branch[i]; op.Txn != nil {
+				ttl = max(ttl, LongestTTL(op.Txn))
+			} else {
+				ttl = max(ttl, op.TTL)
+			}
+		}
+	}
+	return ttl
+}

@@ -1,0 +1,41 @@
+package store
+
+import (
+	"encoding/binary"
+
+	"github.com/replkv/replkv/internal/command"
+)
+
+const removedVersion = 1
+
+func removedKey(id string) []byte { return append([]byte{spaceRemoved}, id...) }
+
+// Removed reports whether the member with this ID was removed and has not been added again. The
+// state remembers only removals in format 2 or later.
+func (s *Store) Removed(id string) (bool, error) {
+	e, err := s.acquire()
+	if err != nil {
+		return false, err
+	}
+	defer e.release()
+	row, err := getCopy(e.db, removedKey(id))
+	return row != nil, err
+}
+
+// noteRemoved records that the configuration at index has removed a member.
+func (a *applier) noteRemoved(id string, index uint64) error {
+	if a.st.Format() < command.Format2 {
+		return nil
+	}
+	row := binary.AppendUvarint([]byte{removedVersion}, index)
+	a.scratch = append(a.scratch, row...) // included in the hash of effects
+	return a.batch.Set(removedKey(id), row, nil)
+}
+
+// noteAdded forgets that a member was removed.
+func (a *applier) noteAdded(id string) error {
+	if a.st.Format() < command.Format2 {
+		return nil
+	}
+	return a.batch.Delete(removedKey(id), nil)
+}
