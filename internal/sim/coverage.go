@@ -53,6 +53,10 @@ const (
 	countLeaseCalls    = "successful lease calls"
 	countSwapped       = "addresses swapped"
 	countCrashInVote   = "crashes between writes to the stable store"
+	countRaised        = "formats raised during faults"
+	countNotRaised     = "upgrades that failed"
+	countRolledBack    = "members rolled back"
+	countTooOld        = "old members refused"
 	countSnapshotAgain = "whole snapshots sent twice"
 )
 
@@ -62,7 +66,7 @@ var sometimes = []string{
 	countElections, countSnapshots, countSent, countInstalled, countLost, countTorn, countUnknown, countUnknownIf, countUnknownOn,
 	countConflicts, countFlips, countRefused, countHarmless, countFailed, countReplaced, countJoined, countRemoved, countPromoted, countCompacted,
 	countLocks, countSessions, countExpired, countKept, countForced, countAgain, countSnapshotAgain, countDone, countDemoted, countStalls,
-	countSwapped, countCrashInVote,
+	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack,
 }
 
 // often lists events that must have happened after only a few seeds.

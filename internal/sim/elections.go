@@ -52,6 +52,7 @@ func (n *nemesis) watchElections(i int, cfg *replkv.Config) {
 
 // life is one start of a member.
 type life struct {
+	old  bool        // see rollout
 	over atomic.Bool // it has crashed
 	// step is called before and after each write to the stable store. It is nil if no crash is due.
 	step atomic.Pointer[func()]

@@ -34,6 +34,7 @@ type nemesis struct {
 	onWinner func(i int) // called for the next winner; may be nil
 
 	duplicates *duplicates
+	rollout    *rollout
 }
 
 // victim is what the nemesis knows about a member.
@@ -93,8 +94,10 @@ var harms = []harm{
 }
 
 func newNemesis(r *run) *nemesis {
-	return &nemesis{r: r, c: r.c, rng: r.cfg.random(streamNemesis), damaged: -1, lags: -1, changes: make(chan func(), 1), winners: make(chan int),
+	n := &nemesis{r: r, c: r.c, rng: r.cfg.random(streamNemesis), damaged: -1, lags: -1, changes: make(chan func(), 1), winners: make(chan int),
 		duplicates: newDuplicates(r)}
+	n.rollout = &rollout{n: n, rng: r.cfg.random(streamRollout), old: map[int]bool{}}
+	return n
 }
 
 // member returns what the nemesis knows about member i, which may be new.
@@ -114,6 +117,8 @@ func (n *nemesis) edges(i int, e *hook.Edges) {
 	v.disk, v.failing = faultfs.New(e.FS), nil
 	e.FS = v.disk
 	e.SmallPieces = smallPieces(i)
+	e.Format1 = n.rollout.startsOld(i)
+	v.life.old = e.Format1
 	if e.TrailingLogs = n.r.plan.entries; v.eager {
 		v.eager, e.TrailingLogs = false, 0 // so that the member truncates its log even if the leader does not
 	}
@@ -150,6 +155,7 @@ func (n *nemesis) path(from, to int, delay, jitter time.Duration) {
 // run causes faults until ctx is done.
 func (n *nemesis) run(ctx context.Context) {
 	n.duplicates.repeatStates(n.r.plan.profile.has("duplicate"))
+	n.rollout.schedule()
 	for {
 		next := time.Now().Add(time.Duration(300+n.rng.IntN(3000)) * time.Millisecond)
 		for n.wait(ctx, next) {
@@ -294,6 +300,13 @@ func (n *nemesis) ended(i int, err error) {
 			m.Out = true
 			n.r.count(countRemoved)
 		}
+	case v.life.old && n.damaged != i && errors.Is(err, replkv.ErrFormatTooNew): // it came too late to join
+		n.r.count(countTooOld)
+		n.rollout.old[i] = false
+		if !m.Down {
+			n.crashNow(i)
+		}
+		n.open(i)
 	case n.damaged == i && !v.ended:
 		v.ended = true
 		n.note("%s is damaged: %v", m.ID, err)
@@ -338,6 +351,7 @@ func (n *nemesis) start(i int) error {
 func (n *nemesis) heal() error {
 	n.c.Net.Heal()
 	n.onWinner = nil
+	n.rollout.end()
 	const patience = 10 * time.Minute
 	for began := time.Now(); len(n.pending) > 0 || n.changing; { // ending one fault may schedule the end of another
 		if time.Since(began) > patience {

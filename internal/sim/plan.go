@@ -23,6 +23,7 @@ type plan struct {
 	delay     time.Duration // maximum one-way delay of the network
 	pause     time.Duration // maximum pause between a client's operations
 	remote    bool          // half of the clients are remote
+	rollout   bool          // the cluster begins with the old release and is upgraded
 	workloads []string
 }
 
@@ -37,6 +38,7 @@ const (
 	streamNetwork
 	streamLeases
 	streamDuplicates
+	streamRollout
 	streamClients = 1000
 )
 
@@ -80,14 +82,15 @@ func newPlan(cfg Config) (plan, error) {
 	if rng.IntN(2) == 0 && p.snapshot <= 8<<10 {
 		p.entries = 32 + rng.Uint64N(16)
 	}
+	p.rollout = rng.IntN(3) == 0
 	return p, nil
 }
 
 func pick[T any](rng *rand.Rand, of ...T) T { return of[rng.IntN(len(of))] }
 
 func (p *plan) String() string {
-	return fmt.Sprintf("%d members, faults %q, election %v, snapshot after %d bytes, trailing %d bytes and %d entries, history %v, delay <%v, sync %v, pause <%v, remote clients %v, workloads %v",
-		p.members, p.profile.name, p.election, p.snapshot, p.trailing, p.entries, p.history, p.delay, p.sync, p.pause, p.remote, p.workloads)
+	return fmt.Sprintf("%d members, faults %q, election %v, snapshot after %d bytes, trailing %d bytes and %d entries, history %v, delay <%v, sync %v, pause <%v, remote clients %v, rollout %v, workloads %v",
+		p.members, p.profile.name, p.election, p.snapshot, p.trailing, p.entries, p.history, p.delay, p.sync, p.pause, p.remote, p.rollout, p.workloads)
 }
 
 // configure sets the parameters that all members have in common.

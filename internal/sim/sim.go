@@ -168,6 +168,9 @@ func (r *run) inside() (err error) {
 		return fmt.Errorf("recover from all faults: %w", err)
 	}
 	r.log.add("nemesis", "healthy again after %v", time.Since(began))
+	if err := r.nemesis.rollout.complete(whole); err != nil {
+		return err
+	}
 	r.lastWrites(whole)
 	for _, w := range r.work {
 		w.settle(whole, r)
