@@ -82,6 +82,11 @@ func TestNoCallBypassesAuthorize(t *testing.T) {
 	cluster := replkvv1.NewClusterClient(conn)
 	calls["Status"] = unary(cluster.Status, &replkvv1.StatusRequest{})
 	calls["Backup"] = stream(cluster.Backup, &replkvv1.BackupRequest{})
+	kvs := replkvv1.NewKVClient(conn)
+	calls["empty Txn"] = unary(kvs.Txn, &replkvv1.TxnRequest{})
+	calls["empty nested Txn"] = unary(kvs.Txn, &replkvv1.TxnRequest{Then: []*replkvv1.Operation{{Operation: &replkvv1.Operation_Txn{Txn: &replkvv1.TxnRequest{}}}}})
+	calls["Write of an invalid operation"] = unary(kvs.Write, &replkvv1.WriteRequest{Session: session.GetSession(), Seq: 2, Operations: []*replkvv1.WriteOperation{{}}})
+	calls["TimeToLive of an unknown lease"] = unary(replkvv1.NewLeaseClient(conn).TimeToLive, &replkvv1.TimeToLiveRequest{Id: 99})
 	calls["Write"] = func(ctx context.Context) error { // each operation is refused individually
 		res, err := replkvv1.NewKVClient(conn).Write(ctx, &replkvv1.WriteRequest{Session: session.GetSession(), Seq: 1, Operations: everyWrite()})
 		for i, r := range res.GetResults() {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"slices"
 	"sync"
 	"time"
 
@@ -128,7 +129,7 @@ func (a *authorized) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
 // mayTxn asks for access to everything that any branch of the transaction might read or write.
 func (a *authorized) mayTxn(ctx context.Context, t *kv.Txn) error {
 	reads, writes := txnRanges(t)
-	if len(reads) > 0 {
+	if len(reads) > 0 || len(writes) == 0 { // even an empty transaction returns the revision
 		if err := a.may(ctx, kv.AccessRead, "Txn", reads...); err != nil {
 			return err
 		}
@@ -232,13 +233,10 @@ func keyRanges(keys []string) []kv.Range {
 
 func (a *authorized) TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.LeaseOption) (kv.LeaseInfo, error) {
 	info, err := a.b.TimeToLive(ctx, id, opts...)
-	if err != nil {
-		return info, err
-	}
-	if err := a.may(ctx, kv.AccessRead, "TimeToLive", keyRanges(info.Keys)...); err != nil {
+	if err := a.may(ctx, kv.AccessRead, "TimeToLive", keyRanges(info.Keys)...); err != nil { // also after an error, which reveals whether the lease exists
 		return kv.LeaseInfo{}, err
 	}
-	return info, nil
+	return info, err
 }
 
 func (a *authorized) Leases(ctx context.Context) ([]kv.LeaseInfo, error) {
@@ -257,6 +255,11 @@ func (a *authorized) OpenSession(ctx context.Context) (batch.Session, error) {
 
 // Write refuses individual operations, and executes the rest of the batch.
 func (a *authorized) Write(ctx context.Context, b *batch.Batch) ([]batch.Result, error) {
+	if !slices.ContainsFunc(b.Writes, func(w batch.Write) bool { return w.Refused == nil }) { // decide would not ask, but the batch is still written to the log
+		if err := a.may(ctx, kv.AccessWrite, "Write"); err != nil {
+			return nil, err
+		}
+	}
 	a.decide(ctx, b.Writes)
 	return a.b.Write(ctx, b)
 }
