@@ -39,7 +39,9 @@ type Config struct {
 
 	// Addr is the address, host:port, at which peers reach this member. A member without an Addr is
 	// the only one in its cluster and does not use the network. You can reopen it with an Addr later,
-	// so that other members can join. Wildcard addresses such as 0.0.0.0 are rejected.
+	// so that other members can join. Wildcard addresses such as 0.0.0.0 are rejected. A new address
+	// must have a host name or IP address and a numeric port. With Dial, both parts may consist of
+	// letters, digits and the characters _ . / @ + -.
 	Addr string
 	// The store serves its peers on Listener, or on Listen, a host:port address. If neither is set,
 	// the application must mount the peer service on its own gRPC server with RegisterPeer. The store
@@ -68,6 +70,10 @@ type Config struct {
 	// certificates can be renewed without a restart: members replace their connections after half of
 	// the certificate's remaining lifetime, and at least once an hour. Package tlsfiles provides both
 	// functions.
+	//
+	// A member verifies its peers' certificates itself, regardless of InsecureSkipVerify and of what the
+	// application's server has verified. Without PeerCAs, RootCAs and ClientCAs, it uses the system's
+	// authorities.
 	PeerTLS *tls.Config
 	// PeerID returns the member ID that a peer's certificate is valid for. By default, a certificate
 	// is valid for each of its DNS names.
@@ -79,7 +85,7 @@ type Config struct {
 	PeerCAs func() *x509.CertPool
 	// InsecurePeers lets anyone who can reach Addr act as a member: read all data, write, and remove
 	// members. It is meant for tests, and for applications that authenticate the members themselves
-	// (see IsPeerMethod).
+	// (see IsPeerMethod). It cannot be combined with PeerTLS, PeerCAs or PeerID.
 	InsecurePeers bool
 
 	// LogStore opens raft's log in a directory inside Dir. It must be the same every time the
@@ -204,7 +210,16 @@ func (c Config) withDefaults() (Config, error) {
 	if err := c.timing(); err != nil {
 		return Config{}, err
 	}
-	return c.limits()
+	c, err := c.limits()
+	if err != nil {
+		return Config{}, err
+	}
+	for _, m := range c.InitialCluster {
+		if err := membership.CheckNewAddr(m.Addr, c.Dial != nil); err != nil && c.dataDir().IsNew() { // an existing cluster keeps its addresses
+			return bad("member %s: %w", m.ID, err)
+		}
+	}
+	return c, nil
 }
 
 // checkNetwork validates the settings of a member that has peers.
@@ -215,12 +230,8 @@ func (c *Config) checkNetwork() error {
 	if c.Listen != "" && c.Listener != nil {
 		return fmt.Errorf("%w: set either Listen or Listener, not both", ErrInvalidConfig)
 	}
-	if c.PeerTLS == nil && !c.InsecurePeers {
-		return fmt.Errorf("%w: Addr is set without PeerTLS: set PeerTLS, or set InsecurePeers to let anyone who can reach %s act as a member",
-			ErrInvalidConfig, c.Addr)
-	}
-	if t := c.PeerTLS; t != nil && len(t.Certificates) == 0 && (t.GetCertificate == nil || t.GetClientCertificate == nil) {
-		return fmt.Errorf("%w: PeerTLS has no certificate: members need one both as servers and as clients", ErrInvalidConfig)
+	if err := c.checkPeerTLS(); err != nil {
+		return err
 	}
 	if len(c.InitialCluster) > 0 && len(c.Join) > 0 {
 		return fmt.Errorf("%w: set either InitialCluster to create a cluster or Join to join an existing one, not both", ErrInvalidConfig)

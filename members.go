@@ -3,7 +3,9 @@ package replkv
 import (
 	"context"
 	"errors"
+	"fmt"
 
+	"github.com/replkv/replkv/internal/membership"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -53,6 +55,19 @@ func (db *DB) Remove(ctx context.Context, id string, opts ...MemberOption) (Memb
 func (db *DB) TransferLeadership(ctx context.Context, to string) error {
 	_, err := db.changeMembers(ctx, "TransferLeadership", &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_TRANSFER, Id: to}, nil)
 	return err
+}
+
+// checkMove returns an error if this member is opened at an address that the leader would refuse to
+// store.
+func (db *DB) checkMove() error {
+	invalid := membership.CheckNewAddr(db.cfg.Addr, db.cfg.Dial != nil)
+	if db.cfg.Addr == "" || invalid == nil {
+		return nil
+	}
+	if moves, err := db.dir.Moves(); !moves {
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrInvalidConfig, invalid)
 }
 
 // changeMembers asks the leader to make a change and returns the resulting membership.

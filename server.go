@@ -3,6 +3,7 @@ package replkv
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -130,7 +131,7 @@ func (db *DB) watchCertificate() {
 	var warned time.Time
 	for db.ctx.Err() == nil {
 		next := time.Minute
-		if cert := db.cfg.certificate(); cert != nil {
+		if cert := transport.Leaf(db.cfg.certificate()); cert != nil {
 			expires := db.cfg.expiry(cert)
 			db.certificateExpires.Store(&expires)
 			left := time.Until(expires)
@@ -183,7 +184,7 @@ func warnBefore(c *x509.Certificate) time.Duration {
 
 // certificate returns the certificate that this member currently presents to its peers, or nil if
 // it has none.
-func (c *Config) certificate() *x509.Certificate {
+func (c *Config) certificate() *tls.Certificate {
 	switch t := c.PeerTLS; {
 	case t == nil:
 		return nil
@@ -193,9 +194,44 @@ func (c *Config) certificate() *x509.Certificate {
 		if err != nil {
 			return nil
 		}
-		return transport.Leaf(cert)
+		return cert
 	case len(t.Certificates) > 0:
-		return transport.Leaf(&t.Certificates[0])
+		return &t.Certificates[0]
 	}
 	return nil
+}
+
+// checkPeerTLS returns an error if the settings ask for a protection that the member would not have.
+func (c *Config) checkPeerTLS() error {
+	switch t := c.PeerTLS; {
+	case t == nil && !c.InsecurePeers:
+		return fmt.Errorf("%w: Addr is set without PeerTLS: set PeerTLS, or set InsecurePeers to let anyone who can reach %s act as a member",
+			ErrInvalidConfig, c.Addr)
+	case c.InsecurePeers && (t != nil || c.PeerCAs != nil || c.PeerID != nil):
+		return fmt.Errorf("%w: InsecurePeers accepts any caller as a member, so it cannot be combined with PeerTLS, PeerCAs or PeerID", ErrInvalidConfig)
+	case t == nil:
+		return nil
+	case len(t.Certificates) == 0 && (t.GetCertificate == nil || t.GetClientCertificate == nil):
+		return fmt.Errorf("%w: PeerTLS has no certificate: members need one both as servers and as clients", ErrInvalidConfig)
+	case t.RootCAs == nil && t.ClientCAs == nil && c.PeerCAs == nil && unknownToSystem(c.certificate()):
+		return fmt.Errorf("%w: PeerTLS has no authorities, and the system does not know the issuer of its certificate: set PeerCAs, or RootCAs in PeerTLS", ErrInvalidConfig)
+	}
+	return nil
+}
+
+// unknownToSystem reports whether there is a certificate that none of the system's authorities has
+// issued.
+func unknownToSystem(cert *tls.Certificate) bool {
+	leaf := transport.Leaf(cert)
+	if leaf == nil {
+		return false
+	}
+	opts := x509.VerifyOptions{Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+	for _, der := range cert.Certificate[1:] {
+		if c, err := x509.ParseCertificate(der); err == nil {
+			opts.Intermediates.AddCert(c)
+		}
+	}
+	_, err := leaf.Verify(opts)
+	return errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.SystemRootsError))
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -59,6 +60,8 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("%w: both TLS and Insecure are set", kv.ErrInvalidConfig)
 	case c.TLS == nil && !c.Insecure:
 		return c, fmt.Errorf("%w: neither TLS nor Insecure is set: set TLS, or set Insecure to connect without encryption", kv.ErrInvalidConfig)
+	case c.Insecure && slices.ContainsFunc(c.Endpoints, func(e string) bool { return strings.HasPrefix(e, "https://") }):
+		return c, fmt.Errorf("%w: an endpoint begins with https://, but Insecure is set: set TLS, and write endpoints as host:port", kv.ErrInvalidConfig)
 	case c.RequestTimeout < 0:
 		return c, fmt.Errorf("%w: RequestTimeout %v is negative", kv.ErrInvalidConfig, c.RequestTimeout)
 	case c.WatchTimeout < 0:

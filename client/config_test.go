@@ -28,6 +28,7 @@ func TestConfigIsChecked(t *testing.T) {
 		"bad target":            {Insecure: true, Endpoints: []string{"h:1", "dns://%zz/x"}},
 		"no security":           {Endpoints: one},
 		"two securities":        {Endpoints: one, Insecure: true, TLS: &tls.Config{}},
+		"https without TLS":     {Endpoints: []string{"https://h:1"}, Insecure: true},
 		"negative timeout":      {Endpoints: one, Insecure: true, RequestTimeout: -1},
 		"negative WatchTimeout": {Endpoints: one, Insecure: true, WatchTimeout: -1},
 	} {

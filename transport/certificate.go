@@ -31,6 +31,9 @@ func (t *Transport) checkCertificate(ctx context.Context, id string) error {
 	return t.certificateIsFor(info.State.PeerCertificates[0], id)
 }
 
+// errNoAuthorities keeps a nil result of Config.CAs from selecting the system's authorities.
+var errNoAuthorities = errors.New("PeerCAs returned no authorities")
+
 func (t *Transport) verifyClient(state tls.ConnectionState) error {
 	var pool *x509.CertPool
 	switch c := t.cfg.TLS; {
@@ -41,11 +44,8 @@ func (t *Transport) verifyClient(state tls.ConnectionState) error {
 			pool = c.RootCAs
 		}
 	}
-	if pool == nil {
-		if len(state.VerifiedChains) == 0 {
-			return errors.New("the client certificate was not verified")
-		}
-		return nil
+	if pool == nil && t.cfg.CAs != nil {
+		return errNoAuthorities
 	}
 	leaf := state.PeerCertificates[0]
 	if v, ok := t.verified.get(leaf); ok && v.by == pool && time.Now().Before(v.until) {
@@ -130,13 +130,13 @@ func (t *Transport) clientTLS(p *peer, c *conn) *tls.Config {
 		cfg.ServerName = p.id
 	}
 	// crypto/tls can verify the chain only if the name and the CAs are known in advance. If they are
-	// not, verifyServer verifies it.
+	// not, or if the application has turned the verification off, verifyServer verifies it.
 	cfg.InsecureSkipVerify = cfg.InsecureSkipVerify || !named || t.cfg.CAs != nil
 	cfg.VerifyConnection = func(cs tls.ConnectionState) error {
 		if len(cs.PeerCertificates) == 0 {
 			return errors.New("the server presented no certificate")
 		}
-		if !named || t.cfg.CAs != nil {
+		if cfg.InsecureSkipVerify {
 			if err := t.verifyServer(p, cs.PeerCertificates); err != nil {
 				return err
 			}
@@ -153,7 +153,9 @@ func (t *Transport) clientTLS(p *peer, c *conn) *tls.Config {
 func (t *Transport) verifyServer(p *peer, certs []*x509.Certificate) error {
 	roots := t.cfg.TLS.RootCAs
 	if t.cfg.CAs != nil {
-		roots = t.cfg.CAs()
+		if roots = t.cfg.CAs(); roots == nil {
+			return errNoAuthorities
+		}
 	}
 	if _, err := verifyChain(certs, roots); err != nil || p.unnamed {
 		return err

@@ -46,8 +46,8 @@ type Config struct {
 	DialOptions []grpc.DialOption
 
 	// TLS is used for dialing. Regardless of what else the server accepts, the handlers check peers'
-	// certificates against ClientCAs, or against RootCAs if ClientCAs is nil. If both are nil, the
-	// server must verify the certificates itself.
+	// certificates against ClientCAs, or against RootCAs if ClientCAs is nil. If both are nil, they use
+	// the system's authorities.
 	TLS *tls.Config
 	// CAs returns the CAs that all peers' certificates are checked against, for both servers and
 	// clients. They override those in TLS. CAs is called for every check, so the CAs can be replaced

@@ -80,8 +80,8 @@ func (g *Group) check(req *peerpb.ChangeRequest) error {
 		if g.cfg.Addr == "" {
 			return fmt.Errorf("%w: this store has no Addr, so other members could not reach it", kv.ErrInvalidConfig)
 		}
-		if CheckAddr(req.GetAddr()) != nil {
-			return fmt.Errorf("%w: address %q must be a host:port that members can dial", kv.ErrInvalidArgument, req.GetAddr())
+		if err := g.checkAddrOf(req.GetId(), req.GetAddr()); err != nil {
+			return err
 		}
 	}
 	if err := CheckID(req.GetId()); err != nil {
@@ -320,6 +320,9 @@ func (m *members) join(ctx context.Context, req *peerpb.JoinRequest) (kv.Members
 	defer m.unlock()
 	table, err := m.table(ctx)
 	if err != nil {
+		return table, m.not(err)
+	}
+	if err := m.g.checkAddrOf(req.GetId(), req.GetAddr()); err != nil {
 		return table, m.not(err)
 	}
 	if _, in := table.Find(req.GetId()); !in {

@@ -9,10 +9,7 @@ package membership
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
-	"regexp"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +26,7 @@ type Config struct {
 	First                           []kv.Member
 	Join                            []string
 	InsecurePeers                   bool
+	OwnDial                         bool // see CheckNewAddr
 	ElectionTimeout, RequestTimeout time.Duration
 
 	Dir    *datadir.Dir
@@ -157,29 +155,4 @@ func message(m kv.Membership) (out []*peerpb.Member) {
 		out = append(out, &peerpb.Member{Id: x.ID, Addr: x.Addr, Nonvoter: x.Nonvoter})
 	}
 	return out
-}
-
-var validID = regexp.MustCompile(`^[a-z0-9.-]{1,63}$`)
-
-// CheckID returns an error if a member ID is invalid.
-func CheckID(id string) error {
-	if !validID.MatchString(id) {
-		return fmt.Errorf("member ID %q must consist of 1 to 63 characters from [a-z0-9.-]", id)
-	}
-	return nil
-}
-
-// CheckAddr returns kv.ErrInvalidConfig if other members could not dial this address.
-func CheckAddr(addr string) error {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil || port == "" || port == "0" {
-		return fmt.Errorf("%w: address %q must have the form host:port, with a nonzero port", kv.ErrInvalidConfig, addr)
-	}
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		return fmt.Errorf("%w: peers cannot dial address %q", kv.ErrInvalidConfig, addr)
-	}
-	if !transport.ValidAddr(addr) {
-		return fmt.Errorf("%w: address %q must be printable ASCII without semicolons", kv.ErrInvalidConfig, addr)
-	}
-	return nil
 }

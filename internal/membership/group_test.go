@@ -70,3 +70,16 @@ func TestCheck(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckNewAddr(t *testing.T) {
+	const never, withDial, always = 0, 1, 2
+	for addr, want := range map[string]int{
+		"a:1": always, "App_0.app.example.:65535": always, "10.0.0.1:80": always, "[::1]:80": always, "[fe80::1%eth0]:80": always,
+		"/run/a.sock:1": withDial, "a:raft": withDial, "a:65536": withDial,
+		"a": never, "a:0": never, "0.0.0.0:1": never, "-a:1": never, "a:-1": never, "$(id):1": never, "a b:1": never, "a,b:1": never, "[a:b]:1": never,
+	} {
+		if plain, own := CheckNewAddr(addr, false), CheckNewAddr(addr, true); (plain == nil) != (want == always) || (own == nil) != (want != never) {
+			t.Errorf("address %q: %v; with Dial: %v", addr, plain, own)
+		}
+	}
+}

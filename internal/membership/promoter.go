@@ -16,7 +16,7 @@ import (
 // configuration when members have new addresses.
 type promoter struct {
 	g      *Group
-	warned map[string]string // by member: the conflicting address that was already logged
+	warned map[string]string // by member: the refused address that was already logged
 	kept   map[string]bool   // members that cannot become voters yet, if that was already logged
 }
 
@@ -71,6 +71,13 @@ func (s *promoter) move(table kv.Membership, m kv.Member) bool {
 		addr, known = s.g.cfg.Addr, s.g.cfg.Addr != ""
 	}
 	if !known || addr == m.Addr {
+		return false
+	}
+	if err := CheckNewAddr(addr, s.g.cfg.OwnDial); err != nil {
+		if s.warned[m.ID] != addr {
+			s.warned[m.ID] = addr
+			s.g.cfg.Logger.Warn("a member's new address is invalid, so the configuration keeps the old address", "id", m.ID, "error", err)
+		}
 		return false
 	}
 	for _, x := range table.Members {

@@ -1,0 +1,72 @@
+package membership
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"regexp"
+	"strconv"
+
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport"
+)
+
+var validID = regexp.MustCompile(`^[a-z0-9.-]{1,63}$`)
+
+// CheckID returns an error if a member ID is invalid.
+func CheckID(id string) error {
+	if !validID.MatchString(id) {
+		return fmt.Errorf("member ID %q must consist of 1 to 63 characters from [a-z0-9.-]", id)
+	}
+	return nil
+}
+
+// CheckAddr returns kv.ErrInvalidConfig if other members could not dial this address. It applies
+// to all addresses, so a stricter rule would keep existing members from starting.
+func CheckAddr(addr string) error {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil || port == "" || port == "0" {
+		return fmt.Errorf("%w: address %q must have the form host:port, with a nonzero port", kv.ErrInvalidConfig, addr)
+	}
+	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+		return fmt.Errorf("%w: peers cannot dial address %q", kv.ErrInvalidConfig, addr)
+	}
+	if !transport.ValidAddr(addr) {
+		return fmt.Errorf("%w: address %q must be printable ASCII without semicolons", kv.ErrInvalidConfig, addr)
+	}
+	return nil
+}
+
+var (
+	hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,253}$`)
+	// dialName matches a host or a port that Config.Dial may understand, such as the path of a socket.
+	dialName = regexp.MustCompile(`^[A-Za-z0-9_./@][A-Za-z0-9_./@+-]*$`)
+)
+
+// CheckNewAddr returns an error unless an address may enter the table of members. Operators paste
+// these addresses into commands, so none may contain what a shell or a flag parser would interpret.
+// ownDial is true if the application dials its peers itself. The address then need not be one of TCP.
+func CheckNewAddr(addr string, ownDial bool) error {
+	host, port, _ := net.SplitHostPort(addr)
+	ip, notIP := netip.ParseAddr(host)
+	number, notNumber := strconv.ParseUint(port, 10, 16)
+	hostOK := notIP == nil && (ip.Zone() == "" || hostName.MatchString(ip.Zone())) || hostName.MatchString(host) || ownDial && dialName.MatchString(host)
+	portOK := notNumber == nil && number > 0 || ownDial && dialName.MatchString(port)
+	if !hostOK || !portOK || CheckAddr(addr) != nil {
+		return fmt.Errorf("address %q must be a host name or IP address that members can dial, a colon, and a port from 1 to 65535", addr)
+	}
+	return nil
+}
+
+// checkAddrOf is like CheckNewAddr, but accepts the address that the member already has.
+func (g *Group) checkAddrOf(id, addr string) error {
+	for _, m := range g.cfg.Node.Configuration().Servers {
+		if string(m.ID) == id && string(m.Address) == addr {
+			return nil
+		}
+	}
+	if err := CheckNewAddr(addr, g.cfg.OwnDial); err != nil {
+		return fmt.Errorf("%w: %w", kv.ErrInvalidArgument, err)
+	}
+	return nil
+}

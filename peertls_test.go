@@ -1,0 +1,34 @@
+package replkv_test
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"testing"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testcert"
+)
+
+// TestProtectionOrNoStart checks that Open refuses settings that promise more than the member would
+// check.
+func TestProtectionOrNoStart(t *testing.T) {
+	ca := testcert.Issue(t, nil, x509.Certificate{})
+	own := []tls.Certificate{*testcert.Issue(t, ca, x509.Certificate{DNSNames: []string{"a"}})}
+	for name, change := range map[string]func(*replkv.Config){
+		"InsecurePeers with PeerTLS": func(c *replkv.Config) { c.PeerTLS = &tls.Config{Certificates: own, RootCAs: testcert.Pool(ca)} },
+		"InsecurePeers with PeerCAs": func(c *replkv.Config) { c.PeerCAs = func() *x509.CertPool { return testcert.Pool(ca) } },
+		"InsecurePeers with PeerID":  func(c *replkv.Config) { c.PeerID = func(*x509.Certificate) (string, error) { return "a", nil } },
+		"no authorities":             func(c *replkv.Config) { c.InsecurePeers, c.PeerTLS = false, &tls.Config{Certificates: own} },
+	} {
+		cfg := listeningFounder(t)
+		change(&cfg)
+		db, err := replkv.Open(cfg)
+		if err == nil {
+			db.Close()
+		}
+		if !errors.Is(err, replkv.ErrInvalidConfig) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -1,0 +1,55 @@
+package transport
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"testing"
+
+	"github.com/replkv/replkv/transport/memnet"
+)
+
+// TestOwnVerification checks that a member relies neither on what the application's server has
+// verified, nor on crypto/tls if its verification is turned off.
+func TestOwnVerification(t *testing.T) {
+	ours, clients := newAuthority(t), newAuthority(t)
+	for name, c := range map[string]struct {
+		change func(a, b *Config, served *tls.Config)
+		ok     bool
+	}{
+		"right": {func(a, b *Config, _ *tls.Config) {}, true},
+		"no authorities, and the caller is a client": {func(a, b *Config, _ *tls.Config) {
+			a.TLS.Certificates = clients.member(t, "a").Certificates
+			b.TLS.RootCAs, b.TLS.ClientCAs = nil, nil
+		}, false},
+		"CAs returns nil, and the caller is a client": {func(a, b *Config, _ *tls.Config) {
+			a.TLS.Certificates = clients.member(t, "a").Certificates
+			b.CAs = func() *x509.CertPool { return nil }
+		}, false},
+		"InsecureSkipVerify": {func(a, b *Config, _ *tls.Config) { a.TLS.InsecureSkipVerify = true }, true},
+		"InsecureSkipVerify, and the server is a client": {func(a, b *Config, served *tls.Config) {
+			a.TLS.InsecureSkipVerify = true
+			served.Certificates = clients.member(t, "b").Certificates
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := memnet.New()
+			config := func(id string) Config {
+				cfg := testConfig(id, id+":1")
+				cfg.Insecure, cfg.TLS, cfg.Dial = false, ours.member(t, id), n.Dialer(id)
+				withHandler(&cfg)
+				return cfg
+			}
+			acfg, bcfg, served := config("a"), config("b"), ours.member(t, "b")
+			c.change(&acfg, &bcfg, served)
+			startTLS(t, n, bcfg, served, clients)
+			a, err := New(acfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer a.Close()
+			if err := calls(a)["Confirm"].call(); (err == nil) != c.ok {
+				t.Errorf("Confirm: %v", err)
+			}
+		})
+	}
+}
