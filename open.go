@@ -84,6 +84,9 @@ func (db *DB) open() (err error) {
 		return err
 	}
 	undo = append(undo, db.dir.Close)
+	if err = db.checkMove(); err != nil {
+		return err
+	}
 	db.state = db.dir.State
 	if err = db.openTransport(); err != nil {
 		return err
@@ -205,7 +208,7 @@ func (db *DB) newNode() *consensus.Node {
 // newGroup creates the component that tracks the cluster's members.
 func (db *DB) newGroup() *membership.Group {
 	return membership.New(membership.Config{
-		ID: db.cfg.ID, Addr: db.cfg.Addr, First: db.cfg.InitialCluster, Join: db.cfg.Join, InsecurePeers: db.cfg.InsecurePeers,
+		ID: db.cfg.ID, Addr: db.cfg.Addr, First: db.cfg.InitialCluster, Join: db.cfg.Join, InsecurePeers: db.cfg.InsecurePeers, OwnDial: db.cfg.Dial != nil,
 		ElectionTimeout: db.cfg.ElectionTimeout, RequestTimeout: db.cfg.RequestTimeout,
 		Dir: db.dir, Peers: db.trans, Node: db.node, Logger: db.log,
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal})
