@@ -88,6 +88,8 @@ type users struct {
 	auth.AuthStore
 	table   *userTable
 	changed replkv.Revision // the revision at which the table was last changed; 0 if it does not exist
+
+	certificates bool // see Options.ClientCertAuth
 }
 
 func readUsers(item replkv.Item) (*users, error) {
@@ -131,7 +133,7 @@ func (u *users) caller(ctx context.Context) (*auth.AuthInfo, error) {
 		}
 		return &auth.AuthInfo{Username: name, Revision: u.Revision()}, nil
 	}
-	if p, ok := peer.FromContext(ctx); ok {
+	if p, ok := peer.FromContext(ctx); ok && u.certificates {
 		if _, ok := p.AuthInfo.(credentials.TLSInfo); ok {
 			if info := u.AuthInfoFromTLS(ctx); info != nil {
 				return info, nil
@@ -142,13 +144,17 @@ func (u *users) caller(ctx context.Context) (*auth.AuthInfo, error) {
 }
 
 func (u *users) may(ctx context.Context, a replkv.Access) error {
-	if !u.IsAuthEnabled() {
+	if !u.IsAuthEnabled() || isCleanup(ctx) {
 		return nil
 	}
 	caller, err := u.caller(ctx)
 	if err != nil {
 		return err
 	}
+	return u.permits(caller, a)
+}
+
+func (u *users) permits(caller *auth.AuthInfo, a replkv.Access) error {
 	if a.Kind == replkv.AccessAdmin {
 		return u.IsAdminPermitted(caller)
 	}
@@ -170,8 +176,9 @@ func (u *users) may(ctx context.Context, a replkv.Access) error {
 
 // guard checks permissions against the users and roles that this member has applied.
 type guard struct {
-	db   *replkv.DB
-	last atomic.Pointer[seen]
+	db           *replkv.DB
+	certificates bool // see Options.ClientCertAuth
+	last         atomic.Pointer[seen]
 	// current is set once this member is known to have caught up after a start. Before that, the
 	// member may not know that authentication is enabled.
 	current atomic.Bool
@@ -203,11 +210,27 @@ func (g *guard) users(ctx context.Context, opts ...replkv.ReadOption) (*users, e
 		g.last.Store(&seen{last.users, rev})
 		return last.users, nil
 	}
-	u, err := readUsers(item)
+	u, err := g.read(item)
 	if err == nil {
 		g.last.Store(&seen{u, rev})
 	}
 	return u, err
+}
+
+func (g *guard) read(item replkv.Item) (*users, error) {
+	u, err := readUsers(item)
+	if err == nil {
+		u.certificates = g.certificates
+	}
+	return u, err
+}
+
+// since returns the users and roles at revision rev or later.
+func (g *guard) since(ctx context.Context, rev replkv.Revision) (*users, error) {
+	if last := g.last.Load(); last != nil && last.at >= rev {
+		return last.users, nil
+	}
+	return g.users(ctx, replkv.AtLeast(rev))
 }
 
 // may returns an error unless the access is permitted.
@@ -243,6 +266,9 @@ type authServer struct {
 }
 
 func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
+	if err := s.ask(ctx, replkv.Access{Kind: replkv.AccessRead, Op: "AuthStatus"}); err != nil { // as in etcd, it needs no user
+		return nil, err
+	}
 	u, err := s.guard.users(ctx)
 	h, err := s.headerAfter(ctx, err)
 	if err != nil {
@@ -252,6 +278,9 @@ func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*
 }
 
 func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	if err := s.ask(ctx, replkv.Access{Kind: replkv.AccessRead, Op: "Authenticate"}); err != nil {
+		return nil, err
+	}
 	u, err := s.guard.users(ctx)
 	if err == nil {
 		_, err = u.CheckPassword(r.Name, r.Password)
@@ -273,7 +302,7 @@ func change[Q any, R proto.Message](ctx context.Context, s *authServer, op strin
 		if err != nil && !errors.Is(err, replkv.ErrNotFound) {
 			return err
 		}
-		u, err := readUsers(item)
+		u, err := s.guard.read(item)
 		if err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/membership"
 )
 
 func unimplemented(what string) error {
@@ -33,6 +34,9 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 	if r.Linearizable {
 		if _, err := s.db.Revision(ctx); err != nil {
 			return nil, grpcError(ctx, err)
+		}
+		if err := s.still(ctx, "MemberList"); err != nil {
+			return nil, err
 		}
 	}
 	resp := &pb.MemberListResponse{Header: s.clusterHeader(), Members: s.members(ctx)}
@@ -72,17 +76,17 @@ func (s *server) find(id uint64) (string, error) {
 // voter itself is added once it is running, so that adding it can never cost the cluster its
 // quorum.
 func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
-	if s.NewMember == nil {
-		return nil, unimplemented("a new member joins automatically when it starts with the addresses of the others")
-	}
 	if err := s.may(ctx, replkv.AccessAdmin, "MemberAdd"); err != nil {
 		return nil, err
+	}
+	if s.NewMember == nil {
+		return nil, unimplemented("a new member joins automatically when it starts with the addresses of the others")
 	}
 	if len(r.PeerURLs) != 1 {
 		return nil, rpctypes.ErrGRPCMemberBadURLs
 	}
 	m, err := s.NewMember(r.PeerURLs[0])
-	if err != nil {
+	if err != nil || membership.CheckNewAddr(m.Addr, true) != nil { // the store sees the address of a voter only when it joins
 		return nil, rpctypes.ErrGRPCMemberBadURLs
 	}
 	if _, err := s.find(memberID(m.ID)); err == nil {
@@ -116,22 +120,28 @@ func (s *clusterServer) MemberUpdate(context.Context, *pb.MemberUpdateRequest) (
 }
 
 func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
+	if err := s.may(ctx, replkv.AccessAdmin, "MemberRemove"); err != nil {
+		return nil, err
+	}
 	if _, err := s.find(r.ID); err == nil && len(s.db.Status().Members) == 1 {
 		return nil, rpctypes.ErrGRPCMemberNotEnoughStarted
 	}
-	if err := s.change(ctx, "MemberRemove", r.ID, s.db.Remove); err != nil {
+	if err := s.change(ctx, r.ID, s.db.Remove); err != nil {
 		return nil, err
 	}
 	return &pb.MemberRemoveResponse{Header: s.clusterHeader(), Members: s.members(ctx)}, nil
 }
 
 func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
+	if err := s.may(ctx, replkv.AccessAdmin, "MemberPromote"); err != nil {
+		return nil, err
+	}
 	for _, m := range s.db.Status().Members {
 		if memberID(m.ID) == r.ID && !m.Nonvoter {
 			return nil, rpctypes.ErrGRPCMemberNotLearner
 		}
 	}
-	if err := s.change(ctx, "MemberPromote", r.ID, s.db.Promote); errors.Is(err, rpctypes.ErrGRPCUnhealthy) {
+	if err := s.change(ctx, r.ID, s.db.Promote); errors.Is(err, rpctypes.ErrGRPCUnhealthy) {
 		return nil, rpctypes.ErrGRPCLearnerNotReady
 	} else if err != nil {
 		return nil, err
@@ -139,10 +149,7 @@ func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRe
 	return &pb.MemberPromoteResponse{Header: s.clusterHeader(), Members: s.members(ctx)}, nil
 }
 
-func (s *clusterServer) change(ctx context.Context, op string, member uint64, do func(context.Context, string, ...replkv.MemberOption) (replkv.Membership, error)) error {
-	if err := s.may(ctx, replkv.AccessAdmin, op); err != nil {
-		return err
-	}
+func (s *clusterServer) change(ctx context.Context, member uint64, do func(context.Context, string, ...replkv.MemberOption) (replkv.Membership, error)) error {
 	id, err := s.find(member)
 	if err == nil {
 		_, err = do(ctx, id)
@@ -156,6 +163,9 @@ type maintenanceServer struct {
 }
 
 func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
+	if err := s.may(ctx, replkv.AccessRead, "Status"); err != nil {
+		return nil, err
+	}
 	st := s.db.Status()
 	resp := &pb.StatusResponse{Header: s.header(st.Revision), Version: version.Version, StorageVersion: storageVersion(),
 		DbSize: st.StateBytes, DbSizeInUse: st.StateBytes, DbSizeQuota: st.QuotaBytes,
@@ -189,6 +199,13 @@ func alarms(st *replkv.Status) []*pb.AlarmMember {
 }
 
 func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+	kind := replkv.AccessAdmin
+	if r.Action == pb.AlarmRequest_GET {
+		kind = replkv.AccessRead
+	}
+	if err := s.may(ctx, kind, "Alarm"); err != nil {
+		return nil, err
+	}
 	st := s.db.Status()
 	resp := &pb.AlarmResponse{Header: s.header(st.Revision)}
 	switch r.Action {

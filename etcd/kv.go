@@ -384,6 +384,14 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 	if err != nil {
 		return nil, grpcError(ctx, err)
 	}
+	if len(res.Prev) > 0 { // a follower may not have applied the deletion, and the changes of users before it
+		if _, err := s.guard.since(ctx, res.Revision); err != nil {
+			return nil, grpcError(ctx, err)
+		}
+		if err := s.still(ctx, "DeleteRange", all); err != nil {
+			return nil, err
+		}
+	}
 	return &pb.DeleteRangeResponse{Header: s.header(res.Revision), Deleted: res.Deleted, PrevKvs: keyValues(res.Prev)}, nil
 }
 

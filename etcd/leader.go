@@ -24,7 +24,8 @@ type limited struct{ context.Context }
 
 func (limited) Deadline() (_ time.Time, ok bool) { return }
 
-// registrar registers services whose calls fail early while this member cannot reach a quorum.
+// registrar registers services whose calls cannot bypass Options.Authorize, and fail early while
+// this member cannot reach a quorum.
 type registrar struct {
 	grpc.ServiceRegistrar
 	*server
@@ -36,7 +37,16 @@ func (r registrar) RegisterService(d *grpc.ServiceDesc, service any) {
 	for i, m := range d.Methods {
 		desc.Methods[i].Handler = func(service any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
 			return m.Handler(service, ctx, decode, func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-				call := func(ctx context.Context, req any) (any, error) { return r.unary(ctx, req, next) }
+				call := func(ctx context.Context, req any) (resp any, err error) {
+					err = r.authorized(ctx, m.MethodName, func(ctx context.Context) (err error) {
+						resp, err = r.unary(ctx, req, next)
+						return err
+					})
+					if err != nil {
+						return nil, err
+					}
+					return resp, nil
+				}
 				if interceptor == nil {
 					return call(ctx, req)
 				}
@@ -45,7 +55,11 @@ func (r registrar) RegisterService(d *grpc.ServiceDesc, service any) {
 		}
 	}
 	for i, s := range d.Streams {
-		desc.Streams[i].Handler = func(service any, stream grpc.ServerStream) error { return r.stream(service, stream, s.Handler) }
+		desc.Streams[i].Handler = func(service any, stream grpc.ServerStream) error {
+			return r.authorized(stream.Context(), s.StreamName, func(ctx context.Context) error {
+				return r.stream(service, streamWith{stream, ctx}, s.Handler)
+			})
+		}
 	}
 	r.ServiceRegistrar.RegisterService(&desc, service)
 }
@@ -69,16 +83,16 @@ func (s *server) stream(service any, stream grpc.ServerStream, next grpc.StreamH
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	go s.cancelWithoutLeader(ctx, cancel)
-	return next(service, ledStream{stream, ctx})
+	return next(service, streamWith{stream, ctx})
 }
 
-// ledStream is a stream whose ctx ends when there has been no leader for some time.
-type ledStream struct {
+// streamWith is a stream with another context.
+type streamWith struct {
 	grpc.ServerStream
 	ctx context.Context
 }
 
-func (s ledStream) Context() context.Context { return s.ctx }
+func (s streamWith) Context() context.Context { return s.ctx }
 
 func requiresLeader(ctx context.Context) bool {
 	v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)

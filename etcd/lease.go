@@ -96,7 +96,11 @@ func (s *leaseServer) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKee
 }
 
 func (s *leaseServer) keepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
-	if err := s.mayLease(ctx, "LeaseKeepAlive", r.ID); err != nil {
+	err := s.mayLease(ctx, "LeaseKeepAlive", r.ID)
+	if r.ID <= 0 { // mayLease has no keys to check, but the response contains the revision
+		err = s.may(ctx, replkv.AccessWrite, "LeaseKeepAlive")
+	}
+	if err != nil {
 		return nil, err
 	}
 	// Read the revision first, because the header must contain a revision at which the lease still
@@ -148,6 +152,9 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	if errors.Is(err, replkv.ErrLeaseNotFound) {
 		resp.TTL, err = -1, nil
 	}
+	if err == nil {
+		_, err = s.db.Revision(ctx) // the leader has answered, so this member's permissions may be older than the answer
+	}
 	if err := s.may(ctx, replkv.AccessRead, "LeaseTimeToLive", keyRanges(info.Keys)...); err != nil {
 		return nil, err
 	}
@@ -163,6 +170,9 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		return nil, err
 	}
 	leases, err := s.db.Leases(ctx)
+	if err == nil {
+		err = s.guard.may(ctx, replkv.Access{Kind: replkv.AccessAdmin}) // Leases may have waited for a leader
+	}
 	resp := &pb.LeaseLeasesResponse{}
 	for _, l := range leases {
 		resp.Leases = append(resp.Leases, &pb.LeaseStatus{ID: int64(l.ID)})

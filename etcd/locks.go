@@ -1,16 +1,20 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"go.etcd.io/etcd/server/v3/proxy/grpcproxy/adapter"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv"
 )
@@ -18,12 +22,27 @@ import (
 // registerLocks mounts etcd's own lock and election services. They use etcd's client, which calls
 // srv's methods directly, so that Authorize is passed the original caller's ctx.
 func registerLocks(srv *server, s grpc.ServiceRegistrar) {
-	c := clientv3.NewCtxClient(context.Background())
-	c.KV = clientv3.NewKVFromKVClient(adapter.KvServerToKvClient(&kvServer{server: srv}), c)
+	c := clientv3.NewCtxClient(context.WithValue(context.Background(), cleanupKey{}, true))
+	c.KV = clientv3.NewKVFromKVClient(adapter.KvServerToKvClient(lockKV{&kvServer{server: srv}}), c)
 	c.Lease = lockLeases{clientv3.NewLeaseFromLeaseClient(adapter.LeaseServerToLeaseClient(&leaseServer{server: srv}), c, 0)}
 	c.Watcher = lockWatcher{server: srv}
 	v3lockpb.RegisterLockServer(s, lockServer{v3lock.NewLockServer(c), srv.db})
-	v3electionpb.RegisterElectionServer(s, electionServer{v3election.NewElectionServer(c), srv.db})
+	v3electionpb.RegisterElectionServer(s, electionServer{v3election.NewElectionServer(c), srv, c})
+}
+
+type cleanupKey struct{}
+
+// isCleanup reports whether ctx is that of the client in registerLocks, which uses it only to delete
+// the key of a caller that has stopped waiting. This needs no permission: the caller was allowed to
+// write the key, and would keep its place if its credentials had expired while it waited.
+func isCleanup(ctx context.Context) bool { return ctx.Value(cleanupKey{}) != nil }
+
+// lockKV finishes a transaction even if its caller leaves. etcd's client deletes a waiter's key only
+// if it knows that the key was written.
+type lockKV struct{ *kvServer }
+
+func (s lockKV) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	return s.kvServer.Txn(context.WithoutCancel(ctx), r)
 }
 
 type lockServer struct {
@@ -37,16 +56,40 @@ func (s lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lockp
 
 type electionServer struct {
 	v3electionpb.ElectionServer
-	db *replkv.DB
+	srv    *server
+	client *clientv3.Client
 }
 
 func (s electionServer) Campaign(ctx context.Context, r *v3electionpb.CampaignRequest) (*v3electionpb.CampaignResponse, error) {
-	return untilClosed(ctx, s.db, s.ElectionServer.Campaign, r)
+	return untilClosed(ctx, s.srv.db, s.campaign, r)
+}
+
+// campaign is like etcd's Campaign, but withdraws the candidate after any error. etcd does so only if
+// ctx is done.
+func (s electionServer) campaign(ctx context.Context, r *v3electionpb.CampaignRequest) (*v3electionpb.CampaignResponse, error) {
+	session, err := concurrency.NewSession(s.client, concurrency.WithLease(clientv3.LeaseID(r.Lease)), concurrency.WithContext(ctx))
+	if err != nil {
+		return nil, err
+	}
+	session.Orphan()
+	e := concurrency.NewElection(session, string(r.Name))
+	if err := e.Campaign(ctx, string(r.Value)); err != nil {
+		if e.Key() != "" {
+			concurrency.ResumeElection(session, string(r.Name), e.Key(), e.Rev()).Resign(s.client.Ctx()) // if this fails, the key ends with its lease
+		}
+		return nil, err
+	}
+	return &v3electionpb.CampaignResponse{Header: e.Header(),
+		Leader: &v3electionpb.LeaderKey{Name: r.Name, Key: []byte(e.Key()), Rev: e.Rev(), Lease: int64(session.Lease())}}, nil
 }
 
 func (s electionServer) Observe(r *v3electionpb.LeaderRequest, stream v3electionpb.Election_ObserveServer) error {
-	_, err := untilClosed(stream.Context(), s.db, func(ctx context.Context, r *v3electionpb.LeaderRequest) (any, error) {
-		return nil, s.ElectionServer.Observe(r, observer{stream, ctx})
+	_, err := untilClosed(stream.Context(), s.srv.db, func(ctx context.Context, r *v3electionpb.LeaderRequest) (any, error) {
+		if err := s.ElectionServer.Observe(r, observer{stream, ctx}); err != nil {
+			return nil, err
+		}
+		// etcd ends the stream without an error if a read is refused.
+		return nil, s.srv.may(ctx, replkv.AccessRead, "Range", replkv.Prefix(string(r.Name)+"/"))
 	}, r)
 	return err
 }
@@ -90,7 +133,7 @@ func (lockLeases) KeepAlive(context.Context, clientv3.LeaseID) (<-chan *clientv3
 
 // lockWatcher watches the store directly. etcd's own watcher shares one stream between all callers,
 // and without a network's buffers, its client and its server can block each other forever.
-// lockWatcher checks no permissions, because the services only watch keys that the caller has
+// lockWatcher does not ask the application, because the services only watch keys that the caller has
 // already read.
 type lockWatcher struct {
 	clientv3.Watcher
@@ -101,10 +144,15 @@ func (w lockWatcher) Watch(ctx context.Context, key string, opts ...clientv3.OpO
 	op, out := clientv3.OpGet(key, opts...), make(chan clientv3.WatchResponse)
 	go func() {
 		defer close(out)
-		for c, err := range w.db.Watch(ctx, keyRange(op.KeyBytes(), op.RangeBytes()), replkv.AfterRevision(replkv.Revision(op.Rev()-1))) {
+		keys := keyRange(op.KeyBytes(), op.RangeBytes())
+		permit, denied := w.guard.permit(ctx, keys)
+		for c, err := range w.db.Watch(ctx, keys, replkv.AfterRevision(replkv.Revision(op.Rev()-1))) {
+			if err = cmp.Or(err, denied); err == nil {
+				err = permit.covers(ctx, c)
+			}
 			r := clientv3.WatchResponse{Header: w.header(c.Revision)}
 			if err != nil {
-				r.Canceled, r.CancelReason = true, err.Error()
+				r.Canceled, r.CancelReason, c.Events = true, status.Convert(grpcError(ctx, err)).Message(), nil
 			}
 			for _, e := range events(c.Events) {
 				r.Events = append(r.Events, (*clientv3.Event)(e))
@@ -112,6 +160,9 @@ func (w lockWatcher) Watch(ctx context.Context, key string, opts ...clientv3.OpO
 			select {
 			case out <- r:
 			case <-ctx.Done():
+				return
+			}
+			if err != nil {
 				return
 			}
 		}

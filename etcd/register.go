@@ -5,7 +5,6 @@ package etcd
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"strconv"
 	"sync/atomic"
@@ -25,8 +24,13 @@ import (
 // Options contains settings that correspond to etcd's flags. Zero fields select etcd's defaults.
 type Options struct {
 	// Authorize allows or refuses each call, like replkv.Authorize. Access.Op is the name of etcd's
-	// method. By default, every call is allowed.
+	// method. By default, every call is allowed. A call that involves no keys, such as Status or
+	// Authenticate, has no Ranges. Locks and elections appear as the calls that they are made of.
 	Authorize func(ctx context.Context, a replkv.Access) error
+	// ClientCertAuth makes the common name of a verified client certificate the caller's user, like
+	// etcd's --client-cert-auth. Set it only if every authority that your server trusts may name users:
+	// a certificate with the common name root has full access.
+	ClientCertAuth bool
 	// Describe returns what MemberList reports about a member. Without it, MemberList returns an error,
 	// because the store does not know the URLs of your servers.
 	Describe func(ctx context.Context, m replkv.Member) (name string, peerURLs, clientURLs []string)
@@ -72,7 +76,7 @@ func Register(db *replkv.DB, s grpc.ServiceRegistrar, o Options) error {
 			return m.ID, nil, nil
 		}
 	}
-	srv := &server{db: db, Options: o, guard: &guard{db: db}}
+	srv := &server{db: db, Options: o, guard: &guard{db: db, certificates: o.ClientCertAuth}}
 	_, encodes := s.(*grpc.Server)
 	s = registrar{s, srv}
 	pb.RegisterKVServer(s, &kvServer{server: srv})
@@ -152,48 +156,6 @@ func (s *server) compacted() int64 {
 		return int64(c) + 1
 	}
 	return 0
-}
-
-// may returns an error unless the access is permitted both by the application and by etcd's users
-// and roles.
-func (s *server) may(ctx context.Context, kind replkv.AccessKind, op string, ranges ...replkv.Range) error {
-	a := replkv.Access{Kind: kind, Op: op, Ranges: ranges}
-	if s.Authorize != nil && s.Authorize(ctx, a) != nil {
-		return rpctypes.ErrGRPCPermissionDenied
-	}
-	return grpcError(ctx, s.guard.may(ctx, a))
-}
-
-// still rechecks the permissions for a read after the data has been read. The permissions are then
-// at least as recent as the data, even if this member had to catch up first.
-func (s *server) still(ctx context.Context, op string, ranges ...replkv.Range) error {
-	return grpcError(ctx, s.guard.may(ctx, replkv.Access{Kind: replkv.AccessRead, Op: op, Ranges: ranges}))
-}
-
-// mayLease requires write access to the keys attached to a lease, because they are deleted when the
-// lease ends. Attaching another key requires the same access; see docs/security.md.
-func (s *server) mayLease(ctx context.Context, op string, id int64) error {
-	if id <= 0 {
-		return nil
-	}
-	if s.Authorize == nil {
-		if u, err := s.guard.users(ctx, replkv.MaxStaleness(maxUsersAge)); err != nil || !u.IsAuthEnabled() {
-			return grpcError(ctx, err)
-		}
-	}
-	info, err := s.db.TimeToLive(ctx, replkv.LeaseID(id), replkv.WithKeys())
-	if err != nil && !errors.Is(err, replkv.ErrLeaseNotFound) {
-		return grpcError(ctx, err)
-	}
-	return s.may(ctx, replkv.AccessWrite, op, keyRanges(info.Keys)...)
-}
-
-func keyRanges(keys []string) []replkv.Range {
-	out := make([]replkv.Range, len(keys))
-	for i, k := range keys {
-		out[i] = replkv.Key(k)
-	}
-	return out
 }
 
 func (s *server) checkSize(m proto.Message) error {

@@ -76,6 +76,9 @@ func (s *server) snapshot(ctx context.Context, send func(*pb.SnapshotResponse) e
 	if err := s.export(ctx, db); err != nil {
 		return err
 	}
+	if err := s.guard.may(ctx, replkv.Access{Kind: replkv.AccessAdmin}); err != nil { // export may have waited for a leader
+		return err
+	}
 	return db.View(func(tx *bolt.Tx) error {
 		sum, out := sha256.New(), &snapshotWriter{send, tx.Size() + sha256.Size}
 		if _, err := tx.WriteTo(io.MultiWriter(sum, out)); err != nil {

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -21,23 +22,17 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 	if err := s.mayTxn(ctx, access); err != nil {
 		return nil, err
 	}
-	reads := readOnly(r)
 	var t *txn
 	switch {
-	case reads:
-		t, err = s.readTxn(ctx, r)
+	case readOnly(r):
+		t, err = s.readTxn(ctx, r, access)
 	case isPlain(r):
-		t, err = s.plainTxn(ctx, r)
+		t, err = s.plainTxn(ctx, r, access)
 	default:
-		t, err = s.resolvedTxn(ctx, r)
+		t, err = s.resolvedTxn(ctx, r, access)
 	}
 	if err != nil {
 		return nil, grpcError(ctx, err)
-	}
-	if reads && len(access.reads) > 0 {
-		if err := s.still(ctx, "Txn", access.reads...); err != nil {
-			return nil, err
-		}
 	}
 	resp := t.response(r)
 	resp.Header = s.header(t.rev)
@@ -57,7 +52,7 @@ type txn struct {
 }
 
 // readTxn serves a read-only transaction. The total size of its results is not limited.
-func (s *server) readTxn(ctx context.Context, r *pb.TxnRequest) (t *txn, err error) {
+func (s *server) readTxn(ctx context.Context, r *pb.TxnRequest, a touched) (t *txn, err error) {
 	serializable := true
 	for _, op := range append(r.Success[:len(r.Success):len(r.Success)], r.Failure...) {
 		serializable = serializable && op.GetRequestRange().Serializable
@@ -75,13 +70,41 @@ func (s *server) readTxn(ctx context.Context, r *pb.TxnRequest) (t *txn, err err
 		}
 		return nil
 	})
-	return t, err
+	return t, cmp.Or(s.still(ctx, "Txn", a.reads...), err) // an error also reveals which branch was taken
+}
+
+// commit executes t. If the transaction reads, it runs only on condition that the users and roles
+// are those that it was checked against. Otherwise, a transaction that waits for a leader could read
+// data that was written after its user had been deleted.
+func (s *server) commit(ctx context.Context, t replkv.Txn, a touched) (replkv.TxnResult, error) {
+	if len(a.reads) == 0 {
+		return s.db.Txn(ctx, t)
+	}
+	for age := replkv.Local(); ; {
+		u, err := s.guard.users(ctx, age)
+		if err == nil {
+			err = cmp.Or(u.may(ctx, replkv.Access{Kind: replkv.AccessRead, Ranges: a.reads}), u.may(ctx, replkv.Access{Kind: replkv.AccessWrite, Ranges: a.writes}))
+		}
+		if err != nil {
+			return replkv.TxnResult{}, err
+		}
+		same := replkv.Compare{Range: replkv.Key(usersKey), Target: replkv.TargetModRevision, Is: replkv.Equal, Number: int64(u.changed)}
+		res, err := s.db.Txn(ctx, replkv.Txn{If: []replkv.Compare{same}, Then: []replkv.Op{replkv.TxnOp(t)}})
+		if err != nil {
+			return replkv.TxnResult{}, err
+		}
+		if res.Succeeded {
+			inner := res.Results[0].Txn
+			return replkv.TxnResult{Succeeded: inner.Succeeded, Revision: res.Revision, Results: inner.Results}, nil
+		}
+		age = replkv.AtLeast(res.Revision)
+	}
 }
 
 // plainTxn serves a transaction that means the same in replkv as in etcd.
-func (s *server) plainTxn(ctx context.Context, r *pb.TxnRequest) (*txn, error) {
+func (s *server) plainTxn(ctx context.Context, r *pb.TxnRequest, a touched) (*txn, error) {
 	t := convert(r)
-	res, err := s.db.Txn(ctx, t)
+	res, err := s.commit(ctx, t, a)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +117,7 @@ func (s *server) plainTxn(ctx context.Context, r *pb.TxnRequest) (*txn, error) {
 
 // resolvedTxn serves all other transactions. Like etcd, it evaluates all comparisons at the same
 // revision. It then executes the operations, but starts over if anything that it read has changed.
-func (s *server) resolvedTxn(ctx context.Context, r *pb.TxnRequest) (t *txn, err error) {
+func (s *server) resolvedTxn(ctx context.Context, r *pb.TxnRequest, a touched) (t *txn, err error) {
 	for {
 		var guards []replkv.Compare
 		err := s.db.View(ctx, func(tx *replkv.ReadTx) error {
@@ -102,13 +125,16 @@ func (s *server) resolvedTxn(ctx context.Context, r *pb.TxnRequest) (t *txn, err
 			guards = nil
 			return s.resolve(ctx, tx, r, t, &guards)
 		})
-		if err != nil && s.leaseMissing(ctx, t.ops) { // etcd returns the first error that occurs
+		if err := s.still(ctx, "Txn", a.reads...); err != nil { // first, because an error reveals which branch was taken
+			return nil, err
+		}
+		if err != nil && t != nil && s.leaseMissing(ctx, t.ops) { // etcd returns the first error that occurs
 			err = replkv.ErrLeaseNotFound
 		}
 		if err != nil {
 			return nil, err
 		}
-		res, err := s.db.Txn(ctx, replkv.Txn{If: guards, Then: t.ops})
+		res, err := s.commit(ctx, replkv.Txn{If: guards, Then: t.ops}, a)
 		if err != nil {
 			return nil, err
 		}
@@ -400,7 +426,7 @@ func (s *kvServer) mayTxn(ctx context.Context, a touched) error {
 			return err
 		}
 	}
-	if len(a.reads) > 0 {
+	if len(a.reads) > 0 || len(a.writes) == 0 { // even an empty transaction returns the revision
 		return s.may(ctx, replkv.AccessRead, "Txn", a.reads...)
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.etcd.io/etcd/server/v3/auth"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -73,6 +74,8 @@ type watchStream struct {
 	*watchServer
 	ctx  context.Context
 	loop *replkv.WatchLoop
+	// permitted is set once the caller has been allowed to watch something. Only handle uses it.
+	permitted bool
 
 	mu      sync.Mutex // guards the fields below, and keeps the responses in order
 	send    func(*pb.WatchResponse) error
@@ -95,12 +98,19 @@ type watch struct {
 	from                                          int64 // the first revision to deliver
 	oldest                                        int64 // the compacted revision when a watch on past revisions began; see server.compacted
 
+	permit    *permit
 	changes   replkv.LoopedWatch
 	delivered replkv.Revision // everything up to this revision has been sent
 	notified  time.Time       // when a response was last sent
 }
 
 func (w *watchStream) handle(r *pb.WatchRequest) error {
+	if r.GetCreateRequest() == nil && !w.permitted { // a request for progress returns the revision
+		if err := w.may(w.ctx, replkv.AccessRead, "Watch"); err != nil {
+			return err
+		}
+		w.permitted = true
+	}
 	switch r := r.RequestUnion.(type) {
 	case *pb.WatchRequest_CreateRequest:
 		return w.create(r.CreateRequest)
@@ -217,6 +227,11 @@ func (w *watchStream) create(r *pb.WatchCreateRequest) error {
 	for status.Code(denied) == codes.Unavailable && w.ctx.Err() == nil { // there is no leader
 		denied = w.may(w.ctx, replkv.AccessRead, "Watch", one.keys)
 	}
+	if denied == nil {
+		w.permitted = true
+		one.permit, err = w.guard.permit(w.ctx, one.keys)
+		denied = grpcError(w.ctx, err)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	refusal := ""
@@ -264,6 +279,13 @@ func (one *watch) deliver(c replkv.Change, err error) error {
 			return one.start(compacted.Compacted)
 		}
 		err = one.send(&pb.WatchResponse{Header: one.header(0), WatchId: one.id, Canceled: true, CompactRevision: available})
+		return errors.Join(err, one.answerProgress())
+	} else if err != nil {
+		return err
+	}
+	if err := one.permit.covers(one.ctx, c); errors.Is(err, auth.ErrPermissionDenied) {
+		one.remove()
+		err = one.send(&pb.WatchResponse{Header: one.header(0), WatchId: one.id, Canceled: true, CancelReason: rpctypes.ErrGRPCPermissionDenied.Error()})
 		return errors.Join(err, one.answerProgress())
 	} else if err != nil {
 		return err
