@@ -30,6 +30,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd"
+	"github.com/replkv/replkv/internal/membership"
 )
 
 func main() {
@@ -57,11 +58,7 @@ type options struct {
 	etcd                                                     etcd.Options
 	logLevel                                                 string
 	pprof, version                                           bool
-}
-
-type tlsFlags struct {
-	cert, key, ca string
-	auth          bool
+	tokenExpiry                                              bool // a flag is set with which etcd's tokens would expire
 }
 
 // ignored contains flags that scripts for etcd often set, but that are meaningless here.
@@ -82,6 +79,7 @@ func envName(flag string) string {
 func (o *options) flags(stderr io.Writer) *flag.FlagSet {
 	f := flag.NewFlagSet("replkv-etcd", flag.ContinueOnError)
 	f.SetOutput(stderr)
+	o.client.prefix, o.peer.prefix = "--", "--peer-"
 	f.StringVar(&o.name, "name", "default", "name of this member")
 	f.StringVar(&o.dir, "data-dir", "", "directory of this member (default NAME.etcd)")
 	f.StringVar(&o.listenClient, "listen-client-urls", "http://localhost:2379", "URLs to serve clients on")
@@ -112,7 +110,10 @@ func (o *options) flags(stderr io.Writer) *flag.FlagSet {
 	f.BoolVar(&o.pprof, "enable-pprof", false, "serve Go profiles at /debug/pprof/ on the client port")
 	f.BoolVar(&o.version, "version", false, "print the version of etcd's API")
 	for _, name := range ignored {
-		f.Func(name, "accepted, but has no effect", func(string) error { return nil })
+		f.Func(name, "accepted, but has no effect", func(value string) error {
+			o.tokenExpiry = o.tokenExpiry || name == "auth-token-ttl" || name == "auth-token" && value != "simple"
+			return nil
+		})
 	}
 	return f
 }
@@ -160,6 +161,9 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 		return fmt.Errorf("--log-level: %w", err)
 	}
 	log := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level}))
+	if o.tokenExpiry {
+		log.Warn("--auth-token and --auth-token-ttl have no effect: a token is valid until its user is deleted or gets a new password")
+	}
 	members, err := o.members()
 	if err != nil {
 		return err
@@ -217,6 +221,16 @@ func (o *options) members() ([]member, error) {
 		return nil, fmt.Errorf("--initial-cluster does not include this member, %q", o.name)
 	}
 	return out, nil
+}
+
+// newMember returns the member for a URL in MemberAdd. etcdctl prints the URL in lines that operators
+// paste into a shell, so it must consist of nothing but a scheme and an address.
+func (o *options) newMember(peer string) (replkv.Member, error) {
+	addr, err := hostPort(peer)
+	if err == nil && peer != scheme(peer)+"://"+addr {
+		err = fmt.Errorf("%q contains more than a scheme, a host and a port", peer)
+	}
+	return replkv.Member{ID: memberID(peer, o.token), Addr: addr}, errors.Join(err, membership.CheckNewAddr(addr, false), o.checkPeerScheme(peer))
 }
 
 func hostPort(raw string) (string, error) {

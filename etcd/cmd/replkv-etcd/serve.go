@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math"
 	"net"
 	"net/http"
@@ -33,7 +32,6 @@ import (
 	"github.com/replkv/replkv/etcd"
 	"github.com/replkv/replkv/internal/netlimit"
 	"github.com/replkv/replkv/metrics"
-	"github.com/replkv/replkv/tlsfiles"
 )
 
 const (
@@ -43,48 +41,15 @@ const (
 	callTime = time.Second
 )
 
-// config returns a server's TLS configuration, or nil if there is no certificate.
-func (f *tlsFlags) config(log *slog.Logger) (*tls.Config, error) {
-	if f.cert == "" {
-		return nil, nil
-	}
-	var authorities []string
-	if f.ca != "" {
-		authorities = append(authorities, f.ca)
-	}
-	files, err := tlsfiles.Load(log, f.cert, f.key, authorities...)
-	if err != nil {
-		return nil, err
-	}
-	cfg := files.TLS()
-	if f.ca == "" {
-		cfg.RootCAs = nil // use the system's CAs
-	}
-	forClient := cfg.GetConfigForClient
-	cfg.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		c, err := forClient(hello)
-		if err != nil {
-			return nil, err
-		}
-		// gRPC clients offer only h2. All other clients must use HTTP/1.1; see split.
-		c.NextProtos = []string{"http/1.1", "h2"}
-		if !f.auth && f.ca == "" { // like etcd, require client certificates if there is a CA
-			c.ClientAuth = tls.NoClientCert
-		}
-		return c, nil
-	}
-	return cfg, nil
-}
-
 func (o *options) serve(ctx context.Context, cfg replkv.Config, members []member) error {
 	log := cfg.Logger
-	clientTLS, err := o.client.config(log)
+	clientTLS, err := o.client.config(log, "--listen-client-urls", o.listenClient)
 	if err != nil {
-		return fmt.Errorf("cannot load the TLS files for client connections: %w", err)
+		return err
 	}
-	peerTLS, err := o.peer.config(log)
+	peerTLS, err := o.peerTLS(log, members)
 	if err != nil {
-		return fmt.Errorf("cannot load the TLS files for peer connections: %w", err)
+		return err
 	}
 	peers, err := listen(o.listenPeer)
 	if err != nil {
@@ -115,16 +80,13 @@ func (o *options) serve(ctx context.Context, cfg replkv.Config, members []member
 	}
 	defer db.Close()
 
-	d := &directory{db: db, dial: cfg.Dial, known: map[string]*pb.Member{}}
+	d := &directory{db: db, dial: cfg.Dial, scheme: scheme(o.listenPeer), known: map[string]*pb.Member{}}
 	for _, m := range members {
 		d.known[m.ID] = &pb.Member{Name: m.name, PeerURLs: []string{m.url}}
 	}
 	d.known[cfg.ID].ClientURLs = strings.Split(o.advertiseClient, ",")
-	o.etcd.Describe = d.describe
-	o.etcd.NewMember = func(url string) (replkv.Member, error) {
-		addr, err := hostPort(url)
-		return replkv.Member{ID: memberID(url, o.token), Addr: addr}, err
-	}
+	o.etcd.Describe, o.etcd.ClientCertAuth = d.describe, o.client.auth
+	o.etcd.NewMember = o.newMember
 	peerServer := grpc.NewServer(peerOptions...)
 	defer peerServer.Stop()
 	if err := db.RegisterPeer(peerServer); err != nil {
@@ -215,24 +177,30 @@ func memory() int64 {
 	return int64(min(n, math.MaxInt64))
 }
 
-// listen listens on the port in a URL. It does not support more than one URL.
+// listen listens on the port in a URL.
 func listen(urls string) (net.Listener, error) {
-	if strings.Contains(urls, ",") {
-		return nil, fmt.Errorf("only one listen URL is supported, got %s", urls)
-	}
-	addr, err := hostPort(urls)
+	addr, err := listenAddr(urls)
 	if err != nil {
 		return nil, err
 	}
 	return net.Listen("tcp", addr)
 }
 
+// listenAddr returns the address in a list of URLs. It does not support more than one URL.
+func listenAddr(urls string) (string, error) {
+	if strings.Contains(urls, ",") {
+		return "", fmt.Errorf("only one listen URL is supported, got %s", urls)
+	}
+	return hostPort(urls)
+}
+
 // directory knows the members' names and URLs. They are not part of the table of members, so
 // directory asks each member for its own, using the peer port.
 type directory struct {
 	pb.UnimplementedClusterServer
-	db   *replkv.DB
-	dial func(ctx context.Context, addr string) (net.Conn, error)
+	db     *replkv.DB
+	scheme string // of the members' URLs
+	dial   func(ctx context.Context, addr string) (net.Conn, error)
 
 	mu    sync.Mutex
 	known map[string]*pb.Member // the latest responses by member ID; the elements are never modified
@@ -260,7 +228,7 @@ func (d *directory) describe(ctx context.Context, m replkv.Member) (name string,
 	if k := d.known[m.ID]; k != nil {
 		return k.Name, k.PeerURLs, k.ClientURLs
 	}
-	return "", []string{"http://" + m.Addr}, nil // like etcd, return no name for a member that has not started
+	return "", []string{d.scheme + "://" + m.Addr}, nil // like etcd, return no name for a member that has not started
 }
 
 func (d *directory) ask(ctx context.Context, addr string) (*pb.Member, error) {
