@@ -38,6 +38,9 @@ only when it is complete, synced and verified. FILE may be "-" for stdout, which
 			return err
 		}
 		if args[0] == "-" {
+			if terminal(a.out) {
+				return badUsage("a backup is binary, and stdout is a terminal: name a file, or redirect the output")
+			}
 			return write(a.out, 0)
 		}
 		total := int64(0) // estimate, for showing the remaining time
@@ -141,11 +144,11 @@ func (a *app) showFounded(cfg replkv.Config, info replkv.BackupInfo) error {
 	if a.json {
 		return a.printJSON(backupReport(cfg.Dir, info))
 	}
-	more := " --dir " + cfg.Dir + " --join " + cfg.Addr // with --join, it cannot start an empty cluster if it loses this directory
+	more := flagWords("dir", cfg.Dir) + flagWords("join", cfg.Addr) // with --join, it cannot start an empty cluster if it loses this directory
 	if cfg.ClusterToken != "" {
-		more += " --cluster-token " + cfg.ClusterToken
+		more += flagWords("cluster-token", cfg.ClusterToken)
 	}
-	_, err := fmt.Fprintf(a.out, "%s has the data as of revision %d. If you use a configuration file, set dir in it\nnext: %s\n", cfg.Dir, info.Revision,
+	_, err := fmt.Fprintf(a.out, "%s has the data as of revision %d. If you use a configuration file, set dir in it\nnext: %s\n", line(cfg.Dir), info.Revision,
 		serveLine(cfg.ID, cfg.Addr, !cfg.InsecurePeers, more))
 	return err
 }
@@ -158,7 +161,7 @@ func serveLine(id, addr string, tls bool, more string) string {
 	case !loopback(hostOf(addr)):
 		more += " --insecure"
 	}
-	return fmt.Sprintf("replkv serve --id %s --addr %s%s", id, addr, more)
+	return "replkv serve" + flagWords("id", id) + flagWords("addr", addr) + more
 }
 
 func (a *app) showBackup(name string, info replkv.BackupInfo) error {
@@ -166,7 +169,7 @@ func (a *app) showBackup(name string, info replkv.BackupInfo) error {
 		return a.printJSON(backupReport(name, info))
 	}
 	_, err := fmt.Fprintf(a.out, "%s: good, %s, revision %d, cluster %.8s, members %s\n",
-		name, bytesText(info.Bytes), info.Revision, clusterText(info.Cluster[:]), membersText(info.Members))
+		line(name), bytesText(info.Bytes), info.Revision, clusterText(info.Cluster[:]), membersText(info.Members))
 	return err
 }
 
@@ -183,7 +186,7 @@ func backupReport(name string, info replkv.BackupInfo) any {
 func membersText(members []replkv.Member) string {
 	var out []string
 	for _, m := range members {
-		out = append(out, m.ID+"="+m.Addr)
+		out = append(out, cell(m.ID)+"="+cell(m.Addr))
 	}
 	return strings.Join(out, ",")
 }

@@ -53,7 +53,7 @@ values stay on disk until the history is removed.`,
 			if err != nil {
 				return err
 			}
-			return badUsage("there are keys with the prefix %s: give another --prefix, or run: replkv del --prefix %s", line(prefix), line(prefix))
+			return badUsage("there are keys with the prefix %s: give another --prefix, or run: %s", line(prefix), suggest("del --prefix", prefix))
 		}
 		results, err := bench(ctx, db, prefix, callers, make([]byte, size), duration)
 		if err != nil {

@@ -70,7 +70,7 @@ cut short.`,
 			return a.printJSON(b.names)
 		}
 		for _, name := range b.names {
-			fmt.Fprintln(a.out, name)
+			fmt.Fprintln(a.out, line(name))
 		}
 		return nil
 	}
@@ -125,6 +125,11 @@ func (b *bundle) addStatus(s *survey) {
 func (b *bundle) save(name string) error {
 	if err := errors.Join(append(b.errs, b.tar.Close(), b.zip.Close())...); err != nil {
 		return err
+	}
+	if old, err := os.Lstat(name); err == nil && old.Mode().IsRegular() { // WriteFile would keep its permissions
+		if err := os.Remove(name); err != nil {
+			return err
+		}
 	}
 	return os.WriteFile(name, b.buf.Bytes(), 0o600)
 }

@@ -86,8 +86,8 @@ func withClient(timeout time.Duration, cmd *cobra.Command, do func(context.Conte
 // host.
 func (c *connection) tls(names ...string) (*tls.Config, error) {
 	if c.ca == "" {
-		if c.cert != "" || c.key != "" {
-			return nil, badUsage("--cert and --key need --ca")
+		if c.cert != "" || c.key != "" || len(c.names) > 0 {
+			return nil, badUsage("--cert, --key and --server-name need --ca")
 		}
 		for _, addr := range c.endpoints {
 			if !c.insecure && !loopback(hostOf(addr)) {

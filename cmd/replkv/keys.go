@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -42,20 +41,12 @@ func itemJSON(i kv.Item) itemReport {
 	return out
 }
 
-// line returns s, quoted if it contains line breaks or other unprintable characters.
-func line(s string) string {
-	if strings.ContainsFunc(s, func(r rune) bool { return r == utf8.RuneError || !strconv.IsPrint(r) }) {
-		return strconv.Quote(s)
-	}
-	return s
-}
-
 func noSuchKey(key string) error { return fmt.Errorf("%s: %w", line(key), kv.ErrNotFound) }
 
 func (a *app) getCommand() *cobra.Command {
 	var at int64
 	cmd := withClient(patience, &cobra.Command{Use: "get KEY", Short: "Print the value of a key", Args: cobra.ExactArgs(1),
-		Long:    "Print the value of a key unchanged. On a terminal, a newline follows. Exit code 4 if there is no such key.",
+		Long:    "Print the value of a key. A pipe or a file receives it unchanged. On a terminal, a newline follows, and a value\nthat is not printable or begins with a quote is quoted as in Go. Exit code 4 if there is no such key.",
 		Example: "  replkv get greeting\n  replkv get greeting --revision 2"},
 		func(ctx context.Context, db *cluster, args []string) error {
 			var opts []kv.GetOption
@@ -72,7 +63,7 @@ func (a *app) getCommand() *cobra.Command {
 				return a.printJSON(itemJSON(item))
 			}
 			if terminal(a.out) {
-				item.Value = append(item.Value, '\n')
+				item.Value = []byte(lines(string(item.Value)) + "\n")
 			}
 			_, err = a.out.Write(item.Value)
 			return err
@@ -161,7 +152,7 @@ func (a *app) lsCommand() *cobra.Command {
 	var limit int
 	var at int64
 	cmd := withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List keys", Args: cobra.MaximumNArgs(1),
-		Long:    "List keys in order, one per line. Keys and values that are not printable are quoted as in Go.",
+		Long:    "List keys in order, one per line. Keys and values that are not printable or begin with a quote are quoted as in Go.",
 		Example: "  replkv ls jobs/\n  replkv ls --values --limit 10\n  replkv ls jobs/ --revision 1200   # the keys at an earlier revision"},
 		func(ctx context.Context, db *cluster, args []string) error {
 			opts := []kv.ScanOption{kv.Limit(limit)}

@@ -124,7 +124,10 @@ func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	case err == nil:
 		return 0
 	case !a.parsed:
-		fmt.Fprintf(errOut, "replkv: %v\nSee: %s --help\n", err, cmd.CommandPath())
+		for text := range strings.SplitSeq("replkv: "+err.Error(), "\n") { // cobra's suggestions take several lines
+			fmt.Fprintln(errOut, escaped(strings.ReplaceAll(text, "\t", "  ")))
+		}
+		fmt.Fprintf(errOut, "See: %s --help\n", cmd.CommandPath())
 		return exitUsage
 	}
 	var silent exitCode
@@ -200,7 +203,7 @@ func badUsage(format string, args ...any) error { return usageError(fmt.Sprintf(
 // errorText formats an error as a single line. It removes the prefix "replkv: ", because run prints
 // that itself.
 func errorText(err error) string {
-	return strings.ReplaceAll(strings.TrimPrefix(err.Error(), "replkv: "), "\n", "; ")
+	return escaped(strings.ReplaceAll(strings.TrimPrefix(err.Error(), "replkv: "), "\n", "; "))
 }
 
 // explain returns the exit code for an error, along with advice for the operator.

@@ -101,7 +101,7 @@ func (a *app) memberChange(timeout time.Duration, cmd *cobra.Command, do func(co
 			if m.Voter {
 				votes = "yes"
 			}
-			t.row(m.ID, m.Address, votes)
+			t.row(cell(m.ID), cell(m.Address), votes)
 		}
 		return t.print()
 	})

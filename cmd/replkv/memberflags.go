@@ -2,8 +2,11 @@ package main
 
 import (
 	"cmp"
+	"crypto/x509"
+	"encoding/pem"
 	"log/slog"
 	"net"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -80,12 +83,32 @@ func (m *member) secure(cfg *replkv.Config) (err error) {
 			return err
 		}
 		cfg.PeerTLS, cfg.PeerCAs = m.peerTLS.TLS(), m.peerTLS.CAs
-		return nil
+		return m.checkClientCA()
 	case !m.insecure && !loopback(hostOf(cfg.Addr)), !m.insecure && m.listen != "" && !loopback(hostOf(m.listen)):
 		return badUsage("%s can be reached from other hosts: give --ca, --cert and --key, or --insecure to give everyone who can reach it full access", cmp.Or(m.listen, cfg.Addr))
 	}
 	cfg.InsecurePeers = true
 	return nil
+}
+
+// checkClientCA returns an error if --ca also vouches for all authorities in --client-ca. Their
+// clients could then administer the cluster.
+func (m *member) checkClientCA() error {
+	if m.clientCA == "" {
+		return nil
+	}
+	text, err := os.ReadFile(m.clientCA)
+	if err != nil {
+		return err
+	}
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if ca, err := x509.ParseCertificate(block.Bytes); err == nil {
+			if _, err := ca.Verify(x509.VerifyOptions{Roots: m.peerTLS.CAs(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
+				return nil
+			}
+		}
+	}
+	return badUsage("--client-ca %s contains no authority that is independent of --ca, so its clients would have full access: use a separate authority", line(m.clientCA))
 }
 
 // bind opens the member's port before the member starts serving. Port 0 means any free port.

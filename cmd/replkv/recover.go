@@ -84,7 +84,7 @@ func (a *app) showDirectories(all []*directory) error {
 	t := newTable(a.out, "DIR", "ID", "CLUSTER", "REVISION", "LAST TERM", "LAST INDEX", "STATE")
 	for _, d := range all {
 		if d.Problem != "" {
-			t.row(d.Dir, cmp.Or(d.ID, "-"), "-", "-", "-", "-", d.Problem)
+			t.row(cell(d.Dir), cell(cmp.Or(d.ID, "-")), "-", "-", "-", "-", d.Problem)
 			continue
 		}
 		state := "whole"
@@ -94,7 +94,7 @@ func (a *app) showDirectories(all []*directory) error {
 		if d.Best {
 			state += ", best"
 		}
-		t.row(d.Dir, d.ID, fmt.Sprintf("%.8s", cmp.Or(d.Cluster, "none")), fmt.Sprint(d.Revision), fmt.Sprint(d.LastTerm), fmt.Sprint(d.LastIndex), state)
+		t.row(cell(d.Dir), cell(d.ID), fmt.Sprintf("%.8s", cmp.Or(d.Cluster, "none")), fmt.Sprint(d.Revision), fmt.Sprint(d.LastTerm), fmt.Sprint(d.LastIndex), state)
 	}
 	return t.print()
 }
@@ -183,9 +183,9 @@ func lossText(all []*directory, best *directory) string {
 	if len(missing) <= (voters-1)/2 {
 		return "These directories belong to a majority of the members. If possible, start those members again instead, which loses no data."
 	}
-	text := fmt.Sprintf("Writes that only %s acknowledged are lost. Never start these members again.", strings.Join(missing, " and "))
+	text := fmt.Sprintf("Writes that only %s acknowledged are lost. Never start these members again.", escaped(strings.Join(missing, " and ")))
 	if best.Lost != "" {
-		text += fmt.Sprintf("\n%s is damaged itself, so more may be lost: %s.", best.Dir, best.Lost)
+		text += fmt.Sprintf("\n%s is damaged itself, so more may be lost: %s.", line(best.Dir), escaped(best.Lost))
 	}
 	return text
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/replkv/replkv/internal/membership"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -41,7 +42,8 @@ func (a *app) replace(ctx context.Context, db *cluster, args []string) (kv.Membe
 	}
 	for _, m := range table.Members {
 		if m.Addr == next.Addr && m.ID != next.ID {
-			return table, fmt.Errorf("%w: %s is already the address of member %s; if that member has lost its disk, replace it under the same ID: replkv member replace %[3]s %[3]s %[2]s", kv.ErrConflict, m.Addr, m.ID)
+			return table, fmt.Errorf("%w: %s is already the address of member %s; if that member has lost its disk, replace it under the same ID: %s",
+				kv.ErrConflict, cell(m.Addr), m.ID, suggest("member replace", m.ID, m.ID, m.Addr))
 		}
 	}
 	if old == next.ID {
@@ -51,11 +53,11 @@ func (a *app) replace(ctx context.Context, db *cluster, args []string) (kv.Membe
 	now, joined := table.Find(next.ID)
 	switch {
 	case joined && now.Addr != next.Addr:
-		return table, fmt.Errorf("%w: member %s already has the address %s", kv.ErrConflict, now.ID, now.Addr)
+		return table, fmt.Errorf("%w: member %s already has the address %s", kv.ErrConflict, now.ID, cell(now.Addr))
 	case !left && !joined:
 		return table, fmt.Errorf("%w: %s", kv.ErrMemberNotFound, old)
 	case !left:
-		fmt.Fprintf(a.err, "%s is not a member, so there is nothing to remove\n", old)
+		fmt.Fprintf(a.err, "%s is not a member, so there is nothing to remove\n", cell(old))
 		return table, nil
 	case !joined:
 		if err := a.add(ctx, db, table, next, old); err != nil {
@@ -88,6 +90,11 @@ func (a *app) replaceDisk(ctx context.Context, db *cluster, table kv.Membership,
 			fmt.Fprintf(a.err, "%s answers and votes. To replace its disk, stop it first\n", next.ID)
 			return table, nil
 		}
+		// The cluster would refuse the address only after the member had been removed.
+		ownDial := membership.CheckNewAddr(m.Addr, false) != nil
+		if err := membership.CheckNewAddr(next.Addr, ownDial); err != nil {
+			return table, fmt.Errorf("%w: %w", kv.ErrInvalidArgument, err)
+		}
 		fmt.Fprintf(a.err, "removing %s with its lost directory\n", next.ID)
 		if table, err = db.Remove(ctx, next.ID); err != nil {
 			return table, err
@@ -114,7 +121,7 @@ func (a *app) add(ctx context.Context, db *cluster, table kv.Membership, next kv
 		}
 	}
 	fmt.Fprintf(a.err, "added %s. If it does not run, start it with an empty directory: %s\n", next.ID,
-		serveLine(next.ID, next.Addr, db.ca != "", " --join "+strings.Join(others, ",")))
+		serveLine(next.ID, next.Addr, db.ca != "", flagWords("join", strings.Join(others, ","))))
 	return nil
 }
 
@@ -134,7 +141,7 @@ func (a *app) promote(ctx context.Context, db *cluster, id string) (kv.Membershi
 			return table, unfinished{err}
 		}
 		if why := db.obstacle(ctx, id, err); why != last && ctx.Err() == nil {
-			fmt.Fprintf(a.err, "waiting for %s: %s\n", id, why)
+			fmt.Fprintf(a.err, "waiting for %s: %s\n", id, escaped(why))
 			last = why
 		}
 		select {

@@ -210,7 +210,7 @@ func (s *survey) report() *report {
 	r.Cluster = clusterText(table.GetCluster())
 	if len(table.GetMembers()) == 0 {
 		r.Health, r.Summary = noQuorum, fmt.Sprintf("member %s has not joined a cluster yet", table.GetId())
-		r.Next = fmt.Sprintf("on a member of the cluster, run: replkv member add %s %s", table.GetId(), table.GetAddress())
+		r.Next = "on a member of the cluster, run: " + suggest("member add", table.GetId(), table.GetAddress())
 		return r
 	}
 	s.dropStrangers(table)
@@ -271,9 +271,9 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 		row.Problem, row.advice = text, fmt.Sprintf(advice, args...)
 	}
 	failure := s.failures[row.Address]
-	replace := fmt.Sprintf("replkv member rm %s && replkv member add %[1]s %s --nonvoter", row.ID, row.Address)
+	replace := suggest("member rm", row.ID) + " && " + suggest("member add --nonvoter", row.ID, row.Address)
 	if row.Voter {
-		replace = fmt.Sprintf("replkv member replace %s %[1]s %s. If its machine is lost, run: replkv member replace %[1]s NEW ADDRESS", row.ID, row.Address)
+		replace = suggest("member replace", row.ID, row.ID, row.Address) + ". If its machine is lost, run: " + suggest("member replace", row.ID, "NEW", "ADDRESS")
 	}
 	switch {
 	case own != nil && own.GetError() != "":

@@ -205,12 +205,12 @@ func (m *member) authorizeAdmin(ctx context.Context, _ replkv.Access) error {
 // prints the command for doing so.
 func (a *app) announce(db *replkv.DB, cfg replkv.Config) {
 	if cfg.PeerTLS != nil && len(db.Status().Members) == 0 {
-		fmt.Fprintf(a.out, "member %s is waiting to be added. Run: replkv member add %s %s\n", cfg.ID, cfg.ID, cfg.Addr)
+		fmt.Fprintf(a.out, "member %s is waiting to be added. Run: %s\n", cfg.ID, suggest("member add", cfg.ID, cfg.Addr))
 	}
 	if db.Ready(context.Background()) != nil {
 		return // the store has stopped
 	}
-	fmt.Fprintf(a.out, "member %s is ready at %s, data in %s\n", cfg.ID, cfg.Addr, cfg.Dir)
+	fmt.Fprintf(a.out, "member %s is ready at %s, data in %s\n", cfg.ID, cell(cfg.Addr), line(cfg.Dir))
 }
 
 // stop closes the store first, because this ends the streams that GracefulStop waits for.

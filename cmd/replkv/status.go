@@ -77,7 +77,7 @@ codes.`,
 		case a.json:
 			err = a.printJSON(r)
 		default:
-			_, err = fmt.Fprintf(a.out, "%s: %s\n", r.Health, r.Summary)
+			_, err = fmt.Fprintf(a.out, "%s: %s\n", r.Health, escaped(r.Summary))
 		}
 		if err == nil && r.Health != healthy {
 			return exitCode(map[health]int{degraded: exitFailed, noQuorum: exitNoQuorum}[r.Health])
@@ -106,12 +106,12 @@ func (r *report) print(w io.Writer, colour bool) error {
 	if colour {
 		state = fmt.Sprintf("\x1b[%dm%s\x1b[0m", map[health]int{healthy: 32, degraded: 33, noQuorum: 31}[r.Health], state)
 	}
-	head := fmt.Sprintf("%s: %s", state, r.Summary)
+	head := fmt.Sprintf("%s: %s", state, escaped(r.Summary))
 	if r.Cluster != "" {
 		head = fmt.Sprintf("cluster %.8s  %s", r.Cluster, head)
 	}
 	if r.Leader != "" {
-		head += fmt.Sprintf("   leader %s", r.Leader)
+		head += fmt.Sprintf("   leader %s", cell(r.Leader))
 		if r.LeaderSince != nil {
 			head += " for " + short(r.now.Sub(*r.LeaderSince))
 		}
@@ -128,7 +128,7 @@ func (r *report) print(w io.Writer, colour bool) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintln(w, "next:", r.Next)
+	_, err := fmt.Fprintln(w, "next:", escaped(r.Next))
 	return err
 }
 
@@ -156,7 +156,7 @@ func (m *memberReport) cells(now time.Time) []string {
 	if !m.Up {
 		role = strings.ToUpper(role)
 	}
-	return []string{"  " + m.ID, m.Address, role, lag, seen, disk, state, cert, cmp.Or(m.Version, "-"), m.Problem}
+	return []string{"  " + cell(m.ID), cell(m.Address), role, lag, seen, disk, state, cert, cmp.Or(m.Version, "-"), m.Problem}
 }
 
 // problems returns the heading of the last column, or "" if there are no problems.
@@ -177,7 +177,13 @@ type table struct {
 
 func newTable(w io.Writer, head ...string) *table { return &table{w, [][]string{head}} }
 
-func (t *table) row(cells ...string) { t.rows = append(t.rows, cells) }
+func (t *table) row(cells ...string) {
+	row := make([]string, len(cells))
+	for i, text := range cells {
+		row[i] = escaped(text)
+	}
+	t.rows = append(t.rows, row)
+}
 
 // print writes the table. All rows must have the same number of cells.
 func (t *table) print() error {
@@ -200,9 +206,14 @@ func (t *table) print() error {
 }
 
 func (a *app) printJSON(v any) error {
-	e := json.NewEncoder(a.out)
+	var text strings.Builder
+	e := json.NewEncoder(&text)
 	e.SetEscapeHTML(false)
-	return e.Encode(v)
+	if err := e.Encode(v); err != nil {
+		return err
+	}
+	_, err := io.WriteString(a.out, escapedJSON(text.String()))
+	return err
 }
 
 func terminal(w io.Writer) bool {
@@ -211,7 +222,8 @@ func terminal(w io.Writer) bool {
 		return false
 	}
 	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
+	null, _ := os.Stat(os.DevNull)
+	return err == nil && info.Mode()&os.ModeCharDevice != 0 && !os.SameFile(info, null)
 }
 
 // short formats a duration using a single unit, such as 5m.

@@ -54,9 +54,11 @@ func TestCertificates(t *testing.T) {
 	a := s.serve("--id a --addr 127.0.0.1:0" + member("a"))
 	s.endpoints = a.addr
 	s.run(2, "status"+operator, "--server-name")
+	s.run(2, "status", "if it expects TLS, give --ca")
 	s.names = "a,b"
 	s.run(0, "status"+operator, "HEALTHY", "82d")
-	s.run(2, "status", "if it expects TLS, give --ca")
+	s.run(3, "status", "--server-name need --ca")
+	s.run(3, "serve --id x --addr "+a.addr+member("x")+" --client-ca ca.crt", "use a separate authority")
 
 	b := s.start("serve --id b --addr 127.0.0.1:0 --join " + a.addr + member("b"))
 	add := b.says("^member b is waiting to be added. Run: replkv (.*)")

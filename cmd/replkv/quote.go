@@ -1,0 +1,115 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// Keys, values, addresses and file names come from other people. The functions in this file keep
+// a terminal and a shell from interpreting them.
+
+func unprintable(r rune) bool { return r == utf8.RuneError || !strconv.IsPrint(r) }
+
+// line returns s, quoted as in Go if it contains unprintable characters or could be taken for a quoted
+// text.
+func line(s string) string {
+	if strings.HasPrefix(s, `"`) || strings.ContainsFunc(s, unprintable) {
+		return strconv.Quote(s)
+	}
+	return s
+}
+
+// lines is like line, but leaves newlines and tabs alone if nothing else needs quotes.
+func lines(s string) string {
+	if flat := strings.NewReplacer("\n", " ", "\t", " ").Replace(s); line(flat) == flat {
+		return s
+	}
+	return strconv.Quote(s)
+}
+
+// cell is like line, but also quotes spaces, which separate the columns of a table.
+func cell(s string) string {
+	if strings.Contains(s, " ") {
+		return strconv.Quote(s)
+	}
+	return line(s)
+}
+
+// escaped replaces the unprintable characters in a sentence with Go's escapes.
+func escaped(s string) string {
+	var out strings.Builder
+	for s != "" {
+		r, n := utf8.DecodeRuneInString(s)
+		if unprintable(r) {
+			out.WriteString(strings.Trim(strconv.Quote(s[:n]), `"`))
+		} else {
+			out.WriteString(s[:n])
+		}
+		s = s[n:]
+	}
+	return out.String()
+}
+
+// escapedJSON escapes the unprintable characters that package json leaves in strings, such as U+009B,
+// which begins an escape sequence.
+func escapedJSON(s string) string {
+	var out strings.Builder
+	for _, r := range s {
+		if r < ' ' || strconv.IsPrint(r) { // package json has escaped those below the space in strings
+			out.WriteRune(r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			fmt.Fprintf(&out, `\u%04x`, unit)
+		}
+	}
+	return out.String()
+}
+
+var plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:,@+-]+$`)
+
+// shellWord quotes s so that a POSIX shell reads it as one word, and expands nothing.
+func shellWord(s string) string {
+	switch {
+	case plainWord.MatchString(s):
+		return s
+	case !strings.ContainsFunc(s, unprintable):
+		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	}
+	// Quotes are written in octal as well, so that even a shell without $'...' runs nothing.
+	var out strings.Builder
+	for _, b := range []byte(s) {
+		if b < ' ' || b > '~' || b == '\'' || b == '\\' {
+			fmt.Fprintf(&out, `\%03o`, b)
+		} else {
+			out.WriteByte(b)
+		}
+	}
+	return "$'" + out.String() + "'"
+}
+
+// suggest returns a command line for the operator to paste. command contains the subcommand and its
+// flags, and must already be quoted.
+func suggest(command string, args ...string) string {
+	words := []string{"replkv", command}
+	if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") }) {
+		words = append(words, "--")
+	}
+	for _, arg := range args {
+		words = append(words, shellWord(arg))
+	}
+	return strings.Join(words, " ")
+}
+
+// flagWords returns a flag with its value for a suggested command, beginning with a space.
+func flagWords(name, value string) string {
+	if strings.HasPrefix(value, "-") {
+		return " --" + name + "=" + shellWord(value)
+	}
+	return " --" + name + " " + shellWord(value)
+}
