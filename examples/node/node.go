@@ -60,7 +60,7 @@ func serve(ctx context.Context, o options, l net.Listener, stdout, stderr io.Wri
 	}
 	srv := grpc.NewServer(opts...)
 	defer srv.Stop()
-	if err := errors.Join(db.RegisterPeer(srv), db.RegisterClient(srv), db.RegisterAdmin(srv)); err != nil {
+	if err := errors.Join(db.RegisterPeer(srv), db.RegisterClient(srv), db.RegisterAdmin(srv, replkv.Authorize(o.authorizeAdmin))); err != nil {
 		return err
 	}
 	status := health.NewServer()

@@ -58,7 +58,7 @@ func parse(args []string) (options, error) {
 	fs.StringVar(&cert, "cert", "", "certificate `file`, PEM; its DNS names must contain the id. All certificate and key files are reloaded when they change")
 	fs.StringVar(&key, "key", "", "key `file` of -cert")
 	fs.StringVar(&ca, "ca", "", "`file` with the CA certificates for verifying members")
-	fs.StringVar(&clientCA, "client-ca", "", "`file` with the CA certificates for clients that must not act as members")
+	fs.StringVar(&clientCA, "client-ca", "", "`file` with the CA certificates for clients that must neither act as members nor administer the cluster")
 	fs.BoolVar(&insecure, "insecure", false, "serve other hosts without certificates; anyone who can reach the port has full access")
 	fs.BoolVar(&o.verbose, "v", false, "log to stderr")
 	var usage strings.Builder

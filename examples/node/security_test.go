@@ -61,6 +61,9 @@ func TestJoiningNeedsPermission(t *testing.T) {
 	if _, err := replkvv1.NewTextKVClient(conn).Set(t.Context(), &replkvv1.TextSetRequest{Key: "k", Value: "v"}); err != nil {
 		t.Errorf("a client with a certificate of its own authority: %v", err)
 	}
+	if _, err := replkvv1.NewClusterClient(conn).Remove(t.Context(), &replkvv1.RemoveRequest{Id: "3"}); status.Code(err) != codes.PermissionDenied {
+		t.Fatalf("a client removed a member: %v", err)
+	}
 	// The client's certificate contains the name of node 1, and the client claims to be that node.
 	_, err = peerpb.NewPeerClient(conn).Change(t.Context(), &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_MEMBERS})
 	if c := status.Code(err); c != codes.PermissionDenied && c != codes.Unauthenticated {
@@ -91,6 +94,13 @@ func TestJoiningNeedsPermission(t *testing.T) {
 		t.Fatal(m, err)
 	}
 	member.ready(t)
+}
+
+func TestClientsNeedTheirOwnAuthority(t *testing.T) {
+	ca := newAuthority(t)
+	if _, err := parse(append(ca.flags(t, "1"), "-client-ca", filepath.Join(ca.dir, "ca.pem"), "1")); err == nil || !strings.Contains(err.Error(), "separate authority") {
+		t.Error(err)
+	}
 }
 
 // Nodes must pick up renewed certificates without a restart, so that writes still succeed after the
