@@ -85,7 +85,8 @@ type Config struct {
 	PeerCAs func() *x509.CertPool
 	// InsecurePeers lets anyone who can reach Addr act as a member: read all data, write, and remove
 	// members. It is meant for tests, and for applications that authenticate the members themselves
-	// (see IsPeerMethod). It cannot be combined with PeerTLS, PeerCAs or PeerID.
+	// (see IsPeerMethod). PeerTLS then only encrypts. It cannot be combined with the settings that
+	// verify callers: PeerCAs, PeerID, and ClientCAs in PeerTLS.
 	InsecurePeers bool
 
 	// LogStore opens raft's log in a directory inside Dir. It must be the same every time the

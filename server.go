@@ -207,8 +207,8 @@ func (c *Config) checkPeerTLS() error {
 	case t == nil && !c.InsecurePeers:
 		return fmt.Errorf("%w: Addr is set without PeerTLS: set PeerTLS, or set InsecurePeers to let anyone who can reach %s act as a member",
 			ErrInvalidConfig, c.Addr)
-	case c.InsecurePeers && (t != nil || c.PeerCAs != nil || c.PeerID != nil):
-		return fmt.Errorf("%w: InsecurePeers accepts any caller as a member, so it cannot be combined with PeerTLS, PeerCAs or PeerID", ErrInvalidConfig)
+	case c.InsecurePeers && (t != nil && t.ClientCAs != nil || c.PeerCAs != nil || c.PeerID != nil): // PeerTLS alone only encrypts
+		return fmt.Errorf("%w: InsecurePeers accepts any caller as a member, so it cannot be combined with PeerCAs, PeerID, or ClientCAs in PeerTLS", ErrInvalidConfig)
 	case t == nil:
 		return nil
 	case len(t.Certificates) == 0 && (t.GetCertificate == nil || t.GetClientCertificate == nil):
