@@ -139,6 +139,13 @@ func TestLease(t *testing.T) {
 	}
 }
 
+func TestLongLeases(t *testing.T) {
+	c := connect(t, serve(t, replkvtest.Open(t), etcd.Options{LongLeases: true}))
+	if got := must[*clientv3.LeaseGrantResponse](t)(c.Grant(within(t, time.Minute), 9e9)); got.TTL != 9e9 {
+		t.Errorf("the TTL is %d s", got.TTL)
+	}
+}
+
 // TestEqualWatches creates watches on the same key at different times. The server reads the changes
 // for several of them at once, but each must receive exactly the changes made after it was created.
 func TestEqualWatches(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 const (
 	minTTL = 2             // in seconds; etcd's minimum with its default election timeout
-	maxTTL = 9_000_000_000 // etcd's maximum; a TTL above replkv.MaxLeaseTTL is lowered to that value
+	maxTTL = 9_000_000_000 // etcd's maximum; see Options.LongLeases
 )
 
 type leaseServer struct {
@@ -30,7 +30,10 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	if r.TTL > maxTTL {
 		return nil, rpctypes.ErrGRPCLeaseTTLTooLarge
 	}
-	ttl := min(max(r.TTL, minTTL), int64(replkv.MaxLeaseTTL/time.Second))
+	ttl := max(r.TTL, minTTL)
+	if !s.LongLeases {
+		ttl = min(ttl, int64(replkv.MaxLeaseTTL/time.Second))
+	}
 	var opts []replkv.GrantOption
 	if r.ID != 0 {
 		opts = append(opts, replkv.WithLeaseID(replkv.LeaseID(r.ID)))

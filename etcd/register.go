@@ -31,6 +31,9 @@ type Options struct {
 	// etcd's --client-cert-auth. Set it only if every authority that your server trusts may name users:
 	// a certificate with the common name root has full access.
 	ClientCertAuth bool
+	// LongLeases grants TTLs above 30 days, like replkv.LongLeases. By default, they are lowered to 30
+	// days.
+	LongLeases bool
 	// Describe returns what MemberList reports about a member. Without it, MemberList returns an error,
 	// because the store does not know the URLs of your servers.
 	Describe func(ctx context.Context, m replkv.Member) (name string, peerURLs, clientURLs []string)

@@ -371,7 +371,7 @@ func importLeases(ctx context.Context, db *replkv.DB, leases *bolt.Bucket) (gran
 		if err := proto.Unmarshal(value, &l); err != nil {
 			return err
 		}
-		id, err := db.Grant(ctx, min(time.Duration(l.TTL)*time.Second, replkv.MaxLeaseTTL), replkv.WithLeaseID(replkv.LeaseID(l.ID)))
+		id, err := db.Grant(ctx, time.Duration(min(l.TTL, maxTTL))*time.Second, replkv.WithLeaseID(replkv.LeaseID(l.ID)))
 		if err != nil {
 			return err
 		}

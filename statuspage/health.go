@@ -137,6 +137,9 @@ func judge(s *replkv.Status, members []member, now, began time.Time) health {
 	case s.Role != "leader":
 		return health{"ok", "Serving", fmt.Sprintf("Member %s is the leader, and this member follows it", s.LeaderID),
 			fmt.Sprintf("see the page of member %s, which knows the state of all members", s.LeaderID), ""}
+	case upgradable(s):
+		return health{"ok", "Healthy", fmt.Sprintf("All members answer and know format %d, but the cluster has format %d", s.NewestFormat, s.Format),
+			"upgrade the cluster when you no longer need to go back to the previous release", "Call DB.Upgrade, or run: replkv upgrade"}
 	case voters == 1:
 		return health{"ok", "Healthy", "The only voter works", nothing, "To survive the loss of a machine, run three members."}
 	}
@@ -185,6 +188,11 @@ func trouble(s *replkv.Status, members []member, now time.Time) (summary, next s
 	return "", ""
 }
 
+// upgradable reports whether all members know a newer format than the cluster has.
+func upgradable(s *replkv.Status) bool {
+	return s.NewestFormat > s.Format && !slices.ContainsFunc(s.Members, func(m replkv.MemberStatus) bool { return m.NewestFormat < s.NewestFormat })
+}
+
 func nonvoter(s *replkv.Status) bool {
 	return slices.ContainsFunc(s.Members, func(m replkv.MemberStatus) bool { return m.ID == s.ID && m.Nonvoter })
 }
@@ -197,6 +205,8 @@ func stopped(err error) health {
 		h.Summary, h.Next = "An operator has removed this member", "switch it off"
 	case errors.Is(err, replkv.ErrStaleIdentity), errors.Is(err, replkv.ErrCorrupt):
 		h.Next = "remove it from the cluster, and add it again with an empty directory"
+	case errors.Is(err, replkv.ErrFormatTooNew):
+		h.Next = "start it with a newer release"
 	case err == replkv.ErrClosed:
 		h.Summary, h.More = "The application has closed this member", ""
 	}

@@ -38,6 +38,14 @@ func TestJudge(t *testing.T) {
 	}{
 		"healthy": {func(*replkv.Status) {}, "ok: All 3 voters answer, and 1 may fail: there is nothing to do"},
 		"alone":   {func(s *replkv.Status) { s.Members = s.Members[:1] }, "ok: The only voter works: there is nothing to do"},
+		"all members know a newer format": {func(s *replkv.Status) {
+			s.Format, s.NewestFormat = 1, 2
+			for i := range s.Members {
+				s.Members[i].NewestFormat = 2
+			}
+		}, "ok: All members answer and know format 2, but the cluster has format 1: upgrade the cluster when you no longer need to go back to the previous release"},
+		"only this member knows a newer format": {func(s *replkv.Status) { s.Format, s.NewestFormat, s.Members[0].NewestFormat = 1, 2, 2 },
+			"ok: All 3 voters answer, and 1 may fail: there is nothing to do"},
 		"a voter is down": {func(s *replkv.Status) { lose(s, 2) },
 			"warn: 2 of 3 voters answer, and the next loss stops the cluster: start member c again"},
 		"a non-voter is down": {func(s *replkv.Status) { lose(s, 2); s.Members[2].Nonvoter = true },

@@ -46,6 +46,7 @@ func limits(s *replkv.Status, m replkv.Metrics, now time.Time) []limit {
 		{"Log on disk", bytesText(s.LogBytes), 0, 0},
 		{"Revisions that can be read", count(max(1, s.CompactedRevision)) + " to " + count(s.Revision), 0, 0},
 		{"Calls refused because of overload", count(m.Overloaded) + " since the start", 0, 0},
+		{"Format", count(int(s.Format)), 0, 0},
 		{"Certificate", certificate, 0, 0},
 	}
 }

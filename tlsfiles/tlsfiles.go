@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -32,30 +33,46 @@ const interval = time.Second
 // Files holds a certificate, its key and the trusted authorities. It does not start a goroutine:
 // the files are checked when they are used. It is safe for concurrent use.
 type Files struct {
-	names []string // certificate, key, authorities
-	log   *slog.Logger
-	begun time.Time
-	next  atomic.Int64 // when to check the files again, in nanoseconds since begun
-	now   atomic.Pointer[loaded]
+	names   []string // certificate, key, authorities, and last the revocation list if hasList is set
+	paths   []string // names, made absolute in case the working directory changes
+	hasList bool
+	log     *slog.Logger
+	begun   time.Time
+	next    atomic.Int64 // when to check the files again, in nanoseconds since begun
+	now     atomic.Pointer[loaded]
 
 	mu   sync.Mutex // held while reading the files; protects said
 	said string     // last error that was logged
 }
 
 type loaded struct {
-	raw  [][]byte
-	cert *tls.Certificate
-	cas  *x509.CertPool
+	raw     [][]byte
+	cert    *tls.Certificate
+	cas     *x509.CertPool
+	revoked map[certificateID]bool
 }
 
 // Load reads PEM files: a certificate with its chain, its key, and one or more files containing the
 // certificates of the trusted authorities. If the files later become invalid, Files logs the error
 // and keeps using the last valid ones. log may be nil.
 func Load(log *slog.Logger, cert, key string, authorities ...string) (*Files, error) {
+	return LoadWithRevocations(log, "", cert, key, authorities...)
+}
+
+// LoadWithRevocations is like Load, but also refuses the certificates that are listed in the file
+// revocations. It contains one revocation list in DER, or several in PEM, and is reloaded like the
+// other files. "" means that there is no such file.
+func LoadWithRevocations(log *slog.Logger, revocations, cert, key string, authorities ...string) (*Files, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
 	f := &Files{names: append([]string{cert, key}, authorities...), log: log, begun: time.Now()}
+	if f.hasList = revocations != ""; f.hasList {
+		f.names = append(f.names, revocations)
+	}
+	for _, name := range f.names {
+		f.paths = append(f.paths, absolute(name))
+	}
 	raw, _, err := f.read()
 	if err != nil {
 		return nil, err
@@ -67,6 +84,19 @@ func Load(log *slog.Logger, cert, key string, authorities ...string) (*Files, er
 	f.now.Store(l)
 	f.next.Store(int64(interval))
 	return f, nil
+}
+
+// absolute does not resolve symbolic links, because replacing one is a common way to renew files.
+func absolute(name string) string {
+	wd, err := os.Getwd()
+	if err != nil || name == "" || filepath.IsAbs(name) {
+		return name
+	}
+	path := wd + string(filepath.Separator) + name // not cleaned, because wd may contain such links
+	if _, err := os.Stat(path); err != nil {
+		return name
+	}
+	return path
 }
 
 // CAs returns the trusted authorities. It returns the same pool until a file changes.
@@ -84,6 +114,9 @@ func (f *Files) TLS() *tls.Config {
 		SessionTicketsDisabled: true, // otherwise, a resumed session would not be checked against new authorities
 		GetCertificate:         func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return f.current().cert, nil },
 		GetClientCertificate:   func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return f.current().cert, nil },
+	}
+	if f.hasList {
+		cfg.VerifyConnection = func(s tls.ConnectionState) error { return f.CheckRevoked(s.PeerCertificates) }
 	}
 	static := cfg.Clone()
 	cfg.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
@@ -132,7 +165,7 @@ func (f *Files) reload() {
 // read returns the contents of the files and the time of their latest change.
 func (f *Files) read() (raw [][]byte, changed time.Time, err error) {
 	raw = make([][]byte, len(f.names))
-	for i, name := range f.names {
+	for i, name := range f.paths {
 		if raw[i], err = os.ReadFile(name); err != nil {
 			return nil, changed, err
 		}
@@ -156,7 +189,14 @@ func (f *Files) parse(raw [][]byte) (*loaded, error) {
 		return nil, fmt.Errorf("%s and %s: %w", f.names[0], f.names[1], err)
 	}
 	l := &loaded{raw: raw, cert: &pair, cas: x509.NewCertPool()}
-	for i, name := range f.names[2:] {
+	authorities := f.names[2:]
+	if last := len(f.names) - 1; f.hasList {
+		authorities = f.names[2:last]
+		if l.revoked, err = parseRevoked(raw[last]); err != nil {
+			return nil, fmt.Errorf("%s: %w", f.names[last], err)
+		}
+	}
+	for i, name := range authorities {
 		cas, err := certificates(raw[2+i])
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)

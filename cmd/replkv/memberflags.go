@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -21,8 +22,8 @@ import (
 // because a directory created by restore or recover must be opened with the same configuration.
 type member struct {
 	id, addr, listen, dir, token string
-	peers, join                  []string
-	cert, key, ca, clientCA      string
+	peers, join, operators       []string
+	cert, key, ca, clientCA, crl string
 	insecure                     bool
 
 	log     *slog.Logger
@@ -74,12 +75,17 @@ func (m *member) config() (replkv.Config, error) {
 // secure loads the certificates. Without them, it refuses addresses that other hosts can reach,
 // unless --insecure is set.
 func (m *member) secure(cfg *replkv.Config) (err error) {
-	given := m.ca != "" || m.cert != "" || m.key != "" || m.clientCA != ""
+	given := m.ca != "" || m.cert != "" || m.key != "" || m.clientCA != "" || m.crl != "" || len(m.operators) > 0
+	for i, name := range m.operators {
+		m.operators[i] = strings.TrimSpace(name)
+	}
 	switch {
+	case slices.Contains(m.operators, ""):
+		return badUsage("--operators contains an empty name")
 	case given && (m.ca == "" || m.cert == "" || m.key == "" || m.insecure):
-		return badUsage("set --ca, --cert and --key together, and without --insecure")
+		return badUsage("set --ca, --cert and --key together, and without --insecure; --client-ca, --crl and --operators need them")
 	case given:
-		if m.peerTLS, err = tlsfiles.Load(m.log, m.cert, m.key, m.ca); err != nil {
+		if m.peerTLS, err = tlsfiles.LoadWithRevocations(m.log, m.crl, m.cert, m.key, m.ca); err != nil {
 			return err
 		}
 		cfg.PeerTLS, cfg.PeerCAs = m.peerTLS.TLS(), m.peerTLS.CAs

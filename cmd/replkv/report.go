@@ -37,6 +37,7 @@ type report struct {
 	Summary     string          `json:"summary"`
 	Leader      string          `json:"leader,omitempty"`
 	LeaderSince *time.Time      `json:"leaderSince,omitempty"`
+	Format      uint32          `json:"format,omitempty"` // 0 if all members run a release of format 1
 	Members     []*memberReport `json:"members"`
 	Next        string          `json:"next"`
 
@@ -57,6 +58,7 @@ type memberReport struct {
 	QuotaBytes         int64      `json:"quotaBytes,omitempty"`
 	CertificateExpires *time.Time `json:"certificateExpires,omitempty"`
 	Version            string     `json:"version,omitempty"`
+	NewestFormat       uint32     `json:"newestFormat,omitempty"`
 	Problem            string     `json:"problem,omitempty"`
 
 	advice string // what to do about the problem
@@ -214,6 +216,9 @@ func (s *survey) report() *report {
 		return r
 	}
 	s.dropStrangers(table)
+	for _, res := range s.answers {
+		r.Format = max(r.Format, res.GetFormat())
+	}
 	leader := s.leader()
 	peers := map[string]*replkvv1.PeerState{} // as seen by the leader
 	if leader != nil {
@@ -255,7 +260,8 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 	own := s.answers[m.GetId()]
 	row := &memberReport{ID: m.GetId(), Address: m.GetAddress(), Voter: m.GetVoter(), Up: true, Role: own.GetRole(),
 		Disk: own.GetDisk(), StateBytes: own.GetStateBytes(), QuotaBytes: own.GetQuotaBytes(),
-		CertificateExpires: timeOf(own.GetCertificateExpires()), Version: own.GetVersion()}
+		CertificateExpires: timeOf(own.GetCertificateExpires()), Version: cmp.Or(own.GetVersion(), peer.GetVersion()),
+		NewestFormat: cmp.Or(own.GetNewestFormat(), peer.GetNewestFormat())}
 	if own.GetRole() == "follower" && !m.GetVoter() {
 		row.Role = "non-voter"
 	}
@@ -362,6 +368,8 @@ func (r *report) conclude(serves bool, voters, up int) {
 	switch {
 	case worst != nil:
 		r.Next = worst.advice
+	case r.upgradeAdvice() != "":
+		r.Next = r.upgradeAdvice()
 	case voters < 3 && len(r.Members) > voters:
 		r.Next = "wait until the new members vote, which they do once they have caught up. For others, run: replkv member promote ID"
 	case voters < 3:

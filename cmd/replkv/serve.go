@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,16 +15,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 	grpchealth "google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/reflection"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/metrics"
 	"github.com/replkv/replkv/statuspage"
-	"github.com/replkv/replkv/tlsfiles"
 )
 
 // stopTime limits how long a member that is shutting down waits for writes and for clients.
@@ -46,8 +42,9 @@ certificates, an operator must first add each of them: replkv member add.
 member, start it with --join as well. If it loses its disk, it then contacts the others instead of
 starting an empty store.
 
-With certificates, clients need one, too. A client with a certificate from --ca has full access.
-One with a certificate from --client-ca can read and write keys, but cannot administer the cluster.
+With certificates, clients need one, too. A client with a certificate from --ca has full access,
+unless --operators names others or the certificate is that of a removed member. Such clients, and
+those with a certificate from --client-ca, can read and write keys, but cannot administer the cluster.
 
 The flags can also be in a file for --config, which restore and recover read as well:
 
@@ -76,6 +73,10 @@ The flags can also be in a file for --config, which restore and recover read as 
 	flags.StringVar(&m.listen, "listen", "", "`host:port` to listen on, such as :7000 (default that of --addr)")
 	flags.StringSliceVar(&m.join, "join", nil, "`addresses` of members of a running cluster to join, separated by commas")
 	flags.StringVar(&m.clientCA, "client-ca", "", "`file` of another authority, for clients that must not administer the cluster")
+	flags.StringSliceVar(&m.operators, "operators", nil, "only certificates from --ca with one of these common or DNS `names` may administer the cluster")
+	flags.StringVar(&m.crl, "crl", "", "`file` with revocation lists for members and clients; reloaded when it changes")
+	flags.BoolVar(&o.longLeases, "long-leases", false, "let clients use leases of more than 30 days")
+	flags.BoolVar(&o.autoUpgrade, "auto-upgrade", false, "raise the format once all members know a newer one; there is then no way back")
 	flags.StringVar(&o.metrics, "metrics", "", "`host:port` to serve /metrics on for Prometheus")
 	flags.StringVar(&o.page, "status-page", "", "`host:port` for a web page that shows the state of the cluster, such as 127.0.0.1:8080")
 	flags.BoolVar(&o.keys, "status-keys", false, "show all keys and values on the status page, to everyone who can open it")
@@ -96,9 +97,9 @@ The flags can also be in a file for --config, which restore and recover read as 
 
 // serveOptions contains the flags that are specific to serve.
 type serveOptions struct {
-	metrics, page string // addresses; "" if disabled
-	keys          bool
-	quota         int64
+	metrics, page                 string // addresses; "" if disabled
+	keys, longLeases, autoUpgrade bool
+	quota                         int64
 
 	history, election time.Duration
 }
@@ -118,16 +119,16 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 		return err
 	}
 	defer l.Close()
-	cfg.QuotaBytes, cfg.HistoryAge, cfg.ElectionTimeout = o.quota, o.history, o.election
+	cfg.QuotaBytes, cfg.HistoryAge, cfg.ElectionTimeout, cfg.AutoUpgrade = o.quota, o.history, o.election, o.autoUpgrade
 	var events statuspage.Recorder
 	cfg.Events = events.Listen(cfg.Events)
 	opts := replkv.ServerOptions()
 	if m.peerTLS != nil {
-		creds, err := m.serverTLS()
+		creds, err := m.serverCredentials()
 		if err != nil {
 			return err
 		}
-		opts = append(opts, grpc.Creds(credentials.NewTLS(creds.TLS())))
+		opts = append(opts, grpc.Creds(creds))
 	}
 	if files, _ := os.ReadDir(cfg.Dir); len(files) == 0 && len(cfg.Join) == 0 {
 		m.log.Warn("the directory is empty, so a new cluster will be started; to join an existing one, use --join", "dir", cfg.Dir)
@@ -152,7 +153,11 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 
 	srv := grpc.NewServer(opts...)
 	defer srv.Stop()
-	if err := errors.Join(db.RegisterPeer(srv), db.RegisterClient(srv), db.RegisterAdmin(srv, replkv.Authorize(m.authorizeAdmin))); err != nil {
+	var forClients []replkv.ServiceOption
+	if o.longLeases {
+		forClients = append(forClients, replkv.LongLeases())
+	}
+	if err := errors.Join(db.RegisterPeer(srv), db.RegisterClient(srv, forClients...), db.RegisterAdmin(srv, replkv.Authorize(m.authorizeAdmin))); err != nil {
 		return err
 	}
 	status := grpchealth.NewServer()
@@ -177,28 +182,6 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 		return nil
 	}
 	return err
-}
-
-// serverTLS returns the certificates for the port, which is shared by members and clients.
-func (m *member) serverTLS() (*tlsfiles.Files, error) {
-	if m.clientCA == "" {
-		return m.peerTLS, nil
-	}
-	return tlsfiles.Load(m.log, m.cert, m.key, m.ca, m.clientCA)
-}
-
-// authorizeAdmin rejects clients whose certificate was issued by the authority that is only for
-// clients.
-func (m *member) authorizeAdmin(ctx context.Context, _ replkv.Access) error {
-	if m.clientCA == "" {
-		return nil
-	}
-	p, _ := peer.FromContext(ctx)
-	info, ok := p.AuthInfo.(credentials.TLSInfo)
-	if !ok {
-		return errors.New("no certificate")
-	}
-	return fromAuthority(info.State, m.peerTLS.CAs(), x509.ExtKeyUsageClientAuth)
 }
 
 // announce prints a line once the member is ready. If an operator needs to add the member first, it

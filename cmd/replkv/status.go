@@ -116,13 +116,16 @@ func (r *report) print(w io.Writer, colour bool) error {
 			head += " for " + short(r.now.Sub(*r.LeaderSince))
 		}
 	}
+	if r.Format > 0 {
+		head += fmt.Sprintf("   format %d", r.Format)
+	}
 	if _, err := fmt.Fprintln(w, head); err != nil {
 		return err
 	}
 	if len(r.Members) > 0 {
 		t := newTable(w, "  ID", "ADDRESS", "ROLE", "LAG", "SEEN", "DISK", "STATE / QUOTA", "CERT", "VERSION", r.problems())
 		for _, m := range r.Members {
-			t.row(m.cells(r.now)...)
+			t.row(m.cells(r.now, r.Format)...)
 		}
 		if err := t.print(); err != nil {
 			return err
@@ -132,7 +135,7 @@ func (r *report) print(w io.Writer, colour bool) error {
 	return err
 }
 
-func (m *memberReport) cells(now time.Time) []string {
+func (m *memberReport) cells(now time.Time, format uint32) []string {
 	lag, seen, disk, state, cert := "-", "-", "-", "-", "-"
 	if m.Lag != nil {
 		lag = fmt.Sprint(*m.Lag)
@@ -156,7 +159,11 @@ func (m *memberReport) cells(now time.Time) []string {
 	if !m.Up {
 		role = strings.ToUpper(role)
 	}
-	return []string{"  " + cell(m.ID), cell(m.Address), role, lag, seen, disk, state, cert, cmp.Or(m.Version, "-"), m.Problem}
+	version := cmp.Or(m.Version, "-")
+	if m.NewestFormat > format {
+		version += fmt.Sprintf(" (knows format %d)", m.NewestFormat)
+	}
+	return []string{"  " + cell(m.ID), cell(m.Address), role, lag, seen, disk, state, cert, version, m.Problem}
 }
 
 // problems returns the heading of the last column, or "" if there are no problems.

@@ -53,6 +53,7 @@ type options struct {
 	cluster, state, token                                    string
 	client, peer                                             tlsFlags
 	heartbeat, election                                      int
+	autoUpgrade                                              bool
 	quota                                                    int64
 	compactionMode, compactionRetention                      string
 	etcd                                                     etcd.Options
@@ -99,6 +100,8 @@ func (o *options) flags(stderr io.Writer) *flag.FlagSet {
 	f.BoolVar(&o.peer.auth, "peer-client-cert-auth", false, "require certificates from the other members")
 	f.IntVar(&o.heartbeat, "heartbeat-interval", 100, "in milliseconds")
 	f.IntVar(&o.election, "election-timeout", 1000, "in milliseconds")
+	f.BoolVar(&o.autoUpgrade, "auto-upgrade", false, "raise replkv's format once all members know a newer one; there is then no way back")
+	f.BoolVar(&o.etcd.LongLeases, "long-leases", false, "grant leases of more than 30 days instead of shortening them")
 	f.Int64Var(&o.quota, "quota-backend-bytes", 0, "size in bytes above which writes are refused; 0 means 2 GiB, and a negative value no limit")
 	f.StringVar(&o.compactionMode, "auto-compaction-mode", "periodic", "periodic or revision")
 	f.StringVar(&o.compactionRetention, "auto-compaction-retention", "0", "history to keep: hours, a duration, or a number of revisions; 0 means all")
@@ -251,7 +254,7 @@ func (o *options) config(members []member, log *slog.Logger) (replkv.Config, err
 		Dir: o.dir, ID: self.ID, Addr: self.Addr, ClusterToken: o.token, Logger: log,
 		ElectionTimeout: time.Duration(o.election) * time.Millisecond, HeartbeatInterval: time.Duration(o.heartbeat) * time.Millisecond,
 		MaxKeyBytes: 64 << 10, MaxValueBytes: o.etcd.MaxRequestBytes, MaxTxnOps: 100_000,
-		QuotaBytes: o.quota, HistoryAge: -1,
+		QuotaBytes: o.quota, AutoUpgrade: o.autoUpgrade, HistoryAge: -1,
 		RequestTimeout: 7 * time.Second, // as in etcd
 		InsecurePeers:  true,            // serve checks certificates as etcd does: any certificate from the right CA identifies a member
 	}

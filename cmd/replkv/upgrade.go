@@ -1,0 +1,59 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+func (a *app) upgradeCommand() *cobra.Command {
+	return withClient(patience, &cobra.Command{
+		Use: "upgrade", Args: cobra.NoArgs,
+		Short: "Raise the cluster's format once all members run the new release",
+		Long: `Raise the cluster's format to the newest one that its members know. This enables the features of
+that format. It cannot be undone: older releases then refuse the data and new backups, and cannot join.
+
+First restart the members with the new release, one at a time, and take a backup. Every member must
+be running, including the non-voters.`,
+		Example: "  replkv backup before-upgrade.backup && replkv upgrade",
+	}, func(ctx context.Context, db *cluster, _ []string) error {
+		res, err := db.Status(ctx)
+		if err != nil {
+			return err
+		}
+		if res.GetNewestFormat() == 0 {
+			return fmt.Errorf("member %s runs a release that knows only format 1: restart all members with the new release first", cell(res.GetId()))
+		}
+		if err := db.Upgrade(ctx); err != nil {
+			return err
+		}
+		if a.json {
+			return a.printJSON(map[string]uint32{"format": res.GetNewestFormat()})
+		}
+		_, err = fmt.Fprintf(a.out, "the cluster has format %d\n", res.GetNewestFormat())
+		return err
+	})
+}
+
+// upgradeAdvice returns the next step of a rolling upgrade, or "" if none is under way.
+func (r *report) upgradeAdvice() string {
+	newest := r.Format
+	for _, m := range r.Members {
+		newest = max(newest, m.NewestFormat)
+	}
+	var old []string
+	for _, m := range r.Members {
+		if m.NewestFormat < newest {
+			old = append(old, cell(m.ID))
+		}
+	}
+	switch {
+	case newest == r.Format:
+		return ""
+	case len(old) > 0:
+		return fmt.Sprintf("restart %s with the new release, one at a time", strings.Join(old, " and "))
+	}
+	return fmt.Sprintf("all members know format %d. When you no longer need to go back to the previous release, run: replkv upgrade", newest)
+}

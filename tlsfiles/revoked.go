@@ -1,0 +1,74 @@
+package tlsfiles
+
+import (
+	"bytes"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"math/big"
+	"time"
+)
+
+// CheckRevoked returns an error if the newest revocation list contains a certificate of chain. The
+// configuration from TLS calls it in each handshake. Call it for each request, too, to shut out a
+// caller that was already connected.
+func (f *Files) CheckRevoked(chain []*x509.Certificate) error {
+	revoked := f.current().revoked
+	if len(revoked) == 0 {
+		return nil
+	}
+	for _, c := range chain {
+		if revoked[certificateID{string(c.RawIssuer), c.SerialNumber.Text(16)}] {
+			return fmt.Errorf("the certificate of %q with serial number %X has been revoked", c.Subject, c.SerialNumber)
+		}
+	}
+	return nil
+}
+
+// certificateID identifies a certificate.
+type certificateID struct{ issuer, number string }
+
+// revocationList has the leading fields of a CertificateList (RFC 5280, section 5.1).
+// x509.ParseRevocationList refuses version 1, which "openssl ca -gencrl" writes by default.
+type revocationList struct {
+	Content struct {
+		Version    int `asn1:"optional"`
+		Algorithm  pkix.AlgorithmIdentifier
+		Issuer     asn1.RawValue
+		ThisUpdate time.Time
+		NextUpdate time.Time                   `asn1:"optional"`
+		Entries    []struct{ Serial *big.Int } `asn1:"optional"`
+	}
+}
+
+// parseRevoked parses one revocation list in DER, or any number in PEM. It checks neither signatures
+// nor dates: the file is as trusted as the authorities beside it, and an outdated list still names
+// certificates that must be refused.
+func parseRevoked(raw []byte) (map[certificateID]bool, error) {
+	lists := [][]byte{raw}
+	if begun := bytes.Count(raw, []byte("-----BEGIN X509 CRL")); begun > 0 {
+		lists = nil
+		for block, rest := pem.Decode(bytes.TrimPrefix(raw, []byte("\ufeff"))); block != nil; block, rest = pem.Decode(rest) {
+			if block.Type == "X509 CRL" {
+				lists = append(lists, block.Bytes)
+			}
+		}
+		if len(lists) < begun {
+			return nil, errors.New("a revocation list in the file is damaged or incomplete")
+		}
+	}
+	revoked := map[certificateID]bool{}
+	for _, der := range lists {
+		var list revocationList
+		if rest, err := asn1.Unmarshal(der, &list); err != nil || len(rest) > 0 {
+			return nil, errors.New("the file is not a revocation list in PEM or DER")
+		}
+		for _, e := range list.Content.Entries {
+			revoked[certificateID{string(list.Content.Issuer.FullBytes), e.Serial.Text(16)}] = true
+		}
+	}
+	return revoked, nil
+}
