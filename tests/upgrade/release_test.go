@@ -1,0 +1,118 @@
+package upgrade
+
+import (
+	"bufio"
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"testing"
+	"time"
+)
+
+// previous is the commit of the release that the test begins with.
+const previous = "6bd86ab"
+
+// release contains the paths of a release's programs.
+type release struct{ replkv, load string }
+
+func mustRun(t *testing.T, dir string, args ...string) {
+	t.Helper()
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%q: %v\n%s", args, err, out)
+	}
+}
+
+// build builds the command and the load from the source tree in root.
+func build(t *testing.T, root string) release {
+	bin := t.TempDir()
+	r := release{filepath.Join(bin, "replkv"), filepath.Join(bin, "load")}
+	load, err := filepath.Abs("testdata/load/main.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	mustRun(t, root, "go", "-C", "cmd/replkv", "build", "-o", r.replkv, ".")
+	mustRun(t, root, "go", "build", "-o", r.load, load)
+	return r
+}
+
+// checkOutPrevious returns a source tree of the previous release, with the versions of raft and
+// go-metrics that this one uses.
+func checkOutPrevious(t *testing.T) string {
+	dir := t.TempDir()
+	mustRun(t, "../..", "git", "archive", "-o", filepath.Join(dir, "source.tar"), previous)
+	mustRun(t, dir, "tar", "xf", "source.tar")
+	for _, module := range []string{".", "cmd/replkv"} {
+		mustRun(t, filepath.Join(dir, module), "go", "mod", "edit", "-require=github.com/hashicorp/raft@v1.7.3",
+			"-require=github.com/hashicorp/go-metrics@v0.5.4", "-require=github.com/armon/go-metrics@v0.4.1")
+		sums, err := os.ReadFile(filepath.Join("../..", module, "go.sum"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		old, err := os.ReadFile(filepath.Join(dir, module, "go.sum"))
+		if err == nil {
+			err = os.WriteFile(filepath.Join(dir, module, "go.sum"), append(old, sums...), 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+// patience limits each wait. Only a failing test reaches it.
+const patience = time.Minute
+
+// member is a directory and the process that serves it.
+type member struct {
+	t                   *testing.T
+	id, addr, dir, join string
+	process             *exec.Cmd
+	log                 bytes.Buffer
+}
+
+func (m *member) args() []string {
+	args := []string{"serve", "--id", m.id, "--addr", m.addr, "--dir", m.dir}
+	if m.join != "" {
+		args = append(args, "--join", m.join)
+	}
+	return args
+}
+
+var ready = regexp.MustCompile(`is ready at (\S+),`)
+
+// start runs the member with a release, and waits until it has caught up.
+func (m *member) start(r release) {
+	m.t.Helper()
+	p := exec.Command(r.replkv, m.args()...)
+	p.Stderr = &m.log
+	out, err := p.StdoutPipe()
+	if err == nil {
+		err = p.Start()
+	}
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	m.process = p
+	m.t.Cleanup(func() { p.Process.Kill(); p.Wait() })
+	timeout := time.AfterFunc(patience, func() { p.Process.Kill() })
+	defer timeout.Stop()
+	line, _ := bufio.NewReader(out).ReadString('\n')
+	match := ready.FindStringSubmatch(line)
+	if match == nil {
+		p.Process.Kill()
+		m.t.Fatalf("member %s did not start: %q, %v\n%s", m.id, line, p.Wait(), &m.log)
+	}
+	m.addr = match[1]
+}
+
+func (m *member) stop() {
+	m.t.Helper()
+	m.process.Process.Signal(os.Interrupt)
+	if err := m.process.Wait(); err != nil {
+		m.t.Fatalf("member %s stopped with %v\n%s", m.id, err, &m.log)
+	}
+}
