@@ -38,6 +38,9 @@ var Inspect func(db any) Insides
 
 // Insides gives tests access to the internal state of a store.
 type Insides struct {
+	// FS and Dir are the store's file system and directory.
+	FS  disk.FS
+	Dir string
 	// HashAt returns a hash of all items at a revision, and how many there are.
 	HashAt func(revision int64) (sum [32]byte, items int, err error)
 	// Chain returns the applied index and a running hash of everything that has been applied.
