@@ -83,6 +83,8 @@ func (db *DB) Status() Status {
 		Revision: st.Revision, CompactedRevision: st.Compacted, SweptRevision: db.state.Swept(), Err: db.Err(), MembershipIndex: st.ConfigIndex,
 		CommitIndex: db.node.Raft().CommitIndex(), LastLogIndex: db.node.Raft().LastIndex(), LastContact: db.node.Raft().LastContact(),
 		LastElection: Election(db.node.LastElection()), MayVote: db.group.MayVote() == nil, Disk: db.disk(), Leases: db.state.LeaseCount(), Watchers: db.watches.Watchers()}
+	// raft's commit index starts at 0, and does not include an installed snapshot.
+	s.CommitIndex = max(s.CommitIndex, s.AppliedIndex)
 	leads := false
 	s.QuotaBytes = db.cfg.QuotaBytes
 	if s.Err == nil {
@@ -145,6 +147,8 @@ func (db *DB) insides() hook.Insides {
 			st := db.state.State()
 			return st.Index, st.Chain
 		},
+		FS:         db.cfg.edges.FS,
+		Dir:        db.cfg.Dir,
 		HashLeases: db.state.HashLeases,
 		Plant:      db.state.Plant,
 		Knows: func(other any) bool {

@@ -36,7 +36,8 @@ const (
 
 // NewCluster starts a cluster of n voters and waits until all of them are ready. When the test
 // ends, it heals the network, restarts members that are down, checks that all members hold the same
-// data, closes them, and checks that they have left nothing behind.
+// data and report the size of their files, closes them, and checks that they have left nothing
+// behind.
 func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	t.Helper()
 	c := assemble(t, n, opts...)
@@ -190,11 +191,11 @@ func (c *Cluster) finish() {
 
 // CheckEqual restarts members that are down and waits until all members have applied the same
 // entry. It then compares their data, their newest revisions, and the hashes of everything they
-// have applied.
+// have applied. It also compares the size that each member reports with its files.
 func (c *Cluster) CheckEqual() error { return c.in.CheckEqual() }
 
 // CheckEqual fails the test unless all members of a cluster reach the same applied entry and hold
-// the same data. No writes may be in progress.
+// the same data, and each reports the size of its files. No writes may be in progress.
 func CheckEqual(t testing.TB, dbs ...*replkv.DB) {
 	t.Helper()
 	if err := cluster.Equal(dbs); err != nil {

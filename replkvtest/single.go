@@ -2,6 +2,7 @@ package replkvtest
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -21,7 +22,7 @@ func Open(t testing.TB) *replkv.DB {
 	}
 	db := v.(*replkv.DB)
 	t.Cleanup(func() {
-		if err := cluster.CloseAndCheck(db); err != nil {
+		if err := errors.Join(cluster.CheckSize(db), cluster.CloseAndCheck(db)); err != nil {
 			t.Errorf("replkvtest: the store: %v", err)
 		}
 	})

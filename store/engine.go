@@ -33,12 +33,12 @@ type engine struct {
 	stalled   atomic.Bool
 	swept     atomic.Int64 // revision up to which history has been removed
 	depth     atomic.Int32 // number of sublevels in level 0
-	size      atomic.Int64 // disk space used
 	live      atomic.Int64 // size of the files that contain the current data
-	due       atomic.Bool  // whether the three fields above are about to be updated
+	due       atomic.Bool  // whether the two fields above are about to be updated
 	measuring sync.Mutex   // prevents an older measurement from replacing a newer one
 	tables    atomic.Int64 // number of tables created by flushes and compactions since the engine was opened
 	failed    *engineFailure
+	files     *meter
 	index     *index
 	scheduler *disk.Scheduler
 	// removing is the revision up to which history has been or is being removed. It is set before the
@@ -77,9 +77,13 @@ const formatVersion = pebble.FormatValueSeparation
 // openEngine opens the engine in dir. It calls fail if the engine fails or finds damaged data.
 func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine, error) {
 	tuneMalloc()
+	files, err := newMeter(o.FS, dir)
+	if err != nil {
+		return nil, fmt.Errorf("open state: %w", err)
+	}
 	failed := &engineFailure{report: fail, ch: make(chan struct{})}
-	fs, opened, damaged, closing := disk.ForEngine(o.FS, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
-	e := &engine{dir: dir, closing: closing, closed: make(chan struct{}), failed: failed, scheduler: disk.NewScheduler()}
+	fs, opened, damaged, closing := disk.ForEngine(files, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
+	e := &engine{dir: dir, closing: closing, closed: make(chan struct{}), failed: failed, files: files, scheduler: disk.NewScheduler()}
 	opts := &pebble.Options{
 		FS:                          fs,
 		FormatMajorVersion:          formatVersion,
@@ -161,8 +165,6 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 			e.stalled.Store(true)
 			o.Logger.Warn("state: writes are stalled", "reason", i.Reason)
 		},
-		TableDeleted:    func(pebble.TableDeleteInfo) { e.measure() },
-		BlobFileDeleted: func(pebble.BlobFileDeleteInfo) { e.measure() },
 		// A new table is a sign of progress; see Store.Progress.
 		TableCreated: func(pebble.TableCreateInfo) { e.tables.Add(1) },
 		WriteStallEnd: func() {

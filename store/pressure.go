@@ -52,9 +52,8 @@ func pace(took time.Duration, pressure float64) time.Duration {
 	return time.Duration(min(float64(maxPace), 4*float64(took)*pressure/(1-pressure)))
 }
 
-// measure updates what the engine knows about its files. Pebble calls it after each flush, compaction,
-// and deletion of a file. It uses a goroutine, because Pebble may be holding the mutex that Metrics
-// needs.
+// measure updates what the engine knows about its files. Pebble calls it after each flush and
+// compaction. It uses a goroutine, because Pebble may be holding the mutex that Metrics needs.
 func (e *engine) measure() {
 	if e.due.Swap(true) {
 		return
@@ -76,8 +75,8 @@ func (e *engine) measureNow() error {
 	return e.whileWell(func() error {
 		m := e.db.Metrics()
 		e.depth.Store(m.Levels[0].Sublevels)
-		e.size.Store(int64(m.DiskSpaceUsage()))
-		e.live.Store(int64(m.Table.Local.LiveSize + m.BlobFiles.Local.LiveSize))
+		// BlobFiles.Local omits the files that existed before Open.
+		e.live.Store(int64(m.Table.Local.LiveSize + m.BlobFiles.LiveSize))
 		return nil
 	})
 }

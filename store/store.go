@@ -272,15 +272,24 @@ func (s *Store) Config() ([]byte, uint64) {
 	return slices.Clone(s.mu.config), s.mu.configIndex
 }
 
+// engine returns the live engine. It may be closed at any time, so the caller must not use its db.
+func (s *Store) engine() (*engine, error) {
+	e := s.eng.Load()
+	if e == nil {
+		return nil, kv.ErrClosed
+	}
+	if e.hasFailed() {
+		return nil, e.failed.err
+	}
+	return e, nil
+}
+
 // acquire returns the live engine. The caller must release it.
 func (s *Store) acquire() (*engine, error) {
 	for {
-		e := s.eng.Load()
-		if e == nil {
-			return nil, kv.ErrClosed
-		}
-		if e.hasFailed() {
-			return nil, e.failed.err
+		e, err := s.engine()
+		if err != nil {
+			return nil, err
 		}
 		if e.tryAcquire() {
 			return e, nil
@@ -358,12 +367,11 @@ func (s *Store) Close() error {
 
 // Size returns how much disk space the store's files take up. It does not wait for the disk.
 func (s *Store) Size() (int64, error) {
-	e, err := s.acquire()
+	e, err := s.engine()
 	if err != nil {
 		return 0, err
 	}
-	defer e.release()
-	return e.size.Load(), nil
+	return e.files.total.Load(), nil
 }
 
 // LiveSize returns the size of the files that contain the current data. This excludes the output of

@@ -33,7 +33,7 @@ func (c *Cluster) CheckBackup(i int) error {
 	if err != nil {
 		return fmt.Errorf("open the restored backup of member %d: %w", i, err)
 	}
-	return errors.Join(sameAs(ctx, db, want, items), CloseAndCheck(db))
+	return errors.Join(sameAs(ctx, db, want, items), CheckSize(db), CloseAndCheck(db))
 }
 
 // sameAs compares a store that has just been restored with the items in the backup.

@@ -35,7 +35,8 @@ func (c *Cluster) CheckEqual() error {
 	return Equal(dbs)
 }
 
-// Equal compares the members of a cluster. There must not be any concurrent writes.
+// Equal compares the members of a cluster, and checks the size that each of them reports. There must
+// not be any concurrent writes.
 func Equal(dbs []*replkv.DB) error {
 	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	defer cancel()
@@ -50,7 +51,15 @@ func Equal(dbs []*replkv.DB) error {
 	if err := sameData(dbs); err != nil {
 		return err
 	}
-	return sameLeases(dbs)
+	if err := sameLeases(dbs); err != nil {
+		return err
+	}
+	for i, db := range dbs {
+		if err := CheckSize(db); err != nil {
+			return fmt.Errorf("member %d: %w", i, err)
+		}
+	}
+	return nil
 }
 
 // sameData compares all items at one revision.

@@ -1,13 +1,17 @@
 package cluster
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/hook"
 	"github.com/replkv/replkv/store/disk"
 )
 
 // Files returns the names of the non-empty files below dir, in order.
-func Files(fs *disk.Mem, dir string) (out []string) {
+func Files(fs disk.FS, dir string) (out []string) {
 	names, _ := fs.List(dir)
 	slices.Sort(names)
 	for _, base := range names {
@@ -22,4 +26,33 @@ func Files(fs *disk.Mem, dir string) (out []string) {
 		}
 	}
 	return out
+}
+
+// CheckSize returns an error unless the size that db reports is that of its state's files. It waits
+// for flushes, compactions and deletions in progress. A store that has stopped reports no size.
+func CheckSize(db *replkv.DB) error {
+	var reported, found int64
+	err := Poll(Timeout, func() bool {
+		reported, found = db.Status().StateBytes, stateBytes(hook.Inspect(db))
+		return reported == found || db.Err() != nil
+	})
+	if err != nil {
+		return fmt.Errorf("the status reports a state of %d bytes, but its files have %d bytes", reported, found)
+	}
+	return nil
+}
+
+// stateBytes returns the size of the live engine's files.
+func stateBytes(in hook.Insides) (n int64) {
+	fs := in.FS
+	for fs.Unwrap() != nil { // the test's faults must not affect the check
+		fs = fs.Unwrap()
+	}
+	engine, _ := disk.ReadFile(fs, fs.PathJoin(in.Dir, "state", "CURRENT"), 256)
+	for _, name := range Files(fs, fs.PathJoin(in.Dir, "state", strings.TrimSpace(string(engine)))) {
+		if info, err := fs.Stat(name); err == nil {
+			n += info.Size()
+		}
+	}
+	return n
 }

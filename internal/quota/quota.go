@@ -213,6 +213,9 @@ func (q *Quota) measure() {
 	low = low || q.fewHaveRoom()
 	limit := q.cfg.Bytes
 	if limit == 0 {
+		if size, err := q.cfg.Dir.State.Size(); err == nil { // for OnChange
+			q.size.Store(size)
+		}
 		q.Exceeded.Store(low)
 		return
 	}
