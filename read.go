@@ -10,6 +10,7 @@ import (
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/store/disk"
 )
 
 // barrier waits until this member has the state required by the options.
@@ -125,12 +126,9 @@ func (db *DB) readError(op string, err error) error {
 // diskFailed stops the store if err means that its disk has failed or that data is damaged. Later
 // reads would also fail, and the other members have the data.
 func (db *DB) diskFailed(err error) {
-	switch errno, ok := errors.AsType[syscall.Errno](err); {
-	case !ok && !errors.Is(err, ErrCorrupt), errno == syscall.EMFILE, errno == syscall.ENFILE, errno == syscall.ENOMEM: // temporary limits of the process or the machine
-	default:
-		if db.ctx.Err() == nil {
-			db.fatal(fmt.Errorf("read the state: %w", err))
-		}
+	_, fromDisk := errors.AsType[syscall.Errno](err)
+	if (fromDisk || errors.Is(err, ErrCorrupt)) && !disk.NoResources(err) && db.ctx.Err() == nil {
+		db.fatal(fmt.Errorf("read the state: %w", err))
 	}
 }
 

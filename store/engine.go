@@ -17,6 +17,7 @@ import (
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/oserr"
 )
 
 // engine is an open Pebble database. Readers hold references to it, so that Install can replace the
@@ -154,7 +155,7 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 		// A compaction that fills the disk does not lose any data, and Pebble removes its output. Pebble
 		// then retries, with a pause added by package disk.
 		CompactionEnd: func(i pebble.CompactionInfo) {
-			if isErrno(i.Err) && !errors.Is(i.Err, syscall.ENOSPC) {
+			if isErrno(i.Err) && !oserr.DiskFull(i.Err) {
 				failed.set(fmt.Errorf("state: compaction: %w", i.Err))
 			}
 			e.measure()

@@ -101,7 +101,7 @@ func (s *Store) Install(in *Incoming) error {
 		return in.Discard()
 	}
 	fs := s.opts.FS
-	name := nextEngineName(old.dir)
+	name := nextEngineName(fs.PathBase(old.dir))
 	dir := fs.PathJoin(s.dir, name)
 	if err := errors.Join(fs.RemoveAll(dir), fs.Rename(in.dir, dir), disk.SyncDir(fs, s.dir)); err != nil {
 		return errors.Join(fmt.Errorf("install snapshot: %w", err), in.Discard(), fs.RemoveAll(dir))

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	iofs "io/fs"
 	"maps"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -178,7 +177,7 @@ func (s *Store) removeLeftovers(current string) error {
 
 // nextEngineName returns the engine name that follows cur.
 func nextEngineName(cur string) string {
-	n, _ := strconv.Atoi(strings.TrimPrefix(path.Base(cur), enginePrefix))
+	n, _ := strconv.Atoi(strings.TrimPrefix(cur, enginePrefix))
 	return fmt.Sprintf("%s%06d", enginePrefix, n+1)
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"path/filepath"
 	"strings"
 
 	"github.com/replkv/replkv/kv"
@@ -132,7 +133,7 @@ func decodeStreamHeader(b []byte) (*streamHeader, error) {
 		if r.short || f.size < 0 {
 			return nil, short
 		}
-		if f.name == "" || f.name == "." || f.name == ".." || strings.ContainsAny(f.name, "/\\\x00") {
+		if f.name == "." || strings.ContainsAny(f.name, "/\\:\x00") || !filepath.IsLocal(f.name) {
 			return nil, fmt.Errorf("%w: invalid file name %q in the snapshot stream", kv.ErrCorrupt, f.name)
 		}
 		h.files = append(h.files, f)

@@ -1,14 +1,14 @@
 package disk
 
 import (
-	"errors"
 	"os"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/replkv/replkv/store/internal/oserr"
 )
 
 // osFS is the operating system's file system. An engine cannot continue if it fails to open a file.
@@ -71,9 +71,11 @@ func whenFree[T any](open func() (T, error)) (T, error) {
 
 // NoDescriptors reports whether err means that the process or the machine has run out of file
 // descriptors.
-func NoDescriptors(err error) bool {
-	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
-}
+func NoDescriptors(err error) bool { return oserr.NoDescriptors(err) }
+
+// NoResources reports whether err means that the process or the machine has run out of file
+// descriptors or memory. Such an error does not indicate a problem with the disk.
+func NoResources(err error) bool { return oserr.NoDescriptors(err) || oserr.NoMemory(err) }
 
 // reserve holds open file descriptors, which are released when no others are available.
 type reserve struct {

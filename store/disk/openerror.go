@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/oserr"
 )
 
 // OpenError classifies an error from pebble.Open for a directory that already exists. It wraps the
@@ -24,7 +25,7 @@ func OpenError(err error) error {
 		return err
 	case strings.Contains(err.Error(), "unknown format major version"):
 		name = kv.ErrFormatTooNew
-	case errors.Is(err, syscall.EAGAIN): // returned if another process holds the lock
+	case oserr.Locked(err):
 		name = kv.ErrDirLocked
 	case errors.Is(err, iofs.ErrNotExist), pebble.IsCorruptionError(err):
 	case errors.As(err, &errno), errors.Is(err, iofs.ErrPermission):

@@ -3,12 +3,12 @@ package disk
 import (
 	"bufio"
 	"cmp"
-	"errors"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/replkv/replkv/store/internal/oserr"
 )
 
 // bufferedFile combines writes. Pebble writes 4 KiB at a time, which takes five times as much CPU
@@ -54,7 +54,7 @@ func (f *tableFile) SyncData() error {
 
 // rest waits after a compaction has filled the disk, so that Pebble does not retry it immediately.
 func (f *tableFile) rest(err error) {
-	if f.flush || !errors.Is(err, syscall.ENOSPC) {
+	if f.flush || !oserr.DiskFull(err) {
 		return
 	}
 	tick := time.NewTicker(10 * time.Millisecond)

@@ -29,7 +29,7 @@ type segment struct {
 	rows    []uint32 // offset of each entry's row
 	end     int64    // end of the last frame, or of the last entry that is still valid
 	readers int
-	removed bool // whether the last reader has to close the file
+	removed bool // whether the last reader has to close and delete the file
 }
 
 const (
@@ -220,6 +220,9 @@ func (l *Log) begin(first, next uint64) (*segment, error) {
 		err = disk.SyncDir(fs, l.dir)
 	}
 	if err != nil {
+		if s.file != nil {
+			s.file.Close() // only the first error matters
+		}
 		return nil, l.fail(err)
 	}
 	return s, nil
@@ -292,14 +295,23 @@ func (l *Log) fail(err error) error {
 }
 
 // remove deletes the files of segments that are no longer part of the log. It runs on the worker.
+// Windows can neither rename nor delete an open file, so a file that is being read is left to its
+// last reader.
 func (l *Log) remove(segments []*segment) error {
+	var closed []*segment
 	for _, s := range segments {
 		l.mu.Lock()
 		s.removed = true
 		idle := s.readers == 0
 		l.mu.Unlock()
+		if idle {
+			s.file.Close() // the contents are no longer needed, so an error does not matter
+			closed = append(closed, s)
+		}
+	}
+	for _, s := range closed {
 		fs, name := l.opts.FS, l.path(s.name())
-		if spare := sparePrefix + s.name(); idle && len(l.spares) < maxSpares && s.end <= 2*l.opts.SegmentBytes {
+		if spare := sparePrefix + s.name(); len(l.spares) < maxSpares && s.end <= 2*l.opts.SegmentBytes {
 			if err := fs.Rename(name, l.path(spare)); err != nil {
 				return l.fail(err)
 			}
@@ -308,9 +320,6 @@ func (l *Log) remove(segments []*segment) error {
 			}
 		} else if err := fs.Remove(name); err != nil {
 			return l.fail(err)
-		}
-		if idle {
-			s.file.Close() // the contents are no longer needed, so an error does not matter
 		}
 	}
 	return nil
@@ -322,8 +331,12 @@ func (l *Log) release(s *segment) {
 	s.readers--
 	last := s.removed && s.readers == 0
 	l.mu.Unlock()
-	if last {
-		s.file.Close()
+	if !last {
+		return
+	}
+	s.file.Close()
+	if err := l.opts.FS.Remove(l.path(s.name())); err != nil {
+		l.opts.Logger.Warn("raft log: could not delete an old file; it will be deleted at the next start", "error", err)
 	}
 }
 
