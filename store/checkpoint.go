@@ -18,7 +18,8 @@ import (
 const maxCheckpoints = 4
 
 // Checkpoint is a frozen copy of the store's files. It consists of hard links, so it costs almost
-// nothing until compactions replace the originals. The caller must close the checkpoint.
+// nothing until compactions replace the originals. On a file system without hard links, and on
+// Windows, it consists of copies. The caller must close the checkpoint.
 type Checkpoint struct {
 	State  State  // state contained in the files
 	Config []byte // read-only
@@ -52,7 +53,7 @@ func (s *Store) Checkpoint() (*Checkpoint, error) {
 	fs := s.opts.FS
 	c := &Checkpoint{s: s, dir: fs.PathJoin(s.dir, checkpointsDir, fmt.Sprintf("%06d-%s", s.mu.serial, s.nonce))}
 	s.mu.Unlock()
-	if err = fs.MkdirAll(fs.PathDir(c.dir), 0o755); err == nil {
+	if err = fs.MkdirAll(fs.PathDir(c.dir), 0o700); err == nil {
 		err = c.link(e)
 	}
 	if err != nil {

@@ -42,14 +42,15 @@ func (s *Store) Receive(r io.Reader) (*Incoming, error) {
 }
 
 // checkSpace returns an error if the snapshot would fill the disk, which must hold both the old and
-// the new state until the new one goes live.
+// the new state until the new one goes live. A file system that does not know its size reports an
+// error or zeros.
 func (s *Store) checkSpace(h *streamHeader) error {
 	var need int64
 	for _, f := range h.files {
 		need += f.size
 	}
 	du, err := s.opts.FS.GetDiskUsage(s.dir)
-	if err == nil && uint64(need) > du.AvailBytes {
+	if err == nil && du.TotalBytes > 0 && uint64(need) > du.AvailBytes {
 		return fmt.Errorf("receive snapshot: %d bytes are needed, but only %d are free in %s", need, du.AvailBytes, s.dir)
 	}
 	return nil
@@ -57,7 +58,7 @@ func (s *Store) checkSpace(h *streamHeader) error {
 
 func (in *Incoming) receive(r io.Reader, h *streamHeader) error {
 	fs := in.s.opts.FS
-	if err := fs.MkdirAll(in.dir, 0o755); err != nil {
+	if err := fs.MkdirAll(in.dir, 0o700); err != nil {
 		return err
 	}
 	err := readFiles(r, h, func(name string, read func(io.Writer) error) error {

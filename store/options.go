@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
 )
 
 // Options configures a store. If a field is zero, its documented default applies.
@@ -43,7 +44,7 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	o.FS = cmp.Or(o.FS, vfs.Default)
+	o.FS = cmp.Or(o.FS, disk.Default)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.CacheBytes = cmp.Or(o.CacheBytes, 128<<20)
 	o.MemTableBytes = cmp.Or(o.MemTableBytes, 8<<20)

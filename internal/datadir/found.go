@@ -71,6 +71,9 @@ func (c *Config) found(f fill) (info store.StreamInfo, err error) {
 		return info, err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
+	if err := c.adopt(); err != nil {
+		return info, err
+	}
 	if err := c.beginFounding(); err != nil {
 		return info, err
 	}

@@ -8,52 +8,62 @@ import (
 	"fmt"
 	"io"
 	iofs "io/fs"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/oserr"
 )
 
 // FS is the file system that holds all files of a member.
 type FS = vfs.FS
 
-// Default is the operating system's file system.
-var Default FS = osFS{vfs.Default}
+// Default is the operating system's file system. Only the owner has access to the files and
+// directories that it creates.
+var Default FS = osFS{privateFS{vfs.Default}}
 
-// MkdirAll creates dir along with any missing parents.
+// MkdirAll creates dir along with any missing parents. Only the owner has access to them.
 func MkdirAll(fs FS, dir string) error {
-	var missing []string
-	for d := dir; ; d = fs.PathDir(d) {
-		_, err := fs.Stat(d)
-		if err == nil {
-			break
+	parent := fs.PathDir(fs.PathJoin(dir)) // PathJoin removes a separator at the end
+	info, err := fs.Stat(dir)
+	if err == nil && info.IsDir() {
+		// A process may have been killed right after it created dir. If the parent is off limits, dir
+		// was created by another program.
+		if err = SyncDir(fs, parent); errors.Is(err, iofs.ErrPermission) || errors.Is(err, syscall.EROFS) {
+			return nil
 		}
-		if !errors.Is(err, iofs.ErrNotExist) {
-			return err
-		}
-		missing = append(missing, d)
-		if fs.PathDir(d) == d {
-			break
-		}
-	}
-	if err := fs.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	for _, d := range missing {
-		if err := SyncDir(fs, fs.PathDir(d)); err != nil {
+	if err != nil && !errors.Is(err, iofs.ErrNotExist) {
+		return err
+	}
+	if parent != dir {
+		if err := MkdirAll(fs, parent); err != nil {
 			return err
 		}
 	}
-	return nil
+	if err := fs.MkdirAll(dir, dirMode); err != nil {
+		return err
+	}
+	return SyncDir(fs, parent)
 }
 
-// SyncDir makes the names of the files in dir durable.
+// SyncDir makes the names of the files in dir durable. It does nothing on a file system that cannot
+// sync directories.
 func SyncDir(fs FS, dir string) error {
 	d, err := fs.OpenDir(dir)
 	if err != nil {
 		return err
 	}
-	return errors.Join(d.Sync(), d.Close())
+	return errors.Join(syncDir(d), d.Close())
+}
+
+func syncDir(d vfs.File) error {
+	if err := d.Sync(); !oserr.Unsupported(err) {
+		return err
+	}
+	return nil
 }
 
 // WriteFile atomically replaces the contents of a file: it writes a new file and renames it.
@@ -91,7 +101,25 @@ func Occupy(fs FS, name string, n int64) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Preallocate(0, n), f.Close())
+	if err = f.Preallocate(0, n); oserr.Unsupported(err) {
+		err = fill(f, n)
+	}
+	return errors.Join(err, f.Close())
+}
+
+// fill appends zeros to f until it has n bytes.
+func fill(f vfs.File, n int64) error {
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	zeros := make([]byte, 1<<20)
+	for at := info.Size(); at < n; at += int64(len(zeros)) {
+		if _, err := f.WriteAt(zeros[:min(int64(len(zeros)), n-at)], at); err != nil {
+			return err
+		}
+	}
+	return f.Sync()
 }
 
 // ReadFile returns the contents of a file of at most limit bytes, or fs.ErrNotExist if the file
