@@ -71,6 +71,11 @@ func Open(dir string, o Options) (*Store, error) {
 	if err := disk.MkdirAll(o.FS, dir); err != nil {
 		return nil, fmt.Errorf("state: %w", err)
 	}
+	// A process that was killed may have replaced CURRENT without syncing the directory. The previous
+	// engine must not be deleted while a power failure could make it the live one again.
+	if err := disk.SyncDir(o.FS, dir); err != nil {
+		return nil, fmt.Errorf("state: %w", err)
+	}
 	name, err := s.currentEngine()
 	if err != nil {
 		return nil, err

@@ -28,7 +28,7 @@ func (d *Dir) Room() (Room, bool) { return d.cfg.room() }
 
 func (c *Config) room() (Room, bool) {
 	du, err := c.FS.GetDiskUsage(c.Dir)
-	if err != nil {
+	if err != nil || du.TotalBytes == 0 { // many FUSE file systems report zeros
 		return Room{}, false
 	}
 	return Room{Free: int64(min(du.AvailBytes, 1<<62)), Reserve: int64(min(du.TotalBytes/4, 512<<20)), Ballast: int64(min(du.TotalBytes/10, 128<<20))}, true

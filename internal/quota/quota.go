@@ -11,7 +11,6 @@
 package quota
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -54,7 +53,7 @@ type Quota struct {
 
 	shown   bool          // whether the last logged message was about refusing writes; only used by Run's goroutine
 	ballast bool          // whether TakeBallast has been called; only used by Run's goroutine
-	pace    time.Duration // how often free space is measured; 0 if the file system does not report it
+	pace    time.Duration // how often free space is measured
 }
 
 const (
@@ -158,7 +157,7 @@ func (q *Quota) Hear(exceeded bool) {
 func (q *Quota) hasWord() bool { return int64(time.Since(q.born)) < q.told.Load() }
 
 // Run measures the state, and asks the leader whether the quota is still exceeded, until the member
-// stops. If neither this member nor the leader has a quota, Run does nothing but wait.
+// stops.
 func (q *Quota) Run() {
 	next := time.NewTimer(0)
 	defer next.Stop()
@@ -175,9 +174,7 @@ func (q *Quota) Run() {
 		q.measure()
 		q.ask()
 		q.show()
-		if q.cfg.Bytes > 0 || q.told.Load() != 0 || q.pace > 0 {
-			next.Reset(cmp.Or(q.pace, measureEvery))
-		}
+		next.Reset(q.pace)
 	}
 }
 
@@ -230,10 +227,11 @@ func (q *Quota) measure() {
 // measureDisk reports whether the store must stop growing because the disk is nearly full.
 func (q *Quota) measureDisk() bool {
 	r, known := q.cfg.Dir.Room()
-	if q.pace = 0; !known {
+	if q.pace = measureEvery; !known {
+		q.free.Store(0) // otherwise, writes might be refused forever
 		return false
 	}
-	if q.pace = measureEvery; r.Free < 3*r.Reserve {
+	if r.Free < 3*r.Reserve {
 		q.pace /= 20 // fast writes could fill up the remaining space within a second
 	}
 	low := r.Free < r.Reserve
@@ -304,9 +302,6 @@ func (q *Quota) show() {
 // garbage.
 func (q *Quota) Reclaim() {
 	limit := q.cfg.Bytes
-	if _, known := q.cfg.Dir.Room(); limit == 0 && !known {
-		return
-	}
 	tick := time.NewTicker(reclaimEvery)
 	defer tick.Stop()
 	for {

@@ -60,12 +60,12 @@ func (f *file) options(lockTimeout time.Duration) *bbolt.Options {
 // bolt's own locks. The memory map remains until the process exits.
 func (f *file) abandon() error { return errors.Join(unlock(f.os), f.os.Close()) }
 
-// createFile creates the file if it does not exist, in a way that survives a crash. bolt writes a
+// createFile creates the file if it does not exist. The caller must sync the directory. bolt writes a
 // new file in several steps, and cannot open a file that a crash has left unfinished. createFile
 // therefore builds the file under a temporary name and then links it to path. If another process
 // has created path first, linking does not replace its file. The temporary name is unique, so that
 // two processes never build the same file.
-func createFile(path string, lockTimeout time.Duration) error {
+func createFile(path string, lockTimeout time.Duration, link func(old, name string) error) error {
 	info, err := os.Stat(path)
 	if err == nil && info.Size() == 0 {
 		return fmt.Errorf("%w: %s is empty", kv.ErrCorrupt, path) // bolt would start a new log
@@ -83,14 +83,31 @@ func createFile(path string, lockTimeout time.Duration) error {
 	if err := writeEmpty(unfinished, lockTimeout); err != nil {
 		return err
 	}
-	err = os.Link(unfinished, path)
+	err = link(unfinished, path)
+	if err != nil && !errors.Is(err, fs.ErrExist) && !errors.Is(err, fs.ErrNotExist) {
+		err = renameIfAbsent(unfinished, path)
+	}
 	if errors.Is(err, fs.ErrNotExist) { // another process removed it, and has created the file or is about to
-		return createFile(path, lockTimeout)
+		return createFile(path, lockTimeout, link)
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return errors.Join(removeFile(unfinished), disk.SyncDir(disk.Default, filepath.Dir(path)))
+	return removeFile(unfinished)
+}
+
+// renameIfAbsent takes the place of os.Link on a file system without hard links. It locks the
+// directory, because renaming would replace a file that another process has just created.
+func renameIfAbsent(old, name string) (err error) {
+	lock, err := disk.Lock(disk.Default, filepath.Dir(name))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, lock.Close()) }()
+	if _, err := os.Stat(name); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return os.Rename(old, name)
 }
 
 // beginFile creates an empty file with a unique name.

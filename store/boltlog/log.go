@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -65,13 +66,17 @@ func (l *Log) open(dir string) (err error) {
 		return err
 	}
 	path := filepath.Join(dir, fileName)
-	if err := createFile(path, l.opts.LockTimeout); err != nil {
+	if err := createFile(path, l.opts.LockTimeout, os.Link); err != nil {
 		return err
 	}
 	if l.file, err = openFile(path, l.opts.LockTimeout); err != nil {
 		return err
 	}
-	if err := l.load(); err != nil {
+	// A process that was killed may not have synced its last write, or the name of the file.
+	if err = errors.Join(l.file.os.Sync(), disk.SyncDir(disk.Default, dir)); err == nil {
+		err = l.load()
+	}
+	if err != nil {
 		l.closeFile() // nothing has been written, so an error does not matter
 		return err
 	}

@@ -96,10 +96,13 @@ func isValues(name string) bool { return strings.HasSuffix(name, ".blob") }
 
 func isLog(name string) bool { return strings.HasSuffix(name, ".log") }
 
-// isManifest reports whether name is a MANIFEST or marker of the engine, and not of a checkpoint.
+// owns reports whether a file belongs to the engine, and not to a checkpoint.
+func (e *forEngine) owns(name string) bool { return name == e.PathJoin(e.dir, e.PathBase(name)) }
+
+// isManifest reports whether name is a MANIFEST or marker of the engine.
 func (e *forEngine) isManifest(name string) bool {
 	base := e.PathBase(name)
-	return (strings.HasPrefix(base, "MANIFEST") || strings.HasPrefix(base, markerPrefix)) && name == e.PathJoin(e.dir, base)
+	return (strings.HasPrefix(base, "MANIFEST") || strings.HasPrefix(base, markerPrefix)) && e.owns(name)
 }
 
 // check passes a write error to fatal if Pebble cannot handle it.
@@ -125,6 +128,9 @@ func (e *forEngine) Remove(name string) error {
 
 func (e *forEngine) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	e.haltIfFailed()
+	if !e.owns(name) {
+		return e.createCopy(name, c)
+	}
 	base := e.PathBase(name)
 	if isTable(base) {
 		e.tables.Store(true)
@@ -214,10 +220,23 @@ func (e *forEngine) Rename(old, name string) error { return e.check(name, e.FS.R
 
 func (e *forEngine) OpenDir(name string) (vfs.File, error) {
 	dir, err := e.FS.OpenDir(name)
-	if err != nil || name != e.dir { // a checkpoint's directory, whose errors are handled by the code that creates checkpoints
-		return dir, err
+	if err != nil {
+		return nil, err
 	}
-	return &engineDir{dir, e}, nil
+	if name != e.dir { // a checkpoint's directory, whose errors are handled by the code that creates checkpoints
+		return &engineDir{dir, func(error) {}}, nil
+	}
+	return &engineDir{dir, e.fatal}, nil
+}
+
+// GetDiskUsage returns vfs.ErrUnsupported if the file system does not know its size. Pebble would
+// report any other error after every flush, and take zeros for a full disk.
+func (e *forEngine) GetDiskUsage(dir string) (vfs.DiskUsage, error) {
+	du, err := e.FS.GetDiskUsage(dir)
+	if err != nil || du.TotalBytes == 0 {
+		return vfs.DiskUsage{}, vfs.ErrUnsupported
+	}
+	return du, nil
 }
 
 // Unwrap returns the wrapped file system.
@@ -247,13 +266,13 @@ func (f *valueFile) Close() error    { return f.check(f.File.Close()) }
 
 type engineDir struct {
 	vfs.File
-	fs *forEngine
+	fatal func(error)
 }
 
 func (d *engineDir) Sync() error {
-	err := d.File.Sync()
+	err := syncDir(d.File)
 	if err != nil {
-		d.fs.fatal(err)
+		d.fatal(err)
 	}
 	return err
 }
@@ -277,8 +296,4 @@ func (f *engineFile) SyncData() error { return f.fs.check(f.manifest, f.File.Syn
 func (f *engineFile) SyncTo(n int64) (bool, error) {
 	full, err := f.File.SyncTo(n)
 	return full, f.fs.check(f.manifest, err)
-}
-
-func (f *engineFile) Preallocate(offset, length int64) error {
-	return f.fs.check(f.manifest, f.File.Preallocate(offset, length))
 }

@@ -117,11 +117,15 @@ func (l *Log) load() error {
 		if err != nil {
 			return err
 		}
-		live = []*segment{s}
+		live, l.mu.segments = []*segment{s}, append(l.mu.segments, s)
 	}
 	last := lastOf(live)
 	if last > 0 && (newest.first < live[0].first || newest.first > last) {
 		return fmt.Errorf("%w: the log begins at entry %d, but its files contain entries %d to %d", kv.ErrCorrupt, newest.first, live[0].first, last)
+	}
+	// A process that was killed may not have synced its last frame, or the name of its newest file.
+	if err := errors.Join(live[len(live)-1].file.SyncData(), disk.SyncDir(l.opts.FS, l.dir)); err != nil {
+		return err
 	}
 	if last > 0 {
 		l.mu.first, l.mu.last = newest.first, last
@@ -144,6 +148,7 @@ func (l *Log) list() ([]*segment, error) {
 			found = append(found, s)
 		case strings.HasPrefix(name, sparePrefix):
 			l.spares = append(l.spares, name)
+		case name == "lost+found", strings.HasPrefix(name, "."): // the file system's own, such as .nfs0001
 		case name != "LOCK":
 			return nil, fmt.Errorf("%w: unexpected file %s: use the LogStore that the directory was created with", kv.ErrInvalidConfig, name)
 		}
