@@ -105,6 +105,9 @@ func (d *Dir) open() (err error) {
 	if err = c.dropBallast(); err != nil {
 		return err
 	}
+	if err = c.adopt(); err != nil {
+		return err
+	}
 	if d.Identity, err = openIdentity(c); err != nil {
 		return err
 	}
