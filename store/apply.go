@@ -196,10 +196,7 @@ func (a *applier) commit() error {
 		err = a.batch.Set(configKey, a.config, nil)
 	}
 	if err == nil {
-		err = a.batch.Commit(pebble.NoSync) // explicit, because nil means Sync
-	}
-	if err == nil {
-		err = a.batch.Close()
+		err = a.index.eng.commit(a.batch)
 		a.batch = nil
 	}
 	if err != nil {

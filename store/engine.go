@@ -126,6 +126,19 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 	}
 	opts.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
 	var stalled atomic.Pointer[time.Time] // start of the latest stall
+	var damage atomic.Pointer[error]
+	// A compaction that has found damage can never finish, so a write stall may never end.
+	failIfStuck := func() {
+		if err := damage.Load(); err != nil && e.stalled.Load() {
+			failed.set(*err)
+		}
+	}
+	found := func(err error) {
+		damaged()
+		damage.CompareAndSwap(nil, &err)
+		fail(err)
+		failIfStuck()
+	}
 	opts.EventListener = &pebble.EventListener{
 		BackgroundError: func(err error) {
 			if errors.Is(err, disk.ErrClosing) {
@@ -133,16 +146,14 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 			}
 			o.Logger.Error("state: background operation failed", "error", err)
 			if pebble.IsCorruptionError(err) { // DataCorruption does not report every damaged block
-				damaged()
-				fail(fmt.Errorf("state: %w", asCorrupt(err)))
+				found(fmt.Errorf("state: %w", asCorrupt(err)))
 			}
 			if e.hasFailed() { // Pebble would keep retrying without a pause
 				runtime.Goexit() // unlike park, this runs the deferred call that unlocks Pebble's mutex
 			}
 		},
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
-			damaged()
-			fail(fmt.Errorf("%w: state: %s: %w", kv.ErrCorrupt, i.Path, i.Details))
+			found(fmt.Errorf("%w: state: %s: %w", kv.ErrCorrupt, i.Path, i.Details))
 		},
 		// Pebble does not report a failed flush to the call that waits for it.
 		FlushEnd: func(i pebble.FlushInfo) {
@@ -165,6 +176,7 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 			stalled.Store(&began)
 			e.stalled.Store(true)
 			o.Logger.Warn("state: writes are stalled", "reason", i.Reason)
+			failIfStuck()
 		},
 		// A new table is a sign of progress; see Store.Progress.
 		TableCreated: func(pebble.TableCreateInfo) { e.tables.Add(1) },
@@ -269,6 +281,14 @@ func (e *engine) whileWell(fn func() error) error {
 	case <-e.failed.ch:
 		return e.failed.err
 	}
+}
+
+// commit commits and closes a batch. The caller must not use b afterwards, even after an error. All
+// batches must be committed this way, because a write stall never ends once the engine has failed.
+func (e *engine) commit(b *pebble.Batch) error {
+	return e.whileWell(func() error {
+		return errors.Join(b.Commit(pebble.NoSync), b.Close()) // explicit, because nil means Sync
+	})
 }
 
 // hasFailed reports whether the engine has failed, in which case it cannot be closed.

@@ -204,7 +204,6 @@ func (x *index) change(fn func(b *pebble.Batch) error) error {
 	x.writing.Lock()
 	defer x.writing.Unlock()
 	b := x.db.NewBatch()
-	defer b.Close()
 	indexed := x.indexed.Load()
 	x.mu.Lock()
 	err := fn(b)
@@ -218,7 +217,7 @@ func (x *index) change(fn func(b *pebble.Batch) error) error {
 			return err
 		}
 	}
-	return b.Commit(pebble.NoSync)
+	return x.eng.commit(b)
 }
 
 // dropSegments removes the settled segments that no reader needs. It returns the last revision that
@@ -263,7 +262,6 @@ func (x *index) dropDeleted(from []byte, edge uint64) (next []byte, err error) {
 	x.writing.Lock()
 	defer x.writing.Unlock()
 	b := x.db.NewBatch()
-	defer func() { err = errors.Join(err, b.Close()) }()
 	for k := range rowKeys(x.db, from, numberKey(spaceDeleted, max(edge, x.cleared)+1), &err) {
 		if int(b.Count()) >= x.sizes.step {
 			next = bytes.Clone(k)
@@ -284,7 +282,7 @@ func (x *index) dropDeleted(from []byte, edge uint64) (next []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return next, b.Commit(pebble.NoSync)
+	return next, x.eng.commit(b)
 }
 
 // dirtiest returns the settled segment with the most garbage, and the first revision of the next
@@ -323,7 +321,6 @@ func (x *index) clean(ctx context.Context, s segment, next, edge uint64) (err er
 		return err
 	}
 	b := x.db.NewBatch()
-	defer func() { b.Close() }()
 	needed := 0
 	for k, it := range rowKeys(x.db, lower, upper, &err) {
 		rev, key, err := splitNumberKey(k)
@@ -351,7 +348,7 @@ func (x *index) clean(ctx context.Context, s segment, next, edge uint64) (err er
 		if int(b.Count()) < x.sizes.step && b.Len() < maxApplyBytes {
 			continue
 		}
-		err = errors.Join(b.Commit(pebble.NoSync), b.Close(), context.Cause(ctx))
+		err = errors.Join(x.eng.commit(b), context.Cause(ctx))
 		b = x.db.NewBatch()
 		if err != nil {
 			return err
@@ -363,7 +360,7 @@ func (x *index) clean(ctx context.Context, s segment, next, edge uint64) (err er
 	if needed != s.changes-s.gone {
 		return fmt.Errorf("%w: found %d changes to keep in the segment at revision %d, but expected %d", kv.ErrCorrupt, needed, s.first, s.changes-s.gone)
 	}
-	if err := b.Commit(pebble.NoSync); err != nil {
+	if err := x.eng.commit(b); err != nil {
 		return err
 	}
 	return x.change(func(*pebble.Batch) error {

@@ -3,7 +3,6 @@ package store
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash/maphash"
 	"iter"
@@ -30,7 +29,8 @@ import (
 // Invariant: if a key is in memory, so is its newest version as of the newest committed batch.
 // Otherwise, the key's row is up to date.
 type index struct {
-	db    *pebble.DB
+	eng   *engine
+	db    *pebble.DB // eng.db
 	sizes sizes
 	full  func() // wakes the janitor, which calls write
 
@@ -86,8 +86,8 @@ func (o *Options) sizes() sizes {
 	return sizes{memory: int(o.CacheBytes / 8 * 3), changed: 4 << 10, most: 128 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, step: 256}
 }
 
-func newIndex(db *pebble.DB, o Options, full func()) *index {
-	x := &index{db: db, sizes: o.sizes(), full: full}
+func newIndex(e *engine, o Options, full func()) *index {
+	x := &index{eng: e, db: e.db, sizes: o.sizes(), full: full}
 	x.mu.memory = newMemory(x.sizes.memory)
 	runtime.AddCleanup(x, blocks.free, x.mu.allocated) // runs once x is unreachable, so no method of x can still be using the blocks
 	return x
@@ -220,6 +220,9 @@ func (x *index) write() error {
 // writeLocked does the work of write, and returns the state up to which all rows have been written.
 // If end is true, it first ends the newest segment.
 func (x *index) writeLocked(end bool) (State, error) {
+	if x.eng.hasFailed() { // an earlier call may have taken rows that it could not write
+		return State{}, x.eng.failed.err
+	}
 	for x.mu.Lock(); len(x.mu.changed) > x.sizes.changed; x.mu.Lock() {
 		rows := x.takeRows()
 		x.mu.Unlock()
@@ -245,7 +248,6 @@ func (x *index) writeLocked(end bool) (State, error) {
 		return st, err
 	}
 	last := x.db.NewBatch()
-	defer last.Close()
 	for i := range segments {
 		if err := segments[i].write(last, uint64(st.Revision)); err != nil {
 			return st, err
@@ -257,7 +259,7 @@ func (x *index) writeLocked(end bool) (State, error) {
 	if err := last.Set(indexedKey, binary.BigEndian.AppendUint64(nil, uint64(st.Revision)), nil); err != nil {
 		return st, err
 	}
-	if err := last.Commit(pebble.NoSync); err != nil {
+	if err := x.eng.commit(last); err != nil {
 		return st, fmt.Errorf("state: index: %w", err)
 	}
 	x.indexed.Store(uint64(st.Revision))
@@ -309,7 +311,7 @@ func (x *index) writeRows(rows []keyRow) error {
 				return err
 			}
 		}
-		if err := errors.Join(b.Commit(pebble.NoSync), b.Close()); err != nil {
+		if err := x.eng.commit(b); err != nil {
 			return fmt.Errorf("state: index: %w", err)
 		}
 	}

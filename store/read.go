@@ -33,6 +33,32 @@ func (s *Store) Get(key string, rev kv.Revision) (kv.Item, error) {
 	return item, errors.Join(err, v.Close())
 }
 
+// GetCached is like Get at the newest revision, but never reads from the disk. ok is false if the
+// answer is not in memory.
+func (s *Store) GetCached(key string) (item kv.Item, ok bool, err error) {
+	e, err := s.engine()
+	if err != nil {
+		return item, true, err
+	}
+	x := e.index
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	r := x.mu.find([]byte(key))
+	if r == nil {
+		return item, false, nil
+	}
+	v := r.head()
+	if value := r.value(); value != nil {
+		item = v.item(key)
+		item.Value = clone(value)
+		return item, true, nil
+	}
+	if !v.live() {
+		return item, true, kv.ErrNotFound
+	}
+	return item, false, nil
+}
+
 // get returns the newest item stored under key.
 func (x *index) get(key string) (kv.Item, error) {
 	for {

@@ -213,7 +213,7 @@ func (s *Store) load(eng *engine) (c contents, err error) {
 	if c.leases, err = loadLeases(eng.db); err != nil {
 		return c, err
 	}
-	eng.index = newIndex(eng.db, s.opts, func() { s.janitor.look() })
+	eng.index = newIndex(eng, s.opts, func() { s.janitor.look() })
 	return c, eng.index.load(c.state)
 }
 
