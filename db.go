@@ -17,6 +17,7 @@ import (
 	"github.com/replkv/replkv/internal/datadir"
 	"github.com/replkv/replkv/internal/lease"
 	"github.com/replkv/replkv/internal/membership"
+	"github.com/replkv/replkv/internal/offload"
 	"github.com/replkv/replkv/internal/optimistic"
 	"github.com/replkv/replkv/internal/quota"
 	"github.com/replkv/replkv/internal/session"
@@ -48,6 +49,7 @@ type DB struct {
 	events      *events
 	counts      counts
 	limits      limits
+	readers     *offload.Pool // runs reads that may wait for the disk
 	backups     chan struct{} // semaphore that limits concurrent backups to maxBackups
 
 	certificateExpires atomic.Pointer[time.Time] // nil if unknown

@@ -17,6 +17,7 @@ import (
 	"github.com/replkv/replkv/internal/hook"
 	"github.com/replkv/replkv/internal/lease"
 	"github.com/replkv/replkv/internal/membership"
+	"github.com/replkv/replkv/internal/offload"
 	"github.com/replkv/replkv/internal/quota"
 	"github.com/replkv/replkv/internal/session"
 	"github.com/replkv/replkv/internal/watch"
@@ -170,6 +171,7 @@ func (db *DB) parts() {
 	db.group = db.newGroup()
 	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans)
 	db.peers = peerHandler{Group: db.group, node: db.node, leases: db.leases}
+	db.readers = offload.New(db.ctx)
 	db.limits.ctx, db.limits.timeout = db.ctx, db.cfg.RequestTimeout
 	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Logger: db.log, Ctx: db.ctx,
 		OnChange: func(exceeded bool, bytes int64) {

@@ -1,0 +1,109 @@
+// Package offload runs functions that may block on the disk, so that their callers can return when a
+// context is done.
+package offload
+
+import (
+	"context"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+const (
+	// maxWorkers limits how many functions run at a time. Each may occupy a thread for as long as the
+	// disk hangs, and the runtime ends a process that has 10,000 threads.
+	maxWorkers = 1024
+	// idleTime is how long a worker waits for another function. Workers are reused, because growing a
+	// new goroutine's stack takes as long as a short read.
+	idleTime = time.Second
+)
+
+// Pool is a set of workers that grows and shrinks as needed.
+type Pool struct {
+	ctx     context.Context
+	jobs    chan func()   // idle workers receive from it
+	workers chan struct{} // semaphore
+}
+
+// New returns a pool whose workers end when ctx is done.
+func New(ctx context.Context) *Pool {
+	return &Pool{ctx: ctx, jobs: make(chan func()), workers: make(chan struct{}, maxWorkers)}
+}
+
+// Do returns the results of fn. If ctx or limit is done first, Do returns the cause, and fn may keep
+// running. In that case, discard is called with the value if fn succeeds. discard may be nil. limit
+// must end no later than the pool's context.
+func Do[T any](ctx, limit context.Context, p *Pool, fn func() (T, error), discard func(T)) (T, error) {
+	var value, none T
+	var err error
+	done := make(chan struct{})
+	job := func() {
+		value, err = fn()
+		close(done)
+	}
+	if !p.start(ctx, limit, job) {
+		return none, cause(ctx, limit)
+	}
+	select {
+	case <-done:
+		return value, err
+	case <-ctx.Done():
+	case <-limit.Done():
+	}
+	if discard != nil {
+		go func() {
+			if <-done; err == nil {
+				discard(value)
+			}
+		}()
+	}
+	return none, cause(ctx, limit)
+}
+
+func cause(ctx, limit context.Context) error {
+	if ctx.Err() != nil {
+		return kv.Ended(ctx)
+	}
+	return context.Cause(limit)
+}
+
+// start passes job to a worker. It returns false if a context is done before a worker is available.
+func (p *Pool) start(ctx, limit context.Context, job func()) bool {
+	select {
+	case p.jobs <- job:
+		return true
+	default:
+	}
+	select {
+	case p.jobs <- job:
+	case p.workers <- struct{}{}:
+		go p.work(job)
+	case <-ctx.Done():
+		return false
+	case <-limit.Done():
+		return false
+	}
+	return true
+}
+
+// work runs job, and then others until none has arrived for a whole idleTime.
+func (p *Pool) work(job func()) {
+	defer func() { <-p.workers }()
+	job()
+	tick := time.NewTicker(idleTime)
+	defer tick.Stop()
+	for used := true; ; {
+		select {
+		case job := <-p.jobs:
+			job()
+			used = true
+		case <-tick.C:
+			if !used {
+				return
+			}
+			used = false
+		case <-p.ctx.Done():
+			return
+		}
+	}
+}
