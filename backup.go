@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/internal/offload"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -66,13 +68,14 @@ func (db *DB) Backup(ctx context.Context, w io.Writer, opts ...ReadOption) (Back
 	if err != nil {
 		return fail(err)
 	}
-	defer db.drop(c)
+	r := c.Reader(db.group.Cluster())
+	defer db.endBackup(ctx, r, c)
 	info, err := backupInfo(c.Info(db.group.Cluster()))
 	if err != nil {
 		return fail(err)
 	}
 	db.log.Info("backup started", "revision", info.Revision, "bytes", info.Bytes, "by", caller(ctx))
-	if err := db.copyBackup(ctx, w, c); err != nil {
+	if err := db.copyBackup(ctx, w, r); err != nil {
 		return fail(err)
 	}
 	db.log.Info("backup finished", "revision", info.Revision, "bytes", info.Bytes)
@@ -82,47 +85,49 @@ func (db *DB) Backup(ctx context.Context, w io.Writer, opts ...ReadOption) (Back
 // checkpoint creates a checkpoint of the state. If ctx is done first, it returns without waiting
 // for the disk.
 func (db *DB) checkpoint(ctx context.Context) (*store.Checkpoint, error) {
-	type made struct {
-		c   *store.Checkpoint
-		err error
-	}
-	done := make(chan made)
-	go func() {
-		c, err := db.state.Checkpoint()
-		select {
-		case done <- made{c, err}:
-		case <-ctx.Done():
-			db.drop(c)
-		case <-db.ctx.Done():
-			db.drop(c)
-		}
-	}()
-	select {
-	case m := <-done:
-		return m.c, m.err
-	case <-ctx.Done():
-		return nil, kv.Ended(ctx)
-	case <-db.ctx.Done():
-		return nil, db.stopped()
-	}
+	return offload.Do(ctx, db.ctx, db.readers, db.state.Checkpoint, db.drop)
 }
 
 func (db *DB) drop(c *store.Checkpoint) {
-	if c == nil {
-		return
-	}
 	if err := c.Close(); err != nil {
 		db.log.Warn("could not delete a temporary checkpoint; it will be deleted at the next start", "error", err)
 	}
 }
 
-func (db *DB) copyBackup(ctx context.Context, w io.Writer, c *store.Checkpoint) error {
+// cleanupPatience is how long a backup that has been canceled waits for its files to be deleted.
+const cleanupPatience = 250 * time.Millisecond
+
+// endBackup closes a backup's stream and deletes its checkpoint. If the call has ended and the disk
+// hangs, this continues in the background.
+func (db *DB) endBackup(ctx context.Context, r io.Closer, c *store.Checkpoint) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		r.Close() // never fails
+		db.drop(c)
+	}()
+	select {
+	case <-done:
+		return
+	case <-ctx.Done():
+	case <-db.ctx.Done():
+	}
+	select {
+	case <-done:
+	case <-time.After(cleanupPatience):
+	}
+}
+
+func (db *DB) copyBackup(ctx context.Context, w io.Writer, r io.ReadCloser) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(db.ctx, func() { cancel(db.stopped()) })()
-	r := c.Reader(db.group.Cluster())
+	defer context.AfterFunc(ctx, func() { r.Close() })() // interrupts a Read that is waiting for the disk
 	_, err := io.CopyBuffer(struct{ io.Writer }{w}, db.fsm.rate.Reader(ctx, r), make([]byte, 64<<10))
-	return errors.Join(err, r.Close())
+	if ctx.Err() != nil && errors.Is(err, io.ErrClosedPipe) {
+		return kv.Ended(ctx)
+	}
+	return err
 }
 
 // VerifyBackup reads an entire backup, verifies it, and describes its contents. It returns

@@ -94,12 +94,8 @@ func (db *DB) TimeToLive(ctx context.Context, id LeaseID, opts ...LeaseOption) (
 	if err := db.await(ctx, name, &kv.ReadOptions{}); err != nil {
 		return LeaseInfo{}, err
 	}
-	there := false
-	if info.Keys, there, err = db.state.LeaseKeys(id); err != nil {
-		return LeaseInfo{}, db.readError(name, err)
-	}
-	if !there {
-		return LeaseInfo{}, db.wrap(name, OutcomeNotDone, ErrLeaseNotFound) // it expired after leaseState returned
+	if info.Keys, err = db.leaseKeysLocal(ctx, name, id); err != nil { // it may have expired after leaseState returned
+		return LeaseInfo{}, err
 	}
 	return info, nil
 }

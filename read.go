@@ -66,11 +66,7 @@ func (db *DB) Get(ctx context.Context, key string, opts ...GetOption) (Item, err
 		return Item{}, err
 	}
 	db.counts.reads.Add(1)
-	item, err := db.state.Get(key, o.Revision)
-	if err != nil {
-		return Item{}, db.readError("Get", err)
-	}
-	return item, nil
+	return db.getLocal(ctx, key, o.Revision)
 }
 
 // GetMany returns the items for those keys that exist. See KV.
@@ -103,8 +99,8 @@ func (db *DB) readMany(ctx context.Context, keys []string, fn func(Item, error) 
 		var item Item
 		if err != nil {
 			err = db.wrap("Get", OutcomeNotDone, err)
-		} else if item, err = db.state.Get(key, 0); err != nil {
-			err = db.readError("Get", err)
+		} else {
+			item, err = db.getLocal(ctx, key, 0)
 		}
 		if !fn(item, err) {
 			break
@@ -116,7 +112,6 @@ func (db *DB) readMany(ctx context.Context, keys []string, fn func(Item, error) 
 // readError returns the error for a failed read of the local state. Once the store has stopped, it
 // returns ErrClosed, unless err is about the data itself, such as ErrNotFound.
 func (db *DB) readError(op string, err error) error {
-	db.diskFailed(err)
 	if db.ctx.Err() != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrCompacted) && !errors.Is(err, ErrFutureRevision) && !errors.Is(err, ErrInvalidArgument) {
 		err = db.stopped()
 	}
@@ -201,12 +196,14 @@ func (db *DB) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[I
 			p.Revision = rev
 			db.counts.reads.Add(1)
 			// The first page sets rev, and all later pages are read at that revision.
-			if items, rev, more, err = db.state.Scan(r, *p); err != nil {
-				err = db.readError("Scan", err)
-			} else if o.ReadAt != nil {
+			read, err := db.scanLocal(ctx, r, *p)
+			if err != nil {
+				return nil, false, err
+			}
+			if rev = read.rev; o.ReadAt != nil {
 				*o.ReadAt = rev
 			}
-			return items, more, err
+			return read.items, read.more, nil
 		})
 	}
 }

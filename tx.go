@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/internal/command"
@@ -52,16 +53,21 @@ func (db *DB) snapshots(op string, o kv.ReadOptions) optimistic.Store {
 		if err := db.await(ctx, op, &o); err != nil {
 			return nil, nil, err
 		}
-		view, err := db.state.View(o.Revision)
+		view, err := fromDisk(ctx, db, op, func() (*store.View, error) { return db.state.View(o.Revision) }, func(v *store.View) { v.Close() })
 		if err != nil {
-			return nil, nil, db.readError(op, err)
+			return nil, nil, err
 		}
 		db.counts.reads.Add(1)
+		s := &snapshot{db: db, view: view, began: time.Now()}
 		tooOld := time.AfterFunc(maxTxnAge, func() { view.Close() })
 		closing := context.AfterFunc(db.ctx, func() { view.Close() })
-		return &snapshot{view, db.readError}, func() {
+		return s, func() {
 			tooOld.Stop()
 			closing()
+			if s.reads.Load() > 0 { // Close would wait for a read that its caller has abandoned
+				go view.Close()
+				return
+			}
 			view.Close() // this closes only files that were being read, so an error does not matter
 		}, nil
 	}
@@ -71,34 +77,42 @@ func (db *DB) snapshots(op string, o kv.ReadOptions) optimistic.Store {
 // snapshot reads from a view of the state. The view is closed if the transaction takes too long or
 // the store stops.
 type snapshot struct {
-	view      *store.View
-	readError func(op string, err error) error
+	db    *DB
+	view  *store.View
+	began time.Time
+	reads atomic.Int32 // number of reads that have not finished
 }
 
 func (s *snapshot) Revision() Revision { return s.view.Revision() }
 
-func (s *snapshot) Get(_ context.Context, key string) (Item, error) {
+func (s *snapshot) Get(ctx context.Context, key string) (Item, error) {
 	err := checkKey(key)
-	var item Item
-	if err == nil {
-		item, err = s.view.Get(key)
+	if err == nil && time.Since(s.began) >= maxTxnAge { // explains more than the timeout, which has usually passed too
+		err = ErrTxnTooOld
 	}
 	if err != nil {
-		return Item{}, s.readError("Get", err)
+		return Item{}, s.db.readError("Get", err)
 	}
-	return item, nil
+	s.reads.Add(1)
+	return fromDisk(ctx, s.db, "Get", func() (Item, error) {
+		defer s.reads.Add(-1)
+		return s.view.Get(key)
+	}, nil)
 }
 
 func (s *snapshot) Scan(ctx context.Context, r Range, o kv.ScanOptions) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		pages(r, o, yield, func(r Range, p *store.Page) (items []Item, more bool, err error) {
-			if err = kv.Ended(ctx); err == nil {
-				items, more, err = s.view.Scan(r, *p)
+			if err := kv.Ended(ctx); err != nil {
+				return nil, false, s.db.readError("Scan", ctxError(ctx, err))
 			}
-			if err != nil {
-				err = s.readError("Scan", ctxError(ctx, err))
-			}
-			return items, more, err
+			s.reads.Add(1)
+			read, err := fromDisk(ctx, s.db, "Scan", func() (out page, err error) {
+				defer s.reads.Add(-1)
+				out.items, out.more, err = s.view.Scan(r, *p)
+				return out, err
+			}, nil)
+			return read.items, read.more, err
 		})
 	}
 }
@@ -122,11 +136,7 @@ func (db *DB) readTxn(ctx context.Context, t *Txn) (TxnResult, error) {
 		return TxnResult{}, err
 	}
 	db.counts.reads.Add(1)
-	res, err := db.state.ReadTxn(t)
-	if err != nil {
-		return TxnResult{}, db.readError("Txn", err)
-	}
-	return res, nil
+	return db.txnLocal(ctx, t)
 }
 
 // txnOp validates a transaction against this member's limits. Apply has its own limits.
