@@ -1,6 +1,7 @@
 package replkvtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -26,6 +27,11 @@ func TestReadsOfHangingDisk(t *testing.T) {
 		"GetMany": func(ctx context.Context, db *replkv.DB) error { _, err := db.GetMany(ctx, "1"); return err },
 		"Count":   func(ctx context.Context, db *replkv.DB) error { _, err := db.Count(ctx, kv.All()); return err },
 		"Backup":  func(ctx context.Context, db *replkv.DB) error { _, err := db.Backup(ctx, io.Discard); return err },
+		"Watch": func(ctx context.Context, db *replkv.DB) (err error) {
+			for _, err = range db.Watch(ctx, kv.All(), kv.AfterRevision(1)) {
+			}
+			return err
+		},
 		"Txn": func(ctx context.Context, db *replkv.DB) error {
 			_, err := db.Txn(ctx, replkv.Txn{If: []kv.Compare{kv.ValueIs("1", nil)}})
 			return err
@@ -42,7 +48,7 @@ func TestReadsOfHangingDisk(t *testing.T) {
 				noErrors(t, db.Close())
 				db = openAlone(t, fs, replkv.Config{}) // with empty caches
 				hang := faultfs.NewHang(func(o faultfs.Op) bool {
-					return o.Kind == faultfs.Read && (strings.HasSuffix(o.Path, ".sst") || strings.HasSuffix(o.Path, ".blob")) && onReadPath()
+					return o.Kind == faultfs.Read && (strings.HasSuffix(o.Path, ".sst") || strings.HasSuffix(o.Path, ".blob")) && onReadPath(name)
 				})
 				defer hang.Release()
 				fs.SetFault(hang.Fault)
@@ -73,10 +79,10 @@ func TestReadsOfHangingDisk(t *testing.T) {
 	}
 }
 
-// onReadPath reports whether the goroutine is reading for a caller, and not for Pebble's own work.
-func onReadPath() bool {
-	stack := string(debug.Stack())
-	return strings.Contains(stack, "replkv.(*DB).") || strings.Contains(stack, "replkv.fromDisk") || strings.Contains(stack, "(*Checkpoint).writeFile")
+// onReadPath reports whether the goroutine is reading for the named call, and not for the engine.
+func onReadPath(name string) bool {
+	frame := cmp.Or(map[string]string{"Backup": "(*Checkpoint).writeFile", "Watch": "(*Store).Changes"}[name], "replkv/replkv.")
+	return strings.Contains(string(debug.Stack()), frame)
 }
 
 // TestScanDuringStall checks that a scan returns at its deadline while writes are stalled, and returns

@@ -32,7 +32,7 @@ func New(ctx context.Context) *Pool {
 
 // Do returns the results of fn. If ctx or limit is done first, Do returns the cause, and fn may keep
 // running. In that case, discard is called with the value if fn succeeds. discard may be nil. limit
-// must end no later than the pool's context.
+// must end no later than the pool's context. If p is nil, fn runs on a new goroutine.
 func Do[T any](ctx, limit context.Context, p *Pool, fn func() (T, error), discard func(T)) (T, error) {
 	var value, none T
 	var err error
@@ -69,6 +69,10 @@ func cause(ctx, limit context.Context) error {
 
 // start passes job to a worker. It returns false if a context is done before a worker is available.
 func (p *Pool) start(ctx, limit context.Context, job func()) bool {
+	if p == nil {
+		go job()
+		return true
+	}
 	select {
 	case p.jobs <- job:
 		return true

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/offload"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -194,8 +195,12 @@ func (w *Watcher) step(ctx, stop context.Context) (more bool, err error) {
 		return false, nil
 	}
 	hub := w.loop.hub
-	page, err := hub.src.Changes(hub.limits.query(w.pos, w.o.want))
+	q := hub.limits.query(w.pos, w.o.want)
+	page, err := offload.Do(ctx, stop, nil, func() (store.ChangesPage, error) { return hub.src.Changes(q) }, nil)
 	if err != nil {
+		if err := ended(ctx, stop); err != nil {
+			return false, err
+		}
 		w.Stop()
 		return false, w.deliver(kv.Change{}, err)
 	}
@@ -213,7 +218,12 @@ func (w *Watcher) step(ctx, stop context.Context) (more bool, err error) {
 			return false, err
 		}
 	}
-	return page.Through < page.Newest || !hub.attach(w, w.pos), nil
+	if page.Through < page.Newest {
+		return true, nil
+	}
+	// attach waits for the hub, which may be waiting for the disk.
+	pos := w.pos
+	return offload.Do(ctx, stop, nil, func() (bool, error) { return !hub.attach(w, pos), nil }, nil)
 }
 
 func (w *Watcher) reportDue() bool {
