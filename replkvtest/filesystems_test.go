@@ -99,6 +99,12 @@ func TestFileSystems(t *testing.T) {
 			}
 			for range 2 {
 				c.WaitReady()
+				// The leader keeps its log for a follower that has received a snapshot until it has caught up.
+				writeNoise(t, c.DB(0), 1)
+				c.wait("member 2 to catch up", func() bool {
+					s := c.DB(c.Leader()).Status()
+					return s.Role == "leader" && s.Members[2].Lag == 0
+				})
 				c.Stop(2)
 				missed := c.DB(2).Status().LastLogIndex + 1
 				c.wait("the logs to be truncated", func() bool {

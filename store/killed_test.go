@@ -7,8 +7,8 @@ import (
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
-// TestKilledDuringInstall kills a process right after it has replaced CURRENT. What the next process
-// finds must survive a power failure.
+// TestKilledDuringInstall kills a process right after it has replaced CURRENT. The next process
+// must make that durable before it deletes the old engine.
 func TestKilledDuringInstall(t *testing.T) {
 	check := func(err error) {
 		t.Helper()
@@ -41,8 +41,16 @@ func TestKilledDuringInstall(t *testing.T) {
 		t.Fatal("Install did not sync the directory")
 	}
 	s.Close()
-	next := openMem(t, mem)
-	if found, after := next.State(), openMem(t, disk.CrashHard(mem)).State(); found != c.State || after != found {
-		t.Errorf("the next process found entry %d of %d, but a power failure leaves entry %d", found.Index, c.State.Index, after.Index)
+	fs.SetFault(func(o faultfs.Op) error {
+		if o.Is(faultfs.Remove, "db-000001") {
+			b, err := disk.ReadFile(disk.CrashHard(mem), "state/"+currentName, 256)
+			if err != nil || string(b) != "db-000002\n" {
+				t.Errorf("the old engine is deleted while a power failure would leave %q in CURRENT (%v)", b, err)
+			}
+		}
+		return nil
+	})
+	if found := openMem(t, fs).State(); found != c.State {
+		t.Errorf("the next process found entry %d, want %d", found.Index, c.State.Index)
 	}
 }
