@@ -43,8 +43,7 @@ func TestOwnerOnly(t *testing.T) {
 	}
 	walk := func() {
 		filepath.Walk(root, func(name string, info fs.FileInfo, err error) error {
-			// The lock files are empty.
-			if err == nil && name != root && info.Name() != "LOCK" && info.Mode()&0o077 != 0 {
+			if err == nil && name != root && info.Mode()&0o077 != 0 {
 				t.Errorf("%s has mode %v", strings.TrimPrefix(name, root), info.Mode())
 			}
 			return nil
