@@ -17,6 +17,7 @@ import (
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/oserr"
 )
 
 // engine is an open Pebble database. Readers hold references to it, so that Install can replace the
@@ -33,12 +34,12 @@ type engine struct {
 	stalled   atomic.Bool
 	swept     atomic.Int64 // revision up to which history has been removed
 	depth     atomic.Int32 // number of sublevels in level 0
-	size      atomic.Int64 // disk space used
 	live      atomic.Int64 // size of the files that contain the current data
-	due       atomic.Bool  // whether the three fields above are about to be updated
+	due       atomic.Bool  // whether the two fields above are about to be updated
 	measuring sync.Mutex   // prevents an older measurement from replacing a newer one
 	tables    atomic.Int64 // number of tables created by flushes and compactions since the engine was opened
 	failed    *engineFailure
+	files     *meter
 	index     *index
 	scheduler *disk.Scheduler
 	// removing is the revision up to which history has been or is being removed. It is set before the
@@ -77,9 +78,13 @@ const formatVersion = pebble.FormatValueSeparation
 // openEngine opens the engine in dir. It calls fail if the engine fails or finds damaged data.
 func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine, error) {
 	tuneMalloc()
+	files, err := newMeter(o.FS, dir)
+	if err != nil {
+		return nil, fmt.Errorf("open state: %w", err)
+	}
 	failed := &engineFailure{report: fail, ch: make(chan struct{})}
-	fs, opened, damaged, closing := disk.ForEngine(o.FS, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
-	e := &engine{dir: dir, closing: closing, closed: make(chan struct{}), failed: failed, scheduler: disk.NewScheduler()}
+	fs, opened, damaged, closing := disk.ForEngine(files, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
+	e := &engine{dir: dir, closing: closing, closed: make(chan struct{}), failed: failed, files: files, scheduler: disk.NewScheduler()}
 	opts := &pebble.Options{
 		FS:                          fs,
 		FormatMajorVersion:          formatVersion,
@@ -121,6 +126,19 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 	}
 	opts.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
 	var stalled atomic.Pointer[time.Time] // start of the latest stall
+	var damage atomic.Pointer[error]
+	// A compaction that has found damage can never finish, so a write stall may never end.
+	failIfStuck := func() {
+		if err := damage.Load(); err != nil && e.stalled.Load() {
+			failed.set(*err)
+		}
+	}
+	found := func(err error) {
+		damaged()
+		damage.CompareAndSwap(nil, &err)
+		fail(err)
+		failIfStuck()
+	}
 	opts.EventListener = &pebble.EventListener{
 		BackgroundError: func(err error) {
 			if errors.Is(err, disk.ErrClosing) {
@@ -128,16 +146,14 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 			}
 			o.Logger.Error("state: background operation failed", "error", err)
 			if pebble.IsCorruptionError(err) { // DataCorruption does not report every damaged block
-				damaged()
-				fail(fmt.Errorf("state: %w", asCorrupt(err)))
+				found(fmt.Errorf("state: %w", asCorrupt(err)))
 			}
 			if e.hasFailed() { // Pebble would keep retrying without a pause
 				runtime.Goexit() // unlike park, this runs the deferred call that unlocks Pebble's mutex
 			}
 		},
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
-			damaged()
-			fail(fmt.Errorf("%w: state: %s: %w", kv.ErrCorrupt, i.Path, i.Details))
+			found(fmt.Errorf("%w: state: %s: %w", kv.ErrCorrupt, i.Path, i.Details))
 		},
 		// Pebble does not report a failed flush to the call that waits for it.
 		FlushEnd: func(i pebble.FlushInfo) {
@@ -150,7 +166,7 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 		// A compaction that fills the disk does not lose any data, and Pebble removes its output. Pebble
 		// then retries, with a pause added by package disk.
 		CompactionEnd: func(i pebble.CompactionInfo) {
-			if isErrno(i.Err) && !errors.Is(i.Err, syscall.ENOSPC) {
+			if isErrno(i.Err) && !oserr.DiskFull(i.Err) {
 				failed.set(fmt.Errorf("state: compaction: %w", i.Err))
 			}
 			e.measure()
@@ -160,9 +176,8 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 			stalled.Store(&began)
 			e.stalled.Store(true)
 			o.Logger.Warn("state: writes are stalled", "reason", i.Reason)
+			failIfStuck()
 		},
-		TableDeleted:    func(pebble.TableDeleteInfo) { e.measure() },
-		BlobFileDeleted: func(pebble.BlobFileDeleteInfo) { e.measure() },
 		// A new table is a sign of progress; see Store.Progress.
 		TableCreated: func(pebble.TableCreateInfo) { e.tables.Add(1) },
 		WriteStallEnd: func() {
@@ -266,6 +281,14 @@ func (e *engine) whileWell(fn func() error) error {
 	case <-e.failed.ch:
 		return e.failed.err
 	}
+}
+
+// commit commits and closes a batch. The caller must not use b afterwards, even after an error. All
+// batches must be committed this way, because a write stall never ends once the engine has failed.
+func (e *engine) commit(b *pebble.Batch) error {
+	return e.whileWell(func() error {
+		return errors.Join(b.Commit(pebble.NoSync), b.Close()) // explicit, because nil means Sync
+	})
 }
 
 // hasFailed reports whether the engine has failed, in which case it cannot be closed.

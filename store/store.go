@@ -6,7 +6,6 @@ import (
 	"fmt"
 	iofs "io/fs"
 	"maps"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -70,6 +69,11 @@ func Open(dir string, o Options) (*Store, error) {
 	o = o.withDefaults()
 	s := &Store{dir: dir, opts: o, nonce: rand.Text()[:8]}
 	if err := disk.MkdirAll(o.FS, dir); err != nil {
+		return nil, fmt.Errorf("state: %w", err)
+	}
+	// A process that was killed may have replaced CURRENT without syncing the directory. The previous
+	// engine must not be deleted while a power failure could make it the live one again.
+	if err := disk.SyncDir(o.FS, dir); err != nil {
 		return nil, fmt.Errorf("state: %w", err)
 	}
 	name, err := s.currentEngine()
@@ -178,7 +182,7 @@ func (s *Store) removeLeftovers(current string) error {
 
 // nextEngineName returns the engine name that follows cur.
 func nextEngineName(cur string) string {
-	n, _ := strconv.Atoi(strings.TrimPrefix(path.Base(cur), enginePrefix))
+	n, _ := strconv.Atoi(strings.TrimPrefix(cur, enginePrefix))
 	return fmt.Sprintf("%s%06d", enginePrefix, n+1)
 }
 
@@ -209,7 +213,7 @@ func (s *Store) load(eng *engine) (c contents, err error) {
 	if c.leases, err = loadLeases(eng.db); err != nil {
 		return c, err
 	}
-	eng.index = newIndex(eng.db, s.opts, func() { s.janitor.look() })
+	eng.index = newIndex(eng, s.opts, func() { s.janitor.look() })
 	return c, eng.index.load(c.state)
 }
 
@@ -272,15 +276,24 @@ func (s *Store) Config() ([]byte, uint64) {
 	return slices.Clone(s.mu.config), s.mu.configIndex
 }
 
+// engine returns the live engine. It may be closed at any time, so the caller must not use its db.
+func (s *Store) engine() (*engine, error) {
+	e := s.eng.Load()
+	if e == nil {
+		return nil, kv.ErrClosed
+	}
+	if e.hasFailed() {
+		return nil, e.failed.err
+	}
+	return e, nil
+}
+
 // acquire returns the live engine. The caller must release it.
 func (s *Store) acquire() (*engine, error) {
 	for {
-		e := s.eng.Load()
-		if e == nil {
-			return nil, kv.ErrClosed
-		}
-		if e.hasFailed() {
-			return nil, e.failed.err
+		e, err := s.engine()
+		if err != nil {
+			return nil, err
 		}
 		if e.tryAcquire() {
 			return e, nil
@@ -358,12 +371,11 @@ func (s *Store) Close() error {
 
 // Size returns how much disk space the store's files take up. It does not wait for the disk.
 func (s *Store) Size() (int64, error) {
-	e, err := s.acquire()
+	e, err := s.engine()
 	if err != nil {
 		return 0, err
 	}
-	defer e.release()
-	return e.size.Load(), nil
+	return e.files.total.Load(), nil
 }
 
 // LiveSize returns the size of the files that contain the current data. This excludes the output of
