@@ -67,6 +67,7 @@ const (
 // behind. The caller must hold a lock on a parent directory.
 func Open(dir string, o Options) (*Store, error) {
 	o = o.withDefaults()
+	dir = disk.Resolve(o.FS, dir)
 	s := &Store{dir: dir, opts: o, nonce: rand.Text()[:8]}
 	if err := disk.MkdirAll(o.FS, dir); err != nil {
 		return nil, fmt.Errorf("state: %w", err)

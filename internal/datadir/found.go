@@ -63,6 +63,7 @@ func (c *Config) found(f fill) (info store.StreamInfo, err error) {
 	if len(c.Join) > 0 || len(c.First) == 0 {
 		return info, fmt.Errorf("%w: if Addr is set, set InitialCluster to the members of the new cluster and leave Join empty", kv.ErrInvalidConfig)
 	}
+	c.Dir = disk.Resolve(c.FS, c.Dir)
 	if err := disk.MkdirAll(c.FS, c.Dir); err != nil {
 		return info, err
 	}

@@ -58,6 +58,7 @@ type Log struct {
 // or too new, the error wraps kv.ErrDirLocked, kv.ErrCorrupt or kv.ErrFormatTooNew.
 func Open(dir string, o Options) (*Log, error) {
 	o = o.withDefaults()
+	dir = disk.Resolve(o.FS, dir)
 	l := &Log{opts: o, dir: dir, gate: gate.New(), failed: newFailure(o.Logger, o.OnFatal)}
 	l.mu.tail.limit = o.CacheBytes
 	err := disk.MkdirAll(o.FS, dir)
