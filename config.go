@@ -100,11 +100,11 @@ type Config struct {
 
 	// ElectionTimeout is how long a follower waits for its leader, and a candidate for votes, before
 	// an election begins. The actual time is up to twice as long. Set it to at least 1.5 times the
-	// longest pause of the disk or the process, or there will be unnecessary elections. Default 1 s.
+	// longest pause of the process or the network, or there will be unnecessary elections. The followers
+	// also replace a leader that has been far slower than they are for three timeouts. Default 1 s.
 	ElectionTimeout time.Duration
 	// HeartbeatInterval is how often a leader contacts its followers. A leader steps down after ten
-	// intervals without answers, so the slowest fsync must take less time than that. The default and
-	// the maximum are a tenth of ElectionTimeout.
+	// intervals without answers. The default and the maximum are a tenth of ElectionTimeout.
 	HeartbeatInterval time.Duration
 	// WriteDeadline is how long a write to the log may take, and how long applying entries may stall.
 	// After that, the member stops so that another member can become the leader, and Err wraps

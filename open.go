@@ -146,7 +146,10 @@ func (db *DB) openTransport() (err error) {
 		CastVote: func(ctx context.Context, candidate string, req *raft.RequestVoteRequest) bool {
 			return db.node.CastVote(ctx, candidate, req)
 		},
-		Dial: db.cfg.Dial, DialOptions: db.cfg.PeerDialOptions,
+		Condition:      func() (time.Duration, uint64) { return db.node.Condition() },
+		CheckLeader:    func(term uint64) error { return db.node.CheckLeader(term) },
+		CheckCandidate: func(id string) error { return db.node.CheckCandidate(id) },
+		Dial:           db.cfg.Dial, DialOptions: db.cfg.PeerDialOptions,
 		TLS: db.cfg.PeerTLS, CAs: db.cfg.PeerCAs, PeerID: db.cfg.PeerID, Insecure: db.cfg.InsecurePeers || db.cfg.Addr == "",
 		Handler: &db.peers, Unapplied: db.unapplied, Pace: db.state.Pace, Logger: db.log,
 		Term: func() (uint64, bool) { return db.node.Term() }, Voter: func() string { return db.node.Voter() },

@@ -38,7 +38,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		*resp = raft.AppendEntriesResponse{RPCHeader: args.RPCHeader, Term: args.Term, LastLog: last, Success: true}
 		return nil
 	}
-	parts, err := splitAppend(rest)
+	parts, err := splitAppend(rest, p.link.partBytes())
 	for i := 0; i < len(parts) && err == nil; i++ {
 		rest = parts[i]
 		var answer *raft.AppendEntriesResponse
@@ -64,7 +64,7 @@ func (p *peer) appendOne(req *raft.AppendEntriesRequest) (*raft.AppendEntriesRes
 	last, _ := lastOf(req)
 	encoded := encodeAppendRequest(req)
 	encoded.LeaderCommitIndex = min(req.LeaderCommitIndex, last)
-	m, err := p.append(encoded)
+	m, err := p.appendOnLink(encoded)
 	if err == nil {
 		err = p.t.credible(m.GetTerm(), m.GetLastLog())
 	}
@@ -86,13 +86,13 @@ const logFrameBytes = 128
 
 func logBytes(l *raft.Log) int { return len(l.Data) + len(l.Extensions) + logFrameBytes }
 
-// splitAppend splits a request into requests of at most MaxMessageBytes. raft only limits the
-// number of entries in a batch, and would retry forever if a batch exceeded the receiver's size
-// limit.
+// splitAppend splits a request into requests of at most partBytes, or of a single entry. raft only
+// limits the number of entries in a batch, and would retry forever if a batch exceeded the
+// receiver's size limit.
 //
 // Each part is a request that a leader could have sent: its entries follow those of the previous
 // part.
-func splitAppend(r *raft.AppendEntriesRequest) ([]*raft.AppendEntriesRequest, error) {
+func splitAppend(r *raft.AppendEntriesRequest, partBytes int) ([]*raft.AppendEntriesRequest, error) {
 	// Apart from the entries, only the addresses in the header vary in size.
 	//lint:ignore SA1019 raft still sends the deprecated field
 	base := len(r.ID) + len(r.Addr) + len(r.Leader) + logFrameBytes
@@ -103,7 +103,7 @@ func splitAppend(r *raft.AppendEntriesRequest) ([]*raft.AppendEntriesRequest, er
 		if base+n > MaxMessageBytes {
 			return nil, fmt.Errorf("cannot replicate entry %d of %d bytes (the limit is %d bytes): %w", l.Index, len(l.Data)+len(l.Extensions), MaxEntryBytes, kv.ErrTooLarge)
 		}
-		if size+n > MaxMessageBytes {
+		if size+n > partBytes && i > from {
 			part := rest
 			part.Entries = r.Entries[from:i]
 			last := r.Entries[i-1]

@@ -143,7 +143,21 @@ func (t *Transport) Forward(ctx context.Context, id, addr string, batch []byte) 
 	if len(batch) > MaxMessageBytes {
 		return nil, 0, &kv.Error{Outcome: kv.OutcomeNotDone, Err: fmt.Errorf("%w: the batch is %d bytes long; the limit is %d bytes", kv.ErrTooLarge, len(batch), MaxMessageBytes)}
 	}
-	over := false
+	p, err := t.peer(id, addr)
+	if err != nil {
+		return nil, 0, peerError(err)
+	}
+	// Data that does not arrive, for example because large packets are lost, blocks its connection.
+	// That may be an append from when this member was the leader, or a batch that its caller gave up.
+	if c := p.current(laneLog); c != nil && c.appending.Load() > 0 {
+		p.redial(laneLog, c)
+	}
+	over, began := false, time.Now()
+	defer func() {
+		if err != nil && ctx.Err() != nil && time.Since(began) > t.cfg.Timeouts.Confirm {
+			p.redial(laneLog, p.current(laneLog))
+		}
+	}()
 	err = t.call(ctx, id, addr, laneLog, t.cfg.Timeouts.Request, func(ctx context.Context, cc *grpc.ClientConn) error {
 		m, err := peerpb.NewPeerClient(cc).Forward(ctx, &peerpb.ForwardRequest{Batch: batch})
 		result, index, over = m.GetResult(), m.GetIndex(), m.GetOverQuota()

@@ -41,8 +41,8 @@ type Config struct {
 	Starts      []Start
 	Release     Release // not sent if its Format is 0
 
-	// Dial opens a connection to addr. By default, it uses TCP, resolves the name each time, and uses
-	// keep-alive probes to detect dead connections.
+	// Dial opens a connection to addr. By default, it uses TCP, resolves the name each time, tries its
+	// addresses in turn, and uses keep-alive probes to detect dead connections.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// DialOptions are applied after the transport's own options, and override them.
 	DialOptions []grpc.DialOption
@@ -81,6 +81,14 @@ type Config struct {
 	// if a member can start at another member's former address. It may block until ctx is done. It
 	// may be nil.
 	CastVote func(ctx context.Context, candidate string, req *raft.RequestVoteRequest) bool
+	// CheckLeader is called with the term of each heartbeat, append and snapshot, and CheckCandidate with
+	// the sender of each request for a pre-vote. If they return an error, the request is not passed to
+	// raft. They must not block. They may be nil.
+	CheckLeader    func(term uint64) error
+	CheckCandidate func(id string) error
+	// Condition answers Probe: how long this member currently delays writes, and the term whose leader
+	// it distrusts, or 0. It must not block. It may be nil.
+	Condition func() (delay time.Duration, distrusts uint64)
 	// Voter returns the ID of any voter in this member's newest configuration. It must not block. If
 	// it is nil, this member does not vote for a candidate until it knows that the candidate is a
 	// voter.
@@ -120,7 +128,8 @@ type Timeouts struct {
 	// takes longer has failed anyway.
 	Vote time.Duration
 	// Append is the timeout for an AppendEntries request, including the receiver's fsync. If a request
-	// is too large for one message, the timeout applies to each of its parts. Default 10 s.
+	// is too large for one message, the timeout applies to each of its parts. After a large request
+	// has timed out, the parts are smaller and the timeout doubles. Default 10 s.
 	Append time.Duration
 	// TimeoutNow is the timeout for the request to start an election. raft refuses all writes while it
 	// is pending. Default 2 s.
@@ -194,9 +203,6 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if !validVersion(c.Release.Version) {
 		c.Release.Version = "" // gRPC would refuse every call
-	}
-	if c.Dial == nil {
-		c.Dial = dialTCP
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

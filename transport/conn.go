@@ -3,7 +3,9 @@ package transport
 import (
 	"context"
 	"net"
+	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -14,6 +16,7 @@ import (
 // closed because it is broken. conn therefore closes the underlying connection first.
 type conn struct {
 	*grpc.ClientConn
+	appending atomic.Int32 // appends that wait for their response
 
 	// Guarded by peer.mu:
 	misses  int       // consecutive missed deadlines
@@ -41,7 +44,7 @@ func (c *conn) open(addr string, dial func(context.Context, string) (net.Conn, e
 		}
 		return c.track(raw)
 	})}, opts...)
-	c.ClientConn, err = grpc.NewClient("passthrough:///"+addr, opts...)
+	c.ClientConn, err = grpc.NewClient("passthrough:///"+url.PathEscape(addr), opts...)
 	return err
 }
 

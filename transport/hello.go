@@ -57,6 +57,14 @@ func (t *Transport) Leases(ctx context.Context, id, addr string, m *peerpb.Lease
 
 // ask makes an RPC to the member at addr and returns the identity of the member that responded.
 func (t *Transport) ask(ctx context.Context, addr string, rpc func(context.Context, peerpb.PeerClient, ...grpc.CallOption) error) (id Identity, err error) {
+	defer func() {
+		if err != nil || id.Addr == addr {
+			return
+		}
+		if p, err := t.peer("", addr); err == nil { // the name may be stale, or stand for several members
+			p.redial(laneControl, p.current(laneControl))
+		}
+	}()
 	err = t.call(ctx, "", addr, laneControl, t.cfg.Timeouts.Request, func(ctx context.Context, cc *grpc.ClientConn) error {
 		var header metadata.MD
 		var p grpcpeer.Peer

@@ -2,9 +2,11 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -60,10 +62,12 @@ const answerWindow = 1 << 20
 // A peer holds the connections and the idle append stream to another member. Peers are identified
 // by ID. When a member's address changes, all connections to the old address are closed.
 type peer struct {
-	t       *Transport
-	id      string
-	unnamed bool // only the address is known, and serves as the id
-	ahead   *ahead
+	t         *Transport
+	id        string
+	unnamed   bool // only the address is known, and serves as the id
+	ahead     *ahead
+	link      link
+	probesLog atomic.Bool // the next probe uses laneLog
 
 	mu struct {
 		sync.Mutex // never held across an RPC
@@ -270,25 +274,51 @@ func (p *peer) done(c *conn, answered bool) {
 	}
 }
 
-// refused reports whether to retry an RPC that failed with err because the peer rejected a
-// certificate. The retry uses a new connection, which may have newer certificates. Retrying is
-// safe, because peers check certificates before they do anything else. A connection that is less
-// than one second old is not replaced, and the RPC is not retried.
+// refused is called with the result of each RPC on c. It replaces the connection if the peer has
+// rejected a certificate, or is not the member that was meant. A new connection may have newer
+// certificates, or lead to another of the name's addresses.
+//
+// refused reports whether to retry the RPC. That is safe after a rejected certificate, because peers
+// check certificates before they do anything else.
 func (p *peer) refused(l lane, c *conn, err error) bool {
-	if status.Code(err) != codes.Unauthenticated {
+	certificate := status.Code(err) == codes.Unauthenticated
+	if c == nil || !certificate && !wrongPeer(err) {
 		return false
 	}
+	return p.redial(l, c) && certificate
+}
+
+// wrongPeer reports whether err may mean that something other than the intended member has answered.
+func wrongPeer(err error) bool {
+	if err == nil {
+		return false
+	}
+	_, rejected := errors.AsType[*AnswerError](err)
+	code := status.Code(err)
+	return rejected || RefusedAs(err) != nil || code == codes.Unimplemented || code == codes.PermissionDenied
+}
+
+// current returns a lane's connection, or nil.
+func (p *peer) current(l lane) *conn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.conns[l]
+}
+
+// redial makes a lane's next RPC use a connection other than c, and reports whether it will. A
+// connection that is less than one second old is not replaced.
+func (p *peer) redial(l lane, c *conn) bool {
 	p.mu.Lock()
 	var idle *conn
-	again := p.mu.conns[l] != c // another call has already replaced it
-	if !again && time.Since(c.begun) > time.Second {
-		again, idle = true, p.replaceLocked(l)
+	replaced := c == nil || p.mu.conns[l] != c // by another call
+	if !replaced && time.Since(c.begun) > time.Second {
+		replaced, idle = true, p.replaceLocked(l)
 	}
 	p.mu.Unlock()
 	if idle != nil {
 		idle.Close()
 	}
-	return again
+	return replaced
 }
 
 // missed records that an RPC on c exceeded its own deadline, as opposed to a shorter one in the

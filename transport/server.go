@@ -103,7 +103,7 @@ func serve[Resp, Msg, Cmd any](ctx context.Context, t *Transport, m Msg, term, l
 func (t *Transport) appendEntries(ctx context.Context, id Identity, m *pb.AppendEntriesRequest) (*pb.AppendEntriesResponse, error) {
 	cmd, err := validAppend(id, m)
 	if err == nil {
-		err = t.credible(m.GetTerm(), m.GetPrevLogEntry())
+		err = cmp.Or(t.credible(m.GetTerm(), m.GetPrevLogEntry()), t.follows(m.GetTerm()))
 	}
 	if err != nil {
 		return nil, err
@@ -111,10 +111,15 @@ func (t *Transport) appendEntries(ctx context.Context, id Identity, m *pb.Append
 	if t.installing.Load().answers(id.From, cmd) {
 		return encodeAppendResponse(&raft.AppendEntriesResponse{Term: cmd.Term, Success: true}), nil
 	}
+	if isHeartbeat(cmd) {
+		return t.heartbeat(ctx, cmd)
+	}
 	if len(cmd.Entries) > 0 {
 		if err := t.holdBack(ctx); err != nil {
 			return nil, err
 		}
+		t.storing.Store(cmd)
+		defer t.storing.CompareAndSwap(cmd, nil)
 	}
 	began := time.Now()
 	resp, err := submit[*raft.AppendEntriesResponse](ctx, t, cmd, nil)
@@ -127,6 +132,28 @@ func (t *Transport) appendEntries(ctx context.Context, id Identity, m *pb.Append
 		t.pace(ctx, time.Since(began))
 	}
 	return encodeAppendResponse(resp), nil
+}
+
+// heartbeat serves a heartbeat. If raft is still busy with the same leader's entries after a while,
+// heartbeat answers for it. Otherwise a leader would lose its leadership whenever all disks are slow.
+// A follower whose disk hangs stops by itself, and a leader that cannot commit is noticed by Probe.
+func (t *Transport) heartbeat(ctx context.Context, cmd *raft.AppendEntriesRequest) (*pb.AppendEntriesResponse, error) {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, t.cfg.Timeouts.Heartbeat/4)
+		resp, err := submit[*raft.AppendEntriesResponse](attempt, t, cmd, nil)
+		late := attempt.Err() != nil && ctx.Err() == nil
+		cancel()
+		switch entries := t.storing.Load(); {
+		case err == nil:
+			return encodeAppendResponse(resp), nil
+		case !late:
+			return nil, err
+		case entries != nil && entries.Term == cmd.Term && t.cfg.Term != nil:
+			if term, _ := t.cfg.Term(); term == cmd.Term {
+				return encodeAppendResponse(&raft.AppendEntriesResponse{Term: cmd.Term, Success: true}), nil
+			}
+		}
+	}
 }
 
 // pace delays a response for as long as Config.Pace says. If ctx is done first, the response is
@@ -241,6 +268,9 @@ func (s peerServer) Confirm(ctx context.Context, m *peerpb.ConfirmRequest) (resp
 	err = s.handle(ctx, func(ctx context.Context, h Handler, _ Identity) error {
 		term, voter, err := h.Confirm(ctx, m.GetTerm())
 		resp = &peerpb.ConfirmResponse{Term: term, Voter: voter}
+		if m.GetProbe() {
+			s.t.addCondition(resp)
+		}
 		return err
 	})
 	return resp, err

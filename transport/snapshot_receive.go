@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,7 +41,7 @@ func (s raftServer) InstallSnapshot(rpc pb.RaftTransport_InstallSnapshotServer) 
 	}
 	cmd, err := validSnapshot(id, first.m)
 	if err == nil {
-		err = s.t.credible(cmd.Term, cmd.LastLogIndex)
+		err = cmp.Or(s.t.credible(cmd.Term, cmd.LastLogIndex), s.t.follows(cmd.Term))
 	}
 	if err != nil {
 		return err

@@ -78,6 +78,8 @@ func (p *peer) openStream() (*appendStream, error) {
 // roundTrip takes ownership of st. It either makes st available to the next request or closes it.
 func (p *peer) roundTrip(st *appendStream, req *pb.AppendEntriesRequest) (resp *pb.AppendEntriesResponse, err error) {
 	defer func() { p.done(st.conn, err == nil) }()
+	st.conn.appending.Add(1)
+	defer st.conn.appending.Add(-1)
 	st.deadline.Reset(p.t.cfg.Timeouts.Append)
 	err = st.rpc.Send(prompt(req))
 	if err == nil || err == io.EOF { // after io.EOF, Recv returns the reason

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/dial"
 )
 
 // Transport implements raft.Transport over gRPC. Create it with New, register it on a gRPC server,
@@ -25,6 +27,8 @@ type Transport struct {
 
 	registered atomic.Bool                  // Register has succeeded
 	installing atomic.Pointer[installation] // the latest snapshot that raft has started to read
+
+	storing atomic.Pointer[raft.AppendEntriesRequest] // entries that raft is storing or is about to; may be nil
 
 	// ctx is canceled by Close, which ends all incoming and outgoing RPCs.
 	ctx  context.Context
@@ -51,6 +55,9 @@ func New(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{cfg: cfg, rpcs: make(chan raft.RPC)}
 	t.ctx, t.stop = context.WithCancelCause(context.Background())
+	if cfg.Dial == nil {
+		t.cfg.Dial = dial.New(t.ctx).Dial
+	}
 	t.self.Store(newSelf(Identity{Cluster: cfg.Cluster, Group: cfg.Group, From: cfg.ID, Addr: cfg.Addr,
 		Incarnation: cfg.Incarnation, Since: cfg.Since, Starts: cfg.Starts, Release: cfg.Release}))
 	t.mu.peers = make(map[string]*peer)
@@ -70,8 +77,7 @@ func (t *Transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte 
 func (t *Transport) DecodePeer(b []byte) raft.ServerAddress { return raft.ServerAddress(b) }
 
 // SetHeartbeatHandler does nothing. raft's heartbeat handler runs concurrently with its main loop
-// and can decrease the term (hashicorp/raft#695). Instead, heartbeats go through Consumer, so
-// raft's timeouts must be longer than the slowest fsync.
+// and can decrease the term (hashicorp/raft#695). Instead, heartbeats go through Consumer.
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // AppendEntriesPipeline is not supported, because raft's pipelining can deadlock

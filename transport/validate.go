@@ -79,6 +79,17 @@ func (t *Transport) credible(term, index uint64) error {
 	return nil
 }
 
+// follows calls Config.CheckLeader and returns any error as a gRPC status.
+func (t *Transport) follows(term uint64) error {
+	if t.cfg.CheckLeader == nil {
+		return nil
+	}
+	if err := t.cfg.CheckLeader(term); err != nil {
+		return status.Error(codes.FailedPrecondition, err.Error())
+	}
+	return nil
+}
+
 // asVoter replaces a candidate's verified ID with a voter's ID.
 //
 // raft refuses candidates that are not voters in this member's configuration, but that
@@ -118,6 +129,11 @@ func (t *Transport) validPreVote(id Identity, m *pb.RequestPreVoteRequest) (*raf
 	}
 	if m.GetLastLogTerm() > m.GetTerm() {
 		return nil, invalid("the last entry has term %d, which is higher than the candidate's term %d", m.GetLastLogTerm(), m.GetTerm())
+	}
+	if t.cfg.CheckCandidate != nil {
+		if err := t.cfg.CheckCandidate(id.From); err != nil {
+			return nil, status.Error(codes.FailedPrecondition, err.Error())
+		}
 	}
 	r := decodePreVoteRequest(m)
 	t.asVoter(&r.RPCHeader)

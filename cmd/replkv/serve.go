@@ -82,7 +82,7 @@ The flags can also be in a file for --config, which restore and recover read as 
 	flags.BoolVar(&o.keys, "status-keys", false, "show all keys and values on the status page, to everyone who can open it")
 	flags.Int64Var(&o.quota, "quota", 0, "refuse writes when the state has reached this many `bytes` on disk; 0: no limit")
 	flags.DurationVar(&o.history, "history", 10*time.Minute, "how long old values can be read, and watches resumed; the same on all members")
-	flags.DurationVar(&o.election, "election-timeout", time.Second, "how long followers wait for the leader; at least 1.5 times any pause of a disk or process")
+	flags.DurationVar(&o.election, "election-timeout", time.Second, "how long followers wait for the leader; at least 1.5 times any pause of a process or the network")
 	flags.StringVar(&level, "log-level", "info", "`level` of the log on stderr: debug, info, warn or error")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var l slog.Level

@@ -73,6 +73,7 @@ func (l *watchedLog) StoreLogs(entries []*raft.Log) error {
 		runtime.Gosched() // otherwise, the goroutines that send them may have to wait for the sync below
 	}
 	err := l.Guard.StoreLogs(entries)
+	l.node.delays.stored(time.Since(began))
 	l.node.cfg.OnStored(began)
 	return err
 }

@@ -70,6 +70,7 @@ type Peers interface {
 	Forward(ctx context.Context, id, addr string, batch []byte) (result []byte, index uint64, err error)
 	ReadIndex(ctx context.Context, id, addr string, confirmed uint64) (index, term uint64, err error)
 	Confirm(ctx context.Context, id, addr string, term uint64) (current uint64, voter bool, err error)
+	Probe(ctx context.Context, id, addr string) (delay time.Duration, distrusts uint64, err error)
 	SendAhead(commit uint64, entries []*raft.Log)
 	SendCommit(index, term uint64)
 	Hellos(id string) <-chan struct{}
@@ -93,6 +94,8 @@ type Node struct {
 	leader             *leaderWatch
 	log                *watchedLog
 	ballot             *ballot
+	delays             *delays
+	distrust           *distrust
 	applied, revisions waitList
 	down               chan struct{} // closed once raft has shut down
 }
@@ -105,6 +108,8 @@ func New(cfg Config) *Node {
 	n.reads = newReads(n)
 	n.log = &watchedLog{Guard: cfg.Log, node: n}
 	n.ballot = &ballot{log: n.log}
+	n.delays = &delays{node: n}
+	n.distrust = &distrust{node: n, replaced: map[string]replacement{}}
 	n.Rebase(cfg.State())
 	n.Applied(cfg.State())
 	return n
@@ -182,6 +187,8 @@ func (n *Node) Run() {
 	n.cfg.Go(n.leader.run)
 	if !n.cfg.Alone {
 		n.cfg.Go(n.leader.watchSilence)
+		n.cfg.Go(n.delays.run)
+		n.cfg.Go(n.distrust.run)
 	}
 	n.cfg.Go(n.reads.run)
 	n.cfg.Go(n.log.watch)

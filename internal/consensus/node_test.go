@@ -148,6 +148,11 @@ func (peers) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.Appe
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
+func (p peers) Probe(_ context.Context, id, _ string) (time.Duration, uint64, error) {
+	delay, distrusts := p.net.nodes[id].Condition()
+	return delay, distrusts, nil
+}
+
 func (peers) SendAhead(uint64, []*raft.Log) {}
 func (peers) SendCommit(index, term uint64) {}
 func (peers) Hellos(string) <-chan struct{} { return nil }

@@ -97,7 +97,7 @@ func (g *Group) Configured() (kv.Membership, error) {
 		}
 		before, _ := old.Find(id)
 		now, _ := table.Find(id)
-		return before.Addr != now.Addr
+		return before.Addr != now.Addr && now.Addr != placeholder(id)
 	})
 	return table, nil
 }

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -16,7 +17,7 @@ import (
 // configuration when members have new addresses.
 type promoter struct {
 	g      *Group
-	warned map[string]string // by member: the refused address that was already logged
+	warned map[string]string // by member: the address that could not be stored, if that was already logged
 	kept   map[string]bool   // members that cannot become voters yet, if that was already logged
 }
 
@@ -66,10 +67,7 @@ func (s *promoter) promote(m kv.Member) bool {
 // move updates a member's address in the configuration. Until that is done, the other members use
 // the address that the member has reported to them.
 func (s *promoter) move(table kv.Membership, m kv.Member) bool {
-	addr, known := s.g.peers.resolve(m.ID)
-	if m.ID == s.g.cfg.ID {
-		addr, known = s.g.cfg.Addr, s.g.cfg.Addr != ""
-	}
+	addr, known := s.g.reportedAddr(m.ID)
 	if !known || addr == m.Addr {
 		return false
 	}
@@ -84,6 +82,9 @@ func (s *promoter) move(table kv.Membership, m kv.Member) bool {
 		if x.Addr != addr {
 			continue
 		}
+		if s.swapped(table, m) { // raft lists no address twice, so one of them must make room
+			return s.store(table, x, placeholder(x.ID))
+		}
 		if s.warned[m.ID] != addr {
 			s.warned[m.ID] = addr
 			s.g.cfg.Logger.Warn("a member's new address is already registered to another member, so the configuration keeps the old address; peers can still reach the member",
@@ -91,19 +92,55 @@ func (s *promoter) move(table kv.Membership, m kv.Member) bool {
 		}
 		return false
 	}
+	return s.store(table, m, addr)
+}
+
+// swapped reports whether m is in a circle of members that have each moved to the listed address of
+// the next.
+func (s *promoter) swapped(table kv.Membership, m kv.Member) bool {
+	next := m
+	for range table.Members {
+		addr, _ := s.g.reportedAddr(next.ID)
+		i := slices.IndexFunc(table.Members, func(x kv.Member) bool { return x.Addr == addr })
+		if i < 0 {
+			return false
+		}
+		if next = table.Members[i]; next.ID == m.ID {
+			return true
+		}
+	}
+	return false
+}
+
+// reportedAddr returns the address that a member, which may be this one, has reported for itself.
+func (g *Group) reportedAddr(id string) (addr string, known bool) {
+	if id == g.cfg.ID {
+		return g.cfg.Addr, g.cfg.Addr != ""
+	}
+	return g.peers.resolve(id)
+}
+
+// placeholder returns the address under which a member is listed between giving up its old address
+// and getting its new one.
+func placeholder(id string) string { return id + ".moving.invalid:1" }
+
+// store lists a member under addr, and reports whether that has succeeded.
+func (s *promoter) store(table kv.Membership, m kv.Member, addr string) bool {
 	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, s.g.cfg.RequestTimeout)
 	defer cancel()
 	err := s.g.members.moved(ctx, table, m, addr)
 	if err == nil {
 		s.g.cfg.Logger.Info("member has a new address", "peer", m.ID, "from", m.Addr, "to", addr)
-	} else if !errors.Is(err, kv.ErrNoLeader) {
+		delete(s.warned, m.ID)
+	} else if !errors.Is(err, kv.ErrNoLeader) && s.warned[m.ID] != addr {
+		s.warned[m.ID] = addr
 		s.g.cfg.Logger.Warn("cannot store a member's new address", "peer", m.ID, "addr", addr, "error", err)
 	}
 	return err == nil
 }
 
 // moved changes a member's address in the configuration, provided that the member responds at the
-// new address.
+// address that it has reported.
 func (m *members) moved(ctx context.Context, table kv.Membership, x kv.Member, addr string) error {
 	if err := m.lock(ctx); err != nil {
 		return err

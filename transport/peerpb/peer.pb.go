@@ -92,6 +92,7 @@ func (ChangeKind) EnumDescriptor() ([]byte, []int) {
 type ConfirmRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	Probe         bool                   `protobuf:"varint,2,opt,name=probe,proto3" json:"probe,omitempty"` // also return the last two fields of the response
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -133,12 +134,21 @@ func (x *ConfirmRequest) GetTerm() uint64 {
 	return 0
 }
 
+func (x *ConfirmRequest) GetProbe() bool {
+	if x != nil {
+		return x.Probe
+	}
+	return false
+}
+
 type ConfirmResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	Voter         bool                   `protobuf:"varint,2,opt,name=voter,proto3" json:"voter,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Term           uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	Voter          bool                   `protobuf:"varint,2,opt,name=voter,proto3" json:"voter,omitempty"`
+	DelayMs        uint32                 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`                      // how long the receiver currently delays writes
+	DistrustedTerm uint64                 `protobuf:"varint,4,opt,name=distrusted_term,json=distrustedTerm,proto3" json:"distrusted_term,omitempty"` // the term whose leader it would replace, or 0
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ConfirmResponse) Reset() {
@@ -183,6 +193,20 @@ func (x *ConfirmResponse) GetVoter() bool {
 		return x.Voter
 	}
 	return false
+}
+
+func (x *ConfirmResponse) GetDelayMs() uint32 {
+	if x != nil {
+		return x.DelayMs
+	}
+	return 0
+}
+
+func (x *ConfirmResponse) GetDistrustedTerm() uint64 {
+	if x != nil {
+		return x.DistrustedTerm
+	}
+	return 0
 }
 
 type ReadIndexRequest struct {
@@ -1025,12 +1049,15 @@ var File_transport_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1btransport/peerpb/peer.proto\x12\x0ereplkv.peer.v1\"$\n" +
+	"\x1btransport/peerpb/peer.proto\x12\x0ereplkv.peer.v1\":\n" +
 	"\x0eConfirmRequest\x12\x12\n" +
-	"\x04term\x18\x01 \x01(\x04R\x04term\";\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
+	"\x05probe\x18\x02 \x01(\bR\x05probe\"\x7f\n" +
 	"\x0fConfirmResponse\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
-	"\x05voter\x18\x02 \x01(\bR\x05voter\"C\n" +
+	"\x05voter\x18\x02 \x01(\bR\x05voter\x12\x19\n" +
+	"\bdelay_ms\x18\x03 \x01(\rR\adelayMs\x12'\n" +
+	"\x0fdistrusted_term\x18\x04 \x01(\x04R\x0edistrustedTerm\"C\n" +
 	"\x10ReadIndexRequest\x12\x1b\n" +
 	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"\\\n" +

@@ -1,0 +1,214 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// These times are in election timeouts.
+const (
+	// distrustAfter is how long a fault of the leader must last. It doubles with each leader that is
+	// replaced in a row, because the fault may not be the leaders'.
+	distrustAfter = 3
+	// trustAfter is how long a leader must work for that doubling to start over.
+	trustAfter = 10
+	// shunFor is how long a leader's requests are refused if no election takes place.
+	shunFor = 5
+	// A replaced leader gets pre-votes only after campaignDelay without a leader, for each time that it
+	// was replaced, up to longestCampaignDelay. It must stay electable, because it may later have the
+	// only complete log.
+	campaignDelay, longestCampaignDelay = 4, 12
+	// probation is how long that delay applies.
+	probation = 600
+)
+
+const (
+	// A leader is slow if it delays writes by at least an eighth of the election timeout, at least
+	// harmlessDelay, and slowerBy times as much as this member would.
+	harmlessDelay = 100 * time.Millisecond
+	slowerBy      = 4
+	maxDoublings  = 6
+)
+
+// distrust replaces a leader that sends heartbeats but does not work: it cannot commit, its followers
+// cannot reach it, or it is far slower than they are.
+//
+// Each voter probes the leader, and distrusts it once a fault has lasted. If enough voters to elect
+// another leader distrust it, they refuse its requests. It then steps down as if it were cut off.
+// The followers decide, because a leader that is frozen or unreachable cannot.
+//
+// Invariant: distrust only drops messages, which cannot affect raft's safety.
+type distrust struct {
+	node *Node
+	term atomic.Uint64 // the term whose leader this member distrusts, or 0
+	shun atomic.Pointer[shun]
+
+	// Only used by run.
+	watched                uint64    // the term to which the times below belong
+	faultySince, wellSince time.Time // at most one is set
+	doublings              int
+
+	mu       sync.Mutex // protects the field below
+	replaced map[string]replacement
+}
+
+// shun is the refusal of a leader's requests.
+type shun struct {
+	term  uint64
+	until time.Time
+}
+
+// replacement records how often a member was replaced as the leader, and when that last happened.
+type replacement struct {
+	times int
+	at    time.Time
+}
+
+func (d *distrust) timeouts(n int) time.Duration {
+	return time.Duration(n) * d.node.cfg.ElectionTimeout
+}
+
+// run probes the leader once per election timeout, and more often while it has a fault.
+func (d *distrust) run() {
+	for ctx := d.node.cfg.Ctx; ctx.Err() == nil; {
+		wait := d.timeouts(1)
+		if !d.faultySince.IsZero() {
+			wait /= 4
+		}
+		Pause(ctx, nil, wait)
+		d.check()
+	}
+}
+
+func (d *distrust) check() {
+	n := d.node
+	leader, term := leaderAndTerm(n.Raft())
+	if d.shuns(term) {
+		return // the others may still ask whether this member distrusts the leader
+	}
+	id, addr, self := n.Leader()
+	follows := id != "" && id == string(leader) && !self && n.IsVoter(n.cfg.ID) && n.cfg.MayVote() == nil
+	if term != d.watched || !follows {
+		d.watched, d.faultySince, d.wellSince = term, time.Time{}, time.Time{}
+		d.term.Store(0)
+	}
+	if !follows {
+		return
+	}
+	asked := time.Now()
+	fault := d.fault(id, addr)
+	if !d.lasts(fault, asked) {
+		d.term.Store(0)
+		return
+	}
+	if d.term.Swap(term) != term {
+		n.cfg.Logger.Warn("the leader does not work properly", "leader", id, "fault", fault)
+	}
+	if d.quorumDistrusts(id, term) {
+		n.cfg.Logger.Warn("replacing the leader, because a majority agrees that it does not work properly", "leader", id, "fault", fault)
+		d.replace(id, term)
+	}
+}
+
+// fault probes the leader, and returns what is wrong with it, or nil.
+func (d *distrust) fault(id, addr string) error {
+	delay, _, err := d.node.cfg.Peers.Probe(d.node.cfg.Ctx, id, addr)
+	if err != nil {
+		return fmt.Errorf("this member cannot reach it: %w", err)
+	}
+	own := d.node.delays.expected()
+	if delay < max(harmlessDelay, d.timeouts(1)/8, slowerBy*own) {
+		return nil
+	}
+	return fmt.Errorf("it delays writes by %v, and this member by %v", delay, own.Round(time.Millisecond))
+}
+
+// lasts records the result of a probe that began at asked, and reports whether a fault has lasted.
+func (d *distrust) lasts(fault error, asked time.Time) bool {
+	if fault != nil {
+		if d.wellSince = (time.Time{}); d.faultySince.IsZero() {
+			d.faultySince = asked
+		}
+		return time.Since(d.faultySince) >= d.timeouts(distrustAfter<<d.doublings)
+	}
+	if d.faultySince = (time.Time{}); d.wellSince.IsZero() {
+		d.wellSince = asked
+	}
+	if time.Since(d.wellSince) >= d.timeouts(trustAfter) {
+		d.doublings = 0
+	}
+	return false
+}
+
+// quorumDistrusts asks the other followers. The leader does not count, so those that distrust it
+// can elect another one without it.
+func (d *distrust) quorumDistrusts(leader string, term uint64) bool {
+	n, voters := d.node, d.node.Voters()
+	var wg sync.WaitGroup
+	var others atomic.Int32
+	for _, v := range voters {
+		if id := string(v.ID); id != leader && id != n.cfg.ID {
+			wg.Go(func() {
+				if _, distrusted, err := n.cfg.Peers.Probe(n.cfg.Ctx, id, string(v.Address)); err == nil && distrusted == term {
+					others.Add(1)
+				}
+			})
+		}
+	}
+	wg.Wait()
+	return 1+int(others.Load()) > len(voters)/2
+}
+
+func (d *distrust) replace(leader string, term uint64) {
+	d.doublings = min(d.doublings+1, maxDoublings)
+	d.shun.Store(&shun{term, time.Now().Add(d.timeouts(shunFor))})
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for id, r := range d.replaced {
+		if time.Since(r.at) > d.timeouts(probation) {
+			delete(d.replaced, id)
+		}
+	}
+	d.replaced[leader] = replacement{d.replaced[leader].times + 1, time.Now()}
+}
+
+func (d *distrust) shuns(term uint64) bool {
+	s := d.shun.Load()
+	return s != nil && s.term == term && time.Now().Before(s.until)
+}
+
+var (
+	errShunned  = errors.New("a majority has found that the leader does not work properly, and elects another one")
+	errReplaced = errors.New("the candidate did not work properly as the leader, so the others campaign first")
+)
+
+// Condition returns how long this member currently delays writes, and the term whose leader it
+// distrusts, or 0.
+func (n *Node) Condition() (delay time.Duration, distrusts uint64) {
+	return n.delays.current(), n.distrust.term.Load()
+}
+
+// CheckLeader returns an error if the requests of the leader of term must be refused.
+func (n *Node) CheckLeader(term uint64) error {
+	if n.distrust.shuns(term) {
+		return errShunned
+	}
+	return nil
+}
+
+// CheckCandidate returns an error if a member's request for a pre-vote must be refused. A transfer
+// of leadership needs no pre-votes, so an operator can still make that member the leader.
+func (n *Node) CheckCandidate(id string) error {
+	d := n.distrust
+	d.mu.Lock()
+	r, ok := d.replaced[id]
+	d.mu.Unlock()
+	if ok && time.Since(r.at) < d.timeouts(probation) &&
+		time.Since(n.Raft().LastContact()) < d.timeouts(min(r.times*campaignDelay, longestCampaignDelay)) {
+		return errReplaced
+	}
+	return nil
+}
