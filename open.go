@@ -146,7 +146,7 @@ func (db *DB) openTransport() (err error) {
 		CastVote: func(ctx context.Context, candidate string, req *raft.RequestVoteRequest) bool {
 			return db.node.CastVote(ctx, candidate, req)
 		},
-		Condition:      func() (time.Duration, uint64) { return db.node.Condition() },
+		Condition:      db.condition,
 		CheckLeader:    func(term uint64) error { return db.node.CheckLeader(term) },
 		CheckCandidate: func(id string) error { return db.node.CheckCandidate(id) },
 		Dial:           db.cfg.Dial, DialOptions: db.cfg.PeerDialOptions,

@@ -142,7 +142,11 @@ func (b serviceBackend) Backup(ctx context.Context, w io.Writer, opts ...ReadOpt
 // Status extends DB.Status with the cluster's ID, and whether this member can
 // currently serve a linearizable read.
 func (b serviceBackend) Status(ctx context.Context) (*replkvv1.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, b.cfg.ElectionTimeout)
+	patience := b.cfg.ElectionTimeout
+	if end, ok := ctx.Deadline(); ok {
+		patience = min(patience, time.Until(end)/2) // the caller needs the answer most when there is no leader
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	ready := b.Ready(ctx) == nil
 	s, cluster := b.DB.Status(), b.group.Cluster()
@@ -157,7 +161,8 @@ func (s *Status) toProto() *replkvv1.StatusResponse {
 		Revision: int64(s.Revision), CompactedRevision: int64(s.CompactedRevision),
 		LastContact: timeToProto(s.LastContact), StateBytes: s.StateBytes, LogBytes: s.LogBytes, Disk: s.Disk,
 		MembershipIndex: s.MembershipIndex, MayVote: s.MayVote, Leases: int64(s.Leases), QuotaBytes: s.QuotaBytes, QuotaExceeded: s.QuotaExceeded, Error: errorText(s.Err),
-		CertificateExpires: timeToProto(s.CertificateExpires), Version: s.Version, Format: uint32(s.Format), NewestFormat: uint32(s.NewestFormat)}
+		CertificateExpires: timeToProto(s.CertificateExpires), Version: s.Version, Format: uint32(s.Format), NewestFormat: uint32(s.NewestFormat),
+		Health: string(s.Health.State), HealthReason: strings.ToValidUTF8(s.Health.Reason, "\uFFFD")}
 	if e := s.LastElection; !e.At.IsZero() {
 		out.LastElection = &replkvv1.Election{At: timeToProto(e.At), Term: e.Term, LeaderId: e.LeaderID, Reason: e.Reason}
 	}

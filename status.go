@@ -56,7 +56,8 @@ type Status struct {
 	// zero if there is no certificate.
 	CertificateExpires time.Time
 
-	Err error // the error that stopped the store; nil while the store is running
+	Health Health
+	Err    error // the error that stopped the store; nil while the store is running
 }
 
 // Election describes a change of leader.
@@ -65,6 +66,7 @@ type Election struct {
 	Term     uint64
 	LeaderID string
 	Reason   string // explanation for operators
+	Planned  bool   // this member knows that the change is a transfer of leadership
 }
 
 // MemberStatus describes a member from the point of view of another member.
@@ -123,6 +125,7 @@ func (db *DB) Status() Status {
 		}
 		s.Members = append(s.Members, row)
 	}
+	s.Health = db.health(&s)
 	return s
 }
 

@@ -41,7 +41,7 @@ var fixed = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 func leader() *fake {
 	before := func(d time.Duration) time.Time { return fixed.Add(-d) }
 	f := &fake{status: replkv.Status{
-		ID: "a", Addr: "a:1", Role: "leader", LeaderID: "a", LeaderAddr: "a:1", Term: 7,
+		ID: "a", Addr: "a:1", Role: "leader", Format: 2, Health: replkv.Health{State: replkv.Degraded}, LeaderID: "a", LeaderAddr: "a:1", Term: 7,
 		CommitIndex: 90, AppliedIndex: 89, LastLogIndex: 91, LastContact: fixed,
 		Revision: 60, CompactedRevision: 1, Leases: 5, StateBytes: 4096, Watchers: 3, LogBytes: 2048, QuotaBytes: 1 << 20, QuotaExceeded: true, Disk: "ok", MembershipIndex: 55, MayVote: true, CertificateExpires: fixed,
 		Members: []replkv.MemberStatus{

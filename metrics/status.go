@@ -23,6 +23,9 @@ type statusFamily struct {
 var statusFamilies = []statusFamily{
 	states("replkv_role", "1 for the current role of the member, 0 for the others.", "role",
 		func(v view) string { return v.Role }, "leader", "follower", "candidate", "stopped"),
+	states("replkv_health", "1 for the member's current verdict on itself and its cluster, 0 for the others.", "state",
+		func(v view) string { return string(v.Health.State) }, string(replkv.Healthy), string(replkv.Degraded), string(replkv.Unavailable)),
+	gauge("replkv_format", "Format of the cluster.", func(v view) float64 { return float64(v.Format) }),
 	gauge("replkv_has_leader", "Whether the member knows a leader.", func(v view) float64 { return truth(v.LeaderID != "") }),
 	gauge("replkv_term", "Raft's term.", func(v view) float64 { return float64(v.Term) }),
 	gauge("replkv_commit_index", "Newest log entry that the member knows to be committed.",

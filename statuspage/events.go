@@ -121,6 +121,8 @@ func election(e replkv.Election) event {
 	switch {
 	case e.LeaderID != "":
 		return event{At: e.At, Text: "member " + e.LeaderID + " became the leader", Why: e.Reason}
+	case e.Planned:
+		return event{At: e.At, Text: e.Reason}
 	case strings.HasSuffix(e.Reason, " "): // the reason would have named the previous leader, but there was none
 		return event{At: e.At, Text: "this member is looking for a leader"}
 	}

@@ -59,7 +59,9 @@ func members(s *replkv.Status, now time.Time) []member {
 			row.Role, row.Contact = "leader", contact(s.LastContact, now)
 		case s.Role == "leader":
 			row.Down, row.Contact = now.Sub(m.LastContact) > contactLimit, contact(m.LastContact, now)
-			row.LagText = count(m.Lag)
+			if m.Lag == 0 || m.Lag != s.LastLogIndex { // otherwise it has not answered this leader yet
+				row.LagText = count(m.Lag)
+			}
 		case s.LeaderID == "" && s.Err == nil:
 			row.Down, row.Contact = m.LastError != nil, contact(m.LastContact, now)
 		}
@@ -134,6 +136,10 @@ func judge(s *replkv.Status, members []member, now, began time.Time) health {
 	switch {
 	case len(other) > 0:
 		return health{"warn", "Degraded", "All voters answer, but not " + named(other), "start " + named(other) + " again", replace}
+	case s.Health.State == replkv.Unavailable:
+		return health{"bad", "Unavailable", sentence(s.Health.Reason), investigate, ""}
+	case s.Health.State == replkv.Degraded:
+		return health{"warn", "Degraded", sentence(s.Health.Reason), investigate, ""}
 	case s.Role != "leader":
 		return health{"ok", "Serving", fmt.Sprintf("Member %s is the leader, and this member follows it", s.LeaderID),
 			fmt.Sprintf("see the page of member %s, which knows the state of all members", s.LeaderID), ""}
@@ -147,9 +153,13 @@ func judge(s *replkv.Status, members []member, now, began time.Time) health {
 }
 
 const (
-	nothing = "there is nothing to do"
-	replace = "If it will not come back, remove it, and add a new member with an empty directory."
+	investigate = "check the disks and the network of the members, and read their logs"
+	nothing     = "there is nothing to do"
+	replace     = "If it will not come back, remove it, and add a new member with an empty directory."
 )
+
+// sentence capitalizes a reason, which is never empty.
+func sentence(reason string) string { return strings.ToUpper(reason[:1]) + reason[1:] }
 
 // leaderless describes a cluster that has had no leader for the given time.
 func leaderless(voters int, down []string, lost time.Duration) health {

@@ -46,6 +46,10 @@ func TestJudge(t *testing.T) {
 		}, "ok: All members answer and know format 2, but the cluster has format 1: upgrade the cluster when you no longer need to go back to the previous release"},
 		"only this member knows a newer format": {func(s *replkv.Status) { s.Format, s.NewestFormat, s.Members[0].NewestFormat = 1, 2, 2 },
 			"ok: All 3 voters answer, and 1 may fail: there is nothing to do"},
+		"a follower has heard of a problem": {func(s *replkv.Status) {
+			follower(s)
+			s.Health = replkv.Health{State: replkv.Degraded, Reason: "member c does not follow the leader"}
+		}, "warn: Member c does not follow the leader: check the disks and the network of the members, and read their logs"},
 		"a voter is down": {func(s *replkv.Status) { lose(s, 2) },
 			"warn: 2 of 3 voters answer, and the next loss stops the cluster: start member c again"},
 		"a non-voter is down": {func(s *replkv.Status) { lose(s, 2); s.Members[2].Nonvoter = true },

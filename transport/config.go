@@ -86,9 +86,8 @@ type Config struct {
 	// raft. They must not block. They may be nil.
 	CheckLeader    func(term uint64) error
 	CheckCandidate func(id string) error
-	// Condition answers Probe: how long this member currently delays writes, and the term whose leader
-	// it distrusts, or 0. It must not block. It may be nil.
-	Condition func() (delay time.Duration, distrusts uint64)
+	// Condition answers Probe. It must not block. It may be nil.
+	Condition func() Condition
 	// Voter returns the ID of any voter in this member's newest configuration. It must not block. If
 	// it is nil, this member does not vote for a candidate until it knows that the candidate is a
 	// voter.

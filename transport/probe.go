@@ -10,14 +10,21 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// Probe asks a member for the results of its Config.Condition. They are zero if it has none.
+// Condition is a member's answer to a probe.
+type Condition struct {
+	Delay     time.Duration // how long it currently delays writes
+	Distrusts uint64        // the term whose leader it would replace, or 0
+	Problem   string        // from the leader: what is wrong with its followers, or ""
+}
+
+// Probe asks a member for its Config.Condition. The result is zero if it has none.
 //
 // Probes take turns on the connections that reads and writes use, and stay with one while it fails.
 // They never close a connection, because a large request on a slow link may be in their way.
-func (t *Transport) Probe(ctx context.Context, id, addr string) (delay time.Duration, distrusts uint64, err error) {
+func (t *Transport) Probe(ctx context.Context, id, addr string) (c Condition, err error) {
 	p, err := t.peer(id, addr)
 	if err != nil {
-		return 0, 0, err
+		return c, err
 	}
 	l := laneControl
 	if p.probesLog.Load() {
@@ -27,19 +34,19 @@ func (t *Transport) Probe(ctx context.Context, id, addr string) (delay time.Dura
 	defer cancel()
 	err = t.call(ctx, id, addr, l, 2*t.cfg.Timeouts.Confirm, func(ctx context.Context, cc *grpc.ClientConn) error {
 		m, err := peerpb.NewPeerClient(cc).Confirm(ctx, &peerpb.ConfirmRequest{Probe: true})
-		delay, distrusts = time.Duration(m.GetDelayMs())*time.Millisecond, m.GetDistrustedTerm()
+		c = Condition{time.Duration(m.GetDelayMs()) * time.Millisecond, m.GetDistrustedTerm(), m.GetProblem()}
 		return err
 	})
 	if err == nil {
 		p.probesLog.Store(l != laneLog)
 	}
-	return delay, distrusts, peerError(err)
+	return c, peerError(err)
 }
 
 // addCondition completes the response to a probe.
 func (t *Transport) addCondition(resp *peerpb.ConfirmResponse) {
 	if t.cfg.Condition != nil {
-		delay, distrusts := t.cfg.Condition()
-		resp.DelayMs, resp.DistrustedTerm = uint32(min(delay.Milliseconds(), math.MaxUint32)), distrusts
+		c := t.cfg.Condition()
+		resp.DelayMs, resp.DistrustedTerm, resp.Problem = uint32(min(c.Delay.Milliseconds(), math.MaxUint32)), c.Distrusts, c.Problem
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 )
 
@@ -193,6 +194,17 @@ func (s *survey) full() (id string) {
 	return id
 }
 
+// objection returns why a member considers the cluster unhealthy, or "". A follower that is merely
+// degraded does not count, because it repeats what the leader has said a moment ago.
+func (s *survey) objection() string {
+	for _, id := range slices.Sorted(maps.Keys(s.answers)) {
+		if res := s.answers[id]; res.GetHealth() == string(replkv.Unavailable) {
+			return res.GetHealthReason()
+		}
+	}
+	return s.leader().GetHealthReason()
+}
+
 // report evaluates the responses.
 func (s *survey) report() *report {
 	r := &report{now: time.Now(), Members: []*memberReport{}}
@@ -244,6 +256,9 @@ func (s *survey) report() *report {
 	}
 	slices.SortFunc(r.Members, func(a, b *memberReport) int { return cmp.Compare(a.ID, b.ID) })
 	r.conclude(s.serves(), voters, up)
+	if reason := s.objection(); r.Health == healthy && reason != "" {
+		r.Health, r.Summary, r.Next = degraded, reason, "check the disks and the network of the members, and read their logs"
+	}
 	if len(s.rivals) > 0 {
 		if r.Health == healthy {
 			r.Health = degraded
@@ -269,7 +284,7 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 	if peer != nil {
 		row.Seen = timeOf(peer.GetLastContact())
 		heard = row.Seen != nil && r.now.Sub(*row.Seen) < contactLimit
-		if row.ID != r.Leader {
+		if unknown := peer.GetLag() > 0 && peer.GetLag() == s.leader().GetLastLogIndex(); row.ID != r.Leader && !unknown {
 			row.Lag = &peer.Lag
 		}
 	}

@@ -70,6 +70,11 @@ func TestReport(t *testing.T) {
 		{"healthy", func(*survey) {}, healthy, "all 3 voters answer, 1 may fail", "nothing", "2   host2:7000  leader"},
 		{"one down", func(s *survey) { s.lose("3", 4*time.Minute) }, degraded, "2 of 3 voters answer, the next loss stops it", "start 3 again",
 			"3   host3:7000  DOWN      5    4m    -     -              -     -        connection refused"},
+		{"writes are stuck", func(s *survey) {
+			s.answers["2"].Health, s.answers["2"].HealthReason = "unavailable", "writes have been held up for 4s"
+		},
+			degraded, "writes have been held up for 4s", "check the disks and the network", ""},
+		{"died before the election", func(s *survey) { s.lose("3", time.Minute); s.answers["2"].LastLogIndex = 5 }, degraded, "2 of 3", "start 3 again", "DOWN      -    1m"},
 		{"just died", func(s *survey) { s.lose("3", 0) }, degraded, "2 of 3", "start 3 again", "DOWN"},
 		{"majority down", func(s *survey) { s.lose("1", 0); s.lose("3", 0); s.noLeader() }, noQuorum, "1 of 3 voters answer, 2 are needed", "start 1 and 3 again", "DOWN"},
 		{"election", func(s *survey) { s.noLeader() }, noQuorum, "3 of 3 voters answer, but there is no leader", "in a few seconds", ""},

@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -77,7 +79,7 @@ The flags can also be in a file for --config, which restore and recover read as 
 	flags.StringVar(&m.crl, "crl", "", "`file` with revocation lists for members and clients; reloaded when it changes")
 	flags.BoolVar(&o.longLeases, "long-leases", false, "let clients use leases of more than 30 days")
 	flags.BoolVar(&o.autoUpgrade, "auto-upgrade", false, "raise the format once all members know a newer one; there is then no way back")
-	flags.StringVar(&o.metrics, "metrics", "", "`host:port` to serve /metrics on for Prometheus")
+	flags.StringVar(&o.metrics, "metrics", "", "`host:port` to serve /metrics on for Prometheus, and /livez and /readyz for probes")
 	flags.StringVar(&o.page, "status-page", "", "`host:port` for a web page that shows the state of the cluster, such as 127.0.0.1:8080")
 	flags.BoolVar(&o.keys, "status-keys", false, "show all keys and values on the status page, to everyone who can open it")
 	flags.Int64Var(&o.quota, "quota", 0, "refuse writes when the state has reached this many `bytes` on disk; 0: no limit")
@@ -110,6 +112,7 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	if o.page != "" && !loopback(hostOf(o.page)) {
 		return badUsage("--status-page: other hosts may reach %s, and the page has no login: use an address such as 127.0.0.1:8080", o.page)
 	}
+	signal.Ignore(syscall.SIGHUP) // operators send it to reload certificates, which happens by itself
 	cfg, err := m.config()
 	if err != nil {
 		return err
@@ -176,6 +179,7 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	case err := <-served:
 		return err
 	}
+	notifySystemd(m.log, "STOPPING=1")
 	status.Shutdown()
 	if err = stop(db, srv); errors.Is(err, context.DeadlineExceeded) {
 		m.log.Warn("stopped before all calls had finished")
@@ -193,6 +197,7 @@ func (a *app) announce(db *replkv.DB, cfg replkv.Config) {
 	if db.Ready(context.Background()) != nil {
 		return // the store has stopped
 	}
+	notifySystemd(cfg.Logger, "READY=1")
 	fmt.Fprintf(a.out, "member %s is ready at %s, data in %s\n", cfg.ID, cell(cfg.Addr), line(cfg.Dir))
 }
 
@@ -226,6 +231,7 @@ func metricsHandler(db *replkv.DB) http.Handler {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics.NewCollector(db, nil), collectors.NewGoCollector())
 	mux := http.NewServeMux()
+	mux.Handle("/", db.HealthHandler())
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	return mux
 }

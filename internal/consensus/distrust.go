@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/replkv/replkv/transport"
 )
 
 // These times are in election timeouts.
@@ -42,9 +44,10 @@ const (
 //
 // Invariant: distrust only drops messages, which cannot affect raft's safety.
 type distrust struct {
-	node *Node
-	term atomic.Uint64 // the term whose leader this member distrusts, or 0
-	shun atomic.Pointer[shun]
+	node   *Node
+	term   atomic.Uint64 // the term whose leader this member distrusts, or 0
+	shun   atomic.Pointer[shun]
+	report atomic.Pointer[LeaderReport] // the latest probe of a leader
 
 	// Only used by run.
 	watched                uint64    // the term to which the times below belong
@@ -53,6 +56,14 @@ type distrust struct {
 
 	mu       sync.Mutex // protects the field below
 	replaced map[string]replacement
+}
+
+// LeaderReport is the result of a probe of the leader.
+type LeaderReport struct {
+	transport.Condition
+	Err error
+
+	term uint64
 }
 
 // shun is the refusal of a leader's requests.
@@ -90,7 +101,7 @@ func (d *distrust) check() {
 		return // the others may still ask whether this member distrusts the leader
 	}
 	id, addr, self := n.Leader()
-	follows := id != "" && id == string(leader) && !self && n.IsVoter(n.cfg.ID) && n.cfg.MayVote() == nil
+	follows := id != "" && id == string(leader) && !self
 	if term != d.watched || !follows {
 		d.watched, d.faultySince, d.wellSince = term, time.Time{}, time.Time{}
 		d.term.Store(0)
@@ -99,8 +110,8 @@ func (d *distrust) check() {
 		return
 	}
 	asked := time.Now()
-	fault := d.fault(id, addr)
-	if !d.lasts(fault, asked) {
+	fault := d.fault(d.probe(id, addr, term))
+	if !d.lasts(fault, asked) || !n.IsVoter(n.cfg.ID) || n.cfg.MayVote() != nil {
 		d.term.Store(0)
 		return
 	}
@@ -113,13 +124,21 @@ func (d *distrust) check() {
 	}
 }
 
-// fault probes the leader, and returns what is wrong with it, or nil.
-func (d *distrust) fault(id, addr string) error {
-	delay, _, err := d.node.cfg.Peers.Probe(d.node.cfg.Ctx, id, addr)
-	if err != nil {
-		return fmt.Errorf("this member cannot reach it: %w", err)
+func (d *distrust) probe(leader, addr string, term uint64) *LeaderReport {
+	r := &LeaderReport{term: term}
+	if r.Condition, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, leader, addr); r.Err == nil {
+		d.node.cfg.OnReached(leader, nil)
 	}
-	own := d.node.delays.expected()
+	d.report.Store(r)
+	return r
+}
+
+// fault returns what is wrong with the leader, or nil.
+func (d *distrust) fault(r *LeaderReport) error {
+	if r.Err != nil {
+		return fmt.Errorf("this member cannot reach it: %w", r.Err)
+	}
+	delay, own := r.Delay, d.node.delays.expected()
 	if delay < max(harmlessDelay, d.timeouts(1)/8, slowerBy*own) {
 		return nil
 	}
@@ -152,7 +171,7 @@ func (d *distrust) quorumDistrusts(leader string, term uint64) bool {
 	for _, v := range voters {
 		if id := string(v.ID); id != leader && id != n.cfg.ID {
 			wg.Go(func() {
-				if _, distrusted, err := n.cfg.Peers.Probe(n.cfg.Ctx, id, string(v.Address)); err == nil && distrusted == term {
+				if c, err := n.cfg.Peers.Probe(n.cfg.Ctx, id, string(v.Address)); err == nil && c.Distrusts == term {
 					others.Add(1)
 				}
 			})
@@ -185,10 +204,17 @@ var (
 	errReplaced = errors.New("the candidate did not work properly as the leader, so the others campaign first")
 )
 
-// Condition returns how long this member currently delays writes, and the term whose leader it
-// distrusts, or 0.
-func (n *Node) Condition() (delay time.Duration, distrusts uint64) {
-	return n.delays.current(), n.distrust.term.Load()
+// Condition returns this member's answer to a probe, without the Problem.
+func (n *Node) Condition() transport.Condition {
+	return transport.Condition{Delay: n.delays.current(), Distrusts: n.distrust.term.Load()}
+}
+
+// LeaderReport returns a follower's latest probe of the current leader. It is zero before the first.
+func (n *Node) LeaderReport() LeaderReport {
+	if r := n.distrust.report.Load(); r != nil && r.term == n.Raft().CurrentTerm() {
+		return *r
+	}
+	return LeaderReport{}
 }
 
 // CheckLeader returns an error if the requests of the leader of term must be refused.

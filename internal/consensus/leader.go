@@ -18,6 +18,7 @@ type Election struct {
 	Term     uint64
 	LeaderID string // "" if no leader is known
 	Reason   string
+	Planned  bool // this member knows that the change is a transfer of leadership
 }
 
 // leaderWatch keeps track of the leader, reports changes, and proposes the epoch command when this
@@ -26,8 +27,9 @@ type leaderWatch struct {
 	node     *Node
 	observed chan raft.Observation
 	observer *raft.Observer
-	asked    atomic.Bool // the leader has asked this member to take over as leader
-	led      Election    // the latest one with a leader; only used by changed
+	asked    atomic.Bool               // the leader has asked this member to take over as leader
+	handed   atomic.Pointer[time.Time] // when this member last began to hand over its leadership
+	led      Election                  // the latest one with a leader; only used by changed
 
 	mu         sync.Mutex // guards the fields below
 	leader     string
@@ -95,6 +97,8 @@ func (w *leaderWatch) changed(before, now string, oldTerm, term uint64) {
 	switch self := w.node.cfg.ID; {
 	case again:
 		e.Reason = "contact with the leader was restored"
+	case now == "" && w.handingOver(before):
+		e.Reason, e.Planned = "leadership is being transferred", true
 	case now == "" && before == self:
 		e.Reason = "this member is no longer the leader: it lost contact with a quorum, or another member was elected"
 	case now == "" && before == "":
@@ -102,7 +106,7 @@ func (w *leaderWatch) changed(before, now string, oldTerm, term uint64) {
 	case now == "":
 		e.Reason = "lost contact with the leader " + before
 	case now == self && asked:
-		e.Reason = "leadership was transferred to this member"
+		e.Reason, e.Planned = "leadership was transferred to this member", true
 	case now == self && len(w.node.Voters()) == 1:
 		e.Reason = "this member is the only voter"
 	case now == self && w.led.LeaderID == "":
@@ -121,6 +125,16 @@ func (w *leaderWatch) changed(before, now string, oldTerm, term uint64) {
 	w.election = e
 	w.mu.Unlock()
 	w.node.cfg.OnElection(e, again)
+}
+
+// handingOver reports whether the leader that this member has just lost is handing over. A follower
+// gives up a leader that it has just heard from only for a candidate that this leader has chosen.
+func (w *leaderWatch) handingOver(leader string) bool {
+	n := w.node
+	if handed := w.handed.Load(); leader == n.cfg.ID {
+		return handed != nil && time.Since(*handed) < n.cfg.ElectionTimeout
+	}
+	return leader != "" && (w.asked.Load() || time.Since(n.Raft().LastContact()) < 5*n.cfg.HeartbeatInterval)
 }
 
 // last returns the latest change of leader.

@@ -16,6 +16,7 @@ import (
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
+	"github.com/replkv/replkv/transport"
 )
 
 // Config configures a Node. Its functions may be called from any goroutine, and must not block.
@@ -70,7 +71,7 @@ type Peers interface {
 	Forward(ctx context.Context, id, addr string, batch []byte) (result []byte, index uint64, err error)
 	ReadIndex(ctx context.Context, id, addr string, confirmed uint64) (index, term uint64, err error)
 	Confirm(ctx context.Context, id, addr string, term uint64) (current uint64, voter bool, err error)
-	Probe(ctx context.Context, id, addr string) (delay time.Duration, distrusts uint64, err error)
+	Probe(ctx context.Context, id, addr string) (transport.Condition, error)
 	SendAhead(commit uint64, entries []*raft.Log)
 	SendCommit(index, term uint64)
 	Hellos(id string) <-chan struct{}
@@ -229,6 +230,7 @@ func (n *Node) Snapshot() error {
 // HandOver transfers leadership to the voter with this ID, or to any voter if id is empty. The
 // channel receives kv.ErrNoLeader if raft did not start the transfer.
 func (n *Node) HandOver(id, addr string) <-chan error {
+	n.leader.handed.Store(new(time.Now()))
 	var future raft.Future
 	if id == "" {
 		future = n.Raft().LeadershipTransfer()

@@ -18,6 +18,7 @@ import (
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/raftlog"
+	"github.com/replkv/replkv/transport"
 )
 
 // network connects nodes in memory. Their state machines only record the last applied entry.
@@ -148,9 +149,8 @@ func (peers) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.Appe
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-func (p peers) Probe(_ context.Context, id, _ string) (time.Duration, uint64, error) {
-	delay, distrusts := p.net.nodes[id].Condition()
-	return delay, distrusts, nil
+func (p peers) Probe(_ context.Context, id, _ string) (transport.Condition, error) {
+	return p.net.nodes[id].Condition(), nil
 }
 
 func (peers) SendAhead(uint64, []*raft.Log) {}

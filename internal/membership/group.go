@@ -124,9 +124,10 @@ func (g *Group) Resolve(id string) (addr string, ok bool) { return g.peers.resol
 
 // Peer is what this member knows about another member.
 type Peer struct {
-	Err     error     // error from the latest request to the peer
-	Contact time.Time // when the peer last responded
-	Matched uint64    // on the leader: index of the newest entry that the peer is known to have
+	Err      error     // error from the latest request to the peer
+	Contact  time.Time // when the peer last responded
+	Matched  uint64    // on the leader: index of the newest entry that the peer is known to have
+	Followed time.Time // on the leader: when the peer last accepted an append, or this member began to lead
 	// Release is what the peer has last reported. It is zero if the peer has not been heard from.
 	Release transport.Release
 }
@@ -137,7 +138,7 @@ func (g *Group) Peer(id string) Peer {
 	if id == g.cfg.ID {
 		x.release = transport.Release{Format: newest(g.cfg.Release), Version: g.cfg.Release.Version}
 	}
-	return Peer{x.err, x.contact, x.matched, x.release}
+	return Peer{x.err, x.contact, x.matched, x.followed, x.release}
 }
 
 // wrap returns err with the given outcome, which replaces any outcome that err already has.

@@ -19,8 +19,9 @@ import (
 type peerTable struct {
 	log *slog.Logger
 
-	mu sync.Mutex // guards the fields below
-	by map[string]*peerState
+	mu      sync.Mutex // guards the fields below
+	by      map[string]*peerState
+	elected time.Time // the latest change of leader
 }
 
 type peerState struct {
@@ -32,6 +33,7 @@ type peerState struct {
 	// since which the peer has lacked at most underWay entries. It is zero if the peer lacks more.
 	matched  uint64
 	caughtUp time.Time
+	followed time.Time // when the peer last accepted an append, or this member began to lead
 }
 
 // underWay is how many entries a follower may lack and still count as up to date. It is slightly
@@ -87,7 +89,7 @@ func (n *peerTable) progress(id string, matched, last uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	x := n.of(id)
-	x.matched = max(x.matched, matched)
+	x.matched, x.followed = max(x.matched, matched), time.Now()
 	switch {
 	case matched+underWay < last:
 		x.caughtUp = time.Time{}
@@ -101,6 +103,7 @@ func (n *peerTable) progress(id string, matched, last uint64) {
 func (n *peerTable) newLeadership() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.elected = time.Now()
 	for _, x := range n.by {
 		x.matched, x.caughtUp = 0, time.Time{}
 	}
@@ -110,10 +113,14 @@ func (n *peerTable) newLeadership() {
 func (n *peerTable) get(id string) peerState {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	var p peerState
 	if x := n.by[id]; x != nil {
-		return *x
+		p = *x
 	}
-	return peerState{}
+	if p.followed.Before(n.elected) {
+		p.followed = n.elected
+	}
+	return p
 }
 
 // foundAt records the address that a member has reported for itself. It returns true if that

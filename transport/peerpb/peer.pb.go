@@ -92,7 +92,7 @@ func (ChangeKind) EnumDescriptor() ([]byte, []int) {
 type ConfirmRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	Probe         bool                   `protobuf:"varint,2,opt,name=probe,proto3" json:"probe,omitempty"` // also return the last two fields of the response
+	Probe         bool                   `protobuf:"varint,2,opt,name=probe,proto3" json:"probe,omitempty"` // also return the last three fields of the response
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -147,6 +147,7 @@ type ConfirmResponse struct {
 	Voter          bool                   `protobuf:"varint,2,opt,name=voter,proto3" json:"voter,omitempty"`
 	DelayMs        uint32                 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`                      // how long the receiver currently delays writes
 	DistrustedTerm uint64                 `protobuf:"varint,4,opt,name=distrusted_term,json=distrustedTerm,proto3" json:"distrusted_term,omitempty"` // the term whose leader it would replace, or 0
+	Problem        string                 `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`                                      // from the leader: what is wrong with its followers
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -207,6 +208,13 @@ func (x *ConfirmResponse) GetDistrustedTerm() uint64 {
 		return x.DistrustedTerm
 	}
 	return 0
+}
+
+func (x *ConfirmResponse) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
 }
 
 type ReadIndexRequest struct {
@@ -1052,12 +1060,13 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x1btransport/peerpb/peer.proto\x12\x0ereplkv.peer.v1\":\n" +
 	"\x0eConfirmRequest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
-	"\x05probe\x18\x02 \x01(\bR\x05probe\"\x7f\n" +
+	"\x05probe\x18\x02 \x01(\bR\x05probe\"\x99\x01\n" +
 	"\x0fConfirmResponse\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05voter\x18\x02 \x01(\bR\x05voter\x12\x19\n" +
 	"\bdelay_ms\x18\x03 \x01(\rR\adelayMs\x12'\n" +
-	"\x0fdistrusted_term\x18\x04 \x01(\x04R\x0edistrustedTerm\"C\n" +
+	"\x0fdistrusted_term\x18\x04 \x01(\x04R\x0edistrustedTerm\x12\x18\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\"C\n" +
 	"\x10ReadIndexRequest\x12\x1b\n" +
 	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"\\\n" +

@@ -2703,7 +2703,7 @@ func (*CompactResponse) Descriptor() ([]byte, []int) {
 
 type GrantRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	TtlMs         int64                  `protobuf:"varint,1,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // 1,000 to 2,592,000,000 (30 days)
+	TtlMs         int64                  `protobuf:"varint,1,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // 1,000 to 2,592,000,000 (30 days), or more if the server allows long leases
 	Id            int64                  `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`                    // 0 means a random ID
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3236,8 +3236,12 @@ type StatusResponse struct {
 	CertificateExpires *timestamppb.Timestamp `protobuf:"bytes,27,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"`
 	// The cluster's format, and the newest one that this member knows. Releases of
 	// format 1 set neither.
-	Format        uint32 `protobuf:"varint,28,opt,name=format,proto3" json:"format,omitempty"`
-	NewestFormat  uint32 `protobuf:"varint,29,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
+	Format       uint32 `protobuf:"varint,28,opt,name=format,proto3" json:"format,omitempty"`
+	NewestFormat uint32 `protobuf:"varint,29,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
+	// The member's verdict: "healthy", "degraded" or "unavailable", and the worst problem.
+	// Releases of format 1 set neither.
+	Health        string `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
+	HealthReason  string `protobuf:"bytes,31,opt,name=health_reason,json=healthReason,proto3" json:"health_reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3473,6 +3477,20 @@ func (x *StatusResponse) GetNewestFormat() uint32 {
 		return x.NewestFormat
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetHealth() string {
+	if x != nil {
+		return x.Health
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetHealthReason() string {
+	if x != nil {
+		return x.HealthReason
+	}
+	return ""
 }
 
 type Member struct {
@@ -4843,7 +4861,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\rLeasesRequest\">\n" +
 	"\x0eLeasesResponse\x12,\n" +
 	"\x06leases\x18\x01 \x03(\v2\x14.replkv.v1.LeaseInfoR\x06leases\"\x0f\n" +
-	"\rStatusRequest\"\xe7\a\n" +
+	"\rStatusRequest\"\xa4\b\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
@@ -4876,7 +4894,9 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\aversion\x18\x1a \x01(\tR\aversion\x12K\n" +
 	"\x13certificate_expires\x18\x1b \x01(\v2\x1a.google.protobuf.TimestampR\x12certificateExpires\x12\x16\n" +
 	"\x06format\x18\x1c \x01(\rR\x06format\x12#\n" +
-	"\rnewest_format\x18\x1d \x01(\rR\fnewestFormat\"r\n" +
+	"\rnewest_format\x18\x1d \x01(\rR\fnewestFormat\x12\x16\n" +
+	"\x06health\x18\x1e \x01(\tR\x06health\x12#\n" +
+	"\rhealth_reason\x18\x1f \x01(\tR\fhealthReason\"r\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
