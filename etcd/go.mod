@@ -2,13 +2,11 @@ module github.com/replkv/replkv/etcd
 
 go 1.26.0
 
-replace github.com/replkv/replkv => ../
-
 require (
 	github.com/KimMachineGun/automemlimit v0.7.5
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.29.0
 	github.com/prometheus/client_golang v1.24.1
-	github.com/replkv/replkv v0.0.0
+	github.com/replkv/replkv v0.1.0
 	go.etcd.io/bbolt v1.5.0
 	go.etcd.io/etcd/api/v3 v3.7.3
 	go.etcd.io/etcd/client/v3 v3.7.3

@@ -2,11 +2,9 @@ module github.com/replkv/replkv/otel
 
 go 1.26.0
 
-replace github.com/replkv/replkv => ../
-
 require (
 	github.com/prometheus/client_golang v1.25.0
-	github.com/replkv/replkv v0.0.0
+	github.com/replkv/replkv v0.1.0
 	go.opentelemetry.io/contrib/bridges/prometheus v0.73.0
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0

@@ -2,13 +2,11 @@ module github.com/replkv/replkv/cmd/replkv
 
 go 1.26.0
 
-replace github.com/replkv/replkv => ../../
-
 require (
 	github.com/chromedp/cdproto v0.160.1
 	github.com/chromedp/chromedp v0.24.0
 	github.com/prometheus/client_golang v1.24.1
-	github.com/replkv/replkv v0.0.0-00010101000000-000000000000
+	github.com/replkv/replkv v0.1.0
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.10
 	google.golang.org/grpc v1.85.0
