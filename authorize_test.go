@@ -83,6 +83,7 @@ func TestNoCallBypassesAuthorize(t *testing.T) {
 	calls["Status"] = unary(cluster.Status, &replkvv1.StatusRequest{})
 	calls["Backup"] = stream(cluster.Backup, &replkvv1.BackupRequest{})
 	kvs := replkvv1.NewKVClient(conn)
+	calls["KV.Compact"] = func(ctx context.Context) error { return compactByMethod(ctx, conn, 1) }
 	calls["empty Txn"] = unary(kvs.Txn, &replkvv1.TxnRequest{})
 	calls["empty nested Txn"] = unary(kvs.Txn, &replkvv1.TxnRequest{Then: []*replkvv1.Operation{{Operation: &replkvv1.Operation_Txn{Txn: &replkvv1.TxnRequest{}}}}})
 	calls["Write of an invalid operation"] = unary(kvs.Write, &replkvv1.WriteRequest{Session: session.GetSession(), Seq: 2, Operations: []*replkvv1.WriteOperation{{}}})
@@ -127,6 +128,7 @@ func everyWrite() []*replkvv1.WriteOperation {
 		{Operation: &replkvv1.WriteOperation_Txn{Txn: &replkvv1.TxnRequest{Then: []*replkvv1.Operation{{Operation: &replkvv1.Operation_Delete{Delete: &replkvv1.DeleteOperation{Range: all}}}}}}},
 		{Operation: &replkvv1.WriteOperation_Grant{Grant: &replkvv1.GrantRequest{Id: 8, TtlMs: 60_000}}},
 		{Operation: &replkvv1.WriteOperation_Revoke{Revoke: &replkvv1.RevokeRequest{Id: 7}}},
+		compactOperation(1),
 	}
 }
 

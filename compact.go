@@ -22,6 +22,11 @@ func (db *DB) Compact(ctx context.Context, rev Revision) error {
 		return db.wrap("Compact", OutcomeNotDone, fmt.Errorf("%w: revision %d is not positive", ErrInvalidArgument, rev))
 	}
 	_, err := db.write(ctx, "Compact", &command.Op{Kind: command.Compact, Revision: uint64(rev)})
+	return db.compacted(ctx, rev, err)
+}
+
+// compacted logs a compaction that succeeded, or adds the revisions to its error.
+func (db *DB) compacted(ctx context.Context, rev Revision, err error) error {
 	if err == nil {
 		db.log.Info("history compacted", "revision", rev, "by", caller(ctx))
 	}

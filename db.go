@@ -19,6 +19,7 @@ import (
 	"github.com/replkv/replkv/internal/membership"
 	"github.com/replkv/replkv/internal/optimistic"
 	"github.com/replkv/replkv/internal/quota"
+	"github.com/replkv/replkv/internal/service"
 	"github.com/replkv/replkv/internal/session"
 	"github.com/replkv/replkv/internal/watch"
 	"github.com/replkv/replkv/kv"
@@ -54,6 +55,7 @@ type DB struct {
 
 	listener net.Listener // the DB's own; nil if the application mounts the peer service
 	server   *grpc.Server
+	admins   service.Admins // the application's servers that have the Cluster service
 
 	// ctx is canceled when the store stops for any reason. Its cause is the error that calls return
 	// from then on.
@@ -236,6 +238,7 @@ func (db *DB) teardown() {
 		db.server.Stop()
 	}
 	errs = append(errs, db.trans.Close())
+	db.countInsecure(-1)
 	errs = append(errs, db.waitFor("raft", db.node.Shutdown), db.waitFor("goroutines", func() error { db.wg.Wait(); return nil }))
 	err := db.waitFor("state", db.state.Close)
 	if errors.Is(err, store.ErrEngineLeft) {

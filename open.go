@@ -103,6 +103,7 @@ func (db *DB) open() (err error) {
 	if err = db.node.Start(); err != nil {
 		return err
 	}
+	db.countInsecure(1)
 	db.run()
 	db.log.Info("store opened", "version", version(), "cluster", fmt.Sprintf("%x", db.group.Cluster()), "revision", db.state.State().Revision,
 		"format", db.group.Format(), "addr", db.cfg.Addr, "dir", db.cfg.Dir)

@@ -86,7 +86,7 @@ func (b serviceBackend) Write(ctx context.Context, w *batch.Batch) ([]batch.Resu
 		db.counts.writeErrors.Add(uint64(len(w.Writes)))
 		return nil, db.callError(ctx, "Write", outcome, err)
 	}
-	return db.written(w, res, began), nil
+	return db.written(ctx, w, res, began), nil
 }
 
 // admit limits the total size of the batches in progress from remote clients, on followers as well
@@ -122,6 +122,8 @@ func (db *DB) encode(ctx context.Context, b *batch.Batch) []byte {
 			op = grantOp(w.Lease, w.TTL)
 		case w.Op == "Revoke":
 			op = command.Op{Kind: command.Revoke, Lease: uint64(w.Lease)}
+		case w.Op == "Compact":
+			op = command.Op{Kind: command.Compact, Revision: uint64(w.Revision)}
 		default:
 			op, err = db.deleteRangeOp(w.Range, &w.Delete)
 		}
@@ -142,7 +144,7 @@ func (db *DB) encode(ctx context.Context, b *batch.Batch) []byte {
 	return raw
 }
 
-func (db *DB) written(b *batch.Batch, res *command.BatchResult, began time.Time) []batch.Result {
+func (db *DB) written(ctx context.Context, b *batch.Batch, res *command.BatchResult, began time.Time) []batch.Result {
 	out := make([]batch.Result, len(res.Ops))
 	for i := range res.Ops {
 		w, r := &b.Writes[i], &res.Ops[i]
@@ -163,6 +165,10 @@ func (db *DB) written(b *batch.Batch, res *command.BatchResult, began time.Time)
 			continue
 		}
 		err := db.statusError(w.Op, r)
+		if w.Op == "Compact" {
+			out[i].Err = db.compacted(ctx, w.Revision, err)
+			continue
+		}
 		if w.Op == "Txn" {
 			out[i].Txn, out[i].Err = txnResult(*r, err)
 			out[i].Revision = out[i].Txn.Revision

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -123,6 +124,23 @@ func (db *DB) RegisterPeer(s grpc.ServiceRegistrar) error {
 // credentials that the interceptors expect.
 func (db *DB) IsPeerMethod(fullMethod string) bool {
 	return !db.cfg.InsecurePeers && transport.IsPeerMethod(fullMethod)
+}
+
+// IsPeerMethod is like [DB.IsPeerMethod]. It cannot know which store a call is for, so it returns
+// false for every method while any store in the process serves its peers with InsecurePeers.
+//
+// Deprecated: Use [DB.IsPeerMethod].
+func IsPeerMethod(fullMethod string) bool {
+	return insecureStores.Load() == 0 && transport.IsPeerMethod(fullMethod)
+}
+
+// insecureStores counts the open stores that accept any caller as a member.
+var insecureStores atomic.Int64
+
+func (db *DB) countInsecure(delta int64) {
+	if db.cfg.InsecurePeers && db.cfg.Addr != "" {
+		insecureStores.Add(delta)
+	}
 }
 
 // watchCertificate checks the certificate that this member presents to its peers, and logs a

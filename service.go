@@ -41,7 +41,7 @@ func LongLeases() ServiceOption { return func(o *service.Options) { o.LongLeases
 // Call RegisterClient before Serve. It returns ErrAlreadyRegistered if the server already has these
 // services. After Close, their methods return UNAVAILABLE.
 func (db *DB) RegisterClient(s grpc.ServiceRegistrar, opts ...ServiceOption) error {
-	if err := service.Register(s, serviceBackend{db}, serviceOptions(opts)); err != nil {
+	if err := service.Register(s, serviceBackend{db}, db.serviceOptions(opts)); err != nil {
 		return fmt.Errorf("replkv: RegisterClient: %w", err)
 	}
 	return nil
@@ -51,10 +51,14 @@ func (db *DB) RegisterClient(s grpc.ServiceRegistrar, opts ...ServiceOption) err
 // and compaction. Its callers can read all data and remove members, so mount it on a server that only
 // operators can reach, or pass Authorize. See RegisterClient.
 //
+// If RegisterClient is called with the same s, the deprecated KV.Compact and compactions in KV.Write
+// work there too. The Authorize of RegisterAdmin decides about them. An interceptor that recognizes
+// administration by the service's name does not see them, so pass Authorize in that case.
+//
 // The service refuses callers that present the certificate of a removed member, until another
 // operator adds that member again. This needs format 2 at the time of the removal.
 func (db *DB) RegisterAdmin(s grpc.ServiceRegistrar, opts ...ServiceOption) error {
-	o := serviceOptions(opts)
+	o := db.serviceOptions(opts)
 	authorize := o.Authorize
 	o.Authorize = func(ctx context.Context, a Access) error {
 		if authorize != nil {
@@ -70,7 +74,8 @@ func (db *DB) RegisterAdmin(s grpc.ServiceRegistrar, opts ...ServiceOption) erro
 	return nil
 }
 
-func serviceOptions(opts []ServiceOption) (o service.Options) {
+func (db *DB) serviceOptions(opts []ServiceOption) service.Options {
+	o := service.Options{Admins: &db.admins}
 	for _, opt := range opts {
 		opt(&o)
 	}

@@ -109,7 +109,7 @@ func (c *Client) Compact(ctx context.Context, rev kv.Revision) error {
 		return refused("Compact", fmt.Errorf("%w: revision %d is not positive", kv.ErrInvalidArgument, rev))
 	}
 	err := c.do(ctx, "Compact", settles, func(ctx context.Context, s services, opts ...grpc.CallOption) error {
-		_, err := s.Compact(ctx, &replkvv1.CompactRequest{Revision: int64(rev)}, opts...)
+		_, err := s.ClusterClient.Compact(ctx, &replkvv1.CompactRequest{Revision: int64(rev)}, opts...)
 		return err
 	})
 	if errors.Is(err, kv.ErrCompacted) && kv.OutcomeOf(err) != kv.OutcomeNotDone {

@@ -24,15 +24,16 @@ type Batch struct {
 
 // Write is one operation in a batch.
 type Write struct {
-	Op     string // "Set", "Delete", "DeleteRange", "Txn", "Grant" or "Revoke"
-	Key    string // for Set and Delete
-	Value  []byte // for Set
-	Range  kv.Range
-	Set    kv.SetOptions
-	Delete kv.DeleteOptions
-	Txn    kv.Txn
-	Lease  kv.LeaseID    // for Grant and Revoke
-	TTL    time.Duration // for Grant
+	Op       string // "Set", "Delete", "DeleteRange", "Txn", "Grant", "Revoke" or "Compact"
+	Key      string // for Set and Delete
+	Value    []byte // for Set
+	Range    kv.Range
+	Set      kv.SetOptions
+	Delete   kv.DeleteOptions
+	Txn      kv.Txn
+	Lease    kv.LeaseID    // for Grant and Revoke
+	TTL      time.Duration // for Grant
+	Revision kv.Revision   // for Compact
 	// Refused is set if the write is invalid. The write still keeps its place in the batch, so that a
 	// retry on another member returns the same results.
 	Refused error

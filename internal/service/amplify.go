@@ -28,13 +28,23 @@ const (
 )
 
 // register is like s.RegisterService, except that all unary methods refuse requests with too many
-// messages.
+// messages, and those that write also refuse unknown fields.
 func register(s grpc.ServiceRegistrar, desc grpc.ServiceDesc, impl any) {
 	desc.Methods = slices.Clone(desc.Methods)
 	for i := range desc.Methods {
-		next := desc.Methods[i].Handler
+		next, name := desc.Methods[i].Handler, desc.Methods[i].MethodName
+		writes := !reads[name]
 		desc.Methods[i].Handler = func(srv any, ctx context.Context, decode func(any) error, in grpc.UnaryServerInterceptor) (any, error) {
-			return next(srv, ctx, func(m any) error { return decode(bounded{m.(proto.Message)}) }, in)
+			return next(srv, ctx, func(m any) error {
+				req := m.(proto.Message)
+				if err := decode(bounded{req}); err != nil || !writes {
+					return err
+				}
+				if err := knownFields(req); err != nil {
+					return notDone(name, err)
+				}
+				return nil
+			}, in)
 		}
 	}
 	s.RegisterService(&desc, impl)

@@ -367,6 +367,8 @@ func (a *authorized) mayWrite(ctx context.Context, w *batch.Write) error {
 		return a.may(ctx, kv.AccessWrite, w.Op)
 	case "Revoke":
 		return nil // decide uses leaseAnswers for these
+	case "Compact":
+		return nil // decideCompacts has asked the Authorize of the Cluster service
 	}
 	return a.may(ctx, kv.AccessAdmin, w.Op)
 }

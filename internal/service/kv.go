@@ -14,6 +14,9 @@ import (
 type kvServer struct {
 	replkvv1.UnimplementedKVServer
 	b Backend
+	// These are for compact.go. cluster asks no Authorize, so mayCompact must be called first.
+	mayCompact func(context.Context) error
+	cluster    clusterServer
 }
 
 func (s *kvServer) Get(ctx context.Context, req *replkvv1.GetRequest) (*replkvv1.GetResponse, error) {

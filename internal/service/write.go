@@ -28,6 +28,7 @@ func (s *kvServer) Write(ctx context.Context, req *replkvv1.WriteRequest) (*repl
 	if err != nil {
 		return nil, notDone("Write", err)
 	}
+	s.decideCompacts(ctx, b.Writes)
 	done, err := s.b.Write(ctx, b)
 	if err != nil {
 		return nil, writeError("Write", err)
@@ -88,8 +89,14 @@ func writeOf(m *replkvv1.WriteOperation) (w batch.Write) {
 	case *replkvv1.WriteOperation_Revoke:
 		w.Op, w.Lease = "Revoke", kv.LeaseID(op.Revoke.GetId())
 		w.Refused = w.Lease.Validate()
+	case *replkvv1.WriteOperation_Compact:
+		w.Op, w.Revision = "Compact", kv.Revision(op.Compact.GetRevision())
+		w.Refused = compactRevision(op.Compact.GetRevision())
 	default:
 		w.Op, w.Refused = "Write", invalid("no operation")
+	}
+	if err := knownFields(m); err != nil { // the unknown field may be the reason for any other error
+		w.Refused = err
 	}
 	return w
 }

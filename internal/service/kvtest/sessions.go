@@ -148,6 +148,8 @@ func (f *Fake) write(w *batch.Write) (r batch.Result) {
 		_, r.Err = f.Grant(ctx, w.TTL, kv.WithLeaseID(w.Lease))
 	case w.Op == "Revoke":
 		r.Err = f.Revoke(ctx, w.Lease)
+	case w.Op == "Compact":
+		r.Err = f.Compact(ctx, w.Revision)
 	default:
 		var opts []kv.DeleteOption
 		if w.Delete.Conditional {
