@@ -2,9 +2,9 @@
 // members, backups and keys. docs/command.md describes common tasks.
 //
 // The command is a separate module, so that applications that import the library do not also depend
-// on the modules that only the command needs. Install it from a clone:
+// on the modules that only the command needs. Install it with:
 //
-//	go -C cmd/replkv install .
+//	go install github.com/replkv/replkv/cmd/replkv@latest
 package main
 
 import (
@@ -14,7 +14,6 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"runtime/debug"
 	"strings"
 	"syscall"
 
@@ -77,9 +76,7 @@ does not hold; 6 the change may have been made, completely or in part.`,
 			return nil
 		},
 	}
-	if info, ok := debug.ReadBuildInfo(); ok {
-		root.Version = info.Main.Version
-	}
+	a.addVersion(root)
 	root.PersistentFlags().StringVarP(&output, "output", "o", "text", "`format` of the output: text or json")
 	for _, group := range []struct {
 		id, title string

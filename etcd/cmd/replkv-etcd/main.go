@@ -19,14 +19,11 @@ import (
 	"net/url"
 	"os"
 	"os/signal"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
-
-	"go.etcd.io/etcd/api/v3/version"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd"
@@ -108,7 +105,7 @@ func (o *options) flags(stderr io.Writer) *flag.FlagSet {
 	f.DurationVar(&o.etcd.ProgressInterval, "watch-progress-notify-interval", 10*time.Minute, "how often idle watches report progress")
 	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
 	f.BoolVar(&o.pprof, "enable-pprof", false, "serve Go profiles at /debug/pprof/ on the client port")
-	f.BoolVar(&o.version, "version", false, "print the version of etcd's API")
+	f.BoolVar(&o.version, "version", false, "print the versions of etcd's API and of replkv")
 	for _, name := range ignored {
 		f.Func(name, "accepted, but has no effect", func(value string) error {
 			o.tokenExpiry = o.tokenExpiry || name == "auth-token-ttl" || name == "auth-token" && value != "simple"
@@ -153,7 +150,7 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 		return fmt.Errorf("unexpected argument %q", f.Arg(0))
 	}
 	if o.version {
-		fmt.Fprintf(stdout, "etcd Version: %s\nServer: replkv\nGo Version: %s\nGo OS/Arch: %s/%s\n", version.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
+		printVersion(stdout)
 		return nil
 	}
 	var level slog.Level

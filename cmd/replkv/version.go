@@ -1,0 +1,33 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"runtime"
+	"runtime/debug"
+
+	"github.com/spf13/cobra"
+)
+
+// addVersion adds the flag --version and the command version.
+func (a *app) addVersion(root *cobra.Command) {
+	root.Version = "unknown"
+	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
+		root.Version = info.Main.Version
+	}
+	root.AddCommand(&cobra.Command{
+		Use:     "version",
+		Short:   "Print the version of this program",
+		Long:    "Print the version of this program. replkv status shows the versions of a cluster's members.",
+		Example: "  replkv version",
+		Args:    cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			platform := runtime.GOOS + "/" + runtime.GOARCH
+			if a.json {
+				return json.NewEncoder(a.out).Encode(map[string]string{"version": root.Version, "go": runtime.Version(), "platform": platform})
+			}
+			_, err := fmt.Fprintf(a.out, "replkv version %s (%s, %s)\n", root.Version, runtime.Version(), platform)
+			return err
+		},
+	})
+}
