@@ -45,6 +45,7 @@ func knownFields(m proto.Message) error {
 		case *replkvv1.WriteOperation_Revoke:
 			return knownFields(op.Revoke)
 		case *replkvv1.WriteOperation_Compact:
+			//lint:ignore SA1019 clients may still send it
 			return knownFields(op.Compact)
 		}
 	case *replkvv1.Operation:

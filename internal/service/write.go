@@ -90,8 +90,9 @@ func writeOf(m *replkvv1.WriteOperation) (w batch.Write) {
 		w.Op, w.Lease = "Revoke", kv.LeaseID(op.Revoke.GetId())
 		w.Refused = w.Lease.Validate()
 	case *replkvv1.WriteOperation_Compact:
-		w.Op, w.Revision = "Compact", kv.Revision(op.Compact.GetRevision())
-		w.Refused = compactRevision(op.Compact.GetRevision())
+		//lint:ignore SA1019 clients may still send it
+		rev := op.Compact.GetRevision()
+		w.Op, w.Revision, w.Refused = "Compact", kv.Revision(rev), compactRevision(rev)
 	default:
 		w.Op, w.Refused = "Write", invalid("no operation")
 	}
