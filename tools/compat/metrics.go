@@ -1,0 +1,64 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+)
+
+// describeMetrics prints what the collector registers, including the metrics that have no value on
+// a single member.
+const describeMetrics = `package main
+
+import (
+	"fmt"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/metrics"
+)
+
+type source struct{ metrics.Source }
+
+func (source) Status() replkv.Status { return replkv.Status{ID: "a"} }
+
+func main() {
+	all := make(chan *prometheus.Desc)
+	go func() {
+		metrics.NewCollector(source{}, nil).Describe(all)
+		close(all)
+	}()
+	for d := range all {
+		fmt.Println(d)
+	}
+}
+`
+
+var description = regexp.MustCompile(`fqName: "(\w+)".* constLabels: \{(.*)\}, variableLabels: \{(.*)\}\}`)
+
+// metricFacts adds the name and the labels of each metric.
+func metricFacts(t tree, f facts) error {
+	program := filepath.Join(t.work, "describe.go")
+	if err := os.WriteFile(program, []byte(describeMetrics), 0o644); err != nil {
+		return err
+	}
+	out, err := t.goIn(".", "run", program)
+	if err != nil {
+		return err
+	}
+	for line := range strings.SplitSeq(strings.TrimSpace(out), "\n") {
+		m := description.FindStringSubmatch(line)
+		if m == nil {
+			return fmt.Errorf("cannot parse the description of a metric: %q", line)
+		}
+		f.add("metric %s", m[1])
+		for label := range strings.SplitSeq(m[2]+","+m[3], ",") {
+			if name, _, _ := strings.Cut(label, "="); name != "" {
+				f.add("label %s of %s", name, m[1])
+			}
+		}
+	}
+	return nil
+}
