@@ -1,0 +1,62 @@
+package main
+
+import (
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/replkv/replkv/tools/internal/repo"
+)
+
+func write(t *testing.T, name, content string) {
+	t.Helper()
+	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(name, []byte(content), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// mustRun runs a command line, whose arguments must not contain spaces.
+func mustRun(t *testing.T, dir string, env []string, line string) string {
+	t.Helper()
+	words := strings.Fields(line)
+	out, err := repo.Run(dir, env, words[0], words[1:]...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+func TestCheckCommit(t *testing.T) {
+	root := t.TempDir()
+	write(t, filepath.Join(root, "CHANGELOG.md"), "## v0.2.0 (format 2)\n")
+	for _, dir := range repo.Modules {
+		write(t, filepath.Join(root, dir, "go.mod"), "module "+path.Join(repo.Library, dir)+"\nrequire "+repo.Library+" v0.2.0\n")
+	}
+	for _, line := range []string{"git init", "git add .", "git -c user.name=test -c user.email=test@example.invalid commit -m test"} {
+		mustRun(t, root, nil, line)
+	}
+	if err := checkCommit(root, "v0.2.0"); err != nil {
+		t.Fatal(err)
+	}
+	refused := func(version, want string) {
+		t.Helper()
+		if err := checkCommit(root, version); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", version, err, want)
+		}
+	}
+	for _, version := range []string{"", "0.2.0", "v0.2", "v2.0.0"} {
+		refused(version, "not a version")
+	}
+	refused("v0.3.0", "etcd/go.mod requires replkv v0.2.0")
+	refused("v0.3.0", "no section for v0.3.0")
+	mustRun(t, root, nil, "git tag otel/v0.2.0")
+	refused("v0.2.0", "already exist: otel/v0.2.0")
+	mustRun(t, filepath.Join(root, "otel"), nil, "go mod edit -replace "+repo.Library+"=..")
+	refused("v0.2.0", "otel/go.mod has a replace")
+	refused("v0.2.0", "not committed")
+}
