@@ -13,6 +13,8 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # some steps compare with earlier releases
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod
