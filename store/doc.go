@@ -1,8 +1,8 @@
 // Package store is replkv's state machine. It is a multi-version map on top of Pebble that applies
 // the commands in internal/command. It does not depend on raft or gRPC.
 //
-// This package can be imported, but it exports only what package replkv needs and comes with no
-// compatibility promise.
+// This package exports only what package replkv needs. A program that imports it works with every
+// later release; see docs/upgrading.md.
 //
 // Apply takes log entries in index order. It assigns each operation its revision and writes one row
 // per change, ordered by revision. It commits these rows in a single Pebble batch, together with

@@ -18,5 +18,5 @@
 // To read the source, start with config.go and transport.go. Then follow a request through
 // append.go, stream.go, peer.go, server.go, server_stream.go, identity.go and validate.go.
 //
-// This package can be imported, but it comes with no compatibility promise.
+// A program that imports this package works with every later release; see docs/upgrading.md.
 package transport

@@ -49,6 +49,6 @@
 // s390x. raft-boltdb also reports metrics to the global sink of armon/go-metrics, which discards
 // them unless the application sets one.
 //
-// This package can be imported, but its Go API comes with no compatibility promise. Its on-disk
-// format is versioned.
+// A program that imports this package works with every later release, and so do its files; see
+// docs/upgrading.md.
 package boltlog

@@ -12,6 +12,6 @@
 // A disk error is final: every later write returns it until the log is reopened. If the disk hangs,
 // the failed log's goroutines and open files remain until the process exits.
 //
-// This package can be imported, but it comes with no compatibility promise. docs/format.md
-// describes its on-disk format.
+// A program that imports this package works with every later release; see docs/upgrading.md.
+// docs/format.md describes its on-disk format.
 package raftlog
