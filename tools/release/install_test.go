@@ -47,7 +47,7 @@ func TestInstall(t *testing.T) {
 	for _, c := range repo.Commands {
 		t.Run(c.Name, func(t *testing.T) {
 			dir := t.TempDir()
-			mustRun(t, dir, append(env, "GOBIN="+dir), "go install -ldflags=-w "+path.Join(repo.Library, c.Dir)+"@"+version)
+			mustRun(t, dir, append(env, "GOBIN="+dir), "go install "+path.Join(repo.Library, c.Dir)+"@"+version)
 			if out := mustRun(t, dir, nil, "./"+c.Name+" --version"); !strings.Contains(out, version) {
 				t.Errorf("--version printed %q, want %s", out, version)
 			}
@@ -135,5 +135,5 @@ func publishCheckout(t *testing.T) (version string, env []string) {
 			}
 		}
 	})
-	return version, env
+	return version, append(env, "GOFLAGS="+goFlags+" -ldflags=-w "+repo.Unoptimized)
 }

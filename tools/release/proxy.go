@@ -52,6 +52,9 @@ func required(mod *modfile.File) string {
 	return "(none)"
 }
 
+// goFlags keeps the module cache writable, so that files can be removed from it.
+const goFlags = "-modcacherw -buildvcs=false"
+
 // serve writes the modules in source to a module proxy in the directory proxy, as if they had been
 // published. It returns the environment with which the go command uses that proxy first.
 func serve(source, version, proxy string) (env []string, err error) {
@@ -88,7 +91,7 @@ func serve(source, version, proxy string) (env []string, err error) {
 		return nil, err
 	}
 	return []string{"GOPROXY=file://" + filepath.ToSlash(proxy) + ",file://" + filepath.ToSlash(stop) + "," + usual, "GONOSUMDB=" + repo.Library, "GONOPROXY=", "GOPRIVATE=",
-		"GOFLAGS=-modcacherw -buildvcs=false", "GOWORK=off"}, nil
+		"GOFLAGS=" + goFlags, "GOWORK=off"}, nil
 }
 
 func goEnv(name string) (string, error) {

@@ -26,6 +26,10 @@ type Command struct {
 // Commands lists the programs of a release.
 var Commands = []Command{{"replkv", "cmd/replkv", "cmd/replkv"}, {"replkv-etcd", "etcd", "etcd/cmd/replkv-etcd"}}
 
+// Unoptimized is an entry for GOFLAGS that compiles replkv's own packages faster. It is for copies
+// that are not in the build cache and hardly run. The dependencies still come from the cache.
+const Unoptimized = "'-gcflags=" + Library + "/...=-N -l -dwarf=false'"
+
 // Run runs a command in dir, with env added to the environment. It returns the standard output. The
 // error contains everything that the command has printed.
 func Run(dir string, env []string, name string, args ...string) (string, error) {
