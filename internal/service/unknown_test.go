@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -117,11 +116,11 @@ func TestUnknownFieldsInBatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, in := range names {
-		var s spb.Status
-		if err := proto.Unmarshal(res.GetResults()[i+1].GetError(), &s); err != nil {
+		s := status.New(codes.OK, "").Proto()
+		if err := proto.Unmarshal(res.GetResults()[i+1].GetError(), s); err != nil {
 			t.Fatal(err)
 		}
-		wantUnknownField(t, status.ErrorProto(&s), in)
+		wantUnknownField(t, status.ErrorProto(s), in)
 	}
 	for key, want := range map[string]bool{"first": true, "refused": false, "last": true} {
 		if _, err := f.Get(t.Context(), key); (err == nil) != want {
