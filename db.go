@@ -20,6 +20,7 @@ import (
 	"github.com/replkv/replkv/internal/offload"
 	"github.com/replkv/replkv/internal/optimistic"
 	"github.com/replkv/replkv/internal/quota"
+	"github.com/replkv/replkv/internal/service"
 	"github.com/replkv/replkv/internal/session"
 	"github.com/replkv/replkv/internal/watch"
 	"github.com/replkv/replkv/kv"
@@ -56,6 +57,7 @@ type DB struct {
 
 	listener net.Listener // the DB's own; nil if the application mounts the peer service
 	server   *grpc.Server
+	admins   service.Admins // the application's servers that have the Cluster service
 
 	// ctx is canceled when the store stops for any reason. Its cause is the error that calls return
 	// from then on.
@@ -238,6 +240,7 @@ func (db *DB) teardown() {
 		db.server.Stop()
 	}
 	errs = append(errs, db.trans.Close())
+	db.countInsecure(-1)
 	errs = append(errs, db.waitFor("raft", db.node.Shutdown), db.waitFor("goroutines", func() error { db.wg.Wait(); return nil }))
 	err := db.waitFor("state", db.state.Close)
 	if errors.Is(err, store.ErrEngineLeft) {
