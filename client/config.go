@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/resolver"
 
 	"github.com/replkv/replkv/kv"
 )
@@ -90,5 +91,5 @@ func (c *Config) dialOptions() []grpc.DialOption {
 	alive := keepalive.ClientParameters{Time: 6 * time.Minute, Timeout: 10 * time.Second}
 	opts := []grpc.DialOption{grpc.WithTransportCredentials(creds), grpc.WithConnectParams(connect), grpc.WithKeepaliveParams(alive)}
 	opts = append(opts, c.DialOptions...)
-	return append(opts, grpc.WithDisableRetry(), grpc.WithDisableServiceConfig())
+	return append(opts, grpc.WithResolvers(promptDNS{resolver.Get("dns")}), grpc.WithDisableRetry(), grpc.WithDisableServiceConfig())
 }
