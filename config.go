@@ -158,6 +158,12 @@ type Config struct {
 	// Default 0: no limit. Minimum 1 MiB.
 	QuotaBytes int64
 
+	// ReplaceAfter makes the leader replace a voter that has not answered it for this long. The leader
+	// promotes a spare (AsSpare) that has caught up, and then removes the voter permanently. Choose a
+	// time that is longer than any restart, and set it on all members that can become the leader.
+	// Default 0: never. Minimum three election timeouts.
+	ReplaceAfter time.Duration
+
 	// AutoUpgrade raises the cluster's format as soon as all members run a release that knows a newer
 	// one, as Upgrade does. There is then no way back to the previous release. Set it on all members
 	// that can become the leader.
@@ -215,6 +221,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if err := c.timing(); err != nil {
 		return Config{}, err
+	}
+	if least := 3 * c.ElectionTimeout; c.ReplaceAfter != 0 && c.ReplaceAfter < least {
+		return bad("ReplaceAfter is %v, but must be 0 or at least three election timeouts (%v)", c.ReplaceAfter, least)
 	}
 	c, err := c.limits()
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/membership"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -76,6 +77,11 @@ func (db *DB) changeMembers(ctx context.Context, op string, req *peerpb.ChangeRe
 	req.Conditional, req.IfIndex = o.Conditional, o.IfIndex
 	ctx, cancel := db.deadline(ctx)
 	defer cancel()
+	if req.Spare = o.Spare && req.Kind == peerpb.ChangeKind_CHANGE_ADD_NONVOTER; req.Spare {
+		if err := db.needFormat(ctx, command.Format2); err != nil {
+			return Membership{}, db.callError(ctx, op, OutcomeNotDone, err)
+		}
+	}
 	table, err := db.group.Ask(ctx, req)
 	if err != nil {
 		err = db.callError(ctx, op, OutcomeOf(err), err)
@@ -85,3 +91,6 @@ func (db *DB) changeMembers(ctx context.Context, op string, req *peerpb.ChangeRe
 	}
 	return table, err
 }
+
+// AsSpare makes AddNonvoter mark the member as a spare. See kv.AsSpare.
+func AsSpare() MemberOption { return kv.AsSpare() }

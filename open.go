@@ -219,7 +219,7 @@ func (db *DB) newNode() *consensus.Node {
 func (db *DB) newGroup() *membership.Group {
 	return membership.New(membership.Config{
 		ID: db.cfg.ID, Addr: db.cfg.Addr, First: db.cfg.InitialCluster, Join: db.cfg.Join, InsecurePeers: db.cfg.InsecurePeers, OwnDial: db.cfg.Dial != nil,
-		ElectionTimeout: db.cfg.ElectionTimeout, RequestTimeout: db.cfg.RequestTimeout, Release: db.cfg.release(), AutoUpgrade: db.cfg.AutoUpgrade,
+		ElectionTimeout: db.cfg.ElectionTimeout, RequestTimeout: db.cfg.RequestTimeout, Release: db.cfg.release(), AutoUpgrade: db.cfg.AutoUpgrade, ReplaceAfter: db.cfg.ReplaceAfter,
 		Dir: db.dir, Peers: db.trans, Node: db.node, Logger: db.log,
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal})
 }

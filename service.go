@@ -174,7 +174,7 @@ func (s *Status) toProto() *replkvv1.StatusResponse {
 	for _, m := range s.Members {
 		out.Members = append(out.Members, &replkvv1.Member{Id: m.ID, Address: m.Addr, Voter: !m.Nonvoter,
 			Peer: &replkvv1.PeerState{LastError: errorText(m.LastError), LastContact: timeToProto(m.LastContact),
-				MatchIndex: m.MatchIndex, Lag: m.Lag, Version: m.Version, NewestFormat: uint32(m.NewestFormat)}})
+				MatchIndex: m.MatchIndex, Lag: m.Lag, Spare: m.Spare, Version: m.Version, NewestFormat: uint32(m.NewestFormat)}})
 	}
 	return out
 }

@@ -72,6 +72,7 @@ type Election struct {
 // MemberStatus describes a member from the point of view of another member.
 type MemberStatus struct {
 	Member
+	Spare bool // see AsSpare
 	// LastError is the error from the most recent request to this member, or nil if it succeeded.
 	LastError error
 	// LastContact is when the member last responded to a request from this one. It is zero if it has
@@ -117,6 +118,9 @@ func (db *DB) Status() Status {
 		n := db.group.Peer(string(m.ID))
 		row := MemberStatus{Member: Member{ID: string(m.ID), Addr: string(m.Address), Nonvoter: m.Suffrage != raft.Voter},
 			LastError: n.Err, LastContact: n.Contact, Version: n.Release.Version, NewestFormat: n.Release.Format}
+		if known, ok := db.state.Member(row.ID); ok {
+			row.Spare = known.Spare && row.Nonvoter
+		}
 		if row.ID == db.cfg.ID {
 			row.LastContact, n.Matched = now, s.LastLogIndex
 		}

@@ -46,7 +46,7 @@ func (c *Client) AddVoter(ctx context.Context, id, addr string, opts ...kv.Membe
 // AddNonvoter adds a member that does not count towards the quorum. See kv.Cluster.
 func (c *Client) AddNonvoter(ctx context.Context, id, addr string, opts ...kv.MemberOption) (kv.Membership, error) {
 	ifIndex, eff := changeOptions(opts)
-	req := &replkvv1.AddNonvoterRequest{Id: id, Address: addr, IfIndex: ifIndex}
+	req := &replkvv1.AddNonvoterRequest{Id: id, Address: addr, IfIndex: ifIndex, Spare: kv.MemberOptionsOf(opts).Spare}
 	return c.membership(ctx, "AddNonvoter", eff, func(ctx context.Context, s services, opts ...grpc.CallOption) (*replkvv1.Membership, error) {
 		return s.AddNonvoter(ctx, req, opts...)
 	})

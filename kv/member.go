@@ -45,6 +45,7 @@ type MemberOption interface{ ApplyMember(*MemberOptions) }
 type MemberOptions struct {
 	Conditional bool
 	IfIndex     uint64 // used only if Conditional is true
+	Spare       bool   // used only by AddNonvoter
 }
 
 type memberOption func(*MemberOptions)
@@ -55,6 +56,10 @@ func (f memberOption) ApplyMember(o *MemberOptions) { f(o) }
 func IfMembership(index uint64) MemberOption {
 	return memberOption(func(o *MemberOptions) { o.Conditional, o.IfIndex = true, index })
 }
+
+// AsSpare makes AddNonvoter mark the member as a spare, also if it is already a non-voter. The leader
+// may then promote it to replace a dead voter; see replkv.Config.ReplaceAfter. It needs format 2.
+func AsSpare() MemberOption { return memberOption(func(o *MemberOptions) { o.Spare = true }) }
 
 // MemberOptionsOf combines options.
 func MemberOptionsOf(opts []MemberOption) (o MemberOptions) {

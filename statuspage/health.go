@@ -69,7 +69,9 @@ func members(s *replkv.Status, now time.Time) []member {
 			row.Since = short(now.Sub(s.LastElection.At))
 		}
 		if m.Nonvoter && row.Role != "stopped" {
-			row.Role = "non-voter"
+			if row.Role = "non-voter"; m.Spare {
+				row.Role = "spare"
+			}
 		}
 		if row.Down && m.LastError != nil {
 			row.Problem = reason(m.LastError)

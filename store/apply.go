@@ -366,7 +366,7 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 		if !inSession && op.Term == 0 {
 			return res, fmt.Errorf("%w: %w: %v", kv.ErrCorrupt, errNeedsSession, op.Kind)
 		}
-	case command.OpenSession, command.Admit, command.Raise:
+	case command.OpenSession, command.Admit, command.Raise, command.Spare:
 		if inSession { // the operation could end the session that its own batch uses
 			res.Status = command.Invalid
 			return res, nil
@@ -399,6 +399,8 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 		res.Status, err = a.admit(op)
 	case command.Compact:
 		res.Status, err = a.compact(op)
+	case command.Spare:
+		res.Status, err = a.spare(op)
 	case command.Raise:
 		res.Status, err = a.raise(op)
 	default:

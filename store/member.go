@@ -26,6 +26,8 @@ type Member struct {
 	Sessions    uint64        // ordinal of the newest session opened since that start
 	Added       uint64        // index of the configuration that added the member; 0 if it has not been added yet
 	Promote     bool          // whether to make it a voter once it has caught up
+	Spare       bool          // whether it may be promoted to replace a dead voter; from format 2 on
+	Replaces    string        // the voter that it is about to replace, or ""; from format 2 on
 }
 
 // Ref is a member in a configuration, reduced to what the state machine needs to know.
@@ -38,8 +40,10 @@ type Ref struct {
 type members map[string]Member
 
 const (
-	memberVersion = 2
-	memberPromote = 1
+	memberVersion  = 2
+	memberPromote  = 1
+	memberSpare    = 2
+	memberReplaces = 4 // the row ends with Replaces
 )
 
 func (m *Member) append(dst []byte) []byte {
@@ -47,23 +51,30 @@ func (m *Member) append(dst []byte) []byte {
 	if m.Promote {
 		flags |= memberPromote
 	}
+	if m.Spare {
+		flags |= memberSpare
+	}
+	if m.Replaces != "" {
+		flags |= memberReplaces
+	}
 	dst = append(dst, memberVersion)
 	for _, v := range [...]uint64{flags, m.Start.Number, m.Sessions, m.Added} {
 		dst = binary.AppendUvarint(dst, v)
 	}
-	return binary.LittleEndian.AppendUint64(append(dst, m.Incarnation[:]...), m.Start.Boot)
+	return append(binary.LittleEndian.AppendUint64(append(dst, m.Incarnation[:]...), m.Start.Boot), m.Replaces...)
 }
 
 func decodeMember(b []byte) (m Member, err error) {
 	v, rest, err := decodeRow("member", b, memberVersion, 4)
-	if err == nil && (len(rest) != 16+8 || v[0] > memberPromote) {
-		err = fmt.Errorf("%w: invalid member row: flags %#x, %d bytes follow the numbers, want 24", kv.ErrCorrupt, v[0], len(rest))
+	if err == nil && (len(rest) < 16+8 || (len(rest) > 16+8) != (v[0]&memberReplaces != 0) || v[0] > memberPromote|memberSpare|memberReplaces) {
+		err = fmt.Errorf("%w: invalid member row: flags %#x, %d bytes follow the numbers", kv.ErrCorrupt, v[0], len(rest))
 	}
 	if err != nil {
 		return m, err
 	}
 	start := command.Start{Number: v[1], Boot: binary.LittleEndian.Uint64(rest[16:])}
-	return Member{Incarnation: [16]byte(rest[:16]), Start: start, Sessions: v[2], Added: v[3], Promote: v[0] == memberPromote}, nil
+	return Member{Incarnation: [16]byte(rest[:16]), Start: start, Sessions: v[2], Added: v[3],
+		Promote: v[0]&memberPromote != 0, Spare: v[0]&memberSpare != 0, Replaces: string(rest[16+8:])}, nil
 }
 
 func loadMembers(db *pebble.DB) (members, error) {
@@ -183,7 +194,7 @@ func (a *applier) configure(index uint64, refs []Ref) error {
 				return err
 			}
 		}
-		m.Promote = m.Promote && !r.Voter
+		m.Promote, m.Spare = m.Promote && !r.Voter, m.Spare && !r.Voter
 		if m != was {
 			if err := a.setMember(r.ID, m); err != nil {
 				return err
@@ -200,7 +211,7 @@ func (a *applier) configure(index uint64, refs []Ref) error {
 		if err := errors.Join(a.batch.Delete(memberKey(id), nil), a.noteRemoved(id, index)); err != nil {
 			return err
 		}
-		if err := a.endSessionsOf(id); err != nil {
+		if err := errors.Join(a.endSessionsOf(id), a.endReplacements(id)); err != nil {
 			return err
 		}
 	}

@@ -51,7 +51,7 @@ type memberReport struct {
 	Address            string     `json:"address"`
 	Voter              bool       `json:"voter"`
 	Up                 bool       `json:"up"`
-	Role               string     `json:"role"` // leader, follower, candidate, non-voter, up, stopped, cut off or down
+	Role               string     `json:"role"` // leader, follower, candidate, non-voter, spare, up, stopped, cut off or down
 	Lag                *uint64    `json:"lag,omitempty"`
 	Seen               *time.Time `json:"seen,omitempty"`
 	Disk               string     `json:"disk,omitempty"`
@@ -279,6 +279,9 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 		NewestFormat: cmp.Or(own.GetNewestFormat(), peer.GetNewestFormat())}
 	if own.GetRole() == "follower" && !m.GetVoter() {
 		row.Role = "non-voter"
+		if peer.GetSpare() {
+			row.Role = "spare"
+		}
 	}
 	heard := false // whether the leader has heard from this member recently
 	if peer != nil {

@@ -77,6 +77,7 @@ The flags can also be in a file for --config, which restore and recover read as 
 	flags.StringVar(&m.clientCA, "client-ca", "", "`file` of another authority, for clients that must not administer the cluster")
 	flags.StringSliceVar(&m.operators, "operators", nil, "only certificates from --ca with one of these common or DNS `names` may administer the cluster")
 	flags.StringVar(&m.crl, "crl", "", "`file` with revocation lists for members and clients; reloaded when it changes")
+	flags.DurationVar(&o.replaceAfter, "replace-after", 0, "replace a voter that has been silent for this long with a spare (member add --spare); 0: never")
 	flags.BoolVar(&o.longLeases, "long-leases", false, "let clients use leases of more than 30 days")
 	flags.BoolVar(&o.autoUpgrade, "auto-upgrade", false, "raise the format once all members know a newer one; there is then no way back")
 	flags.StringVar(&o.metrics, "metrics", "", "`host:port` to serve /metrics on for Prometheus, and /livez and /readyz for probes")
@@ -103,7 +104,7 @@ type serveOptions struct {
 	keys, longLeases, autoUpgrade bool
 	quota                         int64
 
-	history, election time.Duration
+	history, election, replaceAfter time.Duration
 }
 
 // serve runs a member. It returns nil if it stopped because ctx is done. It binds the port before
@@ -123,6 +124,7 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	}
 	defer l.Close()
 	cfg.QuotaBytes, cfg.HistoryAge, cfg.ElectionTimeout, cfg.AutoUpgrade = o.quota, o.history, o.election, o.autoUpgrade
+	cfg.ReplaceAfter = o.replaceAfter
 	var events statuspage.Recorder
 	cfg.Events = events.Listen(cfg.Events)
 	opts := replkv.ServerOptions()

@@ -11,7 +11,7 @@ import (
 const (
 	// Format1 is the format of a state that has never been raised.
 	Format1 kv.Format = 1
-	// Format2 has long leases, and remembers the IDs of removed members.
+	// Format2 has long leases and spares, and remembers the IDs of removed members.
 	Format2 kv.Format = 2
 
 	NewestFormat = Format2
@@ -21,7 +21,8 @@ const (
 // and apply refuses it there.
 func (op *Op) Needs() kv.Format {
 	switch {
-	case (op.Kind == Set || op.Kind == Grant) && op.TTL > MaxLeaseTTL,
+	case op.Kind == Spare,
+		(op.Kind == Set || op.Kind == Grant) && op.TTL > MaxLeaseTTL,
 		op.Kind == Txn && LongestTTL(op.Txn) > kv.MaxLeaseTTL:
 		return Format2
 	}

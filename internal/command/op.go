@@ -24,10 +24,11 @@ const (
 	Revoke      Kind = 11 // requested by a user, or proposed because the lease has expired
 	Renew       Kind = 12 // records a lease's remaining time according to the leader's clock
 	Raise       Kind = 13 // raises the format; proposed only after all members have confirmed that they know it
+	Spare       Kind = 14 // marks a non-voter as a spare, and records which voter it is about to replace
 )
 
 var kindNames = [...]string{Set: "Set", Delete: "Delete", DeleteRange: "DeleteRange", Epoch: "Epoch", OpenSession: "OpenSession",
-	Compact: "Compact", Admit: "Admit", Txn: "Txn", Grant: "Grant", Revoke: "Revoke", Renew: "Renew", Raise: "Raise"}
+	Compact: "Compact", Admit: "Admit", Txn: "Txn", Grant: "Grant", Revoke: "Revoke", Renew: "Renew", Raise: "Raise", Spare: "Spare"}
 
 // known reports whether this version of the code supports k.
 func (k Kind) known() bool { return int(k) < len(kindNames) && kindNames[k] != "" }
@@ -59,7 +60,7 @@ type Op struct {
 	MaxKeys     uint64 // DeleteRange: the caller's limit; 0 means none
 
 	Ordinal  uint64    // OpenSession: increases with each session that the member has opened since it was started
-	Member   []byte    // Epoch, OpenSession, Admit: the member's ID; empty for remote clients
+	Member   []byte    // Epoch, OpenSession, Admit, Spare: the member's ID; empty for remote clients
 	Session  SessionID // OpenSession
 	Revision uint64    // Compact
 
@@ -78,6 +79,7 @@ type Op struct {
 
 	Format      kv.Format // Raise
 	ConfigIndex uint64    // Raise: the configuration whose members have confirmed the format
+	Replaces    []byte    // Spare: the ID of a voter; may be empty
 }
 
 // Start records that a member's directory was opened.
@@ -179,6 +181,8 @@ func (op *Op) appendBody(dst []byte) []byte {
 		dst = AppendTxn(dst, op.Txn)
 	case Grant, Revoke, Renew:
 		dst = op.appendLease(dst)
+	case Spare:
+		dst = appendBytes(appendBytes(dst, op.Member), op.Replaces)
 	case Raise:
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(op.Format)), op.ConfigIndex)
 	}
@@ -256,6 +260,8 @@ func (op *Op) bodyLen() int {
 		n = len(AppendTxn(nil, op.Txn)) // encodes the transaction twice, which is cheap compared with applying it
 	case Grant, Revoke, Renew:
 		n = op.leaseLen()
+	case Spare:
+		n = uvarintLen(uint64(len(op.Member))) + len(op.Member) + uvarintLen(uint64(len(op.Replaces))) + len(op.Replaces)
 	case Raise:
 		n = uvarintLen(uint64(op.Format)) + uvarintLen(op.ConfigIndex)
 	}
@@ -312,6 +318,9 @@ func (op *Op) decodeBody(d *decoder) {
 		op.Txn = d.txn(1)
 	case Grant, Revoke, Renew:
 		op.decodeLease(d)
+	case Spare:
+		op.Member = d.bytes()
+		op.Replaces = d.bytes()
 	case Raise:
 		op.Format = kv.Format(min(d.uvarint(), math.MaxUint32))
 		op.ConfigIndex = d.uvarint()

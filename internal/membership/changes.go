@@ -172,7 +172,13 @@ func (m *members) step(ctx context.Context, req *peerpb.ChangeRequest, condition
 	case peerpb.ChangeKind_CHANGE_MEMBERS:
 		return table, nil
 	case peerpb.ChangeKind_CHANGE_ADD_NONVOTER:
-		return m.add(ctx, table, req.GetId(), req.GetAddr(), nil, false)
+		if req.GetSpare() && m.g.Format() < command.Format2 { // releases of format 1 must not see the command
+			return table, m.not(kv.ErrUpgradeNeeded)
+		}
+		if table, err = m.add(ctx, table, req.GetId(), req.GetAddr(), nil, false); err != nil || !req.GetSpare() {
+			return table, err
+		}
+		return table, m.since(true, m.markSpare(ctx, req.GetId(), ""))
 	case peerpb.ChangeKind_CHANGE_ADD_VOTER:
 		return m.addVoter(ctx, table, req.GetId(), req.GetAddr())
 	case peerpb.ChangeKind_CHANGE_PROMOTE:

@@ -29,6 +29,7 @@ type Config struct {
 	OwnDial                         bool // see CheckNewAddr
 	ElectionTimeout, RequestTimeout time.Duration
 	Release                         transport.Release // what this member runs
+	ReplaceAfter                    time.Duration
 	AutoUpgrade                     bool
 
 	Dir    *datadir.Dir
@@ -69,7 +70,7 @@ func (g *Group) Run() {
 	if g.cfg.Addr != "" {
 		g.cfg.Go((&discovery{g: g, outage: outage{g: g}}).run)
 	}
-	g.cfg.Go((&promoter{g: g, warned: map[string]string{}, kept: map[string]bool{}}).run)
+	g.cfg.Go((&promoter{g: g, warned: map[string]string{}, kept: map[string]bool{}, stuck: map[string]bool{}}).run)
 }
 
 // Table returns the members according to this member's applied state.

@@ -13,12 +13,13 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// promoter runs on the leader. It promotes members that have caught up, and updates the
-// configuration when members have new addresses.
+// promoter runs on the leader. It promotes members that have caught up, updates the
+// configuration when members have new addresses, and replaces dead voters with spares.
 type promoter struct {
 	g      *Group
 	warned map[string]string // by member: the address that could not be stored, if that was already logged
 	kept   map[string]bool   // members that cannot become voters yet, if that was already logged
+	stuck  map[string]bool   // spares whose next step has failed, if that was already logged
 }
 
 func (s *promoter) run() {
@@ -37,10 +38,8 @@ func (s *promoter) run() {
 		if err != nil {
 			continue
 		}
-		for _, m := range table.Members {
-			if s.move(table, m) || s.promote(m) {
-				break // the members have changed
-			}
+		if changed := slices.ContainsFunc(table.Members, func(m kv.Member) bool { return s.move(table, m) || s.promote(m) }); !changed {
+			s.replace(table)
 		}
 	}
 }

@@ -37,7 +37,11 @@ func (s *clusterServer) AddVoter(ctx context.Context, req *replkvv1.AddVoterRequ
 
 func (s *clusterServer) AddNonvoter(ctx context.Context, req *replkvv1.AddNonvoterRequest) (*replkvv1.Membership, error) {
 	return change("AddNonvoter", func() (kv.Membership, error) {
-		return s.b.AddNonvoter(ctx, req.GetId(), req.GetAddress(), ifIndex(req.IfIndex)...)
+		opts := ifIndex(req.IfIndex)
+		if req.GetSpare() {
+			opts = append(opts, kv.AsSpare())
+		}
+		return s.b.AddNonvoter(ctx, req.GetId(), req.GetAddress(), opts...)
 	})
 }
 

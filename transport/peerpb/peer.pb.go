@@ -755,6 +755,7 @@ type ChangeRequest struct {
 	Join          *JoinRequest `protobuf:"bytes,6,opt,name=join,proto3" json:"join,omitempty"`
 	Format        uint32       `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`       // CHANGE_UPGRADE: the new format
 	Automatic     bool         `protobuf:"varint,8,opt,name=automatic,proto3" json:"automatic,omitempty"` // CHANGE_UPGRADE: only if the cluster would also raise its format by itself
+	Spare         bool         `protobuf:"varint,9,opt,name=spare,proto3" json:"spare,omitempty"`         // CHANGE_ADD_NONVOTER: also mark the member as a spare
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -841,6 +842,13 @@ func (x *ChangeRequest) GetFormat() uint32 {
 func (x *ChangeRequest) GetAutomatic() bool {
 	if x != nil {
 		return x.Automatic
+	}
+	return false
+}
+
+func (x *ChangeRequest) GetSpare() bool {
+	if x != nil {
+		return x.Spare
 	}
 	return false
 }
@@ -1103,7 +1111,7 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\fJoinResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x120\n" +
-	"\amembers\x18\x03 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\"\x87\x02\n" +
+	"\amembers\x18\x03 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\"\x9d\x02\n" +
 	"\rChangeRequest\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.replkv.peer.v1.ChangeKindR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -1112,7 +1120,8 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\bif_index\x18\x05 \x01(\x04R\aifIndex\x12/\n" +
 	"\x04join\x18\x06 \x01(\v2\x1b.replkv.peer.v1.JoinRequestR\x04join\x12\x16\n" +
 	"\x06format\x18\a \x01(\rR\x06format\x12\x1c\n" +
-	"\tautomatic\x18\b \x01(\bR\tautomatic\"X\n" +
+	"\tautomatic\x18\b \x01(\bR\tautomatic\x12\x14\n" +
+	"\x05spare\x18\t \x01(\bR\x05spare\"X\n" +
 	"\x0eChangeResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x120\n" +
 	"\amembers\x18\x02 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\"@\n" +

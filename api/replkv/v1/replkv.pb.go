@@ -3602,6 +3602,7 @@ type PeerState struct {
 	// reports no version.
 	Version       string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	NewestFormat  uint32 `protobuf:"varint,6,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
+	Spare         bool   `protobuf:"varint,7,opt,name=spare,proto3" json:"spare,omitempty"` // see AddNonvoterRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3676,6 +3677,13 @@ func (x *PeerState) GetNewestFormat() uint32 {
 		return x.NewestFormat
 	}
 	return 0
+}
+
+func (x *PeerState) GetSpare() bool {
+	if x != nil {
+		return x.Spare
+	}
+	return false
 }
 
 // A change of leader.
@@ -3903,6 +3911,7 @@ type AddNonvoterRequest struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	IfIndex       *uint64                `protobuf:"varint,3,opt,name=if_index,json=ifIndex,proto3,oneof" json:"if_index,omitempty"`
+	Spare         bool                   `protobuf:"varint,4,opt,name=spare,proto3" json:"spare,omitempty"` // the leader may promote the member to replace a dead voter; needs format 2
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3956,6 +3965,13 @@ func (x *AddNonvoterRequest) GetIfIndex() uint64 {
 		return *x.IfIndex
 	}
 	return 0
+}
+
+func (x *AddNonvoterRequest) GetSpare() bool {
+	if x != nil {
+		return x.Spare
+	}
+	return false
 }
 
 type PromoteRequest struct {
@@ -4926,7 +4942,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12(\n" +
-	"\x04peer\x18\x04 \x01(\v2\x14.replkv.v1.PeerStateR\x04peer\"\xdb\x01\n" +
+	"\x04peer\x18\x04 \x01(\v2\x14.replkv.v1.PeerStateR\x04peer\"\xf1\x01\n" +
 	"\tPeerState\x12\x1d\n" +
 	"\n" +
 	"last_error\x18\x01 \x01(\tR\tlastError\x12=\n" +
@@ -4935,7 +4951,8 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"matchIndex\x12\x10\n" +
 	"\x03lag\x18\x04 \x01(\x04R\x03lag\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\tR\aversion\x12#\n" +
-	"\rnewest_format\x18\x06 \x01(\rR\fnewestFormat\"\x7f\n" +
+	"\rnewest_format\x18\x06 \x01(\rR\fnewestFormat\x12\x14\n" +
+	"\x05spare\x18\a \x01(\bR\x05spare\"\x7f\n" +
 	"\bElection\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +
@@ -4950,11 +4967,12 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1e\n" +
 	"\bif_index\x18\x03 \x01(\x04H\x00R\aifIndex\x88\x01\x01B\v\n" +
-	"\t_if_index\"k\n" +
+	"\t_if_index\"\x81\x01\n" +
 	"\x12AddNonvoterRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1e\n" +
-	"\bif_index\x18\x03 \x01(\x04H\x00R\aifIndex\x88\x01\x01B\v\n" +
+	"\bif_index\x18\x03 \x01(\x04H\x00R\aifIndex\x88\x01\x01\x12\x14\n" +
+	"\x05spare\x18\x04 \x01(\bR\x05spareB\v\n" +
 	"\t_if_index\"M\n" +
 	"\x0ePromoteRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1e\n" +
