@@ -45,7 +45,7 @@ func (db *DB) needFormat(ctx context.Context, format Format) error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		err = e.Err // the outcome of the upgrade is not that of the call
 	}
-	const advice = "%w: the call needs format %d, but the cluster has format %d; once all members run this release, call DB.Upgrade or run \"replkv upgrade\""
+	const advice = "%w: the call needs format %d, but the cluster has format %d; once all members run this release, call DB.Upgrade, run \"replkv upgrade\", or restart them with --auto-upgrade"
 	needed := fmt.Errorf(advice, ErrUpgradeNeeded, format, db.group.Format())
 	switch {
 	case err == nil, errors.Is(err, ErrUpgradeNeeded):

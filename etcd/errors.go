@@ -61,5 +61,8 @@ func grpcError(ctx context.Context, err error) error {
 			return e.etcds
 		}
 	}
+	if errors.Is(err, replkv.ErrUpgradeNeeded) {
+		return status.Error(codes.FailedPrecondition, err.Error())
+	}
 	return status.Error(codes.Unknown, err.Error())
 }

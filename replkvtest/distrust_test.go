@@ -154,6 +154,38 @@ func TestEquallySlowMembersKeepTheirLeader(t *testing.T) {
 	}
 }
 
+func TestEquallySlowLinksKeepTheirLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newAiling(t, 3)
+		rate := func(bytes int) {
+			for _, from := range c.in.Members {
+				for _, to := range c.in.Members {
+					c.in.Net.Rate(from.Host(), to.Host(), bytes)
+				}
+			}
+		}
+		rate(270_000) // just above the speed that a leader allows for
+		defer rate(0)
+		leader := c.Leader()
+		term := c.DB(leader).Status().Term
+		var writers sync.WaitGroup
+		for _, i := range []int{(leader + 1) % 3, (leader + 2) % 3} {
+			writers.Go(func() {
+				for range 4 {
+					ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+					_, err := c.DB(i).Set(ctx, "k", make([]byte, 1<<20))
+					if cancel(); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		if writers.Wait(); c.DB(leader).Status().Term != term {
+			t.Errorf("the term rose from %d to %d", term, c.DB(leader).Status().Term)
+		}
+	})
+}
+
 // TestMinorityCannotReplaceLeader checks that a follower that cannot reach the leader keeps
 // following it, even when the leader needs it for a majority.
 func TestMinorityCannotReplaceLeader(t *testing.T) {

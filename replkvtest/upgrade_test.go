@@ -152,6 +152,15 @@ func TestOldFounderKeepsFormat(t *testing.T) {
 	})
 }
 
+func TestRemovedOldFounderKeepsFormat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newMixed(t, []int{2})
+		c.wantFormat(1)
+		c.Remove(0, 2)
+		c.wantFormat(1)
+	})
+}
+
 func TestAutoUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newMixed(t, []int{0, 1, 2}, WithConfig(func(_ int, cfg *replkv.Config) { cfg.AutoUpgrade = true }))

@@ -128,6 +128,9 @@ func judge(s *replkv.Status, members []member, now, began time.Time) health {
 		lost := now.Sub(s.LastContact)
 		return leaderless(voters, down, min(lost, now.Sub(began)))
 	}
+	if s.Health.State == replkv.Unavailable {
+		return health{"bad", "Unavailable", sentence(s.Health.Reason), investigate, ""}
+	}
 	if len(down) > 0 {
 		return health{"warn", "Degraded", fmt.Sprintf("%d of %d voters answer, and %s", voters-len(down), voters, losses(voters, len(down), "more may fail")),
 			"start " + named(down) + " again", replace}
@@ -138,8 +141,6 @@ func judge(s *replkv.Status, members []member, now, began time.Time) health {
 	switch {
 	case len(other) > 0:
 		return health{"warn", "Degraded", "All voters answer, but not " + named(other), "start " + named(other) + " again", replace}
-	case s.Health.State == replkv.Unavailable:
-		return health{"bad", "Unavailable", sentence(s.Health.Reason), investigate, ""}
 	case s.Health.State == replkv.Degraded:
 		return health{"warn", "Degraded", sentence(s.Health.Reason), investigate, ""}
 	case s.Role != "leader":

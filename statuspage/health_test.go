@@ -50,6 +50,10 @@ func TestJudge(t *testing.T) {
 			follower(s)
 			s.Health = replkv.Health{State: replkv.Degraded, Reason: "member c does not follow the leader"}
 		}, "warn: Member c does not follow the leader: check the disks and the network of the members, and read their logs"},
+		"writes are stuck after a loss": {func(s *replkv.Status) {
+			lose(s, 2)
+			s.Health = replkv.Health{State: replkv.Unavailable, Reason: "writes have been held up for 4s"}
+		}, "bad: Writes have been held up for 4s: check the disks and the network of the members, and read their logs"},
 		"a voter is down": {func(s *replkv.Status) { lose(s, 2) },
 			"warn: 2 of 3 voters answer, and the next loss stops the cluster: start member c again"},
 		"a non-voter is down": {func(s *replkv.Status) { lose(s, 2); s.Members[2].Nonvoter = true },

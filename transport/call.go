@@ -152,6 +152,7 @@ func (t *Transport) Forward(ctx context.Context, id, addr string, batch []byte) 
 	if c := p.current(laneLog); c != nil && c.appending.Load() > 0 {
 		p.redial(laneLog, c)
 	}
+	p.forwards(len(batch))
 	over, began := false, time.Now()
 	defer func() {
 		if err != nil && ctx.Err() != nil && time.Since(began) > t.cfg.Timeouts.Confirm {

@@ -62,12 +62,13 @@ const answerWindow = 1 << 20
 // A peer holds the connections and the idle append stream to another member. Peers are identified
 // by ID. When a member's address changes, all connections to the old address are closed.
 type peer struct {
-	t         *Transport
-	id        string
-	unnamed   bool // only the address is known, and serves as the id
-	ahead     *ahead
-	link      link
-	probesLog atomic.Bool // the next probe uses laneLog
+	t          *Transport
+	id         string
+	unnamed    bool // only the address is known, and serves as the id
+	ahead      *ahead
+	link       link
+	probesLog  atomic.Bool               // the next probe uses laneLog
+	forwarding atomic.Pointer[time.Time] // until when a large batch may occupy laneLog; may be nil
 
 	mu struct {
 		sync.Mutex // never held across an RPC

@@ -20,14 +20,15 @@ type Condition struct {
 // Probe asks a member for its Config.Condition. The result is zero if it has none.
 //
 // Probes take turns on the connections that reads and writes use, and stay with one while it fails.
-// They never close a connection, because a large request on a slow link may be in their way.
+// A large request on a slow link may be in their way. So they avoid the connection of a large batch
+// for a while, and never close a connection.
 func (t *Transport) Probe(ctx context.Context, id, addr string) (c Condition, err error) {
 	p, err := t.peer(id, addr)
 	if err != nil {
 		return c, err
 	}
 	l := laneControl
-	if p.probesLog.Load() {
+	if until := p.forwarding.Load(); p.probesLog.Load() && (until == nil || time.Now().After(*until)) {
 		l = laneLog
 	}
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.Timeouts.Confirm)
@@ -41,6 +42,13 @@ func (t *Transport) Probe(ctx context.Context, id, addr string) (c Condition, er
 		p.probesLog.Store(l != laneLog)
 	}
 	return c, peerError(err)
+}
+
+// forwards records that a batch is on its way. On a slow link, that may take a second for each 64 KiB.
+func (p *peer) forwards(bytes int) {
+	if bytes >= largeAppendBytes {
+		p.forwarding.Store(new(time.Now().Add(time.Duration(bytes) * time.Second / (64 << 10))))
+	}
 }
 
 // addCondition completes the response to a probe.

@@ -59,3 +59,26 @@ func TestOperatorsAndRevocation(t *testing.T) {
 		t.Errorf("a connection that was open before the revocation received %q", watch.lines.Text())
 	}
 }
+
+// TestReplaceWithOwnCertificate checks that a member's own certificate does not begin a replacement
+// that it could not finish.
+func TestReplaceWithOwnCertificate(t *testing.T) {
+	t.Parallel()
+	s := &script{t: t, dir: t.TempDir(), names: "a,b,c"}
+	ca := newAuthority(t, s.dir, "ca")
+	flags := map[string]string{}
+	for _, id := range []string{"a", "b", "c"} {
+		flags[id] = " --ca ca.crt" + ca.issue(id)
+	}
+	s.endpoints = s.serve("--id a --addr 127.0.0.1:0" + flags["a"]).addr
+	var last *process
+	for _, id := range []string{"b", "c"} {
+		last = s.start("serve --id " + id + " --addr 127.0.0.1:0 --join " + s.endpoints + flags[id])
+		s.run(0, last.says("Run: replkv (.*)")+flags["a"])
+		last.addr = last.says("is ready at (.*),")
+	}
+	last.kill()
+	s.until("status"+flags["a"], "DOWN")
+	s.run(3, "member replace c c "+last.addr+flags["c"], "loses its rights")
+	s.run(0, "member ls"+flags["c"], last.addr)
+}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"slices"
@@ -90,6 +91,13 @@ func (a *app) replaceDisk(ctx context.Context, db *cluster, table kv.Membership,
 			fmt.Fprintf(a.err, "%s answers and votes. To replace its disk, stop it first\n", next.ID)
 			return table, nil
 		}
+		status, err := db.Status(ctx)
+		if err != nil {
+			return table, err
+		}
+		if status.GetFormat() > 1 && db.actsOnlyAs(next.ID, table) {
+			return table, badUsage("--cert is the certificate of %s, which loses its rights when the member is removed: use that of an operator or of another member", next.ID)
+		}
 		// The cluster would refuse the address only after the member had been removed.
 		ownDial := membership.CheckNewAddr(m.Addr, false) != nil
 		if err := membership.CheckNewAddr(next.Addr, ownDial); err != nil {
@@ -107,6 +115,16 @@ func (a *app) replaceDisk(ctx context.Context, db *cluster, table kv.Membership,
 		}
 	}
 	return a.promote(ctx, db, next.ID)
+}
+
+// actsOnlyAs reports whether the caller's certificate names the member id and no other member.
+func (c *connection) actsOnlyAs(id string, table kv.Membership) bool {
+	pair, err := tls.LoadX509KeyPair(c.cert, c.key)
+	if err != nil { // there is no certificate
+		return false
+	}
+	named := slices.DeleteFunc(slices.Clone(table.Members), func(m kv.Member) bool { return !slices.Contains(pair.Leaf.DNSNames, m.ID) })
+	return len(named) == 1 && named[0].ID == id
 }
 
 // add adds the new member as a non-voter and prints how to start it.

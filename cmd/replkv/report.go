@@ -151,6 +151,8 @@ func (s *survey) table() *replkvv1.StatusResponse {
 	return cmp.Or(s.leader(), s.newest(func(*replkvv1.StatusResponse) bool { return true }))
 }
 
+const oldRelease = "its release does not know the cluster's format"
+
 // dropStrangers removes responses from members of other clusters. After a recovery, an old member
 // that was thought to be lost may have come back.
 func (s *survey) dropStrangers(table *replkvv1.StatusResponse) {
@@ -160,7 +162,13 @@ func (s *survey) dropStrangers(table *replkvv1.StatusResponse) {
 			if res.GetReady() {
 				s.rivals = append(s.rivals, fmt.Sprintf("%s at %s (cluster %.8s)", id, res.GetAddress(), clusterText(res.GetCluster())))
 			}
-			s.failures[res.GetAddress()] = "a member of another cluster answers there"
+			why := "a member of another cluster answers there"
+			if clusterText(res.GetCluster()) == "" {
+				if why = "it has not joined yet"; max(res.GetNewestFormat(), 1) < table.GetFormat() {
+					why = oldRelease
+				}
+			}
+			s.failures[res.GetAddress()] = why
 		}
 	}
 }
@@ -194,15 +202,8 @@ func (s *survey) full() (id string) {
 	return id
 }
 
-// objection returns why a member considers the cluster unhealthy, or "". A follower that is merely
-// degraded does not count, because it repeats what the leader has said a moment ago.
-func (s *survey) objection() string {
-	for _, id := range slices.Sorted(maps.Keys(s.answers)) {
-		if res := s.answers[id]; res.GetHealth() == string(replkv.Unavailable) {
-			return res.GetHealthReason()
-		}
-	}
-	return s.leader().GetHealthReason()
+func unavailable(res *replkvv1.StatusResponse) bool {
+	return res.GetHealth() == string(replkv.Unavailable)
 }
 
 // report evaluates the responses.
@@ -256,8 +257,11 @@ func (s *survey) report() *report {
 	}
 	slices.SortFunc(r.Members, func(a, b *memberReport) int { return cmp.Compare(a.ID, b.ID) })
 	r.conclude(s.serves(), voters, up)
-	if reason := s.objection(); r.Health == healthy && reason != "" {
-		r.Health, r.Summary, r.Next = degraded, reason, "check the disks and the network of the members, and read their logs"
+	const investigate = "check the disks and the network of the members, and read their logs"
+	if unavailable(leader) { // it can confirm reads, but no majority stores its writes
+		r.Health, r.Summary, r.Next = noQuorum, leader.GetHealthReason()+"; "+r.Summary, investigate
+	} else if reason := leader.GetHealthReason(); r.Health == healthy && reason != "" {
+		r.Health, r.Summary, r.Next = degraded, reason, investigate
 	}
 	if len(s.rivals) > 0 {
 		if r.Health == healthy {
@@ -309,6 +313,9 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 			row.Role = "non-voter"
 		}
 		problem("status: "+failure, "")
+	case own == nil && failure == oldRelease:
+		row.Up, row.Role = false, "down"
+		problem(failure, "start %s with the release that the others run", row.ID)
 	case own == nil && strings.HasPrefix(failure, "certificate "):
 		row.Up, row.Role = false, "down"
 		problem(failure, "correct the certificate of %s, or your --ca. Members load new files without a restart", row.ID)
@@ -324,6 +331,8 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 		problem("writes are refused: the disk of "+s.full()+" is full", "free space on the disk of %s. If it is the leader, run: replkv member lead", s.full())
 	case own.GetQuotaExceeded():
 		problem("writes are refused: the quota is exceeded", "delete keys, then run: replkv compact")
+	case r.Leader != "" && unavailable(own) && !unavailable(s.leader()):
+		problem(own.GetHealthReason(), "check the network and the certificates between %s and %s", row.ID, r.Leader)
 	case row.Voter && !own.GetMayVote():
 		problem("it may not vote yet", "wait until %s has caught up", row.ID)
 	case peer.GetLag() > lagLimit, r.Leader != "" && !own.GetReady():

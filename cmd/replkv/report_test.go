@@ -73,8 +73,20 @@ func TestReport(t *testing.T) {
 		{"writes are stuck", func(s *survey) {
 			s.answers["2"].Health, s.answers["2"].HealthReason = "unavailable", "writes have been held up for 4s"
 		},
-			degraded, "writes have been held up for 4s", "check the disks and the network", ""},
+			noQuorum, "writes have been held up for 4s", "check the disks and the network", ""},
 		{"died before the election", func(s *survey) { s.lose("3", time.Minute); s.answers["2"].LastLogIndex = 5 }, degraded, "2 of 3", "start 3 again", "DOWN      -    1m"},
+		{"writes are stuck after a loss", func(s *survey) {
+			s.lose("3", time.Minute)
+			s.answers["2"].Health, s.answers["2"].HealthReason = "unavailable", "writes have been held up for 4s"
+		}, noQuorum, "held up for 4s; 2 of 3 voters answer", "check the disks and the network", "DOWN"},
+		{"a follower cannot reach the leader", func(s *survey) {
+			s.answers["1"].Ready, s.answers["1"].Health, s.answers["1"].HealthReason = false, "unavailable", "member 1 cannot reach the leader 2"
+		}, degraded, "cannot reach the leader 2", "between 1 and 2", ""},
+		{"an old release tries to join", func(s *survey) {
+			s.answers["2"].Format, s.answers["3"].Cluster, s.answers["3"].Ready = 2, nil, false
+			s.unheard("3", time.Minute)
+		},
+			degraded, "2 of 3", "start 3 with the release", "does not know the cluster's format"},
 		{"just died", func(s *survey) { s.lose("3", 0) }, degraded, "2 of 3", "start 3 again", "DOWN"},
 		{"majority down", func(s *survey) { s.lose("1", 0); s.lose("3", 0); s.noLeader() }, noQuorum, "1 of 3 voters answer, 2 are needed", "start 1 and 3 again", "DOWN"},
 		{"election", func(s *survey) { s.noLeader() }, noQuorum, "3 of 3 voters answer, but there is no leader", "in a few seconds", ""},

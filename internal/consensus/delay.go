@@ -61,7 +61,8 @@ func (d *delays) run() {
 		// Before the first command of a term, the commit index may be a no-op, which is never applied.
 		delay = max(delay, applying.since(applied, applied < commit && n.cfg.State().CommandTerm == n.Raft().CurrentTerm()))
 		if stuck := committing.since(commit, n.Raft().State() == raft.Leader && commit < n.Raft().LastIndex()); stuck > n.cfg.ElectionTimeout {
-			delay = max(delay, stuck-time.Duration(n.cfg.Log.BytesFrom(commit+1))*time.Second/slowestLink)
+			sending := n.cfg.Log.BytesFrom(commit+1) * int64(len(n.Configuration().Servers)-1) // the followers share its link
+			delay = max(delay, stuck-time.Duration(sending/(slowestLink/1000))*time.Millisecond)
 		}
 		d.mu.Lock()
 		copy(d.recent[1:], d.recent[:])

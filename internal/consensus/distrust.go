@@ -129,7 +129,9 @@ func (d *distrust) probe(leader, addr string, term uint64) *LeaderReport {
 	if r.Condition, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, leader, addr); r.Err == nil {
 		d.node.cfg.OnReached(leader, nil)
 	}
-	d.report.Store(r)
+	if r.Err == nil || !d.faultySince.IsZero() { // one failed probe proves little
+		d.report.Store(r)
+	}
 	return r
 }
 

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/consensus"
 	"github.com/replkv/replkv/kv"
@@ -158,7 +160,11 @@ func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
 func (g *Group) upgradeByItself() {
 	for g.Format() < newest(g.cfg.Release) && (g.cfg.AutoUpgrade || g.founding()) && g.cfg.Ctx.Err() == nil {
 		leadership := g.cfg.Node.Leadership()
-		if g.mayConfirm() {
+		if g.anyPeer(func(p peerState) bool { return p.release.Format == command.Format1 }) {
+			if err := g.cfg.Dir.Identity.EndFounding(); err != nil { // remembered, because that member may be removed later
+				g.cfg.Fatal(err)
+			}
+		} else if g.mayConfirm() {
 			ctx, cancel := context.WithTimeout(g.cfg.Ctx, 2*g.cfg.ElectionTimeout+time.Second)
 			_, err := g.members.step(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_UPGRADE, Format: uint32(newest(g.cfg.Release)), Automatic: true}, false)
 			cancel()
@@ -173,14 +179,13 @@ func (g *Group) upgradeByItself() {
 // mayConfirm reports whether this member leads, and knows of no member that would keep it from
 // raising the format. Asking such a member over and over would delay other changes.
 func (g *Group) mayConfirm() bool {
-	if _, _, self := g.cfg.Node.Leader(); !self {
-		return false
-	}
-	for _, m := range g.cfg.Node.Configuration().Servers {
-		p := g.peers.get(string(m.ID))
-		if p.err != nil || p.release.Format != 0 && p.release.Format < newest(g.cfg.Release) {
-			return false
-		}
-	}
-	return true
+	_, _, self := g.cfg.Node.Leader()
+	return self && !g.anyPeer(func(p peerState) bool {
+		return p.err != nil || p.release.Format != 0 && p.release.Format < newest(g.cfg.Release)
+	})
+}
+
+// anyPeer reports whether is returns true for another member.
+func (g *Group) anyPeer(is func(peerState) bool) bool {
+	return slices.ContainsFunc(g.cfg.Node.Configuration().Servers, func(m raft.Server) bool { return is(g.peers.get(string(m.ID))) })
 }
