@@ -130,11 +130,15 @@ func (db *DB) copyBackup(ctx context.Context, w io.Writer, r io.ReadCloser) erro
 	return err
 }
 
-// VerifyBackup reads an entire backup, verifies it, and describes its contents. It returns
-// ErrCorrupt if r is damaged or is not a backup, ErrFormatTooNew if the backup was written by a
-// newer version, and io.ErrUnexpectedEOF if it is truncated.
+// VerifyBackup reads an entire backup, verifies that Restore can use it, and describes its contents.
+// It returns ErrCorrupt if r is damaged or is not a backup, ErrFormatTooNew if the backup was written
+// by a newer version, and io.ErrUnexpectedEOF if it is truncated.
+//
+// VerifyBackup opens the data in the backup. It reads a file, or any io.ReaderAt that can seek, in
+// place. From another reader, it copies a backup of more than 64 MiB to a file in os.TempDir, which it
+// removes again.
 func VerifyBackup(r io.Reader) (BackupInfo, error) {
-	s, err := store.ReadStream(r)
+	s, err := store.VerifyStream(r)
 	var info BackupInfo
 	if err == nil {
 		info, err = backupInfo(s)

@@ -155,6 +155,7 @@ type applier struct {
 	began  int    // the value of done.keys when the current operation began
 	uses   uint64 // how many times the entry has used a session
 	at     uint64 // the entry's index
+	ranged int    // how many live keys the entry has found in ranges; counted only by the rules of format 0
 	member string // the member that owns the current batch's session
 	reads  uint   // how many keys a read-only transaction has looked at
 }
@@ -162,11 +163,19 @@ type applier struct {
 // adopt replaces the applier's state with one that has just been loaded.
 func (a *applier) adopt(s *Store, st State, sess sessions, m members) {
 	a.s, a.st, a.limits, a.sessions, a.members = s, st, s.opts.limits, sess, m
+	if st.oldRules {
+		a.limits = oldLimits
+	}
 	a.chain, a.openResults, a.ops = sha256.New(), make(map[resultID][]byte), make([]command.Op, preloadKeys)
 }
 
 func (a *applier) begin(e *engine) {
-	a.db, a.index, a.batch, a.config = e.db, e.index, e.db.NewBatch(), nil
+	a.db, a.index, a.config = e.db, e.index, nil
+	if a.st.oldRules {
+		a.batch = e.db.NewIndexedBatch() // see format0.Rules
+	} else {
+		a.batch = e.db.NewBatch()
+	}
 	if cap(a.scratch) > maxScratch {
 		a.scratch = nil
 	}
@@ -240,7 +249,7 @@ func (a *applier) entry(e *Entry) (Result, error) {
 	a.chain.Reset()
 	a.chain.Write(a.st.Chain[:])
 	a.scratch = binary.AppendUvarint(binary.AppendUvarint(a.scratch[:0], e.Index), e.Term)
-	a.at, a.uses, a.done = e.Index, 0, work{}
+	a.at, a.uses, a.ranged, a.done = e.Index, 0, 0, work{}
 	var err error
 	switch e.Kind {
 	case Configuration, founding:
@@ -274,6 +283,12 @@ func (a *applier) command(e *Entry) ([]*command.BatchResult, error) {
 	if env.Group != 0 {
 		return nil, fmt.Errorf("%w: unknown raft group %d", kv.ErrFormatTooNew, env.Group)
 	}
+	if env.EndsFormat0 {
+		if err := a.endOldRules(); err != nil {
+			return nil, err
+		}
+	}
+	staged := len(a.over.changes)
 	if err := a.noteTime(env.TimeMillis); err != nil {
 		return nil, err
 	}
@@ -291,6 +306,9 @@ func (a *applier) command(e *Entry) ([]*command.BatchResult, error) {
 		if out[i], err = a.sessionBatch(&b); err != nil {
 			return nil, err
 		}
+	}
+	if a.st.oldRules {
+		return out, a.noteOldEntry(a.over.changes[staged:])
 	}
 	return out, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -29,6 +30,7 @@ type Checkpoint struct {
 	// stopped is true if the files belong to a store that is not open, in which case Close leaves them
 	// alone.
 	stopped bool
+	old     bool // the files have format 0
 }
 
 type fileInfo struct {
@@ -89,6 +91,9 @@ func (c *Checkpoint) link(e *engine) error {
 
 // read opens the files in c.dir to find their state, and lists those that belong to it.
 func (c *Checkpoint) read() error {
+	if c.old {
+		return c.readOld()
+	}
 	e, err := openEngine(c.dir, c.s.opts, true, c.s.fail)
 	if err != nil {
 		return err
@@ -97,6 +102,17 @@ func (c *Checkpoint) read() error {
 		c.Config, err = getCopy(e.db, configKey)
 	}
 	return errors.Join(err, c.list(disk.NeededBy(e.db)), e.end())
+}
+
+// readOld is like read, for files of format 0.
+func (c *Checkpoint) readOld() error {
+	old, err := format0.OpenState(c.s.opts.FS, c.dir)
+	if err != nil {
+		return err
+	}
+	c.Config = old.Config
+	c.State, err = oldState(old)
+	return errors.Join(err, c.list(old.Needs()), old.Close())
 }
 
 // durableState reads the flushed state and configuration.
@@ -197,7 +213,7 @@ func (c *Checkpoint) write(w io.Writer, cluster [16]byte) error {
 func (c *Checkpoint) writeFile(w io.Writer, f fileInfo) error {
 	fs := c.s.opts.FS
 	name := fs.PathJoin(c.dir, f.name)
-	if err := asCorrupt(disk.Verify(fs, name)); err != nil {
+	if err := verifyFile(fs, name, c.old); err != nil {
 		err = fmt.Errorf("state: verify checkpoint file %s: %w", f.name, err)
 		if errors.Is(err, kv.ErrCorrupt) {
 			c.s.fail(err)

@@ -2,12 +2,14 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/replkv/replkv/internal/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -87,6 +89,10 @@ func receiveFile(fs vfs.FS, path string, read func(io.Writer) error) error {
 // Discard deletes the received files.
 func (in *Incoming) Discard() error { return in.s.opts.FS.RemoveAll(in.dir) }
 
+// errOldSnapshot refuses a snapshot of format 0. Its sender would go on to send entries that it applies
+// by the rules of that format.
+var errOldSnapshot = fmt.Errorf("%w: the snapshot has format 0; run this release on the member that sent it", kv.ErrUpgradeNeeded)
+
 // Install makes the received snapshot the live state. All steps that can fail take place before the
 // swap. Readers of the old state are not interrupted. A snapshot at or below the applied index has
 // no effect, because the live state already includes it. The snapshot cannot be used again, even if
@@ -102,6 +108,9 @@ func (s *Store) Install(in *Incoming) error {
 		return in.Discard()
 	}
 	fs := s.opts.FS
+	if old, err := format0.IsState(fs, in.dir); old || err != nil {
+		return errors.Join(fmt.Errorf("install snapshot: %w", cmp.Or(err, errOldSnapshot)), in.Discard())
+	}
 	name := nextEngineName(fs.PathBase(old.dir))
 	dir := fs.PathJoin(s.dir, name)
 	if err := errors.Join(fs.RemoveAll(dir), fs.Rename(in.dir, dir), disk.SyncDir(fs, s.dir)); err != nil {

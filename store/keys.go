@@ -5,24 +5,26 @@ import (
 	"fmt"
 
 	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/format0"
 	"github.com/replkv/replkv/kv"
 )
 
 // The first byte of every Pebble key is its space. docs/format.md describes the rows.
 const (
-	spaceMeta    = 0x01 // individual rows: see stateKey, configKey and indexedKey
-	spaceResult  = 0x02 // session id + seq (8 bytes) -> result of that batch
-	spaceSession = 0x03 // session id -> session
-	spaceLease   = 0x04 // lease id (8) -> lease
-	spaceHeld    = 0x05 // lease id (8) + user key: a key attached to the lease
-	spaceMember  = 0x06 // member id -> what is known about the member
-	spaceTime    = 0x07 // revision (8) -> a replicated time at which this was the newest revision
-	spaceDeleted = 0x08 // revision (8) + user key: a key deleted at this revision
-	spaceSegment = 0x09 // first revision (8) -> segment of the changes
-	spaceList    = 0x0a // first revision of a segment (8) + revision (8) -> part of its list
-	spaceRemoved = 0x0c // member id -> when it was removed; from format 2 on
-	spaceKey     = 0x10 // user key -> its newest version, without the value
-	spaceChange  = 0x20 // revision (8) + user key -> version and value
+	spaceMeta     = 0x01          // individual rows: see stateKey, configKey and indexedKey
+	spaceResult   = 0x02          // session id + seq (8 bytes) -> result of that batch
+	spaceSession  = 0x03          // session id -> session
+	spaceLease    = 0x04          // lease id (8) -> lease
+	spaceHeld     = 0x05          // lease id (8) + user key: a key attached to the lease
+	spaceMember   = 0x06          // member id -> what is known about the member
+	spaceTime     = 0x07          // revision (8) -> a replicated time at which this was the newest revision
+	spaceDeleted  = 0x08          // revision (8) + user key: a key deleted at this revision
+	spaceSegment  = 0x09          // first revision (8) -> segment of the changes
+	spaceList     = 0x0a          // first revision of a segment (8) + revision (8) -> part of its list
+	spaceOldRules = format0.Space // 0x0b: what the rules of format 0 need, for as long as they apply
+	spaceRemoved  = 0x0c          // member id -> when it was removed; from format 2 on
+	spaceKey      = 0x10          // user key -> its newest version, without the value
+	spaceChange   = 0x20          // revision (8) + user key -> version and value
 )
 
 func metaKey(name string) []byte { return append([]byte{spaceMeta}, name...) }

@@ -60,6 +60,10 @@ func (a *applier) grant(op *command.Op) (command.OpStatus, error) {
 		return command.Exists, nil
 	case a.leases.count >= a.limits.leases:
 		return command.Full, nil
+	case a.st.oldRules:
+		if err := a.oldRules().Granted(op.Lease); err != nil {
+			return 0, err
+		}
 	}
 	return command.OK, a.setLease(Lease{ID: id, Generation: a.at, TTL: millis(op.TTL), Remaining: millis(op.TTL)})
 }
@@ -132,6 +136,11 @@ func (a *applier) revoke(op *command.Op) (res command.OpResult, err error) {
 
 // endLease deletes the row of a lease that has no keys left.
 func (a *applier) endLease(l Lease) error {
+	if a.st.oldRules {
+		if err := a.oldRules().Revoked(uint64(l.ID)); err != nil {
+			return err
+		}
+	}
 	a.leases.changed[l.ID] = changedLease{l, false}
 	a.leases.count--
 	key := leaseKey(l.ID)

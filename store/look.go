@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/format0"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -94,6 +95,12 @@ func (a *applier) liveKeys(from, to []byte, open bool, err *error) iter.Seq2[[]b
 				}
 				if dead++; dead > a.limits.deadKeys {
 					*err = errTooManyDead
+					return false
+				}
+			}
+			if a.st.oldRules && v.live() {
+				if a.ranged++; a.ranged > format0.MaxEntryKeys {
+					*err = errTooManyDead // it has the same effect: the operation is too large
 					return false
 				}
 			}

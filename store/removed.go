@@ -24,7 +24,7 @@ func (s *Store) Removed(id string) (bool, error) {
 
 // noteRemoved records that the configuration at index has removed a member.
 func (a *applier) noteRemoved(id string, index uint64) error {
-	if a.st.Format() < command.Format2 {
+	if !a.remembersRemoved() {
 		return nil
 	}
 	row := binary.AppendUvarint([]byte{removedVersion}, index)
@@ -34,8 +34,12 @@ func (a *applier) noteRemoved(id string, index uint64) error {
 
 // noteAdded forgets that a member was removed.
 func (a *applier) noteAdded(id string) error {
-	if a.st.Format() < command.Format2 {
+	if !a.remembersRemoved() {
 		return nil
 	}
 	return a.batch.Delete(removedKey(id), nil)
 }
+
+// remembersRemoved reports whether removals are recorded. Under the rules of format 0 they are not,
+// because the rows would depend on the index at which a member was converted.
+func (a *applier) remembersRemoved() bool { return a.st.Format() >= command.Format2 && !a.st.oldRules }

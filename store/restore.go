@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 
+	"github.com/replkv/replkv/internal/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -66,11 +67,19 @@ func Restore(dir string, o Options, r io.Reader) (*Store, StreamInfo, error) {
 	if err := s.writeCurrent(name); err != nil {
 		return nil, StreamInfo{}, err
 	}
+	old, err := format0.IsState(o.FS, o.FS.PathJoin(dir, name))
+	if err != nil {
+		return nil, StreamInfo{}, fmt.Errorf("state: %w", err)
+	}
+	check := in.check
+	if old {
+		check = in.checkConverted
+	}
 	if s, err = Open(dir, o); err != nil {
 		return nil, StreamInfo{}, err
 	}
 	config, _ := s.Config()
-	if err := in.check(s.State(), config); err != nil {
+	if err := check(s.State(), config); err != nil {
 		return nil, StreamInfo{}, errors.Join(err, s.Close())
 	}
 	return s, in.StreamInfo, nil
@@ -90,6 +99,9 @@ func Stopped(dir string, o Options) (*Checkpoint, error) {
 		return nil, err
 	}
 	c := &Checkpoint{s: s, dir: fs.PathJoin(dir, name), stopped: true}
+	if c.old, err = format0.IsState(fs, c.dir); err != nil {
+		return nil, fmt.Errorf("state: %w", err)
+	}
 	if err := c.read(); err != nil {
 		return nil, err
 	}
@@ -111,8 +123,8 @@ const foundingGap = 1_000_000_000_000
 // Members whose states were equal before still have equal states afterwards. Found is durable when
 // it returns.
 func (s *Store) Found(config []byte, members []Ref) error {
-	if rev := s.State().Revision; rev > math.MaxInt64-2*foundingGap {
-		return fmt.Errorf("%w: cannot start a new cluster from revision %d: it is too high", kv.ErrInvalidArgument, rev)
+	if err := checkFounding(s.State()); err != nil {
+		return err
 	}
 	err := s.change(func(a *applier, _ *engine) error {
 		_, err := a.entry(&Entry{Index: a.st.Index + 1, Term: a.st.Term + 1, Kind: founding, Data: config, Refs: members})
@@ -124,16 +136,19 @@ func (s *Store) Found(config []byte, members []Ref) error {
 	return err
 }
 
+// checkFounding returns an error if no cluster can be founded with a state.
+func checkFounding(st State) error {
+	if rev := st.Revision; rev > math.MaxInt64-2*foundingGap {
+		return fmt.Errorf("%w: cannot start a new cluster from revision %d: it is too high", kv.ErrInvalidArgument, rev)
+	}
+	return nil
+}
+
 // found applies a founding entry.
 func (a *applier) found(e *Entry) error {
-	a.sessions = newSessions()
-	clear(a.openResults)
 	clear(a.members)
-	for _, space := range []byte{spaceSession, spaceResult, spaceMember} {
-		lower, upper := spaceBounds(space)
-		if err := a.batch.DeleteRange(lower, upper, nil); err != nil {
-			return err
-		}
+	if err := errors.Join(a.dropOldRules(), a.dropSessions(), a.dropSpace(spaceMember)); err != nil {
+		return err
 	}
 	a.st.Revision += foundingGap
 	a.st.Compacted = a.st.Revision

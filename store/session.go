@@ -359,6 +359,9 @@ func (a *applier) openSession(op *command.Op) (command.OpStatus, error) {
 		}
 	}
 	s := &session{id: op.Session, member: string(op.Member), opened: a.st.TimeMillis}
+	if a.st.oldRules {
+		return command.OK, a.openOldSession(s)
+	}
 	a.sessions.add(s)
 	return command.OK, a.useSession(s)
 }
@@ -395,6 +398,9 @@ func oldest(l *list.List) *session {
 
 // expireSessions ends sessions of remote clients that have been idle for too long.
 func (a *applier) expireSessions() error {
+	if a.st.oldRules {
+		return nil // sessions of format 0 do not expire
+	}
 	for _, l := range [...]*list.List{a.sessions.unused, a.sessions.fresh, a.sessions.proven} {
 		for range expiriesPerEntry {
 			s := oldest(l)
@@ -420,6 +426,19 @@ func (a *applier) endSessionsOf(member string) error {
 		}
 	}
 	return nil
+}
+
+// dropSessions ends all sessions.
+func (a *applier) dropSessions() error {
+	a.sessions = newSessions()
+	clear(a.openResults)
+	return errors.Join(a.dropSpace(spaceSession), a.dropSpace(spaceResult))
+}
+
+// dropSpace deletes all rows in a space.
+func (a *applier) dropSpace(space byte) error {
+	lower, upper := spaceBounds(space)
+	return a.batch.DeleteRange(lower, upper, nil)
 }
 
 func (a *applier) endSession(s *session) error {

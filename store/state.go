@@ -30,14 +30,17 @@ type State struct {
 	// had different effects on two members.
 	Chain [32]byte
 
-	raised kv.Format // 0 in format 1; see Format
+	raised   kv.Format // 0 in format 1; see Format
+	oldRules bool      // see Format0Rules
 }
 
 // A state of format 1 has a row of version 1. Releases of that format refuse version 2, and with it
-// the directory, snapshots and backups. Version 2 ends with the format.
+// the directory, snapshots and backups. Version 2 ends with the format, and with flags if any are set.
 const (
 	stateVersion       = 1
 	stateVersionRaised = 2
+
+	stateOldRules = 1
 )
 
 func (s *State) append(dst []byte) []byte {
@@ -53,6 +56,9 @@ func (s *State) append(dst []byte) []byte {
 	dst = append(dst, s.Chain[:]...)
 	if version == stateVersionRaised {
 		dst = binary.AppendUvarint(dst, uint64(s.raised))
+	}
+	if s.oldRules {
+		dst = append(dst, stateOldRules)
 	}
 	return dst
 }
@@ -78,6 +84,12 @@ func decodeState(b []byte) (State, error) {
 			return State{}, errFormatTooNew(format)
 		}
 		s.raised = kv.Format(format)
+		if len(r.b) == 1 && r.b[0] != 0 {
+			if flags := r.byte(); flags != stateOldRules {
+				return State{}, fmt.Errorf("%w: state row has unknown flags %#x", kv.ErrFormatTooNew, flags)
+			}
+			s.oldRules = true
+		}
 	}
 	if len(r.b) > 0 {
 		return State{}, fmt.Errorf("%w: state row has %d trailing bytes", kv.ErrCorrupt, len(r.b))

@@ -64,7 +64,7 @@ const (
 )
 
 // Open opens the store in dir, creating it if necessary, and removes anything that a crash has left
-// behind. The caller must hold a lock on a parent directory.
+// behind. It converts a state of format 0. The caller must hold a lock on a parent directory.
 func Open(dir string, o Options) (*Store, error) {
 	o = o.withDefaults()
 	dir = disk.Resolve(o.FS, dir)
@@ -82,6 +82,9 @@ func Open(dir string, o Options) (*Store, error) {
 		return nil, err
 	}
 	if err := s.removeLeftovers(name); err != nil {
+		return nil, err
+	}
+	if name, err = s.convertIfOld(name); err != nil {
 		return nil, err
 	}
 	eng, err := openEngine(o.FS.PathJoin(dir, name), o, false, s.fail)

@@ -26,6 +26,7 @@ const (
 	streamVersion = 1
 
 	maxStreamHeader = 16 << 20 // enough for about 500,000 files
+	maxFileName     = 255      // longer names cannot be created
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -133,7 +134,7 @@ func decodeStreamHeader(b []byte) (*streamHeader, error) {
 		if r.short || f.size < 0 {
 			return nil, short
 		}
-		if f.name == "." || strings.ContainsAny(f.name, "/\\:\x00") || !filepath.IsLocal(f.name) {
+		if f.name == "." || len(f.name) > maxFileName || strings.ContainsAny(f.name, "/\\:\x00") || !filepath.IsLocal(f.name) {
 			return nil, fmt.Errorf("%w: invalid file name %q in the snapshot stream", kv.ErrCorrupt, f.name)
 		}
 		h.files = append(h.files, f)

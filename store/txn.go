@@ -4,9 +4,11 @@ import (
 	"errors"
 	"iter"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/format0"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -22,6 +24,7 @@ type txnRun struct {
 	out   uint64 // total size of the returned data
 	// held counts the keys that the transaction attaches to each lease.
 	held    map[uint64]*heldCount
+	room    format0.Room // replaces held under the rules of format 0
 	leases  int          // number of leases that the transaction creates
 	whole   *kv.Txn      // the outermost transaction
 	changed *changedKeys // nil until needed
@@ -40,6 +43,7 @@ func (s *Store) ReadTxn(txn *kv.Txn) (res kv.TxnResult, err error) {
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
 	a := applier{s: s, st: v.st, limits: s.opts.limits, db: v.snap}
+	a.st.oldRules = false // they apply only to log entries
 	res, err = (&txnRun{a: &a, whole: txn}).run(txn)
 	if errors.Is(err, errNoRoom) {
 		err = ErrTxnTooLarge
@@ -53,6 +57,14 @@ func (s *Store) ReadTxn(txn *kv.Txn) (res kv.TxnResult, err error) {
 func (a *applier) txn(op *command.Op) (command.OpResult, error) {
 	if op.Txn.Validate() != nil {
 		return command.OpResult{Status: command.Invalid}, nil
+	}
+	if a.st.oldRules {
+		if !format0.Valid(op.Txn) {
+			return command.OpResult{Status: command.Invalid}, nil
+		}
+		if err := a.oldRules().BeforeTxn(op.Txn); err != nil {
+			return command.OpResult{}, err
+		}
 	}
 	t := txnRun{a: a, rev: uint64(a.st.Revision) + 1, whole: op.Txn}
 	staged := len(a.over.changes)
@@ -157,6 +169,9 @@ func (t *txnRun) set(op *kv.Op, res *kv.OpResult) error {
 // hold checks that a key can be attached to a lease, given the other keys that the transaction
 // attaches to it. Keys that the transaction detaches from the lease still count.
 func (t *txnRun) hold(key []byte, lease, held, ttl uint64) error {
+	if t.a.st.oldRules {
+		return t.holdOld(key, lease)
+	}
 	if lease == held || lease == 0 {
 		return nil
 	}
@@ -192,7 +207,7 @@ func (t *txnRun) add(res *kv.OpResult, key []byte, v *version, keysOnly bool) er
 	if err != nil {
 		return err
 	}
-	first := t.out == 0
+	first := t.out == 0 && !t.a.st.oldRules // format 0 makes no exception for the first item
 	if t.out += uint64(len(item.Key) + len(item.Value)); t.out > t.a.limits.responseBytes && !first {
 		return ErrTxnTooLarge
 	}
@@ -398,7 +413,13 @@ func (c *changedKeys) in(r kv.Range, since uint64) bool {
 // their Pebble batches at different entries, and the result must not depend on that.
 func (a *applier) changedSince(since uint64) (*changedKeys, error) {
 	c := &changedKeys{newest: make(map[string]uint64)}
-	changes, bytes := uint64(0), 0
+	changes, bytes, maxBytes := uint64(0), 0, maxChangedBytes
+	if a.st.oldRules {
+		if old, err := a.oldRules().TooOld(since); old || err != nil {
+			return &changedKeys{tooMany: true}, err
+		}
+		maxBytes = math.MaxInt
+	}
 	for i := range a.over.changes {
 		if x := &a.over.changes[i]; x.mod > since && x.mod <= uint64(a.st.Revision) {
 			changes++
@@ -415,13 +436,13 @@ func (a *applier) changedSince(since uint64) (*changedKeys, error) {
 		if rev > uint64(a.st.Revision) { // a snapshot may contain later changes
 			break
 		}
-		if changes++; changes > a.limits.changes || bytes > maxChangedBytes {
+		if changes++; changes > a.limits.changes || bytes > maxBytes {
 			break
 		}
 		bytes += len(key)
 		c.newest[string(key)] = rev
 	}
-	c.tooMany = changes > a.limits.changes || bytes > maxChangedBytes
+	c.tooMany = changes > a.limits.changes || bytes > maxBytes
 	c.keys = slices.Sorted(maps.Keys(c.newest))
 	return c, err
 }

@@ -26,7 +26,9 @@ func (a *applier) set(op *command.Op) (command.OpResult, error) {
 	}
 	lease, ttl := a.leaseAfter(&before, op.Lease, op.TTL, op.KeepLease, uint64(a.st.Revision)+1, 0)
 	if err := (&txnRun{a: a}).hold(op.Key, lease, before.lease, ttl); err != nil {
-		res.Status = refusal(err)
+		if res.Status = refusal(err); res.Status == command.OK {
+			return res, err
+		}
 		return res, nil
 	}
 	if op.ReturnPrev && before.live() {
@@ -174,6 +176,11 @@ func (a *applier) stage(key []byte, sub uint64, before *version, after version, 
 func (a *applier) write(c *change) error {
 	if err := a.moveLease(c.key, c.held, c.lease, c.ttl); err != nil {
 		return err
+	}
+	if a.st.oldRules && c.lease != 0 {
+		if err := a.oldRules().Attached(c.lease, c.key); err != nil {
+			return err
+		}
 	}
 	if !c.live() {
 		if err := a.batch.Set(deletedKey(c.mod, c.key), nil, nil); err != nil {

@@ -91,7 +91,7 @@ func saveBackup(name string, write func(io.Writer) error) (info replkv.BackupInf
 func (a *app) verifyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "verify FILE", Args: cobra.ExactArgs(1),
-		Short:   "Check that a backup is complete and undamaged, and show what it contains",
+		Short:   "Check that a backup can be restored, and show what it contains",
 		Example: "  replkv verify monday.backup\n  age -d monday.backup.age | replkv verify -",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f, err := a.openBackup(args[0], "verify")
@@ -205,7 +205,18 @@ func (a *app) openBackup(name, what string) (io.ReadCloser, error) {
 		in = f
 	}
 	p := a.progress(what, total)
-	return &countedFile{io.TeeReader(in, p), in, p}, nil
+	counted := &countedFile{io.TeeReader(in, p), in, p}
+	if f, ok := in.(*os.File); ok {
+		return &seekableFile{counted, f, f}, nil
+	}
+	return counted, nil
+}
+
+// seekableFile lets VerifyBackup read a file in place.
+type seekableFile struct {
+	*countedFile
+	io.ReaderAt
+	io.Seeker
 }
 
 type countedFile struct {

@@ -13,6 +13,12 @@ import (
 // that of the others.
 const envelopeVersion = 1
 
+// An envelope with flags has the next version, and the flags follow the version.
+const (
+	envelopeVersionFlags = 2
+	envelopeEndsFormat0  = 1
+)
+
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Envelope is the content of one raft log entry.
@@ -23,12 +29,19 @@ type Envelope struct {
 	// at an earlier time.
 	TimeMillis uint64
 	Batches    [][]byte // encoded batches
+	// EndsFormat0 is set by a leader whose state still applies entries by the rules of format 0. They
+	// end before this entry. A member that runs a release of format 0 stops here.
+	EndsFormat0 bool
 }
 
 // AppendEnvelope appends the encoding of e.
 func AppendEnvelope(dst []byte, e Envelope) []byte {
 	start := len(dst)
-	dst = append(dst, envelopeVersion)
+	if e.EndsFormat0 {
+		dst = append(dst, envelopeVersionFlags, envelopeEndsFormat0)
+	} else {
+		dst = append(dst, envelopeVersion)
+	}
 	dst = binary.AppendUvarint(dst, e.Group)
 	dst = binary.AppendUvarint(dst, e.TimeMillis)
 	dst = binary.AppendUvarint(dst, uint64(len(e.Batches)))
@@ -41,7 +54,7 @@ func AppendEnvelope(dst []byte, e Envelope) []byte {
 
 // EnvelopeOverhead returns an upper bound on the number of bytes that an envelope adds to its
 // batches.
-func EnvelopeOverhead(batches int) int { return 1 + 3*binary.MaxVarintLen64 + 5*batches + 4 }
+func EnvelopeOverhead(batches int) int { return 2 + 3*binary.MaxVarintLen64 + 5*batches + 4 }
 
 // DecodeEnvelope decodes an envelope. Its batches alias b.
 func DecodeEnvelope(b []byte) (Envelope, error) {
@@ -53,10 +66,17 @@ func DecodeEnvelope(b []byte) (Envelope, error) {
 	if got := crc32.Checksum(body, castagnoli); got != sum {
 		return e, fmt.Errorf("%w: the command envelope has checksum %08x, want %08x", kv.ErrCorrupt, sum, got)
 	}
-	if body[0] != envelopeVersion {
-		return e, fmt.Errorf("%w: the command envelope has version %d, but this release supports %d", kv.ErrFormatTooNew, body[0], envelopeVersion)
-	}
 	d := decoder{b: body[1:]}
+	switch body[0] {
+	case envelopeVersion:
+	case envelopeVersionFlags:
+		if flags := d.byte(); d.err == nil && flags != envelopeEndsFormat0 {
+			return e, fmt.Errorf("%w: the command envelope has unknown flags %#x", kv.ErrFormatTooNew, flags)
+		}
+		e.EndsFormat0 = true
+	default:
+		return e, fmt.Errorf("%w: the command envelope has version %d, but this release supports only versions up to %d", kv.ErrFormatTooNew, body[0], envelopeVersionFlags)
+	}
 	e.Group = d.uvarint()
 	e.TimeMillis = d.uvarint()
 	n := d.count(1)

@@ -201,6 +201,7 @@ func (q *entryQueue) work() {
 // which it returns.
 func (q *entryQueue) propose(batches []*queuedBatch) (crowded []*queuedBatch) {
 	env := command.Envelope{TimeMillis: uint64(max(0, q.node.cfg.Now().UnixMilli())), Batches: make([][]byte, len(batches))}
+	env.EndsFormat0 = q.node.cfg.State().Format0Rules()
 	size := command.EnvelopeOverhead(len(batches))
 	for i, b := range batches {
 		env.Batches[i] = b.raw

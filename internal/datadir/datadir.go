@@ -114,10 +114,16 @@ func (d *Dir) open() (err error) {
 	if d.Identity, err = openIdentity(c); err != nil {
 		return err
 	}
+	if err = d.prepareConversion(); err != nil {
+		return err
+	}
 	o := c.State
 	o.FS, o.Logger = c.FS, c.Logger
 	if d.State, err = store.Open(c.path(stateName), o); err != nil {
-		return err
+		return errors.Join(err, c.abandonConversion())
+	}
+	if err = c.finishConversion(c.Dir); err != nil {
+		return fmt.Errorf("convert the log: %w", err)
 	}
 	for _, step := range []func() error{d.openLog, d.checkFloor, d.align, d.checkAddr} {
 		if err = step(); err != nil {
@@ -163,6 +169,9 @@ func (d *Dir) openLog() error {
 	if err != nil {
 		return errors.Join(err, floor.Close())
 	}
+	if err := dropFirstEntry(d.State, l); err != nil {
+		return errors.Join(err, closeLogStore(l), floor.Close())
+	}
 	d.floorFound, d.FloorIndex = found, floor.State().Index
 	o := c.Guard
 	o.Logger, o.Floor, o.Applied = c.Logger, floor, func() uint64 { return d.State.State().Index }
@@ -198,7 +207,7 @@ func (c *Config) openLogStore(dir string, known uint64) (raftlog.Store, error) {
 }
 
 // closeLogStore closes l if it has a Close method.
-func closeLogStore(l raftlog.Store) error {
+func closeLogStore(l logReader) error {
 	if c, ok := l.(io.Closer); ok {
 		return c.Close()
 	}
@@ -372,9 +381,13 @@ func (d *Dir) checkAddr() error {
 	if err != nil {
 		return err
 	}
-	for _, s := range c.Servers {
-		if string(s.ID) == d.cfg.ID && s.Address != LocalAddr && d.cfg.Addr == "" {
-			return fmt.Errorf("%w: directory %s belongs to a member at %s: set Addr", kv.ErrInvalidConfig, d.cfg.Dir, s.Address)
+	return d.cfg.checkAddr(c)
+}
+
+func (c *Config) checkAddr(members raft.Configuration) error {
+	for _, s := range members.Servers {
+		if string(s.ID) == c.ID && s.Address != LocalAddr && c.Addr == "" {
+			return fmt.Errorf("%w: directory %s belongs to a member at %s: set Addr", kv.ErrInvalidConfig, c.Dir, s.Address)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -41,8 +42,15 @@ type stopped struct {
 	id          record
 	state       *store.Checkpoint
 	floor       raftlog.FloorState
-	log         raftlog.Store // nil if it could not be opened
-	first, last uint64        // bounds of the part of the log that continues from the state; 0 if there is none
+	log         logReader // nil if it could not be opened
+	first, last uint64    // bounds of the part of the log that continues from the state; 0 if there is none
+}
+
+// logReader is the part of a log that is needed to read it.
+type logReader interface {
+	FirstIndex() (uint64, error)
+	LastIndex() (uint64, error)
+	GetLog(index uint64, l *raft.Log) error
 }
 
 func (c *Config) openStopped(dir string) (*stopped, error) {
@@ -58,28 +66,49 @@ func (c *Config) openStopped(dir string) (*stopped, error) {
 	if d.lock, err = disk.Lock(c.FS, dir); err != nil {
 		return nil, err
 	}
-	if err := d.open(c, dir); err != nil {
+	if err := d.open(c, dir, true); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
 }
 
-func (d *stopped) open(c *Config, dir string) (err error) {
+// open opens the state and the log. Unless needFloor is true, it accepts a damaged floor file.
+func (d *stopped) open(c *Config, dir string, needFloor bool) (err error) {
 	if d.state, err = store.Stopped(c.FS.PathJoin(dir, stateName), store.Options{FS: c.FS, Logger: c.Logger}); err != nil {
 		return err
 	}
 	floor, _, err := raftlog.OpenFloor(c.FS, c.FS.PathJoin(dir, floorName))
-	if err != nil {
+	if err == nil {
+		d.floor = floor.State()
+		err = floor.Close()
+	}
+	if err != nil && (needFloor || !errors.Is(err, kv.ErrCorrupt)) {
 		return err
 	}
-	d.floor = floor.State()
-	if err := floor.Close(); err != nil {
-		return err
-	}
-	if d.log, err = c.openLogStore(dir, d.floor.Term); err != nil {
+	if d.log, err = c.openLogReader(dir, d.floor.Term); err != nil {
 		return err
 	}
 	return d.bounds()
+}
+
+// openLogReader is like openLogStore, but also opens a log of format 0, which it does not change.
+func (c *Config) openLogReader(dir string, known uint64) (logReader, error) {
+	engine, _, err := c.oldEngine(dir)
+	var old *format0.Log
+	switch {
+	case err != nil:
+	case engine != "":
+		old, err = format0.OpenLog(c.FS, c.FS.PathJoin(dir, logName))
+	default:
+		err = c.finishConversion(dir) // in case a crash has interrupted it
+	}
+	if err != nil {
+		return nil, err
+	}
+	if old != nil {
+		return oldLog{old}, nil
+	}
+	return c.openLogStore(dir, known)
 }
 
 // bounds finds the part of the log that continues from the state, as Dir.align does when a member

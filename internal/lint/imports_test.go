@@ -44,9 +44,14 @@ var importRules = []importRule{
 		never: []string{grpcModule, "./transport", "./api", "./internal"},
 	},
 	{
-		why:   "only one directory may use the engine, so that it can be replaced",
-		but:   []string{"store"},
+		why:   "only one directory may use the engine, so that it can be replaced; files of format 0 are Pebble's in any case",
+		but:   []string{"store", "internal/format0"},
 		never: []string{pebbleModule},
+	},
+	{
+		why:   "only the owners of the state and of the directory may know about format 0",
+		but:   []string{"store", "internal/datadir"},
+		never: []string{"./internal/format0"},
 	},
 	{
 		why: "only the store itself, its log and its transport may use raft",

@@ -1,0 +1,277 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/format0"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
+)
+
+// convertIfOld converts the live engine if it has format 0, and returns the name of the engine that
+// is live afterwards. It writes a new engine and then replaces CURRENT. Until then, the release that
+// wrote the old engine can still open the directory.
+func (s *Store) convertIfOld(name string) (string, error) {
+	fs, next, began := s.opts.FS, nextEngineName(name), time.Now()
+	from := fs.PathJoin(s.dir, name)
+	old, err := format0.IsState(fs, from)
+	if err != nil {
+		return "", fmt.Errorf("state: %w", err)
+	}
+	if !old {
+		return name, nil
+	}
+	need, err := format0.StateSpace(fs, from)
+	if err == nil {
+		err = format0.CheckSpace(fs, s.dir, need)
+	}
+	if err == nil {
+		err = s.convert(from, fs.PathJoin(s.dir, next))
+	}
+	if err != nil {
+		return "", errors.Join(fmt.Errorf("state: convert: %w", err), s.removeLeftovers(name))
+	}
+	if err := s.writeCurrent(next); err != nil {
+		return "", err
+	}
+	s.opts.Logger.Info("converted the state from format 0", "format", command.Format2, "duration", time.Since(began))
+	return next, s.removeLeftovers(next)
+}
+
+// convert writes the state in the engine from to a new engine.
+func (s *Store) convert(from, to string) (err error) {
+	old, err := format0.OpenState(s.opts.FS, from)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, old.Close()) }()
+	sorted, err := s.newRowWriter(s.opts.FS.PathJoin(s.dir, tempPrefix+"convert"))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, sorted.close()) }()
+	out, err := s.newRowWriter(to)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, out.close()) }()
+
+	// Format 0 orders changes by key, but they must be written in the order of their revisions (see
+	// spanPolicy). Another engine sorts them, without their values, so that memory does not grow with
+	// the state.
+	total, progress := uint64(0), format0.Begin(s.opts.Logger, "read the keys", 0)
+	st, err := translate(old, out.set, func(key []byte, v *version) error {
+		total++
+		progress.Add()
+		return sorted.set(append(numberKey(spaceKey, v.mod), key...), v.append(nil))
+	})
+	if err == nil {
+		err = sorted.commit()
+	}
+	if err == nil {
+		out.e.index = newIndex(out.e, s.opts, func() {})
+		err = out.e.index.load(State{})
+	}
+	if err == nil {
+		err = out.copyChanges(old, sorted.e.db, st, format0.Begin(s.opts.Logger, "write the history", total))
+	}
+	if err != nil {
+		return err
+	}
+	return out.e.flush(true)
+}
+
+// oldState decodes the state row of format 0.
+func oldState(old *format0.State) (State, error) {
+	if old.Row == nil {
+		return State{Revision: 1}, nil
+	}
+	st, err := decodeState(old.Row)
+	if err == nil && (st.raised != 0 || st.Revision < 1 || st.Compacted < 0 || st.Compacted > st.Revision) {
+		err = fmt.Errorf("%w: invalid state row of format 0", kv.ErrCorrupt)
+	}
+	return st, err
+}
+
+// converted returns what a state of format 0 is converted to.
+func (s State) converted() State {
+	s.raised, s.oldRules = command.Format2, true
+	return s
+}
+
+// translate reads and checks a state of format 0. It passes the changes to change, grouped by key,
+// and all other rows of the new state to set. It returns the new state.
+func translate(old *format0.State, set func(key, value []byte) error, change func(key []byte, v *version) error) (State, error) {
+	st, err := oldState(old)
+	if err != nil {
+		return st, err
+	}
+	st = st.converted()
+	leases := map[uint64]*Lease{} // at most format0.MaxLeases
+	var last version              // of the current key
+	var timed uint64
+	steps := []func() error{
+		func() error { return set(stateKey, st.append(nil)) },
+		func() error {
+			if old.Config == nil {
+				return nil
+			}
+			return set(configKey, old.Config)
+		},
+		func() error { return old.RuleRows(set) },
+		func() error {
+			return old.Members(func(o format0.Member) error {
+				m := Member{Incarnation: o.Incarnation, Start: o.Start, Sessions: o.Sessions, Added: o.Added, Promote: o.Promote}
+				return set(memberKey(o.ID), m.append(nil))
+			})
+		},
+		func() error {
+			return old.Sessions(func(o *format0.Session) error {
+				s := session{member: o.Member, lowWater: o.LowWater, opened: o.Used.Millis, used: use{time: o.Used.Millis, index: o.Used.Index}}
+				for _, seq := range o.Applied { // without the results, because no caller waits for an entry of format 0
+					s.results = append(s.results, keptResult{seq: seq})
+				}
+				return set(sessionKey(o.ID), s.append(nil))
+			})
+		},
+		func() error {
+			return old.Times(func(revision, millis uint64) error {
+				if millis < timed+timeStep {
+					return nil
+				}
+				timed = millis
+				return set(numberKey(spaceTime, revision), binary.BigEndian.AppendUint64(nil, millis))
+			})
+		},
+		func() error {
+			return old.Leases(func(o format0.Lease) error {
+				leases[o.ID] = &Lease{ID: kv.LeaseID(o.ID), Generation: o.Generation, TTL: millis(o.TTL), Remaining: millis(o.Remaining)}
+				return nil
+			})
+		},
+		func() error {
+			return old.Changes(uint64(st.Compacted), uint64(st.Revision), func(c format0.Change, newest bool) error {
+				v := last.next(c.Revision, uint64(st.Compacted))
+				v.sub, v.create, v.number, v.lease = c.Sub, c.Create, c.Version, c.Lease
+				if last = v; newest {
+					last = version{}
+				}
+				if err := change(c.Key, &v); err != nil || !newest || c.Lease == 0 {
+					return err
+				}
+				l := leases[c.Lease]
+				if l == nil {
+					return fmt.Errorf("%w: key %q is attached to lease %d, which does not exist", kv.ErrCorrupt, c.Key, c.Lease)
+				}
+				l.Keys++
+				l.KeyBytes += uint64(len(c.Key))
+				return set(heldKey(l.ID, string(c.Key)), nil)
+			})
+		},
+		func() (err error) {
+			for _, id := range slices.Sorted(maps.Keys(leases)) {
+				if err == nil {
+					err = set(leaseKey(kv.LeaseID(id)), leases[id].append(nil))
+				}
+			}
+			return err
+		},
+	}
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return st, err
+		}
+	}
+	return st, nil
+}
+
+// rowWriter fills a new engine in batches of limited size.
+type rowWriter struct {
+	e *engine
+	b *pebble.Batch
+}
+
+func (s *Store) newRowWriter(dir string) (*rowWriter, error) {
+	if err := disk.MkdirAll(s.opts.FS, dir); err != nil {
+		return nil, err
+	}
+	e, err := openEngine(dir, s.opts, false, func(error) {}) // the next commit or flush returns the error
+	if err != nil {
+		return nil, err
+	}
+	return &rowWriter{e, e.db.NewBatch()}, nil
+}
+
+func (w *rowWriter) set(key, value []byte) error {
+	if err := w.b.Set(key, value, nil); err != nil || w.b.Len() < maxApplyBytes/4 {
+		return err
+	}
+	return w.commit()
+}
+
+func (w *rowWriter) commit() error {
+	b := w.b
+	w.b = w.e.db.NewBatch()
+	return w.e.commit(b)
+}
+
+func (w *rowWriter) close() error { return errors.Join(w.b.Close(), w.e.end()) }
+
+// copyChanges writes the sorted changes with their values, and indexes them as apply does.
+func (w *rowWriter) copyChanges(old *format0.State, sorted pebble.Reader, st State, progress *format0.Progress) (err error) {
+	var changes []change
+	bytes, x := 0, w.e.index
+	publish := func(through uint64) error {
+		if err := w.commit(); err != nil {
+			return err
+		}
+		x.publish(changes, State{Revision: kv.Revision(through)}, func() {})
+		clear(changes)
+		if changes, bytes = changes[:0], 0; x.backlog() < backlogFull {
+			return nil
+		}
+		return x.write()
+	}
+	lower, upper := spaceBounds(spaceKey)
+	for k, header := range rows(sorted, lower, upper, &err) {
+		rev, key, err := splitNumberKey(k)
+		if err != nil {
+			return err
+		}
+		// A segment can end only between two revisions.
+		if n := len(changes); n > 0 && changes[n-1].mod < rev && (n >= min(maxApplyRows, x.sizes.segmentChanges) || bytes >= maxApplyBytes) {
+			if err := publish(rev - 1); err != nil {
+				return err
+			}
+		}
+		c := change{key: string(key)}
+		if c.version, _, err = decodeVersion(header, rev); err != nil {
+			return err
+		}
+		if c.live() {
+			c.value, err = old.Value(key, rev)
+		} else {
+			err = w.set(deletedKey(rev, c.key), nil)
+		}
+		if err == nil {
+			err = w.set(appendChangeKey(nil, rev, key), slices.Concat(header, c.value))
+		}
+		if err != nil {
+			return err
+		}
+		changes, bytes = append(changes, c), bytes+len(key)+len(c.value)
+		progress.Add()
+	}
+	if err != nil {
+		return err
+	}
+	return publish(uint64(st.Revision))
+}
