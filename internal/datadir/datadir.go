@@ -119,6 +119,11 @@ func (d *Dir) open() (err error) {
 	}
 	o := c.State
 	o.FS, o.Logger = c.FS, c.Logger
+	o.OnMembers = func() {
+		if d.Log != nil && c.State.OnMembers != nil { // dropFirstEntry applies an entry before the caller is ready
+			c.State.OnMembers()
+		}
+	}
 	if d.State, err = store.Open(c.path(stateName), o); err != nil {
 		return errors.Join(err, c.abandonConversion())
 	}
