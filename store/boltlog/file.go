@@ -45,15 +45,23 @@ func openFile(path string, lockTimeout time.Duration) (*file, error) {
 // were not, Open and failed writes would scan the file on one of bolt's own goroutines, where a
 // damaged page would cause a panic that ends the process.
 func (f *file) options(lockTimeout time.Duration) *bbolt.Options {
-	return &bbolt.Options{
+	o := &bbolt.Options{
 		Timeout:      lockTimeout,
 		FreelistType: bbolt.FreelistMapType, // the array type becomes slow after many deletions
 		NoStatistics: true,
-		OpenFile: func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
-			f.os, err = os.OpenFile(name, flag, mode)
-			return f.os, err
-		},
 	}
+	o.OpenFile = func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
+		if f.os, err = os.OpenFile(name, flag, mode); err != nil {
+			return nil, err
+		}
+		// raft-boltdb commits a transaction to create its buckets, unless it finds ReadOnly set after
+		// bolt has opened the file. That would change a file that is only being inspected. bolt has
+		// already read the option, so the file stays writable.
+		info, err := f.os.Stat()
+		o.ReadOnly = err == nil && info.Size() > 0
+		return f.os, nil
+	}
+	return o
 }
 
 // abandon releases the file and the lock after a panic, when bolt's Close might wait forever for
