@@ -164,6 +164,9 @@ func restoreFuzzed(t *testing.T, b []byte, readErr error) {
 	t.Helper()
 	s, info, err := Restore("state", Options{FS: vfs.NewMem(), MemTableBytes: 64 << 10, CacheBytes: 512 << 10}, bytes.NewReader(b))
 	if err != nil {
+		if _, verifyErr := VerifyStream(bytes.NewReader(b)); verifyErr == nil {
+			t.Fatalf("VerifyStream accepted a stream that Restore refused: %v", err)
+		}
 		streamError(t, err)
 		return
 	}

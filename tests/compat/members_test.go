@@ -28,6 +28,22 @@ func TestJoinAfterConversion(t *testing.T) {
 	}
 }
 
+// TestMemberThatHasNotJoined checks that an empty directory of format 0 can join a cluster of any
+// format.
+func TestMemberThatHasNotJoined(t *testing.T) {
+	empty := load(t, 0, "unflushed")
+	eachFixture(t, func(t *testing.T, d *data, format int, _ string) {
+		c := d.cluster(t)
+		start(t, c, 0, 1, 2)
+		i := c.Add()
+		empty.unpack(t, "m3", c.Members[i].FS, "data")
+		start(t, c, i)
+		d.compareCurrent(t, c.DB(i))
+		wantFormat(t, c.DB(i), format)
+		check(t, c.CheckEqual())
+	}, "unflushed")
+}
+
 // TestLateConversion converts a member after the others have moved on. It has missed entries of format
 // 0, among them the removal of a member.
 func TestLateConversion(t *testing.T) {

@@ -156,7 +156,7 @@ func cluster(work, out string) fixture.Manifest {
 	check(dbs[2].Close())
 	c.copy(2, out)
 	must(ready(dbs[0]).Remove(ctx, "m3"))
-	guest.Close() // it may already have stopped
+	guest.Close()               // it may already have stopped
 	time.Sleep(2 * time.Second) // see prepared
 	laterWrites(ready(dbs[0]))
 	m := must(fixture.Describe(ctx, dbs[1]))
@@ -186,5 +186,7 @@ func unflushed(work, out string) fixture.Manifest {
 		check(os.RemoveAll(state))
 		copyIdle(empty, state)
 	}
+	check(c.open(3).Close()) // it finds no member that it could join
+	c.copy(3, out)
 	return m
 }
