@@ -254,8 +254,9 @@ func (c *Config) finishConversion(dir string) error {
 
 // dropFirstEntry makes sure that a log of format 0 does not begin at index 1. A new member would
 // otherwise receive the whole log, and apply it by other rules. Without the first entry, the leader
-// has to send its state instead, which records the rules.
-func dropFirstEntry(s *store.Store, l raft.LogStore) error {
+// has to send its state instead, which records the rules. The entries up to index committed are known
+// to be committed.
+func dropFirstEntry(s *store.Store, l raft.LogStore, committed uint64) error {
 	if !s.State().Format0Rules() {
 		return nil
 	}
@@ -273,6 +274,14 @@ func dropFirstEntry(s *store.Store, l raft.LogStore) error {
 	// The entry is committed, because all founders have written the same one.
 	if _, err := s.Apply([]store.Entry{e}); err != nil {
 		return err
+	}
+	// A founder that starts late has its own copy of the first entry. raft would send it the other
+	// entries if the state ended exactly there. The second entry is the no-op of the first leader.
+	var second raft.Log
+	if committed >= 2 && l.GetLog(2, &second) == nil && second.Type == raft.LogNoop {
+		if err := s.Advance(second.Index, second.Term); err != nil {
+			return err
+		}
 	}
 	if _, err := s.Flush(); err != nil {
 		return err

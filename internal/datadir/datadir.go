@@ -174,7 +174,7 @@ func (d *Dir) openLog() error {
 	if err != nil {
 		return errors.Join(err, floor.Close())
 	}
-	if err := dropFirstEntry(d.State, l); err != nil {
+	if err := dropFirstEntry(d.State, l, floor.State().Applied); err != nil {
 		return errors.Join(err, closeLogStore(l), floor.Close())
 	}
 	d.floorFound, d.FloorIndex = found, floor.State().Index

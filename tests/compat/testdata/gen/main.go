@@ -172,7 +172,10 @@ func unflushed(work, out string) fixture.Manifest {
 	empty := filepath.Join(work, "empty")
 	dbs := []*replkv.DB{c.open(0)}
 	copyIdle(filepath.Join(work, "m0", "state"), empty) // without a majority, nothing has been applied
-	dbs = append(dbs, c.open(1), c.open(2))
+	dbs = append(dbs, c.open(1))
+	if format > 0 { // in format 0, the third founder is never started
+		dbs = append(dbs, c.open(2))
+	}
 	firstWrites(ready(dbs[0]))
 	laterWrites(dbs[0])
 	var m fixture.Manifest
