@@ -14,6 +14,7 @@ import (
 	"github.com/replkv/replkv/internal/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/extsort"
 )
 
 // convertIfOld converts the live engine if it has format 0, and returns the name of the engine that
@@ -46,6 +47,9 @@ func (s *Store) convertIfOld(name string) (string, error) {
 	return next, s.removeLeftovers(next)
 }
 
+// sortBytes is the memory for sorting the changes of a state.
+const sortBytes = 32 << 20
+
 // convert writes the state in the engine from to a new engine.
 func (s *Store) convert(from, to string) (err error) {
 	old, err := format0.OpenState(s.opts.FS, from)
@@ -53,11 +57,13 @@ func (s *Store) convert(from, to string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, old.Close()) }()
-	sorted, err := s.newRowWriter(s.opts.FS.PathJoin(s.dir, tempPrefix+"convert"))
-	if err != nil {
+	sorted := &extsort.Sorter{FS: s.opts.FS, Dir: s.opts.FS.PathJoin(s.dir, tempPrefix+"convert"), Memory: sortBytes}
+	if s.opts.SmallPieces {
+		sorted.Memory = 8 << 10
+	}
+	if err := disk.MkdirAll(s.opts.FS, sorted.Dir); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, sorted.close()) }()
 	out, err := s.newRowWriter(to)
 	if err != nil {
 		return err
@@ -65,23 +71,19 @@ func (s *Store) convert(from, to string) (err error) {
 	defer func() { err = errors.Join(err, out.close()) }()
 
 	// Format 0 orders changes by key, but they must be written in the order of their revisions (see
-	// spanPolicy). Another engine sorts them, without their values, so that memory does not grow with
-	// the state.
+	// spanPolicy).
 	total, progress := uint64(0), format0.Begin(s.opts.Logger, "read the keys", 0)
-	st, err := translate(old, out.set, func(key []byte, v *version) error {
+	st, err := translate(old, out.set, func(key []byte, v *version, value []byte) error {
 		total++
 		progress.Add()
-		return sorted.set(append(numberKey(spaceKey, v.mod), key...), v.append(nil))
+		return sorted.Add(appendChangeKey(nil, v.mod, key), v.append(nil), value)
 	})
-	if err == nil {
-		err = sorted.commit()
-	}
 	if err == nil {
 		out.e.index = newIndex(out.e, s.opts, func() {})
 		err = out.e.index.load(State{})
 	}
 	if err == nil {
-		err = out.copyChanges(old, sorted.e.db, st, format0.Begin(s.opts.Logger, "write the history", total))
+		err = out.copyChanges(sorted, st, format0.Begin(s.opts.Logger, "write the history", total))
 	}
 	if err != nil {
 		return err
@@ -109,7 +111,7 @@ func (s State) converted() State {
 
 // translate reads and checks a state of format 0. It passes the changes to change, grouped by key,
 // and all other rows of the new state to set. It returns the new state.
-func translate(old *format0.State, set func(key, value []byte) error, change func(key []byte, v *version) error) (State, error) {
+func translate(old *format0.State, set func(key, value []byte) error, change func(key []byte, v *version, value []byte) error) (State, error) {
 	st, err := oldState(old)
 	if err != nil {
 		return st, err
@@ -164,7 +166,7 @@ func translate(old *format0.State, set func(key, value []byte) error, change fun
 				if last = v; newest {
 					last = version{}
 				}
-				if err := change(c.Key, &v); err != nil || !newest || c.Lease == 0 {
+				if err := change(c.Key, &v, c.Value); err != nil || !newest || c.Lease == 0 {
 					return err
 				}
 				l := leases[c.Lease]
@@ -225,8 +227,8 @@ func (w *rowWriter) commit() error {
 
 func (w *rowWriter) close() error { return errors.Join(w.b.Close(), w.e.end()) }
 
-// copyChanges writes the sorted changes with their values, and indexes them as apply does.
-func (w *rowWriter) copyChanges(old *format0.State, sorted pebble.Reader, st State, progress *format0.Progress) (err error) {
+// copyChanges writes the sorted changes, and indexes them as apply does.
+func (w *rowWriter) copyChanges(sorted *extsort.Sorter, st State, progress *format0.Progress) error {
 	var changes []change
 	bytes, x := 0, w.e.index
 	publish := func(through uint64) error {
@@ -240,8 +242,7 @@ func (w *rowWriter) copyChanges(old *format0.State, sorted pebble.Reader, st Sta
 		}
 		return x.write()
 	}
-	lower, upper := spaceBounds(spaceKey)
-	for k, header := range rows(sorted, lower, upper, &err) {
+	err := sorted.Each(func(k, row []byte) error {
 		rev, key, err := splitNumberKey(k)
 		if err != nil {
 			return err
@@ -253,23 +254,18 @@ func (w *rowWriter) copyChanges(old *format0.State, sorted pebble.Reader, st Sta
 			}
 		}
 		c := change{key: string(key)}
-		if c.version, _, err = decodeVersion(header, rev); err != nil {
+		if c.version, c.value, err = decodeVersion(slices.Clone(row), rev); err != nil {
 			return err
 		}
-		if c.live() {
-			c.value, err = old.Value(key, rev)
-		} else {
-			err = w.set(deletedKey(rev, c.key), nil)
-		}
-		if err == nil {
-			err = w.set(appendChangeKey(nil, rev, key), slices.Concat(header, c.value))
-		}
-		if err != nil {
-			return err
-		}
-		changes, bytes = append(changes, c), bytes+len(key)+len(c.value)
+		changes, bytes = append(changes, c), bytes+len(k)+len(row)
 		progress.Add()
-	}
+		if !c.live() {
+			if err := w.set(deletedKey(rev, c.key), nil); err != nil {
+				return err
+			}
+		}
+		return w.set(k, row)
+	})
 	if err != nil {
 		return err
 	}

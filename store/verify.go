@@ -78,7 +78,7 @@ func (h *streamHeader) verifyOld(fs disk.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	st, err := translate(old, func(_, _ []byte) error { return nil }, func([]byte, *version) error { return nil })
+	st, err := translate(old, func(_, _ []byte) error { return nil }, func([]byte, *version, []byte) error { return nil })
 	if err == nil {
 		err = h.checkConverted(st, old.Config)
 	}

@@ -65,9 +65,9 @@ func ignore[T any](T) error { return nil }
 
 func readChanges(s *State, compacted uint64) (out []Change, err error) {
 	err = s.Changes(compacted, 10, func(c Change, _ bool) error {
+		c.Value = slices.Clone(c.Value)
 		out = append(out, c)
-		_, err := s.Value(c.Key, c.Revision)
-		return err
+		return nil
 	})
 	return out, err
 }
@@ -147,7 +147,7 @@ func TestInterruptedRemoval(t *testing.T) {
 	}
 	defer s.Close()
 	got, err := readChanges(s, 7)
-	want := []Change{{Key: []byte("k"), Revision: 7, Create: 5, Version: 3}, {Key: []byte("k"), Revision: 8, Create: 5, Version: 4}}
+	want := []Change{{Key: []byte("k"), Value: []byte("v"), Revision: 7, Create: 5, Version: 3}, {Key: []byte("k"), Value: []byte("v"), Revision: 8, Create: 5, Version: 4}}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}

@@ -174,9 +174,9 @@ func (s *State) Times(fn func(revision, millis uint64) error) error {
 	return s.index(func(_ []byte, revision, millis uint64, _ int) error { return fn(revision, millis) })
 }
 
-// Change is a put or a deletion, without its value.
+// Change is a put or a deletion.
 type Change struct {
-	Key             []byte
+	Key, Value      []byte
 	Revision, Sub   uint64
 	Create, Version uint64 // 0 for a deletion
 	Lease           uint64
@@ -191,10 +191,10 @@ const (
 
 // decodeChange decodes a data row. The key and the value alias the row. Create and Version are 0
 // unless the row contains them.
-func decodeChange(k, v []byte) (c Change, deleted bool, value []byte, err error) {
+func decodeChange(k, v []byte) (c Change, deleted bool, err error) {
 	end := len(k) - suffixBytes - 1
 	if end < 2 || k[end] != 0 || k[len(k)-1] != suffixBytes {
-		return c, false, nil, corrupt("invalid data key %x", k)
+		return c, false, corrupt("invalid data key %x", k)
 	}
 	f := fields{b: v}
 	flags := f.byte()
@@ -208,18 +208,20 @@ func decodeChange(k, v []byte) (c Change, deleted bool, value []byte, err error)
 		c.Lease = f.uvarint()
 	}
 	if deleted = flags&rowDeleted != 0; f.short || !valid || deleted && (flags != rowDeleted || len(f.b) > 0) {
-		return c, false, nil, corrupt("invalid row of key %q at revision %d", c.Key, c.Revision)
+		return c, false, corrupt("invalid row of key %q at revision %d", c.Key, c.Revision)
 	}
-	return c, deleted, f.b, nil
+	c.Value = f.b
+	return c, deleted, nil
 }
 
 // Changes calls fn with the changes that readers need in a state with the given revisions: those
 // after the compacted revision, and the put that was current at it. The changes of a key are
-// consecutive and oldest first. newest is true for the last one. fn may keep the key.
+// consecutive and oldest first. newest is true for the last one. The value is valid only during the
+// call.
 func (s *State) Changes(compacted, revision uint64, fn func(c Change, newest bool) error) error {
 	var prev Change // the previous row; the next one determines whether it is needed
 	err := s.scan([]byte{spaceData, 0}, []byte{spaceData + 1, 0}, true, func(k, v []byte) error {
-		c, deleted, _, err := decodeChange(k, v)
+		c, deleted, err := decodeChange(k, v)
 		if err != nil {
 			return err
 		}
@@ -244,7 +246,7 @@ func (s *State) Changes(compacted, revision uint64, fn func(c Change, newest boo
 		if c.Revision > revision || c.Revision > compacted && live == (c.Version == 1) {
 			return corrupt("the change to key %q at revision %d does not fit into the history", c.Key, c.Revision)
 		}
-		c.Key = prev.Key // a copy, which outlives the row
+		c.Key, c.Value = prev.Key, append(prev.Value[:0], c.Value...) // copies, which outlive the row
 		prev = c
 		return nil
 	})
@@ -256,14 +258,3 @@ func (s *State) Changes(compacted, revision uint64, fn func(c Change, newest boo
 
 // needed reports whether a reader needs c, unless a later change has been compacted too.
 func (c *Change) needed(compacted uint64) bool { return c.Create != 0 || c.Revision > compacted }
-
-// Value returns the value that a key was set to at a revision.
-func (s *State) Value(key []byte, revision uint64) ([]byte, error) {
-	k := append(binary.BigEndian.AppendUint64(slices.Concat([]byte{spaceData}, key, []byte{0}), ^revision), suffixBytes)
-	v, err := s.get(k)
-	if err != nil {
-		return nil, err
-	}
-	_, _, value, err := decodeChange(k, v)
-	return value, err
-}

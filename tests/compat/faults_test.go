@@ -25,7 +25,7 @@ import (
 
 // convert opens and closes the directory "data" without starting raft.
 func convert(fs disk.FS) error {
-	d, err := datadir.Open(datadir.Config{FS: fs, Dir: "data", ID: "local", Logger: slog.New(slog.DiscardHandler), State: store.Options{CacheBytes: 16 << 20},
+	d, err := datadir.Open(datadir.Config{FS: fs, Dir: "data", ID: "local", Logger: slog.New(slog.DiscardHandler), State: store.Options{CacheBytes: 16 << 20, SmallPieces: true},
 		LogStore: func(dir string) (raftlog.Store, error) {
 			return raftlog.Open(dir, raftlog.Options{FS: fs, SegmentBytes: 16 << 10})
 		}})

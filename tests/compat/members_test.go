@@ -28,6 +28,17 @@ func TestJoinAfterConversion(t *testing.T) {
 	}
 }
 
+// TestStateLeavesTheFirstEntry checks that a member without a quorum does not stay at index 1, where a
+// founder that starts late could continue from its own first entry.
+func TestStateLeavesTheFirstEntry(t *testing.T) {
+	c := load(t, 0, "unflushed").cluster(t)
+	check(t, c.Open(0))
+	insides := hook.Inspect(c.DB(0))
+	if index, _ := insides.Chain(); index != 2 || insides.FirstIndex() != 2 {
+		t.Errorf("the state ends at index %d, and the log begins at %d; want 2 for both", index, insides.FirstIndex())
+	}
+}
+
 // TestMemberThatHasNotJoined checks that an empty directory of format 0 can join a cluster of any
 // format.
 func TestMemberThatHasNotJoined(t *testing.T) {
