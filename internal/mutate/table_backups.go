@@ -19,7 +19,7 @@ var ofBackups = []mutant{
 	{
 		name: "a restored cluster keeps the old cluster's sessions",
 		file: "store/restore.go",
-		old:  "a.sessions = newSessions()\n",
+		old:  "a.dropSessions(), ",
 		new:  "",
 		by:   trial{pkg: "store", run: "^TestFound$", why: `sessions are left`},
 	},

@@ -23,12 +23,18 @@ import (
 	"github.com/replkv/replkv/store/raftlog"
 )
 
-// convert opens and closes the directory "data" without starting raft.
-func convert(fs disk.FS) error {
-	d, err := datadir.Open(datadir.Config{FS: fs, Dir: "data", ID: "local", Logger: slog.New(slog.DiscardHandler), State: store.Options{CacheBytes: 16 << 20, SmallPieces: true},
+// openDir opens the directory "data" without starting raft.
+func openDir(fs disk.FS, id, addr string) (*datadir.Dir, error) {
+	return datadir.Open(datadir.Config{FS: fs, Dir: "data", ID: id, Addr: addr, Logger: slog.New(slog.DiscardHandler),
+		State: store.Options{CacheBytes: 16 << 20, SmallPieces: true},
 		LogStore: func(dir string) (raftlog.Store, error) {
 			return raftlog.Open(dir, raftlog.Options{FS: fs, SegmentBytes: 16 << 10})
 		}})
+}
+
+// convert opens and closes the directory of a single store.
+func convert(fs disk.FS) error {
+	d, err := openDir(fs, "local", "")
 	if err != nil {
 		return err
 	}

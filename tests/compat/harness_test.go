@@ -15,9 +15,9 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/cluster"
+	"github.com/replkv/replkv/internal/fixture"
 	"github.com/replkv/replkv/internal/hook"
 	"github.com/replkv/replkv/store/disk"
-	"github.com/replkv/replkv/tests/compat/internal/fixture"
 )
 
 func check(t *testing.T, err error) {

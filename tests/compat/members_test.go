@@ -5,6 +5,7 @@ import (
 
 	"github.com/replkv/replkv/internal/hook"
 	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/store/disk"
 )
 
 // TestJoinAfterConversion checks that a new member gets the state, and not the entries of format 0.
@@ -28,14 +29,16 @@ func TestJoinAfterConversion(t *testing.T) {
 	}
 }
 
-// TestStateLeavesTheFirstEntry checks that a member without a quorum does not stay at index 1, where a
+// TestStateLeavesTheFirstEntry checks that a converted state does not end at index 1, where a
 // founder that starts late could continue from its own first entry.
 func TestStateLeavesTheFirstEntry(t *testing.T) {
-	c := load(t, 0, "unflushed").cluster(t)
-	check(t, c.Open(0))
-	insides := hook.Inspect(c.DB(0))
-	if index, _ := insides.Chain(); index != 2 || insides.FirstIndex() != 2 {
-		t.Errorf("the state ends at index %d, and the log begins at %d; want 2 for both", index, insides.FirstIndex())
+	mem := disk.NewMem()
+	load(t, 0, "unflushed").unpack(t, "m0", mem, "data")
+	d, err := openDir(mem, "m0", "m0:1")
+	check(t, err)
+	defer d.Close()
+	if first, err := d.Log.FirstIndex(); d.State.State().Index != 2 || first != 2 || err != nil {
+		t.Errorf("the state ends at index %d, and the log begins at %d (%v); want 2 for both", d.State.State().Index, first, err)
 	}
 }
 

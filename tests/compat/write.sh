@@ -8,9 +8,10 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 git -C "$root" archive "$1" | tar -x -C "$work"
-rm -rf "$work/tests/compat"
+rm -rf "$work/tests/compat" "$work/internal/fixture"
 mkdir -p "$work/tests/compat" "$here/testdata/format$2"
-cp -r "$here/internal" "$here/testdata/gen" "$work/tests/compat"
+cp -r "$here/testdata/gen" "$work/tests/compat"
+cp -r "$root/internal/fixture" "$work/internal"
 cat "$root/go.sum" >>"$work/go.sum"
 cd "$work"
 export GOWORK=off

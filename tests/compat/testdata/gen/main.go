@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/fixture"
 	"github.com/replkv/replkv/store/boltlog"
-	"github.com/replkv/replkv/tests/compat/internal/fixture"
 	"github.com/replkv/replkv/transport/memnet"
 )
 
