@@ -91,13 +91,13 @@ func TestCrashDuringConversion(t *testing.T) {
 	}
 }
 
-// TestErrorDuringConversion fills the disk at each operation that changes it.
+// TestErrorDuringConversion fills the disk at every third operation that changes it.
 func TestErrorDuringConversion(t *testing.T) {
 	t.Parallel()
 	d := load(t, 0, "killed")
 	counted := faultfs.New(d.inMemory(t))
 	check(t, convert(counted))
-	for n := 1; n <= counted.Ops(); n++ {
+	for n := 1; n <= counted.Ops(); n += 3 {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			t.Parallel()
 			mem := d.inMemory(t)

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/cluster"
@@ -103,7 +104,7 @@ func start(t *testing.T, c *cluster.Cluster, members ...int) {
 
 // config returns the configuration of a single store.
 func config(fs disk.FS, dir string) replkv.Config {
-	return hook.WithEdges(replkv.Config{Dir: dir, HistoryAge: -1, CacheBytes: 16 << 20, ElectionTimeout: cluster.ElectionTimeout},
+	return hook.WithEdges(replkv.Config{Dir: dir, HistoryAge: -1, CacheBytes: 16 << 20, ElectionTimeout: 50 * time.Millisecond},
 		hook.Edges{FS: fs, SmallPieces: true}).(replkv.Config)
 }
 
