@@ -158,6 +158,10 @@ type Config struct {
 	// Default 0: no limit. Minimum 1 MiB.
 	QuotaBytes int64
 
+	// ScrubInterval is how often this member searches its files for damage (DB.Scrub). A restart does not
+	// put the next scrub off by more than 10 minutes. A negative value turns regular scrubs off. Default 24 hours.
+	ScrubInterval time.Duration
+
 	// ReplaceAfter makes the leader replace a voter that has not answered it for this long. The leader
 	// promotes a spare (AsSpare) that has caught up, and then removes the voter permanently. Choose a
 	// time that is longer than any restart, and set it on all members that can become the leader.
@@ -314,6 +318,7 @@ func (c Config) limits() (Config, error) {
 	setDefault(&c.TrailingLogBytes, 16<<20)
 	setDefault(&c.SnapshotRateBytes, 32<<20)
 	setDefault(&c.HistoryAge, 10*time.Minute)
+	setDefault(&c.ScrubInterval, 24*time.Hour)
 	var wrong []string
 	check := func(name string, v, low, high int64) {
 		if v < low || v > high {

@@ -20,6 +20,7 @@ import (
 	"github.com/replkv/replkv/internal/offload"
 	"github.com/replkv/replkv/internal/optimistic"
 	"github.com/replkv/replkv/internal/quota"
+	"github.com/replkv/replkv/internal/scrub"
 	"github.com/replkv/replkv/internal/service"
 	"github.com/replkv/replkv/internal/session"
 	"github.com/replkv/replkv/internal/watch"
@@ -41,6 +42,8 @@ type DB struct {
 	leases *lease.Leases
 	quota  *quota.Quota
 	peers  peerHandler
+
+	scrubber *scrub.Scrubber
 
 	writes      *session.Writer
 	sessions    atomic.Uint64 // number of sessions opened since Open for this member's own writes
@@ -249,6 +252,11 @@ func (db *DB) teardown() {
 		db.mu.Unlock()
 	}
 	errs = append(errs, err, db.waitFor("log", db.dir.Log.Close))
+	if errors.Is(db.Err(), ErrCorrupt) {
+		if err := db.waitFor("the record of damage", db.dir.RecordSuspect); err != nil {
+			db.log.Error("could not record the damage; the next start will not know about it", "error", err)
+		}
+	}
 	errs = append(errs, db.dir.Unlock())
 	db.log.Info("store closed", "version", version(), "cluster", fmt.Sprintf("%x", db.group.Cluster()), "revision", db.state.State().Revision)
 	db.mu.Lock()

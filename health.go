@@ -14,8 +14,8 @@ import (
 type HealthState string
 
 const (
-	// Healthy means that a write through this member can commit in normal time, and that all members
-	// follow the leader.
+	// Healthy means that a write through this member can commit in normal time, that all members
+	// follow the leader, and that no damage is known on this member or the leader.
 	Healthy HealthState = "healthy"
 	// Degraded means that this member serves calls, but something needs attention.
 	Degraded HealthState = "degraded"
@@ -56,6 +56,8 @@ func verdict(s *Status, leader consensus.LeaderReport, timeout time.Duration) He
 		return unavailable("member %s cannot reach the leader %s", s.ID, s.LeaderID)
 	case leader.Delay >= stuckWrites*timeout:
 		return unavailable("writes have been held up for %v", delay)
+	case s.Scrub.Damage != nil:
+		return degraded("member %s has damaged files: %v", s.ID, s.Scrub.Damage)
 	case s.QuotaExceeded:
 		return degraded("writes that need space are refused")
 	case leader.Delay >= slowWrites*timeout:
@@ -83,6 +85,10 @@ func (db *DB) health(s *Status) Health {
 func (db *DB) condition() transport.Condition {
 	c := db.node.Condition()
 	if _, _, self := db.node.Leader(); !self {
+		return c
+	}
+	if db.scrubber.Status().Damage != nil {
+		c.Problem = fmt.Sprintf("the leader %s has damaged files", db.cfg.ID)
 		return c
 	}
 	last := db.node.Raft().LastIndex()

@@ -182,6 +182,7 @@ func (db *DB) parts() {
 	db.group = db.newGroup()
 	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans)
 	db.peers = peerHandler{Group: db.group, node: db.node, leases: db.leases}
+	db.scrubber = db.newScrubber()
 	db.readers = offload.New(db.ctx)
 	db.limits.ctx, db.limits.timeout = db.ctx, db.cfg.RequestTimeout
 	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Logger: db.log, Ctx: db.ctx,
@@ -246,6 +247,7 @@ func (db *DB) run() {
 	db.background(func() { db.watches.Run(db.ctx) })
 	db.background(db.quota.Run)
 	db.background(db.quota.Reclaim)
+	db.background(func() { db.scrubber.Run(db.ctx) })
 	db.group.Run()
 	db.background(func() { db.events.run(db.ctx, db.cause) })
 	db.background(db.fsm.run)

@@ -56,6 +56,7 @@ type Status struct {
 	// zero if there is no certificate.
 	CertificateExpires time.Time
 
+	Scrub  ScrubStatus
 	Health Health
 	Err    error // the error that stopped the store; nil while the store is running
 }
@@ -129,6 +130,7 @@ func (db *DB) Status() Status {
 		}
 		s.Members = append(s.Members, row)
 	}
+	s.Scrub = ScrubStatus(db.scrubber.Status())
 	s.Health = db.health(&s)
 	return s
 }

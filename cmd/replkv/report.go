@@ -303,7 +303,14 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 	if row.Voter {
 		replace = suggest("member replace", row.ID, row.ID, row.Address) + ". If its machine is lost, run: " + suggest("member replace", row.ID, "NEW", "ADDRESS")
 	}
+	repair := fmt.Sprintf("the files of %s are damaged. While all other voters are up, stop it, move its directory aside, and run: %s", row.ID, replace)
+	if members := own.GetMembers(); row.Voter && countVoters(members) < 3 { // it cannot be stopped without losing the quorum
+		repair = fmt.Sprintf("the files of %s are damaged. Keep its directory, and see: replkv restore --help", row.ID)
+	}
 	switch {
+	case own.GetError() != "" && strings.Contains(own.GetError(), replkv.ErrCorrupt.Error()):
+		row.Up, row.Role = false, "stopped"
+		problem(own.GetError(), "%s", repair)
 	case own != nil && own.GetError() != "":
 		row.Up, row.Role = false, "stopped"
 		problem(own.GetError(), "restart %s. If its disk has failed, stop it and run: %s", row.ID, replace)
@@ -325,6 +332,8 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 	case peer != nil && !heard:
 		row.Up, row.Role = false, "cut off"
 		problem("the leader cannot reach it: "+reason(peer.GetLastError()), "check the network and the certificates between %s and %s", r.Leader, row.ID)
+	case own.GetDamage() != "":
+		problem(own.GetDamage(), "%s", repair)
 	case own.GetDisk() != "ok":
 		problem("its disk is "+own.GetDisk(), "check for a full or slow disk on %s. If it is the leader, run: replkv member lead", row.ID)
 	case own.GetQuotaExceeded() && s.full() != "":
@@ -341,6 +350,15 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 		problem("its certificate expires soon", "renew the certificate of %s", row.ID)
 	}
 	return row
+}
+
+func countVoters(members []*replkvv1.Member) (n int) {
+	for _, m := range members {
+		if m.GetVoter() {
+			n++
+		}
+	}
+	return n
 }
 
 // conclude determines whether the cluster is healthy and what the operator should do next.

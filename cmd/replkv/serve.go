@@ -78,6 +78,7 @@ The flags can also be in a file for --config, which restore and recover read as 
 	flags.StringSliceVar(&m.operators, "operators", nil, "only certificates from --ca with one of these common or DNS `names` may administer the cluster")
 	flags.StringVar(&m.crl, "crl", "", "`file` with revocation lists for members and clients; reloaded when it changes")
 	flags.DurationVar(&o.replaceAfter, "replace-after", 0, "replace a voter that has been silent for this long with a spare (member add --spare); 0: never")
+	flags.DurationVar(&o.scrub, "scrub-interval", 24*time.Hour, "how often to search the files for damage; negative: never")
 	flags.BoolVar(&o.longLeases, "long-leases", false, "let clients use leases of more than 30 days")
 	flags.BoolVar(&o.autoUpgrade, "auto-upgrade", false, "raise the format once all members know a newer one; there is then no way back")
 	flags.StringVar(&o.metrics, "metrics", "", "`host:port` to serve /metrics on for Prometheus, and /livez and /readyz for probes")
@@ -104,7 +105,7 @@ type serveOptions struct {
 	keys, longLeases, autoUpgrade bool
 	quota                         int64
 
-	history, election, replaceAfter time.Duration
+	history, election, replaceAfter, scrub time.Duration
 }
 
 // serve runs a member. It returns nil if it stopped because ctx is done. It binds the port before
@@ -124,7 +125,7 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	}
 	defer l.Close()
 	cfg.QuotaBytes, cfg.HistoryAge, cfg.ElectionTimeout, cfg.AutoUpgrade = o.quota, o.history, o.election, o.autoUpgrade
-	cfg.ReplaceAfter = o.replaceAfter
+	cfg.ReplaceAfter, cfg.ScrubInterval = o.replaceAfter, o.scrub
 	var events statuspage.Recorder
 	cfg.Events = events.Listen(cfg.Events)
 	opts := replkv.ServerOptions()

@@ -63,6 +63,7 @@ const (
 	// the log and the state because it is used to check them.
 	floorName   = "floor"
 	ballastName = "ballast"
+	scrubName   = "scrub"
 	// foundingName is a file that exists while a directory is being created from a backup. The
 	// identity is written last, and the other files are unusable without it.
 	foundingName = "restoring"
@@ -78,10 +79,12 @@ type Dir struct {
 	Lost string
 	// FloorIndex is the newest log entry recorded in the floor file.
 	FloorIndex uint64
+	Scrubbed   ScrubRecord
 
 	cfg        *Config
 	lock       io.Closer
 	floorFound bool
+	logDamage  logDamage
 }
 
 // Open opens the directory, creating it if necessary. Depending on the cause, errors wrap
@@ -117,6 +120,7 @@ func (d *Dir) open() (err error) {
 	if err = d.prepareConversion(); err != nil {
 		return err
 	}
+	d.Scrubbed = c.readScrubRecord()
 	o := c.State
 	o.FS, o.Logger = c.FS, c.Logger
 	o.OnMembers = func() {
@@ -175,6 +179,9 @@ func (d *Dir) openLog() error {
 		return errors.Join(err, floor.Close())
 	}
 	if err := dropFirstEntry(d.State, l, floor.State().Applied); err != nil {
+		return errors.Join(err, closeLogStore(l), floor.Close())
+	}
+	if err := d.verifySuspectLog(l); err != nil {
 		return errors.Join(err, closeLogStore(l), floor.Close())
 	}
 	d.floorFound, d.FloorIndex = found, floor.State().Index

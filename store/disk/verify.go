@@ -57,6 +57,19 @@ func Verify(fs vfs.FS, name string) error {
 	return t.ValidateBlockChecksums()
 }
 
+// VerifyOnDisk is like Verify. On Linux, it reads the file from the disk even if it is cached.
+func VerifyOnDisk(fs vfs.FS, name string) error {
+	f, err := fs.Open(name)
+	if err != nil {
+		return err
+	}
+	if f.Fd() != vfs.InvalidFd { // a real file
+		uncache(name)
+	}
+	f.Close()
+	return Verify(fs, name)
+}
+
 // verifyValues reads all blocks in a blob file. Pebble has no function for this.
 func verifyValues(r objstorage.Readable) error {
 	ctx := context.Background()

@@ -3264,8 +3264,10 @@ type StatusResponse struct {
 	NewestFormat uint32 `protobuf:"varint,29,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
 	// The member's verdict: "healthy", "degraded" or "unavailable", and the worst problem.
 	// Releases of format 1 set neither.
-	Health        string `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
-	HealthReason  string `protobuf:"bytes,31,opt,name=health_reason,json=healthReason,proto3" json:"health_reason,omitempty"`
+	Health       string `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
+	HealthReason string `protobuf:"bytes,31,opt,name=health_reason,json=healthReason,proto3" json:"health_reason,omitempty"`
+	// The damage that the member has found in its files; empty if none is known.
+	Damage        string `protobuf:"bytes,32,opt,name=damage,proto3" json:"damage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3513,6 +3515,13 @@ func (x *StatusResponse) GetHealth() string {
 func (x *StatusResponse) GetHealthReason() string {
 	if x != nil {
 		return x.HealthReason
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetDamage() string {
+	if x != nil {
+		return x.Damage
 	}
 	return ""
 }
@@ -4902,7 +4911,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\rLeasesRequest\">\n" +
 	"\x0eLeasesResponse\x12,\n" +
 	"\x06leases\x18\x01 \x03(\v2\x14.replkv.v1.LeaseInfoR\x06leases\"\x0f\n" +
-	"\rStatusRequest\"\xa4\b\n" +
+	"\rStatusRequest\"\xbc\b\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
@@ -4937,7 +4946,8 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x06format\x18\x1c \x01(\rR\x06format\x12#\n" +
 	"\rnewest_format\x18\x1d \x01(\rR\fnewestFormat\x12\x16\n" +
 	"\x06health\x18\x1e \x01(\tR\x06health\x12#\n" +
-	"\rhealth_reason\x18\x1f \x01(\tR\fhealthReason\"r\n" +
+	"\rhealth_reason\x18\x1f \x01(\tR\fhealthReason\x12\x16\n" +
+	"\x06damage\x18  \x01(\tR\x06damage\"r\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +

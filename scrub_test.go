@@ -1,0 +1,228 @@
+package replkv
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// scrubbed is a single store with values that do not compress.
+type scrubbed struct {
+	*DB
+	t   *testing.T
+	cfg Config
+}
+
+func newScrubbed(t *testing.T) *scrubbed {
+	s := &scrubbed{t: t, cfg: Config{Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}
+	s.open()
+	for i := range 100 {
+		if err := s.put(i); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := s.flush(); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func (s *scrubbed) put(i int) error {
+	value := make([]byte, 2000)
+	_, _ = rand.NewChaCha8(sha256.Sum256(fmt.Append(nil, i))).Read(value)
+	_, err := s.Set(s.t.Context(), fmt.Sprint("key", i%100), value)
+	return err
+}
+
+// flush makes a backup, which writes the state to its files and verifies them.
+func (s *scrubbed) flush() error {
+	_, err := s.Backup(s.t.Context(), io.Discard)
+	return err
+}
+
+// open closes the store if it is open, and opens it.
+func (s *scrubbed) open() {
+	s.t.Helper()
+	if s.DB != nil {
+		s.Close()
+	}
+	db, err := Open(s.cfg)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { db.Close() })
+	if err := db.Ready(s.t.Context()); err != nil {
+		s.t.Fatal(err)
+	}
+	s.DB = db
+}
+
+// largest returns the largest file that matches a pattern.
+func (s *scrubbed) largest(pattern string) string {
+	s.t.Helper()
+	names, _ := filepath.Glob(filepath.Join(s.cfg.Dir, pattern))
+	if len(names) == 0 {
+		s.t.Fatalf("no file matches %s", pattern)
+	}
+	return slices.MaxFunc(names, func(a, b string) int { return len(s.read(a)) - len(s.read(b)) })
+}
+
+func (s *scrubbed) read(name string) []byte {
+	b, _ := os.ReadFile(name) // a compaction may have removed it
+	return b
+}
+
+// flip inverts a byte of a file. A second call repairs it.
+func (s *scrubbed) flip(name string, at int) {
+	s.t.Helper()
+	f, err := os.OpenFile(name, os.O_RDWR, 0)
+	if err == nil {
+		_, err = f.WriteAt([]byte{^s.read(name)[at]}, int64(at))
+		err = errors.Join(err, f.Close())
+	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *scrubbed) wantHealthy() {
+	s.t.Helper()
+	until(s.t, "the store does not become healthy", func() bool {
+		status := s.Status()
+		return status.Health.State == Healthy && status.Scrub.Damage == nil && !status.Scrub.Passed.IsZero()
+	})
+}
+
+func (s *scrubbed) wantDamaged(name string) {
+	s.t.Helper()
+	until(s.t, "the verdict does not name "+name, func() bool {
+		health := s.Status().Health
+		return health.State == Degraded && strings.Contains(health.Reason, filepath.Base(name))
+	})
+}
+
+// TestScrubFindsFlips changes seeded bytes in the first half of each kind of file, which consists of blocks.
+func TestScrubFindsFlips(t *testing.T) {
+	s, random := newScrubbed(t), rand.New(rand.NewPCG(1, 2))
+	for _, pattern := range []string{"state/db-*/*.blob", "state/db-*/*.sst"} {
+		name := s.largest(pattern)
+		for range 10 {
+			at := random.IntN(len(s.read(name)) / 2)
+			s.flip(name, at)
+			if err := s.Scrub(t.Context()); !errors.Is(err, ErrCorrupt) || errors.Is(err, ErrClosed) {
+				t.Fatalf("byte %d of %s is wrong: %v", at, name, err)
+			}
+			s.wantDamaged(name)
+			s.flip(name, at)
+			if err := s.Scrub(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			s.wantHealthy()
+		}
+	}
+	if got := s.Status().Scrub; got.Running || got.DoneBytes != got.TotalBytes || got.TotalBytes < 200_000 {
+		t.Errorf("after a scrub: %+v", got)
+	}
+}
+
+func TestScrubRunsByItself(t *testing.T) {
+	s := newScrubbed(t)
+	s.cfg.ScrubInterval = 50 * time.Millisecond
+	s.open()
+	s.wantHealthy()
+	name := s.largest("state/db-*/*.blob")
+	s.flip(name, 100_000)
+	s.wantDamaged(name)
+	if _, err := s.Set(t.Context(), "other", nil); err != nil {
+		t.Errorf("cold damage stops writes: %v", err)
+	}
+}
+
+// TestDamageSurvivesRestarts checks that a member that damage has stopped is not healthy on the same file.
+func TestDamageSurvivesRestarts(t *testing.T) {
+	s := newScrubbed(t)
+	name := s.largest("state/db-*/*.blob")
+	s.flip(name, 100_000)
+	if err := s.flush(); err == nil {
+		t.Fatal("the backup has not noticed the damage")
+	}
+	until(t, "the store has not stopped", func() bool { return errors.Is(s.Err(), ErrCorrupt) })
+	for range 2 {
+		s.open()
+		if health := s.Status().Health; health.State == Healthy {
+			t.Fatal("healthy on a damaged file")
+		}
+		s.wantDamaged(name)
+	}
+	s.flip(name, 100_000)
+	s.open()
+	s.wantHealthy()
+	s.open()
+	if got := s.Status().Scrub; got.Damage != nil || got.Passed.IsZero() {
+		t.Errorf("the scrub that passed is forgotten: %+v", got)
+	}
+}
+
+// TestSuspectLog checks that an intact state does not clear a member whose log is damaged.
+func TestSuspectLog(t *testing.T) {
+	s := newScrubbed(t)
+	item, err := s.Get(t.Context(), "key0")
+	for i := 0; i < 80 && err == nil; i++ { // Open reads only the newest entries
+		_, err = s.Set(t.Context(), "large", make([]byte, 200<<10))
+	}
+	if err := errors.Join(err, s.flush(), s.Close(), s.dir.RecordSuspect()); err != nil {
+		t.Fatal(err)
+	}
+	names, _ := filepath.Glob(filepath.Join(s.cfg.Dir, "log", "*"))
+	for _, name := range names {
+		if at := bytes.Index(s.read(name), item.Value); at >= 0 {
+			s.flip(name, at)
+		}
+	}
+	s.open()
+	if err := s.Scrub(t.Context()); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("Scrub: %v, want ErrCorrupt", err)
+	}
+}
+
+// TestScrubDuringCompactions checks that files that are being written or deleted do not count as damage.
+func TestScrubDuringCompactions(t *testing.T) {
+	s := newScrubbed(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	wg.Go(func() {
+		for ctx.Err() == nil {
+			if err := s.Scrub(ctx); err != nil && !errors.Is(err, context.Canceled) {
+				t.Error(err)
+				return
+			}
+		}
+	})
+	for i := range 40 { // enough flushes for several compactions
+		if err := errors.Join(s.put(i), s.flush()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestScrubAfterClose(t *testing.T) {
+	s := newScrubbed(t)
+	s.Close()
+	if err := s.Scrub(t.Context()); !errors.Is(err, ErrClosed) {
+		t.Errorf("Scrub: %v, want ErrClosed", err)
+	}
+}
