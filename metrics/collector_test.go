@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"encoding/json"
 	"errors"
 	"flag"
 	"net/http"
@@ -42,7 +43,7 @@ func leader() *fake {
 	before := func(d time.Duration) time.Time { return fixed.Add(-d) }
 	f := &fake{status: replkv.Status{
 		ID: "a", Addr: "a:1", Role: "leader", Format: 2, Health: replkv.Health{State: replkv.Degraded}, LeaderID: "a", LeaderAddr: "a:1", Term: 7,
-		CommitIndex: 90, AppliedIndex: 89, LastLogIndex: 91, LastContact: fixed,
+		Scrub: replkv.ScrubStatus{Passed: fixed, Damage: replkv.ErrCorrupt}, CommitIndex: 90, AppliedIndex: 89, LastLogIndex: 91, LastContact: fixed,
 		Revision: 60, CompactedRevision: 1, Leases: 5, StateBytes: 4096, Watchers: 3, LogBytes: 2048, QuotaBytes: 1 << 20, QuotaExceeded: true, Disk: "ok", MembershipIndex: 55, MayVote: true, CertificateExpires: fixed,
 		Members: []replkv.MemberStatus{
 			{Member: replkv.Member{ID: "a", Addr: "a:1"}, LastContact: fixed},
@@ -214,7 +215,8 @@ func TestScrapeReadsOnce(t *testing.T) {
 	}
 }
 
-// TestDocumented checks that docs/monitoring.md lists exactly the exported metrics.
+// TestDocumented checks that docs/monitoring.md lists exactly the exported metrics, and that the alerts and
+// the dashboard use no others.
 func TestDocumented(t *testing.T) {
 	page, err := os.ReadFile("../docs/monitoring.md")
 	if err != nil {
@@ -235,10 +237,20 @@ func TestDocumented(t *testing.T) {
 			t.Errorf("the table does not have %s", name)
 		}
 	}
-	for _, word := range regexp.MustCompile(`\breplkv_[a-z_]+`).FindAllString(string(page), -1) {
+	alerts, alertsErr := os.ReadFile("../deploy/alerts.yml")
+	dashboard, err := os.ReadFile("../deploy/dashboard.json")
+	if alertsErr != nil || err != nil || !json.Valid(dashboard) {
+		t.Fatalf("alerts: %v; dashboard: %v, valid: %v", alertsErr, err, json.Valid(dashboard))
+	}
+	for _, summary := range regexp.MustCompile(`summary: "(.*)"`).FindAllSubmatch(alerts, -1) {
+		if !strings.Contains(string(page), "\n**"+string(summary[1])+"**") {
+			t.Errorf("the page does not explain the alert %q", summary[1])
+		}
+	}
+	for _, word := range regexp.MustCompile(`\breplkv_[a-z_]+`).FindAllString(string(slices.Concat(page, alerts, dashboard)), -1) {
 		base := regexp.MustCompile(`_(bucket|sum|count)$`).ReplaceAllString(word, "")
 		if !slices.Contains(names, word) && !slices.Contains(names, base) {
-			t.Errorf("the page has %s, which is not a metric", word)
+			t.Errorf("the page, an alert or the dashboard has %s, which is not a metric", word)
 		}
 	}
 }

@@ -53,6 +53,13 @@ var statusFamilies = []statusFamily{
 	gauge("replkv_log_bytes", "Size of the entries in the log.", func(v view) float64 { return float64(v.LogBytes) }),
 	states("replkv_disk", "1 for the current state of the disk, 0 for the others.", "state",
 		func(v view) string { return v.Disk }, "ok", "full", "stalled", "failed"),
+	gauge("replkv_damaged", "Whether the member knows of damage in its files.", func(v view) float64 { return truth(v.Scrub.Damage != nil) }),
+	{"replkv_scrub_passed_timestamp_seconds", "When a scrub last found no damage, in Unix time.", nil,
+		func(v view, emit func(float64, ...string)) {
+			if !v.Scrub.Passed.IsZero() {
+				emit(float64(v.Scrub.Passed.Unix()))
+			}
+		}},
 	gauge("replkv_may_vote", "Whether the member may vote, because its directory is known to be complete.",
 		func(v view) float64 { return truth(v.MayVote) }),
 	{"replkv_certificate_expiry_timestamp_seconds", "When the member's certificate expires, in Unix time.", nil,

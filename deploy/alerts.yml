@@ -1,0 +1,83 @@
+# Alerting rules for Prometheus. The section "Alerts" of docs/monitoring.md says what to do about each.
+groups:
+  - name: replkv
+    rules:
+      - alert: ReplkvNoLeader
+        expr: |
+          max by (job) (replkv_has_leader) == 0 or absent(replkv_has_leader)
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "No leader"}
+      - alert: ReplkvNextFailureStopsTheCluster
+        expr: |
+          (
+            count by (job, member) (replkv_peer_contact_age_seconds > 10)
+              >= on (job, member) floor((replkv_members{suffrage="voter"} - 1) / 2)
+          )
+          and on (job, member) replkv_role{role="leader"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The next failure stops the cluster"}
+      - alert: ReplkvMemberDown
+        expr: |
+          up{job=~"replkv.*"} == 0 or replkv_role{role="stopped"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "Member down"}
+      - alert: ReplkvDamagedFiles
+        expr: |
+          replkv_damaged == 1
+        labels: {severity: critical}
+        annotations: {summary: "Damaged files"}
+      - alert: ReplkvQuota
+        expr: |
+          max by (job) (replkv_quota_exceeded) == 1
+        labels: {severity: critical}
+        annotations: {summary: "Quota"}
+      - alert: ReplkvWritesAreSlow
+        expr: |
+          histogram_quantile(0.99, sum by (job, le) (rate(replkv_write_duration_seconds_bucket[5m]))) > 0.5
+            or sum by (job) (rate(replkv_overloaded_total[5m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Writes are slow"}
+      - alert: ReplkvSlowDisk
+        expr: |
+          histogram_quantile(0.99, sum by (job, member, le) (rate(replkv_log_sync_duration_seconds_bucket[5m]))) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Slow disk"}
+      - alert: ReplkvFrequentElections
+        expr: |
+          max by (job) (increase(replkv_leader_changes_total[15m])) > 3
+        labels: {severity: warning}
+        annotations: {summary: "Frequent elections"}
+      - alert: ReplkvCertificateIsAboutToExpire
+        expr: |
+          replkv_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        labels: {severity: warning}
+        annotations: {summary: "A certificate is about to expire"}
+      - alert: ReplkvMemberIsNotAllowedToVote
+        expr: |
+          replkv_may_vote == 0 and on (job, member) replkv_role{role="stopped"} == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "A member is not allowed to vote"}
+      - alert: ReplkvNotHealthy
+        expr: |
+          replkv_health{state="healthy"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Not healthy"}
+      - alert: ReplkvDisk
+        expr: |
+          replkv_disk{state="ok"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "Disk"}
+      - alert: ReplkvMemberDoesNotCatchUp
+        expr: |
+          replkv_peer_lag_entries > 10000 and deriv(replkv_peer_lag_entries[10m]) >= 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "A member does not catch up"}
