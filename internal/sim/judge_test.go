@@ -238,6 +238,7 @@ func TestPlantedEnds(t *testing.T) {
 		r := newRun(Config{}, plan{members: 3})
 		r.log, r.c = &timeline{}, cluster.New(3)
 		r.nemesis = newNemesis(r)
+		r.nemesis.member(0).life = &life{}
 		r.nemesis.edges(0, &hook.Edges{FS: disk.NewMem()})
 		r.nemesis.members[0].failing = c.failing
 		if r.nemesis.ended(0, c.ends); (len(r.failures) == 0) != c.fine {
