@@ -97,7 +97,8 @@ func (w *leaderWatch) changed(before, now string, oldTerm, term uint64) {
 	switch self := w.node.cfg.ID; {
 	case again:
 		e.Reason = "contact with the leader was restored"
-	case now == "" && w.handingOver(before):
+	case now == "" && w.handingOver(before),
+		now == "" && before == "" && w.last().Planned && term == w.led.Term+1: // raft forgets the leader before it raises the term
 		e.Reason, e.Planned = "leadership is being transferred", true
 	case now == "" && before == self:
 		e.Reason = "this member is no longer the leader: it lost contact with a quorum, or another member was elected"
