@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -84,17 +85,31 @@ func TestCompactionExceedsDiskQuota(t *testing.T) {
 		t.Fatal(err)
 	}
 	l, e := &loader{tb: t, s: s, index: 1}, s.eng.Load()
-	for range 2 {
-		l.fill(2000)
-		if err := e.flush(true); err != nil {
-			t.Fatal(err)
+	// The fault hits only once, because a compaction in the background may come first, and would then be
+	// retried for as long as it fails. Such a compaction may also leave nothing to write.
+	var hit atomic.Bool
+	once := func(o faultfs.Op) error {
+		if o.Is(faultfs.Create, ".sst") && !hit.Swap(true) {
+			return syscall.EDQUOT
 		}
+		return nil
 	}
-	fs.SetFault(faultfs.Fail(syscall.EDQUOT, faultfs.Of(faultfs.Create, ".sst")))
-	if err := e.compact(t.Context(), []byte{0}, []byte{0xff}); !errors.Is(err, syscall.EDQUOT) {
-		t.Errorf("got %v, want EDQUOT", err)
+	for try := 0; try < 20 && !hit.Load(); try++ {
+		for range 2 {
+			l.fill(2000)
+			if err := e.flush(true); err != nil {
+				t.Fatal(err)
+			}
+		}
+		fs.SetFault(once)
+		if err := e.compact(t.Context(), []byte{0}, []byte{0xff}); err != nil && !errors.Is(err, syscall.EDQUOT) {
+			t.Fatalf("got %v, want EDQUOT", err)
+		}
+		fs.SetFault(nil)
 	}
-	fs.SetFault(nil)
+	if !hit.Load() {
+		t.Fatal("no compaction has met the quota")
+	}
 	if err := e.compact(t.Context(), []byte{0}, []byte{0xff}); err != nil || s.Err() != nil {
 		t.Errorf("with enough space: %v, %v", err, s.Err())
 	}
