@@ -142,6 +142,9 @@ func (e *forEngine) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 	}
 	f, err := e.FS.Create(name, c)
 	if err != nil {
+		if isTable(base) && c != flushCategory {
+			restIfFull(err, &e.closing)
+		}
 		return nil, e.check(name, err)
 	}
 	if e.isManifest(name) {

@@ -52,14 +52,20 @@ func (f *tableFile) SyncData() error {
 	return err
 }
 
-// rest waits after a compaction has filled the disk, so that Pebble does not retry it immediately.
 func (f *tableFile) rest(err error) {
-	if f.flush || !oserr.DiskFull(err) {
+	if !f.flush {
+		restIfFull(err, f.closing)
+	}
+}
+
+// restIfFull waits after a compaction has filled the disk, so that Pebble does not retry it immediately.
+func restIfFull(err error, closing *atomic.Bool) {
+	if !oserr.DiskFull(err) {
 		return
 	}
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(time.Second); time.Now().Before(end) && !f.closing.Load(); {
+	for end := time.Now().Add(time.Second); time.Now().Before(end) && !closing.Load(); {
 		<-tick.C
 	}
 }
