@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/testcert"
+	"github.com/replkv/replkv/internal/testkit/testcert"
 )
 
 // TestProtectionOrNoStart checks that Open refuses settings that promise more than the member would

@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/replkv/replkv/internal/service"
-	"github.com/replkv/replkv/internal/service/kvtest"
-	"github.com/replkv/replkv/internal/testcert"
+	"github.com/replkv/replkv/internal/testkit/kvtest"
+	"github.com/replkv/replkv/internal/testkit/testcert"
 	"github.com/replkv/replkv/kv"
 )
 

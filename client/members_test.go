@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/replkv/replkv/internal/service/kvtest"
+	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/replkv/replkv/internal/service"
-	"github.com/replkv/replkv/internal/service/kvtest"
+	"github.com/replkv/replkv/internal/testkit/kvtest"
 )
 
 // TestWhyUnreachable checks that the error returned by a call lists every endpoint and why it could

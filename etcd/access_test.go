@@ -31,7 +31,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd"
-	"github.com/replkv/replkv/internal/testcert"
+	"github.com/replkv/replkv/internal/testkit/testcert"
 	"github.com/replkv/replkv/replkvtest"
 )
 

@@ -5,20 +5,15 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/cluster"
-	"github.com/replkv/replkv/internal/hook"
-	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/internal/testkit/cluster"
 )
 
 // Cluster is an in-memory cluster. Its members are numbered from 0. Only DB, Len and ClientConfig
 // may be called from goroutines other than the test's. The stores themselves can be used from any
 // goroutine.
 type Cluster struct {
-	t       testing.TB
-	in      *cluster.Cluster
-	wrap    func(i int, fs disk.FS) disk.FS // wraps a member's disk, to inject faults
-	config  func(i int, cfg *replkv.Config)
-	planted bool // set by tests that introduce a difference, which finish must then ignore
+	t  testing.TB
+	in *cluster.Cluster
 }
 
 // Option is an option for NewCluster.
@@ -26,13 +21,12 @@ type Option func(*Cluster)
 
 // WithConfig calls change with a member's configuration every time that member is opened.
 func WithConfig(change func(i int, cfg *replkv.Config)) Option {
-	return func(c *Cluster) { c.config = change }
+	return func(c *Cluster) { c.in.Config = change }
 }
 
-const (
-	timeout         = cluster.Timeout
-	electionTimeout = cluster.ElectionTimeout
-)
+func init() {
+	cluster.Manage = func(t testing.TB, in *cluster.Cluster) any { return manage(t, in) }
+}
 
 // NewCluster starts a cluster of n voters and waits until all of them are ready. When the test
 // ends, it heals the network, restarts members that are down, checks that all members hold the same
@@ -40,7 +34,10 @@ const (
 // behind.
 func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	t.Helper()
-	c := assemble(t, n, opts...)
+	c := manage(t, cluster.New(n))
+	for _, o := range opts {
+		o(c)
+	}
 	for i := range n {
 		c.open(i)
 	}
@@ -48,34 +45,18 @@ func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	return c
 }
 
-// assemble creates a cluster whose members are all down.
-func assemble(t testing.TB, n int, opts ...Option) *Cluster {
-	c := &Cluster{t: t, in: cluster.New(n)}
-	for _, o := range opts {
-		o(c)
-	}
-	c.in.Config = func(i int, cfg *replkv.Config) {
-		if c.config != nil {
-			c.config(i, cfg)
-		}
-	}
-	c.in.Edges = func(i int, e *hook.Edges) {
-		if c.wrap != nil {
-			e.FS = c.wrap(i, e.FS)
-		}
-	}
+// manage ties a cluster to a test.
+func manage(t testing.TB, in *cluster.Cluster) *Cluster {
+	c := &Cluster{t: t, in: in}
 	t.Cleanup(c.finish)
 	return c
 }
-
-// add adds a member, which is down at first, and returns its number.
-func (c *Cluster) add() int { return c.in.Add() }
 
 // Join starts a new member, which joins the cluster through the members that are up, and returns
 // its number. It does not wait until the member is ready.
 func (c *Cluster) Join() int {
 	c.t.Helper()
-	i := c.add()
+	i := c.in.Add()
 	c.open(i)
 	return i
 }
@@ -181,7 +162,7 @@ func (c *Cluster) Restart(i int) {
 func (c *Cluster) finish() {
 	c.t.Helper()
 	c.in.Net.Heal()
-	if err := c.CheckEqual(); err != nil && !c.planted {
+	if err := c.CheckEqual(); err != nil && !c.in.MayDiffer {
 		c.t.Errorf("replkvtest: %v", err)
 	}
 	if err := c.in.Close(); err != nil {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/cluster"
 	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/store/disk"
 )
 

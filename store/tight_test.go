@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/kvmodel"
+	"github.com/replkv/replkv/internal/testkit/kvmodel"
 )
 
 // TestTightLimits applies random batches from a few clients, with limits that nearly every entry

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/replkv/replkv/internal/testcert"
+	"github.com/replkv/replkv/internal/testkit/testcert"
 )
 
 // listVersion1 returns a revocation list like those that "openssl ca -gencrl" writes by default.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/replkv/replkv/internal/testcert"
+	"github.com/replkv/replkv/internal/testkit/testcert"
 )
 
 // certificate returns a new self-signed certificate and its key.

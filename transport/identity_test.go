@@ -22,7 +22,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/replkv/replkv/internal/testcert"
+	"github.com/replkv/replkv/internal/testkit/testcert"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/memnet"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/replkv/replkv/internal/testcert"
+	"github.com/replkv/replkv/internal/testkit/testcert"
 )
 
 // authority issues certificates. Its files are named after it.

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/testcert"
+	"github.com/replkv/replkv/internal/testkit/testcert"
 	"github.com/replkv/replkv/tlsfiles"
 	"github.com/replkv/replkv/transport/peerpb"
 )

@@ -11,7 +11,7 @@ import (
 
 // free lists the packages that the rules in forbidden do not apply to. Programs own their process,
 // and a test suite may panic on purpose.
-var free = []string{"cmd", "examples", "bench", "tools", "internal/service/kvtest", "internal/fuzz", "internal/mutate"}
+var free = []string{"cmd", "examples", "bench", "tools", "internal/testkit/kvtest"}
 
 // forbidden lists the calls and variables that library code must not use, by import path and a
 // pattern for the name. The path "" stands for builtins.

@@ -87,18 +87,18 @@ var importRules = []importRule{
 	},
 	{
 		why:   "test helpers would add package testing, and its flags, to the application",
-		but:   []string{"replkvtest", "store/raftlog/logtest", "internal/service/kvtest", "internal/testcert", "internal/cluster"},
+		but:   []string{"replkvtest", "store/raftlog/logtest", "internal/testkit/kvtest", "internal/testkit/testcert", "internal/testkit/cluster"},
 		never: []string{"testing", "./replkvtest"},
 	},
 	{
 		why:   "the fake network is only for tests",
-		but:   []string{"replkvtest", "transport/memnet", "internal/cluster"},
+		but:   []string{"replkvtest", "transport/memnet", "internal/testkit/cluster"},
 		never: []string{"./transport/memnet"},
 	},
 	{
 		why:   "clusters whose members crash are only for tests",
-		but:   []string{"replkvtest", "internal/cluster"},
-		never: []string{"./internal/cluster"},
+		but:   []string{"replkvtest", "internal/testkit/cluster"},
+		never: []string{"./internal/testkit/cluster"},
 	},
 	{
 		why:   "expvar and net/http/pprof register themselves globally",
@@ -186,7 +186,7 @@ func TestImportsPlanted(t *testing.T) {
 		{".", "testing", "package . imports testing"},
 		{".", module + "/replkvtest", "package . imports"},
 		{"examples/node", module + "/transport/memnet", "fake network"},
-		{"store", module + "/internal/cluster", "for tests"},
+		{"store", module + "/internal/testkit/cluster", "for tests"},
 		{".", "github.com/prometheus/client_golang/prometheus", "package . imports github.com/prometheus"},
 		{"metrics", "expvar", "package metrics imports expvar"},
 	} {

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/replkv/replkv/internal/kvmodel"
+	"github.com/replkv/replkv/internal/testkit/kvmodel"
 	"github.com/replkv/replkv/kv"
 )
 

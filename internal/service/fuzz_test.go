@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/service/kvtest"
+	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/service/kvtest"
+	"github.com/replkv/replkv/internal/testkit/kvtest"
 )
 
 func serve(t *testing.T, f *kvtest.Fake) *grpc.ClientConn { return serveBackend(t, f) }

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/service/kvtest"
+	"github.com/replkv/replkv/internal/testkit/kvtest"
 )
 
 // TestBadLeaseRequests checks that invalid requests are refused before they reach the backend.

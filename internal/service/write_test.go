@@ -12,7 +12,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/batch"
-	"github.com/replkv/replkv/internal/service/kvtest"
+	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
 )
 

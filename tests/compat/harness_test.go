@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/cluster"
-	"github.com/replkv/replkv/internal/fixture"
 	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/fixture"
 	"github.com/replkv/replkv/store/disk"
 )
 

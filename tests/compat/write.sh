@@ -8,10 +8,10 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 git -C "$root" archive "$1" | tar -x -C "$work"
-rm -rf "$work/tests/compat" "$work/internal/fixture"
-mkdir -p "$work/tests/compat" "$here/testdata/format$2"
+rm -rf "$work/tests/compat" "$work/internal/testkit/fixture"
+mkdir -p "$work/tests/compat" "$work/internal/testkit" "$here/testdata/format$2"
 cp -r "$here/testdata/gen" "$work/tests/compat"
-cp -r "$root/internal/fixture" "$work/internal"
+cp -r "$root/internal/testkit/fixture" "$work/internal/testkit"
 cat "$root/go.sum" >>"$work/go.sum"
 cd "$work"
 export GOWORK=off

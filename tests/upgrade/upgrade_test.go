@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/replkv/replkv/internal/cluster"
+	"github.com/replkv/replkv/internal/testkit/cluster"
 )
 
 // operator runs commands against a cluster.

@@ -17,7 +17,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/replkv/replkv/internal/testcert"
+	"github.com/replkv/replkv/internal/testkit/testcert"
 )
 
 func writeCertificate(t *testing.T) (cert, key string) {

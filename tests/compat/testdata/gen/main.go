@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/fixture"
+	"github.com/replkv/replkv/internal/testkit/fixture"
 	"github.com/replkv/replkv/store/boltlog"
 	"github.com/replkv/replkv/transport/memnet"
 )
@@ -124,7 +124,7 @@ func backup(work, out string) fixture.Manifest {
 	return must(fixture.Describe(ctx, db))
 }
 
-// members opens the members of a cluster, with the IDs and addresses of package internal/cluster.
+// members opens the members of a cluster, with the IDs and addresses of package internal/testkit/cluster.
 type members struct {
 	net  *memnet.Network
 	work string

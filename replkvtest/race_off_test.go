@@ -1,5 +1,0 @@
-//go:build !race
-
-package replkvtest
-
-const raceDetector = false

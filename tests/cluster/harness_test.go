@@ -1,0 +1,70 @@
+package cluster_test
+
+import (
+	"testing"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/replkvtest"
+	"github.com/replkv/replkv/store/disk"
+)
+
+const (
+	timeout         = cluster.Timeout
+	electionTimeout = cluster.ElectionTimeout
+)
+
+// Cluster is a replkvtest.Cluster with access to its members' disks and network.
+type Cluster struct {
+	*replkvtest.Cluster
+	t      testing.TB
+	in     *cluster.Cluster
+	wrap   func(i int, fs disk.FS) disk.FS // wraps a member's disk, to inject faults
+	config func(i int, cfg *replkv.Config)
+}
+
+type Option func(*Cluster)
+
+func WithConfig(change func(i int, cfg *replkv.Config)) Option {
+	return func(c *Cluster) { c.config = change }
+}
+
+// NewCluster is like replkvtest.NewCluster.
+func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
+	t.Helper()
+	c := assemble(t, n, opts...)
+	for i := range n {
+		c.Restart(i)
+	}
+	c.WaitReady()
+	return c
+}
+
+// assemble creates a cluster whose members are all down.
+func assemble(t testing.TB, n int, opts ...Option) *Cluster {
+	c := &Cluster{t: t, in: cluster.New(n)}
+	for _, o := range opts {
+		o(c)
+	}
+	c.in.Config = func(i int, cfg *replkv.Config) {
+		if c.config != nil {
+			c.config(i, cfg)
+		}
+	}
+	c.in.Edges = func(i int, e *hook.Edges) {
+		if c.wrap != nil {
+			e.FS = c.wrap(i, e.FS)
+		}
+	}
+	c.Cluster = cluster.Manage(t, c.in).(*replkvtest.Cluster)
+	return c
+}
+
+// wait polls until ok returns true.
+func (c *Cluster) wait(what string, ok func() bool) {
+	c.t.Helper()
+	if err := cluster.Poll(c.in.Timeout(), ok); err != nil {
+		c.t.Fatalf("waiting for %s: %v", what, err)
+	}
+}

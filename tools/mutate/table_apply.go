@@ -1,0 +1,93 @@
+package main
+
+// Apply must have the same result on every member, regardless of what that member has in memory.
+var ofApply = []mutant{
+	{
+		name: "a read error is mistaken for the end of a range",
+		file: "store/index.go",
+		old:  "*err = asCorrupt(it.Error())",
+		new:  "*err = nil",
+		by:   trial{pkg: "store", run: "^TestApplyReadFails$", why: `apply had a different effect without an error`},
+	},
+	{
+		name: "the age of history is measured only by wall clocks",
+		file: "compact.go",
+		old:  "return min(max(rev, old), young), err",
+		new:  "return max(rev, min(old, young)*0), err",
+		by:   trial{pkg: "tests/cluster", run: "^TestHistoryAgeByWrongClocks$", why: `after write \d+: compacted`},
+	},
+	{
+		name: "apply depends on map iteration order",
+		file: "store/overlay.go",
+		old:  "slices.Sorted(maps.Keys(o.byKey))",
+		new:  "slices.Collect(maps.Keys(o.byKey))",
+		by:   trial{pkg: "store", run: "^TestGrouping$|^TestMetamorphic$", why: `entry \d+ batch \d+:|states differ`},
+	},
+	{
+		name: "apply depends on where Pebble batches end",
+		file: "store/txn.go",
+		old:  "changes++\n\t\t\tbytes += len(x.key)",
+		new:  "bytes += 0 * len(x.key)",
+		by:   trial{pkg: "store", run: "^TestUnchangedIndependentOfBatches$", why: `entries at a time: \d+ comparisons hold`},
+	},
+	{
+		name: "apply depends on which values are cached",
+		file: "store/write.go",
+		old:  "if !before.live() {\n\t\treturn res, nil // deleting",
+		new:  "if !before.live() || a.index.value(op.Key, before.mod) == nil && before.mod%3 == 0 {\n\t\treturn res, nil // deleting",
+		by:   trial{pkg: "store", run: "^TestGrouping$|^TestMetamorphic$", why: `entry \d+ batch \d+:|states differ`},
+	},
+	{
+		name: "a slow reader caches an outdated version",
+		file: "store/index.go",
+		old:  "x.mu.rotations > rotations+1:",
+		new:  "x.mu.rotations > rotations+1000:",
+		by:   trial{pkg: "store", run: "^TestLateReader$", why: `a late reader`},
+	},
+	{
+		name: "a cached value outlives its version",
+		file: "store/memory.go",
+		old:  "\tbinary.LittleEndian.PutUint16(r[16:], uint16(len(value)))\n\tr.setFlags(r.flags() &^ recordValued)\n",
+		new:  "",
+		by:   trial{pkg: "store", run: "^TestReadsNeverGoBack$|^TestMetamorphic$", why: `was applied|Get\(`},
+	},
+	{
+		name: "a key's version does not restart at 1 after a deletion",
+		file: "store/version.go",
+		old:  "n.create, n.number, n.lease = n.mod, 1, lease",
+		new:  "n.create, n.number, n.lease = n.mod, 1+v.mod/max(v.mod, 1), lease",
+		by:   trial{why: `want created at|not linearizable`},
+	},
+}
+
+// Removing old history must not delete anything that is still needed.
+var ofTheSweep = []mutant{
+	{
+		name: "a deletion is counted as gone twice",
+		file: "store/segment.go",
+		old:  "if v.prev != 0 && !v.first() {",
+		new:  "if v.prev != 0 {",
+		by:   trial{pkg: "store", run: "^TestMetamorphic$", why: `changes to keep|missing|Get\(|Scan\(|index out of range`},
+	},
+	{
+		name: "a segment is settled before it has been compacted",
+		file: "store/segment.go",
+		old:  "if !l[i].settled {\n\t\t\treturn l[i].first, true",
+		new:  "if !l[i+1].settled && i+2 < len(l) {\n\t\t\treturn l[i+1].first, true\n\t\t}\n\t\tif !l[i].settled {\n\t\t\treturn l[i].first, true",
+		by:   trial{pkg: "store", run: "^TestMetamorphic$", why: `changes to keep|missing|Get\(|Scan\(`},
+	},
+	{
+		name: "the row of a key that was deleted and set again is removed",
+		file: "store/history.go",
+		old:  "if err == nil && v.mod == rev {",
+		new:  "if err == nil && v.mod >= rev {",
+		by:   trial{pkg: "store", run: "^TestMetamorphic$", why: `Get\(|Scan\(|batch \d+:`},
+	},
+	{
+		name: "a read at an old revision does not look past a later deletion",
+		file: "store/version.go",
+		old:  "if to == 0 || to <= rev && v.first() {",
+		new:  "if to == 0 || v.first() {",
+		by:   trial{pkg: "store", run: "^TestMetamorphic$", why: `Get\(|Scan\(`},
+	},
+}

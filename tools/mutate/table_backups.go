@@ -1,0 +1,33 @@
+package main
+
+// It must be possible to distinguish a restored cluster from the original one.
+var ofBackups = []mutant{
+	{
+		name: "a restored cluster continues right after the backup's revision",
+		file: "store/restore.go",
+		old:  "a.st.Revision += foundingGap",
+		new:  "a.st.Revision++",
+		by:   trial{pkg: "tests/cluster", run: "^TestBackupRestore$", why: `the old cluster is at \d+`},
+	},
+	{
+		name: "a restored cluster keeps the old cluster's ID",
+		file: "internal/datadir/identity.go",
+		old:  "cluster: foundedID(c.Token, c.First, source.Cluster, st)}",
+		new:  "cluster: source.Cluster}",
+		by:   trial{pkg: "tests/cluster", run: "^TestRestoreFromDifferentBackups$", why: `is not refused|stopped with`},
+	},
+	{
+		name: "a restored cluster keeps the old cluster's sessions",
+		file: "store/restore.go",
+		old:  "a.dropSessions(), ",
+		new:  "",
+		by:   trial{pkg: "store", run: "^TestFound$", why: `sessions are left`},
+	},
+	{
+		name: "a recovered cluster loses changes that were only in the log",
+		file: "internal/datadir/stopped.go",
+		old:  "if _, err := s.Apply(batch); err != nil {",
+		new:  "if batch = batch[:0]; ctx.Err() != nil {\n\t\t\terr := ctx.Err()",
+		by:   trial{pkg: "tests/cluster", run: "^TestRecover$", why: `not found`},
+	},
+}

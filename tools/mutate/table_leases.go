@@ -1,0 +1,86 @@
+package main
+
+// A lease must live at least as long as promised, but must end eventually.
+var ofLeases = []mutant{
+	{
+		name: "a former leader can still end a lease",
+		file: "store/lease_apply.go",
+		old:  "case op.Term != 0 && op.Term != a.st.CommandTerm:",
+		new:  "case op.Term != 0 && op.Term > a.st.CommandTerm:",
+		by:   trial{pkg: "store", run: "^TestLateDecisions$", why: `status \d+, want \d+|refused decisions made`},
+	},
+	{
+		name: "the expiry of an old lease ends a newer lease with the same ID",
+		file: "store/lease_apply.go",
+		old:  "case op.Term != 0 && op.Generation != l.Generation:",
+		new:  "case op.Term != 0 && op.Generation > l.Generation:",
+		by:   trial{pkg: "store", run: "^TestLateDecisions$", why: `status \d+, want \d+|refused decisions made`},
+	},
+	{
+		name: "a new leader halves the remaining time of a lease",
+		file: "internal/lease/lessor.go",
+		old:  "deadline: now.Add(x.Remaining)",
+		new:  "deadline: now.Add(x.Remaining / 2)",
+		by:   trial{profile: "crashes", why: `is gone .* before its time`},
+	},
+	{
+		name: "a keep-alive is acknowledged before it has been logged",
+		file: "internal/lease/lessor.go",
+		old:  "if e.logged == e.TTL {",
+		new:  "if e.logged > 0 {",
+		by:   trial{pkg: "internal/lease", run: "^TestRecordsRemainingTimes$|^TestKeepAliveWhileRecording$|^TestFailedRound$|^TestResetThenTold$", why: `answered`},
+	},
+	{
+		name: "a deposed leader acknowledges keep-alives",
+		file: "internal/lease/leases.go",
+		old:  "index, term, err := l.node.ReadIndex(ctx)",
+		new:  "index, term, err := l.node.Raft().CommitIndex(), l.node.Raft().CurrentTerm(), error(nil)",
+		by:   trial{pkg: "tests/cluster", run: "^TestCutOffLeaderCannotKeepAlive$", why: `KeepAliveOnce: <nil>`},
+	},
+	{
+		name: "an expired lease leaves a key behind",
+		file: "store/lease_apply.go",
+		old:  "keys, err := a.heldKeys(&l)",
+		new:  "keys, err := a.heldKeys(&l)\n\tkeys = keys[min(1, len(keys)):]",
+		by:   trial{why: `keys of expired leases still exist`},
+	},
+	{
+		name: "ending a lease deletes keys that are no longer attached to it",
+		file: "store/lease_apply.go",
+		old:  "a.noteHeld(l.ID, key, false)",
+		new:  "a.noteHeld(l.ID, key, true)",
+		by:   trial{pkg: "store", run: "^TestLeaseInOneEntry$|^TestMetamorphic$", why: `revoke:|keys|Get\(|Scan\(|got`},
+	},
+}
+
+// A lock has one holder at a time, and each new holder gets a higher token.
+var ofLocks = []mutant{
+	{
+		name: "lock tokens do not increase",
+		file: "concurrency/place.go",
+		old:  "return Token(p.owner.Load())",
+		new:  "return Token(p.owner.Load() - p.owner.Load() + 1)",
+		by:   trial{why: `token \d+ from|token \d+ after|resource=\d+ was written at`},
+	},
+	{
+		name: "an old IsOwner condition holds again after the lock is reacquired",
+		file: "concurrency/place.go",
+		old:  "Target: kv.TargetCreateRevision, Is: kv.Equal, Number: p.owner.Load()}",
+		new:  "Target: kv.TargetCreateRevision, Is: kv.Greater, Number: 0}",
+		by:   trial{pkg: "concurrency", run: "^TestMutex$", why: `a guarded transaction: true`},
+	},
+	{
+		name: "a lock is acquired while another client holds it",
+		file: "concurrency/place.go",
+		old:  "if err == nil && ahead == \"\" {\n\t\t\treturn nil",
+		new:  "if err == nil && (ahead == \"\" || rev%5 == 0) {\n\t\t\treturn nil",
+		by:   trial{why: `token \d+ from|token \d+ after`},
+	},
+	{
+		name: "a failed Lock leaves an entry in the queue",
+		file: "concurrency/place.go",
+		old:  "p.doubt = p.doubt || kv.OutcomeOf(err) != kv.OutcomeNotDone",
+		new:  "p.doubt = false",
+		by:   trial{pkg: "concurrency", run: "^TestLateEntry$", why: `a delayed write took effect after`},
+	},
+}

@@ -1,0 +1,68 @@
+package main
+
+// Reads must be linearizable.
+var ofReads = []mutant{
+	{
+		name: "reads are served before the term's epoch has been applied",
+		file: "internal/consensus/reads.go",
+		old:  "st.CommandTerm != term {",
+		new:  "st.CommandTerm > term {",
+		by:   trial{seed: 1, why: stale},
+	},
+	{
+		name: "reads are served without confirmation by a quorum",
+		file: "internal/consensus/reads.go",
+		old:  "case yes > len(voters)/2:",
+		new:  "case yes > 0:",
+		by:   trial{profile: "partitions", why: stale},
+	},
+	{
+		name: "a follower's request confirms the leader's term even if the follower is in another term",
+		file: "internal/consensus/reads.go",
+		old:  "if err == nil && term == confirmed &&",
+		new:  "if err == nil && confirmed > 0 &&",
+		by:   trial{pkg: "internal/consensus", run: "^TestRequestConfirms$", why: `asked others: false`},
+	},
+	{
+		name: "a follower's request counts as a quorum in a cluster with four voters",
+		file: "internal/consensus/reads.go",
+		old:  "len(voters) <= 3",
+		new:  "len(voters) <= 4",
+		by:   trial{pkg: "internal/consensus", run: "^TestRequestConfirms$", why: `asked others: false`},
+	},
+	{
+		name: "a confirmation from the previous round counts",
+		file: "internal/consensus/reads.go",
+		old:  "p != nil && p.stamp >= round {",
+		new:  "p != nil && p.stamp+1 >= round {",
+		by:   trial{pkg: "internal/consensus", run: "^TestStaleConfirmIgnored$", why: `in round \d+: \d yes`},
+	},
+	{
+		name: "a confirmation counts for the round in which it arrives",
+		file: "internal/consensus/reads.go",
+		old:  "p.stamp, p.term, p.voter = stamp, term, voter",
+		new:  "p.stamp, p.term, p.voter = c.round, term, voter",
+		by:   trial{pkg: "internal/consensus", run: "^TestStaleConfirmIgnored$", why: `in round \d+: \d yes`},
+	},
+	{
+		name: "a read does not wait until its index has been applied",
+		file: "internal/consensus/reads.go",
+		old:  "return r.node.applied.wait(ctx, limit, b.index)",
+		new:  "return r.node.applied.wait(ctx, limit, min(b.index, 1))",
+		by:   trial{why: stale},
+	},
+	{
+		name: "a View does not request a read index",
+		file: "tx.go",
+		old:  "err := db.await(ctx, op, &o)",
+		new:  "err := db.check(ctx)",
+		by:   trial{why: stale},
+	},
+	{
+		name: "MaxStaleness is measured from the response instead of the request",
+		file: "internal/consensus/reads.go",
+		old:  "r.fresh.note(readPoint{asked, a.index}, r.node.cfg.State().Index)",
+		new:  "r.fresh.note(readPoint{asked.Add(time.Since(asked)), a.index}, r.node.cfg.State().Index)",
+		by:   trial{pkg: "tests/cluster", run: "^TestMaxStalenessCountsFromRequest$", why: `acknowledged .* ago`},
+	},
+}
