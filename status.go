@@ -176,6 +176,7 @@ func (db *DB) insides() hook.Insides {
 			m, _ := db.state.Member(o.cfg.ID)
 			return m.Start == o.dir.Identity.Present
 		},
+		Founding:  db.group.Founding,
 		Installed: func() int { return int(db.counts.snapshotsInstalled.Load()) },
 		FirstIndex: func() uint64 {
 			first, _ := db.dir.Log.FirstIndex()

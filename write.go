@@ -219,6 +219,11 @@ func (db *DB) openSession(ctx context.Context) (id command.SessionID, err error)
 		if !db.group.Joined() {
 			continue
 		}
+		// A new single store raises its format first, so that no entry follows its first write by chance.
+		// If that fails, the write does not need it.
+		if db.cfg.Addr == "" && db.group.Founding() {
+			db.group.Upgrade(ctx, true)
+		}
 		c, err := db.dir.Identity.Announce()
 		if err != nil {
 			db.fatal(err)

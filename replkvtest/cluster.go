@@ -38,10 +38,9 @@ func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	for _, o := range opts {
 		o(c)
 	}
-	for i := range n {
-		c.open(i)
+	if err := c.in.Start(); err != nil {
+		t.Fatalf("replkvtest: %v", err)
 	}
-	c.WaitReady()
 	return c
 }
 

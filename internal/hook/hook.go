@@ -55,6 +55,8 @@ type Insides struct {
 	// Knows reports whether this member has applied the log entry in which another member announced
 	// its latest start.
 	Knows func(other any) bool
+	// Founding reports whether the cluster is new and has yet to raise its format by itself.
+	Founding func() bool
 	// Installed returns the number of snapshots installed since Open.
 	Installed func() int
 	// FirstIndex returns the index of the oldest entry in the log.

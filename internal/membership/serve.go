@@ -25,7 +25,7 @@ func (g *Group) Hello(context.Context) (*peerpb.HelloResponse, error) {
 			table.Members[i].Addr = addr
 		}
 	}
-	out := &peerpb.HelloResponse{Running: g.Running(), Founding: g.founding(), Members: message(table)}
+	out := &peerpb.HelloResponse{Running: g.Running(), Founding: g.Founding(), Members: message(table)}
 	out.LeaderId, out.LeaderAddr, _ = g.cfg.Node.Leader()
 	if addr, ok := g.Resolve(out.LeaderId); ok {
 		out.LeaderAddr = addr

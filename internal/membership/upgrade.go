@@ -55,8 +55,8 @@ func errTooOld(format kv.Format, ids []string) error {
 	return fmt.Errorf("%w: format %d is unknown to %s; run a newer release there first", kv.ErrUnsafeChange, format, strings.Join(ids, ", "))
 }
 
-// founding reports whether this member has founded an empty cluster that has yet to raise itself.
-func (g *Group) founding() bool {
+// Founding reports whether this member has founded an empty cluster that has yet to raise itself.
+func (g *Group) Founding() bool {
 	return g.Format() == command.Format1 && g.cfg.Dir.Identity.Founding()
 }
 
@@ -117,7 +117,7 @@ type confirmation struct {
 	err      error
 	release  transport.Release
 	founder  bool // it was in the cluster's first configuration
-	founding bool // see Group.founding
+	founding bool // see Group.Founding
 }
 
 // askAll asks every member, including the non-voters and this one.
@@ -136,7 +136,7 @@ func (m *members) askAll(ctx context.Context, table kv.Membership) []confirmatio
 func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
 	g, c := m.g, confirmation{id: x.ID}
 	if x.ID == g.cfg.ID {
-		c.release, c.founder, c.founding = g.cfg.Release, g.cfg.Dir.Identity.Claim().Since == 1, g.founding()
+		c.release, c.founder, c.founding = g.cfg.Release, g.cfg.Dir.Identity.Claim().Since == 1, g.Founding()
 		return c
 	}
 	if addr, ok := g.Resolve(x.ID); ok {
@@ -158,7 +158,7 @@ func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
 // upgradeByItself raises a new cluster, and any cluster with Config.AutoUpgrade. It runs until the
 // cluster has this member's newest format.
 func (g *Group) upgradeByItself() {
-	for g.Format() < newest(g.cfg.Release) && (g.cfg.AutoUpgrade || g.founding()) && g.cfg.Ctx.Err() == nil {
+	for g.Format() < newest(g.cfg.Release) && (g.cfg.AutoUpgrade || g.Founding()) && g.cfg.Ctx.Err() == nil {
 		leadership := g.cfg.Node.Leadership()
 		if g.anyPeer(func(p peerState) bool { return p.release.Format == command.Format1 }) {
 			if err := g.cfg.Dir.Identity.EndFounding(); err != nil { // remembered, because that member may be removed later

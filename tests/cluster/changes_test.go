@@ -67,14 +67,6 @@ func (c *Cluster) stray(t *testing.T) (id string, stop func()) {
 func TestCanceledTransferOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3)
-		c.wait("the new cluster to raise its format, which a transfer would wait for", func() bool {
-			for i := range 3 {
-				if s := c.DB(i).Status(); s.Format != s.NewestFormat {
-					return false
-				}
-			}
-			return true
-		})
 		lead := c.Leader()
 		to := (lead + 1) % 3
 		delay := func(d time.Duration) {

@@ -34,10 +34,9 @@ func WithConfig(change func(i int, cfg *replkv.Config)) Option {
 func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	t.Helper()
 	c := assemble(t, n, opts...)
-	for i := range n {
-		c.Restart(i)
+	if err := c.in.Start(); err != nil {
+		t.Fatal(err)
 	}
-	c.WaitReady()
 	return c
 }
 

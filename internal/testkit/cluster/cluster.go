@@ -264,6 +264,27 @@ func (c *Cluster) Ready() error {
 	return nil
 }
 
+// Start opens the members of a new cluster and waits until they are ready. It also waits until the cluster
+// has raised its format, because that adds a log entry and delays changes of the membership.
+func (c *Cluster) Start() error {
+	for i := range c.Members {
+		if err := c.Open(i); err != nil {
+			return fmt.Errorf("member %d: %w", i, err)
+		}
+	}
+	err := Poll(c.Timeout(), func() bool {
+		leader, ok := c.LeaderNow()
+		return ok && !hook.Inspect(c.DB(leader)).Founding()
+	})
+	if err := c.Ready(); err != nil {
+		return err
+	}
+	if err != nil {
+		return fmt.Errorf("the cluster did not raise its format: %w", err)
+	}
+	return nil
+}
+
 // Partition splits the network into groups. Members can only reach others in the same group. A
 // member that is not in any group is isolated.
 func (c *Cluster) Partition(groups ...[]int) {
