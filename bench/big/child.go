@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/process"
 )
 
 // child runs a member in its own process. It executes the commands that it reads from standard
@@ -55,7 +55,7 @@ func child(o *options) error {
 		return err
 	}
 	fmt.Println("ready", opened.Microseconds(), time.Since(began).Microseconds(), member.Metrics().AppliedBytes)
-	var l *load
+	var l *writers
 	in := bufio.NewScanner(os.Stdin)
 	for in.Scan() {
 		answer, err := "ok", error(nil)
@@ -79,14 +79,12 @@ func child(o *options) error {
 	return member.Close() // the parent process has exited
 }
 
-// process is the parent's view of a child process.
-type process struct {
+// subprocess is the parent's view of a child process.
+type subprocess struct {
 	o         *options
 	id, table string
-	cmd       *exec.Cmd
+	proc      *process.Process
 	mu        sync.Mutex // held while a command is running
-	in        io.WriteCloser
-	out       *bufio.Scanner
 }
 
 // ready contains what a child reports when it is ready.
@@ -96,25 +94,17 @@ type ready struct {
 	applied       int64         // bytes of the log that the child had applied when it was ready
 }
 
-func (p *process) start() (r ready, err error) {
+func (p *subprocess) start() (r ready, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return r, err
 	}
-	p.cmd = exec.Command(self, "-role", "member", "-id", p.id, "-table", p.table, "-dir", filepath.Join(p.o.dir, "three", p.id),
+	cmd := exec.Command(self, "-role", "member", "-id", p.id, "-table", p.table, "-dir", filepath.Join(p.o.dir, "three", p.id),
 		"-size", p.o.size.String(), "-value", strconv.Itoa(p.o.value), "-callers", strconv.Itoa(p.o.callers), "-cache", p.o.cache.String(),
 		fmt.Sprintf("-logs=%v", p.o.logs))
-	p.cmd.Stderr = os.Stderr
-	if p.in, err = p.cmd.StdinPipe(); err != nil {
-		return r, err
-	}
-	stdout, err := p.cmd.StdoutPipe()
-	if err != nil {
-		return r, err
-	}
-	p.out = bufio.NewScanner(stdout)
+	cmd.Stderr = os.Stderr
 	began := time.Now()
-	if err := p.cmd.Start(); err != nil {
+	if p.proc, err = process.Start(cmd); err != nil {
 		return r, err
 	}
 	line, err := p.line()
@@ -128,32 +118,29 @@ func (p *process) start() (r ready, err error) {
 	return r, err
 }
 
-func (p *process) line() (string, error) {
-	if p.out.Scan() {
-		return p.out.Text(), nil
+func (p *subprocess) line() (string, error) {
+	line, err := p.proc.Line(time.Hour) // filling a large store takes minutes
+	if err != nil {
+		return "", fmt.Errorf("member %s exited: %w", p.id, err)
 	}
-	return "", fmt.Errorf("member %s exited: %v", p.id, p.out.Err())
+	return line, nil
 }
 
-func (p *process) ask(command string) (string, error) {
+func (p *subprocess) ask(command string) (string, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if _, err := fmt.Fprintln(p.in, command); err != nil {
+	if _, err := fmt.Fprintln(p.proc.In, command); err != nil {
 		return "", err
 	}
 	return p.line()
 }
 
 // closed closes the member and waits for its process to exit.
-func (p *process) closed() error {
+func (p *subprocess) closed() error {
 	_, err := p.ask("close")
-	p.in.Close()
-	p.out.Scan()
-	p.cmd.Wait()
+	p.proc.In.Close()
+	p.proc.Wait()
 	return err
 }
 
-func (p *process) kill() {
-	p.cmd.Process.Kill()
-	p.cmd.Wait()
-}
+func (p *subprocess) kill() { p.proc.Kill() }

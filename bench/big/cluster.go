@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/process"
 )
 
 // cluster consists of several members in this process.
@@ -37,20 +37,11 @@ func (o *options) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelInfo}))
 }
 
-func freePort() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	defer l.Close()
-	return l.Addr().String(), nil
-}
-
 // openCluster opens n members. change may modify each member's Config.
 func openCluster(o *options, name string, n int, change func(*replkv.Config)) (*cluster, error) {
 	c := &cluster{o: o}
 	for i := range n {
-		addr, err := freePort()
+		addr, err := process.ReserveAddr()
 		if err != nil {
 			return nil, err
 		}

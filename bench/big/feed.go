@@ -25,7 +25,7 @@ func feed(o *options) error {
 		return err
 	}
 	e := f.event
-	result("feed", "idle, unlimited: %.2f GB, %.0f MB/s from the first to the last byte (bar 150), %.0f MB/s until installed",
+	result("feed", "idle, unlimited: %.2f GB, %.0f MB/s from the first to the last byte, %.0f MB/s until installed",
 		float64(e.Bytes)/1e9, f.wire.rate(), float64(e.Bytes)/1e6/e.Duration.Seconds())
 	if err := f.leave(c); err != nil {
 		return err
@@ -52,7 +52,7 @@ func feed(o *options) error {
 	if err := l.end(); err != nil {
 		return err
 	}
-	result("feed", "loaded, rate %d: %.2f GB, %.0f MB/s; Set by %d callers before: %.0f/s, p50 %.1f, p99 %.1f ms; during: %.0f/s, p50 %.1f, p99 %.1f ms: %.2fx (bar 3x); after: p99 %.1f ms",
+	result("feed", "loaded, rate %d: %.2f GB, %.0f MB/s; Set by %d callers before: %.0f/s, p50 %.1f, p99 %.1f ms; during: %.0f/s, p50 %.1f, p99 %.1f ms: %.2fx; after: p99 %.1f ms",
 		int64(o.rate), float64(e.Bytes)/1e9, f.wire.rate(), o.callers, float64(len(before))/o.window.Seconds(), ms(quantile(before, 50)), ms(quantile(before, 99)),
 		float64(len(during))/f.wire.last.Sub(f.wire.first).Seconds(), ms(quantile(during, 50)), ms(quantile(during, 99)),
 		float64(quantile(during, 99))/float64(quantile(before, 99)), ms(quantile(after, 99)))

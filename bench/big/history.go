@@ -3,10 +3,10 @@ package main
 import (
 	"context"
 	"math/rand/v2"
-	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/bench/load"
 )
 
 // versions is how many times each key is written before the history is compacted.
@@ -21,14 +21,9 @@ func history(o *options) error {
 	}
 	defer c.close()
 	db := c.dbs[c.leader()]
-	var next atomic.Int64
-	if err := callers(512, func(rng *rand.Rand) (bool, error) {
-		i := int(next.Add(1)) - 1
-		if i >= o.keys()*versions {
-			return false, nil
-		}
-		_, err := db.Set(context.Background(), key(i%o.keys()), value(rng, o.value))
-		return true, err
+	if err := load.Each(context.Background(), 512, o.keys()*versions, func(ctx context.Context, i int, rng *rand.Rand) error {
+		_, err := db.Set(ctx, key(i%o.keys()), o.data.Value(rng))
+		return err
 	}); err != nil {
 		return err
 	}

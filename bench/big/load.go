@@ -12,21 +12,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/bench/load"
 )
-
-// pool contains random bytes. Values are slices of it, so that they do not compress.
-var pool = sync.OnceValue(func() []byte {
-	rng := rand.NewChaCha8([32]byte{1})
-	b := make([]byte, 16<<20)
-	rng.Read(b)
-	return b
-})
-
-func value(rng *rand.Rand, n int) []byte {
-	p := pool()
-	i := rng.IntN(len(p) - n)
-	return p[i : i+n]
-}
 
 // key returns key number i. The keys are spread over the whole key space.
 func key(i int) string { return fmt.Sprintf("key-%016x", uint64(i)*0x9e3779b97f4a7c15) }
@@ -34,16 +21,11 @@ func key(i int) string { return fmt.Sprintf("key-%016x", uint64(i)*0x9e3779b97f4
 // fill sets each of the o.keys() keys once.
 func fill(db *replkv.DB, o *options) error {
 	began := time.Now()
-	var next atomic.Int64
-	err := callers(512, func(rng *rand.Rand) (bool, error) {
-		i := int(next.Add(1)) - 1
-		if i >= o.keys() {
-			return false, nil
-		}
+	err := load.Each(context.Background(), 512, o.keys(), func(ctx context.Context, i int, rng *rand.Rand) error {
 		for {
-			_, err := db.Set(context.Background(), key(i), value(rng, o.value))
+			_, err := db.Set(ctx, key(i), o.data.Value(rng))
 			if !errors.Is(err, replkv.ErrOverloaded) {
-				return true, err
+				return err
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -53,34 +35,14 @@ func fill(db *replkv.DB, o *options) error {
 	return err
 }
 
-// callers starts n goroutines, each of which calls op until it returns false.
-func callers(n int, op func(*rand.Rand) (bool, error)) error {
-	var wg sync.WaitGroup
-	errs := make([]error, n)
-	var failed atomic.Bool
-	for c := range n {
-		wg.Go(func() {
-			rng := rand.New(rand.NewPCG(uint64(c), uint64(time.Now().UnixNano())))
-			for more := true; more && !failed.Load(); {
-				if more, errs[c] = op(rng); errs[c] != nil {
-					failed.Store(true)
-					return
-				}
-			}
-		})
-	}
-	wg.Wait()
-	return errors.Join(errs...)
-}
-
 // sample is one successful call.
 type sample struct {
 	began time.Time
 	took  time.Duration
 }
 
-// load sets random keys until it is stopped.
-type load struct {
+// writers set random keys until they are stopped.
+type writers struct {
 	stop    atomic.Bool
 	done    chan struct{}
 	mu      sync.Mutex // protects samples
@@ -89,25 +51,30 @@ type load struct {
 }
 
 // setLoad starts a load in which o.callers callers set random existing keys.
-func setLoad(db *replkv.DB, o *options) *load {
-	l := &load{done: make(chan struct{})}
+func setLoad(db *replkv.DB, o *options) *writers {
+	l := &writers{done: make(chan struct{})}
 	go func() {
 		defer close(l.done)
-		l.err = callers(o.callers, func(rng *rand.Rand) (bool, error) {
-			began := time.Now()
-			_, err := db.Set(context.Background(), key(rng.IntN(o.keys())), value(rng, o.value))
-			s := sample{began, time.Since(began)}
-			l.mu.Lock()
-			l.samples = append(l.samples, s)
-			l.mu.Unlock()
-			return !l.stop.Load(), err
+		l.err = load.Each(context.Background(), o.callers, o.callers, func(ctx context.Context, _ int, _ *rand.Rand) error {
+			rng := rand.New(rand.NewPCG(rand.Uint64(), 0)) // each load must choose other keys
+			for !l.stop.Load() {
+				began := time.Now()
+				if _, err := db.Set(ctx, key(rng.IntN(o.keys())), o.data.Value(rng)); err != nil {
+					return err
+				}
+				s := sample{began, time.Since(began)}
+				l.mu.Lock()
+				l.samples = append(l.samples, s)
+				l.mu.Unlock()
+			}
+			return nil
 		})
 	}()
 	return l
 }
 
 // during lets the load run for d, and returns the samples from that period.
-func (l *load) during(d time.Duration) []sample {
+func (l *writers) during(d time.Duration) []sample {
 	l.take()
 	select {
 	case <-time.After(d):
@@ -117,7 +84,7 @@ func (l *load) during(d time.Duration) []sample {
 }
 
 // take returns the samples collected since it was last called.
-func (l *load) take() []sample {
+func (l *writers) take() []sample {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.samples
@@ -125,7 +92,7 @@ func (l *load) take() []sample {
 	return s
 }
 
-func (l *load) end() error {
+func (l *writers) end() error {
 	l.stop.Store(true)
 	<-l.done
 	return l.err

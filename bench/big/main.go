@@ -1,6 +1,6 @@
 // Command big measures large stores: log truncation, sending the state to a new member, restarts,
 // memory usage, and the removal of history. The members use TCP on loopback and files in -dir, and
-// sync every write. Each result is printed on a line of its own, together with its limit.
+// sync every write. Each result is printed on a line of its own.
 //
 //	go run ./big -run truncate,feed,restart -size 2GB
 //	go run ./big -run memory -size 10GB -members 1
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/bench/load"
 )
 
 // options contains the flags.
@@ -34,7 +35,7 @@ type options struct {
 	rate    bytesFlag     // rate limit in the feed scenario; 0 means the library's default
 	cache   bytesFlag
 	logs    bool
-	heap    string // file for a heap profile taken under load
+	data    *load.Data // the source of values
 
 	role, id, table string // for child processes
 
@@ -45,7 +46,7 @@ func (o *options) keys() int { return max(1, int(o.size)/o.value) }
 
 func main() {
 	o := options{size: 2e9}
-	flag.StringVar(&o.run, "run", "truncate,feed,restart", "scenarios, separated by commas: truncate, feed, restart, memory, peak, history")
+	flag.StringVar(&o.run, "run", "truncate,feed,restart", "scenarios, separated by commas: truncate, feed, restart, memory, history")
 	flag.StringVar(&o.dir, "dir", "", "parent directory for the members' data, which is deleted at the end (default: the system's temporary directory)")
 	flag.Var(&o.size, "size", "total size of the values; k, M and G are powers of 1000")
 	flag.IntVar(&o.value, "value", 1000, "size of a value in bytes; values are random and do not compress")
@@ -57,11 +58,11 @@ func main() {
 	flag.Var(&o.rate, "rate", "Config.SnapshotRateBytes for the limited feed; 0 means the default, -1 no limit")
 	flag.Var(&o.cache, "cache", "Config.CacheBytes; 0 means the default")
 	flag.BoolVar(&o.logs, "logs", false, "show the members' logs")
-	flag.StringVar(&o.heap, "heap", "", "peak: write a heap profile under load to this file")
 	flag.StringVar(&o.role, "role", "", "internal: member")
 	flag.StringVar(&o.id, "id", "", "internal: the member's id")
 	flag.StringVar(&o.table, "table", "", "internal: id=addr of the first members")
 	flag.Parse()
+	o.data = load.NewData(0, o.value)
 	err := error(nil)
 	if o.role == "member" {
 		err = child(&o)
@@ -75,7 +76,7 @@ func main() {
 }
 
 var scenarios = map[string]func(*options) error{
-	"truncate": truncate, "feed": feed, "restart": restart, "memory": memory, "peak": peak, "history": history,
+	"truncate": truncate, "feed": feed, "restart": restart, "memory": memory, "history": history,
 }
 
 func measure(o *options) (err error) {

@@ -18,7 +18,7 @@ func restart(o *options) (err error) {
 	if err := c.close(); err != nil {
 		return err
 	}
-	var members []*process
+	var members []*subprocess
 	var table []string
 	for _, m := range c.table {
 		table = append(table, m.ID+"="+m.Addr)
@@ -34,7 +34,7 @@ func restart(o *options) (err error) {
 	}
 	started := make(chan outcome, len(table))
 	for i := range table {
-		p := &process{o: o, id: fmt.Sprint("m", i), table: strings.Join(table, ",")}
+		p := &subprocess{o: o, id: fmt.Sprint("m", i), table: strings.Join(table, ",")}
 		members = append(members, p)
 		go func() {
 			r, err := p.start()
@@ -46,7 +46,7 @@ func restart(o *options) (err error) {
 			return s.err
 		}
 	}
-	var leader, other *process
+	var leader, other *subprocess
 	for leader == nil {
 		for _, p := range members {
 			if role, err := p.ask("role"); err != nil {
@@ -85,20 +85,19 @@ func restart(o *options) (err error) {
 			total, opened = append(total, r.total), append(opened, r.opened)
 			logs, replayed = append(logs, n>>20), append(replayed, r.applied>>20)
 		}
-		bar := map[string]string{"Close": "3 s", "SIGKILL": "5 s"}[way]
 		longest := time.Duration(0)
 		for _, t := range total {
 			longest = max(longest, t)
 		}
-		result("restart", "%s under load of %d callers, down for %v, %v MiB of log since the snapshot: Ready after %.0f ms in the median, %.0f at most (bar %s), of which Open took %.0f ms; %v MiB were applied in this time",
-			way, o.callers, o.down, logs, ms(median(total)), ms(longest), bar, ms(median(opened)), replayed)
+		result("restart", "%s under load of %d callers, down for %v, %v MiB of log since the snapshot: Ready after %.0f ms in the median, %.0f at most, of which Open took %.0f ms; %v MiB were applied in this time",
+			way, o.callers, o.down, logs, ms(median(total)), ms(longest), ms(median(opened)), replayed)
 	}
 	_, err = leader.ask("stop")
 	return err
 }
 
 // waitLog waits until at least n bytes have been applied since the last snapshot.
-func (p *process) waitLog(n int64) (int64, error) {
+func (p *subprocess) waitLog(n int64) (int64, error) {
 	for deadline := time.Now().Add(2 * time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		s, err := p.ask("log")
 		if err != nil {

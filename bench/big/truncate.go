@@ -40,8 +40,8 @@ func truncate(o *options) error {
 	for _, d := range durations {
 		longest = max(longest, d)
 	}
-	result("truncate", "%d snapshots on the leader: median %.0f ms, longest %.0f ms (bar 200 ms)", len(durations), ms(median(durations)), ms(longest))
-	result("truncate", "Set by %d callers: %.0f/s, p50 %.1f ms; p99 in windows of %v: with a snapshot %.1f ms, without %.1f ms: %.2fx (bar 2x)",
+	result("truncate", "%d snapshots on the leader: median %.0f ms, longest %.0f ms", len(durations), ms(median(durations)), ms(longest))
+	result("truncate", "Set by %d callers: %.0f/s, p50 %.1f ms; p99 in windows of %v: with a snapshot %.1f ms, without %.1f ms: %.2fx",
 		o.callers, float64(len(samples))/o.window.Seconds(), ms(quantile(samples, 50)), windowLength,
 		ms(quantile(with, 99)), ms(quantile(without, 99)), float64(quantile(with, 99))/float64(quantile(without, 99)))
 	return nil

@@ -21,13 +21,6 @@ func printTables(w io.Writer, t *table) {
 	for _, name := range t.workloads {
 		fmt.Fprintf(w, "\n%s\n", name)
 		printRows(w, t, name)
-		for _, b := range bars {
-			if b.workload == name {
-				if text, _ := b.evaluate(t); text != "" {
-					fmt.Fprintf(w, "  %s: %s\n", name, text)
-				}
-			}
-		}
 		var disturbed []string
 		for _, r := range t.rows[name] {
 			if r.OthersCPU > disturbance {

@@ -1,6 +1,6 @@
 package main
 
-// reference is the result that another system achieved when the goals were set, along with the
+// reference is the result that another system achieves when it is set up correctly, along with the
 // result of a single Pebble store that syncs every write. Both are in ops/s, from one run on 2
 // cores: three members in one process, TCP on loopback, keys of 16 bytes, and values of 256 bytes.
 // Their ratio also holds on other machines, but the absolute numbers do not.

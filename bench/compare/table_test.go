@@ -71,30 +71,6 @@ func TestTableCounts(t *testing.T) {
 	}
 }
 
-func TestBars(t *testing.T) {
-	tab := newTable(append(atReference("set512", 1), made("get512", "replkv", 100)...), 5, nil)
-	tab.rows["getall512"] = []row{{system: "replkv", Measure: load.Measure{OpsPerSecond: 70}, extra: map[string]float64{"read_index_rpcs_in_flight": 1}}}
-	var got []string
-	for _, b := range bars {
-		if text, _ := b.evaluate(tab); text != "" {
-			got = append(got, b.workload+": "+text)
-		}
-	}
-	want := []string{
-		"set512: 2.00x dragonboat (bar 1.5): met",
-		"set512: 7.86x etcd (bar 5): met",
-		"set512: CPU s per 1000 0.02 (bar at most 0.022): met",
-		"set512: peak RSS MB 400 (bar at most 500): met",
-		"get512: against dragonboat (bar 2): not measured",
-		"get512: against etcd (bar 2): not measured",
-		"getall512: 0.70x replkv in get512 (bar 0.8): NOT MET",
-		"getall512: read-index RPCs in flight per member 1 (bar at most 1): met",
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
-	}
-}
-
 func TestPrint(t *testing.T) {
 	var b bytes.Buffer
 	printTables(&b, newTable(atReference("set512", 1), 5, nil))

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/replkv/replkv/internal/testkit/process"
 )
 
 // patience limits every wait. If a cluster takes longer, it is broken.
@@ -15,7 +17,7 @@ const patience = 30 * time.Second
 
 type cluster struct {
 	o       *options
-	members []*process
+	members []*child
 }
 
 func measure(o *options) (err error) {
@@ -44,11 +46,11 @@ func measure(o *options) (err error) {
 func (c *cluster) start() error {
 	var table []string
 	for i := range 3 {
-		addr, err := freePort()
+		addr, err := process.ReserveAddr()
 		if err != nil {
 			return err
 		}
-		p := &process{o: c.o, id: fmt.Sprint("m", i), addr: addr, acked: map[string]uint64{}}
+		p := &child{o: c.o, id: fmt.Sprint("m", i), addr: addr, acked: map[string]uint64{}}
 		c.members = append(c.members, p)
 		table = append(table, p.id+"="+addr)
 	}
@@ -64,8 +66,8 @@ func (c *cluster) start() error {
 // kill kills the processes that are still running.
 func (c *cluster) kill() {
 	for _, p := range c.members {
-		if p.cmd != nil && p.cmd.ProcessState == nil {
-			p.cmd.Process.Kill()
+		if p.proc != nil {
+			p.proc.Kill()
 			p.ended()
 		}
 	}
@@ -74,7 +76,7 @@ func (c *cluster) kill() {
 // settled waits until all members are ready, agree on the leader, and have applied nearly the same
 // number of entries. Under load, these numbers are never exactly equal. It returns the leader and
 // the other members.
-func (c *cluster) settled() (lead *process, others []*process, err error) {
+func (c *cluster) settled() (lead *child, others []*child, err error) {
 	end := time.Now().Add(patience)
 	for _, p := range c.members {
 		select {
@@ -112,7 +114,7 @@ func (c *cluster) settled() (lead *process, others []*process, err error) {
 }
 
 // rounds stops the leader n times, and prints how this affected the callers.
-func (c *cluster) rounds(what string, n int, end func(lead *process, others []*process) (outage, error)) error {
+func (c *cluster) rounds(what string, n int, end func(lead *child, others []*child) (outage, error)) error {
 	var all []outage
 	for range n {
 		lead, others, err := c.settled()
@@ -145,16 +147,16 @@ type outage struct {
 	failed  map[string]int  // number of failed calls, by error
 }
 
-func (c *cluster) killLeader(lead *process, others []*process) (outage, error) {
+func (c *cluster) killLeader(lead *child, others []*child) (outage, error) {
 	at := time.Now()
-	if err := lead.cmd.Process.Kill(); err != nil {
+	if err := lead.proc.Signal(os.Kill); err != nil {
 		return outage{}, err
 	}
 	lead.ended()
 	return c.outage(others, at, at)
 }
 
-func (c *cluster) shutLeader(lead *process, others []*process) (outage, error) {
+func (c *cluster) shutLeader(lead *child, others []*child) (outage, error) {
 	at := time.Now()
 	answer, err := lead.ask("shutdown")
 	if err != nil {
@@ -173,7 +175,7 @@ func (c *cluster) shutLeader(lead *process, others []*process) (outage, error) {
 // outage measures how the other members were affected when the leader stopped at the given time. It
 // returns no earlier than until, and only once each of them has acknowledged a call that began
 // after the leader stopped.
-func (c *cluster) outage(others []*process, at, until time.Time) (outage, error) {
+func (c *cluster) outage(others []*child, at, until time.Time) (outage, error) {
 	o := outage{failed: map[string]int{}}
 	for _, p := range others {
 		first := time.Time{}
@@ -209,7 +211,7 @@ func (c *cluster) outage(others []*process, at, until time.Time) (outage, error)
 
 // longestGap returns the longest period between from and to in which no call was acknowledged, and
 // how long after from it began.
-func longestGap(p *process, from, to time.Time) (gap, at time.Duration) {
+func longestGap(p *child, from, to time.Time) (gap, at time.Duration) {
 	ends := []time.Time{from, to}
 	for _, a := range p.since(from) {
 		if a.err == "" && a.ended.Before(to) {
@@ -237,10 +239,10 @@ func (c *cluster) report(what string, all []outage) {
 	if what == "kill" {
 		e := c.o.election.Seconds()
 		spread := quantiles(resumed)
-		fmt.Printf("%-9s %d rounds: writes through the others resume after %v; in election timeouts %.2f, %.2f, %.2f, %.2f (bar: median 2, max 4)\n",
+		fmt.Printf("%-9s %d rounds: writes through the others resume after %v; in election timeouts %.2f, %.2f, %.2f, %.2f\n",
 			what, len(all), spread, spread[0].Seconds()/e, spread[1].Seconds()/e, spread[2].Seconds()/e, spread[3].Seconds()/e)
 	} else {
-		fmt.Printf("%-9s %d rounds: longest gap of the others' writes %v (bar: max 200ms); Shutdown takes %v\n", what, len(all), quantiles(gaps), quantiles(took))
+		fmt.Printf("%-9s %d rounds: longest gap of the others' writes %v; Shutdown takes %v\n", what, len(all), quantiles(gaps), quantiles(took))
 	}
 	fmt.Printf("%-9s longest gap in the second before %v; all: least, median, p90, max\n", what, quantiles(before))
 	total := 0

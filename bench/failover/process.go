@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/replkv/replkv/internal/testkit/process"
 )
 
 // call is a call to Set from its caller's point of view.
@@ -20,14 +21,13 @@ type call struct {
 	err          string // "" if the call was acknowledged
 }
 
-// process represents a member in the parent process. It is reused when the member is restarted.
-type process struct {
+// child represents a member in the parent process. It is reused when the member is restarted.
+type child struct {
 	o          *options
 	id, addr   string
 	table      string
 	generation uint64
-	cmd        *exec.Cmd
-	in         io.WriteCloser
+	proc       *process.Process
 	answers    chan string
 	ready      chan struct{}
 	drained    chan struct{} // closed when the member's output ends
@@ -38,42 +38,26 @@ type process struct {
 	items map[string]uint64 // from the dump in progress
 }
 
-func freePort() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	defer l.Close()
-	return l.Addr().String(), nil
-}
-
-func (p *process) start() error {
+func (p *child) start() error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
 	p.generation++
-	p.cmd = exec.Command(self, "-role", "member", "-id", p.id, "-table", p.table, "-dir", filepath.Join(p.o.dir, p.id),
+	cmd := exec.Command(self, "-role", "member", "-id", p.id, "-table", p.table, "-dir", filepath.Join(p.o.dir, p.id),
 		"-callers", strconv.Itoa(p.o.callers), "-value", strconv.Itoa(p.o.value), "-election", p.o.election.String(),
 		"-generation", strconv.FormatUint(p.generation, 10), fmt.Sprintf("-logs=%v", p.o.logs))
-	p.cmd.Stderr = os.Stderr
-	if p.in, err = p.cmd.StdinPipe(); err != nil {
-		return err
-	}
-	out, err := p.cmd.StdoutPipe()
-	if err != nil {
+	cmd.Stderr = os.Stderr
+	if p.proc, err = process.Start(cmd); err != nil {
 		return err
 	}
 	p.answers, p.ready, p.drained = make(chan string, 1), make(chan struct{}), make(chan struct{})
-	if err := p.cmd.Start(); err != nil {
-		return err
-	}
-	go p.read(out)
+	go p.read(p.proc.Out)
 	return nil
 }
 
 // read reads a member's output until the member's process exits.
-func (p *process) read(out io.Reader) {
+func (p *child) read(out io.Reader) {
 	defer close(p.drained)
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		kind, rest, _ := strings.Cut(lines.Text(), " ")
@@ -94,7 +78,7 @@ func (p *process) read(out io.Reader) {
 	}
 }
 
-func (p *process) note(line string) {
+func (p *child) note(line string) {
 	f := strings.SplitN(line, " ", 5)
 	if len(f) != 5 {
 		return // the process was killed while it was printing this line
@@ -115,7 +99,7 @@ func (p *process) note(line string) {
 }
 
 // since returns the calls that ended at or after t.
-func (p *process) since(t time.Time) (out []call) {
+func (p *child) since(t time.Time) (out []call) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range p.calls {
@@ -126,8 +110,8 @@ func (p *process) since(t time.Time) (out []call) {
 	return out
 }
 
-func (p *process) ask(command string) (string, error) {
-	if _, err := fmt.Fprintln(p.in, command); err != nil {
+func (p *child) ask(command string) (string, error) {
+	if _, err := fmt.Fprintln(p.proc.In, command); err != nil {
 		return "", err
 	}
 	select {
@@ -140,7 +124,7 @@ func (p *process) ask(command string) (string, error) {
 }
 
 // status returns the status that the member reports.
-func (p *process) status() (role, leader string, applied uint64, err error) {
+func (p *child) status() (role, leader string, applied uint64, err error) {
 	a, err := p.ask("status")
 	if err == nil {
 		_, err = fmt.Sscanf(a, "%s %s %d", &role, &leader, &applied)
@@ -149,8 +133,7 @@ func (p *process) status() (role, leader string, applied uint64, err error) {
 }
 
 // ended waits for the process to exit after it has been killed or asked to stop.
-func (p *process) ended() {
+func (p *child) ended() {
 	<-p.drained
-	p.cmd.Wait()
-	p.in.Close()
+	p.proc.Wait()
 }

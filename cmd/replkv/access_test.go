@@ -53,10 +53,8 @@ func TestOperatorsAndRevocation(t *testing.T) {
 	ca.revoke("revoked.pem", stolen)
 	s.until("member ls --timeout 1s"+thief, "certificate")
 	s.run(0, "set k after"+operator)
-	stop := time.AfterFunc(time.Second, func() { watch.cmd.Process.Kill() })
-	defer stop.Stop()
-	if watch.lines.Scan() {
-		t.Errorf("a connection that was open before the revocation received %q", watch.lines.Text())
+	if line, _ := watch.Line(time.Second); line != "" {
+		t.Errorf("a connection that was open before the revocation received %q", line)
 	}
 }
 
@@ -71,7 +69,7 @@ func TestReplaceWithOwnCertificate(t *testing.T) {
 		flags[id] = " --ca ca.crt" + ca.issue(id)
 	}
 	s.endpoints = s.serve("--id a --addr 127.0.0.1:0" + flags["a"]).addr
-	var last *process
+	var last *running
 	for _, id := range []string{"b", "c"} {
 		last = s.start("serve --id " + id + " --addr 127.0.0.1:0 --join " + s.endpoints + flags[id])
 		s.run(0, last.says("Run: replkv (.*)")+flags["a"])

@@ -1,19 +1,18 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/replkv/replkv/internal/testkit/process"
 )
 
 // The tests run the command in separate processes. If this environment variable is set, the test
@@ -83,73 +82,55 @@ func (s *script) until(line, pattern string) string {
 	}
 }
 
-// process is a command that keeps running until it is stopped.
-type process struct {
-	t     *testing.T
-	cmd   *exec.Cmd
-	lines *bufio.Scanner // its output
-	addr  string
-	log   bytes.Buffer
-	ends  sync.Once
+// running is a command that keeps running until it is stopped.
+type running struct {
+	*process.Process
+	t    *testing.T
+	addr string
 }
 
 // start starts a command.
-func (s *script) start(line string) *process {
+func (s *script) start(line string) *running {
 	s.t.Helper()
-	p := &process{t: s.t, cmd: command(context.Background(), strings.Fields(line)...)}
-	p.cmd.Dir = s.dir
-	p.cmd.Env = append(p.cmd.Env, "REPLKV_ENDPOINTS="+s.endpoints)
-	p.cmd.Stderr = &p.log
-	stdout, err := p.cmd.StdoutPipe()
+	cmd := command(context.Background(), strings.Fields(line)...)
+	cmd.Dir = s.dir
+	cmd.Env = append(cmd.Env, "REPLKV_ENDPOINTS="+s.endpoints)
+	p, err := process.Start(cmd)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	p.lines = bufio.NewScanner(stdout)
-	if err := p.cmd.Start(); err != nil {
-		s.t.Fatal(err)
-	}
-	s.t.Cleanup(p.kill)
-	return p
+	s.t.Cleanup(p.Kill)
+	return &running{Process: p, t: s.t}
 }
 
 // says waits for the next line of output and returns the text that matches the group in pattern.
-func (p *process) says(pattern string) string {
+func (p *running) says(pattern string) string {
 	p.t.Helper()
-	timeout := time.AfterFunc(30*time.Second, func() { p.cmd.Process.Kill() })
-	defer timeout.Stop()
-	p.lines.Scan()
-	m := regexp.MustCompile(pattern).FindStringSubmatch(p.lines.Text())
+	line, _ := p.Line(30 * time.Second)
+	m := regexp.MustCompile(pattern).FindStringSubmatch(line)
 	if m == nil {
-		p.kill()
-		p.t.Fatalf("%q does not match %q\n%s", p.lines.Text(), pattern, p.log.String())
+		p.Kill()
+		p.t.Fatalf("%q does not match %q\n%s", line, pattern, &p.Log)
 	}
 	return m[1]
 }
 
 // serve starts a member and waits until it is ready.
-func (s *script) serve(line string) *process {
+func (s *script) serve(line string) *running {
 	s.t.Helper()
 	p := s.start("serve " + line)
 	p.addr = p.says(`^member \S+ is ready at (\S+),`)
 	return p
 }
 
-func (p *process) kill() {
-	p.ends.Do(func() {
-		p.cmd.Process.Kill()
-		p.cmd.Wait()
-	})
-}
+func (p *running) kill() { p.Kill() }
 
 // stop interrupts the member and checks that it exits without an error.
-func (p *process) stop() {
+func (p *running) stop() {
 	p.t.Helper()
-	p.ends.Do(func() {
-		p.cmd.Process.Signal(os.Interrupt)
-		if err := p.cmd.Wait(); err != nil {
-			p.t.Errorf("stop: %v\n%s", err, p.log.String())
-		}
-	})
+	if err := p.Stop(); err != nil {
+		p.t.Errorf("stop: %v\n%s", err, &p.Log)
+	}
 }
 
 // TestKeys tests the commands for keys on a single-member store that is configured by a file.

@@ -33,7 +33,7 @@ func TestStatusPage(t *testing.T) {
 	}
 	b := newBrowser(t)
 	s := &script{t: t, dir: t.TempDir()}
-	members := map[string]*process{}
+	members := map[string]*running{}
 	pages := map[string]string{}
 	for _, id := range []string{"1", "2", "3"} {
 		line := "serve --status-page 127.0.0.1:0 --status-keys --addr 127.0.0.1:0 --id " + id

@@ -30,7 +30,7 @@ func TestUnderSystemd(t *testing.T) {
 	p := s.serve("--addr 127.0.0.1:0")
 	want("READY=1")
 	s.endpoints = p.addr
-	p.cmd.Process.Signal(syscall.SIGHUP)
+	p.Signal(syscall.SIGHUP)
 	s.run(0, "set k v")
 	p.stop()
 	want("STOPPING=1")

@@ -70,7 +70,7 @@ func TestTasks(t *testing.T) {
 	// Restart all machines, and choose the leader.
 	for _, m := range []struct {
 		flags string
-		p     **process
+		p     **running
 	}{{"--id 1", &one}, {"--id 2", &two}, {"--id 5 --dir new", &five}} {
 		(*m.p).stop()
 		*m.p = s.serve(m.flags + " --addr " + (*m.p).addr)

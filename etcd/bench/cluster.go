@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +14,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"github.com/replkv/replkv/internal/testkit/process"
 )
 
 const (
@@ -23,7 +25,7 @@ const (
 
 // cluster consists of three server processes and the clients connected to them.
 type cluster struct {
-	servers []*exec.Cmd
+	servers []*process.Process
 	clients []*clientv3.Client
 	keys    int // how many keys fill has loaded
 }
@@ -42,12 +44,13 @@ func start(binary, dir string) (*cluster, error) {
 	}
 	for i := range members {
 		name := fmt.Sprint("m", i)
-		server := exec.Command(binary, "--name", name, "--data-dir", filepath.Join(dir, name), "--log-level", "error",
+		cmd := exec.Command(binary, "--name", name, "--data-dir", filepath.Join(dir, name), "--log-level", "error",
 			"--listen-client-urls", endpoints[i], "--advertise-client-urls", endpoints[i],
 			"--listen-peer-urls", peers[i], "--initial-advertise-peer-urls", peers[i],
 			"--initial-cluster", strings.Join(table, ","), "--quota-backend-bytes", fmt.Sprint(8<<30))
-		server.Stderr = os.Stderr
-		if err := server.Start(); err != nil {
+		cmd.Stdout, cmd.Stderr = io.Discard, os.Stderr
+		server, err := process.Start(cmd)
+		if err != nil {
 			return c, err
 		}
 		c.servers = append(c.servers, server)
@@ -84,20 +87,18 @@ func (c *cluster) close() error {
 		errs = append(errs, client.Close())
 	}
 	for _, server := range c.servers {
-		errs = append(errs, server.Process.Kill())
-		server.Wait() // the error only says that the server was killed
+		server.Kill()
 	}
 	return errors.Join(errs...)
 }
 
 func freeURLs(n int) (urls []string, err error) {
 	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		addr, err := process.ReserveAddr()
 		if err != nil {
 			return nil, err
 		}
-		defer l.Close()
-		urls = append(urls, "http://"+l.Addr().String())
+		urls = append(urls, "http://"+addr)
 	}
 	return urls, nil
 }
@@ -105,7 +106,7 @@ func freeURLs(n int) (urls []string, err error) {
 // cpu returns the CPU time that the servers have used.
 func (c *cluster) cpu() (total time.Duration) {
 	for _, server := range c.servers {
-		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", server.Process.Pid))
+		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", server.Pid()))
 		fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
 		for _, ticks := range fields[11:13] { // user and system time
 			n, _ := strconv.Atoi(ticks)
@@ -118,7 +119,7 @@ func (c *cluster) cpu() (total time.Duration) {
 // memory returns how much memory the servers use in MB, not counting memory-mapped files.
 func (c *cluster) memory() (total float64) {
 	for _, server := range c.servers {
-		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", server.Process.Pid))
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", server.Pid()))
 		_, rss, _ := strings.Cut(string(status), "RssAnon:")
 		var kB float64
 		fmt.Sscan(rss, &kB)

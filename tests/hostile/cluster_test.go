@@ -7,7 +7,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,7 +15,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -25,6 +23,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/testkit/process"
 )
 
 const members = 3
@@ -36,15 +35,9 @@ type cluster struct {
 	env   []string
 	dir   string
 	addrs []string
-	procs [members]*process
+	procs [members]*process.Process
 	tls   *tls.Config             // for clients; nil if the cluster does not use certificates
 	kv    [members]*client.Client // a client for each member, created at the start
-}
-
-// process is a running member.
-type process struct {
-	*exec.Cmd
-	ended chan struct{} // closed when the process has exited
 }
 
 // spare is a cluster that is started in advance, so that it can elect its first leader while the
@@ -93,7 +86,11 @@ func launch(t *testing.T, dir string, env []string) *cluster {
 	}
 	var rows []string
 	for i := range members {
-		c.addrs = append(c.addrs, reservePort(t))
+		addr, err := process.ReserveAddr()
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.addrs = append(c.addrs, addr)
 		rows = append(rows, fmt.Sprintf("m%d=%s", i, c.addrs[i]))
 	}
 	c.table = strings.Join(rows, ",")
@@ -129,27 +126,6 @@ func (c *cluster) end() {
 	}
 }
 
-// reservePort returns a loopback address that no other process will be given before this one exits.
-// It binds a socket to the address, but never listens on it. The member can still listen there,
-// because both sockets have SO_REUSEADDR set, as do all listeners of package net.
-func reservePort(t *testing.T) string {
-	t.Helper()
-	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = errors.Join(syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1),
-		syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr, err := syscall.Getsockname(fd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return fmt.Sprintf("127.0.0.1:%d", addr.(*syscall.SockaddrInet4).Port)
-}
-
 // run starts a member's process.
 func (c *cluster) run(i int) {
 	c.t.Helper()
@@ -158,24 +134,16 @@ func (c *cluster) run(i int) {
 		c.t.Fatal(err)
 	}
 	defer log.Close()
-	p := &process{exec.Command(os.Args[0]), make(chan struct{})}
-	p.Env = append(os.Environ(), memberEnv+"=m"+strconv.Itoa(i), tableEnv+"="+c.table, dirEnv+"="+filepath.Join(c.memberDir(i), "data"))
-	p.Env = append(p.Env, c.env...)
-	p.Stdout, p.Stderr = log, log
-	if err := p.Start(); err != nil {
+	cmd := exec.Command(os.Args[0])
+	cmd.Env = append(os.Environ(), memberEnv+"=m"+strconv.Itoa(i), tableEnv+"="+c.table, dirEnv+"="+filepath.Join(c.memberDir(i), "data"))
+	cmd.Env = append(cmd.Env, c.env...)
+	cmd.Stdout, cmd.Stderr = log, log
+	if c.procs[i], err = process.Start(cmd); err != nil {
 		c.t.Fatal(err)
 	}
-	c.procs[i] = p
-	go func() {
-		p.Wait()
-		close(p.ended)
-	}()
 }
 
-func (c *cluster) kill(i int) {
-	c.procs[i].Process.Kill()
-	<-c.procs[i].ended
-}
+func (c *cluster) kill(i int) { c.procs[i].Kill() }
 
 // log returns a member's panic message, or the end of its log if it did not panic.
 func (c *cluster) log(i int) []byte {
@@ -303,7 +271,7 @@ func (c *cluster) survives(b bounds, attack func()) {
 }
 
 func (c *cluster) proc(i int, file string) string {
-	return fmt.Sprintf("/proc/%d/%s", c.procs[i].Process.Pid, file)
+	return fmt.Sprintf("/proc/%d/%s", c.procs[i].Pid(), file)
 }
 
 // peakMemory returns a member's peak resident memory in MiB.

@@ -1,15 +1,12 @@
 package scenario
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -18,6 +15,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/testkit/process"
 )
 
 // cluster is a set of node processes on loopback.
@@ -30,29 +28,11 @@ type cluster struct {
 
 type node struct {
 	id, addr string
-	cmd      *exec.Cmd
-	log      *syncBuffer
+	proc     *process.Process // nil while the node is down
+	log      *process.Log
 	kv       *client.Client
 	status   replkvv1.ClusterClient
 	text     replkvv1.TextKVClient
-}
-
-// syncBuffer collects a process's output.
-type syncBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *syncBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *syncBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
 }
 
 func newCluster(t *testing.T) *cluster {
@@ -74,7 +54,11 @@ func newCluster(t *testing.T) *cluster {
 // add adds a node that is not running yet, and connects to its address.
 func (c *cluster) add() {
 	c.t.Helper()
-	n := &node{id: fmt.Sprint(len(c.nodes) + 1), addr: freeAddr(c.t)}
+	addr, err := process.ReserveAddr()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	n := &node{id: fmt.Sprint(len(c.nodes) + 1), addr: addr}
 	c.nodes = append(c.nodes, n)
 	conn, err := grpc.NewClient(n.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
@@ -88,16 +72,6 @@ func (c *cluster) add() {
 	c.t.Cleanup(func() { n.kv.Close() })
 }
 
-// freeAddr returns an address with a port that is currently free.
-func freeAddr(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
-
 func (c *cluster) start(n *node) {
 	c.t.Helper()
 	var peers []string
@@ -106,10 +80,11 @@ func (c *cluster) start(n *node) {
 			peers = append(peers, p.id+"="+p.addr)
 		}
 	}
-	n.log = &syncBuffer{}
-	n.cmd = exec.Command(c.bin, "-v", "-addr", n.addr, "-dir", filepath.Join(c.dir, "data-"+n.id), n.id, strings.Join(peers, ","))
-	n.cmd.Stdout, n.cmd.Stderr = n.log, n.log
-	if err := n.cmd.Start(); err != nil {
+	n.log = &process.Log{}
+	cmd := exec.Command(c.bin, "-v", "-addr", n.addr, "-dir", filepath.Join(c.dir, "data-"+n.id), n.id, strings.Join(peers, ","))
+	cmd.Stdout, cmd.Stderr = n.log, n.log
+	var err error
+	if n.proc, err = process.Start(cmd); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -118,25 +93,25 @@ func (c *cluster) start(n *node) {
 func (c *cluster) kill(nodes ...*node) {
 	c.t.Helper()
 	for _, n := range nodes {
-		if err := n.cmd.Process.Kill(); err != nil {
+		if err := n.proc.Signal(os.Kill); err != nil {
 			c.t.Fatal(err)
 		}
 	}
 	for _, n := range nodes {
-		n.cmd.Wait()
-		n.cmd = nil
+		n.proc.Wait()
+		n.proc = nil
 	}
 }
 
 func (c *cluster) close() {
 	for _, n := range c.nodes {
-		if n.cmd != nil {
-			n.cmd.Process.Signal(os.Interrupt)
+		if n.proc != nil {
+			n.proc.Signal(os.Interrupt)
 		}
 	}
 	for _, n := range c.nodes {
-		if n.cmd != nil {
-			if err := n.cmd.Wait(); err != nil && !c.t.Failed() {
+		if n.proc != nil {
+			if err := n.proc.Wait(); err != nil && !c.t.Failed() {
 				c.t.Errorf("node %s did not exit cleanly: %v", n.id, err)
 			}
 		}
@@ -172,7 +147,7 @@ func (c *cluster) leader() (lead *node, followers []*node) {
 	c.wait("a leader", 20*time.Second, func() bool {
 		lead, followers = nil, nil
 		for _, n := range c.nodes {
-			if n.cmd == nil {
+			if n.proc == nil {
 				continue
 			}
 			s, err := n.get(c.t.Context())

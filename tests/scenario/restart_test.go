@@ -40,8 +40,7 @@ func TestRollingRestart(t *testing.T) {
 		which := i % len(c.nodes)
 		n := c.nodes[which]
 		load[which].end()
-		n.cmd.Process.Signal(os.Interrupt)
-		if err := n.cmd.Wait(); err != nil {
+		if err := n.proc.Stop(); err != nil {
 			t.Errorf("node %s: %v", n.id, err)
 		}
 		time.Sleep(d) // how long the node is down

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/replkv/replkv/internal/testkit/process"
 )
 
 // call is a line of the output of testdata/load.
@@ -29,17 +31,16 @@ type load struct {
 }
 
 func startLoad(t *testing.T, r release, endpoints []string) *load {
-	p := exec.Command(r.load, endpoints...)
-	p.Stderr = os.Stderr
-	in, inErr := p.StdinPipe()
-	out, outErr := p.StdoutPipe()
-	if err := errors.Join(inErr, outErr, p.Start()); err != nil {
+	cmd := exec.Command(r.load, endpoints...)
+	cmd.Stderr = os.Stderr
+	p, err := process.Start(cmd)
+	if err != nil {
 		t.Fatal(err)
 	}
 	l, read := &load{}, make(chan error)
-	go func() { read <- l.read(out) }()
+	go func() { read <- l.read(p.Out) }()
 	l.stop = sync.OnceFunc(func() {
-		if err := errors.Join(in.Close(), <-read, p.Wait()); err != nil {
+		if err := errors.Join(p.In.Close(), <-read, p.Wait()); err != nil {
 			t.Errorf("load: %v", err)
 		}
 	})

@@ -1,14 +1,14 @@
 package upgrade
 
 import (
-	"bufio"
-	"bytes"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"testing"
 	"time"
+
+	"github.com/replkv/replkv/internal/testkit/process"
 )
 
 // previous is the commit of the release that the test begins with.
@@ -70,8 +70,7 @@ const patience = time.Minute
 type member struct {
 	t                   *testing.T
 	id, addr, dir, join string
-	process             *exec.Cmd
-	log                 bytes.Buffer
+	process             *process.Process
 }
 
 func (m *member) args() []string {
@@ -87,32 +86,24 @@ var ready = regexp.MustCompile(`is ready at (\S+),`)
 // start runs the member with a release, and waits until it has caught up.
 func (m *member) start(r release) {
 	m.t.Helper()
-	p := exec.Command(r.replkv, m.args()...)
-	p.Stderr = &m.log
-	out, err := p.StdoutPipe()
-	if err == nil {
-		err = p.Start()
-	}
+	p, err := process.Start(exec.Command(r.replkv, m.args()...))
 	if err != nil {
 		m.t.Fatal(err)
 	}
 	m.process = p
-	m.t.Cleanup(func() { p.Process.Kill(); p.Wait() })
-	timeout := time.AfterFunc(patience, func() { p.Process.Kill() })
-	defer timeout.Stop()
-	line, _ := bufio.NewReader(out).ReadString('\n')
+	m.t.Cleanup(p.Kill)
+	line, err := p.Line(patience)
 	match := ready.FindStringSubmatch(line)
 	if match == nil {
-		p.Process.Kill()
-		m.t.Fatalf("member %s did not start: %q, %v\n%s", m.id, line, p.Wait(), &m.log)
+		p.Kill()
+		m.t.Fatalf("member %s did not start: %q, %v, %v\n%s", m.id, line, err, p.Wait(), &p.Log)
 	}
 	m.addr = match[1]
 }
 
 func (m *member) stop() {
 	m.t.Helper()
-	m.process.Process.Signal(os.Interrupt)
-	if err := m.process.Wait(); err != nil {
-		m.t.Fatalf("member %s stopped with %v\n%s", m.id, err, &m.log)
+	if err := m.process.Stop(); err != nil {
+		m.t.Fatalf("member %s stopped with %v\n%s", m.id, err, &m.process.Log)
 	}
 }

@@ -1,0 +1,65 @@
+package process
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+)
+
+const echoEnv = "REPLKV_TEST_ECHO"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(echoEnv) != "" {
+		fmt.Fprint(os.Stderr, "echoing")
+		io.Copy(os.Stdout, os.Stdin)
+		return
+	}
+	m.Run()
+}
+
+func startEcho(t *testing.T) *Process {
+	cmd := exec.Command(os.Args[0])
+	cmd.Env = append(os.Environ(), echoEnv+"=1")
+	p, err := Start(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(p.Kill)
+	return p
+}
+
+func TestOutputOutlivesProcess(t *testing.T) {
+	p := startEcho(t)
+	fmt.Fprintln(p.In, "hello")
+	p.In.Close()
+	if err := p.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	if line, err := p.Line(time.Minute); line != "hello" || err != nil || !strings.Contains(p.Log.String(), "echoing") {
+		t.Errorf("line %q, error %v, log %q", line, err, &p.Log)
+	}
+}
+
+func TestSilentProcessIsKilled(t *testing.T) {
+	p := startEcho(t)
+	if _, err := p.Line(10 * time.Millisecond); err == nil || p.Wait() == nil {
+		t.Errorf("Line returned %v, and Wait %v", err, p.Wait())
+	}
+}
+
+func TestReserveAddr(t *testing.T) {
+	addr, err := ReserveAddr()
+	if err != nil {
+		t.Fatal(err)
+	}
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.Close()
+}
