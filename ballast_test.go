@@ -60,6 +60,7 @@ func TestBallastRecreated(t *testing.T) {
 // of a majority are nearly full. All members must then refuse writes that need space, until one of
 // the disks has space again.
 func TestFollowersDisksAreFull(t *testing.T) {
+	t.Parallel()
 	var listeners []net.Listener
 	var table []Member
 	for _, id := range []string{"a", "b", "c"} {

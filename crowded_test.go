@@ -17,6 +17,7 @@ import (
 // on the leader, on a follower that forwards them, and through a remote client, and checks that
 // each is applied exactly once.
 func TestConcurrentLargeResults(t *testing.T) {
+	t.Parallel()
 	// This test avoids elections, because batches are sent again after an election, and results that
 	// were too large to keep are then lost.
 	c := replkvtest.NewCluster(t, 3, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.ElectionTimeout = 3 * time.Second }))

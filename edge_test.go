@@ -164,6 +164,7 @@ func TestClosed(t *testing.T) {
 // TestNoQuorum checks that a write without a deadline ends after RequestTimeout, and that its error
 // names the unreachable members.
 func TestNoQuorum(t *testing.T) {
+	t.Parallel()
 	c := replkvtest.NewCluster(t, 3, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.RequestTimeout = 1500 * time.Millisecond }))
 	c.Crash(1)
 	c.Crash(2)

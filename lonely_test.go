@@ -65,6 +65,7 @@ func TestForgottenListen(t *testing.T) {
 // TestAbandonedWritesFreeBudget checks that a write no longer counts towards MaxInFlightBytes once
 // its caller has returned.
 func TestAbandonedWritesFreeBudget(t *testing.T) {
+	t.Parallel()
 	db := openLonely(t, t.TempDir(), func(c *Config) { c.MaxInFlightBytes = 4 << 20 })
 	for range 6 {
 		if _, err := db.Set(t.Context(), "k", make([]byte, 1<<20)); !errors.Is(err, ErrNoLeader) {
@@ -158,6 +159,7 @@ func TestReopenAfterHalt(t *testing.T) {
 // TestPeersWithDifferentTokens checks that members with the same InitialCluster but different
 // tokens reject each other, and that the error explains why.
 func TestPeersWithDifferentTokens(t *testing.T) {
+	t.Parallel()
 	var listeners []net.Listener
 	var table []Member
 	for _, id := range []string{"a", "b"} {

@@ -100,6 +100,7 @@ func TestLargestBatchFitsEntry(t *testing.T) {
 // TestChangeByUnknownMember checks that a member's certificate alone is not enough to change the
 // membership. An operator must have added the member first.
 func TestChangeByUnknownMember(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

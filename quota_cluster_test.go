@@ -227,6 +227,7 @@ func (q *quotas) empty(by kv.KV) {
 // TestQuotaWithoutLeader checks that a follower that has lost its leader stops returning ErrQuota,
 // because it no longer knows whether the quota is exceeded.
 func TestQuotaWithoutLeader(t *testing.T) {
+	t.Parallel()
 	q := newQuotas(t)
 	lead := q.Leader()
 	q.fill(q.DB(lead))

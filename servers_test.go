@@ -145,6 +145,7 @@ func TestGarbageOnPeerPort(t *testing.T) {
 // TestRegisterNilServer checks that registering on a nil server returns an error instead of
 // panicking.
 func TestRegisterNilServer(t *testing.T) {
+	t.Parallel()
 	db := mountThree(t)[0].db
 	for name, err := range map[string]error{"RegisterPeer": db.RegisterPeer(nil), "RegisterClient": db.RegisterClient(nil), "RegisterAdmin": db.RegisterAdmin(nil)} {
 		if !errors.Is(err, replkv.ErrInvalidArgument) {

@@ -75,6 +75,7 @@ func TestSingle(t *testing.T) {
 // TestSingleGrows checks that a store without Addr can be given one later, and that others can then
 // join it.
 func TestSingleGrows(t *testing.T) {
+	t.Parallel()
 	open := func(cfg Config) *DB {
 		t.Helper()
 		l, err := net.Listen("tcp", "127.0.0.1:0")

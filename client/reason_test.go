@@ -18,6 +18,7 @@ import (
 // TestWhyUnreachable checks that the error returned by a call lists every endpoint and why it could
 // not be reached.
 func TestWhyUnreachable(t *testing.T) {
+	t.Parallel()
 	cert, roots := selfSigned(t, "store.example")
 	serve := func(opts ...grpc.ServerOption) string {
 		srv := grpc.NewServer(opts...)

@@ -220,6 +220,7 @@ func TestReconnectAfterRestart(t *testing.T) {
 // removed, while the others currently have no leader or no connection. The error must say that the
 // call can be retried.
 func TestStoppedMemberDoesNotHideNoLeader(t *testing.T) {
+	t.Parallel()
 	removed := fmt.Errorf("%w: %w", kv.ErrClosed, kv.ErrRemoved)
 	again := func(name string, c *Client) {
 		t.Helper()

@@ -13,6 +13,7 @@ import (
 )
 
 func TestRun(t *testing.T) {
+	t.Parallel()
 	everyStore(t, func(t *testing.T, store concurrency.Store) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -96,6 +97,7 @@ func TestRunNoticesLostLease(t *testing.T) {
 // TestRunWhileMemberIsStopped checks that Run does not give up if a client's only member has stopped,
 // because it may start again.
 func TestRunWhileMemberIsStopped(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.Open(t)
 		c := dial(t, db)

@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"sync/atomic"
 	"syscall"
 	"testing"
 
 	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
@@ -219,7 +219,7 @@ func pairs(t *testing.T, fault faultfs.Fault, most int) (wrong int) {
 	h := newCrashHistory(t)
 	n := countPair(t, h)
 	by, crashes := stride(n, most), 0
-	first := rand.IntN(by)
+	first := by / 2
 	for k := first; k <= n; k += by {
 		mem := disk.NewMem()
 		p := newPair(h, mem)
@@ -272,13 +272,13 @@ func crashPoints() int {
 	if testing.Short() {
 		return 12
 	}
-	return 400
+	return 40
 }
 
 // stride returns the step size for a loop over n operations, chosen so that the loop tests at most
-// the given number of them. With REPLKV_CRASH=all, the loop tests all operations.
+// the given number of them. An exhaustive run tests all operations.
 func stride(n, most int) int {
-	if os.Getenv("REPLKV_CRASH") == "all" {
+	if sweep.Exhaustive() {
 		return 1
 	}
 	return max(1, (n+most-1)/most)
@@ -305,13 +305,13 @@ func TestCrashPointsDetectSkippedSync(t *testing.T) {
 }
 
 // TestDiskErrorPoints makes the disk fail, either once or permanently, at a selection of
-// operations. With REPLKV_CRASH=all, it tests every operation. OnFatal must be called at most once,
+// operations. An exhaustive run tests every operation. OnFatal must be called at most once,
 // nothing may hang, and all data must still be there once the disk works again.
 func TestDiskErrorPoints(t *testing.T) {
 	h := newCrashHistory(t)
 	n := countPair(t, h)
-	by := stride(n, crashPoints()/4)
-	first := 1 + rand.IntN(by)
+	by := stride(n, crashPoints()/2)
+	first := 1 + by/2
 	failed := 0
 	for _, cause := range []syscall.Errno{syscall.EIO, syscall.ENOSPC} {
 		for k := first; k <= n; k += by {

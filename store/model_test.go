@@ -13,6 +13,7 @@ import (
 
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/testkit/kvmodel"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -354,11 +355,11 @@ func randomScript(rng *rand.Rand, entries int) *script {
 // remove history, flush, reopen or crash the store, or move the data to another store via a
 // checkpoint. The results must match the model's.
 func TestMetamorphic(t *testing.T) {
-	seeds := 40
+	seeds := sweep.Size(10, 100)
 	if testing.Short() {
 		seeds = 4
 	}
-	base := rand.Uint64()
+	base := sweep.Seed()
 	for i := range seeds {
 		seed := uint64(i) // half of the seeds are the same in every run
 		if i >= seeds/2 {

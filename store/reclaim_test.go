@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
@@ -167,9 +168,7 @@ func TestReclaimSkipsSmallGarbage(t *testing.T) {
 // TestReclaimNeedsLittleSpace checks that Reclaim does not need free space in proportion to the
 // state. Members call Reclaim when the disk is nearly full, and they stop if a flush finds no space.
 func TestReclaimNeedsLittleSpace(t *testing.T) {
-	if testing.Short() {
-		t.Skip("writes 350 MB")
-	}
+	sweep.Long(t, "writes 350 MB")
 	for name, c := range map[string]struct {
 		changes, size int
 		key           func(change int) int

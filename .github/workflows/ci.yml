@@ -4,7 +4,7 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "0 3 * * 1" # slow checks, and new vulnerabilities
+    - cron: "0 3 * * 1" # new vulnerabilities
 permissions:
   contents: read
 jobs:
@@ -20,8 +20,6 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
       - run: .ci/run
-      - run: .ci/run darwin rivals replay
-        if: github.event_name == 'schedule'
   vulnerabilities:
     runs-on: ubuntu-latest
     steps:

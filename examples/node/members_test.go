@@ -17,6 +17,7 @@ import (
 // A node joins a running cluster, comes back at another address, and is removed. It must then stop
 // and report the reason.
 func TestJoinMoveRemove(t *testing.T) {
+	t.Parallel()
 	procs := startThree(t, func(string) []string { return nil })
 	text, cluster := replkvv1.NewTextKVClient(procs[0].dial(t)), replkvv1.NewClusterClient(procs[0].dial(t))
 	ctx := t.Context()
@@ -63,6 +64,7 @@ func TestJoinMoveRemove(t *testing.T) {
 }
 
 func TestMetrics(t *testing.T) {
+	t.Parallel()
 	l := listen(t)
 	p := start(t, l, "-addr", l.Addr().String(), "-dir", t.TempDir(), "-metrics", "127.0.0.1:0", "1")
 	url := regexp.MustCompile(`http://\S+`).FindString(p.ready(t))

@@ -146,6 +146,7 @@ func startThree(t *testing.T, extra func(id string) []string) []*proc {
 }
 
 func TestThreeNodes(t *testing.T) {
+	t.Parallel()
 	procs := startThree(t, func(string) []string { return nil })
 	var kv []replkvv1.TextKVClient
 	for _, p := range procs {
@@ -178,6 +179,7 @@ func TestThreeNodes(t *testing.T) {
 }
 
 func TestSingleNodeReopens(t *testing.T) {
+	t.Parallel()
 	dir, l := t.TempDir(), listen(t)
 	addr := l.Addr().String()
 	ctx := t.Context()

@@ -24,6 +24,7 @@ import (
 
 // With certificates, nodes and clients authenticate each other on the same port.
 func TestCertificates(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t)
 	procs := startThree(t, func(id string) []string { return ca.flags(t, id) })
 	for _, p := range procs {
@@ -45,6 +46,7 @@ func TestCertificates(t *testing.T) {
 // A node must not be able to join with a client's certificate. With a member's certificate, it can
 // join only once an operator has added the member's ID.
 func TestJoiningNeedsPermission(t *testing.T) {
+	t.Parallel()
 	ca, clients := newAuthority(t), newAuthority(t)
 	clientCA := filepath.Join(clients.dir, "ca.pem")
 	procs := startThree(t, func(id string) []string { return append(ca.flags(t, id), "-client-ca", clientCA) })
@@ -106,6 +108,7 @@ func TestClientsNeedTheirOwnAuthority(t *testing.T) {
 // Nodes must pick up renewed certificates without a restart, so that writes still succeed after the
 // first certificates have expired.
 func TestRenewedCertificates(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("waits for certificates to expire")
 	}

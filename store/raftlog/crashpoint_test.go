@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 	"github.com/replkv/replkv/store/raftlog"
@@ -166,7 +168,7 @@ func crashPoints() int {
 	if testing.Short() {
 		return 12
 	}
-	return 400
+	return sweep.Size(60, math.MaxInt32)
 }
 
 // TestCrashPoints checks that a crash after any disk operation neither loses acknowledged data nor
@@ -190,7 +192,7 @@ func TestCrashPointsDetectSkippedSync(t *testing.T) {
 	}
 }
 
-// TestDiskErrorPoints makes the disk fail, either once or permanently, at each operation. The log
+// TestDiskErrorPoints makes the disk fail, either once or permanently, at a sample of operations. The log
 // must report the failure once, nothing may hang, and all data must still be there once the disk
 // works again.
 func TestDiskErrorPoints(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 // however long it was down. By default, raft waits up to 10 s before it tries to contact an
 // unreachable member again.
 func TestRestartedMemberReadyQuickly(t *testing.T) {
+	t.Parallel()
 	const limit = time.Second
 	ends := map[string]func(*Cluster, int){
 		"stopped": (*Cluster).Stop,

@@ -289,7 +289,7 @@ func TestCrashRestoreBackup(t *testing.T) {
 	var items []replkv.Item
 	synctest.Test(t, func(t *testing.T) { backup, items, _ = filled(t) })
 	finished := 0
-	crashPoints(t, stride(3, 13), func(t *testing.T, k int) (int, bool) {
+	crashPoints(t, stride(7, 13), func(t *testing.T, k int) (int, bool) {
 		c := assemble(t, 1)
 		d := c.doom(0, k)
 		err := c.in.Restore(0, bytes.NewReader(backup))
@@ -343,7 +343,7 @@ func TestRestoreDiskFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	n, failed, done := count.Ops(), 0, 0
-	for k := 1; k <= n; k += stride(2, 11) {
+	for k := 1; k <= n; k += stride(5, 11) {
 		for _, when := range []func(faultfs.Op) bool{faultfs.Window(k, 1), faultfs.From(k)} {
 			mem := disk.NewMem()
 			fs := faultfs.New(mem)

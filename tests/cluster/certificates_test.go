@@ -18,6 +18,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/internal/testkit/testcert"
 )
 
@@ -111,6 +112,7 @@ func (c *Cluster) writeAlways(pause time.Duration) (stop func()) {
 // the old ones expire, or while the authority is being replaced. If REPLKV_CERTIFICATES is set, the
 // test runs for three minutes in real time.
 func TestCertificatesAreRenewed(t *testing.T) {
+	t.Parallel()
 	run := func(t *testing.T, renewals int) {
 		certs := newCertificates(t, 20*time.Second)
 		c := NewCluster(t, 3, WithConfig(certs.configure))
@@ -140,12 +142,15 @@ func TestCertificatesAreRenewed(t *testing.T) {
 		run(t, 23)
 		return
 	}
+	sweep.Long(t, "writes for a long virtual time")
 	synctest.Test(t, func(t *testing.T) { run(t, 9) })
 }
 
 // TestSnapshotOutlivesCertificates sends a snapshot so slowly that the connection's certificates
 // expire during the transfer. The snapshot must be sent only once, and no write may fail.
 func TestSnapshotOutlivesCertificates(t *testing.T) {
+	t.Parallel()
+	sweep.Long(t, "writes for a long virtual time")
 	synctest.Test(t, func(t *testing.T) {
 		certs := newCertificates(t, 5*time.Second)
 		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
@@ -190,6 +195,7 @@ func TestSnapshotOutlivesCertificates(t *testing.T) {
 // TestWarnsBeforeCertificateExpires checks that a member logs repeated warnings if its certificate
 // is not renewed, and none if it is renewed in time.
 func TestWarnsBeforeCertificateExpires(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var log lockedBuffer
 		certs := newCertificates(t, time.Hour)

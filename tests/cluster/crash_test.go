@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,13 +11,14 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
 // crashPoints runs a scenario once to count its disk operations. It then repeats the scenario, with
 // a crash after a different operation each time. It starts with a random operation and continues in
-// steps of stride. With REPLKV_CRASH=all, there is a run for every operation.
+// steps of stride. In an exhaustive run, there is a run for every operation.
 //
 // The scenario runs in virtual time. It must crash the machine after operation k, or not at all if
 // k is negative. It returns the number of disk operations in its critical part, and whether the
@@ -34,7 +33,7 @@ func crashPoints(t *testing.T, stride int, scenario func(t *testing.T, k int) (n
 	runs, deaths := 0, 0
 	// The number of operations varies between runs. The first crash comes early enough for every run
 	// to reach it.
-	for k := 1 + rand.IntN(min(stride, (n+1)/2)); k <= n && !t.Failed(); k += stride {
+	for k := 1 + min(stride, (n+1)/2)/2; k <= n && !t.Failed(); k += stride {
 		synctest.Test(t, func(t *testing.T) {
 			t.Cleanup(func() {
 				if t.Failed() {
@@ -56,14 +55,12 @@ func crashPoints(t *testing.T, stride int, scenario func(t *testing.T, k int) (n
 	}
 }
 
-func stride(normal, short int) int {
-	switch {
-	case os.Getenv("REPLKV_CRASH") == "all":
-		return 1
-	case testing.Short():
-		return short
+// stride returns the distance between the operations that a sweep tries.
+func stride(sample, short int) int {
+	if testing.Short() {
+		sample = short
 	}
-	return normal
+	return sweep.Size(sample, 1)
 }
 
 // doomed is a member whose machine will crash at a chosen disk operation.
@@ -155,7 +152,7 @@ func (c *Cluster) has(name string, n int) {
 // TestCrashBootstrap crashes one of three members while they are founding the cluster.
 func TestCrashBootstrap(t *testing.T) {
 	t.Parallel()
-	crashPoints(t, stride(4, 41), func(t *testing.T, k int) (int, bool) {
+	crashPoints(t, stride(17, 41), func(t *testing.T, k int) (int, bool) {
 		c := assemble(t, 3)
 		d := c.doom(0, k)
 		if err := c.in.Open(0); err != nil && d.left.Load() == nil {
@@ -192,7 +189,7 @@ func TestCrashRestore(t *testing.T) {
 			disks = append(disks, disk.CrashHard(m.FS))
 		}
 	}()
-	crashPoints(t, stride(4, 47), func(t *testing.T, k int) (int, bool) {
+	crashPoints(t, stride(17, 47), func(t *testing.T, k int) (int, bool) {
 		c := assemble(t, 3, WithConfig(smallLogs))
 		for i, m := range c.in.Members {
 			m.FS = disk.CrashHard(disks[i])
@@ -216,7 +213,7 @@ func TestCrashRestore(t *testing.T) {
 // in progress.
 func TestCrashSnapshot(t *testing.T) {
 	t.Parallel()
-	crashPoints(t, stride(4, 47), func(t *testing.T, k int) (int, bool) {
+	crashPoints(t, stride(17, 47), func(t *testing.T, k int) (int, bool) {
 		c := assemble(t, 3, WithConfig(smallLogs))
 		d := c.doom(0, -1)
 		mem, host := c.in.Members[0].FS, c.in.Members[0].Host()
@@ -243,7 +240,7 @@ func TestCrashJoin(t *testing.T) {
 	t.Parallel()
 	for _, who := range []string{"joiner", "leader"} {
 		t.Run(who, func(t *testing.T) {
-			crashPoints(t, stride(4, 47), func(t *testing.T, k int) (int, bool) { return crashJoin(t, who == "leader", k) })
+			crashPoints(t, stride(17, 47), func(t *testing.T, k int) (int, bool) { return crashJoin(t, who == "leader", k) })
 		})
 	}
 }
@@ -291,7 +288,7 @@ func crashJoin(t *testing.T, leaderDies bool, k int) (int, bool) {
 // that ignores syncs.
 func TestCrashSingle(t *testing.T) {
 	t.Parallel()
-	crashPoints(t, stride(4, 29), func(t *testing.T, k int) (int, bool) {
+	crashPoints(t, stride(17, 29), func(t *testing.T, k int) (int, bool) {
 		n, err := crashSingle(k, nil)
 		if err != nil {
 			t.Error(err)
@@ -307,7 +304,7 @@ func TestCrashSingle(t *testing.T) {
 			return nil
 		}
 		synctest.Test(t, func(t *testing.T) { n, _ = crashSingle(-1, lie) })
-		for k := 1; k <= n; k += stride(6, 29) {
+		for k := 1; k <= n; k += stride(17, 29) {
 			synctest.Test(t, func(*testing.T) {
 				if _, err := crashSingle(k, lie); err != nil {
 					caught++

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 	"github.com/replkv/replkv/store/raftlog"
@@ -111,7 +112,7 @@ func TestDiskFails(t *testing.T) {
 	t.Parallel()
 	for _, cause := range []error{syscall.EIO, syscall.ENOSPC} {
 		for _, part := range []string{"/log/", "/state/", "floor"} {
-			if testing.Short() && (cause == syscall.EIO) != (part == "/log/") {
+			if !sweep.Exhaustive() && (cause == syscall.EIO) != (part == "/log/") {
 				continue
 			}
 			t.Run(fmt.Sprintf("%v %s", cause, strings.Trim(part, "/")), func(t *testing.T) { diskFails(t, cause, part) })

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
@@ -122,8 +123,9 @@ var leaderFaults = map[string]func(c ailing, leader int){
 }
 
 func TestFaultyLeaderIsReplaced(t *testing.T) {
+	t.Parallel()
 	for name, fault := range leaderFaults {
-		for _, members := range []int{3, 5} {
+		for _, members := range sweep.Size([]int{3}, []int{3, 5}) {
 			t.Run(fmt.Sprint(name, ", ", members, " members"), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := newAiling(t, members)
@@ -189,6 +191,7 @@ func TestEquallySlowLinksKeepTheirLeader(t *testing.T) {
 // TestMinorityCannotReplaceLeader checks that a follower that cannot reach the leader keeps
 // following it, even when the leader needs it for a majority.
 func TestMinorityCannotReplaceLeader(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newAiling(t, 3)
 		leader := c.Leader()
@@ -228,6 +231,7 @@ func TestReplacedLeaderStaysElectable(t *testing.T) {
 
 // TestSlowLinkCatchesUp sends a follower more than its link carries within the timeout of an append.
 func TestSlowLinkCatchesUp(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newAiling(t, 3)
 		leader := c.Leader()

@@ -23,7 +23,7 @@ func TestFailoverIsQuick(t *testing.T) {
 			for i := range 3 {
 				for j := range 3 {
 					if i != j {
-						c.Delay(i, j, time.Millisecond)
+						c.Delay(i, j, 50*time.Microsecond) // a longer round trip would split votes twice in a row by chance
 					}
 				}
 			}

@@ -13,6 +13,7 @@ import (
 // TestUpdatesAreFair increments a single counter through all members. Callers on the leader see
 // each change first, but must not starve the others. Nor must a follower starve a more distant one.
 func TestUpdatesAreFair(t *testing.T) {
+	t.Parallel()
 	for _, slowest := range []time.Duration{time.Millisecond, 2 * time.Millisecond} {
 		t.Run(slowest.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { updatesAreFair(t, slowest) })

@@ -17,6 +17,7 @@ import (
 // TestHistoryAge checks that all members compact history older than HistoryAge and keep newer
 // history, even if the leader changes, and that an idle store writes nothing for this purpose.
 func TestHistoryAge(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("minutes of virtual time")
 	}
@@ -158,6 +159,7 @@ func TestHistoryRevisions(t *testing.T) {
 
 // TestNoHistoryPolicy checks that nothing is compacted if no limit is configured.
 func TestNoHistoryPolicy(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 1, WithConfig(func(_ int, cfg *replkv.Config) { cfg.HistoryAge = -1 }))
 		ctx := context.Background()

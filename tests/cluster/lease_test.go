@@ -82,6 +82,7 @@ func TestLeaseExpires(t *testing.T) {
 // TestRemainingSurvives checks that a lease does not get its full TTL back when all members crash
 // or the leader shuts down. The lease may live at most 10 s longer than its TTL.
 func TestRemainingSurvives(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("minutes of virtual time")
 	}
@@ -282,6 +283,7 @@ func TestKeepAliveRacesExpiry(t *testing.T) {
 // TestManyLeasesExpire checks that writes continue while thousands of leases expire at the same
 // time.
 func TestManyLeasesExpire(t *testing.T) {
+	t.Parallel()
 	leases := 10_000
 	if testing.Short() || raceDetector {
 		leases = 1_000

@@ -15,6 +15,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/kvmodel"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -488,14 +489,14 @@ func shrink(t *testing.T, script []*step) ([]*step, string) {
 }
 
 func TestModel(t *testing.T) {
-	seeds, steps := 12, 150
+	seeds, steps := sweep.Size(3, 50), 150
 	if testing.Short() {
 		seeds, steps = 2, 80
 	}
 	if n, err := strconv.Atoi(os.Getenv("REPLKV_MODEL_SEEDS")); err == nil {
 		seeds = n // for long runs
 	}
-	fresh := rand.Uint64N(1 << 32)
+	fresh := sweep.Seed()
 	for i := range seeds {
 		seed := uint64(i)
 		if i >= seeds/2 {

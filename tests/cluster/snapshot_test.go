@@ -80,6 +80,7 @@ func TestCatchUpBySnapshot(t *testing.T) {
 // that member for a quorum. Until it has the state, removing the third member must be refused, and
 // Ready must not time out.
 func TestSnapshotForQuorum(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
 			smallLogs(i, cfg)

@@ -47,6 +47,7 @@ func (c *Cluster) wantRoles(after time.Duration, want string) {
 }
 
 func TestSpareReplacesDeadVoter(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.ReplaceAfter = replaceAfter }))
 		c.addNonvoter()

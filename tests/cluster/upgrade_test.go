@@ -63,6 +63,7 @@ func wantNotDone(t *testing.T, err, want error, text string) {
 }
 
 func TestRollingUpgrade(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		c := newMixed(t, []int{0, 1, 2})

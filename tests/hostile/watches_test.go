@@ -3,6 +3,7 @@
 package hostile
 
 import (
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -33,6 +34,7 @@ func TestPromptWatches(t *testing.T) {
 	c := start(t)
 	c.survives(bounds{memory: 700, files: 20, usual: time.Second}, func() {
 		var heard atomic.Int64
+		var begun sync.WaitGroup
 		together(11, func(int) {
 			kv := replkvv1.NewKVClient(c.dial(0))
 			for range 900 {
@@ -41,20 +43,24 @@ func TestPromptWatches(t *testing.T) {
 					t.Error(err)
 					return
 				}
+				begun.Add(1)
 				go func() {
-					for {
-						if _, err := w.Recv(); err != nil {
-							return
+					_, err := w.Recv() // confirms the watch, and is not a notification
+					begun.Done()
+					for err == nil {
+						if _, err = w.Recv(); err == nil {
+							heard.Add(1)
 						}
-						heard.Add(1)
 					}
 				}()
 			}
 		})
-		before := heard.Load()
-		time.Sleep(time.Second) // measure for one second
-		if n := heard.Load() - before; n > 15_000 {
-			t.Errorf("%d notifications in a second, want about 5,000", n)
+		begun.Wait()
+		// Notifications that were sent earlier may still arrive, so the measurement takes several seconds.
+		began, before := time.Now(), heard.Load()
+		time.Sleep(4 * time.Second)
+		if rate := float64(heard.Load()-before) / time.Since(began).Seconds(); rate > 15_000 {
+			t.Errorf("%.0f notifications in a second, want about 5,000", rate)
 		}
 	})
 }

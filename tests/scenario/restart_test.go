@@ -11,14 +11,15 @@ import (
 	"time"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestRollingRestart restarts the nodes one at a time under load, after increasingly long absences.
 // Calls through running nodes must not fail, and each node must serve reads soon after its restart,
 // no matter how long it was away.
 func TestRollingRestart(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds and restarts processes")
+	if os.Getenv("REPLKV_RESTARTS") == "" {
+		sweep.Long(t, "builds and restarts processes")
 	}
 	// The limit is longer than the 1 s that we promise, because other tests may be running at the same
 	// time. Set REPLKV_RESTARTS only if the machine is otherwise idle.

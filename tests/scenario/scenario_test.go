@@ -11,6 +11,7 @@ import (
 	"time"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -18,9 +19,7 @@ import (
 // writes, and the cluster survives a SIGKILL of the leader, a long outage of one node, and a
 // SIGKILL of all nodes at once.
 func TestProcesses(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds and kills processes")
-	}
+	sweep.Long(t, "builds and kills processes")
 	c := newCluster(t)
 	ctx := t.Context()
 	lead, followers := c.leader()

@@ -197,7 +197,7 @@ func (l *lab) run(binary string, a attempt) (r result, err error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, binary, "-test.run="+a.run, "-test.v", "-test.timeout="+limit.String())
 	cmd.Dir = filepath.Join(l.root, a.pkg)
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400", "GOMEMLIMIT=1500MiB", "REPLKV_SIM_OUT="+l.dir)
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400", "GOMEMLIMIT=1500MiB", "REPLKV_EXHAUSTIVE=1", "REPLKV_SIM_OUT="+l.dir)
 	cmd.Env = append(cmd.Env, a.env...)
 	printed, err := cmd.CombinedOutput()
 	l.count(cmd)

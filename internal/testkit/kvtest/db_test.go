@@ -18,10 +18,12 @@ import (
 
 // TestDB runs the tests for kv.KV on the embedded store.
 func TestDB(t *testing.T) {
+	t.Parallel()
 	kvtest.Run(t, func(t *testing.T) kv.KV { return replkvtest.Open(t) })
 }
 
 func TestClientKV(t *testing.T) {
+	t.Parallel()
 	kvtest.Run(t, func(t *testing.T) kv.KV { return replkvtest.Client(t, replkvtest.Open(t)) })
 }
 
@@ -180,10 +182,12 @@ func TestCompact(t *testing.T) {
 
 // TestDBLeases runs the tests for leases.
 func TestDBLeases(t *testing.T) {
+	t.Parallel()
 	kvtest.RunLessor(t, func(t *testing.T) kvtest.Leased { return replkvtest.Open(t) })
 }
 
 func TestFollowerLeases(t *testing.T) {
+	t.Parallel()
 	kvtest.RunLessor(t, func(t *testing.T) kvtest.Leased {
 		c := replkvtest.NewCluster(t, 3)
 		return c.DB((c.Leader() + 1) % 3)
@@ -191,6 +195,7 @@ func TestFollowerLeases(t *testing.T) {
 }
 
 func TestClientLeases(t *testing.T) {
+	t.Parallel()
 	kvtest.RunLessor(t, func(t *testing.T) kvtest.Leased { return replkvtest.Client(t, replkvtest.Open(t)) })
 }
 

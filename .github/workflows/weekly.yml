@@ -1,0 +1,28 @@
+# The checks that are slow, or that search for new failures with fresh seeds. They block no change.
+name: Weekly
+on:
+  schedule:
+    - cron: "0 3 * * 1"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  weekly:
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        steps: [exhaustive, soak, chaos, fuzz, stress, mutants, replay darwin rivals]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+          cache-dependency-path: "**/go.sum"
+      - run: .ci/run ${{ matrix.steps }}
+        if: matrix.steps != 'chaos'
+      - run: sudo env "PATH=$PATH" .ci/run chaos # needs root
+        if: matrix.steps == 'chaos'
