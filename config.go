@@ -126,7 +126,7 @@ type Config struct {
 	MaxInFlightBytes int64
 	// CacheBytes limits how much of the state is kept in memory: memtables, blocks of its files, and
 	// recently used keys and values. The default is an eighth of the memory of the machine or container,
-	// after subtracting GOMEMLIMIT, but at least 128 MiB and at most 4 GiB. docs/performance.md describes
+	// after subtracting GOMEMLIMIT, but at least 128 MiB and at most 4 GiB. docs/sizing.md describes
 	// how much memory a member uses.
 	CacheBytes int64
 	// SnapshotLogBytes is how large the log grows before a snapshot truncates it. This limits how much
@@ -154,7 +154,7 @@ type Config struct {
 	// keep-alives and membership changes still work. Writes are accepted again once the state is 1/32
 	// below the limit. Set it on all members that can become the leader.
 	//
-	// The leader checks the size once a second, so the limit can be exceeded. See docs/guarantees.md.
+	// The leader checks the size once a second, so the limit can be exceeded. See docs/limits.md.
 	// Default 0: no limit. Minimum 1 MiB.
 	QuotaBytes int64
 

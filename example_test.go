@@ -522,3 +522,23 @@ func ExampleTable() {
 	// put ann 7
 	// put bob 3
 }
+
+func ExampleSub() {
+	dir, remove := tempDir()
+	defer remove()
+	db, err := replkv.Open(replkv.Config{Dir: dir})
+	check(err)
+	defer db.Close()
+	ctx := context.Background()
+	_, err = db.Set(ctx, "jobs/1", nil)
+	check(err)
+
+	users := replkv.Sub(db, "users/")
+	_, err = users.Set(ctx, "ann", []byte("admin")) // the key in db is "users/ann"
+	check(err)
+	for item, err := range users.Scan(ctx, replkv.All()) { // only the keys below "users/"
+		check(err)
+		fmt.Println(item.Key) // ann
+	}
+	// Output: ann
+}

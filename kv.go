@@ -8,99 +8,144 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// These types are defined in package kv, which is shared with package client.
+// These types are defined in package kv, which is shared with package client. Their fields and
+// methods are documented there, for example: go doc github.com/replkv/replkv/kv.Table.Set
 type (
 	// KV is the interface of a store. *DB and package client's *Client both implement it.
+	// See [kv.KV].
 	KV = kv.KV
 	// Lessor is the interface for leases. *DB and package client's *Client both implement it.
+	// See [kv.Lessor].
 	Lessor = kv.Lessor
 	// Item is a key with its value, revisions and lease.
+	// See [kv.Item].
 	Item = kv.Item
 	// Revision is a version of the store. Each transaction that changes something creates a new one.
+	// See [kv.Revision].
 	Revision = kv.Revision
 	// Format is a version of what a cluster stores and replicates.
+	// See [kv.Format].
 	Format = kv.Format
 	// LeaseID identifies a lease.
+	// See [kv.LeaseID].
 	LeaseID = kv.LeaseID
 	// LeaseInfo describes a lease.
+	// See [kv.LeaseInfo].
 	LeaseInfo = kv.LeaseInfo
 	// Range is a range of keys. See Key, Prefix, Between, From and All.
+	// See [kv.Range].
 	Range = kv.Range
 	// Access describes a remote call, so that the function passed to Authorize can allow or refuse it.
+	// See [kv.Access].
 	Access = kv.Access
 	// AccessKind tells whether a call reads, writes or administers the store.
+	// See [kv.AccessKind].
 	AccessKind = kv.AccessKind
 	// DeleteResult is the result of a deletion.
+	// See [kv.DeleteResult].
 	DeleteResult = kv.DeleteResult
 	// Error is the type of the errors that calls return. It includes the outcome. Use errors.As to
 	// obtain it.
+	// See [kv.Error].
 	Error = kv.Error
 	// CompactedError means that a revision is no longer available. It contains the oldest revision
 	// that is still available.
+	// See [kv.CompactedError].
 	CompactedError = kv.CompactedError
 	// Outcome tells whether a failed write was applied.
+	// See [kv.Outcome].
 	Outcome = kv.Outcome
 	// GetOption is an option for Get.
+	// See [kv.GetOption].
 	GetOption = kv.GetOption
 	// SetOption is an option for Set.
+	// See [kv.SetOption].
 	SetOption = kv.SetOption
 	// DeleteOption is an option for Delete and DeleteRange.
+	// See [kv.DeleteOption].
 	DeleteOption = kv.DeleteOption
 	// ScanOption is an option for Scan.
+	// See [kv.ScanOption].
 	ScanOption = kv.ScanOption
 	// ReadOption is an option for any read. It selects which state the read sees.
+	// See [kv.ReadOption].
 	ReadOption = kv.ReadOption
 	// WatchOption is an option for Watch.
+	// See [kv.WatchOption].
 	WatchOption = kv.WatchOption
 	// Change contains all events at one revision.
+	// See [kv.Change].
 	Change = kv.Change
 	// Event is a put or a deletion of a single key.
+	// See [kv.Event].
 	Event = kv.Event
 	// EventKind distinguishes puts from deletions.
+	// See [kv.EventKind].
 	EventKind = kv.EventKind
 	// WriteCondition is an option for Set and Delete. The write takes effect only if the condition
 	// holds.
+	// See [kv.WriteCondition].
 	WriteCondition = kv.WriteCondition
 	// Member is a member of the cluster.
+	// See [kv.Member].
 	Member = kv.Member
 	// Membership lists the members of the cluster.
+	// See [kv.Membership].
 	Membership = kv.Membership
 	// MemberOption is an option for a membership change.
+	// See [kv.MemberOption].
 	MemberOption = kv.MemberOption
 	// Txn is a transaction: comparisons, the operations to run if all of them hold, and the operations
 	// to run otherwise.
+	// See [kv.Txn].
 	Txn = kv.Txn
 	// TxnResult is the result of a Txn.
+	// See [kv.TxnResult].
 	TxnResult = kv.TxnResult
 	// Compare is a comparison in a Txn.
+	// See [kv.Compare].
 	Compare = kv.Compare
 	// Op is an operation in a Txn.
+	// See [kv.Op].
 	Op = kv.Op
 	// OpResult is the result of an Op.
+	// See [kv.OpResult].
 	OpResult = kv.OpResult
 	// ReadTx is passed to the function that View runs. It can only read.
+	// See [kv.ReadTx].
 	ReadTx = kv.ReadTx
 	// Tx is passed to the function that Update runs. It can read and write.
+	// See [kv.Tx].
 	Tx = kv.Tx
 	// Table stores values of a single Go type under keys with a common prefix.
+	// See [kv.Table].
 	Table[T any] = kv.Table[T]
 	// TableTx is a Table inside an Update.
+	// See [kv.TableTx].
 	TableTx[T any] = kv.TableTx[T]
 	// TableView is a Table inside a View.
+	// See [kv.TableView].
 	TableView[T any] = kv.TableView[T]
 	// TableChange is a Change to a Table.
+	// See [kv.TableChange].
 	TableChange[T any] = kv.TableChange[T]
 	// TableEvent is an Event in a Table.
+	// See [kv.TableEvent].
 	TableEvent[T any] = kv.TableEvent[T]
 	// Entry is an item in a Table.
+	// See [kv.Entry].
 	Entry[T any] = kv.Entry[T]
 	// WriteTimes breaks down the duration of a write. See TraceWrites.
+	// See [kv.WriteTimes].
 	WriteTimes = kv.WriteTimes
 	// Codec encodes and decodes the values of a Table.
+	// See [kv.Codec].
 	Codec = kv.Codec
 	// GrantOption is an option for Grant.
+	// See [kv.GrantOption].
 	GrantOption = kv.GrantOption
 	// LeaseOption is an option for TimeToLive.
+	// See [kv.LeaseOption].
 	LeaseOption = kv.LeaseOption
 )
 

@@ -112,15 +112,15 @@ func TestMembers(t *testing.T) {
 }
 
 // TestLimitsAreDocumented compares this package's copies of the limits, which the public API does
-// not export, with docs/security.md.
+// not export, with docs/limits.md.
 func TestLimitsAreDocumented(t *testing.T) {
-	doc, err := os.ReadFile("../docs/security.md")
+	doc, err := os.ReadFile("../docs/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, row := range []string{"| leases, and their TTL | " + count(int64(maxLeases)) + ",", "| watches on a member | " + count(int64(maxWatches)) + " |", "| members | " + count(int64(maxMembers)) + " |"} {
 		if !strings.Contains(string(doc), row) {
-			t.Errorf("docs/security.md has no %q", row)
+			t.Errorf("docs/limits.md has no %q", row)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// These limits apply to every store. docs/security.md lists them.
+// These limits apply to every store. docs/limits.md lists them.
 const (
 	maxLeases  = 1 << 20
 	maxWatches = 1 << 14

@@ -14,5 +14,5 @@
 // memtables in order, so the disk always contains a prefix of what has been applied, and all of it
 // after Flush.
 //
-// docs/format.md describes the rows byte by byte.
+// docs/internals/format.md describes the rows byte by byte.
 package store

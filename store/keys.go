@@ -9,7 +9,7 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// The first byte of every Pebble key is its space. docs/format.md describes the rows.
+// The first byte of every Pebble key is its space. docs/internals/format.md describes the rows.
 const (
 	spaceMeta     = 0x01          // individual rows: see stateKey, configKey and indexedKey
 	spaceResult   = 0x02          // session id + seq (8 bytes) -> result of that batch

@@ -2,43 +2,31 @@
 // keeps its data in the directory "data". When you run the program a second time, it finds what the
 // first run wrote.
 //
-//	cd examples/embed && go run .
+//	go run ./examples/embed
 package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"log"
-	"os"
 
 	"github.com/replkv/replkv"
 )
 
 func main() {
-	if err := run(context.Background(), os.Stdout); err != nil {
-		log.Fatal(err)
-	}
-}
-
-func run(ctx context.Context, out io.Writer) error {
-	db, err := replkv.Open(replkv.Config{Dir: "data", ID: "a"})
+	db, err := replkv.Open(replkv.Config{Dir: "data"})
 	if err != nil {
-		return err
+		log.Fatal(err)
 	}
 	defer db.Close()
 
-	item, err := db.Get(ctx, "username")
-	if err != nil && !errors.Is(err, replkv.ErrNotFound) {
-		return err
+	ctx := context.Background()
+	if _, err := db.Set(ctx, "greeting", []byte("hello")); err != nil {
+		log.Fatal(err)
 	}
-	fmt.Fprintf(out, "before: %q, written %d times\n", item.Value, item.Version)
-
-	rev, err := db.Set(ctx, "username", []byte("admin"))
+	item, err := db.Get(ctx, "greeting")
 	if err != nil {
-		return err // replkv.OutcomeOf(err) reports whether the write took effect
+		log.Fatal(err)
 	}
-	fmt.Fprintf(out, "username=admin, revision %d\n", rev)
-	return db.Shutdown(ctx)
+	fmt.Printf("%s, version %d\n", item.Value, item.Version)
 }

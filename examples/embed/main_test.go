@@ -1,19 +1,24 @@
 package main
 
 import (
-	"strings"
+	"os"
 	"testing"
 )
 
 func TestRunTwice(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for _, want := range []string{
-		"before: \"\", written 0 times\nusername=admin, revision 2\n",
-		"before: \"admin\", written 1 times\nusername=admin, revision 3\n",
-	} {
-		var out strings.Builder
-		if err := run(t.Context(), &out); err != nil || out.String() != want {
-			t.Errorf("got %q, %v, want %q", &out, err, want)
-		}
+	out, err := os.Create("output")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer out.Close()
+	stdout := os.Stdout
+	os.Stdout = out
+	main()
+	main()
+	os.Stdout = stdout
+	const want = "hello, version 1\nhello, version 2\n"
+	if got, err := os.ReadFile("output"); err != nil || string(got) != want {
+		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 }

@@ -1,5 +1,5 @@
 // Package command encodes the entries in the raft log and the results of applying them. An entry is
-// an envelope that contains batches of operations. The encoding is described in docs/format.md, and
+// an envelope that contains batches of operations. The encoding is described in docs/internals/format.md, and
 // testdata has a golden file for each format.
 //
 // The decoders do not trust their input. If it is invalid, they return kv.ErrCorrupt or

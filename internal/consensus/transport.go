@@ -90,7 +90,7 @@ const (
 //
 // Invariant: a follower always keeps at least as much log as one append contains. Otherwise, if the
 // response is lost and the follower truncates its log, it would refuse all further appends (see
-// docs/bugs.md).
+// docs/internals/dependencies.md).
 func (t *watchedTransport) fill(req *raft.AppendEntriesRequest) {
 	if len(req.Entries) < maxAppendEntries {
 		return

@@ -13,23 +13,31 @@ import (
 
 // compiledExamples lists the files that must contain the Go code in the documents, so that this
 // code is compiled and run.
-var compiledExamples = []string{"example_test.go", "concurrency/example_test.go", "examples/embed/main.go", "examples/recipes/*.go"}
+var compiledExamples = []string{"example_test.go", "concurrency/example_test.go", "examples/embed/main.go", "examples/recipes/*.go", "replkvtest/example_test.go"}
 
 // withCode lists the documents whose Go code must be compiled.
-var withCode = []string{"README.md", "docs/server.md", "docs/recipes.md"}
+var withCode = []string{"README.md", "docs/usage.md", "docs/replkvtest.md", "docs/server.md", "docs/recipes.md"}
 
-var documents = []string{"README.md", "docs/server.md", "docs/recipes.md", "docs/architecture.md", "docs/guarantees.md", "docs/monitoring.md"}
+// documents lists the pages whose links and names of files are checked.
+var documents = []string{"README.md", "CONTRIBUTING.md", "CHANGELOG.md", "docs/*.md", "docs/internals/*.md"}
 
-func TestDocumentCode(t *testing.T) {
-	var code string
-	for _, pattern := range compiledExamples {
+// glob returns the files that match the patterns. Each pattern must match at least one.
+func glob(t *testing.T, patterns []string) (all []string) {
+	t.Helper()
+	for _, pattern := range patterns {
 		names, err := fs.Glob(os.DirFS(root), pattern)
 		if err != nil || len(names) == 0 {
 			t.Fatalf("%s: no files, %v", pattern, err)
 		}
-		for _, name := range names {
-			code += readFile(t, name)
-		}
+		all = append(all, names...)
+	}
+	return all
+}
+
+func TestDocumentCode(t *testing.T) {
+	var code string
+	for _, name := range glob(t, compiledExamples) {
+		code += readFile(t, name)
 	}
 	for _, name := range withCode {
 		report(t, checkCode(name, readFile(t, name), code))
@@ -66,7 +74,7 @@ func TestDocumentsNameFiles(t *testing.T) {
 		_, err := os.Stat(filepath.Join(root, filepath.FromSlash(name)))
 		return err == nil
 	}
-	for _, name := range documents {
+	for _, name := range glob(t, documents) {
 		report(t, checkFileNames(name, readFile(t, name), exists))
 	}
 }
@@ -91,6 +99,15 @@ func checkFileNames(name, text string, exists func(string) bool) (complaints []s
 	}
 	slices.Sort(complaints)
 	return complaints
+}
+
+func TestReadmeListsAllPages(t *testing.T) {
+	readme := readFile(t, "README.md")
+	for _, name := range glob(t, documents) {
+		if name != "README.md" && !strings.Contains(readme, "]("+name+")") {
+			t.Errorf("README.md does not link to %s", name)
+		}
+	}
 }
 
 func TestDocumentsPlanted(t *testing.T) {

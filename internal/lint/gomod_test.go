@@ -11,7 +11,7 @@ import (
 
 // allowed lists the root module's direct dependencies. Every importer inherits them along with
 // their own dependencies, so each needs a good reason, which must be stated in
-// docs/architecture.md.
+// docs/internals/dependencies.md.
 var allowed = map[string]string{
 	"github.com/hashicorp/raft":             "consensus",
 	"github.com/KimMachineGun/automemlimit": "memory of the machine or container, for the default of Config.CacheBytes",
@@ -29,7 +29,7 @@ var allowed = map[string]string{
 
 func TestGoMod(t *testing.T) {
 	mod := readFile(t, "go.mod")
-	report(t, checkGoMod(mod, readFile(t, "docs/architecture.md")))
+	report(t, checkGoMod(mod, readFile(t, "docs/internals/dependencies.md")))
 }
 
 func readFile(t *testing.T, name string) string {
@@ -55,7 +55,7 @@ func checkGoMod(mod, doc string) (complaints []string) {
 			complaints = append(complaints, fmt.Sprintf("allow-list: go.mod no longer requires %s", path))
 		}
 		if !strings.Contains(doc, "`"+path+"`") {
-			complaints = append(complaints, fmt.Sprintf("docs/architecture.md does not say why %s is needed", path))
+			complaints = append(complaints, fmt.Sprintf("docs/internals/dependencies.md does not say why %s is needed", path))
 		}
 	}
 	for _, verb := range []string{"replace", "exclude"} {

@@ -31,7 +31,7 @@
 //   - Errors are typed. bolt's panics, and faults in its memory map (a truncated or unreadable
 //     file), are returned as errors.
 //
-// docs/format.md describes the contents of the file.
+// docs/internals/format.md describes the contents of the file.
 //
 // As in raftlog, an error is final unless it is documented otherwise: all later calls return it
 // until the log is reopened. bolt cannot abandon a write that hangs, so put a raftlog.Guard in

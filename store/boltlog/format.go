@@ -10,7 +10,7 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// These constants define the data that this package adds to raft-boltdb's rows. docs/format.md
+// These constants define the data that this package adds to raft-boltdb's rows. docs/internals/format.md
 // describes the format ("Raft log in bolt"). All numbers are big-endian, and checksums are CRC32C.
 const (
 	formatVersion = 1

@@ -13,5 +13,5 @@
 // the failed log's goroutines and open files remain until the process exits.
 //
 // A program that imports this package works with every later release; see docs/upgrading.md.
-// docs/format.md describes its on-disk format.
+// docs/internals/format.md describes its on-disk format.
 package raftlog

@@ -15,7 +15,7 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// The format of the floor file. See docs/format.md ("Floor").
+// The format of the floor file. See docs/internals/format.md ("Floor").
 const (
 	floorMagic        = "replkvF1"
 	floorVersion      = 1

@@ -14,7 +14,7 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// The formats are described in docs/format.md ("Raft log"). All numbers are big-endian.
+// The formats are described in docs/internals/format.md ("Raft log"). All numbers are big-endian.
 const (
 	crcBytes       = 4
 	entryHeadBytes = 1 + 8 + 8 + 4 + 4 + 4
