@@ -35,6 +35,7 @@ type nemesis struct {
 
 	duplicates *duplicates
 	rollout    *rollout
+	names      staleNames
 }
 
 // victim is what the nemesis knows about a member.
@@ -91,6 +92,10 @@ var harms = []harm{
 	{"lag", 2, (*nemesis).lag},
 	{"snapshots", 1, (*nemesis).snapshotOften},
 	{"duplicate", 2, (*nemesis).duplicate},
+	largeLoss.briefly(2),
+	crawlingDisk.briefly(1),
+	slowProcess.briefly(2),
+	staleName.briefly(2),
 }
 
 func newNemesis(r *run) *nemesis {

@@ -39,6 +39,7 @@ const (
 	streamLeases
 	streamDuplicates
 	streamRollout
+	streamSiege
 	streamClients = 1000
 )
 

@@ -30,6 +30,7 @@ var profiles = []profile{
 	{"snapshots", map[string]int{"snapshots": 4, "crash": 2, "partition": 2, "cut off": 3, "duplicate": 2, "remove": 1, "join": 1}},
 	{"duplicates", map[string]int{"duplicate": 6, "cut off": 2, "cut one way": 2, "crash": 2, "delay": 1, "transfer": 1, "snapshots": 1}},
 	{"elections", map[string]int{"swap with the successor": 4, "crash in a vote": 3, "swap": 1, "transfer": 1, "duplicate": 1}},
+	{"ailments", map[string]int{"large packets lost": 3, "crawling disk": 2, "slow process": 3, "stale name": 3, "cut one way": 2, "crash": 1, "swap": 1, "transfer": 1}},
 	{"everything", nil},
 	{"everything, again", nil},
 }

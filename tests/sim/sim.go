@@ -178,6 +178,7 @@ func (r *run) inside() (err error) {
 	if err := r.readPast(whole); err != nil {
 		return err
 	}
+	r.nemesis.besiege()
 	if err := r.c.CheckEqual(); err != nil {
 		return err
 	}
@@ -236,9 +237,8 @@ func (r *run) lastWrites(ctx context.Context) {
 
 // leastLoad is the minimum number of operations that must be acknowledged during the faults. With
 // fewer, the run proves nothing. Each client makes one call before the first fault, but it may time
-// out before the response arrives. Among seeds 0 to 134, seed 101 had the fewest acknowledged
-// operations: 8, not counting those that grant or revoke a lease. The clients in that run sleep for
-// most of the time that they hold a lease.
+// out before the response arrives. A run whose clients mostly sleep while they hold a lease may
+// have fewer than ten.
 const leastLoad = 3
 
 func (r *run) checkLoad() {
@@ -268,6 +268,7 @@ func (r *run) configure(i int, cfg *replkv.Config) {
 	cfg.Events = r.events(cfg.ID)
 	cfg.Logger = slog.New(memberLog{log: r.log, who: cfg.ID})
 	cfg.PeerDialOptions = append(cfg.PeerDialOptions, r.nemesis.duplicates.options()...)
+	cfg.Dial = r.nemesis.names.dialer(cfg.Dial)
 	r.nemesis.watchElections(i, cfg)
 	r.nemesis.watchStable(i, cfg)
 	r.nemesis.eager(i, cfg)

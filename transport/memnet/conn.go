@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -203,7 +204,7 @@ func (c *conn) tryRead(b []byte) (n int, wait time.Duration, err error) {
 		return 0, 0, h.failed
 	}
 	now := time.Time{}
-	for n < len(b) && len(h.segments) > 0 {
+	for n < len(b) && len(h.segments) > 0 && !h.losesLocked(h.segments[0]) {
 		s := &h.segments[0]
 		if !s.due.IsZero() {
 			if now.IsZero() {
@@ -256,7 +257,7 @@ func (c *conn) tryWrite(b []byte) (n int, wait time.Duration, err error) {
 	c.link.mu.Lock()
 	defer c.link.mu.Unlock()
 	h, back := c.out(), c.in()
-	if gone := back.ended || back.failed != nil; gone && !h.cut && !back.cut {
+	if gone := back.ended || back.failed != nil; gone && !h.cut && !back.heldLocked() {
 		if wait = back.underWayLocked(); wait == 0 {
 			return 0, 0, syscall.EPIPE
 		}
@@ -270,6 +271,13 @@ func (c *conn) tryWrite(b []byte) (n int, wait time.Duration, err error) {
 	h.bytes += n
 	token(h.readable)
 	return n, wait, nil
+}
+
+func (h *half) losesLocked(s segment) bool { return h.mtu > 0 && len(s.data) > h.mtu }
+
+// heldLocked reports whether the reader cannot reach the end of the stream until the path changes.
+func (h *half) heldLocked() bool {
+	return h.cut || h.failed == nil && slices.ContainsFunc(h.segments, h.losesLocked)
 }
 
 // underWayLocked returns how long it will take until all data in flight has arrived, or 0 if there

@@ -1,6 +1,7 @@
 // Package memnet is an in-memory network for tests. It provides listeners, dialers and stream
 // connections between named hosts, and simulates cuts (including one-way cuts), delays, jitter,
-// bandwidth limits, resets and killed hosts. It takes the place of TCP underneath real gRPC.
+// bandwidth limits, the loss of large packets, resets and killed hosts. It takes the place of TCP
+// underneath real gRPC.
 //
 // It starts no goroutines and only waits on channels and timers, so it can run in a
 // testing/synctest bubble with a fake clock. Buffers are limited: a writer blocks if the other end
@@ -44,6 +45,7 @@ type pathState struct {
 	delay  time.Duration
 	jitter time.Duration
 	rate   int // bytes per second; 0 means no limit
+	mtu    int // the longest write that arrives; 0 means no limit
 }
 
 // New returns a network without faults.
@@ -193,6 +195,13 @@ func (n *Network) Jitter(from, to string, d time.Duration) {
 // limit.
 func (n *Network) Rate(from, to string, bytes int) {
 	n.update(func() { n.setLocked(from, to, func(s *pathState) { s.rate = bytes }) })
+}
+
+// MTU loses large packets in the given direction, like a path whose MTU is lower than its ends
+// assume. A write of more than this many bytes does not arrive until the limit is raised, nor does
+// later data on the same connection. 0 means no limit. Heal does not change the limit.
+func (n *Network) MTU(from, to string, bytes int) {
+	n.update(func() { n.setLocked(from, to, func(s *pathState) { s.mtu = bytes }) })
 }
 
 // Drop resets all connections between two hosts at both ends.
