@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/dial"
 	"github.com/replkv/replkv/internal/wireerr"
 	"github.com/replkv/replkv/kv"
 )
@@ -37,7 +38,7 @@ type services struct {
 }
 
 func newEndpoint(addr string, tls bool, opts []grpc.DialOption) (*endpoint, error) {
-	conn, err := grpc.NewClient(addr, opts...)
+	conn, err := grpc.NewClient(dial.Target(addr), opts...)
 	if err != nil {
 		return nil, err
 	}

@@ -22,6 +22,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/dial"
 	"github.com/replkv/replkv/tlsfiles"
 )
 
@@ -164,7 +165,7 @@ func (c *connection) ask(ctx context.Context, addr, id string) (*replkvv1.Status
 	if t != nil {
 		creds = credentials.NewTLS(t)
 	}
-	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(creds))
+	conn, err := grpc.NewClient(dial.Target(addr), grpc.WithTransportCredentials(creds))
 	if err != nil {
 		return nil, err
 	}
