@@ -10,6 +10,7 @@ import (
 
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/consensus"
+	"github.com/replkv/replkv/internal/failing"
 	"github.com/replkv/replkv/store"
 )
 
@@ -43,10 +44,11 @@ func (db *DB) compacted(ctx context.Context, rev Revision, err error) error {
 // Log entries contain the proposer's wall clock time, which may be wrong. compactor trusts that
 // time only within bounds set by its own monotonic clock.
 type compactor struct {
-	cfg   *Config
-	state *store.Store
-	node  *consensus.Node
-	ctx   context.Context // done when the store stops
+	failing *failing.Board
+	cfg     *Config
+	state   *store.Store
+	node    *consensus.Node
+	ctx     context.Context // done when the store stops
 
 	// seen holds samples of the applied revision, oldest first. It covers slightly more than
 	// HistoryAge.
@@ -109,8 +111,8 @@ func (h *compactor) run() {
 			return
 		case <-tick.C:
 		}
-		if err := h.look(); err != nil && h.ctx.Err() == nil {
-			h.cfg.Logger.Warn("could not compact history", "error", err)
+		if err := h.look(); h.ctx.Err() == nil {
+			h.failing.Report("could not compact history", err)
 		}
 	}
 }

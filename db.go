@@ -15,6 +15,7 @@ import (
 
 	"github.com/replkv/replkv/internal/consensus"
 	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/internal/failing"
 	"github.com/replkv/replkv/internal/lease"
 	"github.com/replkv/replkv/internal/membership"
 	"github.com/replkv/replkv/internal/offload"
@@ -51,12 +52,15 @@ type DB struct {
 	watches     *watch.Hub
 	turns       optimistic.Turns // for Updates
 	events      *events
+	failing     *failing.Board
 	counts      counts
 	limits      limits
 	readers     *offload.Pool // runs reads that may wait for the disk
 	backups     chan struct{} // semaphore that limits concurrent backups to maxBackups
 
 	certificateExpires atomic.Pointer[time.Time] // nil if unknown
+	certificateDue     atomic.Pointer[time.Time] // from when its expiry degrades the verdict; nil if unknown
+	began              time.Time                 // when Open was called
 
 	listener net.Listener // the DB's own; nil if the application mounts the peer service
 	server   *grpc.Server

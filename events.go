@@ -2,8 +2,10 @@ package replkv
 
 import (
 	"context"
-	"log/slog"
+	"errors"
 	"time"
+
+	"github.com/replkv/replkv/internal/failing"
 )
 
 // EventListener contains functions that the store calls to inform operators. Any of them may be
@@ -60,24 +62,28 @@ type QuotaEvent struct {
 
 // events calls the functions of an EventListener.
 type events struct {
-	to    *EventListener
-	log   *slog.Logger
-	queue chan func()
+	to      *EventListener
+	failing *failing.Board
+	queue   chan func()
 }
 
 // maxEvents is how many events can be queued for delivery.
 const maxEvents = 512
 
-func newEvents(to *EventListener, log *slog.Logger) *events {
-	return &events{to: to, log: log, queue: make(chan func(), maxEvents)}
+func newEvents(to *EventListener, board *failing.Board) *events {
+	return &events{to: to, failing: board, queue: make(chan func(), maxEvents)}
 }
 
+var errSlowListener = errors.New("the listener is too slow")
+
 func (e *events) add(call func()) {
+	var err error
 	select {
 	case e.queue <- call:
 	default:
-		e.log.Warn("event dropped: the listener is too slow")
+		err = errSlowListener
 	}
+	e.failing.Report("event dropped", err)
 }
 
 // run delivers events until ctx is done. It then calls Stopped with the result of cause.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/replkv/replkv/internal/consensus"
 	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/internal/failing"
 	"github.com/replkv/replkv/internal/feed"
 	"github.com/replkv/replkv/internal/hook"
 	"github.com/replkv/replkv/internal/lease"
@@ -55,7 +56,8 @@ func open(cfg Config) (*DB, error) {
 		return nil, fmt.Errorf("replkv: Open: %w", err)
 	}
 	cfg.Logger = cfg.Logger.With("member", cfg.ID)
-	db := &DB{cfg: cfg, log: cfg.Logger, gone: make(chan struct{}), backups: make(chan struct{}, maxBackups)}
+	db := &DB{cfg: cfg, log: cfg.Logger, began: time.Now(), failing: failing.NewBoard(cfg.Logger),
+		gone: make(chan struct{}), backups: make(chan struct{}, maxBackups)}
 	db.ctx, db.cancel = context.WithCancelCause(context.Background())
 	if err := db.open(); err != nil {
 		db.cancel(err)
@@ -172,7 +174,7 @@ func (db *DB) unapplied() int64 {
 
 // parts creates the components that raft calls.
 func (db *DB) parts() {
-	db.events = newEvents(&db.cfg.Events, db.log)
+	db.events = newEvents(&db.cfg.Events, db.failing)
 	db.fsm = &fsm{ctx: db.ctx, cfg: &db.cfg, dir: db.dir, events: db.events, counts: &db.counts,
 		diskFull: func() bool { return db.quota.DiskFull() }, published: db.published, configured: db.configured,
 		wake: make(chan struct{}, 1), rate: feed.Rate{PerSecond: db.cfg.SnapshotRateBytes}}
@@ -180,12 +182,12 @@ func (db *DB) parts() {
 	db.node = db.newNode()
 	db.fsm.node = db.node
 	db.group = db.newGroup()
-	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans)
+	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans, db.failing)
 	db.peers = peerHandler{Group: db.group, node: db.node, leases: db.leases}
 	db.scrubber = db.newScrubber()
 	db.readers = offload.New(db.ctx)
 	db.limits.ctx, db.limits.timeout = db.ctx, db.cfg.RequestTimeout
-	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Logger: db.log, Ctx: db.ctx,
+	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Logger: db.log, Failing: db.failing, Ctx: db.ctx,
 		OnChange: func(exceeded bool, bytes int64) {
 			db.events.quota(QuotaEvent{Exceeded: exceeded, StateBytes: bytes, QuotaBytes: db.cfg.QuotaBytes})
 		}})
@@ -221,7 +223,7 @@ func (db *DB) newGroup() *membership.Group {
 	return membership.New(membership.Config{
 		ID: db.cfg.ID, Addr: db.cfg.Addr, First: db.cfg.InitialCluster, Join: db.cfg.Join, InsecurePeers: db.cfg.InsecurePeers, OwnDial: db.cfg.Dial != nil,
 		ElectionTimeout: db.cfg.ElectionTimeout, RequestTimeout: db.cfg.RequestTimeout, Release: db.cfg.release(), AutoUpgrade: db.cfg.AutoUpgrade, ReplaceAfter: db.cfg.ReplaceAfter,
-		Dir: db.dir, Peers: db.trans, Node: db.node, Logger: db.log,
+		Dir: db.dir, Peers: db.trans, Node: db.node, Logger: db.log, Failing: db.failing,
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal})
 }
 
@@ -243,14 +245,14 @@ func (db *DB) run() {
 	}
 	db.background(func() { db.writes.Run(db.ctx) })
 	db.leases.Run(db.background)
-	db.background((&compactor{cfg: &db.cfg, state: db.state, node: db.node, ctx: db.ctx}).run)
+	db.background((&compactor{cfg: &db.cfg, state: db.state, node: db.node, ctx: db.ctx, failing: db.failing}).run)
 	db.background(func() { db.watches.Run(db.ctx) })
 	db.background(db.quota.Run)
 	db.background(db.quota.Reclaim)
 	db.background(func() { db.scrubber.Run(db.ctx) })
 	db.group.Run()
 	db.background(func() { db.events.run(db.ctx, db.cause) })
-	db.background(db.fsm.run)
+	db.background(func() { db.fsm.run(db.failing) })
 	if db.listener == nil {
 		return
 	}

@@ -149,9 +149,12 @@ func (db *DB) watchCertificate() {
 	var warned time.Time
 	for db.ctx.Err() == nil {
 		next := time.Minute
-		if cert := transport.Leaf(db.cfg.certificate()); cert != nil {
+		own, err := db.cfg.loadCertificate()
+		db.failing.Report("could not load the peer certificate", err)
+		if cert := transport.Leaf(own); cert != nil {
 			expires := db.cfg.expiry(cert)
 			db.certificateExpires.Store(&expires)
+			db.certificateDue.Store(new(expires.Add(-min(warnBefore(cert), certificateNotice))))
 			left := time.Until(expires)
 			switch {
 			case left > warnBefore(cert):
@@ -203,20 +206,24 @@ func warnBefore(c *x509.Certificate) time.Duration {
 // certificate returns the certificate that this member currently presents to its peers, or nil if
 // it has none.
 func (c *Config) certificate() *tls.Certificate {
+	cert, _ := c.loadCertificate() // watchCertificate reports the error
+	return cert
+}
+
+func (c *Config) loadCertificate() (*tls.Certificate, error) {
 	switch t := c.PeerTLS; {
 	case t == nil:
-		return nil
 	case t.GetClientCertificate != nil:
 		cert, err := t.GetClientCertificate(&tls.CertificateRequestInfo{Version: tls.VersionTLS13, SignatureSchemes: []tls.SignatureScheme{
 			tls.ECDSAWithP256AndSHA256, tls.ECDSAWithP384AndSHA384, tls.ECDSAWithP521AndSHA512, tls.Ed25519, tls.PSSWithSHA256}})
 		if err != nil {
-			return nil
+			return nil, err
 		}
-		return cert
+		return cert, nil
 	case len(t.Certificates) > 0:
-		return &t.Certificates[0]
+		return &t.Certificates[0], nil
 	}
-	return nil
+	return nil, nil
 }
 
 // checkPeerTLS returns an error if the settings ask for a protection that the member would not have.

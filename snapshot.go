@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv/internal/consensus"
 	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/internal/failing"
 	"github.com/replkv/replkv/internal/feed"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/transport"
@@ -46,16 +47,14 @@ func (f *fsm) grown(n int) {
 }
 
 // run takes a snapshot whenever one is due.
-func (f *fsm) run() {
+func (f *fsm) run(board *failing.Board) {
 	for {
 		select {
 		case <-f.ctx.Done():
 			return
 		case <-f.wake:
 		}
-		if err := f.take(); err != nil && f.ctx.Err() == nil {
-			f.cfg.Logger.Warn("snapshot failed", "error", err)
-		}
+		board.Retry(f.ctx, "snapshot failed", f.take)
 	}
 }
 

@@ -56,9 +56,20 @@ type Status struct {
 	// zero if there is no certificate.
 	CertificateExpires time.Time
 
+	// Failing lists the background work, such as snapshots, that has kept failing for 10 s or more.
+	// It is retried.
+	Failing []Failure
+
 	Scrub  ScrubStatus
 	Health Health
 	Err    error // the error that stopped the store; nil while the store is running
+}
+
+// Failure describes background work that keeps failing.
+type Failure struct {
+	What  string // for operators, such as "could not compact history"
+	Err   error  // of the latest attempt
+	Since time.Time
 }
 
 // Election describes a change of leader.
@@ -74,6 +85,9 @@ type Election struct {
 type MemberStatus struct {
 	Member
 	Spare bool // see AsSpare
+	// Down is true if the member does not answer the leader. A follower knows this from the leader.
+	// Without a leader, it is true if the member has not answered this one's latest request.
+	Down bool
 	// LastError is the error from the most recent request to this member, or nil if it succeeded.
 	LastError error
 	// LastContact is when the member last responded to a request from this one. It is zero if it has
@@ -131,7 +145,10 @@ func (db *DB) Status() Status {
 		s.Members = append(s.Members, row)
 	}
 	s.Scrub = ScrubStatus(db.scrubber.Status())
-	s.Health = db.health(&s)
+	for _, f := range db.failing.Lasting() {
+		s.Failing = append(s.Failing, Failure(f))
+	}
+	db.judge(&s)
 	return s
 }
 

@@ -235,11 +235,11 @@ func (db *DB) openSession(ctx context.Context) (id command.SessionID, err error)
 		if err != nil {
 			continue
 		}
-		if err = openingError(db.cfg.ID, res); err == nil {
+		err = openingError(db.cfg.ID, res)
+		if db.failing.Report("could not open a session for writes", err); err == nil {
 			return id, nil
 		}
 		db.group.RefuseIf(err)
-		db.log.Warn("could not open a session for writes", "error", err)
 		consensus.Pause(ctx, nil, db.cfg.ElectionTimeout)
 	}
 	return id, context.Cause(ctx)

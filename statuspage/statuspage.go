@@ -38,7 +38,7 @@ var pages = template.Must(template.New("").Funcs(template.FuncMap{
 //
 // For the charts, New starts a goroutine that reads db's counters every 2 seconds until db stops.
 func New(db *replkv.DB, o Options) http.Handler {
-	p := &page{db: db, Options: o, began: time.Now()}
+	p := &page{db: db, Options: o}
 	go p.history.run(db)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", p.serveStatus)
@@ -70,7 +70,6 @@ func secure(next http.Handler) http.Handler {
 type page struct {
 	Options
 	db      *replkv.DB
-	began   time.Time
 	history history
 }
 
@@ -94,7 +93,7 @@ func (p *page) serveStatus(w http.ResponseWriter, _ *http.Request) {
 			m.URL = p.MemberURL(m.Member)
 		}
 	}
-	v.Health = judge(&v.Status, v.Members, now, p.began)
+	v.Health = headline(&v.Status)
 	v.Limits = limits(&v.Status, p.db.Metrics(), now)
 	if p.Events != nil {
 		v.Events = p.Events.newest(shownEvents)

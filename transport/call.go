@@ -152,14 +152,23 @@ func (t *Transport) Forward(ctx context.Context, id, addr string, batch []byte) 
 	if c := p.current(laneLog); c != nil && c.appending.Load() > 0 {
 		p.redial(laneLog, c)
 	}
-	p.forwards(len(batch))
+	defer p.forwards(len(batch))()
 	over, began := false, time.Now()
 	defer func() {
 		if err != nil && ctx.Err() != nil && time.Since(began) > t.cfg.Timeouts.Confirm {
 			p.redial(laneLog, p.current(laneLog))
 		}
 	}()
-	err = t.call(ctx, id, addr, laneLog, t.cfg.Timeouts.Request, func(ctx context.Context, cc *grpc.ClientConn) error {
+	timeout, slowness := t.cfg.Timeouts.Request, p.link.slowness()
+	if len(batch) >= largeAppendBytes { // each attempt that runs out of time doubles the time for the next
+		timeout <<= slowness
+		defer func() {
+			if err != nil && time.Since(began) >= timeout {
+				p.link.wasSlow(slowness + 1)
+			}
+		}()
+	}
+	err = t.call(ctx, id, addr, laneLog, timeout, func(ctx context.Context, cc *grpc.ClientConn) error {
 		m, err := peerpb.NewPeerClient(cc).Forward(ctx, &peerpb.ForwardRequest{Batch: batch})
 		result, index, over = m.GetResult(), m.GetIndex(), m.GetOverQuota()
 		return err

@@ -16,7 +16,8 @@ import (
 // closed because it is broken. conn therefore closes the underlying connection first.
 type conn struct {
 	*grpc.ClientConn
-	appending atomic.Int32 // appends that wait for their response
+	connectTimeout time.Duration // for each attempt, including the handshakes
+	appending      atomic.Int32  // appends that wait for their response
 
 	// Guarded by peer.mu:
 	misses  int       // consecutive missed deadlines

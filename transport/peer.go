@@ -67,8 +67,8 @@ type peer struct {
 	unnamed    bool // only the address is known, and serves as the id
 	ahead      *ahead
 	link       link
-	probesLog  atomic.Bool               // the next probe uses laneLog
-	forwarding atomic.Pointer[time.Time] // until when a large batch may occupy laneLog; may be nil
+	probesLog  atomic.Bool                // the next probe uses laneLog
+	forwarding atomic.Pointer[largeBatch] // the latest one; may be nil
 
 	mu struct {
 		sync.Mutex // never held across an RPC
@@ -77,6 +77,7 @@ type peer struct {
 		closed     bool
 		conns      [laneCount]*conn
 		next       [laneCount]*conn // will replace those in conns; usually nil
+		patient    [laneCount]*conn // see patient.go; usually nil
 		retired    []*conn          // replaced, but still used by RPCs
 		stream     *appendStream    // idle and ready for use; nil while in use
 		hello      chan struct{}    // closed at the peer's next Hello; nil if nobody is waiting for one
@@ -155,7 +156,8 @@ func (p *peer) takeConnsLocked() []*conn {
 		p.mu.stream = nil
 		st.close()
 	}
-	conns := slices.Concat(p.mu.conns[:], p.mu.next[:], p.mu.retired)
+	conns := slices.Concat(p.mu.conns[:], p.mu.next[:], p.mu.patient[:], p.mu.retired)
+	p.mu.patient = [laneCount]*conn{}
 	p.mu.conns, p.mu.next, p.mu.retired = [laneCount]*conn{}, [laneCount]*conn{}, nil
 	return conns
 }
@@ -197,11 +199,16 @@ func (p *peer) connLocked(l lane) (c, idle *conn, err error) {
 	if p.mu.closed {
 		return nil, nil, raft.ErrTransportShutdown
 	}
+	if p.mu.patient[l] != nil {
+		if c, idle = p.firstReadyLocked(l); c != nil {
+			return c, idle, nil
+		}
+	}
 	c = p.mu.conns[l]
 	switch {
 	case c == nil:
 		if c, p.mu.next[l] = p.mu.next[l], nil; c == nil {
-			c, err = p.dialLocked()
+			c, err = p.dialLocked(l, connectTimeout)
 		}
 		p.mu.conns[l] = c
 		return c, nil, err
@@ -219,7 +226,7 @@ func (p *peer) renewLocked(l lane, old *conn) (c, idle *conn, err error) {
 		if old.GetState() != connectivity.Ready {
 			return old, nil, nil // it has to redial anyway, and will then use the newest certificate
 		}
-		if next, err = p.dialLocked(); err != nil {
+		if next, err = p.dialLocked(l, old.connectTimeout); err != nil {
 			return nil, nil, err
 		}
 		p.mu.next[l] = next
@@ -237,6 +244,11 @@ func (p *peer) renewLocked(l lane, old *conn) (c, idle *conn, err error) {
 func (p *peer) replaceLocked(l lane) (idle *conn) {
 	old := p.mu.conns[l]
 	p.mu.conns[l], p.mu.next[l] = p.mu.next[l], nil
+	return p.retireLocked(old)
+}
+
+// retireLocked returns a replaced connection if it can be closed now, and nil otherwise.
+func (p *peer) retireLocked(old *conn) (idle *conn) {
 	if st := p.mu.stream; st != nil && st.conn == old {
 		p.mu.stream = nil
 		st.close()
@@ -249,9 +261,9 @@ func (p *peer) replaceLocked(l lane) (idle *conn) {
 	return nil
 }
 
-func (p *peer) dialLocked() (*conn, error) {
-	c := &conn{begun: time.Now()}
-	if err := c.open(p.mu.addr, p.t.cfg.Dial, p.t.dialOptions(p, c)); err != nil {
+func (p *peer) dialLocked(l lane, timeout time.Duration) (*conn, error) {
+	c := &conn{begun: time.Now(), connectTimeout: timeout}
+	if err := c.open(p.mu.addr, p.dialer(l, c), p.t.dialOptions(p, c)); err != nil {
 		return nil, fmt.Errorf("dial %s at %s: %w", p.id, p.mu.addr, err)
 	}
 	return c, nil
@@ -329,6 +341,7 @@ func (p *peer) missed(l lane, c *conn, limit int) {
 	c.misses++
 	reset := c.misses >= limit && p.mu.conns[l] == c
 	if reset {
+		p.bePatientLocked(l, c)
 		p.mu.conns[l] = nil
 	}
 	p.mu.Unlock()
@@ -409,7 +422,7 @@ func (t *Transport) dialOptions(p *peer, c *conn) []grpc.DialOption {
 		// With the default MaxDelay of 120 s, reconnecting to a restarted member could take two minutes.
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
-			MinConnectTimeout: 2 * time.Second,
+			MinConnectTimeout: c.connectTimeout,
 		}),
 	}
 	if !p.unnamed {

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -15,40 +16,63 @@ type Condition struct {
 	Delay     time.Duration // how long it currently delays writes
 	Distrusts uint64        // the term whose leader it would replace, or 0
 	Problem   string        // from the leader: what is wrong with its followers, or ""
+	Down      []string      // from the leader: the members that do not answer it
+	// Sending is the number of bytes on their way, if they are what causes the Delay.
+	Sending int64
 }
 
 // Probe asks a member for its Config.Condition. The result is zero if it has none.
 //
 // Probes take turns on the connections that reads and writes use, and stay with one while it fails.
 // A large request on a slow link may be in their way. So they avoid the connection of a large batch
-// for a while, and never close a connection.
+// for a while, and never close a connection. If a probe fails behind such a batch, its Delay and
+// Sending describe the batch.
 func (t *Transport) Probe(ctx context.Context, id, addr string) (c Condition, err error) {
 	p, err := t.peer(id, addr)
 	if err != nil {
 		return c, err
 	}
 	l := laneControl
-	if until := p.forwarding.Load(); p.probesLog.Load() && (until == nil || time.Now().After(*until)) {
+	batch := p.forwarding.Load()
+	if p.probesLog.Load() && !batch.recent() {
 		l = laneLog
 	}
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.Timeouts.Confirm)
 	defer cancel()
 	err = t.call(ctx, id, addr, l, 2*t.cfg.Timeouts.Confirm, func(ctx context.Context, cc *grpc.ClientConn) error {
 		m, err := peerpb.NewPeerClient(cc).Confirm(ctx, &peerpb.ConfirmRequest{Probe: true})
-		c = Condition{time.Duration(m.GetDelayMs()) * time.Millisecond, m.GetDistrustedTerm(), m.GetProblem()}
+		c = Condition{Delay: time.Duration(m.GetDelayMs()) * time.Millisecond, Distrusts: m.GetDistrustedTerm(), Problem: m.GetProblem(),
+			Down: m.GetDown(), Sending: int64(min(m.GetSendingBytes(), math.MaxInt32))}
 		return err
 	})
 	if err == nil {
 		p.probesLog.Store(l != laneLog)
+	} else if l == laneLog && batch != nil && !batch.ended.Load() {
+		c.Delay, c.Sending = time.Since(batch.began), int64(batch.bytes)
 	}
 	return c, peerError(err)
 }
 
-// forwards records that a batch is on its way. On a slow link, that may take a second for each 64 KiB.
-func (p *peer) forwards(bytes int) {
-	if bytes >= largeAppendBytes {
-		p.forwarding.Store(new(time.Now().Add(time.Duration(bytes) * time.Second / (64 << 10))))
+// largeBatch is a forwarded batch that may occupy laneLog for long.
+type largeBatch struct {
+	bytes int
+	began time.Time
+	ended atomic.Bool
+}
+
+// recent reports whether the batch, which may be nil, may still be on its way at a second for each 64 KiB.
+func (b *largeBatch) recent() bool {
+	return b != nil && time.Since(b.began) < time.Duration(b.bytes)*time.Second/(64<<10)
+}
+
+// forwards records that a batch is on its way, until ended is called.
+func (p *peer) forwards(bytes int) (ended func()) {
+	if bytes < largeAppendBytes {
+		return func() {}
 	}
+	b := &largeBatch{bytes: bytes, began: time.Now()}
+	p.forwarding.Store(b)
+	return func() { b.ended.Store(true) }
 }
 
 // addCondition completes the response to a probe.
@@ -56,5 +80,6 @@ func (t *Transport) addCondition(resp *peerpb.ConfirmResponse) {
 	if t.cfg.Condition != nil {
 		c := t.cfg.Condition()
 		resp.DelayMs, resp.DistrustedTerm, resp.Problem = uint32(min(c.Delay.Milliseconds(), math.MaxUint32)), c.Distrusts, c.Problem
+		resp.Down, resp.SendingBytes = c.Down, uint64(c.Sending)
 	}
 }

@@ -21,8 +21,8 @@ const (
 	slowMemory = time.Minute
 )
 
-// link adapts the appends to one peer to the speed of the network. With a fixed size and timeout,
-// an append that takes too long would be repeated forever.
+// link adapts the appends and batches for one peer to the speed of the network. With a fixed size
+// and timeout, one that takes too long would be repeated forever.
 type link struct {
 	mu       sync.Mutex // protects the fields below
 	doubled  int        // how often a large append has run out of time

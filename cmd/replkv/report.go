@@ -26,11 +26,6 @@ const (
 	noQuorum health = "NO QUORUM"
 )
 
-const (
-	contactLimit = 3 * time.Second // after this long without responding to the leader, a member is considered down
-	lagLimit     = 10_000
-)
-
 // report is the output of the status command. It also defines the JSON output.
 type report struct {
 	Cluster     string          `json:"cluster,omitempty"`
@@ -202,10 +197,6 @@ func (s *survey) full() (id string) {
 	return id
 }
 
-func unavailable(res *replkvv1.StatusResponse) bool {
-	return res.GetHealth() == string(replkv.Unavailable)
-}
-
 // report evaluates the responses.
 func (s *survey) report() *report {
 	r := &report{now: time.Now(), Members: []*memberReport{}}
@@ -257,11 +248,10 @@ func (s *survey) report() *report {
 	}
 	slices.SortFunc(r.Members, func(a, b *memberReport) int { return cmp.Compare(a.ID, b.ID) })
 	r.conclude(s.serves(), voters, up)
-	const investigate = "check the disks and the network of the members, and read their logs"
-	if unavailable(leader) { // it can confirm reads, but no majority stores its writes
-		r.Health, r.Summary, r.Next = noQuorum, leader.GetHealthReason()+"; "+r.Summary, investigate
-	} else if reason := leader.GetHealthReason(); r.Health == healthy && reason != "" {
-		r.Health, r.Summary, r.Next = degraded, reason, investigate
+	if v := verdictOf(leader); v.State == replkv.Unavailable && leader != nil { // it can confirm reads, but no majority stores its writes
+		r.Health, r.Summary, r.Next = noQuorum, v.Reason+"; "+r.Summary, v.Advice
+	} else if r.Health == healthy && leader != nil && v.State != replkv.Healthy {
+		r.Health, r.Summary, r.Next = degraded, v.Reason, v.Advice
 	}
 	if len(s.rivals) > 0 {
 		if r.Health == healthy {
@@ -290,7 +280,7 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 	heard := false // whether the leader has heard from this member recently
 	if peer != nil {
 		row.Seen = timeOf(peer.GetLastContact())
-		heard = row.Seen != nil && r.now.Sub(*row.Seen) < contactLimit
+		heard = row.Seen != nil && !isDown(s.leader(), peer, r.now)
 		if unknown := peer.GetLag() > 0 && peer.GetLag() == s.leader().GetLastLogIndex(); row.ID != r.Leader && !unknown {
 			row.Lag = &peer.Lag
 		}
@@ -307,6 +297,7 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 	if members := own.GetMembers(); row.Voter && countVoters(members) < 3 { // it cannot be stopped without losing the quorum
 		repair = fmt.Sprintf("the files of %s are damaged. Keep its directory, and see: replkv restore --help", row.ID)
 	}
+	v := verdictOf(own)
 	switch {
 	case own.GetError() != "" && strings.Contains(own.GetError(), replkv.ErrCorrupt.Error()):
 		row.Up, row.Role = false, "stopped"
@@ -334,17 +325,15 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 		problem("the leader cannot reach it: "+reason(peer.GetLastError()), "check the network and the certificates between %s and %s", r.Leader, row.ID)
 	case own.GetDamage() != "":
 		problem(own.GetDamage(), "%s", repair)
-	case own.GetDisk() != "ok":
-		problem("its disk is "+own.GetDisk(), "check for a full or slow disk on %s. If it is the leader, run: replkv member lead", row.ID)
-	case own.GetQuotaExceeded() && s.full() != "":
+	case v.Cause == replkv.CauseQuota && s.full() != "":
 		problem("writes are refused: the disk of "+s.full()+" is full", "free space on the disk of %s. If it is the leader, run: replkv member lead", s.full())
-	case own.GetQuotaExceeded():
+	case v.Cause == replkv.CauseQuota:
 		problem("writes are refused: the quota is exceeded", "delete keys, then run: replkv compact")
-	case r.Leader != "" && unavailable(own) && !unavailable(s.leader()):
-		problem(own.GetHealthReason(), "check the network and the certificates between %s and %s", row.ID, r.Leader)
-	case row.Voter && !own.GetMayVote():
-		problem("it may not vote yet", "wait until %s has caught up", row.ID)
-	case peer.GetLag() > lagLimit, r.Leader != "" && !own.GetReady():
+	case v.Cause == replkv.CauseDisk:
+		problem("its disk is "+own.GetDisk(), "check for a full or slow disk on %s. If it is the leader, run: replkv member lead", row.ID)
+	case r.Leader != "" && isOwn(v):
+		problem(v.Reason, "%s", v.Advice)
+	case r.Leader != "" && !own.GetReady(), isBehind(s.leader(), peer):
 		problem("it is catching up", "wait until %s has caught up; run: replkv status --watch", row.ID)
 	case row.CertificateExpires != nil && row.CertificateExpires.Sub(r.now) < s.expiry:
 		problem("its certificate expires soon", "renew the certificate of %s", row.ID)

@@ -52,6 +52,12 @@ func (s *survey) unheard(id string, ago time.Duration) {
 	}
 }
 
+func (s *survey) stuck() {
+	res := s.answers["2"]
+	res.Health, res.HealthCause = "unavailable", "slow"
+	res.HealthReason, res.HealthAdvice = "writes have been held up for 4s", "check the disks and the network"
+}
+
 func (s *survey) noLeader() {
 	for _, res := range s.answers {
 		res.Role, res.Ready = "follower", false
@@ -71,16 +77,17 @@ func TestReport(t *testing.T) {
 		{"one down", func(s *survey) { s.lose("3", 4*time.Minute) }, degraded, "2 of 3 voters answer, the next loss stops it", "start 3 again",
 			"3   host3:7000  DOWN      5    4m    -     -              -     -        connection refused"},
 		{"writes are stuck", func(s *survey) {
-			s.answers["2"].Health, s.answers["2"].HealthReason = "unavailable", "writes have been held up for 4s"
+			s.stuck()
 		},
 			noQuorum, "writes have been held up for 4s", "check the disks and the network", ""},
 		{"died before the election", func(s *survey) { s.lose("3", time.Minute); s.answers["2"].LastLogIndex = 5 }, degraded, "2 of 3", "start 3 again", "DOWN      -    1m"},
 		{"writes are stuck after a loss", func(s *survey) {
 			s.lose("3", time.Minute)
-			s.answers["2"].Health, s.answers["2"].HealthReason = "unavailable", "writes have been held up for 4s"
+			s.stuck()
 		}, noQuorum, "held up for 4s; 2 of 3 voters answer", "check the disks and the network", "DOWN"},
 		{"a follower cannot reach the leader", func(s *survey) {
 			s.answers["1"].Ready, s.answers["1"].Health, s.answers["1"].HealthReason = false, "unavailable", "member 1 cannot reach the leader 2"
+			s.answers["1"].HealthAdvice = "check the network between 1 and 2"
 		}, degraded, "cannot reach the leader 2", "between 1 and 2", ""},
 		{"an old release tries to join", func(s *survey) {
 			s.answers["2"].Format, s.answers["3"].Cluster, s.answers["3"].Ready = 2, nil, false

@@ -135,6 +135,9 @@ func (r *report) print(w io.Writer, colour bool) error {
 	return err
 }
 
+// justNow is the age up to which a contact is shown as "now".
+const justNow = 3 * time.Second
+
 func (m *memberReport) cells(now time.Time, format uint32) []string {
 	lag, seen, disk, state, cert := "-", "-", "-", "-", "-"
 	if m.Lag != nil {
@@ -142,7 +145,7 @@ func (m *memberReport) cells(now time.Time, format uint32) []string {
 	}
 	if m.Seen != nil {
 		seen = short(now.Sub(*m.Seen))
-		if now.Sub(*m.Seen) < contactLimit {
+		if now.Sub(*m.Seen) < justNow {
 			seen = "now"
 		}
 	}

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -11,6 +12,9 @@ import (
 // its entries have been on their way.
 const slowestLink = 256 << 10
 
+// largeSend is the number of bytes from which their size may explain a delay.
+const largeSend = 16 << 10
+
 // delays measures how long this member holds up writes: by its disk, by pauses of its process, by
 // its state machine, and on the leader by entries that do not reach the followers.
 type delays struct {
@@ -19,6 +23,7 @@ type delays struct {
 	mu        sync.Mutex       // protects the fields below
 	recent    [4]time.Duration // the longest delay in each of the last quarters of an election timeout; the current one is first
 	lastWrite time.Duration    // how long the latest write to the log took
+	sending   int64            // the bytes that the leader has been sending for longer than an election timeout, if they are many
 }
 
 // stored records how long a write to the log has taken.
@@ -39,6 +44,13 @@ func (d *delays) current() time.Duration {
 	return longest
 }
 
+// onTheirWay returns how many bytes the leader is sending, if they are what holds up its commits.
+func (d *delays) onTheirWay() int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.sending
+}
+
 // expected returns the delay that this member would probably cause as the leader. A slow disk stays
 // slow while nothing is written to it.
 func (d *delays) expected() time.Duration {
@@ -52,7 +64,8 @@ func (d *delays) expected() time.Duration {
 func (d *delays) run() {
 	n := d.node
 	period := n.cfg.ElectionTimeout / time.Duration(len(d.recent))
-	var committing, applying standstill
+	var applying standstill
+	committing := commitWatch{timeout: n.cfg.ElectionTimeout}
 	for n.cfg.Ctx.Err() == nil {
 		due := time.Now().Add(period)
 		Pause(n.cfg.Ctx, nil, period)
@@ -60,13 +73,17 @@ func (d *delays) run() {
 		commit, applied := n.Raft().CommitIndex(), n.cfg.State().Index
 		// Before the first command of a term, the commit index may be a no-op, which is never applied.
 		delay = max(delay, applying.since(applied, applied < commit && n.cfg.State().CommandTerm == n.Raft().CurrentTerm()))
-		if stuck := committing.since(commit, n.Raft().State() == raft.Leader && commit < n.Raft().LastIndex()); stuck > n.cfg.ElectionTimeout {
-			sending := n.cfg.Log.BytesFrom(commit+1) * int64(len(n.Configuration().Servers)-1) // the followers share its link
-			delay = max(delay, stuck-time.Duration(sending/(slowestLink/1000))*time.Millisecond)
+		stuck, sending := committing.since(commit, n.Raft().State() == raft.Leader && commit < n.Raft().LastIndex()), int64(0)
+		if stuck > 0 {
+			sending = n.cfg.Log.BytesFrom(commit+1) * int64(len(n.Configuration().Servers)-1) // the followers share its link
+			stuck -= time.Duration(sending/(slowestLink/1000)) * time.Millisecond
+		}
+		if sending < largeSend || max(delay, n.Pending()) > n.cfg.ElectionTimeout {
+			sending = 0
 		}
 		d.mu.Lock()
 		copy(d.recent[1:], d.recent[:])
-		d.recent[0] = delay
+		d.recent[0], d.sending = max(delay, stuck), sending
 		d.mu.Unlock()
 	}
 }
@@ -87,4 +104,31 @@ func (s *standstill) since(index uint64, due bool) time.Duration {
 		s.index, s.began = index, time.Now()
 	}
 	return time.Since(s.began)
+}
+
+// commitWatch notices commits that take longer than an election timeout.
+type commitWatch struct {
+	timeout time.Duration
+	standstill
+	slow     time.Duration // how long the latest slow commit took; 0 once a faster one has followed
+	slowAt   time.Time     // when it was last seen
+	slowNext uint64        // the commit index after it; 0 while it lasts
+}
+
+// since takes a sample, and returns how long a slow commit is taking, or 0. A commit that directly
+// follows a slow one is expected to take as long. Otherwise, a leader whose commits are all slow
+// would seem to be well at the beginning of each.
+func (w *commitWatch) since(index uint64, due bool) time.Duration {
+	stuck := w.standstill.since(index, due)
+	if stuck > w.timeout {
+		w.slow, w.slowAt, w.slowNext = stuck, time.Now(), 0
+		return stuck
+	}
+	if w.slowNext = cmp.Or(w.slowNext, index); index != w.slowNext || time.Since(w.slowAt) > 3*w.timeout {
+		w.slow = 0
+	}
+	if !due {
+		return 0
+	}
+	return w.slow
 }

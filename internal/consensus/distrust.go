@@ -53,6 +53,7 @@ type distrust struct {
 	watched                uint64    // the term to which the times below belong
 	faultySince, wellSince time.Time // at most one is set
 	doublings              int
+	link                   ownLink
 
 	mu       sync.Mutex // protects the field below
 	replaced map[string]replacement
@@ -82,14 +83,14 @@ func (d *distrust) timeouts(n int) time.Duration {
 	return time.Duration(n) * d.node.cfg.ElectionTimeout
 }
 
-// run probes the leader once per election timeout, and more often while it has a fault.
+// run probes a new leader at once, then once per election timeout, and more often while it has a fault.
 func (d *distrust) run() {
 	for ctx := d.node.cfg.Ctx; ctx.Err() == nil; {
 		wait := d.timeouts(1)
 		if !d.faultySince.IsZero() {
 			wait /= 4
 		}
-		Pause(ctx, nil, wait)
+		Pause(ctx, d.node.Leadership().Done(), wait)
 		d.check()
 	}
 }
@@ -110,7 +111,11 @@ func (d *distrust) check() {
 		return
 	}
 	asked := time.Now()
-	fault := d.fault(d.probe(id, addr, term))
+	report := d.probe(id, addr, term)
+	fault := d.fault(report)
+	if fault != nil && d.link.asSlow(n, id, report.Condition) {
+		fault = nil
+	}
 	if !d.lasts(fault, asked) || !n.IsVoter(n.cfg.ID) || n.cfg.MayVote() != nil {
 		d.term.Store(0)
 		return
@@ -129,7 +134,7 @@ func (d *distrust) probe(leader, addr string, term uint64) *LeaderReport {
 	if r.Condition, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, leader, addr); r.Err == nil {
 		d.node.cfg.OnReached(leader, nil)
 	}
-	if r.Err == nil || !d.faultySince.IsZero() { // one failed probe proves little
+	if r.Err == nil || r.Sending > 0 || !d.faultySince.IsZero() { // one failed probe proves little
 		d.report.Store(r)
 	}
 	return r
@@ -206,9 +211,9 @@ var (
 	errReplaced = errors.New("the candidate did not work properly as the leader, so the others campaign first")
 )
 
-// Condition returns this member's answer to a probe, without the Problem.
+// Condition returns this member's answer to a probe, without what it knows about the followers.
 func (n *Node) Condition() transport.Condition {
-	return transport.Condition{Delay: n.delays.current(), Distrusts: n.distrust.term.Load()}
+	return transport.Condition{Delay: n.delays.current(), Distrusts: n.distrust.term.Load(), Sending: n.delays.onTheirWay()}
 }
 
 // LeaderReport returns a follower's latest probe of the current leader. It is zero before the first.

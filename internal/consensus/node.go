@@ -72,6 +72,7 @@ type Peers interface {
 	ReadIndex(ctx context.Context, id, addr string, confirmed uint64) (index, term uint64, err error)
 	Confirm(ctx context.Context, id, addr string, term uint64) (current uint64, voter bool, err error)
 	Probe(ctx context.Context, id, addr string) (transport.Condition, error)
+	LinkSpeed(ctx context.Context, id, addr string) (bytesPerSecond int64, err error)
 	SendAhead(commit uint64, entries []*raft.Log)
 	SendCommit(index, term uint64)
 	Hellos(id string) <-chan struct{}

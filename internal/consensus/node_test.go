@@ -153,6 +153,8 @@ func (p peers) Probe(_ context.Context, id, _ string) (transport.Condition, erro
 	return p.net.nodes[id].Condition(), nil
 }
 
+func (peers) LinkSpeed(context.Context, string, string) (int64, error) { return 1 << 30, nil }
+
 func (peers) SendAhead(uint64, []*raft.Log) {}
 func (peers) SendCommit(index, term uint64) {}
 func (peers) Hellos(string) <-chan struct{} { return nil }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/consensus"
+	"github.com/replkv/replkv/internal/failing"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -24,16 +25,19 @@ type Peers interface {
 type Leases struct {
 	KeepAlives, Looks *Calls // KeepAlives keeps leases alive; Looks only reads their state
 
-	ctx    context.Context // the member's context
-	node   *consensus.Node
-	state  *store.Store
-	peers  Peers
-	lessor *Lessor
+	ctx     context.Context // the member's context
+	node    *consensus.Node
+	state   *store.Store
+	peers   Peers
+	lessor  *Lessor
+	failing *failing.Board
 }
 
+const undecided = "could not renew or revoke leases"
+
 // NewLeases returns Leases that stop when ctx, the member's context, is done.
-func NewLeases(ctx context.Context, node *consensus.Node, state *store.Store, peers Peers) *Leases {
-	l := &Leases{ctx: ctx, node: node, state: state, peers: peers}
+func NewLeases(ctx context.Context, node *consensus.Node, state *store.Store, peers Peers, board *failing.Board) *Leases {
+	l := &Leases{ctx: ctx, node: node, state: state, peers: peers, failing: board}
 	l.lessor = New(l.decide)
 	calls := func(keepAlive bool) *Calls {
 		return NewCalls(ctx, func(ctx context.Context, ids []kv.LeaseID) ([]State, error) { return l.Ask(ctx, keepAlive, ids) })
@@ -56,6 +60,7 @@ func (l *Leases) Update() {
 	has := l.lessor.Term() // must be read before the state; if the lessor is active in a term, this member has applied a command from that term
 	if has != 0 && !l.node.Leads(has) {
 		l.lessor.End(has)
+		l.failing.Report(undecided, nil)
 	}
 	term := l.state.State().CommandTerm
 	if term == has || !l.node.Leads(term) {
@@ -92,6 +97,9 @@ func (l *Leases) decide(ctx context.Context, term uint64, ds []Decision) ([]bool
 		raw = command.AppendOp(raw, &op)
 	}
 	a := l.node.Submit(ctx, raw)
+	if ctx.Err() == nil && l.node.Leads(term) { // otherwise, the next leader decides
+		l.failing.Report(undecided, a.Err)
+	}
 	if a.Err != nil {
 		return nil, a.Err
 	}

@@ -252,6 +252,8 @@ func (s *discovery) inquire(greetings []greeting) {
 func (s *discovery) join() {
 	token, incarnation := s.g.cfg.Dir.Identity.Token(), s.g.cfg.Dir.Identity.Claim().Incarnation
 	m := &peerpb.JoinRequest{Token: token[:], Id: s.g.cfg.ID, Addr: s.g.cfg.Addr, Incarnation: incarnation[:], Format: uint32(s.g.cfg.Release.Format)}
+	const notJoined = "could not join the cluster"
+	var failed error
 	for _, addr := range s.g.cfg.Join {
 		if addr == s.g.cfg.Addr {
 			continue
@@ -265,6 +267,7 @@ func (s *discovery) join() {
 		}
 		switch {
 		case err == nil:
+			s.g.cfg.Failing.Report(notJoined, nil)
 			return
 		case s.g.cfg.Ctx.Err() != nil:
 			return
@@ -276,7 +279,9 @@ func (s *discovery) join() {
 			return
 		}
 		s.g.peers.note(addr, err)
+		failed = errors.Join(failed, fmt.Errorf("%s: %w", addr, err))
 	}
+	s.g.cfg.Failing.Report(notJoined, failed)
 }
 
 // adopt records that this member has joined a cluster.

@@ -78,9 +78,10 @@ func (p *eligibility) run() {
 			return
 		case <-p.dirty:
 		}
-		if _, err := p.g.cfg.Dir.State.Flush(); err != nil && p.g.cfg.Ctx.Err() == nil {
-			p.g.cfg.Logger.Warn("could not write the list of members to disk", "error", err)
-		}
+		p.g.cfg.Failing.Retry(p.g.cfg.Ctx, "could not write the list of members to disk", func() error {
+			_, err := p.g.cfg.Dir.State.Flush()
+			return err
+		})
 	}
 }
 

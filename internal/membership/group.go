@@ -15,6 +15,7 @@ import (
 
 	"github.com/replkv/replkv/internal/consensus"
 	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/internal/failing"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -32,10 +33,11 @@ type Config struct {
 	ReplaceAfter                    time.Duration
 	AutoUpgrade                     bool
 
-	Dir    *datadir.Dir
-	Peers  *transport.Transport
-	Node   *consensus.Node
-	Logger *slog.Logger
+	Dir     *datadir.Dir
+	Peers   *transport.Transport
+	Node    *consensus.Node
+	Logger  *slog.Logger
+	Failing *failing.Board
 
 	// Ctx is canceled when the member stops.
 	Ctx context.Context
@@ -70,7 +72,7 @@ func (g *Group) Run() {
 	if g.cfg.Addr != "" {
 		g.cfg.Go((&discovery{g: g, outage: outage{g: g}}).run)
 	}
-	g.cfg.Go((&promoter{g: g, warned: map[string]string{}, kept: map[string]bool{}, stuck: map[string]bool{}}).run)
+	g.cfg.Go((&promoter{g: g, failed: map[string]error{}}).run)
 }
 
 // Table returns the members according to this member's applied state.

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -17,10 +18,15 @@ import (
 // configuration when members have new addresses, and replaces dead voters with spares.
 type promoter struct {
 	g      *Group
-	warned map[string]string // by member: the address that could not be stored, if that was already logged
-	kept   map[string]bool   // members that cannot become voters yet, if that was already logged
-	stuck  map[string]bool   // spares whose next step has failed, if that was already logged
+	failed map[string]error // in the current round, by the kind of work
 }
+
+// The promoter's kinds of work, for Config.Failing.
+const (
+	notPromoted = "member has caught up but cannot become a voter yet"
+	notMoved    = "cannot store a member's new address"
+	notReplaced = "cannot replace a silent voter yet"
+)
 
 func (s *promoter) run() {
 	tick := time.NewTicker(s.g.cfg.ElectionTimeout / 4)
@@ -31,16 +37,34 @@ func (s *promoter) run() {
 			return
 		case <-tick.C:
 		}
-		if !s.g.cfg.Node.Leading() {
-			continue
+		clear(s.failed)
+		if s.round(); s.g.cfg.Ctx.Err() != nil {
+			return
 		}
-		table, err := s.g.Table()
-		if err != nil {
-			continue
+		for _, what := range []string{notPromoted, notMoved, notReplaced} {
+			s.g.cfg.Failing.Report(what, s.failed[what])
 		}
-		if changed := slices.ContainsFunc(table.Members, func(m kv.Member) bool { return s.move(table, m) || s.promote(m) }); !changed {
-			s.replace(table)
-		}
+	}
+}
+
+// round makes at most one change.
+func (s *promoter) round() {
+	if !s.g.cfg.Node.Leading() {
+		return
+	}
+	table, err := s.g.Table()
+	if err != nil {
+		return
+	}
+	if changed := slices.ContainsFunc(table.Members, func(m kv.Member) bool { return s.move(table, m) || s.promote(m) }); !changed {
+		s.replace(table)
+	}
+}
+
+// fail records why some work for a member has failed, unless the next leader will do it.
+func (s *promoter) fail(what, id string, err error) {
+	if !errors.Is(err, kv.ErrNoLeader) && s.g.cfg.Node.Leading() {
+		s.failed[what] = fmt.Errorf("member %s: %w", id, err)
 	}
 }
 
@@ -52,13 +76,10 @@ func (s *promoter) promote(m kv.Member) bool {
 	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, s.g.cfg.RequestTimeout)
 	defer cancel()
 	_, err := s.g.members.change(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_PROMOTE, Id: m.ID})
-	switch {
-	case err == nil:
+	if err == nil {
 		s.g.cfg.Logger.Info("member has caught up and is now a voter", "peer", m.ID)
-		delete(s.kept, m.ID)
-	case errors.Is(err, kv.ErrUnsafeChange) && !s.kept[m.ID]:
-		s.kept[m.ID] = true // logged only once, because it is retried often
-		s.g.cfg.Logger.Warn("member has caught up but cannot become a voter yet", "peer", m.ID, "error", err)
+	} else {
+		s.fail(notPromoted, m.ID, err)
 	}
 	return err == nil
 }
@@ -71,10 +92,7 @@ func (s *promoter) move(table kv.Membership, m kv.Member) bool {
 		return false
 	}
 	if err := CheckNewAddr(addr, s.g.cfg.OwnDial); err != nil {
-		if s.warned[m.ID] != addr {
-			s.warned[m.ID] = addr
-			s.g.cfg.Logger.Warn("a member's new address is invalid, so the configuration keeps the old address", "id", m.ID, "error", err)
-		}
+		s.fail(notMoved, m.ID, err)
 		return false
 	}
 	for _, x := range table.Members {
@@ -84,11 +102,7 @@ func (s *promoter) move(table kv.Membership, m kv.Member) bool {
 		if s.swapped(table, m) { // raft lists no address twice, so one of them must make room
 			return s.store(table, x, placeholder(x.ID))
 		}
-		if s.warned[m.ID] != addr {
-			s.warned[m.ID] = addr
-			s.g.cfg.Logger.Warn("a member's new address is already registered to another member, so the configuration keeps the old address; peers can still reach the member",
-				"id", m.ID, "addr", addr, "other", x.ID)
-		}
+		s.fail(notMoved, m.ID, fmt.Errorf("%s is already registered to member %s; peers can still reach both", addr, x.ID))
 		return false
 	}
 	return s.store(table, m, addr)
@@ -130,10 +144,8 @@ func (s *promoter) store(table kv.Membership, m kv.Member, addr string) bool {
 	err := s.g.members.moved(ctx, table, m, addr)
 	if err == nil {
 		s.g.cfg.Logger.Info("member has a new address", "peer", m.ID, "from", m.Addr, "to", addr)
-		delete(s.warned, m.ID)
-	} else if !errors.Is(err, kv.ErrNoLeader) && s.warned[m.ID] != addr {
-		s.warned[m.ID] = addr
-		s.g.cfg.Logger.Warn("cannot store a member's new address", "peer", m.ID, "addr", addr, "error", err)
+	} else {
+		s.fail(notMoved, m.ID, fmt.Errorf("%s: %w", addr, err))
 	}
 	return err == nil
 }

@@ -35,11 +35,8 @@ func (s *promoter) replace(table kv.Membership) {
 	if step == nil {
 		return
 	}
-	if err := step(ctx); err == nil {
-		delete(s.stuck, spare)
-	} else if !s.stuck[spare] && ctx.Err() == nil {
-		s.stuck[spare] = true // logged only once, because it is retried often
-		s.g.cfg.Logger.Warn("cannot replace a silent voter yet", "peer", dead, "spare", spare, "error", err)
+	if err := step(ctx); err != nil {
+		s.fail(notReplaced, dead, fmt.Errorf("spare %s: %w", spare, err))
 	}
 }
 

@@ -21,16 +21,18 @@ import (
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/consensus"
 	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/internal/failing"
 	"github.com/replkv/replkv/kv"
 )
 
 // Config configures a Quota.
 type Config struct {
-	Bytes  int64 // limit on the size of the state; 0 means none
-	Dir    *datadir.Dir
-	Node   *consensus.Node
-	Logger *slog.Logger
-	Ctx    context.Context // canceled when the member stops
+	Bytes   int64 // limit on the size of the state; 0 means none
+	Dir     *datadir.Dir
+	Node    *consensus.Node
+	Logger  *slog.Logger
+	Failing *failing.Board
+	Ctx     context.Context // canceled when the member stops
 	// OnChange is called when this member starts refusing operations, and when it accepts them again.
 	OnChange func(exceeded bool, stateBytes int64)
 }
@@ -247,11 +249,11 @@ func (q *Quota) measureDisk() bool {
 	if q.free.Swap(0) > 0 {
 		q.cfg.Logger.Info("the disk has enough free space again", "free", r.Free)
 	}
-	if !q.ballast && r.Free >= r.Reserve+r.Ballast {
-		if err := q.cfg.Dir.TakeBallast(r); err != nil {
-			q.cfg.Logger.Warn("could not create the ballast file", "error", err)
-		}
-		q.ballast = true
+	const noBallast = "could not create the ballast file"
+	if !q.ballast && r.Free >= r.Reserve+r.Ballast && q.cfg.Failing.Pause(noBallast) == 0 {
+		err := q.cfg.Dir.TakeBallast(r)
+		q.cfg.Failing.Report(noBallast, err)
+		q.ballast = err == nil
 	}
 	return false
 }
@@ -301,6 +303,7 @@ func (q *Quota) show() {
 // refused. Reclaim starts before the quota is reached, so that no write is refused because of
 // garbage.
 func (q *Quota) Reclaim() {
+	const notReclaimed = "could not reclaim disk space"
 	limit := q.cfg.Bytes
 	tick := time.NewTicker(reclaimEvery)
 	defer tick.Stop()
@@ -311,14 +314,15 @@ func (q *Quota) Reclaim() {
 		case <-tick.C:
 		}
 		if q.free.Load() == 0 && (limit == 0 || q.size.Load() < limit-limit/reclaimNear) {
+			q.cfg.Failing.Report(notReclaimed, nil)
 			continue
 		}
 		part := reclaimEasily
 		if q.Exceeded.Load() {
 			part = reclaimHard
 		}
-		if err := q.cfg.Dir.State.Reclaim(q.cfg.Ctx, part); err != nil && q.cfg.Ctx.Err() == nil {
-			q.cfg.Logger.Warn("could not reclaim disk space", "error", err)
+		if err := q.cfg.Dir.State.Reclaim(q.cfg.Ctx, part); q.cfg.Ctx.Err() == nil {
+			q.cfg.Failing.Report(notReclaimed, err)
 		}
 	}
 }

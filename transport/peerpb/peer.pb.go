@@ -92,7 +92,7 @@ func (ChangeKind) EnumDescriptor() ([]byte, []int) {
 type ConfirmRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	Probe         bool                   `protobuf:"varint,2,opt,name=probe,proto3" json:"probe,omitempty"` // also return the last three fields of the response
+	Probe         bool                   `protobuf:"varint,2,opt,name=probe,proto3" json:"probe,omitempty"` // also return the fields of the response that follow voter
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -148,6 +148,8 @@ type ConfirmResponse struct {
 	DelayMs        uint32                 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`                      // how long the receiver currently delays writes
 	DistrustedTerm uint64                 `protobuf:"varint,4,opt,name=distrusted_term,json=distrustedTerm,proto3" json:"distrusted_term,omitempty"` // the term whose leader it would replace, or 0
 	Problem        string                 `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`                                      // from the leader: what is wrong with its followers
+	Down           []string               `protobuf:"bytes,50,rep,name=down,proto3" json:"down,omitempty"`                                           // from the leader: the members that do not answer it
+	SendingBytes   uint64                 `protobuf:"varint,51,opt,name=sending_bytes,json=sendingBytes,proto3" json:"sending_bytes,omitempty"`      // from the leader: how much it is sending, if that causes the delay
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -215,6 +217,20 @@ func (x *ConfirmResponse) GetProblem() string {
 		return x.Problem
 	}
 	return ""
+}
+
+func (x *ConfirmResponse) GetDown() []string {
+	if x != nil {
+		return x.Down
+	}
+	return nil
+}
+
+func (x *ConfirmResponse) GetSendingBytes() uint64 {
+	if x != nil {
+		return x.SendingBytes
+	}
+	return 0
 }
 
 type ReadIndexRequest struct {
@@ -1068,13 +1084,15 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x1btransport/peerpb/peer.proto\x12\x0ereplkv.peer.v1\":\n" +
 	"\x0eConfirmRequest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
-	"\x05probe\x18\x02 \x01(\bR\x05probe\"\x99\x01\n" +
+	"\x05probe\x18\x02 \x01(\bR\x05probe\"\xd2\x01\n" +
 	"\x0fConfirmResponse\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05voter\x18\x02 \x01(\bR\x05voter\x12\x19\n" +
 	"\bdelay_ms\x18\x03 \x01(\rR\adelayMs\x12'\n" +
 	"\x0fdistrusted_term\x18\x04 \x01(\x04R\x0edistrustedTerm\x12\x18\n" +
-	"\aproblem\x18\x05 \x01(\tR\aproblem\"C\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\x12\x12\n" +
+	"\x04down\x182 \x03(\tR\x04down\x12#\n" +
+	"\rsending_bytes\x183 \x01(\x04R\fsendingBytes\"C\n" +
 	"\x10ReadIndexRequest\x12\x1b\n" +
 	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"\\\n" +

@@ -3267,7 +3267,10 @@ type StatusResponse struct {
 	Health       string `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
 	HealthReason string `protobuf:"bytes,31,opt,name=health_reason,json=healthReason,proto3" json:"health_reason,omitempty"`
 	// The damage that the member has found in its files; empty if none is known.
-	Damage        string `protobuf:"bytes,32,opt,name=damage,proto3" json:"damage,omitempty"`
+	Damage string `protobuf:"bytes,32,opt,name=damage,proto3" json:"damage,omitempty"`
+	// The kind of the worst problem (see replkv.HealthCause), and what to do about it.
+	HealthCause   string `protobuf:"bytes,50,opt,name=health_cause,json=healthCause,proto3" json:"health_cause,omitempty"`
+	HealthAdvice  string `protobuf:"bytes,51,opt,name=health_advice,json=healthAdvice,proto3" json:"health_advice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3526,6 +3529,20 @@ func (x *StatusResponse) GetDamage() string {
 	return ""
 }
 
+func (x *StatusResponse) GetHealthCause() string {
+	if x != nil {
+		return x.HealthCause
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetHealthAdvice() string {
+	if x != nil {
+		return x.HealthAdvice
+	}
+	return ""
+}
+
 type Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3612,6 +3629,7 @@ type PeerState struct {
 	Version       string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	NewestFormat  uint32 `protobuf:"varint,6,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
 	Spare         bool   `protobuf:"varint,7,opt,name=spare,proto3" json:"spare,omitempty"` // see AddNonvoterRequest
+	Down          bool   `protobuf:"varint,50,opt,name=down,proto3" json:"down,omitempty"`  // the member does not answer the leader; releases of format 1 never set it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3691,6 +3709,13 @@ func (x *PeerState) GetNewestFormat() uint32 {
 func (x *PeerState) GetSpare() bool {
 	if x != nil {
 		return x.Spare
+	}
+	return false
+}
+
+func (x *PeerState) GetDown() bool {
+	if x != nil {
+		return x.Down
 	}
 	return false
 }
@@ -4911,7 +4936,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\rLeasesRequest\">\n" +
 	"\x0eLeasesResponse\x12,\n" +
 	"\x06leases\x18\x01 \x03(\v2\x14.replkv.v1.LeaseInfoR\x06leases\"\x0f\n" +
-	"\rStatusRequest\"\xbc\b\n" +
+	"\rStatusRequest\"\x84\t\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
@@ -4947,12 +4972,14 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\rnewest_format\x18\x1d \x01(\rR\fnewestFormat\x12\x16\n" +
 	"\x06health\x18\x1e \x01(\tR\x06health\x12#\n" +
 	"\rhealth_reason\x18\x1f \x01(\tR\fhealthReason\x12\x16\n" +
-	"\x06damage\x18  \x01(\tR\x06damage\"r\n" +
+	"\x06damage\x18  \x01(\tR\x06damage\x12!\n" +
+	"\fhealth_cause\x182 \x01(\tR\vhealthCause\x12#\n" +
+	"\rhealth_advice\x183 \x01(\tR\fhealthAdvice\"r\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12(\n" +
-	"\x04peer\x18\x04 \x01(\v2\x14.replkv.v1.PeerStateR\x04peer\"\xf1\x01\n" +
+	"\x04peer\x18\x04 \x01(\v2\x14.replkv.v1.PeerStateR\x04peer\"\x85\x02\n" +
 	"\tPeerState\x12\x1d\n" +
 	"\n" +
 	"last_error\x18\x01 \x01(\tR\tlastError\x12=\n" +
@@ -4962,7 +4989,8 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x03lag\x18\x04 \x01(\x04R\x03lag\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\tR\aversion\x12#\n" +
 	"\rnewest_format\x18\x06 \x01(\rR\fnewestFormat\x12\x14\n" +
-	"\x05spare\x18\a \x01(\bR\x05spare\"\x7f\n" +
+	"\x05spare\x18\a \x01(\bR\x05spare\x12\x12\n" +
+	"\x04down\x182 \x01(\bR\x04down\"\x7f\n" +
 	"\bElection\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +

@@ -1,0 +1,49 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/replkv/replkv"
+)
+
+// judges gives a member a degraded verdict.
+func (s *survey) judges(id string, cause replkv.HealthCause) {
+	res := s.answers[id]
+	res.Health, res.HealthCause, res.HealthReason, res.HealthAdvice = "degraded", string(cause), "reason of "+id, "advice of "+id
+}
+
+func TestReportPresentsVerdicts(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		change        func(*survey)
+		health        health
+		summary, next string
+	}{
+		{"the leader's", func(s *survey) { s.judges("2", replkv.CauseMember) }, degraded, "reason of 2", "advice of 2"},
+		{"a follower's own", func(s *survey) { s.judges("1", replkv.CauseFailing) }, degraded, "reason of 1", "advice of 1"},
+		{"an unknown cause", func(s *survey) { s.judges("1", "new") }, degraded, "reason of 1", "advice of 1"},
+		{"a follower repeats an earlier one", func(s *survey) { s.judges("1", replkv.CauseMember) }, healthy, "all 3 voters", "nothing"},
+		{"the leader waits longer for a member", func(s *survey) { s.unheard("1", 10*time.Second) }, healthy, "all 3 voters", "nothing"},
+		{"the leader has given up on a member", func(s *survey) {
+			s.judges("2", replkv.CauseMember)
+			s.answers["2"].GetMembers()[0].Peer.Down = true
+		}, degraded, "2 of 3 voters", "between 2 and 1"},
+		{"--cert-warning decides", func(s *survey) {
+			s.judges("2", replkv.CauseCertificate)
+			s.answers["2"].CertificateExpires, s.expiry = timestamppb.New(time.Now().Add(50*time.Hour)), time.Hour
+		}, healthy, "all 3 voters", "nothing"},
+	} {
+		s := threeMembers()
+		for _, res := range s.answers {
+			res.Health = "healthy"
+		}
+		c.change(s)
+		if r := s.report(); r.Health != c.health || !strings.Contains(r.Summary, c.summary) || !strings.Contains(r.Next, c.next) {
+			t.Errorf("%s: %s: %s; next: %s", c.name, r.Health, r.Summary, r.Next)
+		}
+	}
+}
