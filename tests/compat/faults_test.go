@@ -17,6 +17,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -61,7 +62,7 @@ func (d *data) afterFault(t *testing.T, mem *disk.Mem, before map[string]string)
 }
 
 // TestCrashDuringConversion lets the power fail, and kills the process, before each operation that
-// changes the disk.
+// changes the disk. Unless the run is exhaustive, it examines a sample of the results.
 func TestCrashDuringConversion(t *testing.T) {
 	t.Parallel()
 	d := load(t, 0, "killed")
@@ -83,7 +84,10 @@ func TestCrashDuringConversion(t *testing.T) {
 	if len(left) < 200 {
 		t.Fatalf("only %d crashes", len(left))
 	}
-	for _, name := range slices.Sorted(maps.Keys(left)) {
+	for i, name := range slices.Sorted(maps.Keys(left)) {
+		if i%sweep.Size(7, 1) != 0 {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d.afterFault(t, left[name], before)
@@ -91,13 +95,13 @@ func TestCrashDuringConversion(t *testing.T) {
 	}
 }
 
-// TestErrorDuringConversion fills the disk at every third operation that changes it.
+// TestErrorDuringConversion fills the disk at an operation that changes it. An exhaustive run tries each.
 func TestErrorDuringConversion(t *testing.T) {
 	t.Parallel()
 	d := load(t, 0, "killed")
 	counted := faultfs.New(d.inMemory(t))
 	check(t, convert(counted))
-	for n := 1; n <= counted.Ops(); n += 3 {
+	for n := 1; n <= counted.Ops(); n += sweep.Size(11, 1) {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			t.Parallel()
 			mem := d.inMemory(t)
