@@ -123,7 +123,7 @@ func (o *options) serve(ctx context.Context, cfg replkv.Config, members []member
 	go func() { served <- server.Serve(grpcSide) }()
 	go func() { served <- web.Serve(webSide) }()
 	go func() {
-		for db.Err() == nil {
+		for db.Err() == nil && ctx.Err() == nil {
 			if db.Ready(ctx) == nil {
 				log.Info("ready to serve client requests", "urls", o.listenClient)
 				return
@@ -137,9 +137,9 @@ func (o *options) serve(ctx context.Context, cfg replkv.Config, members []member
 	case err := <-served:
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
+	stopping, cancel := context.WithTimeout(context.Background(), stopTime)
 	defer cancel()
-	callsEnded, cancelCalls := context.WithTimeout(ctx, callTime)
+	callsEnded, cancelCalls := context.WithTimeout(stopping, callTime)
 	go func() {
 		var servers sync.WaitGroup
 		servers.Go(func() { web.Shutdown(callsEnded) })
@@ -148,7 +148,7 @@ func (o *options) serve(ctx context.Context, cfg replkv.Config, members []member
 		cancelCalls()
 	}()
 	<-callsEnded.Done()
-	return db.Shutdown(ctx)
+	return db.Shutdown(stopping)
 }
 
 // endStreams ends all streams when stop is done. The server can then stop gracefully while the
