@@ -14,6 +14,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -29,6 +30,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/replkv/replkv/internal/testkit/process"
 	"github.com/replkv/replkv/internal/testkit/testcert"
 )
 
@@ -38,12 +40,11 @@ func noEnv(string) string { return "" }
 // flags contain the other members' ports.
 func ports(t *testing.T, n int) (out []int) {
 	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		addr, err := process.ReserveAddr()
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer l.Close()
-		out = append(out, l.Addr().(*net.TCPAddr).Port)
+		out = append(out, int(netip.MustParseAddrPort(addr).Port()))
 	}
 	return out
 }
