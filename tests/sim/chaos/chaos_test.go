@@ -67,6 +67,8 @@ func chaosSeed(t *testing.T) uint64 {
 //   - no acknowledged write is lost, and no write that was "not done" took effect;
 //   - all members serve requests again within 30 s after the last fault, and have the same data;
 //   - members stop only for reasons that the faults explain, and their logs contain no alarms.
+//
+// In every fourth round, one fault lasts until the rules of package liveness have been checked.
 func TestChaos(t *testing.T) {
 	d := wanted(t)
 	takes(t, d+2*time.Minute)
@@ -99,7 +101,7 @@ func TestChaos(t *testing.T) {
 
 // covered fails the test if something that must happen in a long run did not happen.
 func (c *chaos) covered(t *testing.T) {
-	for _, k := range c.possible {
+	for _, k := range slices.Concat(c.possible, c.lasting) {
 		if c.rows[k.name] == nil || c.rows[k.name].times == 0 {
 			t.Errorf("there was no fault %q", k.name)
 		}
@@ -124,20 +126,21 @@ type chaos struct {
 	all   *client.Client
 	fault time.Duration // how long a round keeps causing faults
 
-	possible []kind
-	turn     []kind // the kinds that have not had their turn yet
-	rounds   int
-	kept     []string
-	rows     map[string]*row
-	order    []string // the keys of rows, in the order in which they were added
-	skipped  []string // kinds that were skipped, and the reason for each
+	possible          []kind
+	lasting           []kind // the possible ones among sieges
+	turn, lastingTurn []kind // the kinds that have not had their turn yet
+	rounds            int
+	kept              []string
+	rows              map[string]*row
+	order             []string // the keys of rows, in the order in which they were added
+	skipped           []string // kinds that were skipped, and the reason for each
 }
 
 // choose selects the kinds of faults that work on this machine. REPLKV_CHAOS_KINDS can restrict
 // them to a list of names, separated by semicolons.
 func (c *chaos) choose(t *testing.T) {
 	only := strings.FieldsFunc(os.Getenv("REPLKV_CHAOS_KINDS"), func(r rune) bool { return r == ';' })
-	for _, k := range kinds {
+	for _, k := range slices.Concat(kinds, sieges) {
 		if len(only) > 0 && !slices.Contains(only, k.name) {
 			continue
 		}
@@ -148,21 +151,30 @@ func (c *chaos) choose(t *testing.T) {
 				continue
 			}
 		}
-		c.possible = append(c.possible, k)
+		if k.sick > 0 {
+			c.lasting = append(c.lasting, k)
+		} else {
+			c.possible = append(c.possible, k)
+		}
 	}
-	if len(c.possible) == 0 {
+	if len(c.possible)+len(c.lasting) == 0 {
 		t.Fatal("there are no faults to test")
 	}
 }
 
 // next returns the next kind of fault. All kinds take turns in random order.
 func (c *chaos) next() kind {
-	if len(c.turn) == 0 {
-		c.turn = slices.Clone(c.possible)
-		c.rng.Shuffle(len(c.turn), func(i, j int) { c.turn[i], c.turn[j] = c.turn[j], c.turn[i] })
+	all, turn := c.possible, &c.turn
+	if len(c.lasting) > 0 && (c.rounds%4 == 1 || len(all) == 0) {
+		all, turn = c.lasting, &c.lastingTurn
 	}
-	k := c.turn[0]
-	c.turn = c.turn[1:]
+	if len(*turn) == 0 {
+		next := slices.Clone(all)
+		c.rng.Shuffle(len(next), func(i, j int) { next[i], next[j] = next[j], next[i] })
+		*turn = next
+	}
+	k := (*turn)[0]
+	*turn = (*turn)[1:]
 	return k
 }
 
@@ -178,7 +190,11 @@ func (c *chaos) round(t *testing.T) bool {
 	wg.Go(func() { w.watchTerms(watching, c.lab) })
 	kept, healed := r.live(t, c.rng.Uint64(), func() {
 		pauseFor(t.Context(), 500*ms)
-		c.faults(t, k, w)
+		if k.sick > 0 {
+			c.besiege(t, k, w)
+		} else {
+			c.faults(t, k, w)
+		}
 		if err := c.up(); err != nil {
 			t.Error(err)
 		}

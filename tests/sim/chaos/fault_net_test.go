@@ -96,6 +96,18 @@ func loss(n *node, rng *rand.Rand) fault {
 	return newFilter(n, rule, rule)
 }
 
+// mtu is the size of the largest packet that largeLoss lets through.
+const mtu = 1400
+
+// largeLoss drops the large packets between a member and all others in one direction.
+func largeLoss(n *node, rng *rand.Rand) fault {
+	rule := fmt.Sprintf("%s meta length > %d drop", n.peers(), mtu)
+	if rng.IntN(2) == 0 {
+		return newFilter(n, "ip saddr "+rule, accept)
+	}
+	return newFilter(n, accept, "ip daddr "+rule)
+}
+
 // reset responds to TCP segments with an RST, so that connections break at both ends.
 func reset(n *node, rng *rand.Rand) fault {
 	who := ""

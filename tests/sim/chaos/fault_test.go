@@ -26,7 +26,9 @@ type kind struct {
 	explains []string
 	// everybody is true if the fault affects all members at the same time.
 	everybody bool
-	make      func(n *node, rng *rand.Rand) fault
+	// sick is the number of members that a lasting fault affects, and 0 for other faults.
+	sick int
+	make func(n *node, rng *rand.Rand) fault
 }
 
 const ms = time.Millisecond
@@ -38,11 +40,14 @@ var kinds = []kind{
 	{name: "kill all", from: 50 * ms, to: 500 * ms, everybody: true, make: func(n *node, _ *rand.Rand) fault { return killAllOf(n.l) }},
 	{name: "pause, short", from: 50 * ms, to: 400 * ms, make: func(n *node, _ *rand.Rand) fault { return pause{n} }},
 	{name: "pause, long", from: 800 * ms, to: 2500 * ms, make: func(n *node, _ *rand.Rand) fault { return pause{n} }},
+	{name: "slow process", from: 1000 * ms, to: 3000 * ms, make: stutter},
 	{name: "cut, one way", from: 300 * ms, to: 2500 * ms, possible: canFilter, make: oneWay},
 	{name: "cut, both ways", from: 300 * ms, to: 2500 * ms, possible: canFilter, make: bothWays},
 	{name: "cut, two members", from: 300 * ms, to: 2500 * ms, possible: canFilter, make: pair},
 	{name: "cut, all the world", from: 300 * ms, to: 2500 * ms, possible: canFilter, make: world},
 	{name: "loss", from: 1000 * ms, to: 3000 * ms, possible: canFilter, make: loss},
+	{name: "loss of large packets", from: 1000 * ms, to: 3000 * ms, possible: canFilter, make: largeLoss},
+	{name: "stale name", from: 500 * ms, to: 2500 * ms, possible: canFilter, make: staleName},
 	{name: "reset", from: 20 * ms, to: 300 * ms, possible: canFilter, make: reset},
 	{name: "delay", from: 800 * ms, to: 3000 * ms, possible: canDelay, make: someDelay},
 	{name: "bandwidth", from: 1000 * ms, to: 3000 * ms, possible: canShape, make: bandwidth},

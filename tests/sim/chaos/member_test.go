@@ -42,6 +42,7 @@ func member(args []string) int {
 	id := fs.String("id", "", "")
 	peers := fs.String("peers", "", "all members, id=host:port, separated by commas")
 	dir := fs.String("dir", "", "data directory")
+	names := fs.String("names", "", "directory with the files of stale names")
 	lie := fs.Bool("lie", false, "the raft log's disk ignores syncs")
 	if err := fs.Parse(args); err != nil {
 		return 2
@@ -58,6 +59,7 @@ func member(args []string) int {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
+	cfg.Dial = dialByName(ctx, *names)
 	err := serve(ctx, cfg, *lie)
 	if err == nil {
 		return 0

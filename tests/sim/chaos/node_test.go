@@ -113,7 +113,7 @@ func (n *node) start() error {
 	for i := range 3 {
 		peers = append(peers, fmt.Sprintf("%d=%s.%d:%s", i+1, n.l.subnet, i+1, port))
 	}
-	args := []string{os.Args[0], "-id", fmt.Sprint(n.id), "-peers", strings.Join(peers, ","), "-dir", filepath.Join(n.mnt, "data")}
+	args := []string{os.Args[0], "-id", fmt.Sprint(n.id), "-peers", strings.Join(peers, ","), "-dir", filepath.Join(n.mnt, "data"), "-names", n.l.dir}
 	if n.l.lie {
 		args = append(args, "-lie")
 	}
