@@ -34,7 +34,12 @@ type peerState struct {
 	matched  uint64
 	caughtUp time.Time
 	followed time.Time // when the peer last accepted an append, or this member began to lead
+	warned   bool      // the log says that it is unreachable
+	warnedAt time.Time
 }
+
+// warnEvery is the least time between two warnings about a peer whose requests fail now and then.
+const warnEvery = 10 * time.Second
 
 // underWay is how many entries a follower may lack and still count as up to date. It is slightly
 // more than the leader has in flight.
@@ -61,7 +66,6 @@ func (n *peerTable) note(id string, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	x := n.of(id)
-	before := x.err
 	x.err = err
 	if err == nil {
 		x.contact = time.Now()
@@ -69,9 +73,11 @@ func (n *peerTable) note(id string, err error) {
 		x.caughtUp = time.Time{}
 	}
 	switch {
-	case err != nil && before == nil:
+	case err != nil && !x.warned && time.Since(x.warnedAt) >= warnEvery:
+		x.warned, x.warnedAt = true, time.Now()
 		n.log.Warn("peer unreachable", "peer", id, "error", err)
-	case err == nil && before != nil:
+	case err == nil && x.warned:
+		x.warned = false
 		n.log.Info("peer reachable again", "peer", id)
 	}
 }
