@@ -156,6 +156,7 @@ func (t *Transport) Forward(ctx context.Context, id, addr string, batch []byte) 
 	over, began := false, time.Now()
 	defer func() {
 		if err != nil && ctx.Err() != nil && time.Since(began) > t.cfg.Timeouts.Confirm {
+			p.stuck.Store(true)
 			p.redial(laneLog, p.current(laneLog))
 		}
 	}()

@@ -68,6 +68,7 @@ type peer struct {
 	ahead      *ahead
 	link       link
 	probesLog  atomic.Bool                // the next probe uses laneLog
+	stuck      atomic.Bool                // a request on laneLog was stuck, and no large one has passed since
 	forwarding atomic.Pointer[largeBatch] // the latest one; may be nil
 
 	mu struct {

@@ -2,11 +2,13 @@ package transport
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -37,20 +39,40 @@ func (t *Transport) Probe(ctx context.Context, id, addr string) (c Condition, er
 	if p.probesLog.Load() && !batch.recent() {
 		l = laneLog
 	}
-	ctx, cancel := context.WithTimeout(ctx, t.cfg.Timeouts.Confirm)
+	small, cancel := context.WithTimeout(ctx, t.cfg.Timeouts.Confirm)
 	defer cancel()
-	err = t.call(ctx, id, addr, l, 2*t.cfg.Timeouts.Confirm, func(ctx context.Context, cc *grpc.ClientConn) error {
+	err = t.call(small, id, addr, l, 2*t.cfg.Timeouts.Confirm, func(ctx context.Context, cc *grpc.ClientConn) error {
 		m, err := peerpb.NewPeerClient(cc).Confirm(ctx, &peerpb.ConfirmRequest{Probe: true})
 		c = Condition{Delay: time.Duration(m.GetDelayMs()) * time.Millisecond, Distrusts: m.GetDistrustedTerm(), Problem: m.GetProblem(),
 			Down: m.GetDown(), Sending: int64(min(m.GetSendingBytes(), math.MaxInt32))}
 		return err
 	})
-	if err == nil {
+	if err = peerError(err); err == nil {
 		p.probesLog.Store(l != laneLog)
-	} else if l == laneLog && batch != nil && !batch.ended.Load() {
+		if p.stuck.Load() {
+			err = p.checkLargePackets(ctx, addr)
+		}
+	} else if conn := p.current(l); l == laneLog && conn != nil && conn.GetState() == connectivity.Ready {
+		p.stuck.Store(true)
+	}
+	if err != nil && p.stuck.Load() && batch != nil && !batch.ended.Load() {
 		c.Delay, c.Sending = time.Since(batch.began), int64(batch.bytes)
 	}
-	return c, peerError(err)
+	return c, err
+}
+
+// packetBytes is more than fits into one packet of most networks.
+const packetBytes = 4 << 10
+
+// checkLargePackets finds out whether laneLog was stuck because large packets are lost. Small probes
+// would pass on each new connection, and hide that.
+func (p *peer) checkLargePackets(ctx context.Context, addr string) error {
+	if _, err := p.t.sample(ctx, p.id, addr, packetBytes, p.t.cfg.Timeouts.Confirm); err != nil {
+		p.redial(laneSnapshot, p.current(laneSnapshot))
+		return fmt.Errorf("a request of %d bytes does not arrive: %w", packetBytes, err)
+	}
+	p.stuck.Store(false)
+	return nil
 }
 
 // largeBatch is a forwarded batch that may occupy laneLog for long.

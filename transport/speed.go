@@ -18,28 +18,30 @@ const (
 )
 
 // LinkSpeed estimates how many bytes per second reach a member, from how much longer a large request
-// takes than a small one. If the large one runs out of time, the result is an upper bound. The
-// requests use the connection for snapshots, so that they hold up no others.
+// takes than a small one. If the large one runs out of time, the result is an upper bound.
 func (t *Transport) LinkSpeed(ctx context.Context, id, addr string) (bytesPerSecond int64, err error) {
-	send := func(bytes int, timeout time.Duration) (time.Duration, error) {
-		req := new(peerpb.ConfirmRequest)
-		req.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, padNumber, protowire.BytesType), make([]byte, bytes)))
-		began := time.Now()
-		err := t.call(ctx, id, addr, laneSnapshot, timeout, func(ctx context.Context, cc *grpc.ClientConn) error {
-			_, err := peerpb.NewPeerClient(cc).Confirm(ctx, req)
-			return err
-		})
-		return time.Since(began), peerError(err)
-	}
 	var small time.Duration
 	for range 2 { // the first one may have to connect
-		if small, err = send(0, t.cfg.Timeouts.Confirm); err != nil {
+		if small, err = t.sample(ctx, id, addr, 0, t.cfg.Timeouts.Confirm); err != nil {
 			return 0, err
 		}
 	}
-	large, err := send(sampleBytes, sampleTimeout)
+	large, err := t.sample(ctx, id, addr, sampleBytes, sampleTimeout)
 	if err != nil && large < sampleTimeout {
 		return 0, err
 	}
 	return int64(sampleBytes * time.Second / max(large-small, time.Microsecond)), nil
+}
+
+// sample sends a request with this many bytes of padding, and returns how long it took. It uses the
+// connection for snapshots, so that it holds up no other requests.
+func (t *Transport) sample(ctx context.Context, id, addr string, bytes int, timeout time.Duration) (time.Duration, error) {
+	req := new(peerpb.ConfirmRequest)
+	req.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, padNumber, protowire.BytesType), make([]byte, bytes)))
+	began := time.Now()
+	err := t.call(ctx, id, addr, laneSnapshot, timeout, func(ctx context.Context, cc *grpc.ClientConn) error {
+		_, err := peerpb.NewPeerClient(cc).Confirm(ctx, req)
+		return err
+	})
+	return time.Since(began), peerError(err)
 }

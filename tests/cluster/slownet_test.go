@@ -134,3 +134,31 @@ func TestSlowConnections(t *testing.T) {
 		})
 	}
 }
+
+// TestLeaderThatGetsNoLargePacketsIsReplaced has writers that give up soon. Their stuck connections
+// are replaced, and small requests pass on the new ones.
+func TestLeaderThatGetsNoLargePacketsIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newAiling(t, 3)
+		leader := c.Leader()
+		followers := []int{(leader + 1) % 3, (leader + 2) % 3}
+		term := c.DB(leader).Status().Term
+		for _, i := range followers {
+			from, to := c.in.Members[i].Host(), c.in.Members[leader].Host()
+			c.in.Net.MTU(from, to, 1400)
+			defer c.in.Net.MTU(from, to, 0)
+		}
+		for began := time.Now(); c.DB(followers[0]).Status().Term == term; time.Sleep(1500 * time.Millisecond) {
+			if time.Since(began) > 15*time.Second {
+				t.Fatal("the leader was not replaced")
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
+			var writers sync.WaitGroup
+			for _, i := range followers {
+				writers.Go(func() { c.DB(i).Set(ctx, "k", make([]byte, 2000)) })
+			}
+			writers.Wait()
+			cancel()
+		}
+	})
+}

@@ -26,9 +26,12 @@ var sieges = []kind{
 	{name: "lasting loss of a majority's large packets", sick: 2, possible: canFilter, make: largeLoss},
 }
 
-// limits are generous, because the machine may be busy, and because followers are more patient after
-// they have replaced leaders in the previous rounds.
+// limits are generous, because the machine may be busy.
 var limits = liveness.Limits{Normal: 2 * electionTimeout, Resume: 30 * time.Second, Admit: 7 * electionTimeout}
+
+// calm is how long followers take to forget that they have replaced leaders. Until then, they are
+// more patient with the next one.
+const calm = 12 * electionTimeout
 
 // crawlingSync makes each fsync take longer than a normal write.
 func crawlingSync(n *node, _ *rand.Rand) fault { return &traced{n: n, inject: "delay_enter=1100000"} }
@@ -36,6 +39,9 @@ func crawlingSync(n *node, _ *rand.Rand) fault { return &traced{n: n, inject: "d
 // besiege keeps up a fault until the rules of package liveness are decided, and checks them again
 // after it has ended. The leader is sick in three cases out of four.
 func (c *chaos) besiege(t *testing.T, k kind, w *row) {
+	if c.rounds > 2 { // one round cannot make them too patient for the limits
+		pauseFor(t.Context(), calm)
+	}
 	first := c.rng.IntN(len(c.nodes))
 	if leader := c.leader(t.Context()); leader != nil && c.rng.IntN(4) > 0 {
 		first = slices.Index(c.nodes, leader)
