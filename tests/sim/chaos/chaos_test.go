@@ -88,7 +88,7 @@ func TestChaos(t *testing.T) {
 	defer c.all.Close()
 	c.choose(t)
 	defer func() { fmt.Print(c.table()) }()
-	for end := time.Now().Add(d); time.Now().Before(end) && c.round(t); {
+	for c.end = time.Now().Add(d); time.Now().Before(c.end) && c.round(t); {
 	}
 	c.finish(t)
 	if held := c.sum().held; held == 0 {
@@ -125,6 +125,7 @@ type chaos struct {
 	rng   *rand.Rand
 	all   *client.Client
 	fault time.Duration // how long a round keeps causing faults
+	end   time.Time     // no round begins later
 
 	possible          []kind
 	lasting           []kind // the possible ones among sieges
@@ -165,7 +166,7 @@ func (c *chaos) choose(t *testing.T) {
 // next returns the next kind of fault. All kinds take turns in random order.
 func (c *chaos) next() kind {
 	all, turn := c.possible, &c.turn
-	if len(c.lasting) > 0 && (c.rounds%4 == 1 || len(all) == 0) {
+	if len(c.lasting) > 0 && (c.rounds%4 == 1 && time.Until(c.end) > siegeTime || len(all) == 0) {
 		all, turn = c.lasting, &c.lastingTurn
 	}
 	if len(*turn) == 0 {

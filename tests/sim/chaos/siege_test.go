@@ -33,6 +33,9 @@ var limits = liveness.Limits{Normal: 2 * electionTimeout, Resume: 30 * time.Seco
 // more patient with the next one.
 const calm = 12 * electionTimeout
 
+// siegeTime is how long a round with a lasting fault may take on a sound cluster.
+const siegeTime = 15 * time.Second
+
 // crawlingSync makes each fsync take longer than a normal write.
 func crawlingSync(n *node, _ *rand.Rand) fault { return &traced{n: n, inject: "delay_enter=1100000"} }
 
