@@ -20,9 +20,11 @@ const (
 	CauseNoLeader    HealthCause = "no leader"   // enough voters answer, but they elect no leader
 	CauseUnreachable HealthCause = "unreachable" // this member cannot reach the leader
 	CauseSlow        HealthCause = "slow"        // the leader holds up writes
+	CauseDamage      HealthCause = "damage"      // see Status.Scrub and Status.Repair
+	CauseDifference  HealthCause = "difference"  // see Status.Comparison
 	CauseQuota       HealthCause = "quota"       // see Status.QuotaExceeded
 	CauseDisk        HealthCause = "disk"        // see Status.Disk
-	CauseMember      HealthCause = "member"      // the leader reports a problem, usually with a follower
+	CauseMember      HealthCause = "member"      // another member reports a problem, usually the leader about a follower
 	CauseCatchingUp  HealthCause = "catching up" // this member lacks entries
 	CauseFailing     HealthCause = "failing"     // see Status.Failing
 	CauseCertificate HealthCause = "certificate" // see Status.CertificateExpires
@@ -52,6 +54,16 @@ func advice(cause HealthCause, s *Status) string {
 		return "check that the members can reach each other, and read their logs"
 	case CauseUnreachable:
 		return fmt.Sprintf("check the network and the certificates between %s and %s", s.ID, s.LeaderID)
+	case CauseDamage:
+		if len(s.Members) == 1 && s.Repair.Err != nil {
+			return "no other member can repair it, so keep its directory, copy the keys that can be read, and restore a backup"
+		}
+		if s.Repair.Err != nil {
+			return fmt.Sprintf("start all members, so that one can repair member %s; the last attempt failed: %v", s.ID, s.Repair.Err)
+		}
+		return fmt.Sprintf("wait until member %s has repaired itself, and check its disk and memory", s.ID)
+	case CauseDifference:
+		return "start all members, so that a majority can decide which one is repaired; if none agree, keep all directories, and recover from the right one"
 	case CauseQuota:
 		if s.Disk == "full" {
 			return "free space on the disk of member " + s.ID
@@ -78,7 +90,9 @@ func afterStop(err error) string {
 	switch {
 	case errors.Is(err, ErrRemoved):
 		return "switch it off"
-	case errors.Is(err, ErrStaleIdentity), errors.Is(err, ErrCorrupt):
+	case errors.Is(err, ErrCorrupt):
+		return "start it again, so that the other members repair it; if it does not start, keep its directory, and replace it"
+	case errors.Is(err, ErrStaleIdentity):
 		return "remove it from the cluster, and add it again with an empty directory"
 	case errors.Is(err, ErrFormatTooNew):
 		return "start it with a newer release"

@@ -192,10 +192,13 @@ type DirInfo struct {
 	// Lost describes acknowledged data that is missing from the directory, or says that the member was
 	// removed from the cluster. It is empty if neither applies.
 	Lost string
+	// Damage describes a file that Recover would need and that fails its checksums, or says that the state was
+	// found to differ from that of the other members. It is empty if neither applies.
+	Damage string
 }
 
-// Inspect describes the directory cfg.Dir of a member that is not running. Apart from Dir, it uses
-// only LogStore and Logger. It does not change any data, although opening the log may clean up
+// Inspect describes and verifies the directory cfg.Dir of a member that is not running. Apart from Dir, it
+// uses only LogStore and Logger. It does not change any data, although opening the log may clean up
 // after a crash.
 func Inspect(cfg Config) (DirInfo, error) {
 	cfg, err := cfg.withDefaults()

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
 
+	"github.com/replkv/replkv/internal/compare"
 	"github.com/replkv/replkv/internal/consensus"
 	"github.com/replkv/replkv/internal/datadir"
 	"github.com/replkv/replkv/internal/failing"
@@ -21,6 +22,7 @@ import (
 	"github.com/replkv/replkv/internal/offload"
 	"github.com/replkv/replkv/internal/optimistic"
 	"github.com/replkv/replkv/internal/quota"
+	"github.com/replkv/replkv/internal/repair"
 	"github.com/replkv/replkv/internal/scrub"
 	"github.com/replkv/replkv/internal/service"
 	"github.com/replkv/replkv/internal/session"
@@ -45,6 +47,9 @@ type DB struct {
 	peers  peerHandler
 
 	scrubber *scrub.Scrubber
+	comparer *compare.Comparer
+	repairer *repair.Repairer
+	running  atomic.Bool // all parts exist
 
 	writes      *session.Writer
 	sessions    atomic.Uint64 // number of sessions opened since Open for this member's own writes
@@ -249,6 +254,7 @@ func (db *DB) teardown() {
 	errs = append(errs, db.trans.Close())
 	db.countInsecure(-1)
 	errs = append(errs, db.waitFor("raft", db.node.Shutdown), db.waitFor("goroutines", func() error { db.wg.Wait(); return nil }))
+	damaged := db.dir.Damage() != nil
 	err := db.waitFor("state", db.state.Close)
 	if errors.Is(err, store.ErrEngineLeft) {
 		db.mu.Lock()
@@ -256,7 +262,7 @@ func (db *DB) teardown() {
 		db.mu.Unlock()
 	}
 	errs = append(errs, err, db.waitFor("log", db.dir.Log.Close))
-	if errors.Is(db.Err(), ErrCorrupt) {
+	if damaged || errors.Is(db.Err(), ErrCorrupt) {
 		if err := db.waitFor("the record of damage", db.dir.RecordSuspect); err != nil {
 			db.log.Error("could not record the damage; the next start will not know about it", "error", err)
 		}

@@ -3,6 +3,7 @@ package replkv
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/replkv/replkv/internal/offload"
@@ -35,16 +36,27 @@ func fromDisk[T any](ctx context.Context, db *DB, op string, read func() (T, err
 	return value, nil
 }
 
+// fromState is like fromDisk, for a read that can be repeated. If it meets damage, it waits for the repair.
+func fromState[T any](ctx context.Context, db *DB, op string, read func() (T, error), discard func(T)) (T, error) {
+	for {
+		g := db.fsm.generation.Load()
+		value, err := fromDisk(ctx, db, op, read, discard)
+		if !errors.Is(err, ErrCorrupt) || !db.awaitRepair(ctx, g) {
+			return value, err
+		}
+	}
+}
+
 // getLocal returns the item stored under key at revision rev, or at the newest revision if rev is 0.
 func (db *DB) getLocal(ctx context.Context, key string, rev Revision) (Item, error) {
 	if rev == 0 {
-		if item, ok, err := db.state.GetCached(key); err != nil {
-			return Item{}, db.readError("Get", err)
-		} else if ok {
+		if item, ok, err := db.state.GetCached(key); ok && err == nil {
 			return item, nil
+		} else if err != nil && !errors.Is(err, ErrCorrupt) {
+			return Item{}, db.readError("Get", err)
 		}
 	}
-	return fromDisk(ctx, db, "Get", func() (Item, error) { return db.state.Get(key, rev) }, nil)
+	return fromState(ctx, db, "Get", func() (Item, error) { return db.state.Get(key, rev) }, nil)
 }
 
 // page is a part of a scan.
@@ -55,7 +67,7 @@ type page struct {
 }
 
 func (db *DB) scanLocal(ctx context.Context, r Range, p store.Page) (page, error) {
-	return fromDisk(ctx, db, "Scan", func() (out page, err error) {
+	return fromState(ctx, db, "Scan", func() (out page, err error) {
 		out.items, out.rev, out.more, err = db.state.Scan(r, p)
 		return out, err
 	}, nil)
@@ -63,7 +75,7 @@ func (db *DB) scanLocal(ctx context.Context, r Range, p store.Page) (page, error
 
 func (db *DB) txnLocal(ctx context.Context, t *Txn) (TxnResult, error) {
 	t = cloneTxn(t)
-	return fromDisk(ctx, db, "Txn", func() (TxnResult, error) { return db.state.ReadTxn(t) }, nil)
+	return fromState(ctx, db, "Txn", func() (TxnResult, error) { return db.state.ReadTxn(t) }, nil)
 }
 
 // cloneTxn returns a copy of a read-only transaction that shares no memory with it.
@@ -85,7 +97,7 @@ func cloneTxn(t *Txn) *Txn {
 
 // leaseKeysLocal returns the keys of a lease, or ErrLeaseNotFound.
 func (db *DB) leaseKeysLocal(ctx context.Context, op string, id LeaseID) ([]string, error) {
-	return fromDisk(ctx, db, op, func() ([]string, error) {
+	return fromState(ctx, db, op, func() ([]string, error) {
 		keys, there, err := db.state.LeaseKeys(id)
 		if err == nil && !there {
 			err = ErrLeaseNotFound

@@ -15,6 +15,8 @@ import (
 	"github.com/replkv/replkv/internal/consensus"
 	"github.com/replkv/replkv/internal/datadir"
 	"github.com/replkv/replkv/internal/feed"
+	"github.com/replkv/replkv/internal/repair"
+	"github.com/replkv/replkv/internal/turn"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
 )
@@ -23,7 +25,8 @@ import (
 // methods in this file on a single goroutine.
 //
 // ApplyBatch never returns an error, because raft would panic or skip the entry. If applying fails,
-// the fail method stops the member and ends raft's goroutine.
+// the fail method stops the member and ends raft's goroutine. But if the state is refused and a peer can
+// replace it, the entries only stay in the log, and the repair applies them.
 type fsm struct {
 	ctx    context.Context // of the store
 	cfg    *Config
@@ -41,13 +44,24 @@ type fsm struct {
 	feeds    feed.Feeds    // followers that are receiving the state
 	rate     feed.Rate     // shared by all feeds
 
+	applying   turn.Lock // held while entries are applied or the state is replaced
+	handed     atomic.Uint64
+	generation atomic.Pointer[generation]
+
 	mu       sync.Mutex // protects the fields below
 	incoming *store.Incoming
 	received int64 // size of incoming so far
 	serial   int
 }
 
+// generation is the time between two replacements of the state.
+type generation struct {
+	number uint64
+	ended  chan struct{}
+}
+
 var (
+	_ repair.FSM         = (*fsm)(nil)
 	_ raft.BatchingFSM   = (*fsm)(nil)
 	_ raft.SnapshotStore = (*fsm)(nil)
 	_ raft.FSMSnapshot   = (*fsm)(nil)
@@ -70,6 +84,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		configured = configured || e.Kind == store.Configuration
 		bytes += len(l.Data)
 	}
+	f.applying.Lock()
+	defer f.applying.Unlock()
+	f.handed.Store(max(f.handed.Load(), logs[len(logs)-1].Index))
 	watch := consensus.WatchApply(f.cfg.WriteDeadline, f.dir.State.Progress, func() {
 		f.dir.Log.Fail(fmt.Errorf("%w: applying %d entries took longer than %v", raftlog.ErrStalled, len(entries), f.cfg.WriteDeadline))
 	})
@@ -79,6 +96,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	var results []store.Result
 	if err == nil {
 		results, err = f.dir.State.Apply(entries)
+	}
+	if err != nil && f.dir.State.Refusal() != nil && f.dir.State.Err() == nil && f.dir.HasPeers() {
+		return make([]any, len(logs))
 	}
 	if err != nil {
 		f.fail(err)
@@ -117,18 +137,50 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		return errors.Join(err, in.Discard())
 	}
 	began := time.Now()
-	if err := f.dir.State.Install(in); err != nil {
+	f.applying.Lock()
+	defer f.applying.Unlock()
+	if err := f.dir.Replace(func() error { return f.dir.State.Install(in) }); err != nil {
 		// The state has not changed, unless the store has reported a failure.
-		return err
+		return errors.Join(err, in.Discard())
 	}
 	f.counts.snapshotsInstalled.Add(1)
 	st := f.dir.State.State()
-	f.node.Rebase(st)
 	f.cfg.Logger.Info("snapshot installed", "index", st.Index)
 	f.events.snapshot(f.cfg.Events.SnapshotInstalled, SnapshotEvent{Index: st.Index, Bytes: bytes, Duration: time.Since(began)})
+	f.Replaced()
+	return nil
+}
+
+// Handed implements repair.FSM.
+func (f *fsm) Handed() uint64 { return f.handed.Load() }
+
+// skipped returns the index up to which entries do not wait to be applied, because the state is refused, or 0.
+func (f *fsm) skipped() uint64 {
+	if f.dir.State.Refusal() == nil {
+		return 0
+	}
+	return f.Handed()
+}
+
+// Generation implements repair.FSM.
+func (f *fsm) Generation() uint64 { return f.generation.Load().number }
+
+// Exclusively implements repair.FSM.
+func (f *fsm) Exclusively(generation uint64, fn func() error) error {
+	f.applying.Lock()
+	defer f.applying.Unlock()
+	if f.Generation() != generation {
+		return repair.ErrReplaced
+	}
+	return fn()
+}
+
+// Replaced implements repair.FSM.
+func (f *fsm) Replaced() {
+	f.node.Rebase(f.dir.State.State())
 	f.configured()
 	f.published()
-	return nil
+	close(f.generation.Swap(&generation{f.Generation() + 1, make(chan struct{})}).ended)
 }
 
 // published wakes everything that is waiting for changes to the applied state.

@@ -16,7 +16,7 @@ type HealthState string
 
 const (
 	// Healthy means that a write through this member can commit in normal time, that all members
-	// follow the leader, and that no damage is known on this member or the leader.
+	// follow the leader, and that no damage or difference is known.
 	Healthy HealthState = "healthy"
 	// Degraded means that this member serves calls, but something needs attention.
 	Degraded HealthState = "degraded"
@@ -73,6 +73,8 @@ func verdict(s *Status, f findings, timeout time.Duration) Health {
 	switch {
 	case s.Err != nil:
 		return unavailable("member %s has stopped: %v", s.ID, s.Err).because(CauseStopped, s)
+	case s.Repair.Refusal != nil:
+		return unavailable("member %s serves no reads until it has been repaired: %v", s.ID, s.Repair.Refusal).because(CauseDamage, s)
 	case s.LeaderID == "":
 		return leaderless(s, f.leaderless, timeout)
 	case leader.Err != nil:
@@ -80,7 +82,11 @@ func verdict(s *Status, f findings, timeout time.Duration) Health {
 	case leader.Delay >= stuckWrites*timeout:
 		return unavailable("writes have been held up for %v", delay).because(CauseSlow, s)
 	case s.Scrub.Damage != nil:
-		return degraded("member %s has damaged files: %v", s.ID, s.Scrub.Damage)
+		return degraded("member %s has damaged files: %v", s.ID, s.Scrub.Damage).because(CauseDamage, s)
+	case s.Comparison.Difference != nil:
+		return degraded("%v", s.Comparison.Difference).because(CauseDifference, s)
+	case s.Comparison.Others != "":
+		return degraded("%s", s.Comparison.Others).because(CauseMember, s)
 	case s.QuotaExceeded:
 		return degraded("writes that need space are refused").because(CauseQuota, s)
 	case s.Disk != "ok":
@@ -157,7 +163,7 @@ func (db *DB) condition() transport.Condition {
 	if c.Sending > 0 {
 		c.Problem = cmp.Or(c.Problem, "large writes are held up by the network")
 	}
-	if db.scrubber.Status().Damage != nil {
+	if db.scrubStatus().Damage != nil {
 		c.Problem = fmt.Sprintf("the leader %s has damaged files", db.cfg.ID)
 	}
 	return c

@@ -22,6 +22,7 @@ import (
 	"github.com/replkv/replkv/internal/offload"
 	"github.com/replkv/replkv/internal/quota"
 	"github.com/replkv/replkv/internal/session"
+	"github.com/replkv/replkv/internal/turn"
 	"github.com/replkv/replkv/internal/watch"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
@@ -121,7 +122,7 @@ func (db *DB) dataDir() datadir.Config {
 	c.State.OnTxn = func(txn *Txn, succeeded bool, member string) {
 		db.turns.Applied(txn, succeeded, member, member == db.cfg.ID)
 	}
-	c.Guard.OnFatal = db.fatal
+	c.Guard.OnFatal, c.State.OnDamage = db.fatal, db.damaged
 	return c
 }
 
@@ -154,7 +155,7 @@ func (db *DB) openTransport() (err error) {
 		CheckCandidate: func(id string) error { return db.node.CheckCandidate(id) },
 		Dial:           db.cfg.Dial, DialOptions: db.cfg.PeerDialOptions,
 		TLS: db.cfg.PeerTLS, CAs: db.cfg.PeerCAs, PeerID: db.cfg.PeerID, Insecure: db.cfg.InsecurePeers || db.cfg.Addr == "",
-		Handler: &db.peers, Unapplied: db.unapplied, Pace: db.state.Pace, Logger: db.log,
+		Handler: &db.peers, Compare: db.serveCompare, SendState: db.sendState, Unapplied: db.unapplied, Pace: db.state.Pace, Logger: db.log,
 		Term: func() (uint64, bool) { return db.node.Term() }, Voter: func() string { return db.node.Voter() },
 		OverQuota: func() bool { return db.quota.Exceeded.Load() }, HearQuota: func(exceeded bool) { db.quota.Hear(exceeded) },
 		DiskFull: func() bool { return db.quota.DiskFull() }, HearDiskFull: func(id string) { db.quota.HearDiskFull(id) },
@@ -169,7 +170,7 @@ func (db *DB) openTransport() (err error) {
 // unapplied returns the size of the entries that are committed but not applied yet. It must not be
 // called before raft has started.
 func (db *DB) unapplied() int64 {
-	return db.dir.Log.BytesFrom(db.state.State().Index+1) - db.dir.Log.BytesFrom(db.node.Raft().CommitIndex()+1)
+	return db.dir.Log.BytesFrom(max(db.state.State().Index, db.fsm.skipped())+1) - db.dir.Log.BytesFrom(db.node.Raft().CommitIndex()+1)
 }
 
 // parts creates the components that raft calls.
@@ -177,14 +178,18 @@ func (db *DB) parts() {
 	db.events = newEvents(&db.cfg.Events, db.failing)
 	db.fsm = &fsm{ctx: db.ctx, cfg: &db.cfg, dir: db.dir, events: db.events, counts: &db.counts,
 		diskFull: func() bool { return db.quota.DiskFull() }, published: db.published, configured: db.configured,
-		wake: make(chan struct{}, 1), rate: feed.Rate{PerSecond: db.cfg.SnapshotRateBytes}}
+		applying: turn.New(), wake: make(chan struct{}, 1), rate: feed.Rate{PerSecond: db.cfg.SnapshotRateBytes}}
+	db.fsm.generation.Store(&generation{ended: make(chan struct{})})
 	db.fsm.feeds.Commit = func() uint64 { return db.node.Raft().CommitIndex() }
 	db.node = db.newNode()
 	db.fsm.node = db.node
 	db.group = db.newGroup()
 	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans, db.failing)
 	db.peers = peerHandler{Group: db.group, node: db.node, leases: db.leases}
-	db.scrubber = db.newScrubber()
+	scrubRate := &feed.Rate{PerSecond: scrubBytesPerSecond}
+	db.repairer = db.newRepairer()
+	db.comparer = db.newComparer(scrubRate.Wait)
+	db.scrubber = db.newScrubber(scrubRate.Wait)
 	db.readers = offload.New(db.ctx)
 	db.limits.ctx, db.limits.timeout = db.ctx, db.cfg.RequestTimeout
 	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Logger: db.log, Failing: db.failing, Ctx: db.ctx,
@@ -198,6 +203,7 @@ func (db *DB) parts() {
 		db.fsm.logBytes.Store(db.dir.Log.BytesFrom(first)) // so that a member that restarts often still truncates its log
 	}
 	db.published()
+	db.running.Store(true)
 }
 
 // newNode creates this member's consensus node.
@@ -207,7 +213,7 @@ func (db *DB) newNode() *consensus.Node {
 		ElectionTimeout: db.cfg.ElectionTimeout, HeartbeatInterval: db.cfg.HeartbeatInterval, RequestTimeout: db.cfg.RequestTimeout,
 		QueueBytes: db.cfg.MaxInFlightBytes, TrailingLogBytes: db.cfg.TrailingLogBytes, TrailingLogs: db.cfg.edges.TrailingLogs,
 		Peers: feedingTransport{db.trans, db.fsm}, Log: db.dir.Log, FSM: db.fsm, Snapshots: db.fsm, State: db.state.State, Now: db.cfg.edges.Now, Logger: db.log,
-		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, MayVote: func() error { return db.group.MayVote() }, Pace: db.state.Pace,
+		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, MayVote: func() error { return db.group.MayVote() }, Pace: db.state.Pace, Refusal: db.state.Refusal,
 		OnLook: func() { db.leases.Update() }, OnElection: db.elected, OnReached: func(id string, err error) { db.group.Reached(id, err) },
 		OnMatched: func(id string, matched, last uint64) {
 			db.fsm.feeds.Matched(id, matched)
@@ -250,6 +256,8 @@ func (db *DB) run() {
 	db.background(db.quota.Run)
 	db.background(db.quota.Reclaim)
 	db.background(func() { db.scrubber.Run(db.ctx) })
+	db.background(func() { db.repairer.Run(db.ctx) })
+	db.background(func() { db.comparer.Run(db.ctx, db.background) })
 	db.group.Run()
 	db.background(func() { db.events.run(db.ctx, db.cause) })
 	db.background(func() { db.fsm.run(db.failing) })

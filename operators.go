@@ -3,6 +3,7 @@ package replkv
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 
 	"google.golang.org/grpc/credentials"
@@ -29,7 +30,7 @@ func (db *DB) refuseRemoved(ctx context.Context, a Access) error {
 			return nil
 		}
 		removed, err := db.state.Removed(id)
-		if err != nil {
+		if err != nil && (a.Op != "Status" || !errors.Is(err, ErrCorrupt)) { // Status must tell of the damage
 			return err
 		}
 		if removed {

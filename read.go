@@ -22,6 +22,11 @@ func (db *DB) barrier(ctx context.Context, o *kv.ReadOptions) error {
 		return fmt.Errorf("%w: Local and AtLeast cannot be combined", ErrInvalidArgument)
 	case o.MaxStaleness > 0 && (o.Local || o.AtLeast > 0):
 		return fmt.Errorf("%w: MaxStaleness cannot be combined with Local or AtLeast", ErrInvalidArgument)
+	}
+	if err := db.awaitUsable(ctx); err != nil {
+		return err
+	}
+	switch {
 	case o.Local:
 		return nil
 	case o.AtLeast > 0:
@@ -115,14 +120,14 @@ func (db *DB) readError(op string, err error) error {
 	if db.ctx.Err() != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrCompacted) && !errors.Is(err, ErrFutureRevision) && !errors.Is(err, ErrInvalidArgument) {
 		err = db.stopped()
 	}
-	return db.wrap(op, OutcomeNotDone, err)
+	return db.wrap(op, OutcomeNotDone, db.needsRepair(err))
 }
 
-// diskFailed stops the store if err means that its disk has failed or that data is damaged. Later
-// reads would also fail, and the other members have the data.
+// diskFailed stops the store if err means that its disk has failed. Later reads would also fail, and
+// the other members have the data. The state itself reports damage.
 func (db *DB) diskFailed(err error) {
 	_, fromDisk := errors.AsType[syscall.Errno](err)
-	if (fromDisk || errors.Is(err, ErrCorrupt)) && !disk.NoResources(err) && db.ctx.Err() == nil {
+	if fromDisk && !disk.NoResources(err) && db.ctx.Err() == nil {
 		db.fatal(fmt.Errorf("read the state: %w", err))
 	}
 }

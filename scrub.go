@@ -2,9 +2,9 @@ package replkv
 
 import (
 	"context"
+	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/feed"
 	"github.com/replkv/replkv/internal/scrub"
 )
 
@@ -13,26 +13,39 @@ type ScrubStatus struct {
 	Running               bool
 	DoneBytes, TotalBytes int64     // of the current or the last scrub since Open
 	Passed                time.Time // when a scrub last found no damage; zero if unknown
-	// Damage wraps ErrCorrupt from the moment damage is found until a scrub passes, also across restarts.
+	// Damage wraps ErrCorrupt from the moment damage is found until it is repaired or a scrub passes, also across restarts.
 	// It is nil if no damage is known.
 	Damage error
 }
 
-// scrubRate is how many bytes a scrub reads per second.
-const scrubRate = 16 << 20
+// scrubBytesPerSecond limits how fast a scrub reads.
+const scrubBytesPerSecond = 16 << 20
 
-func (db *DB) newScrubber() *scrub.Scrubber {
-	rate := &feed.Rate{PerSecond: scrubRate}
+func (db *DB) newScrubber(pace func(context.Context, int) error) *scrub.Scrubber {
 	return scrub.New(scrub.Config{Interval: db.cfg.ScrubInterval, Passed: db.dir.Scrubbed.Passed, Suspect: db.dir.Scrubbed.Suspect,
-		Verify: db.dir.Scrub, Pace: rate.Wait, RecordPassed: db.dir.RecordPassed, RecordSuspect: db.dir.RecordSuspect, Logger: db.log})
+		Verify: db.dir.Scrub, Compare: db.comparer.Data, Pace: pace, Found: db.repairer.Wake,
+		RecordPassed: db.dir.RecordPassed, RecordSuspect: db.dir.RecordSuspect, Logger: db.log})
 }
 
-// Scrub verifies the checksums in the files that hold this member's keys, values and history. It reads 16 MiB
-// per second, and Status.Scrub shows its progress. It needs no quorum, and RequestTimeout does not apply. If
-// ctx is done first, Scrub returns, and a scrub that has begun goes on.
+var errSuspect = fmt.Errorf("%w: damage was found before this start, and no scrub has finished since", ErrCorrupt)
+
+func (db *DB) scrubStatus() ScrubStatus {
+	s := db.scrubber.Status()
+	out := ScrubStatus{Running: s.Running, DoneBytes: s.DoneBytes, TotalBytes: s.TotalBytes, Passed: s.Passed, Damage: db.dir.Damage()}
+	if out.Damage == nil && s.Suspect {
+		out.Damage = errSuspect
+	}
+	return out
+}
+
+// Scrub verifies the checksums in this member's files, and then compares the items and leases of all members. It
+// reads 16 MiB or 8,000 items per second, and Status shows its progress. RequestTimeout does not apply. If ctx is
+// done first, Scrub returns, and a scrub that has begun goes on. Each member also scrubs by itself; see
+// Config.ScrubInterval.
 //
-// Scrub returns ErrCorrupt if a file is damaged. The member is then Degraded, but keeps running until it needs
-// the damaged part. Each member also scrubs by itself; see Config.ScrubInterval.
+// Scrub returns ErrCorrupt if a file is damaged or if members differ. The member in question then repairs itself
+// if it can; see docs/damage.md. Scrub needs no quorum: if a member cannot be compared, it returns nil, and
+// Status.Comparison.Unknown says why.
 func (db *DB) Scrub(ctx context.Context) error {
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -42,7 +55,9 @@ func (db *DB) Scrub(ctx context.Context) error {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		err = ctxError(ctx, ctx.Err())
+		return db.wrap("Scrub", OutcomeNotDone, ctx.Err())
+	case db.ctx.Err() != nil:
+		err = db.stopped()
 	}
-	return db.readError("Scrub", err)
+	return db.wrap("Scrub", OutcomeNotDone, err)
 }

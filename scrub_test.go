@@ -1,7 +1,6 @@
 package replkv
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -150,7 +149,7 @@ func TestScrubRunsByItself(t *testing.T) {
 	}
 }
 
-// TestDamageSurvivesRestarts checks that a member that damage has stopped is not healthy on the same file.
+// TestDamageSurvivesRestarts checks that a single store serves what verifies, and is not healthy on the same file.
 func TestDamageSurvivesRestarts(t *testing.T) {
 	s := newScrubbed(t)
 	name := s.largest("state/db-*/*.blob")
@@ -158,13 +157,28 @@ func TestDamageSurvivesRestarts(t *testing.T) {
 	if err := s.flush(); err == nil {
 		t.Fatal("the backup has not noticed the damage")
 	}
-	until(t, "the store has not stopped", func() bool { return errors.Is(s.Err(), ErrCorrupt) })
+	s.wantDamaged(name)
 	for range 2 {
 		s.open()
 		if health := s.Status().Health; health.State == Healthy {
 			t.Fatal("healthy on a damaged file")
 		}
 		s.wantDamaged(name)
+	}
+	failed := 0
+	for i := range 100 {
+		if _, err := s.Get(t.Context(), fmt.Sprint("key", i)); errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrNoLeader) {
+			failed++
+		} else if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if failed == 0 || failed > 10 || s.Err() != nil {
+		t.Errorf("%d of 100 keys cannot be read; the store has stopped with %v", failed, s.Err())
+	}
+	s.Close()
+	if info, err := Inspect(s.cfg); err != nil || !strings.Contains(info.Damage, filepath.Base(name)) {
+		t.Errorf("Inspect: %+v, %v", info, err)
 	}
 	s.flip(name, 100_000)
 	s.open()
@@ -175,25 +189,21 @@ func TestDamageSurvivesRestarts(t *testing.T) {
 	}
 }
 
-// TestSuspectLog checks that an intact state does not clear a member whose log is damaged.
-func TestSuspectLog(t *testing.T) {
+// TestSingleStoreRepairsItself checks that damage in the log and in the identity needs no peer.
+func TestSingleStoreRepairsItself(t *testing.T) {
 	s := newScrubbed(t)
-	item, err := s.Get(t.Context(), "key0")
-	for i := 0; i < 80 && err == nil; i++ { // Open reads only the newest entries
-		_, err = s.Set(t.Context(), "large", make([]byte, 200<<10))
-	}
-	if err := errors.Join(err, s.flush(), s.Close(), s.dir.RecordSuspect()); err != nil {
-		t.Fatal(err)
-	}
-	names, _ := filepath.Glob(filepath.Join(s.cfg.Dir, "log", "*"))
-	for _, name := range names {
-		if at := bytes.Index(s.read(name), item.Value); at >= 0 {
-			s.flip(name, at)
-		}
-	}
-	s.open()
+	s.flip(s.largest("log/0*"), 1000)
+	s.flip(s.largest("identity"), 20)
 	if err := s.Scrub(t.Context()); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("Scrub: %v, want ErrCorrupt", err)
+	}
+	s.wantHealthy()
+	s.open()
+	if err := s.Scrub(t.Context()); err != nil {
+		t.Error(err)
+	}
+	if n, err := s.Count(t.Context(), All()); n != 100 || err != nil {
+		t.Errorf("%d keys, %v", n, err)
 	}
 }
 

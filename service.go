@@ -167,7 +167,7 @@ func (s *Status) toProto() *replkvv1.StatusResponse {
 		LastContact: timeToProto(s.LastContact), StateBytes: s.StateBytes, LogBytes: s.LogBytes, Disk: s.Disk,
 		MembershipIndex: s.MembershipIndex, MayVote: s.MayVote, Leases: int64(s.Leases), QuotaBytes: s.QuotaBytes, QuotaExceeded: s.QuotaExceeded, Error: errorText(s.Err),
 		CertificateExpires: timeToProto(s.CertificateExpires), Version: s.Version, Format: uint32(s.Format), NewestFormat: uint32(s.NewestFormat),
-		Damage: errorText(s.Scrub.Damage), Health: string(s.Health.State), HealthReason: strings.ToValidUTF8(s.Health.Reason, "\uFFFD")}
+		Damage: errorText(s.Scrub.Damage), Upkeep: s.upkeep(), Health: string(s.Health.State), HealthReason: strings.ToValidUTF8(s.Health.Reason, "\uFFFD")}
 	out.HealthCause, out.HealthAdvice = string(s.Health.Cause), s.Health.Advice
 	if e := s.LastElection; !e.At.IsZero() {
 		out.LastElection = &replkvv1.Election{At: timeToProto(e.At), Term: e.Term, LeaderId: e.LeaderID, Reason: e.Reason}
@@ -176,6 +176,17 @@ func (s *Status) toProto() *replkvv1.StatusResponse {
 		out.Members = append(out.Members, &replkvv1.Member{Id: m.ID, Address: m.Addr, Voter: !m.Nonvoter,
 			Peer: &replkvv1.PeerState{LastError: errorText(m.LastError), LastContact: timeToProto(m.LastContact),
 				MatchIndex: m.MatchIndex, Lag: m.Lag, Spare: m.Spare, Down: m.Down, Version: m.Version, NewestFormat: uint32(m.NewestFormat)}})
+	}
+	return out
+}
+
+func (s *Status) upkeep() *replkvv1.Upkeep {
+	c, r := &s.Comparison, &s.Repair
+	out := &replkvv1.Upkeep{Scrubbing: s.Scrub.Running, DoneBytes: s.Scrub.DoneBytes, TotalBytes: s.Scrub.TotalBytes, ScrubPassed: timeToProto(s.Scrub.Passed),
+		ComparedItems: c.Items, Agreed: timeToProto(c.Agreed), DataAgreed: timeToProto(c.DataAgreed), Unknown: strings.ToValidUTF8(c.Unknown, "\uFFFD"),
+		Difference: errorText(c.Difference), Repairing: r.Running, Repairs: int64(r.Repairs), RepairError: errorText(r.Err)}
+	for _, dir := range r.Kept {
+		out.Kept = append(out.Kept, strings.ToValidUTF8(dir, "\uFFFD"))
 	}
 	return out
 }

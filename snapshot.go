@@ -89,7 +89,7 @@ func (f *fsm) Persist(sink raft.SnapshotSink) error {
 	if err := f.dir.State.Advance(meta.Index, meta.Term); err != nil {
 		return err
 	}
-	durable, err := f.dir.State.Flush()
+	durable, err := f.dir.Flush()
 	if err != nil {
 		return err
 	}

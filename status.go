@@ -60,9 +60,11 @@ type Status struct {
 	// It is retried.
 	Failing []Failure
 
-	Scrub  ScrubStatus
-	Health Health
-	Err    error // the error that stopped the store; nil while the store is running
+	Scrub      ScrubStatus
+	Comparison ComparisonStatus
+	Repair     RepairStatus
+	Health     Health
+	Err        error // the error that stopped the store; nil while the store is running
 }
 
 // Failure describes background work that keeps failing.
@@ -144,7 +146,7 @@ func (db *DB) Status() Status {
 		}
 		s.Members = append(s.Members, row)
 	}
-	s.Scrub = ScrubStatus(db.scrubber.Status())
+	s.Scrub, s.Comparison, s.Repair = db.scrubStatus(), ComparisonStatus(db.comparer.Status()), RepairStatus(db.repairer.Status())
 	for _, f := range db.failing.Lasting() {
 		s.Failing = append(s.Failing, Failure(f))
 	}

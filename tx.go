@@ -53,7 +53,7 @@ func (db *DB) snapshots(op string, o kv.ReadOptions) optimistic.Store {
 		if err := db.await(ctx, op, &o); err != nil {
 			return nil, nil, err
 		}
-		view, err := fromDisk(ctx, db, op, func() (*store.View, error) { return db.state.View(o.Revision) }, func(v *store.View) { v.Close() })
+		view, err := fromState(ctx, db, op, func() (*store.View, error) { return db.state.View(o.Revision) }, func(v *store.View) { v.Close() })
 		if err != nil {
 			return nil, nil, err
 		}

@@ -77,7 +77,7 @@ func (db *DB) watchEnded(ctx context.Context, err error) error {
 	case errors.Is(err, ErrOverloaded):
 		db.counts.overloaded.Add(1)
 	}
-	return db.wrap("Watch", OutcomeNotDone, err)
+	return db.wrap("Watch", OutcomeNotDone, db.needsRepair(err))
 }
 
 // WatchLoop runs many watches on a single goroutine. It is meant for callers that have thousands of

@@ -26,9 +26,15 @@ groups:
         annotations: {summary: "Member down"}
       - alert: ReplkvDamagedFiles
         expr: |
-          replkv_damaged == 1
+          replkv_damaged == 1 or replkv_differs == 1
+        for: 15m
         labels: {severity: critical}
-        annotations: {summary: "Damaged files"}
+        annotations: {summary: "Damage that is not repaired"}
+      - alert: ReplkvRepaired
+        expr: |
+          delta(replkv_repairs[1h]) > 0 or replkv_kept_states > 0
+        labels: {severity: warning}
+        annotations: {summary: "A member was repaired"}
       - alert: ReplkvQuota
         expr: |
           max by (job) (replkv_quota_exceeded) == 1

@@ -54,12 +54,16 @@ var statusFamilies = []statusFamily{
 	states("replkv_disk", "1 for the current state of the disk, 0 for the others.", "state",
 		func(v view) string { return v.Disk }, "ok", "full", "stalled", "failed"),
 	gauge("replkv_damaged", "Whether the member knows of damage in its files.", func(v view) float64 { return truth(v.Scrub.Damage != nil) }),
-	{"replkv_scrub_passed_timestamp_seconds", "When a scrub last found no damage, in Unix time.", nil,
-		func(v view, emit func(float64, ...string)) {
-			if !v.Scrub.Passed.IsZero() {
-				emit(float64(v.Scrub.Passed.Unix()))
-			}
-		}},
+	moment("replkv_scrub_passed_timestamp_seconds", "When a scrub last found no damage, in Unix time.", func(v view) time.Time { return v.Scrub.Passed }),
+	gauge("replkv_differs", "Whether the member knows that members differ, or serves no reads until it has been repaired.",
+		func(v view) float64 { return truth(v.Comparison.Difference != nil || v.Repair.Refusal != nil) }),
+	moment("replkv_agreed_timestamp_seconds", "When the log last had the same effects on all members, in Unix time.",
+		func(v view) time.Time { return v.Comparison.Agreed }),
+	moment("replkv_data_agreed_timestamp_seconds", "When all members last had the same items and leases, in Unix time.",
+		func(v view) time.Time { return v.Comparison.DataAgreed }),
+	gauge("replkv_repairs", "Repairs of the member since it was opened.", func(v view) float64 { return float64(v.Repair.Repairs) }),
+	gauge("replkv_kept_states", "States that were replaced because they differed, and that an operator has not deleted yet.",
+		func(v view) float64 { return float64(len(v.Repair.Kept)) }),
 	gauge("replkv_may_vote", "Whether the member may vote, because its directory is known to be complete.",
 		func(v view) float64 { return truth(v.MayVote) }),
 	{"replkv_certificate_expiry_timestamp_seconds", "When the member's certificate expires, in Unix time.", nil,
@@ -83,6 +87,15 @@ var statusFamilies = []statusFamily{
 
 func gauge(name, help string, read func(view) float64) statusFamily {
 	return statusFamily{name, help, nil, func(v view, emit func(float64, ...string)) { emit(read(v)) }}
+}
+
+// moment exports a time, unless it is zero.
+func moment(name, help string, read func(view) time.Time) statusFamily {
+	return statusFamily{name, help, nil, func(v view, emit func(float64, ...string)) {
+		if at := read(v); !at.IsZero() {
+			emit(float64(at.Unix()))
+		}
+	}}
 }
 
 // states exports a series for every value of an enumeration, so that a query for any of the values

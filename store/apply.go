@@ -61,7 +61,7 @@ const maxNoRoom = 16
 var errNoRoom = errors.New("no room left in the batch")
 
 // Apply applies committed entries in index order. It skips entries at or below the applied index.
-// Any error is fatal: the member must stop, and nothing after the last complete Pebble batch has
+// Any error is fatal, unless it is the store's Refusal. Nothing after the last complete Pebble batch has
 // been applied. Apply is deterministic. Its effects depend only on the entries and the state, not
 // on the clock, randomness, map order, local options, or how entries are grouped.
 func (s *Store) Apply(entries []Entry) ([]Result, error) {
@@ -71,7 +71,7 @@ func (s *Store) Apply(entries []Entry) ([]Result, error) {
 			if results[i], err = a.entry(&entries[i]); err != nil {
 				return err
 			}
-			if a.batch.Len() > maxApplyBytes || len(a.over.changes) > maxApplyRows {
+			if a.hashesLeases || a.batch.Len() > maxApplyBytes || len(a.over.changes) > maxApplyRows {
 				if err = a.commit(); err != nil {
 					return err
 				}
@@ -97,7 +97,8 @@ func (s *Store) Advance(index, term uint64) error {
 	})
 }
 
-// change calls fn with a new Pebble batch, and commits it. Any error stops the store.
+// change calls fn with a new Pebble batch, and commits it. Any error stops the store, or makes it refuse
+// the state.
 func (s *Store) change(fn func(a *applier, e *engine) error) error {
 	s.apply.Lock()
 	defer s.apply.Unlock()
@@ -116,7 +117,10 @@ func (s *Store) change(fn func(a *applier, e *engine) error) error {
 	}
 	if err != nil {
 		a.abandon()
-		s.fail(err)
+		if s.survives(err) && e.refusal.CompareAndSwap(nil, new(err)) { // the applier is ahead of the engine
+			defer s.opts.OnDamage()
+		}
+		s.failed(e, err)
 	}
 	return err
 }
@@ -135,6 +139,9 @@ type applier struct {
 	openResults map[resultID][]byte
 	// membersChanged is true if the open batch has changed the members, which must then be published.
 	membersChanged bool
+	// hashesLeases is true if the open batch ends with an entry that contains a command.HashLeases.
+	hashesLeases bool
+	links        []link // of the entries in the open batch
 
 	db     pebble.Reader // the engine, or a snapshot for read-only transactions
 	index  *index        // nil for read-only transactions
@@ -170,7 +177,7 @@ func (a *applier) adopt(s *Store, st State, sess sessions, m members) {
 }
 
 func (a *applier) begin(e *engine) {
-	a.db, a.index, a.config = e.db, e.index, nil
+	a.db, a.index, a.config, a.links, a.hashesLeases = e.db, e.index, nil, a.links[:0], false
 	if a.st.oldRules {
 		a.batch = e.db.NewIndexedBatch() // see format0.Rules
 	} else {
@@ -223,6 +230,10 @@ func (a *applier) commit() error {
 		a.membersChanged = false
 	}
 	a.publishLeases()
+	a.index.eng.links.add(a.links...)
+	if a.hashesLeases {
+		a.s.beginLeaseHash(a.index.eng, a.st.Index)
+	}
 	st := a.st
 	compacted := st.Compacted != a.s.state.Load().Compacted
 	a.index.publish(a.over.changes, st, func() { a.s.state.Store(&st) })
@@ -272,13 +283,14 @@ func (a *applier) entry(e *Entry) (Result, error) {
 	a.chain.Write(a.scratch)
 	a.chain.Sum(a.st.Chain[:0])
 	a.st.Index, a.st.Term = e.Index, e.Term
+	a.links = a.st.links(a.links)
 	return res, nil
 }
 
 func (a *applier) command(e *Entry) ([]*command.BatchResult, error) {
 	env, err := command.DecodeEnvelope(e.Data)
 	if err != nil {
-		return nil, err
+		return nil, badEntry{err}
 	}
 	if env.Group != 0 {
 		return nil, fmt.Errorf("%w: unknown raft group %d", kv.ErrFormatTooNew, env.Group)
@@ -301,7 +313,7 @@ func (a *applier) command(e *Entry) ([]*command.BatchResult, error) {
 	for i, raw := range env.Batches {
 		b, err := command.DecodeBatch(raw)
 		if err != nil {
-			return nil, err
+			return nil, badEntry{err}
 		}
 		if out[i], err = a.sessionBatch(&b); err != nil {
 			return nil, err
@@ -316,7 +328,7 @@ func (a *applier) command(e *Entry) ([]*command.BatchResult, error) {
 // batchOps applies the operations in a batch whose session has already been checked.
 func (a *applier) batchOps(b *command.Batch) (*command.BatchResult, error) {
 	res := &command.BatchResult{Status: command.Applied, Ops: make([]command.OpResult, b.Len())}
-	noRoom := 0
+	noRoom, opFailed := 0, false
 	err := b.OpsAhead(a.ops, a.index.preload, func(i int, op *command.Op) error {
 		var r command.OpResult
 		var err error
@@ -331,9 +343,12 @@ func (a *applier) batchOps(b *command.Batch) (*command.BatchResult, error) {
 		}
 		a.done.bytes += len(r.Response) + r.PrevBytes()
 		r.Revision = uint64(a.st.Revision)
-		res.Ops[i] = r
+		res.Ops[i], opFailed = r, err != nil
 		return err
 	})
+	if err != nil && !opFailed {
+		err = badEntry{err}
+	}
 	return res, err
 }
 
@@ -382,7 +397,7 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 	switch op.Kind {
 	case command.Set, command.Delete, command.DeleteRange, command.Txn, command.Grant, command.Revoke:
 		if !inSession && op.Term == 0 {
-			return res, fmt.Errorf("%w: %w: %v", kv.ErrCorrupt, errNeedsSession, op.Kind)
+			return res, badEntry{fmt.Errorf("%w: %w: %v", kv.ErrCorrupt, errNeedsSession, op.Kind)}
 		}
 	case command.OpenSession, command.Admit, command.Raise, command.Spare:
 		if inSession { // the operation could end the session that its own batch uses
@@ -411,6 +426,7 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 		res.Status, err = a.renew(op)
 	case command.Epoch:
 		res.Status = command.OK // its only effect is on CommandTerm
+		a.hashesLeases = a.hashesLeases || op.HashesLeases()
 	case command.OpenSession:
 		res.Status, err = a.openSession(op)
 	case command.Admit:

@@ -61,6 +61,7 @@ func (s *Store) Changes(q ChangesQuery) (page ChangesPage, err error) {
 		return page, err
 	}
 	defer e.release()
+	defer s.notice(e, &err)
 	if newest := s.State().Revision; q.After == newest {
 		return ChangesPage{Through: newest, Newest: newest}, nil
 	}

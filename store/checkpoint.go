@@ -25,6 +25,7 @@ type Checkpoint struct {
 	State  State  // state contained in the files
 	Config []byte // read-only
 	s      *Store
+	e      *engine // the origin of the files, which may have been closed since; nil if stopped is true
 	dir    string
 	files  []fileInfo
 	// stopped is true if the files belong to a store that is not open, in which case Close leaves them
@@ -38,13 +39,16 @@ type fileInfo struct {
 	size int64
 }
 
-// Checkpoint flushes the store and returns a checkpoint of it.
+// Checkpoint flushes the store and returns a checkpoint of it. It fails while Damage is known.
 func (s *Store) Checkpoint() (*Checkpoint, error) {
 	e, err := s.acquire()
 	if err != nil {
 		return nil, err
 	}
 	defer e.release()
+	if err := loadError(e.damage.Load()); err != nil {
+		return nil, err
+	}
 	s.mu.Lock()
 	if s.mu.checkpoints >= maxCheckpoints {
 		s.mu.Unlock()
@@ -53,10 +57,11 @@ func (s *Store) Checkpoint() (*Checkpoint, error) {
 	s.mu.checkpoints++
 	s.mu.serial++
 	fs := s.opts.FS
-	c := &Checkpoint{s: s, dir: fs.PathJoin(s.dir, checkpointsDir, fmt.Sprintf("%06d-%s", s.mu.serial, s.nonce))}
+	c := &Checkpoint{s: s, e: e, dir: fs.PathJoin(s.dir, checkpointsDir, fmt.Sprintf("%06d-%s", s.mu.serial, s.nonce))}
 	s.mu.Unlock()
 	if err = fs.MkdirAll(fs.PathDir(c.dir), 0o700); err == nil {
 		err = c.link(e)
+		s.notice(e, &err)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("state: create checkpoint: %w", err), c.Close())
@@ -94,7 +99,7 @@ func (c *Checkpoint) read() error {
 	if c.old {
 		return c.readOld()
 	}
-	e, err := openEngine(c.dir, c.s.opts, true, c.s.fail)
+	e, err := openEngine(c.dir, c.s.opts, true, func(_ *engine, err error) { c.failed(err) })
 	if err != nil {
 		return err
 	}
@@ -207,16 +212,19 @@ func (c *Checkpoint) write(w io.Writer, cluster [16]byte) error {
 	return err
 }
 
-// writeFile writes a file and its checksum to w. If the file is damaged, writeFile stops the store,
+// writeFile writes a file and its checksum to w. If the file is damaged, writeFile reports that,
 // because the damage would otherwise spread to other members and to backups, and go unnoticed until
 // that part of the file was read.
 func (c *Checkpoint) writeFile(w io.Writer, f fileInfo) error {
 	fs := c.s.opts.FS
 	name := fs.PathJoin(c.dir, f.name)
 	if err := verifyFile(fs, name, c.old); err != nil {
+		if !isErrno(err) {
+			err = disk.OpenError(err)
+		}
 		err = fmt.Errorf("state: verify checkpoint file %s: %w", f.name, err)
 		if errors.Is(err, kv.ErrCorrupt) {
-			c.s.fail(err)
+			c.failed(err)
 		}
 		return err
 	}
@@ -231,4 +239,19 @@ func (c *Checkpoint) writeFile(w io.Writer, f fileInfo) error {
 	}
 	_, err = w.Write(sum)
 	return err
+}
+
+// failed reports an error in the checkpoint's files to the store that shares them.
+func (c *Checkpoint) failed(err error) { c.s.failed(c.e, err) }
+
+// Verify verifies the checksums in the checkpoint's files. It returns kv.ErrCorrupt for damage.
+func (c *Checkpoint) Verify() (err error) {
+	defer unpanic(&err)
+	fs := c.s.opts.FS
+	for _, f := range c.files {
+		if err := verifyFile(fs, fs.PathJoin(c.dir, f.name), c.old); err != nil {
+			return fmt.Errorf("%s: %w", f.name, disk.OpenError(err))
+		}
+	}
+	return nil
 }

@@ -205,7 +205,7 @@ func (s *Store) newRowWriter(dir string) (*rowWriter, error) {
 	if err := disk.MkdirAll(s.opts.FS, dir); err != nil {
 		return nil, err
 	}
-	e, err := openEngine(dir, s.opts, false, func(error) {}) // the next commit or flush returns the error
+	e, err := openEngine(dir, s.opts, false, func(*engine, error) {}) // the next commit or flush returns the error
 	if err != nil {
 		return nil, err
 	}

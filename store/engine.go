@@ -40,12 +40,18 @@ type engine struct {
 	tables    atomic.Int64 // number of tables created by flushes and compactions since the engine was opened
 	failed    *engineFailure
 	files     *meter
+	witness   *witness
 	index     *index
 	scheduler *disk.Scheduler
 	// removing is the revision up to which history has been or is being removed. It is set before the
 	// first removal commits. A reader that loads it after taking a snapshot therefore knows what may
 	// be missing from the snapshot.
 	removing atomic.Int64
+
+	damage, refusal atomic.Pointer[error] // see Store.Damage and Store.Refuse
+	standIn         bool                  // see OpenStandIn
+	links           links
+	leaseHashes     leaseHashes
 }
 
 // engineFailure records that Pebble cannot continue. Pebble expects the process to exit, but only
@@ -75,16 +81,19 @@ func (f *engineFailure) park(err error) {
 // be downgraded.
 const formatVersion = pebble.FormatValueSeparation
 
-// openEngine opens the engine in dir. It calls fail if the engine fails or finds damaged data.
-func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine, error) {
+// openEngine opens the engine in dir. It calls report if the engine fails or finds damaged data.
+func openEngine(dir string, o Options, readOnly bool, report func(*engine, error)) (*engine, error) {
 	tuneMalloc()
 	files, err := newMeter(o.FS, dir)
 	if err != nil {
 		return nil, fmt.Errorf("open state: %w", err)
 	}
+	e := &engine{dir: dir, closed: make(chan struct{}), files: files, scheduler: disk.NewScheduler(),
+		witness: &witness{FS: files, dir: dir, files: map[string]written{}}}
+	fail := func(err error) { report(e, err) }
 	failed := &engineFailure{report: fail, ch: make(chan struct{})}
-	fs, opened, damaged, closing := disk.ForEngine(files, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
-	e := &engine{dir: dir, closing: closing, closed: make(chan struct{}), failed: failed, files: files, scheduler: disk.NewScheduler()}
+	fs, opened, damaged, closing := disk.ForEngine(e.witness, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
+	e.failed, e.closing = failed, closing
 	opts := &pebble.Options{
 		FS:                          fs,
 		FormatMajorVersion:          formatVersion,
@@ -134,7 +143,6 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 		}
 	}
 	found := func(err error) {
-		damaged()
 		damage.CompareAndSwap(nil, &err)
 		fail(err)
 		failIfStuck()
@@ -145,7 +153,8 @@ func openEngine(dir string, o Options, readOnly bool, fail func(error)) (*engine
 				return
 			}
 			o.Logger.Error("state: background operation failed", "error", err)
-			if pebble.IsCorruptionError(err) { // DataCorruption does not report every damaged block
+			if errors.Is(asCorrupt(err), kv.ErrCorrupt) { // DataCorruption does not report every damaged block
+				damaged()
 				found(fmt.Errorf("state: %w", asCorrupt(err)))
 			}
 			if e.hasFailed() { // Pebble would keep retrying without a pause
@@ -266,7 +275,10 @@ func (e *engine) checkpoint(dir string) error {
 				err = fmt.Errorf("panic: %w", cause)
 			}
 		}()
-		return e.db.Checkpoint(dir)
+		if err := e.witness.verify(); err != nil {
+			return err
+		}
+		return asCorrupt(e.db.Checkpoint(dir))
 	})
 }
 

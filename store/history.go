@@ -112,12 +112,13 @@ func (j *janitor) tidy(soon bool) error {
 }
 
 // remove removes compacted history. If all is true, it removes everything that no reader needs.
-func (j *janitor) remove(all bool) error {
+func (j *janitor) remove(all bool) (err error) {
 	e, err := j.s.acquire()
 	if err != nil {
 		return err
 	}
 	defer e.release()
+	defer j.s.notice(e, &err)
 	x := e.index
 	x.mu.RLock()
 	compacted := uint64(x.mu.state.Compacted)
@@ -460,6 +461,7 @@ func (s *Store) RevisionAt(timeMillis uint64) (kv.Revision, error) {
 	if st.TimeMillis <= timeMillis {
 		rev = uint64(st.Revision)
 	} else if rev, err = newestAt(e.db, timeMillis); err != nil {
+		s.notice(e, &err)
 		return 0, err
 	}
 	if rev <= uint64(st.Compacted) {

@@ -100,12 +100,17 @@ var errOldSnapshot = fmt.Errorf("%w: the snapshot has format 0; run this release
 func (s *Store) Install(in *Incoming) error {
 	s.apply.Lock()
 	defer s.apply.Unlock()
+	if s.eng.Load() != nil && s.state.Load().Index >= in.State.Index {
+		return in.Discard()
+	}
+	return s.swap(in)
+}
+
+// swap makes in the live state. The caller must hold s.apply.
+func (s *Store) swap(in *Incoming) error {
 	old := s.eng.Load()
 	if old == nil {
 		return errors.Join(kv.ErrClosed, in.Discard())
-	}
-	if s.state.Load().Index >= in.State.Index {
-		return in.Discard()
 	}
 	fs := s.opts.FS
 	if old, err := format0.IsState(fs, in.dir); old || err != nil {
@@ -116,7 +121,7 @@ func (s *Store) Install(in *Incoming) error {
 	if err := errors.Join(fs.RemoveAll(dir), fs.Rename(in.dir, dir), disk.SyncDir(fs, s.dir)); err != nil {
 		return errors.Join(fmt.Errorf("install snapshot: %w", err), in.Discard(), fs.RemoveAll(dir))
 	}
-	eng, err := openEngine(dir, s.opts, false, s.fail)
+	eng, err := openEngine(dir, s.opts, false, s.failed)
 	var c contents
 	if err == nil {
 		if c, err = s.load(eng); err == nil {
@@ -139,7 +144,7 @@ func (s *Store) Install(in *Incoming) error {
 	s.adopt(eng, c)
 	s.janitor.look() // Swept starts at 0 for the new engine
 	old.onClose = func() {
-		if err := fs.RemoveAll(old.dir); err != nil {
+		if err := fs.RemoveAll(fs.PathJoin(s.dir, fs.PathBase(old.dir))); err != nil {
 			s.opts.Logger.Warn("state: could not delete the old engine; it will be deleted at the next start", "error", err)
 		}
 	}

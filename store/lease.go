@@ -2,7 +2,6 @@ package store
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 	"maps"
@@ -122,6 +121,7 @@ func (s *Store) LeaseKeys(id kv.LeaseID) (keys []string, there bool, err error) 
 		return nil, false, err
 	}
 	defer e.release()
+	defer s.notice(e, &err)
 	snap := e.db.NewSnapshot()
 	defer e.scheduler.Release(snap)
 	row, err := getCopy(snap, leaseKey(id))
@@ -142,18 +142,5 @@ func (s *Store) HashLeases() (index uint64, sum [32]byte, err error) {
 	defer e.release()
 	snap := e.db.NewSnapshot()
 	defer e.scheduler.Release(snap)
-	st, err := loadState(snap)
-	if err != nil {
-		return 0, sum, err
-	}
-	h := sha256.New()
-	lower, _ := spaceBounds(spaceLease)
-	_, upper := spaceBounds(spaceHeld)
-	var b []byte
-	for key, value := range rows(snap, lower, upper, &err) {
-		b = appendBytes(appendBytes(b[:0], key), value)
-		h.Write(b)
-	}
-	h.Sum(sum[:0])
-	return st.Index, sum, err
+	return hashLeases(snap)
 }

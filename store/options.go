@@ -25,6 +25,9 @@ type Options struct {
 	// OnFatal is called once, with the first error that makes the state unreliable or unwritable. It
 	// must not call the store.
 	OnFatal func(error)
+	// OnDamage, if set, is called instead of OnFatal when the state turns out to be damaged, and again if
+	// the store then has to refuse it. The store keeps running; see Store.Damage. OnDamage must not block.
+	OnDamage func()
 	// OnMembers is called after Apply has changed the members. It should arrange for this change to be
 	// made durable soon, and must not block.
 	OnMembers func()

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync"
@@ -23,7 +22,9 @@ func (s *Store) Get(key string, rev kv.Revision) (kv.Item, error) {
 	}
 	defer e.release()
 	if rev == 0 {
-		return e.index.get(key)
+		item, err := e.index.get(key)
+		s.notice(e, &err)
+		return item, err
 	}
 	v, err := s.View(rev)
 	if err != nil {
@@ -237,6 +238,7 @@ func (c *changeReader) close() error {
 // View reads the store at a single revision, regardless of later writes and compactions. An open
 // view keeps old files on disk, so close it as soon as possible.
 type View struct {
+	s   *Store
 	st  State // the snapshot's state
 	rev kv.Revision
 
@@ -251,7 +253,7 @@ func (s *Store) View(rev kv.Revision) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := &View{e: e}
+	v := &View{s: s, e: e}
 	s.scanned.Store(true)
 	if v.snap, v.st, err = e.index.snapshot(); err != nil {
 		e.release()
@@ -299,6 +301,10 @@ func (v *View) Scan(r kv.Range, p Page) (items []kv.Item, more bool, err error) 
 	if v.e == nil {
 		return nil, false, kv.ErrTxnTooOld
 	}
+	if why := v.e.refusal.Load(); why != nil {
+		return nil, false, *why
+	}
+	defer v.s.notice(v.e, &err)
 	p.Revision = v.rev
 	return v.e.index.scan(v.snap, r, p)
 }
@@ -315,11 +321,7 @@ func (s *Store) HashAt(rev kv.Revision) (sum [32]byte, items int, err error) {
 			return sum, 0, err
 		}
 		for i := range page {
-			it := &page[i]
-			b = appendBytes(appendBytes(b[:0], []byte(it.Key)), it.Value)
-			for _, v := range [...]uint64{uint64(it.CreateRevision), uint64(it.ModRevision), uint64(it.Version), uint64(it.Lease)} {
-				b = binary.AppendUvarint(b, v)
-			}
+			b = appendItem(b[:0], &page[i])
 			h.Write(b)
 		}
 		items += len(page)

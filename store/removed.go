@@ -19,6 +19,7 @@ func (s *Store) Removed(id string) (bool, error) {
 	}
 	defer e.release()
 	row, err := getCopy(e.db, removedKey(id))
+	s.notice(e, &err)
 	return row != nil, err
 }
 

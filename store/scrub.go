@@ -10,7 +10,7 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// Scrub verifies the checksums in all tables and value files of the state. If a file is damaged, missing
+// Scrub verifies the checksums in the tables, value files and manifest of the state. If a file is damaged, missing
 // or unreadable, Scrub returns kv.ErrCorrupt, and the store keeps running. It calls progress with byte
 // counts before the first file and after each one, and ends if progress returns an error.
 func (s *Store) Scrub(progress func(done, total int64) error) error {
@@ -19,12 +19,16 @@ func (s *Store) Scrub(progress func(done, total int64) error) error {
 		if err != nil {
 			return err
 		}
+		known := e.damage.Load()
 		err = e.scrub(s.opts.FS, func(done, total int64) error {
 			if s.eng.Load() != e {
 				return errReplaced
 			}
 			return progress(done, total)
 		})
+		if s.notice(e, &err); err == nil && e.refusal.Load() == nil {
+			e.damage.CompareAndSwap(known, nil)
+		}
 		e.release()
 		if err != errReplaced {
 			return err
@@ -35,6 +39,9 @@ func (s *Store) Scrub(progress func(done, total int64) error) error {
 var errReplaced = errors.New("the engine has been replaced")
 
 func (e *engine) scrub(fs disk.FS, progress func(done, total int64) error) error {
+	if err := e.witness.verify(); err != nil {
+		return err
+	}
 	live, err := e.liveFiles()
 	if err != nil {
 		return err

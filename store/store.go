@@ -87,7 +87,7 @@ func Open(dir string, o Options) (*Store, error) {
 	if name, err = s.convertIfOld(name); err != nil {
 		return nil, err
 	}
-	eng, err := openEngine(o.FS.PathJoin(dir, name), o, false, s.fail)
+	eng, err := openEngine(o.FS.PathJoin(dir, name), o, false, s.failed)
 	if err != nil {
 		return nil, err
 	}
@@ -231,6 +231,7 @@ func (s *Store) adopt(eng *engine, c contents) {
 	s.mu.Lock()
 	s.mu.config, s.mu.configIndex = c.config, c.state.ConfigIndex
 	s.mu.Unlock()
+	eng.links.add(c.state.links(nil)...)
 	s.eng.Store(eng)
 	st := c.state      // copied, so that c can be garbage-collected
 	s.state.Store(&st) // after the engine, so that a reader that sees the new index reads from the new engine
@@ -286,6 +287,9 @@ func (s *Store) engine() (*engine, error) {
 	if e == nil {
 		return nil, kv.ErrClosed
 	}
+	if why := e.refusal.Load(); why != nil {
+		return nil, *why
+	}
 	if e.hasFailed() {
 		return nil, e.failed.err
 	}
@@ -306,8 +310,11 @@ func (s *Store) acquire() (*engine, error) {
 	}
 }
 
-// fail records the first fatal error and passes it to OnFatal.
+// fail records the first fatal error and passes it to OnFatal. It ignores damage that the store survives.
 func (s *Store) fail(err error) {
+	if s.survives(err) {
+		return
+	}
 	s.mu.Lock()
 	first := s.mu.fatal == nil && !s.mu.closing
 	if s.mu.fatal == nil {
@@ -337,6 +344,7 @@ func (s *Store) Flush() (uint64, error) {
 		return 0, err
 	}
 	st, _, err := durableState(e.db)
+	s.notice(e, &err)
 	return st.Index, err
 }
 

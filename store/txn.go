@@ -42,6 +42,7 @@ func (s *Store) ReadTxn(txn *kv.Txn) (res kv.TxnResult, err error) {
 		return res, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
+	defer s.notice(v.e, &err)
 	a := applier{s: s, st: v.st, limits: s.opts.limits, db: v.snap}
 	a.st.oldRules = false // they apply only to log entries
 	res, err = (&txnRun{a: &a, whole: txn}).run(txn)

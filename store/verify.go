@@ -60,7 +60,7 @@ func (h *streamHeader) verifyFiles(fs disk.FS, dir string) (err error) {
 		return h.verifyOld(fs, dir)
 	}
 	s := &Store{opts: Options{FS: fs}.withDefaults()}
-	e, err := openEngine(dir, s.opts, true, s.fail)
+	e, err := openEngine(dir, s.opts, true, s.failed)
 	if err != nil {
 		return err
 	}

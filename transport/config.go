@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"time"
@@ -94,6 +95,10 @@ type Config struct {
 	Voter func() string
 	// Handler serves the Peer service.
 	Handler Handler
+	// Compare answers Transport.Compare, and SendState answers Transport.FetchState. They must return soon after
+	// ctx is done. They may be nil.
+	Compare   func(ctx context.Context, from Identity, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error)
+	SendState func(ctx context.Context, to Identity, index uint64, w io.Writer) error
 	// Unapplied returns the number of bytes received but not yet applied. While it exceeds
 	// UnappliedLimit, this member delays AppendEntries requests that contain entries. It may be nil.
 	Unapplied func() int64

@@ -154,9 +154,8 @@ func loopback(host string) bool {
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// ask returns the status of a single member. The member's certificate may contain id instead of the
-// host.
-func (c *connection) ask(ctx context.Context, addr, id string) (*replkvv1.StatusResponse, error) {
+// dial connects to a single member. The member's certificate may contain id instead of the host.
+func (c *connection) dial(addr, id string) (*grpc.ClientConn, error) {
 	t, err := c.tls(id, hostOf(addr))
 	if err != nil {
 		return nil, err
@@ -165,7 +164,12 @@ func (c *connection) ask(ctx context.Context, addr, id string) (*replkvv1.Status
 	if t != nil {
 		creds = credentials.NewTLS(t)
 	}
-	conn, err := grpc.NewClient(dial.Target(addr), grpc.WithTransportCredentials(creds))
+	return grpc.NewClient(dial.Target(addr), grpc.WithTransportCredentials(creds))
+}
+
+// ask returns the status of a single member.
+func (c *connection) ask(ctx context.Context, addr, id string) (*replkvv1.StatusResponse, error) {
+	conn, err := c.dial(addr, id)
 	if err != nil {
 		return nil, err
 	}

@@ -24,20 +24,25 @@ type directory struct {
 	LastIndex uint64          `json:"lastIndex,omitempty"`
 	Members   []memberRow     `json:"members,omitempty"`
 	Lost      string          `json:"lost,omitempty"`
+	Damage    string          `json:"damage,omitempty"`
 	Problem   string          `json:"problem,omitempty"`
 	Best      bool            `json:"best,omitempty"`
 
 	info replkv.DirInfo
 }
 
-// inspect examines directories and determines which one has the most recent data.
+func (d *directory) newerThan(other *directory) bool {
+	return cmp.Or(cmp.Compare(d.LastTerm, other.LastTerm), cmp.Compare(d.LastIndex, other.LastIndex)) > 0
+}
+
+// inspect verifies directories, and determines which one has the most recent data. It prefers those without damage.
 func inspect(names []string) ([]*directory, *directory) {
 	var all []*directory
 	var best *directory
 	for _, name := range names {
 		info, err := replkv.Inspect(replkv.Config{Dir: name})
 		d := &directory{Dir: name, ID: info.ID, Cluster: clusterText(info.Cluster[:]), Revision: info.Revision, LastTerm: info.LastTerm,
-			LastIndex: info.LastIndex, Members: memberRows(info.Members), Lost: info.Lost, info: info}
+			LastIndex: info.LastIndex, Members: memberRows(info.Members), Lost: info.Lost, Damage: info.Damage, info: info}
 		switch {
 		case errors.Is(err, replkv.ErrDirLocked):
 			d.Problem = "in use: stop the member first"
@@ -45,7 +50,9 @@ func inspect(names []string) ([]*directory, *directory) {
 			d.Problem = "not the directory of a member"
 		case err != nil:
 			d.Problem = errorText(err)
-		case best == nil, cmp.Or(cmp.Compare(d.LastTerm, best.LastTerm), cmp.Compare(d.LastIndex, best.LastIndex)) > 0:
+		case best == nil, best.Damage != "" && d.Damage == "":
+			best = d
+		case (d.Damage == "") == (best.Damage == "") && d.newerThan(best):
 			best = d
 		}
 		all = append(all, d)
@@ -60,8 +67,8 @@ func (a *app) inspectCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "inspect DIR...", Args: cobra.MinimumNArgs(1),
 		Short: "Show what the directories of stopped members contain, and which has the newest data",
-		Long: `Show what the directories of stopped members contain, without changing them. The one marked as
-best has every write that any of them knows to be acknowledged.`,
+		Long: `Show what the directories of stopped members contain, and verify their checksums, without
+changing them. The one marked as best has every write that any intact one knows to be acknowledged.`,
 		Example: "  replkv inspect replkv-data/*",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			all, best := inspect(args)
@@ -88,8 +95,8 @@ func (a *app) showDirectories(all []*directory) error {
 			continue
 		}
 		state := "whole"
-		if d.Lost != "" {
-			state = "damaged: " + d.Lost
+		if why := cmp.Or(d.Damage, d.Lost); why != "" {
+			state = "damaged: " + escaped(why)
 		}
 		if d.Best {
 			state += ", best"
@@ -161,6 +168,8 @@ func recoverable(all []*directory, best *directory) error {
 		switch {
 		case d.Problem != "":
 			return fmt.Errorf("%s: %s; leave this directory out only if it can never be read", d.Dir, d.Problem)
+		case d.Damage != "" && d.newerThan(best):
+			return fmt.Errorf("%s is damaged, but has newer entries than %s; leave it out to recover without them", d.Dir, best.Dir)
 		case d.Cluster != best.Cluster:
 			return fmt.Errorf("%s and %s belong to different clusters", d.Dir, best.Dir)
 		}

@@ -56,6 +56,7 @@ type memberReport struct {
 	Version            string     `json:"version,omitempty"`
 	NewestFormat       uint32     `json:"newestFormat,omitempty"`
 	Problem            string     `json:"problem,omitempty"`
+	Kept               []string   `json:"kept,omitempty"` // see replkv.RepairStatus
 
 	advice string // what to do about the problem
 }
@@ -268,7 +269,7 @@ func (s *survey) report() *report {
 func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report) *memberReport {
 	own := s.answers[m.GetId()]
 	row := &memberReport{ID: m.GetId(), Address: m.GetAddress(), Voter: m.GetVoter(), Up: true, Role: own.GetRole(),
-		Disk: own.GetDisk(), StateBytes: own.GetStateBytes(), QuotaBytes: own.GetQuotaBytes(),
+		Kept: own.GetUpkeep().GetKept(), Disk: own.GetDisk(), StateBytes: own.GetStateBytes(), QuotaBytes: own.GetQuotaBytes(),
 		CertificateExpires: timeOf(own.GetCertificateExpires()), Version: cmp.Or(own.GetVersion(), peer.GetVersion()),
 		NewestFormat: cmp.Or(own.GetNewestFormat(), peer.GetNewestFormat())}
 	if own.GetRole() == "follower" && !m.GetVoter() {
@@ -293,9 +294,9 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 	if row.Voter {
 		replace = suggest("member replace", row.ID, row.ID, row.Address) + ". If its machine is lost, run: " + suggest("member replace", row.ID, "NEW", "ADDRESS")
 	}
-	repair := fmt.Sprintf("the files of %s are damaged. While all other voters are up, stop it, move its directory aside, and run: %s", row.ID, replace)
+	repair := fmt.Sprintf("the files of %s are damaged. Restart it, so that the others repair it. If it does not start, move its directory aside, and run: %s", row.ID, replace)
 	if members := own.GetMembers(); row.Voter && countVoters(members) < 3 { // it cannot be stopped without losing the quorum
-		repair = fmt.Sprintf("the files of %s are damaged. Keep its directory, and see: replkv restore --help", row.ID)
+		repair = fmt.Sprintf("the files of %s are damaged. If it does not start again, keep its directory, and see: replkv restore --help", row.ID)
 	}
 	v := verdictOf(own)
 	switch {
@@ -323,8 +324,8 @@ func (s *survey) member(m *replkvv1.Member, peer *replkvv1.PeerState, r *report)
 	case peer != nil && !heard:
 		row.Up, row.Role = false, "cut off"
 		problem("the leader cannot reach it: "+reason(peer.GetLastError()), "check the network and the certificates between %s and %s", r.Leader, row.ID)
-	case own.GetDamage() != "":
-		problem(own.GetDamage(), "%s", repair)
+	case v.Cause == replkv.CauseDamage, v.Cause == replkv.CauseDifference:
+		problem(v.Reason, "%s", v.Advice)
 	case v.Cause == replkv.CauseQuota && s.full() != "":
 		problem("writes are refused: the disk of "+s.full()+" is full", "free space on the disk of %s. If it is the leader, run: replkv member lead", s.full())
 	case v.Cause == replkv.CauseQuota:
@@ -402,6 +403,8 @@ func (r *report) conclude(serves bool, voters, up int) {
 	switch {
 	case worst != nil:
 		r.Next = worst.advice
+	case r.keptAdvice() != "":
+		r.Next = r.keptAdvice()
 	case r.upgradeAdvice() != "":
 		r.Next = r.upgradeAdvice()
 	case voters < 3 && len(r.Members) > voters:

@@ -104,12 +104,11 @@ func TestReport(t *testing.T) {
 		}, healthy, "all 3 voters", "nothing", "1   host1:7000  up"},
 		{"store stopped", func(s *survey) { s.answers["1"].Error = "disk failed" }, degraded, "2 of 3 voters", "restart 1", "STOPPED"},
 		{"stopped on damage", func(s *survey) { s.answers["1"].Error = "state: data is corrupt" }, degraded, "2 of 3 voters", "move its directory aside", "STOPPED"},
-		{"damaged", func(s *survey) { s.answers["1"].Damage = "000007.blob" }, degraded, "member 1: 000007.blob", "replkv member replace", ""},
-		{"the only voter is damaged", func(s *survey) {
-			only := s.answers["2"]
-			only.Damage, only.Members = "000007.blob", only.GetMembers()[1:2]
-			s.answers = map[string]*replkvv1.StatusResponse{"2": only}
-		}, degraded, "member 2: 000007.blob", "Keep its directory", ""},
+		{"damaged", func(s *survey) {
+			own := s.answers["1"]
+			own.Health, own.HealthCause, own.HealthReason, own.HealthAdvice = "degraded", "damage", "000007.blob", "wait for the repair"
+		}, degraded, "member 1: 000007.blob", "wait for the repair", ""},
+		{"repaired", func(s *survey) { s.answers["1"].Upkeep = &replkvv1.Upkeep{Kept: []string{"data/kept-7"}} }, healthy, "all 3 voters", "delete data/kept-7", ""},
 		{"disk", func(s *survey) { s.answers["2"].Disk = "stalled" }, degraded, "member 2: its disk is stalled", "replkv member lead", ""},
 		{"full disk", func(s *survey) {
 			s.answers["2"].Disk = "full"

@@ -79,6 +79,20 @@ func (n *Node) Commit(ctx context.Context, raw []byte) (res *command.BatchResult
 	return nil, maybe, err
 }
 
+// Append commits a batch that can safely be applied twice, and returns the index of its entry.
+func (n *Node) Append(ctx context.Context, raw []byte) (index uint64, err error) {
+	_, err = n.AtLeader(ctx, func(ctx context.Context, l Leader) (err error) {
+		if l.Self {
+			a := n.Submit(ctx, raw)
+			index, err = a.Index, a.Err
+		} else {
+			_, index, err = n.cfg.Peers.Forward(ctx, l.ID, l.Addr, raw)
+		}
+		return err
+	}, func(error) bool { return false })
+	return index, err
+}
+
 // Send proposes a batch once, without retrying.
 func (n *Node) Send(ctx context.Context, l Leader, raw []byte) (*command.BatchResult, error) {
 	if l.Self {

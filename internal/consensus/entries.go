@@ -73,7 +73,14 @@ func newEntryQueue(node *Node) *entryQueue {
 }
 
 // Submit proposes a batch on this member. It only succeeds if this member is the leader.
-func (n *Node) Submit(ctx context.Context, raw []byte) Answer { return n.entries.submit(ctx, raw) }
+func (n *Node) Submit(ctx context.Context, raw []byte) Answer {
+	if n.cfg.Refusal != nil {
+		if why := n.cfg.Refusal(); why != nil { // the batch would have no result
+			return Answer{Err: notDone(fmt.Errorf("%w: the leader cannot apply entries: %v", kv.ErrNoLeader, why))}
+		}
+	}
+	return n.entries.submit(ctx, raw)
+}
 
 func (q *entryQueue) submit(ctx context.Context, raw []byte) Answer {
 	b := &queuedBatch{raw: raw, done: make(chan Answer, 1)}

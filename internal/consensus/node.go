@@ -44,6 +44,8 @@ type Config struct {
 	Fatal func(error)
 	// MayVote returns an error while this member must not vote or start an election.
 	MayVote func() error
+	// Refusal returns an error while this member applies no entries. It may be nil.
+	Refusal func() error
 	// Pace returns how long to pause after an entry that took the given time.
 	Pace func(took time.Duration) time.Duration
 
@@ -269,8 +271,12 @@ func (n *Node) WaitRevision(ctx, limit context.Context, rev uint64) error {
 	return n.revisions.wait(ctx, limit, rev)
 }
 
-// Rebase records that the log now continues from st, which was installed from a snapshot.
-func (n *Node) Rebase(st store.State) { n.log.rebase(st) }
+// Rebase records that the log now continues from st, which has replaced the state. If that state was wrong, its
+// revision may have been higher.
+func (n *Node) Rebase(st store.State) {
+	n.log.rebase(st)
+	n.revisions.lower(uint64(st.Revision))
+}
 
 // Pending returns how long the current write to the log has taken so far, or 0 if there is none.
 func (n *Node) Pending() time.Duration { return n.log.pending() }

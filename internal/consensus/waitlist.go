@@ -46,6 +46,14 @@ func (w *waitList) advance(n uint64) {
 	w.waiters = keep
 }
 
+// lower lowers the number to n, unless it is already lower.
+func (w *waitList) lower(n uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.at = min(w.at, n)
+	w.known.Store(w.at)
+}
+
 // wait returns nil once the number is at least want. If ctx or limit ends first, wait returns its
 // cause.
 func (w *waitList) wait(ctx, limit context.Context, want uint64) error {

@@ -12,9 +12,11 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/turn"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -64,6 +66,14 @@ const (
 	floorName   = "floor"
 	ballastName = "ballast"
 	scrubName   = "scrub"
+	outlineName = "outline" // see standin.go
+	// differsName is a file that exists while the state is known to differ from that of the other members.
+	differsName = "differs"
+	// freshName is a peer's state that is about to replace this member's, and keepingName a copy of the latter
+	// that is being made. Once complete, the copy gets keptPrefix and its applied index.
+	freshName, keepingName, keptPrefix = "fresh", "keeping", "kept-"
+	// damagedLogPrefix begins the name of a log that has been set aside.
+	damagedLogPrefix = "damaged-log-"
 	// foundingName is a file that exists while a directory is being created from a backup. The
 	// identity is written last, and the other files are unusable without it.
 	foundingName = "restoring"
@@ -84,7 +94,11 @@ type Dir struct {
 	cfg        *Config
 	lock       io.Closer
 	floorFound bool
-	logDamage  logDamage
+	scrubbable scrubbableLog // nil for another kind of log
+	differs    atomic.Bool
+
+	recording turn.Lock // held while the outline or the result of a scrub is written
+	outlined  bool      // the outline file may exist; guarded by recording
 }
 
 // Open opens the directory, creating it if necessary. Depending on the cause, errors wrap
@@ -92,7 +106,7 @@ type Dir struct {
 // kv.ErrFormatTooNew or kv.ErrCorrupt.
 func Open(cfg Config) (*Dir, error) {
 	cfg.Dir = disk.Resolve(cfg.FS, cfg.Dir)
-	d := &Dir{cfg: &cfg}
+	d := &Dir{cfg: &cfg, recording: turn.New()}
 	if err := d.open(); err != nil {
 		d.Close() // only the first error matters
 		return nil, err
@@ -121,6 +135,27 @@ func (d *Dir) open() (err error) {
 		return err
 	}
 	d.Scrubbed = c.readScrubRecord()
+	_, err = c.FS.Stat(c.path(outlineName))
+	d.outlined = err == nil
+	if d.State, err = store.Open(c.path(stateName), d.stateOptions()); err != nil {
+		d.State, err = d.standIn(err)
+	}
+	if err != nil {
+		return errors.Join(err, c.abandonConversion())
+	}
+	if err = c.finishConversion(c.Dir); err != nil {
+		return fmt.Errorf("convert the log: %w", err)
+	}
+	for _, step := range []func() error{d.openLog, d.bridge, d.checkFloor, d.align, d.checkAddr, d.resumeRepair} {
+		if err = step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *Dir) stateOptions() store.Options {
+	c := d.cfg
 	o := c.State
 	o.FS, o.Logger = c.FS, c.Logger
 	o.OnMembers = func() {
@@ -128,18 +163,7 @@ func (d *Dir) open() (err error) {
 			c.State.OnMembers()
 		}
 	}
-	if d.State, err = store.Open(c.path(stateName), o); err != nil {
-		return errors.Join(err, c.abandonConversion())
-	}
-	if err = c.finishConversion(c.Dir); err != nil {
-		return fmt.Errorf("convert the log: %w", err)
-	}
-	for _, step := range []func() error{d.openLog, d.checkFloor, d.align, d.checkAddr} {
-		if err = step(); err != nil {
-			return err
-		}
-	}
-	return nil
+	return o
 }
 
 // Close closes the log and the state, and unlocks the directory.
@@ -174,19 +198,19 @@ func (d *Dir) openLog() error {
 	if err != nil {
 		return err
 	}
-	l, err := c.openLogStore(c.Dir, floor.State().Term)
+	l, err := d.openUsableLog(floor.State().Term)
 	if err != nil {
 		return errors.Join(err, floor.Close())
 	}
 	if err := dropFirstEntry(d.State, l, floor.State().Applied); err != nil {
 		return errors.Join(err, closeLogStore(l), floor.Close())
 	}
-	if err := d.verifySuspectLog(l); err != nil {
-		return errors.Join(err, closeLogStore(l), floor.Close())
-	}
 	d.floorFound, d.FloorIndex = found, floor.State().Index
 	o := c.Guard
 	o.Logger, o.Floor, o.Applied = c.Logger, floor, func() uint64 { return d.State.State().Index }
+	if d.scrubbable, _ = l.(scrubbableLog); d.scrubbable != nil {
+		d.scrubbable.Tolerate(o.Applied)
+	}
 	d.Log = raftlog.NewGuard(l, o)
 	return nil
 }
@@ -320,9 +344,6 @@ func (d *Dir) align() error {
 			return fmt.Errorf("%w: the log of %s is missing (%s); remove the member and add it again", kv.ErrCorrupt, d.cfg.Dir, reason)
 		}
 		return nil // raft empties the log when it installs a snapshot
-	case first > st.Index+1:
-		return fmt.Errorf("%w: the log begins at index %d, but the state ends at %d: the entries in between are missing; remove the member and add it again",
-			kv.ErrCorrupt, first, st.Index)
 	case last < st.Index:
 		// The state comes from an installed snapshot and is newer than the log.
 		return d.Log.DeleteRange(first, last)

@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/turn"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -26,7 +27,7 @@ type Identity struct {
 	// Present is the current start. A new start begins each time the directory is opened.
 	Present command.Start
 
-	saving sync.Mutex // held during a change, which may take a long time if the disk has stalled
+	saving turn.Lock  // held during a change, which may take a long time if the disk has stalled
 	mu     sync.Mutex // guards rec
 	rec    record
 }
@@ -267,7 +268,7 @@ func openIdentity(cfg *Config) (*Identity, error) {
 	if err := d.nextStart(); err != nil {
 		return nil, err
 	}
-	return &Identity{cfg: cfg, Present: d.present(), rec: d}, d.save(cfg)
+	return &Identity{cfg: cfg, Present: d.present(), saving: turn.New(), rec: d}, d.save(cfg)
 }
 
 func (d *record) save(cfg *Config) error {

@@ -1,13 +1,14 @@
 package datadir
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	iofs "io/fs"
 	"time"
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
-	"github.com/replkv/replkv/store/raftlog"
 )
 
 // ScrubRecord is what the directory remembered about damage when it was opened.
@@ -26,43 +27,61 @@ func (c *Config) readScrubRecord() ScrubRecord {
 	return ScrubRecord{Passed: passed, Suspect: err != nil}
 }
 
-// RecordPassed records that a scrub has found no damage.
+// RecordPassed records that a scrub has found no damage, unless some has been found since.
 func (d *Dir) RecordPassed(at time.Time) error {
+	d.recording.Lock()
+	defer d.recording.Unlock()
+	if d.Damage() != nil {
+		return nil
+	}
 	return disk.WriteFile(d.cfg.FS, d.cfg.path(scrubName), []byte(at.UTC().Format(time.RFC3339)))
 }
 
 // RecordSuspect records that damage was found. The file is then empty, so this needs no free space.
-func (d *Dir) RecordSuspect() error { return disk.Mark(d.cfg.FS, d.cfg.path(scrubName)) }
-
-// logDamage is damage in the entries up to last.
-type logDamage struct {
-	err  error
-	last uint64
+func (d *Dir) RecordSuspect() error {
+	d.recording.Lock()
+	defer d.recording.Unlock()
+	return disk.Mark(d.cfg.FS, d.cfg.path(scrubName))
 }
 
-// verifySuspectLog reads the whole log of a suspect directory. A log can only be verified before raft uses it.
-func (d *Dir) verifySuspectLog(l raftlog.Store) (err error) {
-	v, can := l.(interface{ Verify() error })
-	if !d.Scrubbed.Suspect || !can {
+// Damage returns the damage that is known in the state or the log, or nil.
+func (d *Dir) Damage() error { return cmp.Or(d.State.Damage(), d.LogDamage()) }
+
+// Scrub verifies the files of the log and the state, and returns kv.ErrCorrupt if one is damaged. It writes
+// the identity and the outline again instead, because their content is in memory. It calls progress with byte
+// counts, and ends if progress returns an error.
+func (d *Dir) Scrub(progress func(done, total int64) error) error {
+	if err := d.Identity.refresh(); err != nil {
+		return err
+	}
+	d.RecordOutline()
+	var logBytes int64
+	var logErr error
+	if d.scrubbable != nil {
+		size, _ := d.State.Size() // only an estimate
+		size += d.Log.BytesFrom(0)
+		logErr = d.scrubbable.Scrub(func(n int64) error {
+			logBytes += n
+			return progress(logBytes, max(logBytes, size))
+		})
+	}
+	if logErr != nil && !errors.Is(logErr, kv.ErrCorrupt) {
+		return logErr
+	}
+	return cmp.Or(d.State.Scrub(func(done, total int64) error { return progress(logBytes+done, logBytes+total) }), logErr)
+}
+
+// refresh writes the identity file again if it is damaged.
+func (i *Identity) refresh() error {
+	i.saving.Lock()
+	defer i.saving.Unlock()
+	d, name := i.get(), i.cfg.path(identityName)
+	if f, err := disk.OpenUncached(i.cfg.FS, name); err == nil {
+		f.Close()
+	}
+	if b, err := disk.ReadFile(i.cfg.FS, name, maxIdentityBytes); err == nil && bytes.Equal(b, d.append(nil)) {
 		return nil
 	}
-	if err = v.Verify(); errors.Is(err, kv.ErrCorrupt) {
-		d.logDamage.err = err
-		d.logDamage.last, err = l.LastIndex()
-	}
-	return err
-}
-
-// Scrub is store.Store.Scrub. It also reports damage that Open has found in the log, until those entries are gone.
-func (d *Dir) Scrub(progress func(done, total int64) error) error {
-	if d.logDamage.err != nil {
-		first, err := d.Log.FirstIndex()
-		if err != nil {
-			return err
-		}
-		if first != 0 && first <= d.logDamage.last {
-			return d.logDamage.err
-		}
-	}
-	return d.State.Scrub(progress)
+	i.cfg.Logger.Warn("the identity file is damaged; writing it again")
+	return d.save(i.cfg)
 }

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,10 +23,10 @@ type Info struct {
 	Members                      []kv.Member
 	Revision                     kv.Revision
 	Applied, LastIndex, LastTerm uint64
-	Lost                         string
+	Lost, Damage                 string
 }
 
-// Inspect describes a stopped member's directory. It opens the log, which may clean up after a
+// Inspect describes and verifies a stopped member's directory. It opens the log, which may clean up after a
 // crash.
 func Inspect(cfg Config) (Info, error) {
 	d, err := cfg.openStopped(cfg.Dir)
@@ -33,17 +34,25 @@ func Inspect(cfg Config) (Info, error) {
 		return Info{}, err
 	}
 	info, err := d.info()
+	if err == nil {
+		damage := cmp.Or(cfg.differed(disk.Resolve(cfg.FS, cfg.Dir)), d.state.Verify(), readFrom(d.log, d.state.State.Index+1))
+		if errors.Is(damage, kv.ErrCorrupt) {
+			info.Damage = damage.Error()
+		} else {
+			err = damage
+		}
+	}
 	return info, errors.Join(err, d.Close())
 }
 
 // stopped is a stopped member's directory.
 type stopped struct {
-	lock        io.Closer
-	id          record
-	state       *store.Checkpoint
-	floor       raftlog.FloorState
-	log         logReader // nil if it could not be opened
-	first, last uint64    // bounds of the part of the log that continues from the state; 0 if there is none
+	lock  io.Closer
+	id    record
+	state *store.Checkpoint
+	floor raftlog.FloorState
+	log   logReader // nil if it could not be opened
+	last  uint64    // end of the part of the log that continues from the state; 0 if there is none
 }
 
 // logReader is the part of a log that is needed to read it.
@@ -134,7 +143,7 @@ func (d *stopped) bounds() (err error) {
 			return err // if the terms differ, ignore the log: Dir.align would drop it
 		}
 	}
-	d.first, d.last = st.Index+1, last
+	d.last = last
 	return nil
 }
 
@@ -181,7 +190,7 @@ func (d *stopped) copy(ctx context.Context, dir string, o store.Options) (*store
 	if err != nil {
 		return nil, info, err
 	}
-	if err := d.replay(ctx, s); err != nil {
+	if err := replay(ctx, d.log, s, d.last); err != nil { // the entire log, because even its last entries may have been acknowledged
 		return nil, info, errors.Join(err, s.Close())
 	}
 	info.State = s.State()
@@ -192,17 +201,18 @@ func (d *stopped) copy(ctx context.Context, dir string, o store.Options) (*store
 // replayBytes is how much of the log is applied at a time.
 const replayBytes = 4 << 20
 
-// replay applies the entire log, because even its last entries may have been acknowledged.
-func (d *stopped) replay(ctx context.Context, s *store.Store) error {
-	if d.last == 0 {
+// replay applies the entries of log that follow the state s, up to last.
+func replay(ctx context.Context, log logReader, s *store.Store, last uint64) error {
+	first := s.State().Index + 1
+	if last < first {
 		return nil
 	}
 	var batch []store.Entry
 	var l raft.Log
 	bytes := 0
-	for i := d.first; i <= d.last; i++ {
+	for i := first; i <= last; i++ {
 		l = raft.Log{}
-		if err := d.log.GetLog(i, &l); err != nil {
+		if err := log.GetLog(i, &l); err != nil {
 			return err
 		}
 		if l.Type == raft.LogCommand || l.Type == raft.LogConfiguration { // raft passes only these types to the state machine
@@ -212,7 +222,7 @@ func (d *stopped) replay(ctx context.Context, s *store.Store) error {
 			}
 			batch, bytes = append(batch, e), bytes+len(l.Data)
 		}
-		if bytes < replayBytes && i < d.last {
+		if bytes < replayBytes && i < last {
 			continue
 		}
 		if ctx.Err() != nil {

@@ -79,7 +79,7 @@ func (p *eligibility) run() {
 		case <-p.dirty:
 		}
 		p.g.cfg.Failing.Retry(p.g.cfg.Ctx, "could not write the list of members to disk", func() error {
-			_, err := p.g.cfg.Dir.State.Flush()
+			_, err := p.g.cfg.Dir.Flush()
 			return err
 		})
 	}

@@ -4,7 +4,6 @@ package scrub
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -20,6 +19,10 @@ type Config struct {
 
 	// Verify verifies the files, and returns kv.ErrCorrupt for damage. It ends if progress fails.
 	Verify func(progress func(done, total int64) error) error
+	// Compare compares the members, and returns kv.ErrCorrupt for a difference.
+	Compare func(ctx context.Context) error
+	// Found is called when a scrub has found either.
+	Found func()
 	// Pace waits until n more bytes may be read.
 	Pace func(ctx context.Context, n int) error
 	// RecordPassed and RecordSuspect store the result for the next start.
@@ -28,12 +31,12 @@ type Config struct {
 	Logger        *slog.Logger
 }
 
-// Status is described by replkv.ScrubStatus.
+// Status describes the current or the last scrub.
 type Status struct {
 	Running               bool
 	DoneBytes, TotalBytes int64
 	Passed                time.Time
-	Damage                error
+	Suspect               bool // Config.Suspect, until a scrub has verified the files
 }
 
 const (
@@ -43,8 +46,6 @@ const (
 	// retryPause follows a scrub that could not finish.
 	retryPause = time.Minute
 )
-
-var errSuspect = fmt.Errorf("%w: damage was found before this start, and no scrub has passed since", kv.ErrCorrupt)
 
 // Scrubber runs one scrub at a time.
 type Scrubber struct {
@@ -56,11 +57,7 @@ type Scrubber struct {
 // New returns a Scrubber, which does nothing until Run is called.
 func New(cfg Config) *Scrubber {
 	s := &Scrubber{cfg: cfg, requests: make(chan chan error)}
-	status := &Status{Passed: cfg.Passed}
-	if cfg.Suspect {
-		status.Damage = errSuspect
-	}
-	s.status.Store(status)
+	s.status.Store(&Status{Passed: cfg.Passed, Suspect: cfg.Suspect})
 	return s
 }
 
@@ -124,7 +121,7 @@ func (s *Scrubber) scheduled(d time.Duration) <-chan time.Time {
 	return time.After(d)
 }
 
-// scrub verifies the files once. A scrub that cannot finish changes neither Passed nor Damage.
+// scrub verifies the files and compares the members once. A scrub that cannot finish changes neither Passed nor Suspect.
 func (s *Scrubber) scrub(ctx context.Context) error {
 	status, began := s.Status(), time.Now()
 	publish := func() { s.status.Store(new(status)) }
@@ -140,17 +137,24 @@ func (s *Scrubber) scrub(ctx context.Context) error {
 		}
 		return context.Cause(ctx)
 	})
+	if err == nil || errors.Is(err, kv.ErrCorrupt) {
+		status.Suspect = false
+		publish()
+	}
+	if err == nil {
+		err = s.cfg.Compare(ctx)
+	}
 	status.Running = false
 	var unrecorded error
 	switch {
 	case err == nil:
-		status.Passed, status.Damage = time.Now(), nil
+		status.Passed = time.Now()
 		s.cfg.Logger.Info("the scrub found no damage", "bytes", status.TotalBytes, "took", time.Since(began))
 		unrecorded = s.cfg.RecordPassed(status.Passed)
 	case errors.Is(err, kv.ErrCorrupt):
-		status.Damage = err
-		s.cfg.Logger.Error("the scrub found damage; replace this member, or restore a backup", "error", err)
+		s.cfg.Logger.Error("the scrub found damage or a difference", "error", err)
 		unrecorded = s.cfg.RecordSuspect()
+		s.cfg.Found()
 	}
 	if unrecorded != nil {
 		s.cfg.Logger.Warn("could not record the result of the scrub", "error", unrecorded)

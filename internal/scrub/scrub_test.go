@@ -36,9 +36,10 @@ func TestSchedule(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				began, recorded := time.Now(), c.suspect
+				began, recorded, found := time.Now(), c.suspect, 0
 				var got []time.Duration
 				cfg := Config{Interval: c.interval, Suspect: c.suspect, Logger: slog.New(slog.DiscardHandler),
+					Compare: func(context.Context) error { return nil }, Found: func() { found++ },
 					RecordPassed:  func(time.Time) error { recorded = false; return nil },
 					RecordSuspect: func() error { recorded = true; return nil },
 					Verify: func(func(done, total int64) error) error {
@@ -51,8 +52,8 @@ func TestSchedule(t *testing.T) {
 					cfg.Passed = began.Add(-c.age)
 				}
 				s := New(cfg)
-				if (s.Status().Damage != nil) != c.suspect {
-					t.Errorf("damage before the first scrub: %v", s.Status().Damage)
+				if s.Status().Suspect != c.suspect {
+					t.Errorf("before the first scrub: %+v", s.Status())
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), 60*time.Hour)
 				defer cancel()
@@ -60,8 +61,8 @@ func TestSchedule(t *testing.T) {
 				if !slices.Equal(got, c.want) {
 					t.Errorf("scrubs at %v, want %v", got, c.want)
 				}
-				if damage := s.Status().Damage; (damage != nil) != c.damaged || recorded != c.damaged {
-					t.Errorf("damage %v, recorded %v, want %v", damage, recorded, c.damaged)
+				if s.Status().Suspect || (found > 0) != slices.Contains(c.results, kv.ErrCorrupt) || recorded != c.damaged {
+					t.Errorf("status %+v, %d findings, recorded %v, want %v", s.Status(), found, recorded, c.damaged)
 				}
 			})
 		})
@@ -90,7 +91,7 @@ func TestProgress(t *testing.T) {
 		}
 		cancel()
 		wg.Wait()
-		if got := s.Status(); got.Running || got.Damage == nil || !got.Passed.IsZero() {
+		if got := s.Status(); got.Running || !got.Suspect || !got.Passed.IsZero() {
 			t.Errorf("after an interrupted scrub: %+v", got)
 		}
 	})

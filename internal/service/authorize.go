@@ -387,6 +387,13 @@ func (a *authorized) Upgrade(ctx context.Context) error {
 	return a.b.Upgrade(ctx)
 }
 
+func (a *authorized) Scrub(ctx context.Context) error {
+	if err := a.may(ctx, kv.AccessAdmin, "Scrub"); err != nil {
+		return err
+	}
+	return a.b.Scrub(ctx)
+}
+
 func (a *authorized) Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) error {
 	if err := a.may(ctx, kv.AccessAdmin, "Backup"); err != nil {
 		return err

@@ -81,6 +81,13 @@ func (s *clusterServer) Upgrade(ctx context.Context, _ *replkvv1.UpgradeRequest)
 	return &replkvv1.UpgradeResponse{}, nil
 }
 
+func (s *clusterServer) Scrub(ctx context.Context, _ *replkvv1.ScrubRequest) (*replkvv1.ScrubResponse, error) {
+	if err := s.b.Scrub(ctx); err != nil {
+		return nil, notDone("Scrub", err)
+	}
+	return &replkvv1.ScrubResponse{}, nil
+}
+
 // change executes a membership change. The backend validates the arguments.
 func change(op string, do func() (kv.Membership, error)) (*replkvv1.Membership, error) {
 	m, err := do()

@@ -44,6 +44,8 @@ type Backend interface {
 	Compact(ctx context.Context, rev kv.Revision) error
 	// Upgrade raises the format.
 	Upgrade(ctx context.Context) error
+	// Scrub verifies the member's files, and compares the members.
+	Scrub(ctx context.Context) error
 	// Backup writes all data to w.
 	Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) error
 	// Status returns the member's status. The caller may modify the result.

@@ -59,15 +59,21 @@ func Verify(fs vfs.FS, name string) error {
 
 // VerifyOnDisk is like Verify. On Linux, it reads the file from the disk even if it is cached.
 func VerifyOnDisk(fs vfs.FS, name string) error {
-	f, err := fs.Open(name)
+	f, err := OpenUncached(fs, name)
 	if err != nil {
 		return err
 	}
-	if f.Fd() != vfs.InvalidFd { // a real file
-		uncache(name)
-	}
 	f.Close()
 	return Verify(fs, name)
+}
+
+// OpenUncached opens a file for reading. On Linux, it first drops what is cached of it and already on the disk.
+func OpenUncached(fs vfs.FS, name string) (vfs.File, error) {
+	f, err := fs.Open(name)
+	if err == nil && f.Fd() != vfs.InvalidFd { // a real file
+		uncache(name)
+	}
+	return f, err
 }
 
 // verifyValues reads all blocks in a blob file. Pebble has no function for this.

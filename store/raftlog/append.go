@@ -68,7 +68,10 @@ func (l *Log) append(index uint64, b []byte, rows [][]byte) error {
 		return fmt.Errorf("%w: got entry %d, want %d", ErrGap, index, next)
 	}
 	s := l.newest()
-	if s.end >= l.opts.SegmentBytes {
+	l.mu.Lock()
+	damaged := s.damage != nil
+	l.mu.Unlock()
+	if s.end >= l.opts.SegmentBytes || damaged {
 		var err error
 		if s, err = l.begin(first, next); err != nil {
 			return err

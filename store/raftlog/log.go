@@ -35,6 +35,8 @@ type Log struct {
 	gate   *gate.Gate // counts the calls that are using files
 	spares []string   // names of files to reuse; used only by the worker
 
+	applied func() uint64 // see Tolerate; may be nil
+
 	closeOnce sync.Once
 	closeErr  error
 

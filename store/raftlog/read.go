@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/kv"
 )
 
 // GetLog reads the entry at index. It returns raft.ErrLogNotFound if the entry does not exist. Any
@@ -25,6 +27,10 @@ func (l *Log) GetLog(index uint64, entry *raft.Log) error {
 	if row == nil {
 		rows, err := r.read(index)
 		l.release(r.segment)
+		if errors.Is(err, kv.ErrCorrupt) && l.applied != nil && index <= l.applied() {
+			l.damaged(r.segment, err)
+			return raft.ErrLogNotFound
+		}
 		if err != nil {
 			return l.failed.fail(err)
 		}

@@ -29,7 +29,8 @@ type segment struct {
 	rows    []uint32 // offset of each entry's row
 	end     int64    // end of the last frame, or of the last entry that is still valid
 	readers int
-	removed bool // whether the last reader has to close and delete the file
+	damage  error // see Log.Damage
+	removed bool  // whether the last reader has to close and delete the file
 }
 
 const (

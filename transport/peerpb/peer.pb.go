@@ -89,6 +89,59 @@ func (ChangeKind) EnumDescriptor() ([]byte, []int) {
 	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{0}
 }
 
+// A hash that is computed differently needs a new subject.
+type Subject int32
+
+const (
+	Subject_SUBJECT_NONE   Subject = 0 // only the condition
+	Subject_SUBJECT_CHAIN  Subject = 1 // the hash chain at index
+	Subject_SUBJECT_ITEMS  Subject = 2 // the slice of items that begins with from, at revision
+	Subject_SUBJECT_LEASES Subject = 3 // the leases after the entry at index, which must ask for this hash
+)
+
+// Enum value maps for Subject.
+var (
+	Subject_name = map[int32]string{
+		0: "SUBJECT_NONE",
+		1: "SUBJECT_CHAIN",
+		2: "SUBJECT_ITEMS",
+		3: "SUBJECT_LEASES",
+	}
+	Subject_value = map[string]int32{
+		"SUBJECT_NONE":   0,
+		"SUBJECT_CHAIN":  1,
+		"SUBJECT_ITEMS":  2,
+		"SUBJECT_LEASES": 3,
+	}
+)
+
+func (x Subject) Enum() *Subject {
+	p := new(Subject)
+	*p = x
+	return p
+}
+
+func (x Subject) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Subject) Descriptor() protoreflect.EnumDescriptor {
+	return file_transport_peerpb_peer_proto_enumTypes[1].Descriptor()
+}
+
+func (Subject) Type() protoreflect.EnumType {
+	return &file_transport_peerpb_peer_proto_enumTypes[1]
+}
+
+func (x Subject) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Subject.Descriptor instead.
+func (Subject) EnumDescriptor() ([]byte, []int) {
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{1}
+}
+
 type ConfirmRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
@@ -1077,6 +1130,246 @@ func (x *LeaseState) GetPending() bool {
 	return false
 }
 
+type CompareRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Subject       Subject                `protobuf:"varint,1,opt,name=subject,proto3,enum=replkv.peer.v1.Subject" json:"subject,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // the receiver waits briefly until it has applied this index
+	Revision      int64                  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	From          []byte                 `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`
+	Judge         bool                   `protobuf:"varint,5,opt,name=judge,proto3" json:"judge,omitempty"` // instead of returning a hash, the receiver makes this comparison itself
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompareRequest) Reset() {
+	*x = CompareRequest{}
+	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompareRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompareRequest) ProtoMessage() {}
+
+func (x *CompareRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompareRequest.ProtoReflect.Descriptor instead.
+func (*CompareRequest) Descriptor() ([]byte, []int) {
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *CompareRequest) GetSubject() Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return Subject_SUBJECT_NONE
+}
+
+func (x *CompareRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *CompareRequest) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *CompareRequest) GetFrom() []byte {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *CompareRequest) GetJudge() bool {
+	if x != nil {
+		return x.Judge
+	}
+	return false
+}
+
+type CompareResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hash          []byte                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
+	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`      // why there is no hash
+	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`      // the receiver's damage, or a difference that it knows to have no majority
+	Unfit         bool                   `protobuf:"varint,4,opt,name=unfit,proto3" json:"unfit,omitempty"`         // the problem is the receiver's own
+	Repairing     bool                   `protobuf:"varint,5,opt,name=repairing,proto3" json:"repairing,omitempty"` // the receiver is fetching a state, or about to
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompareResponse) Reset() {
+	*x = CompareResponse{}
+	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompareResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompareResponse) ProtoMessage() {}
+
+func (x *CompareResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompareResponse.ProtoReflect.Descriptor instead.
+func (*CompareResponse) Descriptor() ([]byte, []int) {
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *CompareResponse) GetHash() []byte {
+	if x != nil {
+		return x.Hash
+	}
+	return nil
+}
+
+func (x *CompareResponse) GetUnknown() string {
+	if x != nil {
+		return x.Unknown
+	}
+	return ""
+}
+
+func (x *CompareResponse) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *CompareResponse) GetUnfit() bool {
+	if x != nil {
+		return x.Unfit
+	}
+	return false
+}
+
+func (x *CompareResponse) GetRepairing() bool {
+	if x != nil {
+		return x.Repairing
+	}
+	return false
+}
+
+type FetchStateRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // the state must have applied at least this index
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchStateRequest) Reset() {
+	*x = FetchStateRequest{}
+	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchStateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchStateRequest) ProtoMessage() {}
+
+func (x *FetchStateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchStateRequest.ProtoReflect.Descriptor instead.
+func (*FetchStateRequest) Descriptor() ([]byte, []int) {
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *FetchStateRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type FetchStateResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"` // a part of a snapshot stream
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchStateResponse) Reset() {
+	*x = FetchStateResponse{}
+	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchStateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchStateResponse) ProtoMessage() {}
+
+func (x *FetchStateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchStateResponse.ProtoReflect.Descriptor instead.
+func (*FetchStateResponse) Descriptor() ([]byte, []int) {
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *FetchStateResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 var File_transport_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_transport_peerpb_peer_proto_rawDesc = "" +
@@ -1153,7 +1446,23 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"LeaseState\x12\x15\n" +
 	"\x06ttl_ms\x18\x01 \x01(\x03R\x05ttlMs\x12!\n" +
 	"\fremaining_ms\x18\x02 \x01(\x03R\vremainingMs\x12\x18\n" +
-	"\apending\x18\x03 \x01(\bR\apending*\xb3\x01\n" +
+	"\apending\x18\x03 \x01(\bR\apending\"\x9f\x01\n" +
+	"\x0eCompareRequest\x121\n" +
+	"\asubject\x18\x01 \x01(\x0e2\x17.replkv.peer.v1.SubjectR\asubject\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x12\n" +
+	"\x04from\x18\x04 \x01(\fR\x04from\x12\x14\n" +
+	"\x05judge\x18\x05 \x01(\bR\x05judge\"\x8d\x01\n" +
+	"\x0fCompareResponse\x12\x12\n" +
+	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x18\n" +
+	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x14\n" +
+	"\x05unfit\x18\x04 \x01(\bR\x05unfit\x12\x1c\n" +
+	"\trepairing\x18\x05 \x01(\bR\trepairing\")\n" +
+	"\x11FetchStateRequest\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"(\n" +
+	"\x12FetchStateResponse\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data*\xb3\x01\n" +
 	"\n" +
 	"ChangeKind\x12\x12\n" +
 	"\x0eCHANGE_UNKNOWN\x10\x00\x12\x17\n" +
@@ -1163,7 +1472,12 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\rCHANGE_REMOVE\x10\x04\x12\x13\n" +
 	"\x0fCHANGE_TRANSFER\x10\x05\x12\x12\n" +
 	"\x0eCHANGE_MEMBERS\x10\x06\x12\x12\n" +
-	"\x0eCHANGE_UPGRADE\x10\a2\x8b\x04\n" +
+	"\x0eCHANGE_UPGRADE\x10\a*U\n" +
+	"\aSubject\x12\x10\n" +
+	"\fSUBJECT_NONE\x10\x00\x12\x11\n" +
+	"\rSUBJECT_CHAIN\x10\x01\x12\x11\n" +
+	"\rSUBJECT_ITEMS\x10\x02\x12\x12\n" +
+	"\x0eSUBJECT_LEASES\x10\x032\xae\x05\n" +
 	"\x04Peer\x12J\n" +
 	"\aConfirm\x12\x1e.replkv.peer.v1.ConfirmRequest\x1a\x1f.replkv.peer.v1.ConfirmResponse\x12P\n" +
 	"\tReadIndex\x12 .replkv.peer.v1.ReadIndexRequest\x1a!.replkv.peer.v1.ReadIndexResponse\x12J\n" +
@@ -1171,7 +1485,10 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x05Hello\x12\x1c.replkv.peer.v1.HelloRequest\x1a\x1d.replkv.peer.v1.HelloResponse\x12A\n" +
 	"\x04Join\x12\x1b.replkv.peer.v1.JoinRequest\x1a\x1c.replkv.peer.v1.JoinResponse\x12G\n" +
 	"\x06Change\x12\x1d.replkv.peer.v1.ChangeRequest\x1a\x1e.replkv.peer.v1.ChangeResponse\x12G\n" +
-	"\x06Leases\x12\x1d.replkv.peer.v1.LeasesRequest\x1a\x1e.replkv.peer.v1.LeasesResponseB+Z)github.com/replkv/replkv/transport/peerpbb\x06proto3"
+	"\x06Leases\x12\x1d.replkv.peer.v1.LeasesRequest\x1a\x1e.replkv.peer.v1.LeasesResponse\x12J\n" +
+	"\aCompare\x12\x1e.replkv.peer.v1.CompareRequest\x1a\x1f.replkv.peer.v1.CompareResponse\x12U\n" +
+	"\n" +
+	"FetchState\x12!.replkv.peer.v1.FetchStateRequest\x1a\".replkv.peer.v1.FetchStateResponse0\x01B+Z)github.com/replkv/replkv/transport/peerpbb\x06proto3"
 
 var (
 	file_transport_peerpb_peer_proto_rawDescOnce sync.Once
@@ -1185,53 +1502,63 @@ func file_transport_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_transport_peerpb_peer_proto_rawDescData
 }
 
-var file_transport_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_transport_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_transport_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_transport_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_transport_peerpb_peer_proto_goTypes = []any{
-	(ChangeKind)(0),           // 0: replkv.peer.v1.ChangeKind
-	(*ConfirmRequest)(nil),    // 1: replkv.peer.v1.ConfirmRequest
-	(*ConfirmResponse)(nil),   // 2: replkv.peer.v1.ConfirmResponse
-	(*ReadIndexRequest)(nil),  // 3: replkv.peer.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil), // 4: replkv.peer.v1.ReadIndexResponse
-	(*ForwardRequest)(nil),    // 5: replkv.peer.v1.ForwardRequest
-	(*ForwardResponse)(nil),   // 6: replkv.peer.v1.ForwardResponse
-	(*HelloRequest)(nil),      // 7: replkv.peer.v1.HelloRequest
-	(*HelloResponse)(nil),     // 8: replkv.peer.v1.HelloResponse
-	(*Member)(nil),            // 9: replkv.peer.v1.Member
-	(*JoinRequest)(nil),       // 10: replkv.peer.v1.JoinRequest
-	(*JoinResponse)(nil),      // 11: replkv.peer.v1.JoinResponse
-	(*ChangeRequest)(nil),     // 12: replkv.peer.v1.ChangeRequest
-	(*ChangeResponse)(nil),    // 13: replkv.peer.v1.ChangeResponse
-	(*LeasesRequest)(nil),     // 14: replkv.peer.v1.LeasesRequest
-	(*LeasesResponse)(nil),    // 15: replkv.peer.v1.LeasesResponse
-	(*LeaseState)(nil),        // 16: replkv.peer.v1.LeaseState
+	(ChangeKind)(0),            // 0: replkv.peer.v1.ChangeKind
+	(Subject)(0),               // 1: replkv.peer.v1.Subject
+	(*ConfirmRequest)(nil),     // 2: replkv.peer.v1.ConfirmRequest
+	(*ConfirmResponse)(nil),    // 3: replkv.peer.v1.ConfirmResponse
+	(*ReadIndexRequest)(nil),   // 4: replkv.peer.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),  // 5: replkv.peer.v1.ReadIndexResponse
+	(*ForwardRequest)(nil),     // 6: replkv.peer.v1.ForwardRequest
+	(*ForwardResponse)(nil),    // 7: replkv.peer.v1.ForwardResponse
+	(*HelloRequest)(nil),       // 8: replkv.peer.v1.HelloRequest
+	(*HelloResponse)(nil),      // 9: replkv.peer.v1.HelloResponse
+	(*Member)(nil),             // 10: replkv.peer.v1.Member
+	(*JoinRequest)(nil),        // 11: replkv.peer.v1.JoinRequest
+	(*JoinResponse)(nil),       // 12: replkv.peer.v1.JoinResponse
+	(*ChangeRequest)(nil),      // 13: replkv.peer.v1.ChangeRequest
+	(*ChangeResponse)(nil),     // 14: replkv.peer.v1.ChangeResponse
+	(*LeasesRequest)(nil),      // 15: replkv.peer.v1.LeasesRequest
+	(*LeasesResponse)(nil),     // 16: replkv.peer.v1.LeasesResponse
+	(*LeaseState)(nil),         // 17: replkv.peer.v1.LeaseState
+	(*CompareRequest)(nil),     // 18: replkv.peer.v1.CompareRequest
+	(*CompareResponse)(nil),    // 19: replkv.peer.v1.CompareResponse
+	(*FetchStateRequest)(nil),  // 20: replkv.peer.v1.FetchStateRequest
+	(*FetchStateResponse)(nil), // 21: replkv.peer.v1.FetchStateResponse
 }
 var file_transport_peerpb_peer_proto_depIdxs = []int32{
-	9,  // 0: replkv.peer.v1.HelloResponse.members:type_name -> replkv.peer.v1.Member
-	9,  // 1: replkv.peer.v1.JoinResponse.members:type_name -> replkv.peer.v1.Member
+	10, // 0: replkv.peer.v1.HelloResponse.members:type_name -> replkv.peer.v1.Member
+	10, // 1: replkv.peer.v1.JoinResponse.members:type_name -> replkv.peer.v1.Member
 	0,  // 2: replkv.peer.v1.ChangeRequest.kind:type_name -> replkv.peer.v1.ChangeKind
-	10, // 3: replkv.peer.v1.ChangeRequest.join:type_name -> replkv.peer.v1.JoinRequest
-	9,  // 4: replkv.peer.v1.ChangeResponse.members:type_name -> replkv.peer.v1.Member
-	16, // 5: replkv.peer.v1.LeasesResponse.leases:type_name -> replkv.peer.v1.LeaseState
-	1,  // 6: replkv.peer.v1.Peer.Confirm:input_type -> replkv.peer.v1.ConfirmRequest
-	3,  // 7: replkv.peer.v1.Peer.ReadIndex:input_type -> replkv.peer.v1.ReadIndexRequest
-	5,  // 8: replkv.peer.v1.Peer.Forward:input_type -> replkv.peer.v1.ForwardRequest
-	7,  // 9: replkv.peer.v1.Peer.Hello:input_type -> replkv.peer.v1.HelloRequest
-	10, // 10: replkv.peer.v1.Peer.Join:input_type -> replkv.peer.v1.JoinRequest
-	12, // 11: replkv.peer.v1.Peer.Change:input_type -> replkv.peer.v1.ChangeRequest
-	14, // 12: replkv.peer.v1.Peer.Leases:input_type -> replkv.peer.v1.LeasesRequest
-	2,  // 13: replkv.peer.v1.Peer.Confirm:output_type -> replkv.peer.v1.ConfirmResponse
-	4,  // 14: replkv.peer.v1.Peer.ReadIndex:output_type -> replkv.peer.v1.ReadIndexResponse
-	6,  // 15: replkv.peer.v1.Peer.Forward:output_type -> replkv.peer.v1.ForwardResponse
-	8,  // 16: replkv.peer.v1.Peer.Hello:output_type -> replkv.peer.v1.HelloResponse
-	11, // 17: replkv.peer.v1.Peer.Join:output_type -> replkv.peer.v1.JoinResponse
-	13, // 18: replkv.peer.v1.Peer.Change:output_type -> replkv.peer.v1.ChangeResponse
-	15, // 19: replkv.peer.v1.Peer.Leases:output_type -> replkv.peer.v1.LeasesResponse
-	13, // [13:20] is the sub-list for method output_type
-	6,  // [6:13] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	11, // 3: replkv.peer.v1.ChangeRequest.join:type_name -> replkv.peer.v1.JoinRequest
+	10, // 4: replkv.peer.v1.ChangeResponse.members:type_name -> replkv.peer.v1.Member
+	17, // 5: replkv.peer.v1.LeasesResponse.leases:type_name -> replkv.peer.v1.LeaseState
+	1,  // 6: replkv.peer.v1.CompareRequest.subject:type_name -> replkv.peer.v1.Subject
+	2,  // 7: replkv.peer.v1.Peer.Confirm:input_type -> replkv.peer.v1.ConfirmRequest
+	4,  // 8: replkv.peer.v1.Peer.ReadIndex:input_type -> replkv.peer.v1.ReadIndexRequest
+	6,  // 9: replkv.peer.v1.Peer.Forward:input_type -> replkv.peer.v1.ForwardRequest
+	8,  // 10: replkv.peer.v1.Peer.Hello:input_type -> replkv.peer.v1.HelloRequest
+	11, // 11: replkv.peer.v1.Peer.Join:input_type -> replkv.peer.v1.JoinRequest
+	13, // 12: replkv.peer.v1.Peer.Change:input_type -> replkv.peer.v1.ChangeRequest
+	15, // 13: replkv.peer.v1.Peer.Leases:input_type -> replkv.peer.v1.LeasesRequest
+	18, // 14: replkv.peer.v1.Peer.Compare:input_type -> replkv.peer.v1.CompareRequest
+	20, // 15: replkv.peer.v1.Peer.FetchState:input_type -> replkv.peer.v1.FetchStateRequest
+	3,  // 16: replkv.peer.v1.Peer.Confirm:output_type -> replkv.peer.v1.ConfirmResponse
+	5,  // 17: replkv.peer.v1.Peer.ReadIndex:output_type -> replkv.peer.v1.ReadIndexResponse
+	7,  // 18: replkv.peer.v1.Peer.Forward:output_type -> replkv.peer.v1.ForwardResponse
+	9,  // 19: replkv.peer.v1.Peer.Hello:output_type -> replkv.peer.v1.HelloResponse
+	12, // 20: replkv.peer.v1.Peer.Join:output_type -> replkv.peer.v1.JoinResponse
+	14, // 21: replkv.peer.v1.Peer.Change:output_type -> replkv.peer.v1.ChangeResponse
+	16, // 22: replkv.peer.v1.Peer.Leases:output_type -> replkv.peer.v1.LeasesResponse
+	19, // 23: replkv.peer.v1.Peer.Compare:output_type -> replkv.peer.v1.CompareResponse
+	21, // 24: replkv.peer.v1.Peer.FetchState:output_type -> replkv.peer.v1.FetchStateResponse
+	16, // [16:25] is the sub-list for method output_type
+	7,  // [7:16] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_transport_peerpb_peer_proto_init() }
@@ -1244,8 +1571,8 @@ func file_transport_peerpb_peer_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_peerpb_peer_proto_rawDesc), len(file_transport_peerpb_peer_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   16,
+			NumEnums:      2,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

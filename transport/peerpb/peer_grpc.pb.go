@@ -23,13 +23,15 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Peer_Confirm_FullMethodName   = "/replkv.peer.v1.Peer/Confirm"
-	Peer_ReadIndex_FullMethodName = "/replkv.peer.v1.Peer/ReadIndex"
-	Peer_Forward_FullMethodName   = "/replkv.peer.v1.Peer/Forward"
-	Peer_Hello_FullMethodName     = "/replkv.peer.v1.Peer/Hello"
-	Peer_Join_FullMethodName      = "/replkv.peer.v1.Peer/Join"
-	Peer_Change_FullMethodName    = "/replkv.peer.v1.Peer/Change"
-	Peer_Leases_FullMethodName    = "/replkv.peer.v1.Peer/Leases"
+	Peer_Confirm_FullMethodName    = "/replkv.peer.v1.Peer/Confirm"
+	Peer_ReadIndex_FullMethodName  = "/replkv.peer.v1.Peer/ReadIndex"
+	Peer_Forward_FullMethodName    = "/replkv.peer.v1.Peer/Forward"
+	Peer_Hello_FullMethodName      = "/replkv.peer.v1.Peer/Hello"
+	Peer_Join_FullMethodName       = "/replkv.peer.v1.Peer/Join"
+	Peer_Change_FullMethodName     = "/replkv.peer.v1.Peer/Change"
+	Peer_Leases_FullMethodName     = "/replkv.peer.v1.Peer/Leases"
+	Peer_Compare_FullMethodName    = "/replkv.peer.v1.Peer/Compare"
+	Peer_FetchState_FullMethodName = "/replkv.peer.v1.Peer/FetchState"
 )
 
 // PeerClient is the client API for Peer service.
@@ -59,6 +61,11 @@ type PeerClient interface {
 	// because leases expire by its clock. It first confirms that it is still the
 	// leader.
 	Leases(ctx context.Context, in *LeasesRequest, opts ...grpc.CallOption) (*LeasesResponse, error)
+	// Compare returns a hash of a part of the receiver's state, and the receiver's condition.
+	Compare(ctx context.Context, in *CompareRequest, opts ...grpc.CallOption) (*CompareResponse, error)
+	// FetchState streams the receiver's state to a member that needs a repair. Any
+	// member whose own state is intact serves it.
+	FetchState(ctx context.Context, in *FetchStateRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchStateResponse], error)
 }
 
 type peerClient struct {
@@ -139,6 +146,35 @@ func (c *peerClient) Leases(ctx context.Context, in *LeasesRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *peerClient) Compare(ctx context.Context, in *CompareRequest, opts ...grpc.CallOption) (*CompareResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CompareResponse)
+	err := c.cc.Invoke(ctx, Peer_Compare_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) FetchState(ctx context.Context, in *FetchStateRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchStateResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[0], Peer_FetchState_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[FetchStateRequest, FetchStateResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_FetchStateClient = grpc.ServerStreamingClient[FetchStateResponse]
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -166,6 +202,11 @@ type PeerServer interface {
 	// because leases expire by its clock. It first confirms that it is still the
 	// leader.
 	Leases(context.Context, *LeasesRequest) (*LeasesResponse, error)
+	// Compare returns a hash of a part of the receiver's state, and the receiver's condition.
+	Compare(context.Context, *CompareRequest) (*CompareResponse, error)
+	// FetchState streams the receiver's state to a member that needs a repair. Any
+	// member whose own state is intact serves it.
+	FetchState(*FetchStateRequest, grpc.ServerStreamingServer[FetchStateResponse]) error
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -196,6 +237,12 @@ func (UnimplementedPeerServer) Change(context.Context, *ChangeRequest) (*ChangeR
 }
 func (UnimplementedPeerServer) Leases(context.Context, *LeasesRequest) (*LeasesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Leases not implemented")
+}
+func (UnimplementedPeerServer) Compare(context.Context, *CompareRequest) (*CompareResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Compare not implemented")
+}
+func (UnimplementedPeerServer) FetchState(*FetchStateRequest, grpc.ServerStreamingServer[FetchStateResponse]) error {
+	return status.Error(codes.Unimplemented, "method FetchState not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -344,6 +391,35 @@ func _Peer_Leases_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Compare_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CompareRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Compare(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Compare_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Compare(ctx, req.(*CompareRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Peer_FetchState_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(FetchStateRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(PeerServer).FetchState(m, &grpc.GenericServerStream[FetchStateRequest, FetchStateResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_FetchStateServer = grpc.ServerStreamingServer[FetchStateResponse]
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -379,7 +455,17 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Leases",
 			Handler:    _Peer_Leases_Handler,
 		},
+		{
+			MethodName: "Compare",
+			Handler:    _Peer_Compare_Handler,
+		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "FetchState",
+			Handler:       _Peer_FetchState_Handler,
+			ServerStreams: true,
+		},
+	},
 	Metadata: "transport/peerpb/peer.proto",
 }

@@ -3267,7 +3267,8 @@ type StatusResponse struct {
 	Health       string `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
 	HealthReason string `protobuf:"bytes,31,opt,name=health_reason,json=healthReason,proto3" json:"health_reason,omitempty"`
 	// The damage that the member has found in its files; empty if none is known.
-	Damage string `protobuf:"bytes,32,opt,name=damage,proto3" json:"damage,omitempty"`
+	Damage string  `protobuf:"bytes,32,opt,name=damage,proto3" json:"damage,omitempty"`
+	Upkeep *Upkeep `protobuf:"bytes,33,opt,name=upkeep,proto3" json:"upkeep,omitempty"` // unset by releases of format 1
 	// The kind of the worst problem (see replkv.HealthCause), and what to do about it.
 	HealthCause   string `protobuf:"bytes,50,opt,name=health_cause,json=healthCause,proto3" json:"health_cause,omitempty"`
 	HealthAdvice  string `protobuf:"bytes,51,opt,name=health_advice,json=healthAdvice,proto3" json:"health_advice,omitempty"`
@@ -3527,6 +3528,13 @@ func (x *StatusResponse) GetDamage() string {
 		return x.Damage
 	}
 	return ""
+}
+
+func (x *StatusResponse) GetUpkeep() *Upkeep {
+	if x != nil {
+		return x.Upkeep
+	}
+	return nil
 }
 
 func (x *StatusResponse) GetHealthCause() string {
@@ -4645,6 +4653,222 @@ func (x *ErrorDetail) GetOp() string {
 	return ""
 }
 
+type ScrubRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScrubRequest) Reset() {
+	*x = ScrubRequest{}
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScrubRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScrubRequest) ProtoMessage() {}
+
+func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScrubRequest.ProtoReflect.Descriptor instead.
+func (*ScrubRequest) Descriptor() ([]byte, []int) {
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{71}
+}
+
+type ScrubResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScrubResponse) Reset() {
+	*x = ScrubResponse{}
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScrubResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScrubResponse) ProtoMessage() {}
+
+func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScrubResponse.ProtoReflect.Descriptor instead.
+func (*ScrubResponse) Descriptor() ([]byte, []int) {
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{72}
+}
+
+// Upkeep describes a member's scrubs, its comparisons with the others, and its repairs.
+type Upkeep struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Scrubbing bool                   `protobuf:"varint,1,opt,name=scrubbing,proto3" json:"scrubbing,omitempty"`
+	// The progress of the current or the last scrub: first the files, then the items.
+	DoneBytes     int64                  `protobuf:"varint,2,opt,name=done_bytes,json=doneBytes,proto3" json:"done_bytes,omitempty"`
+	TotalBytes    int64                  `protobuf:"varint,3,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	ComparedItems int64                  `protobuf:"varint,4,opt,name=compared_items,json=comparedItems,proto3" json:"compared_items,omitempty"`
+	ScrubPassed   *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=scrub_passed,json=scrubPassed,proto3" json:"scrub_passed,omitempty"`
+	// When the log last had the same effects on all members, and when all had the same
+	// items and leases. Unset if that has not been seen since the member started.
+	Agreed        *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=agreed,proto3" json:"agreed,omitempty"`
+	DataAgreed    *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=data_agreed,json=dataAgreed,proto3" json:"data_agreed,omitempty"`
+	Unknown       string                 `protobuf:"bytes,8,opt,name=unknown,proto3" json:"unknown,omitempty"`       // why the latest comparison has not covered all members
+	Difference    string                 `protobuf:"bytes,9,opt,name=difference,proto3" json:"difference,omitempty"` // how other members differ from this one
+	Repairing     bool                   `protobuf:"varint,10,opt,name=repairing,proto3" json:"repairing,omitempty"` // the member is fetching another member's state
+	Repairs       int64                  `protobuf:"varint,11,opt,name=repairs,proto3" json:"repairs,omitempty"`     // since the member started
+	RepairError   string                 `protobuf:"bytes,12,opt,name=repair_error,json=repairError,proto3" json:"repair_error,omitempty"`
+	Kept          []string               `protobuf:"bytes,13,rep,name=kept,proto3" json:"kept,omitempty"` // directories of states that differed, which an operator deletes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Upkeep) Reset() {
+	*x = Upkeep{}
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Upkeep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Upkeep) ProtoMessage() {}
+
+func (x *Upkeep) ProtoReflect() protoreflect.Message {
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Upkeep.ProtoReflect.Descriptor instead.
+func (*Upkeep) Descriptor() ([]byte, []int) {
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *Upkeep) GetScrubbing() bool {
+	if x != nil {
+		return x.Scrubbing
+	}
+	return false
+}
+
+func (x *Upkeep) GetDoneBytes() int64 {
+	if x != nil {
+		return x.DoneBytes
+	}
+	return 0
+}
+
+func (x *Upkeep) GetTotalBytes() int64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
+func (x *Upkeep) GetComparedItems() int64 {
+	if x != nil {
+		return x.ComparedItems
+	}
+	return 0
+}
+
+func (x *Upkeep) GetScrubPassed() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ScrubPassed
+	}
+	return nil
+}
+
+func (x *Upkeep) GetAgreed() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Agreed
+	}
+	return nil
+}
+
+func (x *Upkeep) GetDataAgreed() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DataAgreed
+	}
+	return nil
+}
+
+func (x *Upkeep) GetUnknown() string {
+	if x != nil {
+		return x.Unknown
+	}
+	return ""
+}
+
+func (x *Upkeep) GetDifference() string {
+	if x != nil {
+		return x.Difference
+	}
+	return ""
+}
+
+func (x *Upkeep) GetRepairing() bool {
+	if x != nil {
+		return x.Repairing
+	}
+	return false
+}
+
+func (x *Upkeep) GetRepairs() int64 {
+	if x != nil {
+		return x.Repairs
+	}
+	return 0
+}
+
+func (x *Upkeep) GetRepairError() string {
+	if x != nil {
+		return x.RepairError
+	}
+	return ""
+}
+
+func (x *Upkeep) GetKept() []string {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
 type UpgradeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -4653,7 +4877,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4665,7 +4889,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4678,7 +4902,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{71}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{74}
 }
 
 type UpgradeResponse struct {
@@ -4689,7 +4913,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4701,7 +4925,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4714,7 +4938,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{72}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{75}
 }
 
 var File_api_replkv_v1_replkv_proto protoreflect.FileDescriptor
@@ -4936,7 +5160,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\rLeasesRequest\">\n" +
 	"\x0eLeasesResponse\x12,\n" +
 	"\x06leases\x18\x01 \x03(\v2\x14.replkv.v1.LeaseInfoR\x06leases\"\x0f\n" +
-	"\rStatusRequest\"\x84\t\n" +
+	"\rStatusRequest\"\xaf\t\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
@@ -4972,7 +5196,8 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\rnewest_format\x18\x1d \x01(\rR\fnewestFormat\x12\x16\n" +
 	"\x06health\x18\x1e \x01(\tR\x06health\x12#\n" +
 	"\rhealth_reason\x18\x1f \x01(\tR\fhealthReason\x12\x16\n" +
-	"\x06damage\x18  \x01(\tR\x06damage\x12!\n" +
+	"\x06damage\x18  \x01(\tR\x06damage\x12)\n" +
+	"\x06upkeep\x18! \x01(\v2\x11.replkv.v1.UpkeepR\x06upkeep\x12!\n" +
 	"\fhealth_cause\x182 \x01(\tR\vhealthCause\x12#\n" +
 	"\rhealth_advice\x183 \x01(\tR\fhealthAdvice\"r\n" +
 	"\x06Member\x12\x0e\n" +
@@ -5047,7 +5272,29 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x0eleader_address\x18\x04 \x01(\tR\rleaderAddress\x12\x1a\n" +
 	"\brevision\x18\x05 \x01(\x03R\brevision\x12-\n" +
 	"\x12compacted_revision\x18\x06 \x01(\x03R\x11compactedRevision\x12\x0e\n" +
-	"\x02op\x18\a \x01(\tR\x02op\"\x10\n" +
+	"\x02op\x18\a \x01(\tR\x02op\"\x0e\n" +
+	"\fScrubRequest\"\x0f\n" +
+	"\rScrubResponse\"\xe6\x03\n" +
+	"\x06Upkeep\x12\x1c\n" +
+	"\tscrubbing\x18\x01 \x01(\bR\tscrubbing\x12\x1d\n" +
+	"\n" +
+	"done_bytes\x18\x02 \x01(\x03R\tdoneBytes\x12\x1f\n" +
+	"\vtotal_bytes\x18\x03 \x01(\x03R\n" +
+	"totalBytes\x12%\n" +
+	"\x0ecompared_items\x18\x04 \x01(\x03R\rcomparedItems\x12=\n" +
+	"\fscrub_passed\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\vscrubPassed\x122\n" +
+	"\x06agreed\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x06agreed\x12;\n" +
+	"\vdata_agreed\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"dataAgreed\x12\x18\n" +
+	"\aunknown\x18\b \x01(\tR\aunknown\x12\x1e\n" +
+	"\n" +
+	"difference\x18\t \x01(\tR\n" +
+	"difference\x12\x1c\n" +
+	"\trepairing\x18\n" +
+	" \x01(\bR\trepairing\x12\x18\n" +
+	"\arepairs\x18\v \x01(\x03R\arepairs\x12!\n" +
+	"\frepair_error\x18\f \x01(\tR\vrepairError\x12\x12\n" +
+	"\x04kept\x18\r \x03(\tR\x04kept\"\x10\n" +
 	"\x0eUpgradeRequest\"\x11\n" +
 	"\x0fUpgradeResponse*F\n" +
 	"\aOutcome\x12\x13\n" +
@@ -5074,7 +5321,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\tKeepAlive\x12\x1b.replkv.v1.KeepAliveRequest\x1a\x1c.replkv.v1.KeepAliveResponse\x12@\n" +
 	"\n" +
 	"TimeToLive\x12\x1c.replkv.v1.TimeToLiveRequest\x1a\x14.replkv.v1.LeaseInfo\x12?\n" +
-	"\x06Leases\x12\x18.replkv.v1.LeasesRequest\x1a\x19.replkv.v1.LeasesResponse0\x012\xa9\x05\n" +
+	"\x06Leases\x12\x18.replkv.v1.LeasesRequest\x1a\x19.replkv.v1.LeasesResponse0\x012\xe5\x05\n" +
 	"\aCluster\x12=\n" +
 	"\x06Status\x12\x18.replkv.v1.StatusRequest\x1a\x19.replkv.v1.StatusResponse\x12;\n" +
 	"\aMembers\x12\x19.replkv.v1.MembersRequest\x1a\x15.replkv.v1.Membership\x12=\n" +
@@ -5085,7 +5332,8 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x12TransferLeadership\x12$.replkv.v1.TransferLeadershipRequest\x1a%.replkv.v1.TransferLeadershipResponse\x12@\n" +
 	"\aCompact\x12\x19.replkv.v1.CompactRequest\x1a\x1a.replkv.v1.CompactResponse\x12?\n" +
 	"\x06Backup\x12\x18.replkv.v1.BackupRequest\x1a\x19.replkv.v1.BackupResponse0\x01\x12@\n" +
-	"\aUpgrade\x12\x19.replkv.v1.UpgradeRequest\x1a\x1a.replkv.v1.UpgradeResponse2\xcb\x01\n" +
+	"\aUpgrade\x12\x19.replkv.v1.UpgradeRequest\x1a\x1a.replkv.v1.UpgradeResponse\x12:\n" +
+	"\x05Scrub\x12\x17.replkv.v1.ScrubRequest\x1a\x18.replkv.v1.ScrubResponse2\xcb\x01\n" +
 	"\x06TextKV\x12<\n" +
 	"\x03Set\x12\x19.replkv.v1.TextSetRequest\x1a\x1a.replkv.v1.TextSetResponse\x12<\n" +
 	"\x03Get\x12\x19.replkv.v1.TextGetRequest\x1a\x1a.replkv.v1.TextGetResponse\x12E\n" +
@@ -5104,7 +5352,7 @@ func file_api_replkv_v1_replkv_proto_rawDescGZIP() []byte {
 }
 
 var file_api_replkv_v1_replkv_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_api_replkv_v1_replkv_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_api_replkv_v1_replkv_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
 var file_api_replkv_v1_replkv_proto_goTypes = []any{
 	(Outcome)(0),                       // 0: replkv.v1.Outcome
 	(Compare_Target)(0),                // 1: replkv.v1.Compare.Target
@@ -5181,9 +5429,12 @@ var file_api_replkv_v1_replkv_proto_goTypes = []any{
 	(*TextDeleteRequest)(nil),          // 72: replkv.v1.TextDeleteRequest
 	(*TextDeleteResponse)(nil),         // 73: replkv.v1.TextDeleteResponse
 	(*ErrorDetail)(nil),                // 74: replkv.v1.ErrorDetail
-	(*UpgradeRequest)(nil),             // 75: replkv.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),            // 76: replkv.v1.UpgradeResponse
-	(*timestamppb.Timestamp)(nil),      // 77: google.protobuf.Timestamp
+	(*ScrubRequest)(nil),               // 75: replkv.v1.ScrubRequest
+	(*ScrubResponse)(nil),              // 76: replkv.v1.ScrubResponse
+	(*Upkeep)(nil),                     // 77: replkv.v1.Upkeep
+	(*UpgradeRequest)(nil),             // 78: replkv.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),            // 79: replkv.v1.UpgradeResponse
+	(*timestamppb.Timestamp)(nil),      // 80: google.protobuf.Timestamp
 }
 var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
 	6,  // 0: replkv.v1.GetRequest.read:type_name -> replkv.v1.ReadOptions
@@ -5234,82 +5485,88 @@ var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
 	6,  // 45: replkv.v1.RevisionRequest.read:type_name -> replkv.v1.ReadOptions
 	50, // 46: replkv.v1.LeasesResponse.leases:type_name -> replkv.v1.LeaseInfo
 	55, // 47: replkv.v1.StatusResponse.members:type_name -> replkv.v1.Member
-	77, // 48: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
+	80, // 48: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
 	57, // 49: replkv.v1.StatusResponse.last_election:type_name -> replkv.v1.Election
-	77, // 50: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
-	56, // 51: replkv.v1.Member.peer:type_name -> replkv.v1.PeerState
-	77, // 52: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
-	77, // 53: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
-	55, // 54: replkv.v1.Membership.members:type_name -> replkv.v1.Member
-	6,  // 55: replkv.v1.BackupRequest.read:type_name -> replkv.v1.ReadOptions
-	0,  // 56: replkv.v1.ErrorDetail.outcome:type_name -> replkv.v1.Outcome
-	8,  // 57: replkv.v1.KV.Get:input_type -> replkv.v1.GetRequest
-	10, // 58: replkv.v1.KV.GetMany:input_type -> replkv.v1.GetManyRequest
-	13, // 59: replkv.v1.KV.Set:input_type -> replkv.v1.SetRequest
-	15, // 60: replkv.v1.KV.Delete:input_type -> replkv.v1.DeleteRequest
-	16, // 61: replkv.v1.KV.DeleteRange:input_type -> replkv.v1.DeleteRangeRequest
-	18, // 62: replkv.v1.KV.Txn:input_type -> replkv.v1.TxnRequest
-	26, // 63: replkv.v1.KV.Scan:input_type -> replkv.v1.ScanRequest
-	28, // 64: replkv.v1.KV.Watch:input_type -> replkv.v1.WatchRequest
-	37, // 65: replkv.v1.KV.Count:input_type -> replkv.v1.CountRequest
-	39, // 66: replkv.v1.KV.Revision:input_type -> replkv.v1.RevisionRequest
-	31, // 67: replkv.v1.KV.OpenSession:input_type -> replkv.v1.OpenSessionRequest
-	33, // 68: replkv.v1.KV.Write:input_type -> replkv.v1.WriteRequest
-	41, // 69: replkv.v1.KV.Compact:input_type -> replkv.v1.CompactRequest
-	43, // 70: replkv.v1.Lease.Grant:input_type -> replkv.v1.GrantRequest
-	45, // 71: replkv.v1.Lease.Revoke:input_type -> replkv.v1.RevokeRequest
-	47, // 72: replkv.v1.Lease.KeepAlive:input_type -> replkv.v1.KeepAliveRequest
-	49, // 73: replkv.v1.Lease.TimeToLive:input_type -> replkv.v1.TimeToLiveRequest
-	51, // 74: replkv.v1.Lease.Leases:input_type -> replkv.v1.LeasesRequest
-	53, // 75: replkv.v1.Cluster.Status:input_type -> replkv.v1.StatusRequest
-	59, // 76: replkv.v1.Cluster.Members:input_type -> replkv.v1.MembersRequest
-	60, // 77: replkv.v1.Cluster.AddVoter:input_type -> replkv.v1.AddVoterRequest
-	61, // 78: replkv.v1.Cluster.AddNonvoter:input_type -> replkv.v1.AddNonvoterRequest
-	62, // 79: replkv.v1.Cluster.Promote:input_type -> replkv.v1.PromoteRequest
-	63, // 80: replkv.v1.Cluster.Remove:input_type -> replkv.v1.RemoveRequest
-	64, // 81: replkv.v1.Cluster.TransferLeadership:input_type -> replkv.v1.TransferLeadershipRequest
-	41, // 82: replkv.v1.Cluster.Compact:input_type -> replkv.v1.CompactRequest
-	66, // 83: replkv.v1.Cluster.Backup:input_type -> replkv.v1.BackupRequest
-	75, // 84: replkv.v1.Cluster.Upgrade:input_type -> replkv.v1.UpgradeRequest
-	68, // 85: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
-	70, // 86: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
-	72, // 87: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
-	9,  // 88: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
-	11, // 89: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
-	14, // 90: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
-	17, // 91: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
-	17, // 92: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
-	24, // 93: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
-	27, // 94: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
-	29, // 95: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
-	38, // 96: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
-	40, // 97: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
-	32, // 98: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
-	35, // 99: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
-	42, // 100: replkv.v1.KV.Compact:output_type -> replkv.v1.CompactResponse
-	44, // 101: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
-	46, // 102: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
-	48, // 103: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
-	50, // 104: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
-	52, // 105: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
-	54, // 106: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
-	58, // 107: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
-	58, // 108: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
-	58, // 109: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
-	58, // 110: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
-	58, // 111: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
-	65, // 112: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
-	42, // 113: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
-	67, // 114: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
-	76, // 115: replkv.v1.Cluster.Upgrade:output_type -> replkv.v1.UpgradeResponse
-	69, // 116: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
-	71, // 117: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
-	73, // 118: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
-	88, // [88:119] is the sub-list for method output_type
-	57, // [57:88] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	80, // 50: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
+	77, // 51: replkv.v1.StatusResponse.upkeep:type_name -> replkv.v1.Upkeep
+	56, // 52: replkv.v1.Member.peer:type_name -> replkv.v1.PeerState
+	80, // 53: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
+	80, // 54: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
+	55, // 55: replkv.v1.Membership.members:type_name -> replkv.v1.Member
+	6,  // 56: replkv.v1.BackupRequest.read:type_name -> replkv.v1.ReadOptions
+	0,  // 57: replkv.v1.ErrorDetail.outcome:type_name -> replkv.v1.Outcome
+	80, // 58: replkv.v1.Upkeep.scrub_passed:type_name -> google.protobuf.Timestamp
+	80, // 59: replkv.v1.Upkeep.agreed:type_name -> google.protobuf.Timestamp
+	80, // 60: replkv.v1.Upkeep.data_agreed:type_name -> google.protobuf.Timestamp
+	8,  // 61: replkv.v1.KV.Get:input_type -> replkv.v1.GetRequest
+	10, // 62: replkv.v1.KV.GetMany:input_type -> replkv.v1.GetManyRequest
+	13, // 63: replkv.v1.KV.Set:input_type -> replkv.v1.SetRequest
+	15, // 64: replkv.v1.KV.Delete:input_type -> replkv.v1.DeleteRequest
+	16, // 65: replkv.v1.KV.DeleteRange:input_type -> replkv.v1.DeleteRangeRequest
+	18, // 66: replkv.v1.KV.Txn:input_type -> replkv.v1.TxnRequest
+	26, // 67: replkv.v1.KV.Scan:input_type -> replkv.v1.ScanRequest
+	28, // 68: replkv.v1.KV.Watch:input_type -> replkv.v1.WatchRequest
+	37, // 69: replkv.v1.KV.Count:input_type -> replkv.v1.CountRequest
+	39, // 70: replkv.v1.KV.Revision:input_type -> replkv.v1.RevisionRequest
+	31, // 71: replkv.v1.KV.OpenSession:input_type -> replkv.v1.OpenSessionRequest
+	33, // 72: replkv.v1.KV.Write:input_type -> replkv.v1.WriteRequest
+	41, // 73: replkv.v1.KV.Compact:input_type -> replkv.v1.CompactRequest
+	43, // 74: replkv.v1.Lease.Grant:input_type -> replkv.v1.GrantRequest
+	45, // 75: replkv.v1.Lease.Revoke:input_type -> replkv.v1.RevokeRequest
+	47, // 76: replkv.v1.Lease.KeepAlive:input_type -> replkv.v1.KeepAliveRequest
+	49, // 77: replkv.v1.Lease.TimeToLive:input_type -> replkv.v1.TimeToLiveRequest
+	51, // 78: replkv.v1.Lease.Leases:input_type -> replkv.v1.LeasesRequest
+	53, // 79: replkv.v1.Cluster.Status:input_type -> replkv.v1.StatusRequest
+	59, // 80: replkv.v1.Cluster.Members:input_type -> replkv.v1.MembersRequest
+	60, // 81: replkv.v1.Cluster.AddVoter:input_type -> replkv.v1.AddVoterRequest
+	61, // 82: replkv.v1.Cluster.AddNonvoter:input_type -> replkv.v1.AddNonvoterRequest
+	62, // 83: replkv.v1.Cluster.Promote:input_type -> replkv.v1.PromoteRequest
+	63, // 84: replkv.v1.Cluster.Remove:input_type -> replkv.v1.RemoveRequest
+	64, // 85: replkv.v1.Cluster.TransferLeadership:input_type -> replkv.v1.TransferLeadershipRequest
+	41, // 86: replkv.v1.Cluster.Compact:input_type -> replkv.v1.CompactRequest
+	66, // 87: replkv.v1.Cluster.Backup:input_type -> replkv.v1.BackupRequest
+	78, // 88: replkv.v1.Cluster.Upgrade:input_type -> replkv.v1.UpgradeRequest
+	75, // 89: replkv.v1.Cluster.Scrub:input_type -> replkv.v1.ScrubRequest
+	68, // 90: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
+	70, // 91: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
+	72, // 92: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
+	9,  // 93: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
+	11, // 94: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
+	14, // 95: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
+	17, // 96: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
+	17, // 97: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
+	24, // 98: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
+	27, // 99: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
+	29, // 100: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
+	38, // 101: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
+	40, // 102: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
+	32, // 103: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
+	35, // 104: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
+	42, // 105: replkv.v1.KV.Compact:output_type -> replkv.v1.CompactResponse
+	44, // 106: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
+	46, // 107: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
+	48, // 108: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
+	50, // 109: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
+	52, // 110: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
+	54, // 111: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
+	58, // 112: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
+	58, // 113: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
+	58, // 114: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
+	58, // 115: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
+	58, // 116: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
+	65, // 117: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
+	42, // 118: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
+	67, // 119: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
+	79, // 120: replkv.v1.Cluster.Upgrade:output_type -> replkv.v1.UpgradeResponse
+	76, // 121: replkv.v1.Cluster.Scrub:output_type -> replkv.v1.ScrubResponse
+	69, // 122: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
+	71, // 123: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
+	73, // 124: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
+	93, // [93:125] is the sub-list for method output_type
+	61, // [61:93] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_api_replkv_v1_replkv_proto_init() }
@@ -5343,7 +5600,7 @@ func file_api_replkv_v1_replkv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_replkv_v1_replkv_proto_rawDesc), len(file_api_replkv_v1_replkv_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   73,
+			NumMessages:   76,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -920,6 +920,7 @@ const (
 	Cluster_Compact_FullMethodName            = "/replkv.v1.Cluster/Compact"
 	Cluster_Backup_FullMethodName             = "/replkv.v1.Cluster/Backup"
 	Cluster_Upgrade_FullMethodName            = "/replkv.v1.Cluster/Upgrade"
+	Cluster_Scrub_FullMethodName              = "/replkv.v1.Cluster/Scrub"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -958,6 +959,10 @@ type ClusterClient interface {
 	// cannot be undone. It fails with UNSAFE_CHANGE unless every member confirms that it
 	// knows the format.
 	Upgrade(ctx context.Context, in *UpgradeRequest, opts ...grpc.CallOption) (*UpgradeResponse, error)
+	// Scrub verifies this member's files and compares the data of all members. It takes as
+	// long as that needs, and Status shows its progress. It fails with CORRUPT if it
+	// finds damage or a difference, which the members then repair if they can.
+	Scrub(ctx context.Context, in *ScrubRequest, opts ...grpc.CallOption) (*ScrubResponse, error)
 }
 
 type clusterClient struct {
@@ -1077,6 +1082,16 @@ func (c *clusterClient) Upgrade(ctx context.Context, in *UpgradeRequest, opts ..
 	return out, nil
 }
 
+func (c *clusterClient) Scrub(ctx context.Context, in *ScrubRequest, opts ...grpc.CallOption) (*ScrubResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ScrubResponse)
+	err := c.cc.Invoke(ctx, Cluster_Scrub_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServer is the server API for Cluster service.
 // All implementations must embed UnimplementedClusterServer
 // for forward compatibility.
@@ -1113,6 +1128,10 @@ type ClusterServer interface {
 	// cannot be undone. It fails with UNSAFE_CHANGE unless every member confirms that it
 	// knows the format.
 	Upgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
+	// Scrub verifies this member's files and compares the data of all members. It takes as
+	// long as that needs, and Status shows its progress. It fails with CORRUPT if it
+	// finds damage or a difference, which the members then repair if they can.
+	Scrub(context.Context, *ScrubRequest) (*ScrubResponse, error)
 	mustEmbedUnimplementedClusterServer()
 }
 
@@ -1152,6 +1171,9 @@ func (UnimplementedClusterServer) Backup(*BackupRequest, grpc.ServerStreamingSer
 }
 func (UnimplementedClusterServer) Upgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Upgrade not implemented")
+}
+func (UnimplementedClusterServer) Scrub(context.Context, *ScrubRequest) (*ScrubResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Scrub not implemented")
 }
 func (UnimplementedClusterServer) mustEmbedUnimplementedClusterServer() {}
 func (UnimplementedClusterServer) testEmbeddedByValue()                 {}
@@ -1347,6 +1369,24 @@ func _Cluster_Upgrade_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_Scrub_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ScrubRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Scrub(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Scrub_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Scrub(ctx, req.(*ScrubRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Cluster_ServiceDesc is the grpc.ServiceDesc for Cluster service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1389,6 +1429,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Upgrade",
 			Handler:    _Cluster_Upgrade_Handler,
+		},
+		{
+			MethodName: "Scrub",
+			Handler:    _Cluster_Scrub_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

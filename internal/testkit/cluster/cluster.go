@@ -39,6 +39,8 @@ type Cluster struct {
 	Edges  func(i int, e *hook.Edges)
 
 	MayDiffer bool // the test has planted a difference, which the check at its end must ignore
+	// Planted is set by a test that expects a member to be found to differ, and to be repaired.
+	Planted bool
 
 	mu      sync.RWMutex // protects the slice; the goroutine that changes it reads it without the lock
 	Members []*Member

@@ -32,6 +32,11 @@ func (c *Cluster) CheckEqual() error {
 	if err := c.Ready(); err != nil {
 		return err
 	}
+	for i, m := range c.Members {
+		if kept := Kept(m.FS); len(kept) > 0 && !c.Planted { // the repair must not hide a bug
+			return fmt.Errorf("replicas differ: member %d was repaired, and has kept %s", i, kept)
+		}
+	}
 	return Equal(dbs)
 }
 

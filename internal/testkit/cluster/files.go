@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -55,4 +56,27 @@ func stateBytes(in hook.Insides) (n int64) {
 		}
 	}
 	return n
+}
+
+// Kept returns the states on a member's disk that were replaced because they differed from the majority's.
+func Kept(fs disk.FS) []string {
+	names, _ := fs.List("data")
+	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, "kept-") })
+}
+
+// Flip inverts a bit of a file in place, so that those who have the file open see the change.
+func Flip(fs disk.FS, name string, bit int64) error {
+	if _, err := fs.Stat(name); err != nil { // otherwise the file would be created
+		return err
+	}
+	f, err := fs.OpenReadWrite(name, "unspecified")
+	if err != nil {
+		return err
+	}
+	b := make([]byte, 1)
+	if _, err = f.ReadAt(b, bit/8); err == nil {
+		b[0] ^= 1 << (bit % 8)
+		_, err = f.WriteAt(b, bit/8)
+	}
+	return errors.Join(err, f.Sync(), f.Close())
 }

@@ -78,6 +78,12 @@ func (f *Fake) Upgrade(ctx context.Context) error {
 	return f.begin(ctx, "Upgrade")
 }
 
+// Scrub finds nothing, because a Fake has no files.
+func (f *Fake) Scrub(ctx context.Context) error {
+	defer f.mu.Unlock()
+	return f.begin(ctx, "Scrub")
+}
+
 var validID = regexp.MustCompile(`^[a-z0-9.-]{1,63}$`)
 
 func (f *Fake) change(ctx context.Context, op, id string, opts []kv.MemberOption, do func() error) (kv.Membership, error) {

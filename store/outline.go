@@ -1,0 +1,95 @@
+package store
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
+)
+
+const outlineMagic = "replkvO1"
+
+// Outline returns the part of the state that a member needs to vote and to append entries: its position, its
+// configuration and its members. See OpenStandIn.
+func (s *Store) Outline() []byte {
+	st := s.State()
+	config, index := s.Config()
+	for ; index != st.ConfigIndex; config, index = s.Config() { // a new configuration is being published
+		runtime.Gosched()
+		st = s.State()
+	}
+	members := *s.members.Load() // at least as new as st, which is what Judge needs
+	b := []byte(outlineMagic)
+	row := func(key, value []byte) { b = appendBytes(appendBytes(b, key), value) }
+	row(stateKey, st.append(nil))
+	row(configKey, config)
+	for _, id := range slices.Sorted(maps.Keys(members)) {
+		m := members[id]
+		row(memberKey(id), m.append(nil))
+	}
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+}
+
+// OpenStandIn is like Open, for a directory whose state cannot be used. The store knows only what an Outline
+// of that state contains, and refuses it with why. The files in dir stay until Install or Replace succeeds.
+func OpenStandIn(dir string, o Options, outline []byte, why error) (*Store, error) {
+	o = o.withDefaults()
+	s := &Store{dir: disk.Resolve(o.FS, dir), opts: o, nonce: rand.Text()[:8]}
+	if err := disk.MkdirAll(o.FS, s.dir); err != nil {
+		return nil, fmt.Errorf("state: %w", err)
+	}
+	names, err := o.FS.List(s.dir)
+	if err != nil {
+		return nil, fmt.Errorf("state: %w", err)
+	}
+	// The engine is in memory, but has the newest name on disk, so that its successor overwrites nothing.
+	names = slices.DeleteFunc(names, func(n string) bool { return !strings.HasPrefix(n, enginePrefix) })
+	name := slices.Max(append(names, enginePrefix+"000001"))
+	memory := o
+	memory.FS = disk.NewMem()
+	eng, err := openEngine(name, memory, false, s.failed)
+	if err != nil {
+		return nil, err
+	}
+	var c contents
+	if err = writeOutline(eng.db, outline); err == nil {
+		c, err = s.load(eng)
+	}
+	if err != nil {
+		return nil, errors.Join(err, eng.end())
+	}
+	eng.standIn = true
+	eng.damage.Store(&why)
+	eng.refusal.Store(&why)
+	s.adopt(eng, c)
+	s.janitor = startJanitor(s)
+	return s, nil
+}
+
+func writeOutline(db *pebble.DB, outline []byte) error {
+	end := len(outline) - 4
+	if end < len(outlineMagic) || string(outline[:len(outlineMagic)]) != outlineMagic ||
+		crc32.Checksum(outline[:end], castagnoli) != binary.LittleEndian.Uint32(outline[end:]) {
+		return fmt.Errorf("%w: the outline of the state is damaged", kv.ErrCorrupt)
+	}
+	for r := (reader{b: outline[len(outlineMagic):end]}); len(r.b) > 0; {
+		key, value := r.bytes(), r.bytes()
+		if r.short || len(key) == 0 {
+			return fmt.Errorf("%w: the outline of the state has an invalid row", kv.ErrCorrupt)
+		}
+		if err := db.Set(key, value, pebble.NoSync); err != nil {
+			return err
+		}
+	}
+	return nil
+}

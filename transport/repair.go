@@ -1,0 +1,159 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// errTooOld replaces UNIMPLEMENTED, which would otherwise count as an answer from the wrong server.
+var errTooOld = fmt.Errorf("%w: it runs a release that cannot compare or send its state", errors.ErrUnsupported)
+
+// Compare calls Config.Compare on a member. It returns errors.ErrUnsupported if that member has none.
+func (t *Transport) Compare(ctx context.Context, id, addr string, req *peerpb.CompareRequest) (resp *peerpb.CompareResponse, err error) {
+	err = t.call(ctx, id, addr, laneControl, t.cfg.Timeouts.Request, func(ctx context.Context, cc *grpc.ClientConn) error {
+		if resp, err = peerpb.NewPeerClient(cc).Compare(ctx, req); status.Code(err) == codes.Unimplemented {
+			return errTooOld
+		}
+		return err
+	})
+	if err == errTooOld {
+		return nil, err
+	}
+	return resp, peerError(err)
+}
+
+// FetchState calls Config.SendState on a member, and passes what that writes to read. It fails if it makes no
+// progress for twice Timeouts.SnapshotStall.
+func (t *Transport) FetchState(ctx context.Context, id, addr string, index uint64, read func(io.Reader) error) (err error) {
+	p, err := t.peer(id, addr)
+	if err != nil {
+		return peerError(err)
+	}
+	c, err := p.conn(laneSnapshot)
+	if err != nil {
+		return peerError(err)
+	}
+	defer func() { p.done(c, err == nil) }()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(context.Canceled)
+	r := &stateReader{patience: 2 * t.cfg.Timeouts.SnapshotStall}
+	r.stall = time.AfterFunc(r.patience, func() { cancel(errStalled) })
+	defer r.stall.Stop()
+	if r.rpc, err = peerpb.NewPeerClient(c).FetchState(t.outgoing(ctx, id), &peerpb.FetchStateRequest{Index: index}); err == nil {
+		if r.next(); r.err == nil {
+			r.err = p.checkStream(r.rpc.Header())
+		}
+		if err = r.err; err == nil {
+			err = read(r)
+		}
+	}
+	switch {
+	case err == nil:
+		return nil
+	case context.Cause(ctx) == errStalled:
+		p.missed(laneSnapshot, c, missesStream)
+		return errStalled
+	case r.err != nil && r.err != io.EOF:
+		p.refused(laneSnapshot, c, r.err)
+		return peerError(r.err)
+	}
+	return err
+}
+
+// stateReader reads the stream of FetchState.
+type stateReader struct {
+	rpc      grpc.ServerStreamingClient[peerpb.FetchStateResponse]
+	patience time.Duration
+	stall    *time.Timer // runs while the reader waits for a message
+	buf      []byte
+	err      error
+}
+
+func (r *stateReader) next() {
+	r.stall.Reset(r.patience)
+	defer r.stall.Stop()
+	m, err := r.rpc.Recv()
+	r.buf, r.err = m.GetData(), err
+}
+
+func (r *stateReader) Read(b []byte) (int, error) {
+	for len(r.buf) == 0 && r.err == nil {
+		r.next()
+	}
+	if r.err != nil {
+		return 0, r.err
+	}
+	n := copy(b, r.buf)
+	r.buf = r.buf[n:]
+	return n, nil
+}
+
+var errNoIdentity = status.Error(codes.PermissionDenied, "the peer sent no identity")
+
+func (s peerServer) Compare(ctx context.Context, m *peerpb.CompareRequest) (resp *peerpb.CompareResponse, err error) {
+	err = s.handle(ctx, func(ctx context.Context, _ Handler, from Identity) error {
+		switch {
+		case s.t.cfg.Compare == nil:
+			_, err = s.UnimplementedPeerServer.Compare(ctx, m)
+		case from.From == "":
+			err = errNoIdentity
+		default:
+			resp, err = s.t.cfg.Compare(ctx, from, m)
+		}
+		return err
+	})
+	return resp, err
+}
+
+func (s peerServer) FetchState(m *peerpb.FetchStateRequest, rpc grpc.ServerStreamingServer[peerpb.FetchStateResponse]) error {
+	return s.handle(rpc.Context(), func(ctx context.Context, _ Handler, from Identity) error {
+		switch {
+		case s.t.cfg.SendState == nil:
+			return s.UnimplementedPeerServer.FetchState(m, rpc)
+		case from.From == "":
+			return errNoIdentity
+		}
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(context.Canceled)
+		w := &stateWriter{rpc: rpc, patience: 2 * s.t.cfg.Timeouts.SnapshotStall}
+		w.stall = time.AfterFunc(w.patience, func() { cancel(errStalled) })
+		defer w.stall.Stop()
+		// A blocked Send does not return until the handler has returned, so it runs on its own goroutine.
+		done := make(chan error, 1)
+		go func() { done <- s.t.cfg.SendState(ctx, from, m.GetIndex(), w) }()
+		select {
+		case err := <-done:
+			return err
+		case <-ctx.Done():
+			return s.t.ended(ctx)
+		}
+	})
+}
+
+// stateWriter writes the stream of FetchState.
+type stateWriter struct {
+	rpc      grpc.ServerStreamingServer[peerpb.FetchStateResponse]
+	patience time.Duration
+	stall    *time.Timer
+}
+
+func (w *stateWriter) Write(p []byte) (n int, err error) {
+	for n < len(p) {
+		part := p[n:min(len(p), n+snapshotChunkBytes)]
+		if err := w.rpc.Send(&peerpb.FetchStateResponse{Data: part}); err != nil {
+			return n, err
+		}
+		w.stall.Reset(w.patience)
+		n += len(part)
+	}
+	return n, nil
+}
