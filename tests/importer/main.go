@@ -50,7 +50,7 @@ func run(ctx context.Context) (err error) {
 		}
 		item, err := db.Get(ctx, "members/"+node.Name)
 		if err != nil || string(item.Value) != node.Address() {
-			return fmt.Errorf("Get after Set returned %q with error %v", item.Value, err)
+			return fmt.Errorf("reading the written key returned %q with error %v", item.Value, err)
 		}
 	}
 	return db.Shutdown(ctx)
