@@ -25,8 +25,8 @@ import (
 // methods in this file on a single goroutine.
 //
 // ApplyBatch never returns an error, because raft would panic or skip the entry. If applying fails,
-// the fail method stops the member and ends raft's goroutine. But if the state is refused and a peer can
-// replace it, the entries only stay in the log, and the repair applies them.
+// the fail method stops the member and ends raft's goroutine. But after damage, the entries only stay in
+// the log, and the repair applies them.
 type fsm struct {
 	ctx    context.Context // of the store
 	cfg    *Config
@@ -97,7 +97,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	if err == nil {
 		results, err = f.dir.State.Apply(entries)
 	}
-	if err != nil && f.dir.State.Refusal() != nil && f.dir.State.Err() == nil && f.dir.HasPeers() {
+	if err != nil && f.dir.State.Refusal() != nil && f.dir.State.Err() == nil && (f.dir.HasPeers() || f.dir.Frozen() != nil) {
 		return make([]any, len(logs))
 	}
 	if err != nil {

@@ -74,7 +74,7 @@ func verdict(s *Status, f findings, timeout time.Duration) Health {
 	case s.Err != nil:
 		return unavailable("member %s has stopped: %v", s.ID, s.Err).because(CauseStopped, s)
 	case s.Repair.Refusal != nil:
-		return unavailable("member %s serves no reads until it has been repaired: %v", s.ID, s.Repair.Refusal).because(CauseDamage, s)
+		return unavailable("member %s cannot use its state until it has been repaired: %v", s.ID, s.Repair.Refusal).because(CauseDamage, s)
 	case s.LeaderID == "":
 		return leaderless(s, f.leaderless, timeout)
 	case leader.Err != nil:

@@ -23,8 +23,13 @@ func (db *DB) barrier(ctx context.Context, o *kv.ReadOptions) error {
 	case o.MaxStaleness > 0 && (o.Local || o.AtLeast > 0):
 		return fmt.Errorf("%w: MaxStaleness cannot be combined with Local or AtLeast", ErrInvalidArgument)
 	}
-	if err := db.awaitUsable(ctx); err != nil {
-		return err
+	if db.state.Refusal() != nil {
+		if db.dir.Frozen() != nil && o.AtLeast <= db.state.State().Revision {
+			return nil
+		}
+		if err := db.awaitUsable(ctx); err != nil {
+			return err
+		}
 	}
 	switch {
 	case o.Local:

@@ -35,7 +35,7 @@ type ComparisonStatus struct {
 // RepairStatus describes the repair of a member's damaged files, or of a state that differs from the majority's.
 type RepairStatus struct {
 	// Refusal wraps ErrCorrupt while the member serves no reads, because its state differs from the majority's, or
-	// is too damaged to apply entries. It still votes and appends.
+	// is too damaged to apply entries. It still votes and appends. A single store refuses only writes.
 	Refusal error
 	Running bool  // the member is fetching another member's state
 	Repairs int   // completed since Open

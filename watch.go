@@ -18,6 +18,9 @@ type history struct {
 }
 
 func (h history) Changes(q store.ChangesQuery) (store.ChangesPage, error) {
+	if why := h.state.Refusal(); why != nil { // otherwise a watch would wait for changes that do not come
+		return store.ChangesPage{}, why
+	}
 	page, err := h.state.Changes(q)
 	if err != nil {
 		h.failed(err)

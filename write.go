@@ -1,6 +1,7 @@
 package replkv
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -19,7 +20,7 @@ func (db *DB) write(ctx context.Context, name string, op *command.Op) (command.O
 	if err := db.check(ctx); err != nil {
 		return command.OpResult{}, db.wrap(name, OutcomeNotDone, err)
 	}
-	if err := db.quota.Admit(op); err != nil {
+	if err := cmp.Or(db.dir.Frozen(), db.quota.Admit(op)); err != nil {
 		db.counts.writeErrors.Add(1)
 		return command.OpResult{}, db.wrap(name, OutcomeNotDone, err)
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -102,7 +103,7 @@ func (s *Store) Advance(index, term uint64) error {
 func (s *Store) change(fn func(a *applier, e *engine) error) error {
 	s.apply.Lock()
 	defer s.apply.Unlock()
-	if err := s.Err(); err != nil {
+	if err := cmp.Or(s.Err(), s.Refusal()); err != nil {
 		return err
 	}
 	e, err := s.acquire()
@@ -117,7 +118,8 @@ func (s *Store) change(fn func(a *applier, e *engine) error) error {
 	}
 	if err != nil {
 		a.abandon()
-		if s.survives(err) && e.refusal.CompareAndSwap(nil, new(err)) { // the applier is ahead of the engine
+		if s.survives(err) { // the applier is ahead of the engine
+			e.halt.Store(new(fmt.Errorf("%w: %w", ErrHalted, err)))
 			defer s.opts.OnDamage()
 		}
 		s.failed(e, err)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/replkv/replkv/kv"
@@ -53,18 +54,22 @@ func (s *Store) Damage() error {
 }
 
 // Refuse makes all reads, Apply and Checkpoint fail with why, which must wrap kv.ErrCorrupt, until Install
-// or Replace brings another state. State, Config and Member still describe the refused state. With
-// Options.OnDamage, the store also refuses a state by itself if damage keeps it from applying entries.
+// or Replace brings another state. State, Config and Member still describe the refused state.
 func (s *Store) Refuse(why error) {
 	if e := s.eng.Load(); e != nil {
 		e.refusal.Store(&why)
 	}
 }
 
-// Refusal returns why the state is refused, or nil. See Refuse.
+// ErrHalted is part of a Refusal that concerns only Apply, because an entry needs damaged data. Reads still see
+// the state before that entry.
+var ErrHalted = errors.New("no more entries can be applied")
+
+// Refusal returns why the state is refused, or nil. See Refuse. With Options.OnDamage, the store also refuses a
+// state by itself if damage keeps it from applying entries.
 func (s *Store) Refusal() error {
 	if e := s.eng.Load(); e != nil {
-		return loadError(e.refusal.Load())
+		return loadError(cmp.Or(e.refusal.Load(), e.halt.Load()))
 	}
 	return nil
 }

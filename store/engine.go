@@ -48,10 +48,10 @@ type engine struct {
 	// be missing from the snapshot.
 	removing atomic.Int64
 
-	damage, refusal atomic.Pointer[error] // see Store.Damage and Store.Refuse
-	standIn         bool                  // see OpenStandIn
-	links           links
-	leaseHashes     leaseHashes
+	damage, refusal, halt atomic.Pointer[error] // see Store.Damage, Store.Refuse and ErrHalted
+	standIn               bool                  // see OpenStandIn
+	links                 links
+	leaseHashes           leaseHashes
 }
 
 // engineFailure records that Pebble cannot continue. Pebble expects the process to exit, but only

@@ -26,7 +26,7 @@ func (s *Store) Scrub(progress func(done, total int64) error) error {
 			}
 			return progress(done, total)
 		})
-		if s.notice(e, &err); err == nil && e.refusal.Load() == nil {
+		if s.notice(e, &err); err == nil && s.Refusal() == nil {
 			e.damage.CompareAndSwap(known, nil)
 		}
 		e.release()

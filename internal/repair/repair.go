@@ -167,7 +167,7 @@ func (r *Repairer) Run(ctx context.Context) {
 			known = problem
 			r.report(problem)
 		}
-		if refusal := r.cfg.Dir.State.Refusal(); refusal != nil && !r.cfg.Dir.HasPeers() {
+		if refusal := r.cfg.Dir.State.Refusal(); refusal != nil && !r.cfg.Dir.HasPeers() && r.cfg.Dir.Frozen() == nil {
 			r.cfg.Fatal(refusal)
 			return
 		}

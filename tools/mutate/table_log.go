@@ -45,7 +45,7 @@ var ofSnapshots = []mutant{
 	{
 		name: "the log is truncated before the state is flushed",
 		file: "snapshot.go",
-		old:  "durable, err := f.dir.State.Flush()",
+		old:  "durable, err := f.dir.Flush()",
 		new:  "durable, err := meta.Index, error(nil)",
 		by:   trial{seed: 14, why: `the entries in between are missing`},
 	},
@@ -80,8 +80,8 @@ var ofSnapshots = []mutant{
 	{
 		name: "the log is not told about an installed snapshot",
 		file: "fsm.go",
-		old:  "f.node.Rebase(st)",
-		new:  "_ = st",
+		old:  "f.node.Rebase(f.dir.State.State())",
+		new:  "",
 		by:   trial{pkg: "tests/sim", run: "^TestFirstEntryAfterSnapshot$", why: `\d+ snapshots were sent, want one`},
 	},
 	{

@@ -1,0 +1,26 @@
+package main
+
+// A repair must not serve wrong data, and must not cost the quorum.
+var ofRepairs = []mutant{
+	{
+		name: "a restart forgets that the state differs",
+		file: "internal/datadir/replace.go",
+		old:  "return disk.Mark(d.cfg.FS, d.cfg.path(differsName))",
+		new:  "return nil",
+		by:   trial{pkg: "tests/cluster", run: "^TestCrashDuringRepair$", why: `no crash came between|served after the verdict`},
+	},
+	{
+		name: "half of the voters overrule the other half",
+		file: "internal/compare/round.go",
+		old:  "len(ids) >= 2 && votes > voters/2",
+		new:  "votes >= voters/2",
+		by:   trial{pkg: "tests/cluster", run: "^TestNoMajorityChangesNothing$", why: `Scrub: `},
+	},
+	{
+		name: "a member that waits for its repair stops appending",
+		file: "open.go",
+		old:  "max(db.state.State().Index, db.fsm.skipped())",
+		new:  "db.state.State().Index",
+		by:   trial{pkg: "tests/cluster", run: "^TestRefusingMemberKeepsQuorum$", why: `Set`},
+	},
+}
