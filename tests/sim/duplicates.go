@@ -11,6 +11,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/replkv/replkv/internal/wireerr"
+	"github.com/replkv/replkv/kv"
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
@@ -110,12 +113,26 @@ func (d *duplicates) later(ctx context.Context, after time.Duration, method stri
 }
 
 func (d *duplicates) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	if after, ok := d.chosen(method); ok {
-		again := proto.Clone(req.(proto.Message))
-		dropped := reply.(proto.Message).ProtoReflect().New().Interface()
+	after, ok := d.chosen(method)
+	if !ok {
+		return invoke(ctx, method, req, reply, cc, opts...)
+	}
+	again := proto.Clone(req.(proto.Message))
+	dropped := reply.(proto.Message).ProtoReflect().New().Interface()
+	repeat := func() {
 		d.later(ctx, after, method, func(ctx context.Context) error { return invoke(ctx, method, again, dropped, cc) })
 	}
-	return invoke(ctx, method, req, reply, cc, opts...)
+	if !strings.HasSuffix(method, "/Forward") {
+		repeat()
+		return invoke(ctx, method, req, reply, cc, opts...)
+	}
+	// A refusal promises that the batch has no effect. That holds on a real network, where a copy
+	// exists only if its sender knows of it.
+	err := invoke(ctx, method, req, reply, cc, opts...)
+	if err == nil || kv.OutcomeOf(wireerr.FromStatus(err)) != kv.OutcomeNotDone {
+		repeat()
+	}
+	return err
 }
 
 func (d *duplicates) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
