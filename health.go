@@ -162,6 +162,8 @@ func (db *DB) condition() transport.Condition {
 	c.Problem, c.Down = db.followers()
 	if c.Sending > 0 {
 		c.Problem = cmp.Or(c.Problem, "large writes are held up by the network")
+	} else if db.node.SlowCommits() {
+		c.Problem = cmp.Or(c.Problem, "writes are slow to commit")
 	}
 	if db.scrubStatus().Damage != nil {
 		c.Problem = fmt.Sprintf("the leader %s has damaged files", db.cfg.ID)

@@ -1,8 +1,8 @@
 package consensus
 
 import (
-	"cmp"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,7 +18,8 @@ const largeSend = 16 << 10
 // delays measures how long this member holds up writes: by its disk, by pauses of its process, by
 // its state machine, and on the leader by entries that do not reach the followers.
 type delays struct {
-	node *Node
+	node        *Node
+	slowCommits atomic.Bool // see Node.SlowCommits
 
 	mu        sync.Mutex       // protects the fields below
 	recent    [4]time.Duration // the longest delay in each of the last quarters of an election timeout; the current one is first
@@ -64,8 +65,8 @@ func (d *delays) expected() time.Duration {
 func (d *delays) run() {
 	n := d.node
 	period := n.cfg.ElectionTimeout / time.Duration(len(d.recent))
-	var applying standstill
-	committing := commitWatch{timeout: n.cfg.ElectionTimeout}
+	var committing, applying standstill
+	latency := commitLatency{limit: n.cfg.ElectionTimeout}
 	for n.cfg.Ctx.Err() == nil {
 		due := time.Now().Add(period)
 		Pause(n.cfg.Ctx, nil, period)
@@ -73,10 +74,13 @@ func (d *delays) run() {
 		commit, applied := n.Raft().CommitIndex(), n.cfg.State().Index
 		// Before the first command of a term, the commit index may be a no-op, which is never applied.
 		delay = max(delay, applying.since(applied, applied < commit && n.cfg.State().CommandTerm == n.Raft().CurrentTerm()))
-		stuck, sending := committing.since(commit, n.Raft().State() == raft.Leader && commit < n.Raft().LastIndex()), int64(0)
-		if stuck > 0 {
+		leads, last := n.Raft().State() == raft.Leader, n.Raft().LastIndex()
+		d.slowCommits.Store(latency.slow(leads, commit, last))
+		var stuck time.Duration
+		var sending int64
+		if since := committing.since(commit, leads && commit < last); since > n.cfg.ElectionTimeout {
 			sending = n.cfg.Log.BytesFrom(commit+1) * int64(len(n.Configuration().Servers)-1) // the followers share its link
-			stuck -= time.Duration(sending/(slowestLink/1000)) * time.Millisecond
+			stuck = since - time.Duration(sending/(slowestLink/1000))*time.Millisecond
 		}
 		if sending < largeSend || max(delay, n.Pending()) > n.cfg.ElectionTimeout {
 			sending = 0
@@ -106,29 +110,29 @@ func (s *standstill) since(index uint64, due bool) time.Duration {
 	return time.Since(s.began)
 }
 
-// commitWatch notices commits that take longer than an election timeout.
-type commitWatch struct {
-	timeout time.Duration
-	standstill
-	slow     time.Duration // how long the latest slow commit took; 0 once a faster one has followed
-	slowAt   time.Time     // when it was last seen
-	slowNext uint64        // the commit index after it; 0 while it lasts
+// commitLatency follows one of the leader's entries at a time until it is committed. The commit index
+// can rise often although each entry takes long, because several are in flight.
+type commitLatency struct {
+	limit  time.Duration
+	entry  uint64
+	began  time.Time
+	slowAt time.Time // when an entry was last seen to exceed the limit
 }
 
-// since takes a sample, and returns how long a slow commit is taking, or 0. A commit that directly
-// follows a slow one is expected to take as long. Otherwise, a leader whose commits are all slow
-// would seem to be well at the beginning of each.
-func (w *commitWatch) since(index uint64, due bool) time.Duration {
-	stuck := w.standstill.since(index, due)
-	if stuck > w.timeout {
-		w.slow, w.slowAt, w.slowNext = stuck, time.Now(), 0
-		return stuck
+// slow takes a sample, and reports whether an entry has recently exceeded the limit. It remembers
+// that until the next entry has had the time to exceed it, too.
+func (c *commitLatency) slow(leads bool, commit, last uint64) bool {
+	switch {
+	case !leads:
+		c.entry, c.slowAt = 0, time.Time{}
+	case commit >= c.entry:
+		c.entry, c.began = last, time.Now()
+	case time.Since(c.began) > c.limit:
+		c.slowAt = time.Now()
 	}
-	if w.slowNext = cmp.Or(w.slowNext, index); index != w.slowNext || time.Since(w.slowAt) > 3*w.timeout {
-		w.slow = 0
-	}
-	if !due {
-		return 0
-	}
-	return w.slow
+	return time.Since(c.slowAt) < 2*c.limit
 }
+
+// SlowCommits reports whether this member leads, and its entries take longer than an election timeout
+// to commit. That may be the followers' fault, so it is no reason to replace it.
+func (n *Node) SlowCommits() bool { return n.delays.slowCommits.Load() }

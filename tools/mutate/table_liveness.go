@@ -10,10 +10,10 @@ var ofLiveness = []mutant{
 		by:   trial{seed: 8, why: `did not resume within`},
 	},
 	{
-		name: "a leader does not notice that its entries are not committed",
+		name: "a leader does not notice that its entries are slow to commit",
 		file: "internal/consensus/delay.go",
-		old:  "if stuck > w.timeout {",
-		new:  "if stuck > 100*w.timeout {",
+		old:  "case time.Since(c.began) > c.limit:",
+		new:  "case time.Since(c.began) > 100*c.limit:",
 		by:   trial{seed: 3, why: `reports that it is healthy`},
 	},
 }
