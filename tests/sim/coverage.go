@@ -58,6 +58,9 @@ const (
 	countRolledBack    = "members rolled back"
 	countTooOld        = "old members refused"
 	countSnapshotAgain = "whole snapshots sent twice"
+	countRotted        = "running members with flipped bits"
+	countPlanted       = "values changed silently"
+	countRotFound      = "scrubs that found silent damage"
 	countSieges        = "lasting faults of a minority"
 	countOutages       = "lasting faults that stopped all writes"
 	countHealthy       = "clusters that were healthy before a lasting fault"
@@ -69,12 +72,12 @@ var sometimes = []string{
 	countElections, countSnapshots, countSent, countInstalled, countLost, countTorn, countUnknown, countUnknownIf, countUnknownOn,
 	countConflicts, countFlips, countRefused, countHarmless, countFailed, countReplaced, countJoined, countRemoved, countPromoted, countCompacted,
 	countLocks, countSessions, countExpired, countKept, countForced, countAgain, countSnapshotAgain, countDone, countDemoted, countStalls,
-	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack, countOutages,
+	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack, countOutages, countRotted, countPlanted,
 }
 
 // often lists events that must have happened after only a few seeds.
 var often = []string{countDone, countUnknown, countUnknownOn, countConflicts, countElections, countSnapshots, countLost, countAgain, countRevisions,
-	countSieges, countHealthy}
+	countSieges, countHealthy, countRotFound}
 
 // All events in often must have happened after SomeSeeds seeds, and those in sometimes after
 // ManySeeds.

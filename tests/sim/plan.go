@@ -40,6 +40,7 @@ const (
 	streamDuplicates
 	streamRollout
 	streamSiege
+	streamRot
 	streamClients = 1000
 )
 

@@ -179,6 +179,12 @@ func (r *run) inside() (err error) {
 		return err
 	}
 	r.nemesis.besiege()
+	if err := r.c.CheckEqual(); err != nil { // before a repair can hide a difference
+		return err
+	}
+	if err := r.nemesis.rot(); err != nil {
+		return err
+	}
 	if err := r.c.CheckEqual(); err != nil {
 		return err
 	}

@@ -91,6 +91,7 @@ func serve(ctx context.Context, cfg replkv.Config, lie bool) error {
 		return err
 	}
 	defer db.Close()
+	plantOnSignal(db)
 	srv := grpc.NewServer()
 	defer srv.Stop()
 	if err := errors.Join(db.RegisterPeer(srv), db.RegisterClient(srv), db.RegisterAdmin(srv)); err != nil {

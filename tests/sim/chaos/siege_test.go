@@ -22,6 +22,8 @@ var sieges = []kind{
 	{name: "lasting slow fsync", sick: 1, possible: canTrace, make: crawlingSync},
 	{name: "lasting slow process", sick: 1, make: stutter},
 	{name: "lasting stale name", sick: 1, possible: canFilter, make: staleName},
+	{name: "silent damage, flipped bytes", sick: 1, make: flipBytes},
+	{name: "silent damage, changed value", sick: 1, make: changeValue},
 	{name: "lasting cut of a majority, one way", sick: 2, possible: canFilter, make: oneWay},
 	{name: "lasting loss of a majority's large packets", sick: 2, possible: canFilter, make: largeLoss},
 }

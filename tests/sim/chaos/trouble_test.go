@@ -16,11 +16,12 @@ type trouble struct {
 	mu    sync.Mutex // protects found
 	found []string
 
-	marked map[string]int // how often members have logged each of the messages in marks
+	damaged bool           // a member was damaged since the logs were last read
+	marked  map[string]int // how often members have logged each of the messages in marks
 }
 
 // marks contains log messages that must appear in a long run.
-var marks = []string{"snapshot installed", "snapshot taken", "clearing log suffix"}
+var marks = []string{"snapshot installed", "snapshot taken", "clearing log suffix", "repaired this member"}
 
 // violation records a violation, unless it has already been recorded.
 func (l *lab) violation(format string, args ...any) {
@@ -48,7 +49,7 @@ func (l *lab) violations() []string {
 	return found
 }
 
-// alarms contains words that must never appear in a member's log.
+// alarms contains words that must never appear in a member's log. Damage explains "corrupt".
 var alarms = [][]byte{[]byte("panic"), []byte("DATA RACE"), []byte("fatal error"), []byte("corrupt"), []byte("goroutine ")}
 
 // readLogs checks what the members have logged since the last call.
@@ -63,13 +64,14 @@ func (l *lab) readLogs() {
 		}
 		for line := range bytes.Lines(text) {
 			for _, alarm := range alarms {
-				if bytes.Contains(line, alarm) {
+				if bytes.Contains(line, alarm) && !(l.damaged && string(alarm) == "corrupt") {
 					l.violation("%v logs: %s", n, bytes.TrimSpace(line))
 					break
 				}
 			}
 		}
 	}
+	l.damaged = false
 }
 
 func (n *node) newLog() ([]byte, error) {

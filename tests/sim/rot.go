@@ -1,0 +1,144 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"path"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/testkit/cluster"
+)
+
+// rotKeys is the number of keys that are written before the damage, and read throughout.
+const rotKeys = 8
+
+func rotKey(k int) string { return fmt.Sprint("rot/", k) }
+
+// rotValue is large enough for a value file, and does not compress.
+func rotValue(k int) []byte {
+	value := make([]byte, 600)
+	_, _ = rand.NewChaCha8([32]byte{byte(k)}).Read(value) // never fails
+	return value
+}
+
+// rot damages a running voter silently, in half of the runs. One scrub must find the damage unless it
+// is harmless, and the member must repair itself, even if it crashes meanwhile. No member may return
+// wrong data, except a changed value before the scrub.
+func (n *nemesis) rot() error {
+	n.rng = n.r.cfg.random(streamRot)
+	voters := n.lineUp()
+	if n.rng.IntN(2) == 0 || len(voters) < 3 || len(voters) < n.voters() || n.c.DB(voters[0]).Status().Format < 2 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	defer cancel()
+	i, planted := voters[0], n.rng.IntN(2) == 0
+	if err := n.damage(ctx, i, planted); err != nil {
+		return fmt.Errorf("damage %s: %w", n.name(i), err)
+	}
+	err := n.c.DB(i).Scrub(ctx)
+	n.note("the scrub of %s returns: %v", n.name(i), err)
+	if !errors.Is(err, replkv.ErrCorrupt) && (err != nil || planted) {
+		return fmt.Errorf("the scrub of a damaged member returned %v", err)
+	} else if err != nil {
+		n.r.count(countRotFound)
+	}
+	defer n.readRotKeys(ctx)()
+	if n.rng.IntN(2) == 0 {
+		pause(ctx, time.Duration(n.rng.Int64N(int64(2*n.r.plan.election))))
+		n.note("%s crashes", n.name(i))
+		n.crashNow(i)
+		if err := n.start(i); err != nil {
+			return fmt.Errorf("open a member with damage: %w", err)
+		}
+	}
+	return n.repaired(ctx, i)
+}
+
+// damage either changes a value on member i and keeps the checksums valid, or flips some bits in its
+// tables and value files.
+func (n *nemesis) damage(ctx context.Context, i int, planted bool) error {
+	db, fs := n.c.DB(i), n.c.Members[i].FS
+	for k := range rotKeys {
+		if _, err := db.Set(ctx, rotKey(k), rotValue(k)); err != nil {
+			return err
+		}
+	}
+	if _, err := db.Backup(ctx, io.Discard); err != nil { // writes the state to its files
+		return err
+	}
+	if planted {
+		n.note("a value changes on %s", n.name(i))
+		n.r.count(countPlanted)
+		n.c.Planted = true
+		return hook.Inspect(db).Plant(rotKey(n.rng.IntN(rotKeys)), "wrong")
+	}
+	pause(ctx, time.Second) // until compactions have ended
+	names := slices.DeleteFunc(cluster.Files(fs, "data/state"), func(name string) bool { return path.Ext(name) != ".sst" && path.Ext(name) != ".blob" })
+	if len(names) == 0 {
+		return errors.New("the state has no tables")
+	}
+	n.r.count(countRotted)
+	for range 1 + n.rng.IntN(3) {
+		name := pick(n.rng, names...)
+		bit := n.rng.Int64N(8 * int64(size(fs, name)))
+		n.note("bit %d flips in %s of %s", bit, name, n.name(i))
+		if err := cluster.Flip(fs, name, bit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readRotKeys keeps reading from each member's own state until stop is called.
+func (n *nemesis) readRotKeys(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	for _, i := range n.c.Up() {
+		wg.Go(func() {
+			for ; ctx.Err() == nil; pause(ctx, n.r.plan.election/4) {
+				_ = n.checkRotKeys(ctx, i, replkv.Local()) // the member may be down, behind, or under repair
+			}
+		})
+	}
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// checkRotKeys fails the run if member i returns a wrong value.
+func (n *nemesis) checkRotKeys(ctx context.Context, i int, opts ...replkv.GetOption) error {
+	for k := range rotKeys {
+		item, err := n.c.DB(i).Get(ctx, rotKey(k), opts...)
+		if err != nil {
+			return err
+		}
+		if !slices.Equal(item.Value, rotValue(k)) {
+			n.r.fail("after the scrub, %s returns %.20q for %s", n.c.At(i).ID, item.Value, item.Key)
+		}
+	}
+	return nil
+}
+
+// repaired waits until member i knows of no damage, and checks that it is right.
+func (n *nemesis) repaired(ctx context.Context, i int) error {
+	db := n.c.DB(i)
+	for s := db.Status(); s.Scrub.Damage != nil || s.Repair.Refusal != nil || s.Repair.Running; s = db.Status() {
+		if pause(ctx, n.r.plan.election/4); ctx.Err() != nil || s.Err != nil {
+			return fmt.Errorf("%s was not repaired: %v; %+v", s.ID, s.Health, s.Repair)
+		}
+	}
+	if err := errors.Join(n.c.Ready(), db.Scrub(ctx), n.checkRotKeys(ctx, i)); err != nil {
+		return fmt.Errorf("after the repair of %s: %w", n.name(i), err)
+	}
+	n.note("%s is intact", n.name(i))
+	return nil
+}
