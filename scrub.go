@@ -24,7 +24,13 @@ const scrubBytesPerSecond = 16 << 20
 func (db *DB) newScrubber(pace func(context.Context, int) error) *scrub.Scrubber {
 	return scrub.New(scrub.Config{Interval: db.cfg.ScrubInterval, Passed: db.dir.Scrubbed.Passed, Suspect: db.dir.Scrubbed.Suspect,
 		Verify: db.dir.Scrub, Compare: db.comparer.Data, Pace: pace, Found: db.repairer.Wake,
-		RecordPassed: db.dir.RecordPassed, RecordSuspect: db.dir.RecordSuspect, Logger: db.log})
+		RecordPassed: db.dir.RecordPassed, Logger: db.log,
+		RecordSuspect: func() error {
+			if db.dir.Damage() == nil && db.comparer.Dispute() == nil { // a member that a majority overrules keeps its own record
+				return nil
+			}
+			return db.dir.RecordSuspect()
+		}})
 }
 
 var errSuspect = fmt.Errorf("%w: damage was found before this start, and no scrub has finished since", ErrCorrupt)

@@ -96,6 +96,7 @@ type Dir struct {
 	floorFound bool
 	scrubbable scrubbableLog // nil for another kind of log
 	differs    atomic.Bool
+	keeping    turn.Lock // held while the state is copied or replaced
 
 	recording turn.Lock // held while the outline or the result of a scrub is written
 	outlined  bool      // the outline file may exist; guarded by recording
@@ -106,7 +107,7 @@ type Dir struct {
 // kv.ErrFormatTooNew or kv.ErrCorrupt.
 func Open(cfg Config) (*Dir, error) {
 	cfg.Dir = disk.Resolve(cfg.FS, cfg.Dir)
-	d := &Dir{cfg: &cfg, recording: turn.New()}
+	d := &Dir{cfg: &cfg, recording: turn.New(), keeping: turn.New()}
 	if err := d.open(); err != nil {
 		d.Close() // only the first error matters
 		return nil, err

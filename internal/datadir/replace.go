@@ -49,11 +49,11 @@ func (d *Dir) Replay(ctx context.Context, fresh *store.Store, last uint64) error
 // keeps a copy. Calls of Replace and Condemn must not overlap.
 func (d *Dir) Replace(swap func() error) error {
 	c := d.cfg
-	differed, before := d.Differs(), d.State.State().Index
-	if differed {
-		if err := d.keep(fmt.Sprintf("%s%d", keptPrefix, before)); err != nil {
-			return fmt.Errorf("keep the state that differs: %w", err)
-		}
+	d.keeping.Lock()
+	defer d.keeping.Unlock()
+	differed := d.Differs()
+	if err := d.keep(); err != nil {
+		return err
 	}
 	if err := swap(); err != nil {
 		return err
@@ -106,10 +106,20 @@ func (d *Dir) resumeRepair() error {
 	return errors.Join(c.FS.RemoveAll(c.path(freshName)), c.FS.RemoveAll(c.path(keepingName)))
 }
 
-// keep copies the state to a directory that Inspect and Recover accept. It has no log, so Open does not.
-func (d *Dir) keep(name string) error {
-	c, fs := d.cfg, d.cfg.FS
-	if _, err := fs.Stat(c.path(name)); err == nil { // from an earlier attempt
+// Keep makes the copy that Replace would make. Without hard links, that takes too long to hold up raft for it.
+func (d *Dir) Keep() error {
+	d.keeping.Lock()
+	defer d.keeping.Unlock()
+	return d.keep()
+}
+
+// keep copies a state that differs to a directory that Inspect and Recover accept. It has no log, so Open does not.
+func (d *Dir) keep() error {
+	c, fs, name := d.cfg, d.cfg.FS, fmt.Sprintf("%s%d", keptPrefix, d.State.State().Index)
+	if !d.Differs() {
+		return nil
+	}
+	if _, err := fs.Stat(c.path(name)); err == nil { // from an earlier call
 		return nil
 	}
 	tmp, id := c.path(keepingName), d.Identity.get()
@@ -127,10 +137,11 @@ func (d *Dir) keep(name string) error {
 	if err == nil {
 		err = errors.Join(fs.Rename(tmp, c.path(name)), disk.SyncDir(fs, c.Dir))
 	}
-	if err == nil {
-		c.Logger.Warn("kept the state that differs; delete it once you trust the cluster's data", "dir", c.path(name))
+	if err != nil {
+		return fmt.Errorf("keep the state that differs: %w", err)
 	}
-	return err
+	c.Logger.Warn("kept the state that differs; delete it once you trust the cluster's data", "dir", c.path(name))
+	return nil
 }
 
 // Kept returns the directories of the states that were replaced because they differed.

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -95,7 +96,7 @@ func (r *Repairer) fetch(ctx context.Context, from kv.Member, generation uint64)
 			r.cfg.Logger.Warn("could not delete the files of a repair; they will be deleted at the next start", "error", err)
 		}
 	}()
-	if err := r.awaitRaft(ctx, max(fresh.State().Index, fsm.Handed())); err != nil {
+	if err := cmp.Or(dir.Keep(), r.awaitRaft(ctx, max(fresh.State().Index, fsm.Handed()))); err != nil {
 		return err
 	}
 	for i := 0; i < catchUpRounds && fresh.State().Index+fewEntries < fsm.Handed(); i++ {

@@ -239,12 +239,14 @@ func TestCallsOutlastDamage(t *testing.T) {
 // TestOpenRepairs damages a stopped member. Unless its log is affected, it must make up the quorum.
 func TestOpenRepairs(t *testing.T) {
 	for kind, damage := range map[string]func(c *Cluster, victim int){
-		"tables":   func(c *Cluster, victim int) { c.damage(victim, tables) },
-		"manifest": func(c *Cluster, victim int) { c.damage(victim, manifests) },
-		"current":  func(c *Cluster, victim int) { cluster.Flip(c.in.At(victim).FS, "data/state/CURRENT", 0) },
-		"no state": func(c *Cluster, victim int) { c.in.At(victim).FS.RemoveAll("data/state") },
-		"log":      func(c *Cluster, victim int) { c.damage(victim, logs) },
-		"both":     func(c *Cluster, victim int) { c.damage(victim, logs); c.damage(victim, manifests) },
+		"tables":    func(c *Cluster, victim int) { c.damage(victim, tables) },
+		"manifest":  func(c *Cluster, victim int) { c.damage(victim, manifests) },
+		"current":   func(c *Cluster, victim int) { cluster.Flip(c.in.At(victim).FS, "data/state/CURRENT", 0) },
+		"no table":  func(c *Cluster, victim int) { c.in.At(victim).FS.Remove(c.filesLike(victim, tables)[0]) },
+		"no values": func(c *Cluster, victim int) { c.in.At(victim).FS.Remove(c.filesLike(victim, values)[0]) },
+		"no state":  func(c *Cluster, victim int) { c.in.At(victim).FS.RemoveAll("data/state") },
+		"log":       func(c *Cluster, victim int) { c.damage(victim, logs) },
+		"both":      func(c *Cluster, victim int) { c.damage(victim, logs); c.damage(victim, manifests) },
 	} {
 		t.Run(kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
