@@ -39,6 +39,9 @@ func (d *delays) current() time.Duration {
 	longest := d.node.Pending()
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if longest > d.node.cfg.ElectionTimeout/4 { // a write that is slow again will probably take as long as the last
+		longest = max(longest, d.lastWrite)
+	}
 	for _, delay := range d.recent {
 		longest = max(longest, delay)
 	}

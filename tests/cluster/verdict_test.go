@@ -145,3 +145,25 @@ func TestLastingFailureIsShown(t *testing.T) {
 		}
 	})
 }
+
+// TestSlowLeaderIsNeverHealthy has a leader that cannot be replaced, because a follower is as slow.
+// Its entries commit as soon as it has stored them.
+func TestSlowLeaderIsNeverHealthy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newAiling(t, 3)
+		leader := c.Leader()
+		c.slowDisk(leader, 2300*time.Millisecond)
+		c.slowDisk((leader+1)%3, 2300*time.Millisecond)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() {
+			for ctx.Err() == nil {
+				c.DB(leader).Set(ctx, "k", nil)
+			}
+		}()
+		time.Sleep(3 * time.Second)
+		if seen := c.verdicts(20*time.Second, leader); slices.ContainsFunc(seen, hasState(replkv.Healthy)) {
+			t.Errorf("the verdicts were %v", seen)
+		}
+	})
+}
