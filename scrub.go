@@ -24,6 +24,7 @@ const scrubBytesPerSecond = 16 << 20
 func (db *DB) newScrubber(pace func(context.Context, int) error) *scrub.Scrubber {
 	return scrub.New(scrub.Config{Interval: db.cfg.ScrubInterval, Passed: db.dir.Scrubbed.Passed, Suspect: db.dir.Scrubbed.Suspect,
 		Verify: db.dir.Scrub, Compare: db.comparer.Data, Pace: pace, Found: db.repairer.Wake,
+		Ended:        func(err error) { db.failing.Report("could not finish a scrub", err) },
 		RecordPassed: db.dir.RecordPassed, Logger: db.log,
 		RecordSuspect: func() error {
 			if db.dir.Damage() == nil && db.comparer.Dispute() == nil { // a member that a majority overrules keeps its own record

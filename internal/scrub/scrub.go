@@ -23,6 +23,8 @@ type Config struct {
 	Compare func(ctx context.Context) error
 	// Found is called when a scrub has found either.
 	Found func()
+	// Ended is called after each scrub, with why it could not finish, or nil.
+	Ended func(error)
 	// Pace waits until n more bytes may be read.
 	Pace func(ctx context.Context, n int) error
 	// RecordPassed and RecordSuspect store the result for the next start.
@@ -96,9 +98,10 @@ func (s *Scrubber) Run(ctx context.Context) {
 		result <- err
 		switch {
 		case err == nil, errors.Is(err, kv.ErrCorrupt):
+			s.cfg.Ended(nil)
 			due = s.scheduled(s.cfg.Interval)
 		case ctx.Err() == nil:
-			s.cfg.Logger.Warn("could not finish the scrub", "error", err, "retry", retryPause)
+			s.cfg.Ended(err)
 			due = time.After(retryPause)
 		}
 	}

@@ -40,6 +40,11 @@ func TestSchedule(t *testing.T) {
 				var got []time.Duration
 				cfg := Config{Interval: c.interval, Suspect: c.suspect, Logger: slog.New(slog.DiscardHandler),
 					Compare: func(context.Context) error { return nil }, Found: func() { found++ },
+					Ended: func(err error) {
+						if want := len(got) <= len(c.results) && c.results[len(got)-1] == busy; (err != nil) != want {
+							t.Errorf("scrub %d ended with %v", len(got), err)
+						}
+					},
 					RecordPassed:  func(time.Time) error { recorded = false; return nil },
 					RecordSuspect: func() error { recorded = true; return nil },
 					Verify: func(func(done, total int64) error) error {

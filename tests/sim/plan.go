@@ -80,7 +80,7 @@ func newPlan(cfg Config) (plan, error) {
 		p.workloads = append(p.workloads, "watch") // once history is compacted, only watches know what was committed
 	}
 	// Keep at least 32 entries. With very few, a bug in raft can make a follower refuse the leader's
-	// appends over and over, because they begin before its own log (docs/bugs.md).
+	// appends over and over, because they begin before its own log (docs/internals/dependencies.md).
 	if rng.IntN(2) == 0 && p.snapshot <= 8<<10 {
 		p.entries = 32 + rng.Uint64N(16)
 	}
