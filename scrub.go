@@ -46,7 +46,7 @@ func (db *DB) scrubStatus() ScrubStatus {
 }
 
 // Scrub verifies the checksums in this member's files, and then compares the items and leases of all members. It
-// reads 16 MiB or 8,000 items per second, and Status shows its progress. RequestTimeout does not apply. If ctx is
+// reads at a limited rate, and Status shows its progress. RequestTimeout does not apply. If ctx is
 // done first, Scrub returns, and a scrub that has begun goes on. Each member also scrubs by itself; see
 // Config.ScrubInterval.
 //

@@ -70,6 +70,14 @@ const (
 // itemCost is how many bytes an item counts for, besides its own. It costs a random read on every member.
 const itemCost = 2 << 10
 
+// While a store makes more than busyRevisions changes per second, a pause after each slice lasts busyPause times as
+// long as its hash took, but at most longestPause. The values of a busy store are rarely cached or close together.
+const (
+	busyRevisions = 2000
+	busyPause     = 40
+	longestPause  = 10 * time.Second
+)
+
 // sliceAttempts covers revisions that are compacted before a member reads them.
 const sliceAttempts = 3
 
@@ -233,6 +241,7 @@ func (c *Comparer) compareItems(ctx context.Context, from, to string, count func
 	var absent []string
 	for unknown, start := "", from; ; {
 		var r *round
+		began, revision := time.Now(), c.cfg.State.State().Revision
 		for range sliceAttempts {
 			st := c.cfg.State.State()
 			r = c.compare(ctx, &peerpb.CompareRequest{Subject: peerpb.Subject_SUBJECT_ITEMS, Index: st.Index, Revision: int64(st.Revision), From: []byte(from)}, absent...)
@@ -253,6 +262,9 @@ func (c *Comparer) compareItems(ctx context.Context, from, to string, count func
 		}
 		if c.cfg.Pace(ctx, r.slice.Bytes+r.slice.Items*itemCost) != nil {
 			return r
+		}
+		if changes := c.cfg.State.State().Revision - revision; float64(changes) > busyRevisions*time.Since(began).Seconds() {
+			consensus.Pause(ctx, nil, min(busyPause*r.took, longestPause))
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -26,13 +27,14 @@ type answer struct {
 
 // round is the result of asking all members for one hash.
 type round struct {
-	slice    store.Slice // this member's, if the subject is items
-	absent   []string    // the members that could not take part
-	unknown  string      // why the first of them could not; "" if all took part
-	others   []string    // the members whose hashes differ from this member's
-	majority []string    // the members that agree, if they are enough to overrule the others
-	finding  error       // the difference, or the damage that has kept this member from taking part
-	problem  string      // what another member has reported about itself
+	slice    store.Slice   // this member's, if the subject is items
+	took     time.Duration // how long this member needed for its hash
+	absent   []string      // the members that could not take part
+	unknown  string        // why the first of them could not; "" if all took part
+	others   []string      // the members whose hashes differ from this member's
+	majority []string      // the members that agree, if they are enough to overrule the others
+	finding  error         // the difference, or the damage that has kept this member from taking part
+	problem  string        // what another member has reported about itself
 }
 
 func (r *round) differs() bool { return len(r.others) > 0 }
@@ -49,6 +51,7 @@ func (c *Comparer) ask(ctx context.Context, req *peerpb.CompareRequest, absent [
 	defer cancel()
 	answers := make([]answer, len(members))
 	var slice store.Slice
+	var took time.Duration
 	var wg sync.WaitGroup
 	for i, m := range members {
 		a := &answers[i]
@@ -57,6 +60,7 @@ func (c *Comparer) ask(ctx context.Context, req *peerpb.CompareRequest, absent [
 			a.unknown = errors.New("it has missed an earlier slice")
 		case m.ID == c.cfg.ID:
 			wg.Go(func() {
+				defer func(began time.Time) { took = time.Since(began) }(time.Now())
 				var hash []byte
 				if hash, slice, a.unknown = c.hash(ctx, req); a.unknown == nil {
 					a.hash = string(hash)
@@ -68,7 +72,7 @@ func (c *Comparer) ask(ctx context.Context, req *peerpb.CompareRequest, absent [
 	}
 	wg.Wait()
 	r := tally(c.cfg.ID, describe(req), answers)
-	r.slice = slice
+	r.slice, r.took = slice, took
 	return r
 }
 
