@@ -99,15 +99,20 @@ func (c ailing) write(i int) time.Duration {
 	return time.Since(began)
 }
 
-// keepsLeader checks that the term stays the same while member i writes for a minute.
+// keepsLeader checks that the term stays the same while member i writes for a minute, or for ten in an exhaustive run.
 func (c ailing) keepsLeader(i int) {
 	c.t.Helper()
 	term := c.DB(i).Status().Term
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(sweep.Size(time.Minute, 10*time.Minute)); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		c.write(i)
 	}
 	if now := c.DB(i).Status().Term; now != term {
 		c.t.Errorf("the term rose from %d to %d", term, now)
+	}
+	for _, j := range c.in.Up() {
+		if s := c.DB(j).Status(); s.Repair.Repairs > 0 || s.Comparison.Difference != nil {
+			c.t.Errorf("member %d: %+v, %+v", j, s.Repair, s.Comparison)
+		}
 	}
 }
 
