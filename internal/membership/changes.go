@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/consensus"
+	"github.com/replkv/replkv/internal/wireerr"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -296,6 +297,12 @@ func (m *members) addVoter(ctx context.Context, table kv.Membership, id, addr st
 	} else if !in {
 		hctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
 		who, _, err := m.g.cfg.Peers.Hello(hctx, addr)
+		for pause := m.g.cfg.ElectionTimeout / 10; err != nil && !wireerr.Answered(err) && hctx.Err() == nil; { // it may have just been started
+			consensus.Pause(hctx, nil, pause)
+			if again, _, againErr := m.g.cfg.Peers.Hello(hctx, addr); againErr == nil {
+				who, err = again, nil
+			}
+		}
 		cancel()
 		switch {
 		case err != nil:
