@@ -77,6 +77,17 @@ type shun struct {
 type replacement struct {
 	times int
 	at    time.Time
+	// superseded is true if a leader has worked since, and another one has failed after that. This member
+	// must campaign before that one, or it could be elected again.
+	superseded bool
+}
+
+// delay returns the member's campaign delay in election timeouts.
+func (r replacement) delay() int {
+	if r.superseded {
+		return campaignDelay / 2
+	}
+	return min(r.times*campaignDelay, longestCampaignDelay)
 }
 
 func (d *distrust) timeouts(n int) time.Duration {
@@ -189,6 +200,7 @@ func (d *distrust) quorumDistrusts(leader string, term uint64) bool {
 }
 
 func (d *distrust) replace(leader string, term uint64) {
+	afterTrust := d.doublings == 0
 	d.doublings = min(d.doublings+1, maxDoublings)
 	d.shun.Store(&shun{term, time.Now().Add(d.timeouts(shunFor))})
 	d.mu.Lock()
@@ -196,9 +208,12 @@ func (d *distrust) replace(leader string, term uint64) {
 	for id, r := range d.replaced {
 		if time.Since(r.at) > d.timeouts(probation) {
 			delete(d.replaced, id)
+		} else if afterTrust {
+			r.superseded = true
+			d.replaced[id] = r
 		}
 	}
-	d.replaced[leader] = replacement{d.replaced[leader].times + 1, time.Now()}
+	d.replaced[leader] = replacement{times: d.replaced[leader].times + 1, at: time.Now()}
 }
 
 func (d *distrust) shuns(term uint64) bool {
@@ -240,7 +255,7 @@ func (n *Node) CheckCandidate(id string) error {
 	r, ok := d.replaced[id]
 	d.mu.Unlock()
 	if ok && time.Since(r.at) < d.timeouts(probation) &&
-		time.Since(n.Raft().LastContact()) < d.timeouts(min(r.times*campaignDelay, longestCampaignDelay)) {
+		time.Since(n.Raft().LastContact()) < d.timeouts(r.delay()) {
 		return errReplaced
 	}
 	return nil
