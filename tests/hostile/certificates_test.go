@@ -41,6 +41,10 @@ func TestClientAsMember(t *testing.T) {
 			}
 			for _, m := range service.Streams {
 				s, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/"+service.ServiceName+"/"+m.StreamName)
+				if err == nil && !m.ClientStreams { // as with a unary call, gRPC waits for the request
+					s.SendMsg(&emptypb.Empty{}) // RecvMsg returns the error
+					s.CloseSend()
+				}
 				if err == nil {
 					err = s.RecvMsg(&emptypb.Empty{})
 				}
