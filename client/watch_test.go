@@ -310,9 +310,10 @@ func TestWatchPermanentError(t *testing.T) {
 // TestWatchBreakEndsStream checks that breaking out of the loop also ends the watch on the server.
 func TestWatchBreakEndsStream(t *testing.T) {
 	c, f := one(t, Config{})
-	left := make(chan struct{})
+	waiting, left := make(chan struct{}), make(chan struct{})
 	f.Between = func(ctx context.Context, n int) error {
 		if n == 1 {
+			close(waiting)
 			<-ctx.Done()
 			close(left)
 		}
@@ -324,6 +325,7 @@ func TestWatchBreakEndsStream(t *testing.T) {
 		}
 	}
 	for range c.Watch(t.Context(), kv.All(), kv.AfterRevision(1)) {
+		<-waiting // otherwise the watch may end before Between is called again
 		break
 	}
 	<-left
