@@ -11,9 +11,7 @@ import (
 
 // These times are in election timeouts.
 const (
-	normalWrite = 2
-	// resumeWithin applies to each sick voter, because one after another may be elected, and the followers are
-	// more patient with the second.
+	normalWrite  = 2
 	resumeWithin = 15
 	admitWithin  = 6
 	// calm is how long followers take to forget that they have replaced leaders. Until then, they are
@@ -42,7 +40,7 @@ func (n *nemesis) besiege() {
 		n.note("%s, lasting: %s, %s", a.name, n.name(i), what)
 		cures = append(cures, cure)
 	}
-	record := n.observe(a, well, len(sick))
+	record := n.observe(a, well)
 	for _, cure := range cures {
 		cure()
 	}
@@ -53,7 +51,7 @@ func (n *nemesis) besiege() {
 	case !outage && len(sick) > 0:
 		n.r.count(countSieges)
 	}
-	n.observe(a, voters, 0)
+	n.observe(a, voters)
 }
 
 // lineUp returns the running voters in the order in which they fall sick. The leader is usually
@@ -74,11 +72,7 @@ func (n *nemesis) lineUp() []int {
 }
 
 // observe checks the rules, for a healthy majority that may be empty.
-func (n *nemesis) observe(a ailment, well []int, sick int) *liveness.Record {
-	resume := time.Duration(resumeWithin)
-	if len(well) > 0 {
-		resume *= time.Duration(max(1, sick))
-	}
+func (n *nemesis) observe(a ailment, well []int) *liveness.Record {
 	var value []byte // small values cause fewer snapshots, which take most of the real time
 	if a.name == largeLoss.name {
 		value = make([]byte, mtu+100)
@@ -98,7 +92,7 @@ func (n *nemesis) observe(a ailment, well []int, sick int) *liveness.Record {
 	}
 	timeouts := func(k time.Duration) time.Duration { return k * n.r.plan.election }
 	record := liveness.Observe(context.Background(),
-		liveness.Limits{Normal: timeouts(normalWrite), Resume: timeouts(resume), Admit: timeouts(admitWithin)}, members)
+		liveness.Limits{Normal: timeouts(normalWrite), Resume: timeouts(resumeWithin), Admit: timeouts(admitWithin)}, members)
 	if at, ok := record.Resumed(); ok && len(well) > 0 {
 		n.note("writes resumed after %.1f election timeouts", float64(at)/float64(n.r.plan.election))
 	}
