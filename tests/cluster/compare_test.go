@@ -17,6 +17,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -106,7 +107,7 @@ func TestChainsAreCompared(t *testing.T) {
 		}()
 		c.plant(victim, coldKey(3))
 		// Only the victim takes the second branch, so its revision ends up higher than that of the others.
-		res, err := c.DB(leader).Txn(t.Context(), replkv.Txn{If: []replkv.Compare{replkv.ValueIs(coldKey(3), valueOf(coldKey(3)))},
+		res, err := c.DB(leader).Txn(t.Context(), replkv.Txn{If: []replkv.Compare{replkv.ValueIs(coldKey(3), cluster.ValueOf(coldKey(3)))},
 			Else: []replkv.Op{replkv.SetOp("paid", nil)}})
 		if err != nil {
 			t.Fatal(err)
@@ -232,7 +233,7 @@ func TestRefusingMemberKeepsQuorum(t *testing.T) {
 		}
 		began := time.Now()
 		item, err := c.Client(victim, leader).Get(t.Context(), coldKey(1))
-		if err != nil || !bytes.Equal(item.Value, valueOf(coldKey(1))) || time.Since(began) > electionTimeout {
+		if err != nil || !bytes.Equal(item.Value, cluster.ValueOf(coldKey(1))) || time.Since(began) > electionTimeout {
 			t.Errorf("a client got %d bytes after %v: %v", len(item.Value), time.Since(began), err)
 		}
 		full.on.Store(false)

@@ -3,7 +3,6 @@ package cluster_test
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -27,13 +26,6 @@ const coldKeys = 60
 
 func coldKey(i int) string { return fmt.Sprintf("cold/%03d", i) }
 
-// valueOf returns the only value that a key may have. It does not compress.
-func valueOf(key string) []byte {
-	value := make([]byte, 600)
-	_, _ = rand.NewChaCha8(sha256.Sum256([]byte(key))).Read(value)
-	return value
-}
-
 // seasoned returns a cluster whose members have tables, value files and several log files, and whose logs no
 // longer begin with the first entry.
 func seasoned(t *testing.T, n int, opts ...Option) *Cluster {
@@ -47,7 +39,7 @@ func seasoned(t *testing.T, n int, opts ...Option) *Cluster {
 		t.Fatal(err)
 	}
 	for i := range coldKeys {
-		if _, err := c.DB(0).Set(t.Context(), coldKey(i), valueOf(coldKey(i))); err != nil {
+		if _, err := c.DB(0).Set(t.Context(), coldKey(i), cluster.ValueOf(coldKey(i))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -112,7 +104,7 @@ func (c *Cluster) wantIntact(i int) {
 func (c *Cluster) wantCold(i int) {
 	c.t.Helper()
 	for k := range coldKeys {
-		if item, err := c.DB(i).Get(c.t.Context(), coldKey(k)); err != nil || !bytes.Equal(item.Value, valueOf(coldKey(k))) {
+		if item, err := c.DB(i).Get(c.t.Context(), coldKey(k)); err != nil || !bytes.Equal(item.Value, cluster.ValueOf(coldKey(k))) {
 			c.t.Fatalf("member %d, %s: %d bytes, %v", i, coldKey(k), len(item.Value), err)
 		}
 	}
@@ -127,13 +119,13 @@ func (c *Cluster) load(victim int) (stop func()) {
 		wg.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				key := fmt.Sprintf("hot/%d/%d", i, n%20)
-				_, err := c.DB(i).Set(ctx, key, valueOf(key))
+				_, err := c.DB(i).Set(ctx, key, cluster.ValueOf(key))
 				for _, key := range []string{key, coldKey(n % coldKeys)} {
 					var item replkv.Item
 					if err == nil {
 						item, err = c.DB(i).Get(ctx, key)
 					}
-					if err == nil && !bytes.Equal(item.Value, valueOf(key)) || errors.Is(err, replkv.ErrNotFound) {
+					if err == nil && !bytes.Equal(item.Value, cluster.ValueOf(key)) || errors.Is(err, replkv.ErrNotFound) {
 						c.t.Errorf("member %d serves a wrong value of %s (%v)", i, key, err)
 					}
 				}
@@ -205,7 +197,7 @@ func TestCallsOutlastDamage(t *testing.T) {
 		"apply": func(ctx context.Context, db *replkv.DB) error {
 			for k := range coldKeys {
 				key := coldKey(k)
-				if _, err := db.Txn(ctx, replkv.Txn{Then: []replkv.Op{replkv.GetOp(replkv.Key(key)), replkv.SetOp(key, valueOf(key))}}); err != nil {
+				if _, err := db.Txn(ctx, replkv.Txn{Then: []replkv.Op{replkv.GetOp(replkv.Key(key)), replkv.SetOp(key, cluster.ValueOf(key))}}); err != nil {
 					return err
 				}
 			}
@@ -420,7 +412,7 @@ func TestCrashDuringRepair(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), electionTimeout)
 			item, err := c.DB(v).Get(ctx, coldKey(7), replkv.Local())
 			cancel()
-			right := err == nil && bytes.Equal(item.Value, valueOf(coldKey(7)))
+			right := err == nil && bytes.Equal(item.Value, cluster.ValueOf(coldKey(7)))
 			if condemned = condemned || errors.Is(err, replkv.ErrCorrupt); condemned && !right && !errors.Is(err, replkv.ErrCorrupt) {
 				t.Errorf("crash %d: the wrong value is served after the verdict (%v)", n, err)
 			}

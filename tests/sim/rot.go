@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"path"
 	"slices"
 	"sync"
@@ -20,13 +19,6 @@ import (
 const rotKeys = 8
 
 func rotKey(k int) string { return fmt.Sprint("rot/", k) }
-
-// rotValue is large enough for a value file, and does not compress.
-func rotValue(k int) []byte {
-	value := make([]byte, 600)
-	_, _ = rand.NewChaCha8([32]byte{byte(k)}).Read(value) // never fails
-	return value
-}
 
 // rot damages a running voter silently, in half of the runs. One scrub must find the damage unless it
 // is harmless, and the member must repair itself, even if it crashes meanwhile. No member may return
@@ -67,7 +59,7 @@ func (n *nemesis) rot() error {
 func (n *nemesis) damage(ctx context.Context, i int, planted bool) error {
 	db, fs := n.c.DB(i), n.c.Members[i].FS
 	for k := range rotKeys {
-		if _, err := db.Set(ctx, rotKey(k), rotValue(k)); err != nil {
+		if _, err := db.Set(ctx, rotKey(k), cluster.ValueOf(rotKey(k))); err != nil {
 			return err
 		}
 	}
@@ -121,7 +113,7 @@ func (n *nemesis) checkRotKeys(ctx context.Context, i int, opts ...replkv.GetOpt
 		if err != nil {
 			return err
 		}
-		if !slices.Equal(item.Value, rotValue(k)) {
+		if !slices.Equal(item.Value, cluster.ValueOf(rotKey(k))) {
 			n.r.fail("after the scrub, %s returns %.20q for %s", n.c.At(i).ID, item.Value, item.Key)
 		}
 	}
