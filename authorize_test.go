@@ -124,6 +124,7 @@ func everyWrite() []*replkvv1.WriteOperation {
 	k, all := []byte("k"), &replkvv1.Range{Open: true}
 	return []*replkvv1.WriteOperation{
 		{Operation: &replkvv1.WriteOperation_Set{Set: &replkvv1.SetRequest{Key: k}}},
+		{Operation: &replkvv1.WriteOperation_Add{Add: &replkvv1.AddRequest{Key: k}}},
 		{Operation: &replkvv1.WriteOperation_Delete{Delete: &replkvv1.DeleteRequest{Key: k}}},
 		{Operation: &replkvv1.WriteOperation_DeleteRange{DeleteRange: &replkvv1.DeleteRangeRequest{Range: all}}},
 		{Operation: &replkvv1.WriteOperation_Txn{Txn: &replkvv1.TxnRequest{Then: []*replkvv1.Operation{{Operation: &replkvv1.Operation_Delete{Delete: &replkvv1.DeleteOperation{Range: all}}}}}}},
@@ -177,6 +178,9 @@ func TestAttachNeedsLeaseAccess(t *testing.T) {
 	}
 	if _, err := c.Set(other, "b/x", nil, kv.WithLease(lease)); !errors.Is(err, kv.ErrPermissionDenied) {
 		t.Errorf("Set by another client: %v", err)
+	}
+	if _, err := c.Add(other, "b/x", 1, kv.WithLease(lease)); !errors.Is(err, kv.ErrPermissionDenied) {
+		t.Errorf("Add by another client: %v", err)
 	}
 	put := kv.SetOp("b/x", nil)
 	put.Lease = lease
@@ -264,5 +268,44 @@ func TestSetReturnPrevNeedsReadAccess(t *testing.T) {
 	}
 	if _, err := rpc.Set(t.Context(), &replkvv1.SetRequest{Key: []byte("k"), ReturnPrev: true}); status.Code(err) != codes.PermissionDenied {
 		t.Errorf("Set with return_prev: %v", err)
+	}
+}
+
+// TestAddNeedsReadAndWriteAccess checks all three ways in which a client can add.
+func TestAddNeedsReadAndWriteAccess(t *testing.T) {
+	db := replkvtest.Open(t)
+	rpc := replkvv1.NewKVClient(dialInMemory(t, db, replkv.Authorize(func(_ context.Context, a replkv.Access) error {
+		if a.Within(kv.Key("both")) || a.Within(kv.Key(a.Kind.String())) {
+			return nil
+		}
+		return errors.New("not yours")
+	})))
+	session, err := rpc.OpenSession(t.Context(), &replkvv1.OpenSessionRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, key := range []string{"read", "write", "both"} {
+		req := &replkvv1.AddRequest{Key: []byte(key), Delta: 2}
+		alone, aloneErr := rpc.Add(t.Context(), req)
+		_, txnErr := rpc.Txn(t.Context(), &replkvv1.TxnRequest{Then: []*replkvv1.Operation{
+			{Operation: &replkvv1.Operation_Add{Add: &replkvv1.AddOperation{Key: req.Key, Delta: 2}}}}})
+		res, err := rpc.Write(t.Context(), &replkvv1.WriteRequest{Session: session.GetSession(), Seq: uint64(i + 1),
+			Operations: []*replkvv1.WriteOperation{{Operation: &replkvv1.WriteOperation_Add{Add: req}}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		batched, inBatch := res.GetResults()[0], status.New(codes.OK, "").Proto()
+		if err := proto.Unmarshal(batched.GetError(), inBatch); err != nil {
+			t.Fatal(err)
+		}
+		want := codes.PermissionDenied
+		if key == "both" {
+			if want = codes.OK; alone.GetSum() != 2 || batched.GetSum() != 6 || batched.GetRevision() != 4 {
+				t.Errorf("got %v and %v", alone, batched)
+			}
+		}
+		if status.Code(aloneErr) != want || status.Code(txnErr) != want || codes.Code(inBatch.GetCode()) != want {
+			t.Errorf("with access %q: Add: %v, Txn: %v, Write: %v; want %v", key, aloneErr, txnErr, inBatch, want)
+		}
 	}
 }

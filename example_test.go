@@ -447,6 +447,28 @@ func ExampleDB_Txn() {
 	// Output: true 3
 }
 
+// Add changes a counter in one step, so any number of callers can share the key.
+func ExampleDB_Add() {
+	dir, remove := tempDir()
+	defer remove()
+	ctx := context.Background()
+	db, err := replkv.Open(replkv.Config{Dir: dir})
+	check(err)
+	defer db.Close()
+
+	n, err := db.Add(ctx, "visits", 1) // a key that does not exist counts as 0
+	check(err)
+	fmt.Println(n) // 1
+	res, err := db.Txn(ctx, replkv.Txn{
+		Then: []replkv.Op{replkv.AddOp("visits", 10), replkv.SetOp("visitor", []byte("ann"))},
+	})
+	check(err)
+	fmt.Println(res.Results[0].Sum) // 11
+	// Output:
+	// 1
+	// 11
+}
+
 // Update reads and writes in isolation. If another write has changed anything that the function
 // read, Update runs the function again.
 func ExampleDB_Update() {

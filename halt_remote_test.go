@@ -113,6 +113,7 @@ func everyCall(conn grpc.ClientConnInterface, session []byte) map[string]func(co
 		"GetMany":     unary(kv.GetMany, &replkvv1.GetManyRequest{Keys: [][]byte{k}}),
 		"Count":       unary(kv.Count, &replkvv1.CountRequest{Range: all}),
 		"Set":         unary(kv.Set, &replkvv1.SetRequest{Key: k}),
+		"Add":         unary(kv.Add, &replkvv1.AddRequest{Key: k}),
 		"Delete":      unary(kv.Delete, &replkvv1.DeleteRequest{Key: k}),
 		"DeleteRange": unary(kv.DeleteRange, &replkvv1.DeleteRangeRequest{Range: all}),
 		"Txn":         unary(kv.Txn, &replkvv1.TxnRequest{Then: []*replkvv1.Operation{{Operation: &replkvv1.Operation_Put{Put: &replkvv1.PutOperation{Key: k}}}}}),

@@ -17,6 +17,9 @@ type (
 	// Lessor is the interface for leases. *DB and package client's *Client both implement it.
 	// See [kv.Lessor].
 	Lessor = kv.Lessor
+	// Adder is the interface for counters. *DB and package client's *Client both implement it.
+	// See [kv.Adder].
+	Adder = kv.Adder
 	// Item is a key with its value, revisions and lease.
 	// See [kv.Item].
 	Item = kv.Item
@@ -169,6 +172,7 @@ const (
 	OpGet    = kv.OpGet
 	OpDelete = kv.OpDelete
 	OpTxn    = kv.OpTxn
+	OpAdd    = kv.OpAdd
 )
 
 // The outcomes of a write that returned an error.
@@ -226,6 +230,8 @@ var (
 	ErrSessionNotFound   = kv.ErrSessionNotFound
 	ErrResultDropped     = kv.ErrResultDropped
 	ErrTxnTooOld         = kv.ErrTxnTooOld
+	ErrNotInteger        = kv.ErrNotInteger
+	ErrOverflow          = kv.ErrOverflow
 )
 
 // OutcomeOf returns the outcome of a write that returned err. It returns OutcomeUnknown for errors
@@ -313,6 +319,12 @@ func WatchSnapshot(ctx context.Context, s KV, r Range, opts ...WatchOption) iter
 // Sub returns a view of s that is limited to the keys beginning with prefix. See kv.Sub.
 func Sub(s KV, prefix string) KV { return kv.Sub(s, prefix) }
 
+// Add adds delta to the number stored under key in s, and returns the sum. It is DB.Add for any KV,
+// such as the result of Sub. See kv.Adder.
+func Add(ctx context.Context, s KV, key string, delta int64, opts ...SetOption) (int64, error) {
+	return kv.Add(ctx, s, key, delta, opts...)
+}
+
 // TraceWrites returns a copy of ctx with fn attached. A DB calls fn at the end of each write that
 // uses this context.
 func TraceWrites(ctx context.Context, fn func(WriteTimes)) context.Context {
@@ -340,6 +352,9 @@ func Unchanged(r Range, rev Revision) Compare { return kv.Unchanged(r, rev) }
 
 // SetOp stores value under key.
 func SetOp(key string, value []byte) Op { return kv.SetOp(key, value) }
+
+// AddOp adds delta to the number stored under key. OpResult.Sum is the new number.
+func AddOp(key string, delta int64) Op { return kv.AddOp(key, delta) }
 
 // GetOp reads the items in r.
 func GetOp(r Range) Op { return kv.GetOp(r) }

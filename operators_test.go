@@ -83,7 +83,8 @@ func TestLongLeasesOfRemoteClients(t *testing.T) {
 		}
 		_, setErr := c.Set(ctx, "set", nil, replkv.TTL(ttl))
 		_, txnErr := c.Txn(ctx, replkv.Txn{Then: []replkv.Op{long}})
-		return []error{grantErr, setErr, txnErr}
+		_, addErr := c.Add(ctx, "add", 1, replkv.TTL(ttl))
+		return []error{grantErr, setErr, txnErr, addErr}
 	}
 	db := replkvtest.Open(t)
 	for _, err := range calls(t.Context(), serveTLS(t, db)()) {

@@ -114,6 +114,8 @@ func (db *DB) encode(ctx context.Context, b *batch.Batch) []byte {
 		case err != nil:
 		case w.Op == "Set":
 			op, err = db.setOp(w.Key, w.Value, &w.Set)
+		case w.Op == "Add":
+			op, err = db.addOp(w.Key, w.Delta, &w.Set)
 		case w.Op == "Delete":
 			op, err = db.deleteOp(w.Key, &w.Delete)
 		case w.Op == "Txn":
@@ -174,6 +176,12 @@ func (db *DB) written(ctx context.Context, b *batch.Batch, res *command.BatchRes
 			out[i].Revision = out[i].Txn.Revision
 			continue
 		}
+		if w.Op == "Add" {
+			if out[i].Err = err; err == nil {
+				out[i].Sum, out[i].Revision = r.Sum(), Revision(r.Revision)
+			}
+			continue
+		}
 		out[i].DeleteResult, out[i].Err = deleteResult(*r, err)
 	}
 	return out
@@ -181,7 +189,7 @@ func (db *DB) written(ctx context.Context, b *batch.Batch, res *command.BatchRes
 
 // writeGrows reports whether an operation that has not been encoded yet makes the state grow.
 func writeGrows(w *batch.Write) bool {
-	return w.Op == "Set" || w.Op == "Grant" || w.Op == "Txn" && quota.Puts(&w.Txn)
+	return w.Op == "Set" || w.Op == "Add" || w.Op == "Grant" || w.Op == "Txn" && quota.Puts(&w.Txn)
 }
 
 // ReadMany implements service.Backend.

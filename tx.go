@@ -176,6 +176,9 @@ func (db *DB) checkTxn(t *kv.Txn) error {
 			case op.Kind == kv.OpSet:
 				key, _, _ := op.Range.Bounds()
 				err = db.checkPut(key, op.Value)
+			case op.Kind == kv.OpAdd:
+				key, _, _ := op.Range.Bounds()
+				err = db.checkPut(key, nil)
 			default:
 				err = checkRange(op.Range)
 			}

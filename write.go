@@ -69,6 +69,10 @@ func (db *DB) statusError(name string, res *command.OpResult) error {
 		return db.wrap(name, OutcomeNotDone, ErrLeaseNotFound)
 	case command.Conflict:
 		return db.wrap(name, OutcomeNotDone, ErrConflict)
+	case command.NotInteger:
+		return db.wrap(name, OutcomeNotDone, ErrNotInteger)
+	case command.Overflow:
+		return db.wrap(name, OutcomeNotDone, ErrOverflow)
 	case command.NoRoom: // only for remote clients; this member's own writer queues the operation again
 		return db.wrap(name, OutcomeNotDone, wireerr.ErrNoRoom)
 	case command.Full:
@@ -86,7 +90,7 @@ func (db *DB) statusError(name string, res *command.OpResult) error {
 // tooLarge returns the error for an operation that exceeds one of the state machine's limits.
 func (db *DB) tooLarge(name string) error {
 	switch name {
-	case "Set":
+	case "Set", "Add":
 		return fmt.Errorf("%w: the lease is full; the limit is %d keys or %d bytes of keys", ErrTooLarge, store.MaxLeaseKeys, store.MaxLeaseKeyBytes)
 	case "Txn":
 		return store.ErrTxnTooLarge

@@ -28,7 +28,7 @@ func (c *Client) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
 	}
 	res, err := c.write(ctx, "Txn", &replkvv1.WriteOperation{Operation: &replkvv1.WriteOperation_Txn{Txn: txnToProto(&t)}})
 	if err != nil { // if the results were dropped, the response still says which branch was executed
-		return kv.TxnResult{Succeeded: res.GetTxn().GetSucceeded(), Revision: kv.Revision(res.GetTxn().GetRevision())}, err
+		return kv.TxnResult{Succeeded: res.GetTxn().GetSucceeded(), Revision: kv.Revision(res.GetTxn().GetRevision())}, explainUnknown(err)
 	}
 	if res.GetTxn() == nil {
 		return kv.TxnResult{}, &kv.Error{Op: "Txn", Outcome: kv.OutcomeDone, Err: fmt.Errorf("%w: the response has no transaction result", kv.ErrCorrupt)}
@@ -64,6 +64,10 @@ func branchToProto(ops []kv.Op) (out []*replkvv1.Operation) {
 			key, _, _ := op.Range.Bounds()
 			m.Operation = &replkvv1.Operation_Put{Put: &replkvv1.PutOperation{Key: []byte(key), Value: append([]byte(nil), op.Value...),
 				Lease: int64(op.Lease), KeepLease: op.KeepLease, TtlMs: ttlToProto(op.TTL), ReturnPrev: op.ReturnPrev}}
+		case kv.OpAdd:
+			key, _, _ := op.Range.Bounds()
+			m.Operation = &replkvv1.Operation_Add{Add: &replkvv1.AddOperation{Key: []byte(key), Delta: op.Delta,
+				Lease: int64(op.Lease), TtlMs: ttlToProto(op.TTL), ReturnPrev: op.ReturnPrev}}
 		case kv.OpGet:
 			m.Operation = &replkvv1.Operation_Get{Get: &replkvv1.GetOperation{Range: validRange(op.Range), Limit: int64(op.Limit),
 				Reverse: op.Reverse, KeysOnly: op.KeysOnly, CountOnly: op.CountOnly}}
@@ -86,7 +90,7 @@ func txnFromProto(m *replkvv1.TxnResponse, t *kv.Txn) kv.TxnResult {
 		ops = t.Else
 	}
 	for i, r := range m.GetResults() {
-		res := kv.OpResult{More: r.GetMore(), Count: r.GetCount()}
+		res := kv.OpResult{More: r.GetMore(), Count: r.GetCount(), Sum: r.GetSum()}
 		for _, it := range r.GetItems() {
 			res.Items = append(res.Items, itemFromProto(it, i < len(ops) && ops[i].KeysOnly))
 		}

@@ -628,3 +628,15 @@ func TestExactlyOnce(t *testing.T) {
 		t.Errorf("%+v, %v", it, err)
 	}
 }
+
+// TestAddOnOldMember checks the error for a member that does not know the operation. Such a member
+// sees an empty one.
+func TestAddOnOldMember(t *testing.T) {
+	c, _ := one(t, Config{})
+	for _, op := range []*replkvv1.WriteOperation{{}, {Operation: &replkvv1.WriteOperation_Txn{Txn: &replkvv1.TxnRequest{Then: []*replkvv1.Operation{{}}}}}} {
+		_, err := c.write(t.Context(), "Add", op)
+		if err = explainUnknown(err); !errors.Is(err, kv.ErrUpgradeNeeded) || kv.OutcomeOf(err) != kv.OutcomeNotDone {
+			t.Errorf("%v: %v (%v)", op, err, kv.OutcomeOf(err))
+		}
+	}
+}

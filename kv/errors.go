@@ -43,6 +43,10 @@ var (
 	ErrResultDropped = newResult("call succeeded, but its result was too large to return")
 	// ErrUpgradeNeeded means that the call needs a higher Format than the cluster has. It was not done.
 	ErrUpgradeNeeded = newResult("the cluster must be upgraded")
+	// ErrNotInteger means that an Add found a value that is not an int64 in decimal. See Adder.
+	ErrNotInteger = newResult("value is not a decimal 64-bit integer")
+	// ErrOverflow means that the sum of an Add would not fit into an int64.
+	ErrOverflow = newResult("sum would overflow a 64-bit integer")
 )
 
 // Outcome reports whether a write that returned an error was applied.

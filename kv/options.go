@@ -20,7 +20,7 @@ type ReadOption interface {
 	ScanOption
 }
 
-// SetOption is an option for Set.
+// SetOption is an option for Set. Add accepts some of them; see Adder.
 type SetOption interface{ ApplySet(*SetOptions) }
 
 // DeleteOption is an option for Delete and DeleteRange.

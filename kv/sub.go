@@ -9,7 +9,8 @@ import (
 
 // Sub returns a view of s that is limited to the keys beginning with prefix, such as "users/". It
 // adds the prefix to every key that is passed in and strips it from every key that is returned.
-// Revisions are those of s. ReadTx.Sub and Tx.Sub do the same within a transaction.
+// Revisions are those of s. ReadTx.Sub and Tx.Sub do the same within a transaction. The view is also
+// an Adder: pass it to the function Add.
 func Sub(s KV, prefix string) KV { return &sub{s, prefix} }
 
 type sub struct {
@@ -49,6 +50,10 @@ func (s *sub) Set(ctx context.Context, key string, value []byte, opts ...SetOpti
 		s.strip(o.Prev)
 	}
 	return rev, err
+}
+
+func (s *sub) Add(ctx context.Context, key string, delta int64, opts ...SetOption) (int64, error) {
+	return Add(ctx, s.s, s.key(key), delta, opts...)
 }
 
 func (s *sub) Delete(ctx context.Context, key string, opts ...DeleteOption) (DeleteResult, error) {

@@ -107,17 +107,17 @@ func Unchanged(r Range, rev Revision) Compare {
 	return Compare{Range: r, Target: TargetUnchanged, Is: Equal, Number: int64(rev)}
 }
 
-// Op is a step of a transaction. Create one with SetOp, GetOp, DeleteOp or TxnOp, and set its other
-// fields as needed.
+// Op is a step of a transaction. Create one with SetOp, AddOp, GetOp, DeleteOp or TxnOp, and set its
+// other fields as needed.
 type Op struct {
 	Kind  OpKind
-	Range Range  // for OpSet, the range that contains only the key
+	Range Range  // for OpSet and OpAdd, the range that contains only the key
 	Value []byte // OpSet
 
-	Lease      LeaseID       // OpSet: see WithLease
-	KeepLease  bool          // OpSet: see the option KeepLease
-	TTL        time.Duration // OpSet: see the option TTL
-	ReturnPrev bool          // OpSet, OpDelete: return the previous items
+	Lease      LeaseID       // OpSet, OpAdd: see WithLease
+	KeepLease  bool          // OpSet: see the option KeepLease. OpAdd always keeps the lease
+	TTL        time.Duration // OpSet, OpAdd: see the option TTL
+	ReturnPrev bool          // OpSet, OpAdd, OpDelete: return the previous items
 
 	Limit     int  // OpGet: maximum number of items; 0 means all
 	Reverse   bool // OpGet
@@ -125,6 +125,8 @@ type Op struct {
 	CountOnly bool // OpGet: return only the number of items
 
 	Txn *Txn // OpTxn
+
+	Delta int64 // OpAdd
 }
 
 // OpKind is the kind of an Op. The numbers are part of the log format.
@@ -135,6 +137,7 @@ const (
 	OpGet    OpKind = 2
 	OpDelete OpKind = 3
 	OpTxn    OpKind = 4
+	OpAdd    OpKind = 5
 )
 
 // SetOp returns a step that stores value under key.
@@ -158,10 +161,11 @@ type TxnResult struct {
 
 // OpResult is the result of one step.
 type OpResult struct {
-	// Items contains the items found by an OpGet, in key order, or the previous items of an OpSet or
-	// OpDelete with ReturnPrev. They belong to the caller.
+	// Items contains the items found by an OpGet, in key order, or the previous items of an OpSet,
+	// OpAdd or OpDelete with ReturnPrev. They belong to the caller.
 	Items []Item
 	More  bool       // OpGet: there are more items than Limit
 	Count int64      // OpGet: number of Items, or with CountOnly, of all items in the range; OpDelete: number of deleted keys
 	Txn   *TxnResult // OpTxn; its Revision is not set
+	Sum   int64      // OpAdd: the key's new number
 }

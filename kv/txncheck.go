@@ -106,7 +106,7 @@ func validateBranch(ops []Op, depth int) (touched, error) {
 		}
 		var inner touched
 		switch op.Kind {
-		case OpSet:
+		case OpSet, OpAdd:
 			inner.puts = map[string]bool{op.Range.from: true}
 		case OpDelete:
 			inner.deletes = []Range{op.Range}
@@ -174,7 +174,7 @@ func (op *Op) validate() error {
 		}
 		return nil
 	}
-	if op.Kind < OpSet || op.Kind > OpTxn {
+	if op.Kind < OpSet || op.Kind > OpAdd {
 		return fmt.Errorf("%w: unknown operation %d", ErrInvalidArgument, op.Kind)
 	}
 	if err := op.Range.Validate(); err != nil {
@@ -183,7 +183,7 @@ func (op *Op) validate() error {
 	switch {
 	case op.Range == Key(""):
 		return fmt.Errorf("%w: the key is empty", ErrInvalidArgument)
-	case op.Kind == OpSet && op.Range != Key(op.Range.from):
+	case (op.Kind == OpSet || op.Kind == OpAdd) && op.Range != Key(op.Range.from):
 		return fmt.Errorf("%w: cannot put %v, because it is not a single key", ErrInvalidArgument, op.Range)
 	case op.Limit < 0 || op.Limit > math.MaxInt32:
 		return fmt.Errorf("%w: limit %d is negative or too large", ErrInvalidArgument, op.Limit)

@@ -27,6 +27,8 @@ func (op Op) String() string {
 	switch op.Kind {
 	case OpSet:
 		fmt.Fprintf(&b, "set %q=%q", op.Range.from, op.Value)
+	case OpAdd:
+		fmt.Fprintf(&b, "add %q%+d", op.Range.from, op.Delta)
 	case OpGet:
 		fmt.Fprintf(&b, "get %v", op.Range)
 	case OpDelete:

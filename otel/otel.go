@@ -167,6 +167,11 @@ func (s *Store) Set(ctx context.Context, key string, value []byte, opts ...kv.Se
 	return traced(ctx, s, "Set", kv.Key(key), func(ctx context.Context) (kv.Revision, error) { return s.store.Set(ctx, key, value, opts...) })
 }
 
+// Add implements kv.Adder.
+func (s *Store) Add(ctx context.Context, key string, delta int64, opts ...kv.SetOption) (int64, error) {
+	return traced(ctx, s, "Add", kv.Key(key), func(ctx context.Context) (int64, error) { return kv.Add(ctx, s.store, key, delta, opts...) })
+}
+
 // Delete implements kv.KV.
 func (s *Store) Delete(ctx context.Context, key string, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
 	return traced(ctx, s, "Delete", kv.Key(key), func(ctx context.Context) (kv.DeleteResult, error) { return s.store.Delete(ctx, key, opts...) })

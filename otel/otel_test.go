@@ -66,6 +66,9 @@ func TestSpans(t *testing.T) {
 	if _, err := s.Update(ctx, func(tx *replkv.Tx) error { return tx.Delete("k") }); err != nil {
 		t.Error(err)
 	}
+	if sum, err := replkv.Add(ctx, s, "n", 2); sum != 2 || err != nil {
+		t.Error(sum, err)
+	}
 	var got []string
 	for _, span := range spans.Ended() {
 		line := span.Name() + ": " + attributes(span)
@@ -84,6 +87,7 @@ func TestSpans(t *testing.T) {
 		base("KeepAliveOnce"),
 		base("Scan") + ` replkv.keys=["k", "l")`,
 		base("Update") + ` replkv.queued=? replkv.commit=?`,
+		base("Add") + ` replkv.keys="n" replkv.queued=? replkv.commit=?`,
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("spans:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))

@@ -397,7 +397,7 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 	a.looked()
 	a.began = a.done.keys
 	switch op.Kind {
-	case command.Set, command.Delete, command.DeleteRange, command.Txn, command.Grant, command.Revoke:
+	case command.Set, command.Add, command.Delete, command.DeleteRange, command.Txn, command.Grant, command.Revoke:
 		if !inSession && op.Term == 0 {
 			return res, badEntry{fmt.Errorf("%w: %w: %v", kv.ErrCorrupt, errNeedsSession, op.Kind)}
 		}
@@ -414,6 +414,8 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 	switch op.Kind {
 	case command.Set:
 		res, err = a.set(op)
+	case command.Add:
+		res, err = a.add(op)
 	case command.Delete:
 		res, err = a.delete(op)
 	case command.DeleteRange:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -85,6 +86,12 @@ func FuzzApply(f *testing.F) {
 		}
 		f.Add(append([]byte{0}, command.AppendEnvelope(nil, command.Envelope{Batches: [][]byte{encodeBatch(testSession, 2, 1, op)}})...), uint8(1))
 		f.Add(append([]byte{1}, encodeBatch(testSession, 2, 1, op)...), uint8(5))
+	}
+	raise := command.AppendOp([]byte{4}, &command.Op{Kind: command.Raise, Format: command.Format2, ConfigIndex: 3})
+	for _, op := range []*command.Op{addOp("a", -7), addOp("b", 1), {Kind: command.Add, Key: []byte("c"), Delta: 1, TTL: 1000},
+		{Kind: command.Txn, Txn: &kv.Txn{Then: []kv.Op{kv.AddOp("c", 1), kv.AddOp("a", math.MaxInt64)}}}} {
+		add := command.AppendOp([]byte{3}, op)
+		f.Add(bytes.Join([][]byte{add, raise, add, add}, fuzzSeparator), uint8(3))
 	}
 	f.Fuzz(func(t *testing.T, in []byte, group uint8) {
 		if len(in) > 4<<10 {

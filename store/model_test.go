@@ -22,6 +22,7 @@ import (
 type model struct {
 	kvmodel.Model
 	leases map[uint64]modelLease
+	raised bool // the state has format 2
 }
 
 func newModel() *model {
@@ -101,7 +102,20 @@ func (m *model) holds(op *command.Op) bool {
 func (m *model) apply(op *command.Op) command.OpResult {
 	res := command.OpResult{Status: command.OK}
 	key := string(op.Key)
+	if !m.raised && op.Needs() == command.Format2 {
+		return command.OpResult{Status: command.Invalid, Revision: uint64(m.Rev)}
+	}
 	switch op.Kind {
+	case command.Raise:
+		m.raised = true
+	case command.Add:
+		add := kv.AddOp(key, op.Delta)
+		add.Lease, add.TTL = kv.LeaseID(op.Lease), millis(op.TTL)
+		if done, err := m.Txn(&kv.Txn{Then: []kv.Op{add}}); err == nil {
+			res = command.Added(done.Results[0].Sum)
+		} else {
+			res.Status = modelStatus[err]
+		}
 	case command.Set:
 		if !m.holds(op) {
 			res.Status = command.Conflict
@@ -190,6 +204,8 @@ func randomOp(rng *rand.Rand, m *model) *command.Op {
 	switch n := rng.IntN(100); {
 	case n < 20:
 		op.Kind, op.Key, op.Txn = command.Txn, nil, kvmodel.RandomTxn(rng, &m.Model, 1)
+	case n < 28:
+		op.Kind, op.Delta = command.Add, kvmodel.RandomDelta(rng)
 	case n < 45:
 		op.Kind = command.Set
 	case n < 60:
@@ -220,7 +236,7 @@ func randomOp(rng *rand.Rand, m *model) *command.Op {
 		op.Kind, op.Key = command.Compact, nil
 		op.Revision = uint64(rng.IntN(int(m.Rev) + 2))
 	}
-	if op.Kind == command.Set {
+	if op.Kind == command.Set || op.Kind == command.Add {
 		switch rng.IntN(6) {
 		case 0, 1:
 			op.Lease = randomLease(rng)
@@ -231,8 +247,11 @@ func randomOp(rng *rand.Rand, m *model) *command.Op {
 	if op.Kind == command.Set {
 		op.KeepLease, op.ReturnPrev = rng.IntN(4) == 0, rng.IntN(3) == 0
 		op.Value = fmt.Appendf(nil, "v%d", rng.IntN(1000))
-		if rng.IntN(10) == 0 {
+		switch rng.IntN(10) {
+		case 0:
 			op.Value = nil
+		case 1, 2, 3, 4:
+			op.Value = kvmodel.RandomNumber(rng)
 		}
 	}
 	return op
@@ -301,6 +320,11 @@ type script struct {
 	leases  []map[uint64]modelLease // after each entry
 }
 
+// Random histories raise the format at entry raiseAt, so that they cover both formats.
+const raiseAt = 30
+
+var raiseOp = &command.Op{Kind: command.Raise, Format: command.Format2}
+
 func randomScript(rng *rand.Rand, entries int) *script {
 	m := newModel()
 	s := &script{}
@@ -319,6 +343,10 @@ func randomScript(rng *rand.Rand, entries int) *script {
 		term := encodeEntry(index).Term
 		var raws [][]byte
 		var wants []*command.BatchResult
+		if index == raiseAt {
+			raws = append(raws, command.Alone(raiseOp))
+			wants = append(wants, &command.BatchResult{Status: command.Applied, Ops: []command.OpResult{m.apply(raiseOp)}})
+		}
 		for range 1 + rng.IntN(3) {
 			if lastRaw != nil && rng.IntN(8) == 0 { // a retry must return the same result and have no effect
 				raws, wants = append(raws, lastRaw), append(wants, lastWant)
@@ -649,7 +677,7 @@ func checkReadTxn(t *testing.T, rng *rand.Rand, s *Store, m *model) {
 
 func dropWrites(t *kv.Txn) {
 	for _, branch := range []*[]kv.Op{&t.Then, &t.Else} {
-		*branch = slices.DeleteFunc(*branch, func(op kv.Op) bool { return op.Kind == kv.OpSet || op.Kind == kv.OpDelete })
+		*branch = slices.DeleteFunc(*branch, func(op kv.Op) bool { return op.Kind != kv.OpGet && op.Kind != kv.OpTxn })
 		for _, op := range *branch {
 			if op.Txn != nil {
 				dropWrites(op.Txn)

@@ -130,6 +130,10 @@ func tightEntries(rng *rand.Rand, n int) (out []Entry) {
 	var old [][]byte
 	for index := uint64(1); index <= uint64(n); index++ {
 		var raws [][]byte
+		if index == raiseAt {
+			raws = append(raws, command.Alone(raiseOp))
+			m.apply(raiseOp)
+		}
 		for range 1 + rng.IntN(4) {
 			client := rng.IntN(5)
 			switch k := rng.IntN(20); {

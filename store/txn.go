@@ -108,6 +108,10 @@ func refusal(err error) command.OpStatus {
 		return command.LeaseNotFound
 	case errors.Is(err, errLeasesFull):
 		return command.Full
+	case errors.Is(err, kv.ErrNotInteger):
+		return command.NotInteger
+	case errors.Is(err, kv.ErrOverflow):
+		return command.Overflow
 	}
 	return command.OK
 }
@@ -136,6 +140,8 @@ func (t *txnRun) step(op *kv.Op, res *kv.OpResult) error {
 	switch op.Kind {
 	case kv.OpSet:
 		return t.set(op, res)
+	case kv.OpAdd:
+		return t.addStep(op, res)
 	case kv.OpGet:
 		return t.get(op, res)
 	case kv.OpDelete:

@@ -19,14 +19,15 @@ func (m *model) txn(t *kv.Txn) command.OpResult {
 		return command.OpResult{Status: command.Invalid}
 	}
 	res, err := m.Txn(t)
-	switch err {
-	case kv.ErrTooLarge:
-		return command.OpResult{Status: command.TooLarge}
-	case kv.ErrLeaseNotFound:
-		return command.OpResult{Status: command.LeaseNotFound}
+	if err != nil {
+		return command.OpResult{Status: modelStatus[err]}
 	}
 	return command.OpResult{Status: command.OK, Response: command.AppendTxnResult(nil, &res)}
 }
+
+// modelStatus contains the status for each error of the model.
+var modelStatus = map[error]command.OpStatus{kv.ErrTooLarge: command.TooLarge, kv.ErrLeaseNotFound: command.LeaseNotFound,
+	kv.ErrNotInteger: command.NotInteger, kv.ErrOverflow: command.Overflow}
 
 // applyOps applies operations as a single log entry and returns their results.
 func (s *Store) applyOps(t *testing.T, ops ...*command.Op) []command.OpResult {

@@ -12,7 +12,7 @@ import (
 
 func (a *applier) set(op *command.Op) (command.OpResult, error) {
 	res := command.OpResult{Status: command.OK}
-	if len(op.Key) == 0 || op.TTL != 0 && (op.TTL < command.MinLeaseTTL || op.TTL > command.MaxLongLeaseTTL) {
+	if !validPut(op) {
 		res.Status = command.Invalid
 		return res, nil
 	}
@@ -38,6 +38,11 @@ func (a *applier) set(op *command.Op) (command.OpResult, error) {
 	}
 	a.st.Revision++
 	return res, a.write(a.put(uint64(a.st.Revision), op.Key, 0, &before, lease, ttl, op.Value))
+}
+
+// validPut checks the key and the TTL of a Set or Add.
+func validPut(op *command.Op) bool {
+	return len(op.Key) > 0 && (op.TTL == 0 || op.TTL >= command.MinLeaseTTL && op.TTL <= command.MaxLongLeaseTTL)
 }
 
 // returnPrev adds the key's previous item to the result. It returns errNoRoom if this would make

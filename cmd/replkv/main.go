@@ -87,8 +87,8 @@ does not hold; 6 the change may have been made, completely or in part.`,
 			a.scrubCommand(), a.upgradeCommand(), a.benchCommand(), a.debugCommand()}},
 		{"backup", "Back up, and recover from the loss of a majority:", []*cobra.Command{a.backupCommand(), a.verifyCommand(), a.restoreCommand(),
 			a.inspectCommand(), a.recoverCommand()}},
-		{"data", "Keys:", []*cobra.Command{a.getCommand(), a.setCommand(), a.delCommand(), a.lsCommand(), a.txnCommand(), a.watchCommand(),
-			a.lockCommand()}},
+		{"data", "Keys:", []*cobra.Command{a.getCommand(), a.setCommand(), a.addCommand(), a.delCommand(), a.lsCommand(), a.txnCommand(),
+			a.watchCommand(), a.lockCommand()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: group.id, Title: group.title})
 		for _, cmd := range group.commands {
@@ -111,7 +111,7 @@ does not hold; 6 the change may have been made, completely or in part.`,
 func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer) int {
 	a := &app{in: &interruptible{ctx, in}, out: out, err: errOut}
 	root := a.root()
-	root.SetArgs(args)
+	root.SetArgs(protectNegatives(root, args))
 	root.SetIn(in)
 	root.SetOut(out)
 	root.SetErr(errOut)

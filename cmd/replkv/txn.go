@@ -24,12 +24,13 @@ stdin, is one of:
   if exists KEY           if absent KEY
   if value KEY = VALUE    also revision, version, created and lease; also !=, < and >
   set KEY VALUE           get KEY            ls PREFIX
-  del KEY                 del --prefix PREFIX
+  add KEY N               del KEY            del --prefix PREFIX
   else                    what follows runs if a condition does not hold
 
 Words with spaces or special characters are quoted as in Go: "two\nlines". A line that begins
-with # is a comment. Prints "then" or "else", the revision, and the items that were read.
-Exit code 5 if a condition does not hold, even if the lines after "else" were run.`,
+with # is a comment. Prints "then" or "else", the revision, the items that were read, and
+the keys that were added to, with their sums. Exit code 5 if a condition does not hold, even if
+the lines after "else" were run.`,
 		Example: `  replkv txn 'if absent leader' 'set leader me' else 'get leader'
   replkv txn < change.txt
   echo '[["if", "revision", "config", "=", "7"], ["set", "config", "new"]]' | replkv txn --json`,
@@ -56,7 +57,7 @@ Exit code 5 if a condition does not hold, even if the lines after "else" were ru
 		if err != nil {
 			return err
 		}
-		return a.showTxn(res)
+		return a.showTxn(&txn, res)
 	})
 	cmd.Flags().BoolVar(&asJSON, "json", false, "read the lines as a JSON array, and each line as an array of words")
 	return cmd
@@ -161,6 +162,9 @@ func parseOperation(words []string) (kv.Op, error) {
 	switch name, args := words[0], words[1:]; {
 	case name == "set" && len(args) == 2:
 		return kv.SetOp(args[0], []byte(args[1])), nil
+	case name == "add" && len(args) == 2:
+		delta, err := parseDelta(args[1])
+		return kv.AddOp(args[0], delta), err
 	case name == "get" && len(args) == 1:
 		return kv.GetOp(kv.Key(args[0])), nil
 	case name == "ls" && len(args) == 1:
@@ -170,7 +174,7 @@ func parseOperation(words []string) (kv.Op, error) {
 	case name == "del" && len(args) == 2 && args[0] == "--prefix" && args[1] != "":
 		return kv.DeleteOp(kv.Prefix(args[1])), nil
 	}
-	return kv.Op{}, fmt.Errorf("invalid operation %q: use set KEY VALUE, get KEY, ls PREFIX, del KEY or del --prefix PREFIX, and quote words that contain spaces", strings.Join(words, " "))
+	return kv.Op{}, fmt.Errorf("invalid operation %q: use set KEY VALUE, add KEY N, get KEY, ls PREFIX, del KEY or del --prefix PREFIX, and quote words that contain spaces", strings.Join(words, " "))
 }
 
 // txnReport is the JSON form of a transaction's result.
@@ -183,17 +187,22 @@ type txnReport struct {
 type opReport struct {
 	Items []itemReport `json:"items,omitempty"` // the items read
 	Count int64        `json:"count"`           // number of items read or deleted
+	Sum   *int64       `json:"sum,omitempty"`   // only for add
 }
 
-func (a *app) showTxn(res kv.TxnResult) error {
+func (a *app) showTxn(txn *kv.Txn, res kv.TxnResult) error {
 	report := txnReport{res.Succeeded, res.Revision, []opReport{}}
-	branch := "then"
+	branch, ops := "then", txn.Then
 	if !res.Succeeded {
-		branch = "else"
+		branch, ops = "else", txn.Else
 	}
 	var items []kv.Item
-	for _, r := range res.Results {
+	for i, r := range res.Results {
 		op := opReport{Count: r.Count}
+		if i < len(ops) && ops[i].Kind == kv.OpAdd {
+			key, _ := ops[i].Range.Single()
+			op.Sum, items = &r.Sum, append(items, kv.Item{Key: key, Value: strconv.AppendInt(nil, r.Sum, 10)})
+		}
 		for _, item := range r.Items {
 			op.Items = append(op.Items, itemJSON(item))
 		}

@@ -21,6 +21,8 @@ func TestTxn(t *testing.T) {
 		{"json", "--json;-o;json", `[["get", "a"], ["del", "b"]]`, 0,
 			`{"succeeded":true,"revision":3,"results":[{"items":[{"key":"a","value":"1 2","revision":2,"version":1}],"count":1},{"count":1}]}`},
 		{"prefix", "del --prefix a", "", 0, "then\t4\n"},
+		{"add", "add n -2;set o 1", "", 0, "then\t5\nn\t-2\n"},
+		{"add in json", "add n 2;-o;json", "", 0, `"results":[{"count":0,"sum":0}]`},
 		{"unquoted", "", "set a 1\nset a 2 3", 3, "line 2: invalid operation \"set a 2 3\""},
 		{"open quote", "", "set a \"2", 3, "line 1: \"2 is not quoted"},
 		{"condition", "if a = 1", "", 3, "line 1: a condition must be one of"},

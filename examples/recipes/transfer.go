@@ -35,3 +35,15 @@ func add(tx *replkv.Tx, key string, n int) error {
 	}
 	return tx.Set(key, []byte(strconv.Itoa(old+n)))
 }
+
+// count returns the number stored under key. It is 0 if the key does not exist.
+func count(tx *replkv.Tx, key string) (int, error) {
+	item, err := tx.Get(key)
+	if errors.Is(err, replkv.ErrNotFound) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(string(item.Value))
+}

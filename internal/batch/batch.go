@@ -24,11 +24,12 @@ type Batch struct {
 
 // Write is one operation in a batch.
 type Write struct {
-	Op       string // "Set", "Delete", "DeleteRange", "Txn", "Grant", "Revoke" or "Compact"
-	Key      string // for Set and Delete
+	Op       string // "Set", "Add", "Delete", "DeleteRange", "Txn", "Grant", "Revoke" or "Compact"
+	Key      string // for Set, Add and Delete
 	Value    []byte // for Set
+	Delta    int64  // for Add
 	Range    kv.Range
-	Set      kv.SetOptions
+	Set      kv.SetOptions // for Set and Add
 	Delete   kv.DeleteOptions
 	Txn      kv.Txn
 	Lease    kv.LeaseID    // for Grant and Revoke
@@ -41,7 +42,8 @@ type Write struct {
 
 // Result is the result of a Write.
 type Result struct {
-	kv.DeleteResult // a Set or Txn fills in only the revision, and a Revoke only the number of deleted keys
+	kv.DeleteResult // a Set, Add or Txn fills in only the revision, and a Revoke only the number of deleted keys
 	Txn             kv.TxnResult
+	Sum             int64 // for Add
 	Err             error
 }

@@ -11,7 +11,7 @@ import (
 const (
 	// Format1 is the format of a state that has never been raised.
 	Format1 kv.Format = 1
-	// Format2 has long leases and spares, and remembers the IDs of removed members.
+	// Format2 has adds, long leases and spares, and remembers the IDs of removed members.
 	Format2 kv.Format = 2
 
 	NewestFormat = Format2
@@ -21,9 +21,9 @@ const (
 // and apply refuses it there.
 func (op *Op) Needs() kv.Format {
 	switch {
-	case op.Kind == Spare,
+	case op.Kind == Spare, op.Kind == Add,
 		(op.Kind == Set || op.Kind == Grant) && op.TTL > MaxLeaseTTL,
-		op.Kind == Txn && LongestTTL(op.Txn) > kv.MaxLeaseTTL:
+		op.Kind == Txn && (LongestTTL(op.Txn) > kv.MaxLeaseTTL || adds(op.Txn)):
 		return Format2
 	}
 	return Format1
@@ -41,4 +41,16 @@ func LongestTTL(t *kv.Txn) (ttl time.Duration) {
 		}
 	}
 	return ttl
+}
+
+// adds reports whether any branch of t contains a kv.OpAdd.
+func adds(t *kv.Txn) bool {
+	for _, branch := range [...][]kv.Op{t.Then, t.Else} {
+		for i := range branch {
+			if op := &branch[i]; op.Kind == kv.OpAdd || op.Txn != nil && adds(op.Txn) {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -125,6 +125,7 @@ func FuzzResult(f *testing.F) {
 
 func FuzzResponse(f *testing.F) {
 	f.Add(goldenResponse())
+	f.Add(sumsResponse())
 	f.Fuzz(func(t *testing.T, in []byte) {
 		var r kv.TxnResult
 		var err error

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -83,6 +84,11 @@ func goldenOps() []Op {
 		{Kind: Set, Key: key, Value: []byte("v"), ReturnPrev: true, KeepLease: true, Lease: 9},
 		{Kind: Set, Key: key, Value: []byte("v"), TTL: 60_000},
 		{Kind: Txn, Txn: &kv.Txn{Then: []kv.Op{{Kind: kv.OpSet, Range: kv.Key("k"), Value: []byte("v"), TTL: time.Minute}}}},
+		{Kind: Add, Key: key, Delta: -300},
+		{Kind: Add, Key: key, Delta: math.MaxInt64, Lease: 9},
+		{Kind: Add, Key: key, Delta: math.MinInt64, TTL: 60_000},
+		{Kind: Txn, Txn: &kv.Txn{Then: []kv.Op{{Kind: kv.OpAdd, Range: kv.Key("k"), Delta: -300, TTL: time.Minute, ReturnPrev: true}},
+			Else: []kv.Op{{Kind: kv.OpAdd, Range: kv.Key("k"), Delta: 1, Lease: 9}}}},
 	}
 }
 
@@ -116,6 +122,7 @@ func describe(op *Op) string {
 		}
 	}
 	add(op.Conditional, fmt.Sprintf("if revision %d", op.IfRevision))
+	add(op.Kind == Add, fmt.Sprint(op.Delta))
 	add(op.ReturnPrev, "return prev")
 	add(op.Open, "open")
 	add(op.Lease != 0, fmt.Sprintf("lease %d", op.Lease))
@@ -225,6 +232,8 @@ func goldenResults() map[string]*BatchResult {
 		"7 applied, a deletion with no prev": {Status: Applied, Ops: []OpResult{{Status: OK, Revision: 3, Deleted: 1}}},
 		"8 applied, a transaction":           txn,
 		"9 the same, its response dropped":   txn.WithoutResponses(),
+		"C applied, adds": {Status: Applied, Ops: []OpResult{Added(-300), Added(math.MaxInt64), {Status: NotInteger}, {Status: Overflow},
+			{Status: OK, Response: sumsResponse()}}},
 	}
 }
 
@@ -234,6 +243,10 @@ func goldenResponse() []byte {
 		{}, {Items: []kv.Item{item, {Key: "l", Value: []byte{}}}, Count: 2, More: true}, {Count: 300},
 		{Txn: &kv.TxnResult{Results: []kv.OpResult{{Items: []kv.Item{item}}}}},
 	}})
+}
+
+func sumsResponse() []byte {
+	return AppendTxnResult(nil, &kv.TxnResult{Results: []kv.OpResult{{Sum: -300}, {Sum: math.MinInt64, Items: []kv.Item{{Key: "k", Value: []byte("0")}}}}})
 }
 
 func TestGoldenResponses(t *testing.T) {

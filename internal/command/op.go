@@ -25,10 +25,11 @@ const (
 	Renew       Kind = 12 // records a lease's remaining time according to the leader's clock
 	Raise       Kind = 13 // raises the format; proposed only after all members have confirmed that they know it
 	Spare       Kind = 14 // marks a non-voter as a spare, and records which voter it is about to replace
+	Add         Kind = 15
 )
 
 var kindNames = [...]string{Set: "Set", Delete: "Delete", DeleteRange: "DeleteRange", Epoch: "Epoch", OpenSession: "OpenSession",
-	Compact: "Compact", Admit: "Admit", Txn: "Txn", Grant: "Grant", Revoke: "Revoke", Renew: "Renew", Raise: "Raise", Spare: "Spare"}
+	Compact: "Compact", Admit: "Admit", Txn: "Txn", Grant: "Grant", Revoke: "Revoke", Renew: "Renew", Raise: "Raise", Spare: "Spare", Add: "Add"}
 
 // known reports whether this version of the code supports k.
 func (k Kind) known() bool { return int(k) < len(kindNames) && kindNames[k] != "" }
@@ -48,14 +49,15 @@ const opVersion = 1
 type Op struct {
 	Kind Kind
 
-	Key         []byte // Set, Delete; DeleteRange: start of the range
+	Key         []byte // Set, Add, Delete; DeleteRange: start of the range
 	To          []byte // DeleteRange: end of the range, exclusive
 	Open        bool   // DeleteRange: no upper bound
 	Value       []byte // Set
+	Delta       int64  // Add
 	Conditional bool   // Set, Delete
 	IfRevision  uint64 // Set, Delete with Conditional; 0 means that the key must not exist
 	ReturnPrev  bool   // Set, Delete, DeleteRange
-	Lease       uint64 // Set, Grant, Revoke, Renew
+	Lease       uint64 // Set, Add, Grant, Revoke, Renew
 	KeepLease   bool   // Set: an existing key keeps its lease
 	MaxKeys     uint64 // DeleteRange: the caller's limit; 0 means none
 
@@ -71,7 +73,7 @@ type Op struct {
 	Fresh       bool     // Admit: the ID is not in the configuration, so discard what was known about it
 
 	Txn *kv.Txn // Txn; its values alias the entry
-	TTL uint64  // in milliseconds: Set (see kv.TTL), Grant, Renew (remaining time)
+	TTL uint64  // in milliseconds: Set and Add (see kv.TTL), Grant, Renew (remaining time)
 	// Term is the term of the leader that proposed a Renew, or the Revoke of an expired lease. If it
 	// does not match the current term, the operation is refused. It is 0 if a user revoked the lease.
 	Term       uint64
@@ -162,6 +164,8 @@ func (op *Op) appendBody(dst []byte) []byte {
 		if op.Kind == Set {
 			dst = append(dst, op.Value...)
 		}
+	case Add:
+		dst = op.appendAdd(dst)
 	case Epoch:
 		dst = appendBytes(dst, op.Member)
 	case OpenSession:
@@ -245,6 +249,8 @@ func (op *Op) bodyLen() int {
 		if op.Kind == Set {
 			n += len(op.Value)
 		}
+	case Add:
+		n = op.addLen()
 	case Epoch:
 		n = uvarintLen(uint64(len(op.Member))) + len(op.Member)
 	case OpenSession:
@@ -294,6 +300,8 @@ func (op *Op) decodeBody(d *decoder) {
 	switch op.Kind {
 	case Set, Delete, DeleteRange:
 		op.decodeData(d)
+	case Add:
+		op.decodeAdd(d)
 	case Epoch:
 		op.Member = d.bytes()
 	case OpenSession:

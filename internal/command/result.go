@@ -45,19 +45,23 @@ const (
 	// RemovedMember means that an OpenSession came from a member that has been removed.
 	RemovedMember OpStatus = 10
 	Exists        OpStatus = 11 // Grant: the ID is in use
-	LeaseNotFound OpStatus = 12 // Set, Revoke, Renew
+	LeaseNotFound OpStatus = 12 // Set, Add, Revoke, Renew
 	Full          OpStatus = 13 // OpenSession, Grant: the maximum number has been reached
 	// NoRoom means that an operation that reads or returns data was not executed, because the
 	// operations before it in the batch required too much work. The caller must resend it in a later
 	// batch.
 	NoRoom OpStatus = 14
+	// NotInteger and Overflow mean that an Add, or an add in a Txn, found no number or would exceed an
+	// int64.
+	NotInteger OpStatus = 15
+	Overflow   OpStatus = 16
 )
 
 // OpResult is the result of one operation.
 type OpResult struct {
 	Status   OpStatus
 	Revision uint64 // revision of the store after the operation
-	Deleted  uint64
+	Deleted  uint64 // number of deleted keys; for an Add, see Sum
 	Prev     []PrevItem
 	// Response is the encoded result of a successful Txn, and empty otherwise.
 	Response []byte

@@ -13,8 +13,9 @@ import (
 //	txn      | n { compare } | n { step } of Then | n { step } of Else |
 //	compare  | target | relation | range | value (bytes) or number |
 //	range    | form | from (bytes) | to (bytes), with formBetween |
-//	step     | kind | 1: range, lease, flags, TTL in ms with stepTTL, value (bytes); 2: range, limit, flags; 3: range, flags; 4: txn |
-//	response | succeeded | n { flags | count | n { item } | response, with responseTxn } |
+//	step     | kind | 1: range, lease, flags, TTL in ms with stepTTL, value (bytes); 2: range, limit, flags; 3: range, flags; 4: txn;
+//	           5: as 1, with the delta (zigzag) in place of the value |
+//	response | succeeded | n { flags | count | n { item } | sum (zigzag), with responseSum | response, with responseTxn } |
 
 const (
 	formKey     = 1 // one key
@@ -89,13 +90,17 @@ func appendBranch(dst []byte, ops []kv.Op) []byte {
 		}
 		dst = appendRange(dst, op.Range)
 		switch op.Kind {
-		case kv.OpSet:
+		case kv.OpSet, kv.OpAdd:
 			dst = binary.AppendUvarint(dst, uint64(op.Lease))
 			dst = append(dst, stepFlags(op))
 			if op.TTL != 0 {
 				dst = binary.AppendUvarint(dst, Millis(op.TTL))
 			}
-			dst = appendBytes(dst, op.Value)
+			if op.Kind == kv.OpAdd {
+				dst = binary.AppendUvarint(dst, zigzag(op.Delta))
+			} else {
+				dst = appendBytes(dst, op.Value)
+			}
 		case kv.OpGet:
 			dst = append(binary.AppendUvarint(dst, uint64(op.Limit)), stepFlags(op))
 		case kv.OpDelete:
@@ -152,19 +157,23 @@ func (d *decoder) branch(depth int) []kv.Op {
 		case kv.OpTxn:
 			op.Txn = d.txn(depth + 1)
 			continue
-		case kv.OpSet, kv.OpGet, kv.OpDelete:
+		case kv.OpSet, kv.OpGet, kv.OpDelete, kv.OpAdd:
 		default:
 			d.fail(fmt.Errorf("unknown operation %d in a transaction", op.Kind))
 			return nil
 		}
 		op.Range = d.keyRange()
 		switch op.Kind {
-		case kv.OpSet:
+		case kv.OpSet, kv.OpAdd:
 			op.Lease = kv.LeaseID(d.uvarint())
 			if d.stepFlags(op)&stepTTL != 0 {
 				op.TTL = time.Duration(min(d.uvarint(), MaxLongLeaseTTL+1)) * time.Millisecond // Validate refuses a TTL that is too long
 			}
-			op.Value = d.bytes()
+			if op.Kind == kv.OpAdd {
+				op.Delta = unzigzag(d.uvarint())
+			} else {
+				op.Value = d.bytes()
+			}
 		case kv.OpGet:
 			op.Limit = int(d.uvarint())
 			d.stepFlags(op)
@@ -190,6 +199,7 @@ const (
 	responseMore = 1 << iota
 	responseTxn
 	responseKeysOnly // the items' values are nil rather than empty
+	responseSum      // a sum other than 0 follows the items
 )
 
 // AppendTxnResult appends the encoding of r without its revision, which is in OpResult.
@@ -211,10 +221,16 @@ func AppendTxnResult(dst []byte, r *kv.TxnResult) []byte {
 		if len(op.Items) > 0 && op.Items[0].Value == nil {
 			flags |= responseKeysOnly
 		}
+		if op.Sum != 0 {
+			flags |= responseSum
+		}
 		dst = binary.AppendUvarint(append(dst, flags), uint64(op.Count))
 		dst = binary.AppendUvarint(dst, uint64(len(op.Items)))
 		for j := range op.Items {
 			dst = appendItem(dst, &op.Items[j])
+		}
+		if op.Sum != 0 {
+			dst = binary.AppendUvarint(dst, zigzag(op.Sum))
 		}
 		if op.Txn != nil {
 			dst = AppendTxnResult(dst, op.Txn)
@@ -258,6 +274,9 @@ func (d *decoder) txnResult(depth int) (r kv.TxnResult) {
 			if op.Items[j] = d.item(); flags&responseKeysOnly != 0 {
 				op.Items[j].Value = nil
 			}
+		}
+		if flags&responseSum != 0 {
+			op.Sum = unzigzag(d.uvarint())
 		}
 		if flags&responseTxn != 0 {
 			inner := d.txnResult(depth + 1)

@@ -92,7 +92,7 @@ func New(cfg Config) *Quota {
 // grows reports whether an operation may make the state grow.
 func grows(op *command.Op) bool {
 	switch op.Kind {
-	case command.Set, command.Grant:
+	case command.Set, command.Add, command.Grant:
 		return true
 	case command.Txn:
 		return Puts(op.Txn)
@@ -105,7 +105,7 @@ func grows(op *command.Op) bool {
 func Puts(t *kv.Txn) bool {
 	for _, branch := range [][]kv.Op{t.Then, t.Else} {
 		for i := range branch {
-			if op := &branch[i]; op.Kind == kv.OpSet || op.Kind == kv.OpTxn && Puts(op.Txn) {
+			if op := &branch[i]; op.Kind == kv.OpSet || op.Kind == kv.OpAdd || op.Kind == kv.OpTxn && Puts(op.Txn) {
 				return true
 			}
 		}

@@ -22,6 +22,8 @@ func TestGrows(t *testing.T) {
 		want bool
 	}{
 		"Set":                         {&command.Op{Kind: command.Set}, true},
+		"Add":                         {&command.Op{Kind: command.Add}, true},
+		"add far inside":              {txn(nil, []kv.Op{nested(kv.AddOp("k", 1))}), true},
 		"Grant":                       {&command.Op{Kind: command.Grant}, true},
 		"put":                         {txn([]kv.Op{del, put}, nil), true},
 		"put in Else":                 {txn([]kv.Op{del}, []kv.Op{put}), true},

@@ -91,6 +91,17 @@ func (a *authorized) Set(ctx context.Context, key string, value []byte, opts ...
 	return a.b.Set(ctx, key, value, opts...)
 }
 
+func (a *authorized) Add(ctx context.Context, key string, delta int64, opts ...kv.SetOption) (int64, error) {
+	w := []batch.Write{{Op: "Add", Key: key}}
+	for _, opt := range opts {
+		opt.ApplySet(&w[0].Set)
+	}
+	if a.decide(ctx, w); w[0].Refused != nil {
+		return 0, w[0].Refused
+	}
+	return a.b.Add(ctx, key, delta, opts...)
+}
+
 func (a *authorized) Delete(ctx context.Context, key string, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
 	if err := a.mayDelete(ctx, "Delete", kv.Key(key), opts...); err != nil {
 		return kv.DeleteResult{}, err
@@ -154,7 +165,7 @@ func txnRanges(t *kv.Txn) (reads, writes []kv.Range) {
 			if op.Kind != kv.OpGet {
 				writes = append(writes, op.Range)
 			}
-			if op.Kind == kv.OpGet || op.ReturnPrev {
+			if op.Kind == kv.OpGet || op.Kind == kv.OpAdd || op.ReturnPrev {
 				reads = append(reads, op.Range)
 			}
 		}
@@ -325,7 +336,7 @@ func (a *authorized) leaseAnswers(ctx context.Context, writes []batch.Write) map
 func leaseUses(w *batch.Write) []leaseUse {
 	switch {
 	case w.Refused != nil:
-	case w.Op == "Set" && w.Set.Lease != 0:
+	case (w.Op == "Set" || w.Op == "Add") && w.Set.Lease != 0:
 		return []leaseUse{{w.Op, w.Set.Lease}}
 	case w.Op == "Revoke":
 		return []leaseUse{{w.Op, w.Lease}}
@@ -351,13 +362,13 @@ func txnLeases(out []leaseUse, t *kv.Txn) []leaseUse {
 // mayWrite asks for access to the keys that a write reads or changes.
 func (a *authorized) mayWrite(ctx context.Context, w *batch.Write) error {
 	switch w.Op {
-	case "Set", "Delete", "DeleteRange":
+	case "Set", "Add", "Delete", "DeleteRange":
 		r := w.Range
 		if w.Op != "DeleteRange" {
 			r = kv.Key(w.Key)
 		}
 		err := a.may(ctx, kv.AccessWrite, w.Op, r)
-		if err == nil && (w.Delete.ReturnPrev || w.Set.Prev != nil) {
+		if err == nil && (w.Op == "Add" || w.Delete.ReturnPrev || w.Set.Prev != nil) {
 			err = a.may(ctx, kv.AccessRead, w.Op, r)
 		}
 		return err

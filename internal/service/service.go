@@ -26,6 +26,7 @@ import (
 // backend has been closed, they must return kv.ErrClosed, which clients receive as UNAVAILABLE.
 type Backend interface {
 	kv.Cluster
+	kv.Adder
 	Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error)
 	Set(ctx context.Context, key string, value []byte, opts ...kv.SetOption) (kv.Revision, error)
 	Delete(ctx context.Context, key string, opts ...kv.DeleteOption) (kv.DeleteResult, error)

@@ -19,6 +19,14 @@ func short(ttl time.Duration) error {
 	return nil
 }
 
+func shortOptions(opts []kv.SetOption) error {
+	var o kv.SetOptions
+	for _, opt := range opts {
+		opt.ApplySet(&o)
+	}
+	return short(o.TTL)
+}
+
 func (b shortLeases) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantOption) (kv.LeaseID, error) {
 	if err := short(ttl); err != nil {
 		return 0, refusal("Grant", err)
@@ -27,14 +35,17 @@ func (b shortLeases) Grant(ctx context.Context, ttl time.Duration, opts ...kv.Gr
 }
 
 func (b shortLeases) Set(ctx context.Context, key string, value []byte, opts ...kv.SetOption) (kv.Revision, error) {
-	var o kv.SetOptions
-	for _, opt := range opts {
-		opt.ApplySet(&o)
-	}
-	if err := short(o.TTL); err != nil {
+	if err := shortOptions(opts); err != nil {
 		return 0, refusal("Set", err)
 	}
 	return b.Backend.Set(ctx, key, value, opts...)
+}
+
+func (b shortLeases) Add(ctx context.Context, key string, delta int64, opts ...kv.SetOption) (int64, error) {
+	if err := shortOptions(opts); err != nil {
+		return 0, refusal("Add", err)
+	}
+	return b.Backend.Add(ctx, key, delta, opts...)
 }
 
 func (b shortLeases) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {

@@ -79,6 +79,10 @@ func operation(m *replkvv1.Operation, depth int) (op kv.Op, err error) {
 		op = kv.SetOp(string(o.Put.GetKey()), o.Put.GetValue())
 		op.Lease, op.KeepLease, op.ReturnPrev = kv.LeaseID(o.Put.GetLease()), o.Put.GetKeepLease(), o.Put.GetReturnPrev()
 		op.TTL, err = setTTL(o.Put.GetTtlMs())
+	case *replkvv1.Operation_Add:
+		op = kv.AddOp(string(o.Add.GetKey()), o.Add.GetDelta())
+		op.Lease, op.ReturnPrev = kv.LeaseID(o.Add.GetLease()), o.Add.GetReturnPrev()
+		op.TTL, err = setTTL(o.Add.GetTtlMs())
 	case *replkvv1.Operation_Get:
 		if n := o.Get.GetLimit(); n < 0 || n > math.MaxInt32 {
 			return op, invalid("limit %d is out of range", n)
@@ -103,7 +107,7 @@ func txnToProto(res *kv.TxnResult) *replkvv1.TxnResponse {
 	out := &replkvv1.TxnResponse{Succeeded: res.Succeeded, Revision: int64(res.Revision)}
 	for i := range res.Results {
 		r := &res.Results[i]
-		m := &replkvv1.OperationResult{More: r.More, Count: r.Count}
+		m := &replkvv1.OperationResult{More: r.More, Count: r.Count, Sum: r.Sum}
 		for j := range r.Items {
 			m.Items = append(m.Items, itemToProto(&r.Items[j]))
 		}

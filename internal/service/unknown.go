@@ -34,6 +34,8 @@ func knownFields(m proto.Message) error {
 		switch op := m.GetOperation().(type) {
 		case *replkvv1.WriteOperation_Set:
 			return knownFields(op.Set)
+		case *replkvv1.WriteOperation_Add:
+			return knownFields(op.Add)
 		case *replkvv1.WriteOperation_Delete:
 			return knownFields(op.Delete)
 		case *replkvv1.WriteOperation_DeleteRange:
@@ -52,6 +54,8 @@ func knownFields(m proto.Message) error {
 		switch op := m.GetOperation().(type) {
 		case *replkvv1.Operation_Put:
 			return knownFields(op.Put)
+		case *replkvv1.Operation_Add:
+			return knownFields(op.Add)
 		case *replkvv1.Operation_Get:
 			return knownFields(op.Get)
 		case *replkvv1.Operation_Delete:

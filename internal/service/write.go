@@ -73,6 +73,8 @@ func writeOf(m *replkvv1.WriteOperation) (w batch.Write) {
 		if w.Set.KeepLease = op.Set.GetKeepLease(); op.Set.GetReturnPrev() {
 			w.Set.Prev = new(kv.Item) // a non-nil Prev asks for the previous item, which is returned in the result
 		}
+	case *replkvv1.WriteOperation_Add:
+		w = addOf(op.Add)
 	case *replkvv1.WriteOperation_Delete:
 		w.Op, w.Delete.ReturnPrev = "Delete", op.Delete.GetReturnPrev()
 		w.Key, w.Refused = key(op.Delete.GetKey())
@@ -130,7 +132,7 @@ func writeResponse(b *batch.Batch, done []batch.Result) *replkvv1.WriteResponse 
 	out := &replkvv1.WriteResponse{Results: make([]*replkvv1.WriteResult, len(done))}
 	for i := range done {
 		d := &done[i]
-		out.Results[i] = &replkvv1.WriteResult{Revision: int64(d.Revision), Deleted: d.Deleted, Error: encodeError(b.Writes[i].Op, d.Err)}
+		out.Results[i] = &replkvv1.WriteResult{Revision: int64(d.Revision), Deleted: d.Deleted, Sum: d.Sum, Error: encodeError(b.Writes[i].Op, d.Err)}
 	}
 	size := proto.Size(out) + len(done)*droppedBytes
 	for i := range done {

@@ -258,7 +258,7 @@ func FuzzBatchOf(f *testing.F) {
 			t.Errorf("got %+v", b)
 		}
 		for _, w := range b.Writes {
-			keyed := w.Op == "Set" || w.Op == "Delete"
+			keyed := w.Op == "Set" || w.Op == "Add" || w.Op == "Delete"
 			if w.Op == "" || w.Refused == nil && keyed && w.Key == "" || w.Op == "Write" && w.Refused == nil {
 				t.Errorf("got %+v", w)
 			}
@@ -271,7 +271,7 @@ func FuzzBatchOf(f *testing.F) {
 func TestNilMessages(t *testing.T) {
 	req := &replkvv1.WriteRequest{Session: []byte("0123456789abcdef"), Seq: 1, Operations: []*replkvv1.WriteOperation{
 		nil, {}, {Operation: &replkvv1.WriteOperation_Set{}}, {Operation: &replkvv1.WriteOperation_Delete{}},
-		{Operation: &replkvv1.WriteOperation_DeleteRange{}},
+		{Operation: &replkvv1.WriteOperation_DeleteRange{}}, {Operation: &replkvv1.WriteOperation_Add{}},
 	}}
 	b, err := batchOf(req)
 	if err != nil {

@@ -59,6 +59,8 @@ var table = []struct {
 	{kv.ErrCorrupt, codes.DataLoss, "CORRUPT"},
 	{kv.ErrAlreadyRegistered, codes.AlreadyExists, "ALREADY_REGISTERED"},
 	{kv.ErrTxnTooOld, codes.FailedPrecondition, "TXN_TOO_OLD"},
+	{kv.ErrNotInteger, codes.FailedPrecondition, "NOT_INTEGER"},
+	{kv.ErrOverflow, codes.OutOfRange, "OVERFLOW"},
 	{kv.ErrResultDropped, codes.Unknown, "RESULT_DROPPED"}, // the operation was executed, so use a code that clients do not retry automatically
 	{context.DeadlineExceeded, codes.DeadlineExceeded, "DEADLINE_EXCEEDED"},
 	{context.Canceled, codes.Canceled, "CANCELED"},

@@ -87,7 +87,7 @@ func TestTableComplete(t *testing.T) {
 	}
 	for _, err := range []error{kv.ErrNotFound, kv.ErrClosed, kv.ErrNoLeader, kv.ErrOverloaded, kv.ErrOutcomeUnknown, kv.ErrCompacted,
 		kv.ErrFutureRevision, kv.ErrTooLarge, kv.ErrInvalidArgument, kv.ErrInvalidConfig, kv.ErrConflict, kv.ErrLeaseNotFound, kv.ErrQuota,
-		kv.ErrRemoved, kv.ErrWrongCluster, kv.ErrFormatTooNew, kv.ErrUpgradeNeeded, kv.ErrDirLocked, kv.ErrCorrupt, kv.ErrAlreadyRegistered, kv.ErrResultDropped, kv.ErrTxnTooOld} {
+		kv.ErrRemoved, kv.ErrWrongCluster, kv.ErrFormatTooNew, kv.ErrUpgradeNeeded, kv.ErrNotInteger, kv.ErrOverflow, kv.ErrDirLocked, kv.ErrCorrupt, kv.ErrAlreadyRegistered, kv.ErrResultDropped, kv.ErrTxnTooOld} {
 		if _, reason := classify(err); reason == "" {
 			t.Errorf("no row for %v", err)
 		}

@@ -86,7 +86,8 @@ func (c *Cluster) allUp() {
 // text formats a result so that it can be compared.
 func text(res any, err error) string {
 	if err != nil {
-		for _, known := range []error{kv.ErrInvalidArgument, kv.ErrConflict, kv.ErrLeaseNotFound, kv.ErrNotFound, kv.ErrCompacted, kv.ErrFutureRevision} {
+		for _, known := range []error{kv.ErrInvalidArgument, kv.ErrConflict, kv.ErrLeaseNotFound, kv.ErrNotFound, kv.ErrCompacted, kv.ErrFutureRevision,
+			kv.ErrNotInteger, kv.ErrOverflow} {
 			if errors.Is(err, known) {
 				return known.Error()
 			}
@@ -117,7 +118,7 @@ func txnText(res *kv.TxnResult) string {
 	fmt.Fprintf(&b, "%v at %d:", res.Succeeded, res.Revision)
 	for i := range res.Results {
 		r := &res.Results[i]
-		fmt.Fprintf(&b, " [%s more %v count %d", itemsText(r.Items), r.More, r.Count)
+		fmt.Fprintf(&b, " [%s more %v count %d sum %d", itemsText(r.Items), r.More, r.Count, r.Sum)
 		if r.Txn != nil {
 			b.WriteString(" " + txnText(r.Txn))
 		}
@@ -143,6 +144,8 @@ func randomStep(rng *rand.Rand, m *kvmodel.Model) *step {
 		return s
 	case n < 40:
 		s.txn(kvmodel.RandomTxn(rng, m, 1))
+	case n < 45:
+		s.add(kvmodel.RandomKey(rng), kvmodel.RandomDelta(rng))
 	case n < 60:
 		s.set(rng, m)
 	case n < 70:
@@ -207,6 +210,20 @@ func (s *step) txn(t *kv.Txn) {
 			return text(nil, err)
 		}
 		return text(m.Txn(t))
+	}
+}
+
+func (s *step) add(key string, delta int64) {
+	s.says = fmt.Sprintf("Add %q%+d", key, delta)
+	s.do = func(db *replkv.DB) string {
+		return call(func(ctx context.Context) (int64, error) { return db.Add(ctx, key, delta) })
+	}
+	s.want = func(m *kvmodel.Model) string {
+		res, err := m.Txn(&kv.Txn{Then: []kv.Op{kv.AddOp(key, delta)}})
+		if err != nil {
+			return text(nil, err)
+		}
+		return text(res.Results[0].Sum, nil)
 	}
 }
 

@@ -83,7 +83,10 @@ func TestRollingUpgrade(t *testing.T) {
 		_, grantErr := c.DB(0).Grant(ctx, year)
 		_, setErr := c.DB(1).Set(ctx, "k", nil, replkv.TTL(year))
 		_, txnErr := c.DB(2).Txn(ctx, replkv.Txn{Then: []replkv.Op{long}})
-		for _, err := range []error{grantErr, setErr, txnErr} {
+		_, addErr := c.DB(0).Add(ctx, "n", 1)
+		_, remoteErr := c.Client(1).Add(ctx, "n", 1)
+		_, stepErr := c.Client(2).Txn(ctx, replkv.Txn{Else: []replkv.Op{replkv.TxnOp(replkv.Txn{Then: []replkv.Op{replkv.AddOp("n", 1)}})}})
+		for _, err := range []error{grantErr, setErr, txnErr, addErr, remoteErr, stepErr} {
 			wantNotDone(t, err, replkv.ErrUpgradeNeeded, "replkv upgrade")
 		}
 

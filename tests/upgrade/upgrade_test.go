@@ -90,7 +90,11 @@ func TestRollingUpgrade(t *testing.T) {
 
 	work()
 	restart(a, next)
-	lead(a) // a new leader of old followers
+	lead(a)                             // a new leader of old followers
+	for _, m := range []*member{a, b} { // a new member and an old one
+		op.refused("must be upgraded", next, "add", "counter", "1", "-e", m.addr)
+		op.refused("must be upgraded", next, "txn", "add counter 1", "-e", m.addr)
+	}
 	restart(b, next)
 	lead(c) // an old leader of new followers, which vote for it
 	op.until("restart c with the new release", next, "status")
@@ -106,6 +110,7 @@ func TestRollingUpgrade(t *testing.T) {
 	restart(b, next)
 	op.until("run: replkv upgrade", next, "status")
 	op.until("the cluster has format 2", next, "upgrade")
+	op.until(`{"sum":7}`, next, "add", "counter", "7", "-o", "json")
 	work()
 	lead(b)
 

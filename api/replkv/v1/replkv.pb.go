@@ -141,7 +141,7 @@ func (x Compare_Target) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_Target.Descriptor instead.
 func (Compare_Target) EnumDescriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{15, 0}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{17, 0}
 }
 
 type Compare_Relation int32
@@ -196,7 +196,7 @@ func (x Compare_Relation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_Relation.Descriptor instead.
 func (Compare_Relation) EnumDescriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{15, 1}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{17, 1}
 }
 
 type Event_Kind int32
@@ -250,7 +250,7 @@ func (x Event_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Kind.Descriptor instead.
 func (Event_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{26, 0}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{29, 0}
 }
 
 type Item struct {
@@ -900,6 +900,119 @@ func (x *SetResponse) GetPrev() *Item {
 	return nil
 }
 
+// A key that does not exist counts as 0. An existing key keeps its lease.
+type AddRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Delta         int64                  `protobuf:"zigzag64,2,opt,name=delta,proto3" json:"delta,omitempty"`
+	Lease         int64                  `protobuf:"varint,3,opt,name=lease,proto3" json:"lease,omitempty"`              // as in SetRequest, but only if the key is created
+	TtlMs         int64                  `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // likewise
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddRequest) Reset() {
+	*x = AddRequest{}
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddRequest) ProtoMessage() {}
+
+func (x *AddRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
+func (*AddRequest) Descriptor() ([]byte, []int) {
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *AddRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *AddRequest) GetDelta() int64 {
+	if x != nil {
+		return x.Delta
+	}
+	return 0
+}
+
+func (x *AddRequest) GetLease() int64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
+func (x *AddRequest) GetTtlMs() int64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+type AddResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sum           int64                  `protobuf:"zigzag64,1,opt,name=sum,proto3" json:"sum,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddResponse) Reset() {
+	*x = AddResponse{}
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddResponse) ProtoMessage() {}
+
+func (x *AddResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddResponse.ProtoReflect.Descriptor instead.
+func (*AddResponse) Descriptor() ([]byte, []int) {
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *AddResponse) GetSum() int64 {
+	if x != nil {
+		return x.Sum
+	}
+	return 0
+}
+
 type DeleteRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -911,7 +1024,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[11]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1036,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[11]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1049,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{11}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteRequest) GetKey() []byte {
@@ -970,7 +1083,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[12]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -982,7 +1095,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[12]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -995,7 +1108,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{12}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteRangeRequest) GetRange() *Range {
@@ -1023,7 +1136,7 @@ type DeleteResponse struct {
 
 func (x *DeleteResponse) Reset() {
 	*x = DeleteResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[13]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1035,7 +1148,7 @@ func (x *DeleteResponse) String() string {
 func (*DeleteResponse) ProtoMessage() {}
 
 func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[13]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1048,7 +1161,7 @@ func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResponse.ProtoReflect.Descriptor instead.
 func (*DeleteResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{13}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DeleteResponse) GetDeleted() int64 {
@@ -1086,7 +1199,7 @@ type TxnRequest struct {
 
 func (x *TxnRequest) Reset() {
 	*x = TxnRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[14]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1098,7 +1211,7 @@ func (x *TxnRequest) String() string {
 func (*TxnRequest) ProtoMessage() {}
 
 func (x *TxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[14]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1111,7 +1224,7 @@ func (x *TxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnRequest.ProtoReflect.Descriptor instead.
 func (*TxnRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{14}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TxnRequest) GetIf() []*Compare {
@@ -1150,7 +1263,7 @@ type Compare struct {
 
 func (x *Compare) Reset() {
 	*x = Compare{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[15]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1275,7 @@ func (x *Compare) String() string {
 func (*Compare) ProtoMessage() {}
 
 func (x *Compare) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[15]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1288,7 @@ func (x *Compare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compare.ProtoReflect.Descriptor instead.
 func (*Compare) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{15}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Compare) GetRange() *Range {
@@ -1221,6 +1334,7 @@ type Operation struct {
 	//	*Operation_Get
 	//	*Operation_Delete
 	//	*Operation_Txn
+	//	*Operation_Add
 	Operation     isOperation_Operation `protobuf_oneof:"operation"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1228,7 +1342,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[16]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1240,7 +1354,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[16]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1253,7 +1367,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{16}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Operation) GetOperation() isOperation_Operation {
@@ -1299,6 +1413,15 @@ func (x *Operation) GetTxn() *TxnRequest {
 	return nil
 }
 
+func (x *Operation) GetAdd() *AddOperation {
+	if x != nil {
+		if x, ok := x.Operation.(*Operation_Add); ok {
+			return x.Add
+		}
+	}
+	return nil
+}
+
 type isOperation_Operation interface {
 	isOperation_Operation()
 }
@@ -1319,6 +1442,10 @@ type Operation_Txn struct {
 	Txn *TxnRequest `protobuf:"bytes,4,opt,name=txn,proto3,oneof"` // nested at most 8 levels deep
 }
 
+type Operation_Add struct {
+	Add *AddOperation `protobuf:"bytes,5,opt,name=add,proto3,oneof"` // counts as a put of its key
+}
+
 func (*Operation_Put) isOperation_Operation() {}
 
 func (*Operation_Get) isOperation_Operation() {}
@@ -1326,6 +1453,8 @@ func (*Operation_Get) isOperation_Operation() {}
 func (*Operation_Delete) isOperation_Operation() {}
 
 func (*Operation_Txn) isOperation_Operation() {}
+
+func (*Operation_Add) isOperation_Operation() {}
 
 type PutOperation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1341,7 +1470,7 @@ type PutOperation struct {
 
 func (x *PutOperation) Reset() {
 	*x = PutOperation{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[17]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1482,7 @@ func (x *PutOperation) String() string {
 func (*PutOperation) ProtoMessage() {}
 
 func (x *PutOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[17]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1495,7 @@ func (x *PutOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutOperation.ProtoReflect.Descriptor instead.
 func (*PutOperation) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{17}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PutOperation) GetKey() []byte {
@@ -1411,6 +1540,83 @@ func (x *PutOperation) GetTtlMs() int64 {
 	return 0
 }
 
+// See AddRequest. If it fails, the whole transaction has no effect.
+type AddOperation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Delta         int64                  `protobuf:"zigzag64,2,opt,name=delta,proto3" json:"delta,omitempty"`
+	Lease         int64                  `protobuf:"varint,3,opt,name=lease,proto3" json:"lease,omitempty"`
+	TtlMs         int64                  `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	ReturnPrev    bool                   `protobuf:"varint,5,opt,name=return_prev,json=returnPrev,proto3" json:"return_prev,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddOperation) Reset() {
+	*x = AddOperation{}
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddOperation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddOperation) ProtoMessage() {}
+
+func (x *AddOperation) ProtoReflect() protoreflect.Message {
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddOperation.ProtoReflect.Descriptor instead.
+func (*AddOperation) Descriptor() ([]byte, []int) {
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *AddOperation) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *AddOperation) GetDelta() int64 {
+	if x != nil {
+		return x.Delta
+	}
+	return 0
+}
+
+func (x *AddOperation) GetLease() int64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
+func (x *AddOperation) GetTtlMs() int64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *AddOperation) GetReturnPrev() bool {
+	if x != nil {
+		return x.ReturnPrev
+	}
+	return false
+}
+
 type GetOperation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Range         *Range                 `protobuf:"bytes,1,opt,name=range,proto3" json:"range,omitempty"`
@@ -1424,7 +1630,7 @@ type GetOperation struct {
 
 func (x *GetOperation) Reset() {
 	*x = GetOperation{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[18]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1436,7 +1642,7 @@ func (x *GetOperation) String() string {
 func (*GetOperation) ProtoMessage() {}
 
 func (x *GetOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[18]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1449,7 +1655,7 @@ func (x *GetOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOperation.ProtoReflect.Descriptor instead.
 func (*GetOperation) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{18}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetOperation) GetRange() *Range {
@@ -1497,7 +1703,7 @@ type DeleteOperation struct {
 
 func (x *DeleteOperation) Reset() {
 	*x = DeleteOperation{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[19]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1509,7 +1715,7 @@ func (x *DeleteOperation) String() string {
 func (*DeleteOperation) ProtoMessage() {}
 
 func (x *DeleteOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[19]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1522,7 +1728,7 @@ func (x *DeleteOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOperation.ProtoReflect.Descriptor instead.
 func (*DeleteOperation) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{19}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DeleteOperation) GetRange() *Range {
@@ -1550,7 +1756,7 @@ type TxnResponse struct {
 
 func (x *TxnResponse) Reset() {
 	*x = TxnResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[20]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1768,7 @@ func (x *TxnResponse) String() string {
 func (*TxnResponse) ProtoMessage() {}
 
 func (x *TxnResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[20]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1781,7 @@ func (x *TxnResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResponse.ProtoReflect.Descriptor instead.
 func (*TxnResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{20}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TxnResponse) GetSucceeded() bool {
@@ -1607,13 +1813,14 @@ type OperationResult struct {
 	// keys.
 	Count         int64        `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	Txn           *TxnResponse `protobuf:"bytes,4,opt,name=txn,proto3" json:"txn,omitempty"`
+	Sum           int64        `protobuf:"zigzag64,5,opt,name=sum,proto3" json:"sum,omitempty"` // for an add
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OperationResult) Reset() {
 	*x = OperationResult{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[21]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1832,7 @@ func (x *OperationResult) String() string {
 func (*OperationResult) ProtoMessage() {}
 
 func (x *OperationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[21]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1845,7 @@ func (x *OperationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResult.ProtoReflect.Descriptor instead.
 func (*OperationResult) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{21}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *OperationResult) GetItems() []*Item {
@@ -1669,6 +1876,13 @@ func (x *OperationResult) GetTxn() *TxnResponse {
 	return nil
 }
 
+func (x *OperationResult) GetSum() int64 {
+	if x != nil {
+		return x.Sum
+	}
+	return 0
+}
+
 type ScanRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Range         *Range                 `protobuf:"bytes,1,opt,name=range,proto3" json:"range,omitempty"`
@@ -1682,7 +1896,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[22]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1694,7 +1908,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[22]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1707,7 +1921,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{22}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ScanRequest) GetRange() *Range {
@@ -1757,7 +1971,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[23]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1769,7 +1983,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[23]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1782,7 +1996,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{23}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ScanResponse) GetItems() []*Item {
@@ -1815,7 +2029,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[24]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1827,7 +2041,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[24]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1840,7 +2054,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{24}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WatchRequest) GetRange() *Range {
@@ -1899,7 +2113,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[25]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +2125,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[25]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2138,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{25}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *WatchResponse) GetRevision() int64 {
@@ -1966,7 +2180,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[26]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1978,7 +2192,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[26]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1991,7 +2205,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{26}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Event) GetKind() Event_Kind {
@@ -2023,7 +2237,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[27]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2249,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[27]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2262,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{27}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{30}
 }
 
 type OpenSessionResponse struct {
@@ -2060,7 +2274,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[28]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2072,7 +2286,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[28]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2085,7 +2299,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{28}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *OpenSessionResponse) GetSession() []byte {
@@ -2112,7 +2326,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[29]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2124,7 +2338,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[29]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2137,7 +2351,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{29}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WriteRequest) GetSession() []byte {
@@ -2176,6 +2390,7 @@ type WriteOperation struct {
 	//	*WriteOperation_Delete
 	//	*WriteOperation_DeleteRange
 	//	*WriteOperation_Txn
+	//	*WriteOperation_Add
 	//	*WriteOperation_Grant
 	//	*WriteOperation_Revoke
 	//	*WriteOperation_Compact
@@ -2186,7 +2401,7 @@ type WriteOperation struct {
 
 func (x *WriteOperation) Reset() {
 	*x = WriteOperation{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[30]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2198,7 +2413,7 @@ func (x *WriteOperation) String() string {
 func (*WriteOperation) ProtoMessage() {}
 
 func (x *WriteOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[30]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2211,7 +2426,7 @@ func (x *WriteOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOperation.ProtoReflect.Descriptor instead.
 func (*WriteOperation) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{30}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WriteOperation) GetOperation() isWriteOperation_Operation {
@@ -2252,6 +2467,15 @@ func (x *WriteOperation) GetTxn() *TxnRequest {
 	if x != nil {
 		if x, ok := x.Operation.(*WriteOperation_Txn); ok {
 			return x.Txn
+		}
+	}
+	return nil
+}
+
+func (x *WriteOperation) GetAdd() *AddRequest {
+	if x != nil {
+		if x, ok := x.Operation.(*WriteOperation_Add); ok {
+			return x.Add
 		}
 	}
 	return nil
@@ -2305,6 +2529,10 @@ type WriteOperation_Txn struct {
 	Txn *TxnRequest `protobuf:"bytes,4,opt,name=txn,proto3,oneof"`
 }
 
+type WriteOperation_Add struct {
+	Add *AddRequest `protobuf:"bytes,13,opt,name=add,proto3,oneof"`
+}
+
 type WriteOperation_Grant struct {
 	Grant *GrantRequest `protobuf:"bytes,10,opt,name=grant,proto3,oneof"` // id is required
 }
@@ -2328,6 +2556,8 @@ func (*WriteOperation_DeleteRange) isWriteOperation_Operation() {}
 
 func (*WriteOperation_Txn) isWriteOperation_Operation() {}
 
+func (*WriteOperation_Add) isWriteOperation_Operation() {}
+
 func (*WriteOperation_Grant) isWriteOperation_Operation() {}
 
 func (*WriteOperation_Revoke) isWriteOperation_Operation() {}
@@ -2347,7 +2577,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[31]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2359,7 +2589,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[31]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2372,7 +2602,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{31}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WriteResponse) GetResults() []*WriteResult {
@@ -2391,14 +2621,15 @@ type WriteResult struct {
 	// that it was not done, because the operations before it in the batch took too much
 	// work. Send it again at the beginning of another batch.
 	Error         []byte       `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
-	Txn           *TxnResponse `protobuf:"bytes,5,opt,name=txn,proto3" json:"txn,omitempty"` // for a transaction
+	Txn           *TxnResponse `protobuf:"bytes,5,opt,name=txn,proto3" json:"txn,omitempty"`    // for a transaction
+	Sum           int64        `protobuf:"zigzag64,6,opt,name=sum,proto3" json:"sum,omitempty"` // for an add
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WriteResult) Reset() {
 	*x = WriteResult{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[32]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2410,7 +2641,7 @@ func (x *WriteResult) String() string {
 func (*WriteResult) ProtoMessage() {}
 
 func (x *WriteResult) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[32]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2423,7 +2654,7 @@ func (x *WriteResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResult.ProtoReflect.Descriptor instead.
 func (*WriteResult) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{32}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WriteResult) GetRevision() int64 {
@@ -2461,6 +2692,13 @@ func (x *WriteResult) GetTxn() *TxnResponse {
 	return nil
 }
 
+func (x *WriteResult) GetSum() int64 {
+	if x != nil {
+		return x.Sum
+	}
+	return 0
+}
+
 type CountRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Range         *Range                 `protobuf:"bytes,1,opt,name=range,proto3" json:"range,omitempty"`
@@ -2471,7 +2709,7 @@ type CountRequest struct {
 
 func (x *CountRequest) Reset() {
 	*x = CountRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[33]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +2721,7 @@ func (x *CountRequest) String() string {
 func (*CountRequest) ProtoMessage() {}
 
 func (x *CountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[33]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +2734,7 @@ func (x *CountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRequest.ProtoReflect.Descriptor instead.
 func (*CountRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{33}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CountRequest) GetRange() *Range {
@@ -2522,7 +2760,7 @@ type CountResponse struct {
 
 func (x *CountResponse) Reset() {
 	*x = CountResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[34]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2534,7 +2772,7 @@ func (x *CountResponse) String() string {
 func (*CountResponse) ProtoMessage() {}
 
 func (x *CountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[34]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2547,7 +2785,7 @@ func (x *CountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountResponse.ProtoReflect.Descriptor instead.
 func (*CountResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{34}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CountResponse) GetCount() int64 {
@@ -2566,7 +2804,7 @@ type RevisionRequest struct {
 
 func (x *RevisionRequest) Reset() {
 	*x = RevisionRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[35]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2578,7 +2816,7 @@ func (x *RevisionRequest) String() string {
 func (*RevisionRequest) ProtoMessage() {}
 
 func (x *RevisionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[35]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2591,7 +2829,7 @@ func (x *RevisionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionRequest.ProtoReflect.Descriptor instead.
 func (*RevisionRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{35}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RevisionRequest) GetRead() *ReadOptions {
@@ -2610,7 +2848,7 @@ type RevisionResponse struct {
 
 func (x *RevisionResponse) Reset() {
 	*x = RevisionResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[36]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2622,7 +2860,7 @@ func (x *RevisionResponse) String() string {
 func (*RevisionResponse) ProtoMessage() {}
 
 func (x *RevisionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[36]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2635,7 +2873,7 @@ func (x *RevisionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionResponse.ProtoReflect.Descriptor instead.
 func (*RevisionResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{36}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RevisionResponse) GetRevision() int64 {
@@ -2654,7 +2892,7 @@ type CompactRequest struct {
 
 func (x *CompactRequest) Reset() {
 	*x = CompactRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[37]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2666,7 +2904,7 @@ func (x *CompactRequest) String() string {
 func (*CompactRequest) ProtoMessage() {}
 
 func (x *CompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[37]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2679,7 +2917,7 @@ func (x *CompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactRequest.ProtoReflect.Descriptor instead.
 func (*CompactRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{37}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CompactRequest) GetRevision() int64 {
@@ -2697,7 +2935,7 @@ type CompactResponse struct {
 
 func (x *CompactResponse) Reset() {
 	*x = CompactResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[38]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2709,7 +2947,7 @@ func (x *CompactResponse) String() string {
 func (*CompactResponse) ProtoMessage() {}
 
 func (x *CompactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[38]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2722,7 +2960,7 @@ func (x *CompactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactResponse.ProtoReflect.Descriptor instead.
 func (*CompactResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{38}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{41}
 }
 
 type GrantRequest struct {
@@ -2735,7 +2973,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[39]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2747,7 +2985,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[39]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2760,7 +2998,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{39}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GrantRequest) GetTtlMs() int64 {
@@ -2786,7 +3024,7 @@ type GrantResponse struct {
 
 func (x *GrantResponse) Reset() {
 	*x = GrantResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[40]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2798,7 +3036,7 @@ func (x *GrantResponse) String() string {
 func (*GrantResponse) ProtoMessage() {}
 
 func (x *GrantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[40]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2811,7 +3049,7 @@ func (x *GrantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantResponse.ProtoReflect.Descriptor instead.
 func (*GrantResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{40}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GrantResponse) GetId() int64 {
@@ -2830,7 +3068,7 @@ type RevokeRequest struct {
 
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[41]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2842,7 +3080,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[41]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2855,7 +3093,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{41}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RevokeRequest) GetId() int64 {
@@ -2873,7 +3111,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[42]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2885,7 +3123,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[42]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2898,7 +3136,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{42}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{45}
 }
 
 type KeepAliveRequest struct {
@@ -2910,7 +3148,7 @@ type KeepAliveRequest struct {
 
 func (x *KeepAliveRequest) Reset() {
 	*x = KeepAliveRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[43]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2922,7 +3160,7 @@ func (x *KeepAliveRequest) String() string {
 func (*KeepAliveRequest) ProtoMessage() {}
 
 func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[43]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2935,7 +3173,7 @@ func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
 func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{43}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *KeepAliveRequest) GetId() int64 {
@@ -2954,7 +3192,7 @@ type KeepAliveResponse struct {
 
 func (x *KeepAliveResponse) Reset() {
 	*x = KeepAliveResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[44]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2966,7 +3204,7 @@ func (x *KeepAliveResponse) String() string {
 func (*KeepAliveResponse) ProtoMessage() {}
 
 func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[44]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2979,7 +3217,7 @@ func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
 func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{44}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *KeepAliveResponse) GetTtlMs() int64 {
@@ -2999,7 +3237,7 @@ type TimeToLiveRequest struct {
 
 func (x *TimeToLiveRequest) Reset() {
 	*x = TimeToLiveRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[45]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3011,7 +3249,7 @@ func (x *TimeToLiveRequest) String() string {
 func (*TimeToLiveRequest) ProtoMessage() {}
 
 func (x *TimeToLiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[45]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3024,7 +3262,7 @@ func (x *TimeToLiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeToLiveRequest.ProtoReflect.Descriptor instead.
 func (*TimeToLiveRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{45}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *TimeToLiveRequest) GetId() int64 {
@@ -3053,7 +3291,7 @@ type LeaseInfo struct {
 
 func (x *LeaseInfo) Reset() {
 	*x = LeaseInfo{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[46]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3065,7 +3303,7 @@ func (x *LeaseInfo) String() string {
 func (*LeaseInfo) ProtoMessage() {}
 
 func (x *LeaseInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[46]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3078,7 +3316,7 @@ func (x *LeaseInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseInfo.ProtoReflect.Descriptor instead.
 func (*LeaseInfo) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{46}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LeaseInfo) GetId() int64 {
@@ -3117,7 +3355,7 @@ type LeasesRequest struct {
 
 func (x *LeasesRequest) Reset() {
 	*x = LeasesRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[47]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3129,7 +3367,7 @@ func (x *LeasesRequest) String() string {
 func (*LeasesRequest) ProtoMessage() {}
 
 func (x *LeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[47]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3142,7 +3380,7 @@ func (x *LeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasesRequest.ProtoReflect.Descriptor instead.
 func (*LeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{47}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{50}
 }
 
 type LeasesResponse struct {
@@ -3154,7 +3392,7 @@ type LeasesResponse struct {
 
 func (x *LeasesResponse) Reset() {
 	*x = LeasesResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[48]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3166,7 +3404,7 @@ func (x *LeasesResponse) String() string {
 func (*LeasesResponse) ProtoMessage() {}
 
 func (x *LeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[48]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3179,7 +3417,7 @@ func (x *LeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasesResponse.ProtoReflect.Descriptor instead.
 func (*LeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{48}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LeasesResponse) GetLeases() []*LeaseInfo {
@@ -3197,7 +3435,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[49]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3209,7 +3447,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[49]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3222,7 +3460,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{49}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{52}
 }
 
 type StatusResponse struct {
@@ -3278,7 +3516,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[50]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3290,7 +3528,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[50]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3303,7 +3541,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{50}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *StatusResponse) GetId() string {
@@ -3563,7 +3801,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[51]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3575,7 +3813,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[51]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3588,7 +3826,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{51}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Member) GetId() string {
@@ -3644,7 +3882,7 @@ type PeerState struct {
 
 func (x *PeerState) Reset() {
 	*x = PeerState{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[52]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3656,7 +3894,7 @@ func (x *PeerState) String() string {
 func (*PeerState) ProtoMessage() {}
 
 func (x *PeerState) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[52]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3669,7 +3907,7 @@ func (x *PeerState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerState.ProtoReflect.Descriptor instead.
 func (*PeerState) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{52}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PeerState) GetLastError() string {
@@ -3741,7 +3979,7 @@ type Election struct {
 
 func (x *Election) Reset() {
 	*x = Election{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[53]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3753,7 +3991,7 @@ func (x *Election) String() string {
 func (*Election) ProtoMessage() {}
 
 func (x *Election) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[53]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3766,7 +4004,7 @@ func (x *Election) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Election.ProtoReflect.Descriptor instead.
 func (*Election) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{53}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Election) GetAt() *timestamppb.Timestamp {
@@ -3808,7 +4046,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[54]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3820,7 +4058,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[54]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3833,7 +4071,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{54}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Membership) GetIndex() uint64 {
@@ -3858,7 +4096,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[55]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3870,7 +4108,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[55]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3883,7 +4121,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{55}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{58}
 }
 
 // if_index has the same meaning in all changes: if it is set, the change is only made
@@ -3899,7 +4137,7 @@ type AddVoterRequest struct {
 
 func (x *AddVoterRequest) Reset() {
 	*x = AddVoterRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[56]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3911,7 +4149,7 @@ func (x *AddVoterRequest) String() string {
 func (*AddVoterRequest) ProtoMessage() {}
 
 func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[56]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3924,7 +4162,7 @@ func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterRequest.ProtoReflect.Descriptor instead.
 func (*AddVoterRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{56}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AddVoterRequest) GetId() string {
@@ -3960,7 +4198,7 @@ type AddNonvoterRequest struct {
 
 func (x *AddNonvoterRequest) Reset() {
 	*x = AddNonvoterRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[57]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3972,7 +4210,7 @@ func (x *AddNonvoterRequest) String() string {
 func (*AddNonvoterRequest) ProtoMessage() {}
 
 func (x *AddNonvoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[57]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3985,7 +4223,7 @@ func (x *AddNonvoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNonvoterRequest.ProtoReflect.Descriptor instead.
 func (*AddNonvoterRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{57}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *AddNonvoterRequest) GetId() string {
@@ -4026,7 +4264,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[58]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4038,7 +4276,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[58]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4051,7 +4289,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{58}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PromoteRequest) GetId() string {
@@ -4078,7 +4316,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[59]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4090,7 +4328,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[59]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4103,7 +4341,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{59}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RemoveRequest) GetId() string {
@@ -4129,7 +4367,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[60]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4141,7 +4379,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[60]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4154,7 +4392,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{60}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -4172,7 +4410,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[61]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4184,7 +4422,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[61]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4197,7 +4435,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{61}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{64}
 }
 
 type BackupRequest struct {
@@ -4209,7 +4447,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[62]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4221,7 +4459,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[62]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4234,7 +4472,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{62}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *BackupRequest) GetRead() *ReadOptions {
@@ -4253,7 +4491,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[63]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4265,7 +4503,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[63]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4278,7 +4516,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{63}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -4298,7 +4536,7 @@ type TextSetRequest struct {
 
 func (x *TextSetRequest) Reset() {
 	*x = TextSetRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[64]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4310,7 +4548,7 @@ func (x *TextSetRequest) String() string {
 func (*TextSetRequest) ProtoMessage() {}
 
 func (x *TextSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[64]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4323,7 +4561,7 @@ func (x *TextSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextSetRequest.ProtoReflect.Descriptor instead.
 func (*TextSetRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{64}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *TextSetRequest) GetKey() string {
@@ -4349,7 +4587,7 @@ type TextSetResponse struct {
 
 func (x *TextSetResponse) Reset() {
 	*x = TextSetResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[65]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4361,7 +4599,7 @@ func (x *TextSetResponse) String() string {
 func (*TextSetResponse) ProtoMessage() {}
 
 func (x *TextSetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[65]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4374,7 +4612,7 @@ func (x *TextSetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextSetResponse.ProtoReflect.Descriptor instead.
 func (*TextSetResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{65}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *TextSetResponse) GetSuccess() bool {
@@ -4393,7 +4631,7 @@ type TextGetRequest struct {
 
 func (x *TextGetRequest) Reset() {
 	*x = TextGetRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[66]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4405,7 +4643,7 @@ func (x *TextGetRequest) String() string {
 func (*TextGetRequest) ProtoMessage() {}
 
 func (x *TextGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[66]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4418,7 +4656,7 @@ func (x *TextGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextGetRequest.ProtoReflect.Descriptor instead.
 func (*TextGetRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{66}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *TextGetRequest) GetKey() string {
@@ -4437,7 +4675,7 @@ type TextGetResponse struct {
 
 func (x *TextGetResponse) Reset() {
 	*x = TextGetResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[67]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4449,7 +4687,7 @@ func (x *TextGetResponse) String() string {
 func (*TextGetResponse) ProtoMessage() {}
 
 func (x *TextGetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[67]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4462,7 +4700,7 @@ func (x *TextGetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextGetResponse.ProtoReflect.Descriptor instead.
 func (*TextGetResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{67}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *TextGetResponse) GetValue() string {
@@ -4481,7 +4719,7 @@ type TextDeleteRequest struct {
 
 func (x *TextDeleteRequest) Reset() {
 	*x = TextDeleteRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[68]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4493,7 +4731,7 @@ func (x *TextDeleteRequest) String() string {
 func (*TextDeleteRequest) ProtoMessage() {}
 
 func (x *TextDeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[68]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4506,7 +4744,7 @@ func (x *TextDeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextDeleteRequest.ProtoReflect.Descriptor instead.
 func (*TextDeleteRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{68}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *TextDeleteRequest) GetKey() string {
@@ -4525,7 +4763,7 @@ type TextDeleteResponse struct {
 
 func (x *TextDeleteResponse) Reset() {
 	*x = TextDeleteResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[69]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4537,7 +4775,7 @@ func (x *TextDeleteResponse) String() string {
 func (*TextDeleteResponse) ProtoMessage() {}
 
 func (x *TextDeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[69]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4550,7 +4788,7 @@ func (x *TextDeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextDeleteResponse.ProtoReflect.Descriptor instead.
 func (*TextDeleteResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{69}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *TextDeleteResponse) GetSuccess() bool {
@@ -4576,7 +4814,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[70]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4588,7 +4826,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[70]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4601,7 +4839,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{70}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ErrorDetail) GetReason() string {
@@ -4661,7 +4899,7 @@ type ScrubRequest struct {
 
 func (x *ScrubRequest) Reset() {
 	*x = ScrubRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4673,7 +4911,7 @@ func (x *ScrubRequest) String() string {
 func (*ScrubRequest) ProtoMessage() {}
 
 func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4686,7 +4924,7 @@ func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubRequest.ProtoReflect.Descriptor instead.
 func (*ScrubRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{71}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{74}
 }
 
 type ScrubResponse struct {
@@ -4697,7 +4935,7 @@ type ScrubResponse struct {
 
 func (x *ScrubResponse) Reset() {
 	*x = ScrubResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4709,7 +4947,7 @@ func (x *ScrubResponse) String() string {
 func (*ScrubResponse) ProtoMessage() {}
 
 func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4722,7 +4960,7 @@ func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubResponse.ProtoReflect.Descriptor instead.
 func (*ScrubResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{72}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{75}
 }
 
 // Upkeep describes a member's scrubs, its comparisons with the others, and its repairs.
@@ -4750,7 +4988,7 @@ type Upkeep struct {
 
 func (x *Upkeep) Reset() {
 	*x = Upkeep{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[73]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4762,7 +5000,7 @@ func (x *Upkeep) String() string {
 func (*Upkeep) ProtoMessage() {}
 
 func (x *Upkeep) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[73]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4775,7 +5013,7 @@ func (x *Upkeep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upkeep.ProtoReflect.Descriptor instead.
 func (*Upkeep) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{73}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Upkeep) GetScrubbing() bool {
@@ -4877,7 +5115,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[74]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4889,7 +5127,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[74]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4902,7 +5140,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{74}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{77}
 }
 
 type UpgradeResponse struct {
@@ -4913,7 +5151,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[75]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4925,7 +5163,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[75]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4938,7 +5176,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{75}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{78}
 }
 
 var File_api_replkv_v1_replkv_proto protoreflect.FileDescriptor
@@ -4991,7 +5229,15 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\a \x01(\x03R\x05ttlMs\"N\n" +
 	"\vSetResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12#\n" +
-	"\x04prev\x18\x02 \x01(\v2\x0f.replkv.v1.ItemR\x04prev\"v\n" +
+	"\x04prev\x18\x02 \x01(\v2\x0f.replkv.v1.ItemR\x04prev\"a\n" +
+	"\n" +
+	"AddRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
+	"\x05delta\x18\x02 \x01(\x12R\x05delta\x12\x14\n" +
+	"\x05lease\x18\x03 \x01(\x03R\x05lease\x12\x15\n" +
+	"\x06ttl_ms\x18\x04 \x01(\x03R\x05ttlMs\"\x1f\n" +
+	"\vAddResponse\x12\x10\n" +
+	"\x03sum\x18\x01 \x01(\x12R\x03sum\"v\n" +
 	"\rDeleteRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x122\n" +
 	"\tcondition\x18\x02 \x01(\v2\x14.replkv.v1.ConditionR\tcondition\x12\x1f\n" +
@@ -5029,12 +5275,13 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x0eRELATION_EQUAL\x10\x01\x12\x16\n" +
 	"\x12RELATION_NOT_EQUAL\x10\x02\x12\x11\n" +
 	"\rRELATION_LESS\x10\x03\x12\x14\n" +
-	"\x10RELATION_GREATER\x10\x04\"\xd3\x01\n" +
+	"\x10RELATION_GREATER\x10\x04\"\x80\x02\n" +
 	"\tOperation\x12+\n" +
 	"\x03put\x18\x01 \x01(\v2\x17.replkv.v1.PutOperationH\x00R\x03put\x12+\n" +
 	"\x03get\x18\x02 \x01(\v2\x17.replkv.v1.GetOperationH\x00R\x03get\x124\n" +
 	"\x06delete\x18\x03 \x01(\v2\x1a.replkv.v1.DeleteOperationH\x00R\x06delete\x12)\n" +
-	"\x03txn\x18\x04 \x01(\v2\x15.replkv.v1.TxnRequestH\x00R\x03txnB\v\n" +
+	"\x03txn\x18\x04 \x01(\v2\x15.replkv.v1.TxnRequestH\x00R\x03txn\x12+\n" +
+	"\x03add\x18\x05 \x01(\v2\x17.replkv.v1.AddOperationH\x00R\x03addB\v\n" +
 	"\toperation\"\xa3\x01\n" +
 	"\fPutOperation\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
@@ -5044,7 +5291,14 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"returnPrev\x12\x1d\n" +
 	"\n" +
 	"keep_lease\x18\x05 \x01(\bR\tkeepLease\x12\x15\n" +
-	"\x06ttl_ms\x18\x06 \x01(\x03R\x05ttlMs\"\xa2\x01\n" +
+	"\x06ttl_ms\x18\x06 \x01(\x03R\x05ttlMs\"\x84\x01\n" +
+	"\fAddOperation\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
+	"\x05delta\x18\x02 \x01(\x12R\x05delta\x12\x14\n" +
+	"\x05lease\x18\x03 \x01(\x03R\x05lease\x12\x15\n" +
+	"\x06ttl_ms\x18\x04 \x01(\x03R\x05ttlMs\x12\x1f\n" +
+	"\vreturn_prev\x18\x05 \x01(\bR\n" +
+	"returnPrev\"\xa2\x01\n" +
 	"\fGetOperation\x12&\n" +
 	"\x05range\x18\x01 \x01(\v2\x10.replkv.v1.RangeR\x05range\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x03R\x05limit\x12\x18\n" +
@@ -5059,12 +5313,13 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\vTxnResponse\x12\x1c\n" +
 	"\tsucceeded\x18\x01 \x01(\bR\tsucceeded\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x124\n" +
-	"\aresults\x18\x03 \x03(\v2\x1a.replkv.v1.OperationResultR\aresults\"\x8c\x01\n" +
+	"\aresults\x18\x03 \x03(\v2\x1a.replkv.v1.OperationResultR\aresults\"\x9e\x01\n" +
 	"\x0fOperationResult\x12%\n" +
 	"\x05items\x18\x01 \x03(\v2\x0f.replkv.v1.ItemR\x05items\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x03R\x05count\x12(\n" +
-	"\x03txn\x18\x04 \x01(\v2\x16.replkv.v1.TxnResponseR\x03txn\"\xae\x01\n" +
+	"\x03txn\x18\x04 \x01(\v2\x16.replkv.v1.TxnResponseR\x03txn\x12\x10\n" +
+	"\x03sum\x18\x05 \x01(\x12R\x03sum\"\xae\x01\n" +
 	"\vScanRequest\x12&\n" +
 	"\x05range\x18\x01 \x01(\v2\x10.replkv.v1.RangeR\x05range\x12*\n" +
 	"\x04read\x18\x02 \x01(\v2\x16.replkv.v1.ReadOptionsR\x04read\x12\x14\n" +
@@ -5106,25 +5361,27 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\tlow_water\x18\x03 \x01(\x04R\blowWater\x129\n" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x19.replkv.v1.WriteOperationR\n" +
-	"operations\"\x8b\x03\n" +
+	"operations\"\xb6\x03\n" +
 	"\x0eWriteOperation\x12)\n" +
 	"\x03set\x18\x01 \x01(\v2\x15.replkv.v1.SetRequestH\x00R\x03set\x122\n" +
 	"\x06delete\x18\x02 \x01(\v2\x18.replkv.v1.DeleteRequestH\x00R\x06delete\x12B\n" +
 	"\fdelete_range\x18\x03 \x01(\v2\x1d.replkv.v1.DeleteRangeRequestH\x00R\vdeleteRange\x12)\n" +
-	"\x03txn\x18\x04 \x01(\v2\x15.replkv.v1.TxnRequestH\x00R\x03txn\x12/\n" +
+	"\x03txn\x18\x04 \x01(\v2\x15.replkv.v1.TxnRequestH\x00R\x03txn\x12)\n" +
+	"\x03add\x18\r \x01(\v2\x15.replkv.v1.AddRequestH\x00R\x03add\x12/\n" +
 	"\x05grant\x18\n" +
 	" \x01(\v2\x17.replkv.v1.GrantRequestH\x00R\x05grant\x122\n" +
 	"\x06revoke\x18\v \x01(\v2\x18.replkv.v1.RevokeRequestH\x00R\x06revoke\x129\n" +
 	"\acompact\x18\f \x01(\v2\x19.replkv.v1.CompactRequestB\x02\x18\x01H\x00R\acompactB\v\n" +
 	"\toperation\"A\n" +
 	"\rWriteResponse\x120\n" +
-	"\aresults\x18\x01 \x03(\v2\x16.replkv.v1.WriteResultR\aresults\"\xa8\x01\n" +
+	"\aresults\x18\x01 \x03(\v2\x16.replkv.v1.WriteResultR\aresults\"\xba\x01\n" +
 	"\vWriteResult\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x18\n" +
 	"\adeleted\x18\x02 \x01(\x03R\adeleted\x12#\n" +
 	"\x04prev\x18\x03 \x03(\v2\x0f.replkv.v1.ItemR\x04prev\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\fR\x05error\x12(\n" +
-	"\x03txn\x18\x05 \x01(\v2\x16.replkv.v1.TxnResponseR\x03txn\"b\n" +
+	"\x03txn\x18\x05 \x01(\v2\x16.replkv.v1.TxnResponseR\x03txn\x12\x10\n" +
+	"\x03sum\x18\x06 \x01(\x12R\x03sum\"b\n" +
 	"\fCountRequest\x12&\n" +
 	"\x05range\x18\x01 \x01(\v2\x10.replkv.v1.RangeR\x05range\x12*\n" +
 	"\x04read\x18\x02 \x01(\v2\x16.replkv.v1.ReadOptionsR\x04read\"%\n" +
@@ -5300,11 +5557,12 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\aOutcome\x12\x13\n" +
 	"\x0fOUTCOME_UNKNOWN\x10\x00\x12\x14\n" +
 	"\x10OUTCOME_NOT_DONE\x10\x01\x12\x10\n" +
-	"\fOUTCOME_DONE\x10\x022\xbb\x06\n" +
+	"\fOUTCOME_DONE\x10\x022\xf1\x06\n" +
 	"\x02KV\x124\n" +
 	"\x03Get\x12\x15.replkv.v1.GetRequest\x1a\x16.replkv.v1.GetResponse\x12@\n" +
 	"\aGetMany\x12\x19.replkv.v1.GetManyRequest\x1a\x1a.replkv.v1.GetManyResponse\x124\n" +
-	"\x03Set\x12\x15.replkv.v1.SetRequest\x1a\x16.replkv.v1.SetResponse\x12=\n" +
+	"\x03Set\x12\x15.replkv.v1.SetRequest\x1a\x16.replkv.v1.SetResponse\x124\n" +
+	"\x03Add\x12\x15.replkv.v1.AddRequest\x1a\x16.replkv.v1.AddResponse\x12=\n" +
 	"\x06Delete\x12\x18.replkv.v1.DeleteRequest\x1a\x19.replkv.v1.DeleteResponse\x12G\n" +
 	"\vDeleteRange\x12\x1d.replkv.v1.DeleteRangeRequest\x1a\x19.replkv.v1.DeleteResponse\x124\n" +
 	"\x03Txn\x12\x15.replkv.v1.TxnRequest\x1a\x16.replkv.v1.TxnResponse\x129\n" +
@@ -5352,7 +5610,7 @@ func file_api_replkv_v1_replkv_proto_rawDescGZIP() []byte {
 }
 
 var file_api_replkv_v1_replkv_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_api_replkv_v1_replkv_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_api_replkv_v1_replkv_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
 var file_api_replkv_v1_replkv_proto_goTypes = []any{
 	(Outcome)(0),                       // 0: replkv.v1.Outcome
 	(Compare_Target)(0),                // 1: replkv.v1.Compare.Target
@@ -5369,72 +5627,75 @@ var file_api_replkv_v1_replkv_proto_goTypes = []any{
 	(*GetManyResult)(nil),              // 12: replkv.v1.GetManyResult
 	(*SetRequest)(nil),                 // 13: replkv.v1.SetRequest
 	(*SetResponse)(nil),                // 14: replkv.v1.SetResponse
-	(*DeleteRequest)(nil),              // 15: replkv.v1.DeleteRequest
-	(*DeleteRangeRequest)(nil),         // 16: replkv.v1.DeleteRangeRequest
-	(*DeleteResponse)(nil),             // 17: replkv.v1.DeleteResponse
-	(*TxnRequest)(nil),                 // 18: replkv.v1.TxnRequest
-	(*Compare)(nil),                    // 19: replkv.v1.Compare
-	(*Operation)(nil),                  // 20: replkv.v1.Operation
-	(*PutOperation)(nil),               // 21: replkv.v1.PutOperation
-	(*GetOperation)(nil),               // 22: replkv.v1.GetOperation
-	(*DeleteOperation)(nil),            // 23: replkv.v1.DeleteOperation
-	(*TxnResponse)(nil),                // 24: replkv.v1.TxnResponse
-	(*OperationResult)(nil),            // 25: replkv.v1.OperationResult
-	(*ScanRequest)(nil),                // 26: replkv.v1.ScanRequest
-	(*ScanResponse)(nil),               // 27: replkv.v1.ScanResponse
-	(*WatchRequest)(nil),               // 28: replkv.v1.WatchRequest
-	(*WatchResponse)(nil),              // 29: replkv.v1.WatchResponse
-	(*Event)(nil),                      // 30: replkv.v1.Event
-	(*OpenSessionRequest)(nil),         // 31: replkv.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),        // 32: replkv.v1.OpenSessionResponse
-	(*WriteRequest)(nil),               // 33: replkv.v1.WriteRequest
-	(*WriteOperation)(nil),             // 34: replkv.v1.WriteOperation
-	(*WriteResponse)(nil),              // 35: replkv.v1.WriteResponse
-	(*WriteResult)(nil),                // 36: replkv.v1.WriteResult
-	(*CountRequest)(nil),               // 37: replkv.v1.CountRequest
-	(*CountResponse)(nil),              // 38: replkv.v1.CountResponse
-	(*RevisionRequest)(nil),            // 39: replkv.v1.RevisionRequest
-	(*RevisionResponse)(nil),           // 40: replkv.v1.RevisionResponse
-	(*CompactRequest)(nil),             // 41: replkv.v1.CompactRequest
-	(*CompactResponse)(nil),            // 42: replkv.v1.CompactResponse
-	(*GrantRequest)(nil),               // 43: replkv.v1.GrantRequest
-	(*GrantResponse)(nil),              // 44: replkv.v1.GrantResponse
-	(*RevokeRequest)(nil),              // 45: replkv.v1.RevokeRequest
-	(*RevokeResponse)(nil),             // 46: replkv.v1.RevokeResponse
-	(*KeepAliveRequest)(nil),           // 47: replkv.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),          // 48: replkv.v1.KeepAliveResponse
-	(*TimeToLiveRequest)(nil),          // 49: replkv.v1.TimeToLiveRequest
-	(*LeaseInfo)(nil),                  // 50: replkv.v1.LeaseInfo
-	(*LeasesRequest)(nil),              // 51: replkv.v1.LeasesRequest
-	(*LeasesResponse)(nil),             // 52: replkv.v1.LeasesResponse
-	(*StatusRequest)(nil),              // 53: replkv.v1.StatusRequest
-	(*StatusResponse)(nil),             // 54: replkv.v1.StatusResponse
-	(*Member)(nil),                     // 55: replkv.v1.Member
-	(*PeerState)(nil),                  // 56: replkv.v1.PeerState
-	(*Election)(nil),                   // 57: replkv.v1.Election
-	(*Membership)(nil),                 // 58: replkv.v1.Membership
-	(*MembersRequest)(nil),             // 59: replkv.v1.MembersRequest
-	(*AddVoterRequest)(nil),            // 60: replkv.v1.AddVoterRequest
-	(*AddNonvoterRequest)(nil),         // 61: replkv.v1.AddNonvoterRequest
-	(*PromoteRequest)(nil),             // 62: replkv.v1.PromoteRequest
-	(*RemoveRequest)(nil),              // 63: replkv.v1.RemoveRequest
-	(*TransferLeadershipRequest)(nil),  // 64: replkv.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 65: replkv.v1.TransferLeadershipResponse
-	(*BackupRequest)(nil),              // 66: replkv.v1.BackupRequest
-	(*BackupResponse)(nil),             // 67: replkv.v1.BackupResponse
-	(*TextSetRequest)(nil),             // 68: replkv.v1.TextSetRequest
-	(*TextSetResponse)(nil),            // 69: replkv.v1.TextSetResponse
-	(*TextGetRequest)(nil),             // 70: replkv.v1.TextGetRequest
-	(*TextGetResponse)(nil),            // 71: replkv.v1.TextGetResponse
-	(*TextDeleteRequest)(nil),          // 72: replkv.v1.TextDeleteRequest
-	(*TextDeleteResponse)(nil),         // 73: replkv.v1.TextDeleteResponse
-	(*ErrorDetail)(nil),                // 74: replkv.v1.ErrorDetail
-	(*ScrubRequest)(nil),               // 75: replkv.v1.ScrubRequest
-	(*ScrubResponse)(nil),              // 76: replkv.v1.ScrubResponse
-	(*Upkeep)(nil),                     // 77: replkv.v1.Upkeep
-	(*UpgradeRequest)(nil),             // 78: replkv.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),            // 79: replkv.v1.UpgradeResponse
-	(*timestamppb.Timestamp)(nil),      // 80: google.protobuf.Timestamp
+	(*AddRequest)(nil),                 // 15: replkv.v1.AddRequest
+	(*AddResponse)(nil),                // 16: replkv.v1.AddResponse
+	(*DeleteRequest)(nil),              // 17: replkv.v1.DeleteRequest
+	(*DeleteRangeRequest)(nil),         // 18: replkv.v1.DeleteRangeRequest
+	(*DeleteResponse)(nil),             // 19: replkv.v1.DeleteResponse
+	(*TxnRequest)(nil),                 // 20: replkv.v1.TxnRequest
+	(*Compare)(nil),                    // 21: replkv.v1.Compare
+	(*Operation)(nil),                  // 22: replkv.v1.Operation
+	(*PutOperation)(nil),               // 23: replkv.v1.PutOperation
+	(*AddOperation)(nil),               // 24: replkv.v1.AddOperation
+	(*GetOperation)(nil),               // 25: replkv.v1.GetOperation
+	(*DeleteOperation)(nil),            // 26: replkv.v1.DeleteOperation
+	(*TxnResponse)(nil),                // 27: replkv.v1.TxnResponse
+	(*OperationResult)(nil),            // 28: replkv.v1.OperationResult
+	(*ScanRequest)(nil),                // 29: replkv.v1.ScanRequest
+	(*ScanResponse)(nil),               // 30: replkv.v1.ScanResponse
+	(*WatchRequest)(nil),               // 31: replkv.v1.WatchRequest
+	(*WatchResponse)(nil),              // 32: replkv.v1.WatchResponse
+	(*Event)(nil),                      // 33: replkv.v1.Event
+	(*OpenSessionRequest)(nil),         // 34: replkv.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),        // 35: replkv.v1.OpenSessionResponse
+	(*WriteRequest)(nil),               // 36: replkv.v1.WriteRequest
+	(*WriteOperation)(nil),             // 37: replkv.v1.WriteOperation
+	(*WriteResponse)(nil),              // 38: replkv.v1.WriteResponse
+	(*WriteResult)(nil),                // 39: replkv.v1.WriteResult
+	(*CountRequest)(nil),               // 40: replkv.v1.CountRequest
+	(*CountResponse)(nil),              // 41: replkv.v1.CountResponse
+	(*RevisionRequest)(nil),            // 42: replkv.v1.RevisionRequest
+	(*RevisionResponse)(nil),           // 43: replkv.v1.RevisionResponse
+	(*CompactRequest)(nil),             // 44: replkv.v1.CompactRequest
+	(*CompactResponse)(nil),            // 45: replkv.v1.CompactResponse
+	(*GrantRequest)(nil),               // 46: replkv.v1.GrantRequest
+	(*GrantResponse)(nil),              // 47: replkv.v1.GrantResponse
+	(*RevokeRequest)(nil),              // 48: replkv.v1.RevokeRequest
+	(*RevokeResponse)(nil),             // 49: replkv.v1.RevokeResponse
+	(*KeepAliveRequest)(nil),           // 50: replkv.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),          // 51: replkv.v1.KeepAliveResponse
+	(*TimeToLiveRequest)(nil),          // 52: replkv.v1.TimeToLiveRequest
+	(*LeaseInfo)(nil),                  // 53: replkv.v1.LeaseInfo
+	(*LeasesRequest)(nil),              // 54: replkv.v1.LeasesRequest
+	(*LeasesResponse)(nil),             // 55: replkv.v1.LeasesResponse
+	(*StatusRequest)(nil),              // 56: replkv.v1.StatusRequest
+	(*StatusResponse)(nil),             // 57: replkv.v1.StatusResponse
+	(*Member)(nil),                     // 58: replkv.v1.Member
+	(*PeerState)(nil),                  // 59: replkv.v1.PeerState
+	(*Election)(nil),                   // 60: replkv.v1.Election
+	(*Membership)(nil),                 // 61: replkv.v1.Membership
+	(*MembersRequest)(nil),             // 62: replkv.v1.MembersRequest
+	(*AddVoterRequest)(nil),            // 63: replkv.v1.AddVoterRequest
+	(*AddNonvoterRequest)(nil),         // 64: replkv.v1.AddNonvoterRequest
+	(*PromoteRequest)(nil),             // 65: replkv.v1.PromoteRequest
+	(*RemoveRequest)(nil),              // 66: replkv.v1.RemoveRequest
+	(*TransferLeadershipRequest)(nil),  // 67: replkv.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 68: replkv.v1.TransferLeadershipResponse
+	(*BackupRequest)(nil),              // 69: replkv.v1.BackupRequest
+	(*BackupResponse)(nil),             // 70: replkv.v1.BackupResponse
+	(*TextSetRequest)(nil),             // 71: replkv.v1.TextSetRequest
+	(*TextSetResponse)(nil),            // 72: replkv.v1.TextSetResponse
+	(*TextGetRequest)(nil),             // 73: replkv.v1.TextGetRequest
+	(*TextGetResponse)(nil),            // 74: replkv.v1.TextGetResponse
+	(*TextDeleteRequest)(nil),          // 75: replkv.v1.TextDeleteRequest
+	(*TextDeleteResponse)(nil),         // 76: replkv.v1.TextDeleteResponse
+	(*ErrorDetail)(nil),                // 77: replkv.v1.ErrorDetail
+	(*ScrubRequest)(nil),               // 78: replkv.v1.ScrubRequest
+	(*ScrubResponse)(nil),              // 79: replkv.v1.ScrubResponse
+	(*Upkeep)(nil),                     // 80: replkv.v1.Upkeep
+	(*UpgradeRequest)(nil),             // 81: replkv.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),            // 82: replkv.v1.UpgradeResponse
+	(*timestamppb.Timestamp)(nil),      // 83: google.protobuf.Timestamp
 }
 var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
 	6,  // 0: replkv.v1.GetRequest.read:type_name -> replkv.v1.ReadOptions
@@ -5446,127 +5707,131 @@ var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
 	7,  // 6: replkv.v1.DeleteRequest.condition:type_name -> replkv.v1.Condition
 	5,  // 7: replkv.v1.DeleteRangeRequest.range:type_name -> replkv.v1.Range
 	4,  // 8: replkv.v1.DeleteResponse.prev:type_name -> replkv.v1.Item
-	19, // 9: replkv.v1.TxnRequest.if:type_name -> replkv.v1.Compare
-	20, // 10: replkv.v1.TxnRequest.then:type_name -> replkv.v1.Operation
-	20, // 11: replkv.v1.TxnRequest.otherwise:type_name -> replkv.v1.Operation
+	21, // 9: replkv.v1.TxnRequest.if:type_name -> replkv.v1.Compare
+	22, // 10: replkv.v1.TxnRequest.then:type_name -> replkv.v1.Operation
+	22, // 11: replkv.v1.TxnRequest.otherwise:type_name -> replkv.v1.Operation
 	5,  // 12: replkv.v1.Compare.range:type_name -> replkv.v1.Range
 	1,  // 13: replkv.v1.Compare.target:type_name -> replkv.v1.Compare.Target
 	2,  // 14: replkv.v1.Compare.is:type_name -> replkv.v1.Compare.Relation
-	21, // 15: replkv.v1.Operation.put:type_name -> replkv.v1.PutOperation
-	22, // 16: replkv.v1.Operation.get:type_name -> replkv.v1.GetOperation
-	23, // 17: replkv.v1.Operation.delete:type_name -> replkv.v1.DeleteOperation
-	18, // 18: replkv.v1.Operation.txn:type_name -> replkv.v1.TxnRequest
-	5,  // 19: replkv.v1.GetOperation.range:type_name -> replkv.v1.Range
-	5,  // 20: replkv.v1.DeleteOperation.range:type_name -> replkv.v1.Range
-	25, // 21: replkv.v1.TxnResponse.results:type_name -> replkv.v1.OperationResult
-	4,  // 22: replkv.v1.OperationResult.items:type_name -> replkv.v1.Item
-	24, // 23: replkv.v1.OperationResult.txn:type_name -> replkv.v1.TxnResponse
-	5,  // 24: replkv.v1.ScanRequest.range:type_name -> replkv.v1.Range
-	6,  // 25: replkv.v1.ScanRequest.read:type_name -> replkv.v1.ReadOptions
-	4,  // 26: replkv.v1.ScanResponse.items:type_name -> replkv.v1.Item
-	5,  // 27: replkv.v1.WatchRequest.range:type_name -> replkv.v1.Range
-	30, // 28: replkv.v1.WatchResponse.events:type_name -> replkv.v1.Event
-	3,  // 29: replkv.v1.Event.kind:type_name -> replkv.v1.Event.Kind
-	4,  // 30: replkv.v1.Event.item:type_name -> replkv.v1.Item
-	4,  // 31: replkv.v1.Event.prev:type_name -> replkv.v1.Item
-	34, // 32: replkv.v1.WriteRequest.operations:type_name -> replkv.v1.WriteOperation
-	13, // 33: replkv.v1.WriteOperation.set:type_name -> replkv.v1.SetRequest
-	15, // 34: replkv.v1.WriteOperation.delete:type_name -> replkv.v1.DeleteRequest
-	16, // 35: replkv.v1.WriteOperation.delete_range:type_name -> replkv.v1.DeleteRangeRequest
-	18, // 36: replkv.v1.WriteOperation.txn:type_name -> replkv.v1.TxnRequest
-	43, // 37: replkv.v1.WriteOperation.grant:type_name -> replkv.v1.GrantRequest
-	45, // 38: replkv.v1.WriteOperation.revoke:type_name -> replkv.v1.RevokeRequest
-	41, // 39: replkv.v1.WriteOperation.compact:type_name -> replkv.v1.CompactRequest
-	36, // 40: replkv.v1.WriteResponse.results:type_name -> replkv.v1.WriteResult
-	4,  // 41: replkv.v1.WriteResult.prev:type_name -> replkv.v1.Item
-	24, // 42: replkv.v1.WriteResult.txn:type_name -> replkv.v1.TxnResponse
-	5,  // 43: replkv.v1.CountRequest.range:type_name -> replkv.v1.Range
-	6,  // 44: replkv.v1.CountRequest.read:type_name -> replkv.v1.ReadOptions
-	6,  // 45: replkv.v1.RevisionRequest.read:type_name -> replkv.v1.ReadOptions
-	50, // 46: replkv.v1.LeasesResponse.leases:type_name -> replkv.v1.LeaseInfo
-	55, // 47: replkv.v1.StatusResponse.members:type_name -> replkv.v1.Member
-	80, // 48: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
-	57, // 49: replkv.v1.StatusResponse.last_election:type_name -> replkv.v1.Election
-	80, // 50: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
-	77, // 51: replkv.v1.StatusResponse.upkeep:type_name -> replkv.v1.Upkeep
-	56, // 52: replkv.v1.Member.peer:type_name -> replkv.v1.PeerState
-	80, // 53: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
-	80, // 54: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
-	55, // 55: replkv.v1.Membership.members:type_name -> replkv.v1.Member
-	6,  // 56: replkv.v1.BackupRequest.read:type_name -> replkv.v1.ReadOptions
-	0,  // 57: replkv.v1.ErrorDetail.outcome:type_name -> replkv.v1.Outcome
-	80, // 58: replkv.v1.Upkeep.scrub_passed:type_name -> google.protobuf.Timestamp
-	80, // 59: replkv.v1.Upkeep.agreed:type_name -> google.protobuf.Timestamp
-	80, // 60: replkv.v1.Upkeep.data_agreed:type_name -> google.protobuf.Timestamp
-	8,  // 61: replkv.v1.KV.Get:input_type -> replkv.v1.GetRequest
-	10, // 62: replkv.v1.KV.GetMany:input_type -> replkv.v1.GetManyRequest
-	13, // 63: replkv.v1.KV.Set:input_type -> replkv.v1.SetRequest
-	15, // 64: replkv.v1.KV.Delete:input_type -> replkv.v1.DeleteRequest
-	16, // 65: replkv.v1.KV.DeleteRange:input_type -> replkv.v1.DeleteRangeRequest
-	18, // 66: replkv.v1.KV.Txn:input_type -> replkv.v1.TxnRequest
-	26, // 67: replkv.v1.KV.Scan:input_type -> replkv.v1.ScanRequest
-	28, // 68: replkv.v1.KV.Watch:input_type -> replkv.v1.WatchRequest
-	37, // 69: replkv.v1.KV.Count:input_type -> replkv.v1.CountRequest
-	39, // 70: replkv.v1.KV.Revision:input_type -> replkv.v1.RevisionRequest
-	31, // 71: replkv.v1.KV.OpenSession:input_type -> replkv.v1.OpenSessionRequest
-	33, // 72: replkv.v1.KV.Write:input_type -> replkv.v1.WriteRequest
-	41, // 73: replkv.v1.KV.Compact:input_type -> replkv.v1.CompactRequest
-	43, // 74: replkv.v1.Lease.Grant:input_type -> replkv.v1.GrantRequest
-	45, // 75: replkv.v1.Lease.Revoke:input_type -> replkv.v1.RevokeRequest
-	47, // 76: replkv.v1.Lease.KeepAlive:input_type -> replkv.v1.KeepAliveRequest
-	49, // 77: replkv.v1.Lease.TimeToLive:input_type -> replkv.v1.TimeToLiveRequest
-	51, // 78: replkv.v1.Lease.Leases:input_type -> replkv.v1.LeasesRequest
-	53, // 79: replkv.v1.Cluster.Status:input_type -> replkv.v1.StatusRequest
-	59, // 80: replkv.v1.Cluster.Members:input_type -> replkv.v1.MembersRequest
-	60, // 81: replkv.v1.Cluster.AddVoter:input_type -> replkv.v1.AddVoterRequest
-	61, // 82: replkv.v1.Cluster.AddNonvoter:input_type -> replkv.v1.AddNonvoterRequest
-	62, // 83: replkv.v1.Cluster.Promote:input_type -> replkv.v1.PromoteRequest
-	63, // 84: replkv.v1.Cluster.Remove:input_type -> replkv.v1.RemoveRequest
-	64, // 85: replkv.v1.Cluster.TransferLeadership:input_type -> replkv.v1.TransferLeadershipRequest
-	41, // 86: replkv.v1.Cluster.Compact:input_type -> replkv.v1.CompactRequest
-	66, // 87: replkv.v1.Cluster.Backup:input_type -> replkv.v1.BackupRequest
-	78, // 88: replkv.v1.Cluster.Upgrade:input_type -> replkv.v1.UpgradeRequest
-	75, // 89: replkv.v1.Cluster.Scrub:input_type -> replkv.v1.ScrubRequest
-	68, // 90: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
-	70, // 91: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
-	72, // 92: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
-	9,  // 93: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
-	11, // 94: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
-	14, // 95: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
-	17, // 96: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
-	17, // 97: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
-	24, // 98: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
-	27, // 99: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
-	29, // 100: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
-	38, // 101: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
-	40, // 102: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
-	32, // 103: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
-	35, // 104: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
-	42, // 105: replkv.v1.KV.Compact:output_type -> replkv.v1.CompactResponse
-	44, // 106: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
-	46, // 107: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
-	48, // 108: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
-	50, // 109: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
-	52, // 110: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
-	54, // 111: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
-	58, // 112: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
-	58, // 113: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
-	58, // 114: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
-	58, // 115: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
-	58, // 116: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
-	65, // 117: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
-	42, // 118: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
-	67, // 119: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
-	79, // 120: replkv.v1.Cluster.Upgrade:output_type -> replkv.v1.UpgradeResponse
-	76, // 121: replkv.v1.Cluster.Scrub:output_type -> replkv.v1.ScrubResponse
-	69, // 122: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
-	71, // 123: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
-	73, // 124: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
-	93, // [93:125] is the sub-list for method output_type
-	61, // [61:93] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	23, // 15: replkv.v1.Operation.put:type_name -> replkv.v1.PutOperation
+	25, // 16: replkv.v1.Operation.get:type_name -> replkv.v1.GetOperation
+	26, // 17: replkv.v1.Operation.delete:type_name -> replkv.v1.DeleteOperation
+	20, // 18: replkv.v1.Operation.txn:type_name -> replkv.v1.TxnRequest
+	24, // 19: replkv.v1.Operation.add:type_name -> replkv.v1.AddOperation
+	5,  // 20: replkv.v1.GetOperation.range:type_name -> replkv.v1.Range
+	5,  // 21: replkv.v1.DeleteOperation.range:type_name -> replkv.v1.Range
+	28, // 22: replkv.v1.TxnResponse.results:type_name -> replkv.v1.OperationResult
+	4,  // 23: replkv.v1.OperationResult.items:type_name -> replkv.v1.Item
+	27, // 24: replkv.v1.OperationResult.txn:type_name -> replkv.v1.TxnResponse
+	5,  // 25: replkv.v1.ScanRequest.range:type_name -> replkv.v1.Range
+	6,  // 26: replkv.v1.ScanRequest.read:type_name -> replkv.v1.ReadOptions
+	4,  // 27: replkv.v1.ScanResponse.items:type_name -> replkv.v1.Item
+	5,  // 28: replkv.v1.WatchRequest.range:type_name -> replkv.v1.Range
+	33, // 29: replkv.v1.WatchResponse.events:type_name -> replkv.v1.Event
+	3,  // 30: replkv.v1.Event.kind:type_name -> replkv.v1.Event.Kind
+	4,  // 31: replkv.v1.Event.item:type_name -> replkv.v1.Item
+	4,  // 32: replkv.v1.Event.prev:type_name -> replkv.v1.Item
+	37, // 33: replkv.v1.WriteRequest.operations:type_name -> replkv.v1.WriteOperation
+	13, // 34: replkv.v1.WriteOperation.set:type_name -> replkv.v1.SetRequest
+	17, // 35: replkv.v1.WriteOperation.delete:type_name -> replkv.v1.DeleteRequest
+	18, // 36: replkv.v1.WriteOperation.delete_range:type_name -> replkv.v1.DeleteRangeRequest
+	20, // 37: replkv.v1.WriteOperation.txn:type_name -> replkv.v1.TxnRequest
+	15, // 38: replkv.v1.WriteOperation.add:type_name -> replkv.v1.AddRequest
+	46, // 39: replkv.v1.WriteOperation.grant:type_name -> replkv.v1.GrantRequest
+	48, // 40: replkv.v1.WriteOperation.revoke:type_name -> replkv.v1.RevokeRequest
+	44, // 41: replkv.v1.WriteOperation.compact:type_name -> replkv.v1.CompactRequest
+	39, // 42: replkv.v1.WriteResponse.results:type_name -> replkv.v1.WriteResult
+	4,  // 43: replkv.v1.WriteResult.prev:type_name -> replkv.v1.Item
+	27, // 44: replkv.v1.WriteResult.txn:type_name -> replkv.v1.TxnResponse
+	5,  // 45: replkv.v1.CountRequest.range:type_name -> replkv.v1.Range
+	6,  // 46: replkv.v1.CountRequest.read:type_name -> replkv.v1.ReadOptions
+	6,  // 47: replkv.v1.RevisionRequest.read:type_name -> replkv.v1.ReadOptions
+	53, // 48: replkv.v1.LeasesResponse.leases:type_name -> replkv.v1.LeaseInfo
+	58, // 49: replkv.v1.StatusResponse.members:type_name -> replkv.v1.Member
+	83, // 50: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
+	60, // 51: replkv.v1.StatusResponse.last_election:type_name -> replkv.v1.Election
+	83, // 52: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
+	80, // 53: replkv.v1.StatusResponse.upkeep:type_name -> replkv.v1.Upkeep
+	59, // 54: replkv.v1.Member.peer:type_name -> replkv.v1.PeerState
+	83, // 55: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
+	83, // 56: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
+	58, // 57: replkv.v1.Membership.members:type_name -> replkv.v1.Member
+	6,  // 58: replkv.v1.BackupRequest.read:type_name -> replkv.v1.ReadOptions
+	0,  // 59: replkv.v1.ErrorDetail.outcome:type_name -> replkv.v1.Outcome
+	83, // 60: replkv.v1.Upkeep.scrub_passed:type_name -> google.protobuf.Timestamp
+	83, // 61: replkv.v1.Upkeep.agreed:type_name -> google.protobuf.Timestamp
+	83, // 62: replkv.v1.Upkeep.data_agreed:type_name -> google.protobuf.Timestamp
+	8,  // 63: replkv.v1.KV.Get:input_type -> replkv.v1.GetRequest
+	10, // 64: replkv.v1.KV.GetMany:input_type -> replkv.v1.GetManyRequest
+	13, // 65: replkv.v1.KV.Set:input_type -> replkv.v1.SetRequest
+	15, // 66: replkv.v1.KV.Add:input_type -> replkv.v1.AddRequest
+	17, // 67: replkv.v1.KV.Delete:input_type -> replkv.v1.DeleteRequest
+	18, // 68: replkv.v1.KV.DeleteRange:input_type -> replkv.v1.DeleteRangeRequest
+	20, // 69: replkv.v1.KV.Txn:input_type -> replkv.v1.TxnRequest
+	29, // 70: replkv.v1.KV.Scan:input_type -> replkv.v1.ScanRequest
+	31, // 71: replkv.v1.KV.Watch:input_type -> replkv.v1.WatchRequest
+	40, // 72: replkv.v1.KV.Count:input_type -> replkv.v1.CountRequest
+	42, // 73: replkv.v1.KV.Revision:input_type -> replkv.v1.RevisionRequest
+	34, // 74: replkv.v1.KV.OpenSession:input_type -> replkv.v1.OpenSessionRequest
+	36, // 75: replkv.v1.KV.Write:input_type -> replkv.v1.WriteRequest
+	44, // 76: replkv.v1.KV.Compact:input_type -> replkv.v1.CompactRequest
+	46, // 77: replkv.v1.Lease.Grant:input_type -> replkv.v1.GrantRequest
+	48, // 78: replkv.v1.Lease.Revoke:input_type -> replkv.v1.RevokeRequest
+	50, // 79: replkv.v1.Lease.KeepAlive:input_type -> replkv.v1.KeepAliveRequest
+	52, // 80: replkv.v1.Lease.TimeToLive:input_type -> replkv.v1.TimeToLiveRequest
+	54, // 81: replkv.v1.Lease.Leases:input_type -> replkv.v1.LeasesRequest
+	56, // 82: replkv.v1.Cluster.Status:input_type -> replkv.v1.StatusRequest
+	62, // 83: replkv.v1.Cluster.Members:input_type -> replkv.v1.MembersRequest
+	63, // 84: replkv.v1.Cluster.AddVoter:input_type -> replkv.v1.AddVoterRequest
+	64, // 85: replkv.v1.Cluster.AddNonvoter:input_type -> replkv.v1.AddNonvoterRequest
+	65, // 86: replkv.v1.Cluster.Promote:input_type -> replkv.v1.PromoteRequest
+	66, // 87: replkv.v1.Cluster.Remove:input_type -> replkv.v1.RemoveRequest
+	67, // 88: replkv.v1.Cluster.TransferLeadership:input_type -> replkv.v1.TransferLeadershipRequest
+	44, // 89: replkv.v1.Cluster.Compact:input_type -> replkv.v1.CompactRequest
+	69, // 90: replkv.v1.Cluster.Backup:input_type -> replkv.v1.BackupRequest
+	81, // 91: replkv.v1.Cluster.Upgrade:input_type -> replkv.v1.UpgradeRequest
+	78, // 92: replkv.v1.Cluster.Scrub:input_type -> replkv.v1.ScrubRequest
+	71, // 93: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
+	73, // 94: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
+	75, // 95: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
+	9,  // 96: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
+	11, // 97: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
+	14, // 98: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
+	16, // 99: replkv.v1.KV.Add:output_type -> replkv.v1.AddResponse
+	19, // 100: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
+	19, // 101: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
+	27, // 102: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
+	30, // 103: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
+	32, // 104: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
+	41, // 105: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
+	43, // 106: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
+	35, // 107: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
+	38, // 108: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
+	45, // 109: replkv.v1.KV.Compact:output_type -> replkv.v1.CompactResponse
+	47, // 110: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
+	49, // 111: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
+	51, // 112: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
+	53, // 113: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
+	55, // 114: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
+	57, // 115: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
+	61, // 116: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
+	61, // 117: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
+	61, // 118: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
+	61, // 119: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
+	61, // 120: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
+	68, // 121: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
+	45, // 122: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
+	70, // 123: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
+	82, // 124: replkv.v1.Cluster.Upgrade:output_type -> replkv.v1.UpgradeResponse
+	79, // 125: replkv.v1.Cluster.Scrub:output_type -> replkv.v1.ScrubResponse
+	72, // 126: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
+	74, // 127: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
+	76, // 128: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
+	96, // [96:129] is the sub-list for method output_type
+	63, // [63:96] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_api_replkv_v1_replkv_proto_init() }
@@ -5574,33 +5839,35 @@ func file_api_replkv_v1_replkv_proto_init() {
 	if File_api_replkv_v1_replkv_proto != nil {
 		return
 	}
-	file_api_replkv_v1_replkv_proto_msgTypes[16].OneofWrappers = []any{
+	file_api_replkv_v1_replkv_proto_msgTypes[18].OneofWrappers = []any{
 		(*Operation_Put)(nil),
 		(*Operation_Get)(nil),
 		(*Operation_Delete)(nil),
 		(*Operation_Txn)(nil),
+		(*Operation_Add)(nil),
 	}
-	file_api_replkv_v1_replkv_proto_msgTypes[24].OneofWrappers = []any{}
-	file_api_replkv_v1_replkv_proto_msgTypes[30].OneofWrappers = []any{
+	file_api_replkv_v1_replkv_proto_msgTypes[27].OneofWrappers = []any{}
+	file_api_replkv_v1_replkv_proto_msgTypes[33].OneofWrappers = []any{
 		(*WriteOperation_Set)(nil),
 		(*WriteOperation_Delete)(nil),
 		(*WriteOperation_DeleteRange)(nil),
 		(*WriteOperation_Txn)(nil),
+		(*WriteOperation_Add)(nil),
 		(*WriteOperation_Grant)(nil),
 		(*WriteOperation_Revoke)(nil),
 		(*WriteOperation_Compact)(nil),
 	}
-	file_api_replkv_v1_replkv_proto_msgTypes[56].OneofWrappers = []any{}
-	file_api_replkv_v1_replkv_proto_msgTypes[57].OneofWrappers = []any{}
-	file_api_replkv_v1_replkv_proto_msgTypes[58].OneofWrappers = []any{}
 	file_api_replkv_v1_replkv_proto_msgTypes[59].OneofWrappers = []any{}
+	file_api_replkv_v1_replkv_proto_msgTypes[60].OneofWrappers = []any{}
+	file_api_replkv_v1_replkv_proto_msgTypes[61].OneofWrappers = []any{}
+	file_api_replkv_v1_replkv_proto_msgTypes[62].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_replkv_v1_replkv_proto_rawDesc), len(file_api_replkv_v1_replkv_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   76,
+			NumMessages:   79,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -31,6 +31,7 @@ const (
 	KV_Get_FullMethodName         = "/replkv.v1.KV/Get"
 	KV_GetMany_FullMethodName     = "/replkv.v1.KV/GetMany"
 	KV_Set_FullMethodName         = "/replkv.v1.KV/Set"
+	KV_Add_FullMethodName         = "/replkv.v1.KV/Add"
 	KV_Delete_FullMethodName      = "/replkv.v1.KV/Delete"
 	KV_DeleteRange_FullMethodName = "/replkv.v1.KV/DeleteRange"
 	KV_Txn_FullMethodName         = "/replkv.v1.KV/Txn"
@@ -55,6 +56,9 @@ type KVClient interface {
 	// use the same revision.
 	GetMany(ctx context.Context, in *GetManyRequest, opts ...grpc.CallOption) (*GetManyResponse, error)
 	Set(ctx context.Context, in *SetRequest, opts ...grpc.CallOption) (*SetResponse, error)
+	// Add adds to the number in a key. It needs format 2. It fails with NOT_INTEGER if
+	// the value is not an int64 in decimal, and with OVERFLOW if the sum is not an int64.
+	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*AddResponse, error)
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*DeleteResponse, error)
 	DeleteRange(ctx context.Context, in *DeleteRangeRequest, opts ...grpc.CallOption) (*DeleteResponse, error)
 	// Txn executes a transaction. Either all of its writes take effect, at a single
@@ -116,6 +120,16 @@ func (c *kVClient) Set(ctx context.Context, in *SetRequest, opts ...grpc.CallOpt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SetResponse)
 	err := c.cc.Invoke(ctx, KV_Set_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kVClient) Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*AddResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AddResponse)
+	err := c.cc.Invoke(ctx, KV_Add_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -253,6 +267,9 @@ type KVServer interface {
 	// use the same revision.
 	GetMany(context.Context, *GetManyRequest) (*GetManyResponse, error)
 	Set(context.Context, *SetRequest) (*SetResponse, error)
+	// Add adds to the number in a key. It needs format 2. It fails with NOT_INTEGER if
+	// the value is not an int64 in decimal, and with OVERFLOW if the sum is not an int64.
+	Add(context.Context, *AddRequest) (*AddResponse, error)
 	Delete(context.Context, *DeleteRequest) (*DeleteResponse, error)
 	DeleteRange(context.Context, *DeleteRangeRequest) (*DeleteResponse, error)
 	// Txn executes a transaction. Either all of its writes take effect, at a single
@@ -298,6 +315,9 @@ func (UnimplementedKVServer) GetMany(context.Context, *GetManyRequest) (*GetMany
 }
 func (UnimplementedKVServer) Set(context.Context, *SetRequest) (*SetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Set not implemented")
+}
+func (UnimplementedKVServer) Add(context.Context, *AddRequest) (*AddResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Add not implemented")
 }
 func (UnimplementedKVServer) Delete(context.Context, *DeleteRequest) (*DeleteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Delete not implemented")
@@ -400,6 +420,24 @@ func _KV_Set_Handler(srv interface{}, ctx context.Context, dec func(interface{})
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(KVServer).Set(ctx, req.(*SetRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KV_Add_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).Add(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_Add_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).Add(ctx, req.(*AddRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -588,6 +626,10 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Set",
 			Handler:    _KV_Set_Handler,
+		},
+		{
+			MethodName: "Add",
+			Handler:    _KV_Add_Handler,
 		},
 		{
 			MethodName: "Delete",

@@ -5,6 +5,7 @@ package kvmodel
 import (
 	"cmp"
 	"maps"
+	"math/big"
 	"slices"
 	"time"
 
@@ -130,7 +131,7 @@ func (m *Model) Revoke(lease kv.LeaseID) (removed int) {
 }
 
 // Txn executes a valid transaction. It changes nothing if a lease does not exist (ErrLeaseNotFound)
-// or has too many keys (ErrTooLarge). The model has no other limits.
+// or has too many keys (ErrTooLarge), or if an add fails. The model has no other limits.
 func (m *Model) Txn(t *kv.Txn) (kv.TxnResult, error) {
 	defer m.Tidy()
 	own := maps.Clone(m.Own)
@@ -208,8 +209,11 @@ func (r *run) step(op *kv.Op, res *kv.OpResult) error {
 	if op.ReturnPrev {
 		res.Items = items
 	}
-	if op.Kind == kv.OpSet {
+	switch op.Kind {
+	case kv.OpSet:
 		return r.set(op)
+	case kv.OpAdd:
+		return r.add(op, items, res)
 	}
 	res.Count = int64(len(items))
 	for _, it := range items {
@@ -217,6 +221,21 @@ func (r *run) step(op *kv.Op, res *kv.OpResult) error {
 		r.changed = append(r.changed, it.Key)
 	}
 	return nil
+}
+
+// add executes an OpAdd. items contains the key's item, if it exists.
+func (r *run) add(op *kv.Op, items []kv.Item, res *kv.OpResult) error {
+	sum := new(big.Int)
+	for _, it := range items {
+		if _, ok := sum.SetString(string(it.Value), 10); !ok || sum.String() != string(it.Value) || !sum.IsInt64() {
+			return kv.ErrNotInteger
+		}
+	}
+	if !sum.Add(sum, big.NewInt(op.Delta)).IsInt64() {
+		return kv.ErrOverflow
+	}
+	res.Sum = sum.Int64()
+	return r.set(&kv.Op{Range: op.Range, Value: []byte(sum.String()), Lease: op.Lease, TTL: op.TTL, KeepLease: true})
 }
 
 func (r *run) set(op *kv.Op) error {

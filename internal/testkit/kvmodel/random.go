@@ -2,6 +2,7 @@ package kvmodel
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"time"
 
@@ -63,6 +64,12 @@ func randomBranch(rng *rand.Rand, m *Model, depth int) (ops []kv.Op) {
 		switch n := rng.IntN(10); {
 		case n < 5:
 			op = kv.SetOp(key, fmt.Appendf(nil, "t%d", rng.IntN(1000)))
+			switch rng.IntN(8) {
+			case 0:
+				op = kv.AddOp(key, RandomDelta(rng))
+			case 1, 2, 3:
+				op.Value = RandomNumber(rng)
+			}
 			op.ReturnPrev = rng.IntN(3) == 0
 			switch rng.IntN(8) {
 			case 0, 1:
@@ -86,6 +93,16 @@ func randomBranch(rng *rand.Rand, m *Model, depth int) (ops []kv.Op) {
 		ops = append(ops, op)
 	}
 	return ops
+}
+
+// RandomDelta returns a number to add. It is often so large that the sum overflows.
+func RandomDelta(rng *rand.Rand) int64 {
+	return []int64{math.MinInt64, math.MaxInt64, 0, 1, -1, rng.Int64N(2000) - 1000, int64(rng.Uint64())}[rng.IntN(7)]
+}
+
+// RandomNumber returns a value that an add accepts, or sometimes one that only resembles it.
+func RandomNumber(rng *rand.Rand) []byte {
+	return fmt.Appendf(nil, []string{"%d", "%d", "%d", "%d", "%d", "%+d", "%02d", "%d0"}[rng.IntN(8)], RandomDelta(rng))
 }
 
 // RandomTTL returns a TTL that is too long to expire during a test.

@@ -26,6 +26,7 @@ func RunLessor(t *testing.T, open func(t *testing.T) Leased) {
 		"Attach":      attach,
 		"KeepLease":   keepLease,
 		"TTL":         ttls,
+		"Add":         addLeases,
 		"Revoke":      revokes,
 		"Expires":     expires,
 		"KeepAlive":   keepsAlive,

@@ -127,7 +127,7 @@ func (o allOf) ApplySet(to *kv.SetOptions) { *to = kv.SetOptions(o) }
 func same(a, b batch.Write) bool {
 	a.Set.Prev, b.Set.Prev = nil, nil
 	return a.Op == b.Op && a.Key == b.Key && bytes.Equal(a.Value, b.Value) && a.Range == b.Range && a.Set == b.Set && a.Delete == b.Delete &&
-		a.Lease == b.Lease && a.TTL == b.TTL && reflect.DeepEqual(a.Txn, b.Txn)
+		a.Delta == b.Delta && a.Lease == b.Lease && a.TTL == b.TTL && reflect.DeepEqual(a.Txn, b.Txn)
 }
 
 // write executes a single operation. It cannot be interrupted.
@@ -141,6 +141,8 @@ func (f *Fake) write(w *batch.Write) (r batch.Result) {
 		if w.Set.Prev != nil && w.Set.Prev.Key != "" {
 			r.Prev = []kv.Item{*w.Set.Prev}
 		}
+	case w.Op == "Add":
+		r.Sum, r.Err = f.Add(ctx, w.Key, w.Delta, allOf(w.Set))
 	case w.Op == "Txn":
 		r.Txn, r.Err = f.Txn(ctx, w.Txn)
 		r.Revision = r.Txn.Revision

@@ -41,6 +41,11 @@ func Run(t *testing.T, open func(t *testing.T) kv.KV) {
 		"View":           views,
 		"GetMany":        getMany,
 
+		"Add":             adds,
+		"AddRefused":      addRefused,
+		"AddInTxn":        addInTxn,
+		"AddConcurrently": addConcurrently,
+
 		"Watch":          watches,
 		"WatchResume":    watchResume,
 		"WatchFilters":   watchFilters,

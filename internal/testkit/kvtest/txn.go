@@ -1,6 +1,7 @@
 package kvtest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -33,13 +34,34 @@ func (f *Fake) GetMany(ctx context.Context, keys ...string) (map[string]kv.Item,
 
 // Txn implements kv.KV.
 func (f *Fake) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
-	err := f.begin(ctx, "Txn")
+	return f.txn(ctx, "Txn", t)
+}
+
+// Add implements kv.Adder.
+func (f *Fake) Add(ctx context.Context, key string, delta int64, opts ...kv.SetOption) (int64, error) {
+	var o kv.SetOptions
+	for _, opt := range opts {
+		opt.ApplySet(&o)
+	}
+	if err := cmp.Or(checkPut(key), o.ValidateAdd()); err != nil {
+		return 0, fail("Add", err)
+	}
+	res, err := f.txn(ctx, "Add", kv.Txn{Then: []kv.Op{{Kind: kv.OpAdd, Range: kv.Key(key), Delta: delta, Lease: o.Lease, TTL: o.TTL}}})
+	if err != nil {
+		return 0, err
+	}
+	return res.Results[0].Sum, nil
+}
+
+// txn executes a transaction for the call named op.
+func (f *Fake) txn(ctx context.Context, op string, t kv.Txn) (kv.TxnResult, error) {
+	err := f.begin(ctx, op)
 	defer f.mu.Unlock()
 	if err == nil {
-		err = fail("Txn", t.Validate())
+		err = fail(op, t.Validate())
 	}
 	if err == nil && t.Size() > MaxTxnOps {
-		err = fail("Txn", fmt.Errorf("%w: the transaction has %d operations", kv.ErrTooLarge, t.Size()))
+		err = fail(op, fmt.Errorf("%w: the transaction has %d operations", kv.ErrTooLarge, t.Size()))
 	}
 	if err != nil {
 		return kv.TxnResult{}, err
@@ -47,7 +69,7 @@ func (f *Fake) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
 	before := f.data.Rev
 	res, err := f.data.Txn(&t)
 	if err != nil {
-		return kv.TxnResult{}, fail("Txn", err)
+		return kv.TxnResult{}, fail(op, err)
 	}
 	f.syncLeasesLocked()
 	own(&res)

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/replkv/replkv/kv"
+)
+
+func (a *app) addCommand() *cobra.Command {
+	var ttl time.Duration
+	cmd := withClient(patience, &cobra.Command{Use: "add KEY N", Short: "Add to the number in a key, and print the sum", Args: cobra.ExactArgs(2),
+		Long: "Add N, which may be negative, to the decimal number in a key, and print the sum. A key that does not exist counts as 0.\n" +
+			"Exit code 1 if the value is not an integer, or the sum does not fit into 64 bits.",
+		Example: "  replkv add visits 1\n  replkv add stock -3\n  replkv add rate/ann 1 --ttl 1m"},
+		func(ctx context.Context, db *cluster, args []string) error {
+			delta, err := parseDelta(strings.TrimPrefix(args[1], notAFlag))
+			if err != nil {
+				return badUsage("%v", err)
+			}
+			var opts []kv.SetOption
+			if ttl != 0 {
+				opts = append(opts, kv.TTL(ttl))
+			}
+			sum, err := db.Add(ctx, strings.TrimPrefix(args[0], notAFlag), delta, opts...)
+			switch {
+			case err != nil:
+				return err
+			case a.json:
+				return a.printJSON(struct {
+					Sum int64 `json:"sum"`
+				}{sum})
+			}
+			_, err = fmt.Fprintln(a.out, sum)
+			return err
+		})
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "if the key is created, it expires after this `duration`")
+	return cmd
+}
+
+func parseDelta(word string) (int64, error) {
+	n, err := strconv.ParseInt(word, 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("%q is not an integer of 64 bits", word)
+	}
+	return n, nil
+}
+
+// notAFlag marks an argument that begins with a minus sign. No real argument can contain it.
+const notAFlag = "\x00"
+
+var negativeNumber = regexp.MustCompile(`^-[0-9]+$`)
+
+// protectNegatives marks the negative numbers among the arguments of "replkv add", which cobra would
+// take for flags.
+func protectNegatives(root *cobra.Command, args []string) []string {
+	if cmd, _, err := root.Find(args); err != nil || cmd.Name() != "add" || cmd.Parent() != root {
+		return args
+	}
+	args = slices.Clone(args)
+	for i, arg := range args {
+		if negativeNumber.MatchString(arg) {
+			args[i] = notAFlag + arg
+		}
+	}
+	return args
+}
