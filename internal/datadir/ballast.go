@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	iofs "io/fs"
@@ -19,7 +20,7 @@ type Room struct {
 	// Reserve is how much space must be free for the store to grow: a quarter of the disk, but at most
 	// 512 MiB. Writes in progress and compactions need some of it.
 	Reserve int64
-	// Ballast is the size of the ballast file: a tenth of the disk, but at most 128 MiB.
+	// Ballast is the largest size of the ballast file: a tenth of the disk, but at most 128 MiB.
 	Ballast int64
 }
 
@@ -47,11 +48,45 @@ func (c *Config) dropBallast() error {
 	if err != nil {
 		return fmt.Errorf("the disk is full, and its reserved space cannot be released: %w", err)
 	}
-	c.Logger.Warn("the disk is full, so the reserved space was released; delete data or other files", "free", r.Free, "released", r.Ballast)
+	c.Logger.Warn("the disk is full, so the reserved space was released; delete data or other files", "free", r.Free)
 	return nil
 }
 
-// TakeBallast creates the ballast file if it does not exist.
-func (d *Dir) TakeBallast(r Room) error {
-	return disk.Occupy(d.cfg.FS, d.cfg.path(ballastName), r.Ballast)
+const (
+	// minBallast is enough to begin new files, and for a memtable of tiny keys, which take very little
+	// space in the log.
+	minBallast = 8 << 20
+	// ballastFactor is how much ballast each byte of the state and of the log needs. Open writes the
+	// rows of the log's entries again, a deletion may take more space than its key, and a compaction
+	// copies all of these.
+	ballastFactor = 4
+	// ballastStep is the smallest amount by which the file grows.
+	ballastStep = 1 << 20
+)
+
+// FitBallast gives the ballast file the size that the store needs, unless that would use the
+// reserve. It must not be called concurrently.
+func (d *Dir) FitBallast(r Room) error {
+	state, err := d.State.Size()
+	if err != nil {
+		return nil // the store is closing
+	}
+	want := min(r.Ballast, minBallast+ballastFactor*(state+d.Log.BytesFrom(0))/ballastStep*ballastStep)
+	// Preallocated space is not part of a file's size, so a file from an earlier start may have any size.
+	tooLarge := cmp.Or(d.ballast, r.Ballast) >= 2*want
+	if want <= d.ballast && !tooLarge || r.Free < r.Reserve+want-d.ballast {
+		return nil
+	}
+	name := d.cfg.path(ballastName)
+	if tooLarge {
+		if err := d.cfg.FS.Remove(name); err != nil && !errors.Is(err, iofs.ErrNotExist) {
+			return err
+		}
+		d.ballast = 0
+	}
+	if err := disk.Occupy(d.cfg.FS, name, want); err != nil {
+		return err
+	}
+	d.ballast = want
+	return nil
 }

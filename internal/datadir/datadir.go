@@ -97,6 +97,7 @@ type Dir struct {
 	scrubbable scrubbableLog // nil for another kind of log
 	differs    atomic.Bool
 	keeping    turn.Lock // held while the state is copied or replaced
+	ballast    int64     // size that FitBallast has given the file, or 0
 
 	recording turn.Lock // held while the outline or the result of a scrub is written
 	outlined  bool      // the outline file may exist; guarded by recording

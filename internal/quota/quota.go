@@ -53,9 +53,8 @@ type Quota struct {
 
 	full sync.Map // member ID -> time.Time when it last reported that its disk is nearly full
 
-	shown   bool          // whether the last logged message was about refusing writes; only used by Run's goroutine
-	ballast bool          // whether TakeBallast has been called; only used by Run's goroutine
-	pace    time.Duration // how often free space is measured
+	shown bool          // whether the last logged message was about refusing writes; only used by Run's goroutine
+	pace  time.Duration // how often free space is measured
 }
 
 const (
@@ -250,10 +249,8 @@ func (q *Quota) measureDisk() bool {
 		q.cfg.Logger.Info("the disk has enough free space again", "free", r.Free)
 	}
 	const noBallast = "could not create the ballast file"
-	if !q.ballast && r.Free >= r.Reserve+r.Ballast && q.cfg.Failing.Pause(noBallast) == 0 {
-		err := q.cfg.Dir.TakeBallast(r)
-		q.cfg.Failing.Report(noBallast, err)
-		q.ballast = err == nil
+	if q.cfg.Failing.Pause(noBallast) == 0 {
+		q.cfg.Failing.Report(noBallast, q.cfg.Dir.FitBallast(r))
 	}
 	return false
 }

@@ -1,0 +1,113 @@
+package cluster_test
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"path"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/disk/faultfs"
+)
+
+// sharedDisk is a large disk on which other programs leave only some bytes to the store. It has no
+// preallocation, so that the sizes of the files tell how much space they take.
+type sharedDisk struct {
+	mem  *disk.Mem
+	left atomic.Int64
+}
+
+func newSharedDisk(mem *disk.Mem) (*sharedDisk, disk.FS) {
+	const total = 100 << 30
+	d := &sharedDisk{mem: mem}
+	d.left.Store(total)
+	free := func() int64 { return d.left.Load() - d.used("data") }
+	full := faultfs.New(d.mem)
+	full.SetFault(faultfs.Fail(syscall.ENOSPC, func(o faultfs.Op) bool {
+		return o.Is(faultfs.Write, "") && free() <= 0 || o.Is(faultfs.Syncs, "") && free() < 0 // the last write may have been too long
+	}))
+	return d, statFS{lacking(full, faultfs.Preallocate, syscall.EOPNOTSUPP), func() (vfs.DiskUsage, error) {
+		return vfs.DiskUsage{TotalBytes: total, AvailBytes: uint64(max(0, free()))}, nil
+	}}
+}
+
+// used returns the size of a file, or of all files in a directory.
+func (d *sharedDisk) used(name string) (n int64) {
+	info, err := d.mem.Stat(name)
+	if err != nil {
+		return 0 // it has just been deleted
+	}
+	if !info.IsDir() {
+		return info.Size()
+	}
+	names, _ := d.mem.List(name)
+	for _, child := range names {
+		n += d.used(path.Join(name, child))
+	}
+	return n
+}
+
+// TestBallastSuffices lets other programs take the last byte of the disk after the process was
+// killed. The store must open, delete everything and compact. Tiny keys need the most space for
+// their size, especially while all of them are only in the log.
+func TestBallastSuffices(t *testing.T) {
+	t.Parallel()
+	for _, keys := range []int{1, 70_000} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx := t.Context()
+			d, fs := newSharedDisk(disk.NewMem())
+			db := openAlone(t, fs, replkv.Config{})
+			for from := 0; from < keys; from += 5000 {
+				var txn replkv.Txn
+				for i := range min(keys, 5000) {
+					txn.Then = append(txn.Then, replkv.SetOp(fmt.Sprintf("%x", (from+i)*7919%keys), nil))
+				}
+				_, err := db.Txn(ctx, txn)
+				noErrors(t, err)
+			}
+			time.Sleep(2 * time.Second) // the file is fitted once a second
+			after, fs := newSharedDisk(d.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(0, 0))}))
+			noErrors(t, db.Close())
+
+			after.left.Store(after.used("data"))
+			db = openAlone(t, fs, replkv.Config{})
+			if _, err := db.Set(ctx, "k", nil); !errors.Is(err, replkv.ErrQuota) {
+				t.Errorf("Set on a full disk: %v", err)
+			}
+			res, err := db.ClearRange(ctx, replkv.All())
+			if err != nil || res.Deleted != int64(keys) {
+				t.Fatalf("deleted %d of %d keys: %v", res.Deleted, keys, err)
+			}
+			noErrors(t, db.Compact(ctx, res.Revision))
+			time.Sleep(time.Minute)
+			noErrors(t, db.Err(), db.Close())
+		})
+	}
+}
+
+func TestBallastFollowsStore(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d, fs := newSharedDisk(disk.NewMem())
+		want := func(when string, least, most int64) {
+			t.Helper()
+			time.Sleep(time.Minute)
+			if n := d.used("data/ballast") >> 20; n < least || n > most {
+				t.Errorf("%s, the ballast file has %d MiB, want %d to %d", when, n, least, most)
+			}
+		}
+		noErrors(t, openAlone(t, fs, replkv.Config{}).Close(), disk.Occupy(fs, "data/ballast", 20<<20))
+		db := openAlone(t, fs, replkv.Config{})
+		want("in an empty store that had a larger one", 8, 8)
+		writeNoise(t, db, 512)
+		want("with 4 MiB of data", 24, 44)
+	})
+}
