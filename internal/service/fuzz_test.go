@@ -87,6 +87,7 @@ func FuzzRequest(f *testing.F) {
 		&replkvv1.ScanRequest{Range: every, Limit: 3, Reverse: true}, &replkvv1.WatchRequest{Range: every, AfterRevision: proto.Int64(1), WithPrevious: true, ProgressMs: 1000},
 		&replkvv1.WriteRequest{Session: []byte("0123456789abcdef"), Seq: 1, Operations: []*replkvv1.WriteOperation{setOp("k", nil), {}}},
 		&replkvv1.TxnRequest{}, &replkvv1.GrantRequest{Id: 7, TtlMs: 5000}, &replkvv1.CompactRequest{Revision: 2},
+		&replkvv1.AddRequest{Key: []byte("n"), Delta: -1, Lease: 7},
 	} {
 		b, err := proto.Marshal(m)
 		if err != nil {
