@@ -110,7 +110,6 @@ func TestRollingUpgrade(t *testing.T) {
 	restart(b, next)
 	op.until("run: replkv upgrade", next, "status")
 	op.until("the cluster has format 2", next, "upgrade")
-	op.until(`{"sum":7}`, next, "add", "counter", "7", "-o", "json")
 	work()
 	lead(b)
 
@@ -126,6 +125,8 @@ func TestRollingUpgrade(t *testing.T) {
 		longest = max(longest, time.Duration(c.Ended-c.Began))
 	}
 	t.Logf("%d calls of the old client and %d of the new one; the longest took %v", len(loads[0].calls), len(loads[1].calls), longest)
+
+	op.until(`{"sum":7}`, next, "add", "counter", "7", "-o", "json") // after the loads, whose history must explain each revision
 
 	const tooNew = "format is newer than this version can read"
 	backup := filepath.Join(t.TempDir(), "backup")
