@@ -11,10 +11,10 @@ import (
 	"os"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/bench/load"
 )
 
 // keysPerCaller is how many keys each caller writes in turn.
@@ -60,11 +60,7 @@ func member(o *options) error {
 	}
 	var out printer
 	out.line("ready")
-	var stop atomic.Bool
-	var callers sync.WaitGroup
-	for i := range o.callers {
-		callers.Go(func() { caller(db, o, i, &stop, &out) })
-	}
+	stop := load.Start(context.Background(), o.callers, writer(db, o, &out))
 	in := bufio.NewScanner(os.Stdin)
 	for in.Scan() {
 		switch in.Text() {
@@ -79,12 +75,11 @@ func member(o *options) error {
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			err := db.Shutdown(ctx)
 			cancel()
-			callers.Wait()
+			stop()
 			out.line("answer %v", err)
 			return nil
 		case "stop":
-			stop.Store(true)
-			callers.Wait()
+			stop()
 			out.line("answer ok")
 		case "dump":
 			dump(db, &out)
@@ -93,19 +88,24 @@ func member(o *options) error {
 	return db.Close() // the parent process has exited
 }
 
-// caller writes its keys in turn until the store is closed. The number in the value increases with
-// every call, and continues to increase after the member is restarted.
-func caller(db *replkv.DB, o *options, n int, stop *atomic.Bool, out *printer) {
-	value := make([]byte, max(8, o.value))
-	for number := o.generation << 32; !stop.Load() && db.Err() == nil; number++ {
+// writer returns an operation with which each caller writes its keys in turn, until the store is
+// closed. The number in the value increases with every call, and continues to increase after the
+// member is restarted.
+func writer(db *replkv.DB, o *options, out *printer) func(context.Context, *load.Caller) error {
+	calls := make([]uint64, o.callers)
+	return func(ctx context.Context, c *load.Caller) error {
+		number := o.generation<<32 + calls[c.Index]
+		calls[c.Index]++
+		value := make([]byte, max(8, o.value))
 		binary.BigEndian.PutUint64(value, number)
 		began := time.Now()
-		_, err := db.Set(context.Background(), key(o.id, n, number), value)
+		_, err := db.Set(ctx, key(o.id, c.Index, number), value)
 		ended, text := time.Now(), "ok"
 		if err != nil {
 			text = fmt.Sprintf("%v: %v", replkv.OutcomeOf(err), err)
 		}
-		out.line("call %d %d %d %d %s", n, number, began.UnixNano(), ended.UnixNano(), text)
+		out.line("call %d %d %d %d %s", c.Index, number, began.UnixNano(), ended.UnixNano(), text)
+		return db.Err()
 	}
 }
 

@@ -16,6 +16,9 @@ type Spec struct {
 	Warmup   time.Duration // how long the same load runs before the measurement begins
 	Duration time.Duration // how long the measurement lasts
 	Op       func(ctx context.Context, c *Caller) error
+	// Think is the mean of a random pause before each operation, so that the operations arrive
+	// independently instead of in lockstep. It is optional.
+	Think time.Duration
 
 	// Intervals is the number of equal parts into which Duration is divided. They are measured
 	// separately, without pausing the callers. Report is called with the result of each part. Both
@@ -53,10 +56,7 @@ const backoff = 100 * time.Millisecond
 func Run(spec Spec) Measure {
 	runtime.GC()
 	debug.FreeOSMemory() // so that the measured peak only includes this run
-	callers := make([]*Caller, spec.Callers)
-	for i := range callers {
-		callers[i] = &Caller{Index: i, Rand: rand.New(rand.NewPCG(uint64(i), uint64(time.Now().UnixNano())))}
-	}
+	callers := newCallers(spec.Callers)
 	intervals := max(spec.Intervals, 1)
 	interval := spec.Duration / time.Duration(intervals)
 	begin := time.Now().Add(spec.Warmup)
@@ -66,7 +66,7 @@ func Run(spec Spec) Measure {
 	for _, c := range callers {
 		wg.Go(func() {
 			for until := begin.Add(interval); !until.After(end); until = until.Add(interval) {
-				c.loop(spec.Op, p, until)
+				c.loop(&spec, p, until)
 			}
 		})
 	}
@@ -91,17 +91,23 @@ func Run(spec Spec) Measure {
 	return m
 }
 
-// loop repeats op until the given time. Only operations that end during the run are counted.
+// loop repeats the operation until the given time. Only operations that end during the run are counted.
 // However, the latencies include operations that were interrupted by the end of the run, so that a
 // stall at the end is visible.
-func (c *Caller) loop(op func(context.Context, *Caller) error, p *pauses, until time.Time) {
+func (c *Caller) loop(spec *Spec, p *pauses, until time.Time) {
 	// Each caller has its own context. If they shared one, a system that derives new contexts from it
 	// would make all callers contend for a single lock. dragonboat requires a deadline, while etcd and
 	// replkv set their own if there is none.
 	ctx, cancel := context.WithDeadline(context.Background(), until.Add(patience))
 	defer cancel()
 	for start := time.Now(); start.Before(until); {
-		err := op(ctx, c)
+		if spec.Think > 0 {
+			time.Sleep(min(time.Duration(c.Rand.ExpFloat64()*float64(spec.Think)), time.Until(until)))
+			if start = time.Now(); !start.Before(until) {
+				return
+			}
+		}
+		err := spec.Op(ctx, c)
 		now := time.Now()
 		if now.After(p.begin) {
 			c.record(err, now.Sub(start), now.Before(p.end))

@@ -122,3 +122,36 @@ func TestBusy(t *testing.T) {
 		t.Error("an incomplete line was accepted")
 	}
 }
+
+func TestThink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := Run(Spec{Callers: 100, Think: 99 * time.Millisecond, Duration: 10 * time.Second, Op: func(context.Context, *Caller) error {
+			time.Sleep(time.Millisecond)
+			return nil
+		}})
+		if math.Abs(m.OpsPerSecond-1000) > 100 || m.MaxMicros != 1000 {
+			t.Errorf("%v ops/s, and the longest took %v µs", m.OpsPerSecond, m.MaxMicros)
+		}
+	})
+}
+
+func TestStartAndTimed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		refused := errors.New("refused")
+		m := Timed(6, func() {
+			stop := Start(t.Context(), 3, func(_ context.Context, c *Caller) error {
+				if time.Sleep(time.Second); c.Index == 2 {
+					return refused
+				}
+				return nil
+			})
+			time.Sleep(2500 * time.Millisecond)
+			if ops, err := stop(); ops != 6 || err != refused {
+				t.Errorf("%d operations, %v", ops, err)
+			}
+		})
+		if m.Seconds != 3 || m.OpsPerSecond != 2 {
+			t.Errorf("got %+v", m)
+		}
+	})
+}

@@ -1,15 +1,15 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/replkv/replkv/bench/load"
 )
 
 // turn is how long one system is under load before the other takes over.
@@ -17,59 +17,38 @@ const turn = 500 * time.Millisecond
 
 func key(i int) string { return fmt.Sprintf("key/%08d", i) }
 
-func value() string {
-	b := make([]byte, 256)
-	for i := range b {
-		b[i] = byte(rand.Uint32())
-	}
-	return string(b)
-}
+var data = load.NewData(0, 256)
 
-// parallel runs fn n times concurrently, and returns one of the errors.
-func parallel(n int, fn func(i int) error) error {
-	errs := make([]error, n)
-	var running sync.WaitGroup
-	for i := range n {
-		running.Go(func() { errs[i] = fn(i) })
-	}
-	running.Wait()
-	return cmp.Or(errs...)
-}
+func value(rng *rand.Rand) string { return string(data.Value(rng)) }
 
 // fill writes all keys in batches.
 func (c *cluster) fill(ctx context.Context, keys int) error {
 	c.keys = keys
 	const batch = 100
-	var next atomic.Int64
-	return parallel(4*clients, func(i int) error {
-		for {
-			from := int(next.Add(batch)) - batch
-			if from >= keys {
-				return nil
-			}
-			var puts []clientv3.Op
-			for k := from; k < min(from+batch, keys); k++ {
-				puts = append(puts, clientv3.OpPut(key(k), value()))
-			}
-			if _, err := c.clients[i%clients].Txn(ctx).Then(puts...).Commit(); err != nil {
-				return err
-			}
+	return load.Each(ctx, 4*clients, (keys+batch-1)/batch, func(ctx context.Context, i int, rng *rand.Rand) error {
+		var puts []clientv3.Op
+		for k := i * batch; k < min((i+1)*batch, keys); k++ {
+			puts = append(puts, clientv3.OpPut(key(k), value(rng)))
 		}
+		_, err := c.clients[i%clients].Txn(ctx).Then(puts...).Commit()
+		return err
 	})
 }
 
+type operation = func(context.Context, *load.Caller) error
+
 // A workload prepares a cluster, and returns the operation that its callers repeat.
-type workload func(context.Context, *cluster) (op func(caller int) error, err error)
+type workload func(context.Context, *cluster) (operation, error)
 
 // inTurns measures how many units per second the callers complete. Each operation has the given
 // number of units. The clusters take short turns, because the speed of a shared machine can change
 // by a factor of two within a minute.
 func inTurns(callers, units int, w workload) measurement {
 	return func(ctx context.Context, clusters pair[*cluster]) (results pair[result], err error) {
-		var ops pair[func(int) error]
+		var ops pair[operation]
 		for i, c := range clusters {
 			if ops[i], err = w(ctx, c); err == nil {
-				_, err = repeat(callers, ops[i]) // warms up
+				_, err = repeat(ctx, callers, ops[i]) // warms up
 			}
 			if err != nil {
 				return results, fmt.Errorf("%s: %w", systems[i], err)
@@ -81,7 +60,7 @@ func inTurns(callers, units int, w workload) measurement {
 		for n := range max(1, int(*duration/turn)) {
 			for _, i := range order(n) {
 				began := time.Now()
-				done, err := repeat(callers, ops[i])
+				done, err := repeat(ctx, callers, ops[i])
 				if err != nil {
 					return results, fmt.Errorf("%s: %w", systems[i], err)
 				}
@@ -97,25 +76,17 @@ func inTurns(callers, units int, w workload) measurement {
 }
 
 // repeat lets the callers run op for one turn, and returns how often they did.
-func repeat(callers int, op func(caller int) error) (int, error) {
-	var done atomic.Int64
-	end := time.Now().Add(turn)
-	err := parallel(callers, func(i int) error {
-		for time.Now().Before(end) {
-			if err := op(i); err != nil {
-				return err
-			}
-			done.Add(1)
-		}
-		return nil
-	})
-	return int(done.Load()), err
+func repeat(ctx context.Context, callers int, op operation) (int, error) {
+	stop := load.Start(ctx, callers, op)
+	time.Sleep(turn)
+	done, err := stop()
+	return int(done), err
 }
 
 // together reads a value from both clusters at the same time.
 func together(read func(context.Context, *cluster) (float64, error)) measurement {
 	return func(ctx context.Context, clusters pair[*cluster]) (results pair[result], err error) {
-		err = parallel(len(clusters), func(i int) error {
+		err = load.Each(ctx, len(clusters), len(clusters), func(_ context.Context, i int, _ *rand.Rand) error {
 			value, err := read(ctx, clusters[i])
 			if err != nil {
 				return fmt.Errorf("%s: %w", systems[i], err)
@@ -127,26 +98,26 @@ func together(read func(context.Context, *cluster) (float64, error)) measurement
 	}
 }
 
-func put(ctx context.Context, c *cluster) (func(int) error, error) {
-	return func(caller int) error {
-		_, err := c.clients[caller%clients].Put(ctx, key(rand.IntN(c.keys)), value())
+func put(_ context.Context, c *cluster) (operation, error) {
+	return func(ctx context.Context, me *load.Caller) error {
+		_, err := c.clients[me.Index%clients].Put(ctx, key(me.Rand.IntN(c.keys)), value(me.Rand))
 		return err
 	}, nil
 }
 
 // get makes linearizable reads of n keys.
 func get(n int) workload {
-	return func(ctx context.Context, c *cluster) (func(int) error, error) {
+	return func(_ context.Context, c *cluster) (operation, error) {
 		if n > c.keys {
 			return nil, fmt.Errorf("cannot read %d of %d keys", n, c.keys)
 		}
-		return func(caller int) error {
-			from := rand.IntN(c.keys - n + 1)
+		return func(ctx context.Context, me *load.Caller) error {
+			from := me.Rand.IntN(c.keys - n + 1)
 			var opts []clientv3.OpOption
 			if n > 1 {
 				opts = append(opts, clientv3.WithRange(key(from+n)))
 			}
-			res, err := c.clients[caller%clients].Get(ctx, key(from), opts...)
+			res, err := c.clients[me.Index%clients].Get(ctx, key(from), opts...)
 			if err == nil && len(res.Kvs) != n {
 				err = fmt.Errorf("got %d keys instead of %d", len(res.Kvs), n)
 			}
@@ -158,7 +129,7 @@ func get(n int) workload {
 // watch starts n watches, and waits until the servers have created them. It calls event for every
 // event.
 func (c *cluster) watch(ctx context.Context, n int, key func(i int) string, event func()) error {
-	return parallel(n, func(i int) error {
+	return load.Each(ctx, n, n, func(_ context.Context, i int, _ *rand.Rand) error { // the watches outlive Each
 		ch := c.clients[i%clients].Watch(ctx, key(i), clientv3.WithCreatedNotify())
 		if r, ok := <-ch; !ok || r.Err() != nil {
 			return fmt.Errorf("watch was not created: %v", r.Err())
@@ -177,7 +148,7 @@ func (c *cluster) watch(ctx context.Context, n int, key func(i int) string, even
 const watchers = 1000
 
 // fanOut writes a key, and waits until all watchers have received the value.
-func fanOut(ctx context.Context, c *cluster) (func(int) error, error) {
+func fanOut(ctx context.Context, c *cluster) (operation, error) {
 	var events atomic.Int64
 	all := make(chan struct{}, 1)
 	err := c.watch(ctx, watchers, func(int) string { return "fan-out" }, func() {
@@ -185,8 +156,8 @@ func fanOut(ctx context.Context, c *cluster) (func(int) error, error) {
 			all <- struct{}{}
 		}
 	})
-	return func(int) error {
-		if _, err := c.clients[0].Put(ctx, "fan-out", value()); err != nil {
+	return func(ctx context.Context, me *load.Caller) error {
+		if _, err := c.clients[0].Put(ctx, "fan-out", value(me.Rand)); err != nil {
 			return err
 		}
 		select {
