@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/url"
 	"strings"
 	"time"
@@ -15,7 +14,7 @@ import (
 	"github.com/replkv/replkv/bench/system"
 )
 
-// cluster consists of three servers, the first of which is the leader.
+// cluster consists of servers, the first of which is the leader.
 type cluster struct {
 	servers []*embed.Etcd
 	local   []*clientv3.Client // one for each server, without a network
@@ -23,25 +22,35 @@ type cluster struct {
 }
 
 func open(dir string) (system.System, error) {
+	peers, err := system.NewPeers(dir, system.Members)
+	if err != nil {
+		return nil, err
+	}
 	c := &cluster{}
-	if err := c.open(dir); err != nil {
+	if err := c.open(peers, func(*embed.Config) {}); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
 }
 
-func (c *cluster) open(dir string) error {
-	addrs, err := system.FreeAddrs(2 * system.Members)
+func (c *cluster) open(peers []*system.Peer, adjust func(*embed.Config)) error {
+	clients, err := system.FreeAddrs(len(peers))
 	if err != nil {
 		return err
 	}
-	peers, clients := urls(addrs[:system.Members]), urls(addrs[system.Members:])
 	var table []string
-	for i, u := range peers {
-		table = append(table, fmt.Sprintf("m%d=%s", i, u.String()))
+	for _, p := range peers {
+		table = append(table, p.Name+"=http://"+p.Addr)
 	}
-	for i := range peers {
-		e, err := embed.StartEtcd(config(system.MemberDir(dir, i), fmt.Sprint("m", i), strings.Join(table, ","), peers[i], clients[i]))
+	for i, p := range peers {
+		l, err := p.Listen()
+		if err != nil {
+			return err
+		}
+		l.Close() // etcd listens by itself
+		cfg := config(p, strings.Join(table, ","), l.Addr().String(), clients[i])
+		adjust(cfg)
+		e, err := embed.StartEtcd(cfg)
 		if err != nil {
 			return err
 		}
@@ -52,8 +61,8 @@ func (c *cluster) open(dir string) error {
 		case <-e.Server.ReadyNotify():
 		case err := <-e.Err():
 			return err
-		case <-time.After(30 * time.Second):
-			return errors.New("not ready after 30 s")
+		case <-time.After(2 * time.Minute):
+			return errors.New("not ready after 2 minutes")
 		}
 	}
 	for i, e := range c.servers {
@@ -71,22 +80,16 @@ func (c *cluster) open(dir string) error {
 }
 
 // config returns etcd's default configuration with our addresses and less logging.
-func config(dir, name, table string, peer, client url.URL) *embed.Config {
+func config(p *system.Peer, table, listen, client string) *embed.Config {
 	cfg := embed.NewConfig()
-	cfg.Dir, cfg.Name, cfg.InitialCluster = dir, name, table
-	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{peer}, []url.URL{peer}
-	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = []url.URL{client}, []url.URL{client}
+	cfg.Dir, cfg.Name, cfg.InitialCluster = p.Dir, p.Name, table
+	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = urls(listen), urls(p.Addr)
+	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = urls(client), urls(client)
 	cfg.LogLevel = "error"
 	return cfg
 }
 
-func urls(addrs []string) []url.URL {
-	var out []url.URL
-	for _, a := range addrs {
-		out = append(out, url.URL{Scheme: "http", Host: a})
-	}
-	return out
-}
+func urls(addr string) []url.URL { return []url.URL{{Scheme: "http", Host: addr}} }
 
 func (c *cluster) Set(ctx context.Context, key string, value []byte) error {
 	return kv{c.local[0]}.Set(ctx, key, value)

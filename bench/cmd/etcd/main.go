@@ -1,7 +1,17 @@
 // Command etcd measures embedded etcd: three servers in one process, accessed through v3client
 // within the process and through clientv3 over TCP.
+// With the arguments "shape NAME", it runs a shape instead of the workloads.
 package main
 
-import "github.com/replkv/replkv/bench/system"
+import (
+	"github.com/replkv/replkv/bench/shape"
+	"github.com/replkv/replkv/bench/system"
+)
 
-func main() { system.Main("etcd", "go.etcd.io/etcd/server/v3", open) }
+func main() {
+	if shape.Requested() {
+		shape.Main("etcd", openPeers)
+		return
+	}
+	system.Main("etcd", "go.etcd.io/etcd/server/v3", open)
+}

@@ -3,7 +3,10 @@ package main
 import (
 	"testing"
 
+	"github.com/replkv/replkv/bench/shape/shapetest"
 	"github.com/replkv/replkv/bench/system/systemtest"
 )
 
 func TestSystem(t *testing.T) { systemtest.Run(t, open) }
+
+func TestShapes(t *testing.T) { shapetest.Run(t, openPeers) }

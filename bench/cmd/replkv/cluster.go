@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -23,7 +22,7 @@ var (
 	cache   = flag.Int64("cache", 0, "Config.CacheBytes (default: the library's default)")
 )
 
-// cluster consists of three stores, the first of which is the leader.
+// cluster consists of stores, the first of which is the leader.
 type cluster struct {
 	dbs     []*replkv.DB
 	rounds  []*readRounds // for each store in dbs
@@ -32,28 +31,30 @@ type cluster struct {
 }
 
 func open(dir string) (system.System, error) {
+	peers, err := system.NewPeers(dir, system.Members)
+	if err != nil {
+		return nil, err
+	}
 	c := &cluster{}
-	if err := c.open(dir); err != nil {
+	if err := c.open(peers); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
 }
 
-func (c *cluster) open(dir string) error {
+func (c *cluster) open(peers []*system.Peer) error {
 	var table []replkv.Member
-	var listeners []net.Listener
-	for i := range system.Members {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+	for _, p := range peers {
+		table = append(table, replkv.Member{ID: p.Name, Addr: p.Addr})
+	}
+	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	for _, p := range peers {
+		l, err := p.Listen()
 		if err != nil {
 			return err
 		}
-		listeners = append(listeners, l)
-		table = append(table, replkv.Member{ID: fmt.Sprint("m", i), Addr: l.Addr().String()})
-	}
-	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	for i, m := range table {
 		rounds := &readRounds{}
-		db, err := replkv.Open(replkv.Config{Dir: system.MemberDir(dir, i), ID: m.ID, Addr: m.Addr, Listener: listeners[i],
+		db, err := replkv.Open(replkv.Config{Dir: p.Dir, ID: p.Name, Addr: p.Addr, Listener: l,
 			InitialCluster: table, InsecurePeers: true, HistoryAge: *history, CacheBytes: *cache, Logger: log,
 			PeerDialOptions: []grpc.DialOption{rounds.option()}})
 		if err != nil {
@@ -61,7 +62,7 @@ func (c *cluster) open(dir string) error {
 		}
 		c.dbs, c.rounds = append(c.dbs, db), append(c.rounds, rounds)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	for _, db := range c.dbs {
 		if err := db.Ready(ctx); err != nil {

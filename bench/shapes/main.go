@@ -1,0 +1,119 @@
+// Command shapes runs groups of shapes (see package shape) on replkv and on embedded etcd in turns,
+// each in a process of its own. Without a group, it runs all. Flags after "--" are passed to each
+// shape, and override those of the group.
+//
+//	go -C bench run ./shapes queue add
+//	go -C bench run ./shapes -systems replkv queue -- -keys 10000
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+func main() {
+	systems := flag.String("systems", "replkv,etcd", "systems to measure, separated by commas")
+	library := flag.String("library", "", "absolute `path` of another checkout of replkv, to measure in place of this one")
+	flag.Parse()
+	names, extra := flag.Args(), []string(nil)
+	if i := slices.Index(os.Args, "--"); i > 0 {
+		extra = os.Args[i+1:]
+		names = slices.DeleteFunc(slices.Clone(names[:len(names)-len(extra)]), func(s string) bool { return s == "--" })
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := run(ctx, strings.Split(*systems, ","), *library, names, extra); err != nil {
+		fmt.Fprintln(os.Stderr, "shapes:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, systems []string, library string, names, extra []string) error {
+	runs, err := runsOf(names)
+	if err != nil {
+		return err
+	}
+	bin, err := os.MkdirTemp("", "replkv-shapes-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(bin)
+	if err := build(ctx, bin, systems, library); err != nil {
+		return fmt.Errorf("build: %w", err)
+	}
+	var failed []error // a shape that fails is a result, so the others still run
+	for _, line := range runs {
+		only, rest, restricted := strings.Cut(line, ": ")
+		args := append(strings.Fields(cmp.Or(rest, line)), extra...)
+		for _, system := range systems {
+			if restricted && system != only || ctx.Err() != nil {
+				continue
+			}
+			fmt.Printf("# go -C bench run ./cmd/%s shape %s\n", system, strings.Join(args, " "))
+			if err := execute(ctx, filepath.Join(bin, system), append([]string{"shape"}, args...)...); err != nil {
+				failed = append(failed, fmt.Errorf("%s %s: %w", system, args[0], err))
+			}
+		}
+	}
+	return errors.Join(append(failed, ctx.Err())...)
+}
+
+// runsOf returns the runs of the named groups, or of all groups if there is no name.
+func runsOf(names []string) (runs []string, err error) {
+	var known []string
+	for _, g := range groups {
+		if known = append(known, g.name); len(names) == 0 || slices.Contains(names, g.name) {
+			runs = append(runs, g.runs...)
+		}
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("unknown group %q; the groups are %s", name, strings.Join(known, ", "))
+		}
+	}
+	return runs, nil
+}
+
+// build builds the systems into bin. For another library, it uses a changed copy of go.mod.
+func build(ctx context.Context, bin string, systems []string, library string) error {
+	args := []string{"build", "-o", bin}
+	if library != "" {
+		for _, name := range []string{"go.mod", "go.sum"} {
+			text, err := os.ReadFile(name)
+			if err == nil {
+				err = os.WriteFile(filepath.Join(bin, name), text, 0o644)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		modfile := "-modfile=" + filepath.Join(bin, "go.mod")
+		if err := execute(ctx, "go", "mod", "edit", modfile, "-replace", "github.com/replkv/replkv="+library); err != nil {
+			return err
+		}
+		args = append(args, modfile, "-mod=mod")
+	}
+	for _, system := range systems {
+		args = append(args, "./cmd/"+system)
+	}
+	return execute(ctx, "go", args...)
+}
+
+func execute(ctx context.Context, program string, args ...string) error {
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // so that it deletes its data
+	cmd.WaitDelay = time.Minute
+	return cmd.Run()
+}
