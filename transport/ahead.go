@@ -1,11 +1,12 @@
 package transport
 
 import (
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/flight"
 )
 
 // ahead sends new entries to one follower while the leader is still writing them to its own log,
@@ -18,9 +19,13 @@ import (
 // entry can have the same term and index. If the leader crashes before it has written the entry, it
 // also loses its leadership.
 //
-// Unlike hashicorp/raft's pipeline, ahead keeps only one append in flight to each follower.
+// To a nearby follower, one append is in flight at a time. To a distant one, each append follows the one
+// before without waiting for its response (see flights.go). raft still makes one request at a time, and
+// so needs no pipeline of its own. After any failure, it finds out what the follower has.
 type ahead struct {
 	fresh time.Duration // how long a response from the follower or a request from raft remains valid
+	link  *link
+	trip  flight.RoundTrip
 
 	mu      sync.Mutex // never held across an RPC
 	changed sync.Cond  // uses mu
@@ -38,11 +43,11 @@ type ahead struct {
 	header  raft.RPCHeader // from raft's newest request
 	leader  []byte         // from raft's newest request
 
-	busy bool // an append is in progress
-	// epoch is incremented whenever earlier acknowledgements become invalid. began is the epoch in
-	// which the append in progress started.
-	epoch, began uint64
-	first        int // number of waiting requests without entries; these take precedence over the queue
+	flights []*appendFlight // the appends in progress
+	window  flight.Window   // counts those that have entries
+	// epoch is incremented whenever earlier acknowledgements become invalid.
+	epoch uint64
+	first int // number of waiting requests without entries; these take precedence over the queue
 	// queue contains the entries that the leader is currently writing. Invariant: they are contiguous
 	// and fit into one message.
 	queue       []*raft.Log
@@ -55,8 +60,8 @@ type ahead struct {
 	running     bool        // a goroutine is sending the queue
 }
 
-func newAhead(fresh time.Duration) *ahead {
-	a := &ahead{fresh: fresh}
+func newAhead(fresh time.Duration, l *link) *ahead {
+	a := &ahead{fresh: fresh, link: l, window: flight.Window{Base: 1}}
 	a.changed.L = &a.mu
 	return a
 }
@@ -65,10 +70,7 @@ func newAhead(fresh time.Duration) *ahead {
 // writes them to its own log. commit is the index of a committed entry. SendAhead does not block.
 // It retains the entries, so the caller must not modify them.
 func (t *Transport) SendAhead(commit uint64, entries []*raft.Log) {
-	size := 0
-	for _, l := range entries {
-		size += logBytes(l)
-	}
+	size := logsBytes(entries)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.mu.peers {
@@ -156,83 +158,74 @@ const aheadBase = 4 << 10
 
 func (a *ahead) drop() { a.queue, a.bytes = nil, 0 }
 
-// next waits until no append is in flight, then returns the queue as a request. If the queue is
-// empty or does not continue the follower's log, the request contains only the new commit index.
-// next returns nil if the follower already knows that index. It also returns nil if some of the
-// follower's entries are not committed yet: another commit index will follow soon.
-func (a *ahead) next() *raft.AppendEntriesRequest {
+// dropUpTo removes the entries at or below index from the queue.
+func (a *ahead) dropUpTo(index uint64) {
+	n := upTo(a.queue, index)
+	if a.queue, a.bytes = a.queue[n:], a.bytes-logsBytes(a.queue[:n]); len(a.queue) == 0 {
+		a.drop()
+	}
+}
+
+// next waits until the window has room, then returns the queue as an append. If the queue is empty or
+// does not continue what was sent, the append contains only the new commit index. next returns nil if
+// the follower already knows that index, or has not been sent that entry. It also returns nil if the
+// follower has acknowledged entries that are not committed yet: another commit index will follow soon.
+func (a *ahead) next() *appendFlight {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for a.busy || a.first > 0 {
+	for !a.hasRoom() || a.first > 0 {
 		a.changed.Wait()
 	}
-	a.queue = a.queue[a.beyond(a.queue):]
-	if len(a.queue) == 0 || a.queue[0].Term != a.term || a.queue[0].Index != a.index+1 {
+	sent, sentTerm := a.newestSent()
+	a.dropUpTo(sent)
+	var entries []*raft.Log
+	if len(a.queue) > 0 && a.queue[0].Index == sent+1 { // otherwise it waits until raft has filled the gap
+		entries = a.queue
 		a.drop()
-		if !a.news || a.index != a.commit {
-			a.running, a.news = false, false
-			a.changed.Broadcast()
-			return nil
-		}
+	}
+	if entries == nil && (!a.news || a.index == 0 || a.commit < a.index || a.commit > sent) {
+		a.running, a.news = false, false
+		a.changed.Broadcast()
+		return nil
 	}
 	a.news = false
 	a.late.Stop()
-	req := &raft.AppendEntriesRequest{RPCHeader: a.header, Term: a.term, PrevLogEntry: a.index, PrevLogTerm: a.logTerm,
-		Entries: a.queue, LeaderCommitIndex: a.commit}
+	req := &raft.AppendEntriesRequest{RPCHeader: a.header, Term: a.term, PrevLogEntry: sent, PrevLogTerm: sentTerm,
+		Entries: entries, LeaderCommitIndex: a.commit}
 	//lint:ignore SA1019 raft still sends the deprecated field
 	req.Leader = a.leader
-	a.drop()
-	a.busy, a.began = true, a.epoch
-	return req
+	return a.launch(req, len(a.flights) == 0 && !a.wide())
 }
 
-// beyond returns how many of the entries the follower already has.
-func (a *ahead) beyond(entries []*raft.Log) int {
-	n, _ := slices.BinarySearchFunc(entries, a.index+1, func(l *raft.Log, index uint64) int {
-		switch {
-		case l.Index < index:
-			return -1
-		case l.Index > index:
-			return 1
-		}
+// upTo returns how many of the contiguous entries are at or below index.
+func upTo(entries []*raft.Log, index uint64) int {
+	if len(entries) == 0 || entries[0].Index > index {
 		return 0
-	})
-	return n
+	}
+	return int(min(index-entries[0].Index+1, uint64(len(entries))))
 }
 
 // sendAhead sends queued entries until none are left.
 func (p *peer) sendAhead() {
-	for {
-		req := p.ahead.next()
-		if req == nil {
-			return
+	for f := p.ahead.next(); f != nil; f = p.ahead.next() {
+		if f.alone {
+			resp, err := p.appendOne(f.req)
+			p.ended(f, resp, err)
+		} else if response := p.appendBehind(f.req); response != nil {
+			go func() {
+				resp, err := response()
+				p.ended(f, resp, err)
+			}()
+		} else {
+			p.ahead.withdraw(f)
 		}
-		resp, err := p.appendOne(req)
-		p.ahead.ended(req, resp, err)
 	}
 }
 
-// ended records the result of an append started by next or begin.
-func (a *ahead) ended(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.busy = false
-	a.noteLocked(req, resp, err)
-	a.changed.Broadcast()
-}
-
-func (a *ahead) noteLocked(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
-	switch {
-	case req.Term != a.term || a.began != a.epoch:
-	case err != nil || !resp.Success || resp.Term != req.Term:
-		a.index = 0 // raft will find out what the follower has
-		a.drop()
-	default:
-		index, term := lastOf(req)
-		if index >= a.index {
-			a.index, a.logTerm = index, term
-		}
-		a.answered = time.Now()
+// ended records the result of an append, and sends the queue if it has been waiting for that append.
+func (p *peer) ended(f *appendFlight, resp *raft.AppendEntriesResponse, err error) {
+	if p.ahead.ended(f, resp, err) {
+		go p.sendAhead()
 	}
 }
 
@@ -245,33 +238,45 @@ func lastOf(req *raft.AppendEntriesRequest) (index, term uint64) {
 	return req.PrevLogEntry, req.PrevLogTerm
 }
 
-// begin is called for each request from raft. It waits for any append in progress and returns the
-// part of the request that still has to be sent, or nil if the follower has acknowledged
-// everything. mine is false if the request belongs to an earlier term. The caller must call ended
-// afterwards, unless rest is nil or mine is false.
-func (a *ahead) begin(req *raft.AppendEntriesRequest) (rest *raft.AppendEntriesRequest, mine bool) {
+// begin is called for each request from raft. It waits for the appends in progress and returns the
+// part of the request that still has to be sent, or nil if the follower has acknowledged everything.
+// Unless f is nil, the caller must pass it to ended afterwards. f is nil if rest is, or if the request
+// belongs to an earlier term.
+//
+// While several appends may be in flight, begin returns as soon as the follower has acknowledged the
+// first entries, and removes the others from req. Otherwise each commit would wait for the newest entry.
+func (a *ahead) begin(req *raft.AppendEntriesRequest) (rest *raft.AppendEntriesRequest, f *appendFlight) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if req.Term < a.term {
-		return req, false
+		return req, nil
 	}
 	if req.Term > a.term {
-		a.term, a.index, a.asked = req.Term, 0, 0
-		a.drop()
+		a.term, a.asked = req.Term, 0
+		a.forgetLocked()
 	}
 	//lint:ignore SA1019 raft still sends the deprecated field
 	a.header, a.leader, a.askedAt = req.RPCHeader, req.Leader, time.Now()
 	rest = req
 	for {
+		before := rest
 		rest = a.unanswered(rest)
 		if req.Term != a.term {
-			return rest, false
+			return rest, nil
+		}
+		if rest != nil && rest != before && a.wide() {
+			req.Entries, rest = req.Entries[:len(req.Entries)-len(rest.Entries)], nil
 		}
 		if rest == nil {
 			break
 		}
-		// The append in progress or the queue may already contain what raft is asking for.
-		if !a.busy && (len(a.queue) == 0 || a.queue[0].Index != a.index+1 || len(rest.Entries) == 0) {
+		if len(rest.Entries) == 0 && a.index > 0 && rest.PrevLogEntry <= a.index && a.wide() {
+			f = a.launch(rest, false) // it depends on no other append, and none depends on it
+			break
+		}
+		// The appends in progress or the queue may already contain what raft is asking for.
+		if len(a.flights) == 0 && (len(a.queue) == 0 || a.queue[0].Index != a.index+1 || len(rest.Entries) == 0) {
+			f = a.launch(rest, true)
 			break
 		}
 		if len(rest.Entries) > 0 {
@@ -285,18 +290,19 @@ func (a *ahead) begin(req *raft.AppendEntriesRequest) (rest *raft.AppendEntriesR
 	}
 	last, _ := lastOf(req)
 	a.asked = max(a.asked, last)
-	if rest != nil {
-		a.busy, a.began = true, a.epoch
-	}
-	return rest, true
+	return rest, f
 }
 
-// forget discards all earlier acknowledgements, including that of an append in progress. It is
+// forget discards all earlier acknowledgements, including those of the appends in progress. It is
 // called whenever the follower may have restarted or lost its log: when its address changes, when a
 // new stream is opened, and before a snapshot, which replaces the log.
 func (a *ahead) forget() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.forgetLocked()
+}
+
+func (a *ahead) forgetLocked() {
 	a.epoch++
 	a.index = 0
 	a.drop()
@@ -310,7 +316,7 @@ func (a *ahead) unanswered(req *raft.AppendEntriesRequest) *raft.AppendEntriesRe
 	if n == 0 || a.term != req.Term || req.Entries[0].Index > a.index || req.Entries[n-1].Index <= a.asked || time.Since(a.answered) > a.fresh {
 		return req
 	}
-	n = a.beyond(req.Entries)
+	n = upTo(req.Entries, a.index)
 	if n == len(req.Entries) {
 		return nil
 	}

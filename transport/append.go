@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"fmt"
+	"time"
 
 	pb "github.com/Jille/raft-grpc-transport/proto"
 	"github.com/hashicorp/raft"
@@ -15,11 +16,20 @@ import (
 // are split into parts that fit into a message and are sent on the peer's append stream.
 // AppendEntries returns the response to the first part that failed, or to the last part if none
 // did.
+//
+// If entries were passed to SendAhead, AppendEntries may succeed for only the first of those in args.
+// It then removes the others from args, which makes raft ask for them again.
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	p, err := t.peer(string(id), string(target))
+	if err != nil {
+		return err
+	}
 	if isHeartbeat(args) {
 		return t.raftCall("heartbeat", id, target, laneControl, t.cfg.Timeouts.Heartbeat, func(ctx context.Context, cc *grpc.ClientConn) error {
+			began := time.Now()
 			m, err := pb.NewRaftTransportClient(cc).AppendEntries(ctx, encodeAppendRequest(args))
 			if err == nil {
+				p.ahead.trip.Note(time.Since(began))
 				err = t.credible(m.GetTerm(), m.GetLastLog())
 			}
 			if err == nil {
@@ -28,11 +38,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 			return err
 		})
 	}
-	p, err := t.peer(string(id), string(target))
-	if err != nil {
-		return err
-	}
-	rest, mine := p.ahead.begin(args)
+	rest, f := p.ahead.begin(args)
 	if rest == nil {
 		last, _ := lastOf(args)
 		*resp = raft.AppendEntriesResponse{RPCHeader: args.RPCHeader, Term: args.Term, LastLog: last, Success: true}
@@ -40,16 +46,15 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	}
 	parts, err := splitAppend(rest, p.link.partBytes())
 	for i := 0; i < len(parts) && err == nil; i++ {
-		rest = parts[i]
 		var answer *raft.AppendEntriesResponse
-		if answer, err = p.appendOne(rest); err == nil {
+		if answer, err = p.appendOne(parts[i]); err == nil {
 			if *resp = *answer; !resp.Success {
 				break
 			}
 		}
 	}
-	if mine {
-		p.ahead.ended(rest, resp, err)
+	if f != nil {
+		p.ended(f, resp, err)
 	}
 	if err != nil {
 		return t.raftError("AppendEntries", id, err)
@@ -59,12 +64,39 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 
 // appendOne sends a request that fits into a message.
 func (p *peer) appendOne(req *raft.AppendEntriesRequest) (*raft.AppendEntriesResponse, error) {
-	// raft's follower commits up to the end of its own log, although the entries after the request may
-	// be an earlier leader's. So the commit index must not exceed what the request verifies.
+	return p.decodeResponse(p.appendOnLink(encodeVerified(req)))
+}
+
+// appendBehind sends a request that fits into a message behind those that are in flight. The caller
+// must call response, which waits for the result. If no stream is open, nothing is sent and response is
+// nil: on a new stream, the request could overtake the others.
+func (p *peer) appendBehind(req *raft.AppendEntriesRequest) (response func() (*raft.AppendEntriesResponse, error)) {
+	st := p.takeStream()
+	if st == nil {
+		return nil
+	}
+	began, encoded := time.Now(), encodeVerified(req)
+	sent := p.send(st, encoded)
+	return func() (*raft.AppendEntriesResponse, error) {
+		m, err := p.receive(sent)
+		if err != nil {
+			p.failedOnStream(encoded, began)
+		}
+		return p.decodeResponse(m, err)
+	}
+}
+
+// encodeVerified encodes a request. raft's follower commits up to the end of its own log, although the
+// entries after the request may be an earlier leader's. So the commit index must not exceed what the
+// request verifies.
+func encodeVerified(req *raft.AppendEntriesRequest) *pb.AppendEntriesRequest {
 	last, _ := lastOf(req)
 	encoded := encodeAppendRequest(req)
 	encoded.LeaderCommitIndex = min(req.LeaderCommitIndex, last)
-	m, err := p.appendOnLink(encoded)
+	return encoded
+}
+
+func (p *peer) decodeResponse(m *pb.AppendEntriesResponse, err error) (*raft.AppendEntriesResponse, error) {
 	if err == nil {
 		err = p.t.credible(m.GetTerm(), m.GetLastLog())
 	}
@@ -85,6 +117,13 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 const logFrameBytes = 128
 
 func logBytes(l *raft.Log) int { return len(l.Data) + len(l.Extensions) + logFrameBytes }
+
+func logsBytes(entries []*raft.Log) (size int) {
+	for _, l := range entries {
+		size += logBytes(l)
+	}
+	return size
+}
 
 // splitAppend splits a request into requests of at most partBytes, or of a single entry. raft only
 // limits the number of entries in a batch, and would retry forever if a batch exceeded the

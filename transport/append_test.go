@@ -104,11 +104,11 @@ func TestAppendsOutliveStream(t *testing.T) {
 			}
 		}
 		for range 300 { // one minute, which takes seven streams
-			send()
 			time.Sleep(200 * time.Millisecond)
+			send()
 		}
 		p, _ := a.peer("b", "b:1")
-		if st := p.takeStream(); st == nil || time.Since(st.born) > streamAge {
+		if st := p.takeStream(); st == nil || time.Now().After(st.until) || time.Until(st.until) > streamAge {
 			t.Fatal("the stream is missing or too old")
 		} else {
 			p.putStream(st)

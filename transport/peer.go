@@ -59,7 +59,7 @@ const (
 // answerWindow is how many bytes of responses may be in flight to this member.
 const answerWindow = 1 << 20
 
-// A peer holds the connections and the idle append stream to another member. Peers are identified
+// A peer holds the connections and the append stream to another member. Peers are identified
 // by ID. When a member's address changes, all connections to the old address are closed.
 type peer struct {
 	t          *Transport
@@ -80,7 +80,7 @@ type peer struct {
 		next       [laneCount]*conn // will replace those in conns; usually nil
 		patient    [laneCount]*conn // see patient.go; usually nil
 		retired    []*conn          // replaced, but still used by RPCs
-		stream     *appendStream    // idle and ready for use; nil while in use
+		stream     *appendStream    // takes the next append; may be nil
 		hello      chan struct{}    // closed at the peer's next Hello; nil if nobody is waiting for one
 		start      Start            // start of the process that last sent a Hello or responded on a stream; zero if unknown
 	}
@@ -106,7 +106,8 @@ func (t *Transport) peer(id, addr string) (*peer, error) {
 	p, ok := t.mu.peers[id]
 	var gone []*peer
 	if !ok {
-		p = &peer{t: t, id: id, unnamed: unnamed, ahead: newAhead(t.cfg.Timeouts.Heartbeat / 4)}
+		p = &peer{t: t, id: id, unnamed: unnamed}
+		p.ahead = newAhead(t.cfg.Timeouts.Heartbeat/4, &p.link)
 		p.ahead.late = time.AfterFunc(commitDelay, p.sendLate)
 		t.mu.peers[id] = p
 		gone = t.forgetLocked(now)
@@ -154,8 +155,7 @@ func (p *peer) touch(addr string, now time.Time) []*conn {
 // lock.
 func (p *peer) takeConnsLocked() []*conn {
 	if st := p.mu.stream; st != nil {
-		p.mu.stream = nil
-		st.close()
+		p.retireStreamLocked(st)
 	}
 	conns := slices.Concat(p.mu.conns[:], p.mu.next[:], p.mu.patient[:], p.mu.retired)
 	p.mu.patient = [laneCount]*conn{}
@@ -251,8 +251,7 @@ func (p *peer) replaceLocked(l lane) (idle *conn) {
 // retireLocked returns a replaced connection if it can be closed now, and nil otherwise.
 func (p *peer) retireLocked(old *conn) (idle *conn) {
 	if st := p.mu.stream; st != nil && st.conn == old {
-		p.mu.stream = nil
-		st.close()
+		p.retireStreamLocked(st)
 	}
 	if old.users == 0 {
 		return old

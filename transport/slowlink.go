@@ -53,14 +53,21 @@ func (l *link) partBytes() int {
 	return MaxMessageBytes
 }
 
+// failedOnStream marks the link as slow if a request may have run out of time because of its size.
+func (p *peer) failedOnStream(req *pb.AppendEntriesRequest, began time.Time) {
+	if time.Since(began) >= min(p.t.cfg.Timeouts.Append, streamAge) && proto.Size(req) >= largeAppendBytes {
+		p.link.wasSlow(1)
+	}
+}
+
 // appendOnLink sends one request. On a slow link, a large one is a unary RPC with a longer timeout,
 // because the receiver ends a stream after serverStreamAge, even in the middle of a message.
 func (p *peer) appendOnLink(req *pb.AppendEntriesRequest) (resp *pb.AppendEntriesResponse, err error) {
 	began, slowness, timeout := time.Now(), p.link.slowness(), p.t.cfg.Timeouts.Append
 	if slowness == 0 || proto.Size(req) < largeAppendBytes {
 		resp, err = p.append(req)
-		if err != nil && time.Since(began) >= min(timeout, streamAge) && proto.Size(req) >= largeAppendBytes {
-			p.link.wasSlow(1)
+		if err != nil {
+			p.failedOnStream(req, began)
 		}
 		return resp, err
 	}

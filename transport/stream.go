@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"time"
 
 	pb "github.com/Jille/raft-grpc-transport/proto"
@@ -12,24 +13,39 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// streamAge is the age at which the client closes an append stream. It is less than
+// streamAge is the age by which the client stops using an append stream. It is less than
 // serverStreamAge, so that the client usually closes first. Streams must be short-lived, because a
 // server's GracefulStop waits for them.
 const streamAge = 8 * time.Second
 
-// An appendStream is an AppendEntriesPipeline stream from Jille's protocol, but carries only one
-// request at a time. Sending a message on a stream is cheaper than a unary RPC.
-//
-// Invariant: it is either in peer.mu.stream or owned by one goroutine.
+// An appendStream is an AppendEntriesPipeline stream from Jille's protocol. Sending a message on a
+// stream is cheaper than a unary RPC, and the receiver serves the messages one at a time, in order.
 type appendStream struct {
 	conn     *conn
 	rpc      pb.RaftTransport_AppendEntriesPipelineClient
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
-	deadline *time.Timer // runs during a request and cancels the stream with errDeadline
-	expiry   *time.Timer // closes the stream at streamAge if it is idle
-	born     time.Time
-	checked  bool // the identity of the responding member has been checked
+	deadline *time.Timer // runs while a response is due, and cancels the stream with errDeadline
+	expiry   *time.Timer // retires the stream at until
+	until    time.Time
+	// sending is full while a request is being sent. A mutex would block the fake clock in tests.
+	sending chan struct{}
+
+	// Guarded by peer.mu:
+	users      int           // between takeStream or openStream and putStream
+	unanswered int           // requests between send and receive
+	newest     chan struct{} // sentAppend.done of the newest request
+
+	// Only used by the request whose response is next:
+	checked bool  // the identity of the responding member has been checked
+	failure error // why an earlier request has failed
+}
+
+// sentAppend is a request whose response has not been received yet.
+type sentAppend struct {
+	st           *appendStream
+	err          error         // from sending it
+	before, done chan struct{} // closed when the request before it, if any, and this one have ended
 }
 
 var errDeadline = status.Error(codes.DeadlineExceeded, "the peer did not respond in time")
@@ -39,7 +55,7 @@ var errDeadline = status.Error(codes.DeadlineExceeded, "the peer did not respond
 // appends are idempotent.
 func (p *peer) append(req *pb.AppendEntriesRequest) (*pb.AppendEntriesResponse, error) {
 	if st := p.takeStream(); st != nil {
-		resp, err := p.roundTrip(st, req)
+		resp, err := p.receive(p.send(st, req))
 		if err == nil || errors.Is(err, errDeadline) || p.t.ctx.Err() != nil {
 			return resp, err
 		}
@@ -49,7 +65,7 @@ func (p *peer) append(req *pb.AppendEntriesRequest) (*pb.AppendEntriesResponse, 
 		if err != nil {
 			return nil, err
 		}
-		resp, err := p.roundTrip(st, req)
+		resp, err := p.receive(p.send(st, req))
 		if !p.refused(laneLog, st.conn, err) {
 			return resp, err
 		}
@@ -61,7 +77,9 @@ func (p *peer) openStream() (*appendStream, error) {
 	if err != nil {
 		return nil, err
 	}
-	st := &appendStream{conn: c, born: time.Now()}
+	// A new stream holds up its follower for some round trips. Random ages keep that from happening to all
+	// followers at the same time.
+	st := &appendStream{conn: c, until: time.Now().Add(streamAge - rand.N(streamAge/8)), sending: make(chan struct{}, 1), users: 1}
 	st.ctx, st.cancel = context.WithCancelCause(p.t.ctx)
 	st.deadline = time.AfterFunc(p.t.cfg.Timeouts.Append, func() { st.cancel(errDeadline) })
 	st.rpc, err = pb.NewRaftTransportClient(c).AppendEntriesPipeline(p.t.outgoing(st.ctx, p.id))
@@ -71,17 +89,55 @@ func (p *peer) openStream() (*appendStream, error) {
 		return nil, err
 	}
 	p.ahead.forget()
-	st.expiry = time.AfterFunc(streamAge, func() { p.expireStream(st) })
+	st.expiry = time.AfterFunc(time.Until(st.until), func() { p.expireStream(st) })
 	return st, nil
 }
 
-// roundTrip takes ownership of st. It either makes st available to the next request or closes it.
-func (p *peer) roundTrip(st *appendStream, req *pb.AppendEntriesRequest) (resp *pb.AppendEntriesResponse, err error) {
-	defer func() { p.done(st.conn, err == nil) }()
+// send sends a request without waiting for the responses to earlier ones. The caller must pass the
+// result to receive, which ends its use of st.
+func (p *peer) send(st *appendStream, req *pb.AppendEntriesRequest) sentAppend {
 	st.conn.appending.Add(1)
-	defer st.conn.appending.Add(-1)
-	st.deadline.Reset(p.t.cfg.Timeouts.Append)
-	err = st.rpc.Send(prompt(req))
+	st.sending <- struct{}{}
+	defer func() { <-st.sending }()
+	s := sentAppend{st: st, done: make(chan struct{})}
+	p.mu.Lock()
+	s.before, st.newest = st.newest, s.done
+	if st.unanswered++; st.unanswered == 1 {
+		st.deadline.Reset(p.t.cfg.Timeouts.Append)
+	}
+	p.mu.Unlock()
+	s.err = st.rpc.Send(prompt(req))
+	return s
+}
+
+// receive waits for the response to a request.
+//
+// Invariant: once a request has failed, all later ones on its stream fail, too. Only their order
+// relates responses to requests, so one of them could otherwise get the response to another.
+func (p *peer) receive(s sentAppend) (resp *pb.AppendEntriesResponse, err error) {
+	if s.before != nil {
+		<-s.before
+	}
+	defer close(s.done)
+	st := s.st
+	if st.failure == nil {
+		resp, st.failure = p.nextResponse(st, s.err)
+	}
+	p.mu.Lock()
+	if st.unanswered--; !st.deadline.Stop() { // it has failed, or the response arrived just as the deadline canceled it
+		st.close()
+	} else if st.unanswered > 0 {
+		st.deadline.Reset(p.t.cfg.Timeouts.Append)
+	}
+	p.mu.Unlock()
+	p.putStream(st)
+	st.conn.appending.Add(-1)
+	p.done(st.conn, st.failure == nil)
+	return resp, st.failure
+}
+
+// nextResponse receives a response, or closes the stream. err is the result of sending the request.
+func (p *peer) nextResponse(st *appendStream, err error) (resp *pb.AppendEntriesResponse, _ error) {
 	if err == nil || err == io.EOF { // after io.EOF, Recv returns the reason
 		resp, err = st.rpc.Recv()
 	}
@@ -95,11 +151,6 @@ func (p *peer) roundTrip(st *appendStream, req *pb.AppendEntriesRequest) (resp *
 	}
 	if err != nil {
 		return nil, p.failStream(st, err)
-	}
-	if st.deadline.Stop() {
-		p.putStream(st)
-	} else { // the response arrived just as the deadline canceled the stream
-		st.close()
 	}
 	return resp, nil
 }
@@ -142,41 +193,44 @@ func (st *appendStream) close() {
 	st.cancel(context.Canceled)
 }
 
-// takeStream returns the idle stream, or nil.
+// takeStream returns the open stream, or nil.
 func (p *peer) takeStream() *appendStream {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	st := p.mu.stream
-	p.mu.stream = nil
 	if st != nil {
+		st.users++
 		st.conn.users++
 	}
 	return st
 }
 
-// putStream keeps st for the next request, unless it is too old, its connection has been replaced,
-// or another stream is already being kept.
+// putStream ends one use of st. It keeps st for further requests, unless it has failed or is too old,
+// its connection has been replaced, or another stream is already being kept.
 func (p *peer) putStream(st *appendStream) {
 	p.mu.Lock()
-	keep := !p.mu.closed && p.mu.stream == nil && p.mu.conns[laneLog] == st.conn && time.Since(st.born) < streamAge
-	if keep {
+	defer p.mu.Unlock()
+	st.users--
+	if !p.mu.closed && (p.mu.stream == nil || p.mu.stream == st) && p.mu.conns[laneLog] == st.conn &&
+		st.ctx.Err() == nil && time.Now().Before(st.until) {
 		p.mu.stream = st
+		return
 	}
-	p.mu.Unlock()
-	if !keep {
-		st.close()
-	}
+	p.retireStreamLocked(st)
 }
 
-// expireStream closes st if it is idle. If it is in use, putStream will check its age.
 func (p *peer) expireStream(st *appendStream) {
 	p.mu.Lock()
-	idle := p.mu.stream == st
-	if idle {
+	defer p.mu.Unlock()
+	p.retireStreamLocked(st)
+}
+
+// retireStreamLocked keeps further requests from using st, and closes it unless it is in use.
+func (p *peer) retireStreamLocked(st *appendStream) {
+	if p.mu.stream == st {
 		p.mu.stream = nil
 	}
-	p.mu.Unlock()
-	if idle {
+	if st.users == 0 {
 		st.close()
 	}
 }

@@ -81,7 +81,7 @@ func (t *Transport) DecodePeer(b []byte) raft.ServerAddress { return raft.Server
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // AppendEntriesPipeline is not supported, because raft's pipelining can deadlock
-// (hashicorp/raft#611, #612). For throughput, entries are combined into batches instead.
+// (hashicorp/raft#611, #612). SendAhead keeps several appends in flight instead.
 func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }

@@ -119,8 +119,8 @@ var ofReplication = []mutant{
 	{
 		name: "entries sent ahead count as stored before the follower has written them",
 		file: "transport/ahead.go",
-		old:  "a.drop()\n\ta.busy, a.began = true, a.epoch",
-		new:  "a.drop()\n\ta.index, a.logTerm = lastOf(req)\n\ta.answered = time.Now()\n\ta.busy, a.began = true, a.epoch",
+		old:  "req.Leader = a.leader\n",
+		new:  "req.Leader = a.leader\n\ta.index, a.logTerm = lastOf(req)\n\ta.answered = time.Now()\n",
 		by:   trial{profile: "crashes and partitions", why: gone},
 	},
 	{
@@ -133,15 +133,29 @@ var ofReplication = []mutant{
 	{
 		name: "acknowledgements from an earlier term still count",
 		file: "transport/ahead.go",
-		old:  "a.term, a.index, a.asked = req.Term, 0, 0",
+		old:  "a.term, a.asked = req.Term, 0\n\t\ta.forgetLocked()",
 		new:  "a.term, a.asked = req.Term, 0",
 		by:   trial{pkg: "transport", run: "^TestNewTermClearsAcknowledgements$", why: `Success:true .* after 2 requests`},
 	},
 	{
+		name: "a request gets the response to a failed one before it",
+		file: "transport/stream.go",
+		old:  "if st.failure == nil {",
+		new:  "if st.failure == nil || s.err == nil {",
+		by:   trial{pkg: "transport", run: "^TestResponseIsNotTakenForTheNext$", why: `got the response`},
+	},
+	{
+		name: "the first acknowledged entry counts for all that raft has asked for",
+		file: "transport/ahead.go",
+		old:  "req.Entries, rest = req.Entries[:len(req.Entries)-len(rest.Entries)], nil",
+		new:  "rest = nil",
+		by:   trial{pkg: "transport", run: "^TestUnstoredEntriesAreNotAcknowledged$", why: `while entry 5 is being written`},
+	},
+	{
 		name: "entries sent ahead are marked as committed",
 		file: "transport/ahead.go",
-		old:  "Entries: a.queue, LeaderCommitIndex: a.commit}",
-		new:  "Entries: a.queue, LeaderCommitIndex: a.commit + uint64(len(a.queue))}",
+		old:  "Entries: entries, LeaderCommitIndex: a.commit}",
+		new:  "Entries: entries, LeaderCommitIndex: a.commit + uint64(len(entries))}",
 		by:   trial{profile: "partitions", why: differ + "|" + watched + "|" + stale},
 	},
 	{
