@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/flight"
 )
 
 // slowestLink is the speed, in bytes per second, that a leader allows for when it judges how long
@@ -82,7 +84,7 @@ func (d *delays) run() {
 		var stuck time.Duration
 		var sending int64
 		if since := committing.since(commit, leads && commit < last); since > n.cfg.ElectionTimeout {
-			sending = n.cfg.Log.BytesFrom(commit+1) * int64(len(n.Configuration().Servers)-1) // the followers share its link
+			sending = n.nextToCommit(commit) * int64(len(n.Configuration().Servers)-1) // the followers share its link
 			stuck = since - time.Duration(sending/(slowestLink/1000))*time.Millisecond
 		}
 		if sending < largeSend || max(delay, n.Pending()) > n.cfg.ElectionTimeout {
@@ -93,6 +95,15 @@ func (d *delays) run() {
 		d.recent[0], d.sending = max(delay, stuck), sending
 		d.mu.Unlock()
 	}
+}
+
+// nextToCommit returns how many bytes may have to reach a follower before the commit index rises. The
+// rest of a wide window does not count: it is only in use on a link that has just been fast, and would
+// excuse a leader whose link has broken for much longer.
+func (n *Node) nextToCommit(commit uint64) int64 {
+	beyondBase := n.cfg.Log.BytesFrom(commit + 1 + entriesInFlight)
+	all := n.cfg.Log.BytesFrom(commit + 1)
+	return max(all-beyondBase, min(all, flight.FirstBytes))
 }
 
 // standstill notices an index that should rise but does not.

@@ -141,8 +141,9 @@ func (d *distrust) check() {
 }
 
 func (d *distrust) probe(leader, addr string, term uint64) *LeaderReport {
-	r := &LeaderReport{term: term}
+	r, began := &LeaderReport{term: term}, time.Now()
 	if r.Condition, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, leader, addr); r.Err == nil {
+		d.node.distances.note(leader, began)
 		d.node.cfg.OnReached(leader, nil)
 	}
 	if r.Err == nil || r.Sending > 0 || !d.faultySince.IsZero() { // one failed probe proves little

@@ -13,13 +13,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/flight"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
 
 // entryQueue combines encoded batches from all members into raft entries. Up to two entries are in
-// flight, so that the next one can fill up while the previous one is being synced. A lone batch is
-// proposed without delay.
+// flight, so that the next one can fill up while the previous one is being synced, and more if the
+// quorum is far away. A lone batch is proposed without delay.
 type entryQueue struct {
 	node *Node
 
@@ -29,6 +30,7 @@ type entryQueue struct {
 	added   uint64
 	most    int // maximum number of batches in the next entry
 	waiting *sync.Cond
+	window  flight.Window
 	closed  bool
 
 	// transfer is the latest leadership transfer during which raft refused entries, or nil if raft has
@@ -44,8 +46,8 @@ const (
 	MaxEntryBytes = 512 << 10
 	// maxEntryBatches is higher than the number of batches that can fit into an entry.
 	maxEntryBatches = 1 << 16
-	// entriesInFlight is the number of workers. While one entry is being synced and sent, the next one
-	// fills up. More workers would mean smaller entries, and each entry has a fixed cost in raft.
+	// entriesInFlight is the base of the window. While one entry is being synced and sent, the next one
+	// fills up. More would mean smaller entries, and each entry has a fixed cost in raft.
 	entriesInFlight = 2
 	// EnqueueTimeout is how long raft's main loop may take to accept an entry.
 	EnqueueTimeout = 2 * time.Second
@@ -68,6 +70,11 @@ type Answer struct {
 
 func newEntryQueue(node *Node) *entryQueue {
 	q := &entryQueue{node: node, most: maxEntryBatches}
+	q.window = flight.Window{Base: entriesInFlight, Wake: func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.signalLocked()
+	}}
 	q.waiting = sync.NewCond(&q.mu)
 	return q
 }
@@ -116,8 +123,21 @@ func (q *entryQueue) add(b *queuedBatch) error {
 	b.order = q.added
 	q.queue = append(q.queue, b)
 	q.bytes += int64(len(b.raw))
-	q.waiting.Signal()
+	q.signalLocked()
 	return nil
+}
+
+// signalLocked wakes a worker if an entry may be proposed.
+func (q *entryQueue) signalLocked() {
+	if q.readyLocked() {
+		q.waiting.Signal()
+	}
+}
+
+// readyLocked reports whether an entry may be proposed now. If it is only too early, a worker is woken
+// in time.
+func (q *entryQueue) readyLocked() bool {
+	return len(q.queue) > 0 && q.window.Room() && (q.bytes >= MaxEntryBytes || q.window.Due())
 }
 
 // again is called after each entry. n is the number of its batches that were applied, and crowded
@@ -138,7 +158,7 @@ func (q *entryQueue) again(n int, crowded []*queuedBatch) {
 	}
 	q.queue = append(crowded, q.queue...)
 	slices.SortFunc(q.queue, func(a, b *queuedBatch) int { return cmp.Compare(a.order, b.order) })
-	q.waiting.Signal()
+	q.signalLocked()
 }
 
 // remove removes a batch from the queue. It returns false if a worker has already taken it.
@@ -155,15 +175,16 @@ func (q *entryQueue) remove(b *queuedBatch) bool {
 	return false
 }
 
-// take waits for batches and returns as many as fit into an entry, or nil once the queue is closed.
-func (q *entryQueue) take() []*queuedBatch {
+// take waits for batches and for room in the window. It returns as many as fit into an entry, or nil
+// once the queue is closed.
+func (q *entryQueue) take() ([]*queuedBatch, flight.Flight) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for len(q.queue) == 0 && !q.closed {
+	for !q.closed && !q.readyLocked() {
 		q.waiting.Wait()
 	}
 	if q.closed {
-		return nil
+		return nil, flight.Flight{}
 	}
 	n, size := 0, 0
 	for n < min(len(q.queue), q.most) && (n == 0 || size+len(q.queue[n].raw) <= MaxEntryBytes) {
@@ -176,7 +197,21 @@ func (q *entryQueue) take() []*queuedBatch {
 		q.queue = nil
 	}
 	q.bytes -= int64(size)
-	return out
+	f := q.window.Begin(size)
+	q.signalLocked()
+	return out, f
+}
+
+// landed makes room for another entry. The caller must call take next, so no other worker is woken.
+func (q *entryQueue) landed(f flight.Flight, committed bool) {
+	network := q.node.NetworkTime()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if committed {
+		q.window.End(f, network)
+	} else {
+		q.window.Cancel(f)
+	}
 }
 
 // close makes the queue refuse new batches, and ends the workers. Calls that are waiting for a
@@ -191,22 +226,23 @@ func (q *entryQueue) close() {
 // work proposes entries until the queue is closed.
 func (q *entryQueue) work() {
 	for {
-		batches := q.take()
+		batches, f := q.take()
 		if batches == nil {
 			return
 		}
 		began := time.Now()
-		crowded := q.propose(batches)
+		crowded, committed := q.propose(batches)
 		q.again(len(batches)-len(crowded), crowded)
 		if p := q.node.cfg.Pace(time.Since(began)); p > 0 {
 			Pause(q.node.cfg.Ctx, nil, p)
 		}
+		q.landed(f, committed) // the pause counts as work, and so narrows the window
 	}
 }
 
 // propose proposes an entry and delivers the results of its batches, except for crowded batches,
 // which it returns.
-func (q *entryQueue) propose(batches []*queuedBatch) (crowded []*queuedBatch) {
+func (q *entryQueue) propose(batches []*queuedBatch) (crowded []*queuedBatch, committed bool) {
 	env := command.Envelope{TimeMillis: uint64(max(0, q.node.cfg.Now().UnixMilli())), Batches: make([][]byte, len(batches))}
 	env.EndsFormat0 = q.node.cfg.State().Format0Rules()
 	size := command.EnvelopeOverhead(len(batches))
@@ -244,7 +280,7 @@ func (q *entryQueue) propose(batches []*queuedBatch) (crowded []*queuedBatch) {
 		}
 		b.done <- a
 	}
-	return crowded
+	return crowded, answer.Err == nil
 }
 
 // errStuck means that raft refuses all entries because a leadership transfer never ends. Sometimes,

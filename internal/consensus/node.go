@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/flight"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
@@ -99,6 +100,7 @@ type Node struct {
 	log                *watchedLog
 	ballot             *ballot
 	delays             *delays
+	distances          *distances
 	distrust           *distrust
 	applied, revisions waitList
 	down               chan struct{} // closed once raft has shut down
@@ -113,6 +115,7 @@ func New(cfg Config) *Node {
 	n.log = &watchedLog{Guard: cfg.Log, node: n}
 	n.ballot = &ballot{log: n.log}
 	n.delays = &delays{node: n}
+	n.distances = &distances{node: n, trips: map[string]*flight.RoundTrip{}}
 	n.distrust = &distrust{node: n, replaced: map[string]replacement{}}
 	n.Rebase(cfg.State())
 	n.Applied(cfg.State())
@@ -196,7 +199,11 @@ func (n *Node) Run() {
 	}
 	n.cfg.Go(n.reads.run)
 	n.cfg.Go(n.log.watch)
-	for range entriesInFlight {
+	workers := entriesInFlight
+	if !n.cfg.Alone {
+		workers += flight.MaxExtra
+	}
+	for range workers {
 		n.cfg.Go(n.entries.work)
 	}
 }

@@ -243,7 +243,9 @@ func (r *reads) round(b *readBatch) (a readAnswer) {
 			if !voter {
 				term = 0
 			}
-			a.index, a.term, err = r.node.cfg.Peers.ReadIndex(ctx, l.ID, l.Addr, term)
+			if a.index, a.term, err = r.node.cfg.Peers.ReadIndex(ctx, l.ID, l.Addr, term); err == nil {
+				r.node.distances.note(l.ID, asked)
+			}
 		}
 		if err == nil {
 			r.fresh.note(readPoint{asked, a.index}, r.node.cfg.State().Index)

@@ -53,6 +53,11 @@ func (t *watchedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	began := time.Now()
 	err := t.Peers.AppendEntries(id, to, req, resp)
 	t.note(id, err)
+	if err == nil && len(req.Entries) == 0 {
+		t.node.distances.note(string(id), began)
+	} else if err != nil && heartbeat {
+		t.node.distances.lost(string(id))
+	}
 	longest := t.node.cfg.ElectionTimeout / 4
 	for wait := longest / 32; err != nil && !heartbeat && t.wanted(id, to, req.Term); wait = min(2*wait, longest) {
 		hello := t.Hellos(string(id)) // obtained before the attempt, so that no Hello is missed

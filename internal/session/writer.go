@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/flight"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -30,6 +31,8 @@ type Config struct {
 	Commit func(ctx context.Context, batch []byte) (res *command.BatchResult, maybe bool, err error)
 	// Ended returns the error for a call that returns early because ctx or limit is done.
 	Ended func(ctx, limit context.Context) error
+	// NetworkTime returns how much of a commit's time is spent in the network. It may be nil.
+	NetworkTime func() time.Duration
 }
 
 // Writer combines the operations of concurrent callers into numbered batches that belong to a
@@ -57,13 +60,13 @@ type Writer struct {
 	under     int           // batches in flight that belong to lost sessions
 	answering int           // finished batches with callers that have not received their results yet
 	awaited   int           // number of operations in all of the batches above
-	slot      chan struct{} // holds one value per batch in flight; capacity batchesInFlight
+	window    flight.Window // counts the batches in flight
 
 	batches, overloaded atomic.Uint64
 }
 
 const (
-	// batchesInFlight is the maximum number of batches in flight per session.
+	// batchesInFlight is the base of the window: the most batches in flight in a local network.
 	batchesInFlight = 2
 	// If no more than fewOps operations are in flight, new ones are sent immediately instead of
 	// waiting for a larger batch.
@@ -97,6 +100,7 @@ type openBatch struct {
 	seq     uint64
 	raw     []byte
 	sent    time.Time // when the batch was formed
+	flight  flight.Flight
 	ops     []*pendingOp
 	waiting int // number of callers that are waiting
 	cancel  context.CancelCauseFunc
@@ -104,8 +108,17 @@ type openBatch struct {
 
 // New returns a writer. It sends nothing until Run is called.
 func New(cfg Config) *Writer {
-	return &Writer{cfg: cfg, wake: make(chan struct{}, 1), open: make(map[uint64]*openBatch),
-		slot: make(chan struct{}, batchesInFlight)}
+	if cfg.NetworkTime == nil {
+		cfg.NetworkTime = func() time.Duration { return 0 }
+	}
+	w := &Writer{cfg: cfg, wake: make(chan struct{}, 1), open: make(map[uint64]*openBatch)}
+	// The leader's queue has the same limit as this one, and must hold the batches of all members.
+	w.window = flight.Window{Base: batchesInFlight, Bytes: cfg.MaxQueued / 16, Wake: func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.signalLocked()
+	}}
+	return w
 }
 
 // Batches returns how many batches have been created so far.
@@ -175,21 +188,15 @@ func (w *Writer) enqueue(p *pendingOp) (alone bool, err error) {
 		return false, nil
 	}
 	if len(w.queue) == 1 && w.lone {
-		select {
-		case w.slot <- struct{}{}:
-			return true, nil
-		default:
-		}
+		return true, nil
 	}
 	w.signalLocked()
 	return false, nil
 }
 
 // sendAlone sends p from its caller's goroutine, which saves waking two others. If more operations
-// have been queued in the meantime, it leaves all of them to Run. enqueue has already taken a slot,
-// which sendAlone frees.
+// have been queued in the meantime, it leaves all of them to Run.
 func (w *Writer) sendAlone(ctx, limit context.Context, p *pendingOp) {
-	defer func() { <-w.slot }()
 	w.settle()
 	b := w.form(p)
 	if b == nil {
@@ -250,17 +257,11 @@ func (w *Writer) Run(ctx context.Context) {
 	}
 }
 
-// next sends the next batch. It returns false if there is nothing to send or ctx is done.
+// next sends the next batch. It returns false if there is nothing to send yet.
 func (w *Writer) next(ctx context.Context, sending *sync.WaitGroup) bool {
-	select {
-	case w.slot <- struct{}{}:
-	case <-ctx.Done():
-		return false
-	}
 	w.settle()
 	b := w.form(nil)
 	if b == nil {
-		<-w.slot
 		return false
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -273,7 +274,6 @@ func (w *Writer) next(ctx context.Context, sending *sync.WaitGroup) bool {
 	sending.Go(func() {
 		defer cancel(nil)
 		w.send(ctx, b)
-		<-w.slot
 	})
 	return true
 }
@@ -329,8 +329,11 @@ func (w *Writer) ready(ctx context.Context) bool {
 // With 512 callers, this increased the average batch from 235 to 490 operations, and the write rate
 // by a sixth. We also tried sending a second batch once it was larger than the first by some
 // factor. That did not help, because the callers remained split into two groups.
+//
+// If batches spend much of their time in the network, operations wait only for a fraction of it.
 func (w *Writer) worthLocked() bool {
-	return len(w.queue) > 0 && (w.awaited <= fewOps || w.queued >= int64(w.cfg.FullBatch))
+	return len(w.queue) > 0 && w.window.Room() &&
+		(w.awaited <= fewOps || w.queued >= int64(w.cfg.FullBatch) || w.window.Wide() && w.window.Due())
 }
 
 // form creates a batch from the queued operations. It returns nil if they should wait, or if there
@@ -368,6 +371,7 @@ func (w *Writer) form(alone *pendingOp) *openBatch {
 		w.queued -= int64(len(p.enc))
 		p.batch = b
 	}
+	b.flight = w.window.Begin(size)
 	w.open[b.seq], w.lone = b, len(ops) == 1
 	w.awaited += len(ops)
 	w.batches.Add(1)
@@ -424,8 +428,14 @@ func (b *openBatch) answer(res *command.BatchResult, maybe bool, err error) (cro
 // ended removes b from the batches that have no result yet. again is true if its operations were
 // requeued.
 func (w *Writer) ended(b *openBatch, maybe bool, err error) (_ error, again bool) {
+	network := w.cfg.NetworkTime()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if err == nil {
+		w.window.End(b.flight, network)
+	} else {
+		w.window.Cancel(b.flight)
+	}
 	if w.open[b.seq] == b {
 		delete(w.open, b.seq)
 	} else {
