@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/flight"
 	"github.com/replkv/replkv/internal/wireerr"
 	"github.com/replkv/replkv/kv"
 )
@@ -25,6 +26,7 @@ type sentBatch struct {
 	seq, low uint64
 	writes   []*pendingWrite
 	waiting  int // number of callers that are still waiting
+	flight   flight.Flight
 	ctx      context.Context
 	cancel   context.CancelFunc
 	// req is built when the batch is first sent, and never changes after that. The operations of
@@ -37,14 +39,15 @@ type sentBatch struct {
 const retryPause = 50 * time.Millisecond
 
 // settle keeps sending b until its outcome is known or no caller is waiting for it. Invariant: once
-// an attempt may have succeeded, a later refusal does not make the outcome "not done".
-func (w *writer) settle(b *sentBatch) {
+// an attempt may have succeeded, a later refusal does not make the outcome "not done". settle
+// reports whether b has results.
+func (w *writer) settle(b *sentBatch) bool {
 	doubt := false // whether an attempt may have succeeded
 	for {
 		results, e := w.attempt(b)
 		if e == nil {
 			w.answer(b, results, nil)
-			return
+			return true
 		}
 		doubt = doubt || e.Outcome == kv.OutcomeUnknown
 		if doubt && e.Outcome == kv.OutcomeNotDone {
@@ -57,7 +60,7 @@ func (w *writer) settle(b *sentBatch) {
 		}
 		if b.ctx.Err() != nil || !again && (lost || e.Outcome != kv.OutcomeUnknown || !unavailable(e) && !resolvable(e)) {
 			w.answer(b, nil, e)
-			return
+			return false
 		}
 		w.note(b, e)
 		pause(b.ctx)
@@ -65,10 +68,10 @@ func (w *writer) settle(b *sentBatch) {
 		case b.ctx.Err() != nil:
 			w.c.callError(b.ctx, "", numbered, e)
 			w.answer(b, nil, e)
-			return
+			return false
 		case again:
 			w.again(b)
-			return
+			return false
 		}
 	}
 }

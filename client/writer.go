@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/flight"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -40,11 +41,19 @@ type writer struct {
 	// mark of a new batch is below all of them.
 	open    map[uint64]bool
 	senders int // invariant: at least 1 while the queue contains a write that may be sent
+	flying  int // senders that have a batch
+	window  flight.Window
+	fastest flight.RoundTrip // of recent batches
 }
 
 const (
-	// batchesInFlight limits the number of concurrent RPCs.
+	// batchesInFlight is the number of concurrent RPCs to a nearby cluster. There are more to a distant
+	// one, but they share the size of this many full batches, so that a client takes no more of a member's
+	// memory.
 	batchesInFlight = 2
+	// commitWork is the part of the fastest batch's time that is assumed to be work. A client cannot tell
+	// the networks on the way from the disks, so it takes the rest for the network.
+	commitWork = 4 * time.Millisecond
 	// Limits for a single batch. The server accepts up to 4096 operations and 512 KiB, or a single
 	// larger operation.
 	maxBatchOps   = 1024
@@ -74,6 +83,11 @@ type written struct {
 
 func (w *writer) init(c *Client) {
 	w.c, w.open, w.opening = c, make(map[uint64]bool), make(chan struct{}, 1)
+	w.window = flight.Window{Base: batchesInFlight, Bytes: (batchesInFlight - 1) * maxBatchBytes, Wake: func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.startLocked()
+	}}
 }
 
 // close makes add refuse further writes. The senders complete those that are already queued once
@@ -127,11 +141,14 @@ func (w *writer) add(p *pendingWrite) bool {
 
 // startLocked starts another sender if the limit allows it.
 func (w *writer) startLocked() {
-	if len(w.queue) > 0 && w.senders < batchesInFlight && !w.closed {
+	if len(w.queue) > 0 && !w.closed && (w.senders < batchesInFlight || w.senders == w.flying && w.dueLocked()) {
 		w.senders++
 		w.wg.Go(w.send)
 	}
 }
+
+// dueLocked reports whether the window allows another batch now.
+func (w *writer) dueLocked() bool { return w.window.Room() && w.window.Due() }
 
 // leave withdraws p when its caller stops waiting. It returns the result if that has just arrived.
 // Otherwise, the outcome is OutcomeNotDone if p was never sent, and OutcomeUnknown if it was.
@@ -167,8 +184,10 @@ func (w *writer) send() {
 		b, more := w.next()
 		switch {
 		case b != nil:
-			w.settle(b)
+			began := time.Now()
+			answered := w.settle(b)
 			b.cancel()
+			w.landed(b, answered, time.Since(began))
 			runtime.Gosched() // let callers that have just received their results queue their next writes
 		case more:
 			w.openSession()
@@ -178,9 +197,22 @@ func (w *writer) send() {
 	}
 }
 
+// landed takes b out of the window.
+func (w *writer) landed(b *sentBatch, answered bool, took time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.flying--
+	if !answered {
+		w.window.Cancel(b.flight)
+		return
+	}
+	w.fastest.Note(took)
+	w.window.End(b.flight, max(0, w.fastest.Get()-commitWork))
+}
+
 // next takes a batch from the queue. If it returns no batch but more is true, a session must be
-// opened first. If more is false, the sender must exit, because the queue is empty or the outcome
-// of too many batches is unknown.
+// opened first. If more is false, the sender must exit, because the queue is empty, the outcome
+// of too many batches is unknown, or enough others are in flight.
 func (w *writer) next() (b *sentBatch, more bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -188,7 +220,7 @@ func (w *writer) next() (b *sentBatch, more bool) {
 	switch {
 	case len(w.queue) > 0 && w.session == nil:
 		return nil, true
-	case len(w.queue) == 0 || low+sessionWindow <= w.seq:
+	case len(w.queue) == 0 || low+sessionWindow <= w.seq || !w.dueLocked():
 		w.senders--
 		return nil, false
 	}
@@ -208,6 +240,9 @@ func (w *writer) next() (b *sentBatch, more bool) {
 		p.batch = b
 	}
 	b.ctx, b.cancel = w.detach(b.writes[0].ctx, latest(b.writes))
+	b.flight = w.window.Begin(max(size, n*(maxBatchBytes/maxBatchOps)))
+	w.flying++
+	w.startLocked()
 	return b, false
 }
 

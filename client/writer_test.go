@@ -640,3 +640,42 @@ func TestAddOnOldMember(t *testing.T) {
 		}
 	}
 }
+
+// TestWritesToDistantCluster makes a write every millisecond. They must not wait for each other if the
+// cluster is far away, and must share RPCs if it is near.
+func TestWritesToDistantCluster(t *testing.T) {
+	const writes = 200
+	for _, want := range []struct {
+		latency, mean time.Duration
+		rpcs          int
+	}{{40 * time.Millisecond, 44 * time.Millisecond, writes / 2}, {commitWork, 2 * commitWork, writes/2 + 5}} {
+		synctest.Test(t, func(t *testing.T) {
+			var rpcs atomic.Int64
+			delay := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+				rpcs.Add(1)
+				time.Sleep(want.latency)
+				return invoke(ctx, method, req, reply, cc, opts...)
+			}
+			c, _ := one(t, Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(delay)}})
+			set := func() time.Duration {
+				began := time.Now()
+				if _, err := c.Set(t.Context(), "k", nil); err != nil {
+					t.Error(err)
+				}
+				return time.Since(began)
+			}
+			set()
+			rpcs.Store(0)
+			var total atomic.Int64
+			var callers sync.WaitGroup
+			for range writes {
+				callers.Go(func() { total.Add(int64(set())) })
+				time.Sleep(time.Millisecond)
+			}
+			callers.Wait()
+			if mean := time.Duration(total.Load() / writes); mean > want.mean || rpcs.Load() > int64(want.rpcs) {
+				t.Errorf("with a latency of %v, a write took %v, in %d RPCs", want.latency, mean, rpcs.Load())
+			}
+		})
+	}
+}

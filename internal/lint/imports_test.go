@@ -70,7 +70,7 @@ var importRules = []importRule{
 	{
 		why: "a client must link neither the engine nor raft",
 		in:  []string{"client"}, reach: true,
-		only: []string{"std", "./client", "./kv", "./api", "./internal/wireerr", "./internal/optimistic", "./internal/dial", "./internal/keepalive", "./internal/clearrange", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto"},
+		only: []string{"std", "./client", "./kv", "./api", "./internal/wireerr", "./internal/optimistic", "./internal/dial", "./internal/keepalive", "./internal/clearrange", "./internal/flight", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto"},
 	},
 	{
 		why: "locks and elections must work with the embedded store and with package client",
