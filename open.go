@@ -183,6 +183,7 @@ func (db *DB) parts() {
 	db.fsm.feeds.Commit = func() uint64 { return db.node.Raft().CommitIndex() }
 	db.node = db.newNode()
 	db.fsm.node = db.node
+	db.turns.Leads = db.node.Leading
 	db.group = db.newGroup()
 	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans, db.failing)
 	db.peers = peerHandler{Group: db.group, node: db.node, leases: db.leases}

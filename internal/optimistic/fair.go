@@ -14,8 +14,14 @@ import (
 // them has committed. Members cannot wait for each other in a circle, because a member only waits
 // for those whose latest commit is older than its own.
 
-// courtesy limits how long a member waits for other members to commit.
-const courtesy = 50 * time.Millisecond
+const (
+	// courtesy limits how long a member waits for other members to commit.
+	courtesy = 50 * time.Millisecond
+	// leaderStreak is how often the leader commits before it waits for the others, if more of its callers
+	// are waiting. Its next commit takes one round trip, but that of another member takes two or three,
+	// during which the key is idle.
+	leaderStreak = 8
+)
 
 // Applied is called for each transaction that this member applies. member is the ID of the member
 // that the transaction came from, and own is true if that is this member.
@@ -34,10 +40,16 @@ func (t *turn) applied(succeeded bool, member string, own bool) {
 	switch {
 	case succeeded:
 		t.won = own
+		if member != "" {
+			t.memberWon = time.Now()
+		}
 		delete(t.beaten, member)
 		if len(t.beaten) == 0 && t.owed != nil {
 			close(t.owed)
-			t.owed = nil
+			t.owed, t.streak = nil, 0
+		}
+		if own && t.owed != nil {
+			t.streak++
 		}
 	case t.won && !own:
 		now := time.Now()
@@ -50,18 +62,28 @@ func (t *turn) applied(succeeded bool, member string, own bool) {
 
 // yield waits if another member should commit first. It returns true if it had to wait.
 func (t *Turns) yield(ctx context.Context, txn *kv.Txn) (waited bool) {
+	leads := t.Leads != nil && t.Leads()
 	for i := range txn.If {
 		from, _, _ := txn.If[i].Range.Bounds()
-		waited = t.at(from).yield(ctx) || waited
+		waited = t.at(from).yield(ctx, leads) || waited
 	}
 	return waited
 }
 
-func (t *turn) yield(ctx context.Context) (waited bool) {
+// amongMembers reports whether a member has just committed. If that has caused a conflict, a pause would
+// only leave the key idle: a member has one Update at a time that runs again, and waits for the losers.
+func (t *turn) amongMembers() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Since(t.memberWon) < courtesy
+}
+
+func (t *turn) yield(ctx context.Context, leads bool) (waited bool) {
 	t.mu.Lock()
 	owed, d := t.owed, time.Until(t.until)
+	goesOn := leads && len(t.queue) > 0 && t.streak < leaderStreak
 	t.mu.Unlock()
-	if owed == nil || d <= 0 {
+	if owed == nil || d <= 0 || goesOn {
 		return false
 	}
 	timer := time.NewTimer(d)

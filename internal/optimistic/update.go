@@ -31,7 +31,12 @@ type Store struct {
 // it, they would keep invalidating each other: with 64 callers and one key, we measured 20 runs per
 // commit, and some callers waited for seconds. Updates that never conflict do not wait for a turn.
 // The zero value is ready to use.
-type Turns struct{ of [256]turn }
+type Turns struct {
+	// Leads reports whether this process is the leader. It may be nil.
+	Leads func() bool
+
+	of [256]turn
+}
 
 type turn struct {
 	mu    sync.Mutex
@@ -42,6 +47,9 @@ type turn struct {
 	beaten map[string]bool // members that lost to this member, and have not committed since
 	owed   chan struct{}   // closed when all of them have committed; nil if there are none
 	until  time.Time       // when to stop waiting
+	streak int             // commits of this member while it has owed the others one
+
+	memberWon time.Time // the latest commit that came from a member, and not from a remote client
 }
 
 // patience limits how long an Update waits for its turn. The Update whose turn it is may be slow,
@@ -130,10 +138,12 @@ func Update(ctx context.Context, s Store, turns *Turns, limits kv.TxLimits, fn f
 			after = res.Revision
 		}
 		conflict()
-		if run == 0 {
-			give = turns.at(first(txn)).take(ctx)
+		if turn := turns.at(first(txn)); run == 0 {
+			give = turn.take(ctx)
+		} else if !turn.amongMembers() {
+			pause(ctx, run)
 		}
-		if err := pause(ctx, run); err != nil {
+		if err := kv.Ended(ctx); err != nil {
 			return 0, &kv.Error{Op: "Update", Outcome: kv.OutcomeNotDone, Err: fmt.Errorf("%w: the data that the transaction read changed %d times before it could commit: %w", err, run+1, kv.ErrConflict)}
 		}
 	}
@@ -148,21 +158,17 @@ func first(t *kv.Txn) (key string) {
 }
 
 // lastPause limits the pauses between runs. Pauses are needed because Turns does not prevent
-// conflicts with other processes.
+// conflicts with remote clients.
 const lastPause = 16 * time.Millisecond
 
-// pause waits for a random time, whose upper bound doubles with each run. There is no pause after
-// the first run.
-func pause(ctx context.Context, run int) error {
-	if run > 0 {
-		t := time.NewTimer(rand.N(min(500*time.Microsecond<<min(run, 10), lastPause)))
-		defer t.Stop()
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-		}
+// pause waits for a random time, whose upper bound doubles with each run.
+func pause(ctx context.Context, run int) {
+	t := time.NewTimer(rand.N(min(500*time.Microsecond<<min(run, 10), lastPause)))
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-ctx.Done():
 	}
-	return kv.Ended(ctx)
 }
 
 // errGone means that the snapshot's revision was compacted while fn was running.

@@ -32,9 +32,46 @@ func updatesAreFair(t *testing.T, slowest time.Duration) {
 		}
 	}
 	c.Delay((lead+1)%3, lead, slowest)
-	end := time.Now().Add(2 * time.Second)
+	sum := c.increment(t, 1, 2*time.Second, done)
+	t.Logf("the leader is %d, commits: %v", lead, done)
+	for i, n := range done {
+		if n < sum/10 {
+			t.Errorf("member %d made %d of %d commits", i, n, sum)
+		}
+	}
+}
+
+// TestContendedKeyIsNotIdle has many callers on each member. The leader's commits take one round trip.
+func TestContendedKeyIsNotIdle(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const roundTrip, roundTrips = 2 * time.Millisecond, 500
+		c := NewCluster(t, 3)
+		lead, done := c.Leader(), make([]int, 3)
+		c.spread(3, roundTrip)
+		began := time.Now()
+		sum := c.increment(t, 8, roundTrips*roundTrip, done)
+		each := float64(time.Since(began)) / float64(sum) / float64(roundTrip)
+		t.Logf("the leader is %d, commits: %v, round trips for each: %.2f", lead, done, each)
+		if each > 1.5 {
+			t.Error("that is more than 1.5")
+		}
+		for i, n := range done {
+			if n < sum/16 {
+				t.Errorf("member %d made %d of %d commits", i, n, sum)
+			}
+		}
+	})
+}
+
+// increment lets some callers on each member increment one counter for a while. It counts each member's
+// commits in done, and returns their sum.
+func (c *Cluster) increment(t *testing.T, callers int, d time.Duration, done []int) (sum int) {
+	end := time.Now().Add(d)
 	var wg sync.WaitGroup
-	for i := range done {
+	var counting sync.Mutex
+	for caller := range callers * len(done) {
+		i := caller % len(done)
 		wg.Go(func() {
 			for time.Now().Before(end) {
 				if _, err := c.DB(i).Update(t.Context(), func(tx *replkv.Tx) error {
@@ -44,16 +81,13 @@ func updatesAreFair(t *testing.T, slowest time.Duration) {
 				}); err != nil {
 					t.Error(err)
 				}
+				counting.Lock()
 				done[i]++
+				sum++
+				counting.Unlock()
 			}
 		})
 	}
 	wg.Wait()
-	t.Logf("the leader is %d, commits: %v", lead, done)
-	sum := done[0] + done[1] + done[2]
-	for i, n := range done {
-		if n < sum/10 {
-			t.Errorf("member %d made %d of %d commits", i, n, sum)
-		}
-	}
+	return sum
 }
