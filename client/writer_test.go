@@ -665,6 +665,7 @@ func TestWritesToDistantCluster(t *testing.T) {
 				return time.Since(began)
 			}
 			set()
+			set()
 			rpcs.Store(0)
 			var total atomic.Int64
 			var callers sync.WaitGroup

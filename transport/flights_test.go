@@ -26,12 +26,18 @@ func newFarPair(t *testing.T, n *memnet.Network, before func(*raft.AppendEntries
 		}
 		p.f.answer(rpc)
 	})
-	p.send(nil) // connects
-	p.send(nil)
+	p.measure()
 	p.append(1, 1, true)
 	p.append(2, 2, true)
 	p.f.parts = 0
 	return p
+}
+
+// measure connects, and then takes two samples of the round trip.
+func (p *aheadPair) measure() {
+	for range 3 {
+		p.send(nil)
+	}
 }
 
 // send sends the first entries of the log, and waits until the follower has accepted them.
@@ -192,8 +198,7 @@ func TestAppendsInFlightOutliveStream(t *testing.T) {
 		n.Delay("b", "a", farTrip/2)
 		p := &aheadPair{T: t, a: start(t, n, "a"), f: &follower{}, all: entries(0, total, 10)}
 		b := startRaft(t, n, "b", nil)
-		p.send(nil)
-		p.send(nil)
+		p.measure()
 		p.send(p.all[:1])
 		stored, began := make(chan uint64, total), time.Now()
 		var leader sync.WaitGroup

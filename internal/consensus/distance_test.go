@@ -25,6 +25,7 @@ func TestNetworkTime(t *testing.T) {
 			clear(node.distances.trips)
 			for id, trip := range trips {
 				node.distances.note(id, time.Now().Add(-trip))
+				node.distances.note(id, time.Now().Add(-trip))
 			}
 			return node.NetworkTime()
 		}

@@ -1,6 +1,7 @@
 package flight
 
 import (
+	"slices"
 	"sync"
 	"time"
 )
@@ -11,33 +12,46 @@ const (
 	periodLength  = time.Second
 )
 
-// RoundTrip estimates the network's round trip to one member, from requests that need no disk. It is
-// the shortest of the recent ones, because the others have also waited for a processor or in a queue.
-// The zero value is ready to use, and it is safe for concurrent use.
+// RoundTrip estimates the network's round trip to one member, from requests that need no disk. The
+// shortest of the recent ones come closest, because the others have also waited for a processor or in a
+// queue. The zero value is ready to use, and it is safe for concurrent use.
 type RoundTrip struct {
-	mu              sync.Mutex    // guards the fields below
-	least, shortest time.Duration // in the current period; in that one and the one before
-	samples         int           // in the current period
-	began           time.Time     // of the current period; zero before the first sample
+	mu                sync.Mutex // guards the fields below
+	current, previous period
+}
+
+type period struct {
+	began    time.Time
+	samples  int
+	shortest []time.Duration // at most two, in ascending order
 }
 
 // Note records how long a request has taken.
 func (r *RoundTrip) Note(took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch now := time.Now(); {
-	case r.began.IsZero():
-		r.least, r.shortest, r.began = took, took, now
-	case r.samples >= periodSamples && now.Sub(r.began) >= periodLength:
-		r.least, r.shortest, r.samples, r.began = took, r.least, 0, now
+	p := &r.current
+	if now := time.Now(); p.samples == 0 || p.samples >= periodSamples && now.Sub(p.began) >= periodLength {
+		r.previous, *p = *p, period{began: now}
 	}
-	r.samples++
-	r.least, r.shortest = min(r.least, took), min(r.shortest, took)
+	p.samples++
+	p.shortest = twoShortest(append(p.shortest, took))
 }
 
-// Get returns the estimate, or 0 before the first sample.
+func twoShortest(all []time.Duration) []time.Duration {
+	slices.Sort(all)
+	return all[:min(len(all), 2)]
+}
+
+// Get returns the estimate, or 0 before the second sample. It is as far below the shortest sample as
+// the next one is above. On a busy machine all samples are long, but unlike on a long link, they differ.
 func (r *RoundTrip) Get() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.shortest
+	var both [4]time.Duration
+	s := twoShortest(append(append(both[:0], r.current.shortest...), r.previous.shortest...))
+	if len(s) < 2 {
+		return 0
+	}
+	return max(0, 2*s[0]-s[1])
 }

@@ -109,7 +109,7 @@ func TestFlightsAreSpread(t *testing.T) {
 	})
 }
 
-func TestRoundTripIsShortestOfRecent(t *testing.T) {
+func TestRoundTripFollowsShortestSamples(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r RoundTrip
 		note := func(n int, every, took, want time.Duration) {
@@ -123,8 +123,10 @@ func TestRoundTripIsShortestOfRecent(t *testing.T) {
 			}
 		}
 		note(0, 0, 0, 0)
-		note(1, 0, 5*ms, 5*ms)
-		note(1, 0, ms, ms)
+		note(1, 0, 12*ms, 0)
+		note(1, 0, 5*ms, 0) // a busy machine
+		note(1, 0, 4*ms, 3*ms)
+		note(2, 0, ms, ms)
 		note(100, ms, 50*ms, ms)       // a short time under load
 		note(3, time.Minute, 9*ms, ms) // a few samples
 		note(8, time.Second, 20*ms, 20*ms)
