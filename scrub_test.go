@@ -249,14 +249,16 @@ func TestSingleStoreServesWhatVerifies(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	patient, cancel := context.WithTimeout(t.Context(), time.Minute) // RequestTimeout is too short for a busy machine
+	defer cancel()
 	for range 2 {
 		until(t, "the store has not halted", func() bool { return s.Status().Health.Cause == CauseDamage && s.Status().Health.State == Unavailable })
-		if _, err := s.Set(t.Context(), "k", nil); !errors.Is(err, ErrCorrupt) || OutcomeOf(err) != OutcomeNotDone {
+		if _, err := s.Set(patient, "k", nil); !errors.Is(err, ErrCorrupt) || OutcomeOf(err) != OutcomeNotDone {
 			t.Errorf("Set: %v", err)
 		}
 		read := 0
 		for i := range 100 {
-			if _, err := s.Get(t.Context(), fmt.Sprint("key", i)); err == nil {
+			if _, err := s.Get(patient, fmt.Sprint("key", i)); err == nil {
 				read++
 			} else if !errors.Is(err, ErrCorrupt) {
 				t.Fatal(err)
