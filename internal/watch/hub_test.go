@@ -821,3 +821,24 @@ func TestRanges(t *testing.T) {
 		}
 	}
 }
+
+// TestRangesStayBalanced adds watchers in the order that is worst for a tree, and removes most of them.
+func TestRangesStayBalanced(t *testing.T) {
+	var x ranges
+	var depth func(*interval) int
+	depth = func(n *interval) int {
+		if n == nil {
+			return 0
+		}
+		return 1 + max(depth(n.left), depth(n.right))
+	}
+	for i := range 20_000 {
+		w := &Watcher{o: Options{Range: kv.Prefix(fmt.Sprintf("%06d/", i/10))}}
+		if x.add(w); i%2 == 0 {
+			x.remove(w)
+		}
+	}
+	if d := depth(x.tree); d > 50 || len(x.wide) != 10_000 {
+		t.Errorf("%d watchers are in a tree of depth %d", len(x.wide), d)
+	}
+}

@@ -1,27 +1,32 @@
 package watch
 
 import (
-	"cmp"
+	"math/rand/v2"
 	"slices"
 )
 
 // ranges finds the watchers for a key. Watchers of a single key are kept in a map, and all others
-// in an interval tree, which is rebuilt on the first search after a change.
+// in an interval tree.
 type ranges struct {
 	exact map[string][]*Watcher
-	wide  map[*Watcher]struct{}
-	tree  []interval // sorted by from; the root of each subtree is its middle element
-	stale bool       // wide has changed since tree was built
+	wide  map[*Watcher]*interval
+	tree  *interval
+	added uint64   // number of intervals so far
+	rng   rand.PCG // for their priorities
 }
 
 // interval is a node in the tree. It contains a watcher's range, and the highest end of all ranges
-// in its subtree.
+// in its subtree. The tree is a treap: it is sorted by from, and balanced by random priorities.
 type interval struct {
 	from, to string // to is exclusive, and unused if open is set
 	open     bool
 	w        *Watcher
-	reach    string
-	endless  bool // the subtree contains a range without an upper bound
+	serial   uint64 // orders intervals with the same from
+	priority uint64 // no lower than in the subtree
+
+	left, right *interval
+	reach       string
+	endless     bool // the subtree contains a range without an upper bound
 }
 
 func (x *ranges) add(w *Watcher) {
@@ -33,17 +38,24 @@ func (x *ranges) add(w *Watcher) {
 		return
 	}
 	if x.wide == nil {
-		x.wide = map[*Watcher]struct{}{}
+		x.wide = map[*Watcher]*interval{}
 	}
-	x.wide[w] = struct{}{}
-	x.stale = true
+	x.added++
+	n := &interval{w: w, serial: x.added, priority: x.rng.Uint64()}
+	n.from, n.to, n.open = w.o.Range.Bounds()
+	x.wide[w] = n
+	before, after := x.tree.without(n)
+	x.tree = before.join(n.extend()).join(after)
 }
 
 func (x *ranges) remove(w *Watcher) {
 	key, ok := w.o.Range.Single()
 	if !ok {
-		delete(x.wide, w)
-		x.stale = true
+		if n := x.wide[w]; n != nil {
+			before, after := x.tree.without(n)
+			x.tree = before.join(after)
+			delete(x.wide, w)
+		}
 		return
 	}
 	rest := slices.DeleteFunc(x.exact[key], func(o *Watcher) bool { return o == w })
@@ -59,51 +71,58 @@ func (x *ranges) each(key []byte, fn func(*Watcher)) {
 	for _, w := range x.exact[string(key)] {
 		fn(w)
 	}
-	if x.stale {
-		x.rebuild()
-	}
-	stab(x.tree, key, fn)
+	x.tree.stab(key, fn)
 }
 
-func (x *ranges) rebuild() {
-	clear(x.tree)
-	x.tree, x.stale = x.tree[:0], false
-	for w := range x.wide {
-		from, to, open := w.o.Range.Bounds()
-		x.tree = append(x.tree, interval{from: from, to: to, open: open, w: w})
+// without divides a tree into the intervals before n and those after it.
+func (t *interval) without(n *interval) (before, after *interval) {
+	switch {
+	case t == nil:
+		return nil, nil
+	case t == n:
+		return t.left, t.right
+	case t.from < n.from || t.from == n.from && t.serial < n.serial:
+		t.right, after = t.right.without(n)
+		return t.extend(), after
 	}
-	slices.SortFunc(x.tree, func(a, b interval) int { return cmp.Compare(a.from, b.from) })
-	extend(x.tree)
+	before, t.left = t.left.without(n)
+	return before, t.extend()
 }
 
-// extend computes reach and endless for each node.
-func extend(part []interval) (reach string, endless bool) {
-	if len(part) == 0 {
-		return "", false
+// join returns one tree with the intervals of both. Those in t must come first.
+func (t *interval) join(after *interval) *interval {
+	switch {
+	case t == nil:
+		return after
+	case after == nil:
+		return t
+	case t.priority > after.priority:
+		t.right = t.right.join(after)
+		return t.extend()
 	}
-	root := &part[len(part)/2]
-	root.reach, root.endless = root.to, root.open
-	for _, side := range [][]interval{part[:len(part)/2], part[len(part)/2+1:]} {
-		to, open := extend(side)
-		root.reach, root.endless = max(root.reach, to), root.endless || open
-	}
-	return root.reach, root.endless
+	after.left = t.join(after.left)
+	return after.extend()
 }
 
-func stab(part []interval, key []byte, fn func(*Watcher)) {
-	for len(part) > 0 {
-		middle := len(part) / 2
-		root := &part[middle]
-		if !root.endless && root.reach <= string(key) {
+// extend computes reach and endless from the node's children, and returns the node.
+func (t *interval) extend() *interval {
+	t.reach, t.endless = t.to, t.open
+	for _, side := range [...]*interval{t.left, t.right} {
+		if side != nil {
+			t.reach, t.endless = max(t.reach, side.reach), t.endless || side.endless
+		}
+	}
+	return t
+}
+
+func (t *interval) stab(key []byte, fn func(*Watcher)) {
+	for ; t != nil && (t.endless || t.reach > string(key)); t = t.right {
+		t.left.stab(key, fn)
+		if t.from > string(key) {
 			return
 		}
-		stab(part[:middle], key, fn)
-		if root.from > string(key) {
-			return
+		if t.open || t.to > string(key) {
+			fn(t.w)
 		}
-		if root.open || root.to > string(key) {
-			fn(root.w)
-		}
-		part = part[middle+1:]
 	}
 }
