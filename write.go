@@ -89,13 +89,17 @@ func (db *DB) statusError(name string, res *command.OpResult) error {
 
 // tooLarge returns the error for an operation that exceeds one of the state machine's limits.
 func (db *DB) tooLarge(name string) error {
+	err := fmt.Errorf("%w: the range exceeds %d keys or %d bytes", ErrTooLarge, db.cfg.MaxTxnOps, store.MaxRangeBytes)
 	switch name {
 	case "Set", "Add":
 		return fmt.Errorf("%w: the lease is full; the limit is %d keys or %d bytes of keys", ErrTooLarge, store.MaxLeaseKeys, store.MaxLeaseKeyBytes)
 	case "Txn":
-		return store.ErrTxnTooLarge
+		err = store.ErrTxnTooLarge
 	}
-	return fmt.Errorf("%w: the range exceeds %d keys or %d bytes", ErrTooLarge, db.cfg.MaxTxnOps, store.MaxRangeBytes)
+	if db.state.State().Format() < command.Format2 {
+		err = fmt.Errorf("%w; until the cluster is upgraded to format 2, a range may also contain at most a million deleted keys that have not been compacted", err)
+	}
+	return err
 }
 
 // checkPut checks a key and a value before they are written.

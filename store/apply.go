@@ -47,6 +47,8 @@ type Result struct {
 const (
 	maxApplyBytes = 4 << 20
 	maxApplyRows  = 4096
+	// Ranges step over the deletions in the open batch, and no limit counts those of earlier entries.
+	maxApplyDeletions = 128
 )
 
 // maxScratch is the largest scratch buffer that is kept after a large entry.
@@ -72,7 +74,7 @@ func (s *Store) Apply(entries []Entry) ([]Result, error) {
 			if results[i], err = a.entry(&entries[i]); err != nil {
 				return err
 			}
-			if a.hashesLeases || a.batch.Len() > maxApplyBytes || len(a.over.changes) > maxApplyRows {
+			if a.hashesLeases || a.batch.Len() > maxApplyBytes || len(a.over.changes) > maxApplyRows || a.over.deleted > maxApplyDeletions {
 				if err = a.commit(); err != nil {
 					return err
 				}
@@ -145,7 +147,8 @@ type applier struct {
 	hashesLeases bool
 	links        []link // of the entries in the open batch
 
-	db     pebble.Reader // the engine, or a snapshot for read-only transactions
+	src    source
+	db     pebble.Reader // src.reader()
 	index  *index        // nil for read-only transactions
 	batch  *pebble.Batch // nil for read-only transactions
 	config []byte        // set by a configuration entry in the open batch
@@ -159,14 +162,15 @@ type applier struct {
 		millis uint64
 	}
 	// The fields below describe the entry being applied.
-	before work   // the value of done when the current batch began
-	done   work   // the work done so far
-	began  int    // the value of done.keys when the current operation began
-	uses   uint64 // how many times the entry has used a session
-	at     uint64 // the entry's index
-	ranged int    // how many live keys the entry has found in ranges; counted only by the rules of format 0
-	member string // the member that owns the current batch's session
-	reads  uint   // how many keys a read-only transaction has looked at
+	before  work        // the value of done when the current batch began
+	done    work        // the work done so far
+	began   int         // the value of done.keys when the current operation began
+	uses    uint64      // how many times the entry has used a session
+	at      uint64      // the entry's index
+	entered kv.Revision // the revision before the entry
+	ranged  int         // how many live keys the entry has found in ranges; counted only by the rules of format 0
+	member  string      // the member that owns the current batch's session
+	reads   uint        // how many keys a read-only transaction has looked at
 }
 
 // adopt replaces the applier's state with one that has just been loaded.
@@ -180,6 +184,7 @@ func (a *applier) adopt(s *Store, st State, sess sessions, m members) {
 
 func (a *applier) begin(e *engine) {
 	a.db, a.index, a.config, a.links, a.hashesLeases = e.db, e.index, nil, a.links[:0], false
+	a.src = source{x: e.index}
 	if a.st.oldRules {
 		a.batch = e.db.NewIndexedBatch() // see format0.Rules
 	} else {
@@ -262,7 +267,7 @@ func (a *applier) entry(e *Entry) (Result, error) {
 	a.chain.Reset()
 	a.chain.Write(a.st.Chain[:])
 	a.scratch = binary.AppendUvarint(binary.AppendUvarint(a.scratch[:0], e.Index), e.Term)
-	a.at, a.uses, a.ranged, a.done = e.Index, 0, 0, work{}
+	a.at, a.entered, a.uses, a.ranged, a.done = e.Index, a.st.Revision, 0, 0, work{}
 	var err error
 	switch e.Kind {
 	case Configuration, founding:

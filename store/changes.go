@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -39,6 +40,9 @@ type ChangesQuery struct {
 	// Want is called with each change in order, on the caller's goroutine. The key is valid only
 	// during the call.
 	Want func(c IndexedChange) Wanted
+	// Keys, unless it is the zero Range, limits the query to these keys. Changes to other keys are not
+	// passed to Want, and cost almost nothing if another query has passed them recently.
+	Keys kv.Range
 }
 
 // ChangesPage is a section of the history.
@@ -83,7 +87,12 @@ func (s *Store) Changes(q ChangesQuery) (page ChangesPage, err error) {
 		return page, fmt.Errorf("%w: requested changes after revision %d, but the newest is %d", kv.ErrFutureRevision, q.After, st.Revision)
 	}
 	r := changesReader{snap: snap, q: q, page: ChangesPage{Newest: st.Revision}}
+	if keys := spanOf(q.Keys.Bounds()); !q.Keys.IsZero() && keys != allKeys {
+		err = r.only(e.index, keys)
+		return r.page, err
+	}
 	for k, b := range rows(snap, numberKey(spaceChange, uint64(q.After)+1), []byte{spaceChange + 1}, &err) {
+		e.index.visits.Add(1)
 		if full, err := r.change(k, b); full || err != nil {
 			return r.page, err
 		}
@@ -103,6 +112,37 @@ type changesReader struct {
 	last                   kv.Revision // revision of the newest change seen
 	cur                    []subEvent  // events of the revision that is being read
 	previous               int         // total bytes of the previous items in cur
+}
+
+// only reads the changes to some keys.
+func (r *changesReader) only(x *index, keys span) (err error) {
+	changes := changeReader{from: r.snap}
+	defer func() { err = errors.Join(err, asCorrupt(changes.close())) }()
+	for at, newest := uint64(r.q.After), uint64(r.page.Newest); at < newest && !r.full(); {
+		d, read, err := x.digest(r.snap, at, newest)
+		if err != nil {
+			return err
+		}
+		for _, i := range d.matches(keys, at) {
+			rev, key, _ := splitNumberKey(d.row(i))
+			if rev > newest {
+				break
+			}
+			x.visits.Add(1)
+			b, err := changes.row(rev, key)
+			if err != nil {
+				return err
+			}
+			if full, err := r.change(d.row(i), b); full || err != nil {
+				return err
+			}
+		}
+		at = min(d.through, newest)
+		r.scanned += read + len(d.data)/64
+		r.endRevision()
+		r.last, r.page.Through = kv.Revision(at), kv.Revision(at)
+	}
+	return nil
 }
 
 // change adds a change to the page. It returns true if the page was already full.

@@ -86,12 +86,19 @@ func (s *Store) HashSlice(rev kv.Revision, from string) (out Slice, err error) {
 		return out, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	items, more, err := v.Scan(kv.From(from), Page{Limit: sliceItems, KeysOnly: true})
+	err = v.read(func(src source) (err error) {
+		out, err = src.hashSlice(v.rev, from)
+		return err
+	})
+	return out, err
+}
+
+func (s source) hashSlice(rev kv.Revision, from string) (out Slice, err error) {
+	items, more, err := s.scan(kv.From(from), Page{Revision: rev, Limit: sliceItems, KeysOnly: true})
 	if err != nil {
 		return out, err
 	}
-	defer s.notice(v.e, &err)
-	changes := changeReader{snap: v.snap}
+	changes := changeReader{from: s.reader()}
 	defer func() { err = errors.Join(err, asCorrupt(changes.close())) }()
 	h := sha256.New()
 	var b []byte
@@ -105,7 +112,7 @@ func (s *Store) HashSlice(rev kv.Revision, from string) (out Slice, err error) {
 			return Slice{}, err
 		}
 		b = appendItem(b[:0], &item)
-		if cached := v.e.index.value(key, mod); cached != nil && !bytes.Equal(cached, item.Value) {
+		if cached := s.x.value(key, mod); cached != nil && !bytes.Equal(cached, item.Value) {
 			b = append(b, cached...)
 		}
 		h.Write(b)

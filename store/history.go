@@ -13,124 +13,55 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// janitor is the goroutine that writes the rows of changed keys and removes compacted history. Its
-// work never changes the result of a read.
-//
-// History is divided into segments. Most segments are removed as a whole once none of their changes
-// are needed. Until then, they take up disk space but cause no work. The janitor removes individual
-// changes from segments only if more than half of all changes, or of their bytes, are garbage.
-type janitor struct {
-	s     *Store
-	wake  chan struct{} // capacity 1: there may be work to do
-	sweep chan chan<- error
-	ctx   context.Context // canceled by stop, with kv.ErrClosed as the cause
-	quit  context.CancelCauseFunc
-	done  chan struct{}
-}
+// This file removes compacted history, and finds the revision of a time.
 
-// sweepDelay is the time between a compaction and the removal of history. It gives watchers that
-// are keeping up a chance to read past a compaction that is close to the newest revision.
-const sweepDelay = time.Second
+// thoroughness is how much of the compacted history a removal takes on.
+type thoroughness int
 
-// rowDelay is how often the rows of changed keys are written if there are no scans. With 100,000
-// keys at full load, this saves five out of six row writes. After a crash, the changes made
-// since the rows were last written have to be read again.
-const rowDelay = 10 * time.Second
-
-func startJanitor(s *Store) *janitor {
-	j := &janitor{s: s, wake: make(chan struct{}, 1), sweep: make(chan chan<- error), done: make(chan struct{})}
-	j.ctx, j.quit = context.WithCancelCause(context.Background())
-	j.look() // an earlier removal may have been interrupted
-	go j.run()
-	return j
-}
-
-func (j *janitor) stop() {
-	j.quit(kv.ErrClosed)
-	<-j.done
-}
-
-// look makes the janitor check for work.
-func (j *janitor) look() {
-	select {
-	case j.wake <- struct{}{}:
-	default:
-	}
-}
-
-func (j *janitor) run() {
-	defer close(j.done)
-	var removal, rows <-chan time.Time // nil unless that work is scheduled
-	scans := false                     // whether there were scans before rows last fired
-	for {
-		select {
-		case <-j.ctx.Done():
-			return
-		case <-j.wake:
-			if rows == nil {
-				rows = time.After(rowDelay)
-			}
-			j.report(j.tidy(scans))
-			if removal == nil && j.s.State().Compacted > j.s.Swept() {
-				removal = time.After(sweepDelay)
-			}
-		case <-rows:
-			rows, scans = nil, j.s.scanned.Swap(false)
-			j.report(j.tidy(true))
-		case <-removal:
-			removal = nil
-			j.report(j.remove(false))
-			j.look() // more may have been compacted while remove was running
-		case result := <-j.sweep:
-			err := j.remove(true)
-			j.report(err)
-			result <- err
-		}
-	}
-}
-
-// report stops the store after an error, because the store cannot continue without the janitor. It
-// ignores the error if the store is closing.
-func (j *janitor) report(err error) {
-	if err != nil && !errors.Is(err, kv.ErrClosed) {
-		j.s.fail(fmt.Errorf("state: maintain history: %w", err))
-	}
-}
-
-// tidy writes the rows of changed keys if there are many of them. If soon is true, a moderate
-// number is enough.
-func (j *janitor) tidy(soon bool) error {
-	e, err := j.s.acquire()
-	if err != nil {
-		return err
-	}
-	defer e.release()
-	if b := e.index.backlog(); b == backlogSmall || b == backlogDue && !soon {
-		return nil
-	}
-	return e.index.write()
-}
+const (
+	removeSegments thoroughness = iota // only segments that are compacted as a whole
+	removeExactly                      // also the compacted part of the next segment
+	removeAll                          // also single changes, however few of them are garbage
+)
 
 // remove removes compacted history. If all is true, it removes everything that no reader needs.
-func (j *janitor) remove(all bool) (err error) {
+func (j *janitor) remove(all bool) error {
 	e, err := j.s.acquire()
 	if err != nil {
 		return err
 	}
 	defer e.release()
+	e.index.mu.RLock()
+	compacted := uint64(e.index.mu.state.Compacted)
+	e.index.mu.RUnlock()
+	if all {
+		return j.removeFrom(e, compacted, removeAll)
+	}
+	return j.removeFrom(e, compacted, removeSegments)
+}
+
+// removeFrom removes history of e up to a compacted revision.
+func (j *janitor) removeFrom(e *engine, compacted uint64, how thoroughness) (err error) {
 	defer j.s.notice(e, &err)
-	x := e.index
+	x, all := e.index, how == removeAll
 	x.mu.RLock()
-	compacted := uint64(x.mu.state.Compacted)
 	_, unsettled := x.mu.segments.unsettled(compacted)
 	x.mu.RUnlock()
-	e.removing.Store(int64(compacted)) // must be set before anything is removed
+	e.removing.Store(max(e.removing.Load(), int64(compacted))) // must be set before anything is removed
 	// The first removal after Open is never skipped, because an earlier one may have been interrupted.
-	if !all && !unsettled && e.swept.Load() > 0 {
+	if how == removeSegments && !unsettled && e.swept.Load() > 0 {
 		e.swept.Store(int64(compacted)) // the compaction does not cover any new segment
 		return nil
 	}
-	if err := x.settle(j.ctx, compacted, all); err != nil {
+	if err := x.protect(kv.Revision(compacted)); err != nil {
+		return err
+	}
+	if how != removeSegments {
+		if err := x.split(compacted); err != nil {
+			return err
+		}
+	}
+	if err := x.settle(j.ctx, compacted); err != nil {
 		return err
 	}
 	edge, err := x.dropSegments()
@@ -158,15 +89,11 @@ func (j *janitor) remove(all bool) (err error) {
 }
 
 // settle settles the segments (see segment) up to a compacted revision. It ignores later
-// compactions, because watchers may still be reading the history that they cover. If end is true,
-// settle first ends the newest segment.
-func (x *index) settle(ctx context.Context, compacted uint64, end bool) error {
+// compactions, because watchers may still be reading the history that they cover.
+func (x *index) settle(ctx context.Context, compacted uint64) error {
 	// The lists are complete up to x.indexed. If the compaction is newer, write the rest first.
-	if end || compacted > x.indexed.Load() {
-		x.writing.Lock()
-		_, err := x.writeLocked(end)
-		x.writing.Unlock()
-		if err != nil {
+	if compacted > x.indexed.Load() {
+		if err := x.write(); err != nil {
 			return err
 		}
 	}
@@ -402,49 +329,6 @@ func (s *Store) Swept() kv.Revision {
 		return kv.Revision(e.swept.Load())
 	}
 	return 0
-}
-
-// Reclaim returns the disk space of removed history to the file system if more than 1/part of all
-// changes, or of their bytes, is garbage. Pebble does this by itself while the store is being
-// written to, so Reclaim is needed only while the store refuses writes. Calls must not overlap.
-func (s *Store) Reclaim(ctx context.Context, part int) error {
-	e, err := s.acquire()
-	if err != nil {
-		return err
-	}
-	defer e.release()
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	if !e.index.worthReclaiming(part) {
-		return nil
-	}
-	if err := s.Sweep(); err != nil {
-		return err
-	}
-	if err := e.flush(true); err != nil { // Pebble learns what has been removed only during a flush
-		return err
-	}
-	return e.compact(ctx, []byte{0}, numberKey(spaceChange, uint64(e.swept.Load())+1)) // later changes are all needed
-}
-
-func (x *index) worthReclaiming(part int) bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	sum := x.mu.removed
-	for i := range x.mu.segments {
-		s := &x.mu.segments[i]
-		gone := s.gone
-		if !s.settled && s.first <= uint64(x.mu.state.Compacted) {
-			gone = s.changes // an upper bound
-		}
-		sum.add(s, gone)
-	}
-	if sum.gone == 0 || !sum.exceeds(part) {
-		return false
-	}
-	x.mu.removed = garbage{}
-	return true
 }
 
 // RevisionAt returns the revision that was the newest at the given replicated time (in Unix

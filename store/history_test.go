@@ -114,7 +114,7 @@ func TestLateCompactionWaits(t *testing.T) {
 	e.removing.Store(int64(compacted))
 	l.do(1, &command.Op{Kind: command.Delete, Key: setK.Key})
 	l.do(1, &command.Op{Kind: command.Compact, Revision: uint64(compacted) + 1})
-	if err := e.index.settle(t.Context(), uint64(compacted), true); err != nil {
+	if err := e.index.settle(t.Context(), uint64(compacted)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := e.index.dropSegments(); err != nil {
@@ -137,7 +137,7 @@ func TestInterruptedRemoval(t *testing.T) {
 		}
 		rev := uint64(l.s.State().Revision)
 		l.do(1, &command.Op{Kind: command.Compact, Revision: rev})
-		if err := l.s.eng.Load().index.settle(t.Context(), rev, true); err != nil {
+		if err := l.s.eng.Load().index.settle(t.Context(), rev); err != nil {
 			t.Fatal(err)
 		}
 		if err := l.s.Close(); err != nil {
@@ -193,7 +193,7 @@ func TestSettleEndsOnStop(t *testing.T) {
 	}
 	rev := uint64(l.s.State().Revision)
 	l.do(1, &command.Op{Kind: command.Compact, Revision: rev})
-	if err := l.s.eng.Load().index.settle(l.s.janitor.ctx, rev, false); !errors.Is(err, kv.ErrClosed) {
+	if err := l.s.eng.Load().index.settle(l.s.janitor.ctx, rev); !errors.Is(err, kv.ErrClosed) {
 		t.Errorf("settle returned %v after the janitor was stopped, want %v", err, kv.ErrClosed)
 	}
 }

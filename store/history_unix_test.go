@@ -40,7 +40,7 @@ func TestSettleLeavesCPU(t *testing.T) {
 	runtime.GC()
 
 	began, before := time.Now(), cpuTime(t)
-	if err := e.index.settle(t.Context(), rev, false); err != nil {
+	if err := e.index.settle(t.Context(), rev); err != nil {
 		t.Fatal(err)
 	}
 	if used, took := cpuTime(t)-before, time.Since(began); used > took*3/4 {

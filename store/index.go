@@ -1,11 +1,11 @@
 package store
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
 	"hash/maphash"
 	"iter"
+	"math"
 	"runtime"
 	"slices"
 	"sync"
@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/turn"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -34,15 +35,20 @@ type index struct {
 	sizes sizes
 	full  func() // wakes the janitor, which calls write
 
-	// writing is held while the rows of keys are being written or removed, and while a snapshot is
-	// taken, so that a snapshot contains the rows of all keys.
-	writing sync.Mutex
+	// writing is held while the rows of keys are being written or removed. A walk holds it for reading
+	// while it begins, so that each changed key is either waiting in memory or has its row.
+	writing  sync.RWMutex
+	searched atomic.Int64 // what walks have spent on the waiting keys; see searchedTooLong
+	visits   atomic.Int64 // rows that reads and apply have stepped over or looked up; tests count them
+
+	views   views
+	digests digests
 
 	// indexed is the revision up to which the rows of all keys and segments have been written. It
 	// changes only while writing is held.
 	indexed atomic.Uint64
 
-	// rows and values are buffers for writeLocked.
+	// rows and values are buffers for takeRows.
 	rows   []keyRow
 	values []byte
 
@@ -54,6 +60,10 @@ type index struct {
 		state    State // state as of the newest committed batch
 		segments segments
 		removed  garbage // what has been removed since Reclaim last ran
+		written  work    // changes since the janitor last looked
+		gaps     gaps
+		births   *births
+		census   census
 	}
 }
 
@@ -63,13 +73,17 @@ type keyRow struct{ key, value []byte }
 // sizes limits how much is kept in memory and how much work is done in one step. The limits may
 // differ between members.
 type sizes struct {
-	memory int // memory.limit
+	memory int // bytes for both generations of the memory, and the filters
+	// These are the most bytes for a filter, the gaps and the digests.
+	filter, gaps, digests int
 	// These are the lower and upper limits for the number of changed keys whose rows have not been
 	// written yet. The janitor writes the rows when the number reaches the upper limit, or after
-	// rowDelay, so that the row of a key that changes often is not written every time. If there are
-	// scans, which have to wait for the rows, the lower limit applies instead. The lower limit is also
-	// how many rows are sorted and written in one step.
+	// rowDelay, so that the row of a key that changes often is not written every time. The lower
+	// limit is also how many rows are sorted and written in one step.
 	changed, most int
+	merged        int // how many of these keys a walk takes from memory, instead of writing their rows
+	gap           int // how many steps a gap must save
+	digest        int // how many changes make a digest
 	// A segment ends when it reaches this number of changes or bytes. Segments are removed as a whole,
 	// so if they were larger, space would be freed later. If they were smaller, the overhead would be
 	// higher, because each segment has a row and a list.
@@ -81,14 +95,20 @@ type sizes struct {
 
 func (o *Options) sizes() sizes {
 	if o.SmallPieces {
-		return sizes{memory: 4 << 10, changed: 7, most: 14, segmentChanges: 5, segmentBytes: 1000, step: 2}
+		return sizes{memory: 8 << 10, filter: 64, gaps: 1 << 10, digests: 4 << 10, changed: 7, most: 14, merged: 3, gap: 2, digest: 8,
+			segmentChanges: 5, segmentBytes: 1000, step: 2}
 	}
-	return sizes{memory: int(o.CacheBytes / 8 * 3), changed: 4 << 10, most: 128 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, step: 256}
+	cache := int(o.CacheBytes)
+	z := sizes{filter: cache / 8, gaps: min(cache/256, 512<<10), digests: min(cache/16, 32<<20), changed: 4 << 10, most: 128 << 10,
+		merged: 256, gap: 32, digest: 2 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, step: 256}
+	z.memory = cache/4*3 - z.gaps - z.digests
+	return z
 }
 
 func newIndex(e *engine, o Options, full func()) *index {
 	x := &index{eng: e, db: e.db, sizes: o.sizes(), full: full}
-	x.mu.memory = newMemory(x.sizes.memory)
+	x.mu.memory, x.mu.gaps.limit, x.mu.births = newMemory(x.sizes.memory/2), x.sizes.gaps, new(births)
+	x.digests.building = turn.New()
 	runtime.AddCleanup(x, blocks.free, x.mu.allocated) // runs once x is unreachable, so no method of x can still be using the blocks
 	return x
 }
@@ -100,7 +120,12 @@ func (x *index) newest(key []byte) (version, error) {
 		defer x.mu.RUnlock()
 		return r.version()
 	}
+	absent := x.absentLocked(key)
 	x.mu.RUnlock()
+	if absent {
+		return version{}, nil
+	}
+	x.visits.Add(1)
 	return newestRow(x.db, key)
 }
 
@@ -132,6 +157,10 @@ func (x *index) publish(changes []change, st State, show func()) {
 			x.changeLocked(&part[i])
 		}
 	}
+	if b := x.mu.births; len(b.keys) > 0 {
+		b.next = new(births)
+		x.mu.births = b.next
+	}
 	// Only a change ends a segment. The new segment therefore begins after all revisions whose rows
 	// have been written, so x.change does not have to write the segment's row.
 	if len(changes) > 0 && x.sizes.ends(&x.mu.segments[len(x.mu.segments)-1]) {
@@ -143,7 +172,17 @@ func (x *index) publish(changes []change, st State, show func()) {
 
 func (x *index) changeLocked(c *change) {
 	x.mu.segments.count(&c.version, len(c.key)+len(c.value))
+	x.mu.written.keys++
+	x.mu.written.bytes += len(c.key) + len(c.value)
 	x.mu.change(c)
+	switch {
+	case c.first():
+		x.mu.gaps.divide(c.key)
+		x.mu.births.keys = append(x.mu.births.keys, c.key)
+		x.mu.census.create(maphash.String(x.mu.seed, c.key))
+	case !c.live():
+		x.mu.census.deleted++
+	}
 }
 
 // read caches a version that a reader has loaded from disk, along with its value. rotations is the
@@ -158,7 +197,7 @@ func (x *index) read(key string, v *version, value []byte, rotations int) {
 		x.full()
 		return
 	}
-	if len(value) > maxKeptValue {
+	if !x.mu.keeps(value) {
 		value = nil
 	}
 	at := x.mu.spot([]byte(key))
@@ -169,153 +208,6 @@ func (x *index) read(key string, v *version, value []byte, rotations int) {
 		return // since the read, a newer change may have been added and dropped again
 	}
 	x.mu.put(at, []byte(key), v, value)
-}
-
-// backlog indicates how urgent it is to write the rows of changed keys.
-type backlog int
-
-const (
-	backlogSmall backlog = iota
-	backlogDue           // write them soon, or now if there are scans
-	backlogFull          // write them now
-	backlogOver          // the janitor is too slow, so apply has to write them itself
-)
-
-func (x *index) backlog() backlog {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	switch n, bytes := len(x.mu.changed), x.mu.young.bytes; {
-	case n >= 2*x.sizes.most || bytes >= 2*x.sizes.memory:
-		return backlogOver
-	case n >= x.sizes.most || bytes >= x.sizes.memory:
-		return backlogFull
-	case n >= x.sizes.changed:
-		return backlogDue
-	}
-	return backlogSmall
-}
-
-// snapshot returns a snapshot of the engine that contains the rows of all keys, along with its
-// state. The snapshot may also contain later changes. It contains all the history that a reader
-// needs at the revision of that state, or at any other revision that has not been compacted.
-func (x *index) snapshot() (*pebble.Snapshot, State, error) {
-	x.writing.Lock()
-	defer x.writing.Unlock()
-	st, err := x.writeLocked(false)
-	if err != nil {
-		return nil, st, err
-	}
-	return x.db.NewSnapshot(), st, nil
-}
-
-// write writes the rows of all changed keys and segments. If the memory is full, it drops keys that
-// have not been used recently.
-func (x *index) write() error {
-	x.writing.Lock()
-	defer x.writing.Unlock()
-	_, err := x.writeLocked(false)
-	return err
-}
-
-// writeLocked does the work of write, and returns the state up to which all rows have been written.
-// If end is true, it first ends the newest segment.
-func (x *index) writeLocked(end bool) (State, error) {
-	if x.eng.hasFailed() { // an earlier call may have taken rows that it could not write
-		return State{}, x.eng.failed.err
-	}
-	for x.mu.Lock(); len(x.mu.changed) > x.sizes.changed; x.mu.Lock() {
-		rows := x.takeRows()
-		x.mu.Unlock()
-		if err := x.writeRows(rows); err != nil {
-			return State{}, err
-		}
-	}
-	// x.mu stays locked, so that st, the last rows and the segments are consistent with each other.
-	st := x.mu.state
-	if end {
-		x.mu.segments.begin(uint64(st.Revision) + 1)
-	}
-	rows := x.takeRows()
-	unused := x.mu.tidy() // safe, because the rows of all keys in old were written by an earlier call
-	segments := x.mu.segments.take()
-	x.mu.Unlock()
-	unused.free()
-	if len(rows) == 0 && len(segments) == 0 {
-		return st, nil
-	}
-
-	if err := x.writeRows(rows); err != nil {
-		return st, err
-	}
-	last := x.db.NewBatch()
-	for i := range segments {
-		if err := segments[i].write(last, uint64(st.Revision)); err != nil {
-			return st, err
-		}
-	}
-	// When the index is loaded again, only the changes after this revision have to be searched for
-	// keys without a row. The revision is committed together with the segments, which have counted the
-	// changes up to the same revision.
-	if err := last.Set(indexedKey, binary.BigEndian.AppendUint64(nil, uint64(st.Revision)), nil); err != nil {
-		return st, err
-	}
-	if err := x.eng.commit(last); err != nil {
-		return st, fmt.Errorf("state: index: %w", err)
-	}
-	x.indexed.Store(uint64(st.Revision))
-	return st, nil
-}
-
-// maxBehind is the maximum number of changes that load should have to read after a crash. Reading
-// them takes about 1.2 s.
-const maxBehind = 1 << 20
-
-// behind reports whether load would have to read too many changes. The janitor usually prevents
-// this, but it does not write any rows while only a few keys keep changing.
-func (x *index) behind() bool {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	return uint64(x.mu.state.Revision) > x.indexed.Load()+maxBehind
-}
-
-// takeRows returns the rows of up to sizes.changed changed keys, which are valid until the next
-// call. The caller must hold x.mu, and must write the rows.
-func (x *index) takeRows() []keyRow {
-	rows, values := x.rows[:0], x.values[:0]
-	from := max(0, len(x.mu.changed)-x.sizes.changed)
-	for _, p := range x.mu.changed[from:] {
-		r := x.mu.young.record(p)
-		if r.flags()&recordChanged == 0 {
-			continue // a newer record exists for the key
-		}
-		r.setFlags(r.flags() &^ recordChanged)
-		// The keys are copied, because sorting is much faster if they are close to each other.
-		from := len(values)
-		values = appendUserKey(values, r.key())
-		middle := len(values)
-		values = append(binary.AppendUvarint(values, r.mod()), r.encoded()...)
-		rows = append(rows, keyRow{values[from:middle], values[middle:]})
-	}
-	x.rows, x.values, x.mu.changed = rows, values, x.mu.changed[:from]
-	return rows
-}
-
-// writeRows sorts the rows and writes them. The caller must hold x.writing.
-func (x *index) writeRows(rows []keyRow) error {
-	slices.SortFunc(rows, func(a, b keyRow) int { return bytes.Compare(a.key, b.key) })
-	for part := range slices.Chunk(rows, x.sizes.step) {
-		runtime.Gosched() // lets writers commit in between
-		b := x.db.NewBatch()
-		for _, r := range part {
-			if err := b.Set(r.key, r.value, nil); err != nil {
-				return err
-			}
-		}
-		if err := x.eng.commit(b); err != nil {
-			return fmt.Errorf("state: index: %w", err)
-		}
-	}
-	return nil
 }
 
 // load reads what has to be in memory: the segments, and any keys whose rows may not have been
@@ -337,7 +229,18 @@ func (x *index) load(st State) error {
 	if x.mu.segments, err = loadSegments(x.db); err != nil {
 		return err
 	}
-	for k, b := range rows(x.db, numberKey(spaceChange, indexed+1), []byte{spaceChange + 1}, &err) {
+	if err := eachChange(x.db, indexed+1, math.MaxUint64, x.changeLocked); err != nil {
+		return err
+	}
+	x.mu.births, x.mu.census = new(births), census{rows: x.mu.segments.needed()}
+	x.noteLeftovers(int(x.eng.live.Load()))
+	return nil
+}
+
+// eachChange calls fn with the changes from revision first up to, but not including, next. Their values
+// are valid only during the call.
+func eachChange(r pebble.Reader, first, next uint64, fn func(*change)) (err error) {
+	for k, b := range rows(r, numberKey(spaceChange, first), numberKey(spaceChange, next), &err) {
 		rev, key, err := splitNumberKey(k)
 		if err != nil {
 			return err
@@ -346,7 +249,7 @@ func (x *index) load(st State) error {
 		if err != nil {
 			return err
 		}
-		x.changeLocked(&change{key: string(key), version: v, value: value})
+		fn(&change{key: string(key), version: v, value: value})
 	}
 	return err
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
-	"github.com/replkv/replkv/store/disk"
 )
 
 // TestReadsNeverGoBack checks that a read always sees everything that was applied before it
@@ -151,50 +150,56 @@ func TestReadsAreForgotten(t *testing.T) {
 		x.mu.RLock()
 		bytes := x.mu.young.bytes
 		x.mu.RUnlock()
-		if bytes > x.sizes.memory+1000 {
+		if bytes > x.sizes.memory/2+1000 {
 			t.Fatalf("after %d reads, memory has %d bytes", i, bytes)
 		}
 	}
 }
 
-// TestRowsWait checks that the rows of changed keys are written after a delay, or sooner if there
-// has been a scan recently.
+// TestRowsWait checks that the rows of changed keys are written after a delay, or once scans have spent
+// too long on them, and that a scan itself writes no rows outside its range.
 func TestRowsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := Open("state", Options{FS: disk.NewMem()})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer s.Close()
-		l := &loader{tb: t, s: s, index: 1}
-		if _, err := s.Apply([]Entry{openSessionEntry(1)}); err != nil {
-			t.Fatal(err)
-		}
-		x := s.eng.Load().index
+		l := memLoader(t, Options{})
+		x := l.s.eng.Load().index
 		const keys = 10_000
-		fill := func() (waiting int) {
-			l.fill(keys)
+		waiting := func() int {
 			synctest.Wait()
 			x.mu.RLock()
 			defer x.mu.RUnlock()
 			return len(x.mu.changed)
 		}
-		for range 3 {
-			if n := fill(); n < keys {
-				t.Errorf("without scans, only %d of %d rows wait", n, keys)
+		scan := func(n int) {
+			items, _, _, err := l.s.Scan(kv.Between(string(benchKey(0)), string(benchKey(n))), Page{KeysOnly: true})
+			if err != nil || len(items) != n {
+				t.Fatalf("%d of %d items, %v", len(items), n, err)
 			}
 		}
-		items, _, _, err := s.Scan(kv.All(), Page{KeysOnly: true})
-		if err != nil || len(items) != keys {
-			t.Errorf("%d items, %v", len(items), err)
+		l.fill(keys)
+		waiting() // lets the survey of the new keys end
+		for range 3 {
+			if l.fill(keys); waiting() != keys {
+				t.Errorf("without scans, %d of %d rows wait", waiting(), keys)
+			}
 		}
-		time.Sleep(rowDelay + time.Millisecond) // the janitor notices the scan only when its timer fires
-		if n := fill(); n >= x.sizes.changed {
-			t.Errorf("after a scan, %d rows wait", n)
+		if scan(10); waiting() != keys {
+			t.Errorf("after a scan of 10 keys, %d of %d rows wait", waiting(), keys)
+		}
+		if scan(1000); waiting() != keys-1000 {
+			t.Errorf("after a scan of 1000 keys, %d of %d rows wait", waiting(), keys)
+		}
+		for range 100 {
+			scan(10)
+		}
+		if n := waiting(); n > 0 {
+			t.Errorf("after many scans, %d rows wait", n)
+		}
+		if l.fill(keys); waiting() != keys {
+			t.Errorf("after the scans have ended, %d of %d rows wait", waiting(), keys)
 		}
 		time.Sleep(rowDelay + time.Millisecond)
-		if n := fill(); n < keys {
-			t.Errorf("long after the scan, only %d of %d rows wait", n, keys)
+		if n := waiting(); n > 0 {
+			t.Errorf("after the delay, %d rows wait", n)
 		}
 	})
 }

@@ -80,15 +80,6 @@ func splitNumberKey(k []byte) (n uint64, rest []byte, err error) {
 // spaceBounds returns the bounds of all keys in a space.
 func spaceBounds(space byte) (lower, upper []byte) { return []byte{space}, []byte{space + 1} }
 
-// rangeBounds returns the bounds of the rows that contain the newest versions of a range of user
-// keys.
-func rangeBounds(from, to string, open bool) (lower, upper []byte) {
-	if open {
-		return appendUserKey(nil, from), []byte{spaceKey + 1}
-	}
-	return appendUserKey(nil, from), appendUserKey(nil, to)
-}
-
 // reader reads the fields of a row from b.
 type reader struct {
 	b     []byte

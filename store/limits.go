@@ -12,7 +12,7 @@ type limits struct {
 	rangeKeys     uint64 // keys that a DeleteRange may delete, or a transaction may look at in ranges
 	rangeBytes    uint64 // total size of these keys, and of their values if they are returned
 	responseBytes uint64 // total size of the keys and values that a transaction may return
-	deadKeys      uint64 // deleted keys that have not been compacted yet and that an operation may skip in ranges
+	deadKeys      uint64 // deleted keys that have not been compacted yet and that an operation may skip in ranges; up to format 1
 	changes       uint64 // changes that a transaction may read to check whether a range is unchanged
 	batch         work   // for all operations in a batch together
 	leaseKeys     uint64 // keys attached to a lease, which a revoke deletes at a single revision
@@ -24,9 +24,7 @@ type limits struct {
 // work measures the cost of operations, apart from their own size. A batch that reaches the limit
 // takes about a tenth of a second, and its response fits into a message.
 type work struct {
-	// keys is the number of keys looked at in ranges, including deleted keys that have not been
-	// compacted yet. Other deleted keys do not count, because members differ in how many of them they
-	// still have.
+	// keys is the number of keys looked at in ranges, including some deleted ones; see liveKeys.
 	keys  int
 	bytes int // total size of the returned data
 }

@@ -11,7 +11,8 @@ import (
 )
 
 // This file contains the functions that apply uses to read data. They look for changes in the open
-// batch (the overlay) first, and then in committed data. Read-only transactions see a snapshot.
+// batch (the overlay) first, and then in committed data. Read-only transactions may also find
+// later changes, and go back from them to their own revision.
 
 // newest returns the newest version of key.
 func (a *applier) newest(key []byte) (version, error) {
@@ -19,10 +20,7 @@ func (a *applier) newest(key []byte) (version, error) {
 		return c.version, nil
 	}
 	a.looked()
-	if a.index != nil {
-		return a.index.newest(key)
-	}
-	v, err := newestRow(a.db, key)
+	v, err := a.src.newest(key)
 	if err == nil {
 		v, _, err = versionAt(a.db, key, v, uint64(a.st.Revision))
 	}
@@ -34,10 +32,8 @@ func (a *applier) value(key []byte, v *version) ([]byte, error) {
 	if c := a.over.get(key); c != nil && c.mod == v.mod {
 		return clone(c.value), nil
 	}
-	if a.index != nil {
-		if value := a.index.value(key, v.mod); value != nil {
-			return value, nil
-		}
+	if value := a.src.x.value(key, v.mod); value != nil {
+		return value, nil
 	}
 	_, value, err := changeRow(a.db, v.mod, key)
 	return value, err
@@ -67,71 +63,55 @@ func (a *applier) appendPrev(res *command.OpResult, key []byte, v *version) erro
 }
 
 // errTooManyDead means that an operation's range contains more than limits.deadKeys deleted keys.
+// Only formats 0 and 1 have this limit.
 var errTooManyDead = errors.New("too many deleted keys in the range")
+
+// skipsDeleted reports whether ranges follow the rules of format 2: keys that earlier entries have
+// deleted count towards no limit, and a range can be read backwards.
+func (a *applier) skipsDeleted() bool { return a.st.Format() >= command.Format2 && !a.st.oldRules }
 
 // liveKeys returns the live keys in the range, in order, with their versions. They are valid only
 // until the next one. If an error occurs, liveKeys stores it in err and ends. The error is errNoRoom
 // once the batch has looked at too many keys.
 //
-// Deleted keys count towards that limit only until their deletion has been compacted. After that,
-// members remove them at different times, so counting them would lead to different results.
-func (a *applier) liveKeys(from, to []byte, open bool, err *error) iter.Seq2[[]byte, *version] {
+// Deleted keys count towards that limit if this entry has deleted them, or in format 1 until their
+// deletion has been compacted. Counting any others would lead to different results, because members
+// differ in which of them they visit.
+func (a *applier) liveKeys(from, to []byte, open, reverse bool, err *error) iter.Seq2[[]byte, *version] {
 	return func(yield func([]byte, *version) bool) {
-		if !open && string(from) >= string(to) {
+		c := course{span: spanOf(string(from), string(to), open), reverse: reverse, after: uint64(a.st.Compacted), stepped: a.looked}
+		if c.empty() {
 			return
 		}
 		a.looked()
-		if a.index != nil {
-			a.s.scanned.Store(true)
-			if *err = a.index.write(); *err != nil {
-				return
-			}
+		if a.skipsDeleted() {
+			c.after = uint64(a.entered)
 		}
 		dead := uint64(0)
-		look := func(key []byte, v *version) (more bool) {
-			if !v.live() {
-				if v.mod <= uint64(a.st.Compacted) {
-					return true
+		for key, v := range merge(a.src.versions(c, err), a.over.versions(from, to, open), reverse, err) {
+			if a.batch == nil && v.mod > uint64(a.st.Revision) {
+				if *v, _, *err = versionAt(a.db, key, *v, uint64(a.st.Revision)); *err != nil {
+					return
 				}
+			}
+			if !v.live() && v.mod <= c.after {
+				continue
+			}
+			if !v.live() && !a.skipsDeleted() {
 				if dead++; dead > a.limits.deadKeys {
 					*err = errTooManyDead
-					return false
+					return
 				}
 			}
 			if a.st.oldRules && v.live() {
 				if a.ranged++; a.ranged > format0.MaxEntryKeys {
 					*err = errTooManyDead // it has the same effect: the operation is too large
-					return false
-				}
-			}
-			if *err = a.looksAt(1); *err != nil {
-				return false
-			}
-			return !v.live() || yield(key, v)
-		}
-		over := a.over.inRange(from, to, open)
-		lower, upper := rangeBounds(string(from), string(to), open)
-		for k, b := range rows(a.db, lower, upper, err) {
-			a.looked()
-			key := k[1:]
-			for len(over) > 0 && over[0].key < string(key) {
-				c := over[0]
-				over = over[1:]
-				if !look([]byte(c.key), &c.version) {
 					return
 				}
 			}
-			var v version
-			if len(over) > 0 && over[0].key == string(key) {
-				v, over = over[0].version, over[1:]
-			} else if v, *err = decodeNewest(b); *err == nil {
-				v, _, *err = versionAt(a.db, key, v, uint64(a.st.Revision))
-			}
-			if *err != nil || v.mod != 0 && !look(key, &v) {
+			if *err = a.looksAt(1); *err != nil || v.live() && !yield(key, v) {
 				return
 			}
-		}
-		for i := 0; i < len(over) && *err == nil && look([]byte(over[i].key), &over[i].version); i++ {
 		}
 	}
 }

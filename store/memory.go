@@ -47,7 +47,8 @@ func (b blocks) take(some [][]byte) blocks {
 type generation struct {
 	places map[uint64]place // by hash of the key; in case of a collision, the next free number is used
 	blocks [][]byte
-	used   int // bytes used in the last block
+	open   int // 1 + position of the block that records are added to; 0 if there is none
+	used   int // bytes used in that block
 	bytes  int
 	alone  int // only for old: number of its keys that are not in young
 }
@@ -59,13 +60,13 @@ type place struct{ block, offset uint32 }
 //	mod                                           8 bytes
 //	length of the key                             4 bytes
 //	length of the version | room for it           2 bytes each
-//	length of the value | room for it             2 bytes each
+//	length of the value | room for it             4 bytes each
 //	flags                                         1 byte
 //	key | version, see version.append | value
 type record []byte
 
 const (
-	recordHead = 8 + 4 + 4*2 + 1
+	recordHead = 8 + 4 + 2*2 + 2*4 + 1
 
 	recordChanged = 1 << 0 // its row has not been written yet
 	recordValued  = 1 << 1 // it contains the value
@@ -77,8 +78,8 @@ const (
 	blockBytes = 1 << 20
 	// placeBytes is the approximate size of an entry in generation.places.
 	placeBytes = 28
-	// maxKeptValue is the maximum size of a cached value.
-	maxKeptValue = 4 << 10
+	// maxShared is the size of the largest record that shares its block with others.
+	maxShared = blockBytes / 4
 )
 
 func newMemory(limit int) memory {
@@ -86,6 +87,9 @@ func newMemory(limit int) memory {
 }
 
 func (m *memory) full() bool { return m.young.bytes >= m.limit }
+
+// keeps reports whether a value is small enough to be cached.
+func (m *memory) keeps(value []byte) bool { return len(value) <= max(4<<10, m.limit/8) }
 
 // spot describes where memory stores a key, or would store it.
 type spot struct {
@@ -138,7 +142,7 @@ func (m *memory) change(c *change) {
 	key := []byte(c.key)
 	s := m.spot(key)
 	var value []byte
-	if c.live() && len(c.value) <= maxKeptValue && (m.old.places == nil || m.young.bytes < m.limit/2 || s.record.value() != nil) {
+	if c.live() && m.keeps(c.value) && (m.old.places == nil || m.young.bytes < m.limit/2 || s.record.value() != nil) {
 		value = c.value
 		if value == nil {
 			value = []byte{}
@@ -179,21 +183,59 @@ func (m *memory) add(hash uint64, key []byte, version, value int) (place, record
 	g := &m.young
 	version = max(version, versionRoom)
 	n := recordHead + len(key) + version + value
-	if len(g.blocks) == 0 || g.used+n > len(g.blocks[len(g.blocks)-1]) {
-		g.blocks = append(g.blocks, m.block(n))
-		g.used = 0
-	}
-	p := place{uint32(len(g.blocks) - 1), uint32(g.used)}
-	g.used += n
+	p := m.reserve(n)
 	g.bytes += n + placeBytes
 	g.places[hash] = p
 	r := g.record(p)
 	clear(r[:recordHead])
 	binary.LittleEndian.PutUint32(r[8:], uint32(len(key)))
 	binary.LittleEndian.PutUint16(r[14:], uint16(version))
-	binary.LittleEndian.PutUint16(r[18:], uint16(value))
+	binary.LittleEndian.PutUint32(r[20:], uint32(value))
 	copy(r[recordHead:], key)
 	return p, r
+}
+
+// reserve returns a place for n bytes in young.
+func (m *memory) reserve(n int) place {
+	g := &m.young
+	if n > maxShared {
+		g.blocks = append(g.blocks, m.ownBlock(n))
+		return place{block: uint32(len(g.blocks) - 1)}
+	}
+	if g.open == 0 || g.used+n > len(g.blocks[g.open-1]) {
+		if g.open > 0 {
+			g.bytes += len(g.blocks[g.open-1]) - g.used
+		}
+		g.blocks = append(g.blocks, m.block(n))
+		g.open, g.used = len(g.blocks), 0
+	}
+	g.used += n
+	return place{uint32(g.open - 1), uint32(g.used - n)}
+}
+
+// ownBlock returns a block of n bytes for a single record. It takes the place of free blocks.
+func (m *memory) ownBlock(n int) []byte {
+	for freed := 0; freed < n && len(m.free) > 0; m.free = m.free[:len(m.free)-1] {
+		last := m.free[len(m.free)-1:]
+		if len(last[0]) == n {
+			m.free = m.free[:len(m.free)-1]
+			return last[0]
+		}
+		freed += len(last[0])
+		m.allocated.take(last).free()
+		last[0] = nil
+	}
+	return m.allocate(n)
+}
+
+// allocate returns a new block, if possible outside the Go heap.
+func (m *memory) allocate(n int) []byte {
+	b, err := allocate(n)
+	if err != nil {
+		return make([]byte, n)
+	}
+	m.allocated[&b[0]] = b
+	return b
 }
 
 // block returns a block that has room for n bytes.
@@ -203,11 +245,8 @@ func (m *memory) block(n int) []byte {
 		m.free = m.free[:last]
 		return b
 	}
-	if n <= blockBytes && m.limit >= 8*blockBytes {
-		if b, err := allocate(blockBytes); err == nil {
-			m.allocated[&b[0]] = b
-			return b
-		}
+	if m.limit >= 8*blockBytes {
+		return m.allocate(blockBytes)
 	}
 	return make([]byte, max(n, min(m.limit/8, blockBytes)))
 }
@@ -251,9 +290,10 @@ func (g *generation) record(p place) record { return g.blocks[p.block][p.offset:
 
 func (r record) mod() uint64     { return binary.LittleEndian.Uint64(r) }
 func (r record) size(at int) int { return int(binary.LittleEndian.Uint16(r[at:])) }
-func (r record) flags() byte     { return r[20] }
-func (r record) setFlags(f byte) { r[20] = f }
-func (r record) key() []byte     { return r[recordHead:][:binary.LittleEndian.Uint32(r[8:])] }
+func (r record) long(at int) int { return int(binary.LittleEndian.Uint32(r[at:])) }
+func (r record) flags() byte     { return r[24] }
+func (r record) setFlags(f byte) { r[24] = f }
+func (r record) key() []byte     { return r[recordHead:][:r.long(8)] }
 func (r record) encoded() []byte { return r[recordHead+len(r.key()):][:r.size(12)] }
 
 // value returns the cached value, or nil if r is nil or does not contain one.
@@ -261,7 +301,7 @@ func (r record) value() []byte {
 	if r == nil || r.flags()&recordValued == 0 {
 		return nil
 	}
-	return r[recordHead+len(r.key())+r.size(14):][:r.size(16)]
+	return r[recordHead+len(r.key())+r.size(14):][:r.long(16)]
 }
 
 // head returns the version without its marks.
@@ -276,7 +316,7 @@ func (r record) version() (version, error) {
 }
 
 func (r record) fits(version, value []byte) bool {
-	return len(version) <= r.size(14) && len(value) <= r.size(18)
+	return len(version) <= r.size(14) && len(value) <= r.long(20)
 }
 
 // write replaces the version and the value, both of which must fit into the record.
@@ -284,7 +324,7 @@ func (r record) write(mod uint64, version, value []byte) {
 	binary.LittleEndian.PutUint64(r, mod)
 	binary.LittleEndian.PutUint16(r[12:], uint16(len(version)))
 	copy(r.encoded(), version)
-	binary.LittleEndian.PutUint16(r[16:], uint16(len(value)))
+	binary.LittleEndian.PutUint32(r[16:], uint32(len(value)))
 	r.setFlags(r.flags() &^ recordValued)
 	if value != nil {
 		r.setFlags(r.flags() | recordValued)

@@ -21,13 +21,14 @@ type overlay struct {
 	changes []change
 	byKey   map[string]int // newest change to each key
 	sorted  []string       // the keys of byKey in order; nil until inRange needs them
+	deleted int            // how many deletions have been added
 }
 
 func (o *overlay) reset() {
 	clear(o.changes)
 	o.changes = o.changes[:0]
 	clear(o.byKey)
-	o.sorted = nil
+	o.sorted, o.deleted = nil, 0
 }
 
 func (o *overlay) add(c change) {
@@ -39,6 +40,9 @@ func (o *overlay) add(c change) {
 	} else if o.sorted != nil {
 		at, _ := slices.BinarySearch(o.sorted, c.key)
 		o.sorted = slices.Insert(o.sorted, at, c.key)
+	}
+	if !c.live() {
+		o.deleted++
 	}
 	o.byKey[c.key] = len(o.changes)
 	o.changes = append(o.changes, c)
@@ -81,6 +85,16 @@ func (o *overlay) inRange(from, to []byte, open bool) []*change {
 			break
 		}
 		out = append(out, &o.changes[o.byKey[key]])
+	}
+	return out
+}
+
+// versions returns the newest version of each changed key in the range, sorted by key.
+func (o *overlay) versions(from, to []byte, open bool) []keyVersion {
+	changes := o.inRange(from, to, open)
+	out := make([]keyVersion, len(changes))
+	for i, c := range changes {
+		out[i] = keyVersion{[]byte(c.key), c.version}
 	}
 	return out
 }

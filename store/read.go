@@ -6,7 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"sync"
+	"math"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -22,7 +22,7 @@ func (s *Store) Get(key string, rev kv.Revision) (kv.Item, error) {
 	}
 	defer e.release()
 	if rev == 0 {
-		item, err := e.index.get(key)
+		item, err := e.index.get(key, math.MaxUint64)
 		s.notice(e, &err)
 		return item, err
 	}
@@ -60,13 +60,13 @@ func (s *Store) GetCached(key string) (item kv.Item, ok bool, err error) {
 	return item, false, nil
 }
 
-// get returns the newest item stored under key.
-func (x *index) get(key string) (kv.Item, error) {
+// get returns the item stored under key at revision rev, which may be in the future.
+func (x *index) get(key string, rev uint64) (kv.Item, error) {
 	for {
 		x.mu.RLock()
 		rotations := x.mu.rotations
 		r := x.mu.find([]byte(key))
-		if value := r.value(); value != nil {
+		if value := r.value(); value != nil && r.mod() <= rev {
 			v := r.head()
 			item := v.item(key)
 			item.Value = clone(value)
@@ -78,22 +78,25 @@ func (x *index) get(key string) (kv.Item, error) {
 		if r != nil {
 			v, err = r.version()
 		}
+		absent := r == nil && x.absentLocked([]byte(key))
 		x.mu.RUnlock()
-		if err != nil {
-			return kv.Item{}, err
+		if r == nil && !absent {
+			x.visits.Add(1)
+			v, err = newestRow(x.db, key)
 		}
-		if r == nil {
-			if v, err = newestRow(x.db, key); err != nil {
-				return kv.Item{}, err
-			}
-			if !v.live() {
+		switch {
+		case err != nil:
+			return kv.Item{}, err
+		case v.mod > rev:
+			return itemAt(x.db, key, v, rev)
+		case !v.live():
+			if r == nil {
 				x.read(key, &v, nil, rotations)
 			}
-		}
-		if !v.live() {
 			return kv.Item{}, kv.ErrNotFound
 		}
 		item := v.item(key)
+		x.visits.Add(1)
 		if _, item.Value, err = changeRow(x.db, v.mod, key); err == nil {
 			x.read(key, &v, item.Value, rotations)
 			return item, nil
@@ -103,6 +106,20 @@ func (x *index) get(key string) (kv.Item, error) {
 			return item, errors.Join(err, err2)
 		}
 	}
+}
+
+// itemAt returns the item stored under key at revision rev. v must be the newest version of key.
+func itemAt(r pebble.Reader, key string, v version, rev uint64) (item kv.Item, err error) {
+	v, value, err := versionAt(r, key, v, rev)
+	if err != nil || !v.live() {
+		return item, cmp.Or(err, kv.ErrNotFound)
+	}
+	if value == nil {
+		_, value, err = changeRow(r, v.mod, key)
+	}
+	item = v.item(key)
+	item.Value = value
+	return item, err
 }
 
 // clone returns a copy of b. It never returns nil.
@@ -142,36 +159,13 @@ func (s *Store) Scan(r kv.Range, p Page) (items []kv.Item, rev kv.Revision, more
 	return items, v.rev, more, err
 }
 
-// scan reads a page of r from a snapshot of x's engine.
-func (x *index) scan(snap *pebble.Snapshot, r kv.Range, p Page) (items []kv.Item, more bool, err error) {
-	from, to, open := r.Bounds()
-	if !open && from >= to {
-		return nil, false, nil
-	}
-	lower, upper := rangeBounds(from, to, open)
-	it, err := snap.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-	if err != nil {
-		return nil, false, asCorrupt(err)
-	}
-	defer func() { err = errors.Join(err, asCorrupt(it.Error()), it.Close()) }()
-	changes := changeReader{snap: snap}
+// scan reads a page of r.
+func (s source) scan(r kv.Range, p Page) (items []kv.Item, more bool, err error) {
+	changes := changeReader{from: s.reader()}
 	defer func() { err = errors.Join(err, changes.close()) }()
-	first, next := it.First, it.Next
-	if p.Reverse {
-		first, next = it.Last, it.Prev
-	}
 	size := 0
-	for ok := first(); ok; ok = next() {
-		b, err := it.ValueAndErr()
-		if err != nil {
-			return nil, false, asCorrupt(err)
-		}
-		v, err := decodeNewest(b)
-		if err != nil {
-			return nil, false, err
-		}
-		key := it.Key()[1:]
-		v, value, err := versionAt(snap, key, v, uint64(p.Revision))
+	for key, newest := range s.versions(course{span: spanOf(r.Bounds()), reverse: p.Reverse, after: uint64(p.Revision)}, &err) {
+		v, value, err := versionAt(changes.from, key, *newest, uint64(p.Revision))
 		if err != nil {
 			return nil, false, err
 		}
@@ -184,7 +178,7 @@ func (x *index) scan(snap *pebble.Snapshot, r kv.Range, p Page) (items []kv.Item
 		item := v.item(string(key))
 		if !p.KeysOnly {
 			if value == nil {
-				value = x.value(key, v.mod)
+				value = s.x.value(key, v.mod)
 			}
 			if value == nil {
 				if value, err = changes.value(v.mod, key); err != nil {
@@ -196,36 +190,41 @@ func (x *index) scan(snap *pebble.Snapshot, r kv.Range, p Page) (items []kv.Item
 		size += len(item.Key) + len(item.Value)
 		items = append(items, item)
 	}
-	return items, false, nil
+	return items, false, err
 }
 
 // changeReader reads the values of many changes. It uses a single iterator, because adjacent keys
 // were often written one after another, so that their changes are close together.
 type changeReader struct {
-	snap *pebble.Snapshot
+	from pebble.Reader
 	it   *pebble.Iterator // nil before the first call to value
-	row  []byte           // buffer
+	key  []byte           // buffer
 }
 
 // value returns the value that key was set to at revision rev. The caller owns it.
 func (c *changeReader) value(rev uint64, key []byte) (value []byte, err error) {
-	defer unpanic(&err)
-	if c.it == nil {
-		lower, upper := spaceBounds(spaceChange)
-		if c.it, err = c.snap.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper}); err != nil {
-			return nil, asCorrupt(err)
-		}
-	}
-	c.row = appendChangeKey(c.row[:0], rev, key)
-	if !c.it.SeekGE(c.row) || !bytes.Equal(c.it.Key(), c.row) {
-		return nil, cmp.Or(asCorrupt(c.it.Error()), fmt.Errorf("state: %q at revision %d: %w", key, rev, errNoChange))
-	}
-	b, err := c.it.ValueAndErr()
+	b, err := c.row(rev, key)
 	if err != nil {
-		return nil, asCorrupt(err)
+		return nil, err
 	}
 	_, value, err = decodeVersion(b, rev)
 	return clone(value), err
+}
+
+// row returns the row of the change to key at revision rev. It is valid until the next call.
+func (c *changeReader) row(rev uint64, key []byte) (b []byte, err error) {
+	defer unpanic(&err)
+	if c.it == nil {
+		lower, upper := spaceBounds(spaceChange)
+		if c.it, err = c.from.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper}); err != nil {
+			return nil, asCorrupt(err)
+		}
+	}
+	c.key = appendChangeKey(c.key[:0], rev, key)
+	if !c.it.SeekGE(c.key) || !bytes.Equal(c.it.Key(), c.key) {
+		return nil, cmp.Or(asCorrupt(c.it.Error()), fmt.Errorf("state: %q at revision %d: %w", key, rev, errNoChange))
+	}
+	return readValue(c.it)
 }
 
 func (c *changeReader) close() error {
@@ -233,80 +232,6 @@ func (c *changeReader) close() error {
 		return nil
 	}
 	return c.it.Close()
-}
-
-// View reads the store at a single revision, regardless of later writes and compactions. An open
-// view keeps old files on disk, so close it as soon as possible.
-type View struct {
-	s   *Store
-	st  State // the snapshot's state
-	rev kv.Revision
-
-	mu   sync.Mutex // held during each read, so that Close waits for it
-	e    *engine    // nil once closed
-	snap *pebble.Snapshot
-}
-
-// View opens a view of revision rev, or of the newest revision if rev is 0.
-func (s *Store) View(rev kv.Revision) (*View, error) {
-	e, err := s.acquire()
-	if err != nil {
-		return nil, err
-	}
-	v := &View{s: s, e: e}
-	s.scanned.Store(true)
-	if v.snap, v.st, err = e.index.snapshot(); err != nil {
-		e.release()
-		return nil, err
-	}
-	v.rev = v.st.Revision
-	if rev != 0 {
-		if err := v.st.Check(rev); err != nil {
-			return nil, errors.Join(err, v.Close())
-		}
-		v.rev = rev
-	}
-	return v, nil
-}
-
-// Revision returns the revision of the view.
-func (v *View) Revision() kv.Revision { return v.rev }
-
-// Close closes the view. Later reads return kv.ErrTxnTooOld. Calling Close again has no effect.
-func (v *View) Close() error {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.e == nil {
-		return nil
-	}
-	v.e.scheduler.Release(v.snap)
-	v.e.release()
-	v.e = nil
-	return nil
-}
-
-// Get returns the item stored under key. The caller owns the item.
-func (v *View) Get(key string) (kv.Item, error) {
-	items, _, err := v.Scan(kv.Key(key), Page{})
-	if err != nil || len(items) == 0 {
-		return kv.Item{}, cmp.Or(err, kv.ErrNotFound)
-	}
-	return items[0], nil
-}
-
-// Scan returns a page of the items in r. It ignores Page.Revision. The caller owns the items.
-func (v *View) Scan(r kv.Range, p Page) (items []kv.Item, more bool, err error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.e == nil {
-		return nil, false, kv.ErrTxnTooOld
-	}
-	if why := v.e.refusal.Load(); why != nil {
-		return nil, false, *why
-	}
-	defer v.s.notice(v.e, &err)
-	p.Revision = v.rev
-	return v.e.index.scan(v.snap, r, p)
 }
 
 // HashAt returns a hash of all items at revision rev, and the number of items. Members with

@@ -34,7 +34,9 @@ func TestApplyReadFails(t *testing.T) {
 			// Long keys make a range span several blocks of a table.
 			l.want(command.OK, 1, &command.Op{Kind: command.Set, Key: fmt.Appendf(nil, "k%02d/%0700d", i, 0)})
 		}
-		l.want(command.OK, 1, &command.Op{Kind: command.DeleteRange, Key: []byte("a"), To: []byte("b")}) // writes the rows of the index
+		if err := l.s.eng.Load().index.write(); err != nil {
+			t.Fatal(err)
+		}
 		if _, err := l.s.Flush(); err != nil {
 			t.Fatal(err)
 		}

@@ -82,6 +82,14 @@ func (l segments) count(v *version, bytes int) {
 	}
 }
 
+// needed returns the number of changes that are not known to be gone. No more keys than that have rows.
+func (l segments) needed() (n int) {
+	for i := range l {
+		n += l[i].changes - l[i].gone
+	}
+	return n
+}
+
 // ends reports whether a segment has reached its maximum size.
 func (z *sizes) ends(s *segment) bool {
 	return s.changes >= z.segmentChanges || s.bytes >= z.segmentBytes
@@ -196,16 +204,24 @@ func listKey(first, indexed uint64) []byte {
 // readList returns a segment's list, sorted.
 func readList(r pebble.Reader, first uint64) (list []uint64, err error) {
 	for _, b := range rows(r, numberKey(spaceList, first), numberKey(spaceList, first+1), &err) {
-		for len(b) > 0 {
-			d, n := binary.Varint(b)
-			if n <= 0 {
-				return nil, fmt.Errorf("%w: the segment's list is truncated", kv.ErrCorrupt)
-			}
-			list, b = append(list, first+uint64(d)), b[n:]
+		if list, err = appendList(list, b, first); err != nil {
+			return nil, err
 		}
 	}
 	radix.Sort(list) // because settle, during which writers wait, is then much faster
 	return list, err
+}
+
+// appendList decodes a part of the list of the segment that begins at first.
+func appendList(list []uint64, b []byte, first uint64) ([]uint64, error) {
+	for len(b) > 0 {
+		d, n := binary.Varint(b)
+		if n <= 0 {
+			return nil, fmt.Errorf("%w: the segment's list is truncated", kv.ErrCorrupt)
+		}
+		list, b = append(list, first+uint64(d)), b[n:]
+	}
+	return list, nil
 }
 
 func loadSegments(r pebble.Reader) (l segments, err error) {

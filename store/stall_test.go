@@ -15,7 +15,8 @@ import (
 )
 
 // TestStalledCallsReturn checks that the calls that are waiting in a write stall return if the flush
-// fails, and that no scan succeeds without the rows that could not be written.
+// fails, and that no scan succeeds without the rows that could not be written. Reads that need no
+// rows do not wait.
 func TestStalledCallsReturn(t *testing.T) {
 	fs := faultfs.New(disk.NewMem())
 	s, err := Open("state", Options{FS: fs, MemTableBytes: 128 << 10})
@@ -38,9 +39,12 @@ func TestStalledCallsReturn(t *testing.T) {
 	}
 	start("Apply", func() error {
 		_, err := s.Apply([]Entry{openSessionEntry(1)})
-		set := &command.Op{Kind: command.Set, Key: []byte("k"), Value: make([]byte, 10_000)}
+		sets := []*command.Op{{Kind: command.Set, Key: []byte("k"), Value: make([]byte, 10_000)}}
+		for i := range e.index.sizes.merged { // a scan of all keys has to write their rows
+			sets = append(sets, setOp(fmt.Sprint(i), ""))
+		}
 		for i := uint64(2); err == nil; i++ {
-			_, err = s.Apply([]Entry{encodeEntry(i, encodeBatch(testSession, i, i-1, set))})
+			_, err = s.Apply([]Entry{encodeEntry(i, encodeBatch(testSession, i, i-1, sets...))})
 		}
 		return err
 	})
@@ -48,12 +52,18 @@ func TestStalledCallsReturn(t *testing.T) {
 	for !e.stalled.Load() {
 		<-tick
 	}
+	if items, _, _, err := s.Scan(kv.Prefix("k"), Page{}); err != nil || len(items) != 1 {
+		t.Errorf("a small scan finds %d items, %v", len(items), err)
+	}
 	refs := e.refs.Load()
 	for i := range 3 {
 		start(fmt.Sprint("Scan ", i), func() error { _, _, _, err := s.Scan(kv.All(), Page{}); return err })
 	}
-	start("ReadTxn", func() error { _, err := s.ReadTxn(&kv.Txn{If: []kv.Compare{kv.Exists("k")}}); return err })
+	start("ReadTxn", func() error { _, err := s.ReadTxn(&kv.Txn{Then: []kv.Op{kv.GetOp(kv.All())}}); return err })
 	start("Checkpoint", func() error { _, err := s.Checkpoint(); return err })
+	for ; e.index.writing.TryRLock(); <-tick { // until a scan is writing rows
+		e.index.writing.RUnlock()
+	}
 	start("Sweep", s.Sweep)
 	for e.refs.Load() < refs+6 { // until all of them use the engine
 		<-tick

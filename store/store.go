@@ -41,7 +41,6 @@ type Store struct {
 	members atomic.Pointer[members] // members as of the last committed batch; the map is never modified
 	leases  leaseTable
 	janitor *janitor
-	scanned atomic.Bool // whether a range has been read since the janitor last looked
 
 	mu struct {
 		sync.Mutex

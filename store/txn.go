@@ -37,15 +37,17 @@ type heldCount struct{ keys, bytes uint64 }
 // ReadTxn runs a read-only transaction (see kv.Txn.ReadOnly) at the newest revision. It returns the
 // same result that Apply would.
 func (s *Store) ReadTxn(txn *kv.Txn) (res kv.TxnResult, err error) {
-	v, err := s.View(0)
+	v, err := s.view(0, true)
 	if err != nil {
 		return res, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	defer s.notice(v.e, &err)
-	a := applier{s: s, st: v.st, limits: s.opts.limits, db: v.snap}
-	a.st.oldRules = false // they apply only to log entries
-	res, err = (&txnRun{a: &a, whole: txn}).run(txn)
+	err = v.read(func(src source) (err error) {
+		a := applier{s: s, st: v.st, entered: v.rev, limits: s.opts.limits, src: src, db: src.reader()}
+		a.st.oldRules = false // they apply only to log entries
+		res, err = (&txnRun{a: &a, whole: txn}).run(txn)
+		return err
+	})
 	if errors.Is(err, errNoRoom) {
 		err = ErrTxnTooLarge
 	}
@@ -235,7 +237,7 @@ func (t *txnRun) looked(key []byte) error {
 // each returns the live keys in the range, in order, with their versions. They are valid only until
 // the next one. The caller must not stage any changes before the loop has ended. If an error occurs,
 // each stores it in err and ends.
-func (t *txnRun) each(r kv.Range, err *error) iter.Seq2[[]byte, *version] {
+func (t *txnRun) each(r kv.Range, reverse bool, err *error) iter.Seq2[[]byte, *version] {
 	return func(yield func([]byte, *version) bool) {
 		if key, ok := r.Single(); ok {
 			v, verr := t.a.newest([]byte(key))
@@ -245,7 +247,7 @@ func (t *txnRun) each(r kv.Range, err *error) iter.Seq2[[]byte, *version] {
 			return
 		}
 		from, to, open := r.Bounds()
-		for key, v := range t.a.liveKeys([]byte(from), []byte(to), open, err) {
+		for key, v := range t.a.liveKeys([]byte(from), []byte(to), open, reverse, err) {
 			if *err = t.looked(key); *err != nil || !yield(key, v) {
 				return
 			}
@@ -269,14 +271,14 @@ func (t *txnRun) get(op *kv.Op, res *kv.OpResult) (err error) {
 		res.Count++
 		return true, t.add(res, key, v, op.KeysOnly)
 	}
-	if op.Reverse {
+	if op.Reverse && !t.a.skipsDeleted() { // all keys in the range count towards the limits
 		keys, err := t.all(op.Range)
 		for i, more := len(keys)-1, true; i >= 0 && more && err == nil; i-- {
 			more, err = found(keys[i].key, &keys[i].version)
 		}
 		return err
 	}
-	for key, v := range t.each(op.Range, &err) {
+	for key, v := range t.each(op.Range, op.Reverse, &err) {
 		if more, err := found(key, v); !more || err != nil {
 			return err
 		}
@@ -286,7 +288,7 @@ func (t *txnRun) get(op *kv.Op, res *kv.OpResult) (err error) {
 
 // all returns the live keys in the range, in order.
 func (t *txnRun) all(r kv.Range) (keys []keyVersion, err error) {
-	for key, v := range t.each(r, &err) {
+	for key, v := range t.each(r, false, &err) {
 		keys = append(keys, keyVersion{slices.Clone(key), *v})
 	}
 	return keys, err
@@ -319,7 +321,7 @@ func (t *txnRun) holds(c *kv.Compare) (_ bool, err error) {
 		return t.keyHolds(c, []byte(key), &v)
 	}
 	any := false
-	for key, v := range t.each(c.Range, &err) {
+	for key, v := range t.each(c.Range, false, &err) {
 		any = true
 		if ok, err := t.keyHolds(c, key, v); !ok || err != nil {
 			return false, err
@@ -440,7 +442,7 @@ func (a *applier) changedSince(since uint64) (*changedKeys, error) {
 		if err != nil {
 			return nil, err
 		}
-		if rev > uint64(a.st.Revision) { // a snapshot may contain later changes
+		if rev > uint64(a.st.Revision) { // a read-only transaction may find later changes
 			break
 		}
 		if changes++; changes > a.limits.changes || bytes > maxBytes {

@@ -112,7 +112,7 @@ func (a *applier) deleteRange(op *command.Op) (res command.OpResult, err error) 
 	}
 	var keys []keyVersion
 	bytes := uint64(0)
-	for key, v := range a.liveKeys(op.Key, op.To, op.Open, &err) {
+	for key, v := range a.liveKeys(op.Key, op.To, op.Open, false, &err) {
 		bytes += uint64(len(key))
 		keys = append(keys, keyVersion{slices.Clone(key), *v})
 		if op.ReturnPrev {

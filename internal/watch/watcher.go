@@ -196,6 +196,7 @@ func (w *Watcher) step(ctx, stop context.Context) (more bool, err error) {
 	}
 	hub := w.loop.hub
 	q := hub.limits.query(w.pos, w.o.want)
+	q.Keys = w.o.Range
 	page, err := offload.Do(ctx, stop, nil, func() (store.ChangesPage, error) { return hub.src.Changes(q) }, nil)
 	if err != nil {
 		if err := ended(ctx, stop); err != nil {

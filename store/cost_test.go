@@ -1,0 +1,370 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
+)
+
+// The tests in this file count the rows that operations visit, at one size and at ten times that size.
+
+// memLoader returns a loader for a store of the newest format, in memory unless o says otherwise.
+func memLoader(t *testing.T, o Options) *loader {
+	t.Helper()
+	o.FS = cmp.Or[disk.FS](o.FS, disk.NewMem())
+	l := &loader{tb: t, index: 2}
+	l.open(o)
+	raise := &command.Op{Kind: command.Raise, Format: command.NewestFormat}
+	if _, err := l.s.Apply([]Entry{openSessionEntry(1), encodeEntry(2, encodeBatch(command.NoSession, 0, 0, raise))}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.s.Close() })
+	return l
+}
+
+func (l *loader) open(o Options) {
+	var err error
+	if l.s, err = Open("state", o); err != nil {
+		l.tb.Fatal(err)
+	}
+}
+
+func (l *loader) restart() {
+	if err := l.s.Close(); err != nil {
+		l.tb.Fatal(err)
+	}
+	l.open(l.s.opts)
+}
+
+// each applies op(i) for each i from first up to, but not including, end.
+func (l *loader) each(first, end int, op func(i int) *command.Op) {
+	for i := first; i < end; {
+		var ops []*command.Op
+		for ; i < end && len(ops) < benchBatch; i++ {
+			ops = append(ops, op(i))
+		}
+		l.apply(ops)
+	}
+}
+
+// one applies an operation that must succeed.
+func (l *loader) one(op *command.Op) command.OpResult {
+	l.tb.Helper()
+	r := l.apply([]*command.Op{op})[0].Batches[0].Ops[0]
+	if r.Status != command.OK {
+		l.tb.Fatalf("%v has status %d", op.Kind, r.Status)
+	}
+	return r
+}
+
+func (l *loader) compact() {
+	l.one(&command.Op{Kind: command.Compact, Revision: uint64(l.s.State().Revision)})
+}
+
+// visits returns how many rows fn visits once the janitor is idle.
+func (l *loader) visits(fn func()) int64 {
+	synctest.Wait()
+	x := l.s.eng.Load().index
+	before := x.visits.Load()
+	fn()
+	return x.visits.Load() - before
+}
+
+func deleteOp(key string) *command.Op { return &command.Op{Kind: command.Delete, Key: []byte(key)} }
+
+// costStays checks that nothing that measure counts costs much more at ten times the size.
+func costStays(t *testing.T, size int, measure func(t *testing.T, size int, record func(what string, visits int64))) {
+	t.Parallel()
+	small := map[string]int64{}
+	synctest.Test(t, func(t *testing.T) {
+		measure(t, size, func(what string, visits int64) { small[what] = visits })
+	})
+	synctest.Test(t, func(t *testing.T) {
+		measure(t, 10*size, func(what string, visits int64) {
+			t.Logf("%s: %d and %d rows", what, small[what], visits)
+			if visits > 2*small[what]+int64(size)/2 {
+				t.Errorf("%s visits %d rows at size %d, and %d at size %d", what, small[what], size, visits, 10*size)
+			}
+		})
+	})
+}
+
+// TestCostAfterDeletions uses ranges through which many keys have passed.
+func TestCostAfterDeletions(t *testing.T) {
+	patterns := map[string]func(i int) string{
+		"ascending":  func(i int) string { return fmt.Sprintf("q/%09d", i) },
+		"descending": func(i int) string { return fmt.Sprintf("q/%09d", 1e8-i) },
+		"priorities": func(i int) string { return fmt.Sprintf("q/%d/%09d", i%3, i) },
+		"random":     func(i int) string { return fmt.Sprintf("q/%016x", uint64(i)*0x9e3779b97f4a7c15) },
+	}
+	for name, key := range patterns {
+		t.Run(name, func(t *testing.T) {
+			costStays(t, 2000, func(t *testing.T, size int, record func(string, int64)) { useOldRange(t, size, key, record) })
+		})
+	}
+}
+
+func useOldRange(t *testing.T, size int, key func(int) string, record func(string, int64)) {
+	l, q, next := memLoader(t, Options{}), kv.Prefix("q/"), size
+	l.each(0, size, func(i int) *command.Op { return setOp(key(i), "") })
+	l.each(0, size, func(i int) *command.Op { return deleteOp(key(i)) })
+	get := func(reverse bool) kv.Txn {
+		return kv.Txn{Then: []kv.Op{{Kind: kv.OpGet, Range: q, Limit: 1, Reverse: reverse}}}
+	}
+	scan := func(p Page) int {
+		items, _, _, err := l.s.Scan(q, p)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return len(items)
+	}
+	count := func(res kv.TxnResult, err error) int {
+		if err != nil {
+			t.Fatal(err)
+		}
+		return int(res.Results[0].Count)
+	}
+	applied := func(txn kv.Txn) int { return count(command.DecodeTxnResult(l.one(txnOp(txn)).Response)) }
+	ops := []struct {
+		name string
+		find func() int
+	}{
+		{"Scan", func() int { return scan(Page{Limit: 1}) }},
+		{"reverse Scan", func() int { return scan(Page{Limit: 1, Reverse: true}) }},
+		{"Scan of an older revision", func() int { return scan(Page{Revision: l.s.State().Revision - 2}) }},
+		{"ReadTxn", func() int { return count(l.s.ReadTxn(new(get(true)))) }},
+		{"Txn", func() int { return applied(get(false)) }},
+		{"reverse Txn", func() int { return applied(get(true)) }},
+		{"DeleteRange", func() int {
+			return int(l.one(&command.Op{Kind: command.DeleteRange, Key: []byte("q/"), To: []byte("q0")}).Deleted)
+		}},
+	}
+	use := func(when string) {
+		scan(Page{}) // the first walk may have to find the gap
+		for _, op := range ops {
+			record(op.name+" "+when, l.visits(func() {
+				for range 10 {
+					l.one(setOp(key(next), ""))
+					l.apply([]*command.Op{setOp(key(next+1), ""), deleteOp(key(next + 1))})
+					if err := l.s.eng.Load().index.write(); err != nil {
+						t.Fatal(err)
+					}
+					if n := op.find(); n != 1 {
+						t.Fatalf("%s %s finds %d keys", op.name, when, n)
+					}
+					l.one(deleteOp(key(next)))
+					next += 2
+				}
+			}))
+		}
+	}
+	use("after the deletions")
+	l.restart()
+	use("after a restart")
+	l.compact()
+	if err := l.s.Sweep(); err != nil {
+		t.Fatal(err)
+	}
+	l.restart()
+	use("over tombstones")
+}
+
+// TestCostOfFirstScan checks that the janitor finds gaps before a reader has to.
+func TestCostOfFirstScan(t *testing.T) {
+	costStays(t, 5000, func(t *testing.T, size int, record func(string, int64)) {
+		l := memLoader(t, Options{})
+		l.each(0, size, func(i int) *command.Op { return setOp(string(benchKey(i)), "") })
+		l.each(0, size, func(i int) *command.Op { return deleteOp(string(benchKey(i))) })
+		l.restart()
+		record("Scan after a restart", l.visits(func() {
+			if items, _, _, err := l.s.Scan(kv.All(), Page{}); err != nil || len(items) > 0 {
+				t.Fatal(items, err)
+			}
+		}))
+	})
+}
+
+// TestDeletedKeysCount checks which deleted keys count towards the limits of apply in each format.
+func TestDeletedKeysCount(t *testing.T) {
+	for format, want := range map[kv.Format]command.OpStatus{command.Format1: command.TooLarge, command.Format2: command.OK} {
+		l := newLeaseLog(t)
+		l.index++
+		raise := &command.Op{Kind: command.Raise, Format: format}
+		if _, err := l.s.Apply([]Entry{encodeEntry(l.index, encodeBatch(command.NoSession, 0, 0, raise))}); err != nil {
+			t.Fatal(err)
+		}
+		l.s.apply.applier.limits.deadKeys, l.s.apply.applier.limits.batch.keys = 99, 150
+		var sets []*command.Op
+		for i := range 100 {
+			sets = append(sets, setOp(fmt.Sprint("k", i), ""))
+		}
+		all := &command.Op{Kind: command.DeleteRange, Key: []byte("k"), Open: true}
+		l.do(1, sets...)
+		if r := l.do(1, all, all); r[0].Deleted != 100 || r[1].Status != command.NoRoom {
+			t.Errorf("format %d: within an entry, deleted keys must count: %+v", format, r)
+		}
+		for range 2 { // the second time, there is a gap
+			if err := l.s.eng.Load().index.write(); err != nil {
+				t.Fatal(err)
+			}
+			l.want(want, 1, all)
+		}
+	}
+}
+
+// TestCostOfNewKeys checks that new keys are rarely searched for on disk.
+func TestCostOfNewKeys(t *testing.T) {
+	costStays(t, 5000, func(t *testing.T, size int, record func(string, int64)) {
+		l := memLoader(t, Options{})
+		set := func(i int) *command.Op { return setOp(fmt.Sprintf("%016x", uint64(i)*0x9e3779b97f4a7c15), "") }
+		l.each(0, size, set)
+		l.restart()
+		visits := l.visits(func() { l.each(size, size+2000, set) })
+		if record("2,000 new keys", visits); visits > 100 {
+			t.Errorf("%d of 2,000 new keys were searched for", visits)
+		}
+		l.restart()
+		synctest.Wait()
+		l.each(0, size, set)
+		for i := 0; i < size; i += 97 {
+			if item, err := l.s.Get(string(set(i).Key), 0); err != nil || item.Version != 2 {
+				t.Fatalf("the filter hides a key: %+v, %v", item, err)
+			}
+		}
+	})
+}
+
+// TestCostOfBusyKey reads a key that is changed after each read, as Update does.
+func TestCostOfBusyKey(t *testing.T) {
+	costStays(t, 300, func(t *testing.T, size int, record func(string, int64)) {
+		l := memLoader(t, Options{})
+		update := func(n int) {
+			for range n {
+				l.one(setOp("k", "v"))
+				v, err := l.s.View(0)
+				if err != nil {
+					t.Fatal(err)
+				}
+				item, err := v.Get("k")
+				for _, reverse := range []bool{false, true} {
+					items, _, err2 := v.Scan(kv.All(), Page{Reverse: reverse})
+					if err != nil || err2 != nil || len(items) != 1 || !sameItem(items[0], item) || item.ModRevision != v.Revision() {
+						t.Fatal(item, items, err, err2)
+					}
+				}
+				v.Close()
+			}
+		}
+		update(size)
+		record("10 updates", l.visits(func() { update(10) }))
+	})
+}
+
+// TestCostOfCatchingUp lets many readers find their own changes behind unrelated ones.
+func TestCostOfCatchingUp(t *testing.T) {
+	costStays(t, 10, func(t *testing.T, readers int, record func(string, int64)) {
+		l := memLoader(t, Options{})
+		l.each(0, 10_000, func(i int) *command.Op { return setOp(fmt.Sprint("other/", i%1000), "") })
+		l.each(0, 100, func(i int) *command.Op { return setOp(fmt.Sprint("w/", i, "/x"), "") })
+		record("catching up", l.visits(func() {
+			for i := range readers {
+				got := changesOf(t, l.s, kv.Prefix(fmt.Sprint("w/", i, "/")), kv.Revision(1+i*7%50), 1<<20)
+				if len(got) != 1 || got[0].Revision != kv.Revision(10_002+i) {
+					t.Fatalf("reader %d got %+v", i, got)
+				}
+			}
+		}))
+	})
+}
+
+// changesOf reads all changes to some keys, page by page.
+func changesOf(t *testing.T, s *Store, keys kv.Range, after kv.Revision, scanned int) (all []kv.Change) {
+	t.Helper()
+	for {
+		page, err := s.Changes(ChangesQuery{After: after, MaxEvents: 3, MaxBytes: 1 << 20, MaxScanned: scanned, Keys: keys,
+			Want: func(IndexedChange) Wanted { return WantPrevious }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if all, after = append(all, page.Changes...), page.Through; after == page.Newest {
+			return all
+		}
+	}
+}
+
+// TestLargeValuesAreCached reads values of many sizes, while the memory keeps dropping others.
+func TestLargeValuesAreCached(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := memLoader(t, Options{CacheBytes: 32 << 20})
+		rng, values := rand.New(rand.NewPCG(1, 1)), map[string][]byte{}
+		read := func(key string) {
+			if item, err := l.s.Get(key, 0); err != nil || !bytes.Equal(item.Value, values[key]) {
+				t.Fatalf("%s has %d bytes, want %d: %v", key, len(item.Value), len(values[key]), err)
+			}
+		}
+		for i := range 300 {
+			key := fmt.Sprint(rng.IntN(200))
+			values[key] = slices.Repeat([]byte{byte(i)}, 1+rng.IntN(1<<(13+rng.IntN(8))))
+			l.one(&command.Op{Kind: command.Set, Key: []byte(key), Value: values[key]})
+			synctest.Wait()
+			if read(key); l.visits(func() { read(key) })+l.visits(func() { read(key) }) > 1 {
+				t.Fatalf("a value of %d bytes is not cached", len(values[key]))
+			}
+			x, used := l.s.eng.Load().index, 0
+			x.mu.RLock()
+			for _, b := range x.mu.allocated {
+				used += len(b)
+			}
+			x.mu.RUnlock()
+			if used > 28<<20 {
+				t.Fatalf("the memory has %d bytes", used)
+			}
+		}
+		for key := range values {
+			read(key)
+		}
+	})
+}
+
+// TestQuietStoreShrinks deletes everything, and compacts once, not quite up to the newest revision.
+func TestQuietStoreShrinks(t *testing.T) {
+	t.Parallel()
+	for _, restarts := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			l := memLoader(t, Options{})
+			value := make([]byte, 8<<10)
+			rand.NewChaCha8([32]byte{}).Read(value)
+			l.each(0, 1000, func(i int) *command.Op { return &command.Op{Kind: command.Set, Key: benchKey(i), Value: value} })
+			l.restart()
+			full, _ := l.s.Size()
+			l.one(&command.Op{Kind: command.DeleteRange, Key: []byte("k"), Open: true})
+			compacted := l.s.State().Revision
+			l.one(setOp("a", "1"))
+			l.one(setOp("a", "2"))
+			l.one(&command.Op{Kind: command.Compact, Revision: uint64(compacted)})
+			if restarts { // between the removal and the compaction of the files
+				if err := l.s.Sweep(); err != nil {
+					t.Fatal(err)
+				}
+				l.restart()
+			}
+			time.Sleep(time.Minute)
+			if size, err := l.s.Size(); err != nil || size > full/10 {
+				t.Errorf("%d of %d bytes are left, %v", size, full, err)
+			}
+			if item, err := l.s.Get("a", compacted+1); err != nil || string(item.Value) != "1" {
+				t.Errorf("history that is not compacted: %+v, %v", item, err)
+			}
+		})
+	}
+}

@@ -1,0 +1,138 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"math"
+	"slices"
+	"sort"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/replkv/replkv/internal/turn"
+)
+
+// digest lists the keys that a run of whole revisions has changed. With it, a reader of the history finds the
+// changes to its own keys without looking at the others. It never changes.
+type digest struct {
+	after, through uint64  // it covers the revisions between these, without after
+	data           []byte  // the keys of the rows in spaceChange, in order
+	ends           []int32 // where each of them ends in data
+	byKey          []int32 // their positions, sorted by user key
+}
+
+func (d *digest) size() int { return cap(d.data) + 4*(cap(d.ends)+cap(d.byKey)) }
+
+// row returns the key of the i-th row.
+func (d *digest) row(i int32) []byte {
+	if i == 0 {
+		return d.data[:d.ends[0]]
+	}
+	return d.data[d.ends[i-1]:d.ends[i]]
+}
+
+func (d *digest) key(i int32) []byte { return d.row(i)[numberKeyLen:] }
+
+// matches returns the positions of the rows after a revision whose keys are in s, in order.
+func (d *digest) matches(s span, after uint64) (found []int32) {
+	lower := numberKey(spaceChange, after+1)
+	first := int32(sort.Search(len(d.ends), func(i int) bool { return bytes.Compare(d.row(int32(i)), lower) >= 0 }))
+	from := sort.Search(len(d.byKey), func(i int) bool { return string(d.key(d.byKey[i])) >= s.lower[1:] })
+	n := sort.Search(len(d.byKey)-from, func(i int) bool { return !s.has(d.key(d.byKey[from+i])) })
+	for _, i := range d.byKey[from:][:n] {
+		if i >= first {
+			found = append(found, i)
+		}
+	}
+	slices.Sort(found)
+	return found
+}
+
+// maxDigestBytes ends a digest of long keys early.
+const maxDigestBytes = 256 << 10
+
+// readDigest reads the revisions from after+1 up to at most through, until it has enough changes.
+func readDigest(r pebble.Reader, after, through uint64, enough int) (_ *digest, err error) {
+	d, last := &digest{after: after, through: through}, after
+	for k := range rowKeys(r, numberKey(spaceChange, after+1), numberKey(spaceChange, through+1), &err) {
+		rev, _, err := splitNumberKey(k)
+		if err != nil {
+			return nil, err
+		}
+		if rev != last && (len(d.ends) >= enough || len(d.data) >= maxDigestBytes) {
+			d.through = rev - 1
+			break
+		}
+		d.data, last = append(d.data, k...), rev
+		d.byKey, d.ends = append(d.byKey, int32(len(d.ends))), append(d.ends, int32(len(d.data)))
+	}
+	slices.SortFunc(d.byKey, func(a, b int32) int { return bytes.Compare(d.key(a), d.key(b)) })
+	return d, err
+}
+
+// digests caches digests, so that watches that catch up together read the history once.
+type digests struct {
+	// building is held while a digest is read. Readers that need the same one wait for it, which also
+	// keeps them close together.
+	building turn.Lock
+
+	mu    sync.Mutex
+	list  []*digest // sorted, and without overlaps
+	order []*digest // oldest first
+	bytes int
+}
+
+// find returns the digest that covers the revision that follows after. If there is none, it returns
+// the revision up to which a new one may extend.
+func (c *digests) find(after uint64) (_ *digest, through uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	i := sort.Search(len(c.list), func(i int) bool { return c.list[i].through > after })
+	switch {
+	case i == len(c.list):
+		return nil, math.MaxUint64
+	case c.list[i].after > after:
+		return nil, c.list[i].after
+	}
+	return c.list[i], 0
+}
+
+// add adds a digest, and drops the oldest ones until all fit into limit.
+func (c *digests) add(d *digest, limit int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	at := func(d *digest) int {
+		i, _ := slices.BinarySearchFunc(c.list, d, func(a, b *digest) int { return cmp.Compare(a.after, b.after) })
+		return i
+	}
+	c.list, c.order, c.bytes = slices.Insert(c.list, at(d), d), append(c.order, d), c.bytes+d.size()
+	for c.bytes > limit {
+		i := at(c.order[0])
+		c.list, c.bytes = slices.Delete(c.list, i, i+1), c.bytes-c.order[0].size()
+		c.order[0], c.order = nil, c.order[1:]
+	}
+}
+
+// digest returns a digest that covers the revision that follows after, and may extend beyond newest.
+// snap must contain all changes between the two. read is how many bytes it had to read.
+func (x *index) digest(snap *pebble.Snapshot, after, newest uint64) (d *digest, read int, err error) {
+	c := &x.digests
+	if d, _ = c.find(after); d != nil {
+		return d, 0, nil
+	}
+	c.building.Lock()
+	defer c.building.Unlock()
+	d, through := c.find(after)
+	if d != nil {
+		return d, 0, nil
+	}
+	if d, err = readDigest(snap, after, min(through, newest), x.sizes.digest); err != nil {
+		return nil, 0, err
+	}
+	x.visits.Add(int64(len(d.ends)))
+	if len(d.ends) >= x.sizes.digest/32 || len(d.data) >= maxDigestBytes { // a smaller one is cheap to read again
+		c.add(d, x.sizes.digests)
+	}
+	return d, len(d.data), nil
+}

@@ -1,0 +1,149 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+// janitor is the goroutine that writes the rows of changed keys, surveys them, and removes compacted
+// history. Its work never changes the result of a read.
+//
+// History is divided into segments. Most segments are removed as a whole once none of their changes
+// are needed. Until then, they take up disk space but cause no work. The janitor removes individual
+// changes from segments only if more than half of all changes, or of their bytes, are garbage.
+type janitor struct {
+	s     *Store
+	wake  chan struct{} // capacity 1: there may be work to do
+	sweep chan chan<- error
+	ctx   context.Context // canceled by stop, with kv.ErrClosed as the cause
+	quit  context.CancelCauseFunc
+	done  chan struct{}
+
+	survey *survey // in progress; only used by run
+}
+
+// sweepDelay is the time between a compaction and the removal of history. It gives watchers that
+// are keeping up a chance to read past a compaction that is close to the newest revision.
+const sweepDelay = time.Second
+
+// rowDelay is how often the rows of changed keys are written, unless walks ask for it. With 100,000
+// keys at full load, this saves five out of six row writes. After a crash, the changes made
+// since the rows were last written have to be read again.
+const rowDelay = 10 * time.Second
+
+func startJanitor(s *Store) *janitor {
+	j := &janitor{s: s, wake: make(chan struct{}, 1), sweep: make(chan chan<- error), done: make(chan struct{})}
+	j.ctx, j.quit = context.WithCancelCause(context.Background())
+	j.look() // an earlier removal may have been interrupted
+	go j.run()
+	return j
+}
+
+func (j *janitor) stop() {
+	j.quit(kv.ErrClosed)
+	<-j.done
+}
+
+// look makes the janitor check for work.
+func (j *janitor) look() {
+	select {
+	case j.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (j *janitor) run() {
+	defer close(j.done)
+	var removal, rows, surveying, quiet <-chan time.Time // nil unless that work is scheduled
+	for {
+		select {
+		case <-j.ctx.Done():
+			return
+		case <-j.wake:
+			if rows == nil {
+				rows = time.After(rowDelay)
+			}
+			j.report(j.tidy(false))
+			if surveying == nil {
+				surveying = j.advanceSurvey()
+			}
+			if removal == nil && j.s.State().Compacted > j.s.Swept() {
+				removal = time.After(sweepDelay)
+			}
+		case <-rows:
+			rows = nil
+			j.report(j.tidy(true))
+		case <-surveying:
+			surveying = j.advanceSurvey()
+		case <-quiet:
+			done, err := j.reclaimIfQuiet()
+			j.report(err)
+			if quiet = nil; !done && err == nil {
+				quiet = j.awaitQuiet()
+			}
+		case <-removal:
+			removal = nil
+			j.report(j.remove(false))
+			if quiet == nil {
+				quiet = j.awaitQuiet()
+			}
+			j.look() // more may have been compacted while remove was running
+		case result := <-j.sweep:
+			err := j.remove(true)
+			j.report(err)
+			result <- err
+		}
+	}
+}
+
+// report stops the store after an error, because the store cannot continue without the janitor. It
+// ignores the error if the store is closing.
+func (j *janitor) report(err error) {
+	if err != nil && !errors.Is(err, kv.ErrClosed) {
+		j.s.fail(fmt.Errorf("state: maintain history: %w", err))
+	}
+}
+
+// tidy writes the rows of changed keys if there are many of them. If soon is true, a moderate
+// number is enough.
+func (j *janitor) tidy(soon bool) error {
+	e, err := j.s.acquire()
+	if err != nil {
+		return err
+	}
+	defer e.release()
+	if b := e.index.backlog(); b == backlogSmall || b == backlogDue && !soon {
+		return nil
+	}
+	return e.index.write()
+}
+
+// advanceSurvey takes a step of the survey, or begins one if it is due. It returns when to take the next
+// step, or nil. A survey that fails leaves the store without a filter, but does not stop it.
+func (j *janitor) advanceSurvey() <-chan time.Time {
+	e, err := j.s.acquire()
+	if err != nil {
+		return nil
+	}
+	defer e.release()
+	defer j.s.notice(e, &err)
+	began := time.Now()
+	if j.survey == nil || j.survey.x != e.index {
+		if j.survey, err = e.index.beginSurvey(); j.survey == nil {
+			return nil
+		}
+	}
+	more, err := j.survey.step()
+	if !more {
+		j.survey = nil
+	}
+	if err != nil {
+		j.s.opts.Logger.Warn("state: could not read the keys, so creating new ones is slower", "error", err)
+		return nil
+	}
+	return time.After(time.Since(began)) // leaves the writers half a processor
+}

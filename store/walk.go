@@ -1,0 +1,336 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"iter"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// source is where reads find the newest versions of keys.
+type source struct {
+	x *index
+	// snap, if set, is read instead of the engine and its memory. It contains the rows of all keys.
+	snap *pebble.Snapshot
+}
+
+func (s source) reader() pebble.Reader {
+	if s.snap != nil {
+		return s.snap
+	}
+	return s.x.db
+}
+
+// newest returns the newest version of key.
+func (s source) newest(key []byte) (version, error) {
+	if s.snap != nil {
+		return newestRow(s.snap, key)
+	}
+	return s.x.newest(key)
+}
+
+// course describes a walk over a span of keys.
+type course struct {
+	span
+	reverse bool
+	// after allows the walk to leave out keys that were deleted at or before this revision. If it is
+	// 0, the walk visits every row.
+	after uint64
+	// stepped, if set, is called for each row, also if its key is left out.
+	stepped func()
+}
+
+// versions returns the keys in a span, in order, with their newest versions. They are valid only until
+// the next one. Keys that change meanwhile may appear with either version. If an error occurs,
+// versions stores it in err and ends.
+func (s source) versions(c course, err *error) iter.Seq2[[]byte, *version] {
+	return func(yield func([]byte, *version) bool) {
+		if c.empty() {
+			return
+		}
+		w := walk{source: s, course: c, err: err}
+		if *err = w.open(); *err != nil {
+			return
+		}
+		defer w.close()
+		merge(w.rows, w.waiting, c.reverse, err)(yield)
+	}
+}
+
+// merge adds newer versions, which are sorted by key, to the versions of a walk. It ends if the walk
+// has stored an error in err.
+func merge(walk iter.Seq2[[]byte, *version], newer []keyVersion, reverse bool, err *error) iter.Seq2[[]byte, *version] {
+	if len(newer) == 0 {
+		return walk
+	}
+	return func(yield func([]byte, *version) bool) {
+		at, step := 0, 1
+		if reverse {
+			at, step = len(newer)-1, -1
+		}
+		for key, v := range walk {
+			for ; at >= 0 && at < len(newer); at += step {
+				n := &newer[at]
+				order := step * bytes.Compare(n.key, key)
+				if order > 0 {
+					break
+				}
+				if order == 0 {
+					v = &n.version
+				} else if !yield(n.key, &n.version) {
+					return
+				}
+			}
+			if !yield(key, v) {
+				return
+			}
+		}
+		for ; *err == nil && at >= 0 && at < len(newer) && yield(newer[at].key, &newer[at].version); at += step {
+		}
+	}
+}
+
+// walk reads the rows of a span. It jumps over the gaps that the index knows, and tells it of new ones.
+type walk struct {
+	source
+	course
+	err *error
+
+	it      *pebble.Iterator
+	steps   int          // how many steps Pebble has taken, including those over tombstones
+	waiting []keyVersion // keys in the span whose rows had not been written when the walk began, sorted
+	births  *births      // keys created since then
+
+	run     run
+	deleted deletions
+}
+
+func (w *walk) open() (err error) {
+	if w.snap == nil {
+		return w.x.begin(w)
+	}
+	w.it, err = w.snap.NewIter(nil)
+	return asCorrupt(err)
+}
+
+func (w *walk) close() {
+	if *w.err == nil {
+		w.endRun()
+	}
+	if err := asCorrupt(w.it.Close()); err != nil { // callers compare some errors directly
+		*w.err = errors.Join(*w.err, err)
+	}
+	w.x.visits.Add(int64(w.steps))
+}
+
+// rows yields the keys that have rows.
+func (w *walk) rows(yield func([]byte, *version) bool) {
+	for rest := w.span; !rest.empty(); {
+		g, ok := w.nextGap(rest)
+		if !ok {
+			w.cross(rest, yield)
+			return
+		}
+		before, inside := span{rest.lower, g.lower}, span{max(g.lower, rest.lower), min(g.upper, rest.upper)}
+		if w.reverse {
+			before, rest.upper = span{g.upper, rest.upper}, g.lower
+		} else {
+			rest.lower = g.upper
+		}
+		if !w.cross(before, yield) || !w.jump(&g, inside, yield) {
+			return
+		}
+	}
+}
+
+func (w *walk) nextGap(rest span) (gap, bool) {
+	if w.snap != nil || w.after == 0 {
+		return gap{}, false
+	}
+	w.x.mu.RLock()
+	defer w.x.mu.RUnlock()
+	return w.x.mu.gaps.first(rest, w.reverse)
+}
+
+// cross visits each row in s. It returns false if the walk must end.
+func (w *walk) cross(s span, yield func([]byte, *version) bool) bool {
+	if s.empty() {
+		return true
+	}
+	w.it.SetBounds([]byte(s.lower), []byte(s.upper))
+	first, next, from, to := w.it.First, w.it.Next, s.lower, s.upper
+	if w.reverse {
+		first, next, from, to = w.it.Last, w.it.Prev, s.upper, s.lower
+	}
+	var v version
+	behind := []byte(from) // the boundary between what has been visited and the rest
+	var near []byte        // the boundary of the current row on that side
+	for ok := first(); ok; ok = next() {
+		var b []byte
+		if b, *w.err = readValue(w.it); *w.err != nil {
+			return false
+		}
+		if v, *w.err = decodeNewest(b); *w.err != nil {
+			return false
+		}
+		row := w.it.Key()
+		near = boundary(near, row, w.reverse)
+		w.crossed(behind, near)
+		behind = boundary(behind, row, !w.reverse)
+		if w.stepped != nil {
+			w.stepped()
+		}
+		if v.live() {
+			w.endRun()
+		} else {
+			w.run.extend(near, behind, v.mod, 1)
+		}
+		if (v.live() || v.mod > w.after) && !yield(row[1:], &v) {
+			return false
+		}
+	}
+	if *w.err = asCorrupt(w.it.Error()); *w.err != nil {
+		return false
+	}
+	w.crossed(behind, []byte(to))
+	return true
+}
+
+// boundary overwrites dst with the bound just below a row, or just above it.
+func boundary(dst, row []byte, above bool) []byte {
+	if dst = append(dst[:0], row...); above {
+		dst = append(dst, 0)
+	}
+	return dst
+}
+
+// crossed records that Pebble has found no row between two boundaries. They become part of the run if
+// that took many steps. Otherwise they do not, so that appending to a queue does not divide its gap.
+func (w *walk) crossed(from, to []byte) {
+	stats := w.it.Stats()
+	steps := stats.ForwardStepCount[pebble.InternalIterCall] + stats.ReverseStepCount[pebble.InternalIterCall]
+	if hidden := steps - w.steps; hidden >= w.x.sizes.gap && !bytes.Equal(from, to) {
+		w.run.extend(from, to, 0, hidden)
+	}
+	w.steps = steps
+}
+
+// jump passes the part of a gap that is in the walk's span. It returns false if the walk must end.
+func (w *walk) jump(g *gap, inside span, yield func([]byte, *version) bool) bool {
+	var keys []string
+	if g.since > w.after {
+		var ok bool
+		if keys, ok, *w.err = w.deleted.in(w.x.db, inside, w.course, g); *w.err != nil || !ok {
+			return *w.err == nil && w.cross(inside, yield)
+		}
+	}
+	near, far, cost := g.lower, g.upper, 0
+	if w.reverse {
+		near, far = far, near
+	}
+	if w.run.known > 0 {
+		cost = w.x.sizes.gap / 4 // a seek, which a merged gap would save
+	}
+	w.run.extend([]byte(near), []byte(far), g.since, cost)
+	w.run.known += 1 + g.weight()
+	for i := range keys {
+		if w.reverse {
+			i = len(keys) - 1 - i
+		}
+		key := []byte(keys[i])
+		var v version
+		if v, *w.err = w.newest(key); *w.err != nil || v.mod != 0 && !yield(key, &v) {
+			return false
+		}
+	}
+	return true
+}
+
+// run is a stretch of a walk without the row of a live key.
+type run struct {
+	near, far []byte // its boundaries in the direction of the walk; empty if there is no run
+	since     uint64
+	wasted    int // steps that a gap in its place would have saved
+	known     int // weight of the gaps in it
+}
+
+func (r *run) extend(near, far []byte, since uint64, wasted int) {
+	if len(r.near) == 0 {
+		r.near = append(r.near, near...)
+	}
+	r.far, r.since, r.wasted = append(r.far[:0], far...), max(r.since, since), r.wasted+wasted
+}
+
+// endRun ends the run, and makes it a gap if that is worthwhile.
+func (w *walk) endRun() {
+	r := w.run
+	w.run = run{near: r.near[:0], far: r.far[:0]}
+	if r.wasted < w.x.sizes.gap || w.snap != nil {
+		return
+	}
+	g := gap{span: span{string(r.near), string(r.far)}, since: r.since, low: r.wasted + r.known}
+	if w.reverse {
+		g.lower, g.upper = g.upper, g.lower
+	}
+	var born []string // keys in the gap that the rows do not show
+	for i := range w.waiting {
+		if k := &w.waiting[i]; g.has(k.key) && k.live() {
+			born = append(born, string(k.key))
+		} else if g.has(k.key) {
+			g.since = max(g.since, k.mod)
+		}
+	}
+	w.x.addGap(g, born, w.births)
+}
+
+// addGap adds a gap, apart from the keys in born and those that have been created since a link.
+func (x *index) addGap(g gap, born []string, since *births) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for b := since; b != nil; b = b.next {
+		for _, key := range b.keys {
+			if g.has([]byte(key)) {
+				born = append(born, key)
+			}
+		}
+	}
+	x.mu.gaps.add(g)
+	for _, key := range born {
+		x.mu.gaps.divide(key)
+	}
+}
+
+// deletions are the keys in a walk's span that were deleted after course.after. They are the only ones
+// that the walk has to visit in a gap. So a reader of a recent revision can jump over a gap, too.
+type deletions struct {
+	keys    []string // sorted
+	through uint64   // they are complete up to this revision
+	read    int      // rows of spaceDeleted
+	tooMany bool
+}
+
+// in returns the deletions in a part of g. ok is false if finding them would take longer than
+// crossing g.
+func (d *deletions) in(r pebble.Reader, inside span, c course, g *gap) (keys []string, ok bool, err error) {
+	if !d.tooMany && d.through < g.since {
+		for k := range rowKeys(r, numberKey(spaceDeleted, max(d.through, c.after)+1), numberKey(spaceDeleted, g.since+1), &err) {
+			if d.read++; d.read > 1024+g.weight()/8 {
+				d.tooMany = true
+				break
+			}
+			if key := k[min(len(k), numberKeyLen):]; c.has(key) {
+				d.keys = append(d.keys, string(key))
+			}
+		}
+		slices.Sort(d.keys)
+		d.keys, d.through = slices.Compact(d.keys), g.since
+	}
+	from, _ := slices.BinarySearch(d.keys, inside.lower[1:])
+	n, _ := slices.BinarySearchFunc(d.keys[from:], inside, func(key string, s span) int {
+		return cmp.Compare(allKeys.lower+key, s.upper)
+	})
+	return d.keys[from:][:n], !d.tooMany, err
+}
