@@ -184,12 +184,14 @@ func TestCostOfFirstScan(t *testing.T) {
 		l := memLoader(t, Options{})
 		l.each(0, size, func(i int) *command.Op { return setOp(string(benchKey(i)), "") })
 		l.each(0, size, func(i int) *command.Op { return deleteOp(string(benchKey(i))) })
-		l.restart()
-		record("Scan after a restart", l.visits(func() {
+		scan := func() {
 			if items, _, _, err := l.s.Scan(kv.All(), Page{}); err != nil || len(items) > 0 {
 				t.Fatal(items, err)
 			}
-		}))
+		}
+		record("Scan after the deletions", l.visits(scan))
+		l.restart()
+		record("Scan after a restart", l.visits(scan))
 	})
 }
 

@@ -99,7 +99,7 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 		FormatMajorVersion:          formatVersion,
 		DisableWAL:                  true, // the raft log serves as the write-ahead log
 		ReadOnly:                    readOnly,
-		CacheSize:                   min(o.CacheBytes/4, max(24<<20, o.CacheBytes/128)),
+		CacheSize:                   min(o.CacheBytes/4, max(32<<20, o.CacheBytes/8)),
 		MemTableSize:                uint64(o.MemTableBytes),
 		MemTableStopWritesThreshold: 8,
 		// With a threshold of 4, compactions of level 0 were smaller but twice as frequent, and the p99

@@ -68,11 +68,11 @@ func (j *janitor) removeFrom(e *engine, compacted uint64, how thoroughness) (err
 	if err != nil {
 		return err
 	}
-	for from := numberKey(spaceDeleted, x.cleared+1); from != nil; {
+	for p, from := newPacer(j.ctx), numberKey(spaceDeleted, x.cleared+1); from != nil; {
 		if from, err = x.dropDeleted(from, edge); err != nil {
 			return err
 		}
-		if err := context.Cause(j.ctx); err != nil {
+		if err := p.rest(); err != nil {
 			return err
 		}
 	}

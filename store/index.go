@@ -63,6 +63,7 @@ type index struct {
 		written  work    // changes since the janitor last looked
 		gaps     gaps
 		births   *births
+		emptied  emptied
 		census   census
 	}
 }
@@ -182,6 +183,7 @@ func (x *index) changeLocked(c *change) {
 		x.mu.census.create(maphash.String(x.mu.seed, c.key))
 	case !c.live():
 		x.mu.census.deleted++
+		x.mu.emptied.add(c.key)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/kv"
@@ -23,7 +25,8 @@ type janitor struct {
 	quit  context.CancelCauseFunc
 	done  chan struct{}
 
-	survey *survey // in progress; only used by run
+	surveys   sync.WaitGroup // they have their own goroutine, because they take long
+	surveying atomic.Bool
 }
 
 // sweepDelay is the time between a compaction and the removal of history. It gives watchers that
@@ -58,7 +61,8 @@ func (j *janitor) look() {
 
 func (j *janitor) run() {
 	defer close(j.done)
-	var removal, rows, surveying, quiet <-chan time.Time // nil unless that work is scheduled
+	defer j.surveys.Wait()
+	var removal, rows, quiet <-chan time.Time // nil unless that work is scheduled
 	for {
 		select {
 		case <-j.ctx.Done():
@@ -68,17 +72,13 @@ func (j *janitor) run() {
 				rows = time.After(rowDelay)
 			}
 			j.report(j.tidy(false))
-			if surveying == nil {
-				surveying = j.advanceSurvey()
-			}
+			j.survey()
 			if removal == nil && j.s.State().Compacted > j.s.Swept() {
 				removal = time.After(sweepDelay)
 			}
 		case <-rows:
 			rows = nil
 			j.report(j.tidy(true))
-		case <-surveying:
-			surveying = j.advanceSurvey()
 		case <-quiet:
 			done, err := j.reclaimIfQuiet()
 			j.report(err)
@@ -116,34 +116,59 @@ func (j *janitor) tidy(soon bool) error {
 		return err
 	}
 	defer e.release()
+	if err := e.index.explore(); err != nil { // only a cache is missing; a failed write has stopped the engine
+		j.s.notice(e, &err)
+	}
 	if b := e.index.backlog(); b == backlogSmall || b == backlogDue && !soon {
 		return nil
 	}
 	return e.index.write()
 }
 
-// advanceSurvey takes a step of the survey, or begins one if it is due. It returns when to take the next
-// step, or nil. A survey that fails leaves the store without a filter, but does not stop it.
-func (j *janitor) advanceSurvey() <-chan time.Time {
+// survey starts a survey if one is due and none is in progress.
+func (j *janitor) survey() {
+	if e := j.s.eng.Load(); e == nil || !e.index.surveyDue() || j.surveying.Load() {
+		return
+	}
 	e, err := j.s.acquire()
 	if err != nil {
-		return nil
+		return
 	}
-	defer e.release()
-	defer j.s.notice(e, &err)
-	began := time.Now()
-	if j.survey == nil || j.survey.x != e.index {
-		if j.survey, err = e.index.beginSurvey(); j.survey == nil {
-			return nil
+	j.surveying.Store(true)
+	j.surveys.Go(func() {
+		defer j.look() // the next one may be due
+		defer j.surveying.Store(false)
+		defer e.release()
+		p := newPacer(j.ctx)
+		err := e.index.survey(func() error {
+			if j.s.eng.Load() != e {
+				return kv.ErrClosed
+			}
+			return p.rest()
+		})
+		if j.s.notice(e, &err); err != nil && !errors.Is(err, kv.ErrClosed) {
+			j.s.opts.Logger.Warn("state: could not read the keys, so creating new ones is slower", "error", err)
 		}
+	})
+}
+
+// pacer limits a loop to a third of a processor. If background work occupies all processors, Go runs
+// the goroutines of callers only every 10 ms.
+type pacer struct {
+	ctx   context.Context
+	began time.Time
+}
+
+func newPacer(ctx context.Context) *pacer { return &pacer{ctx, time.Now()} }
+
+// rest sleeps if the loop has worked for a while. It returns the cause once the context is done.
+func (p *pacer) rest() error {
+	if worked := time.Since(p.began); worked >= time.Millisecond {
+		select {
+		case <-p.ctx.Done():
+		case <-time.After(2 * min(worked, 50*time.Millisecond)):
+		}
+		p.began = time.Now()
 	}
-	more, err := j.survey.step()
-	if !more {
-		j.survey = nil
-	}
-	if err != nil {
-		j.s.opts.Logger.Warn("state: could not read the keys, so creating new ones is slower", "error", err)
-		return nil
-	}
-	return time.After(time.Since(began)) // leaves the writers half a processor
+	return context.Cause(p.ctx)
 }

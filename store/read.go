@@ -123,7 +123,7 @@ func itemAt(r pebble.Reader, key string, v version, rev uint64) (item kv.Item, e
 }
 
 // clone returns a copy of b. It never returns nil.
-func clone(b []byte) []byte { return append(make([]byte, 0, len(b)), b...) }
+func clone(b []byte) []byte { return append([]byte{}, b...) }
 
 // Check returns an error if the state cannot be read at revision rev.
 func (s *State) Check(rev kv.Revision) error {

@@ -80,53 +80,53 @@ func (x *index) absentLocked(key []byte) bool {
 	return x.mu.census.filter.lacks(maphash.Bytes(x.mu.seed, key))
 }
 
-// survey is a walk over all keys, which the janitor takes in steps. It fills a new filter, and finds
-// the gaps before a reader has to.
-type survey struct {
-	x      *index
-	filter *filter
-	rest   span
-	rows   int
+// surveyDue reports whether survey should be called.
+func (x *index) surveyDue() bool {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return x.mu.census.due(x.sizes.changed)
 }
 
-// beginSurvey returns a new survey, or nil if none is due.
-func (x *index) beginSurvey() (*survey, error) {
+// survey walks over all keys. It fills a new filter, and finds the gaps before a reader has to. It calls
+// rest often, and ends if that returns an error. After an error, the index has no filter. Calls must not overlap.
+func (x *index) survey(rest func() error) error {
+	keys, err := x.estimateKeys()
+	f, rows := newFilter(max(keys, x.sizes.changed), x.sizes.filter), 0
+	x.changeCensus(func(c *census) { c.next, c.created, c.deleted = f, 0, 0 })
+	for left := allKeys; err == nil && !left.empty(); {
+		part := left
+		left = span{}
+		for key := range (source{x: x}).versions(course{span: part}, &err) {
+			f.add(maphash.Bytes(x.mu.seed, key))
+			if rows++; rows%x.sizes.step == 0 {
+				if err = rest(); err != nil {
+					break
+				}
+			}
+			if rows%(x.sizes.step*x.sizes.changed) == 0 { // a walk keeps old files alive, so begin a new one
+				left = span{allKeys.lower + string(key) + "\x00", allKeys.upper}
+				break
+			}
+		}
+	}
+	x.changeCensus(func(c *census) {
+		if c.filter, c.next, c.rows = f, nil, rows; err != nil {
+			*c = census{}
+		}
+	})
+	return err
+}
+
+// estimateKeys returns about how many keys have rows or are waiting for one.
+func (x *index) estimateKeys() (int, error) {
 	x.mu.RLock()
 	c, waiting := x.mu.census, len(x.mu.changed)
 	x.mu.RUnlock()
-	if !c.due(x.sizes.changed) {
-		return nil, nil
+	if c.filter != nil {
+		return c.rows + c.created, nil
 	}
-	if c.filter == nil { // c.rows also counts the history
-		bytes, err := x.db.EstimateDiskUsage([]byte(allKeys.lower), []byte(allKeys.upper))
-		if err != nil {
-			return nil, asCorrupt(err)
-		}
-		c.rows = min(c.rows, int(bytes/8)+waiting)
-	}
-	f := newFilter(max(c.rows+c.created, x.sizes.changed), x.sizes.filter)
-	x.changeCensus(func(c *census) { c.next, c.created, c.deleted = f, 0, 0 })
-	return &survey{x: x, filter: f, rest: allKeys}, nil
-}
-
-// step visits the next keys. After an error, the survey must not continue.
-func (s *survey) step() (more bool, err error) {
-	x, left := s.x, 4*s.x.sizes.changed
-	for key := range (source{x: x}).versions(course{span: s.rest}, &err) {
-		if left--; left < 0 {
-			s.rest.lower = allKeys.lower + string(key)
-			break
-		}
-		s.filter.add(maphash.Bytes(x.mu.seed, key))
-		s.rows++
-	}
-	switch {
-	case err != nil:
-		x.changeCensus(func(c *census) { *c = census{} })
-	case left >= 0:
-		x.changeCensus(func(c *census) { c.filter, c.next, c.rows = s.filter, nil, s.rows })
-	}
-	return err == nil && left < 0, err
+	bytes, err := x.db.EstimateDiskUsage([]byte(allKeys.lower), []byte(allKeys.upper))
+	return min(c.rows, int(bytes/8)+waiting) + c.created, asCorrupt(err) // c.rows also counts the history
 }
 
 // changeCensus calls fn, and then gives the memory what the filters leave.
@@ -136,4 +136,40 @@ func (x *index) changeCensus(fn func(*census)) {
 	c := &x.mu.census
 	fn(c)
 	x.mu.limit = (x.sizes.memory - c.filter.size() - c.next.size()) / 2
+}
+
+// emptied describes the deletions since explore last ran.
+type emptied struct {
+	first, last string // keys
+	count       int
+}
+
+func (e *emptied) add(key string) {
+	if e.count++; e.count == 1 {
+		e.first, e.last = key, key
+	}
+	e.first, e.last = min(e.first, key), max(e.last, key)
+}
+
+// explore looks for a gap where many keys have just been deleted, without waiting for a survey. It gives
+// up if it finds live keys there instead.
+func (x *index) explore() (err error) {
+	x.mu.Lock()
+	e, rev := x.mu.emptied, x.mu.state.Revision
+	if e.count >= x.sizes.changed {
+		x.mu.emptied = emptied{}
+	}
+	x.mu.Unlock()
+	if e.count < x.sizes.changed {
+		return nil
+	}
+	live := 0
+	for _, v := range (source{x: x}).versions(course{span: spanOf(e.first, e.last+"\x00", false), after: uint64(rev)}, &err) {
+		if v.live() {
+			if live++; live > x.sizes.step {
+				break
+			}
+		}
+	}
+	return err
 }

@@ -169,11 +169,11 @@ func (w *walk) cross(s span, yield func([]byte, *version) bool) bool {
 	behind := []byte(from) // the boundary between what has been visited and the rest
 	var near []byte        // the boundary of the current row on that side
 	for ok := first(); ok; ok = next() {
-		var b []byte
-		if b, *w.err = readValue(w.it); *w.err != nil {
-			return false
+		b, err := w.it.ValueAndErr()
+		if err == nil {
+			v, err = decodeNewest(b)
 		}
-		if v, *w.err = decodeNewest(b); *w.err != nil {
+		if *w.err = asCorrupt(err); err != nil {
 			return false
 		}
 		row := w.it.Key()
