@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"runtime/debug"
@@ -99,8 +100,12 @@ func TestScanDuringStall(t *testing.T) {
 		return syscall.EIO
 	})
 	go func() {
-		for value := make([]byte, 512<<10); db.Err() == nil; {
-			db.Set(context.Background(), "k", value)
+		var sets replkv.Txn
+		for i := range 512 { // so many keys that a scan has to write their rows
+			sets.Then = append(sets.Then, replkv.SetOp(fmt.Sprint(i), make([]byte, 1<<10)))
+		}
+		for db.Err() == nil {
+			db.Txn(context.Background(), sets)
 		}
 	}()
 	<-stalled
