@@ -18,6 +18,11 @@ const (
 	MaxBytes = 4 << 20
 	// FirstBytes takes the place of MaxBytes until the link has shown that it carries more.
 	FirstBytes = 1 << 20
+	// Flights of largeFlight bytes gain nothing by waiting for more contents, and their work is spread over
+	// several stages that run at the same time. So largeFactor times as many are allowed beyond the base.
+	// MaxBytes keeps them below MaxExtra.
+	largeFlight = MaxBytes / MaxExtra
+	largeFactor = 3
 	// leastWork keeps the window at its base in a local network, however fast the disks are.
 	leastWork = time.Millisecond
 )
@@ -58,7 +63,11 @@ func (w *Window) Room() bool {
 	if w.flights < w.Base {
 		return true
 	}
-	return w.flights < w.Base+w.extra && w.bytes < MaxBytes && (w.Bytes == 0 || int64(w.bytes) < w.Bytes) &&
+	extra := w.extra
+	if w.bytes >= w.flights*largeFlight {
+		extra *= largeFactor
+	}
+	return w.flights < w.Base+extra && w.bytes < MaxBytes && (w.Bytes == 0 || int64(w.bytes) < w.Bytes) &&
 		(w.bytes < FirstBytes || float64(w.bytes) < FirstBytes+2*w.recent(time.Now()))
 }
 

@@ -91,6 +91,18 @@ func TestBytesFollowWhatHasArrived(t *testing.T) {
 	})
 }
 
+func TestMoreLargeFlights(t *testing.T) {
+	for network, want := range map[time.Duration]int{ms: 1, 20 * ms: 4} {
+		synctest.Test(t, func(t *testing.T) {
+			w := &Window{Base: 1}
+			fly(w, 0, network, 30*ms)
+			if got := len(fill(w, largeFlight)); got != want {
+				t.Errorf("%d flights with a round trip of %v, want %d", got, network, want)
+			}
+		})
+	}
+}
+
 func TestFlightsAreSpread(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wake := make(chan struct{})
