@@ -116,6 +116,7 @@ type changesReader struct {
 
 // only reads the changes to some keys.
 func (r *changesReader) only(x *index, keys span) (err error) {
+	r.page.Through = r.q.After
 	changes := changeReader{from: r.snap}
 	defer func() { err = errors.Join(err, asCorrupt(changes.close())) }()
 	for at, newest := uint64(r.q.After), uint64(r.page.Newest); at < newest && !r.full(); {

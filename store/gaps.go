@@ -127,6 +127,7 @@ func (l *gaps) replace(from, to int, with ...gap) {
 // only the last link, which is still empty. A walk keeps the link at which it began, so that it can
 // take the keys that it has not seen out of the gaps that it finds.
 type births struct {
-	keys []string
-	next *births
+	keys   []string
+	before int // number of keys in all earlier links
+	next   *births
 }

@@ -159,7 +159,7 @@ func (x *index) publish(changes []change, st State, show func()) {
 		}
 	}
 	if b := x.mu.births; len(b.keys) > 0 {
-		b.next = new(births)
+		b.next = &births{before: b.before + len(b.keys)}
 		x.mu.births = b.next
 	}
 	// Only a change ends a segment. The new segment therefore begins after all revisions whose rows

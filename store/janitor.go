@@ -11,21 +11,24 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// janitor is the goroutine that writes the rows of changed keys, surveys them, and removes compacted
+// janitor writes the rows of changed keys, surveys them, and removes compacted
 // history. Its work never changes the result of a read.
 //
 // History is divided into segments. Most segments are removed as a whole once none of their changes
 // are needed. Until then, they take up disk space but cause no work. The janitor removes individual
 // changes from segments only if more than half of all changes, or of their bytes, are garbage.
 type janitor struct {
-	s     *Store
-	wake  chan struct{} // capacity 1: there may be work to do
+	s *Store
+	// Removing history can take long, so the rows have their own goroutine. Each has a channel of
+	// capacity 1 that says that there may be work to do.
+	wakeRows, wakeHistory chan struct{}
+
 	sweep chan chan<- error
 	ctx   context.Context // canceled by stop, with kv.ErrClosed as the cause
 	quit  context.CancelCauseFunc
-	done  chan struct{}
+	done  chan struct{} // closed once history is no longer removed
 
-	surveys   sync.WaitGroup // they have their own goroutine, because they take long
+	tasks     sync.WaitGroup
 	surveying atomic.Bool
 }
 
@@ -39,46 +42,64 @@ const sweepDelay = time.Second
 const rowDelay = 10 * time.Second
 
 func startJanitor(s *Store) *janitor {
-	j := &janitor{s: s, wake: make(chan struct{}, 1), sweep: make(chan chan<- error), done: make(chan struct{})}
+	j := &janitor{s: s, wakeRows: make(chan struct{}, 1), wakeHistory: make(chan struct{}, 1), sweep: make(chan chan<- error), done: make(chan struct{})}
 	j.ctx, j.quit = context.WithCancelCause(context.Background())
 	j.look() // an earlier removal may have been interrupted
-	go j.run()
+	j.tasks.Go(j.keepRows)
+	j.tasks.Go(j.keepHistory)
 	return j
 }
 
 func (j *janitor) stop() {
 	j.quit(kv.ErrClosed)
-	<-j.done
+	j.tasks.Wait()
 }
 
 // look makes the janitor check for work.
 func (j *janitor) look() {
+	wake(j.wakeRows)
+	if j.s.State().Compacted > j.s.Swept() {
+		wake(j.wakeHistory)
+	}
+}
+
+func wake(c chan<- struct{}) {
 	select {
-	case j.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
 
-func (j *janitor) run() {
-	defer close(j.done)
-	defer j.surveys.Wait()
-	var removal, rows, quiet <-chan time.Time // nil unless that work is scheduled
+func (j *janitor) keepRows() {
+	var rows <-chan time.Time // nil unless that work is scheduled
 	for {
 		select {
 		case <-j.ctx.Done():
 			return
-		case <-j.wake:
+		case <-j.wakeRows:
 			if rows == nil {
 				rows = time.After(rowDelay)
 			}
 			j.report(j.tidy(false))
 			j.survey()
-			if removal == nil && j.s.State().Compacted > j.s.Swept() {
-				removal = time.After(sweepDelay)
-			}
 		case <-rows:
 			rows = nil
 			j.report(j.tidy(true))
+		}
+	}
+}
+
+func (j *janitor) keepHistory() {
+	defer close(j.done)
+	var removal, quiet <-chan time.Time // nil unless that work is scheduled
+	for {
+		select {
+		case <-j.ctx.Done():
+			return
+		case <-j.wakeHistory:
+			if removal == nil && j.s.State().Compacted > j.s.Swept() {
+				removal = time.After(sweepDelay)
+			}
 		case <-quiet:
 			done, err := j.reclaimIfQuiet()
 			j.report(err)
@@ -135,7 +156,7 @@ func (j *janitor) survey() {
 		return
 	}
 	j.surveying.Store(true)
-	j.surveys.Go(func() {
+	j.tasks.Go(func() {
 		defer j.look() // the next one may be due
 		defer j.surveying.Store(false)
 		defer e.release()

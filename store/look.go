@@ -90,9 +90,11 @@ func (a *applier) liveKeys(from, to []byte, open, reverse bool, err *error) iter
 		dead := uint64(0)
 		for key, v := range merge(a.src.versions(c, err), a.over.versions(from, to, open), reverse, err) {
 			if a.batch == nil && v.mod > uint64(a.st.Revision) {
-				if *v, _, *err = versionAt(a.db, key, *v, uint64(a.st.Revision)); *err != nil {
+				var old version // v belongs to the walk
+				if old, _, *err = versionAt(a.db, key, *v, uint64(a.st.Revision)); *err != nil {
 					return
 				}
+				v = &old
 			}
 			if !v.live() && v.mod <= c.after {
 				continue

@@ -137,12 +137,13 @@ func (m *memory) preload(n int, hash func(i int) uint64) {
 }
 
 // change records a change. It caches the value if the previous value was cached, or if there is
-// plenty of room: nothing has been dropped recently, or young is less than half full.
+// plenty of room: nothing has been dropped recently, or young is less than half full. While the index
+// is loaded, nothing can be dropped.
 func (m *memory) change(c *change) {
 	key := []byte(c.key)
 	s := m.spot(key)
 	var value []byte
-	if c.live() && m.keeps(c.value) && (m.old.places == nil || m.young.bytes < m.limit/2 || s.record.value() != nil) {
+	if c.live() && m.keeps(c.value) && (m.old.places == nil && !m.full() || m.young.bytes < m.limit/2 || s.record.value() != nil && m.young.bytes < m.limit*5/4) {
 		value = c.value
 		if value == nil {
 			value = []byte{}

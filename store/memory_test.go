@@ -143,3 +143,15 @@ func TestMissingKeyIsCached(t *testing.T) {
 	forget(t, s)
 	missing()
 }
+
+// TestLoadedValuesAreBounded adds large values without a chance to drop any, as load does after a crash.
+func TestLoadedValuesAreBounded(t *testing.T) {
+	m := newMemory(8 * blockBytes)
+	defer m.allocated.free()
+	for i := range 400 {
+		m.change(&change{key: fmt.Sprint(i % 100), version: version{mod: 1, create: 1, number: 1}, value: make([]byte, 200_000+100*i)})
+	}
+	if m.young.bytes > m.limit*3/2 {
+		t.Errorf("%d bytes, with a limit of %d", m.young.bytes, m.limit)
+	}
+}

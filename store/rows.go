@@ -39,9 +39,9 @@ func (x *index) backlog() backlog {
 
 // These are the costs that searchedTooLong compares, in units of checking whether a key is in a span.
 const (
-	costOfMerging = 32       // to copy and sort a key that is in the span
-	costOfRow     = 64       // to write a row
-	costOfWriting = 32 << 10 // to write any rows; it also keeps the rows of a busy key from piling up in Pebble
+	costOfMerging = 8        // to copy and sort a key that is in the span
+	costOfRow     = 16       // to write a row
+	costOfWriting = 16 << 10 // to write any rows; it also keeps the rows of a busy key from piling up in Pebble
 )
 
 // searchedTooLong reports whether walks have spent more time on the n waiting keys than writing

@@ -228,7 +228,7 @@ func versionAt[K []byte | string](r pebble.Reader, key K, v version, rev uint64)
 	for v.mod > rev {
 		to := v.before(rev)
 		if to == 0 || to <= rev && v.first() {
-			return version{}, nil, nil
+			return version{mod: to}, nil, nil // the key did not exist, or had been deleted
 		}
 		if v, value, err = changeRow(r, to, key); err != nil {
 			return v, nil, err

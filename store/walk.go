@@ -44,7 +44,7 @@ type course struct {
 }
 
 // versions returns the keys in a span, in order, with their newest versions. They are valid only until
-// the next one. Keys that change meanwhile may appear with either version. If an error occurs,
+// the next one, and must not be changed. Keys that change meanwhile may appear with either version. If an error occurs,
 // versions stores it in err and ends.
 func (s source) versions(c course, err *error) iter.Seq2[[]byte, *version] {
 	return func(yield func([]byte, *version) bool) {
@@ -283,13 +283,17 @@ func (w *walk) endRun() {
 			g.since = max(g.since, k.mod)
 		}
 	}
-	w.x.addGap(g, born, w.births)
+	w.x.addGap(g, born, w.births, 8*r.wasted)
 }
 
-// addGap adds a gap, apart from the keys in born and those that have been created since a link.
-func (x *index) addGap(g gap, born []string, since *births) {
+// addGap adds a gap, apart from the keys in born and those that have been created since a link. It does
+// nothing if more than most have been created, so that it never takes longer than crossing the gap did.
+func (x *index) addGap(g gap, born []string, since *births, most int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	if x.mu.births.before-since.before > most {
+		return
+	}
 	for b := since; b != nil; b = b.next {
 		for _, key := range b.keys {
 			if g.has([]byte(key)) {

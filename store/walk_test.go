@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -68,6 +69,16 @@ func (h *sparse) check(rng *rand.Rand, v *View) error {
 	return nil
 }
 
+// checkTxn compares a random read-only transaction with the model.
+func (h *sparse) checkTxn(rng *rand.Rand, s *Store) error {
+	get := kv.Op{Kind: kv.OpGet, Range: sparseRange(rng), Reverse: rng.IntN(2) == 0}
+	res, err := s.ReadTxn(&kv.Txn{Then: []kv.Op{get}})
+	if want := h.model.Scan(get.Range, res.Revision, get.Reverse); err != nil || !equalItems(res.Results[0].Items, want) {
+		return fmt.Errorf("%+v at revision %d: got %+v, %v; want %+v", get, res.Revision, res, err, want)
+	}
+	return nil
+}
+
 // TestViewsOverGaps reads at recent revisions, while keys come and go and their history is removed.
 func TestViewsOverGaps(t *testing.T) {
 	for seed := range uint64(sweep.Size(4, 200)) {
@@ -115,6 +126,9 @@ func (h *sparse) read(t *testing.T, s *Store, rng *rand.Rand, turns <-chan struc
 			defer v.Close()
 			views[min(rng.IntN(8), len(views)-1)] = v
 		}
+		if err := h.checkTxn(rng, s); err != nil && !t.Failed() {
+			t.Error(err)
+		}
 		for _, v := range views {
 			if v == nil || t.Failed() {
 				continue
@@ -142,6 +156,64 @@ func TestChangesOfKeys(t *testing.T) {
 		}
 		if got := changesOf(t, l.s, keys, after, 1+rng.IntN(500)); !reflect.DeepEqual(got, want) {
 			t.Fatalf("%v after revision %d:\n got %+v\nwant %+v", keys, after, got, want)
+		}
+	}
+}
+
+// overtaken runs a read-only transaction, and applies op after its view has opened, but before it has
+// read any range.
+func overtaken(t *testing.T, l *loader, txn *kv.Txn, op *command.Op) kv.TxnResult {
+	x, done := l.s.eng.Load().index, make(chan kv.TxnResult)
+	x.writing.Lock()
+	go func() {
+		res, err := l.s.ReadTxn(txn)
+		if err != nil {
+			t.Error(err)
+		}
+		done <- res
+	}()
+	for open := 0; open == 0; runtime.Gosched() {
+		x.views.Lock()
+		open = len(x.views.open)
+		x.views.Unlock()
+	}
+	l.one(op)
+	x.writing.Unlock()
+	return <-done
+}
+
+// TestOvertakenTxn creates a key in a run of deleted ones while a transaction reads them.
+func TestOvertakenTxn(t *testing.T) {
+	l, key := memLoader(t, Options{}), string(benchKey(50))
+	l.fill(100)
+	since := l.s.State().Revision
+	l.one(&command.Op{Kind: command.DeleteRange, Key: []byte("k"), Open: true})
+	x := l.s.eng.Load().index
+	if err := x.write(); err != nil {
+		t.Fatal(err)
+	}
+	unchanged := kv.TxnOp(kv.Txn{If: []kv.Compare{kv.Unchanged(kv.Key(key), since)}})
+	res := overtaken(t, l, &kv.Txn{Then: []kv.Op{kv.GetOp(kv.All()), unchanged}}, setOp(key, "new"))
+	if len(res.Results[0].Items) > 0 || res.Results[1].Txn.Succeeded {
+		t.Errorf("the transaction finds %+v, and unchanged is %v", res.Results[0].Items, res.Results[1].Txn.Succeeded)
+	}
+	if err := x.write(); err != nil {
+		t.Fatal(err)
+	}
+	if items, _, _, err := l.s.Scan(kv.All(), Page{}); err != nil || len(items) != 1 {
+		t.Errorf("afterwards, a scan finds %+v, %v", items, err)
+	}
+}
+
+// TestChangesAheadOfState reads after a revision that has been committed, but is not visible yet.
+func TestChangesAheadOfState(t *testing.T) {
+	l := memLoader(t, Options{})
+	before := l.s.State()
+	l.one(setOp("k", ""))
+	newest := l.s.state.Swap(&before).Revision
+	for _, keys := range []kv.Range{kv.All(), kv.Key("k")} {
+		if page, err := l.s.Changes(ChangesQuery{After: newest, Keys: keys, Want: every}); err != nil || page.Through != newest {
+			t.Errorf("%v: %+v, %v", keys, page, err)
 		}
 	}
 }
