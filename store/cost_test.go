@@ -370,3 +370,20 @@ func TestQuietStoreShrinks(t *testing.T) {
 		})
 	}
 }
+
+// TestAscendingKeysCauseNoPressure writes tables that overlap only their neighbours.
+func TestAscendingKeysCauseNoPressure(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := memLoader(t, Options{})
+		for i := range 2 * fullDepth {
+			l.write([]int{10 * i, 10*i + 15})
+			if err := l.s.eng.Load().flush(true); err != nil {
+				t.Fatal(err)
+			}
+			if synctest.Wait(); l.s.Pressure() > 0 {
+				t.Fatalf("after %d flushes, the pressure is %v", i+1, l.s.Pressure())
+			}
+		}
+	})
+}

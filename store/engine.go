@@ -32,12 +32,13 @@ type engine struct {
 	closeErr  error
 	onClose   func() // runs after db has been closed
 	stalled   atomic.Bool
-	swept     atomic.Int64 // revision up to which history has been removed
-	depth     atomic.Int32 // number of sublevels in level 0
-	live      atomic.Int64 // size of the files that contain the current data
-	due       atomic.Bool  // whether the two fields above are about to be updated
-	measuring sync.Mutex   // prevents an older measurement from replacing a newer one
-	tables    atomic.Int64 // number of tables created by flushes and compactions since the engine was opened
+	swept     atomic.Int64    // revision up to which history has been removed
+	depth     atomic.Int32    // number of sublevels in level 0
+	live      atomic.Int64    // size of the files that contain the current data
+	due       atomic.Bool     // whether the two fields above are about to be updated
+	measuring sync.Mutex      // prevents an older measurement from replacing a newer one
+	flattened pebble.TableNum // the table that flatten chose last; guarded by measuring
+	tables    atomic.Int64    // number of tables created by flushes and compactions since the engine was opened
 	failed    *engineFailure
 	files     *meter
 	witness   *witness

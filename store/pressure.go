@@ -1,6 +1,13 @@
 package store
 
-import "time"
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+)
 
 // The depth of level 0 is the largest number of its tables that a read may have to look at. Every
 // flush increases it by one, and compactions reduce it, so it shows how much has been written but
@@ -77,6 +84,51 @@ func (e *engine) measureNow() error {
 		e.depth.Store(m.Levels[0].Sublevels)
 		// BlobFiles.Local omits the files that existed before Open.
 		e.live.Store(int64(m.Table.Local.LiveSize + m.BlobFiles.LiveSize))
+		if m.Levels[0].Sublevels >= stairs {
+			return e.flatten()
+		}
 		return nil
 	})
+}
+
+// stairs is how many sublevels level 0 may have beyond the tables that overlap at any one key.
+const stairs = 8
+
+// flatten compacts tables in level 0 that form stairs: each overlaps only its neighbours, as happens if
+// keys arrive in roughly ascending order. Each step adds to the depth, but Pebble sees no reason to
+// compact them. The pressure would then stay for good. The caller must hold e.measuring.
+func (e *engine) flatten() error {
+	levels, err := e.db.SSTables()
+	if err != nil {
+		return err
+	}
+	tables := levels[0]
+	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int { return cmp.Compare(a.LargestSeqNum, b.LargestSeqNum) })
+	overlap := func(t *pebble.SSTableInfo, from, to []byte) bool {
+		return bytes.Compare(t.Smallest.UserKey, to) <= 0 && bytes.Compare(from, t.Largest.UserKey) <= 0
+	}
+	heights, top, deepest := make([]int, len(tables)), 0, 0
+	for i, t := range tables {
+		depth := 0
+		heights[i] = 1
+		for j := range tables {
+			if overlap(&tables[j], t.Smallest.UserKey, t.Smallest.UserKey) {
+				depth++
+			}
+			if j < i && overlap(&tables[j], t.Smallest.UserKey, t.Largest.UserKey) {
+				heights[i] = max(heights[i], heights[j]+1)
+			}
+		}
+		if deepest = max(deepest, depth); heights[i] > heights[top] {
+			top = i
+		}
+	}
+	if len(tables) == 0 || heights[top] < deepest+stairs || tables[top].FileNum == e.flattened {
+		return nil
+	}
+	// A compaction of a single key takes all tables in level 0 that are connected to it, and few others.
+	t := tables[top].TableInfo
+	e.flattened, t.Largest = t.FileNum, t.Smallest
+	e.scheduler.Move([]pebble.TableInfo{t}, func([]byte) bool { return true })
+	return nil
 }
