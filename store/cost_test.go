@@ -38,8 +38,16 @@ func (l *loader) open(o Options) {
 	}
 }
 
-func (l *loader) restart() {
-	if err := l.s.Close(); err != nil {
+// restart opens the store again without its memo, as after a crash.
+func (l *loader) restart() { l.restartWith(func([]byte) []byte { return nil }) }
+
+// restartWith opens the store again with the memo that change returns.
+func (l *loader) restartWith(change func(memo []byte) []byte) {
+	err := l.s.Close()
+	fs := l.s.opts.FS
+	path := fs.PathJoin(l.s.dir, memoName)
+	memo, _ := disk.ReadFile(fs, path, 1<<30) // a small store has none
+	if err := cmp.Or(err, disk.WriteFile(fs, path, change(memo))); err != nil {
 		l.tb.Fatal(err)
 	}
 	l.open(l.s.opts)
@@ -241,6 +249,40 @@ func TestCostOfNewKeys(t *testing.T) {
 			if item, err := l.s.Get(string(set(i).Key), 0); err != nil || item.Version != 2 {
 				t.Fatalf("the filter hides a key: %+v, %v", item, err)
 			}
+		}
+	})
+}
+
+// TestMemo checks that an intact memo spares Open the survey, and that any other is ignored.
+func TestMemo(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l, key := memLoader(t, Options{}), string(benchKey(50))
+		l.fill(5000)
+		l.one(&command.Op{Kind: command.DeleteRange, Key: []byte("k"), Open: true})
+		l.restart()
+		synctest.Wait()
+		var stale []byte
+		l.restartWith(func(memo []byte) []byte { stale = memo; return memo })
+		find := func() {
+			t.Helper()
+			_, err := l.s.Get(key+"new", 0)
+			if items, _, _, err2 := l.s.Scan(kv.All(), Page{}); err != nil || err2 != nil || len(items) != 1 {
+				t.Fatal(items, err, err2)
+			}
+		}
+		l.visits(func() { l.one(setOp(key+"new", "")); find() })
+		if n := l.s.eng.Load().index.visits.Load(); n > 10 {
+			t.Errorf("with a memo, %d rows were visited", n)
+		}
+		for _, change := range []func([]byte) []byte{
+			func([]byte) []byte { return stale },
+			func(memo []byte) []byte { clear(memo[200 : len(memo)-200]); return memo },
+			func(memo []byte) []byte { return memo[:len(memo)/2] },
+		} {
+			l.restartWith(change)
+			find()
+			synctest.Wait()
 		}
 	})
 }

@@ -180,7 +180,7 @@ func (x *index) changeLocked(c *change) {
 	case c.first():
 		x.mu.gaps.divide(c.key)
 		x.mu.births.keys = append(x.mu.births.keys, c.key)
-		x.mu.census.create(maphash.String(x.mu.seed, c.key))
+		x.mu.census.create(filterHash(c.key))
 	case !c.live():
 		x.mu.census.deleted++
 		x.mu.emptied.add(c.key)

@@ -94,6 +94,7 @@ func Open(dir string, o Options) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(err, eng.end())
 	}
+	s.loadMemo(eng)
 	s.adopt(eng, c)
 	s.janitor = startJanitor(s)
 	return s, nil
@@ -171,7 +172,7 @@ func (s *Store) removeLeftovers(current string) error {
 	}
 	slices.Sort(names)
 	for _, n := range names {
-		stale := n == checkpointsDir || n == currentName+".tmp" || strings.HasPrefix(n, tempPrefix) ||
+		stale := n == checkpointsDir || n == currentName+".tmp" || n == memoName+".tmp" || strings.HasPrefix(n, tempPrefix) ||
 			strings.HasPrefix(n, enginePrefix) && n != current
 		if !stale {
 			continue
@@ -375,7 +376,9 @@ func (s *Store) Close() error {
 		return fmt.Errorf("%w: %w", ErrEngineLeft, live.failed.err)
 	}
 	if fatal == nil {
-		err = e.flush(true) // Pebble's Close does not flush
+		if err = e.flush(true); err == nil { // Pebble's Close does not flush
+			s.saveMemo(e)
+		}
 	}
 	return errors.Join(err, e.end())
 }

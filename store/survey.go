@@ -1,9 +1,11 @@
 package store
 
 import (
-	"hash/maphash"
+	"errors"
 	"math/bits"
 	"sync/atomic"
+
+	"github.com/replkv/replkv/kv"
 )
 
 // filter is a Bloom filter of the keys that have a row or are waiting for one. It spares a new key
@@ -22,6 +24,16 @@ func newFilter(keys, maxBytes int) *filter {
 // filterGrowth is how many times its original number of keys a filter may hold. About 2% of the
 // absent keys then pass it.
 const filterGrowth = 3
+
+// filterHash is FNV-1a, with its bits mixed. It must be the same in every process, because of the memo.
+func filterHash[K []byte | string](key K) uint64 {
+	h := uint64(0xcbf29ce484222325)
+	for i := range len(key) {
+		h = (h ^ uint64(key[i])) * 0x100000001b3
+	}
+	high, low := bits.Mul64(h, 0x9e3779b97f4a7c15)
+	return high ^ low
+}
 
 func (f *filter) bits(hash uint64) (*atomic.Uint64, uint64) {
 	at, _ := bits.Mul64(hash, uint64(len(f.words)))
@@ -77,7 +89,7 @@ func (c *census) due(least int) bool {
 
 // absentLocked reports whether key is known to have no row.
 func (x *index) absentLocked(key []byte) bool {
-	return x.mu.census.filter.lacks(maphash.Bytes(x.mu.seed, key))
+	return x.mu.census.filter.lacks(filterHash(key))
 }
 
 // surveyDue reports whether survey should be called.
@@ -88,16 +100,17 @@ func (x *index) surveyDue() bool {
 }
 
 // survey walks over all keys. It fills a new filter, and finds the gaps before a reader has to. It calls
-// rest often, and ends if that returns an error. After an error, the index has no filter. Calls must not overlap.
+// rest often, and ends if that returns an error. After a failed read, the index has no filter. Calls must not overlap.
 func (x *index) survey(rest func() error) error {
 	keys, err := x.estimateKeys()
 	f, rows := newFilter(max(keys, x.sizes.changed), x.sizes.filter), 0
-	x.changeCensus(func(c *census) { c.next, c.created, c.deleted = f, 0, 0 })
+	var before census
+	x.changeCensus(func(c *census) { before, c.next, c.created, c.deleted = *c, f, 0, 0 })
 	for left := allKeys; err == nil && !left.empty(); {
 		part := left
 		left = span{}
 		for key := range (source{x: x}).versions(course{span: part}, &err) {
-			f.add(maphash.Bytes(x.mu.seed, key))
+			f.add(filterHash(key))
 			if rows++; rows%x.sizes.step == 0 {
 				if err = rest(); err != nil {
 					break
@@ -110,7 +123,12 @@ func (x *index) survey(rest func() error) error {
 		}
 	}
 	x.changeCensus(func(c *census) {
-		if c.filter, c.next, c.rows = f, nil, rows; err != nil {
+		switch c.next = nil; {
+		case err == nil:
+			c.filter, c.rows = f, rows
+		case errors.Is(err, kv.ErrClosed): // the survey is still due, also after a restart
+			c.created, c.deleted = c.created+before.created, c.deleted+before.deleted
+		default:
 			*c = census{}
 		}
 	})

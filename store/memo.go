@@ -1,0 +1,100 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"hash/crc32"
+	"sync/atomic"
+
+	"github.com/replkv/replkv/store/disk"
+)
+
+// The memo is a file in which Close saves the filter and the gaps, so that Open needs no survey. It is
+// ignored unless it is intact and belongs to exactly the state that was opened.
+const memoName = "memo"
+
+// memoHead returns the beginning of the memo for a state of e.
+func (s *Store) memoHead(e *engine, st State) []byte {
+	return appendBytes(appendBytes([]byte("replkvM1"), []byte(s.opts.FS.PathBase(e.dir))), st.append(nil))
+}
+
+// saveMemo writes the memo of an engine that no longer changes. A failure only costs a survey.
+func (s *Store) saveMemo(e *engine) {
+	x := e.index
+	x.mu.RLock()
+	c, b := x.mu.census, s.memoHead(e, x.mu.state)
+	if c.filter != nil {
+		b = x.mu.gaps.append(c.append(b))
+	}
+	x.mu.RUnlock()
+	if c.filter == nil || e.damage.Load() != nil {
+		return
+	}
+	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	if err := disk.WriteFile(s.opts.FS, s.opts.FS.PathJoin(s.dir, memoName), b); err != nil {
+		s.opts.Logger.Warn("state: could not save the filter of the keys; the next start will rebuild it", "error", err)
+	}
+}
+
+// loadMemo gives a new index what the memo has for it.
+func (s *Store) loadMemo(e *engine) {
+	x := e.index
+	b, err := disk.ReadFile(s.opts.FS, s.opts.FS.PathJoin(s.dir, memoName), int64(x.sizes.filter+x.sizes.gaps+1<<10))
+	end := len(b) - 4
+	if err != nil || end < 0 || binary.LittleEndian.Uint32(b[end:]) != crc32.Checksum(b[:end], castagnoli) {
+		return
+	}
+	body, ok := bytes.CutPrefix(b[:end], s.memoHead(e, x.mu.state))
+	if !ok {
+		return
+	}
+	r := reader{b: body}
+	c, found := r.census(), r.gaps()
+	if r.short || c.filter.size() > x.sizes.filter+8 {
+		return
+	}
+	x.changeCensus(func(to *census) {
+		*to = c
+		x.mu.gaps.replace(0, len(x.mu.gaps.list), found...)
+	})
+}
+
+func (c *census) append(b []byte) []byte {
+	for _, n := range [...]int{c.rows, c.created, c.deleted, c.filter.keys, c.filter.size()} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	for i := range c.filter.words {
+		b = binary.LittleEndian.AppendUint64(b, c.filter.words[i].Load())
+	}
+	return b
+}
+
+func (r *reader) census() census {
+	c := census{rows: int(r.uvarint()), created: int(r.uvarint()), deleted: int(r.uvarint()), filter: &filter{keys: int(r.uvarint())}}
+	words := r.bytes()
+	c.filter.words = make([]atomic.Uint64, len(words)/8)
+	for i := range c.filter.words {
+		c.filter.words[i].Store(binary.LittleEndian.Uint64(words[8*i:]))
+	}
+	r.short = r.short || len(words) < 8
+	return c
+}
+
+func (l *gaps) append(b []byte) []byte {
+	for _, g := range l.list {
+		b = appendBytes(appendBytes(b, []byte(g.lower)), []byte(g.upper))
+		for _, n := range [...]uint64{g.since, uint64(g.low), uint64(g.high)} {
+			b = binary.AppendUvarint(b, n)
+		}
+	}
+	return b
+}
+
+func (r *reader) gaps() (list []gap) {
+	for len(r.b) > 0 {
+		g := gap{span: span{string(r.bytes()), string(r.bytes())}, since: r.uvarint(), low: int(r.uvarint()), high: int(r.uvarint())}
+		r.short = r.short || g.lower < allKeys.lower || g.empty()
+		list = append(list, g)
+	}
+	return list
+}
