@@ -123,7 +123,7 @@ func (h *sparse) read(t *testing.T, s *Store, rng *rand.Rand, turns <-chan struc
 	for range turns {
 		st := s.State()
 		if v, err := s.View(max(1, st.Compacted, st.Revision-kv.Revision(rng.IntN(3)*rng.IntN(10)))); err == nil {
-			defer v.Close()
+			t.Cleanup(func() { v.Close() })
 			views[min(rng.IntN(8), len(views)-1)] = v
 		}
 		if err := h.checkTxn(rng, s); err != nil && !t.Failed() {

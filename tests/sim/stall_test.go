@@ -22,6 +22,11 @@ func TestStallEndsWithNemesisBlocked(t *testing.T) {
 		if err := r.open(); err != nil {
 			t.Fatal(err)
 		}
+		for _, i := range r.c.Up() { // a leader whose first entries are still in flight would write no more
+			if _, err := r.c.DB(i).Set(t.Context(), "key", nil); err != nil {
+				t.Fatal(err)
+			}
+		}
 		if what := r.nemesis.stall(); what == "" {
 			t.Fatal("there is no leader")
 		}
