@@ -144,6 +144,7 @@ func (l *Leases) Ask(ctx context.Context, keepAlive bool, ids []kv.LeaseID) (sta
 // revoke that was acknowledged earlier. If a lease is unknown, serveLocally waits until everything
 // that was committed before the call has been applied, and asks again. It does not wait for known
 // leases, because they must not expire during a slow apply while clients are keeping them alive.
+// A look always waits, because its caller may have seen on a follower that the lease's keys are gone.
 func (l *Leases) serveLocally(ctx context.Context, keepAlive bool, ids []kv.LeaseID) ([]State, error) {
 	index, term, err := l.node.ReadIndex(ctx)
 	if err != nil {
@@ -156,7 +157,7 @@ func (l *Leases) serveLocally(ctx context.Context, keepAlive bool, ids []kv.Leas
 		return l.lessor.Look(term, ids)
 	}
 	states, err := ask(ids)
-	if err == nil && !slices.ContainsFunc(states, func(s State) bool { return s == State{} }) {
+	if keepAlive && err == nil && !slices.ContainsFunc(states, func(s State) bool { return s == State{} }) {
 		return states, nil
 	}
 	if err := l.node.WaitApplied(ctx, l.ctx, index); err != nil {
