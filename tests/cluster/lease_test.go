@@ -456,3 +456,33 @@ func TestLeasesDuringApplyStall(t *testing.T) {
 		}
 	})
 }
+
+// TestTimeToLiveSeesCommittedRevoke asks a leader that has not applied a revoke yet. A follower may have.
+func TestTimeToLiveSeesCommittedRevoke(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v, err := hook.Open(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.NewMem(), Failpoint: func(name string) error {
+			if name == "apply" {
+				time.Sleep(100 * time.Millisecond)
+			}
+			return nil
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		db := v.(*replkv.DB)
+		defer db.Close()
+		id, err := db.Grant(t.Context(), time.Minute)
+		if err != nil {
+			t.Fatal(err)
+		}
+		revoked := make(chan error)
+		go func() { revoked <- db.Revoke(t.Context(), id) }()
+		time.Sleep(50 * time.Millisecond) // the revoke is committed, and waits for apply
+		if _, err := db.TimeToLive(t.Context(), id); !errors.Is(err, replkv.ErrLeaseNotFound) {
+			t.Errorf("got %v, want ErrLeaseNotFound", err)
+		}
+		if err := <-revoked; err != nil {
+			t.Error(err)
+		}
+	})
+}
