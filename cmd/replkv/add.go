@@ -41,7 +41,7 @@ func (a *app) addCommand() *cobra.Command {
 			_, err = fmt.Fprintln(a.out, sum)
 			return err
 		})
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "if the key is created, it expires after this `duration`")
+	durationVar(cmd.Flags(), &ttl, "ttl", 0, "if the key is created, it expires after this `duration`")
 	return cmd
 }
 

@@ -31,7 +31,8 @@ type speed struct {
 func (a *app) benchCommand() *cobra.Command {
 	var prefix string
 	var yes bool
-	var callers, size int
+	var callers int
+	var size int64
 	var duration time.Duration
 	cmd := withClient(patience, &cobra.Command{
 		Use: "bench", Args: cobra.NoArgs,
@@ -45,8 +46,8 @@ values stay on disk until the history is removed.`,
 		switch {
 		case prefix == "" && !yes:
 			return badUsage("this slows other clients down: confirm it with --yes, or give a --prefix")
-		case callers < 1 || size < 0 || duration <= 0:
-			return badUsage("--callers and --duration must be positive, and --value-size not negative")
+		case callers < 1 || size < 0 || size > 3<<20 || duration <= 0:
+			return badUsage("--callers and --duration must be positive, and --value-size between 0 and 3 MiB")
 		}
 		prefix += benchPrefix // so that deleting the keys at the end cannot affect any others
 		for _, err := range db.Scan(ctx, kv.Prefix(prefix), kv.Limit(1), kv.KeysOnly()) {
@@ -65,8 +66,8 @@ values stay on disk until the history is removed.`,
 	flags.StringVar(&prefix, "prefix", "", "write below this `prefix` followed by "+benchPrefix+"; there must be no such keys")
 	flags.BoolVarP(&yes, "yes", "y", false, "confirm that other clients may be slower")
 	flags.IntVar(&callers, "callers", 64, "number of concurrent calls")
-	flags.IntVar(&size, "value-size", 100, "`bytes` of each value")
-	flags.DurationVar(&duration, "duration", 5*time.Second, "how long to write, and then to read")
+	sizeVar(flags, &size, "value-size", 100, "`size` of each value")
+	durationVar(flags, &duration, "duration", 5*time.Second, "how long to write, and then to read")
 	return cmd
 }
 

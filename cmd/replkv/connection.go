@@ -49,12 +49,12 @@ func connects(cmd *cobra.Command, timeout time.Duration) *connection {
 	flags.StringVar(&c.key, "key", "", "key `file` of --cert")
 	flags.StringSliceVar(&c.names, "server-name", nil, "`names` to accept in members' certificates instead of the endpoint's host")
 	flags.BoolVar(&c.insecure, "insecure", false, "allow plain text to other hosts")
-	flags.DurationVar(&c.timeout, "timeout", timeout, "how long to wait for a response")
+	durationVar(flags, &c.timeout, "timeout", timeout, "how long to wait for a response")
 	return c
 }
 
 func (c *connection) certWarning(cmd *cobra.Command) {
-	cmd.Flags().DurationVar(&c.expiry, "cert-warning", c.expiry, "report certificates that expire within this time")
+	durationVar(cmd.Flags(), &c.expiry, "cert-warning", c.expiry, "report certificates that expire within this time")
 }
 
 // cluster is a client along with its connection settings.

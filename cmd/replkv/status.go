@@ -33,7 +33,7 @@ or 2 if no member answers.`,
 	c := connects(cmd, patience)
 	c.certWarning(cmd)
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "repeat until interrupted")
-	cmd.Flags().DurationVar(&interval, "interval", 2*time.Second, "time between repetitions")
+	durationVar(cmd.Flags(), &interval, "interval", 2*time.Second, "time between repetitions")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		tick := time.NewTicker(max(interval, 100*time.Millisecond))
 		defer tick.Stop()

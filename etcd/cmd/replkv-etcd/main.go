@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"net/url"
 	"os"
 	"os/signal"
@@ -27,6 +28,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd"
+	"github.com/replkv/replkv/internal/input"
 	"github.com/replkv/replkv/internal/membership"
 )
 
@@ -49,7 +51,7 @@ type options struct {
 	listenClient, advertiseClient, listenPeer, advertisePeer string
 	cluster, state, token                                    string
 	client, peer                                             tlsFlags
-	heartbeat, election                                      int
+	heartbeat, election                                      millisecondsFlag
 	autoUpgrade                                              bool
 	quota                                                    int64
 	compactionMode, compactionRetention                      string
@@ -95,17 +97,24 @@ func (o *options) flags(stderr io.Writer) *flag.FlagSet {
 	f.StringVar(&o.peer.key, "peer-key-file", "", "its key")
 	f.StringVar(&o.peer.ca, "peer-trusted-ca-file", "", "CA certificates for verifying other members")
 	f.BoolVar(&o.peer.auth, "peer-client-cert-auth", false, "require certificates from the other members")
-	f.IntVar(&o.heartbeat, "heartbeat-interval", 100, "in milliseconds")
-	f.IntVar(&o.election, "election-timeout", 1000, "in milliseconds")
+	o.heartbeat, o.election = 100, 1000
+	f.Var(&o.heartbeat, "heartbeat-interval", "in `milliseconds`, or with a unit")
+	f.Var(&o.election, "election-timeout", "in `milliseconds`, or with a unit")
 	f.BoolVar(&o.autoUpgrade, "auto-upgrade", false, "raise replkv's format once all members know a newer one; there is then no way back")
 	f.BoolVar(&o.etcd.LongLeases, "long-leases", false, "grant leases of more than 30 days instead of shortening them")
-	f.Int64Var(&o.quota, "quota-backend-bytes", 0, "size in bytes above which writes are refused; 0 means 2 GiB, and a negative value no limit")
+	f.Var((*input.SizeFlag)(&o.quota), "quota-backend-bytes", "`size` above which writes are refused, in bytes or such as 8GiB; 0 means 2 GiB, and a negative value no limit")
 	f.StringVar(&o.compactionMode, "auto-compaction-mode", "periodic", "periodic or revision")
 	f.StringVar(&o.compactionRetention, "auto-compaction-retention", "0", "history to keep: hours, a duration, or a number of revisions; 0 means all")
 	f.IntVar(&o.etcd.MaxTxnOps, "max-txn-ops", 128, "maximum number of operations in a transaction")
-	f.IntVar(&o.etcd.MaxRequestBytes, "max-request-bytes", 3<<19, "maximum size of a request in bytes; at most 3 MiB")
+	o.etcd.MaxRequestBytes = 3 << 19
+	f.Func("max-request-bytes", "maximum `size` of a request; at most 3 MiB (default 1.5 MiB)", func(text string) error {
+		n, err := input.Size(text)
+		o.etcd.MaxRequestBytes = int(max(min(n, math.MaxInt32), math.MinInt32))
+		return err
+	})
 	f.IntVar(&o.etcd.BcryptCost, "bcrypt-cost", 10, "cost of password hashes")
-	f.DurationVar(&o.etcd.ProgressInterval, "watch-progress-notify-interval", 10*time.Minute, "how often idle watches report progress")
+	o.etcd.ProgressInterval = 10 * time.Minute
+	f.Var((*input.DurationFlag)(&o.etcd.ProgressInterval), "watch-progress-notify-interval", "`duration` after which idle watches report progress")
 	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
 	f.BoolVar(&o.pprof, "enable-pprof", false, "serve Go profiles at /debug/pprof/ on the client port")
 	f.BoolVar(&o.version, "version", false, "print the versions of etcd's API and of replkv")
@@ -284,7 +293,7 @@ func (o *options) config(members []member, log *slog.Logger) (replkv.Config, err
 
 // retention sets how much history the store keeps.
 func (o *options) retention(cfg *replkv.Config) error {
-	n, notNumber := strconv.ParseInt(o.compactionRetention, 10, 64)
+	n, notNumber := strconv.ParseInt(strings.TrimSpace(o.compactionRetention), 10, 64)
 	switch {
 	case notNumber == nil && n == 0:
 		return nil
@@ -296,9 +305,10 @@ func (o *options) retention(cfg *replkv.Config) error {
 		return nil
 	case o.compactionMode == "periodic":
 		var err error
-		if cfg.HistoryAge, err = time.ParseDuration(o.compactionRetention); err == nil {
-			return nil
+		if cfg.HistoryAge, err = input.Duration(o.compactionRetention); err != nil {
+			return fmt.Errorf("--auto-compaction-retention: %w", err)
 		}
+		return nil
 	}
 	return fmt.Errorf("--auto-compaction-retention %q is not valid with --auto-compaction-mode %q", o.compactionRetention, o.compactionMode)
 }

@@ -1,0 +1,38 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// TestEveryDurationAcceptsDays fails for a flag that was added without durationVar.
+func TestEveryDurationAcceptsDays(t *testing.T) {
+	found := 0
+	var visit func(*cobra.Command)
+	visit = func(cmd *cobra.Command) {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if f.Value.Type() != "duration" {
+				return
+			}
+			found++
+			if err := f.Value.Set("7d"); err != nil || f.Value.String() != "168h0m0s" {
+				t.Errorf("%s --%s 7d: got %s, %v", cmd.CommandPath(), f.Name, f.Value, err)
+			}
+		})
+		for _, sub := range cmd.Commands() {
+			visit(sub)
+		}
+	}
+	if visit(new(app).root()); found == 0 {
+		t.Fatal("found no duration")
+	}
+}
+
+func TestQuotaAcceptsWhatStatusPrints(t *testing.T) {
+	quota := new(app).serveCommand().Flags().Lookup("quota").Value
+	if err := quota.Set(bytesText(8 << 30)); err != nil || quota.String() != "8589934592" {
+		t.Fatalf("got %s, %v", quota, err)
+	}
+}

@@ -1,0 +1,23 @@
+package main
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/replkv/replkv/internal/input"
+)
+
+// millisecondsFlag is a number of milliseconds, as in etcd. It also accepts a duration with a unit.
+type millisecondsFlag int64
+
+func (f *millisecondsFlag) String() string { return strconv.FormatInt(int64(*f), 10) }
+
+func (f *millisecondsFlag) Set(text string) error {
+	if n, err := strconv.ParseInt(strings.TrimSpace(text), 0, 32); err == nil {
+		*f = millisecondsFlag(n)
+		return nil
+	}
+	d, err := input.Duration(text)
+	*f = millisecondsFlag(d.Milliseconds())
+	return err
+}
