@@ -138,6 +138,18 @@ type (
 	// Entry is an item in a Table.
 	// See [kv.Entry].
 	Entry[T any] = kv.Entry[T]
+	// BulkWriter writes any number of keys in batches.
+	// See [kv.BulkWriter].
+	BulkWriter = kv.BulkWriter
+	// BulkCounts counts the writes of a bulk writer that are complete.
+	// See [kv.BulkCounts].
+	BulkCounts = kv.BulkCounts
+	// BulkError describes why a bulk writer stopped, and what it left undone.
+	// See [kv.BulkError].
+	BulkError = kv.BulkError
+	// BulkWrite identifies one write of a bulk writer.
+	// See [kv.BulkWrite].
+	BulkWrite = kv.BulkWrite
 	// WriteTimes breaks down the duration of a write. See TraceWrites.
 	// See [kv.WriteTimes].
 	WriteTimes = kv.WriteTimes
@@ -324,6 +336,9 @@ func Sub(s KV, prefix string) KV { return kv.Sub(s, prefix) }
 func Add(ctx context.Context, s KV, key string, delta int64, opts ...SetOption) (int64, error) {
 	return kv.Add(ctx, s, key, delta, opts...)
 }
+
+// NewBulkWriter returns a writer that writes any number of keys to s in batches. See kv.BulkWriter.
+func NewBulkWriter(ctx context.Context, s KV) *BulkWriter { return kv.NewBulkWriter(ctx, s) }
 
 // TraceWrites returns a copy of ctx with fn attached. A DB calls fn at the end of each write that
 // uses this context.
