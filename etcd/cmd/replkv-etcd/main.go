@@ -306,7 +306,7 @@ func (o *options) retention(cfg *replkv.Config) error {
 	case o.compactionMode == "periodic":
 		var err error
 		if cfg.HistoryAge, err = input.Duration(o.compactionRetention); err != nil {
-			return fmt.Errorf("--auto-compaction-retention: %w", err)
+			return fmt.Errorf("--auto-compaction-retention is not valid: %w", err)
 		}
 		return nil
 	}
