@@ -138,6 +138,27 @@ type (
 	// Entry is an item in a Table.
 	// See [kv.Entry].
 	Entry[T any] = kv.Entry[T]
+	// IndexedTable is a Table whose records can also be found by their contents.
+	// See [kv.IndexedTable].
+	IndexedTable[T any] = kv.IndexedTable[T]
+	// Index declares an index of an IndexedTable.
+	// See [kv.Index].
+	Index[T any] = kv.Index[T]
+	// IndexedTx is an IndexedTable inside an Update.
+	// See [kv.IndexedTx].
+	IndexedTx[T any] = kv.IndexedTx[T]
+	// IndexedView is an IndexedTable inside a View.
+	// See [kv.IndexedView].
+	IndexedView[T any] = kv.IndexedView[T]
+	// IndexedWriter loads any number of records into an IndexedTable.
+	// See [kv.IndexedWriter].
+	IndexedWriter[T any] = kv.IndexedWriter[T]
+	// IndexProblem is a difference between a table and one of its indexes.
+	// See [kv.IndexProblem].
+	IndexProblem = kv.IndexProblem
+	// UniqueError means that two records would have the same value in a unique index.
+	// See [kv.UniqueError].
+	UniqueError = kv.UniqueError
 	// BulkWriter writes any number of keys in batches.
 	// See [kv.BulkWriter].
 	BulkWriter = kv.BulkWriter
@@ -244,6 +265,9 @@ var (
 	ErrTxnTooOld         = kv.ErrTxnTooOld
 	ErrNotInteger        = kv.ErrNotInteger
 	ErrOverflow          = kv.ErrOverflow
+	ErrUnknownIndex      = kv.ErrUnknownIndex
+	ErrIndexNotReady     = kv.ErrIndexNotReady
+	ErrInvalidCursor     = kv.ErrInvalidCursor
 )
 
 // OutcomeOf returns the outcome of a write that returned err. It returns OutcomeUnknown for errors

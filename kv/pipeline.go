@@ -98,7 +98,7 @@ func (p *pipeline[W]) refuse(name string, err error) error {
 	}
 	w := BulkWrite{p.next, name}
 	if p.flush() == nil {
-		p.err = &BulkError{Err: bulkCause(err, OutcomeNotDone), Refused: &w}
+		p.err = &BulkError{Err: withOutcome(err, OutcomeNotDone), Refused: &w}
 	}
 	p.err.NotWritten = append(p.err.NotWritten, w)
 	return p.err
@@ -160,7 +160,8 @@ func (p *pipeline[W]) run(b *bulkBatch[W], writes []*queued[W]) error {
 
 func blamesWrites(err error) bool {
 	causes := []error{ErrTooLarge, ErrInvalidArgument, ErrLeaseNotFound, ErrPermissionDenied, ErrUpgradeNeeded, ErrConflict}
-	return OutcomeOf(err) == OutcomeNotDone && slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+	_, duplicate := errors.AsType[*UniqueError](err)
+	return OutcomeOf(err) == OutcomeNotDone && (duplicate || slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) }))
 }
 
 // try commits writes as one transaction, and notes their outcome.
@@ -250,12 +251,13 @@ func (p *pipeline[W]) flush() error {
 	if len(e.Unknown) > 0 {
 		outcome = OutcomeUnknown
 	}
-	e.Err, p.err = bulkCause(e.Err, outcome), &e
+	e.Err, p.err = withOutcome(e.Err, outcome), &e
 	return p.err
 }
 
-// bulkCause returns err as an *Error with that outcome. It does not name the call that the pipeline made.
-func bulkCause(err error, outcome Outcome) error {
+// withOutcome returns the error of an inner call as an *Error with that outcome, and without the name
+// of that call.
+func withOutcome(err error, outcome Outcome) error {
 	out := Error{Err: err}
 	if e, ok := err.(*Error); ok {
 		out = *e

@@ -1,0 +1,176 @@
+package kv
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+)
+
+// IndexProblem is a difference between a table and one of its indexes.
+type IndexProblem struct {
+	Index string // empty if the record cannot be decoded
+	Key   string // the record; empty if a row is damaged
+	Err   error  // describes the problem; wraps a *UniqueError for a duplicate
+
+	unrepaired bool // Rebuild cannot repair it
+}
+
+// Verify compares the table with the indexes that the store lists, and yields each difference. It
+// changes nothing. The table can be written meanwhile, which causes no false reports. If an error
+// occurs, it is yielded in the last pair.
+func (t IndexedTable[T]) Verify(ctx context.Context) iter.Seq2[IndexProblem, error] {
+	return func(yield func(IndexProblem, error) bool) {
+		var l *indexList
+		err := t.Store.View(ctx, func(tx *ReadTx) (err error) {
+			l, err = t.readList(tx)
+			return err
+		})
+		if err == nil && !l.fresh {
+			err = t.check(ctx, l.Indexes, false, func(p IndexProblem) bool { return yield(p, nil) })
+		}
+		if err != nil && err != errLeft {
+			yield(IndexProblem{}, err)
+		}
+	}
+}
+
+// check compares each row with its record, and then each record with its rows. Each comparison
+// happens within one transaction. It returns errLeft if report returns false.
+func (t IndexedTable[T]) check(ctx context.Context, listed []listedIndex, repair bool, report func(IndexProblem) bool) error {
+	indexes, err := t.listed(&indexList{Indexes: listed})
+	if err != nil {
+		return err
+	}
+	each := func(r Range, visit func(*indexCheck[T], Item) error) error {
+		return inBatches(ctx, t.Store, r, func(keys []string) error {
+			var c *indexCheck[T]
+			err := updateMany(ctx, t.Store, len(keys), append([]string{t.listKey()}, keys...), func(tx *Tx) error {
+				c = &indexCheck[T]{table: t, tx: tx, repair: repair}
+				_, err := t.stillListed(tx, listed)
+				for i := 0; i < len(keys) && err == nil; i++ {
+					var item Item
+					if item, err = optional(tx.Get(keys[i])); err == nil && item.Key != "" {
+						err = visit(c, item)
+					}
+				}
+				return err
+			})
+			for i := 0; err == nil && i < len(c.problems); i++ {
+				if !report(c.problems[i]) {
+					return errLeft
+				}
+			}
+			return err
+		})
+	}
+	for _, x := range indexes {
+		if err := each(Prefix(x.prefix), func(c *indexCheck[T], row Item) error { return c.row(x, row) }); err != nil {
+			return err
+		}
+	}
+	return each(All().under(t.Prefix), func(c *indexCheck[T], record Item) error { return c.record(indexes, record) })
+}
+
+// checkKeys is the size of the batches of inBatches.
+const checkKeys = 250
+
+// inBatches calls do for the keys in r. It lists each batch at a new revision, so it may take longer
+// than the store keeps its history.
+func inBatches(ctx context.Context, s KV, r Range, do func(keys []string) error) error {
+	for {
+		var keys []string
+		for item, err := range s.Scan(ctx, r, Limit(checkKeys), KeysOnly()) {
+			if err != nil {
+				return err
+			}
+			keys = append(keys, item.Key)
+		}
+		if len(keys) == 0 {
+			return nil
+		}
+		if err := divide(keys, do); err != nil {
+			return err
+		}
+		r = r.After(keys[len(keys)-1])
+	}
+}
+
+// divide calls do for all keys, or for each half of them if they are too many for one transaction.
+func divide(keys []string, do func(keys []string) error) error {
+	err := do(keys)
+	if half := len(keys) / 2; half > 0 && blamesWrites(err) {
+		if err = divide(keys[:half], do); err == nil {
+			err = divide(keys[half:], do)
+		}
+	}
+	return err
+}
+
+// indexCheck is one transaction of check.
+type indexCheck[T any] struct {
+	table    IndexedTable[T]
+	tx       *Tx
+	repair   bool
+	problems []IndexProblem
+}
+
+func (c *indexCheck[T]) row(x boundIndex[T], row Item) error {
+	value, record := x.parse(row)
+	var problem error
+	if record == "" {
+		problem = fmt.Errorf("index %q has the damaged row %q", x.Name, row.Key)
+	} else {
+		if has, err := c.table.has(c.tx, x, record, value); has || err != nil {
+			return err
+		}
+		problem = fmt.Errorf("index %q has the value %q for record %q, which does not have it", x.Name, value, record)
+	}
+	c.problems = append(c.problems, IndexProblem{Index: x.Name, Key: record, Err: problem})
+	if !c.repair {
+		return nil
+	}
+	return c.tx.Delete(row.Key)
+}
+
+func (c *indexCheck[T]) record(indexes []boundIndex[T], item Item) error {
+	item.Key = item.Key[len(c.table.Prefix):]
+	e, err := c.table.records().Decode(item, nil)
+	if err != nil {
+		c.problems = append(c.problems, IndexProblem{Key: item.Key, Err: err, unrepaired: true})
+		return nil
+	}
+	for _, x := range indexes {
+		for _, value := range x.values(e.Value) {
+			if err := c.value(x, item, value); err != nil {
+				return rowError(x.Name, item.Key, err)
+			}
+		}
+	}
+	return nil
+}
+
+func (c *indexCheck[T]) value(x boundIndex[T], record Item, value string) error {
+	key, content := x.row(value, record.Key)
+	row, err := optional(c.tx.Get(key))
+	if err == nil {
+		err = c.table.checkUnique(c.tx, x, value, record.Key, row)
+	}
+	p := IndexProblem{Index: x.Name, Key: record.Key, Err: err}
+	switch _, p.unrepaired = errors.AsType[*UniqueError](err); {
+	case p.unrepaired:
+	case err != nil:
+		return err
+	case row.Key == "" || !bytes.Equal(row.Value, content):
+		p.Err = fmt.Errorf("index %q lacks the value %q of record %q", x.Name, value, record.Key)
+	case row.Lease != record.Lease:
+		p.Err = fmt.Errorf("index %q has the value %q of record %q under another lease", x.Name, value, record.Key)
+	default:
+		return nil
+	}
+	if c.problems = append(c.problems, p); !c.repair || p.unrepaired {
+		return nil
+	}
+	return c.tx.Set(key, content, WithLease(record.Lease))
+}

@@ -1,0 +1,216 @@
+package kv
+
+import (
+	"context"
+	"iter"
+	"slices"
+)
+
+// Lookup returns the record that has this value in an index, or ErrNotFound. If several records have
+// it, Lookup returns the one with the lowest key.
+func (t IndexedTable[T]) Lookup(ctx context.Context, index, value string, opts ...ReadOption) (Entry[T], error) {
+	scan := []ScanOption{Limit(1)}
+	for _, opt := range opts {
+		scan = append(scan, opt)
+	}
+	return firstEntry(t.Find(ctx, index, Key(value), scan...))
+}
+
+func firstEntry[T any](entries iter.Seq2[Entry[T], error]) (Entry[T], error) {
+	for e, err := range entries {
+		return e, err
+	}
+	return Entry[T]{}, notDone("Lookup", ErrNotFound)
+}
+
+// Find yields the records whose values in an index are in r, ordered by value and then by key. A
+// record appears once for each of its values in r. Find reads at one revision, like Scan, and accepts
+// the same options except KeysOnly.
+func (t IndexedTable[T]) Find(ctx context.Context, index string, r Range, opts ...ScanOption) iter.Seq2[Entry[T], error] {
+	return func(yield func(Entry[T], error) bool) {
+		s, err := t.search(ctx, index, r, opts)
+		if err == nil {
+			err = s.run(func(e Entry[T], _ string) bool { return yield(e, nil) })
+		}
+		if err != nil {
+			yield(Entry[T]{}, err)
+		}
+	}
+}
+
+// Count returns the number of values in r that an index has. It reads the index rows but not the
+// records, so it also counts rows that Rebuild would remove.
+func (t IndexedTable[T]) Count(ctx context.Context, index string, r Range, opts ...ReadOption) (int64, error) {
+	var scan []ScanOption
+	for _, opt := range opts {
+		scan = append(scan, opt)
+	}
+	s, err := t.search(ctx, index, r, scan)
+	if err != nil {
+		return 0, err
+	}
+	return t.Store.Count(ctx, s.rows, AtLeast(s.tx.Revision()), AtRevision(s.tx.Revision()))
+}
+
+// At returns the table for use in a View of t.Store.
+func (t IndexedTable[T]) At(tx *ReadTx) IndexedView[T] {
+	return IndexedView[T]{t.records().At(tx), t, tx}
+}
+
+// IndexedView reads an IndexedTable within a transaction.
+type IndexedView[T any] struct {
+	TableView[T]
+	indexed IndexedTable[T]
+	root    txReader
+}
+
+// Lookup returns the record that has this value in an index, like IndexedTable.Lookup.
+func (t IndexedView[T]) Lookup(index, value string) (Entry[T], error) {
+	return firstEntry(t.Find(index, Key(value), Limit(1)))
+}
+
+// Find yields the records whose values in an index are in r, like IndexedTable.Find. It accepts Limit
+// and Reverse. In an Update, the loop may also find records that its body has written.
+func (t IndexedView[T]) Find(index string, r Range, opts ...ScanOption) iter.Seq2[Entry[T], error] {
+	return func(yield func(Entry[T], error) bool) {
+		o, err := txScanOptions(r, opts)
+		var s *indexSearch[T]
+		if err == nil {
+			s, err = t.indexed.searchIn(t.root, index, r, o)
+		}
+		if err == nil {
+			err = s.run(func(e Entry[T], _ string) bool { return yield(e, nil) })
+		}
+		if err != nil {
+			yield(Entry[T]{}, err)
+		}
+	}
+}
+
+// indexSearch reads a range of an index.
+type indexSearch[T any] struct {
+	table   IndexedTable[T]
+	tx      txReader
+	list    *indexList
+	index   boundIndex[T]
+	rows    Range // the rows that are left
+	limit   int
+	reverse bool
+	// prefetch, if it is not nil, makes the next Gets of these keys cheap.
+	prefetch func(keys []string) error
+}
+
+// search prepares a search outside a transaction.
+func (t IndexedTable[T]) search(ctx context.Context, index string, r Range, opts []ScanOption) (*indexSearch[T], error) {
+	var o ScanOptions
+	for _, opt := range opts {
+		opt.ApplyScan(&o)
+	}
+	if _, err := txScanOptions(r, []ScanOption{Limit(o.Limit)}); err != nil {
+		return nil, err
+	}
+	rev, err := t.Store.Revision(ctx, readOption(func(to *ReadOptions) { *to = o.ReadOptions }))
+	if err != nil {
+		return nil, err
+	}
+	if o.ReadAt != nil {
+		*o.ReadAt = rev
+	}
+	from := &pinned{s: t.Store, rev: rev}
+	s, err := t.searchIn(NewReadTx(ctx, from), index, r, o)
+	if err == nil && o.ReadOptions == (ReadOptions{}) { // GetMany needs a quorum
+		s.prefetch = func(keys []string) (err error) {
+			from.fetched, err = t.Store.GetMany(ctx, keys...)
+			return err
+		}
+	}
+	return s, err
+}
+
+func (t IndexedTable[T]) searchIn(tx txReader, index string, r Range, o ScanOptions) (*indexSearch[T], error) {
+	if o.KeysOnly {
+		return nil, invalid("an index does not support KeysOnly, because each record has to be checked")
+	}
+	l, err := t.readList(tx)
+	if err != nil {
+		return nil, err
+	}
+	x, err := t.readable(l, index)
+	if err != nil {
+		return nil, err
+	}
+	return &indexSearch[T]{table: t, tx: tx, list: l, index: x, rows: x.rows(r), limit: o.Limit, reverse: o.Reverse}, nil
+}
+
+// pass removes a row, and all that come before it, from the search.
+func (s *indexSearch[T]) pass(row string) {
+	if s.reverse {
+		s.rows = s.rows.Before(row)
+	} else {
+		s.rows = s.rows.After(row)
+	}
+}
+
+// searchRows is how many rows a search reads at a time.
+const searchRows = 64
+
+// run calls found for each record, with the key of its row, until found returns false.
+func (s *indexSearch[T]) run(found func(e Entry[T], row string) bool) error {
+	size := searchRows
+	if s.limit > 0 {
+		size = min(size, s.limit)
+	}
+	for n := 0; ; size = min(2*size, searchRows) {
+		rows, err := s.next(size)
+		if err != nil {
+			return err
+		}
+		for _, row := range rows {
+			e, ok, err := s.record(row)
+			if err != nil {
+				return err
+			}
+			if s.pass(row.Key); !ok {
+				continue
+			}
+			if n++; !found(e, row.Key) || n == s.limit {
+				return nil
+			}
+		}
+		if len(rows) < size {
+			return nil
+		}
+	}
+}
+
+func (s *indexSearch[T]) next(size int) (rows []Item, err error) {
+	var keys []string
+	for row, err := range s.tx.Scan(s.rows, scanOption(func(o *ScanOptions) { o.Limit, o.Reverse = size, s.reverse })) {
+		if err != nil {
+			return nil, err
+		}
+		rows = append(rows, row)
+		if _, record := s.index.parse(row); record != "" {
+			keys = append(keys, s.table.Prefix+record)
+		}
+	}
+	if s.prefetch != nil && len(keys) > 1 {
+		err = s.prefetch(keys)
+	}
+	return rows, err
+}
+
+// record returns the record that a row leads to. ok is false if the row is stale.
+func (s *indexSearch[T]) record(row Item) (e Entry[T], ok bool, err error) {
+	value, key := s.index.parse(row)
+	if key == "" {
+		return e, false, nil
+	}
+	item, err := optional(s.tx.Get(s.table.Prefix + key))
+	if err != nil || item.Key == "" {
+		return e, false, err
+	}
+	item.Key = key
+	e, err = s.table.records().Decode(item, nil)
+	return e, err == nil && slices.Contains(s.index.Values(e.Value), value), err
+}

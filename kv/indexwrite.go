@@ -1,0 +1,324 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// Set stores value under key, and updates the indexes. It returns a *UniqueError if another record
+// has one of its unique values. The index rows get the lease of the record. With TTL, Set takes three
+// writes instead of one, because it has to create that lease first.
+func (t IndexedTable[T]) Set(ctx context.Context, key string, value T, opts ...SetOption) (Revision, error) {
+	w, err := t.newWrite(key, value, opts)
+	if err != nil {
+		return 0, err
+	}
+	release, err := t.ownLeases(ctx, []*recordWrite[T]{w})
+	defer release()
+	if err != nil {
+		return 0, err
+	}
+	rev, _, err := t.writeOne(ctx, "Set", w)
+	return rev, err
+}
+
+// Delete deletes key and its index rows.
+func (t IndexedTable[T]) Delete(ctx context.Context, key string, opts ...DeleteOption) (DeleteResult, error) {
+	var o DeleteOptions
+	for _, opt := range opts {
+		opt.ApplyDelete(&o)
+	}
+	w := &recordWrite[T]{key: key, delete: true, SetOptions: SetOptions{Conditional: o.Conditional, IfRevision: o.IfRevision}}
+	if err := w.validate(); err != nil {
+		return DeleteResult{}, err
+	}
+	rev, old, err := t.writeOne(ctx, "Delete", w)
+	res := DeleteResult{Revision: rev}
+	if err == nil && old.Key != "" {
+		if res.Deleted = 1; o.ReturnPrev {
+			res.Prev = []Item{old}
+		}
+	}
+	return res, err
+}
+
+func (t IndexedTable[T]) writeOne(ctx context.Context, op string, w *recordWrite[T]) (rev Revision, old Item, err error) {
+	rev, err = t.Store.Update(ctx, func(tx *Tx) error {
+		old, err = t.writeIn(tx, op, w)
+		return err
+	})
+	return rev, old, err
+}
+
+func (t IndexedTable[T]) writeIn(tx *Tx, op string, w *recordWrite[T]) (old Item, err error) {
+	indexes, err := t.maintained(tx)
+	if err != nil {
+		return old, err
+	}
+	old, skipped, err := t.apply(tx, indexes, w)
+	if skipped {
+		return old, notDone(op, ErrConflict)
+	}
+	if err == nil {
+		w.SetPrev([]Item{old})
+	}
+	return old, err
+}
+
+// In returns the table for use in an Update of t.Store.
+func (t IndexedTable[T]) In(tx *Tx) IndexedTx[T] {
+	return IndexedTx[T]{IndexedView[T]{t.records().In(tx).TableView, t, tx}, tx}
+}
+
+// IndexedTx reads and writes an IndexedTable within an Update. Its reads see its writes.
+type IndexedTx[T any] struct {
+	IndexedView[T]
+	tx *Tx
+}
+
+// Set stores value under key when the transaction commits. It checks unique indexes immediately, and
+// writes nothing if it returns a *UniqueError. It accepts neither conditions nor TTL: read the key, and
+// use WithLease.
+func (t IndexedTx[T]) Set(key string, value T, opts ...SetOption) error {
+	w, err := t.indexed.newWrite(key, value, opts)
+	switch {
+	case err != nil:
+	case w.Conditional:
+		err = invalid("a Set in a transaction does not support conditions; read the key instead")
+	case w.TTL != 0:
+		err = invalid("a record and its index rows share a lease, which a transaction cannot create; use Grant and WithLease instead of TTL")
+	default:
+		_, err = t.indexed.writeIn(t.tx, "Set", w)
+	}
+	return err
+}
+
+// Delete deletes key and its index rows when the transaction commits.
+func (t IndexedTx[T]) Delete(key string) error {
+	w := &recordWrite[T]{key: key, delete: true}
+	err := w.validate()
+	if err == nil {
+		_, err = t.indexed.writeIn(t.tx, "Delete", w)
+	}
+	return err
+}
+
+// recordWrite is a Set or Delete of a record. If it has a TTL, ownLeases sets its Lease.
+type recordWrite[T any] struct {
+	SetOptions
+	key    string
+	delete bool
+	raw    []byte
+	value  T
+}
+
+func (w *recordWrite[T]) validate() error {
+	if w.key == "" {
+		return notDone("", errEmptyKey)
+	}
+	if err := w.SetOptions.Validate(); err != nil {
+		return notDone("", err)
+	}
+	return nil
+}
+
+func (t IndexedTable[T]) newWrite(key string, value T, opts []SetOption) (w *recordWrite[T], err error) {
+	w = &recordWrite[T]{key: key}
+	for _, opt := range opts {
+		opt.ApplySet(&w.SetOptions)
+	}
+	if err := cmp.Or(t.validate(), w.validate()); err != nil {
+		return nil, err
+	}
+	if w.raw, err = t.records().encode(key, value); err != nil {
+		return nil, err
+	}
+	// Index the record as readers will see it. A codec may drop fields, or round them.
+	e, err := t.records().Decode(Item{Key: key, Value: w.raw}, nil)
+	w.value = e.Value
+	return w, err
+}
+
+// apply writes a record and its rows, unless the write's condition does not hold. old is the zero
+// Item if the record did not exist.
+func (t IndexedTable[T]) apply(tx *Tx, indexes []boundIndex[T], w *recordWrite[T]) (old Item, skipped bool, err error) {
+	records := tx.Sub(t.Prefix)
+	if old, err = optional(records.Get(w.key)); err != nil {
+		return old, false, err
+	}
+	if w.Conditional && old.ModRevision != w.IfRevision {
+		return old, true, nil
+	}
+	var wanted []indexRow
+	if !w.delete {
+		if wanted, err = t.claimRows(tx, indexes, w); err != nil {
+			return old, false, err
+		}
+	}
+	obsolete, err := t.obsoleteRows(tx, indexes, old, wanted)
+	if err != nil {
+		return old, false, err
+	}
+	lease := WithLease(w.Lease)
+	if w.KeepLease && old.Key != "" {
+		lease = WithLease(old.Lease)
+	}
+	// Rows that have not changed are written, too, because the old record may have bypassed the indexes.
+	// In this order, a caller that ignores an error leaves extra rows, but no record without its rows.
+	for _, row := range wanted {
+		if err := tx.Set(row.key, row.content, lease); err != nil {
+			return old, false, rowError(row.index, w.key, err)
+		}
+	}
+	if w.delete {
+		err = records.Delete(w.key)
+	} else {
+		err = records.Set(w.key, w.raw, lease)
+	}
+	for i := 0; i < len(obsolete) && err == nil; i++ {
+		err = tx.Delete(obsolete[i])
+	}
+	return old, false, err
+}
+
+func rowError(index, record string, err error) error {
+	if e, ok := err.(*Error); ok {
+		err = e.Err
+	}
+	return notDone("", fmt.Errorf("row of record %.100q in index %q: %w", record, index, err))
+}
+
+// optional turns ErrNotFound into the zero Item.
+func optional(item Item, err error) (Item, error) {
+	if errors.Is(err, ErrNotFound) {
+		return Item{}, nil
+	}
+	return item, err
+}
+
+type indexRow struct {
+	index, key string
+	content    []byte
+}
+
+// claimRows returns the rows that w needs, or a *UniqueError.
+func (t IndexedTable[T]) claimRows(tx *Tx, indexes []boundIndex[T], w *recordWrite[T]) (rows []indexRow, err error) {
+	for _, x := range indexes {
+		for _, value := range x.values(w.value) {
+			key, content := x.row(value, w.key)
+			rows = append(rows, indexRow{x.Name, key, content})
+			if !x.Unique {
+				continue
+			}
+			row, err := optional(tx.Get(key))
+			if err != nil {
+				return nil, rowError(x.Name, w.key, err)
+			}
+			if err := t.checkUnique(tx, x, value, w.key, row); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return rows, nil
+}
+
+// checkUnique returns a *UniqueError if row, which may be the zero Item, leads to another record that
+// really has the value.
+func (t IndexedTable[T]) checkUnique(tx txReader, x boundIndex[T], value, record string, row Item) error {
+	holder := string(row.Value)
+	if !x.Unique || holder == "" || holder == record {
+		return nil
+	}
+	has, err := t.has(tx, x, holder, value)
+	if has {
+		return notDone("", &UniqueError{Index: x.Name, Value: value, Key: record, Holder: holder})
+	}
+	return err
+}
+
+// has reports whether a record exists and has this value. A record that cannot be decoded has no values.
+func (t IndexedTable[T]) has(tx txReader, x boundIndex[T], record, value string) (bool, error) {
+	item, err := optional(tx.Get(t.Prefix + record))
+	if err != nil || item.Key == "" {
+		return false, err
+	}
+	e, err := t.records().Decode(item, nil)
+	return err == nil && slices.Contains(x.Values(e.Value), value), nil
+}
+
+// obsoleteRows returns the keys of the rows of old that are not wanted.
+func (t IndexedTable[T]) obsoleteRows(tx *Tx, indexes []boundIndex[T], old Item, wanted []indexRow) (keys []string, err error) {
+	if old.Key == "" {
+		return nil, nil
+	}
+	e, err := t.records().Decode(old, nil)
+	if err != nil { // it must be possible to replace such a record
+		return nil, nil
+	}
+	keep := make(map[string]bool, len(wanted))
+	for _, row := range wanted {
+		keep[row.key] = true
+	}
+	for _, x := range indexes {
+		for _, value := range x.values(e.Value) {
+			key, _ := x.row(value, old.Key)
+			if keep[key] {
+				continue
+			}
+			if x.Unique { // the row belongs to another record if old is a duplicate that bypassed the index
+				row, err := optional(tx.Get(key))
+				if err != nil {
+					return nil, err
+				}
+				if string(row.Value) != old.Key {
+					continue
+				}
+			}
+			keys = append(keys, key)
+		}
+	}
+	return keys, nil
+}
+
+// ownLeases gives each write with a TTL a lease. A transaction cannot attach other keys to a lease that
+// it creates. So ownLeases sets a temporary key with that TTL, and release deletes it after the writes.
+// Unlike a lease from Grant, such a lease ends with its last key, and any KV can create it.
+func (t IndexedTable[T]) ownLeases(ctx context.Context, writes []*recordWrite[T]) (release func(), err error) {
+	writes = slices.DeleteFunc(slices.Clone(writes), func(w *recordWrite[T]) bool { return w.TTL == 0 })
+	if len(writes) == 0 {
+		return func() {}, nil
+	}
+	prefix := t.indexPrefix() + "leases/" + rand.Text() + "/"
+	var keys []string
+	var create, remove Txn
+	for i, w := range writes {
+		keys = append(keys, prefix+strconv.Itoa(i))
+		op := SetOp(keys[i], nil)
+		op.TTL = w.TTL
+		create.Then, remove.Then = append(create.Then, op), append(remove.Then, DeleteOp(op.Range))
+	}
+	if _, err := commitTxn(ctx, t.Store, create); err != nil {
+		return func() {}, withOutcome(err, OutcomeNotDone)
+	}
+	release = func() {
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		commitTxn(ctx, t.Store, remove) // if this fails, the keys end with their leases
+	}
+	items, err := t.Store.GetMany(ctx, keys...)
+	if err != nil {
+		return release, withOutcome(err, OutcomeNotDone)
+	}
+	for i, w := range writes {
+		if w.Lease = items[keys[i]].Lease; w.Lease == 0 {
+			return release, notDone("", fmt.Errorf("%w: the TTL of %q passed before the record was written", ErrLeaseNotFound, w.key))
+		}
+	}
+	return release, nil
+}

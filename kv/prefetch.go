@@ -1,0 +1,112 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+)
+
+// pinned is a Snapshot that reads any KV at one revision. Unlike a View, it has no time limit, and it
+// can fetch many keys in one round trip.
+type pinned struct {
+	s       KV
+	rev     Revision
+	fetched map[string]Item // the zero Item if the key was not found
+}
+
+func (p *pinned) Revision() Revision { return p.rev }
+
+func (p *pinned) Get(ctx context.Context, key string) (Item, error) {
+	// GetMany reads the newest state. An item that has not changed since p.rev is also the item at p.rev.
+	if item := p.fetched[key]; item.Key != "" && item.ModRevision <= p.rev {
+		delete(p.fetched, key) // the item belongs to the caller
+		return item, nil
+	}
+	return p.s.Get(ctx, key, AtLeast(p.rev), AtRevision(p.rev))
+}
+
+func (p *pinned) Scan(ctx context.Context, r Range, o ScanOptions) iter.Seq2[Item, error] {
+	o.AtLeast, o.Revision = p.rev, p.rev
+	return p.s.Scan(ctx, r, scanOption(func(to *ScanOptions) { *to = o }))
+}
+
+// guessing is a Snapshot for updateMany. It answers Get from what it has fetched, which may be newer
+// than its revision. It notes any other key, and guesses that it does not exist.
+type guessing struct {
+	pinned
+	missed []string
+	bytes  int
+}
+
+func (g *guessing) Get(_ context.Context, key string) (Item, error) {
+	item, ok := g.fetched[key]
+	if !ok {
+		g.missed = append(g.missed, key)
+	}
+	if item.Key == "" {
+		return item, ErrNotFound
+	}
+	return item, nil
+}
+
+// These limit the memory of updateMany.
+const (
+	fetchKeys  = 256
+	fetchBytes = 16 << 20
+)
+
+func (g *guessing) fetch(ctx context.Context) error {
+	for keys := range slices.Chunk(g.missed, fetchKeys) {
+		items, err := g.s.GetMany(ctx, keys...)
+		if err != nil {
+			return err
+		}
+		for _, key := range keys {
+			g.fetched[key] = items[key]
+			g.bytes += len(items[key].Value)
+		}
+		if g.bytes > fetchBytes {
+			return fmt.Errorf("%w: the batch reads more than %d bytes", ErrTooLarge, fetchBytes)
+		}
+	}
+	g.missed = nil
+	return nil
+}
+
+// updateMany is Update for a function that handles n records, and that does not change the items it
+// reads. With a remote store, Update would take a round trip for each key. updateMany fetches the likely
+// keys together, and runs fn until it has all the keys that fn asks for.
+//
+// If n is above 1, updateMany does not retry after a conflict, but returns ErrConflict. Any error of fn
+// may then stem from inconsistent reads. In both cases, the caller should divide the records.
+func updateMany(ctx context.Context, s KV, n int, likely []string, fn func(*Tx) error) error {
+	if n == 1 {
+		_, err := s.Update(ctx, fn)
+		return err
+	}
+	rev, err := s.Revision(ctx)
+	g := &guessing{pinned: pinned{s, rev, make(map[string]Item, len(likely))}, missed: likely}
+	var tx *Tx
+	for err == nil && (tx == nil || len(g.missed) > 0) {
+		if err = g.fetch(ctx); err != nil {
+			break
+		}
+		tx = NewTx(ctx, g, TxLimits{})
+		if err = fn(tx); len(g.missed) > 0 {
+			err = nil // it may be due to a wrong guess
+		}
+	}
+	if errors.Is(err, ErrCompacted) {
+		err = ErrConflict
+	}
+	if err != nil {
+		return withOutcome(err, OutcomeNotDone)
+	}
+	res, err := commitTxn(ctx, s, tx.Txn()) // even without writes, because it shows that the reads were consistent
+	if err == nil && !res.Succeeded {
+		return notDone("", ErrConflict)
+	}
+	return err
+}
