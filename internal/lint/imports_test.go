@@ -31,7 +31,11 @@ type importRule struct {
 var importRules = []importRule{
 	{
 		why: "processes that do not embed the store also use kv, so it must not add dependencies",
-		in:  []string{"kv"}, only: []string{"std", "./kv"},
+		in:  []string{"kv"}, only: []string{"std", "./kv", "./tuple"},
+	},
+	{
+		why: "kv imports tuple",
+		in:  []string{"tuple"}, only: []string{"std"},
 	},
 	{
 		why: "the state machine must not depend on consensus or the network",
@@ -70,11 +74,15 @@ var importRules = []importRule{
 	{
 		why: "a client must link neither the engine nor raft",
 		in:  []string{"client"}, reach: true,
-		only: []string{"std", "./client", "./kv", "./api", "./internal/wireerr", "./internal/optimistic", "./internal/dial", "./internal/keepalive", "./internal/clearrange", "./internal/flight", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto"},
+		only: []string{"std", "./client", "./kv", "./tuple", "./api", "./internal/wireerr", "./internal/optimistic", "./internal/dial", "./internal/keepalive", "./internal/clearrange", "./internal/flight", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto"},
 	},
 	{
 		why: "locks and elections must work with the embedded store and with package client",
 		in:  []string{"concurrency"}, only: []string{"std", "./kv", "./concurrency"},
+	},
+	{
+		why: "queues must work with the embedded store and with package client",
+		in:  []string{"queue"}, only: []string{"std", "./kv", "./concurrency"},
 	},
 	{
 		why: "the transport must not interpret what it sends",

@@ -1,0 +1,160 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+const (
+	maxClaims = 64  // jobs that one transaction claims; fewer if the store has lower limits
+	maxSpread = 512 // see choose
+	// maxIdle limits how long a worker waits without looking, because its clock may be set forward.
+	maxIdle = time.Minute
+)
+
+// dispatch starts some jobs, or waits until there may be some. It returns an error only if the worker is
+// stopping.
+func (w *worker[T]) dispatch() error {
+	n := min(w.free(), w.batch)
+	var due []position
+	err := w.retry(w.ctx, func(ctx context.Context) error {
+		var rev kv.Revision
+		var idle time.Duration
+		var err error
+		if due, idle, err = w.due(ctx, n+w.spread, &rev); err != nil || len(due) > 0 {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(ctx, idle)
+		defer cancel()
+		if err := w.awaitChange(ctx, waitingKeys, rev, kv.OnlyPuts()); ctx.Err() == nil {
+			return err
+		}
+		return nil
+	})
+	if err != nil || len(due) == 0 {
+		return err
+	}
+	return w.claim(choose(due, n))
+}
+
+// due returns up to n jobs that can run, oldest first. If there are none, idle is the time until the next
+// delay ends.
+func (w *worker[T]) due(ctx context.Context, n int, rev *kv.Revision) (due []position, idle time.Duration, err error) {
+	ready, err := w.list(ctx, kv.Prefix(readyKeys), kv.Limit(n), kv.ReadAt(rev))
+	if err != nil {
+		return nil, 0, err
+	}
+	over, pending := delays()
+	if due, err = w.list(ctx, over, kv.Limit(n), kv.AtLeast(*rev)); err != nil {
+		return nil, 0, err
+	}
+	if due = append(due, ready...); len(due) > 0 {
+		slices.SortStableFunc(due, func(a, b position) int { return a.due.Compare(b.due) })
+		return due[:min(n, len(due))], 0, nil
+	}
+	next, err := w.list(ctx, pending, kv.Limit(1), kv.AtLeast(*rev))
+	if len(next) == 0 {
+		return nil, maxIdle, err
+	}
+	return nil, min(time.Until(next[0].due), maxIdle), nil
+}
+
+// choose picks n jobs at random, and keeps their order. A worker looks at spread more jobs than it needs.
+// spread grows while other workers take the same jobs, and is 0 for a worker that is alone.
+func choose(due []position, n int) (out []position) {
+	for i, p := range due {
+		if rand.IntN(len(due)-i) < n-len(out) {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// claim moves the jobs that are still waiting to this worker, and starts them.
+func (w *worker[T]) claim(jobs []position) error {
+	txn := kv.Txn{If: []kv.Compare{w.unfenced()}}
+	for i := range jobs {
+		waiting, p := jobs[i], &jobs[i]
+		p.key, p.Attempts = runningKeys+w.name+"/"+p.id, p.Attempts+1
+		txn.Then = append(txn.Then, kv.TxnOp(waiting.leave(p.setOp(p.key))))
+	}
+	ctx, cancel := w.withGrace()
+	defer cancel()
+	res, err := w.keys.Txn(ctx, txn)
+	if err != nil || !res.Succeeded || len(res.Results) != len(jobs) {
+		return w.claimFailed(len(jobs), err)
+	}
+	lost := 0
+	for i, p := range jobs {
+		if inner := res.Results[i].Txn; inner == nil || !inner.Succeeded {
+			lost++
+			continue
+		}
+		p.rev = res.Revision
+		w.start(p)
+	}
+	if lost > 0 {
+		w.spread = min(w.spread+w.spread/4+lost, maxSpread)
+	} else {
+		w.spread = w.spread * 7 / 8
+	}
+	return nil
+}
+
+// claimFailed starts the jobs that a failed claim may have given to this worker. No other worker would take
+// them while this one is alive.
+func (w *worker[T]) claimFailed(n int, err error) error {
+	if n > 1 && errors.Is(err, kv.ErrTooLarge) {
+		w.batch = n / 2
+		return nil
+	}
+	if err := w.pause(w.ctx, err); err != nil {
+		return err
+	}
+	if err := w.fence(); err != nil {
+		return err
+	}
+	w.mu.Lock()
+	known := maps.Clone(w.running) // before the read, because jobs may end during it
+	w.mu.Unlock()
+	return w.retry(w.ctx, func(ctx context.Context) error {
+		claimed, err := w.list(ctx, kv.Prefix(runningKeys+w.name+"/"))
+		for _, p := range claimed {
+			if !known[attemptID{p.id, p.rev}] {
+				w.start(p)
+			}
+		}
+		return err
+	})
+}
+
+// unfenced holds until the next fence, or until the worker's lease ends.
+func (w *worker[T]) unfenced() kv.Compare {
+	return kv.Compare{Range: kv.Key(workerKeys + w.name), Target: kv.TargetVersion, Is: kv.Equal, Number: w.version}
+}
+
+// fence creates the worker's key, or raises its version. After that, no earlier claim can take effect.
+func (w *worker[T]) fence() error {
+	set := kv.SetOp(workerKeys+w.name, nil)
+	set.Lease = w.lease
+	txn := kv.Txn{If: []kv.Compare{w.unfenced()}, Then: []kv.Op{set}}
+	return w.retry(w.ctx, func(ctx context.Context) error {
+		if err := w.commit(ctx, txn); err != nil {
+			return err
+		}
+		item, err := w.keys.Get(ctx, workerKeys+w.name)
+		if err != nil && !errors.Is(err, kv.ErrNotFound) {
+			return err
+		}
+		if w.version = item.Version; w.version == 0 { // the lease has ended, unless the key was deleted
+			txn.If = []kv.Compare{w.unfenced()}
+		}
+		return err
+	})
+}

@@ -1,0 +1,77 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"iter"
+
+	"github.com/replkv/replkv/kv"
+)
+
+// DeadLetter is a job that has failed for the last time.
+type DeadLetter[T any] struct {
+	ID        string
+	Value     T
+	Attempts  int
+	LastError string // the first 2 KiB of the error of the last attempt
+	Err       error  // set if Value could not be decoded
+}
+
+// DeadLetters yields the dead letters at one revision, in no particular order. The loop may call Retry
+// and Discard. If an error occurs, it is yielded in the last pair.
+func (q Queue[T]) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter[T], error] {
+	return func(yield func(DeadLetter[T], error) bool) {
+		if err := q.validate(); err != nil {
+			yield(DeadLetter[T]{}, err)
+			return
+		}
+		var rev kv.Revision
+		for item, err := range q.keys().Scan(ctx, kv.Prefix(deadKeys), kv.ReadAt(&rev)) {
+			var d DeadLetter[T]
+			if err == nil {
+				d, err = q.deadLetter(ctx, item, rev)
+			}
+			if !yield(d, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+func (q Queue[T]) deadLetter(ctx context.Context, item kv.Item, rev kv.Revision) (DeadLetter[T], error) {
+	p, err := q.parse(item)
+	if err != nil {
+		return DeadLetter[T]{}, err
+	}
+	raw, err := q.keys().Get(ctx, valueKeys+p.id, kv.AtLeast(rev), kv.AtRevision(rev))
+	if err != nil && !errors.Is(err, kv.ErrNotFound) {
+		return DeadLetter[T]{}, err
+	}
+	e, err := q.values().Decode(raw, err)
+	return DeadLetter[T]{p.id, e.Value, p.Attempts, p.Error, err}, nil
+}
+
+// Retry puts a dead letter back into the queue, with all its attempts. It returns kv.ErrNotFound if no
+// dead letter has this ID.
+func (q Queue[T]) Retry(ctx context.Context, id string) error {
+	return q.removeDead(ctx, id, kv.SetOp(waitingKey(id, 0), nil))
+}
+
+// Discard deletes a dead letter. It returns kv.ErrNotFound if no dead letter has this ID.
+func (q Queue[T]) Discard(ctx context.Context, id string) error {
+	return q.removeDead(ctx, id, kv.DeleteOp(kv.Key(valueKeys+id)))
+}
+
+func (q Queue[T]) removeDead(ctx context.Context, id string, op kv.Op) error {
+	if err := q.validate(); err != nil {
+		return err
+	}
+	res, err := q.keys().Txn(ctx, kv.Txn{If: []kv.Compare{kv.Exists(deadKeys + id)}, Then: []kv.Op{kv.DeleteOp(kv.Key(deadKeys + id)), op}})
+	switch {
+	case kv.OutcomeOf(err) != kv.OutcomeDone:
+		return err
+	case !res.Succeeded:
+		return notDone(kv.ErrNotFound)
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+
+	"github.com/replkv/replkv/kv"
+)
+
+var (
+	// ErrPermanent makes a job a dead letter without further attempts, if its error wraps ErrPermanent.
+	ErrPermanent = errors.New("permanent failure")
+	// ErrLost means that an attempt no longer has its job. Either the job is already finished, or the
+	// worker has lost its lease, and another attempt takes over.
+	ErrLost = errors.New("this attempt no longer has the job")
+)
+
+// Job is one attempt to run a job.
+type Job[T any] struct {
+	ID        string // the same in all attempts
+	Value     T
+	Attempt   int    // 1 for the first attempt
+	LastError string // why the previous attempt failed
+
+	prefix string
+	at     position
+}
+
+// Finish removes the job from the queue when tx commits. tx must belong to an Update of the queue's
+// Store. Finish returns ErrLost if the attempt no longer has the job. Return that error from the Update's
+// function: its other writes then take effect exactly once for each job.
+//
+// Once the transaction has committed, it does not matter what the job's function returns.
+func (j *Job[T]) Finish(tx *kv.Tx) error {
+	if j.at.key == "" {
+		return invalid("the job does not come from Work")
+	}
+	tx = tx.Sub(j.prefix)
+	item, err := tx.Get(j.at.key)
+	if err != nil && !errors.Is(err, kv.ErrNotFound) {
+		return err
+	}
+	if item.ModRevision != j.at.rev {
+		return notDone(fmt.Errorf("job %s: %w", j.at.id, ErrLost))
+	}
+	return errors.Join(tx.Delete(j.at.key), tx.Delete(valueKeys+j.at.id))
+}
+
+// run makes one attempt at a job that the worker has claimed, and stores the result.
+func (w *worker[T]) run(p position) {
+	err := errors.New("the job's goroutine has exited")
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("panic: %v\n%s", v, debug.Stack())
+		}
+		txn := w.conclude(p, err)
+		ctx, cancel := w.withGrace()
+		defer cancel()
+		// If this fails, the worker is stopping, and another one rescues the job.
+		w.retry(ctx, func(ctx context.Context) error { return w.commit(ctx, txn) })
+		w.release(p)
+	}()
+	err = w.attempt(p)
+}
+
+func (w *worker[T]) attempt(p position) error {
+	var raw kv.Item
+	var missing error
+	err := w.retry(w.ctx, func(ctx context.Context) (err error) {
+		if raw, err = w.keys.Get(ctx, valueKeys+p.id, kv.AtLeast(p.rev)); errors.Is(err, kv.ErrNotFound) {
+			missing, err = fmt.Errorf("the job's value has been deleted: %w", ErrPermanent), nil
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	e, err := w.q.values().Decode(raw, missing)
+	if err != nil {
+		return err
+	}
+	return w.do(w.ctx, &Job[T]{ID: p.id, Value: e.Value, Attempt: p.Attempts, LastError: p.Error, prefix: w.q.Prefix, at: p})
+}
+
+// conclude returns the transaction that ends an attempt. It has no effect after Job.Finish.
+func (w *worker[T]) conclude(p position, err error) kv.Txn {
+	switch permanent := errors.Is(err, ErrPermanent); {
+	case err == nil:
+		return p.leave(kv.DeleteOp(kv.Key(valueKeys + p.id)))
+	case w.ctx.Err() != nil && !permanent: // the worker is stopping, which is not the job's fault
+		return p.leave(history{p.Attempts - 1, p.Error}.setOp(waitingKey(p.id, 0)))
+	default:
+		return w.q.fail(p, err.Error(), permanent)
+	}
+}

@@ -1,0 +1,116 @@
+package queue
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+// These are the keys below a queue's Prefix. Invariant: each job has a value, and exactly one key that
+// is ready, delayed, running or dead. That key holds its history, and moves in a single transaction. So
+// a worker never has to read past jobs that are running or finished.
+const (
+	valueKeys   = "values/"                // + ID
+	waitingKeys = "waiting/"               // begins the next two, so that one watch covers both
+	readyKeys   = waitingKeys + "ready/"   // + the time when it was added + "/" + ID
+	delayedKeys = waitingKeys + "delayed/" // + the time when it is due + "/" + ID
+	runningKeys = "running/"               // + worker + "/" + ID
+	deadKeys    = "dead/"                  // + ID
+	workerKeys  = "workers/"               // + worker; attached to the worker's lease
+	seenKeys    = "seen/"                  // + the key of Dedup; holds the ID, and has a TTL
+)
+
+func (q Queue[T]) keys() kv.KV { return kv.Sub(q.Store, q.Prefix) }
+
+func (q Queue[T]) values() kv.Table[T] {
+	return kv.Table[T]{Store: q.Store, Prefix: q.Prefix + valueKeys, Codec: q.Codec}
+}
+
+// stampLayout has a fixed width, so that times sort correctly.
+const stampLayout = "20060102T150405.000000000"
+
+func stamp(t time.Time) string { return t.UTC().Format(stampLayout) }
+
+func waitingKey(id string, delay time.Duration) string {
+	if delay <= 0 {
+		return readyKeys + stamp(time.Now()) + "/" + id
+	}
+	return delayedKeys + stamp(time.Now().Add(delay)) + "/" + id
+}
+
+// delays divides the delayed keys into those that are due, and the rest.
+func delays() (over, pending kv.Range) {
+	all, now := kv.Prefix(delayedKeys), delayedKeys+stamp(time.Now())+"/\xff"
+	return all.Before(now), all.After(now)
+}
+
+// history is the value of a job's moving key, in JSON. It is empty for a new job.
+type history struct {
+	Attempts int    `json:"attempts"`        // includes the one that is running
+	Error    string `json:"error,omitempty"` // of the latest attempt that failed
+}
+
+func (h history) setOp(key string) kv.Op {
+	raw, _ := json.Marshal(h) // cannot fail for a number and a string
+	return kv.SetOp(key, raw)
+}
+
+// position is a job's moving key.
+type position struct {
+	history
+	key    string
+	rev    kv.Revision
+	id     string
+	due    time.Time // if it is waiting
+	worker string    // if it is running
+}
+
+func (q Queue[T]) parse(item kv.Item) (p position, err error) {
+	parts := strings.Split(item.Key, "/")
+	p = position{key: item.Key, rev: item.ModRevision, id: parts[len(parts)-1]}
+	if strings.HasPrefix(item.Key, waitingKeys) {
+		p.due, err = time.Parse(stampLayout, parts[len(parts)-2])
+	} else if strings.HasPrefix(item.Key, runningKeys) {
+		p.worker = parts[1]
+	}
+	if err == nil && len(item.Value) > 0 {
+		err = json.Unmarshal(item.Value, &p.history)
+	}
+	if err != nil || p.id == "" {
+		return p, notDone(fmt.Errorf("%w: key %q is not a job; delete it, or give the queue another Prefix", kv.ErrCorrupt, q.Prefix+item.Key))
+	}
+	return p, nil
+}
+
+// leave returns a transaction that replaces p's key with whatever op does, unless the job has moved. It
+// is safe to repeat.
+func (p position) leave(op kv.Op) kv.Txn {
+	return kv.Txn{If: []kv.Compare{kv.RevisionIs(p.key, p.rev)}, Then: []kv.Op{kv.DeleteOp(kv.Key(p.key)), op}}
+}
+
+// maxErrorBytes limits the text of an error that a job keeps.
+const maxErrorBytes = 2048
+
+// fail returns the transaction that ends a failed attempt.
+func (q Queue[T]) fail(p position, reason string, permanent bool) kv.Txn {
+	h := history{p.Attempts, reason[:min(len(reason), maxErrorBytes)]}
+	if permanent || p.Attempts >= cmp.Or(q.MaxAttempts, 10) {
+		return p.leave(h.setOp(deadKeys + p.id))
+	}
+	backoff := q.Backoff
+	if backoff == nil {
+		backoff = defaultBackoff
+	}
+	return p.leave(h.setOp(waitingKey(p.id, backoff(p.Attempts))))
+}
+
+// defaultBackoff varies, so that jobs that have failed together do not all return together.
+func defaultBackoff(attempt int) time.Duration {
+	d := min(time.Second<<min(max(attempt-1, 0), 12), time.Hour)
+	return d + rand.N(d/4)
+}

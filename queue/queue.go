@@ -1,0 +1,169 @@
+// Package queue is a job queue in a store. It works with the embedded store and with package client.
+//
+//	mails := queue.Queue[Mail]{Store: db, Prefix: "mails/"}
+//	id, err := mails.Enqueue(ctx, Mail{To: "ann@example.com"})
+//
+//	err = mails.Work(ctx, 8, func(ctx context.Context, job *queue.Job[Mail]) error {
+//		return send(ctx, job.Value)
+//	})
+//
+// A job stays in the store until a worker has finished it. If it fails or its worker dies, it runs
+// again after a pause. After its last attempt it becomes a dead letter, which stays until you call
+// Retry or Discard.
+//
+// A job can therefore run more than once, even at the same time if a worker has stalled. Writes in the
+// transaction that calls Job.Finish take effect exactly once. For effects outside the store, pass
+// Job.ID along, so that the receiver can recognize duplicates.
+//
+// Jobs begin roughly in the order in which they became due. Delays and pauses use the clocks of the
+// processes that enqueue and work, so they are off by the difference between these clocks. A job
+// without a delay never waits for a clock.
+package queue
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/kv"
+)
+
+// Queue is a queue of jobs of type T. It has no state of its own, so you can copy it. All processes
+// that use the same Prefix share the queue.
+type Queue[T any] struct {
+	Store  concurrency.Store // a *replkv.DB or a *client.Client
+	Prefix string            // begins all keys of the queue; must not be empty, and nothing else may use it
+	Codec  kv.Codec          // defaults to JSON
+
+	// MaxAttempts is how often a job runs before it becomes a dead letter. An attempt counts even if its
+	// worker dies, so that a job cannot crash workers forever. The default is 10.
+	MaxAttempts int
+	// Backoff returns the pause after a failed attempt, the first of which is 1. By default, the pause
+	// begins at about a second, and doubles up to about an hour. It must be safe for concurrent use.
+	Backoff func(attempt int) time.Duration
+	// LeaseTTL is how long the jobs of a worker that has died stay claimed. It does not limit how long a
+	// job may run. The default is concurrency.DefaultTTL.
+	LeaseTTL time.Duration
+}
+
+// Option is an option for Enqueue and EnqueueIn.
+type Option func(*options)
+
+type options struct {
+	delay  time.Duration
+	dedup  bool
+	key    string
+	window time.Duration
+}
+
+// Delay makes a job wait for d before it runs.
+func Delay(d time.Duration) Option { return func(o *options) { o.delay = d } }
+
+// Dedup adds the job only if no job with the same key was added during the last window, whether or not
+// that job has finished. Otherwise Enqueue returns the ID of that job. The window is that of the earlier
+// job, and has the limits and the cost of kv.TTL.
+func Dedup(key string, window time.Duration) Option {
+	return func(o *options) { o.dedup, o.key, o.window = true, key, window }
+}
+
+// Enqueue adds a job and returns its ID. If the outcome of a failed call is unknown, calling it again
+// may add the job twice, unless you use Dedup.
+func (q Queue[T]) Enqueue(ctx context.Context, value T, opts ...Option) (id string, err error) {
+	_, err = q.Store.Update(ctx, func(tx *kv.Tx) error {
+		id, err = q.EnqueueIn(tx, value, opts...)
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	return id, nil
+}
+
+// EnqueueIn adds a job when tx commits. tx must belong to an Update of q.Store. Each run of the
+// Update's function gets another ID.
+func (q Queue[T]) EnqueueIn(tx *kv.Tx, value T, opts ...Option) (id string, err error) {
+	var o options
+	for _, opt := range opts {
+		opt(&o)
+	}
+	if err := q.validate(); err != nil {
+		return "", err
+	}
+	own := tx.Sub(q.Prefix)
+	if o.dedup {
+		if o.key == "" || kv.ValidateLeaseTTL(o.window) != nil {
+			return "", invalid("Dedup needs a key, and a window of at least %v; it has %q and %v", kv.MinLeaseTTL, o.key, o.window)
+		}
+		if seen, err := own.Get(seenKeys + o.key); !errors.Is(err, kv.ErrNotFound) {
+			return string(seen.Value), err
+		}
+	}
+	id = newID()
+	err = q.values().In(tx).Set(id, value)
+	if err == nil {
+		err = own.Set(waitingKey(id, o.delay), nil)
+	}
+	if err == nil && o.dedup {
+		err = own.Set(seenKeys+o.key, []byte(id), kv.TTL(o.window))
+	}
+	if err != nil {
+		return "", err
+	}
+	return id, nil
+}
+
+// enqueued keeps the jobs of one process in order while its clock shows the same time.
+var enqueued atomic.Uint32
+
+func newID() string { return fmt.Sprintf("%08X%.18s", enqueued.Add(1), rand.Text()) }
+
+// Counts is the number of jobs in each state.
+type Counts struct {
+	Ready   int64 // waiting for a worker
+	Delayed int64 // waiting for a delay or a backoff to pass
+	Running int64
+	Dead    int64
+}
+
+// Counts counts the jobs at one revision. It reads a key for each of them.
+func (q Queue[T]) Counts(ctx context.Context) (Counts, error) {
+	if err := q.validate(); err != nil {
+		return Counts{}, err
+	}
+	rev, err := q.Store.Revision(ctx)
+	count := func(r kv.Range) (n int64) {
+		if err == nil {
+			n, err = q.keys().Count(ctx, r, kv.AtLeast(rev), kv.AtRevision(rev))
+		}
+		return n
+	}
+	over, pending := delays()
+	c := Counts{count(kv.Prefix(readyKeys)) + count(over), count(pending), count(kv.Prefix(runningKeys)), count(kv.Prefix(deadKeys))}
+	if err != nil {
+		return Counts{}, err
+	}
+	return c, nil
+}
+
+func (q Queue[T]) validate() error {
+	switch {
+	case q.Prefix == "":
+		return invalid("the queue has no Prefix")
+	case q.MaxAttempts < 0:
+		return invalid("MaxAttempts %d is negative", q.MaxAttempts)
+	case kv.ValidateLeaseTTL(cmp.Or(q.LeaseTTL, concurrency.DefaultTTL)) != nil:
+		return invalid("LeaseTTL %v is not between %v and %v", q.LeaseTTL, kv.MinLeaseTTL, kv.MaxLongLeaseTTL)
+	}
+	return nil
+}
+
+func notDone(err error) error { return &kv.Error{Op: "queue", Outcome: kv.OutcomeNotDone, Err: err} }
+
+func invalid(format string, args ...any) error {
+	return notDone(fmt.Errorf("%w: %s", kv.ErrInvalidArgument, fmt.Sprintf(format, args...)))
+}
