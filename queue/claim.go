@@ -46,7 +46,8 @@ func (w *worker[T]) dispatch() error {
 // due returns up to n jobs that can run, oldest first. If there are none, idle is the time until the next
 // delay ends.
 func (w *worker[T]) due(ctx context.Context, n int, rev *kv.Revision) (due []position, idle time.Duration, err error) {
-	ready, err := w.list(ctx, kv.Prefix(readyKeys), kv.Limit(n), kv.ReadAt(rev))
+	// A stale read saves a round trip, and does no harm: claims have conditions, and the watch begins at rev.
+	ready, err := w.list(ctx, kv.Prefix(readyKeys), kv.Limit(n), kv.AtLeast(w.seen), kv.ReadAt(rev))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -90,6 +91,7 @@ func (w *worker[T]) claim(jobs []position) error {
 	if err != nil || !res.Succeeded || len(res.Results) != len(jobs) {
 		return w.claimFailed(len(jobs), err)
 	}
+	w.seen = res.Revision
 	lost := 0
 	for i, p := range jobs {
 		if inner := res.Results[i].Txn; inner == nil || !inner.Succeeded {
@@ -152,7 +154,7 @@ func (w *worker[T]) fence() error {
 		if err != nil && !errors.Is(err, kv.ErrNotFound) {
 			return err
 		}
-		if w.version = item.Version; w.version == 0 { // the lease has ended, unless the key was deleted
+		if w.version, w.seen = item.Version, item.ModRevision; w.version == 0 { // the lease has ended, unless the key was deleted
 			txn.If = []kv.Compare{w.unfenced()}
 		}
 		return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"sync/atomic"
 
 	"github.com/replkv/replkv/kv"
 )
@@ -24,8 +25,9 @@ type Job[T any] struct {
 	Attempt   int    // 1 for the first attempt
 	LastError string // why the previous attempt failed
 
-	prefix string
-	at     position
+	prefix    string
+	at        position
+	finishing *atomic.Bool // set by Finish, whether or not its transaction commits
 }
 
 // Finish removes the job from the queue when tx commits. tx must belong to an Update of the queue's
@@ -34,9 +36,10 @@ type Job[T any] struct {
 //
 // Once the transaction has committed, it does not matter what the job's function returns.
 func (j *Job[T]) Finish(tx *kv.Tx) error {
-	if j.at.key == "" {
+	if j.finishing == nil {
 		return invalid("the job does not come from Work")
 	}
+	j.finishing.Store(true)
 	tx = tx.Sub(j.prefix)
 	item, err := tx.Get(j.at.key)
 	if err != nil && !errors.Is(err, kv.ErrNotFound) {
@@ -50,26 +53,32 @@ func (j *Job[T]) Finish(tx *kv.Tx) error {
 
 // run makes one attempt at a job that the worker has claimed, and stores the result.
 func (w *worker[T]) run(p position) {
+	defer w.release(p)
+	job := &Job[T]{ID: p.id, Attempt: p.Attempts, LastError: p.Error, prefix: w.q.Prefix, at: p, finishing: new(atomic.Bool)}
 	err := errors.New("the job's goroutine has exited")
 	defer func() {
 		if v := recover(); v != nil {
 			err = fmt.Errorf("panic: %v\n%s", v, debug.Stack())
 		}
-		txn := w.conclude(p, err)
 		ctx, cancel := w.withGrace()
 		defer cancel()
+		if job.finishing.Load() { // a local read is cheaper than a write that has no effect
+			if _, err := w.keys.Get(ctx, p.key, kv.AtLeast(p.rev)); errors.Is(err, kv.ErrNotFound) {
+				return
+			}
+		}
+		txn := w.conclude(p, err)
 		// If this fails, the worker is stopping, and another one rescues the job.
 		w.retry(ctx, func(ctx context.Context) error { return w.commit(ctx, txn) })
-		w.release(p)
 	}()
-	err = w.attempt(p)
+	err = w.attempt(job)
 }
 
-func (w *worker[T]) attempt(p position) error {
+func (w *worker[T]) attempt(job *Job[T]) error {
 	var raw kv.Item
 	var missing error
 	err := w.retry(w.ctx, func(ctx context.Context) (err error) {
-		if raw, err = w.keys.Get(ctx, valueKeys+p.id, kv.AtLeast(p.rev)); errors.Is(err, kv.ErrNotFound) {
+		if raw, err = w.keys.Get(ctx, valueKeys+job.ID, kv.AtLeast(job.at.rev)); errors.Is(err, kv.ErrNotFound) {
 			missing, err = fmt.Errorf("the job's value has been deleted: %w", ErrPermanent), nil
 		}
 		return err
@@ -81,7 +90,8 @@ func (w *worker[T]) attempt(p position) error {
 	if err != nil {
 		return err
 	}
-	return w.do(w.ctx, &Job[T]{ID: p.id, Value: e.Value, Attempt: p.Attempts, LastError: p.Error, prefix: w.q.Prefix, at: p})
+	job.Value = e.Value
+	return w.do(w.ctx, job)
 }
 
 // conclude returns the transaction that ends an attempt. It has no effect after Job.Finish.

@@ -57,9 +57,10 @@ type worker[T any] struct {
 	jobs sync.WaitGroup
 
 	// Used only by dispatch:
-	version int64 // of the worker's key; see fence
-	spread  int   // see choose
-	batch   int   // most jobs in one claim
+	version int64       // of the worker's key; see fence
+	seen    kv.Revision // of the latest claim or fence
+	spread  int         // see choose
+	batch   int         // most jobs in one claim
 
 	freed   chan struct{} // signals that running has shrunk
 	mu      sync.Mutex    // protects running
