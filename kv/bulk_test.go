@@ -25,7 +25,7 @@ func onBoth(t *testing.T, test func(*testing.T, kv.KV)) {
 	})
 }
 
-func check(t *testing.T, err error) {
+func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +36,7 @@ func contents(t *testing.T, s kv.KV) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	for item, err := range s.Scan(t.Context(), kv.All()) {
-		check(t, err)
+		must(t, err)
 		out[item.Key] = string(item.Value)
 	}
 	return out
@@ -75,22 +75,22 @@ func TestBulkOrder(t *testing.T) {
 			_, exists := model[key]
 			switch kind := rng.IntN(3); {
 			case kind == 0:
-				check(t, w.Delete(key))
+				must(t, w.Delete(key))
 				delete(model, key)
 			case kind == 1:
-				check(t, w.Set(key, value))
+				must(t, w.Set(key, value))
 				model[key] = string(value)
 			case exists:
-				check(t, w.Set(key, value, kv.IfAbsent()))
+				must(t, w.Set(key, value, kv.IfAbsent()))
 				want.Skipped++
 				continue
 			default:
-				check(t, w.Set(key, value, kv.IfAbsent()))
+				must(t, w.Set(key, value, kv.IfAbsent()))
 				model[key] = string(value)
 			}
 			want.Written++
 		}
-		check(t, w.Flush())
+		must(t, w.Flush())
 		if got := contents(t, s); !maps.Equal(got, model) || w.Counts() != want {
 			t.Errorf("%d keys and %+v, want %d keys and %+v, or the values differ", len(got), w.Counts(), len(model), want)
 		}
@@ -101,12 +101,12 @@ func TestBulkOptions(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		ctx := t.Context()
 		lease, err := s.(kv.Lessor).Grant(ctx, 2*time.Second)
-		check(t, err)
+		must(t, err)
 		rev, err := s.Set(ctx, "kept", nil, kv.WithLease(lease))
-		check(t, err)
+		must(t, err)
 		w := kv.NewBulkWriter(ctx, s)
 		big := strings.Repeat("x", 1<<20)
-		check(t, errors.Join(w.Set("ttl", nil, kv.TTL(time.Second)), w.Set("leased", nil, kv.WithLease(lease)),
+		must(t, errors.Join(w.Set("ttl", nil, kv.TTL(time.Second)), w.Set("leased", nil, kv.WithLease(lease)),
 			w.Set("kept", nil, kv.KeepLease(), kv.IfRevision(rev)), w.Set("stale", nil, kv.IfRevision(rev)), w.Flush(),
 			w.Set("big1", []byte(big)), w.Set("big2", []byte(big)), w.Flush()))
 		if n := len(contents(t, s)); n != 5 || w.Counts() != (kv.BulkCounts{Written: 5, Skipped: 1}) {
@@ -186,9 +186,9 @@ func TestBulkLowLimits(t *testing.T) {
 		db := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, c *replkv.Config) { c.MaxTxnOps = 100 })).DB(0)
 		w := kv.NewBulkWriter(t.Context(), db)
 		for i := range 1200 {
-			check(t, w.Set(fmt.Sprint(i), nil, kv.IfAbsent()))
+			must(t, w.Set(fmt.Sprint(i), nil, kv.IfAbsent()))
 		}
-		check(t, w.Flush())
+		must(t, w.Flush())
 		if n := len(contents(t, db)); n != 1200 {
 			t.Errorf("%d keys", n)
 		}
@@ -203,7 +203,7 @@ func TestBulkLostQuorum(t *testing.T) {
 		w, n, err := kv.NewBulkWriter(t.Context(), db), 0, error(nil)
 		for ; err == nil; n++ {
 			if n == 500 {
-				check(t, w.Flush())
+				must(t, w.Flush())
 				c.Partition([]int{0}, []int{1}, []int{2})
 			}
 			err = w.Set(fmt.Sprint(n), nil)
@@ -221,7 +221,7 @@ func TestBulkEnds(t *testing.T) {
 		db := replkvtest.Open(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		w := kv.NewBulkWriter(ctx, db)
-		check(t, w.Set("0", nil))
+		must(t, w.Set("0", nil))
 		cancel()
 		if e := checkReport(t, db, w, 2, w.Set("1", nil)); !errors.Is(e, context.Canceled) || len(e.NotWritten) != 2 {
 			t.Errorf("canceled: %v", e)
@@ -230,7 +230,7 @@ func TestBulkEnds(t *testing.T) {
 		w = kv.NewBulkWriter(t.Context(), intercepted{db, func(context.Context, kv.Txn) (kv.TxnResult, error) {
 			return kv.TxnResult{}, &kv.Error{Outcome: kv.OutcomeNotDone, Err: kv.ErrOverloaded}
 		}})
-		check(t, w.Set("0", nil))
+		must(t, w.Set("0", nil))
 		if e := checkReport(t, db, w, 1, w.Flush()); !errors.Is(e, kv.ErrOverloaded) {
 			t.Errorf("lasting overload: %v", e)
 		}

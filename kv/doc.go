@@ -1,8 +1,8 @@
 // Package kv contains the types shared by the embedded store and the remote client: items, ranges,
-// options, errors and the KV interface. It depends only on the standard library, so a process that
-// uses only the remote client (package client) does not link the storage engine. Package replkv has
-// aliases for what most programs need, so users of the embedded store can write replkv.Item,
-// replkv.Prefix and replkv.ErrNotFound.
+// options, errors and the KV interface. It also has tables and bulk writers, which work with any KV.
+// It depends on no other module, so a process that uses only the remote client (package client) does
+// not link the storage engine. Package replkv has aliases for what most programs need, so users of
+// the embedded store can write replkv.Item, replkv.Prefix and replkv.ErrNotFound.
 package kv
 
 import (

@@ -11,15 +11,15 @@ import (
 // IndexProblem is a difference between a table and one of its indexes.
 type IndexProblem struct {
 	Index string // empty if the record cannot be decoded
-	Key   string // the record; empty if a row is damaged
+	Key   string // the record; empty if a row is damaged, or the index is not ready
 	Err   error  // describes the problem; wraps a *UniqueError for a duplicate
 
 	unrepaired bool // Rebuild cannot repair it
 }
 
-// Verify compares the table with the indexes that the store lists, and yields each difference. It
-// changes nothing. The table can be written meanwhile, which causes no false reports. If an error
-// occurs, it is yielded in the last pair.
+// Verify compares the table with its indexes, and yields each difference. A declared index that is not
+// ready is a problem, too. Verify changes nothing. The table can be written meanwhile, which causes no
+// false reports. If an error occurs, it is yielded in the last pair.
 func (t IndexedTable[T]) Verify(ctx context.Context) iter.Seq2[IndexProblem, error] {
 	return func(yield func(IndexProblem, error) bool) {
 		var l *indexList
@@ -27,6 +27,12 @@ func (t IndexedTable[T]) Verify(ctx context.Context) iter.Seq2[IndexProblem, err
 			l, err = t.readList(tx)
 			return err
 		})
+		for i := 0; i < len(t.Indexes) && err == nil; i++ {
+			name := t.Indexes[i].Name
+			if _, problem := t.readable(l, name); errors.Is(problem, ErrIndexNotReady) && !yield(IndexProblem{Index: name, Err: problem}, nil) {
+				return
+			}
+		}
 		if err == nil && !l.fresh {
 			err = t.check(ctx, l.Indexes, false, func(p IndexProblem) bool { return yield(p, nil) })
 		}

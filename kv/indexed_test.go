@@ -40,7 +40,7 @@ func put(t *testing.T, table interface {
 }, key string, u user, opts ...kv.SetOption) kv.Revision {
 	t.Helper()
 	rev, err := table.Set(t.Context(), key, u, opts...)
-	check(t, err)
+	must(t, err)
 	return rev
 }
 
@@ -48,7 +48,7 @@ func wantKeys(t *testing.T, entries iter.Seq2[kv.Entry[user], error], want strin
 	t.Helper()
 	var keys []string
 	for e, err := range entries {
-		check(t, err)
+		must(t, err)
 		keys = append(keys, e.Key)
 	}
 	if got := strings.Join(keys, " "); got != want {
@@ -60,7 +60,7 @@ func wantProblems(t *testing.T, table kv.IndexedTable[user], want ...string) {
 	t.Helper()
 	var got []string
 	for p, err := range table.Verify(t.Context()) {
-		check(t, err)
+		must(t, err)
 		got = append(got, p.Index+":"+p.Key)
 	}
 	if slices.Sort(got); !slices.Equal(got, want) {
@@ -116,7 +116,7 @@ func TestFind(t *testing.T) {
 		wantKeys(t, table.Find(ctx, "email", kv.All()), "ann")
 		wantKeys(t, table.Find(ctx, "age", kv.All(), kv.AtRevision(before)), "c\x00\x01 bob ann")
 		wantKeys(t, table.Scan(ctx, kv.All()), "ann c\x00\x01")
-		check(t, table.Store.View(ctx, func(tx *kv.ReadTx) error {
+		must(t, table.Store.View(ctx, func(tx *kv.ReadTx) error {
 			wantKeys(t, table.At(tx).Find("age", kv.All(), kv.Reverse()), "ann c\x00\x01")
 			return nil
 		}))
@@ -131,13 +131,13 @@ func TestFindAtOneRevision(t *testing.T) {
 		load(t, table, 200)
 		n := 0
 		for e, err := range table.Find(ctx, "age", kv.All()) {
-			if check(t, err); e.Value.Age != n {
+			if must(t, err); e.Value.Age != n {
 				t.Fatalf("record %d: %+v", n, e.Value)
 			}
 			if n++; n == 1 {
 				put(t, table, "150", user{Age: 500})
 				_, err = table.Delete(ctx, "160")
-				check(t, err)
+				must(t, err)
 			}
 		}
 		if n != 200 {
@@ -151,9 +151,9 @@ func load(t *testing.T, table kv.IndexedTable[user], n int, opts ...kv.SetOption
 	t.Helper()
 	w := table.BulkWriter(t.Context())
 	for i := range n {
-		check(t, w.Set(fmt.Sprint(i), user{Email: fmt.Sprint(i, "@"), Age: i}, opts...))
+		must(t, w.Set(fmt.Sprint(i), user{Email: fmt.Sprint(i, "@"), Age: i}, opts...))
 	}
-	check(t, w.Flush())
+	must(t, w.Flush())
 	return w.Counts()
 }
 
@@ -166,14 +166,14 @@ func TestUnique(t *testing.T) {
 		wantDuplicate(t, err, kv.UniqueError{Index: "email", Value: "a@", Key: "bob", Holder: "ann"})
 		_, err = s.Update(ctx, func(tx *kv.Tx) error {
 			in := table.In(tx)
-			check(t, errors.Join(in.Set("ann", user{Email: "other@"}), in.Set("bob", user{Email: "a@"})))
+			must(t, errors.Join(in.Set("ann", user{Email: "other@"}), in.Set("bob", user{Email: "a@"})))
 			wantDuplicate(t, in.Set("cat", user{Email: "c@ a@", Age: 7}), kv.UniqueError{Index: "email", Value: "a@", Key: "cat", Holder: "bob"})
 			if e, err := in.Lookup("email", "a@"); e.Key != "bob" || err != nil {
 				t.Errorf("%+v, %v", e, err)
 			}
 			return in.Delete("ann")
 		})
-		check(t, err)
+		must(t, err)
 		wantKeys(t, table.Find(ctx, "age", kv.All()), "bob")
 		wantProblems(t, table)
 	})
@@ -223,7 +223,7 @@ func TestIndexedBadInput(t *testing.T) {
 			t.Errorf("the store has %q", got)
 		}
 		_, err := s.Set(ctx, "_index/users/list", []byte("{}"))
-		check(t, err)
+		must(t, err)
 		refused[kv.Revision](t, kv.ErrCorrupt)(table.Set(ctx, "ann", user{}))
 	})
 }
@@ -232,7 +232,7 @@ func TestIndexedLeases(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		ctx, table, lessor := t.Context(), users(kv.Sub(s, "sub/"), byEmail, byAge), s.(kv.Lessor)
 		lease, err := lessor.Grant(ctx, 3*time.Second)
-		check(t, err)
+		must(t, err)
 		load(t, table, 3, kv.TTL(3*time.Second))
 		put(t, table, "leased", user{Email: "l@"}, kv.WithLease(lease))
 		put(t, table, "leased", user{Email: "l2@"}, kv.KeepLease())
@@ -246,11 +246,11 @@ func TestIndexedLeases(t *testing.T) {
 		}
 		wantProblems(t, table)
 		renewed, err := table.Get(ctx, "renewed")
-		check(t, err)
+		must(t, err)
 		for range 5 {
 			time.Sleep(time.Second)
 			_, err := lessor.KeepAliveOnce(ctx, renewed.Lease)
-			check(t, err)
+			must(t, err)
 		}
 		wantKeys(t, table.Find(ctx, "email", kv.All()), "permanent renewed")
 		time.Sleep(5 * time.Second)
@@ -277,7 +277,7 @@ func TestPages(t *testing.T) {
 					got = append(got, e.Key[6:])
 				}
 				_, err = table.Delete(ctx, page[2].Key) // the cursor must not need its record
-				check(t, err)
+				must(t, err)
 				cursor = next
 			}
 			if want := []string{"012345678", "876543210"}[len(opts)]; strings.Join(got, "") != want {
@@ -286,7 +286,7 @@ func TestPages(t *testing.T) {
 		}
 
 		_, cursor, err := table.Page(ctx, "age", kv.All(), "", 1)
-		check(t, err)
+		must(t, err)
 		page, _, err := table.Page(ctx, "age", kv.Key(tuple.Int(2)), cursor, 100)
 		if len(page) != 1 || page[0].Key != "secret8" || err != nil {
 			t.Errorf("with the cursor of another range: %+v, %v", page, err)
@@ -314,7 +314,8 @@ func TestAddAndDropIndex(t *testing.T) {
 		notReady := refused[int64](t, kv.ErrIndexNotReady)
 		put(t, kv.Table[user]{Store: s, Prefix: "users/"}, "plain", user{Email: "7@"})
 		notReady(old.Count(ctx, "age", kv.All()))
-		check(t, old.Build(ctx))
+		wantProblems(t, old, "age:")
+		must(t, old.Build(ctx))
 		load(t, old, 300)
 		put(t, current, "new", user{Email: "new@"})
 		put(t, old, "old", user{Email: "old@"}) // both versions can write until Build
@@ -322,26 +323,26 @@ func TestAddAndDropIndex(t *testing.T) {
 
 		wantDuplicate(t, current.Build(ctx), kv.UniqueError{Index: "email", Value: "7@", Key: "plain", Holder: "7"})
 		notReady(current.Count(ctx, "email", kv.All()))
-		wantProblems(t, current, "email:plain")
+		wantProblems(t, current, "email:", "email:plain")
 		refused[kv.Revision](t, kv.ErrUnknownIndex)(old.Set(ctx, "x", user{}))
 		refused[kv.DeleteResult](t, kv.ErrUnknownIndex)(old.Delete(ctx, "old"))
 		refused[kv.Revision](t, kv.ErrUnknownIndex)(users(s, byAge, kv.Index[user]{Name: "email", Values: byEmail.Values}).Set(ctx, "x", user{}))
 		wantKeys(t, old.Find(ctx, "age", kv.Key(tuple.Int(7))), "7")
 
 		_, err := current.Delete(ctx, "plain") // must leave the row of the other record alone
-		check(t, err)
-		wantProblems(t, current)
-		check(t, current.Build(ctx))
+		must(t, err)
+		wantProblems(t, current, "email:")
+		must(t, current.Build(ctx))
 		if n, err := current.Count(ctx, "email", kv.All()); n != 302 || err != nil {
 			t.Errorf("%d rows, %v", n, err)
 		}
 		before, err := s.Revision(ctx)
-		check(t, errors.Join(err, current.Build(ctx), current.Rebuild(ctx)))
+		must(t, errors.Join(err, current.Build(ctx), current.Rebuild(ctx)))
 		if after, err := s.Revision(ctx); after != before || err != nil {
 			t.Errorf("building a complete index has written %d times, %v", after-before, err)
 		}
 
-		check(t, errors.Join(old.DropIndex(ctx, "email"), old.DropIndex(ctx, "email")))
+		must(t, errors.Join(old.DropIndex(ctx, "email"), old.DropIndex(ctx, "email")))
 		put(t, old, "x", user{Email: "7@"})
 		put(t, current, "y", user{Email: "7@"})
 		if n, err := s.Count(ctx, kv.Prefix("_index/users/rows/email/")); n != 0 || err != nil {
@@ -359,7 +360,7 @@ func TestDropDuringBuild(t *testing.T) {
 		err := users(intercepted{db, func(ctx context.Context, txn kv.Txn) (kv.TxnResult, error) {
 			if !dropped {
 				dropped = true
-				check(t, errors.Join(users(db).DropIndex(ctx, "age"), users(db, byAge).Build(ctx)))
+				must(t, errors.Join(users(db).DropIndex(ctx, "age"), users(db, byAge).Build(ctx)))
 			}
 			return db.Txn(ctx, txn)
 		}}, byAge).Build(ctx)
@@ -376,7 +377,7 @@ func TestRepair(t *testing.T) {
 		put(t, plain, "1", user{Email: "1@", Age: 1}, kv.TTL(time.Hour))
 		put(t, plain, "5", user{Age: 5})
 		_, err := s.Txn(ctx, kv.Txn{Then: []kv.Op{kv.DeleteOp(kv.Key("users/2")), kv.DeleteOp(kv.Key("users/3")), kv.SetOp("_index/users/rows/age/junk", nil)}})
-		check(t, err)
+		must(t, err)
 		wantKeys(t, table.Find(ctx, "email", kv.All(), kv.Limit(2)), "1 4")
 		put(t, table, "6", user{Email: "3@"}) // takes over a stale row
 		wantProblems(t, table, "age:", "age:1", "age:2", "age:3", "age:5", "email:0", "email:0", "email:1", "email:2")
@@ -385,7 +386,7 @@ func TestRepair(t *testing.T) {
 		}
 
 		_, err = s.Set(ctx, "users/garbage", []byte("{"))
-		check(t, err)
+		must(t, err)
 		if err := table.Rebuild(ctx); err == nil || !strings.Contains(err.Error(), `"garbage"`) {
 			t.Errorf("Rebuild: %v", err)
 		}
@@ -412,10 +413,10 @@ func TestIndexedWriter(t *testing.T) {
 			return s.Txn(ctx, txn)
 		}}, byEmail, byAge)
 		w := slow.BulkWriter(ctx)
-		check(t, errors.Join(w.Delete("0"), w.Set("1", user{Email: "one@"}),
+		must(t, errors.Join(w.Delete("0"), w.Set("1", user{Email: "one@"}),
 			w.Set("big", user{Email: "1@", Tags: []string{strings.Repeat("x", 300<<10)}}), w.Flush()))
 
-		check(t, errors.Join(w.Set("a", user{Email: "0@"}), w.Set("b", user{Email: "5@"}), w.Set("c", user{Email: "c@"})))
+		must(t, errors.Join(w.Set("a", user{Email: "0@"}), w.Set("b", user{Email: "5@"}), w.Set("c", user{Email: "c@"})))
 		err := w.Flush()
 		wantDuplicate(t, err, kv.UniqueError{Index: "email", Value: "5@", Key: "b", Holder: "5"})
 		if e, _ := errors.AsType[*kv.BulkError](err); *e.Refused != (kv.BulkWrite{Number: 4, Key: "b"}) || len(e.NotWritten) != 2 {
@@ -431,7 +432,7 @@ func TestIndexesWithLowLimits(t *testing.T) {
 		db := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, c *replkv.Config) { c.MaxTxnOps = 50 })).DB(0)
 		load(t, users(db, byEmail), 200)
 		table := users(db, byEmail, byAge)
-		check(t, errors.Join(table.Build(t.Context()), table.DropIndex(t.Context(), "email")))
+		must(t, errors.Join(table.Build(t.Context()), table.DropIndex(t.Context(), "email")))
 		if n := len(contents(t, db)); n != 401 {
 			t.Errorf("%d keys", n)
 		}

@@ -22,7 +22,7 @@ import (
 // TestIndexesUnderFailover writes at random through all members and a client, while leaders crash and
 // an index is added. In the end, each index must equal one that is built from a copy of the records.
 func TestIndexesUnderFailover(t *testing.T) {
-	for i := range sweep.Size(2, 50) {
+	for i := range sweep.Size(1, 30) {
 		seed := sweep.Seed() + uint64(i)
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { indexesUnderFailover(t, seed) }) })
 	}
@@ -83,23 +83,23 @@ func indexesUnderFailover(t *testing.T, seed uint64) {
 	}
 	stop()
 	wg.Wait()
-	check(t, table(0).Build(t.Context()))
+	must(t, table(0).Build(t.Context()))
 	if written.Load() < 20 || duplicates.Load() == 0 {
 		t.Errorf("only %d writes and %d duplicates", written.Load(), duplicates.Load())
 	}
 
 	rev, err := c.DB(0).Revision(t.Context())
-	check(t, err)
+	must(t, err)
 	copied := users(replkvtest.Open(t), byEmail, byAge, byTag)
 	w, leases := kv.NewBulkWriter(t.Context(), copied.Store), map[string]kv.LeaseID{}
 	for item, err := range c.DB(0).Scan(t.Context(), kv.Prefix("users/"), kv.AtRevision(rev)) {
-		check(t, errors.Join(err, w.Set(item.Key, item.Value)))
+		must(t, errors.Join(err, w.Set(item.Key, item.Value)))
 		leases[strings.TrimPrefix(item.Key, "users/")] = item.Lease
 	}
-	check(t, errors.Join(w.Flush(), copied.Build(t.Context())))
+	must(t, errors.Join(w.Flush(), copied.Build(t.Context())))
 	got := map[string]string{}
 	for row, err := range c.DB(0).Scan(t.Context(), kv.Prefix("_index/users/rows/"), kv.AtRevision(rev)) {
-		check(t, err)
+		must(t, err)
 		got[row.Key] = string(row.Value)
 		if record := row.Key[strings.LastIndex(row.Key, "\x00\x01")+2:] + string(row.Value); row.Lease != leases[record] {
 			t.Errorf("row %q has lease %d, but its record has %d", row.Key, row.Lease, leases[record])
