@@ -17,7 +17,7 @@ import (
 
 var shapes = map[string]func(*run){
 	"basic": basic, "grow": grow, "cold": cold, "counter": counter, "ycsb": ycsb,
-	"queue": queue, "recipe": recipe, "beside": beside, "catchup": catchup, "watches": watches, "space": space,
+	"queue": queue, "beside": beside, "catchup": catchup, "watches": watches, "space": space,
 }
 
 // options contains the flags of a shape.

@@ -3,7 +3,6 @@ package shape
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/replkv/replkv/bench/load"
@@ -94,46 +93,6 @@ func (r *run) rounds(name string, l *line) load.Measure {
 		l.high += head + waiting
 	}
 	return m
-}
-
-// recipe runs the job queue of docs/recipes.md with 8 workers, before and after -keys jobs have passed
-// through it.
-func recipe(r *run) {
-	w, ok := r.leader.(Worker)
-	if !ok {
-		return
-	}
-	const jobs = 300
-	key := func(kind string, from int) func(int) string {
-		return func(i int) string { return fmt.Sprintf("queue/%s/%012d", kind, from+i) }
-	}
-	measure := func(from int) load.Measure {
-		r.fill(jobs, key("jobs", from))
-		ctx, cancel := context.WithCancel(r.ctx)
-		defer cancel()
-		return r.timed(jobs, func() {
-			left := jobs
-			rev := r.revision()
-			stop := load.Start(ctx, 8, func(ctx context.Context, _ *load.Caller) error {
-				err := w.Work(ctx)
-				if ctx.Err() == nil {
-					r.fail(err)
-				}
-				return err
-			})
-			r.check(r.leader.Watch(ctx, "queue/jobs/", rev, func([]byte) bool { left--; return left > 0 })) // a finished job is deleted
-			cancel()
-			stop()
-		})
-	}
-	fresh := measure(0)
-	r.report("passed=0", fresh)
-	for _, kind := range []string{"jobs", "claims"} {
-		r.write(r.keys, key(kind, jobs), func(*rand.Rand) []byte { return []byte{0} })
-		r.remove(r.keys, key(kind, jobs))
-	}
-	m := measure(jobs + r.keys)
-	r.report(fmt.Sprint("passed=", r.keys), m, against("fresh", m, fresh))
 }
 
 // beside sets random keys while another caller scans one unrelated key: never, seldom and often.

@@ -45,9 +45,3 @@ type Store interface {
 type Adder interface {
 	Add(ctx context.Context, key string, delta int64) error
 }
-
-// A Worker is a Store that can run the job queue of docs/recipes.md.
-type Worker interface {
-	// Work processes jobs until ctx is done.
-	Work(ctx context.Context) error
-}

@@ -8,10 +8,7 @@ type group struct {
 }
 
 var groups = []group{
-	{"queue", []string{
-		"queue -members 1 -keys 1000000 -value 16 -duration 1s",
-		"replkv: recipe -members 1 -keys 100000",
-	}},
+	{"queue", []string{"queue -members 1 -keys 1000000 -value 16 -duration 1s"}},
 	{"grow", []string{
 		"replkv: grow -members 1 -keys 3000000",
 		"etcd: grow -members 1 -keys 3000000 -ops bulk",

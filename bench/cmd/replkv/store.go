@@ -9,7 +9,6 @@ import (
 	"github.com/replkv/replkv/bench/shape"
 	"github.com/replkv/replkv/bench/system"
 	"github.com/replkv/replkv/concurrency"
-	"github.com/replkv/replkv/examples/recipes"
 )
 
 func openPeers(peers []*system.Peer) (shape.Cluster, error) {
@@ -31,7 +30,7 @@ func (c *cluster) Stores() (stores []shape.Store) {
 	return stores
 }
 
-// store implements shape.Store and shape.Worker.
+// store implements shape.Store.
 type store struct {
 	system.KV
 	db *replkv.DB
@@ -143,13 +142,4 @@ func (s store) Revision(ctx context.Context) (int64, error) {
 
 func (s store) Compact(ctx context.Context, rev int64) error {
 	return s.db.Compact(ctx, replkv.Revision(rev))
-}
-
-func (s store) Work(ctx context.Context) error {
-	session, err := concurrency.NewSession(ctx, s.db, 0)
-	if err != nil {
-		return err
-	}
-	defer session.Close(context.Background())
-	return recipes.Work(ctx, s.db, session, func(context.Context, string, []byte) ([]byte, error) { return nil, nil })
 }
