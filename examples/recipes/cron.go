@@ -10,13 +10,17 @@ import (
 )
 
 // Once runs a task that is due at a certain time. All members call Once at that time. One of them
-// runs the task while the others wait. If that member dies, the next one runs the task.
+// runs the task while the others wait. If that member dies, the next one runs the task. Once returns
+// ErrTooOld if the task was due so long ago that it cannot tell whether it has run.
 func Once(ctx context.Context, db replkv.KV, s *concurrency.Session, task string, due time.Time, run func(context.Context) error) error {
 	done := "cron/" + task + "/" + due.UTC().Format(time.RFC3339)
 	return concurrency.NewMutex(s, "locks/"+task).Do(ctx, func(ctx context.Context, _ concurrency.Token) error {
 		_, err := db.Get(ctx, done)
 		if !errors.Is(err, replkv.ErrNotFound) {
 			return err // nil: another member has run it
+		}
+		if time.Since(due) > 23*time.Hour { // the key may have expired
+			return ErrTooOld
 		}
 		if err := run(ctx); err != nil { // ctx is canceled if this member may have lost the lock
 			return err

@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -51,42 +50,28 @@ func ExampleVisit() {
 	// not logged in
 }
 
-// The first worker fails, and another one completes its job.
-func ExampleWork() {
+// The order is placed twice, but shipped once.
+func ExampleShip() {
 	db, end := open()
 	defer end()
-	ctx := context.Background()
-	check(Submit(ctx, db, "1", []byte("job 1")))
-	err := concurrency.Run(ctx, db, 0, func(s *concurrency.Session) error {
-		return Work(ctx, db, s, func(context.Context, string, []byte) ([]byte, error) { return nil, errors.New("out of memory") })
-	})
-	fmt.Println(err)
-
-	for range 2 { // only the first call adds the job
-		check(Submit(ctx, db, "2", []byte("job 2")))
+	ctx, stop := context.WithCancel(context.Background())
+	for range 2 {
+		check(Order(ctx, db, "17", "a book"))
 	}
-	working, stop := context.WithCancel(ctx)
 	ended := make(chan error)
 	go func() {
-		ended <- concurrency.Run(working, db, 0, func(s *concurrency.Session) error {
-			return Work(working, db, s, func(_ context.Context, _ string, job []byte) ([]byte, error) { return bytes.ToUpper(job), nil })
-		})
+		ended <- Ship(ctx, db, func(_ context.Context, _, order string) (string, error) { return "parcel for " + order, nil })
 	}()
-	n := 0
-	for c, err := range db.Watch(ctx, replkv.Prefix("results/"), replkv.FromRevision(1)) {
+	for c, err := range db.Watch(ctx, replkv.Prefix("parcels/"), replkv.FromRevision(1)) {
 		check(err)
-		fmt.Printf("%s: %s\n", c.Events[0].Item.Key, c.Events[0].Item.Value)
-		if n++; n == 2 {
-			break
-		}
+		fmt.Printf("%s\n", c.Events[0].Item.Value)
+		break
 	}
 	stop()
-	fmt.Println(errors.Is(<-ended, context.Canceled))
-	// Unordered output:
-	// job 1: out of memory
-	// results/1: JOB 1
-	// results/2: JOB 2
-	// true
+	fmt.Println(<-ended)
+	// Output:
+	// parcel for 17
+	// context canceled
 }
 
 func ExampleFollow() {

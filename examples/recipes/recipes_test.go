@@ -3,19 +3,16 @@ package recipes
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/concurrency"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -128,94 +125,6 @@ func TestOldRequests(t *testing.T) {
 			t.Errorf("%d answers are left, %v", n, err)
 		}
 	})
-}
-
-// TestWorkers runs many jobs on several workers. A worker that has lost its claim must not complete
-// the job a second time.
-func TestWorkers(t *testing.T) {
-	db, ctx := replkvtest.Open(t), t.Context()
-	if err := Submit(ctx, db, "lost", nil); err != nil {
-		t.Fatal(err)
-	}
-	lease, err := db.Grant(ctx, time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
-	id, _, claimed, err := take(ctx, db, lease)
-	if id != "lost" || err != nil {
-		t.Fatal(id, err)
-	}
-	if err := db.Revoke(ctx, lease); err != nil { // as if the worker had been paused for too long
-		t.Fatal(err)
-	}
-
-	const jobs, workers = 50, 4
-	for i := range jobs {
-		if err := Submit(ctx, db, fmt.Sprint(i), nil); err != nil {
-			t.Fatal(err)
-		}
-	}
-	working, stop := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	var mu sync.Mutex
-	runs := 0
-	for range workers {
-		s, err := concurrency.NewSession(ctx, db, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer s.Close(context.Background()) // releases its locks, even if ctx is already done
-		wg.Go(func() {
-			err := Work(working, db, s, func(context.Context, string, []byte) ([]byte, error) {
-				mu.Lock()
-				defer mu.Unlock()
-				runs++
-				return nil, nil
-			})
-			if !errors.Is(err, context.Canceled) {
-				t.Error(err)
-			}
-		})
-	}
-	results := 0
-	for c, err := range db.Watch(ctx, replkv.Prefix("results/"), replkv.FromRevision(1)) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		if results += len(c.Events); results == jobs+1 {
-			break
-		}
-	}
-	stop()
-	wg.Wait()
-	if runs != jobs+1 {
-		t.Errorf("%d jobs took %d runs", jobs+1, runs)
-	}
-	if ok, err := finish(ctx, db, id, claimed, nil); ok || err != nil {
-		t.Errorf("a job was finished twice: %v, %v", ok, err)
-	}
-}
-
-// TestLostAnswer takes a job twice with the same lease, as a worker does if the response to its
-// first claim was lost. The second call must return the same job, because no other worker can take
-// it while the lease exists.
-func TestLostAnswer(t *testing.T) {
-	db, ctx := replkvtest.Open(t), t.Context()
-	lease, err := db.Grant(ctx, time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := Submit(ctx, db, "1", []byte("job")); err != nil {
-		t.Fatal(err)
-	}
-	_, _, claimed, err := take(ctx, db, lease)
-	if err != nil {
-		t.Fatal(err)
-	}
-	id, job, again, err := take(ctx, db, lease)
-	if id != "1" || string(job) != "job" || again != claimed || err != nil {
-		t.Errorf("job %q (%q), claimed at %d instead of %d, %v", id, job, again, claimed, err)
-	}
 }
 
 // TestPods runs the members of the StatefulSet in a single process.

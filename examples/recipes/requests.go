@@ -18,13 +18,20 @@ func hour(ago int) string {
 	return time.Now().Add(-time.Duration(ago) * time.Hour).UTC().Format("2006-01-02T15/")
 }
 
-// ErrTooOld means that a request is more than a day old. Its saved response may already be gone.
+// ErrTooOld means that a request or a task is so old that the record of it may already be gone.
 var ErrTooOld = errors.New("request is too old")
+
+// ErrRequestID means that an ID does not begin with an hour, or with one that is still far away.
+// ForgetRequests would not delete its answer.
+var ErrRequestID = errors.New("invalid request ID")
 
 // DoOnce runs fn in an Update that also saves fn's answer. If the request has already been
 // executed, DoOnce returns the saved answer instead. If fn returns an error, nothing is written,
 // and the client may repeat the request.
 func DoOnce(ctx context.Context, db replkv.KV, request string, fn func(*replkv.Tx) (answer string, err error)) (answer string, err error) {
+	if request >= hour(-2) { // allows for a client whose clock is an hour ahead
+		return "", ErrRequestID
+	}
 	if request < hour(24) {
 		return "", ErrTooOld
 	}

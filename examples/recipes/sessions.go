@@ -35,6 +35,9 @@ var ErrLoggedOut = errors.New("not logged in")
 // Visit returns and renews the session that a request belongs to. It returns ErrLoggedOut if the
 // session has ended.
 func Visit(ctx context.Context, db *replkv.DB, id string) (Session, error) {
+	if id == "" || len(id) > 100 { // the browser can send anything
+		return Session{}, ErrLoggedOut
+	}
 	s, err := sessions(db).Get(ctx, id)
 	if err == nil {
 		_, err = db.KeepAliveOnce(ctx, s.Lease)

@@ -16,11 +16,9 @@ import (
 // are the keys below "config/", and their values are text. Follow saves a copy in file and starts
 // with that copy, so that a process has its settings even if the cluster is unreachable.
 func Follow(ctx context.Context, db replkv.KV, file string, use func(settings map[string]string)) error {
-	saved, err := load(file)
-	if err != nil {
-		return err
-	}
-	if saved != nil {
+	if saved, err := load(file); err != nil {
+		slog.Warn("cannot load the saved settings", "err", err) // the cluster still has them
+	} else if saved != nil {
 		use(saved)
 	}
 	settings, complete := map[string]string{}, false

@@ -15,6 +15,9 @@ var ErrFunds = errors.New("insufficient funds")
 // Transfer moves money from one account to another. Either both accounts change or neither
 // does.
 func Transfer(ctx context.Context, db replkv.KV, from, to string, amount int) error {
+	if amount <= 0 { // a negative amount would take money from the receiver
+		return fmt.Errorf("the amount %d is not positive", amount)
+	}
 	_, err := db.Update(ctx, func(tx *replkv.Tx) error {
 		if err := add(tx, "accounts/"+from, -amount); err != nil {
 			return err
