@@ -41,7 +41,7 @@ func onBoth(t *testing.T, test func(*testing.T, jobs)) {
 	}
 }
 
-func check(t *testing.T, err error) {
+func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +51,7 @@ func check(t *testing.T, err error) {
 func enqueue(t *testing.T, q jobs, value string, opts ...queue.Option) string {
 	t.Helper()
 	id, err := q.Enqueue(t.Context(), value, opts...)
-	check(t, err)
+	must(t, err)
 	return id
 }
 
@@ -162,10 +162,10 @@ func TestFailures(t *testing.T) {
 			enqueue(t, q, v)
 		}
 		_, err := queue.Queue[int]{Store: q.Store, Prefix: q.Prefix}.Enqueue(ctx, 7)
-		check(t, err)
+		must(t, err)
 		deleted := enqueue(t, q, "deleted")
 		_, err = q.Store.Delete(ctx, "q/values/"+deleted)
-		check(t, err)
+		must(t, err)
 		var mended atomic.Bool
 		stop := work(t, q, 1, func(ctx context.Context, j *job) error {
 			if (j.LastError == "") != (j.Attempt == 1) {
@@ -188,12 +188,12 @@ func TestFailures(t *testing.T) {
 		mended.Store(true)
 		var got []string
 		for dead, err := range q.DeadLetters(ctx) {
-			check(t, err)
+			must(t, err)
 			got = append(got, fmt.Sprintf("%s %d %.11s %v", dead.Value, dead.Attempts, dead.LastError, dead.Err != nil))
 			if dead.Value == "error" {
-				check(t, q.Retry(ctx, dead.ID))
+				must(t, q.Retry(ctx, dead.ID))
 			} else {
-				check(t, q.Discard(ctx, dead.ID))
+				must(t, q.Discard(ctx, dead.ID))
 			}
 			for _, err := range []error{q.Retry(ctx, dead.ID), q.Discard(ctx, dead.ID), q.Discard(ctx, "")} {
 				if !errors.Is(err, kv.ErrNotFound) {
@@ -241,7 +241,7 @@ func TestTransactions(t *testing.T) {
 		for _, result := range []error{abort, nil} {
 			_, err := q.Store.Update(t.Context(), func(tx *kv.Tx) error {
 				_, err := q.EnqueueIn(tx, fmt.Sprint(result), queue.Dedup("k", time.Hour))
-				check(t, err)
+				must(t, err)
 				_, err = q.EnqueueIn(tx, "duplicate", queue.Dedup("k", time.Hour))
 				return errors.Join(err, result)
 			})
@@ -372,7 +372,7 @@ func TestRevokedLease(t *testing.T) {
 		work(t, q, 1, d.note)
 		time.Sleep(time.Second)
 		leases, err := q.Store.Leases(t.Context())
-		check(t, errors.Join(err, q.Store.Revoke(t.Context(), leases[0].ID)))
+		must(t, errors.Join(err, q.Store.Revoke(t.Context(), leases[0].ID)))
 		enqueue(t, q, "a")
 		wantCounts(t, q, queue.Counts{})
 		d.want(t, "a#1@1")
@@ -417,10 +417,10 @@ func TestBadInput(t *testing.T) {
 		wantNoKeys(t, q)
 
 		_, err = q.Store.Set(ctx, "q/waiting/ready/foreign", nil)
-		check(t, err)
+		must(t, err)
 		want(q.Work(ctx, 1, do), kv.ErrCorrupt)
 		_, err = q.Store.Delete(ctx, "q/waiting/ready/foreign")
-		check(t, err)
+		must(t, err)
 		time.AfterFunc(time.Second, func() { q.Store.(interface{ Close() error }).Close() })
 		want(q.Work(ctx, 1, do), kv.ErrClosed)
 	})

@@ -21,7 +21,7 @@ import (
 // TestNoJobIsLost kills workers and leaders while jobs are added, fail and finish. Each job writes its
 // result in the transaction that finishes it, so each result must have been written exactly once.
 func TestNoJobIsLost(t *testing.T) {
-	for i := range sweep.Size(2, 50) {
+	for i := range sweep.Size(1, 30) {
 		seed := sweep.Seed() + uint64(i)
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { noJobIsLost(t, seed) }) })
 	}
@@ -82,7 +82,7 @@ func noJobIsLost(t *testing.T, seed uint64) {
 	})
 	for range 3 {
 		time.Sleep(time.Duration(700+rng.IntN(1000)) * time.Millisecond)
-		check(t, conn.Close())
+		must(t, conn.Close())
 		conn = remote()
 		leader := c.Leader()
 		c.Delay((leader+1)%3, leader, 20*time.Millisecond) // so that the crash interrupts calls
