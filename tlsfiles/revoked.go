@@ -1,15 +1,16 @@
 package tlsfiles
 
 import (
-	"bytes"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"math/big"
+	"slices"
 	"time"
+
+	"github.com/replkv/replkv/internal/input"
 )
 
 // CheckRevoked returns an error if the newest revocation list contains a certificate of chain. The
@@ -44,27 +45,25 @@ type revocationList struct {
 	}
 }
 
+var errNoList = errors.New("the file is not a revocation list in PEM or DER")
+
 // parseRevoked parses one revocation list in DER, or any number in PEM. It checks neither signatures
 // nor dates: the file is as trusted as the authorities beside it, and an outdated list still names
 // certificates that must be refused.
 func parseRevoked(raw []byte) (map[certificateID]bool, error) {
-	lists := [][]byte{raw}
-	if begun := bytes.Count(raw, []byte("-----BEGIN X509 CRL")); begun > 0 {
-		lists = nil
-		for block, rest := pem.Decode(bytes.TrimPrefix(raw, []byte("\ufeff"))); block != nil; block, rest = pem.Decode(rest) {
-			if block.Type == "X509 CRL" {
-				lists = append(lists, block.Bytes)
-			}
-		}
-		if len(lists) < begun {
-			return nil, errors.New("a revocation list in the file is damaged or incomplete")
-		}
+	blocks, err := input.Blocks(raw)
+	if err != nil {
+		return nil, fmt.Errorf("a revocation list in the file is damaged or incomplete: %w", err)
+	}
+	lists := slices.DeleteFunc(blocks, func(b input.Block) bool { return b.Type != "" && b.Type != "X509 CRL" })
+	if len(lists) == 0 {
+		return nil, errNoList
 	}
 	revoked := map[certificateID]bool{}
-	for _, der := range lists {
+	for _, b := range lists {
 		var list revocationList
-		if rest, err := asn1.Unmarshal(der, &list); err != nil || len(rest) > 0 {
-			return nil, errors.New("the file is not a revocation list in PEM or DER")
+		if rest, err := asn1.Unmarshal(b.DER, &list); err != nil || len(rest) > 0 {
+			return nil, errNoList
 		}
 		for _, e := range list.Content.Entries {
 			revoked[certificateID{string(list.Content.Issuer.FullBytes), e.Serial.Text(16)}] = true

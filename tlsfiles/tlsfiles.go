@@ -15,7 +15,6 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"log/slog"
 	"os"
@@ -24,6 +23,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/replkv/replkv/internal/input"
 )
 
 // interval is how often the files are checked while they are in use. A file changed within the last
@@ -52,7 +53,7 @@ type loaded struct {
 	revoked map[certificateID]bool
 }
 
-// Load reads PEM files: a certificate with its chain, its key, and one or more files containing the
+// Load reads files in PEM or DER: a certificate with its chain, its key, and one or more files containing the
 // certificates of the trusted authorities. If the files later become invalid, Files logs the error
 // and keeps using the last valid ones. log may be nil.
 func Load(log *slog.Logger, cert, key string, authorities ...string) (*Files, error) {
@@ -71,7 +72,7 @@ func LoadWithRevocations(log *slog.Logger, revocations, cert, key string, author
 		f.names = append(f.names, revocations)
 	}
 	for _, name := range f.names {
-		f.paths = append(f.paths, absolute(name))
+		f.paths = append(f.paths, absolute(input.File(name)))
 	}
 	raw, _, err := f.read()
 	if err != nil {
@@ -181,14 +182,19 @@ func (f *Files) read() (raw [][]byte, changed time.Time, err error) {
 }
 
 func (f *Files) parse(raw [][]byte) (*loaded, error) {
-	if _, err := certificates(raw[0]); err != nil {
+	chain, err := certificates(raw[0])
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.names[0], err)
 	}
-	pair, err := tls.X509KeyPair(raw[0], raw[1])
+	key, err := privateKey(raw[1])
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", f.names[1], err)
+	}
+	pair, err := keyPair(chain, key)
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", f.names[0], f.names[1], err)
 	}
-	l := &loaded{raw: raw, cert: &pair, cas: x509.NewCertPool()}
+	l := &loaded{raw: raw, cert: pair, cas: x509.NewCertPool()}
 	authorities := f.names[2:]
 	if last := len(f.names) - 1; f.hasList {
 		authorities = f.names[2:last]
@@ -206,31 +212,4 @@ func (f *Files) parse(raw [][]byte) (*loaded, error) {
 		}
 	}
 	return l, nil
-}
-
-// certificates parses all certificates in a PEM file. Unlike the standard library, it does not skip
-// invalid ones, such as the last one in a truncated file.
-func certificates(raw []byte) (out []*x509.Certificate, err error) {
-	for {
-		block, rest := pem.Decode(raw)
-		if block == nil {
-			break
-		}
-		raw = rest
-		if block.Type != "CERTIFICATE" {
-			continue // the file may also contain a key
-		}
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, c)
-	}
-	switch {
-	case bytes.Contains(raw, []byte("-----BEGIN")):
-		return nil, fmt.Errorf("the file ends in the middle of a certificate")
-	case len(out) == 0:
-		return nil, fmt.Errorf("the file contains no certificate")
-	}
-	return out, nil
 }

@@ -2,6 +2,10 @@ package main
 
 import (
 	"io"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +16,9 @@ import (
 func configFrom(args ...string) (replkv.Config, error) {
 	var o options
 	if err := o.flags(io.Discard).Parse(args); err != nil {
+		return replkv.Config{}, err
+	}
+	if err := o.clean(); err != nil {
 		return replkv.Config{}, err
 	}
 	members, err := o.members()
@@ -27,5 +34,32 @@ func TestUnits(t *testing.T) {
 	if err != nil || cfg.QuotaBytes != 8<<30 || cfg.MaxValueBytes != 2<<20 || cfg.HistoryAge != 7*24*time.Hour ||
 		cfg.ElectionTimeout != 2*time.Second || cfg.HeartbeatInterval != 250*time.Millisecond {
 		t.Fatalf("got %+v, %v", cfg, err)
+	}
+}
+
+func TestLists(t *testing.T) {
+	want, err := configFrom("--name=a", "--initial-advertise-peer-urls=http://a:1", "--initial-cluster=a=http://a:1,b=http://b:1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, list := range []string{"a=http://a:1, b=http://b:1,", `"a = http://a:1 b=http://b:1"`, "a=http://a:1,\n  my b=http://b:1\r"} {
+		got, err := configFrom("--name=a\r", "--initial-advertise-peer-urls=HTTP://A:1/ ", "--initial-cluster-state=New", "--initial-cluster="+list)
+		if err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%q: got %+v, %v, want %+v", list, got, err, want)
+		}
+	}
+}
+
+func TestDirectoryDoesNotMove(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("HOME", "/home/ann")
+	if cfg, err := configFrom("--data-dir=~/data"); err != nil || cfg.Dir != filepath.FromSlash("/home/ann/data") {
+		t.Fatalf("got %q, %v", cfg.Dir, err)
+	}
+	if err := os.MkdirAll("~/data/identity", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := configFrom("--data-dir=~/data"); err == nil || !strings.Contains(err.Error(), "literally") {
+		t.Fatalf("got %v", err)
 	}
 }

@@ -131,7 +131,7 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 	var o options
 	f := o.flags(stderr)
 	for _, name := range refused {
-		if v := env(envName(name)); v != "" && v != "false" {
+		if v := input.Bare(env(envName(name))); v != "" && v != "false" {
 			return fmt.Errorf("environment variable %s: replkv-etcd does not support --%s", envName(name), name)
 		}
 	}
@@ -140,7 +140,7 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 	var err error
 	f.VisitAll(func(one *flag.Flag) {
 		if v := env(envName(one.Name)); v != "" && err == nil {
-			if err = one.Value.Set(v); err != nil {
+			if err = setFromEnvironment(one, v); err != nil {
 				err = fmt.Errorf("environment variable for --%s: %w", one.Name, err)
 			}
 		}
@@ -164,6 +164,9 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 	if o.version {
 		printVersion(stdout)
 		return nil
+	}
+	if err := o.clean(); err != nil {
+		return err
 	}
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(o.logLevel)); err != nil {
@@ -214,11 +217,11 @@ func (o *options) members() ([]member, error) {
 		name, peer, ok := strings.Cut(entry, "=")
 		addr, err := hostPort(peer)
 		if !ok || err != nil {
-			return nil, fmt.Errorf("--initial-cluster: %q does not have the form NAME=URL", entry)
+			return nil, fmt.Errorf("--initial-cluster: %q does not have the form NAME=URL, such as a=http://10.0.0.1:2380", entry)
 		}
 		m := member{name, peer, replkv.Member{ID: memberID(peer, o.token), Addr: addr}}
 		if name == o.name {
-			if peer != o.advertisePeer {
+			if !sameURL(peer, o.advertisePeer) {
 				return nil, fmt.Errorf("--initial-cluster has %s for this member, but --initial-advertise-peer-urls is %s", peer, o.advertisePeer)
 			}
 			out = slices.Insert(out, 0, m)
@@ -244,10 +247,7 @@ func (o *options) newMember(peer string) (replkv.Member, error) {
 
 func hostPort(raw string) (string, error) {
 	u, err := url.Parse(raw)
-	if err != nil {
-		return "", err
-	}
-	if u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" {
 		return "", fmt.Errorf("%q is not a URL with a port, such as http://10.0.0.1:2380", raw)
 	}
 	return u.Host, nil
@@ -263,9 +263,6 @@ func (o *options) config(members []member, log *slog.Logger) (replkv.Config, err
 		QuotaBytes: o.quota, AutoUpgrade: o.autoUpgrade, HistoryAge: -1,
 		RequestTimeout: 7 * time.Second, // as in etcd
 		InsecurePeers:  true,            // serve checks certificates as etcd does: any certificate from the right CA identifies a member
-	}
-	if cfg.Dir == "" {
-		cfg.Dir = o.name + ".etcd"
 	}
 	switch {
 	case o.quota == 0:
