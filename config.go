@@ -31,21 +31,45 @@ type Config struct {
 	// of one cluster. Never replace it with a copy. Required.
 	Dir string
 	// ID identifies the member within its cluster: 1 to 63 characters of [a-z0-9.-]. Required with
-	// Addr.
+	// Addr, unless Peers is set.
 	ID string
 	// ClusterToken distinguishes clusters that have the same InitialCluster, such as staging and
 	// production. All members need the same token, and it must never change.
 	ClusterToken string
 
-	// Addr is the address, host:port, at which peers reach this member. A member without an Addr is
+	// Peers lists all members, including this one: "a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000".
+	// The same list works on every machine, can stay in the configuration, and can grow. It replaces
+	// InitialCluster and Join.
+	//
+	// The member's own entry is the one with its ID or Addr. If both are empty, it is the entry whose ID or
+	// host is the machine's host name, or whose host is one of the machine's addresses. Open looks names up
+	// only if nothing else matches, and fails unless exactly one entry does. If Addr is empty, the store
+	// listens at its entry, unless Listen or Listener is set.
+	//
+	// If Dir is empty and a listed member has data, this member asks to join it. A new cluster is founded
+	// only once every listed member answers that it is empty and has the same list.
+	Peers string
+	// Secret secures the cluster in place of PeerTLS. Generate it with the command "replkv secret". It must
+	// be random, and at least 32 characters long. The members derive a certificate authority from it, and
+	// use mutual TLS 1.3.
+	//
+	// Every holder of the secret is a member and an operator. New members join without AddVoter, and only
+	// a new secret locks out a removed one. The store always listens itself, by default at Addr, and also
+	// serves package client and the command replkv there.
+	//
+	// Secret may contain several secrets, separated by commas or line ends. The member uses the first and
+	// accepts all, so that a secret can be replaced one member at a time (docs/security.md).
+	Secret string
+
+	// Addr is the address, host:port, at which peers reach this member. A member without Addr and Peers is
 	// the only one in its cluster and does not use the network. You can reopen it with an Addr later,
 	// so that other members can join. Wildcard addresses such as 0.0.0.0 are rejected. A new address
 	// must have a host name or IP address and a numeric port. With Dial, both parts may consist of
 	// letters, digits and the characters _ . / @ + -.
 	Addr string
 	// The store serves its peers on Listener, or on Listen, a host:port address. If neither is set,
-	// the application must mount the peer service on its own gRPC server with RegisterPeer. The store
-	// closes Listener, even if Open fails.
+	// the application must mount the peer service on its own gRPC server with RegisterPeer (but see Peers
+	// and Secret). The store closes Listener, even if Open fails.
 	Listen   string
 	Listener net.Listener
 	// Dial opens connections to peers. TCP is the default.
@@ -59,14 +83,14 @@ type Config struct {
 	InitialCluster []Member
 	// Join lists addresses of members of a running cluster. If Dir is empty, this member keeps asking
 	// them for admission until an operator has called AddVoter or AddNonvoter. It then receives the
-	// data, and becomes a voter once it has caught up. With InsecurePeers, no operator is needed.
+	// data, and becomes a voter once it has caught up. With Secret or InsecurePeers, no operator is needed.
 	// After that, Join merely helps to find the other members. A member with Addr and an empty Dir
-	// needs either InitialCluster or Join.
+	// needs Peers, InitialCluster or Join.
 	Join []string
 
 	// PeerTLS secures the traffic between members. A member uses its certificate both as a client and
 	// as a server, and the certificate's DNS names must include the member's ID (see PeerID). Required
-	// with Addr, unless InsecurePeers is set. With GetCertificate and GetClientCertificate,
+	// with Addr, unless Secret or InsecurePeers is set. With GetCertificate and GetClientCertificate,
 	// certificates can be renewed without a restart: members replace their connections after half of
 	// the certificate's remaining lifetime, and at least once an hour. Package tlsfiles provides both
 	// functions.
@@ -201,6 +225,12 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Dir == "" {
 		return bad("Dir is empty")
+	}
+	if err := c.usePeers(); err != nil {
+		return Config{}, err
+	}
+	if err := c.useSecret(); err != nil {
+		return Config{}, err
 	}
 	if c.Addr == "" {
 		if c.Listen != "" || c.Listener != nil || len(c.InitialCluster) > 0 || len(c.Join) > 0 {

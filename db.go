@@ -65,6 +65,7 @@ type DB struct {
 
 	certificateExpires atomic.Pointer[time.Time] // nil if unknown
 	certificateDue     atomic.Pointer[time.Time] // from when its expiry degrades the verdict; nil if unknown
+	certificateFault   atomic.Pointer[string]    // why peers will refuse the certificate; nil or "" if they will not
 	began              time.Time                 // when Open was called
 
 	listener net.Listener // the DB's own; nil if the application mounts the peer service
@@ -145,10 +146,14 @@ func (e *stopError) Is(target error) bool { return target == ErrClosed }
 
 // Ready waits until this member knows the leader and has applied everything that was committed
 // before the call. Without a deadline in ctx, Ready never times out, because the other members may
-// start much later.
+// start much later. If ctx is done while there is no leader, the error matches ErrNoLeader and gives the
+// reason, such as a failed TLS handshake. Config.Logger gets the reason during the wait.
 func (db *DB) Ready(ctx context.Context) error {
 	for {
 		err := db.await(ctx, "Ready", &kv.ReadOptions{})
+		if id, _, _ := db.node.Leader(); id == "" && db.ctx.Err() == nil && errors.Is(err, context.Canceled) && !errors.Is(err, ErrNoLeader) {
+			return db.wrap("Ready", OutcomeNotDone, fmt.Errorf("%w (%w)", db.noLeader(), kv.Ended(ctx)))
+		}
 		if _, limited := ctx.Deadline(); err == nil || limited || ctx.Err() != nil || db.ctx.Err() != nil {
 			return err
 		}

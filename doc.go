@@ -17,15 +17,11 @@
 //   - Types such as [Item], [Tx], [Txn] and [Table] are aliases. Their fields and methods are
 //     documented in package kv: go doc github.com/replkv/replkv/kv.Tx
 //
-// Run the same code on each of the three machines, changing only the ID and Addr:
+// Run the same code on each of the three machines. The command "replkv secret" generates the secret:
 //
 //	db, err := replkv.Open(replkv.Config{
-//		Dir: "data", ID: "a", Addr: "10.0.0.1:7000", Listen: ":7000",
-//		InitialCluster: []replkv.Member{
-//			{ID: "a", Addr: "10.0.0.1:7000"},
-//			{ID: "b", Addr: "10.0.0.2:7000"},
-//			{ID: "c", Addr: "10.0.0.3:7000"},
-//		},
-//		PeerTLS: tlsConfig,
+//		Dir:    "data",
+//		Peers:  "a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000",
+//		Secret: os.Getenv("REPLKV_SECRET"),
 //	})
 package replkv

@@ -151,6 +151,10 @@ func (db *DB) judge(s *Status) {
 		}
 	}
 	s.Health = verdict(s, f, db.cfg.ElectionTimeout)
+	if s.Health.Cause == CauseNotJoined && (db.cfg.Secret != "" || db.cfg.waits()) { // it may need no operator to add it
+		s.Health.Reason = fmt.Sprintf("member %s belongs to no cluster yet: %v", s.ID, db.noLeader())
+		s.Health.Advice = "start all members with the same list and credentials, and correct what keeps this one from founding or joining their cluster"
+	}
 }
 
 // condition returns this member's answer to a probe.

@@ -131,7 +131,7 @@ func (c *Config) dataDir() datadir.Config {
 	if c.Addr == "" {
 		first = []Member{{ID: c.ID, Addr: datadir.LocalAddr}}
 	}
-	return datadir.Config{FS: c.edges.FS, Dir: c.Dir, ID: c.ID, Addr: c.Addr, Token: c.ClusterToken, First: first, Join: c.Join,
+	return datadir.Config{FS: c.edges.FS, Dir: c.Dir, ID: c.ID, Addr: c.Addr, Token: c.ClusterToken, First: first, Join: c.Join, Wait: c.waits(),
 		Logger: c.Logger, Founding: !c.edges.Format1, Failpoint: c.edges.Failpoint,
 		LogStore: func(dir string) (raftlog.Store, error) { return c.LogStore(dir) },
 		State:    store.Options{CacheBytes: c.CacheBytes, SmallPieces: c.edges.SmallPieces},
@@ -228,7 +228,8 @@ func (db *DB) newNode() *consensus.Node {
 // newGroup creates the component that tracks the cluster's members.
 func (db *DB) newGroup() *membership.Group {
 	return membership.New(membership.Config{
-		ID: db.cfg.ID, Addr: db.cfg.Addr, First: db.cfg.InitialCluster, Join: db.cfg.Join, InsecurePeers: db.cfg.InsecurePeers, OwnDial: db.cfg.Dial != nil,
+		ID: db.cfg.ID, Addr: db.cfg.Addr, First: db.cfg.InitialCluster, Join: db.cfg.Join, Wait: db.cfg.waits(),
+		AdmitAll: db.cfg.InsecurePeers || db.cfg.Secret != "", OwnDial: db.cfg.Dial != nil,
 		ElectionTimeout: db.cfg.ElectionTimeout, RequestTimeout: db.cfg.RequestTimeout, Release: db.cfg.release(), AutoUpgrade: db.cfg.AutoUpgrade, ReplaceAfter: db.cfg.ReplaceAfter,
 		Dir: db.dir, Peers: db.trans, Node: db.node, Logger: db.log, Failing: db.failing,
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal})
@@ -248,6 +249,7 @@ func (db *DB) elected(e consensus.Election, again bool) {
 func (db *DB) run() {
 	db.node.Run()
 	if db.cfg.PeerTLS != nil {
+		db.judgeCertificate(db.cfg.certificate())
 		db.background(db.watchCertificate)
 	}
 	db.background(func() { db.writes.Run(db.ctx) })
@@ -270,8 +272,8 @@ func (db *DB) run() {
 		opts = append(opts, grpc.Creds(credentials.NewTLS(db.cfg.listenerTLS())))
 	}
 	db.server = grpc.NewServer(append(opts, ServerOptions()...)...)
-	if err := db.trans.Register(db.server); err != nil {
-		db.log.Error("could not register the peer service", "error", err) // cannot happen: this server has no other services
+	if err := errors.Join(db.trans.Register(db.server), db.serveSecretHolders()); err != nil {
+		db.log.Error("could not register the services", "error", err) // cannot happen: this server has no other services
 	}
 	db.background(func() {
 		if err := db.server.Serve(db.listener); err != nil && !errors.Is(err, grpc.ErrServerStopped) && db.ctx.Err() == nil {

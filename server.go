@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -74,6 +75,9 @@ func (db *DB) listen() (err error) {
 	db.listener = db.cfg.Listener
 	if db.cfg.Listen != "" {
 		db.listener, err = net.Listen("tcp", db.cfg.Listen)
+		if errors.Is(err, syscall.EADDRNOTAVAIL) {
+			err = fmt.Errorf("%w: this machine does not have that address; check that it is member %s, or set the address to listen on", err, db.cfg.ID)
+		}
 	}
 	if db.listener != nil && err == nil {
 		db.listener = LimitListener(db.listener, 0)
@@ -152,6 +156,7 @@ func (db *DB) watchCertificate() {
 		own, err := db.cfg.loadCertificate()
 		db.failing.Report("could not load the peer certificate", err)
 		if cert := transport.Leaf(own); cert != nil {
+			db.judgeCertificate(own)
 			expires := db.cfg.expiry(cert)
 			db.certificateExpires.Store(&expires)
 			db.certificateDue.Store(new(expires.Add(-min(warnBefore(cert), certificateNotice))))
@@ -230,7 +235,7 @@ func (c *Config) loadCertificate() (*tls.Certificate, error) {
 func (c *Config) checkPeerTLS() error {
 	switch t := c.PeerTLS; {
 	case t == nil && !c.InsecurePeers:
-		return fmt.Errorf("%w: Addr is set without PeerTLS: set PeerTLS, or set InsecurePeers to let anyone who can reach %s act as a member",
+		return fmt.Errorf("%w: the member has an address, but Secret is empty and there is no PeerTLS: set one of them, or set InsecurePeers to let anyone who can reach %s act as a member",
 			ErrInvalidConfig, c.Addr)
 	case c.InsecurePeers && (t != nil && t.ClientCAs != nil || c.PeerCAs != nil || c.PeerID != nil): // PeerTLS alone only encrypts
 		return fmt.Errorf("%w: InsecurePeers accepts any caller as a member, so it cannot be combined with PeerCAs, PeerID, or ClientCAs in PeerTLS", ErrInvalidConfig)
@@ -251,12 +256,6 @@ func unknownToSystem(cert *tls.Certificate) bool {
 	if leaf == nil {
 		return false
 	}
-	opts := x509.VerifyOptions{Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
-	for _, der := range cert.Certificate[1:] {
-		if c, err := x509.ParseCertificate(der); err == nil {
-			opts.Intermediates.AddCert(c)
-		}
-	}
-	_, err := leaf.Verify(opts)
+	_, err := leaf.Verify(x509.VerifyOptions{Intermediates: intermediates(cert), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 	return errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.SystemRootsError))
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/resolver"
 
+	"github.com/replkv/replkv/internal/secret"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -31,7 +32,10 @@ type Config struct {
 	Endpoints []string
 	// TLS secures the connections. Its ServerName defaults to the endpoint's host.
 	TLS *tls.Config
-	// Insecure disables encryption. Exactly one of TLS and Insecure is required.
+	// Secret is the members' replkv.Config.Secret, for members that have one. It gives full access. As there,
+	// it may contain several secrets: the client uses the first, and accepts members that use any.
+	Secret string
+	// Insecure disables encryption. Exactly one of TLS, Secret and Insecure is required.
 	Insecure bool
 	// RequestTimeout is the deadline for calls whose ctx has none. It also limits how long a Scan
 	// waits for each page. The default is 10 s, because an election takes a few seconds. The maximum
@@ -57,16 +61,25 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("%w: Endpoints is empty", kv.ErrInvalidConfig)
 	case slices.Contains(c.Endpoints, ""):
 		return c, fmt.Errorf("%w: an endpoint is empty", kv.ErrInvalidConfig)
+	case c.Secret != "" && (c.TLS != nil || c.Insecure):
+		return c, fmt.Errorf("%w: Secret cannot be combined with TLS or Insecure", kv.ErrInvalidConfig)
 	case c.TLS != nil && c.Insecure:
 		return c, fmt.Errorf("%w: both TLS and Insecure are set", kv.ErrInvalidConfig)
-	case c.TLS == nil && !c.Insecure:
-		return c, fmt.Errorf("%w: neither TLS nor Insecure is set: set TLS, or set Insecure to connect without encryption", kv.ErrInvalidConfig)
+	case c.TLS == nil && c.Secret == "" && !c.Insecure:
+		return c, fmt.Errorf("%w: neither TLS nor Insecure is set: set TLS or Secret, or set Insecure to connect without encryption", kv.ErrInvalidConfig)
 	case c.Insecure && slices.ContainsFunc(c.Endpoints, func(e string) bool { return strings.HasPrefix(e, "https://") }):
 		return c, fmt.Errorf("%w: an endpoint begins with https://, but Insecure is set: set TLS, and write endpoints as host:port", kv.ErrInvalidConfig)
 	case c.RequestTimeout < 0:
 		return c, fmt.Errorf("%w: RequestTimeout %v is negative", kv.ErrInvalidConfig, c.RequestTimeout)
 	case c.WatchTimeout < 0:
 		return c, fmt.Errorf("%w: WatchTimeout %v is negative", kv.ErrInvalidConfig, c.WatchTimeout)
+	}
+	if c.Secret != "" {
+		authorities, err := secret.Parse(c.Secret)
+		if err != nil {
+			return c, fmt.Errorf("%w: Secret: %w", kv.ErrInvalidConfig, err)
+		}
+		c.TLS = authorities.Operator()
 	}
 	c.RequestTimeout = min(cmp.Or(c.RequestTimeout, 10*time.Second), maxTimeout)
 	c.WatchTimeout = min(max(cmp.Or(c.WatchTimeout, c.RequestTimeout/2), 3*kv.MinProgress), maxTimeout)

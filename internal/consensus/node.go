@@ -230,6 +230,13 @@ func (n *Node) endWithRaft(future raft.Future) {
 	}
 }
 
+// Bootstrap writes the first entry of a new cluster to the empty log.
+func (n *Node) Bootstrap(c raft.Configuration) error {
+	future := n.Raft().BootstrapCluster(c)
+	n.endWithRaft(future)
+	return future.Error()
+}
+
 // Snapshot takes a snapshot and truncates the log.
 func (n *Node) Snapshot() error {
 	future := n.Raft().Snapshot()

@@ -34,6 +34,9 @@ type Config struct {
 	First  []kv.Member
 	Join   []string
 	Logger *slog.Logger
+	// Wait keeps an empty directory from founding the cluster of First when it is opened. The member
+	// later either calls Dir.Found or joins a cluster.
+	Wait bool
 	// Founding makes an empty cluster that this directory founds raise its format by itself.
 	Founding bool
 

@@ -184,15 +184,18 @@ func (d *record) nextStart() error {
 // consider equal. A store without an Addr has no other founders. Its ID is random, because Addr can
 // be set later, and the store must then be distinguishable from others that began in the same way.
 func (d *record) newCluster(cfg *Config) [16]byte {
-	const format = "replkv cluster id v1"
 	switch {
-	case len(cfg.Join) > 0:
+	case len(cfg.Join) > 0 || cfg.Wait:
 		return [16]byte{}
 	case cfg.Addr == "":
-		return clusterHash(format, cfg.Token, cfg.First, string(d.incarnation[:]))
+		return clusterHash(clusterFormat, cfg.Token, cfg.First, string(d.incarnation[:]))
 	}
-	return clusterHash(format, cfg.Token, cfg.First)
+	return foundersID(cfg)
 }
+
+const clusterFormat = "replkv cluster id v1"
+
+func foundersID(cfg *Config) [16]byte { return clusterHash(clusterFormat, cfg.Token, cfg.First) }
 
 // foundedID returns the ID of a cluster that is created from a backup. Members compute the same ID
 // only if they use the same backup.
@@ -261,7 +264,7 @@ func openIdentity(cfg *Config) (*Identity, error) {
 				return nil, err
 			}
 		}
-		if d.begun && cfg.Addr != "" && (len(cfg.First) > 0 || len(cfg.Join) > 0) {
+		if d.begun && cfg.Addr != "" && (len(cfg.First) > 0 || len(cfg.Join) > 0) && !cfg.Wait {
 			cfg.Logger.Info("the directory already belongs to a cluster; InitialCluster and Join are only used to find its members", "dir", cfg.Dir)
 		}
 	}
@@ -329,8 +332,8 @@ func (d *record) check(cfg *Config) error {
 	if d.begun {
 		return nil
 	}
-	if d.cluster != d.newCluster(cfg) {
-		return fmt.Errorf("%w: directory %s was created with a different InitialCluster or Join", kv.ErrWrongCluster, cfg.Dir)
+	if interrupted := cfg.Wait && d.cluster == foundersID(cfg); d.cluster != d.newCluster(cfg) && !interrupted { // see Dir.Found
+		return fmt.Errorf("%w: directory %s was created with different Peers, or a different InitialCluster or Join", kv.ErrWrongCluster, cfg.Dir)
 	}
 	return nil
 }
@@ -402,9 +405,10 @@ func (i *Identity) EndFounding() error {
 }
 
 // Join records the cluster that the member has joined, and the index of the configuration that
-// added it.
+// added it. If that is the first one, a member that has waited is a founder that came late.
 func (i *Identity) Join(cluster [16]byte, since uint64) error {
-	return i.change(func(d *record) { d.cluster, d.begun, d.since = cluster, true, since })
+	founding := i.cfg.Wait && i.cfg.Founding && since == 1
+	return i.change(func(d *record) { d.cluster, d.begun, d.since, d.founding = cluster, true, since, founding })
 }
 
 // lose records that this directory has lost acknowledged data.

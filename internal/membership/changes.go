@@ -333,8 +333,7 @@ func (m *members) addVoter(ctx context.Context, table kv.Membership, id, addr st
 }
 
 // join admits a directory that asks to join, provided that an operator has added its ID. With
-// InsecurePeers, any directory may join, because anyone who can reach a member could also call
-// AddVoter.
+// Config.AdmitAll, any directory may join, because its owner could also call AddVoter.
 func (m *members) join(ctx context.Context, req *peerpb.JoinRequest) (kv.Membership, error) {
 	if !validID.MatchString(req.GetId()) || CheckAddr(req.GetAddr()) != nil || len(req.GetIncarnation()) != 16 {
 		return kv.Membership{}, m.not(fmt.Errorf("%w: malformed join request from %q at %q", kv.ErrInvalidArgument, req.GetId(), req.GetAddr()))
@@ -354,7 +353,7 @@ func (m *members) join(ctx context.Context, req *peerpb.JoinRequest) (kv.Members
 		return table, m.not(err)
 	}
 	if _, in := table.Find(req.GetId()); !in {
-		if !m.g.cfg.InsecurePeers {
+		if !m.g.cfg.AdmitAll {
 			// A certificate proves who the caller is, but not that it may vote in this cluster.
 			return table, m.not(fmt.Errorf("%w: %s at %s: an operator must add it first, with AddVoter or AddNonvoter", kv.ErrMemberNotFound, req.GetId(), req.GetAddr()))
 		}

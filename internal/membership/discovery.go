@@ -56,8 +56,10 @@ func (s *discovery) look() {
 	}
 	s.outage.report(lost)
 	switch {
+	case !s.g.Joined() && s.g.cfg.Wait:
+		s.choose()
 	case !s.g.Joined():
-		s.join()
+		s.join(s.g.cfg.Join)
 		return
 	case !s.g.eligibility.whole.Load():
 		greetings := s.hello()
@@ -133,7 +135,9 @@ func (s *discovery) hello() []greeting {
 	}
 	wg.Wait()
 	for _, g := range out {
-		s.met(g)
+		if s.g.Joined() {
+			s.met(g)
+		}
 	}
 	return out
 }
@@ -248,13 +252,13 @@ func (s *discovery) inquire(greetings []greeting) {
 	}
 }
 
-// join asks the members in Config.Join to add this member.
-func (s *discovery) join() {
+// join asks the members at these addresses to add this member.
+func (s *discovery) join(addrs []string) {
 	token, incarnation := s.g.cfg.Dir.Identity.Token(), s.g.cfg.Dir.Identity.Claim().Incarnation
 	m := &peerpb.JoinRequest{Token: token[:], Id: s.g.cfg.ID, Addr: s.g.cfg.Addr, Incarnation: incarnation[:], Format: uint32(s.g.cfg.Release.Format)}
 	const notJoined = "could not join the cluster"
 	var failed error
-	for _, addr := range s.g.cfg.Join {
+	for _, addr := range addrs {
 		if addr == s.g.cfg.Addr {
 			continue
 		}
@@ -271,6 +275,8 @@ func (s *discovery) join() {
 			return
 		case s.g.cfg.Ctx.Err() != nil:
 			return
+		case errors.Is(err, kv.ErrStaleIdentity) && s.g.cfg.Wait:
+			// The member has lost its disk and was started as usual. It joins once an operator has removed it.
 		case errors.Is(err, kv.ErrStaleIdentity):
 			s.g.RefuseIf(err)
 			return

@@ -26,7 +26,8 @@ type Config struct {
 	ID, Addr                        string // Addr is "" for a member without a network
 	First                           []kv.Member
 	Join                            []string
-	InsecurePeers                   bool
+	Wait                            bool // an empty member chooses between founding First and joining it
+	AdmitAll                        bool // every caller that the transport accepts is an operator, so it may join
 	OwnDial                         bool // see CheckNewAddr
 	ElectionTimeout, RequestTimeout time.Duration
 	Release                         transport.Release // what this member runs
@@ -54,6 +55,7 @@ type Group struct {
 	eligibility eligibility
 	members     *members
 	table       atomic.Pointer[kv.Membership] // the latest result of Configured
+	waiting     atomic.Pointer[error]         // why a member with Config.Wait belongs to no cluster yet
 }
 
 // New returns a Group and decides whether the member may vote from the start.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -175,6 +176,9 @@ func (n *peerTable) resolve(id string) (addr string, ok bool) {
 	return "", false
 }
 
+// grpcWrapping matches the error of a failed connection. Its group is the reason.
+var grpcWrapping = regexp.MustCompile(`^.*connection error: desc = "(?:transport: )?(?:Error while dialing: )?(.*)"$`)
+
 // notReached describes the members whose last request failed. cause is kv.ErrWrongCluster if one of
 // them belongs to another cluster, and nil otherwise.
 func (n *peerTable) notReached() (text string, cause error) {
@@ -185,7 +189,7 @@ func (n *peerTable) notReached() (text string, cause error) {
 		if x.err == nil {
 			continue
 		}
-		parts = append(parts, fmt.Sprintf("%s: %v", id, x.err))
+		parts = append(parts, id+": "+grpcWrapping.ReplaceAllString(x.err.Error(), "$1"))
 		if errors.Is(wireerr.FromStatus(x.err), kv.ErrWrongCluster) {
 			cause = kv.ErrWrongCluster
 		}
@@ -197,7 +201,11 @@ func (n *peerTable) notReached() (text string, cause error) {
 // NoLeader returns the error for a call that did not find a leader in time.
 func (g *Group) NoLeader() error {
 	text, cause := g.peers.notReached()
-	if why := g.eligibility.reason(); why != "" {
+	why := g.eligibility.reason()
+	if waiting := g.waiting.Load(); waiting != nil && *waiting != nil && !g.Joined() {
+		why = (*waiting).Error()
+	}
+	if why != "" {
 		text = strings.TrimPrefix(text+"; "+why, "; ")
 	}
 	switch {

@@ -25,6 +25,9 @@ func (g *Group) Hello(context.Context) (*peerpb.HelloResponse, error) {
 			table.Members[i].Addr = addr
 		}
 	}
+	if g.cfg.Wait && !g.Joined() {
+		table.Members = g.cfg.First // see discovery.choose
+	}
 	out := &peerpb.HelloResponse{Running: g.Running(), Founding: g.Founding(), Members: message(table)}
 	out.LeaderId, out.LeaderAddr, _ = g.cfg.Node.Leader()
 	if addr, ok := g.Resolve(out.LeaderId); ok {

@@ -158,7 +158,8 @@ func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
 // upgradeByItself raises a new cluster, and any cluster with Config.AutoUpgrade. It runs until the
 // cluster has this member's newest format.
 func (g *Group) upgradeByItself() {
-	for g.Format() < newest(g.cfg.Release) && (g.cfg.AutoUpgrade || g.Founding()) && g.cfg.Ctx.Err() == nil {
+	mayFound := func() bool { return g.cfg.Wait && g.cfg.Dir.Identity.Claim().Since == 0 }
+	for g.Format() < newest(g.cfg.Release) && (g.cfg.AutoUpgrade || mayFound() || g.Founding()) && g.cfg.Ctx.Err() == nil {
 		leadership := g.cfg.Node.Leadership()
 		if g.anyPeer(func(p peerState) bool { return p.release.Format == command.Format1 }) {
 			if err := g.cfg.Dir.Identity.EndFounding(); err != nil { // remembered, because that member may be removed later

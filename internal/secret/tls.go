@@ -1,0 +1,99 @@
+package secret
+
+import (
+	"crypto/ed25519"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"sync"
+	"time"
+)
+
+// lifetime is how long a certificate is valid. Its owner can issue another at any time, so a short
+// lifetime would protect nothing, and would make members depend on each other's clocks.
+const lifetime = 365 * 24 * time.Hour
+
+// The errors of a handshake with a server whose certificate is not from these authorities.
+var (
+	ErrOtherSecret = errors.New("the server uses a different secret")
+	ErrNoSecret    = errors.New("the server uses certificates instead of a secret")
+)
+
+// Member returns the configuration of a member, both as a server and as a client. As a server, it
+// completes a handshake only with holders of a secret.
+func (a *Authorities) Member(id string) *tls.Config {
+	own := &renewing{by: a, template: x509.Certificate{Subject: pkix.Name{CommonName: id}, DNSNames: []string{id},
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}}
+	cfg := a.client(own)
+	cfg.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return own.get() }
+	cfg.ClientAuth, cfg.ClientCAs, cfg.SessionTicketsDisabled = tls.RequireAndVerifyClientCert, a.pool, true
+	return cfg
+}
+
+// Operator returns the configuration of a client that is not a member. It accepts any member as its server.
+func (a *Authorities) Operator() *tls.Config {
+	return a.client(&renewing{by: a, template: x509.Certificate{Subject: pkix.Name{CommonName: "operator"},
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}})
+}
+
+func (a *Authorities) client(own *renewing) *tls.Config {
+	return &tls.Config{
+		MinVersion:           tls.VersionTLS13,
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own.get() },
+		// crypto/tls would look for the host's name in the certificate, which has only the member's ID.
+		InsecureSkipVerify:    true,
+		VerifyPeerCertificate: a.verifyServer,
+	}
+}
+
+// verifyServer checks that a member has issued the server's certificate.
+func (a *Authorities) verifyServer(raw [][]byte, verified [][]*x509.Certificate) error {
+	if len(verified) > 0 { // this side is the server, and crypto/tls has verified the client
+		return nil
+	}
+	if len(raw) == 0 {
+		return ErrNoSecret
+	}
+	cert, err := x509.ParseCertificate(raw[0])
+	if err != nil {
+		return err
+	}
+	_, err = cert.Verify(x509.VerifyOptions{Roots: a.pool, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+	switch {
+	case !errors.As(err, new(x509.UnknownAuthorityError)):
+		return err
+	case cert.Issuer.CommonName == a.issuer.Subject.CommonName:
+		return ErrOtherSecret
+	}
+	return ErrNoSecret
+}
+
+// renewing is a certificate that is replaced when half of its lifetime has passed.
+type renewing struct {
+	by       *Authorities
+	template x509.Certificate
+
+	mu   sync.Mutex // protects cert
+	cert *tls.Certificate
+}
+
+func (r *renewing) get() (*tls.Certificate, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.cert != nil && time.Until(r.cert.Leaf.NotAfter) > lifetime/2 {
+		return r.cert, nil
+	}
+	_, key, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		return nil, err
+	}
+	template := r.template
+	template.NotBefore, template.NotAfter, template.KeyUsage = always, time.Now().Add(lifetime), x509.KeyUsageDigitalSignature
+	leaf, err := sign(&template, r.by.issuer, key, r.by.key)
+	if err != nil {
+		return nil, err
+	}
+	r.cert = &tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key, Leaf: leaf}
+	return r.cert, nil
+}
