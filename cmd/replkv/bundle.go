@@ -12,12 +12,14 @@ import (
 	"os"
 	"regexp"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/input"
 )
 
 // maxPart limits the size of each log and each metrics page in a bundle.
@@ -43,7 +45,7 @@ cut short.`,
   replkv debug bundle report.tar.gz --log <(journalctl -u replkv -n 10000)`,
 	}
 	c := connects(cmd, patience)
-	cmd.Flags().StringSliceVar(&metrics, "metrics", nil, "`addresses` at which members serve metrics, see replkv serve --metrics")
+	cmd.Flags().Var(&listFlag{entries: &metrics, clean: metricsAddr}, "metrics", "`addresses` at which members serve metrics, see replkv serve --metrics")
 	cmd.Flags().StringSliceVar(&logs, "log", nil, "`files` with the log of replkv serve; the last 4 MiB of each are included")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s, err := c.survey(cmd.Context())
@@ -165,6 +167,17 @@ func readLog(name string) ([]byte, error) {
 	}
 	lines := append(bytes.Join(logLine.FindAll(text, -1), []byte("\n")), '\n')
 	return mayQuote.ReplaceAll(lines, []byte("$1 (removed)")), nil
+}
+
+// metricsAddr also accepts the URL of the metrics, and a host alone for port 80.
+func metricsAddr(text string) (string, error) {
+	if input.HasTLSScheme(text) {
+		return "", errors.New("metrics are served without TLS: write the address as host:port")
+	}
+	if !strings.Contains(text, ":") && strings.Trim(text, "0123456789") != "" {
+		text += ":80"
+	}
+	return input.Addr(strings.TrimSuffix(text, "/metrics"))
 }
 
 func fetchMetrics(ctx context.Context, addr string) ([]byte, error) {

@@ -4,12 +4,41 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/kv"
 )
+
+// completeFlags adds the environment and the configuration file to the flags of the command line.
+func completeFlags(cmd *cobra.Command) error {
+	if dir := cmd.Flags().Lookup("dir"); dir != nil && dir.Changed {
+		if err := setFlag(cmd.Flags(), dir, dir.Value.String(), dir.Value.String()); err != nil {
+			return fmt.Errorf("--dir: %w", err)
+		}
+	}
+	return errors.Join(fromEnvironment(cmd.Flags()), fromFile(cmd))
+}
+
+// fromEnvironment uses environment variables to set the flags that the command line leaves out.
+func fromEnvironment(flags *pflag.FlagSet) (err error) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		name := "REPLKV_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+		if literal, ok := os.LookupEnv(name); ok && !f.Changed && err == nil {
+			value := input.Bare(literal)
+			if f.Value.Type() == "stringSlice" { // quotes protect the commas in an entry
+				value = strings.TrimSpace(literal)
+			}
+			if err = setFlag(flags, f, value, literal); err != nil {
+				err = fmt.Errorf("%s: %w", name, err)
+			}
+		}
+	})
+	return err
+}
 
 // fromFile reads the file named by --config and sets any flags that were not set on the command
 // line or in the environment. All commands that run or create a member can share one file, so
@@ -19,7 +48,7 @@ func fromFile(cmd *cobra.Command) error {
 	if file == nil || file.Value.String() == "" {
 		return nil
 	}
-	b, err := os.ReadFile(file.Value.String())
+	text, err := input.ReadFile(file.Value.String())
 	if err != nil {
 		return err
 	}
@@ -27,21 +56,27 @@ func fromFile(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	given, lines := map[string]bool{}, map[string]int{}
-	cmd.Flags().Visit(func(f *pflag.Flag) { given[f.Name] = true })
-	for i, line := range strings.Split(string(b), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
-			continue
-		}
-		key, value, err := parseSetting(line)
-		switch {
+	lines := map[string]int{}
+	for i, line := range strings.Split(text, "\n") {
+		s, err := input.ParseSetting(line)
+		key := strings.TrimPrefix(s.Key, "replkv-") // as in a file of environment variables
+		switch known, own := serve.Flags().Lookup(key), cmd.Flags().Lookup(key); {
+		case key == "secret":
+			err = errors.New("the secret belongs in a file of its own: name that with secret-file")
 		case err != nil:
+		case key == "":
+			continue
 		case lines[key] > 0:
 			err = fmt.Errorf("%s is already set on line %d", key, lines[key])
-		case serve.Flags().Lookup(key) == nil || key == file.Name:
+		case s.Alone && (known == nil || known.NoOptDefVal == ""):
+			err = errors.New("the line is not of the form key = value")
+		case known == nil || key == file.Name:
 			err = fmt.Errorf("unknown key %q: valid keys are the flags of replkv serve", key)
-		case !given[key] && cmd.Flags().Lookup(key) != nil:
-			err = cmd.Flags().Set(key, value)
+		case own == nil || own.Changed:
+		case s.Alone:
+			err = cmd.Flags().Set(key, known.NoOptDefVal)
+		default:
+			err = setFlag(cmd.Flags(), own, s.Value, s.Literal)
 		}
 		if err != nil {
 			return fmt.Errorf("%s:%d: %w", file.Value, i+1, err)
@@ -51,19 +86,33 @@ func fromFile(cmd *cobra.Command) error {
 	return nil
 }
 
-// parseSetting splits a line of the form key = value. A value may be quoted.
-func parseSetting(line string) (key, value string, err error) {
-	key, value, found := strings.Cut(line, "=")
-	key, value = strings.TrimSpace(key), strings.TrimSpace(value)
+// literalToken is the annotation of --cluster-token that has its literal text, if that differs.
+const literalToken = "literal"
+
+// setFlag sets a flag. literal is the value before quotes, comments and variables were interpreted. A
+// member's directory and token may have been created with that, so they must not change silently.
+func setFlag(flags *pflag.FlagSet, f *pflag.Flag, value, literal string) (err error) {
 	switch {
-	case !found:
-		err = errors.New("the line is not of the form key = value")
-	case strings.HasPrefix(value, `"`):
-		if value, err = strconv.Unquote(value); err != nil {
-			err = errors.New("the value is not quoted correctly")
-		}
-	case strings.Contains(value, " #"):
-		err = errors.New("a comment must be on its own line; quote a value that contains #")
+	case f.Value.Type() == "bool":
+		value = input.Switch(value)
+	case f.Name == "dir":
+		value, err = input.DataDir(value, literal)
+	case f.Name == "cluster-token" && value != literal:
+		err = flags.SetAnnotation(f.Name, literalToken, []string{literal})
 	}
-	return key, value, err
+	if err != nil {
+		return err
+	}
+	return flags.Set(f.Name, value)
+}
+
+// explainToken completes the error of a member whose cluster may have been created with the literal text of
+// its token.
+func explainToken(cmd *cobra.Command, err error) error {
+	f := cmd.Flags().Lookup("cluster-token")
+	if f == nil || f.Annotations[literalToken] == nil || !errors.Is(err, kv.ErrWrongCluster) {
+		return err
+	}
+	return fmt.Errorf("%w; the token is read as %q. If its quotes, comment or variables are part of the cluster's token, put this into the file for --config: cluster-token = %s",
+		err, f.Value, input.Quote(f.Annotations[literalToken][0]))
 }

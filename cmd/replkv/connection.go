@@ -23,6 +23,7 @@ import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/dial"
+	"github.com/replkv/replkv/internal/input"
 	"github.com/replkv/replkv/tlsfiles"
 )
 
@@ -35,19 +36,22 @@ const (
 type connection struct {
 	endpoints, names []string
 	cert, key, ca    string
+	secret           func() (sharedSecret, error)
 	insecure         bool
+	https            bool // an endpoint asks for TLS
 	timeout          time.Duration
 	expiry           time.Duration // certificates that expire within this time are reported as a problem
 }
 
 // connects adds the connection flags to a command. timeout is the default for --timeout.
 func connects(cmd *cobra.Command, timeout time.Duration) *connection {
-	c, flags := &connection{expiry: 7 * 24 * time.Hour}, cmd.Flags()
-	flags.StringSliceVarP(&c.endpoints, "endpoints", "e", []string{defaultAddr}, "`addresses` of members, host:port separated by commas")
+	c, flags := &connection{endpoints: []string{defaultAddr}, expiry: 7 * 24 * time.Hour}, cmd.Flags()
+	flags.VarP(&listFlag{entries: &c.endpoints, clean: input.Endpoint, tls: &c.https}, "endpoints", "e", "`addresses` of members, host:port separated by commas")
+	c.secret = secretFlag(flags)
 	flags.StringVar(&c.ca, "ca", "", "`file` with the CA certificates for verifying members; enables TLS")
 	flags.StringVar(&c.cert, "cert", "", "your certificate `file`")
 	flags.StringVar(&c.key, "key", "", "key `file` of --cert")
-	flags.StringSliceVar(&c.names, "server-name", nil, "`names` to accept in members' certificates instead of the endpoint's host")
+	flags.Var(&listFlag{entries: &c.names}, "server-name", "`names` to accept in members' certificates instead of the endpoint's host")
 	flags.BoolVar(&c.insecure, "insecure", false, "allow plain text to other hosts")
 	durationVar(flags, &c.timeout, "timeout", timeout, "how long to wait for a response")
 	return c
@@ -77,7 +81,7 @@ func withClient(timeout time.Duration, cmd *cobra.Command, do func(context.Conte
 			return err
 		}
 		defer db.Close()
-		return do(cmd.Context(), &cluster{db, c}, args)
+		return c.diagnose(cmd.Context(), do(cmd.Context(), &cluster{db, c}, args))
 	}
 	return cmd
 }
@@ -86,13 +90,24 @@ func withClient(timeout time.Duration, cmd *cobra.Command, do func(context.Conte
 // certificate if it contains one of the given names, a name from --server-name, or an endpoint's
 // host.
 func (c *connection) tls(names ...string) (*tls.Config, error) {
+	switch s, err := c.secret(); {
+	case err != nil:
+		return nil, err
+	case s.text != "" && (c.ca != "" || c.cert != "" || c.key != "" || c.insecure):
+		return nil, badUsage("%s cannot be combined with --ca, --cert, --key or --insecure", s.source)
+	case s.text != "":
+		return s.authorities.Operator(), nil
+	}
 	if c.ca == "" {
+		if c.https {
+			return nil, badUsage("the scheme of an endpoint asks for TLS: give %s, or --ca, --cert and --key", giveSecret)
+		}
 		if c.cert != "" || c.key != "" || len(c.names) > 0 {
 			return nil, badUsage("--cert, --key and --server-name need --ca")
 		}
 		for _, addr := range c.endpoints {
 			if !c.insecure && !loopback(hostOf(addr)) {
-				return nil, badUsage("%s is another host: give --ca, --cert and --key, or --insecure to send plain text", addr)
+				return nil, badUsage("%s is another host: give %s, or --ca, --cert and --key, or --insecure to send plain text", addr, giveSecret)
 			}
 		}
 		return nil, nil
@@ -149,10 +164,7 @@ func hostOf(addr string) string {
 	return host
 }
 
-func loopback(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
-}
+func loopback(host string) bool { return input.Loopback(host) }
 
 // dial connects to a single member. The member's certificate may contain id instead of the host.
 func (c *connection) dial(addr, id string) (*grpc.ClientConn, error) {
@@ -181,6 +193,9 @@ func (c *connection) ask(ctx context.Context, addr, id string) (*replkvv1.Status
 	case codes.PermissionDenied, codes.Unauthenticated:
 		return nil, badUsage("%s: %s", addr, status.Convert(err).Message())
 	}
+	if lacksService(err) {
+		return nil, whatIsServed(ctx, addr, conn)
+	}
 	return nil, errors.New(reason(status.Convert(err).Message()))
 }
 
@@ -201,9 +216,9 @@ func reason(text string) string {
 	case strings.Contains(text, refusedCertificate):
 		return strings.TrimSuffix(text[strings.Index(text, refusedCertificate):], `"`)
 	case strings.Contains(text, "server preface"):
-		return "the server closed the connection: if it expects TLS, give --ca, --cert and --key"
+		return "the server closed the connection: if it expects TLS, give --ca, --cert and --key, or " + giveSecret
 	case strings.Contains(text, "first record does not look like a TLS handshake"):
-		return "the server does not use TLS: leave out --ca, --cert and --key"
+		return "the server does not use TLS: leave out --ca, --cert and --key, or the secret"
 	case strings.Contains(text, "context deadline exceeded"):
 		return "no response in time"
 	}

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -18,4 +20,63 @@ func durationVar(flags *pflag.FlagSet, p *time.Duration, name string, value time
 func sizeVar(flags *pflag.FlagSet, p *int64, name string, value int64, usage string) {
 	*p = value
 	flags.Var((*input.SizeFlag)(p), name, usage)
+}
+
+// listFlag is a list whose entries contain no spaces. The flag may be repeated.
+type listFlag struct {
+	entries *[]string
+	clean   func(string) (string, error) // may be nil
+	tls     *bool                        // set if an entry is a URL that asks for TLS; may be nil
+	given   bool                         // entries no longer has the default
+}
+
+func (f *listFlag) Set(text string) error {
+	entries, err := input.List(text)
+	for i := 0; i < len(entries) && err == nil && f.clean != nil; i++ {
+		entries[i], err = f.clean(entries[i])
+	}
+	if err != nil {
+		return err
+	}
+	if !f.given {
+		*f.entries, f.given = nil, true
+	}
+	*f.entries = append(*f.entries, entries...)
+	if f.tls != nil && input.HasTLSScheme(text) {
+		*f.tls = true
+	}
+	return nil
+}
+
+func (f *listFlag) String() string { return strings.Join(*f.entries, ",") }
+func (*listFlag) Type() string     { return "list" }
+
+// addrFlag is an address of the form host:port, or "".
+type addrFlag struct {
+	addr *string
+	tls  *bool // as in listFlag
+}
+
+func (f addrFlag) Set(text string) (err error) {
+	if *f.addr = ""; text != "" {
+		*f.addr, err = input.Addr(text)
+	}
+	if f.tls != nil && input.HasTLSScheme(text) {
+		*f.tls = true
+	} else if input.HasTLSScheme(text) {
+		return errors.New("this port does not use TLS: write it as host:port")
+	}
+	return err
+}
+
+func (f addrFlag) String() string { return *f.addr }
+func (addrFlag) Type() string     { return "address" }
+
+// memberAddr reads a member's address from an argument. An invalid one stays as it is, so that the cluster
+// refuses it with its own rule.
+func memberAddr(text string) string {
+	if addr, err := input.Addr(text); err == nil {
+		return addr
+	}
+	return text
 }

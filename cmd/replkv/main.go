@@ -18,7 +18,6 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/replkv/replkv/concurrency"
 	"github.com/replkv/replkv/kv"
@@ -66,7 +65,7 @@ does not hold; 6 the change may have been made, completely or in part.`,
   replkv status                      # is the cluster healthy, and what to do next`,
 		SilenceUsage: true, SilenceErrors: true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := errors.Join(fromEnvironment(cmd.Flags()), fromFile(cmd)); err != nil {
+			if err := completeFlags(cmd); err != nil {
 				return err
 			}
 			if output != "text" && output != "json" {
@@ -82,7 +81,7 @@ does not hold; 6 the change may have been made, completely or in part.`,
 		id, title string
 		commands  []*cobra.Command
 	}{
-		{"run", "Run a member:", []*cobra.Command{a.serveCommand()}},
+		{"run", "Run a member:", []*cobra.Command{a.serveCommand(), a.secretCommand()}},
 		{"health", "Manage a cluster:", []*cobra.Command{a.statusCommand(), a.checkCommand(), a.memberCommand(), a.compactCommand(),
 			a.scrubCommand(), a.upgradeCommand(), a.benchCommand(), a.debugCommand()}},
 		{"backup", "Back up, and recover from the loss of a majority:", []*cobra.Command{a.backupCommand(), a.verifyCommand(), a.restoreCommand(),
@@ -131,6 +130,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	if errors.As(err, &silent) {
 		return int(silent)
 	}
+	err = explainToken(cmd, err)
 	code, advice := explain(err)
 	fmt.Fprintln(errOut, "replkv:", errorText(err))
 	if advice != "" {
@@ -163,19 +163,6 @@ func (i *interruptible) Read(p []byte) (int, error) {
 	case r := <-done:
 		return copy(p, r.b), r.err
 	}
-}
-
-// fromEnvironment uses environment variables to set the flags that the command line leaves out.
-func fromEnvironment(flags *pflag.FlagSet) (err error) {
-	flags.VisitAll(func(f *pflag.Flag) {
-		name := "REPLKV_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
-		if v, ok := os.LookupEnv(name); ok && !f.Changed && err == nil {
-			if err = flags.Set(f.Name, v); err != nil {
-				err = fmt.Errorf("%s: %w", name, err)
-			}
-		}
-	})
-	return err
 }
 
 // exitCode is the error of a command that has already printed everything. It only sets the exit
@@ -219,6 +206,8 @@ func explain(err error) (code int, advice string) {
 		return exitUnknown, "check whether the change was made before you repeat it"
 	case errors.Is(err, kv.ErrNoLeader), errors.Is(err, context.DeadlineExceeded):
 		return exitNoQuorum, "replkv status, with the same --endpoints, shows which members answer"
+	case errors.As(err, new(unserved)):
+		return exitNoQuorum, mountServices
 	case errors.Is(err, kv.ErrDirLocked):
 		return exitFailed, "stop the member that uses the directory"
 	case errors.Is(err, kv.ErrQuota):

@@ -195,8 +195,8 @@ func TestUsage(t *testing.T) {
 
 	s.write("bad.conf", "id = a\n\nqouta = 5\n")
 	s.run(3, "serve --config bad.conf", `bad.conf:3: unknown key "qouta"`)
-	s.write("bad.conf", "dir = data # for now")
-	s.run(3, "serve --config bad.conf", "bad.conf:1: a comment must be on its own line")
+	s.write("bad.conf", "dir = 'data # for now")
+	s.run(3, "serve --config bad.conf", "bad.conf:1: the value is not quoted correctly")
 	s.write("bad.conf", "quota = much")
 	s.run(3, "serve --config bad.conf", "bad.conf:1: invalid argument")
 	s.write("bad.conf", "id = a\nid = b")

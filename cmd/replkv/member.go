@@ -48,12 +48,12 @@ commands can be repeated.`,
 		Example: "  replkv member add 4 10.0.0.4:7000              # already running: replkv serve --id 4 --join ...\n  replkv member add 5 10.0.0.5:7000 --nonvoter   # can be started later"},
 		func(ctx context.Context, db *cluster, args []string) (kv.Membership, error) {
 			if spare {
-				return db.AddNonvoter(ctx, args[0], args[1], kv.AsSpare())
+				return db.AddNonvoter(ctx, args[0], memberAddr(args[1]), kv.AsSpare())
 			}
 			if nonvoter {
-				return db.AddNonvoter(ctx, args[0], args[1])
+				return db.AddNonvoter(ctx, args[0], memberAddr(args[1]))
 			}
-			return db.AddVoter(ctx, args[0], args[1])
+			return db.AddVoter(ctx, args[0], memberAddr(args[1]))
 		})
 	add.Flags().BoolVar(&nonvoter, "nonvoter", false, "it receives the data, but does not vote until it is promoted")
 	add.Flags().BoolVar(&spare, "spare", false, "like --nonvoter, but the leader may promote it to replace a dead voter; see serve --replace-after")

@@ -3,7 +3,7 @@ package main
 import (
 	"cmp"
 	"crypto/x509"
-	"encoding/pem"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -13,8 +13,10 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/input"
 	"github.com/replkv/replkv/tlsfiles"
 )
 
@@ -24,18 +26,22 @@ type member struct {
 	id, addr, listen, dir, token string
 	peers, join, operators       []string
 	cert, key, ca, clientCA, crl string
+	secret                       func() (sharedSecret, error)
 	insecure                     bool
+	https                        bool // an address asks for TLS
 
+	flags   *pflag.FlagSet
 	log     *slog.Logger
 	peerTLS *tlsfiles.Files // nil for plain text
 }
 
 // isMember adds the flags in member to a command.
 func isMember(cmd *cobra.Command) *member {
-	m, flags := &member{}, cmd.Flags()
+	flags := cmd.Flags()
+	m := &member{addr: defaultAddr, flags: flags, secret: secretFlag(flags)}
 	flags.String("config", "", "`file` with flags of serve, one \"name = value\" per line; the command line and the environment override it")
 	flags.StringVar(&m.id, "id", "", "`name` of the member in its cluster: 1 to 63 of a-z, 0-9, dot and hyphen (default 1)")
-	flags.StringVar(&m.addr, "addr", defaultAddr, "`host:port` at which members and clients reach this member")
+	flags.Var(addrFlag{&m.addr, &m.https}, "addr", "`host:port` at which members and clients reach this member")
 	flags.StringVar(&m.dir, "dir", "", "data `directory` (default replkv-data/ID)")
 	flags.StringVar(&m.token, "cluster-token", "", "`text` that distinguishes clusters with the same members, such as staging and production")
 	flags.StringVar(&m.ca, "ca", "", "`file` with the CA certificates for verifying members; enables TLS")
@@ -47,39 +53,49 @@ func isMember(cmd *cobra.Command) *member {
 
 // hasPeers adds --peers, which is for clusters with several founding members.
 func (m *member) hasPeers(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&m.peers, "peers", nil, "the other founding members of a new cluster, `id=host:port` separated by commas")
+	cmd.Flags().Var(&listFlag{entries: &m.peers, tls: &m.https}, "peers", "all members, or only the other founders of a new cluster, `id=host:port` separated by commas")
 }
 
 // config checks the flags and returns the corresponding Config.
 func (m *member) config() (replkv.Config, error) {
+	m.id = strings.ToLower(strings.TrimSpace(m.id))
+	if len(m.peers) > 0 && len(m.join) > 0 {
+		return replkv.Config{}, badUsage("give either --peers or --join, not both")
+	}
+	complete, others, err := m.readPeers()
+	if err != nil {
+		return replkv.Config{}, err
+	}
 	if m.id == "" && len(m.join) > 0 {
 		return replkv.Config{}, badUsage("--join needs --id: a name that no other member has")
 	}
 	id := cmp.Or(m.id, "1")
-	cfg := replkv.Config{ID: id, Addr: m.addr, Dir: cmp.Or(m.dir, filepath.Join("replkv-data", id)), ClusterToken: m.token, Join: m.join, Logger: m.log}
-	if len(m.join) == 0 {
-		cfg.InitialCluster = []replkv.Member{{ID: id, Addr: m.addr}}
-	}
-	for _, peer := range m.peers {
-		id, addr, ok := strings.Cut(peer, "=")
-		if !ok {
-			return cfg, badUsage("--peers: %q is not id=host:port", peer)
-		}
-		if other := (replkv.Member{ID: id, Addr: addr}); len(m.join) > 0 || other != cfg.InitialCluster[0] {
-			cfg.InitialCluster = append(cfg.InitialCluster, other)
-		}
+	cfg := replkv.Config{ID: id, Addr: m.addr, Dir: cmp.Or(m.dir, filepath.Join("replkv-data", id)), ClusterToken: m.token, Peers: complete, Join: m.join, Logger: m.log}
+	if len(m.join) == 0 && complete == "" {
+		cfg.InitialCluster = append([]replkv.Member{{ID: id, Addr: m.addr}}, others...)
 	}
 	return cfg, m.secure(&cfg)
 }
 
-// secure loads the certificates. Without them, it refuses addresses that other hosts can reach,
+// secure loads the secret or the certificates. Without them, it refuses addresses that other hosts can reach,
 // unless --insecure is set.
 func (m *member) secure(cfg *replkv.Config) (err error) {
 	given := m.ca != "" || m.cert != "" || m.key != "" || m.clientCA != "" || m.crl != "" || len(m.operators) > 0
 	for i, name := range m.operators {
 		m.operators[i] = strings.TrimSpace(name)
 	}
+	if n := len(m.operators); n > 1 && m.operators[n-1] == "" { // a trailing comma
+		m.operators = m.operators[:n-1]
+	}
+	s, err := m.secret()
 	switch {
+	case err != nil:
+		return err
+	case s.text != "" && (given || m.insecure):
+		return badUsage("%s cannot be combined with --ca, --cert, --key, --client-ca, --crl, --operators or --insecure", s.source)
+	case s.text != "":
+		cfg.Secret = s.text
+		return nil
 	case slices.Contains(m.operators, ""):
 		return badUsage("--operators contains an empty name")
 	case given && (m.ca == "" || m.cert == "" || m.key == "" || m.insecure):
@@ -90,8 +106,11 @@ func (m *member) secure(cfg *replkv.Config) (err error) {
 		}
 		cfg.PeerTLS, cfg.PeerCAs = m.peerTLS.TLS(), m.peerTLS.CAs
 		return m.checkClientCA()
+	case m.https:
+		return badUsage("the scheme of an address asks for TLS: give %s, or --ca, --cert and --key", giveSecret)
 	case !m.insecure && !loopback(hostOf(cfg.Addr)), !m.insecure && m.listen != "" && !loopback(hostOf(m.listen)):
-		return badUsage("%s can be reached from other hosts: give --ca, --cert and --key, or --insecure to give everyone who can reach it full access", cmp.Or(m.listen, cfg.Addr))
+		return badUsage("%s can be reached from other hosts: give %s, or --ca, --cert and --key, or --insecure to give everyone who can reach it full access",
+			cmp.Or(m.listen, cfg.Addr), giveSecret)
 	}
 	cfg.InsecurePeers = true
 	return nil
@@ -103,12 +122,16 @@ func (m *member) checkClientCA() error {
 	if m.clientCA == "" {
 		return nil
 	}
-	text, err := os.ReadFile(m.clientCA)
+	raw, err := os.ReadFile(input.File(m.clientCA))
 	if err != nil {
 		return err
 	}
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if ca, err := x509.ParseCertificate(block.Bytes); err == nil {
+	blocks, err := input.Blocks(raw)
+	if err != nil {
+		return fmt.Errorf("%s: %w", m.clientCA, err)
+	}
+	for _, block := range blocks {
+		if ca, err := x509.ParseCertificate(block.DER); err == nil {
 			if _, err := ca.Verify(x509.VerifyOptions{Roots: m.peerTLS.CAs(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
 				return nil
 			}

@@ -36,7 +36,7 @@ where it stopped.`,
 // replace works out which steps remain, so that the command can be repeated. Errors that occur
 // after the first step are wrapped in unfinished.
 func (a *app) replace(ctx context.Context, db *cluster, args []string) (kv.Membership, error) {
-	old, next := args[0], kv.Member{ID: args[1], Addr: args[2]}
+	old, next := args[0], kv.Member{ID: args[1], Addr: memberAddr(args[2])}
 	table, err := db.Members(ctx)
 	if err != nil {
 		return table, err

@@ -16,6 +16,7 @@ import (
 
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/secret"
 )
 
 type health string
@@ -66,6 +67,7 @@ type survey struct {
 	answers  map[string]*replkvv1.StatusResponse // by ID
 	failures map[string]string                   // why there is no response, by address
 	refused  error                               // set if a member has rejected the request for lack of permission
+	unserved error                               // set if a server lacks the admin service
 	expiry   time.Duration                       // see connection
 	rivals   []string                            // members of other clusters that serve clients
 }
@@ -92,6 +94,9 @@ func (c *connection) survey(ctx context.Context) (*survey, error) {
 	if len(s.answers) == 0 && s.refused != nil {
 		return nil, s.refused
 	}
+	if len(s.answers) == 0 && s.unserved != nil { // the cluster may be healthy
+		return nil, s.unserved
+	}
 	return s, nil
 }
 
@@ -110,6 +115,8 @@ func (c *connection) askAll(ctx context.Context, s *survey, targets map[string]s
 				s.failures[addr] = err.Error()
 				if errors.As(err, new(usageError)) {
 					s.refused = err
+				} else if errors.As(err, new(unserved)) {
+					s.unserved = err
 				}
 				return
 			}
@@ -208,8 +215,13 @@ func (s *survey) report() *report {
 		}
 		r.Health, r.Summary = noQuorum, "no member answers: "+strings.Join(why, "; ")
 		r.Next = "start the members, or use --endpoints to name one that is running"
-		if strings.Contains(r.Summary, refusedCertificate) {
-			r.Next = "check your certificate, --cert: the members refuse it"
+		switch says := func(text string) bool { return strings.Contains(r.Summary, text) }; {
+		case says(secret.ErrOtherSecret.Error()):
+			r.Next = "give the cluster's secret with " + giveSecret
+		case says(refusedCertificate):
+			r.Next = "check your certificate, --cert, or your secret: the members refuse it"
+		case says(secret.ErrNoSecret.Error()), says(giveSecret), says("does not use TLS"):
+			r.Next = "give the kind of credentials that the members use"
 		}
 		return r
 	}
@@ -218,6 +230,9 @@ func (s *survey) report() *report {
 	if len(table.GetMembers()) == 0 {
 		r.Health, r.Summary = noQuorum, fmt.Sprintf("member %s has not joined a cluster yet", table.GetId())
 		r.Next = "on a member of the cluster, run: " + suggest("member add", table.GetId(), table.GetAddress())
+		if advice := table.GetHealthAdvice(); advice != "" && !strings.HasPrefix(advice, "add member") { // it needs no operator
+			r.Summary, r.Next = table.GetHealthReason(), advice
+		}
 		return r
 	}
 	s.dropStrangers(table)

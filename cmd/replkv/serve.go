@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/input"
 	"github.com/replkv/replkv/metrics"
 	"github.com/replkv/replkv/statuspage"
 )
@@ -40,9 +41,15 @@ func (a *app) serveCommand() *cobra.Command {
 Without --peers and --join, it is a store with one member. Others can join it with --join. With
 certificates, an operator must first add each of them: replkv member add.
 
---peers and --join only matter while the directory is empty. Once others have joined the first
-member, start it with --join as well. If it loses its disk, it then contacts the others instead of
-starting an empty store.
+If --peers lists all members, the same flags work on every machine and can stay. The member finds
+itself in the list by --id, by its host name or by its addresses. With an empty directory, it joins
+the others if one of them has data. Otherwise it waits until all have started, and founds a cluster.
+
+--join, and --peers without this member, only matter while the directory is empty. Once others have
+joined the first member, start it with --join as well. If it loses its disk, it then contacts the
+others instead of starting an empty store.
+
+With a secret, every holder of it is a member and an operator, and the port serves no other caller.
 
 With certificates, clients need one, too. A client with a certificate from --ca has full access,
 unless --operators names others or the certificate is that of a removed member. Such clients, and
@@ -63,6 +70,9 @@ The flags can also be in a file for --config, which restore and recover read as 
   replkv serve --id 2 --addr 127.0.0.1:50052 --join 127.0.0.1:50051
   replkv serve --id 3 --addr 127.0.0.1:50053 --join 127.0.0.1:50051
 
+  # three machines with a secret, the same on each:
+  replkv serve --peers a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000 --secret-file cluster.secret
+
   # three machines with certificates, here the one called a:
   replkv serve --id a --addr 10.0.0.1:7000 --peers b=10.0.0.2:7000,c=10.0.0.3:7000 \
     --ca ca.crt --cert a.crt --key a.key
@@ -72,8 +82,8 @@ The flags can also be in a file for --config, which restore and recover read as 
 	m := isMember(cmd)
 	m.hasPeers(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&m.listen, "listen", "", "`host:port` to listen on, such as :7000 (default that of --addr)")
-	flags.StringSliceVar(&m.join, "join", nil, "`addresses` of members of a running cluster to join, separated by commas")
+	flags.Var(addrFlag{&m.listen, &m.https}, "listen", "`host:port` to listen on, such as :7000 (default that of --addr)")
+	flags.Var(&listFlag{entries: &m.join, clean: input.Addr, tls: &m.https}, "join", "`addresses` of members of a running cluster to join, separated by commas")
 	flags.StringVar(&m.clientCA, "client-ca", "", "`file` of another authority, for clients that must not administer the cluster")
 	flags.StringSliceVar(&m.operators, "operators", nil, "only certificates from --ca with one of these common or DNS `names` may administer the cluster")
 	flags.StringVar(&m.crl, "crl", "", "`file` with revocation lists for members and clients; reloaded when it changes")
@@ -81,8 +91,8 @@ The flags can also be in a file for --config, which restore and recover read as 
 	durationVar(flags, &o.scrub, "scrub-interval", 24*time.Hour, "how often to search the files for damage; negative: never")
 	flags.BoolVar(&o.longLeases, "long-leases", false, "let clients use leases of more than 30 days")
 	flags.BoolVar(&o.autoUpgrade, "auto-upgrade", false, "raise the format once all members know a newer one; there is then no way back")
-	flags.StringVar(&o.metrics, "metrics", "", "`host:port` to serve /metrics on for Prometheus, and /livez and /readyz for probes")
-	flags.StringVar(&o.page, "status-page", "", "`host:port` for a web page that shows the state of the cluster, such as 127.0.0.1:8080")
+	flags.Var(addrFlag{addr: &o.metrics}, "metrics", "`host:port` to serve /metrics on for Prometheus, and /livez and /readyz for probes")
+	flags.Var(addrFlag{addr: &o.page}, "status-page", "`host:port` for a web page that shows the state of the cluster, such as 127.0.0.1:8080")
 	flags.BoolVar(&o.keys, "status-keys", false, "show all keys and values on the status page, to everyone who can open it")
 	sizeVar(flags, &o.quota, "quota", 0, "refuse writes when the state has reached this `size` on disk, such as 8GiB; 0: no limit")
 	durationVar(flags, &o.history, "history", 10*time.Minute, "how long old values can be read, and watches resumed; the same on all members")
@@ -136,8 +146,11 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 		}
 		opts = append(opts, grpc.Creds(creds))
 	}
-	if files, _ := os.ReadDir(cfg.Dir); len(files) == 0 && len(cfg.Join) == 0 {
+	if files, _ := os.ReadDir(cfg.Dir); len(files) == 0 && len(cfg.Join) == 0 && cfg.Peers == "" {
 		m.log.Warn("the directory is empty, so a new cluster will be started; to join an existing one, use --join", "dir", cfg.Dir)
+	}
+	if cfg.Secret != "" {
+		cfg.Listener = l // the store serves all holders of the secret itself
 	}
 	db, err := replkv.Open(cfg)
 	if err != nil {
@@ -157,23 +170,14 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	}
 	defer stopPage()
 
-	srv := grpc.NewServer(opts...)
+	srv, status, served := grpc.NewServer(opts...), grpchealth.NewServer(), make(chan error, 1)
 	defer srv.Stop()
-	var forClients []replkv.ServiceOption
-	if o.longLeases {
-		forClients = append(forClients, replkv.LongLeases())
+	if cfg.Listener == nil {
+		if err := m.register(db, srv, status, o.longLeases); err != nil {
+			return err
+		}
+		go func() { served <- srv.Serve(replkv.LimitListener(l, 0)) }()
 	}
-	if err := errors.Join(db.RegisterPeer(srv), db.RegisterClient(srv, forClients...), db.RegisterAdmin(srv, replkv.Authorize(m.authorizeAdmin))); err != nil {
-		return err
-	}
-	status := grpchealth.NewServer()
-	grpc_health_v1.RegisterHealthServer(srv, status)
-	db.ServeHealth(status)
-	db.ServeHealth(status, "")
-	reflection.Register(srv)
-
-	served := make(chan error, 1)
-	go func() { served <- srv.Serve(replkv.LimitListener(l, 0)) }()
 	go a.announce(db, cfg)
 	select {
 	case <-ctx.Done():
@@ -191,10 +195,23 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	return err
 }
 
+// register mounts the services of a member that has no secret.
+func (m *member) register(db *replkv.DB, srv *grpc.Server, status *grpchealth.Server, longLeases bool) error {
+	var forClients []replkv.ServiceOption
+	if longLeases {
+		forClients = append(forClients, replkv.LongLeases())
+	}
+	grpc_health_v1.RegisterHealthServer(srv, status)
+	db.ServeHealth(status)
+	db.ServeHealth(status, "")
+	reflection.Register(srv)
+	return errors.Join(db.RegisterPeer(srv), db.RegisterClient(srv, forClients...), db.RegisterAdmin(srv, replkv.Authorize(m.authorizeAdmin)))
+}
+
 // announce prints a line once the member is ready. If an operator needs to add the member first, it
 // prints the command for doing so.
 func (a *app) announce(db *replkv.DB, cfg replkv.Config) {
-	if cfg.PeerTLS != nil && len(db.Status().Members) == 0 {
+	if cfg.PeerTLS != nil && cfg.Peers == "" && len(db.Status().Members) == 0 {
 		fmt.Fprintf(a.out, "member %s is waiting to be added. Run: %s\n", cfg.ID, suggest("member add", cfg.ID, cfg.Addr))
 	}
 	if db.Ready(context.Background()) != nil {

@@ -2,10 +2,8 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 
@@ -27,27 +25,20 @@ stdin, is one of:
   add KEY N               del KEY            del --prefix PREFIX
   else                    what follows runs if a condition does not hold
 
-Words with spaces or special characters are quoted as in Go: "two\nlines". A line that begins
-with # is a comment. Prints "then" or "else", the revision, the items that were read, and
-the keys that were added to, with their sums. Exit code 5 if a condition does not hold, even if
-the lines after "else" were run.`,
+Words with spaces or special characters are quoted as in Go, "two\nlines", or put in single quotes,
+which know no escapes. The conditions come first, and # begins a comment. Prints "then" or
+"else", the revision, the items that were read, and the keys that were added to, with their sums.
+Exit code 5 if a condition does not hold, even if the lines after "else" were run.`,
 		Example: `  replkv txn 'if absent leader' 'set leader me' else 'get leader'
   replkv txn < change.txt
   echo '[["if", "revision", "config", "=", "7"], ["set", "config", "new"]]' | replkv txn --json`,
 	}, func(ctx context.Context, db *cluster, lines []string) error {
-		var words [][]string
-		var err error
-		switch {
-		case asJSON && len(lines) > 0:
+		if asJSON && len(lines) > 0 {
 			return badUsage("--json reads stdin, not arguments")
-		case asJSON:
-			if err = json.NewDecoder(a.in).Decode(&words); err != nil {
-				return badUsage("stdin is not a JSON array of lines, which are arrays of words: %v", err)
-			}
-		default:
-			if words, err = a.splitLines(lines); err != nil {
-				return err
-			}
+		}
+		words, err := a.readTxn(lines, asJSON)
+		if err != nil {
+			return err
 		}
 		txn, err := parseTxn(words)
 		if err != nil {
@@ -63,60 +54,29 @@ the lines after "else" were run.`,
 	return cmd
 }
 
-// splitLines splits each line into words. If lines is empty, it reads the lines from stdin.
-func (a *app) splitLines(lines []string) ([][]string, error) {
-	if len(lines) == 0 {
-		b, err := io.ReadAll(a.in)
-		if err != nil {
-			return nil, err
-		}
-		lines = strings.Split(string(b), "\n")
-	}
-	out := make([][]string, len(lines))
-	for i, line := range lines {
-		if strings.HasPrefix(strings.TrimSpace(line), "#") {
-			continue
-		}
-		var err error
-		if out[i], err = splitWords(line); err != nil {
-			return nil, badUsage("line %d: %v", i+1, err)
-		}
-	}
-	return out, nil
-}
-
-func splitWords(line string) (out []string, err error) {
-	for line = strings.TrimSpace(line); line != ""; line = strings.TrimSpace(line) {
-		end := strings.IndexAny(line+" ", " \t")
-		word, rest := line[:end], line[end:]
-		if line[0] == '"' || line[0] == '`' {
-			quoted, err := strconv.QuotedPrefix(line)
-			if err != nil {
-				return nil, fmt.Errorf("%s is not quoted correctly", line)
-			}
-			rest = line[len(quoted):]
-			if word, err = strconv.Unquote(quoted); err != nil {
-				return nil, err
-			}
-		}
-		out, line = append(out, word), rest
-	}
-	return out, nil
-}
-
-// parseTxn parses a transaction. Each line holds the words of a condition or an operation.
+// parseTxn parses a transaction. Each line holds the words of a condition or an operation. It refuses
+// conditions that look as if they applied to only some of the operations.
 func parseTxn(lines [][]string) (t kv.Txn, err error) {
 	branch := &t.Then
+	late := 0 // the line of a condition that follows an operation
 	for i, words := range lines {
-		switch {
-		case len(words) == 0:
+		if len(words) == 0 {
 			continue
-		case words[0] == "if":
+		}
+		switch keyword := strings.ToLower(words[0]); {
+		case branch == &t.Else && (keyword == "if" || keyword == "else" || keyword == "then"):
+			err = fmt.Errorf("%q cannot follow \"else\": a transaction has one list of conditions and two branches", keyword)
+		case keyword == "if":
 			var c kv.Compare
 			c, err = parseCondition(words[1:])
-			t.If = append(t.If, c)
-		case words[0] == "else" && len(words) == 1:
+			if t.If = append(t.If, c); len(t.Then) > 0 {
+				late = i + 1
+			}
+		case keyword == "then" && len(words) == 1 && len(t.Then) == 0:
+		case keyword == "else" && len(words) == 1:
 			branch = &t.Else
+		case late > 0 && branch == &t.Then:
+			return t, badUsage("line %d: a condition applies to all operations, also to those above it: put the conditions first", late)
 		default:
 			var op kv.Op
 			op, err = parseOperation(words)
@@ -135,10 +95,13 @@ func parseTxn(lines [][]string) (t kv.Txn, err error) {
 var (
 	targets = map[string]kv.Target{"value": kv.TargetValue, "revision": kv.TargetModRevision, "version": kv.TargetVersion,
 		"created": kv.TargetCreateRevision, "lease": kv.TargetLease}
-	relations = map[string]kv.Relation{"=": kv.Equal, "!=": kv.NotEqual, "<": kv.Less, ">": kv.Greater}
+	relations = map[string]kv.Relation{"=": kv.Equal, "==": kv.Equal, "!=": kv.NotEqual, "<": kv.Less, ">": kv.Greater}
 )
 
 func parseCondition(words []string) (c kv.Compare, err error) {
+	if len(words) > 0 {
+		words = append([]string{strings.ToLower(words[0])}, words[1:]...)
+	}
 	switch {
 	case len(words) == 2 && words[0] == "exists":
 		return kv.Exists(words[1]), nil
@@ -159,7 +122,7 @@ func parseCondition(words []string) (c kv.Compare, err error) {
 }
 
 func parseOperation(words []string) (kv.Op, error) {
-	switch name, args := words[0], words[1:]; {
+	switch name, args := strings.ToLower(words[0]), words[1:]; {
 	case name == "set" && len(args) == 2:
 		return kv.SetOp(args[0], []byte(args[1])), nil
 	case name == "add" && len(args) == 2:

@@ -1,0 +1,73 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/kv"
+)
+
+// unserved is the error of a server that answers, but lacks the service that a command needs.
+type unserved struct {
+	addr string
+	data bool // it serves keys
+}
+
+const mountServices = "set Config.Secret in the application, so that this port also serves commands, or use the port on which it calls RegisterClient and RegisterAdmin"
+
+func (e unserved) Error() string {
+	if e.data {
+		return e.addr + " serves keys, but not the admin service"
+	}
+	return e.addr + " serves only its peers, not clients or operators"
+}
+
+// lacksService reports whether err is gRPC's answer to a call of a service that is not mounted.
+func lacksService(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "unknown service replkv.v1.")
+}
+
+// whatIsServed describes a server that lacks the admin service.
+func whatIsServed(ctx context.Context, addr string, conn *grpc.ClientConn) unserved {
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // a server that has the service may wait for a leader
+	defer cancel()
+	_, err := replkvv1.NewKVClient(conn).Revision(ctx, &replkvv1.RevisionRequest{})
+	return unserved{addr, !lacksService(err)}
+}
+
+// diagnoseTime limits how long a command that has failed asks the members for the reason.
+const diagnoseTime = 3 * time.Second
+
+// diagnose asks the members for what gRPC's error does not say: which services they have, or why they have
+// no leader.
+func (c *connection) diagnose(ctx context.Context, err error) error {
+	timedOut := errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, kv.ErrNoLeader)
+	if !timedOut && !lacksService(err) || errors.As(err, new(unfinished)) {
+		return err
+	}
+	brief := *c
+	brief.timeout = diagnoseTime
+	ctx, cancel := context.WithTimeout(ctx, diagnoseTime)
+	defer cancel()
+	s, why := brief.survey(ctx)
+	switch {
+	case !timedOut && errors.As(why, new(unserved)):
+		return why
+	case !timedOut || why != nil || len(s.answers) == 0 || s.serves():
+		return err
+	}
+	reasons := []string{cmp.Or(s.table().GetHealthReason(), "no leader")}
+	for _, m := range s.table().GetMembers() {
+		if text := m.GetPeer().GetLastError(); text != "" {
+			reasons = append(reasons, m.GetId()+": "+reason(text[max(strings.Index(text, "connection error: "), 0):]))
+		}
+	}
+	return fmt.Errorf("%w: %s", err, strings.Join(reasons, "; "))
+}

@@ -1,0 +1,94 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/internal/secret"
+)
+
+func (a *app) secretCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "secret [FILE]", Args: cobra.MaximumNArgs(1),
+		Short: "Generate a secret for a cluster",
+		Long: `Generate a secret for a cluster. Print it, or write it to a new file that only you can read.
+
+Give the same secret to all members and to the commands that manage them, with --secret-file or
+in the variable REPLKV_SECRET. Every holder of the secret has full access.`,
+		Example: `  replkv secret cluster.secret
+  export REPLKV_SECRET=$(replkv secret)`,
+		RunE: func(_ *cobra.Command, args []string) error {
+			switch text := secret.Generate(); {
+			case len(args) > 0 && args[0] != "-":
+				return writeSecret(args[0], text)
+			case a.json:
+				return a.printJSON(map[string]string{"secret": text})
+			default:
+				_, err := fmt.Fprintln(a.out, text)
+				return err
+			}
+		},
+	}
+}
+
+// writeSecret never replaces a file, because that may be the only copy of a cluster's secret.
+func writeSecret(name, text string) error {
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(f, text)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(name))
+	}
+	return nil
+}
+
+// secretVariable has no flag, because every user of a machine can see the arguments of a process.
+const secretVariable = "REPLKV_SECRET"
+
+// giveSecret is part of the advice to a caller without credentials.
+const giveSecret = "--secret-file or " + secretVariable
+
+// sharedSecret is the secret that a command was given.
+type sharedSecret struct {
+	text        string // "" if there is none
+	source      string // for errors
+	authorities *secret.Authorities
+}
+
+// secretFlag adds --secret-file. It returns a function that reads the secret. That happens only once,
+// because the file may be a pipe.
+func secretFlag(flags *pflag.FlagSet) func() (sharedSecret, error) {
+	file := flags.String("secret-file", "", "`file` with the cluster's secret, from replkv secret; enables TLS (default $"+secretVariable+")")
+	return sync.OnceValues(func() (s sharedSecret, err error) {
+		s = sharedSecret{text: os.Getenv(secretVariable), source: secretVariable}
+		if *file != "" {
+			s.source = "--secret-file"
+			if s.text, err = input.ReadFile(*file); err != nil {
+				return s, secretFileError(*file, err)
+			}
+		} else if s.text == "" {
+			return s, nil
+		}
+		if s.authorities, err = secret.Parse(s.text); err != nil {
+			return s, badUsage("%s: %v", s.source, err)
+		}
+		return s, nil
+	})
+}
+
+// secretFileError leaves out a name that may be the secret itself.
+func secretFileError(name string, err error) error {
+	if _, notSecret := secret.Parse(name); notSecret == nil && errors.Is(err, os.ErrNotExist) && filepath.Base(name) == name {
+		return badUsage("--secret-file: no such file; the flag takes the name of a file, and %s takes the secret itself", secretVariable)
+	}
+	return badUsage("--secret-file: %v", err)
+}
