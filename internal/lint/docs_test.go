@@ -13,7 +13,7 @@ import (
 
 // compiledExamples lists the files that must contain the Go code in the documents, so that this
 // code is compiled and run.
-var compiledExamples = []string{"example_test.go", "concurrency/example_test.go", "kv/example_test.go", "queue/example_test.go", "examples/embed/main.go", "examples/recipes/*.go", "replkvtest/example_test.go"}
+var compiledExamples = []string{"example_test.go", "concurrency/example_test.go", "kv/example_test.go", "queue/example_test.go", "examples/embed/main.go", "examples/three/main.go", "examples/recipes/*.go", "replkvtest/example_test.go"}
 
 // withCode lists the documents whose Go code must be compiled.
 var withCode = []string{"README.md", "docs/usage.md", "docs/replkvtest.md", "docs/server.md", "docs/recipes.md", "docs/indexes.md", "docs/queue.md"}
