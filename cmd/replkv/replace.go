@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/replkv/replkv/internal/membership"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/tlsfiles"
 )
 
 func (a *app) replaceCommand() *cobra.Command {
@@ -119,10 +119,11 @@ func (a *app) replaceDisk(ctx context.Context, db *cluster, table kv.Membership,
 
 // actsOnlyAs reports whether the caller's certificate names the member id and no other member.
 func (c *connection) actsOnlyAs(id string, table kv.Membership) bool {
-	pair, err := tls.LoadX509KeyPair(c.cert, c.key)
+	files, err := tlsfiles.Load(nil, c.cert, c.key)
 	if err != nil { // there is no certificate
 		return false
 	}
+	pair, _ := files.TLS().GetClientCertificate(nil) // never fails
 	named := slices.DeleteFunc(slices.Clone(table.Members), func(m kv.Member) bool { return !slices.Contains(pair.Leaf.DNSNames, m.ID) })
 	return len(named) == 1 && named[0].ID == id
 }
@@ -138,8 +139,12 @@ func (a *app) add(ctx context.Context, db *cluster, table kv.Membership, next kv
 			others = append(others, m.Addr)
 		}
 	}
-	fmt.Fprintf(a.err, "added %s. If it does not run, start it with an empty directory: %s\n", next.ID,
-		serveLine(next.ID, next.Addr, db.ca != "", flagWords("join", strings.Join(others, ","))))
+	join := flagWords("join", strings.Join(others, ","))
+	start := serveLine(next.ID, next.Addr, db.ca != "", join)
+	if s, _ := db.secret(); s.text != "" { // it was read before the first call
+		start = secretServeLine(next.ID, next.Addr, join)
+	}
+	fmt.Fprintf(a.err, "added %s. If it does not run, start it with an empty directory: %s\n", next.ID, start)
 	return nil
 }
 

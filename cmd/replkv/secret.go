@@ -92,3 +92,8 @@ func secretFileError(name string, err error) error {
 	}
 	return badUsage("--secret-file: %v", err)
 }
+
+// secretServeLine is like serveLine, for a cluster with a secret.
+func secretServeLine(id, addr, more string) string {
+	return "replkv serve" + flagWords("id", id) + flagWords("addr", addr) + more + " --secret-file ..."
+}

@@ -25,6 +25,7 @@ var (
 	commentLine     = regexp.MustCompile(`^(#|;|//|---$|$)`)
 	settingLine     = regexp.MustCompile(`^(?:export[ \t]+)?-{0,2}([A-Za-z][\w-]*)[\s\p{Zs}]*(?:(=|:\s)(.*))?$`)
 	trailingComment = regexp.MustCompile(`[\s\p{Zs}](#|;|//)`)
+	listOrComment   = regexp.MustCompile(`^[^#]*[\s\p{Zs}];.*:\d`)
 	variable        = regexp.MustCompile(`\$\{[^}]*\}?|\$\(|\$[A-Za-z_]\w*|%[A-Za-z_]\w+%`)
 	variableName    = regexp.MustCompile(`^(?:\$\{(\w+)\}|\$(\w+)|%(\w+)%)$`)
 	windowsPath     = regexp.MustCompile(`^([A-Za-z]:|\.\.?|~)\\[^\\]`)
@@ -68,6 +69,8 @@ func settingValue(text string) (string, error) {
 		return "", errors.New(`the value contains an invisible character: remove it, or write it as in "\u200b"`)
 	case mark == 0 && value == "" && strings.TrimSpace(text) != "":
 		return "", errors.New("there is a comment in place of the value: put a value that begins like a comment in quotes")
+	case mark == 0 && listOrComment.MatchString(text):
+		return "", errors.New("the semicolon could begin a comment or continue the list: use # or a comma")
 	case mark == 0 && strings.HasSuffix(value, ";"):
 		return "", errors.New("the value ends with a semicolon: remove it, or put the value in quotes")
 	case mark == 0 && strings.ContainsAny(value[max(len(value)-1, 0):], `"'`) && strings.Count(value, value[len(value)-1:]) == 1:

@@ -61,7 +61,7 @@ func TestParseSetting(t *testing.T) {
 	for line, want := range map[string]string{
 		"[member]": "no sections", "a b": "key = value", "a = 'b": "closing quote", "a = b'": "opening quote", `a = "b" c`: "follows the closing quote",
 		"a = $NOTHING/b": "NOTHING is not set", "a = ${PLACE:-b}": "$NAME", "a = $(pwd)": "$NAME", `a = "C:\new"`: "backslash", "a = b\xe9": "not UTF-8",
-		"a = b\u200b": "invisible", "a = b;": "semicolon", "a = # b": "comment in place",
+		"a = b\u200b": "invisible", "a = b;": "semicolon", "a = b:1 ; c:1": "continue the list", "a = # b": "comment in place",
 	} {
 		_, err := ParseSetting(line)
 		wantError(t, line, err, want)

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/consensus"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -277,6 +278,11 @@ func (s *discovery) join(addrs []string) {
 			return
 		case errors.Is(err, kv.ErrStaleIdentity) && s.g.cfg.Wait:
 			// The member has lost its disk and was started as usual. It joins once an operator has removed it.
+			// Each attempt costs the cluster a log entry.
+			s.g.cfg.Failing.Report(notJoined, err)
+			s.g.notAdmitted(err)
+			consensus.Pause(s.g.cfg.Ctx, nil, 2*s.g.cfg.ElectionTimeout)
+			return
 		case errors.Is(err, kv.ErrStaleIdentity):
 			s.g.RefuseIf(err)
 			return
@@ -284,7 +290,11 @@ func (s *discovery) join(addrs []string) {
 			s.g.cfg.Fatal(fmt.Errorf("join %s: %w", addr, err))
 			return
 		}
-		s.g.peers.note(addr, err)
+		if s.g.cfg.Wait { // the peer's entry is for the outcome of Hello
+			s.g.notAdmitted(err)
+		} else {
+			s.g.peers.note(addr, err)
+		}
 		failed = errors.Join(failed, fmt.Errorf("%s: %w", addr, err))
 	}
 	s.g.cfg.Failing.Report(notJoined, failed)

@@ -72,9 +72,17 @@ func (s *discovery) joinRunning(running []greeting) {
 		addrs = append(addrs, x.addr)
 	}
 	slices.Sort(addrs)
-	s.g.waitFor(nil) // from here on, join logs what fails
-	s.g.waiting.Store(&errNotAdmitted)
+	if why := s.g.waiting.Load(); why == nil || !errors.Is(*why, errNotAdmitted) {
+		s.g.waitFor(nil) // from here on, join logs what fails
+		s.g.waiting.Store(&errNotAdmitted)
+	}
 	s.join(addrs)
+}
+
+// notAdmitted records why an attempt to join has failed. It does not wrap err, because calls on this member
+// must not match another member's error.
+func (g *Group) notAdmitted(err error) {
+	g.waiting.Store(new(fmt.Errorf("%w: %v", errNotAdmitted, err)))
 }
 
 // found makes this member a founder. It may vote once birth has found that the cluster is new.

@@ -162,7 +162,11 @@ func TestPeersReplaceALostDisk(t *testing.T) {
 		c.stop(2)
 		c.in.Members[2].FS = disk.NewMem()
 		c.open(2)
+		before := c.DB(0).Status().LastLogIndex
 		c.waits(2, "remove m2 from the cluster")
+		if entries := c.DB(0).Status().LastLogIndex - before; entries > 10 {
+			t.Errorf("the attempts to join have cost %d log entries in 10 election timeouts", entries)
+		}
 		_, err := c.dial(c.secret, 0).Remove(t.Context(), "m2")
 		c.must(err)
 		c.has(2, 3)
