@@ -57,7 +57,7 @@ func Duration(text string) (time.Duration, error) {
 		case m[2] == "":
 			return 0, fmt.Errorf("%s has no unit: add s, m, h or d", m[1])
 		case m[2] == "M":
-			return 0, errors.New("M could mean minutes or months: use m for minutes, or d for days")
+			return 0, errors.New("the unit M could mean minutes or months: use m for minutes, or d for days")
 		case factor == 0:
 			return 0, fmt.Errorf("%q is not a unit of time: use ms, s, m, h, d or w", m[2])
 		}
