@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -445,23 +446,30 @@ func (m *members) keepsQuorum(ctx context.Context, table kv.Membership, added, r
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	down := map[string]error{}
+	down, awaited := map[string]error{}, map[string]bool{}
+	for _, x := range after {
+		if x.ID != m.g.cfg.ID {
+			awaited[x.ID] = true
+		}
+	}
 	for _, x := range after {
 		if x.ID == m.g.cfg.ID {
 			continue
 		}
 		wg.Go(func() {
-			_, _, err := m.g.cfg.Peers.Confirm(ctx, x.ID, x.Addr, m.g.cfg.Node.Raft().CurrentTerm())
+			err := m.reach(ctx, x)
 			// A member that is far behind or is receiving a snapshot cannot confirm new entries yet.
 			for err == nil && m.g.peers.get(x.ID).caughtUp.IsZero() {
 				if consensus.Pause(ctx, nil, m.g.cfg.ElectionTimeout/100); ctx.Err() != nil {
 					err = errors.New("it has not caught up")
 				}
 			}
+			mu.Lock()
+			defer mu.Unlock()
 			if err != nil {
-				mu.Lock()
-				defer mu.Unlock()
 				down[x.ID] = err
+			} else if delete(awaited, x.ID); len(after)-len(awaited) > len(after)/2 && !awaited[added] {
+				cancel() // the others make no difference
 			}
 		})
 	}
@@ -473,6 +481,21 @@ func (m *members) keepsQuorum(ctx context.Context, table kv.Membership, added, r
 		return m.not(fmt.Errorf("%w: the cluster would have %d voters, but only %d are up to date; errors from the others: %v", kv.ErrUnsafeChange, len(after), up, down))
 	}
 	return nil
+}
+
+// reach asks a member until it answers or ctx is done. The first request to a member that has just been
+// restarted may still use the old connection.
+func (m *members) reach(ctx context.Context, x kv.Member) (first error) {
+	for {
+		_, _, err := m.g.cfg.Peers.Confirm(ctx, x.ID, x.Addr, m.g.cfg.Node.Raft().CurrentTerm())
+		if err == nil || wireerr.Answered(err) {
+			return err
+		}
+		first = cmp.Or(first, err)
+		if consensus.Pause(ctx, nil, m.g.cfg.ElectionTimeout/10); ctx.Err() != nil {
+			return first
+		}
+	}
 }
 
 // transfer makes another voter the leader. The transfer may still happen after an error, because
@@ -492,8 +515,13 @@ func (m *members) transfer(ctx context.Context, table kv.Membership, to string) 
 	}
 	// Do not transfer leadership to an unreachable member, because a failed transfer may block the
 	// next one in raft.
-	if err := m.g.peers.get(to).err; err != nil {
-		return m.not(fmt.Errorf("%w: %s is unreachable: %v", kv.ErrUnsafeChange, to, err))
+	if m.g.peers.get(to).err != nil {
+		cctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
+		err := m.reach(cctx, x)
+		cancel()
+		if err != nil {
+			return m.not(fmt.Errorf("%w: %s is unreachable: %v", kv.ErrUnsafeChange, to, err))
+		}
 	}
 	select {
 	case err := <-m.g.cfg.Node.HandOver(to, x.Addr):

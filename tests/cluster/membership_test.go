@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
@@ -323,4 +325,35 @@ func TestAddVoter(t *testing.T) {
 		t.Fatalf("%+v, %v", m, err)
 	}
 	c.Remove(1, i)
+}
+
+// A member that was unreachable a moment ago is asked again before a change is refused because of it.
+func TestChangesAskMemberThatIsComingBack(t *testing.T) {
+	for name, change := range map[string]func(db *replkv.DB, back, other string) error{
+		"transfer": func(db *replkv.DB, back, _ string) error { return db.TransferLeadership(context.Background(), back) },
+		"remove": func(db *replkv.DB, _, other string) error {
+			_, err := db.Remove(context.Background(), other)
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := NewCluster(t, 3)
+				leader := c.Leader()
+				back, other := (leader+1)%3, (leader+2)%3
+				c.Stop(back)
+				c.wait("the leader to notice", func() bool {
+					return slices.ContainsFunc(c.DB(leader).Status().Members, func(m replkv.MemberStatus) bool { return m.LastError != nil })
+				})
+				done := make(chan error)
+				go func() { done <- change(c.DB(leader), c.in.At(back).ID, c.in.At(other).ID) }()
+				time.Sleep(electionTimeout / 10)
+				c.Restart(back)
+				if err := <-done; err != nil {
+					t.Fatal(err)
+				}
+				c.in.At(other).Out = name == "remove"
+			})
+		})
+	}
 }
