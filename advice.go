@@ -28,6 +28,7 @@ const (
 	CauseCatchingUp  HealthCause = "catching up" // this member lacks entries
 	CauseFailing     HealthCause = "failing"     // see Status.Failing
 	CauseCertificate HealthCause = "certificate" // see Status.CertificateExpires
+	CauseArchive     HealthCause = "archive"     // see Status.Archive
 )
 
 // investigate is the advice if there is no better one.
@@ -79,6 +80,11 @@ func advice(cause HealthCause, s *Status) string {
 		return fmt.Sprintf("wait until member %s has caught up", s.ID)
 	case CauseFailing:
 		return fmt.Sprintf("read the log of member %s, and remove the cause; the member keeps trying", s.ID)
+	case CauseArchive:
+		if s.Archive.Err == nil {
+			return "wait if a large base is being uploaded; otherwise check the speed of the link to the archive"
+		}
+		return fmt.Sprintf("check that member %s can write to the archive; it keeps trying", s.ID)
 	case CauseCertificate:
 		return "renew the certificate of member " + s.ID
 	}

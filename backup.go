@@ -46,7 +46,7 @@ const maxBackups = 2
 // Backup reads at most Config.SnapshotRateBytes per second. Until it returns, files that would
 // otherwise be deleted stay on disk. It stops early only if ctx is done, w returns an error, or the
 // store stops. Errors from w are wrapped. Backup returns ErrOverloaded if two other backups are
-// already running. If it fails, discard whatever was written.
+// already running; a base for Config.Archive counts as one. If it fails, discard whatever was written.
 func (db *DB) Backup(ctx context.Context, w io.Writer, opts ...ReadOption) (BackupInfo, error) {
 	o := readOptions(opts)
 	fail := func(err error) (BackupInfo, error) {
@@ -58,28 +58,36 @@ func (db *DB) Backup(ctx context.Context, w io.Writer, opts ...ReadOption) (Back
 	if err := db.await(ctx, "Backup", &o); err != nil {
 		return BackupInfo{}, err
 	}
-	select {
-	case db.backups <- struct{}{}:
-		defer func() { <-db.backups }()
-	default:
-		return fail(fmt.Errorf("%w: %d backups are already running, which is the limit", ErrOverloaded, cap(db.backups)))
-	}
-	c, err := db.checkpoint(ctx)
+	var info BackupInfo
+	err := db.withBackup(ctx, func(s store.StreamInfo, write func(io.Writer) error) (err error) {
+		if info, err = backupInfo(s); err != nil {
+			return err
+		}
+		db.log.Info("backup started", "revision", info.Revision, "bytes", info.Bytes, "by", caller(ctx))
+		return write(w)
+	})
 	if err != nil {
-		return fail(err)
-	}
-	r := c.Reader(db.group.Cluster())
-	defer db.endBackup(ctx, r, c)
-	info, err := backupInfo(c.Info(db.group.Cluster()))
-	if err != nil {
-		return fail(err)
-	}
-	db.log.Info("backup started", "revision", info.Revision, "bytes", info.Bytes, "by", caller(ctx))
-	if err := db.copyBackup(ctx, w, r); err != nil {
 		return fail(err)
 	}
 	db.log.Info("backup finished", "revision", info.Revision, "bytes", info.Bytes)
 	return info, nil
+}
+
+// withBackup calls fn with a backup of this member's state. fn may call write once.
+func (db *DB) withBackup(ctx context.Context, fn func(s store.StreamInfo, write func(io.Writer) error) error) error {
+	select {
+	case db.backups <- struct{}{}:
+		defer func() { <-db.backups }()
+	default:
+		return fmt.Errorf("%w: %d backups are already running, which is the limit", ErrOverloaded, cap(db.backups))
+	}
+	c, err := db.checkpoint(ctx)
+	if err != nil {
+		return err
+	}
+	r := c.Reader(db.group.Cluster())
+	defer db.endBackup(ctx, r, c)
+	return fn(c.Info(db.group.Cluster()), func(w io.Writer) error { return db.copyBackup(ctx, w, r) })
 }
 
 // checkpoint creates a checkpoint of the state. If ctx is done first, it returns without waiting

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
 
+	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/hook"
 	"github.com/replkv/replkv/internal/membership"
 	"github.com/replkv/replkv/internal/quota"
@@ -197,6 +198,10 @@ type Config struct {
 	// that can become the leader.
 	AutoUpgrade bool
 
+	// Archive makes the leader copy every change to a directory or to S3, from where RestoreArchive can restore
+	// any revision or time. The archive never holds up the store. Status.Archive shows how far it lags.
+	Archive archive.Config
+
 	edges hook.Edges
 }
 
@@ -258,6 +263,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if least := 3 * c.ElectionTimeout; c.ReplaceAfter != 0 && c.ReplaceAfter < least {
 		return bad("ReplaceAfter is %v, but must be 0 or at least three election timeouts (%v)", c.ReplaceAfter, least)
+	}
+	if err := c.archiveDefaults(); err != nil {
+		return Config{}, err
 	}
 	c, err := c.limits()
 	if err != nil {

@@ -26,6 +26,7 @@ import (
 	"github.com/replkv/replkv/internal/scrub"
 	"github.com/replkv/replkv/internal/service"
 	"github.com/replkv/replkv/internal/session"
+	"github.com/replkv/replkv/internal/timeline"
 	"github.com/replkv/replkv/internal/watch"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -49,7 +50,8 @@ type DB struct {
 	scrubber *scrub.Scrubber
 	comparer *compare.Comparer
 	repairer *repair.Repairer
-	running  atomic.Bool // all parts exist
+	uploader *timeline.Uploader // nil without an archive
+	running  atomic.Bool        // all parts exist
 
 	writes      *session.Writer
 	sessions    atomic.Uint64 // number of sessions opened since Open for this member's own writes
@@ -193,13 +195,14 @@ func (db *DB) Close() error {
 	return db.closed
 }
 
-// Shutdown waits for writes in progress, transfers leadership, and closes the store. If ctx is done
+// Shutdown waits for writes in progress and briefly for the archive, transfers leadership, and closes the store. If ctx is done
 // first, it closes the store immediately and returns ctx's error. Call it before the gRPC server's
 // GracefulStop.
 func (db *DB) Shutdown(ctx context.Context) error {
 	db.writes.Close()
 	err := db.drain(ctx)
 	if err == nil {
+		db.flushArchive(ctx)
 		err = db.handOver(ctx)
 	}
 	if err != nil {

@@ -108,9 +108,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	for i := range results {
 		out[i] = results[i]
 	}
+	f.counts.appliedBytes.Add(uint64(bytes))
 	f.published()
 	f.counts.applied.Add(uint64(len(logs)))
-	f.counts.appliedBytes.Add(uint64(bytes))
 	f.grown(bytes)
 	if configured {
 		f.configured()
@@ -185,6 +185,9 @@ func (f *fsm) Replaced() {
 
 // published wakes everything that is waiting for changes to the applied state.
 func (db *DB) published() {
+	if db.uploader != nil {
+		db.uploader.Applied(db.state.State(), int64(db.counts.appliedBytes.Load()))
+	}
 	db.group.Applied()
 	db.leases.Update()
 	db.node.Applied(db.state.State())

@@ -47,6 +47,9 @@ const (
 // maxHealthyLag is how many entries a member may lack.
 const maxHealthyLag = 10_000
 
+// archiveGrace is by how much the archive's lag may exceed its MaxLoss without needing attention.
+const archiveGrace = 25 * time.Second
+
 // certificateNotice is the longest time before its expiry for which a certificate needs attention.
 const certificateNotice = 7 * 24 * time.Hour
 
@@ -56,6 +59,7 @@ type findings struct {
 	leaderless     time.Duration          // since the last contact with a leader, or since Open
 	committed      bool                   // this member has applied a command of the current term
 	certificateDue bool
+	archiveLate    bool
 }
 
 func unavailable(format string, args ...any) Health {
@@ -99,6 +103,10 @@ func verdict(s *Status, f findings, timeout time.Duration) Health {
 		return degraded("member %s is catching up", s.ID).because(CauseCatchingUp, s)
 	case !f.committed:
 		return degraded("member %s has not seen the leader %s commit a write yet", s.ID, s.LeaderID).because(CauseElection, s)
+	case f.archiveLate && s.Archive.Err != nil:
+		return degraded("the archive lacks the last %v: %v", s.Archive.Lag.Round(time.Second), s.Archive.Err).because(CauseArchive, s)
+	case f.archiveLate:
+		return degraded("the archive lacks the last %v", s.Archive.Lag.Round(time.Second)).because(CauseArchive, s)
 	case len(s.Failing) > 0:
 		return degraded("on member %s: %s: %v", s.ID, s.Failing[0].What, s.Failing[0].Err).because(CauseFailing, s)
 	case f.certificateDue:
@@ -142,6 +150,7 @@ func (db *DB) judge(s *Status) {
 	due := db.certificateDue.Load()
 	f := findings{leader: db.node.LeaderReport(), leaderless: min(time.Since(s.LastContact), time.Since(db.began)),
 		committed: db.state.State().CommandTerm >= s.Term, certificateDue: due != nil && time.Now().After(*due)}
+	f.archiveLate = s.Archive.Lag > db.cfg.Archive.MaxLoss+archiveGrace
 	if s.Role == "leader" {
 		f.leader = consensus.LeaderReport{Condition: db.condition()}
 	}

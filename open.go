@@ -39,8 +39,8 @@ func init() {
 	hook.Inspect = func(db any) hook.Insides { return db.(*DB).insides() }
 }
 
-// Open opens the store in cfg.Dir, creating it if necessary. It uses only the local disk and never
-// waits for peers; use Ready for that. It returns ErrInvalidConfig, ErrDirLocked, ErrWrongCluster,
+// Open opens the store in cfg.Dir, creating it if necessary. It uses only the local disk, unless
+// Archive.RestoreEmpty is set, and never waits for peers; use Ready for that. It returns ErrInvalidConfig, ErrDirLocked, ErrWrongCluster,
 // ErrRemoved, ErrStaleIdentity, ErrFormatTooNew, ErrCorrupt, or an error from the disk. If Open
 // fails, it closes cfg.Listener.
 func Open(cfg Config) (*DB, error) {
@@ -57,6 +57,9 @@ func open(cfg Config) (*DB, error) {
 		return nil, fmt.Errorf("replkv: Open: %w", err)
 	}
 	cfg.Logger = cfg.Logger.With("member", cfg.ID)
+	if err := cfg.restoreEmpty(); err != nil {
+		return nil, fmt.Errorf("replkv: Open %s: %w", cfg.Dir, err)
+	}
 	db := &DB{cfg: cfg, log: cfg.Logger, began: time.Now(), failing: failing.NewBoard(cfg.Logger),
 		gone: make(chan struct{}), backups: make(chan struct{}, maxBackups)}
 	db.ctx, db.cancel = context.WithCancelCause(context.Background())
@@ -118,7 +121,12 @@ func (db *DB) open() (err error) {
 func (db *DB) dataDir() datadir.Config {
 	c := db.cfg.dataDir()
 	c.State.OnFatal, c.State.OnMembers, c.State.OnLease = db.fatal, func() { db.group.Changed() },
-		func(id LeaseID, l store.Lease, there bool) { db.leases.Changed(id, l, there) }
+		func(id LeaseID, l store.Lease, there bool) {
+			db.leases.Changed(id, l, there)
+			if db.uploader != nil {
+				db.uploader.LeaseChanged()
+			}
+		}
 	c.State.OnTxn = func(txn *Txn, succeeded bool, member string) {
 		db.turns.Applied(txn, succeeded, member, member == db.cfg.ID)
 	}
@@ -203,6 +211,7 @@ func (db *DB) parts() {
 	if first, err := db.dir.Log.FirstIndex(); err == nil {
 		db.fsm.logBytes.Store(db.dir.Log.BytesFrom(first)) // so that a member that restarts often still truncates its log
 	}
+	db.uploader = db.newUploader()
 	db.published()
 	db.running.Store(true)
 }
@@ -261,6 +270,9 @@ func (db *DB) run() {
 	db.background(func() { db.scrubber.Run(db.ctx) })
 	db.background(func() { db.repairer.Run(db.ctx) })
 	db.background(func() { db.comparer.Run(db.ctx, db.background) })
+	if db.uploader != nil {
+		db.background(func() { db.uploader.Run(db.ctx) })
+	}
 	db.group.Run()
 	db.background(func() { db.events.run(db.ctx, db.cause) })
 	db.background(func() { db.fsm.run(db.failing) })

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/hook"
 )
 
@@ -63,6 +64,7 @@ type Status struct {
 	Scrub      ScrubStatus
 	Comparison ComparisonStatus
 	Repair     RepairStatus
+	Archive    archive.Status
 	Health     Health
 	Err        error // the error that stopped the store; nil while the store is running
 }
@@ -147,6 +149,9 @@ func (db *DB) Status() Status {
 		s.Members = append(s.Members, row)
 	}
 	s.Scrub, s.Comparison, s.Repair = db.scrubStatus(), ComparisonStatus(db.comparer.Status()), RepairStatus(db.repairer.Status())
+	if db.uploader != nil {
+		s.Archive = db.uploader.Status()
+	}
 	for _, f := range db.failing.Lasting() {
 		s.Failing = append(s.Failing, Failure(f))
 	}

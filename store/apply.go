@@ -67,9 +67,15 @@ var errNoRoom = errors.New("no room left in the batch")
 // Any error is fatal, unless it is the store's Refusal. Nothing after the last complete Pebble batch has
 // been applied. Apply is deterministic. Its effects depend only on the entries and the state, not
 // on the clock, randomness, map order, local options, or how entries are grouped.
-func (s *Store) Apply(entries []Entry) ([]Result, error) {
+func (s *Store) Apply(entries []Entry) ([]Result, error) { return s.ApplyUntil(entries, 0) }
+
+// ApplyUntil is like Apply, but refuses all operations once the state has reached the revision until, even
+// within an entry. The state then differs from that of the members, and is only good for reading and for
+// Found. 0 means no limit.
+func (s *Store) ApplyUntil(entries []Entry, until kv.Revision) ([]Result, error) {
 	results := make([]Result, len(entries))
 	err := s.change(func(a *applier, e *engine) (err error) {
+		a.until = until
 		for i := range entries {
 			if results[i], err = a.entry(&entries[i]); err != nil {
 				return err
@@ -145,7 +151,8 @@ type applier struct {
 	membersChanged bool
 	// hashesLeases is true if the open batch ends with an entry that contains a command.HashLeases.
 	hashesLeases bool
-	links        []link // of the entries in the open batch
+	links        []link      // of the entries in the open batch
+	until        kv.Revision // see ApplyUntil
 
 	src    source
 	db     pebble.Reader // src.reader()
@@ -412,7 +419,7 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 			return res, nil
 		}
 	}
-	if op.Needs() > a.st.Format() {
+	if op.Needs() > a.st.Format() || a.until != 0 && a.st.Revision >= a.until {
 		res.Status = command.Invalid
 		return res, nil
 	}

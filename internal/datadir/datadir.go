@@ -70,6 +70,7 @@ const (
 	ballastName = "ballast"
 	scrubName   = "scrub"
 	outlineName = "outline" // see standin.go
+	originName  = "origin"  // see Dir.Origin
 	// differsName is a file that exists while the state is known to differ from that of the other members.
 	differsName = "differs"
 	// freshName is a peer's state that is about to replace this member's, and keepingName a copy of the latter

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -40,6 +41,43 @@ func Recover(ctx context.Context, cfg Config, from string) (store.StreamInfo, er
 		}
 		return s, info, err
 	})
+}
+
+// Rebuilt is a state from an archive.
+type Rebuilt struct {
+	State  *store.Store
+	Source store.StreamInfo // the backup that State began with
+	Origin []byte           // see Dir.Origin
+}
+
+// Rebuild is like Restore, but build creates the state in dir. Rebuild closes it, also if build fails.
+func Rebuild(cfg Config, build func(dir string, o store.Options) (Rebuilt, error)) error {
+	_, err := cfg.found(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
+		r, err := build(dir, o)
+		if err == nil {
+			r.Source.State = r.State.State()
+			err = disk.WriteFile(cfg.FS, cfg.path(originName), r.Origin)
+		}
+		if err != nil && r.State != nil {
+			r.State.Close() // the directory is discarded
+		}
+		return r.State, r.Source, err
+	})
+	return err
+}
+
+// Origin returns the description of the point in an archive from which the directory was restored, or nil.
+func (d *Dir) Origin() []byte {
+	b, err := disk.ReadFile(d.cfg.FS, d.cfg.path(originName), maxIdentityBytes)
+	if err != nil {
+		return nil
+	}
+	return b
+}
+
+// OpenState opens only the state of a directory that Restore or Rebuild has just created.
+func OpenState(dir string, o store.Options) (*store.Store, error) {
+	return store.Open(filepath.Join(dir, stateName), o)
 }
 
 // ctxReader is a reader that fails once ctx has ended.
@@ -116,7 +154,7 @@ func (c *Config) discard() error {
 	if err := c.remove(identityName); err != nil {
 		return err
 	}
-	for _, name := range []string{identityName + ".tmp", floorName, floorName + ".tmp", logName, stateName} {
+	for _, name := range []string{identityName + ".tmp", floorName, floorName + ".tmp", originName, originName + ".tmp", logName, stateName} {
 		if err := c.FS.RemoveAll(c.path(name)); err != nil {
 			return err
 		}

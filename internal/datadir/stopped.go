@@ -198,44 +198,6 @@ func (d *stopped) copy(ctx context.Context, dir string, o store.Options) (*store
 	return s, info, nil
 }
 
-// replayBytes is how much of the log is applied at a time.
-const replayBytes = 4 << 20
-
-// replay applies the entries of log that follow the state s, up to last.
-func replay(ctx context.Context, log logReader, s *store.Store, last uint64) error {
-	first := s.State().Index + 1
-	if last < first {
-		return nil
-	}
-	var batch []store.Entry
-	var l raft.Log
-	bytes := 0
-	for i := first; i <= last; i++ {
-		l = raft.Log{}
-		if err := log.GetLog(i, &l); err != nil {
-			return err
-		}
-		if l.Type == raft.LogCommand || l.Type == raft.LogConfiguration { // raft passes only these types to the state machine
-			e, err := Entry(&l)
-			if err != nil {
-				return err
-			}
-			batch, bytes = append(batch, e), bytes+len(l.Data)
-		}
-		if bytes < replayBytes && i < last {
-			continue
-		}
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if _, err := s.Apply(batch); err != nil {
-			return err
-		}
-		batch, bytes = batch[:0], 0
-	}
-	return s.Advance(l.Index, l.Term)
-}
-
 // Close closes the log and unlocks the directory.
 func (d *stopped) Close() error {
 	var err error

@@ -99,7 +99,7 @@ func (s *pins) stalestLocked() *Pin {
 
 func (s *pins) loseLocked(p *Pin, why string) {
 	delete(s.held, p)
-	p.guard.opts.Logger.Warn("raft log: stopped keeping entries for a follower", "index", p.index, "reason", why)
+	p.guard.opts.Logger.Warn("raft log: stopped keeping entries for a follower or the archive", "index", p.index, "reason", why)
 }
 
 // BytesFrom calls the store's BytesFrom method (see [Log.BytesFrom]). It returns 0 if the store has

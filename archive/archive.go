@@ -1,0 +1,122 @@
+// Package archive describes continuous backups: where they are kept, and what they can restore.
+//
+// A store with replkv.Config.Archive copies every change to a [Bucket] within seconds.
+// replkv.RestoreArchive creates a new cluster with the data as of any revision or time:
+//
+//	db, err := replkv.Open(replkv.Config{Dir: "data", Archive: archive.Config{Bucket: archive.Dir("/mnt/backup")}})
+//
+// The module github.com/replkv/replkv/offsite has a Bucket for S3, and a [Cipher]. docs/backup.md is the manual.
+package archive
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+// Config configures a member's archive. Give it to all members that can become the leader.
+type Config struct {
+	// Bucket is where the archive is kept. All members must reach the same one. nil turns the archive off.
+	Bucket Bucket
+	// Cipher, if set, encrypts all data. The names of objects, which contain times and revisions, stay readable.
+	Cipher Cipher
+	// MaxLoss is how many seconds of acknowledged writes may be lost with the whole cluster, as long as the
+	// Bucket keeps up. The leader begins an upload after two fifths of it. Default 5 s, minimum 100 ms.
+	MaxLoss time.Duration
+	// Retention is how far back the archive can restore. A negative value keeps everything. Default 7 days,
+	// minimum 1 minute.
+	Retention time.Duration
+	// RestoreEmpty makes Open restore the newest data from the archive if the member's directory is empty. It
+	// is for a single member on a disk that may be lost. Open starts an empty store only if it can list the
+	// archive and finds no data. The Cipher must be able to decrypt.
+	RestoreEmpty bool
+}
+
+// Source selects what to restore. Without Revision and Time, that is the newest data.
+type Source struct {
+	Bucket Bucket
+	Cipher Cipher // needed if the archive is encrypted
+	// Timeline names the branch to follow. It is needed if the archive has several; see ErrFork.
+	Timeline string
+	// Revision selects the data as of exactly this revision.
+	Revision kv.Revision
+	// Time selects the data as of this time, by the clock of the member that was the leader then.
+	Time time.Time
+}
+
+var (
+	// ErrNoPoint means that the archive cannot restore the requested revision or time. If an object is damaged,
+	// the error also matches replkv.ErrCorrupt.
+	ErrNoPoint = errors.New("the archive cannot restore this point")
+	// ErrFork means that the archive has several branches, and that Source.Timeline must name one.
+	ErrFork = errors.New("the archive has several branches")
+)
+
+// Point is a state of the store that an archive can restore.
+type Point struct {
+	Revision kv.Revision `json:"revision"`
+	Time     time.Time   `json:"time"` // when the leader appended the newest log entry that the state contains
+}
+
+// String returns the revision and the local time.
+func (p Point) String() string {
+	return fmt.Sprintf("revision %d at %s", p.Revision, p.Time.Local().Format("2006-01-02 15:04:05.000 -0700"))
+}
+
+// Span is a period without gaps. Every revision and time in it can be restored.
+type Span struct {
+	From Point `json:"from"`
+	To   Point `json:"to"`
+}
+
+// ClockJump means that the times in the log go back, because a clock was set or a leader's clock was wrong.
+// A time near the jump may be ambiguous. Revisions never are.
+type ClockJump struct {
+	Before kv.Revision   `json:"before"` // the jump lies shortly before this revision
+	Back   time.Duration `json:"backNanoseconds"`
+}
+
+// Timeline is the part of an archive that one cluster has written. A cluster that is restored, or founded
+// again, begins a new one.
+type Timeline struct {
+	Name string `json:"name"`
+	// Parent names the timeline that the cluster was restored from, and Origin is the point. Parent may have
+	// been deleted. Both are zero for a cluster that was founded in another way.
+	Parent string `json:"parent,omitempty"`
+	Origin Point  `json:"origin,omitzero"`
+	// Continued is true if another timeline goes on from the end of this one. All others are branches.
+	Continued bool `json:"continued"`
+	// Spans lists what can be restored, oldest first. Between two spans is a gap.
+	Spans      []Span      `json:"spans"`
+	Base       Point       `json:"base,omitzero"` // the newest full backup
+	ClockJumps []ClockJump `json:"clockJumps,omitempty"`
+	Problems   []string    `json:"problems,omitempty"` // such as missing objects
+	Bytes      int64       `json:"bytes"`
+	Encrypted  bool        `json:"encrypted"`
+}
+
+// Restored describes what a restore has reached.
+type Restored struct {
+	Point
+	Timeline   string      `json:"timeline"`
+	ClockJumps []ClockJump `json:"clockJumps,omitempty"` // of the timeline
+}
+
+// Status describes a member's work on its archive. The fields after Uploading are set only on the leader.
+type Status struct {
+	Enabled   bool
+	Uploading bool // this member is the leader
+	// Timeline is the name of the cluster's timeline, or "" if the member has not found it yet.
+	Timeline string
+	// Lag is how many seconds of writes the archive may lack. It is 0 if it has everything.
+	Lag time.Duration
+	// Newest is the newest point that can be restored, and Base is the newest full backup that has been
+	// read back and verified. Both are zero if there is none.
+	Newest, Base Point
+	// Gaps counts how often, since Open, the log has no longer had the entries that the archive needed.
+	Gaps int
+	// Err is why the latest attempt to upload or to delete has failed, or nil. The member keeps trying.
+	Err error
+}

@@ -1,0 +1,42 @@
+package archive
+
+import (
+	"context"
+	"io"
+	"iter"
+	"time"
+)
+
+// Bucket stores named objects. Names consist of ASCII letters, digits and the characters _ - . and /.
+//
+// The methods are called concurrently, and must return soon after ctx is done. Once Put has returned, Get
+// and List must see the object, on every machine. The store retries calls that fail. It never puts
+// different content under one name.
+type Bucket interface {
+	// Put stores everything that r returns, durably. If r fails, the object must not appear. size is an
+	// estimate, which may be a little too low.
+	Put(ctx context.Context, name string, r io.Reader, size int64) error
+	// Get opens an object. If it does not exist, the error of Get or of the first Read matches fs.ErrNotExist.
+	Get(ctx context.Context, name string) (io.ReadCloser, error)
+	// List returns the objects whose names begin with prefix and are greater than after, in the order of
+	// their names. prefix is empty or ends with a slash. The error matches fs.ErrNotExist only if the whole
+	// bucket is missing and Put would create it.
+	List(ctx context.Context, prefix, after string) iter.Seq2[Object, error]
+	// Delete removes an object. It succeeds if there is none.
+	Delete(ctx context.Context, name string) error
+}
+
+// Object describes an object in a Bucket.
+type Object struct {
+	Name     string
+	Size     int64
+	Modified time.Time // by the bucket's clock
+}
+
+// Cipher encrypts and decrypts streams. Its methods are called concurrently.
+type Cipher interface {
+	// Encrypt returns a writer that encrypts to w. Its Close ends the stream, but does not close w.
+	Encrypt(w io.Writer) (io.WriteCloser, error)
+	// Decrypt returns the plain text of r. It returns an error if it has no key for r.
+	Decrypt(r io.Reader) (io.Reader, error)
+}

@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/store/disk"
+)
+
+// InMemory returns the configuration of a single member on a new disk in memory.
+func InMemory() replkv.Config {
+	return hook.WithEdges(replkv.Config{Dir: "data", CacheBytes: 4 << 20}, hook.Edges{FS: disk.NewMem()}).(replkv.Config)
+}
+
+// Restored is what a store contains after a restore from an archive.
+type Restored struct {
+	archive.Restored
+	Items  []replkv.Item
+	Leases []replkv.LeaseInfo
+}
+
+// RestoreArchive restores a point in memory, and reads the new store.
+func RestoreArchive(ctx context.Context, from archive.Source) (r Restored, err error) {
+	cfg := InMemory()
+	if r.Restored, err = replkv.RestoreArchive(ctx, cfg, from); err != nil {
+		return r, err
+	}
+	db, err := replkv.Open(cfg)
+	if err != nil {
+		return r, fmt.Errorf("open the restored store: %w", err)
+	}
+	defer func() { err = errors.Join(err, CloseAndCheck(db)) }()
+	for item, err := range db.Scan(ctx, replkv.All(), replkv.Local()) { // before any lease can expire
+		if err != nil {
+			return r, err
+		}
+		r.Items = append(r.Items, item)
+	}
+	r.Leases, err = db.Leases(ctx)
+	return r, err
+}
+
+// AwaitArchive waits until the archive has everything that the leader has applied.
+func (c *Cluster) AwaitArchive() (s archive.Status, err error) {
+	err = Poll(4*c.Timeout(), func() bool {
+		leader, ok := c.LeaderNow()
+		if ok {
+			s = c.DB(leader).Status().Archive
+		}
+		return ok && s.Uploading && s.Lag == 0
+	})
+	if err != nil {
+		return s, fmt.Errorf("the archive has not caught up: %w: %+v", err, s)
+	}
+	return s, nil
+}

@@ -1,0 +1,79 @@
+package timeline
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"path"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/store"
+)
+
+// longestBaseInterval is the longest time between two bases of a store that changes.
+const longestBaseInterval = 24 * time.Hour
+
+// needsBase reports whether a new base is due.
+func (l *leader) needsBase() bool {
+	if l.head == nil || l.doubtful || l.cfg.State.State().Format() > l.base.format {
+		return true
+	}
+	interval := longestBaseInterval
+	if retention := l.cfg.Archive.Retention; retention > 0 { // only what lies before a base can be deleted
+		interval = min(interval, retention/2)
+	}
+	// Replaying a byte of log takes at least twice as long as loading a byte of a base.
+	return l.cost > max(l.limits.leastReplay, l.base.size/2) || l.head.revision > l.base.revision && time.Since(l.base.modified) > interval
+}
+
+func (l *leader) startBase(ctx context.Context) {
+	if l.head == nil { // the chunks will begin where the base ends
+		size, _ := l.cfg.State.Size()
+		l.hold.from(l.marks.newest().state.Index, max(size, 1))
+	}
+	done, timeline := make(chan *object, 1), l.claim.Timeline
+	l.basing = done
+	l.jobs.Go(func() {
+		o, err := l.uploadBase(ctx, timeline)
+		if l.report(ctx, baseTask, err) {
+			l.cfg.Logger.Info("base added to the archive", "timeline", timeline, "revision", o.revision, "bytes", o.size)
+			done <- o
+			l.poke()
+		} else {
+			done <- nil
+		}
+	})
+}
+
+// uploadBase uploads a backup, reads it back, and then stores its checksum. The backup verifies each of the
+// state's files before it writes it.
+func (u *Uploader) uploadBase(ctx context.Context, timeline string) (o *object, err error) {
+	sent := sha256.New()
+	err = u.cfg.Backup(ctx, func(info store.StreamInfo, write func(io.Writer) error) error {
+		var entry raft.Log
+		if err := u.cfg.Log.GetLog(info.State.Index, &entry); err != nil {
+			return fmt.Errorf("read the newest entry of the base: %w", err)
+		}
+		o = newObject(timeline, base, u.bucket.cipher != nil, info.State, &entry)
+		o.name, o.size = o.makeName(), info.Bytes
+		return u.bucket.put(ctx, o.name, o.size, func(w io.Writer) error { return u.bucket.encrypt(io.MultiWriter(sent, w), write) })
+	})
+	if err != nil {
+		return nil, err
+	}
+	stored, d := sha256.New(), u.bucket.get(ctx, o.name)
+	defer d.close()
+	if _, err = io.CopyBuffer(stored, d, make([]byte, bufferBytes)); err == nil && !bytes.Equal(stored.Sum(nil), sent.Sum(nil)) {
+		err = fmt.Errorf("%s differs from what was sent", o.name)
+	}
+	if err != nil {
+		u.bucket.delete(ctx, o.name) // if this fails too, pruning deletes it
+		return nil, err
+	}
+	o.modified = time.Now()
+	return o, u.bucket.putBytes(ctx, o.name+checksumSuffix, fmt.Appendf(nil, "%x  %s\n", sent.Sum(nil), path.Base(o.name)))
+}

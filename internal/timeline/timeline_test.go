@@ -1,0 +1,136 @@
+package timeline
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
+)
+
+var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
+
+const year = 365 * 24 * 3600
+
+// logAt returns a log whose entries were appended so many seconds after noon.
+func logAt(t *testing.T, seconds ...int) raft.LogStore {
+	log := raft.NewInmemStore()
+	for i, s := range seconds {
+		if err := log.StoreLog(&raft.Log{Index: uint64(i + 1), Term: 1, Data: []byte{byte(i)}, AppendedAt: noon.Add(time.Duration(s) * time.Second)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return log
+}
+
+// stored returns a timeline with a base at the first entry, and chunks of three entries.
+func stored(t *testing.T, log raft.LogStore) (*membucket.Bucket, *contents) {
+	b := &membucket.Bucket{}
+	var first raft.Log
+	if err := log.GetLog(1, &first); err != nil {
+		t.Fatal(err)
+	}
+	head := newObject("t", base, false, store.State{Index: 1, Revision: 1}, &first)
+	b.Write(head.makeName(), []byte{})
+	b.Write(head.makeName()+checksumSuffix, []byte{})
+	for end, _ := log.LastIndex(); head.index < end; {
+		index := min(head.index+3, end)
+		o, err := describeChunk(head, store.State{Index: index, Revision: kv.Revision(index)}, false, log)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var content bytes.Buffer
+		if err := writeChunk(&content, o, head.seal, log); err != nil {
+			t.Fatal(err)
+		}
+		b.Write(o.name, content.Bytes())
+		head = o
+	}
+	c, err := readTip(t.Context(), &bucket{inner: b}, "t")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b, c
+}
+
+func TestTimesWithWrongClocks(t *testing.T) {
+	for name, c := range map[string]struct {
+		seconds []int
+		want    map[int]uint64 // the entry for a time; 0 if there is none
+		jumps   int
+	}{
+		"steady":         {[]int{0, 10, 20, 20, 20, 30, 40}, map[int]uint64{-1: 0, 0: 1, 15: 2, 20: 5, 39: 6, 40: 7, 41: 0}, 0},
+		"a year ahead":   {[]int{0, 10, year, year + 1, year + 2, 50, 60, 70}, map[int]uint64{5: 1, 15: 2, 55: 6, 65: 7, 75: 0}, 1},
+		"a year behind":  {[]int{0, 10, 20, -year, -year + 1, 50, 60, 70}, map[int]uint64{5: 1, 15: 2, 25: 3, 55: 6}, 1},
+		"within a chunk": {[]int{0, 10, year, 20, 30, 40}, map[int]uint64{15: 2, 25: 4, 35: 5}, 1},
+	} {
+		b, contents := stored(t, logAt(t, c.seconds...))
+		for second, want := range c.want {
+			p, err := planTime(t.Context(), &bucket{inner: b}, contents, nanos(noon.Add(time.Duration(second)*time.Second)))
+			if err != nil || p == nil && want != 0 || p != nil && p.index != want {
+				t.Errorf("%s: second %d gives %+v with the error %v, want entry %d", name, second, p, err, want)
+			}
+		}
+		if jumps := contents.clockJumps(); len(jumps) != c.jumps || c.jumps > 0 && jumps[0].Back < (year-100)*time.Second {
+			t.Errorf("%s: the jumps are %v", name, jumps)
+		}
+	}
+}
+
+func TestEveryDamageOfChunkIsFound(t *testing.T) {
+	b, c := stored(t, logAt(t, 0, 1, 2, 3))
+	o := c.chunks[0]
+	read := func(content []byte) error {
+		r, err := readChunk(bytes.NewReader(content), o)
+		if err != nil {
+			return err
+		}
+		return r.each(func(*raft.Log) error { return nil })
+	}
+	if err := read(b.Read(o.name)); err != nil {
+		t.Fatal(err)
+	}
+	for i := range int(o.size) {
+		flipped := b.Read(o.name)
+		flipped[i] ^= 0x80
+		for _, err := range []error{read(flipped), read(b.Read(o.name)[:i])} {
+			if !errors.Is(err, kv.ErrCorrupt) && !errors.Is(err, io.ErrUnexpectedEOF) {
+				t.Errorf("damage at byte %d: %v", i, err)
+			}
+		}
+	}
+}
+
+func TestNames(t *testing.T) {
+	want := &object{timeline: "t", kind: chunk, encrypted: true, first: 9, index: 123456, revision: 77, format: 2, chain: 1 << 63, seal: 0xe1,
+		at: 50, earliest: 20, latest: 90, back: 70, nonce: 0xabc,
+		name: "t/log/0000000000000012/00000000000000123456_9_77_2_50_30_40_70_8000000000000000_00000000000000e1_00000abc.chunk.enc"}
+	if got := parseObject(archive.Object{Name: want.name}); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	for _, name := range []string{"", "t", "t/log/notes.txt", want.name + "~", "x/" + want.name, want.name[:40]} {
+		if o := parseObject(archive.Object{Name: name}); o != nil {
+			t.Errorf("%q is taken for %+v", name, o)
+		}
+	}
+}
+
+// Two members that run on copies of one disk write chunks that overlap, but have different entries.
+func TestChunkOfAnotherLogIsRefused(t *testing.T) {
+	b, c := stored(t, logAt(t, 0, 1, 2, 3))
+	for _, index := range []uint64{1, 2} {
+		r := &replay{plan: &plan{}, index: index, seal: 42}
+		in := &bucket{inner: b}
+		if err := r.chunk(t.Context(), in, in.open(t.Context(), c.chunks[0])); !errors.Is(err, errForeign) {
+			t.Errorf("after entry %d: %v", index, err)
+		}
+	}
+}

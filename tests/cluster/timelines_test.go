@@ -1,0 +1,304 @@
+package cluster_test
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/store/disk"
+)
+
+// The second cluster has the same ID, members, indexes and terms as the first.
+func TestRefoundedClusterGetsOwnTimeline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		var clusters []*Cluster
+		for keys := range 2 {
+			c := NewCluster(t, 1, archivedTo(b))
+			c.writeRound(keys+1, 10)
+			c.archived()
+			clusters = append(clusters, c)
+		}
+		timelines(t, b, 2)
+		for _, c := range clusters {
+			s := c.archived()
+			wantRefused(t, archive.Source{Bucket: b}, archive.ErrFork, s.Timeline)
+			c.wantRestored(archive.Source{Bucket: b, Timeline: s.Timeline}, s.Newest.Revision)
+		}
+	})
+}
+
+func TestArchiveOutlivesItsMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := NewCluster(t, 1, archivedTo(b))
+		c.archived()
+		added := c.in.Add()
+		if err := c.in.Open(added); err != nil {
+			t.Fatal(err)
+		}
+		c.wait("the new voter", func() bool {
+			s := c.DB(0).Status()
+			return len(s.Members) == 2 && !s.Members[0].Nonvoter && !s.Members[1].Nonvoter
+		})
+		time.Sleep(5 * time.Second)
+		if err := c.in.Remove(added, 0); err != nil {
+			t.Fatal(err)
+		}
+		rev := c.writeRound(1, 10)
+		c.archived()
+		timelines(t, b, 1)
+		c.wantRestored(archive.Source{Bucket: b}, rev)
+	})
+}
+
+func TestDiskThatWasSetBackStopsArchive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := NewCluster(t, 1, archivedTo(b))
+		c.archived()
+		c.Stop(0)
+		old := disk.CrashHard(c.in.At(0).FS)
+		c.Restart(0)
+		for range 5 {
+			c.writeRound(1, 10)
+		}
+		c.Stop(0)
+		puts := b.Puts()
+		c.in.At(0).FS = old
+		for range 2 { // first its log is shorter than the archive, and then it differs
+			c.Restart(0)
+			c.wait("the alarm", func() bool {
+				s := c.DB(0).Status()
+				return s.Health.State == replkv.Degraded && strings.Contains(s.Health.Reason, "does not continue")
+			})
+			for range 10 {
+				c.writeRound(1, 10)
+			}
+			c.Stop(0)
+		}
+		if c.Restart(0); b.Puts() != puts {
+			t.Errorf("it has uploaded %d objects", b.Puts()-puts)
+		}
+	})
+}
+
+// disposable runs a member on a new disk, sets a key, and shuts it down. It returns the keys that it found.
+func disposable(t *testing.T, a archive.Config, key string, stay time.Duration) (found []string, rev replkv.Revision) {
+	t.Helper()
+	cfg := cluster.InMemory()
+	cfg.Archive, cfg.Archive.RestoreEmpty = a, true
+	db, err := replkv.Open(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	for item, err := range db.Scan(t.Context(), replkv.All()) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		found = append(found, item.Key)
+	}
+	time.Sleep(time.Second)
+	if rev, err = db.Set(t.Context(), key, nil); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(stay)
+	if err := db.Shutdown(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return found, rev
+}
+
+func TestRestoreEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		a := archive.Config{Bucket: b, Retention: time.Minute}
+		keys := strings.Split("abcdefgh", "")
+		var revs []replkv.Revision
+		run := func(i int, stay time.Duration) {
+			found, rev := disposable(t, a, keys[i], stay)
+			if revs = append(revs, rev); !slices.Equal(found, keys[:i]) {
+				t.Fatalf("run %d has found %q", i, found)
+			}
+		}
+		for i := range 3 {
+			run(i, 0)
+		}
+		if list := timelines(t, b, 3); !list[0].Continued || list[2].Continued || list[2].Parent != list[1].Name || list[2].Origin.Revision != revs[1] {
+			t.Errorf("the lineage is %+v", list)
+		}
+		if got, err := cluster.RestoreArchive(t.Context(), archive.Source{Bucket: b, Revision: revs[0]}); err != nil || len(got.Items) != 1 {
+			t.Errorf("the grandparent has %v with the error %v", got.Items, err)
+		}
+		wantRefused(t, archive.Source{Bucket: b, Revision: revs[0] + 1}, archive.ErrNoPoint, "gap")
+		for i := 3; i < len(keys); i++ { // no run lasts as long as the retention
+			run(i, 40*time.Second)
+		}
+		if timelines(t, b, 3); len(b.Names(".json")) != 3 {
+			t.Errorf("claims are left: %q", b.Names(".json"))
+		}
+
+		b.SetFaults(func(string, string) membucket.Fault { return membucket.Fail })
+		cfg := cluster.InMemory()
+		cfg.Archive = archive.Config{Bucket: b, RestoreEmpty: true}
+		if _, err := replkv.Open(cfg); !errors.Is(err, membucket.ErrFault) {
+			t.Errorf("Open with an archive that cannot be listed: %v", err)
+		}
+		cfg.Archive.Bucket = archive.Dir(filepath.Join(t.TempDir(), "not mounted"))
+		if _, err := replkv.Open(cfg); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("Open with a missing directory: %v", err)
+		}
+	})
+}
+
+// After a restore to an earlier point, nobody but the operator knows which branch counts.
+func TestForkIsKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := NewCluster(t, 1, archivedTo(b))
+		old := c.archived().Timeline
+		good, bad := c.writeRound(1, 10), c.writeRound(2, 10)
+		c.archived()
+		cfg := cluster.InMemory()
+		cfg.Archive = archive.Config{Bucket: b, Retention: time.Minute}
+		if _, err := replkv.RestoreArchive(t.Context(), cfg, archive.Source{Bucket: b, Revision: good}); err != nil {
+			t.Fatal(err)
+		}
+		db, err := replkv.Open(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer db.Close()
+		for range 15 {
+			if _, err := db.Set(t.Context(), "new", nil); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(10 * time.Second)
+		}
+		branch := db.Status().Archive.Timeline
+		wantRefused(t, archive.Source{Bucket: b}, archive.ErrFork, old, branch)
+		c.wantRestored(archive.Source{Bucket: b, Timeline: old}, bad)
+		c.wantRestored(archive.Source{Bucket: b, Timeline: branch, Revision: good}, good)
+		wantRefused(t, archive.Source{Bucket: b, Timeline: branch, Revision: bad}, archive.ErrNoPoint)
+	})
+}
+
+// shifted is a cipher that only begins each stream with its key.
+type shifted byte
+
+type nopCloser struct{ io.Writer }
+
+func (nopCloser) Close() error { return nil }
+
+func (k shifted) Encrypt(w io.Writer) (io.WriteCloser, error) {
+	_, err := w.Write([]byte{byte(k)})
+	return nopCloser{w}, err
+}
+
+func (k shifted) Decrypt(r io.Reader) (io.Reader, error) {
+	var first [1]byte
+	if _, err := io.ReadFull(r, first[:]); err != nil || first[0] != byte(k) {
+		return nil, errors.Join(err, errors.New("wrong key"))
+	}
+	return r, nil
+}
+
+func TestDamagedArchive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fill := func(b *membucket.Bucket) (c *Cluster, revs []replkv.Revision) {
+			c = NewCluster(t, 1, WithConfig(func(_ int, cfg *replkv.Config) { cfg.Archive = archive.Config{Bucket: b, Cipher: shifted(1)} }))
+			for range 4 {
+				c.archived()
+				time.Sleep(5 * time.Second)
+				revs = append(revs, c.writeRound(1, 100))
+			}
+			c.archived()
+			return c, revs
+		}
+		intact, other := &membucket.Bucket{}, &membucket.Bucket{}
+		c, revs := fill(intact)
+		fill(other)
+		chunks, foreign := intact.Names(".chunk.enc"), other.Names(".chunk.enc")
+		before, victim, after := chunks[len(chunks)-3], chunks[len(chunks)-2], chunks[len(chunks)-1]
+		good := c.wantRestored(archive.Source{Bucket: intact, Cipher: shifted(1), Revision: revs[1]}, revs[1]).Point
+		newest := "the newest point that can be restored is " + good.String()
+		content := intact.Read(victim)
+		for name, d := range map[string]struct {
+			damage func(b *membucket.Bucket)
+			names  string
+		}{
+			"missing":   {func(b *membucket.Bucket) { b.Write(victim, nil) }, before},
+			"empty":     {func(b *membucket.Bucket) { b.Write(victim, []byte{}) }, victim},
+			"truncated": {func(b *membucket.Bucket) { b.Write(victim, content[:len(content)-1]) }, victim},
+			"extended":  {func(b *membucket.Bucket) { b.Write(victim, append(intact.Read(victim), 0)) }, victim},
+			"flipped": {func(b *membucket.Bucket) {
+				flipped := intact.Read(victim)
+				flipped[len(flipped)-20] ^= 1
+				b.Write(victim, flipped)
+			}, victim},
+			"reordered": {func(b *membucket.Bucket) { b.Write(victim, intact.Read(after)); b.Write(after, content) }, victim},
+			"foreign":   {func(b *membucket.Bucket) { b.Write(victim, other.Read(foreign[len(foreign)-2])) }, victim},
+		} {
+			t.Log(name)
+			b := intact.Clone()
+			d.damage(b)
+			wantRefused(t, archive.Source{Bucket: b, Cipher: shifted(1)}, archive.ErrNoPoint, d.names, newest)
+			wantRefused(t, archive.Source{Bucket: b, Cipher: shifted(1), Revision: revs[2]}, archive.ErrNoPoint, d.names, newest)
+			c.wantRestored(archive.Source{Bucket: b, Cipher: shifted(1), Revision: revs[1]}, revs[1])
+		}
+
+		wantRefused(t, archive.Source{Bucket: intact}, archive.ErrNoPoint, ".base.enc", "no key was given", "nothing can be restored")
+		wantRefused(t, archive.Source{Bucket: intact, Cipher: shifted(2), Time: good.Time}, archive.ErrNoPoint, ".enc", "wrong key", "nothing can be restored")
+		for _, damage := range []func(string) []byte{
+			func(string) []byte { return nil },
+			func(name string) []byte { return intact.Read(name)[:500] },
+			func(string) []byte { return other.Read(other.Names(".base.enc")[0]) },
+		} {
+			b := intact.Clone()
+			for _, name := range b.Names(".base.enc") {
+				b.Write(name, damage(name))
+			}
+			wantRefused(t, archive.Source{Bucket: b, Cipher: shifted(1)}, archive.ErrNoPoint, "base", "nothing can be restored")
+		}
+
+		calls := 0
+		intact.SetFaults(func(verb, _ string) membucket.Fault {
+			if calls++; verb == "get" {
+				return []membucket.Fault{membucket.LoseAnswer, membucket.None, membucket.Hang}[calls%3]
+			}
+			return membucket.None
+		})
+		c.wantRestored(archive.Source{Bucket: intact, Cipher: shifted(1)}, revs[3])
+	})
+}
+
+func TestOlderBaseStandsIn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := smallArchive(t, 1, archive.Config{Bucket: b, Retention: time.Minute})
+		c.writeRound(2, 10)
+		c.wait("a base with the write", func() bool { time.Sleep(time.Second); return c.archived().Base.Revision > 1 })
+		rev := c.writeRound(1, 10)
+		c.archived()
+		bases := b.Names(".base")
+		b.Write(bases[len(bases)-1], []byte("damaged"))
+		c.wantRestored(archive.Source{Bucket: b}, rev)
+
+		for _, name := range b.Names("") { // the leader notices an archive that somebody has emptied
+			b.Write(name, nil)
+		}
+		time.Sleep(30 * time.Second)
+		c.wantRestored(archive.Source{Bucket: b}, rev)
+	})
+}
