@@ -60,9 +60,9 @@ type Point struct {
 	Time     time.Time   `json:"time"` // when the leader appended the newest log entry that the state contains
 }
 
-// String returns the revision and the local time.
+// String returns the revision and the exact local time.
 func (p Point) String() string {
-	return fmt.Sprintf("revision %d at %s", p.Revision, p.Time.Local().Format("2006-01-02 15:04:05.000 -0700"))
+	return fmt.Sprintf("revision %d at %s", p.Revision, p.Time.Local().Format("2006-01-02 15:04:05.999999999 -0700"))
 }
 
 // Span is a period without gaps. Every revision and time in it can be restored.

@@ -19,8 +19,9 @@ type Bucket interface {
 	// Get opens an object. If it does not exist, the error of Get or of the first Read matches fs.ErrNotExist.
 	Get(ctx context.Context, name string) (io.ReadCloser, error)
 	// List returns the objects whose names begin with prefix and are greater than after, in the order of
-	// their names. prefix is empty or ends with a slash. The error matches fs.ErrNotExist only if the whole
-	// bucket is missing and Put would create it.
+	// their names. It is enough to sort each directory, because no directory's name is the beginning of a
+	// neighbour's. prefix is empty or ends with a slash. The error matches fs.ErrNotExist only if
+	// the whole bucket is missing and Put would create it.
 	List(ctx context.Context, prefix, after string) iter.Seq2[Object, error]
 	// Delete removes an object. It succeeds if there is none.
 	Delete(ctx context.Context, name string) error

@@ -11,7 +11,6 @@ import (
 	"path"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"time"
 )
@@ -141,15 +140,12 @@ func (d dir) walk(ctx context.Context, prefix, after string, yield func(Object, 
 	if err := errors.Join(err, context.Cause(ctx)); err != nil {
 		return fail(err)
 	}
-	nameOf := func(e fs.DirEntry) string {
-		if e.IsDir() {
-			return e.Name() + "/"
-		}
-		return e.Name()
-	}
-	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(nameOf(a), nameOf(b)) })
 	for _, e := range entries {
-		switch name := prefix + nameOf(e); {
+		name := prefix + e.Name()
+		if e.IsDir() {
+			name += "/"
+		}
+		switch {
 		case name == partialDir+"/", name == "lost+found/", name <= after && !(e.IsDir() && strings.HasPrefix(after, name)):
 		case e.IsDir():
 			if !d.walk(ctx, name, after, yield) {

@@ -19,6 +19,8 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
+      - uses: mamba-org/setup-micromamba@v2 # .ci/run installs an S3 server with it
+      - run: echo "$(dirname "$MAMBA_EXE")" >> "$GITHUB_PATH"
       - run: .ci/run
   vulnerabilities:
     runs-on: ubuntu-latest
@@ -28,6 +30,6 @@ jobs:
         with:
           go-version-file: go.mod
       - run: |
-          for module in . cmd/replkv etcd; do
+          for module in . cmd/replkv etcd offsite; do
             (cd $module && go run golang.org/x/vuln/cmd/govulncheck@v1.1.4 ./...)
           done

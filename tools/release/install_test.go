@@ -115,7 +115,13 @@ func publishCheckout(t *testing.T) (version string, env []string) {
 		}
 	}
 	for _, dir := range repo.Modules[1:] {
-		mustRun(t, filepath.Join(source, dir), nil, "go mod edit -require "+repo.Library+"@"+version)
+		mod, err := readModule(filepath.Join(source, dir))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, own := range ownModules(mod) {
+			mustRun(t, filepath.Join(source, dir), nil, "go mod edit -require "+own.Path+"@"+version)
+		}
 	}
 	if env, err = serve(source, version, t.TempDir()); err != nil {
 		t.Fatal(err)

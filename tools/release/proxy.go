@@ -6,6 +6,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/mod/modfile"
@@ -35,11 +36,23 @@ func checkModules(source, version string) error {
 		if len(mod.Replace)+len(mod.Exclude) > 0 {
 			errs = append(errs, fmt.Errorf("%s/go.mod has a replace or exclude line, so go install refuses it; move replace lines to go.work", dir))
 		}
-		if got := required(mod); dir != "." && got != version {
-			errs = append(errs, fmt.Errorf("%s/go.mod requires replkv %s; run: go -C %s mod edit -require %s@%s", dir, got, dir, repo.Library, version))
+		for _, r := range ownModules(mod) {
+			if r.Version != version {
+				errs = append(errs, fmt.Errorf("%s/go.mod requires %s %s; run: go -C %s mod edit -require %s@%s", dir, path.Base(r.Path), r.Version, dir, r.Path, version))
+			}
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// ownModules returns the requirements of a module that are part of this repository.
+func ownModules(mod *modfile.File) (own []module.Version) {
+	for _, r := range mod.Require {
+		if slices.ContainsFunc(repo.Modules, func(dir string) bool { return r.Mod.Path == path.Join(repo.Library, dir) }) {
+			own = append(own, r.Mod)
+		}
+	}
+	return own
 }
 
 // required returns the version of the library that a module requires.

@@ -19,7 +19,7 @@ import (
 // Check returns an error unless the empty bucket b does what archive.Bucket demands. One of its objects has
 // largest bytes.
 func Check(ctx context.Context, b archive.Bucket, largest int) error {
-	names := []string{"a-b", "a/1/x", "a/1/y", "a/2/x", "a0", "b/c.d_e"}
+	names := []string{"0-b", "a/1/x", "a/1/y", "a/2/x", "a/3", "b/c.d_e"}
 	large := make([]byte, largest)
 	rand.NewChaCha8([32]byte{}).Read(large)
 	for i, name := range slices.Backward(names) {
@@ -40,7 +40,7 @@ func Check(ctx context.Context, b archive.Bucket, largest int) error {
 	for _, c := range []struct {
 		prefix, after string
 		want          []string
-	}{{"", "", names}, {"a/", "", names[1:4]}, {"a/", "a/1/x", names[2:4]}, {"a/", "a/1/", names[1:4]}, {"", "a/2/x", names[4:]}, {"c/", "", nil}} {
+	}{{"", "", names}, {"a/", "", names[1:5]}, {"a/", "a/1/x", names[2:5]}, {"a/", "a/1/w", names[1:5]}, {"a/", "a/0/z", names[1:5]}, {"", "a/2/x", names[4:]}, {"c/", "", nil}} {
 		if got, err := list(ctx, b, c.prefix, c.after); err != nil || !slices.Equal(got, c.want) {
 			return fmt.Errorf("the list of %q after %q is %q with the error %v, want %q", c.prefix, c.after, got, err, c.want)
 		}

@@ -1,0 +1,71 @@
+package offsite
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/kv"
+)
+
+// Open returns the bucket at a location, without contacting it. The location is a directory, or a URL such as
+//
+//	s3://bucket/prefix?endpoint=https://s3.example.com&region=eu-west-1&instance-role=true
+//
+// The prefix and the parameters are optional; see S3Options.
+func Open(location string) (archive.Bucket, error) {
+	scheme, _, isURL := strings.Cut(location, "://")
+	switch {
+	case location == "":
+		return nil, fmt.Errorf("%w: the archive's location is empty", kv.ErrInvalidConfig)
+	case !isURL && strings.HasPrefix(strings.ToLower(location), "s3:"):
+		return nil, fmt.Errorf("%w: the archive's location must begin with s3://, or with ./ if it is a directory", kv.ErrInvalidConfig)
+	case !isURL:
+		return archive.Dir(location), nil
+	case !strings.EqualFold(scheme, "s3"):
+		return nil, fmt.Errorf("%w: the archive's location begins with %s://, but must be a directory or begin with s3://", kv.ErrInvalidConfig, scheme)
+	}
+	o, err := parseS3(location)
+	if err != nil {
+		return nil, fmt.Errorf("%w: the archive's URL %w", kv.ErrInvalidConfig, err)
+	}
+	return S3(o)
+}
+
+// parseS3 does not repeat the URL in errors, because it may contain a secret by mistake.
+func parseS3(location string) (o S3Options, err error) {
+	u, err := url.Parse(location)
+	switch {
+	case strings.Contains(strings.SplitN(location+"?", "?", 2)[0], "@"):
+		return o, errors.New("contains credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead")
+	case err != nil || u.Fragment != "":
+		return o, errors.New("is not of the form s3://bucket/prefix")
+	case u.Port() != "":
+		return o, errors.New("has a port where the bucket's name belongs: write s3://bucket/prefix?endpoint=https://host:port")
+	}
+	query, err := url.ParseQuery(u.RawQuery)
+	if err != nil {
+		return o, errors.New("has parameters that are not of the form name=value&name=value")
+	}
+	o = S3Options{Bucket: u.Host, Prefix: u.Path}
+	for name, values := range query {
+		switch value := values[0]; {
+		case len(values) > 1:
+			return o, fmt.Errorf("has the parameter %q twice", name)
+		case name == "endpoint":
+			o.Endpoint = value
+		case name == "region":
+			o.Region = value
+		case name == "instance-role":
+			if o.InstanceRole, err = strconv.ParseBool(value); err != nil {
+				return o, errors.New("must have instance-role=true or instance-role=false")
+			}
+		default:
+			return o, fmt.Errorf("has the parameter %q, but only endpoint, region and instance-role exist", name)
+		}
+	}
+	return o, nil
+}

@@ -1,0 +1,180 @@
+package offsite
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/kv"
+)
+
+// S3Options describes an archive on Amazon S3, or on a server with the same protocol.
+type S3Options struct {
+	Bucket string // must exist
+	Prefix string // such as "prod"
+	// Endpoint is the server's URL. The default is $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, or Amazon's.
+	Endpoint string
+	// Region defaults to $AWS_REGION or $AWS_DEFAULT_REGION. Without one, the server is asked.
+	Region string
+	// The credentials default to $AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY and $AWS_SESSION_TOKEN.
+	AccessKeyID, SecretAccessKey, SessionToken string
+	// InstanceRole takes the credentials from the role of the machine, the container or the pod instead.
+	// Without it, no metadata service is ever contacted.
+	InstanceRole bool
+	// Transport, if set, sends the requests, for example with other certificate authorities.
+	Transport http.RoundTripper
+}
+
+// S3 returns a bucket on S3, without contacting it.
+func S3(o S3Options) (archive.Bucket, error) {
+	client, err := o.client()
+	if err != nil {
+		return nil, fmt.Errorf("%w: S3: %w", kv.ErrInvalidConfig, err)
+	}
+	b := &s3Bucket{client: client, bucket: o.Bucket}
+	for part := range strings.SplitSeq(o.Prefix, "/") {
+		if part == "." || part == ".." {
+			return nil, fmt.Errorf("%w: S3: the prefix %q contains %q", kv.ErrInvalidConfig, o.Prefix, part)
+		}
+		if part != "" {
+			b.prefix += part + "/"
+		}
+	}
+	return b, nil
+}
+
+func (o S3Options) client() (*minio.Client, error) {
+	if err := s3utils.CheckValidBucketName(o.Bucket); err != nil {
+		return nil, fmt.Errorf("bucket %q: %w", o.Bucket, err)
+	}
+	endpoint, err := url.Parse(cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
+	if err != nil || endpoint.Scheme != "https" && endpoint.Scheme != "http" || strings.Trim(endpoint.Path, "/") != "" || endpoint.User != nil {
+		return nil, errors.New("the endpoint must be of the form https://host:port or http://host:port")
+	}
+	creds, err := o.credentials()
+	if err != nil {
+		return nil, err
+	}
+	// The store retries as well, and reports the error meanwhile. A few attempts here save the parts of a long upload.
+	return minio.New(endpoint.Host, &minio.Options{Creds: creds, Secure: endpoint.Scheme == "https", Transport: o.Transport, MaxRetries: 4,
+		Region: cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))})
+}
+
+func (o S3Options) credentials() (*credentials.Credentials, error) {
+	id, secret, token := o.AccessKeyID, o.SecretAccessKey, o.SessionToken
+	switch given := id+secret+token != ""; {
+	case o.InstanceRole && given:
+		return nil, errors.New("give either credentials or InstanceRole")
+	case o.InstanceRole:
+		return credentials.NewIAM(""), nil
+	case !given:
+		id, secret, token = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SESSION_TOKEN")
+	}
+	if id, secret = strings.TrimSpace(id), strings.TrimSpace(secret); id == "" || secret == "" {
+		return nil, errors.New("no credentials: set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or ask for the instance's role")
+	}
+	return credentials.NewStaticV4(id, secret, strings.TrimSpace(token)), nil
+}
+
+type s3Bucket struct {
+	client *minio.Client
+	bucket string
+	prefix string // empty, or ends with a slash
+}
+
+func (b *s3Bucket) String() string { return "s3://" + b.bucket + "/" + b.prefix }
+
+// S3 accepts 10,000 parts of at least 5 MiB. One part is in memory, and one request is enough for a chunk.
+const (
+	leastPartBytes = 6 << 20
+	plannedParts   = 9000 // leaves room for an estimate that is too low
+)
+
+func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64) error {
+	// With a checksum, a server refuses bytes that have changed on the way. Buckets with Object Lock demand one.
+	opts := minio.PutObjectOptions{PartSize: uint64(max(leastPartBytes, size/plannedParts)), SendContentMd5: true, DisableContentSha256: true}
+	length := int64(-1)
+	if size < leastPartBytes {
+		head := bytes.NewBuffer(make([]byte, 0, max(size, 0)+size/64+4*bytes.MinRead))
+		n, err := head.ReadFrom(io.LimitReader(r, leastPartBytes))
+		if err != nil {
+			return err
+		}
+		if n < leastPartBytes {
+			r, length = bytes.NewReader(head.Bytes()), n // it can seek, so minio can retry
+		} else {
+			r = io.MultiReader(head, r)
+		}
+	}
+	if length < 0 {
+		r = strictReader{r}
+	}
+	_, err := b.client.PutObject(ctx, b.bucket, b.prefix+name, r, length, opts)
+	return b.explain(err)
+}
+
+// strictReader wraps errors, because minio takes io.ErrUnexpectedEOF for the end of an object.
+type strictReader struct{ r io.Reader }
+
+func (s strictReader) Read(p []byte) (int, error) {
+	n, err := s.r.Read(p)
+	if err != nil && err != io.EOF {
+		err = fmt.Errorf("read the content: %w", err)
+	}
+	return n, err
+}
+
+func (b *s3Bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	r, _, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.bucket, b.prefix+name, minio.GetObjectOptions{})
+	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
+		return nil, fs.ErrNotExist
+	}
+	return r, b.explain(err)
+}
+
+func (b *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[archive.Object, error] {
+	return func(yield func(archive.Object, error) bool) {
+		opts := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true, FetchOwner: new(false)}
+		if after != "" {
+			opts.StartAfter = b.prefix + after
+		}
+		for o := range b.client.ListObjectsIter(ctx, b.bucket, opts) {
+			if o.Err != nil {
+				yield(archive.Object{}, b.explain(o.Err))
+				return
+			}
+			if !strings.HasSuffix(o.Key, "/") && !yield(archive.Object{Name: strings.TrimPrefix(o.Key, b.prefix), Size: o.Size, Modified: o.LastModified}, nil) {
+				return
+			}
+		}
+		if ctx.Err() != nil { // minio ends the listing without an error
+			yield(archive.Object{}, context.Cause(ctx))
+		}
+	}
+}
+
+func (b *s3Bucket) Delete(ctx context.Context, name string) error {
+	return b.explain(b.client.RemoveObject(ctx, b.bucket, b.prefix+name, minio.RemoveObjectOptions{}))
+}
+
+// explain adds the bucket, and the code by which S3's documentation knows the error.
+func (b *s3Bucket) explain(err error) error {
+	if code := minio.ToErrorResponse(err).Code; code != "" {
+		return fmt.Errorf("bucket %s: %s: %w", b.bucket, code, err)
+	}
+	return err
+}
