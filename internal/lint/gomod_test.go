@@ -111,3 +111,24 @@ func TestGoModPlanted(t *testing.T) {
 	wantComplaint(t, checkGoMod("module x\n", doc.String()), "no longer requires github.com/hashicorp/raft")
 	wantComplaint(t, checkGoMod(mod.String(), ""), "does not say why google.golang.org/grpc")
 }
+
+// TestSameVersions checks that no module builds the library with other dependencies than the root does.
+func TestSameVersions(t *testing.T) {
+	versions := func(module string) map[string]string {
+		out := map[string]string{}
+		for line := range strings.Lines(readFile(t, module+"/go.mod")) {
+			if words := strings.Fields(strings.TrimPrefix(line, "require ")); len(words) > 1 && strings.HasPrefix(words[1], "v") {
+				out[words[0]] = words[1]
+			}
+		}
+		return out
+	}
+	want := versions(".")
+	for _, module := range []string{"bench", "cmd/replkv", "etcd", "offsite", "otel", "tests/importer", "tests/sim", "transport/interop"} {
+		for path, version := range versions(module) {
+			if want[path] != "" && want[path] != version {
+				t.Errorf("%s/go.mod requires %s %s, but the library requires %s", module, path, version, want[path])
+			}
+		}
+	}
+}

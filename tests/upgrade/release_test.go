@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -40,14 +41,24 @@ func build(t *testing.T, root string) release {
 }
 
 // checkOutPrevious returns a source tree of the previous release, with the versions of raft and
-// go-metrics that this one uses.
+// go-metrics that this one uses. It also gets the indirect dependencies of this one, which are in the build cache.
 func checkOutPrevious(t *testing.T) string {
 	dir := t.TempDir()
 	mustRun(t, "../..", "git", "archive", "-o", filepath.Join(dir, "source.tar"), previous)
 	mustRun(t, dir, "tar", "xf", "source.tar")
+	current, err := os.ReadFile("../../go.mod")
+	if err != nil {
+		t.Fatal(err)
+	}
+	edit := []string{"go", "mod", "edit"}
+	for line := range strings.Lines(string(current)) {
+		if strings.Contains(line, "// indirect") || strings.Contains(line, "hashicorp/raft ") || strings.Contains(line, "golang.org/x/") {
+			words := strings.Fields(line)
+			edit = append(edit, "-require="+words[0]+"@"+words[1])
+		}
+	}
 	for _, module := range []string{".", "cmd/replkv"} {
-		mustRun(t, filepath.Join(dir, module), "go", "mod", "edit", "-require=github.com/hashicorp/raft@v1.7.3",
-			"-require=github.com/hashicorp/go-metrics@v0.5.4", "-require=github.com/armon/go-metrics@v0.4.1")
+		mustRun(t, filepath.Join(dir, module), edit...)
 		sums, err := os.ReadFile(filepath.Join("../..", module, "go.sum"))
 		if err != nil {
 			t.Fatal(err)

@@ -1,9 +1,9 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 
 	"github.com/replkv/replkv/tools/internal/repo"
@@ -47,28 +47,26 @@ func checkOut(root, release, work string) (tree, error) {
 	return t, nil
 }
 
+// prepare makes a module of a release use today's dependencies, as it would in an application that has raised
+// them. They are in the build cache, and the oldest releases require a version of raft that the project does not use.
 func (t tree) prepare(root, module string) error {
-	mod, err := os.ReadFile(filepath.Join(t.dir, module, "go.mod"))
-	if err != nil {
-		return err
-	}
-	var edits []string
-	if module != "." {
-		edits = append(edits, "-replace="+repo.Library+"="+t.dir)
-	}
-	// The oldest releases require a version of raft that the project does not use.
-	if bytes.Contains(mod, []byte("github.com/hashicorp/raft v1.8.0")) {
-		edits = append(edits, "-require=github.com/hashicorp/raft@v1.7.3", "-require=github.com/hashicorp/go-metrics@v0.5.4")
-		sums, err := os.ReadFile(filepath.Join(root, module, "go.sum"))
+	for _, name := range []string{"go.mod", "go.sum"} {
+		current, err := os.ReadFile(filepath.Join(root, module, name))
 		if err != nil {
 			return err
 		}
-		if err := os.WriteFile(filepath.Join(t.dir, module, "go.sum"), sums, 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(t.dir, module, name), current, 0o644); err != nil {
 			return err
 		}
 	}
-	if len(edits) > 0 {
-		_, err = t.goIn(module, append([]string{"mod", "edit"}, edits...)...)
+	edit := []string{"mod", "edit"}
+	for _, other := range repo.Modules {
+		if own := path.Join(repo.Library, other); other != module && t.has(other) {
+			edit = append(edit, "-replace="+own+"="+filepath.Join(t.dir, other))
+		} else {
+			edit = append(edit, "-droprequire="+own)
+		}
 	}
+	_, err := t.goIn(module, edit...)
 	return err
 }
