@@ -169,6 +169,10 @@ func (s *Status) toProto() *replkvv1.StatusResponse {
 		CertificateExpires: timeToProto(s.CertificateExpires), Version: s.Version, Format: uint32(s.Format), NewestFormat: uint32(s.NewestFormat),
 		Damage: errorText(s.Scrub.Damage), Upkeep: s.upkeep(), Health: string(s.Health.State), HealthReason: strings.ToValidUTF8(s.Health.Reason, "\uFFFD")}
 	out.HealthCause, out.HealthAdvice = string(s.Health.Cause), s.Health.Advice
+	if a := s.Archive; a.Enabled {
+		out.Archive = &replkvv1.ArchiveStatus{Uploading: a.Uploading, Timeline: a.Timeline, LagMillis: a.Lag.Milliseconds(), Revision: int64(a.Newest.Revision),
+			BaseRevision: int64(a.Base.Revision), BaseTime: timeToProto(a.Base.Time), Gaps: int64(a.Gaps), Error: errorText(a.Err)}
+	}
 	if e := s.LastElection; !e.At.IsZero() {
 		out.LastElection = &replkvv1.Election{At: timeToProto(e.At), Term: e.Term, LeaderId: e.LeaderID, Reason: e.Reason}
 	}

@@ -63,6 +63,12 @@ groups:
           replkv_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         labels: {severity: warning}
         annotations: {summary: "A certificate is about to expire"}
+      - alert: ReplkvArchiveLags
+        expr: |
+          replkv_archive_lag_seconds > 60
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "The archive lags"}
       - alert: ReplkvMemberIsNotAllowedToVote
         expr: |
           replkv_may_vote == 0 and on (job, member) replkv_role{role="stopped"} == 0

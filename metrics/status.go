@@ -64,6 +64,14 @@ var statusFamilies = []statusFamily{
 	gauge("replkv_repairs", "Repairs of the member since it was opened.", func(v view) float64 { return float64(v.Repair.Repairs) }),
 	gauge("replkv_kept_states", "States that were replaced because they differed, and that an operator has not deleted yet.",
 		func(v view) float64 { return float64(len(v.Repair.Kept)) }),
+	ofArchive(gauge("replkv_archive_lag_seconds", "How many seconds of writes the archive may lack. Only from a leader with an archive.",
+		func(v view) float64 { return v.Archive.Lag.Seconds() })),
+	ofArchive(gauge("replkv_archive_revision", "Newest revision that the archive can restore. Only from a leader with an archive.",
+		func(v view) float64 { return float64(v.Archive.Newest.Revision) })),
+	ofArchive(gauge("replkv_archive_gaps", "Gaps that the member has left in the archive since it was opened. Only from a leader with an archive.",
+		func(v view) float64 { return float64(v.Archive.Gaps) })),
+	moment("replkv_archive_base_timestamp_seconds", "Time of the data in the archive's newest verified base, in Unix time. Only from the leader.",
+		func(v view) time.Time { return v.Archive.Base.Time }),
 	gauge("replkv_may_vote", "Whether the member may vote, because its directory is known to be complete.",
 		func(v view) float64 { return truth(v.MayVote) }),
 	{"replkv_certificate_expiry_timestamp_seconds", "When the member's certificate expires, in Unix time.", nil,
@@ -87,6 +95,17 @@ var statusFamilies = []statusFamily{
 
 func gauge(name, help string, read func(view) float64) statusFamily {
 	return statusFamily{name, help, nil, func(v view, emit func(float64, ...string)) { emit(read(v)) }}
+}
+
+// ofArchive exports a family only from the member that uploads.
+func ofArchive(f statusFamily) statusFamily {
+	read := f.read
+	f.read = func(v view, emit func(float64, ...string)) {
+		if v.Archive.Uploading {
+			read(v, emit)
+		}
+	}
+	return f
 }
 
 // moment exports a time, unless it is zero.

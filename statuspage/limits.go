@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/archive"
 )
 
 // These limits apply to every store. docs/limits.md lists them.
@@ -48,7 +49,26 @@ func limits(s *replkv.Status, m replkv.Metrics, now time.Time) []limit {
 		{"Calls refused because of overload", count(m.Overloaded) + " since the start", 0, 0},
 		{"Format", count(int(s.Format)), 0, 0},
 		{"Certificate", certificate, 0, 0},
+		{"Archive", archiveText(s.Archive), 0, 0},
 	}
+}
+
+func archiveText(a archive.Status) (text string) {
+	switch {
+	case !a.Enabled:
+		return "none"
+	case !a.Uploading:
+		return "written by the leader"
+	case a.Base.Revision == 0:
+		text = "no verified base yet"
+	default:
+		text = fmt.Sprintf("lags %v, restores up to revision %s, newest verified base from %s UTC",
+			a.Lag.Round(100*time.Millisecond), count(a.Newest.Revision), a.Base.Time.UTC().Format(time.DateTime))
+	}
+	if a.Err != nil {
+		text += "; " + a.Err.Error()
+	}
+	return text
 }
 
 // count formats a number with thousands separators.

@@ -1,41 +1,59 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/kv"
 )
 
 func (a *app) backupCommand() *cobra.Command {
 	var local bool
+	var keys ageKeys
 	cmd := withClient(patience, &cobra.Command{
 		Use: "backup FILE", Args: cobra.ExactArgs(1),
 		Short: "Write all data to a file without stopping the cluster",
 		Long: `Write all data, as of one revision, to a file. The cluster keeps working. The file gets its name
-only when it is complete, synced and verified. FILE may be "-" for stdout, which is not verified.`,
+only when it is complete, synced and verified. FILE may be "-" for stdout, which is not verified.
+With --encrypt-to, only the checksums are verified, because no plain text may reach a disk.`,
 		Example: `  replkv backup monday.backup
-  replkv backup - | age -r KEY > monday.backup.age
+  replkv backup monday.backup.age --encrypt-to age1...
   replkv backup --local last-resort.backup -e 10.0.0.2:7000 --insecure   # without a quorum`,
 	}, func(ctx context.Context, db *cluster, args []string) error {
 		var opts []kv.ReadOption
 		if local {
 			opts = append(opts, kv.Local())
 		}
+		cipher, err := keys.cipher()
+		if err != nil {
+			return err
+		}
+		sealed, verify := &sealedBackup{cipher: cipher}, replkv.VerifyBackup
+		if cipher != nil {
+			verify = sealed.verify
+		}
 		write := func(w io.Writer, total int64) error {
 			p := a.progress("backup", total)
 			defer p.done()
-			_, err := db.Backup(ctx, io.MultiWriter(w, p), opts...)
-			return err
+			plain := func(w io.Writer) error {
+				_, err := db.Backup(ctx, io.MultiWriter(w, p), opts...)
+				return err
+			}
+			if cipher != nil {
+				return sealed.write(w, plain)
+			}
+			return plain(w)
 		}
 		if args[0] == "-" {
 			if terminal(a.out) {
@@ -51,18 +69,19 @@ only when it is complete, synced and verified. FILE may be "-" for stdout, which
 				}
 			}
 		}
-		info, err := saveBackup(args[0], func(w io.Writer) error { return write(w, total) })
+		info, err := saveBackup(args[0], func(w io.Writer) error { return write(w, total) }, verify)
 		if err != nil {
 			return err
 		}
 		return a.showBackup(args[0], info)
 	})
 	cmd.Flags().BoolVar(&local, "local", false, "back up the state of one member, which may be out of date; works without a quorum")
+	keys.encrypts(cmd)
 	return cmd
 }
 
 // saveBackup writes a backup to a temporary file, verifies it, and renames it to name.
-func saveBackup(name string, write func(io.Writer) error) (info replkv.BackupInfo, err error) {
+func saveBackup(name string, write func(io.Writer) error, verify func(io.Reader) (replkv.BackupInfo, error)) (info replkv.BackupInfo, err error) {
 	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".partial-*")
 	if err != nil {
 		return info, err
@@ -79,7 +98,7 @@ func saveBackup(name string, write func(io.Writer) error) (info replkv.BackupInf
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return info, err
 	}
-	if info, err = replkv.VerifyBackup(f); err != nil {
+	if info, err = verify(f); err != nil {
 		return info, fmt.Errorf("the backup cannot be read back: %w", err)
 	}
 	if err := errors.Join(f.Close(), os.Rename(f.Name(), name)); err != nil {
@@ -89,12 +108,13 @@ func saveBackup(name string, write func(io.Writer) error) (info replkv.BackupInf
 }
 
 func (a *app) verifyCommand() *cobra.Command {
-	return &cobra.Command{
+	var keys ageKeys
+	cmd := &cobra.Command{
 		Use: "verify FILE", Args: cobra.ExactArgs(1),
 		Short:   "Check that a backup can be restored, and show what it contains",
-		Example: "  replkv verify monday.backup\n  age -d monday.backup.age | replkv verify -",
+		Example: "  replkv verify monday.backup\n  replkv verify monday.backup.age --identity key.txt",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			f, err := a.openBackup(args[0], "verify")
+			f, err := a.openBackup(args[0], "verify", &keys)
 			if err != nil {
 				return err
 			}
@@ -105,51 +125,78 @@ func (a *app) verifyCommand() *cobra.Command {
 			return a.showBackup(args[0], info)
 		},
 	}
+	keys.decrypts(cmd)
+	return cmd
 }
 
 func (a *app) restoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore FILE", Args: cobra.ExactArgs(1),
-		Short: "Start a new cluster from a backup",
+		Use: "restore FILE|ARCHIVE", Args: cobra.ExactArgs(1),
+		Short: "Start a new cluster from a backup, or from any point of an archive",
 		Long: `Start a new cluster from a backup. This creates the directory of the first member. Then run
 replkv serve with the same flags, and let other members join with empty directories.
 
 To start with several members, restore the same file on each of them, with the same --peers.
-Do not use restore to repair a single member. Instead, remove it and let it join again.`,
+Do not use restore to repair a single member. Instead, remove it and let it join again.
+
+From an archive, it restores the newest data unless --at or --revision is given. For several members,
+give each of them the same --revision.
+
+` + locationHelp,
 		Example: `  replkv restore monday.backup --dir new-data
+  replkv restore s3://bucket/prod --at '2026-03-01 14:05:00' --dir new-data
   replkv serve --dir new-data`,
 	}
 	m := isMember(cmd)
 	m.hasPeers(cmd)
+	s := hasSource(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg, err := m.config()
 		if err != nil {
 			return err
 		}
-		f, err := a.openBackup(args[0], "restore")
+		cfg.Logger = a.warnings()
+		got, err := a.restore(cmd.Context(), cfg, args[0], s)
 		if err != nil {
 			return err
 		}
-		info, err := replkv.Restore(cmd.Context(), cfg, f)
-		if err = errors.Join(err, f.Close()); err != nil {
-			return err
-		}
-		return a.showFounded(cfg, info)
+		return a.showFounded(cfg, got)
 	}
 	return cmd
 }
 
+// warnings returns a logger for what the user must know although the command succeeds.
+func (a *app) warnings() *slog.Logger {
+	return slog.New(slog.NewTextHandler(a.err, &slog.HandlerOptions{Level: slog.LevelWarn}))
+}
+
+func (r restored) asOf() string {
+	if r.point != nil {
+		return r.point.Point.String()
+	}
+	return fmt.Sprint("revision ", r.Revision)
+}
+
 // showFounded prints information about a directory that was created by restore or recover.
-func (a *app) showFounded(cfg replkv.Config, info replkv.BackupInfo) error {
+func (a *app) showFounded(cfg replkv.Config, got restored) error {
+	if a.json && got.point != nil {
+		return a.printJSON(struct {
+			Name string `json:"name"`
+			archive.Restored
+		}{cfg.Dir, *got.point})
+	}
 	if a.json {
-		return a.printJSON(backupReport(cfg.Dir, info))
+		return a.printJSON(backupReport(cfg.Dir, got.BackupInfo))
 	}
 	more := flagWords("dir", cfg.Dir) + flagWords("join", cfg.Addr) // with --join, it cannot start an empty cluster if it loses this directory
 	if cfg.ClusterToken != "" {
 		more += flagWords("cluster-token", cfg.ClusterToken)
 	}
-	_, err := fmt.Fprintf(a.out, "%s has the data as of revision %d. If you use a configuration file, set dir in it\nnext: %s\n", line(cfg.Dir), info.Revision,
-		serveLine(cfg.ID, cfg.Addr, !cfg.InsecurePeers, more))
+	next := serveLine(cfg.ID, cfg.Addr, !cfg.InsecurePeers, more)
+	if cfg.Secret != "" {
+		next = secretServeLine(cfg.ID, cfg.Addr, more)
+	}
+	_, err := fmt.Fprintf(a.out, "%s has the data as of %s. If you use a configuration file, set dir in it\nnext: %s\n", line(cfg.Dir), got.asOf(), next)
 	return err
 }
 
@@ -191,8 +238,9 @@ func membersText(members []replkv.Member) string {
 	return strings.Join(out, ",")
 }
 
-// openBackup opens a file, or stdin if the name is "-". The returned reader displays its progress.
-func (a *app) openBackup(name, what string) (io.ReadCloser, error) {
+// openBackup opens a file, or stdin if the name is "-". The returned reader decrypts it if
+// necessary, and displays its progress.
+func (a *app) openBackup(name, what string, keys *ageKeys) (io.ReadCloser, error) {
 	in, total := io.NopCloser(a.in), int64(0)
 	if name != "-" {
 		f, err := os.Open(name)
@@ -205,9 +253,19 @@ func (a *app) openBackup(name, what string) (io.ReadCloser, error) {
 		in = f
 	}
 	p := a.progress(what, total)
-	counted := &countedFile{io.TeeReader(in, p), in, p}
-	if f, ok := in.(*os.File); ok {
-		return &seekableFile{counted, f, f}, nil
+	head := make([]byte, len(ageMagic))
+	n, _ := io.ReadFull(in, head) // the next Read meets the same error
+	counted := &countedFile{io.TeeReader(io.MultiReader(bytes.NewReader(head[:n]), in), p), in, p}
+	if string(head) == ageMagic {
+		plain, err := keys.decrypt(name, counted.Reader)
+		if counted.Reader = plain; err != nil {
+			return nil, errors.Join(err, counted.Close())
+		}
+	} else if f, ok := in.(*os.File); ok {
+		if _, err := f.Seek(0, io.SeekStart); err == nil {
+			counted.Reader = io.TeeReader(f, p)
+			return &seekableFile{counted, f, f}, nil
+		}
 	}
 	return counted, nil
 }
@@ -237,43 +295,4 @@ func syncDir(name string) error {
 	}
 	d.Sync() // not supported on all systems
 	return d.Close()
-}
-
-// progress counts the bytes written to it and displays the count on a terminal.
-type progress struct {
-	a           *app
-	what        string
-	n, total    int64 // total is 0 if unknown
-	began, last time.Time
-}
-
-func (a *app) progress(what string, total int64) *progress {
-	now := time.Now()
-	return &progress{a: a, what: what, total: total, began: now, last: now}
-}
-
-func (p *progress) Write(b []byte) (int, error) {
-	p.n += int64(len(b))
-	if now := time.Now(); now.Sub(p.last) > 200*time.Millisecond && terminal(p.a.err) {
-		p.last = now
-		fmt.Fprintf(p.a.err, "\r\x1b[K%s: %s", p.what, p.text(now.Sub(p.began)))
-	}
-	return len(b), nil
-}
-
-func (p *progress) text(passed time.Duration) string {
-	rate := float64(p.n) / max(passed.Seconds(), 0.001)
-	out := fmt.Sprintf("%s, %s/s", bytesText(p.n), bytesText(int64(rate)))
-	if p.total > p.n {
-		left := time.Duration(float64(p.total-p.n) / rate * float64(time.Second))
-		out = fmt.Sprintf("%d%%, %s, about %s left", 100*p.n/p.total, out, short(left))
-	}
-	return out
-}
-
-// done clears the progress line.
-func (p *progress) done() {
-	if p.last != p.began {
-		fmt.Fprint(p.a.err, "\r\x1b[K")
-	}
 }

@@ -41,6 +41,14 @@ func itemJSON(i kv.Item) itemReport {
 	return out
 }
 
+// withValue makes itemJSON show an empty value.
+func withValue(i kv.Item) kv.Item {
+	if i.Value == nil {
+		i.Value = []byte{}
+	}
+	return i
+}
+
 func noSuchKey(key string) error { return fmt.Errorf("%s: %w", line(key), kv.ErrNotFound) }
 
 func (a *app) getCommand() *cobra.Command {
@@ -60,7 +68,7 @@ func (a *app) getCommand() *cobra.Command {
 			case err != nil:
 				return err
 			case a.json:
-				return a.printJSON(itemJSON(item))
+				return a.printJSON(itemJSON(withValue(item)))
 			}
 			if terminal(a.out) {
 				item.Value = []byte(lines(string(item.Value)) + "\n")
@@ -180,6 +188,9 @@ func (a *app) lsCommand() *cobra.Command {
 
 // printItem prints an item on a single line. event is set only for watch.
 func (a *app) printItem(event string, i kv.Item, value bool) error {
+	if value {
+		i = withValue(i)
+	}
 	if a.json {
 		out := itemJSON(i)
 		out.Event = event

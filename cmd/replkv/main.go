@@ -19,6 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/concurrency"
 	"github.com/replkv/replkv/kv"
 )
@@ -85,9 +86,9 @@ does not hold; 6 the change may have been made, completely or in part.`,
 		{"health", "Manage a cluster:", []*cobra.Command{a.statusCommand(), a.checkCommand(), a.memberCommand(), a.compactCommand(),
 			a.scrubCommand(), a.upgradeCommand(), a.benchCommand(), a.debugCommand()}},
 		{"backup", "Back up, and recover from the loss of a majority:", []*cobra.Command{a.backupCommand(), a.verifyCommand(), a.restoreCommand(),
-			a.inspectCommand(), a.recoverCommand()}},
+			a.archiveCommand(), a.copyCommand(), a.inspectCommand(), a.recoverCommand()}},
 		{"data", "Keys:", []*cobra.Command{a.getCommand(), a.setCommand(), a.addCommand(), a.delCommand(), a.lsCommand(), a.txnCommand(),
-			a.watchCommand(), a.lockCommand()}},
+			a.watchCommand(), a.lockCommand(), a.exportCommand(), a.importCommand()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: group.id, Title: group.title})
 		for _, cmd := range group.commands {
@@ -182,6 +183,11 @@ type unfinished struct{ error }
 
 func (u unfinished) Unwrap() error { return u.error }
 
+// partial wraps an error that stopped copy or import after some keys.
+type partial struct{ error }
+
+func (p partial) Unwrap() error { return p.error }
+
 func badUsage(format string, args ...any) error { return usageError(fmt.Sprintf(format, args...)) }
 
 // errorText formats an error as a single line. It removes the prefix "replkv: ", because run prints
@@ -196,6 +202,12 @@ func explain(err error) (code int, advice string) {
 	switch {
 	case errors.As(err, new(unfinished)):
 		return exitUnknown, "run the same command again: it continues where it stopped"
+	case errors.As(err, new(partial)):
+		return exitUnknown, "remove the cause, and run the command again; it writes the same keys once more"
+	case errors.Is(err, archive.ErrFork):
+		return exitUsage, "replkv archive ls shows the timelines; choose one with --timeline"
+	case errors.Is(err, archive.ErrNoPoint):
+		return exitFailed, "replkv archive ls shows what can be restored"
 	case errors.As(err, &usage), errors.Is(err, kv.ErrInvalidConfig), errors.Is(err, kv.ErrInvalidArgument), errors.Is(err, kv.ErrPermissionDenied):
 		return exitUsage, ""
 	case errors.Is(err, kv.ErrNotFound), errors.Is(err, kv.ErrMemberNotFound):

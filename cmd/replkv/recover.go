@@ -154,7 +154,7 @@ no data. Otherwise:
 		if err != nil {
 			return err
 		}
-		return a.showFounded(cfg, info)
+		return a.showFounded(cfg, restored{BackupInfo: info})
 	}
 	return cmd
 }

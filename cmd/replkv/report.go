@@ -36,6 +36,7 @@ type report struct {
 	LeaderSince *time.Time      `json:"leaderSince,omitempty"`
 	Format      uint32          `json:"format,omitempty"` // 0 if all members run a release of format 1
 	Members     []*memberReport `json:"members"`
+	Archive     *archiveReport  `json:"archive,omitempty"`
 	Next        string          `json:"next"`
 
 	now      time.Time // according to the leader's clock, like the times above
@@ -269,6 +270,7 @@ func (s *survey) report() *report {
 	} else if r.Health == healthy && leader != nil && v.State != replkv.Healthy {
 		r.Health, r.Summary, r.Next = degraded, v.Reason, v.Advice
 	}
+	s.addArchive(r)
 	if len(s.rivals) > 0 {
 		if r.Health == healthy {
 			r.Health = degraded

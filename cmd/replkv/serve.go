@@ -97,6 +97,7 @@ The flags can also be in a file for --config, which restore and recover read as 
 	sizeVar(flags, &o.quota, "quota", 0, "refuse writes when the state has reached this `size` on disk, such as 8GiB; 0: no limit")
 	durationVar(flags, &o.history, "history", 10*time.Minute, "how long old values can be read, and watches resumed; the same on all members")
 	durationVar(flags, &o.election, "election-timeout", time.Second, "how long followers wait for the leader; at least 1.5 times any pause of a process or the network")
+	o.archive.addFlags(cmd)
 	flags.StringVar(&level, "log-level", "info", "`level` of the log on stderr: debug, info, warn or error")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var l slog.Level
@@ -116,6 +117,8 @@ type serveOptions struct {
 	quota                         int64
 
 	history, election, replaceAfter, scrub time.Duration
+
+	archive archiving
 }
 
 // serve runs a member. It returns nil if it stopped because ctx is done. It binds the port before
@@ -127,6 +130,9 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	signal.Ignore(syscall.SIGHUP) // operators send it to reload certificates, which happens by itself
 	cfg, err := m.config()
 	if err != nil {
+		return err
+	}
+	if cfg.Archive, err = o.archive.config(); err != nil {
 		return err
 	}
 	l, err := m.bind(&cfg)
@@ -146,7 +152,7 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 		}
 		opts = append(opts, grpc.Creds(creds))
 	}
-	if files, _ := os.ReadDir(cfg.Dir); len(files) == 0 && len(cfg.Join) == 0 && cfg.Peers == "" {
+	if files, _ := os.ReadDir(cfg.Dir); len(files) == 0 && len(cfg.Join) == 0 && cfg.Peers == "" && !cfg.Archive.RestoreEmpty {
 		m.log.Warn("the directory is empty, so a new cluster will be started; to join an existing one, use --join", "dir", cfg.Dir)
 	}
 	if cfg.Secret != "" {

@@ -131,6 +131,11 @@ func (r *report) print(w io.Writer, colour bool) error {
 			return err
 		}
 	}
+	if r.Archive != nil {
+		if _, err := fmt.Fprintln(w, "archive:", r.Archive.text(r.now)); err != nil {
+			return err
+		}
+	}
 	_, err := fmt.Fprintln(w, "next:", escaped(r.Next))
 	return err
 }

@@ -3505,8 +3505,9 @@ type StatusResponse struct {
 	Health       string `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
 	HealthReason string `protobuf:"bytes,31,opt,name=health_reason,json=healthReason,proto3" json:"health_reason,omitempty"`
 	// The damage that the member has found in its files; empty if none is known.
-	Damage string  `protobuf:"bytes,32,opt,name=damage,proto3" json:"damage,omitempty"`
-	Upkeep *Upkeep `protobuf:"bytes,33,opt,name=upkeep,proto3" json:"upkeep,omitempty"` // unset by releases of format 1
+	Damage  string         `protobuf:"bytes,32,opt,name=damage,proto3" json:"damage,omitempty"`
+	Upkeep  *Upkeep        `protobuf:"bytes,33,opt,name=upkeep,proto3" json:"upkeep,omitempty"`   // unset by releases of format 1
+	Archive *ArchiveStatus `protobuf:"bytes,34,opt,name=archive,proto3" json:"archive,omitempty"` // unset if the member has no archive
 	// The kind of the worst problem (see replkv.HealthCause), and what to do about it.
 	HealthCause   string `protobuf:"bytes,50,opt,name=health_cause,json=healthCause,proto3" json:"health_cause,omitempty"`
 	HealthAdvice  string `protobuf:"bytes,51,opt,name=health_advice,json=healthAdvice,proto3" json:"health_advice,omitempty"`
@@ -3771,6 +3772,13 @@ func (x *StatusResponse) GetDamage() string {
 func (x *StatusResponse) GetUpkeep() *Upkeep {
 	if x != nil {
 		return x.Upkeep
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetArchive() *ArchiveStatus {
+	if x != nil {
+		return x.Archive
 	}
 	return nil
 }
@@ -4963,6 +4971,110 @@ func (*ScrubResponse) Descriptor() ([]byte, []int) {
 	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{75}
 }
 
+// ArchiveStatus describes a member's continuous backup. Only the leader sets the fields
+// after uploading.
+type ArchiveStatus struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Uploading bool                   `protobuf:"varint,1,opt,name=uploading,proto3" json:"uploading,omitempty"`
+	Timeline  string                 `protobuf:"bytes,2,opt,name=timeline,proto3" json:"timeline,omitempty"`
+	LagMillis int64                  `protobuf:"varint,3,opt,name=lag_millis,json=lagMillis,proto3" json:"lag_millis,omitempty"` // how much of the newest writes the archive may lack
+	// The newest revision that can be restored, and the newest verified full backup.
+	// They are 0 if there is none.
+	Revision      int64                  `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	BaseRevision  int64                  `protobuf:"varint,5,opt,name=base_revision,json=baseRevision,proto3" json:"base_revision,omitempty"`
+	BaseTime      *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=base_time,json=baseTime,proto3" json:"base_time,omitempty"`
+	Gaps          int64                  `protobuf:"varint,7,opt,name=gaps,proto3" json:"gaps,omitempty"`  // since the member started
+	Error         string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"` // of the latest attempt
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveStatus) Reset() {
+	*x = ArchiveStatus{}
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveStatus) ProtoMessage() {}
+
+func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveStatus.ProtoReflect.Descriptor instead.
+func (*ArchiveStatus) Descriptor() ([]byte, []int) {
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *ArchiveStatus) GetUploading() bool {
+	if x != nil {
+		return x.Uploading
+	}
+	return false
+}
+
+func (x *ArchiveStatus) GetTimeline() string {
+	if x != nil {
+		return x.Timeline
+	}
+	return ""
+}
+
+func (x *ArchiveStatus) GetLagMillis() int64 {
+	if x != nil {
+		return x.LagMillis
+	}
+	return 0
+}
+
+func (x *ArchiveStatus) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *ArchiveStatus) GetBaseRevision() int64 {
+	if x != nil {
+		return x.BaseRevision
+	}
+	return 0
+}
+
+func (x *ArchiveStatus) GetBaseTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.BaseTime
+	}
+	return nil
+}
+
+func (x *ArchiveStatus) GetGaps() int64 {
+	if x != nil {
+		return x.Gaps
+	}
+	return 0
+}
+
+func (x *ArchiveStatus) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // Upkeep describes a member's scrubs, its comparisons with the others, and its repairs.
 type Upkeep struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -4988,7 +5100,7 @@ type Upkeep struct {
 
 func (x *Upkeep) Reset() {
 	*x = Upkeep{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5000,7 +5112,7 @@ func (x *Upkeep) String() string {
 func (*Upkeep) ProtoMessage() {}
 
 func (x *Upkeep) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5013,7 +5125,7 @@ func (x *Upkeep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upkeep.ProtoReflect.Descriptor instead.
 func (*Upkeep) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{76}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Upkeep) GetScrubbing() bool {
@@ -5115,7 +5227,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5127,7 +5239,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5140,7 +5252,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{77}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{78}
 }
 
 type UpgradeResponse struct {
@@ -5151,7 +5263,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5163,7 +5275,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5176,7 +5288,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{78}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{79}
 }
 
 var File_api_replkv_v1_replkv_proto protoreflect.FileDescriptor
@@ -5417,7 +5529,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\rLeasesRequest\">\n" +
 	"\x0eLeasesResponse\x12,\n" +
 	"\x06leases\x18\x01 \x03(\v2\x14.replkv.v1.LeaseInfoR\x06leases\"\x0f\n" +
-	"\rStatusRequest\"\xaf\t\n" +
+	"\rStatusRequest\"\xe3\t\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
@@ -5454,7 +5566,8 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x06health\x18\x1e \x01(\tR\x06health\x12#\n" +
 	"\rhealth_reason\x18\x1f \x01(\tR\fhealthReason\x12\x16\n" +
 	"\x06damage\x18  \x01(\tR\x06damage\x12)\n" +
-	"\x06upkeep\x18! \x01(\v2\x11.replkv.v1.UpkeepR\x06upkeep\x12!\n" +
+	"\x06upkeep\x18! \x01(\v2\x11.replkv.v1.UpkeepR\x06upkeep\x122\n" +
+	"\aarchive\x18\" \x01(\v2\x18.replkv.v1.ArchiveStatusR\aarchive\x12!\n" +
 	"\fhealth_cause\x182 \x01(\tR\vhealthCause\x12#\n" +
 	"\rhealth_advice\x183 \x01(\tR\fhealthAdvice\"r\n" +
 	"\x06Member\x12\x0e\n" +
@@ -5531,7 +5644,17 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x12compacted_revision\x18\x06 \x01(\x03R\x11compactedRevision\x12\x0e\n" +
 	"\x02op\x18\a \x01(\tR\x02op\"\x0e\n" +
 	"\fScrubRequest\"\x0f\n" +
-	"\rScrubResponse\"\xe6\x03\n" +
+	"\rScrubResponse\"\x8c\x02\n" +
+	"\rArchiveStatus\x12\x1c\n" +
+	"\tuploading\x18\x01 \x01(\bR\tuploading\x12\x1a\n" +
+	"\btimeline\x18\x02 \x01(\tR\btimeline\x12\x1d\n" +
+	"\n" +
+	"lag_millis\x18\x03 \x01(\x03R\tlagMillis\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\x03R\brevision\x12#\n" +
+	"\rbase_revision\x18\x05 \x01(\x03R\fbaseRevision\x127\n" +
+	"\tbase_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\bbaseTime\x12\x12\n" +
+	"\x04gaps\x18\a \x01(\x03R\x04gaps\x12\x14\n" +
+	"\x05error\x18\b \x01(\tR\x05error\"\xe6\x03\n" +
 	"\x06Upkeep\x12\x1c\n" +
 	"\tscrubbing\x18\x01 \x01(\bR\tscrubbing\x12\x1d\n" +
 	"\n" +
@@ -5610,7 +5733,7 @@ func file_api_replkv_v1_replkv_proto_rawDescGZIP() []byte {
 }
 
 var file_api_replkv_v1_replkv_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_api_replkv_v1_replkv_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
+var file_api_replkv_v1_replkv_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
 var file_api_replkv_v1_replkv_proto_goTypes = []any{
 	(Outcome)(0),                       // 0: replkv.v1.Outcome
 	(Compare_Target)(0),                // 1: replkv.v1.Compare.Target
@@ -5692,10 +5815,11 @@ var file_api_replkv_v1_replkv_proto_goTypes = []any{
 	(*ErrorDetail)(nil),                // 77: replkv.v1.ErrorDetail
 	(*ScrubRequest)(nil),               // 78: replkv.v1.ScrubRequest
 	(*ScrubResponse)(nil),              // 79: replkv.v1.ScrubResponse
-	(*Upkeep)(nil),                     // 80: replkv.v1.Upkeep
-	(*UpgradeRequest)(nil),             // 81: replkv.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),            // 82: replkv.v1.UpgradeResponse
-	(*timestamppb.Timestamp)(nil),      // 83: google.protobuf.Timestamp
+	(*ArchiveStatus)(nil),              // 80: replkv.v1.ArchiveStatus
+	(*Upkeep)(nil),                     // 81: replkv.v1.Upkeep
+	(*UpgradeRequest)(nil),             // 82: replkv.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),            // 83: replkv.v1.UpgradeResponse
+	(*timestamppb.Timestamp)(nil),      // 84: google.protobuf.Timestamp
 }
 var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
 	6,  // 0: replkv.v1.GetRequest.read:type_name -> replkv.v1.ReadOptions
@@ -5748,90 +5872,92 @@ var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
 	6,  // 47: replkv.v1.RevisionRequest.read:type_name -> replkv.v1.ReadOptions
 	53, // 48: replkv.v1.LeasesResponse.leases:type_name -> replkv.v1.LeaseInfo
 	58, // 49: replkv.v1.StatusResponse.members:type_name -> replkv.v1.Member
-	83, // 50: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
+	84, // 50: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
 	60, // 51: replkv.v1.StatusResponse.last_election:type_name -> replkv.v1.Election
-	83, // 52: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
-	80, // 53: replkv.v1.StatusResponse.upkeep:type_name -> replkv.v1.Upkeep
-	59, // 54: replkv.v1.Member.peer:type_name -> replkv.v1.PeerState
-	83, // 55: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
-	83, // 56: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
-	58, // 57: replkv.v1.Membership.members:type_name -> replkv.v1.Member
-	6,  // 58: replkv.v1.BackupRequest.read:type_name -> replkv.v1.ReadOptions
-	0,  // 59: replkv.v1.ErrorDetail.outcome:type_name -> replkv.v1.Outcome
-	83, // 60: replkv.v1.Upkeep.scrub_passed:type_name -> google.protobuf.Timestamp
-	83, // 61: replkv.v1.Upkeep.agreed:type_name -> google.protobuf.Timestamp
-	83, // 62: replkv.v1.Upkeep.data_agreed:type_name -> google.protobuf.Timestamp
-	8,  // 63: replkv.v1.KV.Get:input_type -> replkv.v1.GetRequest
-	10, // 64: replkv.v1.KV.GetMany:input_type -> replkv.v1.GetManyRequest
-	13, // 65: replkv.v1.KV.Set:input_type -> replkv.v1.SetRequest
-	15, // 66: replkv.v1.KV.Add:input_type -> replkv.v1.AddRequest
-	17, // 67: replkv.v1.KV.Delete:input_type -> replkv.v1.DeleteRequest
-	18, // 68: replkv.v1.KV.DeleteRange:input_type -> replkv.v1.DeleteRangeRequest
-	20, // 69: replkv.v1.KV.Txn:input_type -> replkv.v1.TxnRequest
-	29, // 70: replkv.v1.KV.Scan:input_type -> replkv.v1.ScanRequest
-	31, // 71: replkv.v1.KV.Watch:input_type -> replkv.v1.WatchRequest
-	40, // 72: replkv.v1.KV.Count:input_type -> replkv.v1.CountRequest
-	42, // 73: replkv.v1.KV.Revision:input_type -> replkv.v1.RevisionRequest
-	34, // 74: replkv.v1.KV.OpenSession:input_type -> replkv.v1.OpenSessionRequest
-	36, // 75: replkv.v1.KV.Write:input_type -> replkv.v1.WriteRequest
-	44, // 76: replkv.v1.KV.Compact:input_type -> replkv.v1.CompactRequest
-	46, // 77: replkv.v1.Lease.Grant:input_type -> replkv.v1.GrantRequest
-	48, // 78: replkv.v1.Lease.Revoke:input_type -> replkv.v1.RevokeRequest
-	50, // 79: replkv.v1.Lease.KeepAlive:input_type -> replkv.v1.KeepAliveRequest
-	52, // 80: replkv.v1.Lease.TimeToLive:input_type -> replkv.v1.TimeToLiveRequest
-	54, // 81: replkv.v1.Lease.Leases:input_type -> replkv.v1.LeasesRequest
-	56, // 82: replkv.v1.Cluster.Status:input_type -> replkv.v1.StatusRequest
-	62, // 83: replkv.v1.Cluster.Members:input_type -> replkv.v1.MembersRequest
-	63, // 84: replkv.v1.Cluster.AddVoter:input_type -> replkv.v1.AddVoterRequest
-	64, // 85: replkv.v1.Cluster.AddNonvoter:input_type -> replkv.v1.AddNonvoterRequest
-	65, // 86: replkv.v1.Cluster.Promote:input_type -> replkv.v1.PromoteRequest
-	66, // 87: replkv.v1.Cluster.Remove:input_type -> replkv.v1.RemoveRequest
-	67, // 88: replkv.v1.Cluster.TransferLeadership:input_type -> replkv.v1.TransferLeadershipRequest
-	44, // 89: replkv.v1.Cluster.Compact:input_type -> replkv.v1.CompactRequest
-	69, // 90: replkv.v1.Cluster.Backup:input_type -> replkv.v1.BackupRequest
-	81, // 91: replkv.v1.Cluster.Upgrade:input_type -> replkv.v1.UpgradeRequest
-	78, // 92: replkv.v1.Cluster.Scrub:input_type -> replkv.v1.ScrubRequest
-	71, // 93: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
-	73, // 94: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
-	75, // 95: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
-	9,  // 96: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
-	11, // 97: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
-	14, // 98: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
-	16, // 99: replkv.v1.KV.Add:output_type -> replkv.v1.AddResponse
-	19, // 100: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
-	19, // 101: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
-	27, // 102: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
-	30, // 103: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
-	32, // 104: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
-	41, // 105: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
-	43, // 106: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
-	35, // 107: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
-	38, // 108: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
-	45, // 109: replkv.v1.KV.Compact:output_type -> replkv.v1.CompactResponse
-	47, // 110: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
-	49, // 111: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
-	51, // 112: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
-	53, // 113: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
-	55, // 114: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
-	57, // 115: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
-	61, // 116: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
-	61, // 117: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
-	61, // 118: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
-	61, // 119: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
-	61, // 120: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
-	68, // 121: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
-	45, // 122: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
-	70, // 123: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
-	82, // 124: replkv.v1.Cluster.Upgrade:output_type -> replkv.v1.UpgradeResponse
-	79, // 125: replkv.v1.Cluster.Scrub:output_type -> replkv.v1.ScrubResponse
-	72, // 126: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
-	74, // 127: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
-	76, // 128: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
-	96, // [96:129] is the sub-list for method output_type
-	63, // [63:96] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	84, // 52: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
+	81, // 53: replkv.v1.StatusResponse.upkeep:type_name -> replkv.v1.Upkeep
+	80, // 54: replkv.v1.StatusResponse.archive:type_name -> replkv.v1.ArchiveStatus
+	59, // 55: replkv.v1.Member.peer:type_name -> replkv.v1.PeerState
+	84, // 56: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
+	84, // 57: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
+	58, // 58: replkv.v1.Membership.members:type_name -> replkv.v1.Member
+	6,  // 59: replkv.v1.BackupRequest.read:type_name -> replkv.v1.ReadOptions
+	0,  // 60: replkv.v1.ErrorDetail.outcome:type_name -> replkv.v1.Outcome
+	84, // 61: replkv.v1.ArchiveStatus.base_time:type_name -> google.protobuf.Timestamp
+	84, // 62: replkv.v1.Upkeep.scrub_passed:type_name -> google.protobuf.Timestamp
+	84, // 63: replkv.v1.Upkeep.agreed:type_name -> google.protobuf.Timestamp
+	84, // 64: replkv.v1.Upkeep.data_agreed:type_name -> google.protobuf.Timestamp
+	8,  // 65: replkv.v1.KV.Get:input_type -> replkv.v1.GetRequest
+	10, // 66: replkv.v1.KV.GetMany:input_type -> replkv.v1.GetManyRequest
+	13, // 67: replkv.v1.KV.Set:input_type -> replkv.v1.SetRequest
+	15, // 68: replkv.v1.KV.Add:input_type -> replkv.v1.AddRequest
+	17, // 69: replkv.v1.KV.Delete:input_type -> replkv.v1.DeleteRequest
+	18, // 70: replkv.v1.KV.DeleteRange:input_type -> replkv.v1.DeleteRangeRequest
+	20, // 71: replkv.v1.KV.Txn:input_type -> replkv.v1.TxnRequest
+	29, // 72: replkv.v1.KV.Scan:input_type -> replkv.v1.ScanRequest
+	31, // 73: replkv.v1.KV.Watch:input_type -> replkv.v1.WatchRequest
+	40, // 74: replkv.v1.KV.Count:input_type -> replkv.v1.CountRequest
+	42, // 75: replkv.v1.KV.Revision:input_type -> replkv.v1.RevisionRequest
+	34, // 76: replkv.v1.KV.OpenSession:input_type -> replkv.v1.OpenSessionRequest
+	36, // 77: replkv.v1.KV.Write:input_type -> replkv.v1.WriteRequest
+	44, // 78: replkv.v1.KV.Compact:input_type -> replkv.v1.CompactRequest
+	46, // 79: replkv.v1.Lease.Grant:input_type -> replkv.v1.GrantRequest
+	48, // 80: replkv.v1.Lease.Revoke:input_type -> replkv.v1.RevokeRequest
+	50, // 81: replkv.v1.Lease.KeepAlive:input_type -> replkv.v1.KeepAliveRequest
+	52, // 82: replkv.v1.Lease.TimeToLive:input_type -> replkv.v1.TimeToLiveRequest
+	54, // 83: replkv.v1.Lease.Leases:input_type -> replkv.v1.LeasesRequest
+	56, // 84: replkv.v1.Cluster.Status:input_type -> replkv.v1.StatusRequest
+	62, // 85: replkv.v1.Cluster.Members:input_type -> replkv.v1.MembersRequest
+	63, // 86: replkv.v1.Cluster.AddVoter:input_type -> replkv.v1.AddVoterRequest
+	64, // 87: replkv.v1.Cluster.AddNonvoter:input_type -> replkv.v1.AddNonvoterRequest
+	65, // 88: replkv.v1.Cluster.Promote:input_type -> replkv.v1.PromoteRequest
+	66, // 89: replkv.v1.Cluster.Remove:input_type -> replkv.v1.RemoveRequest
+	67, // 90: replkv.v1.Cluster.TransferLeadership:input_type -> replkv.v1.TransferLeadershipRequest
+	44, // 91: replkv.v1.Cluster.Compact:input_type -> replkv.v1.CompactRequest
+	69, // 92: replkv.v1.Cluster.Backup:input_type -> replkv.v1.BackupRequest
+	82, // 93: replkv.v1.Cluster.Upgrade:input_type -> replkv.v1.UpgradeRequest
+	78, // 94: replkv.v1.Cluster.Scrub:input_type -> replkv.v1.ScrubRequest
+	71, // 95: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
+	73, // 96: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
+	75, // 97: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
+	9,  // 98: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
+	11, // 99: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
+	14, // 100: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
+	16, // 101: replkv.v1.KV.Add:output_type -> replkv.v1.AddResponse
+	19, // 102: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
+	19, // 103: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
+	27, // 104: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
+	30, // 105: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
+	32, // 106: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
+	41, // 107: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
+	43, // 108: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
+	35, // 109: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
+	38, // 110: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
+	45, // 111: replkv.v1.KV.Compact:output_type -> replkv.v1.CompactResponse
+	47, // 112: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
+	49, // 113: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
+	51, // 114: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
+	53, // 115: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
+	55, // 116: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
+	57, // 117: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
+	61, // 118: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
+	61, // 119: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
+	61, // 120: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
+	61, // 121: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
+	61, // 122: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
+	68, // 123: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
+	45, // 124: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
+	70, // 125: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
+	83, // 126: replkv.v1.Cluster.Upgrade:output_type -> replkv.v1.UpgradeResponse
+	79, // 127: replkv.v1.Cluster.Scrub:output_type -> replkv.v1.ScrubResponse
+	72, // 128: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
+	74, // 129: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
+	76, // 130: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
+	98, // [98:131] is the sub-list for method output_type
+	65, // [65:98] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_api_replkv_v1_replkv_proto_init() }
@@ -5867,7 +5993,7 @@ func file_api_replkv_v1_replkv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_replkv_v1_replkv_proto_rawDesc), len(file_api_replkv_v1_replkv_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   79,
+			NumMessages:   80,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

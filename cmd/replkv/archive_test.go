@@ -1,0 +1,98 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"filippo.io/age"
+)
+
+// unusual has keys and values that a loop in a shell would spoil, in the form of export.
+const unusual = `{"key":"jobs/\n-x *","value":"two\nlines\n"}
+{"key":"jobs/empty","value":""}
+{"key":"jobs/leased","value":"a","lease":77,"ttl":3600}
+{"key":"jobs/leased too","value":"b","lease":77,"ttl":3600}
+{"keyBase64":"am9icy//AA==","valueBase64":"/wD+"}
+`
+
+var changingFields = regexp.MustCompile(`,"revision":\d+,"version":\d+`)
+var ttlField = regexp.MustCompile(`"ttl":3[0-9]{3}`)
+
+// wantUnusual checks that the keys under jobs/ are those of unusual.
+func (s *script) wantUnusual() {
+	s.t.Helper()
+	if got := ttlField.ReplaceAllString(changingFields.ReplaceAllString(s.run(0, "export jobs/"), ""), `"ttl":3600`); got != unusual {
+		s.t.Fatalf("the keys are\n%swant\n%s", got, unusual)
+	}
+}
+
+// TestArchive follows the three tasks of docs/backup.md.
+func TestArchive(t *testing.T) {
+	t.Parallel()
+	s := &script{t: t, dir: t.TempDir()}
+	var keys [2]*age.X25519Identity
+	for i := range keys {
+		var err error
+		if keys[i], err = age.GenerateX25519Identity(); err != nil {
+			t.Fatal(err)
+		}
+		s.write(fmt.Sprint("key", i), "# a key\r\n"+keys[i].String()+"\r\n")
+	}
+	public := keys[0].Recipient().String()
+	serve := "--addr 127.0.0.1:0 --archive archive --archive-max-loss 100ms --encrypt-to " + public
+	s.run(3, "serve --addr 127.0.0.1:0 --archive archive --encrypt-to key0", "contains a secret key")
+	s.run(3, "serve "+serve+" --archive-restore", "needs --identity")
+	one := s.serve(serve + " --dir one")
+	s.endpoints = one.addr
+	s.until("status", "archive: lags .* newest verified base")
+
+	s.write("data.jsonl", unusual)
+	s.run(0, "import data.jsonl", "5 keys written")
+	s.wantUnusual()
+	good := strings.TrimSpace(s.run(0, "set other 1"))
+	s.run(0, "backup all.age --encrypt-to "+public, "good", "revision "+good)
+	s.run(3, "verify all.age", "give --identity")
+	s.run(1, "verify all.age --identity key1", "cannot be decrypted")
+	s.run(0, "verify all.age --identity key0", "good")
+
+	s.until("archive ls archive", `to +revision `+good+` `)
+	var reached struct{ Time string }
+	if err := json.Unmarshal([]byte(s.run(0, "restore archive --identity key0 --dir good -o json --revision "+good, `"revision":`+good)), &reached); err != nil {
+		t.Fatal(err)
+	}
+	for _, from := range []string{"--revision " + good, "--from all.age --identity key0", "--from archive --identity key0 --at " + reached.Time} {
+		s.run(0, "del --prefix jobs/l")
+		s.run(0, "del jobs/empty")
+		s.run(0, "copy jobs/ --if-absent "+from, "3 keys written, 2 left alone")
+		s.wantUnusual()
+	}
+	s.run(3, "copy jobs/", "give --from")
+	s.run(3, "copy jobs/ --from all.age --at -1h", "need an archive")
+	s.run(1, "restore archive --dir new --identity key1", ".base.enc", "cannot be decrypted")
+	s.run(1, "restore archive --dir new --identity key0 --at -1h", "begins with", "the newest point that can be restored is revision")
+	s.run(3, "restore archive --dir new --at yesterday", "not a time")
+
+	last := strings.TrimSpace(s.run(0, "set other 2"))
+	s.until("status", "restores up to revision "+last+",")
+	one.kill()
+	two := s.serve(serve + " --dir two --archive-restore --identity key0")
+	s.endpoints = two.addr
+	s.wantUnusual()
+	s.run(0, "get other", "2")
+	s.until("archive ls archive", "restored from revision "+last)
+	two.stop()
+
+	bases, err := filepath.Glob(filepath.Join(s.dir, "archive/*/base/*.enc"))
+	for _, name := range bases {
+		err = os.Remove(name)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.run(1, "archive ls archive", "PROBLEM", "is missing")
+}

@@ -1,0 +1,106 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
+)
+
+// copyCacheBytes is the cache of the temporary store, which is read only once.
+const copyCacheBytes = 32 << 20
+
+func (a *app) copyCommand() *cobra.Command {
+	var l loader
+	var from string
+	var s *source
+	cmd := withClient(patience, &cobra.Command{Use: "copy [PREFIX]", Args: cobra.MaximumNArgs(1),
+		Short: "Copy earlier values back into the running cluster",
+		Long: `Copy keys from an archive, from a backup file, or from the cluster's own history into the running
+cluster. The keys get new revisions, and appear in batches. No key is deleted.
+
+With --from, the data is first restored into $TMPDIR, unencrypted, and removed at the end. A key returns
+to its lease if that still exists. Otherwise the lease is granted again with the time that it had left.
+The cluster's own history does not know that time, so such keys are left out and counted.
+
+` + locationHelp,
+		Example: `  replkv copy jobs/ --revision 1200 --if-absent
+  replkv copy jobs/ --from s3://bucket/prod --at -2h --if-absent
+  replkv copy jobs/ --from monday.backup`},
+		func(ctx context.Context, db *cluster, args []string) error {
+			keys := kv.Prefix(append(args, "")[0])
+			l.db = db
+			if from == "" {
+				if s.revision <= 0 || s.at != "" || s.timeline != "" {
+					return badUsage("give --from with an archive or a backup, or only --revision to read the cluster's own history")
+				}
+				return a.load(ctx, "copy", &l, historyRecords(ctx, db, keys, kv.Revision(s.revision)))
+			}
+			if _, err := db.Revision(ctx); err != nil { // before a restore that may take long
+				return err
+			}
+			dir, err := os.MkdirTemp("", "replkv-copy-")
+			if err != nil {
+				return err
+			}
+			defer os.RemoveAll(dir)
+			got, err := a.restore(ctx, replkv.Config{Dir: dir, CacheBytes: copyCacheBytes, Logger: a.warnings()}, from, s)
+			if err != nil {
+				return err
+			}
+			fmt.Fprintln(a.err, "copying the data as of", got.asOf())
+			state, err := datadir.OpenState(dir, store.Options{CacheBytes: copyCacheBytes})
+			if err != nil {
+				return err
+			}
+			defer state.Close()
+			return a.load(ctx, "copy", &l, stateRecords(state, keys))
+		})
+	s = hasSource(cmd)
+	cmd.Flags().StringVar(&from, "from", "", "`location` of an archive, or a backup file")
+	cmd.Flags().BoolVar(&l.ifAbsent, "if-absent", false, ifAbsentHelp)
+	return cmd
+}
+
+func historyRecords(ctx context.Context, db kv.KV, keys kv.Range, rev kv.Revision) iter.Seq2[record, error] {
+	return func(yield func(record, error) bool) {
+		for item, err := range db.Scan(ctx, keys, kv.AtRevision(rev)) {
+			if !yield(record{key: item.Key, value: item.Value, lease: item.Lease}, err) {
+				return
+			}
+		}
+	}
+}
+
+// stateRecords reads a state that no member runs, so none of its leases expires meanwhile.
+func stateRecords(state *store.Store, keys kv.Range) iter.Seq2[record, error] {
+	return func(yield func(record, error) bool) {
+		for more := true; more; {
+			items, _, rest, err := state.Scan(keys, store.Page{Limit: 5000, MaxBytes: 1 << 20})
+			if err != nil {
+				yield(record{}, err)
+				return
+			}
+			for _, item := range items {
+				var ttl time.Duration
+				if item.Lease != 0 {
+					state.WithLeases(func(all map[kv.LeaseID]store.Lease) { ttl = wholeTTL(all[item.Lease].Remaining) })
+				}
+				if !yield(record{key: item.Key, value: item.Value, lease: item.Lease, ttl: ttl}, nil) {
+					return
+				}
+			}
+			if more = rest; more {
+				keys = keys.After(items[len(items)-1].Key)
+			}
+		}
+	}
+}

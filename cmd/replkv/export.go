@@ -1,0 +1,71 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/replkv/replkv/kv"
+)
+
+// exported is a line of export.
+type exported struct {
+	itemReport
+	TTL int64 `json:"ttl,omitempty"` // seconds that are left
+}
+
+// wholeTTL rounds the rest of a lease up to what can be granted.
+func wholeTTL(left time.Duration) time.Duration {
+	return max(kv.MinLeaseTTL, (left + time.Second - 1).Truncate(time.Second))
+}
+
+func (a *app) exportCommand() *cobra.Command {
+	var revision int64
+	cmd := withClient(patience, &cobra.Command{Use: "export [PREFIX]", Args: cobra.MaximumNArgs(1),
+		Short: "Print keys and values as JSON, for import",
+		Long: `Print keys and values as of one revision, one JSON object per line, as ls --values -o json does.
+Keys with a lease also have "ttl", the seconds that are left. The export must end before the cluster
+compacts that revision (serve --history).`,
+		Example: "  replkv export > data.jsonl\n  replkv export jobs/ --revision 1200"},
+		func(ctx context.Context, db *cluster, args []string) error {
+			buffered := bufio.NewWriterSize(a.out, 256<<10)
+			out, shown := &app{out: buffered}, a.progress("export", 0)
+			defer shown.done()
+			var left map[kv.LeaseID]time.Duration
+			n := 0
+			for item, err := range db.Scan(ctx, kv.Prefix(append(args, "")[0]), kv.AtRevision(kv.Revision(revision))) {
+				if err == nil && item.Lease != 0 && left == nil {
+					left, err = remainingTimes(ctx, db)
+				}
+				if err != nil {
+					return errors.Join(fmt.Errorf("the export is incomplete after %d keys: %w", n, err), buffered.Flush())
+				}
+				row := exported{itemReport: itemJSON(withValue(item))}
+				if item.Lease != 0 {
+					row.TTL = int64(wholeTTL(left[item.Lease]) / time.Second)
+				}
+				if err := out.printJSON(row); err != nil {
+					return err
+				}
+				if n++; n%1000 == 0 && !terminal(a.out) {
+					shown.show(func() string { return fmt.Sprintf("%d keys", n) })
+				}
+			}
+			return buffered.Flush()
+		})
+	cmd.Flags().Int64Var(&revision, "revision", 0, "export the keys that existed at this `revision`")
+	return cmd
+}
+
+func remainingTimes(ctx context.Context, db kv.Lessor) (map[kv.LeaseID]time.Duration, error) {
+	leases, err := db.Leases(ctx)
+	left := make(map[kv.LeaseID]time.Duration, len(leases))
+	for _, l := range leases {
+		left[l.ID] = l.Remaining
+	}
+	return left, err
+}

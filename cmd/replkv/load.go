@@ -1,0 +1,231 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+// record is a key that copy or import writes.
+type record struct {
+	key   string
+	value []byte
+	lease kv.LeaseID
+	ttl   time.Duration // what is left of it; 0 if that is not known
+	line  int64         // of the input; 0 if it has no lines
+}
+
+func (r record) String() string {
+	if r.line > 0 {
+		return fmt.Sprintf("line %d", r.line)
+	}
+	return "key " + line(fmt.Sprintf("%.100s", r.key))
+}
+
+// loadCounts is the outcome of copy and import.
+type loadCounts struct {
+	Written int64 `json:"written"`
+	Existed int64 `json:"existed"` // left alone because of --if-absent
+	Expired int64 `json:"expired"` // left out because their lease has ended
+}
+
+func (c loadCounts) String() string {
+	text := fmt.Sprintf("%d keys written", c.Written)
+	if c.Existed > 0 {
+		text += fmt.Sprintf(", %d left alone because they exist", c.Existed)
+	}
+	if c.Expired > 0 {
+		text += fmt.Sprintf(", %d left out because their lease has ended", c.Expired)
+	}
+	return text
+}
+
+// loader writes records to a cluster.
+type loader struct {
+	db interface {
+		kv.KV
+		kv.Lessor
+	}
+	ifAbsent bool
+	counts   loadCounts
+}
+
+// A page of records is written while the next one is read.
+const (
+	pageRecords = 20_000
+	pageBytes   = 8 << 20
+)
+
+type page struct {
+	records []record
+	err     error // of the record after them
+}
+
+// readPages sends the records to pages, and closes it. It stops early if ctx is done.
+func readPages(ctx context.Context, records iter.Seq2[record, error], pages chan<- page) {
+	defer close(pages)
+	var p page
+	send := func() bool {
+		select {
+		case pages <- p:
+			return true
+		case <-ctx.Done():
+			return false
+		}
+	}
+	bytes := 0
+	for r, err := range records {
+		if p.err = err; err != nil {
+			break
+		}
+		p.records, bytes = append(p.records, r), bytes+len(r.key)+len(r.value)
+		if len(p.records) == pageRecords || bytes >= pageBytes {
+			if !send() {
+				return
+			}
+			p, bytes = page{}, 0
+		}
+	}
+	send()
+}
+
+// load writes all records, and prints the outcome.
+func (a *app) load(ctx context.Context, what string, l *loader, records iter.Seq2[record, error]) (err error) {
+	reading, cancel := context.WithCancel(ctx)
+	defer cancel()
+	pages, shown := make(chan page), a.progress(what, 0)
+	go readPages(reading, records, pages)
+	for p := range pages {
+		if err = l.write(ctx, p.records); err == nil && p.err != nil {
+			err = fmt.Errorf("%w; everything before that is done", p.err)
+		}
+		if err != nil {
+			break
+		}
+		shown.show(l.counts.String)
+	}
+	shown.done()
+	switch err = cmp.Or(err, context.Cause(ctx)); {
+	case err != nil && (l.counts.Written > 0 || errors.Is(err, kv.ErrOutcomeUnknown)):
+		return partial{fmt.Errorf("%w (%v)", err, l.counts)}
+	case err != nil:
+		return err
+	case a.json:
+		return a.printJSON(l.counts)
+	}
+	_, err = fmt.Fprintln(a.out, l.counts)
+	return err
+}
+
+// write writes a page. A lease may end at any moment, and then its keys are left out.
+func (l *loader) write(ctx context.Context, records []record) error {
+	ended, err := l.prepareLeases(ctx, records)
+	if err != nil {
+		return err
+	}
+	for {
+		n := len(records)
+		records = slices.DeleteFunc(records, func(r record) bool { return ended[r.lease] })
+		l.counts.Expired += int64(n - len(records))
+		passed, err := l.send(ctx, records)
+		stopped, ok := errors.AsType[*kv.BulkError](err)
+		if !ok {
+			return err
+		}
+		if len(stopped.Unknown) > 0 || stopped.Refused == nil || !errors.Is(err, kv.ErrLeaseNotFound) {
+			return explainStop(stopped, records)
+		}
+		ended[records[stopped.Refused.Number].lease] = true
+		var left []record
+		for _, w := range stopped.NotWritten {
+			left = append(left, records[w.Number])
+		}
+		records = append(left, records[passed:]...)
+	}
+}
+
+// send returns how many records it has passed to the bulk writer.
+func (l *loader) send(ctx context.Context, records []record) (passed int, err error) {
+	w := kv.NewBulkWriter(ctx, l.db)
+	defer func() {
+		l.counts.Written += w.Counts().Written
+		l.counts.Existed += w.Counts().Skipped
+	}()
+	var opts []kv.SetOption
+	for i, r := range records {
+		opts = opts[:0]
+		if l.ifAbsent {
+			opts = append(opts, kv.IfAbsent())
+		}
+		if r.lease != 0 {
+			opts = append(opts, kv.WithLease(r.lease))
+		} else if r.ttl != 0 {
+			opts = append(opts, kv.TTL(r.ttl))
+		}
+		if err := w.Set(r.key, r.value, opts...); err != nil {
+			return i + 1, err
+		}
+	}
+	return len(records), w.Flush()
+}
+
+func explainStop(stopped *kv.BulkError, records []record) error {
+	undone := slices.Concat(stopped.NotWritten, stopped.Unknown)
+	if stopped.Refused != nil {
+		return fmt.Errorf("%v: %w; everything before that is done", records[stopped.Refused.Number], stopped.Err)
+	}
+	if len(undone) == 0 {
+		return stopped.Err
+	}
+	first := slices.MinFunc(undone, func(a, b kv.BulkWrite) int { return cmp.Compare(a.Number, b.Number) })
+	return fmt.Errorf("%w; everything before %v is done", stopped.Err, records[first.Number])
+}
+
+// leaseCallers is how many leases are looked up or granted at once.
+const leaseCallers = 128
+
+// prepareLeases grants the records' leases, unless they exist. It returns those that cannot be granted because
+// nothing is known about them.
+func (l *loader) prepareLeases(ctx context.Context, records []record) (ended map[kv.LeaseID]bool, err error) {
+	ended = map[kv.LeaseID]bool{}
+	seen, slots := map[kv.LeaseID]bool{0: true}, make(chan struct{}, leaseCallers)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, r := range records {
+		if seen[r.lease] || ctx.Err() != nil {
+			continue
+		}
+		seen[r.lease] = true
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			var err error
+			if r.ttl > 0 {
+				_, err = l.db.Grant(ctx, r.ttl, kv.WithLeaseID(r.lease))
+			} else {
+				_, err = l.db.TimeToLive(ctx, r.lease)
+			}
+			switch gone := errors.Is(err, kv.ErrLeaseNotFound); {
+			case gone && r.line > 0:
+				cancel(fmt.Errorf("%v: its lease does not exist, and it has no ttl; replkv export writes one", r))
+			case gone:
+				mu.Lock()
+				defer mu.Unlock()
+				ended[r.lease] = true
+			case err != nil && !errors.Is(err, kv.ErrConflict):
+				cancel(fmt.Errorf("%v: %w", r, err))
+			}
+		})
+	}
+	wg.Wait()
+	return ended, context.Cause(ctx)
+}
