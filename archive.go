@@ -27,8 +27,7 @@ func ListArchive(ctx context.Context, b archive.Bucket) ([]archive.Timeline, err
 }
 
 // RestoreArchive is like Restore, but takes the data from an archive. It returns the point that it has reached.
-// To restore several members, restore the first, and give the others the timeline and the revision that it has
-// reached.
+// To restore several members, give each of them the same from.Revision.
 //
 // It never stops before the requested point. If an object is missing, damaged or cannot be decrypted, it
 // tries an older base. If there is no other way, the error matches archive.ErrNoPoint, and names the object and the

@@ -33,7 +33,8 @@ func (l *leader) needsBase() bool {
 func (l *leader) startBase(ctx context.Context) {
 	if l.head == nil { // the chunks will begin where the base ends
 		size, _ := l.cfg.State.Size()
-		l.hold.from(l.marks.newest().state.Index, max(size, 1))
+		l.hold.allow(size)
+		l.hold.from(l.stops.newest().state.Index)
 	}
 	done, timeline := make(chan *object, 1), l.claim.Timeline
 	l.basing = done

@@ -19,20 +19,27 @@ type hold struct {
 
 	mu    sync.Mutex // protects the fields below
 	index uint64
-	until int64 // of applied; not every log knows its size, so the pin's own limit is not enough
+	since int64 // applied when index was set; not every log knows its size, so the pin's own limit is not enough
 	extra int64
 	pin   *raftlog.Pin
 }
 
-// from keeps the entries from index on, which may exceed the limit by extra bytes.
-func (h *hold) from(index uint64, extra int64) {
+// allow raises the limit by extra bytes. The larger a base is, the more is written while it is uploaded.
+func (h *hold) allow(extra int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if index > h.index || extra > 0 {
-		h.index, h.extra, h.until = max(index, h.index), extra, h.applied()+h.limit+extra
+	h.extra = extra
+}
+
+// from keeps the entries from index on, unless it has already been called with a higher one.
+func (h *hold) from(index uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if index > h.index {
+		h.index, h.since = index, h.applied()
 	}
 	switch {
-	case h.diskFull() || h.applied() > h.until:
+	case h.diskFull() || h.applied()-h.since > h.limit+h.extra:
 		if h.pin != nil {
 			h.pin.Release()
 		}
@@ -48,6 +55,6 @@ func (h *hold) from(index uint64, extra int64) {
 // run keeps the pin alive, also while a call to the bucket hangs.
 func (h *hold) run(ctx context.Context) {
 	for ; ctx.Err() == nil; consensus.Pause(ctx, nil, time.Second) {
-		h.from(0, 0)
+		h.from(0)
 	}
 }

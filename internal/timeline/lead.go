@@ -40,11 +40,12 @@ type leader struct {
 func (u *Uploader) lead(ctx context.Context, term uint64) {
 	l := &leader{Uploader: u, term: term, generation: u.cfg.Generation()}
 	ctx, cancel := context.WithCancel(ctx)
-	u.update(func(s *archive.Status) { s.Uploading, u.done = true, mark{at: time.Now()} })
+	u.update(func(s *archive.Status) { s.Uploading, u.done = true, stop{at: time.Now()} })
 	u.report(ctx, followTask, nil)
 	defer func() {
 		cancel()
 		l.jobs.Wait()
+		u.hold.allow(0)
 		u.update(func(s *archive.Status) { *s = archive.Status{Timeline: s.Timeline, Gaps: s.Gaps} })
 		for _, t := range []task{uploadTask, baseTask, pruneTask} {
 			u.report(ctx, t, nil)
@@ -74,7 +75,9 @@ func (l *leader) step(ctx context.Context) (more bool, err error) {
 		l.generation, l.doubtful = g, true
 	}
 	if l.head != nil {
-		more, err = l.uploadChunk(ctx)
+		if more, err = l.uploadChunk(ctx); err == nil && !more {
+			l.hold.allow(0)
+		}
 	}
 	if witnesses := l.witnesses(); err == nil && !l.claim.names(witnesses) {
 		err = l.putClaim(ctx, *l.claim, witnesses)
@@ -97,7 +100,7 @@ func (l *leader) collect() {
 			if l.head == nil {
 				l.head = o
 			}
-			l.advanced(mark{})
+			l.advanced(stop{})
 		}
 	default:
 	}
@@ -112,9 +115,9 @@ func (l *leader) collect() {
 }
 
 // advanced publishes the new end of the archive. m is the state there, or zero if that is not known.
-func (l *leader) advanced(m mark) {
+func (l *leader) advanced(m stop) {
 	if l.head != nil {
-		l.hold.from(l.head.index, 0)
+		l.hold.from(l.head.index)
 	}
 	l.update(func(s *archive.Status) {
 		s.Timeline, s.Newest, s.Base = l.claim.Timeline, l.head.point(), l.base.point()
@@ -156,7 +159,7 @@ func (l *leader) begin(ctx context.Context) error {
 		}
 	}
 	l.claim = own
-	l.advanced(mark{})
+	l.advanced(stop{})
 	return nil
 }
 
@@ -174,7 +177,7 @@ func (l *leader) putClaim(ctx context.Context, c claim, witnesses []string) erro
 		return kv.ErrNoLeader
 	}
 	l.claim = &c
-	l.advanced(mark{})
+	l.advanced(stop{})
 	return nil
 }
 
@@ -196,7 +199,7 @@ func (l *leader) checkContinues(ctx context.Context, o *object) error {
 
 // uploadChunk uploads the entries after the head, if they have changed anything. more is true if some are left.
 func (l *leader) uploadChunk(ctx context.Context) (more bool, err error) {
-	newest, m := l.marks.newest(), l.marks.after(l.head.index)
+	newest, m := l.stops.newest(), l.stops.after(l.head.index)
 	more = m.state.Index < newest.state.Index
 	l.mu.Lock()
 	unchanged := l.done.hasChangesOf(newest) && l.head.revision == newest.state.Revision

@@ -67,15 +67,15 @@ type Uploader struct {
 	limits   limits
 	interval time.Duration
 	origin   origin
-	marks    marks
+	stops    stops
 	hold     hold
 	wake     chan struct{}
 	conflict string // the timeline that this member's log is known not to continue
 
 	mu     sync.Mutex // protects the fields below
 	status archive.Status
-	// done is the newest mark of which the archive has all changes. Its time is when that last held for the whole state.
-	done mark
+	// done is the newest stop of which the archive has all changes. Its time is when that last held for the whole state.
+	done stop
 	errs map[task]error
 }
 
@@ -97,8 +97,8 @@ func New(cfg Config) *Uploader {
 	if cfg.SmallPieces {
 		u.limits = limits{chunk: 4 << 10, hold: 64 << 10, leastCost: 4 << 10, leastReplay: 64 << 10}
 	}
-	u.marks.every, u.marks.most = u.limits.chunk, int(4*u.limits.hold/u.limits.chunk)
-	u.hold = hold{log: cfg.Log, diskFull: cfg.DiskFull, applied: func() int64 { return u.marks.newest().bytes }, limit: u.limits.hold}
+	u.stops.every, u.stops.most = u.limits.chunk, int(4*u.limits.hold/u.limits.chunk)
+	u.hold = hold{log: cfg.Log, diskFull: cfg.DiskFull, applied: func() int64 { return u.stops.newest().bytes }, limit: u.limits.hold}
 	if cfg.Origin != nil && json.Unmarshal(cfg.Origin, &u.origin) != nil {
 		cfg.Logger.Warn("the record of this member's restore is damaged, so the archive may show a fork")
 		u.origin = origin{}
@@ -107,10 +107,10 @@ func New(cfg Config) *Uploader {
 }
 
 // LeaseChanged must be called when an entry changes a lease, because the revision does not show that.
-func (u *Uploader) LeaseChanged() { u.marks.leaseChanges.Add(1) }
+func (u *Uploader) LeaseChanged() { u.stops.leaseChanges.Add(1) }
 
 // Applied must be called after each change of the state. bytes is the size of all entries applied since Open.
-func (u *Uploader) Applied(st store.State, bytes int64) { u.marks.add(st, bytes, u.cfg.Generation()) }
+func (u *Uploader) Applied(st store.State, bytes int64) { u.stops.add(st, bytes, u.cfg.Generation()) }
 
 // Run works until ctx is done.
 func (u *Uploader) Run(ctx context.Context) {
@@ -119,22 +119,22 @@ func (u *Uploader) Run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // a log that has failed ends the goroutine
 	if first, err := u.cfg.Log.FirstIndex(); err == nil {
-		u.hold.from(max(first, 1), 0)
+		u.hold.from(max(first, 1))
 	}
 	wg.Go(func() { u.hold.run(ctx) })
 	for looked := -u.cfg.LookBytes; ctx.Err() == nil; {
 		leadership := u.cfg.Node.Leadership()
 		during, end := context.WithCancel(ctx)
-		stop := context.AfterFunc(leadership, end)
+		detach := context.AfterFunc(leadership, end)
 		if term := u.cfg.State.State().CommandTerm; u.cfg.Node.Leads(term) && u.cfg.Directories() != nil {
 			u.lead(during, term)
-		} else if bytes := u.marks.newest().bytes; bytes-looked >= u.cfg.LookBytes && u.cfg.Directories() != nil && u.cfg.Failing.Pause(string(followTask)) == 0 {
+		} else if bytes := u.stops.newest().bytes; bytes-looked >= u.cfg.LookBytes && u.cfg.Directories() != nil && u.cfg.Failing.Pause(string(followTask)) == 0 {
 			if u.report(during, followTask, u.follow(during)) {
 				looked = bytes
 			}
 		}
 		consensus.Pause(during, u.wake, u.interval/8)
-		stop()
+		detach()
 		end()
 	}
 }
@@ -171,7 +171,7 @@ func (u *Uploader) follow(ctx context.Context) error {
 		return err
 	}
 	if o := tip.furthest(); o != nil {
-		u.hold.from(o.index, 0)
+		u.hold.from(o.index)
 	} else {
 		timeline = "" // its claim may still be overruled
 	}
@@ -207,7 +207,7 @@ func (u *Uploader) Status() archive.Status {
 	defer u.mu.Unlock()
 	s := u.status
 	s.Enabled, s.Err = true, cmp.Or(u.errs[uploadTask], u.errs[baseTask], u.errs[pruneTask])
-	if s.Uploading && !u.done.hasChangesOf(u.marks.newest()) {
+	if s.Uploading && !u.done.hasChangesOf(u.stops.newest()) {
 		s.Lag = max(time.Since(u.done.at), time.Nanosecond)
 	}
 	return s
