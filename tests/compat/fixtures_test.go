@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/store/boltlog"
 	"github.com/replkv/replkv/store/disk"
@@ -18,7 +19,7 @@ import (
 func eachFixture(t *testing.T, test func(t *testing.T, d *data, format int, kind string), kinds ...string) {
 	for format := range int(command.NewestFormat) + 1 {
 		for _, kind := range kinds {
-			if kind == "rules" && format > 0 {
+			if kind == "rules" && format > 0 || kind == "archive" && format < 2 {
 				continue
 			}
 			t.Run(fmt.Sprintf("format%d/%s", format, kind), func(t *testing.T) {
@@ -120,6 +121,21 @@ func TestBackups(t *testing.T) {
 		d.compareCurrent(t, c.DB(0))
 		goOn(t, c.DB(0))
 	}, "backup")
+}
+
+func TestArchives(t *testing.T) {
+	eachFixture(t, func(t *testing.T, d *data, format int, _ string) {
+		dir, cfg := t.TempDir(), config(disk.NewMem(), "data")
+		d.unpack(t, "archive", disk.Default, dir)
+		if got, err := replkv.RestoreArchive(testContext(t), cfg, archive.Source{Bucket: archive.Dir(dir)}); err != nil || got.Revision != d.Revision {
+			t.Fatalf("RestoreArchive: revision %d, %v; want %d", got.Revision, err, d.Revision)
+		}
+		with(t, cfg, func(db *replkv.DB) {
+			wantFormat(t, db, format)
+			d.compareCurrent(t, db)
+			goOn(t, db)
+		})
+	}, "archive")
 }
 
 func TestRecover(t *testing.T) {

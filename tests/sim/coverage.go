@@ -64,6 +64,10 @@ const (
 	countSieges        = "lasting faults of a minority"
 	countOutages       = "lasting faults that stopped all writes"
 	countHealthy       = "clusters that were healthy before a lasting fault"
+	countArchiveFaults = "requests to the archive that failed or were repeated"
+	countArchiveHangs  = "requests to the archive that hung"
+	countArchiveGaps   = "gaps in archives"
+	countArchivePoints = "points restored from archives"
 )
 
 // sometimes lists events that must have happened in a long run with many seeds. If one has not,
@@ -72,12 +76,12 @@ var sometimes = []string{
 	countElections, countSnapshots, countSent, countInstalled, countLost, countTorn, countUnknown, countUnknownIf, countUnknownOn,
 	countConflicts, countFlips, countRefused, countHarmless, countFailed, countReplaced, countJoined, countRemoved, countPromoted, countCompacted,
 	countLocks, countSessions, countExpired, countKept, countForced, countAgain, countSnapshotAgain, countDone, countDemoted, countStalls,
-	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack, countOutages, countRotted, countPlanted,
+	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack, countOutages, countRotted, countPlanted, countArchiveHangs,
 }
 
 // often lists events that must have happened after only a few seeds.
 var often = []string{countDone, countUnknown, countUnknownOn, countConflicts, countElections, countSnapshots, countLost, countAgain, countRevisions,
-	countSieges, countHealthy, countRotFound}
+	countSieges, countHealthy, countRotFound, countArchiveFaults, countArchivePoints}
 
 // All events in often must have happened after SomeSeeds seeds, and those in sometimes after
 // ManySeeds.

@@ -142,7 +142,10 @@ func (n *nemesis) flipIn(fs *disk.Mem) (string, error) {
 	if len(names) == 0 {
 		return "", errors.New("there is no file")
 	}
-	name := names[n.rng.IntN(len(names))]
+	name := "data/identity" // in a quarter of the cases, because members repair nearly everything else
+	if i := n.rng.IntN(len(names) * 4 / 3); i < len(names) {
+		name = names[i]
+	}
 	b, err := readFile(fs, name)
 	if err != nil {
 		return name, err

@@ -18,6 +18,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/membucket"
 )
 
 // Config selects what to simulate.
@@ -45,6 +46,7 @@ type run struct {
 	nemesis *nemesis
 	remotes *remotes
 	leaders leaders
+	bucket  membucket.Bucket
 	past    *past // nil if we do not know what was committed
 
 	acknowledged int // number of operations that were acknowledged during the faults
@@ -162,6 +164,7 @@ func (r *run) inside() (err error) {
 			return fmt.Errorf("begin: %w", err)
 		}
 	}
+	r.disturbArchive()
 	r.load()
 	began := time.Now()
 	if err := r.nemesis.heal(); err != nil {
@@ -176,6 +179,9 @@ func (r *run) inside() (err error) {
 		w.settle(whole, r)
 	}
 	if err := r.readPast(whole); err != nil {
+		return err
+	}
+	if err := r.checkArchive(whole); err != nil {
 		return err
 	}
 	r.nemesis.besiege()
@@ -271,6 +277,9 @@ func (r *run) close() error {
 
 func (r *run) configure(i int, cfg *replkv.Config) {
 	r.plan.configure(cfg)
+	if r.archived() {
+		cfg.Archive.Bucket, cfg.Archive.MaxLoss = &r.bucket, time.Second
+	}
 	cfg.Events = r.events(cfg.ID)
 	cfg.Logger = slog.New(memberLog{log: r.log, who: cfg.ID})
 	cfg.PeerDialOptions = append(cfg.PeerDialOptions, r.nemesis.duplicates.options()...)

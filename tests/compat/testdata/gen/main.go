@@ -23,6 +23,9 @@ var (
 	format int
 )
 
+var kinds = map[string]func(work, out string) fixture.Manifest{
+	"closed": closed, "killed": killed, "bolt": bolt, "backup": backup, "cluster": cluster, "unflushed": unflushed}
+
 func check(err error) {
 	if err != nil {
 		log.Panic(err)
@@ -39,8 +42,6 @@ func main() {
 	ctx, cancel = context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	format = must(strconv.Atoi(os.Args[1]))
-	kinds := map[string]func(work, out string) fixture.Manifest{
-		"closed": closed, "killed": killed, "bolt": bolt, "backup": backup, "cluster": cluster, "unflushed": unflushed}
 	if format == 0 {
 		kinds["rules"] = rules
 	}
