@@ -78,3 +78,6 @@ func procField(file, name string) int64 {
 	}
 	return 0
 }
+
+// PeakOf returns the peak of another process's resident memory in bytes, or 0 if it is not known.
+func PeakOf(pid int) int64 { return procField("/proc/"+strconv.Itoa(pid)+"/status", "VmHWM:") << 10 }

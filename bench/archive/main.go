@@ -1,0 +1,159 @@
+// Command archive measures what an archive costs, and how fast data comes back. bench/README.md describes it.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/bench/embedded"
+	"github.com/replkv/replkv/bench/load"
+)
+
+const callers, valueBytes = 512, 256
+
+var (
+	dir      = flag.String("dir", "", "`directory` for the data (default the temporary one)")
+	sizes    = flag.String("keys", "100000,1000000", "`numbers` of keys")
+	rounds   = flag.Int("rounds", 3, "rounds of sets")
+	duration = flag.Duration("duration", 10*time.Second, "how long each round of sets lasts")
+	command  = flag.String("replkv", "replkv", "the `command` that load runs")
+)
+
+func main() {
+	log.SetFlags(0)
+	flag.Parse()
+	run := map[string]func(context.Context, int) error{"sets": compareSets, "load": measureLoad, "plain": oneRound, "archived": oneRound}[flag.Arg(0)]
+	if run == nil {
+		log.Fatal("usage: go -C bench run ./archive [flags] sets|load")
+	}
+	for size := range strings.SplitSeq(*sizes, ",") {
+		keys, err := strconv.Atoi(size)
+		if err == nil {
+			err = run(context.Background(), keys)
+		}
+		if err != nil {
+			log.Fatal(err)
+		}
+	}
+}
+
+// round is the result of one process.
+type round struct {
+	Sets     load.Measure
+	Replayed float64 // revisions per second
+}
+
+// compareSets gives each round its own process, so that its peak of memory is its own.
+func compareSets(ctx context.Context, keys int) error {
+	results, kinds := map[string][]round{}, []string{"plain", "archived"}
+	for range *rounds {
+		for _, kind := range kinds {
+			cmd := exec.CommandContext(ctx, os.Args[0], "-dir", *dir, "-keys", fmt.Sprint(keys), "-duration", duration.String(), kind)
+			cmd.Stderr = os.Stderr
+			out, err := cmd.Output()
+			var r round
+			if err == nil {
+				err = json.Unmarshal(out, &r)
+			}
+			if err != nil {
+				return err
+			}
+			results[kind] = append(results[kind], r)
+		}
+		slices.Reverse(kinds)
+	}
+	for _, kind := range []string{"plain", "archived"} {
+		spread := func(of func(round) float64) string {
+			var all []float64
+			for _, r := range results[kind] {
+				all = append(all, of(r))
+			}
+			slices.Sort(all)
+			return fmt.Sprintf("%.1f (%.1f to %.1f)", all[len(all)/2], all[0], all[len(all)-1])
+		}
+		fmt.Printf("keys=%d %-8s ksets/s=%s cpu_us/set=%s rss_mb=%s others=%s replayed_k/s=%s\n", keys, kind,
+			spread(func(r round) float64 { return r.Sets.OpsPerSecond / 1000 }), spread(func(r round) float64 { return r.Sets.CPUSecondsPerKop * 1000 }),
+			spread(func(r round) float64 { return r.Sets.PeakRSSMB }), spread(func(r round) float64 { return r.Sets.OthersCPU }),
+			spread(func(r round) float64 { return r.Replayed / 1000 }))
+	}
+	return nil
+}
+
+// oneRound fills a cluster, measures Sets, and then replays all of its writes from the first base.
+func oneRound(ctx context.Context, keys int) error {
+	work, err := os.MkdirTemp(*dir, "replkv-archive-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(work)
+	cfg := replkv.Config{Dir: work, CacheBytes: 128 << 20}
+	if flag.Arg(0) == "archived" {
+		cfg.Archive.Bucket = archive.Dir(work + "/archive")
+	}
+	var r round
+	data := load.NewData(keys, valueBytes)
+	err = embedded.Run(ctx, cfg, func(ctx context.Context, c *embedded.Cluster) error {
+		if err := fill(ctx, c.Leader, data); err != nil {
+			return err
+		}
+		r.Sets = load.Run(load.Spec{Callers: callers, Warmup: time.Second, Duration: *duration, Op: func(ctx context.Context, caller *load.Caller) error {
+			_, err := c.Leader.Set(ctx, data.Key(caller.Rand), data.Value(caller.Rand))
+			return err
+		}})
+		if r.Sets.Errors > 0 {
+			return fmt.Errorf("a Set has failed: %s", r.Sets.FirstError)
+		}
+		return awaitArchive(c.Leader)
+	})
+	if err == nil && cfg.Archive.Bucket != nil {
+		r.Replayed, err = replayRate(ctx, cfg.Archive.Bucket, work+"/restored")
+	}
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(os.Stdout).Encode(r)
+}
+
+func awaitArchive(leader *replkv.DB) error {
+	for ; ; time.Sleep(10 * time.Millisecond) {
+		switch s := leader.Status().Archive; {
+		case s.Err != nil || s.Gaps > 0 || s.Enabled && !s.Uploading:
+			return fmt.Errorf("the archive has not kept up: %+v", s)
+		case s.Lag == 0:
+			return nil
+		}
+	}
+}
+
+// replayRate deletes all bases but the oldest, and restores the newest data.
+func replayRate(ctx context.Context, b archive.Bucket, dir string) (float64, error) {
+	kept := false
+	for o, err := range b.List(ctx, "", "") {
+		if checksum := strings.HasSuffix(o.Name, ".sha256"); err == nil && checksum && kept {
+			err = b.Delete(ctx, o.Name)
+		} else if checksum {
+			kept = true
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	list, err := replkv.ListArchive(ctx, b)
+	if err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	reached, err := replkv.RestoreArchive(ctx, replkv.Config{Dir: dir, CacheBytes: 128 << 20}, archive.Source{Bucket: b})
+	return float64(reached.Revision-list[0].Base.Revision) / time.Since(began).Seconds(), err
+}
