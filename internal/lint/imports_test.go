@@ -38,6 +38,10 @@ var importRules = []importRule{
 		in:  []string{"tuple"}, only: []string{"std"},
 	},
 	{
+		why: "a bucket or a cipher must not need the engine",
+		in:  []string{"archive"}, only: []string{"std", "./kv", "./archive"},
+	},
+	{
 		why: "the state machine must not depend on consensus or the network",
 		in:  []string{"store"}, but: []string{"store/raftlog", "store/boltlog"}, reach: true,
 		never: []string{raftModule, grpcModule, "./transport", "./api"},
@@ -59,7 +63,7 @@ var importRules = []importRule{
 	},
 	{
 		why: "only the store itself, its log and its transport may use raft",
-		but: []string{".", "internal/consensus", "internal/datadir", "internal/membership", "store/raftlog", "store/boltlog", "transport"}, never: []string{raftModule},
+		but: []string{".", "internal/consensus", "internal/datadir", "internal/membership", "internal/timeline", "store/raftlog", "store/boltlog", "transport"}, never: []string{raftModule},
 	},
 	{
 		why:   "only boltlog may import raft-boltdb, because applications may have a version that does not build with our raft",
@@ -74,7 +78,7 @@ var importRules = []importRule{
 	{
 		why: "a client must link neither the engine nor raft",
 		in:  []string{"client"}, reach: true,
-		only: []string{"std", "./client", "./kv", "./tuple", "./api", "./internal/wireerr", "./internal/optimistic", "./internal/dial", "./internal/keepalive", "./internal/clearrange", "./internal/flight", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto"},
+		only: []string{"std", "./client", "./kv", "./tuple", "./api", "./internal/wireerr", "./internal/optimistic", "./internal/dial", "./internal/keepalive", "./internal/clearrange", "./internal/flight", "./internal/secret", "./internal/input", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto"},
 	},
 	{
 		why: "locks and elections must work with the embedded store and with package client",
@@ -95,7 +99,7 @@ var importRules = []importRule{
 	},
 	{
 		why:   "test helpers would add package testing, and its flags, to the application",
-		but:   []string{"replkvtest", "store/raftlog/logtest", "internal/testkit/kvtest", "internal/testkit/testcert", "internal/testkit/cluster"},
+		but:   []string{"replkvtest", "store/raftlog/logtest", "internal/testkit/kvtest", "internal/testkit/testcert", "internal/testkit/cluster", "internal/testkit/membucket"},
 		never: []string{"testing", "./replkvtest"},
 	},
 	{
