@@ -157,16 +157,19 @@ func TestBulkRefusedWrite(t *testing.T) {
 			want  error
 		}{
 			"value": {func(w *kv.BulkWriter, key string) error { return w.Set(key, make([]byte, 5<<20)) }, kv.ErrTooLarge},
-			"key":   {func(w *kv.BulkWriter, key string) error { return w.Set(strings.Repeat(key, 2000), nil) }, kv.ErrTooLarge},
+			"key":   {func(w *kv.BulkWriter, key string) error { return w.Set(strings.Repeat(key, 3000), nil) }, kv.ErrTooLarge},
 			"lease": {func(w *kv.BulkWriter, key string) error { return w.Set(key, nil, kv.WithLease(7)) }, kv.ErrLeaseNotFound},
 			"ttl":   {func(w *kv.BulkWriter, key string) error { return w.Set(key, nil, kv.TTL(0)) }, kv.ErrInvalidArgument},
 			"prev":  {func(w *kv.BulkWriter, key string) error { return w.Set(key, nil, kv.ReturnPrevTo(new(kv.Item))) }, kv.ErrInvalidArgument},
 			"empty": {func(w *kv.BulkWriter, _ string) error { return w.Delete("") }, kv.ErrInvalidArgument},
 		} {
-			const bad = 1100
+			bad := 10
+			if name == "lease" || !testing.Short() {
+				bad = 1100 // in the second batch
+			}
 			s := kv.Sub(s, name+"/")
 			w, n, err := kv.NewBulkWriter(t.Context(), s), 0, error(nil)
-			for ; n < 2100 && err == nil; n++ {
+			for ; n < 2*bad && err == nil; n++ {
 				if n == bad {
 					err = c.write(w, fmt.Sprint(n))
 				} else {
@@ -174,7 +177,7 @@ func TestBulkRefusedWrite(t *testing.T) {
 				}
 			}
 			e := checkReport(t, s, w, n, w.Flush())
-			if !errors.Is(e, c.want) || e.Refused == nil || e.Refused.Number != bad || e.NotWritten[0] != *e.Refused || len(e.Unknown) > 0 {
+			if !errors.Is(e, c.want) || e.Refused == nil || e.Refused.Number != int64(bad) || e.NotWritten[0] != *e.Refused || len(e.Unknown) > 0 {
 				t.Errorf("%s: %v, refused %+v", name, e, e.Refused)
 			}
 		}

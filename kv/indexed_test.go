@@ -401,7 +401,11 @@ func TestIndexedWriter(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		ctx, table := t.Context(), users(s, byEmail, byAge)
 		load(t, table, 100)
-		if got := load(t, table, 1200, kv.IfAbsent()); got != (kv.BulkCounts{Written: 1100, Skipped: 100}) {
+		more := 1100 // two batches
+		if testing.Short() {
+			more = 50
+		}
+		if got := load(t, table, 100+more, kv.IfAbsent()); got != (kv.BulkCounts{Written: int64(more), Skipped: 100}) {
 			t.Errorf("%+v", got)
 		}
 

@@ -70,7 +70,11 @@ func indexesUnderFailover(t *testing.T, seed uint64) {
 		}
 	})
 	rng := rand.New(rand.NewPCG(seed, 99))
-	for range 3 {
+	crashes := 3
+	if testing.Short() {
+		crashes = 1
+	}
+	for range crashes {
 		time.Sleep(time.Duration(450+rng.IntN(600)) * time.Millisecond)
 		leader := c.Leader()
 		c.Delay((leader+1)%3, leader, 5*time.Millisecond) // so that the crash interrupts calls

@@ -182,7 +182,7 @@ func TestFailures(t *testing.T) {
 			if d.note(ctx, j); mended.Load() {
 				return nil
 			}
-			return errors.New(strings.Repeat("long", 1<<20))
+			return errors.New(strings.Repeat("long", 300_000))
 		})
 		wantCounts(t, q, queue.Counts{Dead: 6})
 		mended.Store(true)

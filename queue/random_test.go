@@ -28,7 +28,10 @@ func TestNoJobIsLost(t *testing.T) {
 }
 
 func noJobIsLost(t *testing.T, seed uint64) {
-	const total = 150
+	total, crashes := 150, 3
+	if testing.Short() {
+		total, crashes = 30, 1
+	}
 	c, rng := replkvtest.NewCluster(t, 3), rand.New(rand.NewPCG(seed, 0))
 	q := jobs{Store: c.Client(), Prefix: "q/", MaxAttempts: 100, LeaseTTL: 2 * time.Second, Backoff: func(int) time.Duration { return 200 * time.Millisecond }}
 	ctx, stop := context.WithCancel(t.Context())
@@ -80,7 +83,7 @@ func noJobIsLost(t *testing.T, seed uint64) {
 			}
 		}
 	})
-	for range 3 {
+	for range crashes {
 		time.Sleep(time.Duration(700+rng.IntN(1000)) * time.Millisecond)
 		must(t, conn.Close())
 		conn = remote()

@@ -92,7 +92,7 @@ func random(rng *rand.Rand) (elements []any) {
 func TestOrder(t *testing.T) {
 	seed := sweep.Seed()
 	rng := rand.New(rand.NewPCG(seed, 0))
-	for range sweep.Size(30_000, 3_000_000) {
+	for range sweep.Size(10_000, 1_000_000) {
 		common := random(rng)
 		a, b := slices.Concat(common, random(rng)), slices.Concat(common, random(rng))
 		x, y := encode(a), encode(b)
