@@ -4,20 +4,22 @@ import (
 	"context"
 	"math/rand/v2"
 
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/bench/embedded"
 	"github.com/replkv/replkv/bench/load"
 	"github.com/replkv/replkv/concurrency"
 )
 
 // growth compares a cluster with -n records and finished jobs with one that has ten times as many.
-func growth(ctx context.Context, small *cluster) error {
-	return withCluster(ctx, func(ctx context.Context, large *cluster) error {
+func growth(ctx context.Context, small *embedded.Cluster) error {
+	return embedded.Run(ctx, replkv.Config{Dir: *dir}, func(ctx context.Context, large *embedded.Cluster) error {
 		var lookups, dequeues []contender
 		for _, x := range []struct {
-			*cluster
+			*embedded.Cluster
 			n    int
 			name string
 		}{{small, *size, "n"}, {large, 10 * *size, "10 n"}} {
-			table, workers := accounts(x.leader, "accounts/"), crew{stores: []concurrency.Store{x.leader}, each: 64}
+			table, workers := accounts(x.Leader, "accounts/"), crew{stores: []concurrency.Store{x.Leader}, each: 64}
 			if err := loadRecords(ctx, table, x.n); err != nil {
 				return err
 			}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/bench/embedded"
 	"github.com/replkv/replkv/bench/load"
 	"github.com/replkv/replkv/concurrency"
 	"github.com/replkv/replkv/queue"
@@ -76,19 +77,19 @@ func (c crew) work(ctx context.Context, q queue.Queue[string], n int64) error {
 	return nil
 }
 
-func jobs(ctx context.Context, c *cluster) error {
+func jobs(ctx context.Context, c *embedded.Cluster) error {
 	draining := func(c crew) func(string) (load.Measure, error) {
 		return func(prefix string) (load.Measure, error) { return c.drain(ctx, prefix, *size) }
 	}
 	spread := func(calls int) (stores []concurrency.Store) {
 		for i := range calls {
-			stores = append(stores, c.members[i%len(c.members)])
+			stores = append(stores, c.Members[i%len(c.Members)])
 		}
 		return stores
 	}
 	return compare(
 		contender{"Update without conflicts, 64 callers", concurrently(ctx, 64, func(ctx context.Context, prefix string, i int) error {
-			_, err := c.leader.Update(ctx, func(tx *replkv.Tx) error {
+			_, err := c.Leader.Update(ctx, func(tx *replkv.Tx) error {
 				if _, err := tx.Get(prefix + key(i)); !errors.Is(err, replkv.ErrNotFound) {
 					return errors.Join(errors.New("the key is not new"), err)
 				}
@@ -96,9 +97,9 @@ func jobs(ctx context.Context, c *cluster) error {
 			})
 			return err
 		})},
-		contender{"jobs: 1 Work of 64", draining(crew{[]concurrency.Store{c.leader}, 64, false})},
-		contender{"jobs: 1 Work of 64, with Finish", draining(crew{[]concurrency.Store{c.leader}, 64, true})},
-		contender{"jobs: 1 Work of 64, client", draining(crew{[]concurrency.Store{c.client}, 64, false})},
+		contender{"jobs: 1 Work of 64", draining(crew{[]concurrency.Store{c.Leader}, 64, false})},
+		contender{"jobs: 1 Work of 64, with Finish", draining(crew{[]concurrency.Store{c.Leader}, 64, true})},
+		contender{"jobs: 1 Work of 64, client", draining(crew{[]concurrency.Store{c.Client}, 64, false})},
 		contender{"jobs: 4 Works of 16, on all members", draining(crew{spread(4), 16, false})},
 		contender{"jobs: 64 Works of 1, on all members", draining(crew{spread(64), 1, false})})
 }

@@ -11,6 +11,8 @@ import (
 	"log"
 	"slices"
 
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/bench/embedded"
 	"github.com/replkv/replkv/bench/load"
 )
 
@@ -26,7 +28,7 @@ type contender struct {
 	run  func(prefix string) (load.Measure, error)
 }
 
-var groups = map[string]func(context.Context, *cluster) error{"bulk": bulk, "indexes": indexes, "queue": jobs, "growth": growth}
+var groups = map[string]func(context.Context, *embedded.Cluster) error{"bulk": bulk, "indexes": indexes, "queue": jobs, "growth": growth}
 
 func main() {
 	flag.Parse()
@@ -38,7 +40,7 @@ func main() {
 		log.Fatal("the groups are bulk, indexes, queue and growth; -rounds must be at least 1, and -n at least 10")
 	}
 	for _, name := range names {
-		if err := withCluster(context.Background(), groups[name]); err != nil {
+		if err := embedded.Run(context.Background(), replkv.Config{Dir: *dir}, groups[name]); err != nil {
 			log.Fatal(err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/bench/embedded"
 	"github.com/replkv/replkv/bench/load"
 	"github.com/replkv/replkv/tuple"
 )
@@ -72,26 +73,26 @@ func loadRecords(ctx context.Context, table replkv.IndexedTable[account], n int)
 	return w.Flush()
 }
 
-func bulk(ctx context.Context, c *cluster) error {
+func bulk(ctx context.Context, c *embedded.Cluster) error {
 	return compare(
-		contender{"client: Set, 512 callers", plainSets(ctx, c.client)},
-		contender{"client: BulkWriter", plainBulk(ctx, c.client)},
-		contender{"client: BulkWriter with IfAbsent", plainBulk(ctx, c.client, replkv.IfAbsent())})
+		contender{"client: Set, 512 callers", plainSets(ctx, c.Client)},
+		contender{"client: BulkWriter", plainBulk(ctx, c.Client)},
+		contender{"client: BulkWriter with IfAbsent", plainBulk(ctx, c.Client, replkv.IfAbsent())})
 }
 
-func indexes(ctx context.Context, c *cluster) error {
+func indexes(ctx context.Context, c *embedded.Cluster) error {
 	loading := func(s replkv.KV) func(string) (load.Measure, error) {
 		return func(prefix string) (load.Measure, error) {
 			return timed(*size, func() error { return loadRecords(ctx, accounts(s, prefix), *size) })
 		}
 	}
 	return compare(
-		contender{"Set, 512 callers", plainSets(ctx, c.leader)},
-		contender{"BulkWriter", plainBulk(ctx, c.leader)},
-		contender{"two indexes: BulkWriter", loading(c.leader)},
-		contender{"two indexes: BulkWriter, client", loading(c.client)},
+		contender{"Set, 512 callers", plainSets(ctx, c.Leader)},
+		contender{"BulkWriter", plainBulk(ctx, c.Leader)},
+		contender{"two indexes: BulkWriter", loading(c.Leader)},
+		contender{"two indexes: BulkWriter, client", loading(c.Client)},
 		contender{"two indexes: Set, 512 callers", concurrently(ctx, 512, func(ctx context.Context, prefix string, i int) error {
-			_, err := accounts(c.leader, prefix).Set(ctx, key(i), record(i))
+			_, err := accounts(c.Leader, prefix).Set(ctx, key(i), record(i))
 			return err
 		})})
 }
