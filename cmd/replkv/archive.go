@@ -75,10 +75,12 @@ type source struct {
 	at, timeline string
 	revision     int64
 	keys         ageKeys
+	given        func(flag string) bool
 }
 
 func hasSource(cmd *cobra.Command) *source {
-	s, flags := &source{}, cmd.Flags()
+	flags := cmd.Flags()
+	s := &source{given: flags.Changed}
 	flags.StringVar(&s.at, "at", "", "the data as of this `time`, such as '2026-03-01 14:05:00' or -2h; local unless it has a zone")
 	flags.Int64Var(&s.revision, "revision", 0, "the data as of this `revision`")
 	flags.StringVar(&s.timeline, "timeline", "", "`name` of the branch, if the archive has several")
@@ -90,10 +92,14 @@ func hasSource(cmd *cobra.Command) *source {
 type restored struct {
 	replkv.BackupInfo                   // of a backup file
 	point             *archive.Restored // of an archive
+	archiveFlags      string            // for serve, to continue that archive
 }
 
 // restore fills cfg.Dir from an archive or a backup file.
 func (a *app) restore(ctx context.Context, cfg replkv.Config, from string, s *source) (out restored, err error) {
+	if s.given("at") && s.at == "" || s.given("revision") && s.revision <= 0 { // a variable that is not set must not select the newest data
+		return out, badUsage("--at must be a time, and --revision must be positive; leave them out for the newest data")
+	}
 	if !isArchive(from) {
 		if _, err := os.Stat(from); err == nil && (s.at != "" || s.revision != 0 || s.timeline != "") {
 			return out, badUsage("%s is a backup of one revision: --at, --revision and --timeline need an archive", line(from))
@@ -127,7 +133,11 @@ func (a *app) restore(ctx context.Context, cfg replkv.Config, from string, s *so
 	for _, jump := range reached.ClockJumps {
 		fmt.Fprintf(a.err, "warning: %s, so times may be ambiguous; --revision is exact\n", jumpText(jump))
 	}
-	return restored{point: &reached}, nil
+	out = restored{point: &reached, archiveFlags: flagWords("archive", from)}
+	if src.Cipher != nil {
+		out.archiveFlags += " --encrypt-to ..."
+	}
+	return out, nil
 }
 
 // countedBucket displays the progress of downloads.

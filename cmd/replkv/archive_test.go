@@ -71,6 +71,16 @@ func TestArchive(t *testing.T) {
 		s.run(0, "copy jobs/ --if-absent "+from, "3 keys written, 2 left alone")
 		s.wantUnusual()
 	}
+	s.run(3, "copy jobs/ --from archive --at=", "must be a time")
+	s.run(3, "restore archive --dir new --revision 0", "must be positive")
+	s.write("brief.jsonl", `{"key":"brief","value":"","ttl":600}`)
+	s.run(0, "import brief.jsonl")
+	brief := strings.TrimSpace(s.run(0, "set other 1"))
+	s.run(0, "del brief") // which ends its lease
+	if out := s.run(0, "export brief --revision "+brief); out != "1 keys left out because their lease has ended\n" {
+		t.Errorf("the export of a key without a lease is %q", out)
+	}
+	s.run(0, "restore archive --dir next --identity key0", "--archive archive --encrypt-to")
 	s.run(3, "copy jobs/", "give --from")
 	s.run(3, "copy jobs/ --from all.age --at -1h", "need an archive")
 	s.run(1, "restore archive --dir new --identity key1", ".base.enc", "cannot be decrypted")

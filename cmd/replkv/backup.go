@@ -192,6 +192,7 @@ func (a *app) showFounded(cfg replkv.Config, got restored) error {
 	if cfg.ClusterToken != "" {
 		more += flagWords("cluster-token", cfg.ClusterToken)
 	}
+	more += got.archiveFlags
 	next := serveLine(cfg.ID, cfg.Addr, !cfg.InsecurePeers, more)
 	if cfg.Secret != "" {
 		next = secretServeLine(cfg.ID, cfg.Addr, more)

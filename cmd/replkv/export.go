@@ -36,7 +36,7 @@ compacts that revision (serve --history).`,
 			out, shown := &app{out: buffered}, a.progress("export", 0)
 			defer shown.done()
 			var left map[kv.LeaseID]time.Duration
-			n := 0
+			n, expired := 0, 0
 			for item, err := range db.Scan(ctx, kv.Prefix(append(args, "")[0]), kv.AtRevision(kv.Revision(revision))) {
 				if err == nil && item.Lease != 0 && left == nil {
 					left, err = remainingTimes(ctx, db)
@@ -45,8 +45,11 @@ compacts that revision (serve --history).`,
 					return errors.Join(fmt.Errorf("the export is incomplete after %d keys: %w", n, err), buffered.Flush())
 				}
 				row := exported{itemReport: itemJSON(withValue(item))}
-				if item.Lease != 0 {
-					row.TTL = int64(wholeTTL(left[item.Lease]) / time.Second)
+				if ttl, alive := left[item.Lease]; alive {
+					row.TTL = int64(wholeTTL(ttl) / time.Second)
+				} else if item.Lease != 0 {
+					expired++
+					continue
 				}
 				if err := out.printJSON(row); err != nil {
 					return err
@@ -54,6 +57,9 @@ compacts that revision (serve --history).`,
 				if n++; n%1000 == 0 && !terminal(a.out) {
 					shown.show(func() string { return fmt.Sprintf("%d keys", n) })
 				}
+			}
+			if expired > 0 {
+				fmt.Fprintf(a.err, "%d keys left out because their lease has ended\n", expired)
 			}
 			return buffered.Flush()
 		})

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/kv"
@@ -126,10 +127,8 @@ func (a *app) load(ctx context.Context, what string, l *loader, records iter.Seq
 
 // write writes a page. A lease may end at any moment, and then its keys are left out.
 func (l *loader) write(ctx context.Context, records []record) error {
-	ended, err := l.prepareLeases(ctx, records)
-	if err != nil {
-		return err
-	}
+	ended, usable, failed := l.prepareLeases(ctx, records)
+	records = records[:usable]
 	for {
 		n := len(records)
 		records = slices.DeleteFunc(records, func(r record) bool { return ended[r.lease] })
@@ -137,7 +136,7 @@ func (l *loader) write(ctx context.Context, records []record) error {
 		passed, err := l.send(ctx, records)
 		stopped, ok := errors.AsType[*kv.BulkError](err)
 		if !ok {
-			return err
+			return cmp.Or(err, failed)
 		}
 		if len(stopped.Unknown) > 0 || stopped.Refused == nil || !errors.Is(err, kv.ErrLeaseNotFound) {
 			return explainStop(stopped, records)
@@ -192,16 +191,15 @@ func explainStop(stopped *kv.BulkError, records []record) error {
 const leaseCallers = 128
 
 // prepareLeases grants the records' leases, unless they exist. It returns those that cannot be granted because
-// nothing is known about them.
-func (l *loader) prepareLeases(ctx context.Context, records []record) (ended map[kv.LeaseID]bool, err error) {
-	ended = map[kv.LeaseID]bool{}
+// nothing is known about them, and how many records come before the first one that has failed.
+func (l *loader) prepareLeases(ctx context.Context, records []record) (ended map[kv.LeaseID]bool, usable int, failed error) {
+	ended, usable = map[kv.LeaseID]bool{}, len(records)
 	seen, slots := map[kv.LeaseID]bool{0: true}, make(chan struct{}, leaseCallers)
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
+	var stopped atomic.Bool
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for _, r := range records {
-		if seen[r.lease] || ctx.Err() != nil {
+	for i, r := range records {
+		if seen[r.lease] || stopped.Load() {
 			continue
 		}
 		seen[r.lease] = true
@@ -214,18 +212,20 @@ func (l *loader) prepareLeases(ctx context.Context, records []record) (ended map
 			} else {
 				_, err = l.db.TimeToLive(ctx, r.lease)
 			}
+			mu.Lock()
+			defer mu.Unlock()
 			switch gone := errors.Is(err, kv.ErrLeaseNotFound); {
 			case gone && r.line > 0:
-				cancel(fmt.Errorf("%v: its lease does not exist, and it has no ttl; replkv export writes one", r))
+				err = errors.New("its lease does not exist, and it has no ttl; replkv export writes one")
 			case gone:
-				mu.Lock()
-				defer mu.Unlock()
-				ended[r.lease] = true
-			case err != nil && !errors.Is(err, kv.ErrConflict):
-				cancel(fmt.Errorf("%v: %w", r, err))
+				ended[r.lease], err = true, nil
+			}
+			if err != nil && !errors.Is(err, kv.ErrConflict) && i < usable {
+				usable, failed = i, fmt.Errorf("%v: %w; everything before that is done", r, err)
+				stopped.Store(true)
 			}
 		})
 	}
 	wg.Wait()
-	return ended, context.Cause(ctx)
+	return ended, usable, failed
 }

@@ -87,7 +87,8 @@ func TestLoad(t *testing.T) {
 
 		first := `{"key":"a","value":""}` + "\n\n"
 		for bad, want := range map[string]string{
-			"{": "line 3: the object does not end",
+			`{"key":"b","value":"","lease":9}`: "line 3: its lease does not exist",
+			"{":                                "line 3: the object does not end",
 			`{"key":"b","value":"` + strings.Repeat("x", 1<<20+1) + `"}`: "line 3: ",
 		} {
 			counts, err := load(first + bad)
