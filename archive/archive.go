@@ -94,7 +94,7 @@ type Timeline struct {
 	ClockJumps []ClockJump `json:"clockJumps,omitempty"`
 	Problems   []string    `json:"problems,omitempty"` // such as missing objects
 	Bytes      int64       `json:"bytes"`
-	Encrypted  bool        `json:"encrypted"`
+	Encrypted  bool        `json:"encrypted"` // whether the newest base is
 }
 
 // Restored describes what a restore has reached.

@@ -40,4 +40,7 @@ type Cipher interface {
 	Encrypt(w io.Writer) (io.WriteCloser, error)
 	// Decrypt returns the plain text of r. It returns an error if it has no key for r.
 	Decrypt(r io.Reader) (io.Reader, error)
+	// KeyID returns a text that changes with the keys for which Encrypt encrypts. The leader then takes a new
+	// base, so that the new keys are enough for a restore. It must not be a secret.
+	KeyID() string
 }

@@ -17,8 +17,11 @@ import (
 
 // Dir returns a Bucket that keeps each object in a file below a directory. Put creates the directory. A
 // cluster needs a directory that all members share, such as an NFS mount.
-func Dir(name string) Bucket { return dir(filepath.Clean(name)) }
+func Dir(name string) Bucket {
+	return &interruptible{inner: dir(filepath.Clean(name)), calls: make(chan struct{}, maxCalls)}
+}
 
+// dir is a Bucket whose calls may hang with the file system.
 type dir string
 
 const (
@@ -27,8 +30,6 @@ const (
 	// abandonedAfter is how long a file may stay there unchanged before it counts as the remains of a crash.
 	abandonedAfter = time.Hour
 )
-
-func (d dir) String() string { return string(d) }
 
 func (d dir) file(name string) (string, error) {
 	local, err := filepath.Localize(name)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"filippo.io/age"
@@ -65,4 +66,18 @@ func (a Age) Decrypt(r io.Reader) (io.Reader, error) {
 		return nil, errors.New("no secret key was given")
 	}
 	return age.Decrypt(r, a.Identities...)
+}
+
+// KeyID implements archive.Cipher. It cannot tell recipients of the same type apart unless they are a fmt.Stringer.
+func (a Age) KeyID() string {
+	var ids []string
+	for _, r := range a.Recipients {
+		id := fmt.Sprintf("%T", r)
+		if public, ok := r.(fmt.Stringer); ok {
+			id = public.String()
+		}
+		ids = append(ids, id)
+	}
+	slices.Sort(ids)
+	return strings.Join(ids, " ")
 }

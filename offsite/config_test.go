@@ -60,6 +60,9 @@ func TestAge(t *testing.T) {
 	must(t, err)
 	secret, err := ParseAge("# public key: " + key.Recipient().String() + "\n" + key.String() + "\n")
 	must(t, err)
+	if one := (Age{Recipients: public.Recipients[:1]}); one.KeyID() == public.KeyID() || one.KeyID() != other.Recipient().String() {
+		t.Errorf("the IDs of the keys are %q and %q", one.KeyID(), public.KeyID())
+	}
 	var sealed bytes.Buffer
 	w, err := public.Encrypt(&sealed)
 	must(t, err)

@@ -4,13 +4,16 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"path"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/store"
 )
 
@@ -19,7 +22,7 @@ const longestBaseInterval = 24 * time.Hour
 
 // needsBase reports whether a new base is due.
 func (l *leader) needsBase() bool {
-	if l.head == nil || l.doubtful || l.cfg.State.State().Format() > l.base.format {
+	if l.head == nil || l.doubtful || l.base.key != l.key || l.cfg.State.State().Format() > l.base.format {
 		return true
 	}
 	interval := longestBaseInterval
@@ -59,22 +62,45 @@ func (u *Uploader) uploadBase(ctx context.Context, timeline string) (o *object, 
 		if err := u.cfg.Log.GetLog(info.State.Index, &entry); err != nil {
 			return fmt.Errorf("read the newest entry of the base: %w", err)
 		}
-		o = newObject(timeline, base, u.bucket.cipher != nil, info.State, &entry)
+		o = newObject(timeline, base, u.key, info.State, &entry)
 		o.name, o.size = o.makeName(), info.Bytes
-		return u.bucket.put(ctx, o.name, o.size, func(w io.Writer) error { return u.bucket.encrypt(io.MultiWriter(sent, w), write) })
+		return u.baseBucket.put(ctx, o.name, o.size, func(w io.Writer) error { return u.baseBucket.encrypt(io.MultiWriter(sent, w), write) })
 	})
 	if err != nil {
 		return nil, err
 	}
-	stored, d := sha256.New(), u.bucket.get(ctx, o.name)
+	stored, d := sha256.New(), u.baseBucket.get(ctx, o.name)
 	defer d.close()
 	if _, err = io.CopyBuffer(stored, d, make([]byte, bufferBytes)); err == nil && !bytes.Equal(stored.Sum(nil), sent.Sum(nil)) {
 		err = fmt.Errorf("%s differs from what was sent", o.name)
 	}
 	if err != nil {
-		u.bucket.delete(ctx, o.name) // if this fails too, pruning deletes it
+		u.baseBucket.delete(ctx, o.name) // if this fails too, pruning deletes it
 		return nil, err
 	}
 	o.modified = time.Now()
-	return o, u.bucket.putBytes(ctx, o.name+checksumSuffix, fmt.Appendf(nil, "%x  %s\n", sent.Sum(nil), path.Base(o.name)))
+	return o, u.baseBucket.putBytes(ctx, o.name+checksumSuffix, fmt.Appendf(nil, "%x  %s\n", sent.Sum(nil), path.Base(o.name)))
+}
+
+// checkInterval is how soon the leader notices that the archive has been emptied or unmounted.
+const checkInterval = 15 * time.Second
+
+// checkBase makes the leader read the archive again if the newest base is gone.
+func (l *leader) checkBase(ctx context.Context) error {
+	if l.claim == nil || l.head == nil || l.basing != nil || time.Now().Before(l.checkAt) {
+		return nil
+	}
+	found := newContents(l.claim.Timeline)
+	err := l.bucket.list(ctx, found.name+basesDir, l.base.name[:len(l.base.name)-1], found.add)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if l.checkAt = time.Now().Add(checkInterval); len(found.usableBases()) == 0 {
+		l.cfg.Logger.Warn("the newest base has disappeared from the archive", "name", l.base.name)
+		l.claim, l.head, l.base = nil, nil, nil
+		l.update(func(s *archive.Status) {
+			s.Newest, s.Base, l.done = archive.Point{}, archive.Point{}, stop{at: l.done.at}
+		})
+	}
+	return nil
 }

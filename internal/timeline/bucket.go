@@ -15,16 +15,18 @@ import (
 )
 
 // A call that makes no progress is given up. The patience doubles each time that happens, because a slow link
-// may need long for one part of an upload.
+// may need long for one part of an upload. A quick upload resets it.
 const (
 	firstPatience = 10 * time.Second
-	mostDoublings = 6
+	mostDoublings = 3
 )
 
 // bucket is an archive.Bucket whose calls do not hang, and whose errors name the object.
 type bucket struct {
-	inner     archive.Bucket
-	cipher    archive.Cipher // may be nil
+	inner  archive.Bucket
+	cipher archive.Cipher // may be nil
+	// slow is added to doublings. It is for bases, which have larger parts and are never urgent.
+	slow      int32
 	doublings atomic.Int32
 }
 
@@ -38,7 +40,7 @@ type call struct {
 
 func (b *bucket) begin(ctx context.Context) *call {
 	doublings := b.doublings.Load()
-	c := &call{patience: firstPatience << doublings}
+	c := &call{patience: firstPatience << (b.slow + doublings)}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	c.timer = time.AfterFunc(c.patience, func() {
 		b.doublings.CompareAndSwap(doublings, min(doublings+1, mostDoublings))
@@ -95,7 +97,11 @@ func (b *bucket) put(ctx context.Context, name string, size int64, write func(io
 		}
 		err = buffered.Flush()
 	}()
+	began := time.Now()
 	err := b.inner.Put(c.ctx, name, r, size)
+	if err == nil && time.Since(began) < firstPatience/2 {
+		b.doublings.Store(0)
+	}
 	r.CloseWithError(errUnfinished)
 	if failed := <-written; failed != nil && (err == nil || !errors.Is(failed, errUnfinished)) {
 		err = failed

@@ -30,6 +30,13 @@ func readCatalog(ctx context.Context, b *bucket) (*catalog, error) {
 		}
 		return found[name].add(o)
 	})
+	for _, c := range found {
+		if len(c.checksums) == 0 { // a base that nobody has read back is better than none, and a restore verifies it
+			for _, o := range c.bases {
+				c.checksums[o.name] = o
+			}
+		}
+	}
 	timelines := slices.DeleteFunc(slices.Collect(maps.Values(found)), func(c *contents) bool { return c.furthest() == nil })
 	slices.SortFunc(timelines, func(a, b *contents) int {
 		return cmp.Or(cmp.Compare(a.furthest().at, b.furthest().at), cmp.Compare(a.name, b.name))
@@ -107,7 +114,7 @@ func List(ctx context.Context, from archive.Bucket) ([]archive.Timeline, error) 
 	for _, t := range c.timelines {
 		o, stretches := c.claims.originOf(t.name), t.stretches()
 		d := archive.Timeline{Name: t.name, Parent: o.Timeline, Origin: o.Point, Continued: c.continued(t), Spans: []archive.Span{},
-			Base: last(t.usableBases()).point(), ClockJumps: t.clockJumps(), Bytes: t.bytes, Encrypted: t.furthest().encrypted}
+			Base: last(t.usableBases()).point(), ClockJumps: t.clockJumps(), Bytes: t.bytes, Encrypted: cmp.Or(last(t.usableBases()), t.furthest()).key != noKey}
 		for _, s := range stretches {
 			d.Spans = append(d.Spans, s.span())
 		}

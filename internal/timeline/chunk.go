@@ -36,12 +36,12 @@ type logReader interface {
 
 // describeChunk returns the chunk that leads from head to the state st. It reads the entries, because the
 // name tells their times.
-func describeChunk(head *object, st store.State, encrypted bool, log logReader) (*object, error) {
+func describeChunk(head *object, st store.State, key keyID, log logReader) (*object, error) {
 	var entry raft.Log
 	if err := log.GetLog(st.Index, &entry); err != nil {
 		return nil, err
 	}
-	o := newObject(head.timeline, chunk, encrypted, st, &entry)
+	o := newObject(head.timeline, chunk, key, st, &entry)
 	o.first = head.index + 1
 	for i, before := o.first, head.at; i <= o.index; i++ {
 		if err := log.GetLog(i, &entry); err != nil {

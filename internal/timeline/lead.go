@@ -1,6 +1,7 @@
 package timeline
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,7 @@ type leader struct {
 	basing  chan *object // receives the outcome of the base in progress, nil for a failure; nil if there is none
 	pruning chan struct{}
 	pruneAt time.Time
+	checkAt time.Time // see checkBase
 }
 
 // lead uploads until ctx is done.
@@ -66,6 +68,9 @@ func (l *leader) step(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	l.collect()
+	if err := l.checkBase(ctx); err != nil {
+		return false, err
+	}
 	if l.claim == nil {
 		if err := l.begin(ctx); err != nil {
 			return false, err
@@ -79,7 +84,7 @@ func (l *leader) step(ctx context.Context) (more bool, err error) {
 			l.hold.allow(0)
 		}
 	}
-	if witnesses := l.witnesses(); err == nil && !l.claim.names(witnesses) {
+	if witnesses := l.witnesses(); err == nil && (!l.claim.names(witnesses) || l.claim.Origin.Timeline == "" && l.origin.Timeline != "") {
 		err = l.putClaim(ctx, *l.claim, witnesses)
 	}
 	if l.basing == nil && l.needsBase() && l.cfg.Failing.Pause(string(baseTask)) == 0 {
@@ -123,6 +128,8 @@ func (l *leader) advanced(m stop) {
 		s.Timeline, s.Newest, s.Base = l.claim.Timeline, l.head.point(), l.base.point()
 		if !m.at.IsZero() {
 			l.done = m
+		} else if l.head == nil {
+			l.done = stop{at: l.done.at}
 		}
 	})
 }
@@ -142,6 +149,7 @@ func (l *leader) begin(ctx context.Context) error {
 	}
 	l.head, l.base, l.cost = nil, last(tip.usableBases()), 0
 	if tip.furthest() == nil {
+		l.conflict = ""
 		if len(all.list) > 0 && own.name == "" && own.Origin.Timeline == "" {
 			l.cfg.Logger.Warn("the archive contains another cluster; a restore will have to name the timeline", "timeline", own.Timeline)
 		}
@@ -166,7 +174,7 @@ func (l *leader) begin(ctx context.Context) error {
 // putClaim claims a timeline, and confirms that this member was still the leader afterwards. So every later
 // leader finds this claim, and none of a higher term names another timeline.
 func (l *leader) putClaim(ctx context.Context, c claim, witnesses []string) error {
-	c.Term, c.Witnesses = l.term, witnesses
+	c.Term, c.Witnesses, c.Origin = l.term, witnesses, cmp.Or(c.Origin, l.origin) // only members that were restored know the origin
 	if err := c.put(ctx, l.bucket); err != nil {
 		return err
 	}
@@ -208,7 +216,7 @@ func (l *leader) uploadChunk(ctx context.Context) (more bool, err error) {
 		l.advanced(m)
 		return false, nil
 	}
-	o, err := describeChunk(l.head, m.state, l.bucket.cipher != nil, l.cfg.Log)
+	o, err := describeChunk(l.head, m.state, l.key, l.cfg.Log)
 	if err == nil {
 		err = l.bucket.put(ctx, o.name, o.size, func(w io.Writer) error {
 			return l.bucket.encrypt(w, func(w io.Writer) error { return writeChunk(w, o, l.head.seal, l.cfg.Log) })

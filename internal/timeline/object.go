@@ -35,9 +35,9 @@ const (
 // object is a base or a chunk. Its name contains all fields above name, so that a listing is enough to
 // plan a restore.
 type object struct {
-	timeline  string
-	kind      kind
-	encrypted bool
+	timeline string
+	kind     kind
+	key      keyID
 	// first and index are the oldest and the newest entry. They are equal for a base.
 	first, index uint64
 	// revision, format and chain describe the state after the newest entry, and seal identifies that entry.
@@ -53,6 +53,19 @@ type object struct {
 	name     string
 	size     int64
 	modified time.Time
+}
+
+// keyID identifies the keys for which an object is encrypted.
+type keyID uint32
+
+const noKey keyID = 0
+
+func keyOf(c archive.Cipher) keyID {
+	if c == nil {
+		return noKey
+	}
+	sum := sha256.Sum256([]byte(c.KeyID()))
+	return keyID(binary.BigEndian.Uint32(sum[:]) | 1)
 }
 
 // unixNanos is the time at which a leader has appended an entry.
@@ -80,11 +93,11 @@ func sealOf(l *raft.Log) uint64 {
 func chainOf(sum []byte) uint64 { return binary.BigEndian.Uint64(sum) }
 
 // newObject returns an object that ends with the entry last, after which the state was st.
-func newObject(timeline string, k kind, encrypted bool, st store.State, last *raft.Log) *object {
+func newObject(timeline string, k kind, key keyID, st store.State, last *raft.Log) *object {
 	var nonce [4]byte
 	rand.Read(nonce[:])
 	at := timeOf(last)
-	return &object{timeline: timeline, kind: k, encrypted: encrypted, first: st.Index, index: st.Index, revision: st.Revision, format: st.Format(),
+	return &object{timeline: timeline, kind: k, key: key, first: st.Index, index: st.Index, revision: st.Revision, format: st.Format(),
 		chain: chainOf(st.Chain[:]), seal: sealOf(last), at: at, earliest: at, latest: at, nonce: binary.BigEndian.Uint32(nonce[:])}
 }
 
@@ -111,9 +124,9 @@ func (o *object) makeName() string {
 	if o.kind == base {
 		name = fmt.Sprintf("%s%s%020d", o.timeline, basesDir, o.index)
 	}
-	name += fmt.Sprintf("_%d_%d_%d_%d_%d_%d_%d_%016x_%016x_%08x.%s", o.first, o.revision, o.format,
-		o.at, o.at-o.earliest, o.latest-o.at, o.back, o.chain, o.seal, o.nonce, o.kind)
-	if o.encrypted {
+	name += fmt.Sprintf("_%d_%d_%d_%d_%d_%d_%d_%016x_%016x_%08x_%08x.%s", o.first, o.revision, o.format,
+		o.at, o.at-o.earliest, o.latest-o.at, o.back, o.chain, o.seal, o.key, o.nonce, o.kind)
+	if o.key != noKey {
 		name += encryptedSuffix
 	}
 	return name
@@ -125,11 +138,11 @@ var separators = strings.NewReplacer("_", " ", ".", " ")
 func parseObject(listed archive.Object) *object {
 	o := &object{name: listed.Name, size: listed.Size, modified: listed.Modified}
 	o.timeline, _, _ = strings.Cut(o.name, "/")
-	fields, encrypted := strings.CutSuffix(o.name[strings.LastIndex(o.name, "/")+1:], encryptedSuffix)
+	fields := strings.TrimSuffix(o.name[strings.LastIndex(o.name, "/")+1:], encryptedSuffix)
 	var before, after unixNanos
-	_, err := fmt.Sscanf(separators.Replace(fields), "%d %d %d %d %d %d %d %d %x %x %x %s",
-		&o.index, &o.first, &o.revision, &o.format, &o.at, &before, &after, &o.back, &o.chain, &o.seal, &o.nonce, &o.kind)
-	o.encrypted, o.earliest, o.latest = encrypted, o.at-before, o.at+after
+	_, err := fmt.Sscanf(separators.Replace(fields), "%d %d %d %d %d %d %d %d %x %x %x %x %s",
+		&o.index, &o.first, &o.revision, &o.format, &o.at, &before, &after, &o.back, &o.chain, &o.seal, &o.key, &o.nonce, &o.kind)
+	o.earliest, o.latest = o.at-before, o.at+after
 	if err != nil || o.kind != base && o.kind != chunk || o.first == 0 || o.first > o.index || o.makeName() != o.name {
 		return nil
 	}

@@ -52,7 +52,7 @@ func (b *bucket) read(o *opened, fn func(io.Reader) error) (err error) {
 	defer o.download.close()
 	o.plain = io.MultiReader(bytes.NewReader(o.ahead), o.download)
 	switch {
-	case !o.object.encrypted:
+	case o.object.key == noKey:
 	case b.cipher == nil:
 		err = fmt.Errorf("%w: no key was given", errNoKey)
 	default:
@@ -98,7 +98,7 @@ func (b *bucket) readEntries(o *opened, begin func(*chunkReader) error, fn func(
 // Most chunks are small, so the time for a restore depends on how many are requested at once.
 const (
 	aheadObjects = 8
-	aheadBytes   = 6 << 20 // of each
+	aheadBytes   = 1 << 20 // of each
 )
 
 // openAhead opens the objects one after another, and downloads the beginnings of the next ones meanwhile.

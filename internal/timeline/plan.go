@@ -173,9 +173,12 @@ func noPoint(lineage []ancestor, src archive.Source, damage *unusableError) erro
 	return fmt.Errorf("%w: %w; %sthe newest point that can be restored is %v", archive.ErrNoPoint, why, earlier, spans[len(spans)-1].To)
 }
 
-// gapAfter names the object that ends at p.
+// gapAfter explains the gap that begins at p.
 func gapAfter(lineage []ancestor, p archive.Point) string {
-	for _, t := range lineage {
+	for i, t := range lineage {
+		if i > 0 && p.Revision == t.limit.Revision {
+			return ", where the cluster that was restored begins"
+		}
 		for _, s := range t.stretches() {
 			if s.end().point() == p {
 				return ", because the object after " + s.end().name + " is missing or was never written"

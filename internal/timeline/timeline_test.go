@@ -6,6 +6,7 @@ import (
 	"io"
 	"reflect"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -38,12 +39,12 @@ func stored(t *testing.T, log raft.LogStore) (*membucket.Bucket, *contents) {
 	if err := log.GetLog(1, &first); err != nil {
 		t.Fatal(err)
 	}
-	head := newObject("t", base, false, store.State{Index: 1, Revision: 1}, &first)
+	head := newObject("t", base, noKey, store.State{Index: 1, Revision: 1}, &first)
 	b.Write(head.makeName(), []byte{})
 	b.Write(head.makeName()+checksumSuffix, []byte{})
 	for end, _ := log.LastIndex(); head.index < end; {
 		index := min(head.index+3, end)
-		o, err := describeChunk(head, store.State{Index: index, Revision: kv.Revision(index)}, false, log)
+		o, err := describeChunk(head, store.State{Index: index, Revision: kv.Revision(index)}, noKey, log)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -110,9 +111,9 @@ func TestEveryDamageOfChunkIsFound(t *testing.T) {
 }
 
 func TestNames(t *testing.T) {
-	want := &object{timeline: "t", kind: chunk, encrypted: true, first: 9, index: 123456, revision: 77, format: 2, chain: 1 << 63, seal: 0xe1,
+	want := &object{timeline: "t", kind: chunk, key: 0xf1, first: 9, index: 123456, revision: 77, format: 2, chain: 1 << 63, seal: 0xe1,
 		at: 50, earliest: 20, latest: 90, back: 70, nonce: 0xabc,
-		name: "t/log/0000000000000012/00000000000000123456_9_77_2_50_30_40_70_8000000000000000_00000000000000e1_00000abc.chunk.enc"}
+		name: "t/log/0000000000000012/00000000000000123456_9_77_2_50_30_40_70_8000000000000000_00000000000000e1_000000f1_00000abc.chunk.enc"}
 	if got := parseObject(archive.Object{Name: want.name}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -133,4 +134,20 @@ func TestChunkOfAnotherLogIsRefused(t *testing.T) {
 			t.Errorf("after entry %d: %v", index, err)
 		}
 	}
+}
+
+func TestPatienceReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		inner := &membucket.Bucket{}
+		b := &bucket{inner: inner}
+		for i, want := range []time.Duration{10, 20, 40, 80, 80, 0, 10} {
+			inner.SetFaults(func(string, string) membucket.Fault {
+				return []membucket.Fault{membucket.None, membucket.Hang}[min(want, 1)]
+			})
+			began := time.Now()
+			if err := b.putBytes(t.Context(), "a", []byte("x")); time.Since(began) != want*time.Second || (err == nil) != (want == 0) {
+				t.Errorf("call %d has returned %v after %v", i, err, time.Since(began))
+			}
+		}
+	})
 }

@@ -62,15 +62,17 @@ type limits struct {
 // Uploader keeps a cluster's archive up to date while its member is the leader. On a follower, it keeps the
 // part of the log that the archive lacks.
 type Uploader struct {
-	cfg      Config
-	bucket   *bucket
-	limits   limits
-	interval time.Duration
-	origin   origin
-	stops    stops
-	hold     hold
-	wake     chan struct{}
-	conflict string // the timeline that this member's log is known not to continue
+	cfg        Config
+	bucket     *bucket
+	baseBucket *bucket
+	key        keyID
+	limits     limits
+	interval   time.Duration
+	origin     origin
+	stops      stops
+	hold       hold
+	wake       chan struct{}
+	conflict   string // the timeline that this member's log is known not to continue
 
 	mu     sync.Mutex // protects the fields below
 	status archive.Status
@@ -94,6 +96,7 @@ func New(cfg Config) *Uploader {
 	u := &Uploader{cfg: cfg, bucket: &bucket{inner: cfg.Archive.Bucket, cipher: cfg.Archive.Cipher}, interval: cfg.Archive.MaxLoss / 5 * 2,
 		limits: limits{chunk: 4 << 20, hold: 1 << 30, leastCost: 32 << 10, leastReplay: 256 << 20},
 		wake:   make(chan struct{}, 1), errs: map[task]error{}}
+	u.baseBucket, u.key = &bucket{inner: u.bucket.inner, cipher: u.bucket.cipher, slow: 3}, keyOf(cfg.Archive.Cipher)
 	if cfg.SmallPieces {
 		u.limits = limits{chunk: 4 << 10, hold: 64 << 10, leastCost: 4 << 10, leastReplay: 64 << 10}
 	}

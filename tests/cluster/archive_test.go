@@ -187,6 +187,7 @@ func TestArchiveOutage(t *testing.T) {
 				during := c.writeRound(1, 10)
 				for range o.rounds {
 					c.writeRound(1, 4000)
+					time.Sleep(200 * time.Millisecond) // the limit is checked once a second
 				}
 				time.Sleep(35 * time.Second)
 				leader := c.Leader()
@@ -208,7 +209,7 @@ func TestArchiveOutage(t *testing.T) {
 				} else {
 					wantRefused(t, archive.Source{Bucket: b, Revision: during}, archive.ErrNoPoint, "gap", "nearest earlier point")
 				}
-				for range 20 { // all members truncate their logs again
+				for range 12 { // all members truncate their logs again
 					c.writeRound(1, 4000)
 					c.archived()
 					time.Sleep(time.Second)

@@ -90,6 +90,17 @@ func TestDiskThatWasSetBackStopsArchive(t *testing.T) {
 		if c.Restart(0); b.Puts() != puts {
 			t.Errorf("it has uploaded %d objects", b.Puts()-puts)
 		}
+		time.Sleep(5 * time.Second)
+		for _, name := range b.Names("") {
+			if !strings.HasSuffix(name, ".json") { // as the alarm advises
+				b.Write(name, nil)
+			}
+		}
+		for range 2 {
+			rev := c.writeRound(1, 10)
+			c.archived()
+			c.wantRestored(archive.Source{Bucket: b}, rev)
+		}
 	})
 }
 
@@ -141,7 +152,7 @@ func TestRestoreEmpty(t *testing.T) {
 		if got, err := cluster.RestoreArchive(t.Context(), archive.Source{Bucket: b, Revision: revs[0]}); err != nil || len(got.Items) != 1 {
 			t.Errorf("the grandparent has %v with the error %v", got.Items, err)
 		}
-		wantRefused(t, archive.Source{Bucket: b, Revision: revs[0] + 1}, archive.ErrNoPoint, "gap")
+		wantRefused(t, archive.Source{Bucket: b, Revision: revs[0] + 1}, archive.ErrNoPoint, "gap", "the cluster that was restored")
 		for i := 3; i < len(keys); i++ { // no run lasts as long as the retention
 			run(i, 40*time.Second)
 		}
@@ -205,6 +216,8 @@ func (k shifted) Encrypt(w io.Writer) (io.WriteCloser, error) {
 	_, err := w.Write([]byte{byte(k)})
 	return nopCloser{w}, err
 }
+
+func (k shifted) KeyID() string { return string(rune(k)) }
 
 func (k shifted) Decrypt(r io.Reader) (io.Reader, error) {
 	var first [1]byte
@@ -272,10 +285,10 @@ func TestDamagedArchive(t *testing.T) {
 			wantRefused(t, archive.Source{Bucket: b, Cipher: shifted(1)}, archive.ErrNoPoint, "base", "nothing can be restored")
 		}
 
-		calls := 0
-		intact.SetFaults(func(verb, _ string) membucket.Fault {
-			if calls++; verb == "get" {
-				return []membucket.Fault{membucket.LoseAnswer, membucket.None, membucket.Hang}[calls%3]
+		calls := map[string]int{}
+		intact.SetFaults(func(verb, name string) membucket.Fault {
+			if calls[name]++; verb == "get" {
+				return []membucket.Fault{membucket.None, membucket.LoseAnswer, membucket.Hang}[calls[name]%3]
 			}
 			return membucket.None
 		})
@@ -294,11 +307,40 @@ func TestOlderBaseStandsIn(t *testing.T) {
 		bases := b.Names(".base")
 		b.Write(bases[len(bases)-1], []byte("damaged"))
 		c.wantRestored(archive.Source{Bucket: b}, rev)
-
-		for _, name := range b.Names("") { // the leader notices an archive that somebody has emptied
+		b = b.Clone()
+		for _, name := range b.Names(".sha256") {
 			b.Write(name, nil)
 		}
-		time.Sleep(30 * time.Second)
 		c.wantRestored(archive.Source{Bucket: b}, rev)
+	})
+}
+
+func TestEmptiedArchiveIsFilledAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := NewCluster(t, 1, archivedTo(b))
+		time.Sleep(10 * time.Second)
+		for _, name := range b.Names("") {
+			b.Write(name, nil)
+		}
+		rev := c.writeRound(1, 10)
+		time.Sleep(20 * time.Second)
+		c.wantRestored(archive.Source{Bucket: b}, rev)
+	})
+}
+
+func TestNewKeyGetsBase(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := archive.Config{Bucket: &membucket.Bucket{}}
+		c := NewCluster(t, 1, WithConfig(func(_ int, cfg *replkv.Config) { cfg.Archive = a }))
+		rev := c.writeRound(1, 10)
+		for _, a.Cipher = range []archive.Cipher{shifted(1), shifted(2)} {
+			c.Stop(0)
+			c.Restart(0)
+			time.Sleep(5 * time.Second)
+			if c.wantRestored(archive.Source{Bucket: a.Bucket, Cipher: a.Cipher}, rev); !timelines(t, a.Bucket, 1)[0].Encrypted {
+				t.Error("the newest base is not encrypted")
+			}
+		}
 	})
 }
