@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -63,9 +64,7 @@ func mountThree(t *testing.T) []*mounted {
 // streams, and that a store that was closed while its server keeps running returns ErrClosed to
 // clients.
 func TestWrongOrder(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for the rotation of streams")
-	}
+	sweep.Long(t, "waits for the rotation of streams")
 	nodes := mountThree(t)
 	ctx := t.Context()
 	for i, n := range nodes {

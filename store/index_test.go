@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -38,6 +39,9 @@ func TestReadsNeverGoBack(t *testing.T) {
 				case <-stop:
 					return
 				default:
+				}
+				if i%100 == 0 {
+					runtime.Gosched() // or each step of the writer waits for a reader's whole time slice
 				}
 				k := i * 7 % keys
 				least := applied[k].Load()

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/internal/testkit/testcert"
 	"github.com/replkv/replkv/tlsfiles"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -109,9 +110,7 @@ func TestClientsNeedTheirOwnAuthority(t *testing.T) {
 // first certificates have expired.
 func TestRenewedCertificates(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("waits for certificates to expire")
-	}
+	sweep.Long(t, "waits for certificates to expire")
 	ca := newAuthority(t)
 	ca.life = 10 * time.Second
 	procs := startThree(t, func(id string) []string { return ca.flags(t, id) })
