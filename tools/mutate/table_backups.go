@@ -25,9 +25,9 @@ var ofBackups = []mutant{
 	},
 	{
 		name: "a recovered cluster loses changes that were only in the log",
-		file: "internal/datadir/stopped.go",
-		old:  "if _, err := s.Apply(batch); err != nil {",
-		new:  "if batch = batch[:0]; ctx.Err() != nil {\n\t\t\terr := ctx.Err()",
+		file: "internal/datadir/replay.go",
+		old:  "r.state.ApplyUntil(r.batch, r.until)",
+		new:  "r.state.ApplyUntil(nil, r.until)",
 		by:   trial{pkg: "tests/cluster", run: "^TestRecover$", why: `not found`},
 	},
 }
