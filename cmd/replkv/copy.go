@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"os"
+	"runtime/debug"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +18,9 @@ import (
 
 // copyCacheBytes is the cache of the temporary store, which is read only once.
 const copyCacheBytes = 32 << 20
+
+// copyGCPercent keeps the garbage of a restore small. Collecting it is cheap, because it has few pointers.
+const copyGCPercent = 25
 
 func (a *app) copyCommand() *cobra.Command {
 	var l loader
@@ -47,6 +51,7 @@ The cluster's own history does not know that time, so such keys are left out and
 			if _, err := db.Revision(ctx); err != nil { // before a restore that may take long
 				return err
 			}
+			defer debug.SetGCPercent(debug.SetGCPercent(copyGCPercent))
 			dir, err := os.MkdirTemp("", "replkv-copy-")
 			if err != nil {
 				return err
