@@ -197,6 +197,7 @@ func (w *Watcher) step(ctx, stop context.Context) (more bool, err error) {
 	hub := w.loop.hub
 	q := hub.limits.query(w.pos, w.o.want)
 	q.Keys = w.o.Range
+	due := w.reportDue() // a request that comes later may be for a newer revision than the page has
 	page, err := offload.Do(ctx, stop, nil, func() (store.ChangesPage, error) { return hub.src.Changes(q) }, nil)
 	if err != nil {
 		if err := ended(ctx, stop); err != nil {
@@ -214,7 +215,7 @@ func (w *Watcher) step(ctx, stop context.Context) (more bool, err error) {
 		}
 	}
 	w.pos = page.Through
-	if w.reportDue() {
+	if due {
 		if err := w.give(kv.Change{Revision: w.pos, Progress: true}); err != nil {
 			return false, err
 		}
