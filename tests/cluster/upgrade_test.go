@@ -68,6 +68,7 @@ func TestRollingUpgrade(t *testing.T) {
 		ctx := t.Context()
 		c := newMixed(t, []int{0, 1, 2})
 		c.upgrade(0, 1)
+		c.wantFormat(1) // also lets a leader settle, because a request to one that has just stopped has an unknown outcome
 		for i := range 2 {
 			wantNotDone(t, c.DB(i).Upgrade(ctx), replkv.ErrUnsafeChange, "unknown to m2")
 		}
