@@ -1,16 +1,11 @@
 package etcd
 
 import (
-	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
-	"hash/crc32"
-	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"go.etcd.io/etcd/api/v3/version"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -155,135 +150,4 @@ func (s *clusterServer) change(ctx context.Context, member uint64, do func(conte
 		_, err = do(ctx, id)
 	}
 	return changeError(ctx, err)
-}
-
-type maintenanceServer struct {
-	*server
-	pb.UnsafeMaintenanceServer
-}
-
-func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	if err := s.may(ctx, replkv.AccessRead, "Status"); err != nil {
-		return nil, err
-	}
-	st := s.db.Status()
-	resp := &pb.StatusResponse{Header: s.header(st.Revision), Version: version.Version, StorageVersion: storageVersion(),
-		DbSize: st.StateBytes, DbSizeInUse: st.StateBytes, DbSizeQuota: st.QuotaBytes,
-		RaftIndex: st.CommitIndex, RaftAppliedIndex: st.AppliedIndex, RaftTerm: st.Term, DowngradeInfo: &pb.DowngradeInfo{}}
-	if st.LeaderID != "" {
-		resp.Leader = memberID(st.LeaderID)
-	} else {
-		resp.Errors = append(resp.Errors, "etcdserver: no leader")
-	}
-	for _, m := range st.Members {
-		resp.IsLearner = resp.IsLearner || m.ID == st.ID && m.Nonvoter
-	}
-	for _, a := range alarms(&st) {
-		resp.Errors = append(resp.Errors, a.String())
-	}
-	return resp, nil
-}
-
-// storageVersion returns the version without the patch number, as etcd does.
-func storageVersion() string {
-	return version.Version[:strings.LastIndexByte(version.Version, '.')] + ".0"
-}
-
-// alarms returns a NOSPACE alarm if this member is refusing writes. It names the leader, whose space
-// decides, so that all members return the same alarm. The alarm clears by itself.
-func alarms(st *replkv.Status) []*pb.AlarmMember {
-	if st.QuotaExceeded {
-		return []*pb.AlarmMember{{MemberID: memberID(cmp.Or(st.LeaderID, st.ID)), Alarm: pb.AlarmType_NOSPACE}}
-	}
-	return nil
-}
-
-func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
-	kind := replkv.AccessAdmin
-	if r.Action == pb.AlarmRequest_GET {
-		kind = replkv.AccessRead
-	}
-	if err := s.may(ctx, kind, "Alarm"); err != nil {
-		return nil, err
-	}
-	st := s.db.Status()
-	resp := &pb.AlarmResponse{Header: s.header(st.Revision)}
-	switch r.Action {
-	case pb.AlarmRequest_GET:
-		if r.Alarm != pb.AlarmType_CORRUPT {
-			resp.Alarms = alarms(&st)
-		}
-	case pb.AlarmRequest_DEACTIVATE: // nothing to do, because alarms clear by themselves
-	default:
-		return nil, unimplemented("an alarm cannot be raised by a client")
-	}
-	return resp, nil
-}
-
-// Defragment does nothing, because the store compacts its files automatically.
-func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
-	return &pb.DefragmentResponse{}, s.may(ctx, replkv.AccessAdmin, "Defragment")
-}
-
-func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
-	kv, err := s.HashKV(ctx, &pb.HashKVRequest{})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.HashResponse{Header: kv.Header, Hash: kv.Hash}, nil
-}
-
-// HashKV returns a hash of all items at a revision. Members with the same data return the same
-// hash.
-func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
-	if err := s.may(ctx, replkv.AccessAdmin, "HashKV"); err != nil {
-		return nil, err
-	}
-	newest, err := s.revision(ctx)
-	rev := r.Revision
-	switch {
-	case err != nil:
-	case rev == 0:
-		rev = int64(newest)
-	case rev > int64(newest):
-		err = replkv.ErrFutureRevision
-	case rev < s.compacted():
-		err = replkv.ErrCompacted
-	}
-	if err != nil {
-		return nil, grpcError(ctx, err)
-	}
-	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
-	for item, err := range s.past(ctx, rev)(replkv.All()) {
-		if err != nil {
-			return nil, grpcError(ctx, err)
-		}
-		var b []byte
-		for _, n := range []int64{int64(len(item.Key)), int64(len(item.Value)), int64(item.CreateRevision), int64(item.ModRevision), item.Version, int64(item.Lease)} {
-			b = binary.BigEndian.AppendUint64(b, uint64(n))
-		}
-		sum.Write(append(append(b, item.Key...), item.Value...))
-	}
-	return &pb.HashKVResponse{Header: s.header(newest), Hash: sum.Sum32(), CompactRevision: s.compacted(), HashRevision: rev}, nil
-}
-
-func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
-	if err := s.may(ctx, replkv.AccessAdmin, "MoveLeader"); err != nil {
-		return nil, err
-	}
-	if st := s.db.Status(); st.LeaderID != st.ID {
-		return nil, rpctypes.ErrGRPCNotLeader
-	}
-	id, err := s.find(r.TargetID)
-	if err != nil {
-		return nil, rpctypes.ErrGRPCBadLeaderTransferee
-	}
-	if err := s.db.TransferLeadership(ctx, id); err != nil {
-		return nil, grpcError(ctx, err)
-	}
-	return &pb.MoveLeaderResponse{}, nil
-}
-
-func (s *maintenanceServer) Downgrade(context.Context, *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
-	return nil, unimplemented("there is no older version to downgrade to")
 }
