@@ -92,7 +92,9 @@ func (db *DB) tooLarge(name string) error {
 	err := fmt.Errorf("%w: the range exceeds %d keys or %d bytes", ErrTooLarge, db.cfg.MaxTxnOps, store.MaxRangeBytes)
 	switch name {
 	case "Set", "Add":
-		return fmt.Errorf("%w: the lease is full; the limit is %d keys or %d bytes of keys", ErrTooLarge, store.MaxLeaseKeys, store.MaxLeaseKeyBytes)
+		format := db.state.State().Format()
+		keys, bytes := store.LeaseLimits(format)
+		return fmt.Errorf("%w: the lease is full; the limit in format %d is %d keys or %d bytes of keys", ErrTooLarge, format, keys, bytes)
 	case "Txn":
 		err = store.ErrTxnTooLarge
 	}

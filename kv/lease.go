@@ -71,8 +71,8 @@ type LeaseOptions struct {
 
 // WithLease attaches the key to a lease. The store deletes the key when the lease ends. A later Set
 // without WithLease or KeepLease detaches it. The Set fails with ErrLeaseNotFound if the lease does
-// not exist, and with ErrTooLarge if 10,000 keys, or keys totalling 2 MiB, are already attached to
-// it. WithLease(0) means no lease.
+// not exist, and with ErrTooLarge if 100,000 keys, or keys totalling 16 MiB, are already attached to
+// it (in format 1, 10,000 keys or 2 MiB). WithLease(0) means no lease.
 func WithLease(id LeaseID) SetOption { return setOption(func(o *SetOptions) { o.Lease = id }) }
 
 // KeepLease leaves the key attached to its current lease, if any. Combined with KeepLease,

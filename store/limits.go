@@ -3,6 +3,7 @@ package store
 import (
 	"fmt"
 
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -15,11 +16,24 @@ type limits struct {
 	deadKeys      uint64 // deleted keys that have not been compacted yet and that an operation may skip in ranges; up to format 1
 	changes       uint64 // changes that a transaction may read to check whether a range is unchanged
 	batch         work   // for all operations in a batch together
-	leaseKeys     uint64 // keys attached to a lease, which a revoke deletes at a single revision
-	leaseBytes    uint64 // total size of these keys; a list of them must fit into a message
+	leaseKeys     uint64 // keys attached to a lease, which a revoke deletes at a single revision; up to format 1
+	leaseBytes    uint64 // total size of these keys; up to format 1
+	leaseKeys2    uint64 // these two replace them in format 2
+	leaseBytes2   uint64
 	leases        int
 	sessions      int // maximum number of remote clients that have a session
 }
+
+// perLease returns how many keys a lease may have, and their total size.
+func (l *limits) perLease(format kv.Format) (keys, bytes uint64) {
+	if format < command.Format2 {
+		return l.leaseKeys, l.leaseBytes
+	}
+	return l.leaseKeys2, l.leaseBytes2
+}
+
+// LeaseLimits returns how many keys a lease may have in a format, and their total size.
+func LeaseLimits(format kv.Format) (keys, bytes uint64) { return formatLimits.perLease(format) }
 
 // work measures the cost of operations, apart from their own size. A batch that reaches the limit
 // takes about a tenth of a second, and its response fits into a message.
@@ -37,7 +51,8 @@ const MaxLeases = 1 << 20
 // MaxSessions is the maximum number of remote clients that have a session.
 const MaxSessions = 10_000
 
-// Limits for a single operation, and for a single lease.
+// Limits for a single operation, and for a single lease in format 1. In format 2, a lease may have as
+// many keys as one operation may delete; see LeaseLimits.
 const (
 	MaxRangeBytes    = 16 << 20
 	MaxLeaseKeys     = 10_000
@@ -48,8 +63,8 @@ const (
 )
 
 // ErrTxnTooLarge is returned if a transaction exceeds one of apply's limits.
-var ErrTxnTooLarge = fmt.Errorf("%w: a transaction may scan at most %d keys or %d bytes of keys, return at most %d bytes in several items, and attach at most %d keys to one lease",
-	kv.ErrTooLarge, maxRangeKeys, MaxRangeBytes, maxResponseBytes, MaxLeaseKeys)
+var ErrTxnTooLarge = fmt.Errorf("%w: a transaction may scan at most %d keys or %d bytes of keys, return at most %d bytes in several items, and attach at most %d keys or %d bytes of keys to one lease (in format 1, %d and %d)",
+	kv.ErrTooLarge, maxRangeKeys, MaxRangeBytes, maxResponseBytes, maxRangeKeys, MaxRangeBytes, MaxLeaseKeys, MaxLeaseKeyBytes)
 
 var formatLimits = limits{rangeKeys: maxRangeKeys, rangeBytes: MaxRangeBytes, responseBytes: maxResponseBytes, deadKeys: 1_000_000, changes: 20_000, batch: work{keys: 100_000, bytes: 3 << 20},
-	leaseKeys: MaxLeaseKeys, leaseBytes: MaxLeaseKeyBytes, leases: MaxLeases, sessions: MaxSessions}
+	leaseKeys: MaxLeaseKeys, leaseBytes: MaxLeaseKeyBytes, leaseKeys2: maxRangeKeys, leaseBytes2: MaxRangeBytes, leases: MaxLeases, sessions: MaxSessions}

@@ -48,7 +48,7 @@ const modelLeaseKeys = 3
 
 func modelLimits() limits {
 	l := formatLimits
-	l.leaseKeys = modelLeaseKeys
+	l.leaseKeys, l.leaseKeys2 = modelLeaseKeys, modelLeaseKeys
 	return l
 }
 

@@ -16,7 +16,7 @@ import (
 func TestTightLimits(t *testing.T) {
 	tight := formatLimits
 	tight.batch = work{keys: 5, bytes: 150}
-	tight.leases, tight.leaseKeys, tight.sessions = 3, 3, 3
+	tight.leases, tight.leaseKeys, tight.leaseKeys2, tight.sessions = 3, 3, 3, 3
 	crowded, noRoom := 0, 0
 	for seed := range uint64(10) {
 		rng := rand.New(rand.NewPCG(seed, 5))

@@ -204,7 +204,7 @@ func (t *txnRun) hold(key []byte, lease, held, ttl uint64) error {
 	}
 	more.keys++
 	more.bytes += uint64(len(key))
-	if l.Keys+more.keys > t.a.limits.leaseKeys || l.KeyBytes+more.bytes > t.a.limits.leaseBytes {
+	if keys, bytes := t.a.limits.perLease(t.a.st.Format()); l.Keys+more.keys > keys || l.KeyBytes+more.bytes > bytes {
 		return ErrTxnTooLarge
 	}
 	return nil

@@ -300,7 +300,7 @@ type leaseUse struct {
 	id kv.LeaseID
 }
 
-// leaseLooks limits how many leases are read concurrently. Each may have 2 MiB of keys.
+// leaseLooks limits how many leases are read concurrently. Each may have 16 MiB of keys.
 const leaseLooks = 64
 
 // leaseAnswers returns the result of mayLease for each use of a lease. It reads the leases

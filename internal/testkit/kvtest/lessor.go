@@ -13,7 +13,7 @@ import (
 )
 
 // MaxLeaseKeys is the maximum number of keys per lease in a Fake.
-const MaxLeaseKeys = 10_000
+const MaxLeaseKeys = 100_000
 
 // fakeLease is a lease in a Fake. It does not list its keys, because each item contains its lease's
 // ID.

@@ -1,0 +1,53 @@
+package store
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
+)
+
+// TestLeaseLimitsByFormat checks that a lease that is full in format 1 has room in format 2, up to what one
+// deletion may remove.
+func TestLeaseLimitsByFormat(t *testing.T) {
+	l := newLeaseLog(t)
+	l.want(command.OK, 1, grantOp(1))
+	l.want(command.OK, 1, grantOp(2))
+	const keyBytes = 1 << 10
+	part := sweep.Size(16, 1) // divides the limits
+	limits := &l.s.apply.applier.limits
+	for _, n := range []*uint64{&limits.leaseKeys, &limits.leaseBytes, &limits.leaseKeys2, &limits.leaseBytes2} {
+		*n /= uint64(part)
+	}
+	fill := func(lease uint64, width, from, to int) {
+		from, to = from/part, to/part
+		var ops []*command.Op
+		for i := from; i < to; i++ {
+			ops = append(ops, leasedOp(fmt.Sprintf("%0*d", width, i), lease))
+		}
+		for i, res := range l.do(1, ops...) {
+			if res.Status != command.OK {
+				t.Fatalf("key %d of lease %d: status %d", from+i, lease, res.Status)
+			}
+		}
+	}
+	fill(1, 6, 0, MaxLeaseKeys)
+	fill(2, keyBytes, 0, MaxLeaseKeyBytes/keyBytes)
+	l.want(command.TooLarge, 1, leasedOp("more", 1))
+	l.want(command.TooLarge, 1, leasedOp("more", 2))
+
+	l.index++
+	raise := &command.Op{Kind: command.Raise, Format: command.Format2}
+	if _, err := l.s.Apply([]Entry{encodeEntry(l.index, encodeBatch(command.NoSession, 0, 0, raise))}); err != nil {
+		t.Fatal(err)
+	}
+	fill(1, 6, MaxLeaseKeys, maxRangeKeys)
+	fill(2, keyBytes, MaxLeaseKeyBytes/keyBytes, MaxRangeBytes/keyBytes)
+	for lease, keys := range map[uint64]uint64{1: maxRangeKeys, 2: MaxRangeBytes / keyBytes} {
+		l.want(command.TooLarge, 1, leasedOp("more", lease))
+		if res := l.want(command.OK, 1, &command.Op{Kind: command.Revoke, Lease: lease}); res.Deleted != keys/uint64(part) {
+			t.Errorf("revoking lease %d deleted %d keys, want %d", lease, res.Deleted, keys/uint64(part))
+		}
+	}
+}
