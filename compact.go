@@ -1,6 +1,7 @@
 package replkv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,7 +94,7 @@ func (h *compactor) aged(now time.Time) (Revision, error) {
 // unixMillis converts a time to the format used in log entries. Times before 1970 become 0.
 func unixMillis(t time.Time) uint64 { return uint64(max(0, t.UnixMilli())) }
 
-// run checks often enough that history is kept at most 10% longer than configured.
+// run checks often enough, unless CompactionInterval is set, that history is kept at most 10% longer than configured.
 func (h *compactor) run() {
 	age, revisions := h.cfg.HistoryAge, h.cfg.HistoryRevisions
 	if age < 0 && revisions == 0 {
@@ -103,7 +104,7 @@ func (h *compactor) run() {
 	if age > 0 {
 		every = min(every, age/10)
 	}
-	tick := time.NewTicker(every)
+	tick := time.NewTicker(cmp.Or(h.cfg.CompactionInterval, every))
 	defer tick.Stop()
 	for {
 		select {

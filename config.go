@@ -145,6 +145,9 @@ type Config struct {
 	MaxValueBytes int // default 1 MiB, maximum 3 MiB
 	MaxTxnOps     int // limit on the keys that a DeleteRange deletes, the steps of a Txn, and the reads and writes of an Update; default 10,000, maximum 100,000
 
+	// MaxWatches limits the watches on this member. Further ones fail with ErrOverloaded. Default 16,384.
+	MaxWatches int
+
 	// MaxInFlightBytes limits the total size of the writes waiting on this member. The same limit
 	// applies separately to writes that other members have forwarded to it. Writes above the limit
 	// fail with ErrOverloaded. Default 64 MiB.
@@ -173,6 +176,10 @@ type Config struct {
 	// writes that HistoryAge alone would keep too much. Up to 10% more may be kept. Default 0: no
 	// limit.
 	HistoryRevisions int64
+	// CompactionInterval is how often the leader compacts the history that exceeds HistoryAge or
+	// HistoryRevisions. That history stays readable until then. Default 10 s, or a tenth of HistoryAge
+	// if that is shorter. Minimum 100 ms.
+	CompactionInterval time.Duration
 
 	// QuotaBytes limits the size of the state on disk. Once the leader's files have reached it, writes
 	// that make the state grow fail with ErrQuota on all members. Reads, deletions, Compact, Revoke,
@@ -350,6 +357,7 @@ func (c Config) limits() (Config, error) {
 	setDefault(&c.MaxKeyBytes, 4096)
 	setDefault(&c.MaxValueBytes, 1<<20)
 	setDefault(&c.MaxTxnOps, 10_000)
+	setDefault(&c.MaxWatches, 16<<10)
 	setDefault(&c.MaxInFlightBytes, 64<<20)
 	setDefault(&c.CacheBytes, defaultCacheBytes())
 	setDefault(&c.SnapshotLogBytes, 64<<20)
@@ -366,6 +374,7 @@ func (c Config) limits() (Config, error) {
 	check("MaxKeyBytes", int64(c.MaxKeyBytes), 1, mostKeyBytes)
 	check("MaxValueBytes", int64(c.MaxValueBytes), 1, mostValueBytes)
 	check("MaxTxnOps", int64(c.MaxTxnOps), 1, 100_000)
+	check("MaxWatches", int64(c.MaxWatches), 1, math.MaxInt32)
 	check("MaxInFlightBytes", c.MaxInFlightBytes, 4<<20, 1<<40)
 	check("CacheBytes", c.CacheBytes, 1<<20, 1<<40)
 	check("SnapshotLogBytes", c.SnapshotLogBytes, 1<<10, 1<<40)
@@ -381,6 +390,9 @@ func (c Config) limits() (Config, error) {
 	}
 	if c.HistoryAge > 0 && c.HistoryAge < time.Second {
 		wrong = append(wrong, fmt.Sprintf("HistoryAge %v is below the minimum of 1s", c.HistoryAge))
+	}
+	if c.CompactionInterval != 0 && c.CompactionInterval < 100*time.Millisecond {
+		wrong = append(wrong, fmt.Sprintf("CompactionInterval %v is below the minimum of 100ms", c.CompactionInterval))
 	}
 	if len(wrong) > 0 {
 		return Config{}, fmt.Errorf("%w: %s", ErrInvalidConfig, strings.Join(wrong, "; "))

@@ -207,7 +207,7 @@ func (db *DB) parts() {
 		}})
 	db.writes = session.New(session.Config{MaxQueued: db.cfg.MaxInFlightBytes, FullBatch: consensus.MaxEntryBytes, MaxBatch: db.cfg.maxBatchBytes(),
 		Open: db.openSession, Commit: db.node.Commit, Ended: db.node.Ended, NetworkTime: db.node.NetworkTime})
-	db.watches = watch.NewHub(history{db.state, db.diskFailed}, watch.Limits{})
+	db.watches = watch.NewHub(history{db.state, db.diskFailed}, watch.Limits{Watchers: db.cfg.MaxWatches})
 	if first, err := db.dir.Log.FirstIndex(); err == nil {
 		db.fsm.logBytes.Store(db.dir.Log.BytesFrom(first)) // so that a member that restarts often still truncates its log
 	}

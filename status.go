@@ -39,6 +39,7 @@ type Status struct {
 	SweptRevision     Revision // this member has freed the space of compacted history up to this revision
 	Leases            int      // number of leases in this member's state
 	Watchers          int      // active Watch loops on this member
+	MaxWatches        int      // Config.MaxWatches
 	StateBytes        int64    // on disk
 	LogBytes          int64    // total size of the entries in the log
 	QuotaBytes        int64    // Config.QuotaBytes
@@ -117,7 +118,7 @@ func (db *DB) Status() Status {
 	// raft's commit index starts at 0, and does not include an installed snapshot.
 	s.CommitIndex = max(s.CommitIndex, s.AppliedIndex)
 	leads := false
-	s.QuotaBytes = db.cfg.QuotaBytes
+	s.QuotaBytes, s.MaxWatches = db.cfg.QuotaBytes, db.cfg.MaxWatches
 	own := db.group.Peer(db.cfg.ID).Release
 	s.Version, s.Format, s.NewestFormat = own.Version, st.Format(), own.Format
 	if s.Err == nil {

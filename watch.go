@@ -29,7 +29,7 @@ func (h history) Changes(q store.ChangesQuery) (store.ChangesPage, error) {
 }
 
 // Watch yields the changes in r in order, each exactly once. If a start revision is given, it works
-// on any member that has that revision. If not, it needs a leader. At most 16,384 watches can run
+// on any member that has that revision. If not, it needs a leader. At most Config.MaxWatches can run
 // at a time. See KV.
 func (db *DB) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.Seq2[Change, error] {
 	return db.watch(ctx, watch.Options{Range: r, WatchOptions: kv.WatchOptionsOf(opts)})

@@ -1,6 +1,7 @@
 package statuspage
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -13,7 +14,7 @@ import (
 // These limits apply to every store. docs/limits.md lists them.
 const (
 	maxLeases  = 1 << 20
-	maxWatches = 1 << 14
+	maxWatches = 1 << 14 // unless the Status has another limit
 	maxMembers = 100
 )
 
@@ -42,7 +43,7 @@ func limits(s *replkv.Status, m replkv.Metrics, now time.Time) []limit {
 	return []limit{
 		{"State on disk", state, s.StateBytes, s.QuotaBytes},
 		counted("Leases", int64(s.Leases), maxLeases),
-		counted("Watches on this member", int64(s.Watchers), maxWatches),
+		counted("Watches on this member", int64(s.Watchers), int64(cmp.Or(s.MaxWatches, maxWatches))),
 		counted("Members", int64(len(s.Members)), maxMembers),
 		{"Log on disk", bytesText(s.LogBytes), 0, 0},
 		{"Revisions that can be read", count(max(1, s.CompactedRevision)) + " to " + count(s.Revision), 0, 0},
