@@ -83,7 +83,13 @@ func (s *Store) convert(from, to string) (err error) {
 		err = out.e.index.load(State{})
 	}
 	if err == nil {
-		err = out.copyChanges(sorted, st, format0.Begin(s.opts.Logger, "write the history", total))
+		progress := format0.Begin(s.opts.Logger, "write the history", total)
+		err = out.copyChanges(st, func(add func(k, row []byte) error) error {
+			return sorted.Each(func(k, row []byte) error {
+				progress.Add()
+				return add(k, row)
+			})
+		})
 	}
 	if err != nil {
 		return err
@@ -227,8 +233,9 @@ func (w *rowWriter) commit() error {
 
 func (w *rowWriter) close() error { return errors.Join(w.b.Close(), w.e.end()) }
 
-// copyChanges writes the sorted changes, and indexes them as apply does.
-func (w *rowWriter) copyChanges(sorted *extsort.Sorter, st State, progress *format0.Progress) error {
+// copyChanges writes the rows that each provides in the order of their revisions, and indexes them as
+// apply does.
+func (w *rowWriter) copyChanges(st State, each func(add func(k, row []byte) error) error) error {
 	var changes []change
 	bytes, x := 0, w.e.index
 	publish := func(through uint64) error {
@@ -242,7 +249,7 @@ func (w *rowWriter) copyChanges(sorted *extsort.Sorter, st State, progress *form
 		}
 		return x.write()
 	}
-	err := sorted.Each(func(k, row []byte) error {
+	err := each(func(k, row []byte) error {
 		rev, key, err := splitNumberKey(k)
 		if err != nil {
 			return err
@@ -258,7 +265,6 @@ func (w *rowWriter) copyChanges(sorted *extsort.Sorter, st State, progress *form
 			return err
 		}
 		changes, bytes = append(changes, c), bytes+len(k)+len(row)
-		progress.Add()
 		if !c.live() {
 			if err := w.set(deletedKey(rev, c.key), nil); err != nil {
 				return err

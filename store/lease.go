@@ -132,6 +132,20 @@ func (s *Store) LeaseKeys(id kv.LeaseID) (keys []string, there bool, err error) 
 	return keys, true, err
 }
 
+// NextLeaseKey returns the lowest key of a lease that is not below from, or "" if there is none.
+func (s *Store) NextLeaseKey(id kv.LeaseID, from string) (_ string, err error) {
+	e, err := s.acquire()
+	if err != nil {
+		return "", err
+	}
+	defer e.release()
+	defer s.notice(e, &err)
+	for k := range rowKeys(e.db, heldKey(id, from), heldKey(id+1, ""), &err) {
+		return string(k[numberKeyLen:]), nil
+	}
+	return "", err
+}
+
 // HashLeases returns a hash of all leases and their keys, along with the applied index at which it
 // was computed. Members at the same index return the same hash.
 func (s *Store) HashLeases() (index uint64, sum [32]byte, err error) {

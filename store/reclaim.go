@@ -15,7 +15,8 @@ import (
 // Reclaim returns the disk space of removed history to the file system if more than 1/part of all
 // changes, or of their bytes, is garbage. Pebble does this by itself while the store is being
 // written to, and a quiet store does it once half is garbage. So Reclaim is needed only if space is
-// short. Calls must not overlap.
+// short. If part is 0, Reclaim does not estimate the garbage first, and also waits for the files to be
+// deleted. Calls must not overlap.
 func (s *Store) Reclaim(ctx context.Context, part int) error {
 	e, err := s.acquire()
 	if err != nil {
@@ -25,13 +26,37 @@ func (s *Store) Reclaim(ctx context.Context, part int) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if !e.index.worthReclaiming(part, true) {
+	if part != 0 && !e.index.worthReclaiming(part, true) {
 		return nil
 	}
 	if err := s.Sweep(); err != nil {
 		return err
 	}
-	return e.reclaim(ctx)
+	if err := e.reclaim(ctx); err != nil || part != 0 {
+		return err
+	}
+	return e.awaitDeletions(ctx)
+}
+
+// deletionPatience is how long awaitDeletions waits. A reader may need old files for much longer.
+const deletionPatience = 2 * time.Second
+
+// awaitDeletions waits until Pebble has deleted the files that compactions have replaced.
+func (e *engine) awaitDeletions(ctx context.Context) error {
+	for began := time.Now(); time.Since(began) < deletionPatience; {
+		if err := e.measureNow(); err != nil {
+			return err
+		}
+		if live := e.live.Load(); e.files.total.Load() < live+live/64+256<<10 { // the manifest is not live
+			break
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+	return nil
 }
 
 // reclaim makes Pebble drop what has been removed.

@@ -403,3 +403,12 @@ func (s *Store) LiveSize() (int64, error) {
 	err = e.measureNow()
 	return e.live.Load(), err
 }
+
+// MeasuredSize is like LiveSize, but returns the latest measurement without waiting for the disk. It
+// returns 0 after Close.
+func (s *Store) MeasuredSize() int64 {
+	if e := s.eng.Load(); e != nil {
+		return e.live.Load()
+	}
+	return 0
+}

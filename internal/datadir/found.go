@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -21,6 +23,24 @@ import (
 func Restore(ctx context.Context, cfg Config, r io.Reader) (store.StreamInfo, error) {
 	return cfg.found(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
 		return store.Restore(dir, o, &ctxReader{ctx, r})
+	})
+}
+
+// Import is like Restore, but takes the data from a seed. The cluster must have a single member, because
+// each call creates a cluster with another ID.
+func Import(ctx context.Context, cfg Config, seed bridge.Seed) (store.StreamInfo, error) {
+	if len(cfg.First) > 1 {
+		return store.StreamInfo{}, fmt.Errorf("%w: InitialCluster must contain only this member; the others can join later", kv.ErrInvalidConfig)
+	}
+	return cfg.found(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
+		s, err := store.OpenSeeded(ctx, dir, o, seed)
+		if err != nil {
+			return nil, store.StreamInfo{}, err
+		}
+		info := store.StreamInfo{State: s.State(), Config: raft.EncodeConfiguration(firstConfiguration(cfg.First))}
+		rand.Read(info.Cluster[:])
+		info.Bytes, _ = s.Size()
+		return s, info, nil
 	})
 }
 

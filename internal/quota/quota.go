@@ -22,6 +22,7 @@ import (
 	"github.com/replkv/replkv/internal/consensus"
 	"github.com/replkv/replkv/internal/datadir"
 	"github.com/replkv/replkv/internal/failing"
+	"github.com/replkv/replkv/internal/turn"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -46,6 +47,9 @@ type Quota struct {
 	cfg  Config
 	wake chan struct{} // receives a value when the leader has reported that the quota is exceeded; capacity 1
 	born time.Time     // told is measured from this time, using the monotonic clock
+
+	asked      chan chan struct{} // asks Run to measure now, and to close the channel afterwards
+	reclaiming turn.Lock
 
 	size atomic.Int64 // size of this member's state at the last measurement
 	free atomic.Int64 // free bytes on the disk if there are too few for the store to grow, or 0 if there are enough
@@ -83,7 +87,7 @@ const (
 
 // New returns a Quota and measures the state.
 func New(cfg Config) *Quota {
-	q := &Quota{cfg: cfg, wake: make(chan struct{}, 1), born: time.Now()}
+	q := &Quota{cfg: cfg, wake: make(chan struct{}, 1), born: time.Now(), asked: make(chan chan struct{}), reclaiming: turn.New()}
 	q.measure() // before the first call arrives
 	return q
 }
@@ -163,9 +167,11 @@ func (q *Quota) Run() {
 	next := time.NewTimer(0)
 	defer next.Stop()
 	for {
+		var measured chan struct{}
 		select {
 		case <-q.cfg.Ctx.Done():
 			return
+		case measured = <-q.asked:
 		case <-q.wake:
 			if q.shown { // already known, and the timer is running
 				continue
@@ -175,6 +181,9 @@ func (q *Quota) Run() {
 		q.measure()
 		q.ask()
 		q.show()
+		if measured != nil {
+			close(measured)
+		}
 		next.Reset(q.pace)
 	}
 }
@@ -318,8 +327,36 @@ func (q *Quota) Reclaim() {
 		if q.Exceeded.Load() {
 			part = reclaimHard
 		}
-		if err := q.cfg.Dir.State.Reclaim(q.cfg.Ctx, part); q.cfg.Ctx.Err() == nil {
+		if err := q.reclaim(q.cfg.Ctx, part); q.cfg.Ctx.Err() == nil {
 			q.cfg.Failing.Report(notReclaimed, err)
 		}
+	}
+}
+
+func (q *Quota) reclaim(ctx context.Context, part int) error {
+	select {
+	case q.reclaiming <- struct{}{}:
+		defer q.reclaiming.Unlock()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return q.cfg.Dir.State.Reclaim(ctx, part)
+}
+
+// ReclaimNow frees the space of all compacted history, and compares the new size with the quota.
+func (q *Quota) ReclaimNow(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(q.cfg.Ctx, cancel)()
+	if err := q.reclaim(ctx, 0); err != nil {
+		return err
+	}
+	measured := make(chan struct{})
+	select {
+	case q.asked <- measured:
+		<-measured
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }

@@ -1,0 +1,45 @@
+package replkv
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+
+	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/datadir"
+)
+
+func init() {
+	bridge.Of = func(db any) bridge.Store { return bridged{db.(*DB)} }
+	bridge.Found = func(ctx context.Context, cfg any, s bridge.Seed) (any, error) { return found(ctx, cfg.(Config), s) }
+}
+
+// bridged implements bridge.Store.
+type bridged struct{ db *DB }
+
+func (b bridged) Logger() *slog.Logger { return b.db.log }
+
+func (b bridged) LiveBytes() int64 { return b.db.state.MeasuredSize() }
+
+func (b bridged) NextLeaseKey(ctx context.Context, id LeaseID, from string) (string, error) {
+	return fromState(ctx, b.db, "TimeToLive", func() (string, error) { return b.db.state.NextLeaseKey(id, from) }, nil)
+}
+
+func (b bridged) Reclaim(ctx context.Context) error {
+	if err := b.db.quota.ReclaimNow(ctx); err != nil {
+		return b.db.callError(ctx, "Reclaim", OutcomeNotDone, err)
+	}
+	return nil
+}
+
+func found(ctx context.Context, cfg Config, s bridge.Seed) (BackupInfo, error) {
+	cfg, err := cfg.withDefaults()
+	if err != nil {
+		return BackupInfo{}, fmt.Errorf("replkv: Import: %w", err)
+	}
+	source, err := datadir.Import(ctx, cfg.dataDir(), s)
+	if err != nil {
+		return BackupInfo{}, fmt.Errorf("replkv: Import %s: %w", cfg.Dir, err)
+	}
+	return backupInfo(source)
+}
