@@ -6,10 +6,12 @@ import (
 	"errors"
 	"sync/atomic"
 
+	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/server/v3/auth"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/bridge"
 )
 
 // may returns an error unless the access is permitted both by the application and by etcd's users
@@ -109,15 +111,60 @@ func (s *server) mayLease(ctx context.Context, op string, id int64) error {
 		return nil
 	}
 	if s.Authorize == nil {
-		if u, err := s.guard.users(ctx, replkv.MaxStaleness(maxUsersAge)); err != nil || !u.IsAuthEnabled() {
-			return grpcError(ctx, err)
-		}
+		return grpcError(ctx, s.guard.mayLease(ctx, replkv.LeaseID(id)))
 	}
 	info, err := s.db.TimeToLive(ctx, replkv.LeaseID(id), replkv.WithKeys())
 	if err != nil && !errors.Is(err, replkv.ErrLeaseNotFound) {
 		return grpcError(ctx, err)
 	}
 	return s.may(ctx, replkv.AccessWrite, op, keyRanges(info.Keys)...)
+}
+
+// mayLease returns an error unless the caller may write all keys of a lease. It reads one key for each of the
+// caller's permissions, so its cost does not depend on the size of the lease.
+func (g *guard) mayLease(ctx context.Context, id replkv.LeaseID) error {
+	u, err := g.users(ctx, replkv.MaxStaleness(maxUsersAge))
+	if err != nil || u.may(ctx, replkv.Access{Kind: replkv.AccessAdmin}) == nil {
+		return err
+	}
+	if u, err = g.users(ctx); err != nil { // also waits until this member knows all keys of the lease
+		return err
+	}
+	if u.may(ctx, replkv.Access{Kind: replkv.AccessAdmin}) == nil {
+		return nil
+	}
+	caller, err := u.caller(ctx)
+	for from := ""; err == nil; {
+		var key string
+		if key, err = bridge.Of(g.db).NextLeaseKey(ctx, id, from); key == "" {
+			break
+		}
+		r := u.writableFrom(caller.Username, key)
+		err = u.permits(caller, replkv.Access{Kind: replkv.AccessWrite, Ranges: []replkv.Range{r}})
+		_, to, open := r.Bounds()
+		if from = max(to, key+"\x00"); open {
+			break
+		}
+	}
+	return err
+}
+
+// writableFrom returns the longest range that begins with key and lies within one of the user's permissions to
+// write. If there is none, it returns the key alone.
+func (u *users) writableFrom(user, key string) replkv.Range {
+	longest, end := replkv.Key(key), key
+	for _, role := range u.table.Users[user].GetRoles() {
+		for _, p := range u.table.Roles[role].GetKeyPermission() {
+			switch to := string(p.RangeEnd); {
+			case p.PermType == authpb.Permission_READ || string(p.Key) > key:
+			case to == "\x00":
+				return replkv.From(key)
+			case to > end:
+				longest, end = replkv.Between(key, to), to
+			}
+		}
+	}
+	return longest
 }
 
 func keyRanges(keys []string) []replkv.Range {

@@ -2,9 +2,7 @@ package etcd
 
 import (
 	"context"
-	"crypto/hmac"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -90,6 +88,7 @@ type users struct {
 	changed replkv.Revision // the revision at which the table was last changed; 0 if it does not exist
 
 	certificates bool // see Options.ClientCertAuth
+	expiry       *expiry
 }
 
 func readUsers(item replkv.Item) (*users, error) {
@@ -106,30 +105,13 @@ func readUsers(item replkv.Item) (*users, error) {
 	return &users{AuthStore: auth.NewAuthStore(zap.NewNop(), t, none, bcrypt.MinCost), table: t, changed: item.ModRevision}, nil
 }
 
-// token returns a token that every member accepts. It becomes invalid when the user is deleted or
-// given a new password, or when authentication is re-enabled.
-func (u *users) token(name string) string {
-	return base64.RawURLEncoding.EncodeToString(append(u.sign(name), name...))
-}
-
-func (u *users) sign(name string) []byte {
-	h := hmac.New(sha256.New, []byte(u.table.Secret))
-	h.Write(u.table.Users[name].GetPassword()) // a hash with a fixed length
-	h.Write([]byte(name))
-	return h.Sum(nil)
-}
-
 // caller returns the call's user. Like etcd, it prefers a token over a certificate.
 func (u *users) caller(ctx context.Context) (*auth.AuthInfo, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	if tokens := append(md.Get(rpctypes.TokenFieldNameGRPC), md.Get(rpctypes.TokenFieldNameSwagger)...); len(tokens) > 0 {
-		token, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(tokens[0], "Bearer "))
-		if err != nil || len(token) <= sha256.Size {
-			return nil, auth.ErrInvalidAuthToken
-		}
-		name := string(token[sha256.Size:])
-		if u.table.Users[name] == nil || !hmac.Equal(token[:sha256.Size], u.sign(name)) {
-			return nil, auth.ErrInvalidAuthToken
+		name, err := u.owner(ctx, strings.TrimPrefix(tokens[0], "Bearer "))
+		if err != nil {
+			return nil, err
 		}
 		return &auth.AuthInfo{Username: name, Revision: u.Revision()}, nil
 	}
@@ -178,6 +160,7 @@ func (u *users) permits(caller *auth.AuthInfo, a replkv.Access) error {
 type guard struct {
 	db           *replkv.DB
 	certificates bool // see Options.ClientCertAuth
+	expiry       *expiry
 	last         atomic.Pointer[seen]
 	// current is set once this member is known to have caught up after a start. Before that, the
 	// member may not know that authentication is enabled.
@@ -220,7 +203,7 @@ func (g *guard) users(ctx context.Context, opts ...replkv.ReadOption) (*users, e
 func (g *guard) read(item replkv.Item) (*users, error) {
 	u, err := readUsers(item)
 	if err == nil {
-		u.certificates = g.certificates
+		u.certificates, u.expiry = g.certificates, g.expiry
 	}
 	return u, err
 }

@@ -57,9 +57,13 @@ func grpcError(ctx context.Context, err error) error {
 		return err
 	}
 	for _, e := range etcdErrors {
-		if errors.Is(err, e.ours) {
-			return e.etcds
+		if !errors.Is(err, e.ours) {
+			continue
 		}
+		if e.ours == replkv.ErrTooLarge || e.ours == replkv.ErrOverloaded {
+			return &limitError{e.etcds, err}
+		}
+		return e.etcds
 	}
 	if errors.Is(err, replkv.ErrUpgradeNeeded) {
 		return status.Error(codes.FailedPrecondition, err.Error())

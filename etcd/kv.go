@@ -215,7 +215,7 @@ func sortKVs(r *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
 	if r.SortTarget == pb.RangeRequest_KEY && r.SortOrder != pb.RangeRequest_DESCEND {
 		return
 	}
-	by := &sorter{kvs: kvs}
+	by := &kvSorter{kvs: kvs}
 	switch r.SortTarget {
 	case pb.RangeRequest_KEY:
 		by.compare = func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) }
@@ -235,14 +235,14 @@ func sortKVs(r *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
 	}
 }
 
-type sorter struct {
+type kvSorter struct {
 	kvs     []*mvccpb.KeyValue
 	compare func(a, b *mvccpb.KeyValue) int
 }
 
-func (s *sorter) Len() int           { return len(s.kvs) }
-func (s *sorter) Less(i, j int) bool { return s.compare(s.kvs[i], s.kvs[j]) < 0 }
-func (s *sorter) Swap(i, j int)      { s.kvs[i], s.kvs[j] = s.kvs[j], s.kvs[i] }
+func (s *kvSorter) Len() int           { return len(s.kvs) }
+func (s *kvSorter) Less(i, j int) bool { return s.compare(s.kvs[i], s.kvs[j]) < 0 }
+func (s *kvSorter) Swap(i, j int)      { s.kvs[i], s.kvs[j] = s.kvs[j], s.kvs[i] }
 
 // streamChunk is the approximate size of a message in a RangeStream.
 const streamChunk = 1 << 20
@@ -393,30 +393,6 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 		}
 	}
 	return &pb.DeleteRangeResponse{Header: s.header(res.Revision), Deleted: res.Deleted, PrevKvs: keyValues(res.Prev)}, nil
-}
-
-// Compact deletes the history before r.Revision. Unlike replkv, etcd also keeps the events at that
-// revision. Compact therefore makes replkv keep one more revision, but does not let clients read at
-// it.
-func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
-	if err := s.may(ctx, replkv.AccessAdmin, "Compact"); err != nil {
-		return nil, err
-	}
-	newest, err := s.db.Revision(ctx)
-	compacted := s.compacted()
-	switch {
-	case err != nil:
-	case r.Revision > int64(newest):
-		err = replkv.ErrFutureRevision
-	case r.Revision < 0 || compacted > 0 && r.Revision <= compacted:
-		err = replkv.ErrCompacted
-	case r.Revision > 1:
-		err = s.db.Compact(ctx, replkv.Revision(r.Revision-1))
-	}
-	if err != nil {
-		return nil, grpcError(ctx, err)
-	}
-	return &pb.CompactionResponse{Header: s.header(newest)}, nil
 }
 
 func checkRange(r *pb.RangeRequest) error {

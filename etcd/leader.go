@@ -38,12 +38,12 @@ func (r registrar) RegisterService(d *grpc.ServiceDesc, service any) {
 		desc.Methods[i].Handler = func(service any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
 			return m.Handler(service, ctx, decode, func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 				call := func(ctx context.Context, req any) (resp any, err error) {
-					err = r.authorized(ctx, m.MethodName, func(ctx context.Context) (err error) {
+					err = r.authorized(r.guard.expiry.beginCall(ctx), m.MethodName, func(ctx context.Context) (err error) {
 						resp, err = r.unary(ctx, req, next)
 						return err
 					})
 					if err != nil {
-						return nil, err
+						return nil, r.logLimit(m.MethodName, err)
 					}
 					return resp, nil
 				}
@@ -56,8 +56,8 @@ func (r registrar) RegisterService(d *grpc.ServiceDesc, service any) {
 	}
 	for i, s := range d.Streams {
 		desc.Streams[i].Handler = func(service any, stream grpc.ServerStream) error {
-			return r.authorized(stream.Context(), s.StreamName, func(ctx context.Context) error {
-				return r.stream(service, streamWith{stream, ctx}, s.Handler)
+			return r.authorized(r.guard.expiry.beginCall(stream.Context()), s.StreamName, func(ctx context.Context) error {
+				return r.logLimit(s.StreamName, r.stream(service, streamWith{stream, ctx}, s.Handler))
 			})
 		}
 	}

@@ -26,8 +26,13 @@ import (
 // inMemory serves etcd's API for db, and returns a connection that works with a fake clock.
 func inMemory(t testing.TB, db *replkv.DB) *grpc.ClientConn {
 	t.Helper()
+	return inMemoryWith(t, db, etcd.Options{})
+}
+
+func inMemoryWith(t testing.TB, db *replkv.DB, o etcd.Options) *grpc.ClientConn {
+	t.Helper()
 	l, s := bufconn.Listen(1<<20), grpc.NewServer()
-	if err := etcd.Register(db, s, etcd.Options{}); err != nil {
+	if err := etcd.Register(db, s, o); err != nil {
 		t.Fatal(err)
 	}
 	go s.Serve(l)

@@ -77,11 +77,6 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	return resp, nil
 }
 
-// Defragment does nothing, because the store compacts its files automatically.
-func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
-	return &pb.DefragmentResponse{}, s.may(ctx, replkv.AccessAdmin, "Defragment")
-}
-
 func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
 	kv, err := s.HashKV(ctx, &pb.HashKVRequest{})
 	if err != nil {
@@ -100,7 +95,7 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 	rev := r.Revision
 	switch {
 	case err != nil:
-	case rev == 0:
+	case rev == 0 || rev == int64(newest):
 		rev = int64(newest)
 	case rev > int64(newest):
 		err = replkv.ErrFutureRevision

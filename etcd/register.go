@@ -3,10 +3,13 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,7 +19,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/replkv/replkv"
 )
@@ -34,6 +36,13 @@ type Options struct {
 	// LongLeases grants TTLs above 30 days, like replkv.LongLeases. By default, they are lowered to 30
 	// days.
 	LongLeases bool
+	// TokenTTL is how long a member accepts a token that has not been used there, like etcd's
+	// --auth-token-ttl. It takes effect at format 2, and the members' clocks must differ by less than it.
+	// By default, tokens do not expire.
+	TokenTTL time.Duration
+	// MaxConnectionWatches limits the watches of one connection. Keep it below Config.MaxWatches, so that a
+	// client that leaks watches cannot block the others. The default is 100,000.
+	MaxConnectionWatches int
 	// Describe returns what MemberList reports about a member. Without it, MemberList returns an error,
 	// because the store does not know the URLs of your servers.
 	Describe func(ctx context.Context, m replkv.Member) (name string, peerURLs, clientURLs []string)
@@ -80,10 +89,12 @@ func Register(db *replkv.DB, s grpc.ServiceRegistrar, o Options) error {
 		}
 	}
 	srv := &server{db: db, Options: o, guard: &guard{db: db, certificates: o.ClientCertAuth}}
+	srv.guard.expiry = &expiry{ttl: o.TokenTTL, format: func() replkv.Format { return srv.now().format }, used: map[[sha256.Size]byte]time.Time{}}
+	counts := &watchCounts{most: cmp.Or(o.MaxConnectionWatches, 100_000), of: map[any]int{}}
 	_, encodes := s.(*grpc.Server)
 	s = registrar{s, srv}
 	pb.RegisterKVServer(s, &kvServer{server: srv})
-	pb.RegisterWatchServer(s, &watchServer{server: srv, encodes: encodes})
+	pb.RegisterWatchServer(s, &watchServer{server: srv, encodes: encodes, counts: counts})
 	pb.RegisterLeaseServer(s, &leaseServer{server: srv})
 	pb.RegisterClusterServer(s, &clusterServer{server: srv})
 	pb.RegisterMaintenanceServer(s, &maintenanceServer{server: srv})
@@ -101,6 +112,8 @@ type server struct {
 	// read it from the same member.
 	told atomic.Int64
 	term atomic.Pointer[term]
+
+	limitLogged sync.Map // method -> time.Time; see logLimit
 }
 
 // term caches data from Status, because calling Status takes longer than a small read.
@@ -109,6 +122,7 @@ type term struct {
 	cluster uint64
 	member  uint64
 	led     bool // whether a leader is known
+	format  replkv.Format
 	read    time.Time
 }
 
@@ -118,7 +132,7 @@ func (s *server) now() *term {
 	t := s.term.Load()
 	if t == nil || time.Since(t.read) > termAge {
 		st := s.db.Status()
-		t = &term{raft: st.Term, cluster: binary.BigEndian.Uint64(st.Cluster[:]), member: memberID(st.ID), led: st.LeaderID != "", read: time.Now()}
+		t = &term{raft: st.Term, cluster: binary.BigEndian.Uint64(st.Cluster[:]), member: memberID(st.ID), led: st.LeaderID != "", format: st.Format, read: time.Now()}
 		s.term.Store(t)
 	}
 	return t
@@ -159,13 +173,6 @@ func (s *server) compacted() int64 {
 		return int64(c) + 1
 	}
 	return 0
-}
-
-func (s *server) checkSize(m proto.Message) error {
-	if proto.Size(m) > s.MaxRequestBytes {
-		return rpctypes.ErrGRPCRequestTooLarge
-	}
-	return nil
 }
 
 // memberID returns a member's number in etcd's API. If the ID consists of 16 hexadecimal digits,

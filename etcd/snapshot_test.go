@@ -88,9 +88,7 @@ func TestMoveData(t *testing.T) {
 	ours := connect(t, serve(t, db, etcd.Options{}))
 	want, got := readAll(ctx, t, old), readAll(ctx, t, ours)
 	want.Kvs = want.Kvs[1:] // the key "\x00" is reserved
-	if !slices.EqualFunc(want.Kvs, got.Kvs, func(a, b *mvccpb.KeyValue) bool {
-		return string(a.Key) == string(b.Key) && string(a.Value) == string(b.Value) && a.Lease == b.Lease
-	}) {
+	if !slices.EqualFunc(want.Kvs, got.Kvs, func(a, b *mvccpb.KeyValue) bool { return proto.Equal(a, b) }) {
 		t.Errorf("imported %d of %d keys, or changed some", got.Count, want.Count)
 	}
 	for id, ttl := range map[clientv3.LeaseID]int64{lease: 500, unused: 600} {

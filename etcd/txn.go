@@ -104,7 +104,7 @@ func (s *server) commit(ctx context.Context, t replkv.Txn, a touched) (replkv.Tx
 // plainTxn serves a transaction that means the same in replkv as in etcd.
 func (s *server) plainTxn(ctx context.Context, r *pb.TxnRequest, a touched) (*txn, error) {
 	t := convert(r)
-	res, err := s.commit(ctx, t, a)
+	res, err := s.execute(ctx, t, a)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func (s *server) resolvedTxn(ctx context.Context, r *pb.TxnRequest, a touched) (
 		if err != nil {
 			return nil, err
 		}
-		res, err := s.commit(ctx, replkv.Txn{If: guards, Then: t.ops}, a)
+		res, err := s.execute(ctx, replkv.Txn{If: guards, Then: t.ops}, a)
 		if err != nil {
 			return nil, err
 		}

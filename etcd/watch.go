@@ -29,11 +29,12 @@ type watchServer struct {
 	*server
 	pb.UnsafeWatchServer
 	encodes bool // responses are encoded by gRPC, rather than passed to the client as Go values
+	counts  *watchCounts
 }
 
 func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]) error {
 	ctx, cancel := context.WithCancelCause(stream.Context())
-	w := &watchStream{watchServer: s, ctx: ctx, loop: s.db.NewWatchLoop(), watches: map[int64]*watch{}}
+	w := &watchStream{watchServer: s, ctx: ctx, conn: connectionOf(ctx), loop: s.db.NewWatchLoop(), watches: map[int64]*watch{}}
 	w.send = func(r *pb.WatchResponse) error {
 		if ctx.Err() != nil { // Watch may have returned already
 			return context.Cause(ctx)
@@ -42,9 +43,10 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 	}
 	defer func() {
 		cancel(nil)
-		w.mu.Lock()
-		//lint:ignore SA2001 handle may be sending
-		w.mu.Unlock()
+		w.mu.Lock() // handle may be sending
+		defer w.mu.Unlock()
+		w.counts.remove(w.conn, len(w.watches))
+		clear(w.watches)
 	}()
 	go func() { // ends when Watch returns, because Recv then fails
 		for {
@@ -73,6 +75,7 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 type watchStream struct {
 	*watchServer
 	ctx  context.Context
+	conn any // see connectionOf
 	loop *replkv.WatchLoop
 	// permitted is set once the caller has been allowed to watch something. Only handle uses it.
 	permitted bool
@@ -173,6 +176,7 @@ func (w *watchStream) answerProgress() error {
 
 func (one *watch) remove() {
 	delete(one.watches, one.id)
+	one.counts.remove(one.conn, 1)
 	one.changes.Stop()
 	if one.delivered < one.asked {
 		one.behind--
@@ -195,11 +199,19 @@ func (one *watch) start(after replkv.Revision) (err error) {
 		opts = append(opts, replkv.OnlyPuts())
 	}
 	one.delivered, one.notified = after, time.Now()
-	if one.changes, err = one.loop.Add(one.ctx, one.keys, one.deliver, opts...); err == nil {
-		one.watches[one.id] = one
-		one.holdAnswer()
+	if err := context.Cause(one.ctx); err != nil { // Watch may have released the stream's counts already
+		return err
 	}
-	return err
+	if err := one.counts.add(one.conn); err != nil {
+		return err
+	}
+	if one.changes, err = one.loop.Add(one.ctx, one.keys, one.deliver, opts...); err != nil {
+		one.counts.remove(one.conn, 1)
+		return err
+	}
+	one.watches[one.id] = one
+	one.holdAnswer()
+	return nil
 }
 
 func (w *watchStream) create(r *pb.WatchCreateRequest) error {
@@ -255,6 +267,7 @@ func (w *watchStream) create(r *pb.WatchCreateRequest) error {
 		}
 		if err := one.start(after); errors.Is(err, replkv.ErrOverloaded) {
 			refusal = err.Error()
+			w.logLimit("Watch", grpcError(w.ctx, err))
 		} else if err != nil {
 			return err
 		}

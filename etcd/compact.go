@@ -1,0 +1,80 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/bridge"
+)
+
+// Compact deletes the history before r.Revision. Unlike replkv, etcd also keeps the events at that
+// revision. Compact therefore makes replkv keep one more revision, but does not let clients read at
+// it.
+func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
+	if err := s.may(ctx, replkv.AccessAdmin, "Compact"); err != nil {
+		return nil, err
+	}
+	newest, err := s.db.Revision(ctx)
+	compacted := s.compacted()
+	switch {
+	case err != nil:
+	case r.Revision > int64(newest):
+		err = replkv.ErrFutureRevision
+	case r.Revision < 0:
+		err = replkv.ErrCompacted
+	case r.Revision == compacted && compacted > 0 && !s.db.Status().QuotaExceeded, r.Revision < compacted:
+		err = replkv.ErrCompacted
+	case r.Revision > 1 && s.holdsSpace(ctx, replkv.Revision(r.Revision)):
+		err = s.db.Compact(ctx, replkv.Revision(r.Revision))
+	case r.Revision > 1:
+		err = s.db.Compact(ctx, replkv.Revision(r.Revision-1))
+	}
+	if err != nil {
+		return nil, grpcError(ctx, err)
+	}
+	return &pb.CompactionResponse{Header: s.header(newest)}, nil
+}
+
+// keptBytes is how much data the extra revision of Compact may hold, apart from a single value.
+const keptBytes = 1 << 20
+
+// holdsSpace reports whether the events at rev cost too much to keep. They keep everything that rev has
+// deleted or replaced on disk, whereas etcd frees that. Operators rely on it when they delete a large range
+// and compact at the newest revision.
+func (s *server) holdsSpace(ctx context.Context, rev replkv.Revision) bool {
+	if s.db.Status().QuotaExceeded {
+		return true
+	}
+	for c, err := range s.db.Watch(ctx, replkv.All(), replkv.AfterRevision(rev-1), replkv.WithPrevious()) {
+		if err != nil || c.Revision != rev {
+			return errors.Is(err, replkv.ErrOverloaded) // without a watch, prefer the space to the events
+		}
+		size := 0
+		for _, e := range c.Events {
+			if e.Prev != nil {
+				size += len(e.Prev.Key) + len(e.Prev.Value)
+			}
+		}
+		return size > keptBytes && len(c.Events) > 1
+	}
+	return false
+}
+
+// Defragment returns when this member has freed the space of the compacted history. The member keeps
+// serving in the meantime.
+func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
+	if err := s.may(ctx, replkv.AccessAdmin, "Defragment"); err != nil {
+		return nil, err
+	}
+	_, err := s.db.Revision(ctx) // another member may have accepted the compaction
+	if err == nil {
+		err = bridge.Of(s.db).Reclaim(ctx)
+	}
+	if err != nil {
+		return nil, grpcError(ctx, err)
+	}
+	return &pb.DefragmentResponse{}, nil
+}

@@ -1,0 +1,114 @@
+package etcd
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/server/v3/auth"
+
+	"github.com/replkv/replkv"
+)
+
+// A token is signed with a secret of the cluster, so every member accepts it. It becomes invalid when the
+// user is deleted or given a new password, or when authentication is re-enabled. It has one of two forms:
+//
+//	base64(signature | user)
+//	"t." base64(signature | time of issue in Unix ms (8) | user)
+//
+// Only the second one can expire. Releases of format 1 know only the first.
+const timedPrefix = "t."
+
+// timedFormat is the format from which all members know tokens that expire.
+const timedFormat replkv.Format = 2
+
+// token returns a new token for a user.
+func (u *users) token(name string) string {
+	prefix, issued := "", []byte(nil)
+	if u.expiry.applies() {
+		prefix, issued = timedPrefix, binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixMilli()))
+	}
+	return prefix + base64.RawURLEncoding.EncodeToString(slices.Concat(u.sign(name, issued), issued, []byte(name)))
+}
+
+func (u *users) sign(name string, issued []byte) []byte {
+	h := hmac.New(sha256.New, append([]byte(u.table.Secret), issued...))
+	h.Write(u.table.Users[name].GetPassword()) // a hash with a fixed length
+	h.Write([]byte(name))
+	return h.Sum(nil)
+}
+
+// owner returns the user of a valid token.
+func (u *users) owner(ctx context.Context, token string) (string, error) {
+	encoded, timed := strings.CutPrefix(token, timedPrefix)
+	head := sha256.Size
+	if timed {
+		head += 8
+	}
+	b, err := base64.RawURLEncoding.DecodeString(encoded)
+	if err != nil || len(b) <= head {
+		return "", auth.ErrInvalidAuthToken
+	}
+	signature, issued, name := b[:sha256.Size], b[sha256.Size:head], string(b[head:])
+	if u.table.Users[name] == nil || !hmac.Equal(signature, u.sign(name, issued)) || !u.expiry.admits(ctx, signature, issued) {
+		return "", auth.ErrInvalidAuthToken
+	}
+	return name, nil
+}
+
+// expiry ends tokens that have not been used on this member for a while, as etcd does.
+type expiry struct {
+	ttl    time.Duration // 0 if tokens do not expire
+	format func() replkv.Format
+
+	mu    sync.Mutex
+	used  map[[sha256.Size]byte]time.Time // by signature
+	swept time.Time
+}
+
+func (e *expiry) applies() bool { return e.ttl > 0 && e.format() >= timedFormat }
+
+type admittedKey struct{}
+
+// beginCall makes a token last until the call ends. A lock may be awaited for longer than the TTL, and a
+// stream cannot get a new token.
+func (e *expiry) beginCall(ctx context.Context) context.Context {
+	if e.ttl <= 0 {
+		return ctx
+	}
+	return context.WithValue(ctx, admittedKey{}, new(atomic.Bool))
+}
+
+// admits reports whether a token has not expired, and extends its life.
+func (e *expiry) admits(ctx context.Context, signature, issued []byte) bool {
+	if e.ttl <= 0 || len(issued) == 0 {
+		return !e.applies()
+	}
+	admitted, _ := ctx.Value(admittedKey{}).(*atomic.Bool)
+	id, now := [sha256.Size]byte(signature), time.Now()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if now.Sub(e.swept) > e.ttl {
+		maps.DeleteFunc(e.used, func(_ [sha256.Size]byte, at time.Time) bool { return now.Sub(at) > e.ttl })
+		e.swept = now
+	}
+	last, known := e.used[id]
+	if !known {
+		last = time.UnixMilli(int64(binary.BigEndian.Uint64(issued)))
+	}
+	if now.Sub(last) > e.ttl && (admitted == nil || !admitted.Load()) {
+		return false
+	}
+	if e.used[id] = now; admitted != nil {
+		admitted.Store(true)
+	}
+	return true
+}
