@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 	iofs "io/fs"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/replkv/replkv/internal/command"
@@ -234,6 +235,9 @@ func (d *record) origin() uint64 {
 }
 
 func tokenHash(token string) (t [16]byte) {
+	if hash, ok := strings.CutPrefix(token, hashedToken); ok && len(hash) == len(t) {
+		return [16]byte([]byte(hash))
+	}
 	sum := sha256.Sum256([]byte("replkv token v1\x00" + token))
 	copy(t[:], sum[:])
 	return t
@@ -291,7 +295,7 @@ func newRecord(cfg *Config) (d record, err error) {
 		return d, fmt.Errorf("%w: an earlier restore into directory %s did not finish: run it again, or empty the directory", kv.ErrInvalidConfig, cfg.Dir)
 	}
 	for _, n := range names {
-		if n != "LOCK" && n != identityName+".tmp" && n != "lost+found" { // new file systems contain lost+found
+		if !IsHarmless(n) {
 			return d, fmt.Errorf("%w: directory %s contains %q, which does not belong to replkv: use a separate directory for the store", kv.ErrInvalidConfig, cfg.Dir, n)
 		}
 	}

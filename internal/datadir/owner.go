@@ -1,0 +1,58 @@
+package datadir
+
+import (
+	"fmt"
+
+	"github.com/replkv/replkv/store/disk"
+)
+
+// Owner is the member that a directory belongs to. It lets a program start that member without the settings
+// that created the directory.
+type Owner struct {
+	ID        string
+	Cluster   [16]byte // zero until the member has joined
+	TokenHash [16]byte
+	// Begun is true once the member has founded or joined its cluster. Config.First no longer matters then.
+	Begun bool
+}
+
+// ReadOwner reads the identity in dir, without locking it. If there is none, the error wraps fs.ErrNotExist.
+func ReadOwner(fs disk.FS, dir string) (Owner, error) {
+	name := fs.PathJoin(dir, identityName)
+	b, err := disk.ReadFile(fs, name, maxIdentityBytes)
+	if err != nil {
+		return Owner{}, err
+	}
+	d, err := decodeRecord(b)
+	if err != nil {
+		return Owner{}, fmt.Errorf("%s: %w", name, err)
+	}
+	return Owner{ID: d.id, Cluster: d.cluster, TokenHash: d.token, Begun: d.begun}, nil
+}
+
+// hashedToken begins a token that stands for the hash after it. No flag can contain it.
+const hashedToken = "\x00replkv token hash\x00"
+
+// TokenHash returns the hash of a token, which is all that directories and members know of it.
+func TokenHash(token string) [16]byte { return tokenHash(token) }
+
+// TokenFor returns a token with the given hash: the guess if it is right, and otherwise a substitute. The
+// substitute opens the directories of the cluster and joins it, but cannot found the same cluster.
+func TokenFor(hash [16]byte, guess string) string {
+	if tokenHash(guess) == hash {
+		return guess
+	}
+	return hashedToken + string(hash[:])
+}
+
+// IsMemberFile reports whether a file of this name shows that a member has used a directory, or that a
+// restore into it has begun.
+func IsMemberFile(name string) bool {
+	return name == identityName || name == stateName || name == floorName || name == foundingName
+}
+
+// IsHarmless reports whether a directory with a file of this name still counts as empty. New file systems
+// contain lost+found.
+func IsHarmless(name string) bool {
+	return name == "LOCK" || name == identityName+".tmp" || name == "lost+found"
+}
