@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/etcd/internal/roster"
 	"github.com/replkv/replkv/internal/membership"
 )
 
@@ -17,6 +18,8 @@ func unimplemented(what string) error {
 	return status.Error(codes.Unimplemented, "replkv: "+what)
 }
 
+// clusterServer serves the calls about members. replkv-etcd passes a roster with each call, which replaces
+// Options.Describe and Options.NewMember.
 type clusterServer struct {
 	*server
 	pb.UnsafeClusterServer
@@ -32,6 +35,13 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 		}
 		if err := s.still(ctx, "MemberList"); err != nil {
 			return nil, err
+		}
+	}
+	if known := roster.From(ctx); known != nil && !r.Linearizable {
+		known.Glance(ctx)
+	} else if known != nil {
+		if err := known.Refresh(ctx); err != nil {
+			return nil, changeError(ctx, err)
 		}
 	}
 	resp := &pb.MemberListResponse{Header: s.clusterHeader(), Members: s.members(ctx)}
@@ -51,6 +61,9 @@ func (s *server) clusterHeader() *pb.ResponseHeader {
 }
 
 func (s *server) members(ctx context.Context) (out []*pb.Member) {
+	if known := roster.From(ctx); known != nil {
+		return known.List()
+	}
 	for _, m := range s.db.Status().Members {
 		name, peers, clients := s.Describe(ctx, m.Member)
 		out = append(out, &pb.Member{ID: memberID(m.ID), Name: name, PeerURLs: peers, ClientURLs: clients, IsLearner: m.Nonvoter})
@@ -67,12 +80,18 @@ func (s *server) find(id uint64) (string, error) {
 	return "", rpctypes.ErrGRPCMemberNotFound
 }
 
-// MemberAdd adds a learner. For a voter, it only returns the ID that the member will have. The
-// voter itself is added once it is running, so that adding it can never cost the cluster its
-// quorum.
+// MemberAdd adds a member. A voter gets its vote only once it is running, so that adding it can never
+// cost the cluster its quorum. Without a roster, MemberAdd only returns the ID that a voter will have.
 func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
 	if err := s.may(ctx, replkv.AccessAdmin, "MemberAdd"); err != nil {
 		return nil, err
+	}
+	if known := roster.From(ctx); known != nil {
+		added, err := known.Add(ctx, r.PeerURLs, r.IsLearner)
+		if err != nil {
+			return nil, changeError(ctx, err)
+		}
+		return &pb.MemberAddResponse{Header: s.clusterHeader(), Member: added, Members: known.List()}, nil
 	}
 	if s.NewMember == nil {
 		return nil, unimplemented("a new member joins automatically when it starts with the addresses of the others")
@@ -102,7 +121,11 @@ func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (
 
 func changeError(ctx context.Context, err error) error {
 	switch {
-	case errors.Is(err, replkv.ErrUnsafeChange):
+	case errors.Is(err, roster.ErrBadURLs):
+		return rpctypes.ErrGRPCMemberBadURLs
+	case errors.Is(err, roster.ErrTooManyLearners):
+		return rpctypes.ErrGRPCTooManyLearners
+	case errors.Is(err, replkv.ErrUnsafeChange), errors.Is(err, roster.ErrNoMajority):
 		return rpctypes.ErrGRPCUnhealthy
 	case errors.Is(err, replkv.ErrConflict):
 		return rpctypes.ErrGRPCPeerURLExist
@@ -110,8 +133,18 @@ func changeError(ctx context.Context, err error) error {
 	return grpcError(ctx, err)
 }
 
-func (s *clusterServer) MemberUpdate(context.Context, *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
-	return nil, unimplemented("a member announces its new address automatically when it starts")
+func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
+	known := roster.From(ctx)
+	if known == nil {
+		return nil, unimplemented("a member announces its new address automatically when it starts")
+	}
+	if err := s.may(ctx, replkv.AccessAdmin, "MemberUpdate"); err != nil {
+		return nil, err
+	}
+	if err := known.Update(ctx, r.ID, r.PeerURLs); err != nil {
+		return nil, changeError(ctx, err)
+	}
+	return &pb.MemberUpdateResponse{Header: s.clusterHeader(), Members: known.List()}, nil
 }
 
 func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
@@ -131,8 +164,8 @@ func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRe
 	if err := s.may(ctx, replkv.AccessAdmin, "MemberPromote"); err != nil {
 		return nil, err
 	}
-	for _, m := range s.db.Status().Members {
-		if memberID(m.ID) == r.ID && !m.Nonvoter {
+	for _, m := range s.members(ctx) {
+		if m.ID == r.ID && !m.IsLearner {
 			return nil, rpctypes.ErrGRPCMemberNotLearner
 		}
 	}

@@ -1,0 +1,87 @@
+package roster
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/replkv/replkv/etcd/internal/endpoint"
+)
+
+// headStart is how long a URL is tried alone before the member's next one is tried, too.
+const headStart = 300 * time.Millisecond
+
+// Dial connects to the member that the store knows at addr. If that address does not answer, Dial tries the
+// member's other peer URLs. It is the store's Config.Dial.
+func (r *Roster) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	urls := r.candidates(addr)
+	if len(urls) == 1 {
+		return r.cfg.Dial(ctx, urls[0])
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		conn net.Conn
+		err  error
+	}
+	results, returned := make(chan result), make(chan struct{})
+	defer close(returned)
+	var first error
+	for started, failed := 0, 0; failed < len(urls); {
+		var next <-chan time.Time
+		if started < len(urls) {
+			go func(u endpoint.URL) {
+				conn, err := r.cfg.Dial(ctx, u)
+				select {
+				case results <- result{conn, err}:
+				case <-returned:
+					if err == nil {
+						conn.Close()
+					}
+				}
+			}(urls[started])
+			started, next = started+1, time.After(headStart)
+		}
+		select {
+		case <-next:
+		case res := <-results:
+			if res.err == nil {
+				return res.conn, nil
+			}
+			failed, first = failed+1, cmp.Or(first, res.err)
+		}
+	}
+	return nil, first
+}
+
+func (r *Roster) dialer(addr string) func(context.Context, string) (net.Conn, error) {
+	return func(ctx context.Context, _ string) (net.Conn, error) { return r.Dial(ctx, addr) }
+}
+
+// candidates returns the URLs of the member at addr, beginning with the one for addr.
+func (r *Roster) candidates(addr string) endpoint.List {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fallback := endpoint.List{r.cfg.Listen.At(addr)}
+	id := r.Entries.at(r.Members, fallback)
+	for _, m := range r.Members {
+		if m.Addr == addr {
+			id = m.ID
+		}
+	}
+	if len(r.Members) == 0 { // a new member has only --initial-cluster
+		for guess, e := range r.Entries {
+			if e.urls().Has(addr) {
+				id = guess
+			}
+		}
+	}
+	urls := r.Entries[id].urls()
+	if !urls.Has(addr) {
+		return append(fallback, urls...)
+	}
+	slices.SortStableFunc(urls, func(a, b endpoint.URL) int { return count(b.Addr() == addr) - count(a.Addr() == addr) })
+	return urls
+}

@@ -1,0 +1,79 @@
+package roster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"reflect"
+	"testing"
+	"testing/synctest"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/etcd/internal/endpoint"
+)
+
+// A member that announces itself with an outdated copy must not undo a MemberUpdate.
+func TestMergeInAnyOrder(t *testing.T) {
+	updated := table{"a": {Peer: peerPart{Version: 5, URLs: []string{"new"}}, About: aboutPart{Version: 1, Name: "old"}}}
+	renamed := table{"a": {Peer: peerPart{Version: 1, URLs: []string{"old"}}, About: aboutPart{Version: 9, Name: "new"}}}
+	rival := table{"a": {Peer: peerPart{Version: 5, URLs: []string{"another"}}}}
+	want := table{"a": {Peer: updated["a"].Peer, About: renamed["a"].About}}
+	for _, order := range [][]table{{updated, renamed, rival}, {rival, renamed, updated}, {renamed, updated, rival, renamed}} {
+		got := table{}
+		for _, other := range order {
+			got.merge(other)
+		}
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("%v: got %v", order, got)
+		}
+	}
+}
+
+func TestPruneKeepsMembersAndTheNewest(t *testing.T) {
+	all := table{}
+	for i := range mostFormer + 2 {
+		all[fmt.Sprint(i)] = entry{Peer: peerPart{Version: all.next()}}
+	}
+	all.prune([]replkv.Member{{ID: "0"}})
+	if len(all) != mostFormer+1 || all["0"].version() != 1 || all["1"].version() != 0 {
+		t.Errorf("got %v", all)
+	}
+}
+
+func TestDamagedFile(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, FileName), []byte(`{"Entries":{"a":`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if r, err := Load(Config{Dir: dir, Log: slog.New(slog.DiscardHandler)}); err != nil || r.Locate("a", nil) != nil {
+		t.Errorf("got %v, %v", r, err)
+	}
+}
+
+// The store's address of a member is silent, its first new URL refuses, and its second one answers.
+func TestDialTriesAllURLs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		conn, _ := net.Pipe()
+		listen, _ := endpoint.Parse("http://self:1")
+		r := &Roster{stored: stored{Members: []replkv.Member{{ID: "a", Addr: "old:1"}}, Entries: table{"a": {Peer: peerPart{URLs: []string{"http://b:1", "http://c:1"}}}}}}
+		r.cfg = Config{Listen: listen, Dial: func(ctx context.Context, u endpoint.URL) (net.Conn, error) {
+			switch u.Target {
+			case "old:1":
+				<-ctx.Done()
+			case "c:1":
+				return conn, nil
+			}
+			return nil, errors.New("refused")
+		}}
+		if got, err := r.Dial(t.Context(), "old:1"); got != conn {
+			t.Errorf("got %v, %v", got, err)
+		}
+		if _, err := r.Dial(t.Context(), "unknown:1"); err == nil {
+			t.Error("connected to another member")
+		}
+	})
+}
