@@ -4,21 +4,76 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 
+	"github.com/replkv/replkv/etcd/internal/endpoint"
 	"github.com/replkv/replkv/internal/input"
 )
 
-// setFromEnvironment sets a flag from its variable. Some values stay as they are: the members' IDs depend
+// parse reads the settings, and returns the arguments after the flags. As in etcd, each flag can also be set
+// with an environment variable, unless that is empty. The flag itself takes precedence.
+func parse(args []string, env func(string) string, stderr io.Writer) (o *options, rest []string, err error) {
+	o = &options{}
+	f := o.flags(stderr)
+	if err := f.Parse(joinSwitches(args)); err != nil || o.version {
+		return o, f.Args(), err
+	}
+	given := map[string]bool{}
+	f.Visit(func(one *flag.Flag) { given[one.Name] = true })
+	variables := map[string]string{}
+	var names []string // of the flags that are set in either way
+	f.VisitAll(func(one *flag.Flag) {
+		if v := env(envName(one.Name)); v != "" && !given[one.Name] && one.Name != "version" { // images put their version into ETCD_VERSION
+			variables[one.Name] = v
+		}
+		if given[one.Name] || variables[one.Name] != "" {
+			names = append(names, one.Name)
+		}
+	})
+	rest = f.Args()
+	if file := cmp.Or(o.configFile, input.Bare(variables["config-file"])); file != "" {
+		flags := f
+		o = &options{}
+		f = o.flags(stderr)
+		if err := o.readConfigFile(f, file); err != nil {
+			return nil, nil, fmt.Errorf("--config-file %s: %w", file, err)
+		}
+		for _, name := range names {
+			switch own := slices.Contains(ownFlags, name); {
+			case own && given[name]:
+				variables[name] = flags.Lookup(name).Value.String()
+			case !own && name != "config-file":
+				o.overruled = append(o.overruled, name)
+				delete(variables, name)
+			}
+		}
+	}
+	for _, name := range names {
+		if v, ok := variables[name]; ok {
+			if err := setLoosely(f, name, v); err != nil {
+				return nil, nil, fmt.Errorf("environment variable for --%s: %w", name, err)
+			}
+		}
+	}
+	return o, rest, nil
+}
+
+func envName(flag string) string {
+	return "ETCD_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// setLoosely sets a flag from a variable or a file. Some values stay as they are: the members' IDs depend
 // on the exact token, as in etcd, and clean needs the literal name and directory.
-func setFromEnvironment(f *flag.Flag, value string) error {
-	if f.Name == "initial-cluster-token" || f.Name == "name" || f.Name == "data-dir" {
-		return f.Value.Set(value)
+func setLoosely(f *flag.FlagSet, name, value string) error {
+	if name == "initial-cluster-token" || name == "name" || name == "data-dir" {
+		return f.Set(name, value)
 	}
-	if _, isSwitch := f.Value.(interface{ IsBoolFlag() bool }); isSwitch {
-		return f.Value.Set(input.Switch(input.Bare(value)))
+	if _, isSwitch := f.Lookup(name).Value.(interface{ IsBoolFlag() bool }); isSwitch {
+		return f.Set(name, input.Switch(input.Bare(value)))
 	}
-	return f.Value.Set(input.Bare(value))
+	return f.Set(name, input.Bare(value))
 }
 
 // clean removes quotes, spaces and empty entries from the flags, and chooses the directory. URLs keep their
@@ -29,34 +84,41 @@ func (o *options) clean() (err error) {
 	if o.dir, err = input.DataDir(cmp.Or(input.Bare(o.dir), o.name+".etcd"), literal); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
-	for name, urls := range map[string]*string{"listen-client-urls": &o.listenClient, "advertise-client-urls": &o.advertiseClient,
-		"listen-peer-urls": &o.listenPeer, "initial-advertise-peer-urls": &o.advertisePeer, "initial-cluster": &o.cluster} {
-		entries, err := input.List(*urls)
+	o.advertiseClient.text = cmp.Or(input.Bare(o.advertiseClient.text), o.listenClient.text)
+	o.advertisePeer.text = cmp.Or(input.Bare(o.advertisePeer.text), defaultPeerURL)
+	for name, urls := range map[string]*urlsFlag{"listen-client-urls": &o.listenClient, "listen-client-http-urls": &o.listenHTTP,
+		"listen-metrics-urls": &o.listenMetrics, "listen-peer-urls": &o.listenPeer, "initial-advertise-peer-urls": &o.advertisePeer} {
+		entries, err := input.List(urls.text)
+		if err == nil {
+			urls.List, err = endpoint.ParseList(entries)
+		}
 		if err != nil {
 			return fmt.Errorf("--%s: %w", name, err)
 		}
-		*urls = joinEntries(entries, name == "initial-cluster")
 	}
-	o.state, o.compactionMode = strings.ToLower(o.state), strings.ToLower(o.compactionMode)
+	if o.clientURLs, err = input.List(o.advertiseClient.text); err != nil {
+		return fmt.Errorf("--advertise-client-urls: %w", err)
+	}
+	entries, err := input.List(o.cluster)
+	if err != nil {
+		return fmt.Errorf("--initial-cluster: %w", err)
+	}
+	o.cluster = joinEntries(entries)
+	o.state, o.compactionMode = cmp.Or(strings.ToLower(o.state), "new"), cmp.Or(strings.ToLower(o.compactionMode), "periodic")
 	return nil
 }
 
-// joinEntries joins a list with commas. If the entries are named, a word that is no entry is part of the
+// joinEntries joins the entries of --initial-cluster with commas. A word that is no entry is part of the
 // next name, because etcd allows spaces in names.
-func joinEntries(entries []string, named bool) string {
+func joinEntries(entries []string) string {
 	var out strings.Builder
 	for i, entry := range entries {
 		out.WriteString(entry)
-		if last := i == len(entries)-1; !last && named && !strings.ContainsAny(entry, "=:") {
+		if last := i == len(entries)-1; !last && !strings.ContainsAny(entry, "=:") {
 			out.WriteString(" ")
 		} else if !last {
 			out.WriteString(",")
 		}
 	}
 	return out.String()
-}
-
-// sameURL ignores letter case and a slash at the end.
-func sameURL(a, b string) bool {
-	return strings.EqualFold(strings.TrimSuffix(a, "/"), strings.TrimSuffix(b, "/"))
 }

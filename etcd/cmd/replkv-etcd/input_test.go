@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -12,10 +13,12 @@ import (
 	"github.com/replkv/replkv"
 )
 
+var quiet = slog.New(slog.DiscardHandler)
+
 // configFrom returns the store's configuration for a command line.
 func configFrom(args ...string) (replkv.Config, error) {
-	var o options
-	if err := o.flags(io.Discard).Parse(args); err != nil {
+	o, _, err := parse(args, noEnv, io.Discard)
+	if err != nil {
 		return replkv.Config{}, err
 	}
 	if err := o.clean(); err != nil {
@@ -25,14 +28,14 @@ func configFrom(args ...string) (replkv.Config, error) {
 	if err != nil {
 		return replkv.Config{}, err
 	}
-	return o.config(members, nil)
+	return o.config(members, quiet)
 }
 
 func TestUnits(t *testing.T) {
 	cfg, err := configFrom("--quota-backend-bytes=8GiB", "--max-request-bytes=2 MiB", "--auto-compaction-retention=7d",
-		"--election-timeout=2s", "--heartbeat-interval=250")
+		"--election-timeout=3s", "--heartbeat-interval=250")
 	if err != nil || cfg.QuotaBytes != 8<<30 || cfg.MaxValueBytes != 2<<20 || cfg.HistoryAge != 7*24*time.Hour ||
-		cfg.ElectionTimeout != 2*time.Second || cfg.HeartbeatInterval != 250*time.Millisecond {
+		cfg.ElectionTimeout != 3*time.Second || cfg.HeartbeatInterval != 250*time.Millisecond {
 		t.Fatalf("got %+v, %v", cfg, err)
 	}
 }

@@ -372,7 +372,7 @@ func TestFlags(t *testing.T) {
 	}
 	for variable, want := range map[string]string{
 		"ETCD_INITIAL_CLUSTER_STATE=fromenv": `--initial-cluster-state is "fromenv"`,
-		"ETCD_CLIENT_CRL_FILE=revoked":       "does not support --client-crl-file",
+		"ETCD_CLIENT_CRL_FILE=revoked":       "--client-crl-file has no effect unless",
 		"ETCD_AUTO_TLS=false":                "unexpected argument",
 	} {
 		name, value, _ := strings.Cut(variable, "=")

@@ -3,26 +3,18 @@ package main
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
-	"fmt"
+	"log/slog"
 	"math"
-	"net"
 	"net/http"
-	"net/http/pprof"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"go.etcd.io/etcd/api/v3/version"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	grpchealth "google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
@@ -30,8 +22,9 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd"
+	"github.com/replkv/replkv/etcd/internal/endpoint"
+	"github.com/replkv/replkv/etcd/internal/roster"
 	"github.com/replkv/replkv/internal/netlimit"
-	"github.com/replkv/replkv/metrics"
 )
 
 const (
@@ -39,116 +32,216 @@ const (
 	// callTime is how long calls in progress may continue before the store is shut down. Calls that
 	// wait for a lock or an election would continue for much longer.
 	callTime = time.Second
+	// peerPatience is how long another member may take for its handshake. Members allow a slow link this long.
+	peerPatience = time.Minute
+	// mostScrapers limits the connections to --listen-metrics-urls.
+	mostScrapers = 128
 )
 
-func (o *options) serve(ctx context.Context, cfg replkv.Config, members []member) error {
-	log := cfg.Logger
-	clientTLS, err := o.client.config(log, "--listen-client-urls", o.listenClient)
-	if err != nil {
-		return err
-	}
-	peerTLS, err := o.peerTLS(log, members)
-	if err != nil {
-		return err
-	}
-	peers, err := listen(o.listenPeer)
-	if err != nil {
-		return err
-	}
-	defer peers.Close()
-	clients, err := listen(o.listenClient)
-	if err != nil {
-		return err
-	}
-	defer clients.Close()
-	if o.advertiseClient == "" {
-		o.advertiseClient = o.listenClient
-	}
+// node is a running member.
+type node struct {
+	*options
+	log                     *slog.Logger
+	clientTLS, peerTLS      *tls.Config // nil if no URL needs it
+	peers, clients, scrapes *listeners
+	db                      *replkv.DB
+	monitor                 *monitor
+	roster                  *roster.Roster
+	served                  chan error // receives the result of each server
 
-	peerOptions := replkv.ServerOptions()
-	if peerTLS != nil {
-		peerOptions = append(peerOptions, grpc.Creds(credentials.NewTLS(peerTLS)))
-		cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-			client := peerTLS.Clone()
-			client.NextProtos = []string{"h2"}
-			return (&tls.Dialer{Config: client}).DialContext(ctx, "tcp", addr)
+	peerServer, server *grpc.Server
+	clientWeb          *http.Server
+	closers            []func() // run in reverse order
+}
+
+// serve runs a member until ctx is done. notifySocket is the value of NOTIFY_SOCKET.
+func (o *options) serve(ctx context.Context, log *slog.Logger, notifySocket string) error {
+	n := &node{options: o, log: log, peers: newListeners(), clients: newListeners(), scrapes: newListeners(), served: make(chan error, 5)}
+	defer n.close()
+	life, end := context.WithCancel(context.Background()) // the store still dials while it shuts down
+	n.onClose(end)
+	cfg, err := n.configure(ctx, life)
+	if err != nil {
+		if errors.Is(err, ctx.Err()) { // stopped while it waited for a cluster to join
+			return nil
 		}
+		return err
 	}
-	db, err := replkv.Open(cfg)
+	if err := n.bind(); err != nil {
+		return err
+	}
+	if n.db, err = replkv.Open(cfg); err != nil {
+		return err
+	}
+	n.onClose(func() { n.db.Close() })
+	n.roster.Attach(n.db, roster.Self{ID: cfg.ID, Name: o.name, Token: cfg.ClusterToken, ClientURLs: o.clientURLs})
+	if err := n.servePeers(); err != nil {
+		return err
+	}
+	if err := n.serveClients(ctx); err != nil {
+		return err
+	}
+	running, stop := context.WithCancel(ctx)
+	var tasks sync.WaitGroup
+	tasks.Go(func() { n.roster.Run(running) })
+	tasks.Go(func() { n.announce(running, notifySocket) })
+	defer tasks.Wait()
+	defer stop()
+	select {
+	case <-ctx.Done():
+		return n.shutdown()
+	case <-n.db.Done():
+		return n.db.Err()
+	case err := <-n.served:
+		return err
+	}
+}
+
+func (n *node) onClose(f func()) { n.closers = append(n.closers, f) }
+
+func (n *node) close() {
+	for _, f := range slices.Backward(n.closers) {
+		f()
+	}
+}
+
+// configure checks the settings and finds out who this member is. It creates neither files nor ports.
+func (n *node) configure(ctx, life context.Context) (cfg replkv.Config, err error) {
+	if len(n.listenPeer.List) == 0 {
+		return cfg, errors.New("--listen-peer-urls is empty")
+	}
+	if n.clientTLS, err = n.clientConfig(n.log); err != nil {
+		return cfg, err
+	}
+	var dialTLS *tls.Config
+	if n.peerTLS, dialTLS, err = n.peerConfigs(n.log); err != nil {
+		return cfg, err
+	}
+	n.roster, err = roster.Load(roster.Config{Dir: n.dir, Log: n.log, Listen: n.listenPeer.List[0], Dial: n.dialer(life, dialTLS),
+		Check: func(u endpoint.URL) error { return n.checkPeerSchemes(u) }, MaxLearners: n.maxLearners})
 	if err != nil {
+		return cfg, err
+	}
+	cfg, err = n.identify(ctx, n.roster, n.log)
+	n.monitor = newMonitor(strings.EqualFold(n.web.metrics, "extensive"))
+	cfg.Dial, cfg.PeerDialOptions = n.roster.Dial, []grpc.DialOption{n.monitor.peerDialOption()}
+	return cfg, err
+}
+
+func (n *node) bind() error {
+	for _, l := range []*listeners{n.peers, n.clients, n.scrapes} {
+		n.onClose(func() { l.Close() })
+	}
+	client := servesGRPC | servesHTTP
+	if len(n.listenHTTP.List) > 0 {
+		client = servesGRPC
+	}
+	return errors.Join(n.peers.bind("--listen-peer-urls", n.listenPeer.List, servesGRPC|servesHTTP),
+		n.clients.bind("--listen-client-urls", n.listenClient.List, client),
+		n.clients.bind("--listen-client-http-urls", n.listenHTTP.List, servesHTTP),
+		n.scrapes.bind("--listen-metrics-urls", n.listenMetrics.List, servesHTTP))
+}
+
+func (n *node) servePeers() error {
+	n.peerServer = grpc.NewServer(append(replkv.ServerOptions(), n.monitor.peerServerOption(), grpc.Creds(certificates{insecure.NewCredentials()}))...)
+	n.onClose(n.peerServer.Stop)
+	if err := n.db.RegisterPeer(n.peerServer); err != nil {
 		return err
 	}
-	defer db.Close()
+	n.roster.Register(n.peerServer)
+	grpcSide, webSide := split(replkv.LimitListener(n.peers.start(), 0), n.peerTLS, peerPatience)
+	go func() { n.served <- n.peerServer.Serve(grpcSide) }()
+	n.serveWeb(webSide, peerHandler(n.db, n.roster))
+	return nil
+}
 
-	d := &directory{db: db, dial: cfg.Dial, scheme: scheme(o.listenPeer), known: map[string]*pb.Member{}}
-	for _, m := range members {
-		d.known[m.ID] = &pb.Member{Name: m.name, PeerURLs: []string{m.url}}
-	}
-	d.known[cfg.ID].ClientURLs = strings.Split(o.advertiseClient, ",")
-	o.etcd.Describe, o.etcd.ClientCertAuth = d.describe, o.client.auth
-	o.etcd.NewMember = o.newMember
-	peerServer := grpc.NewServer(peerOptions...)
-	defer peerServer.Stop()
-	if err := db.RegisterPeer(peerServer); err != nil {
-		return err
-	}
-	pb.RegisterClusterServer(peerServer, d)
-
-	// etcd's clients send a ping every 10 s, which the server must tolerate.
-	clientOptions := append(replkv.ServerOptions(), grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}))
-	if o.client.auth {
-		clientOptions = append(clientOptions, grpc.Creds(certificates{insecure.NewCredentials()}))
-	}
-	server := grpc.NewServer(append(clientOptions, grpc.ChainStreamInterceptor(endStreams(ctx)))...)
-	defer server.Stop()
-	if err := etcd.Register(db, server, o.etcd); err != nil {
+func (n *node) serveClients(ctx context.Context) error {
+	n.server = grpc.NewServer(n.serverOptions(ctx)...)
+	n.onClose(n.server.Stop)
+	n.etcd.ClientCertAuth = n.client.auth
+	if err := etcd.Register(n.db, n.server, n.etcd); err != nil {
 		return err
 	}
 	health := grpchealth.NewServer()
-	grpc_health_v1.RegisterHealthServer(server, health)
-	db.ServeHealth(health, "")
-	gw, closeGateway, err := gateway(server)
+	grpc_health_v1.RegisterHealthServer(n.server, health)
+	n.db.ServeHealth(health, "")
+	monitoring := monitoringHandler(n.db, n.monitor.handler(n.db, n.server))
+	gw, closeGateway, err := gateway(n.server)
 	if err != nil {
 		return err
 	}
-	defer closeGateway()
-	web := &http.Server{Handler: webHandler(db, gw, o.pprof), ReadHeaderTimeout: stopTime}
-	defer web.Close()
+	n.onClose(func() { closeGateway() })
 
-	served := make(chan error, 3)
-	go func() { served <- peerServer.Serve(replkv.LimitListener(peers, 0)) }()
-	limited := netlimit.New(clients, 0)
+	limited := netlimit.New(n.clients.start(), 0)
 	limited.MostUnread = max(limited.MostUnread, memory()/4) // etcd has no limit
-	grpcSide, webSide := split(limited, clientTLS)
-	go func() { served <- server.Serve(grpcSide) }()
-	go func() { served <- web.Serve(webSide) }()
-	go func() {
-		for db.Err() == nil && ctx.Err() == nil {
-			if db.Ready(ctx) == nil {
-				log.Info("ready to serve client requests", "urls", o.listenClient)
-				return
-			}
-		}
-	}()
-	select {
-	case <-ctx.Done():
-	case <-db.Done():
-		return db.Err()
-	case err := <-served:
-		return err
+	grpcSide, webSide := split(limited, n.clientTLS, stopTime)
+	go func() { n.served <- n.server.Serve(grpcSide) }()
+	n.clientWeb = n.serveWeb(webSide, n.web.handler(monitoring, gw))
+	_, scrapeSide := split(replkv.LimitListener(n.scrapes.start(), mostScrapers), n.clientTLS, stopTime)
+	n.serveWeb(scrapeSide, monitoring)
+	return nil
+}
+
+func (n *node) serverOptions(ctx context.Context) []grpc.ServerOption {
+	pings := keepalive.ServerParameters{Time: n.grpc.pingInterval, Timeout: n.grpc.pingTimeout}
+	if pings.Time <= 0 || pings.Timeout <= 0 {
+		pings.Time = math.MaxInt64
 	}
+	out := append(n.monitor.clientServerOptions(), replkv.ServerOptions()...) // the monitor is first, so that it sees the final status of calls
+	out = append(out, grpc.KeepaliveParams(pings), grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: n.grpc.minPing}),
+		grpc.ChainStreamInterceptor(endStreams(ctx)), grpc.ChainUnaryInterceptor(n.passRoster))
+	if n.grpc.maxStreams > 0 {
+		out = append(out, grpc.MaxConcurrentStreams(uint32(min(n.grpc.maxStreams, math.MaxUint32))))
+	}
+	if n.client.auth {
+		out = append(out, grpc.Creds(certificates{insecure.NewCredentials()}))
+	}
+	return out
+}
+
+// passRoster gives the roster to the calls about members.
+func (n *node) passRoster(ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	if strings.HasPrefix(info.FullMethod, "/etcdserverpb.Cluster/") {
+		ctx = roster.With(ctx, n.roster)
+	}
+	return next(ctx, request)
+}
+
+func (n *node) serveWeb(l *side, h http.Handler) *http.Server {
+	web := &http.Server{Handler: h, ReadHeaderTimeout: stopTime, ConnContext: markTLS}
+	n.onClose(func() { web.Close() })
+	go func() { n.served <- web.Serve(l) }()
+	return web
+}
+
+// announce reports when the member can serve clients.
+func (n *node) announce(ctx context.Context, notifySocket string) {
+	for n.db.Err() == nil && ctx.Err() == nil {
+		if n.db.Ready(ctx) != nil {
+			continue
+		}
+		n.roster.Share(ctx)
+		n.log.Info("ready to serve client requests", "urls", n.listenClient.List.String())
+		if err := notifyReady(notifySocket); err != nil {
+			n.log.Warn("cannot notify systemd", "socket", notifySocket, "error", err)
+		}
+		return
+	}
+}
+
+func (n *node) shutdown() error {
 	stopping, cancel := context.WithTimeout(context.Background(), stopTime)
 	defer cancel()
 	callsEnded, cancelCalls := context.WithTimeout(stopping, callTime)
 	go func() {
 		var servers sync.WaitGroup
-		servers.Go(func() { web.Shutdown(callsEnded) })
-		servers.Go(server.GracefulStop) // tells clients to use other members
+		servers.Go(func() { n.clientWeb.Shutdown(callsEnded) })
+		servers.Go(n.server.GracefulStop) // tells clients to use other members
 		servers.Wait()
 		cancelCalls()
 	}()
 	<-callsEnded.Done()
-	return db.Shutdown(stopping)
+	return n.db.Shutdown(stopping)
 }
 
 // endStreams ends all streams when stop is done. The server can then stop gracefully while the
@@ -175,102 +268,4 @@ func memory() int64 {
 		n = min(n, limit)
 	}
 	return int64(min(n, math.MaxInt64))
-}
-
-// listen listens on the port in a URL.
-func listen(urls string) (net.Listener, error) {
-	addr, err := listenAddr(urls)
-	if err != nil {
-		return nil, err
-	}
-	return net.Listen("tcp", addr)
-}
-
-// listenAddr returns the address in a list of URLs. It does not support more than one URL.
-func listenAddr(urls string) (string, error) {
-	if strings.Contains(urls, ",") {
-		return "", fmt.Errorf("only one listen URL is supported, got %s", urls)
-	}
-	return hostPort(urls)
-}
-
-// directory knows the members' names and URLs. They are not part of the table of members, so
-// directory asks each member for its own, using the peer port.
-type directory struct {
-	pb.UnimplementedClusterServer
-	db     *replkv.DB
-	scheme string // of the members' URLs
-	dial   func(ctx context.Context, addr string) (net.Conn, error)
-
-	mu    sync.Mutex
-	known map[string]*pb.Member // the latest responses by member ID; the elements are never modified
-}
-
-const askTimeout = 500 * time.Millisecond
-
-// MemberList serves other members. It returns only this member.
-func (d *directory) MemberList(context.Context, *pb.MemberListRequest) (*pb.MemberListResponse, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return &pb.MemberListResponse{Members: []*pb.Member{d.known[d.db.Status().ID]}}, nil
-}
-
-func (d *directory) describe(ctx context.Context, m replkv.Member) (name string, peerURLs, clientURLs []string) {
-	if m.ID != d.db.Status().ID {
-		if fresh, err := d.ask(ctx, m.Addr); err == nil {
-			d.mu.Lock()
-			d.known[m.ID] = fresh
-			d.mu.Unlock()
-		}
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if k := d.known[m.ID]; k != nil {
-		return k.Name, k.PeerURLs, k.ClientURLs
-	}
-	return "", []string{d.scheme + "://" + m.Addr}, nil // like etcd, return no name for a member that has not started
-}
-
-func (d *directory) ask(ctx context.Context, addr string) (*pb.Member, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	opts := []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
-	if d.dial != nil {
-		opts = append(opts, grpc.WithContextDialer(d.dial))
-	}
-	conn, err := grpc.NewClient("passthrough:///"+addr, opts...)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	resp, err := pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{})
-	if err != nil {
-		return nil, err
-	}
-	if len(resp.Members) != 1 {
-		return nil, errors.New("unexpected response to MemberList")
-	}
-	return resp.Members[0], nil
-}
-
-// webHandler serves the HTTP paths that etcd offers in addition to gRPC.
-func webHandler(db *replkv.DB, gateway http.Handler, profiles bool) http.Handler {
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(metrics.NewCollector(db, nil), collectors.NewGoCollector())
-	mux := http.NewServeMux()
-	mux.Handle("/v3/", gateway)
-	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	if profiles {
-		mux.HandleFunc("/debug/pprof/", pprof.Index)
-		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-	}
-	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
-		minor := version.Version[:strings.LastIndexByte(version.Version, '.')] + ".0"
-		json.NewEncoder(w).Encode(map[string]string{"etcdserver": version.Version, "etcdcluster": minor, "storage": minor})
-	})
-	handleHealth(mux, db)
-	return mux
 }

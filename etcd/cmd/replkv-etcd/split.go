@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
 	"sync"
@@ -11,9 +12,9 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// split serves gRPC and HTTP/1.1 on the same port, as etcd does. It recognizes HTTP/2 by the first
-// bytes of a connection, which are PRI.
-func split(l net.Listener, cfg *tls.Config) (http2, http1 *side) {
+// split serves gRPC and HTTP/1.1 on the same ports, as etcd does. l must accept from listeners. A connection
+// has the given time to send its first bytes.
+func split(l net.Listener, cfg *tls.Config, patience time.Duration) (http2, http1 *side) {
 	closed, once := make(chan struct{}), sync.Once{}
 	closeAll := func() error {
 		once.Do(func() { close(closed) })
@@ -21,30 +22,24 @@ func split(l net.Listener, cfg *tls.Config) (http2, http1 *side) {
 	}
 	http2 = &side{Listener: l, conns: make(chan net.Conn), closed: closed, close: closeAll}
 	http1 = &side{Listener: l, conns: make(chan net.Conn), closed: closed, close: closeAll}
+	sides := map[protocols]*side{servesGRPC: http2, servesHTTP: http1}
 	go func() {
 		defer closeAll()
 		for {
-			conn, err := l.Accept()
+			raw, err := l.Accept()
 			if err != nil {
 				return
 			}
 			go func() {
-				if cfg != nil {
-					conn = tls.Server(conn, cfg)
-				}
-				begin := make([]byte, 3)
-				conn.SetReadDeadline(time.Now().Add(stopTime))
-				if _, err := io.ReadFull(conn, begin); err != nil {
-					conn.Close()
+				raw.SetDeadline(time.Now().Add(patience))
+				conn, protocol, err := recognize(raw, cfg)
+				if err != nil {
+					raw.Close()
 					return
 				}
-				conn.SetReadDeadline(time.Time{})
-				to := http1
-				if string(begin) == "PRI" {
-					to = http2
-				}
+				raw.SetDeadline(time.Time{})
 				select {
-				case to.conns <- &peeked{Conn: conn, r: io.MultiReader(bytes.NewReader(begin), conn)}:
+				case sides[protocol].conns <- conn:
 				case <-closed:
 					conn.Close()
 				}
@@ -52,6 +47,38 @@ func split(l net.Listener, cfg *tls.Config) (http2, http1 *side) {
 		}
 	}()
 	return http2, http1
+}
+
+// recognize handles TLS, and returns the protocol of a connection if its port serves it. The first byte of TLS
+// is 22, and the first bytes of HTTP/2 are PRI.
+func recognize(conn net.Conn, cfg *tls.Config) (*peeked, protocols, error) {
+	p := conn.LocalAddr().(*port)
+	secure := p.secure
+	if p.secure && p.plain {
+		first, begin, err := peek(conn, 1)
+		if err != nil {
+			return nil, 0, err
+		}
+		conn, secure = first, begin[0] == 22
+	}
+	if secure {
+		conn = tls.Server(conn, cfg)
+	}
+	out, begin, err := peek(conn, 3)
+	protocol := servesHTTP
+	if string(begin) == "PRI" {
+		protocol = servesGRPC
+	}
+	if err == nil && p.serves&protocol == 0 {
+		err = errors.New("the port does not serve this protocol")
+	}
+	return out, protocol, err
+}
+
+func peek(conn net.Conn, n int) (*peeked, []byte, error) {
+	begin := make([]byte, n)
+	_, err := io.ReadFull(conn, begin)
+	return &peeked{Conn: conn, r: io.MultiReader(bytes.NewReader(begin), conn)}, begin, err
 }
 
 // side is the listener for one of the two protocols.
@@ -81,18 +108,25 @@ type peeked struct {
 
 func (p *peeked) Read(b []byte) (int, error) { return p.r.Read(b) }
 
+// tlsOf returns the TLS of a connection from split, or nil.
+func tlsOf(c net.Conn) *tls.Conn {
+	if p, ok := c.(*peeked); ok {
+		t, _ := p.Conn.(*tls.Conn)
+		return t
+	}
+	return nil
+}
+
 // certificates passes the client's certificate on to gRPC, because split has already handled TLS.
 type certificates struct {
 	credentials.TransportCredentials
 }
 
 func (certificates) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if p, ok := c.(*peeked); ok {
-		if t, ok := p.Conn.(*tls.Conn); ok {
-			return c, credentials.TLSInfo{State: t.ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
-		}
+	if t := tlsOf(c); t != nil {
+		return c, credentials.TLSInfo{State: t.ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
 	}
-	return c, nil, nil // a connection from the JSON gateway
+	return c, nil, nil // plain text, or a connection from the JSON gateway
 }
 
 func (c certificates) Clone() credentials.TransportCredentials { return c }
