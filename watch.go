@@ -120,7 +120,7 @@ func (l *WatchLoop) Run(ctx context.Context) error {
 func (w LoopedWatch) Stop() { w.w.Stop() }
 
 // RequestProgress requests a Change with Progress set, which is delivered once the watch has caught
-// up. If changes are already waiting, they may be delivered instead.
+// up. If changes or a report are already waiting, they may be delivered instead.
 func (w LoopedWatch) RequestProgress() { w.w.RequestProgress() }
 
 // Watch implements service.Backend. Package service passes changes on without modifying them, so
