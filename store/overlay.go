@@ -20,15 +20,23 @@ type change struct {
 type overlay struct {
 	changes []change
 	byKey   map[string]int // newest change to each key
-	sorted  []string       // the keys of byKey in order; nil until inRange needs them
+	sorted  []string       // the keys of byKey in order, except for added; nil until inRange needs them
+	added   []string       // the keys that are new since sorted was brought up to date
 	deleted int            // how many deletions have been added
 }
 
+// maxKeptChanges is the largest overlay whose memory is kept for the next batch. The time to clear a map
+// depends on the most keys that it has ever had.
+const maxKeptChanges = 4 * maxApplyRows
+
 func (o *overlay) reset() {
+	if cap(o.changes) > maxKeptChanges {
+		*o = overlay{}
+	}
 	clear(o.changes)
 	o.changes = o.changes[:0]
 	clear(o.byKey)
-	o.sorted, o.deleted = nil, 0
+	o.sorted, o.added, o.deleted = nil, nil, 0
 }
 
 func (o *overlay) add(c change) {
@@ -38,8 +46,7 @@ func (o *overlay) add(c change) {
 	if i, ok := o.byKey[c.key]; ok {
 		c.older = i + 1
 	} else if o.sorted != nil {
-		at, _ := slices.BinarySearch(o.sorted, c.key)
-		o.sorted = slices.Insert(o.sorted, at, c.key)
+		o.added = append(o.added, c.key)
 	}
 	if !c.live() {
 		o.deleted++
@@ -58,7 +65,7 @@ func (o *overlay) cut(mark int) {
 		}
 	}
 	if mark < len(o.changes) {
-		o.sorted = nil
+		o.sorted, o.added = nil, nil
 	}
 	clear(o.changes[mark:])
 	o.changes = o.changes[:mark]
@@ -72,12 +79,26 @@ func (o *overlay) get(key []byte) *change {
 	return nil
 }
 
-// inRange returns the newest change to each key in the range, sorted by key. The changes are valid
-// until the next call to add.
-func (o *overlay) inRange(from, to []byte, open bool) []*change {
+// sort brings sorted up to date. It moves each key at most once, however many have been added.
+func (o *overlay) sort() {
 	if o.sorted == nil {
 		o.sorted = slices.Sorted(maps.Keys(o.byKey))
 	}
+	slices.Sort(o.added)
+	end := len(o.sorted) // the keys from here on are in their places
+	o.sorted = append(o.sorted, o.added...)
+	for i, key := range slices.Backward(o.added) {
+		at, _ := slices.BinarySearch(o.sorted[:end], key)
+		copy(o.sorted[at+i+1:], o.sorted[at:end])
+		o.sorted[at+i], end = key, at
+	}
+	o.added = o.added[:0]
+}
+
+// inRange returns the newest change to each key in the range, sorted by key. The changes are valid
+// until the next call to add.
+func (o *overlay) inRange(from, to []byte, open bool) []*change {
+	o.sort()
 	at, _ := slices.BinarySearch(o.sorted, string(from))
 	var out []*change
 	for _, key := range o.sorted[at:] {

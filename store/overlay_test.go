@@ -1,0 +1,53 @@
+package store
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// TestOverlayOrder mixes changes, ranges and undone changes.
+func TestOverlayOrder(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	var o overlay
+	for range 300 {
+		mark := len(o.changes)
+		for range rng.IntN(8) {
+			o.add(change{key: fmt.Sprint(rng.IntN(1000))})
+		}
+		if rng.IntN(10) == 0 {
+			o.cut(mark)
+		}
+		var got, want []string
+		for _, c := range o.inRange(nil, nil, true) {
+			got = append(got, c.key)
+		}
+		for _, c := range o.changes {
+			want = append(want, c.key)
+		}
+		if slices.Sort(want); !slices.Equal(got, slices.Compact(want)) {
+			t.Fatalf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// TestOverlayOfLargeDeletion checks that the changes of a large deletion do not move the sorted keys one by one,
+// and that later batches do not have to clear a large map.
+func TestOverlayOfLargeDeletion(t *testing.T) {
+	var o overlay
+	o.add(change{key: "z"})
+	o.inRange(nil, nil, true)
+	for i := range 100_000 {
+		if o.add(change{key: fmt.Sprintf("%06d", i)}); o.sorted[0] != "z" {
+			t.Error("a change has moved the sorted keys")
+			break
+		}
+	}
+	if n := len(o.inRange(nil, nil, true)); n != len(o.changes) {
+		t.Errorf("%d of %d keys are in the range", n, len(o.changes))
+	}
+	if o.reset(); o.byKey != nil || cap(o.changes) > 0 {
+		t.Error("the overlay keeps its memory")
+	}
+}
