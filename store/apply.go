@@ -221,7 +221,7 @@ func (a *applier) commit() error {
 		return err
 	}
 	a.scratch = a.st.append(a.scratch[:0])
-	err := a.batch.Set(stateKey, a.scratch, nil)
+	err := errors.Join(a.writeLeases(), a.batch.Set(stateKey, a.scratch, nil))
 	if err == nil && a.config != nil {
 		err = a.batch.Set(configKey, a.config, nil)
 	}

@@ -40,15 +40,26 @@ func (t *leases) get(id kv.LeaseID) (Lease, bool) {
 	return l, ok
 }
 
-// setLease writes a lease's row.
-func (a *applier) setLease(l Lease) error {
+// setLease changes or creates a lease. See writeLeases.
+func (a *applier) setLease(l Lease) {
 	if _, ok := a.leases.get(l.ID); !ok {
 		a.leases.count++
 	}
 	a.leases.changed[l.ID] = changedLease{l, true}
-	key, row := leaseKey(l.ID), l.append(nil)
-	a.scratch = append(append(a.scratch, key...), row...) // included in the hash of effects
-	return a.batch.Set(key, row, nil)
+	a.scratch = l.append(append(a.scratch, leaseKey(l.ID)...)) // included in the hash of effects
+}
+
+// writeLeases adds the rows of the changed leases to the open batch. It writes each row once, although a lease
+// changes with each key that is attached or detached.
+func (a *applier) writeLeases() (err error) {
+	for _, id := range slices.Sorted(maps.Keys(a.leases.changed)) {
+		if l := a.leases.changed[id]; l.there {
+			err = errors.Join(err, a.batch.Set(leaseKey(id), l.append(nil), nil))
+		} else {
+			err = errors.Join(err, a.batch.Delete(leaseKey(id), nil))
+		}
+	}
+	return err
 }
 
 func (a *applier) grant(op *command.Op) (command.OpStatus, error) {
@@ -65,7 +76,8 @@ func (a *applier) grant(op *command.Op) (command.OpStatus, error) {
 			return 0, err
 		}
 	}
-	return command.OK, a.setLease(Lease{ID: id, Generation: a.at, TTL: millis(op.TTL), Remaining: millis(op.TTL)})
+	a.setLease(Lease{ID: id, Generation: a.at, TTL: millis(op.TTL), Remaining: millis(op.TTL)})
+	return command.OK, nil
 }
 
 func (a *applier) hasLease(id kv.LeaseID) bool {
@@ -98,7 +110,8 @@ func (a *applier) renew(op *command.Op) (command.OpStatus, error) {
 		return command.Invalid, nil
 	}
 	l.Remaining = millis(op.TTL)
-	return command.OK, a.setLease(l)
+	a.setLease(l)
+	return command.OK, nil
 }
 
 // revoke ends a lease and deletes its keys in key order, all at the same revision.
@@ -134,7 +147,7 @@ func (a *applier) revoke(op *command.Op) (res command.OpResult, err error) {
 	return res, a.endLease(l)
 }
 
-// endLease deletes the row of a lease that has no keys left.
+// endLease deletes a lease that has no keys left.
 func (a *applier) endLease(l Lease) error {
 	if a.st.oldRules {
 		if err := a.oldRules().Revoked(uint64(l.ID)); err != nil {
@@ -143,9 +156,8 @@ func (a *applier) endLease(l Lease) error {
 	}
 	a.leases.changed[l.ID] = changedLease{l, false}
 	a.leases.count--
-	key := leaseKey(l.ID)
-	a.scratch = append(append(a.scratch, key...), 0) // included in the hash of effects; 0 cannot be mistaken for a row, because a row starts with its version
-	return a.batch.Delete(key, nil)
+	a.scratch = append(append(a.scratch, leaseKey(l.ID)...), 0) // included in the hash of effects; 0 cannot be mistaken for a row, because a row starts with its version
+	return nil
 }
 
 // leaseAfter returns the lease that a key is attached to after a Set. rev and sub identify the
@@ -187,7 +199,7 @@ func (a *applier) moveLease(key string, from, to, ttl uint64) error {
 		if l.Own && l.Keys == 0 {
 			err = errors.Join(err, a.endLease(l))
 		} else {
-			err = errors.Join(err, a.setLease(l))
+			a.setLease(l)
 		}
 		if err != nil {
 			return err
@@ -201,12 +213,14 @@ func (a *applier) moveLease(key string, from, to, ttl uint64) error {
 			l = Lease{ID: kv.LeaseID(to), Generation: a.at, TTL: millis(ttl), Remaining: millis(ttl), Keys: l.Keys, KeyBytes: l.KeyBytes, Own: true}
 		}
 		if from == to {
-			return a.setLease(l)
+			a.setLease(l)
+			return nil
 		}
 		l.Keys++
 		l.KeyBytes += uint64(len(key))
 		a.noteHeld(l.ID, key, true)
-		return errors.Join(a.batch.Set(heldKey(l.ID, key), nil, nil), a.setLease(l))
+		a.setLease(l)
+		return a.batch.Set(heldKey(l.ID, key), nil, nil)
 	}
 	return nil
 }

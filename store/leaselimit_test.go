@@ -51,3 +51,24 @@ func TestLeaseLimitsByFormat(t *testing.T) {
 		}
 	}
 }
+
+// TestRevokeWritesLeaseOnce checks that a revoke does not write the lease's row again for each key.
+func TestRevokeWritesLeaseOnce(t *testing.T) {
+	const keys = 100
+	l := newLeaseLog(t)
+	l.want(command.OK, 1, grantOp(1))
+	for i := range keys {
+		l.want(command.OK, 1, leasedOp(fmt.Sprint(i), 1))
+	}
+	e := encodeEntry(l.index+1, encodeBatch(testSession, l.seq+1, l.seq, &command.Op{Kind: command.Revoke, Lease: 1}))
+	err := l.s.change(func(a *applier, _ *engine) error {
+		_, err := a.entry(&e)
+		if rows := a.batch.Count(); rows > 3*keys+10 { // the change, and the rows in spaceDeleted and spaceHeld
+			t.Errorf("%d rows for %d keys", rows, keys)
+		}
+		return err
+	})
+	if _, there, _ := l.s.LeaseKeys(1); err != nil || there {
+		t.Errorf("the lease exists: %v, %v", there, err)
+	}
+}
