@@ -87,28 +87,39 @@ func (e *expiry) beginCall(ctx context.Context) context.Context {
 	return context.WithValue(ctx, admittedKey{}, new(atomic.Bool))
 }
 
-// admits reports whether a token has not expired, and extends its life.
+// admits reports whether a call may use a token. A call that has been admitted keeps its token, also if the
+// token expires or the format is raised.
 func (e *expiry) admits(ctx context.Context, signature, issued []byte) bool {
-	if e.ttl <= 0 || len(issued) == 0 {
-		return !e.applies()
+	valid := !e.applies()
+	if e.ttl > 0 && len(issued) > 0 {
+		valid = e.extend([sha256.Size]byte(signature), time.UnixMilli(int64(binary.BigEndian.Uint64(issued))))
 	}
-	admitted, _ := ctx.Value(admittedKey{}).(*atomic.Bool)
-	id, now := [sha256.Size]byte(signature), time.Now()
+	admitted, ok := ctx.Value(admittedKey{}).(*atomic.Bool)
+	if !ok {
+		return valid
+	}
+	if valid {
+		admitted.Store(true)
+	}
+	return admitted.Load()
+}
+
+// extend extends the life of a token. It returns false if the token has already expired.
+func (e *expiry) extend(id [sha256.Size]byte, issued time.Time) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	now := time.Now()
 	if now.Sub(e.swept) > e.ttl {
 		maps.DeleteFunc(e.used, func(_ [sha256.Size]byte, at time.Time) bool { return now.Sub(at) > e.ttl })
 		e.swept = now
 	}
 	last, known := e.used[id]
 	if !known {
-		last = time.UnixMilli(int64(binary.BigEndian.Uint64(issued)))
+		last = issued
 	}
-	if now.Sub(last) > e.ttl && (admitted == nil || !admitted.Load()) {
+	if now.Sub(last) > e.ttl {
 		return false
 	}
-	if e.used[id] = now; admitted != nil {
-		admitted.Store(true)
-	}
+	e.used[id] = now
 	return true
 }

@@ -70,6 +70,9 @@ func TestTokenExpires(t *testing.T) {
 			if r := must[*pb.WatchResponse](t)(stream.Recv()); r.Canceled {
 				t.Errorf("watch %d on an open stream: %s", id, r.CancelReason)
 			}
+			if id > 0 {
+				wantToken(t, watcher, conn, "used only by an open stream since it expired", rpctypes.ErrInvalidAuthToken)
+			}
 			for range 3 {
 				time.Sleep(6 * time.Second)
 				wantToken(t, busy, conn, "in use", nil)
