@@ -7,6 +7,7 @@ import (
 
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/store"
 )
 
 func init() {
@@ -23,6 +24,15 @@ func (b bridged) LiveBytes() int64 { return b.db.state.MeasuredSize() }
 
 func (b bridged) NextLeaseKey(ctx context.Context, id LeaseID, from string) (string, error) {
 	return fromState(ctx, b.db, "TimeToLive", func() (string, error) { return b.db.state.NextLeaseKey(id, from) }, nil)
+}
+
+func (b bridged) Events(ctx context.Context, rev Revision) ([]Event, error) {
+	one := store.ChangesQuery{After: rev - 1, MaxEvents: 1, Want: func(store.IndexedChange) store.Wanted { return store.WantPrevious }}
+	page, err := fromState(ctx, b.db, "Events", func() (store.ChangesPage, error) { return b.db.state.Changes(one) }, nil)
+	if err != nil || len(page.Changes) == 0 || page.Changes[0].Revision != rev {
+		return nil, err
+	}
+	return page.Changes[0].Events, nil
 }
 
 func (b bridged) Reclaim(ctx context.Context) error {

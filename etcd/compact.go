@@ -2,7 +2,6 @@ package etcd
 
 import (
 	"context"
-	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -12,7 +11,7 @@ import (
 
 // Compact deletes the history before r.Revision. Unlike replkv, etcd also keeps the events at that
 // revision. Compact therefore makes replkv keep one more revision, but does not let clients read at
-// it.
+// it. See holdsSpace for the exception.
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	if err := s.may(ctx, replkv.AccessAdmin, "Compact"); err != nil {
 		return nil, err
@@ -48,19 +47,17 @@ func (s *server) holdsSpace(ctx context.Context, rev replkv.Revision) bool {
 	if s.db.Status().QuotaExceeded {
 		return true
 	}
-	for c, err := range s.db.Watch(ctx, replkv.All(), replkv.AfterRevision(rev-1), replkv.WithPrevious()) {
-		if err != nil || c.Revision != rev {
-			return errors.Is(err, replkv.ErrOverloaded) // without a watch, prefer the space to the events
-		}
-		size := 0
-		for _, e := range c.Events {
-			if e.Prev != nil {
-				size += len(e.Prev.Key) + len(e.Prev.Value)
-			}
-		}
-		return size > keptBytes && len(c.Events) > 1
+	events, err := bridge.Of(s.db).Events(ctx, rev)
+	if err != nil { // the compaction fails for the same reason, or keeps the events
+		return false
 	}
-	return false
+	size := 0
+	for _, e := range events {
+		if e.Prev != nil {
+			size += len(e.Prev.Key) + len(e.Prev.Value)
+		}
+	}
+	return size > keptBytes && len(events) > 1
 }
 
 // Defragment returns when this member has freed the space of the compacted history. The member keeps

@@ -78,3 +78,17 @@ func TestCompactionInterval(t *testing.T) {
 		}
 	})
 }
+
+// TestCompactAtWatchLimit checks that the compacted revision stays readable on a member that has no room for
+// another watch.
+func TestCompactAtWatchLimit(t *testing.T) {
+	db := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxWatches = 1 })).DB(0)
+	c, ctx := connect(t, serve(t, db, etcd.Options{})), within(t, time.Minute)
+	if r := <-c.Watch(ctx, "other", clientv3.WithCreatedNotify()); !r.Created || r.Canceled {
+		t.Fatalf("%+v", r)
+	}
+	rev := must[*clientv3.PutResponse](t)(c.Put(ctx, "k", "1")).Header.Revision
+	must[*clientv3.PutResponse](t)(c.Put(ctx, "k", "2"))
+	must[*clientv3.CompactResponse](t)(c.Compact(ctx, rev))
+	must[*clientv3.GetResponse](t)(c.Get(ctx, "k", clientv3.WithRev(rev)))
+}

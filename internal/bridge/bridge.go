@@ -21,6 +21,9 @@ type Store interface {
 	// NextLeaseKey returns the lowest key of a lease that is not below from, according to this member's
 	// state. It returns "" if there is none.
 	NextLeaseKey(ctx context.Context, id kv.LeaseID, from string) (string, error)
+	// Events returns the events at a revision that this member has applied, with their previous items. Unlike
+	// a watch, it does not count towards Config.MaxWatches.
+	Events(ctx context.Context, rev kv.Revision) ([]kv.Event, error)
 	// Reclaim removes the compacted history from this member's files, and returns when the space is free.
 	Reclaim(ctx context.Context) error
 }
