@@ -354,7 +354,11 @@ func (q *Quota) ReclaimNow(ctx context.Context) error {
 	measured := make(chan struct{})
 	select {
 	case q.asked <- measured:
-		<-measured
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case <-measured:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
