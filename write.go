@@ -92,8 +92,10 @@ func (db *DB) tooLarge(name string) error {
 	err := fmt.Errorf("%w: the range exceeds %d keys or %d bytes", ErrTooLarge, db.cfg.MaxTxnOps, store.MaxRangeBytes)
 	switch name {
 	case "Set", "Add":
-		format := db.state.State().Format()
-		keys, bytes := store.LeaseLimits(format)
+		format, keys, bytes := db.state.State().Format(), command.MaxLeaseKeys2, command.MaxLeaseKeyBytes2
+		if format < command.Format2 {
+			keys, bytes = store.MaxLeaseKeys, store.MaxLeaseKeyBytes
+		}
 		return fmt.Errorf("%w: the lease is full; the limit in format %d is %d keys or %d bytes of keys", ErrTooLarge, format, keys, bytes)
 	case "Txn":
 		err = store.ErrTxnTooLarge

@@ -222,8 +222,9 @@ func (im *importer) keep(c surveyed) error {
 	}
 	if l := im.leases[c.lease]; l != nil {
 		l.keys, l.bytes = l.keys+1, l.bytes+uint64(len(c.key))
-		if keys, size := store.LeaseLimits(command.NewestFormat); l.keys > keys || l.bytes > size {
-			return fmt.Errorf("%w: lease %016x, which has the key %.200q, exceeds the limit of %d keys or %d bytes of keys", replkv.ErrTooLarge, c.lease, c.key, keys, size)
+		if l.keys > command.MaxLeaseKeys2 || l.bytes > command.MaxLeaseKeyBytes2 {
+			return fmt.Errorf("%w: lease %016x, which has the key %.200q, exceeds the limit of %d keys or %d bytes of keys",
+				replkv.ErrTooLarge, c.lease, c.key, command.MaxLeaseKeys2, command.MaxLeaseKeyBytes2)
 		}
 	}
 	return im.live.Add(bytes.Clone(c.change), nil)

@@ -32,9 +32,6 @@ func (l *limits) perLease(format kv.Format) (keys, bytes uint64) {
 	return l.leaseKeys2, l.leaseBytes2
 }
 
-// LeaseLimits returns how many keys a lease may have in a format, and their total size.
-func LeaseLimits(format kv.Format) (keys, bytes uint64) { return formatLimits.perLease(format) }
-
 // work measures the cost of operations, apart from their own size. A batch that reaches the limit
 // takes about a tenth of a second, and its response fits into a message.
 type work struct {
@@ -52,7 +49,7 @@ const MaxLeases = 1 << 20
 const MaxSessions = 10_000
 
 // Limits for a single operation, and for a single lease in format 1. In format 2, a lease may have as
-// many keys as one operation may delete; see LeaseLimits.
+// many keys as one operation may delete.
 const (
 	MaxRangeBytes    = 16 << 20
 	MaxLeaseKeys     = 10_000
@@ -64,7 +61,7 @@ const (
 
 // ErrTxnTooLarge is returned if a transaction exceeds one of apply's limits.
 var ErrTxnTooLarge = fmt.Errorf("%w: a transaction may scan at most %d keys or %d bytes of keys, return at most %d bytes in several items, and attach at most %d keys or %d bytes of keys to one lease (in format 1, %d and %d)",
-	kv.ErrTooLarge, maxRangeKeys, MaxRangeBytes, maxResponseBytes, maxRangeKeys, MaxRangeBytes, MaxLeaseKeys, MaxLeaseKeyBytes)
+	kv.ErrTooLarge, maxRangeKeys, MaxRangeBytes, maxResponseBytes, command.MaxLeaseKeys2, command.MaxLeaseKeyBytes2, MaxLeaseKeys, MaxLeaseKeyBytes)
 
 var formatLimits = limits{rangeKeys: maxRangeKeys, rangeBytes: MaxRangeBytes, responseBytes: maxResponseBytes, deadKeys: 1_000_000, changes: 20_000, batch: work{keys: 100_000, bytes: 3 << 20},
-	leaseKeys: MaxLeaseKeys, leaseBytes: MaxLeaseKeyBytes, leaseKeys2: maxRangeKeys, leaseBytes2: MaxRangeBytes, leases: MaxLeases, sessions: MaxSessions}
+	leaseKeys: MaxLeaseKeys, leaseBytes: MaxLeaseKeyBytes, leaseKeys2: command.MaxLeaseKeys2, leaseBytes2: command.MaxLeaseKeyBytes2, leases: MaxLeases, sessions: MaxSessions}

@@ -17,6 +17,12 @@ const (
 	NewestFormat = Format2
 )
 
+// The number and total size of the keys that a lease may have in format 2. One deletion has the same limits.
+const (
+	MaxLeaseKeys2     = 100_000
+	MaxLeaseKeyBytes2 = 16 << 20
+)
+
 // Needs returns the lowest format in which op is valid. Members do not propose op in a lower one,
 // and apply refuses it there.
 func (op *Op) Needs() kv.Format {
