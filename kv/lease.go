@@ -110,7 +110,8 @@ type withKeys struct{}
 
 func (withKeys) ApplyLease(o *LeaseOptions) { o.Keys = true }
 
-// WithKeys makes TimeToLive return the keys that are attached to the lease.
+// WithKeys makes TimeToLive return the keys that are attached to the lease. A remote client gets
+// ErrTooLarge if they do not fit into a message of about 4 MiB.
 func WithKeys() LeaseOption { return withKeys{} }
 
 // Validate returns an ErrInvalidArgument if id is not a valid lease ID.
