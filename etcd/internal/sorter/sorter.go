@@ -1,4 +1,5 @@
-// Package sorter sorts more rows than fit into memory, with the help of a temporary file.
+// Package sorter sorts more rows than fit into memory, with the help of a temporary file. It does
+// not use store/internal/extsort, whose files are Pebble's, because only package store may depend on the engine.
 package sorter
 
 import (
