@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -121,15 +122,25 @@ func TestMemoryIsReturned(t *testing.T) {
 
 // TestMissingKeyIsCached checks that only the first of several Gets of a missing key reads from
 // disk, and that the key can still be set and deleted.
-func TestMissingKeyIsCached(t *testing.T) {
+func TestMissingKeyIsCached(t *testing.T) { synctest.Test(t, testMissingKeyIsCached) }
+
+func testMissingKeyIsCached(t *testing.T) {
 	s := openMem(t, vfs.NewMem())
 	key := []byte("k")
+	cached := func() bool {
+		x := s.eng.Load().index
+		x.mu.RLock()
+		defer x.mu.RUnlock()
+		r := x.mu.find(key)
+		return r != nil && r.head().create == 0
+	}
 	missing := func() {
 		t.Helper()
+		synctest.Wait() // Get caches nothing while the janitor has the lock
 		if _, err := s.Get("k", 0); !errors.Is(err, kv.ErrNotFound) {
 			t.Fatal(err)
 		}
-		if r := s.eng.Load().index.mu.find(key); r == nil || r.head().create != 0 {
+		if !cached() {
 			t.Fatal("the missing key is not cached")
 		}
 	}
