@@ -64,6 +64,7 @@ type DB struct {
 	limits      limits
 	readers     *offload.Pool // runs reads that may wait for the disk
 	backups     chan struct{} // semaphore that limits concurrent backups to maxBackups
+	leaseLists  chan struct{} // semaphore; see maxLeaseLists
 
 	certificateExpires atomic.Pointer[time.Time] // nil if unknown
 	certificateDue     atomic.Pointer[time.Time] // from when its expiry degrades the verdict; nil if unknown

@@ -95,9 +95,20 @@ func cloneTxn(t *Txn) *Txn {
 	return &c
 }
 
+// maxLeaseLists limits how many leases have their keys listed at a time, because each list can take 16 MiB.
+const maxLeaseLists = 8
+
 // leaseKeysLocal returns the keys of a lease, or ErrLeaseNotFound.
 func (db *DB) leaseKeysLocal(ctx context.Context, op string, id LeaseID) ([]string, error) {
 	return fromState(ctx, db, op, func() ([]string, error) {
+		select {
+		case db.leaseLists <- struct{}{}:
+			defer func() { <-db.leaseLists }()
+		case <-ctx.Done():
+			return nil, kv.Ended(ctx)
+		case <-db.ctx.Done():
+			return nil, context.Cause(db.ctx)
+		}
 		keys, there, err := db.state.LeaseKeys(id)
 		if err == nil && !there {
 			err = ErrLeaseNotFound

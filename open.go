@@ -61,7 +61,7 @@ func open(cfg Config) (*DB, error) {
 		return nil, fmt.Errorf("replkv: Open %s: %w", cfg.Dir, err)
 	}
 	db := &DB{cfg: cfg, log: cfg.Logger, began: time.Now(), failing: failing.NewBoard(cfg.Logger),
-		gone: make(chan struct{}), backups: make(chan struct{}, maxBackups)}
+		gone: make(chan struct{}), backups: make(chan struct{}, maxBackups), leaseLists: make(chan struct{}, maxLeaseLists)}
 	db.ctx, db.cancel = context.WithCancelCause(context.Background())
 	if err := db.open(); err != nil {
 		db.cancel(err)

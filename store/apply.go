@@ -215,7 +215,7 @@ func (a *applier) abandon() {
 
 // commit writes the open batch and publishes its state to readers.
 func (a *applier) commit() error {
-	if a.st == *a.s.state.Load() && a.batch.Empty() {
+	if a.st == *a.s.state.Load() && a.batch.Empty() && len(a.leases.changed) == 0 {
 		err := a.batch.Close()
 		a.batch = nil
 		return err
