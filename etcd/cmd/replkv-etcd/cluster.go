@@ -42,6 +42,9 @@ func parseCluster(list, token string) (out []member, err error) {
 		}
 	}
 	for i, m := range out {
+		if err := roster.CheckSize(m.urls.Texts()...); err != nil {
+			return nil, fmt.Errorf("--initial-cluster: the URLs of %q: %w", m.name, err)
+		}
 		slices.SortFunc(m.urls, func(a, b endpoint.URL) int { return strings.Compare(a.Text, b.Text) }) // all founders must choose the same address
 		out[i].Member = replkv.Member{ID: roster.ID(m.urls, token), Addr: m.urls[0].Addr()}
 	}

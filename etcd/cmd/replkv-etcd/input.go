@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv/etcd/internal/endpoint"
+	"github.com/replkv/replkv/etcd/internal/roster"
 	"github.com/replkv/replkv/internal/input"
 )
 
@@ -98,6 +99,12 @@ func (o *options) clean() (err error) {
 	}
 	if o.clientURLs, err = input.List(o.advertiseClient.text); err != nil {
 		return fmt.Errorf("--advertise-client-urls: %w", err)
+	}
+	if err := roster.CheckSize(append([]string{o.name}, o.clientURLs...)...); err != nil {
+		return fmt.Errorf("--name and --advertise-client-urls: %w", err)
+	}
+	if err := roster.CheckSize(o.advertisePeer.Texts()...); err != nil {
+		return fmt.Errorf("--initial-advertise-peer-urls: %w", err)
 	}
 	entries, err := input.List(o.cluster)
 	if err != nil {

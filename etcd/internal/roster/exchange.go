@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -32,12 +33,20 @@ const (
 
 // message is the request and the response of an exchange, in JSON.
 type message struct {
-	Cluster [16]byte // zero in the request of a member that wants to join
+	Cluster [16]byte `json:",omitzero"` // only in a request; zero if the caller wants to join
+	From    string   `json:",omitempty"`
 	Entries table
-	// Only responses have these.
-	From      string          `json:",omitempty"`
+	// These are only for joining. See Roster.welcome.
+	URLs      []string        `json:",omitempty"`
 	Members   []replkv.Member `json:",omitempty"`
 	TokenHash [16]byte        `json:",omitzero"`
+}
+
+func decodeMessage(b []byte) (m message, err error) {
+	if err := json.Unmarshal(b, &m); err != nil {
+		return m, err
+	}
+	return m, m.Entries.check()
 }
 
 // Register mounts the service for other members on the peer port's server.
@@ -52,8 +61,8 @@ func (r *Roster) handle(_ any, ctx context.Context, decode func(any) error, inte
 		return nil, err
 	}
 	serve := func(ctx context.Context, _ any) (any, error) {
-		var m message
-		if err := json.Unmarshal(request.Value, &m); err != nil {
+		m, err := decodeMessage(request.Value)
+		if err != nil {
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
 		response, err := r.answer(ctx, m)
@@ -69,17 +78,23 @@ func (r *Roster) handle(_ any, ctx context.Context, decode func(any) error, inte
 	return intercept(ctx, &request, &grpc.UnaryServerInfo{FullMethod: "/" + service + "/Exchange"}, serve)
 }
 
-func (r *Roster) answer(ctx context.Context, m message) (response message, err error) {
-	cluster := r.db.Status().Cluster
-	switch m.Cluster {
-	case [16]byte{}:
-		err = r.current(ctx) // the caller must find itself if it has just been added
-	case cluster:
-		err = r.merge(m.Entries)
-	default:
-		err = replkv.ErrWrongCluster
+func (r *Roster) answer(ctx context.Context, m message) (message, error) {
+	if m.Cluster == [16]byte{} {
+		return r.welcome(ctx, m)
 	}
-	return message{Cluster: cluster, Entries: r.copy(), From: r.self.ID, Members: r.members(), TokenHash: datadir.TokenHash(r.self.Token)}, err
+	if m.Cluster != r.db.Status().Cluster {
+		return message{}, replkv.ErrWrongCluster
+	}
+	if !isMember(r.members(), m.From) { // this member may not have received the caller's addition yet
+		if _, err := r.db.Revision(ctx); err != nil {
+			return message{}, err
+		}
+		if !isMember(r.members(), m.From) {
+			return message{}, replkv.ErrMemberNotFound
+		}
+	}
+	err := r.merge(m.Entries)
+	return message{From: r.self.ID, Entries: r.copy()}, err
 }
 
 // ownEntry serves releases without a roster, which ask each member for its own name and URLs.
@@ -112,15 +127,14 @@ func (r *Roster) ask(ctx context.Context, to replkv.Member, request message) (re
 	var raw wrapperspb.BytesValue
 	switch err := conn.Invoke(ctx, "/"+service+"/Exchange", wrapperspb.Bytes(b), &raw); {
 	case status.Code(err) == codes.Unimplemented:
-		return askOldRelease(ctx, conn, to.ID)
+		return r.askOldRelease(ctx, conn, to.ID)
 	case err != nil:
 		return response, err
 	}
-	err = json.Unmarshal(raw.Value, &response)
-	return response, err
+	return decodeMessage(raw.Value)
 }
 
-func askOldRelease(ctx context.Context, conn *grpc.ClientConn, id string) (message, error) {
+func (r *Roster) askOldRelease(ctx context.Context, conn *grpc.ClientConn, id string) (message, error) {
 	list, err := pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{})
 	if err != nil {
 		return message{}, err
@@ -129,11 +143,16 @@ func askOldRelease(ctx context.Context, conn *grpc.ClientConn, id string) (messa
 		return message{}, errors.New("unexpected response to MemberList")
 	}
 	m := list.Members[0]
-	return message{From: id, Entries: table{id: {Peer: peerPart{URLs: m.PeerURLs}, About: aboutPart{Name: m.Name, ClientURLs: m.ClientURLs}}}}, nil
+	about := r.copy()[id].About
+	if about.Name != m.Name || !slices.Equal(about.ClientURLs, m.ClientURLs) { // that member cannot raise the version itself
+		about = aboutPart{Version: about.Version + 1, Name: m.Name, ClientURLs: m.ClientURLs}
+	}
+	entries := table{id: {Peer: peerPart{URLs: m.PeerURLs}, About: about}}
+	return message{From: id, Entries: entries}, entries.check()
 }
 
-// exchange merges the roster with those of the other members. self is this member's ID.
-func (r *Roster) exchange(ctx context.Context, cluster [16]byte, self string) error {
+// exchange merges the roster with those of the other members.
+func (r *Roster) exchange(ctx context.Context, cluster [16]byte) error {
 	if cluster == [16]byte{} {
 		return ErrNoMajority
 	}
@@ -144,13 +163,13 @@ func (r *Roster) exchange(ctx context.Context, cluster [16]byte, self string) er
 		member replkv.Member
 		err    error
 	}
-	members, request := r.members(), message{Cluster: cluster, Entries: r.copy()}
+	members, request := r.members(), message{Cluster: cluster, From: r.self.ID, Entries: r.copy()}
 	answers := make(chan answer, len(members))
 	voters, votes := 0, 0
 	for _, m := range members {
 		voters += count(!m.Nonvoter)
-		if m.ID == self {
-			answers <- answer{message: message{From: self}, member: m}
+		if m.ID == r.self.ID {
+			answers <- answer{message: message{From: m.ID}, member: m}
 			continue
 		}
 		go func() {
@@ -182,7 +201,7 @@ func (r *Roster) exchange(ctx context.Context, cluster [16]byte, self string) er
 // Refresh merges the roster with those of the other members. Unless it returns an error, the roster then
 // contains all earlier changes, and a majority of the voters has stored what it contained before.
 func (r *Roster) Refresh(ctx context.Context) error {
-	return r.exchange(ctx, r.db.Status().Cluster, r.self.ID)
+	return r.exchange(ctx, r.db.Status().Cluster)
 }
 
 // Glance is like Refresh, but does not wait long for a majority.
@@ -197,5 +216,6 @@ func (r *Roster) Glance(ctx context.Context) {
 func (r *Roster) CatchUp(ctx context.Context, owner datadir.Owner) {
 	ctx, cancel := context.WithTimeout(ctx, 2*patience)
 	defer cancel()
-	r.exchange(ctx, owner.Cluster, owner.ID)
+	r.self.ID = owner.ID
+	r.exchange(ctx, owner.Cluster)
 }

@@ -17,30 +17,47 @@ import (
 // A member that an operator has added gets its ID and the token from the cluster, because etcdctl prints
 // neither as a setting. Any other member keeps its own token, so it cannot join another cluster by accident.
 func (r *Roster) Join(ctx context.Context, others []replkv.Member, urls endpoint.List, token string) (id, clusterToken string, err error) {
-	response, err := r.askAny(ctx, others)
+	response, err := r.askAny(ctx, others, message{URLs: urls.Texts(), TokenHash: datadir.TokenHash(token)})
 	if err != nil {
 		return "", "", err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.Entries.merge(response.Entries)
-	if id := response.Entries.at(response.Members, urls); id != "" {
-		return id, datadir.TokenFor(response.TokenHash, token), nil
-	}
-	if response.TokenHash != [16]byte{} && response.TokenHash != datadir.TokenHash(token) { // before the directory records the token
+	id = response.Entries.at(response.Members, urls)
+	switch refused := len(response.Members) > 0 && response.TokenHash == [16]byte{}; { // a release without a roster sends neither
+	case refused && id != "":
+		return "", "", fmt.Errorf("the cluster already has member %s at %s, and another --initial-cluster-token: check --initial-cluster, or run etcdctl member remove and member add", id, urls)
+	case refused: // before the directory records the token
 		return "", "", fmt.Errorf("the cluster has no member at %s and another --initial-cluster-token: run etcdctl member add first, or set that token", urls)
+	case id != "":
+		return id, datadir.TokenFor(response.TokenHash, token), nil
 	}
 	id = freeID(response.Members, urls, token)
 	r.moveLocked(id, urls) // a former member with this ID may have had other URLs
 	return id, token, nil
 }
 
-func (r *Roster) askAny(ctx context.Context, others []replkv.Member) (message, error) {
+// welcome answers a member that wants to join. The token's hash admits any number of members, so the response
+// has it only if the caller knows it already, or has the URLs of an added member that has not started.
+func (r *Roster) welcome(ctx context.Context, request message) (message, error) {
+	if err := r.current(ctx); err != nil { // the caller must find itself if it has just been added
+		return message{}, err
+	}
+	response := message{From: r.self.ID, Entries: r.copy(), Members: r.members()}
+	urls, _ := endpoint.ParseList(request.URLs) // invalid URLs belong to no member
+	if hash := datadir.TokenHash(r.self.Token); request.TokenHash == hash || response.Entries[response.Entries.at(response.Members, urls)].awaited() {
+		response.TokenHash = hash
+	}
+	return response, nil
+}
+
+func (r *Roster) askAny(ctx context.Context, others []replkv.Member, request message) (message, error) {
 	for warned := (time.Time{}); ; {
 		var failed error
 		for _, m := range others {
 			asking, cancel := context.WithTimeout(ctx, exchangeTimeout)
-			response, err := r.ask(asking, m, message{})
+			response, err := r.ask(asking, m, request)
 			cancel()
 			if err == nil {
 				return response, nil

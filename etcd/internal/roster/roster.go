@@ -74,6 +74,7 @@ type Roster struct {
 	mu sync.Mutex // protects the fields below
 	stored
 	unshared bool // this member has changed its own entry, and a majority may not have it
+	replaced bool // this member was removed, and its entry waits for a new member with the same ID
 }
 
 // Load reads the roster of a directory, which need not exist. A damaged file counts as empty, because the
@@ -85,7 +86,10 @@ func Load(cfg Config) (*Roster, error) {
 		return nil, err
 	}
 	if err == nil {
-		if err := json.Unmarshal(b, &r.stored); err != nil {
+		if err = json.Unmarshal(b, &r.stored); err == nil {
+			err = r.Entries.check()
+		}
+		if err != nil {
 			cfg.Log.Warn("ignoring the damaged list of names and URLs", "file", r.path(), "error", err)
 			r.stored = stored{}
 		}
@@ -117,8 +121,9 @@ func freeID(members []replkv.Member, urls endpoint.List, token string) string {
 func (r *Roster) Guess(id, name string, urls endpoint.List) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, known := r.Entries[id]; !known {
-		r.Entries[id] = entry{Peer: peerPart{URLs: urls.Texts()}, About: aboutPart{Name: name}}
+	guess := entry{Peer: peerPart{URLs: urls.Texts()}, About: aboutPart{Name: name}}
+	if _, known := r.Entries[id]; !known && guess.check() == nil {
+		r.Entries[id] = guess
 	}
 }
 
@@ -171,8 +176,11 @@ func (r *Roster) Attach(db *replkv.DB, self Self) {
 // merge takes over what is newer in another copy, and writes the file if it has changed.
 func (r *Roster) merge(other table) error {
 	r.mu.Lock()
+	before := r.Entries[r.self.ID]
 	r.Entries.merge(other)
-	if e := r.Entries[r.self.ID]; r.db != nil && (e.About.Version == 0 || e.About.Name != r.self.Name || !slices.Equal(e.About.ClientURLs, r.self.ClientURLs)) {
+	e := r.Entries[r.self.ID]
+	r.replaced = r.replaced || e.awaited() && before.About.Version > 0 && !before.awaited()
+	if r.db != nil && !r.replaced && (e.About.Version == 0 || e.About.Name != r.self.Name || !slices.Equal(e.About.ClientURLs, r.self.ClientURLs)) {
 		e.About = aboutPart{Version: r.Entries.next(), Name: r.self.Name, ClientURLs: r.self.ClientURLs}
 		r.Entries[r.self.ID], r.unshared = e, true
 	}

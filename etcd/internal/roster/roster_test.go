@@ -45,12 +45,14 @@ func TestPruneKeepsMembersAndTheNewest(t *testing.T) {
 }
 
 func TestDamagedFile(t *testing.T) {
-	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, FileName), []byte(`{"Entries":{"a":`), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if r, err := Load(Config{Dir: dir, Log: slog.New(slog.DiscardHandler)}); err != nil || r.Locate("a", nil) != nil {
-		t.Errorf("got %v, %v", r, err)
+	for _, content := range []string{`{"Entries":{"a":`, `{"Entries":{"a":{"Peer":{"Version":3,"URLs":["nonsense"]}}}}`} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, FileName), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if r, err := Load(Config{Dir: dir, Log: slog.New(slog.DiscardHandler)}); err != nil || len(r.Entries) > 0 {
+			t.Errorf("%s: got %v, %v", content, r, err)
+		}
 	}
 }
 

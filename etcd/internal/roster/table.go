@@ -49,6 +49,11 @@ func count(b bool) int {
 
 func (e entry) version() uint64 { return max(e.Peer.Version, e.About.Version) }
 
+// awaited reports whether MemberAdd has written the entry, and its member has not announced itself since.
+func (e entry) awaited() bool {
+	return e.About.Version > 0 && e.About.Name == "" && len(e.About.ClientURLs) == 0
+}
+
 func (e entry) urls() endpoint.List {
 	l, _ := endpoint.ParseList(e.Peer.URLs) // they were checked before they were written
 	return l
