@@ -19,8 +19,7 @@ type port struct {
 	net.Addr
 	url           endpoint.URL
 	listener      net.Listener
-	plain, secure bool
-	serves        protocols
+	plain, secure protocols // what the port serves without and with TLS
 }
 
 // protocols is a set of what a port serves.
@@ -55,8 +54,11 @@ func (l *listeners) bind(flag string, urls endpoint.List, serves protocols) erro
 			}
 			i, l.ports = len(l.ports), append(l.ports, &port{Addr: listener.Addr(), url: u, listener: listener})
 		}
-		p := l.ports[i]
-		p.plain, p.secure, p.serves = p.plain || !u.Secure, p.secure || u.Secure, p.serves|serves
+		if u.Secure {
+			l.ports[i].secure |= serves
+		} else {
+			l.ports[i].plain |= serves
+		}
 	}
 	return nil
 }

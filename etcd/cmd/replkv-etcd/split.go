@@ -53,8 +53,8 @@ func split(l net.Listener, cfg *tls.Config, patience time.Duration) (http2, http
 // is 22, and the first bytes of HTTP/2 are PRI.
 func recognize(conn net.Conn, cfg *tls.Config) (*peeked, protocols, error) {
 	p := conn.LocalAddr().(*port)
-	secure := p.secure
-	if p.secure && p.plain {
+	secure, serves := p.secure != 0, p.plain
+	if secure && p.plain != 0 {
 		first, begin, err := peek(conn, 1)
 		if err != nil {
 			return nil, 0, err
@@ -62,14 +62,14 @@ func recognize(conn net.Conn, cfg *tls.Config) (*peeked, protocols, error) {
 		conn, secure = first, begin[0] == 22
 	}
 	if secure {
-		conn = tls.Server(conn, cfg)
+		conn, serves = tls.Server(conn, cfg), p.secure
 	}
 	out, begin, err := peek(conn, 3)
 	protocol := servesHTTP
 	if string(begin) == "PRI" {
 		protocol = servesGRPC
 	}
-	if err == nil && p.serves&protocol == 0 {
+	if err == nil && serves&protocol == 0 {
 		err = errors.New("the port does not serve this protocol")
 	}
 	return out, protocol, err
