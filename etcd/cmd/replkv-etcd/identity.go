@@ -105,7 +105,7 @@ func (o *options) ownURLs(known *roster.Roster, owner datadir.Owner, listed []me
 	}
 	// The directory has no roster, because an earlier release, import or replkv recover has written it.
 	urls := o.advertisePeer.List
-	if i := slices.IndexFunc(listed, func(m member) bool { return m.ID == owner.ID }); i >= 0 {
+	if i := slices.IndexFunc(listed, func(m member) bool { return m.ID == owner.ID }); i >= 0 && advertised == nil {
 		urls = listed[i].urls
 	} else if advertised == nil && roster.ID(urls, o.token) != owner.ID {
 		info, err := replkv.Inspect(replkv.Config{Dir: o.dir})

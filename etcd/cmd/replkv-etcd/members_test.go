@@ -122,6 +122,23 @@ func TestRestartWithoutInitialFlags(t *testing.T) {
 	}
 }
 
+// A member moves at its first start with a roster, while --initial-cluster still has the old URL.
+func TestMoveWithoutRoster(t *testing.T) {
+	ctx, m := patient(t), newTestMember(t, "a", "http")
+	founders := "--initial-cluster=a=" + m.peer
+	stop := start(t, m.flags(m.advertise(), founders)...)
+	awaitMembers(t, ctx, connect(t, m.client), m.String())
+	stop()
+	if err := os.Remove(filepath.Join(m.dir, roster.FileName)); err != nil {
+		t.Fatal(err)
+	}
+	m.peer = freeURL(t, "http")
+	start(t, m.flags(m.advertise(), founders)...)
+	if list, err := connect(t, m.client).MemberList(ctx); err != nil || !slices.Equal(listed(list.Members), []string{m.String()}) {
+		t.Errorf("got %v, %v, want %s", list, err, m)
+	}
+}
+
 // TestLifeOfMembers adds a learner and a voter as kubeadm and etcdctl do, and then moves a member in both ways.
 func TestLifeOfMembers(t *testing.T) {
 	ctx := patient(t)
