@@ -35,8 +35,11 @@ var sections = map[string]map[string]string{
 }
 
 // flagOfKey returns the flag for a key at the top of the file, or "". As in etcd, the settings of a section
-// count only there.
+// count only there. Those of discovery count anywhere, because a member would found a cluster without them.
 func flagOfKey(key string) string {
+	if slices.Contains(discoveryFlags, key) {
+		return key
+	}
 	for _, section := range sections {
 		if slices.Contains(slices.Collect(maps.Values(section)), key) {
 			return ""

@@ -121,6 +121,7 @@ peer-transport-security:
 		"proxy: on":                          "cannot be a proxy",
 		"ClientTLSInfo: {CRLFile: revoked}":  "not supported",
 		"discovery-config: {token: cluster}": "--discovery-token is not supported",
+		"discovery-endpoints: [a, b]":        "--discovery-endpoints is not supported",
 	} {
 		if _, err := configFrom("--config-file", writeFile(t, file, content)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", content, err)
@@ -230,6 +231,7 @@ func TestRefusedSettings(t *testing.T) {
 	for args, want := range map[string]string{
 		"--discovery=https://discovery.invalid/x":           "--discovery is not supported",
 		"--discovery-token=x":                               "--discovery-token is not supported",
+		"--name=" + strings.Repeat("x", 10_000):             "--name",
 		"--proxy=on":                                        "-proxy",
 		"--initial-cluster-state=existing":                  "no other member to join",
 		"--heartbeat-interval=300":                          "five times --heartbeat-interval",
@@ -246,7 +248,7 @@ func TestRefusedSettings(t *testing.T) {
 		all := append([]string{"--data-dir", dir, "--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=http://127.0.0.1:0"}, strings.Fields(args)...)
 		err := run(stoppedContext(t), all, noEnv, io.Discard, io.Discard)
 		if _, missing := os.Stat(dir); err == nil || !strings.Contains(err.Error(), want) || missing == nil {
-			t.Errorf("%s: %v; directory: %v", args, err, missing)
+			t.Errorf("%.200s: %v; directory: %v", args, err, missing)
 		}
 	}
 }
@@ -258,6 +260,7 @@ func TestStoreDir(t *testing.T) {
 		"identity member_id":                 ".",
 		"state/CURRENT log/1":                ".", // the store reports that the identity is lost
 		"config name .keep":                  "replkv",
+		"replkv/identity state":              "replkv",
 		"replkv/identity":                    "replkv",
 		"replkv/identity member/snap/db":     "replkv",
 		"member/snap/db":                     "",
@@ -267,7 +270,7 @@ func TestStoreDir(t *testing.T) {
 		for name := range strings.FieldsSeq(files) {
 			writeFile(t, filepath.Join(dir, name), "")
 		}
-		got, err := storeDir(dir, quiet)
+		got, err := storeDir(dir, false, quiet)
 		if want == "" && (err == nil || !strings.Contains(err.Error(), "replkv-etcd import --data-dir "+dir)) || want != "" && got != filepath.Join(dir, want) {
 			t.Errorf("%q: got %s, %v", files, got, err)
 		}

@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/replkv/replkv/etcd/internal/endpoint"
 	"github.com/replkv/replkv/internal/testkit/testcert"
 )
 
@@ -100,6 +101,40 @@ func TestPorts(t *testing.T) {
 		err := run(stoppedContext(t), other.flags(other.advertise(), "--listen-client-urls=unix://"+name), noEnv, io.Discard, io.Discard)
 		if _, missing := os.Stat(name); err == nil || missing != nil {
 			t.Errorf("%s: %v, %v", name, err, missing)
+		}
+	}
+}
+
+// URLs that share a port serve only what their own flag asks for. Otherwise gRPC would need no certificate here.
+func TestSharedPort(t *testing.T) {
+	l := newListeners()
+	defer l.Close()
+	for url, serves := range map[string]protocols{"https://127.0.0.1:0": servesGRPC, "http://127.0.0.1:0": servesHTTP} {
+		u, _ := endpoint.Parse(url)
+		if err := l.bind("", endpoint.List{u}, serves); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for begin, served := range map[string]bool{"GET": true, "PRI": false} {
+		client, server := net.Pipe()
+		go io.WriteString(client, begin)
+		if _, _, err := recognize(&portConn{Conn: server, port: l.ports[0]}, nil); (err == nil) != served {
+			t.Errorf("%s in plain text: %v", begin, err)
+		}
+		client.Close()
+	}
+}
+
+func TestSocketInEmptyDataDir(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("needs Unix sockets")
+	}
+	m := newTestMember(t, "a", "http")
+	t.Chdir(m.dir)
+	m.client = "unix://socket"
+	for range 2 {
+		if err := run(stoppedContext(t), m.flags(m.advertise()), noEnv, io.Discard, io.Discard); err != nil {
+			t.Fatal(err)
 		}
 	}
 }

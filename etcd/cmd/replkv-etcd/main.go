@@ -60,7 +60,7 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 	}
 	defer closeLog()
 	o.reportIgnored(log)
-	if o.dir, err = storeDir(o.dir, log); err != nil {
+	if o.dir, err = storeDir(o.dir, o.hasSocketInDir(), log); err != nil {
 		return err
 	}
 	if importing {
@@ -70,6 +70,7 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 }
 
 func (o *options) importSnapshot(ctx context.Context, file string, log *slog.Logger) error {
+	o.state = "new" // the server's flags may say existing
 	members, err := o.members()
 	if err != nil {
 		return err

@@ -177,7 +177,7 @@ func TestImport(t *testing.T) {
 	if err := os.WriteFile(file, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a := flags("a", 0)
+	a := append(flags("a", 0), "--initial-cluster-state=existing") // as README.md recommends for a running cluster
 	if err := run(ctx, slices.Concat([]string{"import"}, a, []string{file}), noEnv, io.Discard, io.Discard); err != nil {
 		t.Fatal(err)
 	}
