@@ -150,6 +150,7 @@ func TestCluster(t *testing.T) {
 
 // TestImport imports a snapshot and then adds members to the new cluster.
 func TestImport(t *testing.T) {
+	t.Parallel()
 	p := ports(t, 8)
 	url := func(i int) string { return fmt.Sprintf("http://127.0.0.1:%d", p[i]) }
 	flags := func(name string, i int) []string {
@@ -225,6 +226,7 @@ func TestImport(t *testing.T) {
 // TestGateway sends the requests from the curl examples in etcd's documentation. Like curl, the
 // client prefers HTTP/2.
 func TestGateway(t *testing.T) {
+	t.Parallel()
 	site := httptest.NewUnstartedServer(nil) // only used for its certificate, and for a client that trusts it
 	site.EnableHTTP2 = true
 	site.StartTLS()
@@ -289,6 +291,7 @@ func TestGateway(t *testing.T) {
 
 // With --client-cert-auth, the common name in a client's certificate is the user name.
 func TestCertificates(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
 	authority := testcert.Issue(t, nil, x509.Certificate{})

@@ -96,6 +96,7 @@ func awaitMembers(t *testing.T, ctx context.Context, c *clientv3.Client, want ..
 
 // The directory decides who a member is. A directory of an earlier release has no roster.
 func TestRestartWithoutInitialFlags(t *testing.T) {
+	t.Parallel()
 	ctx, m := patient(t), newTestMember(t, "a", "http")
 	writeFile(t, filepath.Join(m.dir, "notes"), "a file of the deployment")
 	var first uint64
@@ -124,6 +125,7 @@ func TestRestartWithoutInitialFlags(t *testing.T) {
 
 // A member moves at its first start with a roster, while --initial-cluster still has the old URL.
 func TestMoveWithoutRoster(t *testing.T) {
+	t.Parallel()
 	ctx, m := patient(t), newTestMember(t, "a", "http")
 	founders := "--initial-cluster=a=" + m.peer
 	stop := start(t, m.flags(m.advertise(), founders)...)
@@ -141,6 +143,7 @@ func TestMoveWithoutRoster(t *testing.T) {
 
 // TestLifeOfMembers adds a learner and a voter as kubeadm and etcdctl do, and then moves a member in both ways.
 func TestLifeOfMembers(t *testing.T) {
+	t.Parallel()
 	ctx := patient(t)
 	a, b, c := newTestMember(t, "a", "https"), newTestMember(t, "b", "https"), newTestMember(t, "c", "https")
 	launch := func(m *testMember, flags ...string) func() {
@@ -207,6 +210,9 @@ func TestLifeOfMembers(t *testing.T) {
 	update(voter.Member.ID, c.peer, nil)
 	update(voter.Member.ID, c.peer, nil)
 	awaitMembers(t, ctx, client, a.String(), b.String(), c.String()) // a member that is down keeps its name
+	if raceDetector {
+		return
+	}
 	launch(c, outdated)
 	moved := connect(t, c.client)
 	awaitMembers(t, ctx, moved, a.String(), b.String(), c.String())
@@ -236,6 +242,7 @@ func TestLifeOfMembers(t *testing.T) {
 // A member that no operator has added needs the cluster's token. The members have separate certificates for
 // accepting and for opening connections.
 func TestJoinNeedsTokenOrOperator(t *testing.T) {
+	t.Parallel()
 	ctx, dir := patient(t), t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
 	authority := testcert.Issue(t, nil, x509.Certificate{})

@@ -72,6 +72,7 @@ func (m *monitored) await(t *testing.T, series string, low, high float64) {
 
 // TestEtcdSeries checks the series of etcd's alerts and dashboard, before and after the loss of the quorum.
 func TestEtcdSeries(t *testing.T) {
+	t.Parallel()
 	var all []replkv.Member
 	var listeners []net.Listener
 	for i := range 2 {

@@ -83,6 +83,7 @@ func TestProtectionOrNoStart(t *testing.T) {
 // With http:// URLs, a member serves plain text although it has a certificate. It refuses new members
 // whose URLs ask for TLS or are malformed.
 func TestPlainMember(t *testing.T) {
+	t.Parallel()
 	cert, key := writeCertificate(t)
 	p := ports(t, 2)
 	url, peer := fmt.Sprintf("http://127.0.0.1:%d", p[0]), fmt.Sprintf("http://127.0.0.1:%d", p[1])

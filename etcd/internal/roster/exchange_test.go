@@ -8,6 +8,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -55,7 +56,8 @@ func founder(t *testing.T) (*Roster, replkv.Member) {
 	l, urls := listen(t)
 	r, self := empty(t, urls), replkv.Member{ID: "a", Addr: urls[0].Addr()}
 	r.Begin(self.ID, urls, urls)
-	db, err := replkv.Open(replkv.Config{Dir: r.cfg.Dir, ID: self.ID, Addr: self.Addr, ClusterToken: "mine", InitialCluster: []replkv.Member{self}, InsecurePeers: true})
+	db, err := replkv.Open(replkv.Config{Dir: r.cfg.Dir, ID: self.ID, Addr: self.Addr, ClusterToken: "mine", InitialCluster: []replkv.Member{self}, InsecurePeers: true,
+		ElectionTimeout: 100 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
