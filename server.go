@@ -58,8 +58,9 @@ func ServerOptions() []grpc.ServerOption {
 }
 
 // LimitListener limits the number of connections that l accepts, so that clients cannot use up the
-// file descriptors that the store needs. Above the limit, each new connection replaces one that has
-// not completed its handshake or, if all have, the one that has been silent the longest.
+// file descriptors that the store needs. Above the limit, each new connection replaces the one that
+// has been silent the longest. If more than an eighth have not completed their handshake, it replaces
+// one of those.
 //
 // Together with [ServerOptions], it also limits how much memory clients can occupy. If incomplete
 // requests exceed 64 MiB, it closes the connection with the most. If unread responses exceed 64

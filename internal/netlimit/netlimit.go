@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// Listener accepts every connection, and closes another one if there are too many. It starts with
-// connections that have not completed their handshake, which takes a legitimate client only
-// milliseconds, and continues with those that have been idle the longest. A gRPC client reconnects
-// when necessary.
+// Listener accepts every connection, and closes another one if there are too many. That is the one that
+// has been silent the longest. If more than an eighth of the connections have not completed their
+// handshake, which takes a legitimate client only milliseconds, it is one of those. A gRPC client
+// reconnects when necessary.
 type Listener struct {
 	net.Listener
 	// MostUnread is the total size of unread responses above which the connection with the largest
@@ -69,11 +69,19 @@ func (l *Listener) Accept() (net.Conn, error) {
 
 func (l *Listener) now() int64 { return int64(time.Since(l.born)) }
 
-func (l *Listener) quietestLocked() (quiet *conn) {
+// quietestLocked returns the connection to close. A few handshakes count like any other connection, because
+// clients that connect at the same time would otherwise close each other's.
+func (l *Listener) quietestLocked() *conn {
+	var quiet, quietShaking *conn
+	shaking := 0
 	for c := range l.conns {
-		if quiet == nil || c.before(quiet) {
-			quiet = c
+		quiet = c.quieter(quiet)
+		if !c.ready.Load() {
+			quietShaking, shaking = c.quieter(quietShaking), shaking+1
 		}
+	}
+	if shaking > l.limit/8 {
+		return quietShaking
 	}
 	return quiet
 }
@@ -88,12 +96,12 @@ type conn struct {
 	moved      atomic.Int64 // when the client last read part of the responses
 }
 
-// before reports whether c should be closed before other.
-func (c *conn) before(other *conn) bool {
-	if ready := c.ready.Load(); ready != other.ready.Load() {
-		return !ready
+// quieter returns the connection that has been silent for longer. other may be nil.
+func (c *conn) quieter(other *conn) *conn {
+	if other == nil || c.heard.Load() < other.heard.Load() {
+		return c
 	}
-	return c.heard.Load() < other.heard.Load()
+	return other
 }
 
 // SetDeadline notices when the handshake is complete: gRPC sets a deadline for the handshake, and

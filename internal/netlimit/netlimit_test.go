@@ -64,3 +64,53 @@ func TestIdlestConnectionIsClosed(t *testing.T) {
 		t.Errorf("%d connections after one closed, want 2", len(l.conns))
 	}
 }
+
+// TestHandshakesAtTheLimit checks that clients that connect at the same time do not close each other's
+// connections, and that a flood without handshakes replaces only a few idle ones.
+func TestHandshakesAtTheLimit(t *testing.T) {
+	const limit = 16
+	raw, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := New(raw, limit)
+	defer l.Close()
+	accept := func(n int) (accepted []net.Conn) {
+		for range n {
+			client, err := net.Dial("tcp", raw.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { client.Close() })
+			server, err := l.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { server.Close() })
+			accepted = append(accepted, server)
+		}
+		return accepted
+	}
+	// finish completes the handshakes, and counts the connections that are still open.
+	finish := func(conns []net.Conn) (open int) {
+		for _, c := range conns {
+			if c.SetDeadline(time.Time{}) == nil {
+				open++
+			}
+		}
+		return open
+	}
+	finish(accept(limit))
+	if open := finish(accept(3)); open != 3 {
+		t.Errorf("%d of 3 simultaneous handshakes have finished", open)
+	}
+	var idle []net.Conn
+	for range limit {
+		idle = append(idle, accept(1)...)
+		finish(idle)
+	}
+	accept(5 * limit)
+	if open := finish(idle); open != limit-3 {
+		t.Errorf("%d idle connections have survived the flood, want %d", open, limit-3)
+	}
+}
