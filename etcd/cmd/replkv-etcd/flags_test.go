@@ -28,12 +28,16 @@ func TestEveryFlagOfEtcd(t *testing.T) {
 		b, ok := f.Value.(interface{ IsBoolFlag() bool })
 		return ok && b.IsBoolFlag()
 	}
+	standsAlone := func(name string) bool { // a flag that needs a value takes the next argument
+		var o options
+		return o.flags(io.Discard).Parse(completeSwitches([]string{"--" + name, "--version"})) == nil && o.version
+	}
 	ours := new(options).flags(io.Discard)
 	theirs.VisitAll(func(f *flag.Flag) {
 		switch own := ours.Lookup(f.Name); {
 		case own == nil:
 			t.Errorf("--%s is neither honoured, nor ignored, nor refused", f.Name)
-		case isSwitch(own) != isSwitch(f):
+		case standsAlone(f.Name) != isSwitch(f):
 			t.Errorf("--%s: is a switch in etcd: %v", f.Name, isSwitch(f))
 		case own.Value.Set(f.DefValue) != nil:
 			t.Errorf("--%s refuses etcd's default %q", f.Name, f.DefValue)

@@ -5,7 +5,6 @@ import (
 	"flag"
 	"log/slog"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -30,8 +29,8 @@ var (
 		discovery-insecure-skip-tls-verify discovery-insecure-transport enable-distributed-tracing enable-v2
 		experimental-compact-hash-check-enabled experimental-enable-lease-checkpoint experimental-enable-lease-checkpoint-persist
 		experimental-initial-corrupt-check experimental-stop-grpc-service-on-defrag experimental-txn-mode-write-with-shared-buffer
-		initial-election-tick-advance memory-mlock peer-skip-client-san-verification pre-vote
-		socket-reuse-address socket-reuse-port strict-reconfig-check unsafe-no-fsync
+		initial-election-tick-advance memory-mlock peer-skip-client-san-verification
+		socket-reuse-address socket-reuse-port unsafe-no-fsync
 
 		cluster-active-size cluster-remove-delay cluster-sync-interval config force max-result-buffer max-retry-attempts
 		peer-election-timeout peer-heartbeat-interval retry-interval snapshot test.coverprofile test.outputdir v vv`)  // etcd ignores this last group, too
@@ -57,7 +56,7 @@ func (o *options) otherFlags(f *flag.FlagSet) {
 			return nil
 		}
 	}
-	for _, name := range ignoredValues {
+	for _, name := range slices.Concat(ignoredValues, valuedSwitches) {
 		f.Func(name, noEffect, ignore(name))
 	}
 	for _, name := range ignoredSwitches {
@@ -82,14 +81,16 @@ func (o *options) otherFlags(f *flag.FlagSet) {
 	}
 }
 
-// joinSwitches turns "--pre-vote true" into "--pre-vote=true". Earlier releases accepted that form for two
-// switches.
-func joinSwitches(args []string) (out []string) {
+// valuedSwitches are ignored switches of etcd that take a value here, as in release 6bd86ab.
+var valuedSwitches = []string{"pre-vote", "strict-reconfig-check"}
+
+// completeSwitches gives a value to those of valuedSwitches that have none, so that etcd's form works, too.
+func completeSwitches(args []string) []string {
+	out := slices.Clone(args)
 	for i, arg := range args {
-		if _, err := strconv.ParseBool(arg); err == nil && i > 0 && slices.Contains([]string{"-pre-vote", "-strict-reconfig-check"}, strings.Replace(args[i-1], "--", "-", 1)) {
-			out[len(out)-1] += "=" + arg
-		} else {
-			out = append(out, arg)
+		name := strings.TrimLeft(arg, "-")
+		if name != arg && slices.Contains(valuedSwitches, name) && (i+1 == len(args) || strings.HasPrefix(args[i+1], "-")) {
+			out[i] += "=true"
 		}
 	}
 	return out
