@@ -3,9 +3,11 @@ package system
 import (
 	"context"
 	"sync"
+	"time"
 )
 
-// fake is a cluster of maps. Followers may lag behind, and writes may be lost.
+// fake is a cluster of maps. Followers may lag behind, and writes may be lost. Each call takes a
+// millisecond, so in virtual time every caller has its turn, however busy the machine is.
 type fake struct {
 	mu      sync.Mutex
 	leader  map[string][]byte
@@ -20,6 +22,7 @@ func newFake() *fake {
 }
 
 func (f *fake) Set(_ context.Context, key string, value []byte) error {
+	time.Sleep(time.Millisecond)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.before[key] = value
@@ -34,6 +37,7 @@ func (f *fake) Set(_ context.Context, key string, value []byte) error {
 func (f *fake) Get(ctx context.Context, key string) ([]byte, error) { return f.GetAny(ctx, 0, key) }
 
 func (f *fake) GetAny(_ context.Context, member int, key string) ([]byte, error) {
+	time.Sleep(time.Millisecond)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if member > 0 && f.behind {

@@ -15,68 +15,74 @@ import (
 )
 
 func TestLinear(t *testing.T) {
-	for _, behind := range []bool{false, true} {
-		f := newFake()
-		f.behind = behind
-		var got LinearCheck
-		err := linear(f, 100*time.Millisecond, func(v any) error {
-			got = v.(LinearCheck)
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, behind := range []bool{false, true} {
+			f := newFake()
+			f.behind = behind
+			var got LinearCheck
+			err := linear(f, 100*time.Millisecond, func(v any) error {
+				got = v.(LinearCheck)
+				return nil
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if (got.Stale > 0) != behind || (got.Example != "") != behind {
+				t.Errorf("stale followers: %v, but found %d stale reads, such as %q", behind, got.Stale, got.Example)
+			}
+			if got.Writes == 0 || len(got.Reads) != 3 || got.Reads[0] == 0 || got.Reads[1] == 0 || got.Reads[2] == 0 {
+				t.Errorf("%+v", got)
+			}
 		}
-		if (got.Stale > 0) != behind || (got.Example != "") != behind {
-			t.Errorf("stale followers: %v, but found %d stale reads, such as %q", behind, got.Stale, got.Example)
-		}
-		if got.Writes == 0 || len(got.Reads) != 3 || got.Reads[0] == 0 || got.Reads[1] == 0 || got.Reads[2] == 0 {
-			t.Errorf("%+v", got)
-		}
-	}
+	})
 }
 
 func TestSyncs(t *testing.T) {
-	f := newFake()
-	var got SyncCheck
-	if err := syncs(f, func(v any) error { got = v.(SyncCheck); return nil }); err != nil {
-		t.Fatal(err)
-	}
-	if got != (SyncCheck{Sets: SyncedSets, Majority: 2}) || f.sets != SyncedSets {
-		t.Errorf("%+v, %d sets", got, f.sets)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		var got SyncCheck
+		if err := syncs(f, func(v any) error { got = v.(SyncCheck); return nil }); err != nil {
+			t.Fatal(err)
+		}
+		if got != (SyncCheck{Sets: SyncedSets, Majority: 2}) || f.sets != SyncedSets {
+			t.Errorf("%+v, %d sets", got, f.sets)
+		}
+	})
 }
 
 func TestMeasure(t *testing.T) {
-	f := newFake()
-	var got []Result
-	o := Options{Name: "fake", Warmup: 20 * time.Millisecond, Duration: 100 * time.Millisecond, Value: 64, Keys: 1000}
-	workloads, err := FindWorkloads(strings.Split(QuickWorkloads(), ","))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := measure(o, f, t.TempDir(), workloads, func(v any) error { got = append(got, v.(Result)); return nil }); err != nil {
-		t.Fatal(err)
-	}
-	remote := 0
-	for _, w := range workloads {
-		if w.Remote {
-			remote++
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		var got []Result
+		o := Options{Name: "fake", Warmup: 20 * time.Millisecond, Duration: 100 * time.Millisecond, Value: 64, Keys: 1000}
+		workloads, err := FindWorkloads(strings.Split(QuickWorkloads(), ","))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if len(got) != len(workloads)-remote {
-		t.Errorf("%d results for %d workloads, of which %d use TCP", len(got), len(workloads), remote)
-	}
-	for _, r := range got {
-		if r.Ops == 0 || r.Errors != 0 || r.System != "fake" || r.Value != 64 {
-			t.Errorf("%+v", r)
+		if err := measure(o, f, t.TempDir(), workloads, func(v any) error { got = append(got, v.(Result)); return nil }); err != nil {
+			t.Fatal(err)
 		}
-	}
-	f.readers = 1
-	for _, w := range Workloads {
-		if w.Does == spread && w.possible(f) {
-			t.Error("reads were sent to only one member")
+		remote := 0
+		for _, w := range workloads {
+			if w.Remote {
+				remote++
+			}
 		}
-	}
+		if len(got) != len(workloads)-remote {
+			t.Errorf("%d results for %d workloads, of which %d use TCP", len(got), len(workloads), remote)
+		}
+		for _, r := range got {
+			if r.Ops == 0 || r.Errors != 0 || r.System != "fake" || r.Value != 64 {
+				t.Errorf("%+v", r)
+			}
+		}
+		f.readers = 1
+		for _, w := range Workloads {
+			if w.Does == spread && w.possible(f) {
+				t.Error("reads were sent to only one member")
+			}
+		}
+	})
 }
 
 // TestSteady checks that if the system slows to half its speed, both the lines for the intervals
