@@ -373,10 +373,7 @@ func TestLeasesSurvive(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.wait("the logs to be truncated", func() bool {
-		first := func(i int) uint64 { return hook.Inspect(c.DB(i)).FirstIndex() }
-		return min(first(lead), first((lead+2)%3)) > missed
-	})
+	c.outrun(away, missed)
 	c.Heal()
 	c.wait("the snapshot", func() bool { return c.snapshotsInstalled(away) > 0 })
 	c.WaitReady()

@@ -21,6 +21,23 @@ func smallLogs(_ int, cfg *replkv.Config) {
 	cfg.TrailingLogBytes = 64 << 10
 }
 
+// outrun writes until member away of three, which lacks the entry missed, can only catch up by a
+// snapshot. A partition holds back the appends that are on their way, and delivers them when it heals,
+// so the logs of the other two must begin after those entries too.
+func (c *Cluster) outrun(away int, missed uint64) {
+	c.t.Helper()
+	const onTheirWay = 64
+	a, b := c.DB((away+1)%3), c.DB((away+2)%3)
+	c.wait("the logs to be truncated", func() bool {
+		for range 8 {
+			if _, err := b.Set(c.t.Context(), "fill", make([]byte, 4000)); err != nil {
+				c.t.Fatal(err)
+			}
+		}
+		return min(hook.Inspect(a).FirstIndex(), hook.Inspect(b).FirstIndex()) > missed+onTheirWay
+	})
+}
+
 // TestCatchUpBySnapshot checks that a member that was away for too long to catch up from the log
 // receives a snapshot while writes continue.
 func TestCatchUpBySnapshot(t *testing.T) {
@@ -48,12 +65,7 @@ func TestCatchUpBySnapshot(t *testing.T) {
 				})
 			}
 			wg.Wait()
-			// Snapshots truncate the log, but the writes did not wait for a snapshot. On a slow machine, the
-			// leader may have changed by now.
-			c.wait("the logs to be truncated", func() bool {
-				first := func(i int) uint64 { return hook.Inspect(c.DB(i)).FirstIndex() }
-				return min(first(lead), first((lead+2)%3)) > missed
-			})
+			c.outrun(away, missed)
 			if crash {
 				c.Restart(away)
 			} else {

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/hook"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -39,15 +38,12 @@ func TestWatchAcrossSnapshot(t *testing.T) {
 			missed := c.DB(lead).Status().LastLogIndex + 1
 			c.Partition([]int{lead, (lead + 2) % 3})
 			last := writeMany(t, c.DB(lead), 8, 150)
+			c.outrun(away, missed)
 			if compact {
 				if err := c.DB(lead).Compact(t.Context(), last-10); err != nil {
 					t.Fatal(err)
 				}
 			}
-			c.wait("the logs to be truncated", func() bool {
-				index := func(i int) uint64 { return hook.Inspect(c.DB(i)).FirstIndex() }
-				return min(index(lead), index((lead+2)%3)) > missed
-			})
 			c.Heal()
 			c.wait("the snapshot", func() bool { return c.snapshotsInstalled(away) > 0 })
 			if compact {
