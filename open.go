@@ -224,7 +224,11 @@ func (db *DB) newNode() *consensus.Node {
 		QueueBytes: db.cfg.MaxInFlightBytes, TrailingLogBytes: db.cfg.TrailingLogBytes, TrailingLogs: db.cfg.edges.TrailingLogs,
 		Peers: feedingTransport{db.trans, db.fsm}, Log: db.dir.Log, FSM: db.fsm, Snapshots: db.fsm, State: db.state.State, Now: db.cfg.edges.Now, Logger: db.log,
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, MayVote: func() error { return db.group.MayVote() }, Pace: db.state.Pace, Refusal: db.state.Refusal,
-		OnLook: func() { db.leases.Update() }, OnElection: db.elected, OnReached: func(id string, err error) { db.group.Reached(id, err) },
+		OnLook: func() {
+			db.leases.Update()
+			db.fsm.feeds.ReleaseDeposed()
+		},
+		OnElection: db.elected, OnReached: func(id string, err error) { db.group.Reached(id, err) },
 		OnMatched: func(id string, matched, last uint64) {
 			db.fsm.feeds.Matched(id, matched)
 			db.group.Matched(id, matched, last)

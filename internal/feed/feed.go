@@ -13,25 +13,30 @@ import (
 // Otherwise, the log could be truncated before a follower has received it, and that follower would
 // need one snapshot after another. Entries from the pinned index onwards are not deleted. The
 // pinned index is that of the last entry that the follower has. A pin expires if it makes no
-// progress or retains too many bytes.
+// progress or retains too many bytes, and ends with the leadership in which it began.
 type Feeds struct {
 	Commit func() uint64 // the leader's commit index
 	n      atomic.Int32  // len(pins), which is nearly always 0; read on each append without holding the lock
 	mu     sync.Mutex    // protects pins
-	pins   map[string]*raftlog.Pin
+	pins   map[string]leaderPin
+}
+
+type leaderPin struct {
+	*raftlog.Pin
+	leads func() bool // see Reader.Leads
 }
 
 // Begin assigns r's pin to the follower that is receiving the snapshot.
 func (f *Feeds) Begin(id string, r *Reader) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if old := f.pins[id]; old != nil {
+	if old, ok := f.pins[id]; ok {
 		old.Release()
 	}
 	if f.pins == nil {
-		f.pins = make(map[string]*raftlog.Pin)
+		f.pins = make(map[string]leaderPin)
 	}
-	f.pins[id] = r.Pin
+	f.pins[id] = leaderPin{r.Pin, r.Leads}
 	f.n.Store(int32(len(f.pins)))
 }
 
@@ -42,14 +47,30 @@ func (f *Feeds) Matched(id string, index uint64) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	pin := f.pins[id]
-	if pin == nil {
+	pin, ok := f.pins[id]
+	if !ok {
 		return
 	}
 	pin.Advance(index) // raft sends this entry's term together with the next entry
 	if !pin.Held() || index >= f.Commit() {
-		pin.Release()
-		delete(f.pins, id)
-		f.n.Store(int32(len(f.pins)))
+		f.endLocked(id)
 	}
+}
+
+// ReleaseDeposed releases the pins of terms that this member does not lead any more. Only a leader
+// sees a follower catch up, so they would stay until they expire.
+func (f *Feeds) ReleaseDeposed() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for id, pin := range f.pins {
+		if !pin.leads() {
+			f.endLocked(id)
+		}
+	}
+}
+
+func (f *Feeds) endLocked(id string) {
+	f.pins[id].Release()
+	delete(f.pins, id)
+	f.n.Store(int32(len(f.pins)))
 }

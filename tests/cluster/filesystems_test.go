@@ -107,9 +107,7 @@ func TestFileSystems(t *testing.T) {
 				})
 				c.Stop(2)
 				missed := c.DB(2).Status().LastLogIndex + 1
-				// A member that sent the snapshot and then lost its leadership does not see the follower catch
-				// up, so it keeps its log until the pin expires.
-				c.waitFor(raftlog.DefaultPinTimeout+c.in.Timeout(), "the logs to be truncated", func() bool {
+				c.wait("the logs to be truncated", func() bool {
 					writeNoise(t, c.DB(0), 10)
 					return min(hook.Inspect(c.DB(0)).FirstIndex(), hook.Inspect(c.DB(1)).FirstIndex()) > missed
 				})

@@ -2,7 +2,6 @@ package cluster_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/hook"
@@ -61,16 +60,10 @@ func assemble(t testing.TB, n int, opts ...Option) *Cluster {
 	return c
 }
 
-// wait polls until ok returns true.
+// wait polls until ok returns true. If it gives up, it says where each member stands.
 func (c *Cluster) wait(what string, ok func() bool) {
 	c.t.Helper()
-	c.waitFor(c.in.Timeout(), what, ok)
-}
-
-// waitFor is wait with its own limit. If it gives up, it says where each member stands.
-func (c *Cluster) waitFor(limit time.Duration, what string, ok func() bool) {
-	c.t.Helper()
-	if err := cluster.Poll(limit, ok); err != nil {
+	if err := cluster.Poll(c.in.Timeout(), ok); err != nil {
 		for _, i := range c.in.Up() {
 			s := c.in.DB(i).Status()
 			c.t.Logf("member %d: %s in term %d, log %d to %d, applied %d, %d snapshots installed", i, s.Role, s.Term,

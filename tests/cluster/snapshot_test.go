@@ -13,6 +13,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/store/raftlog"
 )
 
 // smallLogs makes snapshots and log truncations frequent.
@@ -86,6 +87,38 @@ func TestCatchUpBySnapshot(t *testing.T) {
 			c.wait("the snapshot to be counted: otherwise the test proves nothing", func() bool { return c.snapshotsInstalled(away) > 0 })
 		})
 	}
+}
+
+// TestFormerLeaderTruncatesLog checks that a member stops keeping its log for the receiver of a
+// snapshot when it loses the leadership.
+func TestFormerLeaderTruncatesLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
+			smallLogs(i, cfg)
+			cfg.SnapshotRateBytes = 1 << 20
+		}))
+		lead := c.Leader()
+		away, other := (lead+1)%3, (lead+2)%3
+		missed := c.DB(lead).Status().LastLogIndex + 1
+		c.Crash(away)
+		writeNoise(t, c.DB(lead), 400) // so that the snapshot takes seconds
+		c.outrun(away, missed)
+		c.Restart(away)
+		c.wait("the snapshot to begin", func() bool { return c.DB(lead).Metrics().SnapshotsSent > 0 })
+		c.Crash(away)
+		pinned, began := c.DB(lead).Status().LastLogIndex, time.Now()
+		noErrors(t, c.DB(lead).TransferLeadership(t.Context(), c.in.Members[other].ID))
+		for range 20 {
+			writeNoise(t, c.DB(other), 20)
+			time.Sleep(electionTimeout)
+		}
+		if took := time.Since(began); took >= raftlog.DefaultPinTimeout {
+			t.Fatalf("after %v the pin has expired, so the test proves nothing", took)
+		}
+		if first := hook.Inspect(c.DB(lead)).FirstIndex(); first <= pinned {
+			t.Errorf("the former leader's log begins at %d, want after %d", first, pinned)
+		}
+	})
 }
 
 // TestSnapshotForQuorum checks that a member can receive a large state even if the leader needs

@@ -37,8 +37,8 @@ func TestWatchAcrossSnapshot(t *testing.T) {
 			}
 			missed := c.DB(lead).Status().LastLogIndex + 1
 			c.Partition([]int{lead, (lead + 2) % 3})
-			last := writeMany(t, c.DB(lead), 8, 150)
 			c.outrun(away, missed)
+			last := writeMany(t, c.DB(lead), 8, 150)
 			if compact {
 				if err := c.DB(lead).Compact(t.Context(), last-10); err != nil {
 					t.Fatal(err)
