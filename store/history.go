@@ -178,7 +178,11 @@ func (x *index) dropSegments() (edge uint64, err error) {
 		}
 		clear((*l)[len(kept):])
 		*l = kept
-		return b.DeleteRange([]byte{spaceTime}, numberKey(spaceTime, edge), nil)
+		if edge <= x.cleared {
+			return nil
+		}
+		// Range deletions must not nest, because Pebble splits each one at the bounds of all the others.
+		return b.DeleteRange(numberKey(spaceTime, x.cleared), numberKey(spaceTime, edge), nil)
 	})
 	return edge, err
 }
