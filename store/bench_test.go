@@ -177,7 +177,7 @@ func BenchmarkSweep(b *testing.B) {
 	}
 	l.apply([]*command.Op{{Kind: command.Compact, Revision: uint64(l.s.State().Revision)}})
 	b.ResetTimer()
-	if err := l.s.janitor.remove(false); err != nil {
+	if err := removeSegments(b.Context(), l.s.eng.Load()); err != nil {
 		b.Fatal(err)
 	}
 }

@@ -103,8 +103,9 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 		CacheSize:                   min(o.CacheBytes/4, max(32<<20, o.CacheBytes/8)),
 		MemTableSize:                uint64(o.MemTableBytes),
 		MemTableStopWritesThreshold: 8,
-		// After each range deletion, the next read sorts all of them in the memtable again.
-		FlushDelayDeleteRange: 10 * time.Minute,
+		// Each flush and compaction adds to the manifest, and Open reads all of it. Pebble lets it grow beyond
+		// this size if it lists many files.
+		MaxManifestFileSize: 1 << 20,
 		// With a threshold of 4, compactions of level 0 were smaller but twice as frequent, and the p99
 		// latency of Sets under full load was 50% higher. Thanks to the filters, Gets are still cheap
 		// with a threshold of 16.
@@ -247,7 +248,7 @@ func isErrno(err error) bool {
 // engine that has failed.
 func (e *engine) flush(rows bool) error {
 	err := e.whileWell(func() error {
-		if rows || e.index.behind() {
+		if rows {
 			if err := e.index.write(); err != nil {
 				return err
 			}

@@ -5,7 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -13,79 +13,58 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file removes compacted history, and finds the revision of a time.
+// This file finds out which changes a compaction has turned into garbage, and removes the segments that hold
+// nothing else.
 
-// thoroughness is how much of the compacted history a removal takes on.
-type thoroughness int
-
-const (
-	removeSegments thoroughness = iota // only segments that are compacted as a whole
-	removeExactly                      // also the compacted part of the next segment
-	removeAll                          // also single changes, however few of them are garbage
-)
-
-// remove removes compacted history. If all is true, it removes everything that no reader needs.
-func (j *janitor) remove(all bool) error {
-	e, err := j.s.acquire()
-	if err != nil {
-		return err
+// Swept returns the revision up to which this member has removed history. It never exceeds the
+// compacted revision. After a restart, it is 0 until the first removal.
+func (s *Store) Swept() kv.Revision {
+	if e := s.eng.Load(); e != nil {
+		return kv.Revision(e.swept.Load())
 	}
-	defer e.release()
-	e.index.mu.RLock()
-	compacted := uint64(e.index.mu.state.Compacted)
-	e.index.mu.RUnlock()
-	if all {
-		return j.removeFrom(e, compacted, removeAll)
-	}
-	return j.removeFrom(e, compacted, removeSegments)
+	return 0
 }
 
-// removeFrom removes history of e up to a compacted revision.
-func (j *janitor) removeFrom(e *engine, compacted uint64, how thoroughness) (err error) {
-	defer j.s.notice(e, &err)
-	x, all := e.index, how == removeAll
+// remove settles the segments that a compaction covers, and drops those that no reader needs. If exact is true, it
+// first ends a segment at the compacted revision. It reports whether there was anything to do.
+func (x *index) remove(ctx context.Context, compacted uint64, exact bool) (bool, error) {
 	x.mu.RLock()
 	_, unsettled := x.mu.segments.unsettled(compacted)
+	unsettled = unsettled || exact && x.mu.segments.edge() < compacted
 	x.mu.RUnlock()
+	e := x.eng
 	e.removing.Store(max(e.removing.Load(), int64(compacted))) // must be set before anything is removed
 	// The first removal after Open is never skipped, because an earlier one may have been interrupted.
-	if how == removeSegments && !unsettled && e.swept.Load() > 0 {
-		e.swept.Store(int64(compacted)) // the compaction does not cover any new segment
-		return nil
+	if !unsettled && e.swept.Load() > 0 {
+		e.swept.Store(max(e.swept.Load(), int64(compacted)))
+		return false, nil
 	}
 	if err := x.protect(kv.Revision(compacted)); err != nil {
-		return err
+		return false, err
 	}
-	if how != removeSegments {
+	if exact {
 		if err := x.split(compacted); err != nil {
-			return err
+			return false, err
 		}
 	}
-	if err := x.settle(j.ctx, compacted); err != nil {
-		return err
+	if err := x.settle(ctx, compacted); err != nil {
+		return false, err
 	}
 	edge, err := x.dropSegments()
 	if err != nil {
-		return err
+		return false, err
 	}
-	for p, from := newPacer(j.ctx), numberKey(spaceDeleted, x.cleared+1); from != nil; {
+	for p, from := newPacer(ctx), numberKey(spaceDeleted, x.cleared+1); from != nil; {
 		if from, err = x.dropDeleted(from, edge); err != nil {
-			return err
+			return false, err
 		}
 		if err := p.rest(); err != nil {
-			return err
+			return false, err
 		}
 	}
 	x.cleared = max(x.cleared, edge)
-	for s, next, ok := x.dirtiest(all); ok; s, next, ok = x.dirtiest(all) {
-		if err := x.clean(j.ctx, s, next, edge); err != nil {
-			return err
-		}
-		// Free the old copies before making more. The engine stops the store if an error is serious.
-		_ = e.compact(j.ctx, numberKey(spaceChange, s.first), numberKey(spaceChange, next))
-	}
-	e.swept.Store(int64(compacted))
-	return nil
+	e.swept.Store(max(e.swept.Load(), int64(compacted)))
+	return true, nil
 }
 
 // settle settles the segments (see segment) up to a compacted revision. It ignores later
@@ -163,8 +142,7 @@ func (x *index) dropSegments() (edge uint64, err error) {
 				continue
 			}
 			if s.gone == s.changes {
-				x.mu.removed.gone += s.changes
-				x.mu.removed.wasted += s.bytes
+				x.dropped += s.size()
 				if err := b.DeleteRange(numberKey(spaceChange, s.first), numberKey(spaceChange, (*l)[i+1].first), nil); err != nil {
 					return err
 				}
@@ -206,6 +184,7 @@ func (x *index) dropDeleted(from []byte, edge uint64) (next []byte, err error) {
 		v, err := x.newest(key)
 		if err == nil && v.mod == rev {
 			err = b.Delete(appendUserKey(nil, key), nil)
+			x.dropped += int64(len(key)) + rowBytes
 		}
 		if err = errors.Join(err, b.Delete(k, nil)); err != nil {
 			return nil, err
@@ -217,172 +196,58 @@ func (x *index) dropDeleted(from []byte, edge uint64) (next []byte, err error) {
 	return next, x.eng.commit(b)
 }
 
-// dirtiest returns the settled segment with the most garbage, and the first revision of the next
-// segment. ok is false if no segment needs cleaning.
-func (x *index) dirtiest(all bool) (s segment, next uint64, ok bool) {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	var sum garbage
-	for i := range x.mu.segments {
-		t := &x.mu.segments[i]
-		sum.add(t, t.gone)
-		if t.waste(t.gone) > s.waste(s.gone) {
-			s, next = *t, x.mu.segments[i+1].first
-		}
+// split makes a segment end at a compacted revision, so that it can be settled.
+func (x *index) split(compacted uint64) error {
+	find := func() (s segment, inside, open bool) {
+		x.mu.RLock()
+		defer x.mu.RUnlock()
+		l := x.mu.segments
+		i := l.at(compacted + 1)
+		return l[i], l[i].first <= compacted && !l[i].settled, i == len(l)-1
 	}
-	return s, next, s.gone > 0 && (all || sum.exceeds(2))
-}
-
-// clean removes the changes in a segment that are no longer needed. It rewrites the others, because
-// Pebble never shrinks a blob file and deletes one only when nothing refers to it any more.
-func (x *index) clean(ctx context.Context, s segment, next, edge uint64) (err error) {
-	lower, upper := numberKey(spaceChange, s.first), numberKey(spaceChange, next)
-	shared := map[uint64]bool{} // revisions that have several changes
-	last := uint64(0)
-	for k := range rowKeys(x.db, lower, upper, &err) {
-		rev, _, err := splitNumberKey(k)
-		if err != nil {
-			return err
-		}
-		if rev == last {
-			shared[rev] = true
-		}
-		last = rev
-	}
-	if err != nil {
-		return err
-	}
-	b := x.db.NewBatch()
-	needed := 0
-	for k, it := range rowKeys(x.db, lower, upper, &err) {
-		rev, key, err := splitNumberKey(k)
-		if err != nil {
-			return err
-		}
-		gone := s.isGone(rev)
-		if s.unknown || shared[rev] {
-			if gone, err = x.isGone(rev, key, edge); err != nil {
-				return err
-			}
-		}
-		if gone {
-			err = b.Delete(k, nil)
-		} else {
-			needed++
-			var value []byte
-			if value, err = readValue(it); err == nil {
-				err = b.Set(k, value, nil)
-			}
-		}
-		if err != nil {
-			return err
-		}
-		if int(b.Count()) < x.sizes.step && b.Len() < maxApplyBytes {
-			continue
-		}
-		err = errors.Join(x.eng.commit(b), context.Cause(ctx))
-		b = x.db.NewBatch()
-		if err != nil {
-			return err
-		}
-	}
-	if err != nil {
-		return err
-	}
-	if needed != s.changes-s.gone {
-		return fmt.Errorf("%w: found %d changes to keep in the segment at revision %d, but expected %d", kv.ErrCorrupt, needed, s.first, s.changes-s.gone)
-	}
-	if err := x.eng.commit(b); err != nil {
-		return err
-	}
-	return x.change(func(*pebble.Batch) error {
-		c := &x.mu.segments[x.mu.segments.at(s.first)]
-		x.mu.removed.gone += c.gone
-		x.mu.removed.wasted += c.waste(c.gone)
-		c.bytes -= c.waste(c.gone)
-		c.changes, c.gone, c.changed, c.bits, c.unknown = needed, 0, true, nil, false
+	s, inside, open := find()
+	if !inside {
 		return nil
+	}
+	if err := x.writeThen(open, func() {}); err != nil { // completes the segment's list
+		return err
+	}
+	if s, inside, _ = find(); !inside {
+		return nil
+	}
+	head := segments{{first: s.first}}
+	err := eachChange(x.db, s.first, compacted+1, func(c *change) { head.count(&c.version, len(c.key)+len(c.value)) })
+	if err != nil {
+		return err
+	}
+	tail := segment{first: compacted + 1, changes: s.changes - head[0].changes, bytes: max(0, s.bytes-head[0].bytes), largest: s.largest}
+	if tail.list, err = x.listWithout(&head[0], tail.first); err != nil {
+		return err
+	}
+	return x.change(func(b *pebble.Batch) error {
+		i := x.mu.segments.at(s.first)
+		tail.changed = true
+		x.mu.segments = slices.Replace(x.mu.segments, i, i+1, head[0], tail)
+		x.mu.segments[i].changed = true
+		return b.DeleteRange(numberKey(spaceList, s.first), numberKey(spaceList, s.first+1), nil)
 	})
 }
 
-// isGone reports whether the change to key at revision rev is no longer needed by any reader after
-// a compaction up to revision edge.
-func (x *index) isGone(rev uint64, key []byte, edge uint64) (bool, error) {
-	v, err := x.newest(key)
-	if err == nil {
-		v, _, err = versionAt(x.db, key, v, edge)
-	}
-	return v.mod != rev || !v.live(), err
-}
-
-// Sweep immediately removes all compacted history, and returns once it has been removed.
-func (s *Store) Sweep() error {
-	result := make(chan error, 1)
-	select {
-	case s.janitor.sweep <- result:
-		return <-result
-	case <-s.janitor.done:
-		return kv.ErrClosed
-	}
-}
-
-// Swept returns the revision up to which this member has removed history. It never exceeds the
-// compacted revision. After a restart, it is 0 until the first removal.
-func (s *Store) Swept() kv.Revision {
-	if e := s.eng.Load(); e != nil {
-		return kv.Revision(e.swept.Load())
-	}
-	return 0
-}
-
-// RevisionAt returns the revision that was the newest at the given replicated time (in Unix
-// milliseconds), or one that is up to timeStep older. It returns 0 if that revision has been
-// compacted.
-func (s *Store) RevisionAt(timeMillis uint64) (kv.Revision, error) {
-	e, err := s.acquire()
+// listWithout returns the stored list of the segment that begins with head, without head's own list. It
+// is encoded for a segment that begins at first.
+func (x *index) listWithout(head *segment, first uint64) (list []byte, err error) {
+	all, err := readList(x.db, head.first)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	defer e.release()
-	st := s.State()
-	rev := uint64(0)
-	if st.TimeMillis <= timeMillis {
-		rev = uint64(st.Revision)
-	} else if rev, err = newestAt(e.db, timeMillis); err != nil {
-		s.notice(e, &err)
-		return 0, err
-	}
-	if rev <= uint64(st.Compacted) {
-		return 0, nil
-	}
-	return kv.Revision(rev), nil
-}
-
-// timeStep is the minimum time between two rows in spaceTime, in milliseconds.
-const timeStep = 1000
-
-// noteTime records the newest revision for RevisionAt, before replicated time advances to now.
-func (a *applier) noteTime(now uint64) error {
-	if now <= a.st.TimeMillis || a.st.TimeMillis < a.timed.millis+timeStep || a.st.Revision == a.timed.rev {
-		return nil
-	}
-	a.timed.rev, a.timed.millis = a.st.Revision, a.st.TimeMillis
-	return a.batch.Set(numberKey(spaceTime, uint64(a.st.Revision)), binary.BigEndian.AppendUint64(nil, a.st.TimeMillis), nil)
-}
-
-// newestAt returns the newest revision that was recorded at or before timeMillis, or 0 if there is
-// none.
-func newestAt(r pebble.Reader, timeMillis uint64) (rev uint64, err error) {
-	lower, upper := spaceBounds(spaceTime)
-	for k, b := range rows(r, lower, upper, &err) {
-		at, _, err := splitNumberKey(k)
-		if err != nil || len(b) != 8 {
-			return 0, fmt.Errorf("%w: invalid time row %x: %x", kv.ErrCorrupt, k, b)
+	own, err := appendList(nil, head.list, head.first)
+	slices.Sort(own)
+	for _, rev := range all {
+		if len(own) > 0 && own[0] == rev {
+			own = own[1:]
+		} else {
+			list = binary.AppendVarint(list, int64(rev-first))
 		}
-		if binary.BigEndian.Uint64(b) > timeMillis {
-			break
-		}
-		rev = at
 	}
-	return rev, err
+	return list, err
 }

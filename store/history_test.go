@@ -91,7 +91,7 @@ func TestRevisionAt(t *testing.T) {
 	l.want(command.OK, 1, &command.Op{Kind: command.Compact, Revision: uint64(revs[20])})
 	for _, remove := range []bool{false, true} {
 		if remove {
-			if err := l.s.janitor.remove(true); err != nil {
+			if err := l.s.eng.Load().sweep(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -52,15 +52,16 @@ type index struct {
 	rows   []keyRow
 	values []byte
 
-	cleared uint64 // deletions up to this revision have no rows left in spaceDeleted; used only by the janitor
+	// Only the janitor uses these.
+	cleared uint64 // up to this revision, no rows are left in spaceDeleted and spaceTime
+	dropped int64  // size of the rows that it has deleted since its last flush
 
 	mu struct {
 		sync.RWMutex
 		memory
 		state    State // state as of the newest committed batch
 		segments segments
-		removed  garbage // what has been removed since Reclaim last ran
-		written  work    // changes since the janitor last looked
+		replay   int64 // what reading the changes after indexed would cost load; see behind
 		gaps     gaps
 		births   *births
 		emptied  emptied
@@ -77,10 +78,10 @@ type sizes struct {
 	memory int // bytes for both generations of the memory, and the filters
 	// These are the most bytes for a filter, the gaps and the digests.
 	filter, gaps, digests int
-	// These are the lower and upper limits for the number of changed keys whose rows have not been
-	// written yet. The janitor writes the rows when the number reaches the upper limit, or after
-	// rowDelay, so that the row of a key that changes often is not written every time. The lower
-	// limit is also how many rows are sorted and written in one step.
+	// The others limit the work of one step, or of one read. That must not grow with the cache or the state.
+
+	// most is how many changed keys may wait for their rows, because each walk searches all of them. changed is
+	// how many rows are sorted and written in one step, and the fewest keys that are worth a survey.
 	changed, most int
 	merged        int // how many of these keys a walk takes from memory, instead of writing their rows
 	gap           int // how many steps a gap must save
@@ -89,6 +90,9 @@ type sizes struct {
 	// so if they were larger, space would be freed later. If they were smaller, the overhead would be
 	// higher, because each segment has a row and a list.
 	segmentChanges, segmentBytes int
+	// slack is how much garbage is not worth a flush and a compaction, however small the state is. See
+	// newCollector.
+	slack int64
 	// step is how many rows are written or removed at a time, so that other writers do not have to
 	// wait for long.
 	step int
@@ -101,7 +105,7 @@ func (o *Options) sizes() sizes {
 	}
 	cache := int(o.CacheBytes)
 	z := sizes{filter: cache / 8, gaps: min(cache/256, 512<<10), digests: min(cache/16, 32<<20), changed: 4 << 10, most: 128 << 10,
-		merged: 256, gap: 32, digest: 2 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, step: 256}
+		merged: 256, gap: 32, digest: 2 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, slack: 4 << 20, step: 256}
 	z.memory = cache/4*3 - z.gaps - z.digests
 	return z
 }
@@ -128,6 +132,13 @@ func (x *index) newest(key []byte) (version, error) {
 	}
 	x.visits.Add(1)
 	return newestRow(x.db, key)
+}
+
+// compacted returns the compacted revision.
+func (x *index) compacted() uint64 {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return uint64(x.mu.state.Compacted)
 }
 
 // preload is memory.preload for the keys of operations.
@@ -173,8 +184,7 @@ func (x *index) publish(changes []change, st State, show func()) {
 
 func (x *index) changeLocked(c *change) {
 	x.mu.segments.count(&c.version, len(c.key)+len(c.value))
-	x.mu.written.keys++
-	x.mu.written.bytes += len(c.key) + len(c.value)
+	x.mu.replay += int64(replayOfChange + len(c.key) + len(c.value))
 	x.mu.change(c)
 	switch {
 	case c.first():
@@ -235,7 +245,6 @@ func (x *index) load(st State) error {
 		return err
 	}
 	x.mu.births, x.mu.census = new(births), census{rows: x.mu.segments.needed()}
-	x.noteLeftovers(int(x.eng.live.Load()))
 	return nil
 }
 

@@ -7,42 +7,60 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"github.com/replkv/replkv/kv"
 )
 
-// janitor writes the rows of changed keys, surveys them, and removes compacted
-// history. Its work never changes the result of a read.
+// janitor writes the rows of changed keys, surveys them, removes compacted history, and collects
+// garbage. Its work never changes the result of a read.
 //
-// History is divided into segments. Most segments are removed as a whole once none of their changes
-// are needed. Until then, they take up disk space but cause no work. The janitor removes individual
-// changes from segments only if more than half of all changes, or of their bytes, are garbage.
+// Each kind of work is due after an amount of writes, or after a time. So none piles up, whether the store
+// is busy or quiet.
 type janitor struct {
 	s *Store
 	// Removing history can take long, so the rows have their own goroutine. Each has a channel of
 	// capacity 1 that says that there may be work to do.
 	wakeRows, wakeHistory chan struct{}
 
-	sweep chan chan<- error
+	asked chan func()     // work for keepHistory
 	ctx   context.Context // canceled by stop, with kv.ErrClosed as the cause
 	quit  context.CancelCauseFunc
 	done  chan struct{} // closed once history is no longer removed
 
 	tasks     sync.WaitGroup
 	surveying atomic.Bool
+
+	// Only keepHistory uses these. They describe the engine eng.
+	last struct {
+		eng       weak.Pointer[engine]
+		compacted uint64    // as of the previous round
+		flushed   progress  // as of the last flush
+		flushedAt time.Time // or when the first round began
+	}
 }
+
+// progress changes whenever something is written to an engine.
+type progress struct{ applied, indexed, cleared uint64 }
 
 // sweepDelay is the time between a compaction and the removal of history. It gives watchers that
 // are keeping up a chance to read past a compaction that is close to the newest revision.
 const sweepDelay = time.Second
 
-// rowDelay is how often the rows of changed keys are written, unless walks ask for it. With 100,000
-// keys at full load, this saves five out of six row writes. After a crash, the changes made
-// since the rows were last written have to be read again.
+// rowDelay is how often the rows of changed keys are written, unless the backlog or walks ask for it sooner.
+// With 100,000 keys at full load, waiting saves five out of six row writes.
 const rowDelay = 10 * time.Second
 
+// roundDelay is the time between two rounds. History that was compacted before one round is removed by the next, so
+// its space comes back within a minute.
+const roundDelay = 20 * time.Second
+
+// flushDelay is the longest time that a write stays in the memtable. Reads step over the overwritten rows in it,
+// and after each range deletion, the next read sorts all of its range deletions again. Each flush creates several files.
+const flushDelay = 10 * time.Minute
+
 func startJanitor(s *Store) *janitor {
-	j := &janitor{s: s, wakeRows: make(chan struct{}, 1), wakeHistory: make(chan struct{}, 1), sweep: make(chan chan<- error), done: make(chan struct{})}
+	j := &janitor{s: s, wakeRows: make(chan struct{}, 1), wakeHistory: make(chan struct{}, 1), asked: make(chan func()), done: make(chan struct{})}
 	j.ctx, j.quit = context.WithCancelCause(context.Background())
 	j.look() // an earlier removal may have been interrupted
 	j.tasks.Go(j.keepRows)
@@ -71,27 +89,27 @@ func wake(c chan<- struct{}) {
 }
 
 func (j *janitor) keepRows() {
-	var rows <-chan time.Time // nil unless that work is scheduled
+	tick := time.NewTicker(rowDelay)
+	defer tick.Stop()
 	for {
+		due := false
 		select {
 		case <-j.ctx.Done():
 			return
 		case <-j.wakeRows:
-			if rows == nil {
-				rows = time.After(rowDelay)
-			}
-			j.report(j.tidy(false))
-			j.survey()
-		case <-rows:
-			rows = nil
-			j.report(j.tidy(true))
+		case <-tick.C:
+			due = true
 		}
+		j.report(j.tidy(due))
+		j.survey()
 	}
 }
 
 func (j *janitor) keepHistory() {
 	defer close(j.done)
-	var removal, quiet <-chan time.Time // nil unless that work is scheduled
+	tick := time.NewTicker(roundDelay)
+	defer tick.Stop()
+	var removal <-chan time.Time // nil unless that work is scheduled
 	for {
 		select {
 		case <-j.ctx.Done():
@@ -100,38 +118,96 @@ func (j *janitor) keepHistory() {
 			if removal == nil && j.s.State().Compacted > j.s.Swept() {
 				removal = time.After(sweepDelay)
 			}
-		case <-quiet:
-			done, err := j.reclaimIfQuiet()
-			j.report(err)
-			if quiet = nil; !done && err == nil {
-				quiet = j.awaitQuiet()
-			}
 		case <-removal:
 			removal = nil
-			j.report(j.remove(false))
-			if quiet == nil {
-				quiet = j.awaitQuiet()
-			}
-			j.look() // more may have been compacted while remove was running
-		case result := <-j.sweep:
-			err := j.remove(true)
-			j.report(err)
-			result <- err
+			j.report(j.with(j.ctx, removeSegments))
+			j.look() // more may have been compacted meanwhile
+		case <-tick.C:
+			j.report(j.with(j.ctx, j.round))
+		case work := <-j.asked:
+			work()
 		}
 	}
 }
 
+// removeSegments removes the segments that are compacted as a whole.
+func removeSegments(ctx context.Context, e *engine) error {
+	if removed, err := e.index.remove(ctx, e.index.compacted(), false); !removed {
+		return err
+	}
+	return e.collect(ctx, usualPart)
+}
+
+// round does the work that further writes would cause, in case none arrive. It removes history that has waited for
+// the end of its segment since the previous round, collects garbage, and flushes.
+func (j *janitor) round(ctx context.Context, e *engine) error {
+	x, last := e.index, &j.last
+	if id := weak.Make(e); last.eng != id {
+		last.eng, last.compacted, last.flushed, last.flushedAt = id, 0, progress{}, time.Now()
+	}
+	waited := last.compacted
+	if last.compacted = x.compacted(); waited > 0 {
+		if _, err := x.remove(ctx, waited, true); err != nil {
+			return err
+		}
+	}
+	if err := e.collect(ctx, usualPart); err != nil {
+		return err
+	}
+	// Pebble frees the space of deleted rows only after a flush.
+	now := progress{applied: j.s.State().Index, indexed: x.indexed.Load(), cleared: x.cleared}
+	if x.dropped <= x.sizes.slack/4 && (now == last.flushed || time.Since(last.flushedAt) < flushDelay) {
+		return nil
+	}
+	last.flushed, last.flushedAt, x.dropped = now, time.Now(), 0
+	return e.flush(false)
+}
+
+// with calls work with the live engine.
+func (j *janitor) with(ctx context.Context, work func(context.Context, *engine) error) error {
+	e, err := j.s.acquire()
+	if err != nil {
+		return err
+	}
+	defer e.release()
+	err = work(ctx, e)
+	j.s.notice(e, &err)
+	return err
+}
+
+// ask has keepHistory call work, and waits for the result. The context of work is also canceled by stop.
+func (j *janitor) ask(ctx context.Context, work func(context.Context, *engine) error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	both, cancel := context.WithCancelCause(j.ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(ctx, func() { cancel(postponed(ctx.Err())) })()
+	result := make(chan error, 1)
+	select {
+	case j.asked <- func() {
+		err := j.with(both, work)
+		j.report(err)
+		result <- err
+	}:
+		return <-result
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-j.done:
+		return kv.ErrClosed
+	}
+}
+
 // report stops the store after an error, because the store cannot continue without the janitor. It
-// ignores the error if the store is closing.
+// ignores the error if the store is closing or refused, or if the work can be repeated.
 func (j *janitor) report(err error) {
-	if err != nil && !errors.Is(err, kv.ErrClosed) {
+	if err != nil && !errors.Is(err, kv.ErrClosed) && !errors.Is(err, errPostponed) && !errors.Is(err, j.s.Refusal()) {
 		j.s.fail(fmt.Errorf("state: maintain history: %w", err))
 	}
 }
 
-// tidy writes the rows of changed keys if there are many of them. If soon is true, a moderate
-// number is enough.
-func (j *janitor) tidy(soon bool) error {
+// tidy writes the rows of changed keys if the backlog is full, or if they are due.
+func (j *janitor) tidy(due bool) error {
 	e, err := j.s.acquire()
 	if err != nil {
 		return err
@@ -140,7 +216,7 @@ func (j *janitor) tidy(soon bool) error {
 	if err := e.index.explore(); err != nil { // only a cache is missing; a failed write has stopped the engine
 		j.s.notice(e, &err)
 	}
-	if b := e.index.backlog(); b == backlogSmall || b == backlogDue && !soon {
+	if e.index.backlog() < backlogFull && (!due || e.index.indexed.Load() >= uint64(j.s.State().Revision)) {
 		return nil
 	}
 	return e.index.write()

@@ -46,6 +46,13 @@ func (m *meter) add(name string, n int64) {
 	m.total.Add(n)
 }
 
+// size returns the size of a file in the engine's directory, or 0 if there is none.
+func (m *meter) size(base string) int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.sizes[m.PathJoin(m.dir, base)]
+}
+
 // drop stops counting a file, and returns its size.
 func (m *meter) drop(name string) int64 {
 	m.mu.Lock()

@@ -18,7 +18,7 @@ type backlog int
 
 const (
 	backlogSmall backlog = iota
-	backlogDue           // write them soon
+	backlogDue           // the janitor should check whether a survey is due
 	backlogFull          // write them now
 	backlogOver          // the janitor is too slow, so apply has to write them itself
 )
@@ -29,13 +29,24 @@ func (x *index) backlog() backlog {
 	switch n, bytes := len(x.mu.changed), x.mu.young.bytes; {
 	case n >= 2*x.sizes.most || bytes >= 2*x.mu.limit:
 		return backlogOver
-	case n >= x.sizes.most || x.mu.full() || x.searchedTooLong(n):
+	case n >= x.sizes.most || x.mu.full() || x.searchedTooLong(n) || behind(x.mu.replay, n):
 		return backlogFull
 	case n >= x.sizes.changed:
 		return backlogDue
 	}
 	return backlogSmall
 }
+
+// These are the costs that behind compares, in units of reading one byte of a change.
+const (
+	replayOfChange = 256      // to read a change after a crash, apart from its key and value
+	replayPerRow   = 4 << 10  // what a start may have to read for each row that waiting saves
+	replayAllowed  = 16 << 20 // what it may have to read in any case; that takes about 50 ms
+)
+
+// behind reports whether a start after a crash would have to read too many changes, compared with writing the rows
+// of the n waiting keys. The limit is highest at sizes.most keys, where reading takes about a second.
+func behind(replay int64, n int) bool { return replay > replayAllowed+replayPerRow*int64(n) }
 
 // These are the costs that searchedTooLong compares, in units of checking whether a key is in a span.
 const (
@@ -150,6 +161,7 @@ func (x *index) writeStep(end bool) (more bool, err error) {
 		x.mu.segments.begin(uint64(st.Revision) + 1)
 	}
 	x.searched.Store(0)
+	x.mu.replay = 0
 	unused := x.mu.tidy() // safe, because the rows of all keys in old were written by an earlier call
 	segments := x.mu.segments.take()
 	x.mu.Unlock()
@@ -178,18 +190,6 @@ func (x *index) writeStep(end bool) (more bool, err error) {
 	}
 	x.indexed.Store(uint64(st.Revision))
 	return false, nil
-}
-
-// maxBehind is the maximum number of changes that load should have to read after a crash. Reading
-// them takes about 1.2 s.
-const maxBehind = 1 << 20
-
-// behind reports whether load would have to read too many changes. The janitor usually prevents
-// this, but it does not write any rows while only a few keys keep changing.
-func (x *index) behind() bool {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	return uint64(x.mu.state.Revision) > x.indexed.Load()+maxBehind
 }
 
 // takeRows returns the rows of up to sizes.changed changed keys in s, which are valid until the next

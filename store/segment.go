@@ -33,27 +33,46 @@ type segment struct {
 	// bits is incomplete because some changes were already gone when the store was opened.
 	bits    []uint64
 	unknown bool
+
+	// These exist only in memory, too. They bound the size of the changes that are gone.
+	largest  int // size of the largest change, or 0 if it is not known
+	measured measurement
 }
 
-// waste returns the approximate size of n changes in the segment.
-func (s *segment) waste(n int) int {
-	return int(int64(s.bytes) * int64(n) / int64(max(s.changes, 1)))
+// measurement is the size of the changes that were gone when a segment was last measured.
+type measurement struct {
+	gone  int
+	bytes int64
 }
 
-// garbage describes how much of the history no reader needs any more. It tracks both changes and
-// bytes, because a few changes may account for most of the bytes.
-type garbage struct{ changes, gone, bytes, wasted int }
+// rowBytes is about how much a row adds to its key and value.
+const rowBytes = 24
 
-func (g *garbage) add(s *segment, gone int) {
-	g.changes += s.changes
-	g.gone += gone
-	g.bytes += s.bytes
-	g.wasted += s.waste(gone)
+// add counts a change.
+func (s *segment) add(bytes int) {
+	if s.largest > 0 || s.changes == 0 {
+		s.largest = max(s.largest, bytes)
+	}
+	s.bytes += bytes
+	s.changes++
 }
 
-// exceeds reports whether more than 1/part of the changes, or of their bytes, is garbage.
-func (g *garbage) exceeds(part int) bool {
-	return g.gone > g.changes/part || g.wasted > g.bytes/part
+// size returns the size of the segment's rows, without compression.
+func (s *segment) size() int64 { return int64(s.bytes) + rowBytes*int64(s.changes) }
+
+// goneBytes returns the size of the changes that are gone. A list does not say how large its changes
+// are. So likely assumes that those since the last measurement have the average size, and most that they
+// have the largest.
+func (s *segment) goneBytes() (likely, most int64) {
+	known, n := s.measured.bytes, int64(s.gone-s.measured.gone)
+	if n == 0 {
+		return known, known
+	}
+	likely = known + int64(float64(s.size()-known)*float64(n)/float64(s.changes-s.measured.gone))
+	if s.largest == 0 {
+		return likely, s.size()
+	}
+	return likely, max(likely, min(s.size(), known+n*int64(s.largest+rowBytes)))
 }
 
 // segments are sorted by revision. New changes are added to the last one.
@@ -72,8 +91,7 @@ func (l segments) at(rev uint64) int {
 func (l segments) count(v *version, bytes int) {
 	s := &l[len(l)-1]
 	s.changed = true
-	s.bytes += bytes
-	s.changes++
+	s.add(bytes)
 	if !v.live() {
 		s.list = binary.AppendVarint(s.list, int64(v.mod-s.first))
 	}
@@ -242,13 +260,18 @@ func loadSegments(r pebble.Reader) (l segments, err error) {
 
 // join merges segment s into the one before it if both are small, because segments with only a few
 // needed changes would otherwise keep accumulating. If some of their changes are gone, the merged
-// segment must be very small, because clean will have to look up each of its changes.
+// segment must be very small, because rewrite will have to look up each of its changes.
 func (z *sizes) join(before, s *segment) bool {
 	changes, bytes, gone := before.changes+s.changes, before.bytes+s.bytes, before.gone+s.gone
 	if changes > z.segmentChanges || bytes > z.segmentBytes || gone > 0 && changes > z.segmentChanges/16 {
 		return false
 	}
+	unsized := before.largest == 0 || s.largest == 0
 	before.changes, before.bytes, before.gone, before.changed = changes, bytes, gone, true
 	before.bits, before.unknown = nil, gone > 0
+	if before.largest = max(before.largest, s.largest); unsized {
+		before.largest = 0
+	}
+	before.measured = measurement{gone: before.measured.gone + s.measured.gone, bytes: before.measured.bytes + s.measured.bytes}
 	return true
 }

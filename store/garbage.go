@@ -1,0 +1,172 @@
+package store
+
+import (
+	"cmp"
+	"slices"
+)
+
+// This file decides how to get rid of garbage. Garbage is every byte in the state's files that is not live:
+//
+//   - changes that no reader needs, which the segments count;
+//   - rows that have been deleted or overwritten, until a compaction drops them;
+//   - values that no row refers to, in a value file that other rows keep alive.
+//
+// A compaction frees the second kind. Rewriting a segment frees the others.
+
+const (
+	// usualPart is how much of the state may be garbage while space is not short: a half. With less, each change
+	// that outlives its neighbours would be rewritten more often.
+	usualPart = 2
+	// strictPart is for callers that want all space back. Freeing the rest could rewrite the whole state.
+	strictPart = 256
+)
+
+// piece is a copy of a settled segment, with its share of the files.
+type piece struct {
+	segment
+	next       uint64 // first revision of the next segment
+	waste      int64  // bytes in its files that belong to no change
+	smallFiles int
+}
+
+func (p *piece) bounds() (lower, upper []byte) {
+	return numberKey(spaceChange, p.first), numberKey(spaceChange, p.next)
+}
+
+// pieces returns the settled segments, the size of all others, and the last revision that is settled.
+func (x *index) pieces() (settled []piece, recent int64, edge uint64) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	l := x.mu.segments
+	edge = l.edge()
+	for i := range l {
+		if l[i].first <= edge {
+			settled = append(settled, piece{segment: l[i], next: l[i+1].first})
+		} else {
+			recent += l[i].size()
+		}
+	}
+	return settled, recent, edge
+}
+
+// share divides a table's waste among the pieces that it overlaps, by their likely part of its rows.
+func share(t *changeTable, all []piece) {
+	at := func(rev uint64) int {
+		i, _ := slices.BinarySearchFunc(all, rev+1, func(p piece, end uint64) int { return cmp.Compare(p.next, end) })
+		return i
+	}
+	pieces := all[at(t.first):min(at(t.last)+1, len(all))]
+	if len(pieces) == 0 || pieces[0].first > t.last {
+		return
+	}
+	pieces[0].smallFiles += t.smallFiles
+	weight := func(p *piece) float64 {
+		return float64(p.size()+1) * float64(min(p.next, t.last+1)-max(p.first, t.first)) / float64(p.next-p.first)
+	}
+	sum := 0.0
+	for i := range pieces {
+		sum += weight(&pieces[i])
+	}
+	for i := range pieces {
+		pieces[i].waste += int64(float64(t.waste) * weight(&pieces[i]) / sum)
+	}
+}
+
+// step is what a collector does next.
+type step int
+
+const (
+	stepNone    step = iota
+	stepCompact      // compact all tables except those of the history that is kept
+	stepRewrite      // rewrite a piece
+	stepMeasure      // find out how much of a piece is garbage
+)
+
+// collector chooses the steps of one collection. It takes none twice, so a collection always ends.
+type collector struct {
+	part, slack int64
+	rows        int // how many more changes it may measure
+	compacted   bool
+	rewritten   map[uint64]bool // by first revision
+}
+
+// newCollector returns a collector that tolerates garbage up to 1/part of the state. The slack of a small
+// state shrinks faster than that, because a quota can be smaller than the usual slack.
+func newCollector(part int, z *sizes) *collector {
+	n := int64(min(max(part, 1), 1<<16))
+	return &collector{part: n, slack: z.slack * usualPart * usualPart / (n * n), rows: 4 * z.segmentChanges, rewritten: map[uint64]bool{}}
+}
+
+const (
+	// stepBytes is the cost of any step, in bytes that it could have copied instead.
+	stepBytes = 256 << 10
+	// spareSmallFiles is how many small files are not worth a step. Each flush of a quiet store adds some, and Pebble
+	// merges only those that overlap. The limit rises with the size of the state, as the cost of a step does.
+	spareSmallFiles = 48
+)
+
+// next returns the next step, and the piece that it concerns. recent is the size of the segments that are not settled.
+func (c *collector) next(settled []piece, recent int64, files usage) (step, *piece) {
+	rows := recent
+	for i := range settled {
+		rows += settled[i].size()
+	}
+	for i := range files.tables {
+		share(&files.tables[i], settled)
+	}
+	// Segments count bytes before compression. The lower bound is for rows that have not been flushed.
+	shrink := min(1, max(1.0/16, float64(files.changes-files.obsolete)/float64(rows+1)))
+	onDisk := func(n int64) int64 { return int64(float64(n) * shrink) }
+
+	var richest, vaguest, mostScattered best
+	if !c.compacted {
+		richest.offer(nil, float64(files.obsolete)/float64(files.compactable+stepBytes))
+	}
+	live, garbage, doubt, smallFiles := onDisk(recent), files.obsolete, int64(0), 0
+	for i := range settled {
+		p := &settled[i]
+		likely, most := p.goneBytes()
+		kept, freed := onDisk(p.size()-likely), onDisk(likely)+p.waste
+		live, garbage, doubt, smallFiles = live+kept, garbage+freed, doubt+onDisk(most-likely), smallFiles+p.smallFiles
+		vaguest.offer(p, float64(most-likely))
+		if !c.rewritten[p.first] {
+			richest.offer(p, float64(freed)/float64(kept+stepBytes))
+			mostScattered.offer(p, float64(p.smallFiles-2))
+		}
+	}
+	tooMuch := func(n int64) bool { return n > c.slack && n*(c.part-1) > live-(n-garbage) }
+	switch {
+	case richest.score > 0 && tooMuch(garbage+garbage/16): // the margin spares changes of similar sizes a measurement
+		return c.take(richest.piece)
+	case vaguest.score > 0 && c.rows > 0 && tooMuch(garbage+doubt):
+		c.rows -= vaguest.piece.changes
+		return stepMeasure, vaguest.piece
+	case !c.compacted && int64(files.smallTables) > spareSmallFiles+files.compactable/stepBytes:
+		return c.take(nil)
+	case mostScattered.score > 0 && smallFiles > spareSmallFiles+2*len(settled):
+		return c.take(mostScattered.piece)
+	}
+	return stepNone, nil
+}
+
+// take returns the step that rewrites p, or the compaction if p is nil.
+func (c *collector) take(p *piece) (step, *piece) {
+	if p == nil {
+		c.compacted = true
+		return stepCompact, nil
+	}
+	c.rewritten[p.first] = true
+	return stepRewrite, p
+}
+
+// best is the piece with the highest score above 0.
+type best struct {
+	piece *piece
+	score float64
+}
+
+func (b *best) offer(p *piece, score float64) {
+	if score > b.score {
+		*b = best{p, score}
+	}
+}
