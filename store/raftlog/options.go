@@ -33,7 +33,8 @@ type Options struct {
 	Logger *slog.Logger
 	// CacheBytes limits the size of the cache for the newest entries, including the overhead for each
 	// row. The memory in use may exceed it by the size of one StoreLogs call. 0 means
-	// DefaultCacheBytes, and a negative value disables the cache.
+	// DefaultCacheBytes, and a negative value disables the cache. Each append also drops the entries
+	// that have been cached for more than a minute or two.
 	CacheBytes int64
 	// WriteDeadline limits how long each write, and Close, may take. 0 means DefaultWriteDeadline, and
 	// a negative value means no limit.

@@ -1,5 +1,11 @@
 package raftlog
 
+import "time"
+
+// tailAge is how long a row stays in the cache at least, if there is room. Followers and the archive
+// read an entry within seconds. Without this limit, a quiet store would fill the cache for days.
+const tailAge = time.Minute
+
 // tail caches the rows of the newest entries, up to a limit in bytes.
 //
 // Invariant: rows[head:] is either empty or contains the rows of all entries from index first to
@@ -10,6 +16,10 @@ type tail struct {
 	first uint64
 	head  int
 	rows  [][]byte
+
+	// The rows below the index mark were added before markedAt.
+	mark     uint64
+	markedAt time.Time
 }
 
 func (t *tail) len() int { return len(t.rows) - t.head }
@@ -26,6 +36,11 @@ func (t *tail) add(first uint64, rows [][]byte) {
 	if t.limit <= 0 {
 		return
 	}
+	if time.Since(t.markedAt) >= tailAge {
+		t.dropBefore(t.mark)
+		t.mark, t.markedAt = first, time.Now()
+	}
+	t.mark = min(t.mark, first) // the end of the log may have been replaced
 	if t.len() == 0 {
 		t.reset()
 		t.first = first
