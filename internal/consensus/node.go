@@ -129,8 +129,8 @@ func (n *Node) Start() error {
 	c.ElectionTimeout = n.cfg.ElectionTimeout
 	c.HeartbeatTimeout = 10 * n.cfg.HeartbeatInterval // raft's leader waits at least a tenth of this between heartbeats
 	if n.cfg.Alone {
-		// There are no other members, so become the leader quickly.
-		c.ElectionTimeout, c.HeartbeatTimeout = 50*time.Millisecond, 50*time.Millisecond
+		// raft's leader wakes up once per timeout, even without peers. electSelf does not wait for it.
+		c.ElectionTimeout, c.HeartbeatTimeout = time.Second, time.Second
 	}
 	// A leader that gets no answers waits as long as its followers do. The lease is a nanosecond shorter
 	// because lookForLeader shortens HeartbeatTimeout by that much, and raft refuses a longer lease.
@@ -192,7 +192,9 @@ func (n *Node) replay() error {
 // Run starts the node's goroutines.
 func (n *Node) Run() {
 	n.cfg.Go(n.leader.run)
-	if !n.cfg.Alone {
+	if n.cfg.Alone {
+		n.cfg.Go(n.electSelf)
+	} else {
 		n.cfg.Go(n.leader.watchSilence)
 		n.cfg.Go(n.delays.run)
 		n.cfg.Go(n.distrust.run)

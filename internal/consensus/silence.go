@@ -39,6 +39,14 @@ func (w *leaderWatch) watchSilence() {
 	}
 }
 
+// electSelf makes a member without peers the leader soon after its start.
+func (n *Node) electSelf() {
+	Pause(n.cfg.Ctx, nil, 50*time.Millisecond)
+	if n.cfg.Ctx.Err() == nil {
+		n.lookForLeader()
+	}
+}
+
 // lookForLeader makes a follower's main loop check immediately whether the last heartbeat is too
 // old. Changing the timeout is the only way to trigger that check, so lookForLeader shortens it and
 // then restores it.

@@ -73,8 +73,8 @@ func (g *Group) Run() {
 	g.cfg.Go(g.upgradeByItself)
 	if g.cfg.Addr != "" {
 		g.cfg.Go((&discovery{g: g, outage: outage{g: g}}).run)
+		g.cfg.Go((&promoter{g: g, failed: map[string]error{}}).run)
 	}
-	g.cfg.Go((&promoter{g: g, failed: map[string]error{}}).run)
 }
 
 // Table returns the members according to this member's applied state.
