@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [exhaustive, soak, chaos, fuzz, stress, slowrace, mutants, replay darwin rivals]
+        steps: [exhaustive, life, soak, chaos, fuzz, stress, slowrace, mutants, replay darwin rivals]
     steps:
       - uses: actions/checkout@v4
         with:
