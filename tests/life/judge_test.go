@@ -2,6 +2,7 @@ package life
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -26,22 +27,23 @@ func mostArchiveAge(retention time.Duration) time.Duration {
 // because caches and the history fill during the first.
 func judge(r record) (problems []string) {
 	fail := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
-	grows := func(f figure, most float64) {
-		second, ok2 := r.median(f, 2)
-		last, ok5 := r.median(f, 5)
-		if !ok2 || !ok5 {
+	grows := func(f figure, by func([]float64) float64, most float64) {
+		second, last := r.values(f, 2), r.values(f, 5)
+		if len(second) == 0 || len(last) == 0 {
 			fail("%s: too few samples without a scrub", f.name)
-		} else if last > most*second {
-			fail("%s: the median grew from %.4g to %.4g, which is more than %v times", f.name, second, last, most)
+		} else if by(last) > most*by(second) {
+			fail("%s: it grew from %.4g to %.4g, which is more than %v times", f.name, by(second), by(last), most)
 		}
 	}
 	for _, f := range []figure{heapFigure, goroutinesFigure, openFilesFigure, filesFigure} {
-		grows(f, 1.5)
+		grows(f, median, 1.5)
 	}
 	if r.timed {
-		grows(cpuFigure, 2)
+		grows(cpuFigure, median, 2)
 	} else {
-		grows(allocatedFigure, 2)
+		// A short sample either contains a burst of background work or does not. A median would jump
+		// between the two kinds, but a cost that grows with the uptime also raises the cheapest sample.
+		grows(allocatedFigure, slices.Min[[]float64], 2)
 	}
 	var log int64
 	var age time.Duration
@@ -90,6 +92,10 @@ func TestJudge(t *testing.T) {
 			r.timed = false
 			from(20, func(s *sample) { s.cpu, s.allocated = 1000, 201 })(r)
 		}, "allocated"},
+		{"bursts in the short form", func(r *record) {
+			r.timed = false
+			from(21, func(s *sample) { s.allocated = 1000 })(r)
+		}, ""},
 		{"log", func(r *record) { r.samples[0].log = mostLogBytes + 1 }, "log"},
 		{"archive", func(r *record) { r.samples[12].archiveAge = 7*time.Hour + time.Minute }, "archive"},
 		{"state", func(r *record) { r.rested.state++ }, "state"},

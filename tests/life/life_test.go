@@ -27,8 +27,7 @@ type form struct {
 func formOf(t *testing.T, l life) form {
 	switch v := os.Getenv("REPLKV_LIFE"); v {
 	case "":
-		// Samples are so frequent that most contain no flush and no base of the archive. Otherwise a
-		// median would depend on where the few of them fall.
+		// Samples are so frequent that some in each fifth contain no flush and no base of the archive.
 		if l.members > 1 {
 			return form{span: 5 * time.Minute, samples: 30}
 		}

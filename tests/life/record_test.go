@@ -39,20 +39,23 @@ var (
 	archiveFigure    = figure{"archive MB", 1e6, false, func(s sample) int64 { return s.archive }}
 )
 
-// median returns the median of f in a fifth of the samples, counted from 1. It returns false if
-// there is no sample to take it from.
-func (r record) median(f figure, fifth int) (float64, bool) {
-	var v []int64
+// values returns the sorted values of f in a fifth of the samples, counted from 1.
+func (r record) values(f figure, fifth int) (v []float64) {
 	for _, s := range r.samples[len(r.samples)*(fifth-1)/5 : len(r.samples)*fifth/5] {
 		if !f.work || !s.scrubbed {
-			v = append(v, f.of(s))
+			v = append(v, float64(f.of(s))/f.unit)
 		}
 	}
-	if len(v) == 0 {
-		return 0, false
-	}
 	slices.Sort(v)
-	return float64(v[(len(v)-1)/2]+v[len(v)/2]) / 2 / f.unit, true
+	return v
+}
+
+// median returns the median of sorted values, or 0 if there are none.
+func median(v []float64) float64 {
+	if len(v) == 0 {
+		return 0
+	}
+	return (v[(len(v)-1)/2] + v[len(v)/2]) / 2
 }
 
 // String returns a table of the medians.
@@ -63,8 +66,7 @@ func (r record) String() string {
 	for _, f := range []figure{cpuFigure, allocatedFigure, heapFigure, goroutinesFigure, openFilesFigure, filesFigure, stateFigure, logFigure, archiveFigure} {
 		fmt.Fprintf(w, "%s\t", f.name)
 		for fifth := 1; fifth <= 5; fifth++ {
-			m, _ := r.median(f, fifth)
-			fmt.Fprintf(w, "%.4g\t", m)
+			fmt.Fprintf(w, "%.4g\t", median(r.values(f, fifth)))
 		}
 		fmt.Fprintln(w)
 	}
