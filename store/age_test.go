@@ -207,13 +207,13 @@ func TestSmallFilesAreMerged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &life{loader: memLoader(t, Options{}), sizes: map[string]int{}}
 		e := l.s.eng.Load()
-		for i := range 4 * spareSmallFiles {
+		for i := range 100 {
 			l.one(l.set(fmt.Sprint("audit/", i), 200))
 			if _, err := l.s.Flush(); err != nil {
 				t.Fatal(err)
 			}
 			l.wait(2 * roundDelay)
-			if names, err := l.s.opts.FS.List(e.dir); err != nil || len(names) > 2*spareSmallFiles+20 {
+			if names, err := l.s.opts.FS.List(e.dir); err != nil || len(names) > 2*spareSmallFiles+25 {
 				t.Fatalf("%d files after %d records, %v", len(names), i+1, err)
 			}
 		}

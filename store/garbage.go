@@ -102,7 +102,7 @@ const (
 	stepBytes = 256 << 10
 	// spareSmallFiles is how many small files are not worth a step. Each flush of a quiet store adds some, and Pebble
 	// merges only those that overlap. The limit rises with the size of the state, as the cost of a step does.
-	spareSmallFiles = 48
+	spareSmallFiles = 12
 )
 
 // next returns the next step, and the piece that it concerns. recent is the size of the segments that are not settled.
@@ -143,7 +143,7 @@ func (c *collector) next(settled []piece, recent int64, files usage) (step, *pie
 		return stepMeasure, vaguest.piece
 	case !c.compacted && int64(files.smallTables) > spareSmallFiles+files.compactable/stepBytes:
 		return c.take(nil)
-	case mostScattered.score > 0 && smallFiles > spareSmallFiles+2*len(settled):
+	case mostScattered.score > 0 && int64(smallFiles-2*len(settled)) > spareSmallFiles+mostScattered.piece.size()/stepBytes:
 		return c.take(mostScattered.piece)
 	}
 	return stepNone, nil

@@ -86,6 +86,7 @@ func (e *engine) usage(edge uint64) (usage, error) {
 // compactionUsage estimates what a compaction would do to all tables that are not ordered.
 func compactionUsage(levels [][]pebble.SSTableInfo, ordered func(first []byte) bool) (u usage) {
 	mutable := make([]int64, len(levels)) // size of the tables whose rows can be overwritten, by level
+	above := false                        // there is a table above the last level
 	for level, tables := range levels {
 		for i := range tables {
 			t := &tables[i]
@@ -95,12 +96,14 @@ func compactionUsage(levels [][]pebble.SSTableInfo, ordered func(first []byte) b
 			u.compactable += int64(t.Size)
 			if level < len(levels)-1 { // a manual compaction does not start from the last level
 				u.obsolete += int64(t.TableStats.PointDeletionsBytesEstimate + t.TableStats.RangeDeletionsBytesEstimate)
-				if t.Size < smallFileBytes && len(t.GetBlobReferenceFiles()) == 0 {
-					u.smallTables++
-				}
+				above = true
 			}
 			if t.Smallest.UserKey[0] < spaceChange {
 				mutable[level] += int64(t.Size)
+			}
+			// Only a rewrite merges tables of changes that are needed, because no later row overlaps them.
+			if above && t.Size < smallFileBytes && (t.Smallest.UserKey[0] < spaceChange || t.TableStats.NumDeletions > 0) {
+				u.smallTables++
 			}
 		}
 	}
