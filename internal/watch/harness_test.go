@@ -95,7 +95,11 @@ func (w *world) nobodyLeft() {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
 	w.hub.takeLocked()
-	if n, b := len(w.hub.members), w.hub.bytes.Load(); n != 0 || b != 0 || len(w.hub.ranges.exact) != 0 || len(w.hub.ranges.wide) != 0 {
+	n, a := len(w.hub.members), &w.hub.audience
+	for _, r := range []*ranges{&a.puts, &a.deletes, &a.both} {
+		n += len(r.exact) + len(r.wide)
+	}
+	if b := w.hub.bytes.Load(); n != 0 || b != 0 {
 		w.t.Errorf("%d watchers and %d bytes were not released", n, b)
 	}
 }

@@ -60,16 +60,17 @@ type Hub struct {
 	attached atomic.Int64  // copy of len(members), for code that must not wait for mu
 	demoted  atomic.Uint64 // how often a watcher has fallen behind because of a full queue
 	bytes    atomic.Int64  // size of the events in all queues
+	examined atomic.Int64  // events of large changes that watchers have looked at; tests count them
 
 	// mu protects the fields below. The hub holds it while processing a page, so that a watcher that
 	// attaches at that moment receives either the whole page or none of it.
 	mu sync.Mutex
 	// All attached watchers have received everything up to at, which is undefined while no watcher is
 	// attached.
-	at      kv.Revision
-	members map[*Watcher]struct{}
-	ranges  ranges
-	ended   bool // no more watchers can attach
+	at       kv.Revision
+	members  map[*Watcher]struct{}
+	audience audience
+	ended    bool // no more watchers can attach
 
 	// requests lets watchers make requests without waiting for mu. gone lists the watchers that have
 	// ended. asks lists those that want a progress report. Each list contains a watcher at most once.
@@ -195,7 +196,7 @@ type matches struct {
 
 func (m *matches) want(c store.IndexedChange) store.Wanted {
 	want := store.Skip
-	m.hub.ranges.each(c.Key, func(w *Watcher) {
+	m.hub.audience.each(c.Kind, c.Key, func(w *Watcher) {
 		if c.Revision <= w.after || !w.o.Wants(c.Kind) {
 			return
 		}
@@ -245,7 +246,7 @@ func (h *Hub) attach(w *Watcher, pos kv.Revision) bool {
 	w.after, w.marked = pos, 0
 	h.members[w] = struct{}{}
 	h.attached.Store(int64(len(h.members)))
-	h.ranges.add(w)
+	h.audience.of(w).add(w)
 	h.nudge() // the hub may not have been notified of changes since w's last read
 	return true
 }
@@ -255,7 +256,7 @@ func (h *Hub) attach(w *Watcher, pos kv.Revision) bool {
 func (h *Hub) detachLocked(w *Watcher, at kv.Revision) bool {
 	delete(h.members, w)
 	h.attached.Store(int64(len(h.members)))
-	h.ranges.remove(w)
+	h.audience.of(w).remove(w)
 	return w.drop(max(at, w.after), false)
 }
 

@@ -2,8 +2,34 @@ package watch
 
 import (
 	"math/rand/v2"
-	"slices"
+
+	"github.com/replkv/replkv/kv"
 )
+
+// audience finds the watchers for an event. Watchers that want only one kind of event are kept apart, so
+// that they add no cost to events of the other kind.
+type audience struct{ puts, deletes, both ranges }
+
+// of returns the ranges to which w belongs.
+func (a *audience) of(w *Watcher) *ranges {
+	switch {
+	case !w.o.Wants(kv.EventDelete):
+		return &a.puts
+	case !w.o.Wants(kv.EventPut):
+		return &a.deletes
+	}
+	return &a.both
+}
+
+// each calls fn for every watcher that wants an event.
+func (a *audience) each(kind kv.EventKind, key []byte, fn func(*Watcher)) {
+	a.both.each(key, fn)
+	if kind == kv.EventPut {
+		a.puts.each(key, fn)
+	} else {
+		a.deletes.each(key, fn)
+	}
+}
 
 // ranges finds the watchers for a key. Watchers of a single key are kept in a map, and all others
 // in an interval tree.
@@ -34,6 +60,7 @@ func (x *ranges) add(w *Watcher) {
 		if x.exact == nil {
 			x.exact = map[string][]*Watcher{}
 		}
+		w.slot = len(x.exact[key])
 		x.exact[key] = append(x.exact[key], w)
 		return
 	}
@@ -58,11 +85,16 @@ func (x *ranges) remove(w *Watcher) {
 		}
 		return
 	}
-	rest := slices.DeleteFunc(x.exact[key], func(o *Watcher) bool { return o == w })
-	if len(rest) == 0 {
+	all := x.exact[key]
+	last := len(all) - 1
+	if w.slot > last || all[w.slot] != w {
+		return
+	}
+	all[w.slot], all[last].slot = all[last], w.slot
+	if all[last] = nil; last == 0 {
 		delete(x.exact, key)
 	} else {
-		x.exact[key] = rest
+		x.exact[key] = all[:last]
 	}
 }
 

@@ -3,7 +3,6 @@ package watch
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/internal/offload"
@@ -52,6 +51,7 @@ type Watcher struct {
 	// Guarded by hub.mu.
 	after  kv.Revision // the watcher had received everything up to this revision when it attached
 	marked kv.Revision // the latest revision with an event for this watcher
+	slot   int         // its position among the watchers of the same single key; see ranges
 
 	asked  bool // whether the watcher is in hub.requests.asks, whose mutex guards this field
 	listed bool // whether the watcher is in loop.todo, whose mutex guards this field
@@ -64,35 +64,6 @@ type Watcher struct {
 	// resume is where a detached watcher continues reading the history. It advances even when nothing
 	// in the watcher's range changes, because the history up to that point may be compacted.
 	resume kv.Revision
-}
-
-// shared is a change that may be in the queues of several watchers.
-type shared struct {
-	kv.Change
-	size   int64
-	common bool // more than one watcher receives the change, so its memory must be copied
-	hub    *Hub
-	refs   atomic.Int64 // number of queues that contain the change, plus the functions that are using it
-}
-
-func (s *shared) release() {
-	if s.refs.Add(-1) == 0 {
-		s.hub.bytes.Add(-s.size)
-	}
-}
-
-// eventBytes is the approximate size of an event without its key and values.
-const eventBytes = 128
-
-func sizeOf(c *kv.Change) (n int64) {
-	for i := range c.Events {
-		e := &c.Events[i]
-		n += int64(eventBytes + len(e.Item.Key) + len(e.Item.Value))
-		if e.Prev != nil {
-			n += int64(eventBytes + len(e.Prev.Value))
-		}
-	}
-	return n
 }
 
 // push appends to the queue. It returns false if the queue is full.
@@ -259,49 +230,3 @@ func (w *Watcher) pace() time.Duration {
 
 // progressCost limits a member to 5,000 progress reports per second.
 const progressCost = 200 * time.Microsecond
-
-// own returns the events in a shared change that this watcher wants. It copies keys and values only
-// if the caller may modify them and other watchers receive the same change.
-func (w *Watcher) own(s *shared) kv.Change {
-	defer s.release()
-	out := kv.Change{Revision: s.Revision, Progress: s.Progress}
-	copies := s.common && !w.o.Shared
-	wants := func(e *kv.Event) bool {
-		return len(s.Events) == 1 || w.o.Range.Contains(e.Item.Key) && w.o.Wants(e.Kind) // the hub has checked that w wants at least one event
-	}
-	whole := !copies
-	for i := range s.Events {
-		e := &s.Events[i]
-		whole = whole && wants(e) && (e.Prev == nil || w.o.Previous)
-	}
-	if whole {
-		out.Events = s.Events
-		return out
-	}
-	for _, e := range s.Events {
-		if !wants(&e) {
-			continue
-		}
-		if copies {
-			e.Item.Value = clone(e.Item.Value)
-		}
-		switch {
-		case !w.o.Previous:
-			e.Prev = nil
-		case copies && e.Prev != nil:
-			prev := *e.Prev
-			prev.Value = clone(prev.Value)
-			e.Prev = &prev
-		}
-		out.Events = append(out.Events, e)
-	}
-	return out
-}
-
-// clone copies b. A copy of an empty slice is not nil.
-func clone(b []byte) []byte {
-	if b == nil {
-		return nil
-	}
-	return append(make([]byte, 0, len(b)), b...)
-}
