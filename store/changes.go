@@ -114,13 +114,16 @@ type changesReader struct {
 	previous               int         // total bytes of the previous items in cur
 }
 
-// only reads the changes to some keys.
+// only reads the changes to some keys. A page covers a small part of what the cache of digests can hold, even
+// if its digests were cached. Readers that take turns therefore stay together, and none of them drops a digest
+// that the others still need.
 func (r *changesReader) only(x *index, keys span) (err error) {
 	r.page.Through = r.q.After
 	changes := changeReader{from: r.snap}
 	defer func() { err = errors.Join(err, asCorrupt(changes.close())) }()
-	for at, newest := uint64(r.q.After), uint64(r.page.Newest); at < newest && !r.full(); {
-		d, read, err := x.digest(r.snap, at, newest)
+	room := x.sizes.digests / 4
+	for at, newest := uint64(r.q.After), uint64(r.page.Newest); at < newest && room >= 0 && !r.full(); {
+		d, err := x.digest(r.snap, at, newest)
 		if err != nil {
 			return err
 		}
@@ -139,7 +142,7 @@ func (r *changesReader) only(x *index, keys span) (err error) {
 			}
 		}
 		at = min(d.through, newest)
-		r.scanned += read + len(d.data)/64
+		r.scanned, room = r.scanned+len(d.data), room-d.size()
 		r.endRevision()
 		r.last, r.page.Through = kv.Revision(at), kv.Revision(at)
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -49,7 +50,7 @@ func (d *digest) matches(s span, after uint64) (found []int32) {
 	return found
 }
 
-// maxDigestBytes ends a digest of long keys early.
+// maxDigestBytes ends a digest of long keys early. It is the size of one step, and does not limit the cache.
 const maxDigestBytes = 256 << 10
 
 // readDigest reads the revisions from after+1 up to at most through, until it has enough changes.
@@ -81,7 +82,12 @@ type digests struct {
 	list  []*digest // sorted, and without overlaps
 	order []*digest // oldest first
 	bytes int
+	extra int // room beyond the limit; see add
 }
+
+// extraTime is how long the cache may exceed its limit for a very large revision. Readers that take longer
+// read that revision once more, which needs a small fraction of this time.
+const extraTime = 10 * time.Second
 
 // find returns the digest that covers the revision that follows after. If there is none, it returns
 // the revision up to which a new one may extend.
@@ -98,41 +104,59 @@ func (c *digests) find(after uint64) (_ *digest, through uint64) {
 	return c.list[i], 0
 }
 
-// add adds a digest, and drops the oldest ones until all fit into limit.
+// add adds a digest, and drops the oldest ones until all fit into limit. A digest contains whole revisions,
+// so it may be too large for that. The cache then makes room for two of its size for a while. Otherwise each
+// watch would read the whole revision to find its own changes.
 func (c *digests) add(d *digest, limit int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	at := func(d *digest) int {
-		i, _ := slices.BinarySearchFunc(c.list, d, func(a, b *digest) int { return cmp.Compare(a.after, b.after) })
-		return i
+	c.list, c.order, c.bytes = slices.Insert(c.list, c.position(d), d), append(c.order, d), c.bytes+d.size()
+	if d.size() > limit/2 {
+		if c.extra == 0 {
+			time.AfterFunc(extraTime, func() {
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				c.extra = 0
+				c.trimLocked(limit)
+			})
+		}
+		c.extra = max(c.extra, 2*d.size())
 	}
-	c.list, c.order, c.bytes = slices.Insert(c.list, at(d), d), append(c.order, d), c.bytes+d.size()
+	c.trimLocked(limit + c.extra)
+}
+
+func (c *digests) position(d *digest) int {
+	i, _ := slices.BinarySearchFunc(c.list, d, func(a, b *digest) int { return cmp.Compare(a.after, b.after) })
+	return i
+}
+
+func (c *digests) trimLocked(limit int) {
 	for c.bytes > limit {
-		i := at(c.order[0])
+		i := c.position(c.order[0])
 		c.list, c.bytes = slices.Delete(c.list, i, i+1), c.bytes-c.order[0].size()
 		c.order[0], c.order = nil, c.order[1:]
 	}
 }
 
 // digest returns a digest that covers the revision that follows after, and may extend beyond newest.
-// snap must contain all changes between the two. read is how many bytes it had to read.
-func (x *index) digest(snap *pebble.Snapshot, after, newest uint64) (d *digest, read int, err error) {
+// snap must contain all changes between the two.
+func (x *index) digest(snap *pebble.Snapshot, after, newest uint64) (d *digest, err error) {
 	c := &x.digests
 	if d, _ = c.find(after); d != nil {
-		return d, 0, nil
+		return d, nil
 	}
 	c.building.Lock()
 	defer c.building.Unlock()
 	d, through := c.find(after)
 	if d != nil {
-		return d, 0, nil
+		return d, nil
 	}
 	if d, err = readDigest(snap, after, min(through, newest), x.sizes.digest); err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	x.visits.Add(int64(len(d.ends)))
 	if len(d.ends) >= x.sizes.digest/32 || len(d.data) >= maxDigestBytes { // a smaller one is cheap to read again
 		c.add(d, x.sizes.digests)
 	}
-	return d, len(d.data), nil
+	return d, nil
 }
