@@ -1,10 +1,6 @@
 package store
 
-import (
-	"cmp"
-	"slices"
-	"sort"
-)
+import "math/rand/v2"
 
 // span is a range of rows in spaceKey, from lower up to, but not including, upper.
 type span struct{ lower, upper string }
@@ -39,8 +35,8 @@ type gap struct {
 
 func (g *gap) weight() int { return g.low + g.high }
 
-// size returns how much memory g takes up.
-func (g *gap) size() int { return 56 + len(g.lower) + len(g.upper) }
+// size returns how much memory g takes up in a gapNode.
+func (g *gap) size() int { return 96 + len(g.lower) + len(g.upper) }
 
 // shared returns the length of the prefix that g's bounds share. Wide gaps have a short one.
 func (g *gap) shared() (n int) {
@@ -53,74 +49,80 @@ func (g *gap) shared() (n int) {
 // gaps are the gaps that walks have found. They are a cache: they exist only in memory, differ between
 // members, and never change the result of a read.
 type gaps struct {
-	list         []gap // sorted, and without overlaps
+	tree         *gapNode // without overlaps
 	bytes, limit int
+	weightless   int      // bytes of the gaps that have no weight
+	rng          rand.PCG // for the priorities in the tree
 }
 
-// after returns the position of the first gap that ends after row.
-func (l *gaps) after(row string) int {
-	return sort.Search(len(l.list), func(i int) bool { return l.list[i].upper > row })
+// gapBytes returns the most memory that the gaps may take from a cache. They take only what they use; see
+// shareMemoryLocked. A gap saves far more work than a cached key of the same size.
+func gapBytes(cache int) int { return cache / 4 }
+
+// shareMemoryLocked gives the cache of keys and values what the filters and the gaps leave.
+func (x *index) shareMemoryLocked() {
+	c := &x.mu.census
+	x.mu.limit = (x.sizes.memory - c.filter.size() - c.next.size() - x.mu.gaps.bytes) / 2
 }
 
 // first returns the first gap that overlaps s, or the last one if reverse is true.
 func (l *gaps) first(s span, reverse bool) (gap, bool) {
-	i := l.after(s.lower)
-	if reverse {
-		i = sort.Search(len(l.list), func(i int) bool { return l.list[i].lower >= s.upper }) - 1
+	if n := l.tree.overlap(s, reverse); n != nil {
+		return n.gap, true
 	}
-	if i < 0 || i == len(l.list) || l.list[i].lower >= s.upper || l.list[i].upper <= s.lower {
-		return gap{}, false
-	}
-	return l.list[i], true
+	return gap{}, false
 }
 
 // add adds a gap, and merges it with those that it overlaps.
 func (l *gaps) add(g gap) {
-	from := l.after(g.lower)
-	to, known := from, 0
-	for ; to < len(l.list) && l.list[to].lower < g.upper; to++ {
-		o := &l.list[to]
+	known := 0
+	for o := l.tree.overlap(g.span, false); o != nil; o = l.tree.overlap(g.span, false) {
 		g.lower, g.upper, g.since = min(g.lower, o.lower), max(g.upper, o.upper), max(g.since, o.since)
 		known += o.weight()
+		l.remove(o)
 	}
 	weight := max(known, g.weight())
 	g.low, g.high = weight/2, weight-weight/2
-	l.replace(from, to, g)
+	l.insert(g)
 }
 
 // divide takes a key that has been created out of its gap, if it is in one.
 func (l *gaps) divide(key string) {
-	i := sort.Search(len(l.list), func(i int) bool {
-		upper := l.list[i].upper
-		return upper == allKeys.upper || upper[1:] > key
-	})
-	if i == len(l.list) || l.list[i].lower[1:] > key {
+	g := l.tree.around(key)
+	if g == nil {
 		return
 	}
-	g, next := l.list[i], allKeys.lower+key+"\x00"
-	pieces := []gap{{span: span{g.lower, next[:len(next)-1]}, since: g.since, low: g.low}, {span: span{next, g.upper}, since: g.since, high: g.high}}
-	l.replace(i, i+1, slices.DeleteFunc(pieces, func(g gap) bool { return g.empty() })...)
+	next := allKeys.lower + key + "\x00"
+	l.remove(g)
+	l.insert(gap{span: span{g.lower, next[:len(next)-1]}, since: g.since, low: g.low})
+	l.insert(gap{span: span{next, g.upper}, since: g.since, high: g.high})
 }
 
-// replace replaces some gaps with others. If there are too many, it drops the less useful half.
-func (l *gaps) replace(from, to int, with ...gap) {
-	for i := from; i < to; i++ {
-		l.bytes -= l.list[i].size()
-	}
-	for i := range with {
-		l.bytes += with[i].size()
-	}
-	if l.list = slices.Replace(l.list, from, to, with...); l.bytes <= l.limit {
+// insert adds a gap that overlaps no other, and drops the least useful ones until the rest fit. These may
+// include the new one. So if more gaps are in use than fit, most of those that fit stay.
+//
+// Each key that is created in a gap can leave a piece without weight. These pieces get only a small part of
+// the limit, because they would otherwise take all of it from the cache.
+func (l *gaps) insert(g gap) {
+	if g.empty() {
 		return
 	}
-	slices.SortFunc(l.list, func(a, b gap) int {
-		return cmp.Or(cmp.Compare(b.weight(), a.weight()), cmp.Compare(a.shared(), b.shared()))
-	})
-	for n := len(l.list); l.bytes > l.limit/2; n-- {
-		l.bytes -= l.list[n-1].size()
-		l.list = slices.Delete(l.list, n-1, n)
+	l.tree = l.tree.with(&gapNode{gap: g, priority: uint32(l.rng.Uint64()), common: int32(g.shared())})
+	l.count(&g, g.size())
+	for l.bytes > l.limit || l.weightless > max(l.limit/64, 4<<10) {
+		l.remove(l.tree.least)
 	}
-	slices.SortFunc(l.list, func(a, b gap) int { return cmp.Compare(a.lower, b.lower) })
+}
+
+func (l *gaps) remove(n *gapNode) {
+	l.tree = l.tree.without(n)
+	l.count(&n.gap, -n.size())
+}
+
+func (l *gaps) count(g *gap, bytes int) {
+	if l.bytes += bytes; g.weight() == 0 {
+		l.weightless += bytes
+	}
 }
 
 // births is a link in a list of the keys that have been created, with one link for each batch. The index keeps

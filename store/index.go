@@ -74,7 +74,7 @@ type keyRow struct{ key, value []byte }
 // sizes limits how much is kept in memory and how much work is done in one step. The limits may
 // differ between members.
 type sizes struct {
-	memory int // bytes for both generations of the memory, and the filters
+	memory int // bytes for both generations of the memory, the filters and the gaps
 	// These are the most bytes for a filter, the gaps and the digests.
 	filter, gaps, digests int
 	// These are the lower and upper limits for the number of changed keys whose rows have not been
@@ -100,9 +100,9 @@ func (o *Options) sizes() sizes {
 			segmentChanges: 5, segmentBytes: 1000, step: 2}
 	}
 	cache := int(o.CacheBytes)
-	z := sizes{filter: cache / 8, gaps: min(cache/256, 512<<10), digests: min(cache/16, 32<<20), changed: 4 << 10, most: 128 << 10,
+	z := sizes{filter: cache / 8, gaps: gapBytes(cache), digests: min(cache/16, 32<<20), changed: 4 << 10, most: 128 << 10,
 		merged: 256, gap: 32, digest: 2 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, step: 256}
-	z.memory = cache/4*3 - z.gaps - z.digests
+	z.memory = cache/4*3 - z.digests
 	return z
 }
 

@@ -55,7 +55,9 @@ func (s *Store) loadMemo(e *engine) {
 	}
 	x.changeCensus(func(to *census) {
 		*to = c
-		x.mu.gaps.replace(0, len(x.mu.gaps.list), found...)
+		for _, g := range found {
+			x.mu.gaps.insert(g)
+		}
 	})
 }
 
@@ -81,19 +83,19 @@ func (r *reader) census() census {
 }
 
 func (l *gaps) append(b []byte) []byte {
-	for _, g := range l.list {
+	l.tree.each(func(g *gap) {
 		b = appendBytes(appendBytes(b, []byte(g.lower)), []byte(g.upper))
 		for _, n := range [...]uint64{g.since, uint64(g.low), uint64(g.high)} {
 			b = binary.AppendUvarint(b, n)
 		}
-	}
+	})
 	return b
 }
 
 func (r *reader) gaps() (list []gap) {
 	for len(r.b) > 0 {
 		g := gap{span: span{string(r.bytes()), string(r.bytes())}, since: r.uvarint(), low: int(r.uvarint()), high: int(r.uvarint())}
-		r.short = r.short || g.lower < allKeys.lower || g.empty()
+		r.short = r.short || g.lower < allKeys.lower || g.empty() || len(list) > 0 && g.lower < list[len(list)-1].upper
 		list = append(list, g)
 	}
 	return list

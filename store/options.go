@@ -16,7 +16,8 @@ type Options struct {
 	Logger *slog.Logger // default: no logging
 	// CacheBytes limits the memory used for caches. Up to a quarter goes to Pebble, for memtables and
 	// blocks of its files, but at most 32 MiB or an eighth of CacheBytes, whichever is larger. The rest is
-	// for recently used keys and values, and a filter of all keys. The default is 128 MiB.
+	// for recently used keys and values, a filter of all keys, and a list of the ranges whose keys have all
+	// been deleted. The default is 128 MiB.
 	CacheBytes int64
 	// MemTableBytes is the size of a memtable. Up to 8 memtables can exist, but there are usually 2.
 	// The default is 8 MiB. Larger memtables would not make flushes more efficient, because changes

@@ -151,9 +151,8 @@ func (x *index) estimateKeys() (int, error) {
 func (x *index) changeCensus(fn func(*census)) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	c := &x.mu.census
-	fn(c)
-	x.mu.limit = (x.sizes.memory - c.filter.size() - c.next.size()) / 2
+	fn(&x.mu.census)
+	x.shareMemoryLocked()
 }
 
 // emptied describes the deletions since explore last ran.

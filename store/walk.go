@@ -305,6 +305,7 @@ func (x *index) addGap(g gap, born []string, since *births, most int) {
 	for _, key := range born {
 		x.mu.gaps.divide(key)
 	}
+	x.shareMemoryLocked()
 }
 
 // deletions are the keys in a walk's span that were deleted after course.after. They are the only ones

@@ -107,7 +107,7 @@ func TestViewsOverGaps(t *testing.T) {
 					}
 				}
 				x.mu.RLock()
-				mostGaps = max(mostGaps, len(x.mu.gaps.list))
+				mostGaps = max(mostGaps, len(x.mu.gaps.list()))
 				x.mu.RUnlock()
 			}
 			if mostGaps < 3 {

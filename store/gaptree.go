@@ -1,0 +1,130 @@
+package store
+
+// gapNode is a node in a tree of gaps. The tree is a treap: it is sorted by the bounds of the gaps, and
+// balanced by random priorities. Each operation takes logarithmic time, which matters because the index
+// is locked meanwhile. The empty tree is nil.
+type gapNode struct {
+	gap
+	left, right *gapNode
+	least       *gapNode // the least useful gap in the subtree
+	priority    uint32   // no lower than in the subtree
+	common      int32    // gap.shared()
+}
+
+// lessUseful reports whether t should be dropped before o. Of two gaps with the same weight, the wider one stays.
+func (t *gapNode) lessUseful(o *gapNode) bool {
+	switch {
+	case t.weight() != o.weight():
+		return t.weight() < o.weight()
+	case t.common != o.common:
+		return t.common > o.common
+	}
+	return t.priority < o.priority
+}
+
+// update computes least from the node's children, and returns the node.
+func (t *gapNode) update() *gapNode {
+	t.least = t
+	for _, side := range [...]*gapNode{t.left, t.right} {
+		if side != nil && side.least.lessUseful(t.least) {
+			t.least = side.least
+		}
+	}
+	return t
+}
+
+// overlap returns the first gap that overlaps s, or the last one if reverse is true. It returns nil if there is none.
+func (t *gapNode) overlap(s span, reverse bool) (found *gapNode) {
+	for t != nil {
+		switch {
+		case t.upper <= s.lower:
+			t = t.right
+		case t.lower >= s.upper:
+			t = t.left
+		case reverse:
+			found, t = t, t.right
+		default:
+			found, t = t, t.left
+		}
+	}
+	return found
+}
+
+// around returns the gap that contains a user key, or nil.
+func (t *gapNode) around(key string) *gapNode {
+	var last *gapNode // that begins at or before key
+	for t != nil {
+		if t.lower[1:] > key {
+			t = t.left
+		} else {
+			last, t = t, t.right
+		}
+	}
+	if last == nil || last.upper != allKeys.upper && last.upper[1:] <= key {
+		return nil
+	}
+	return last
+}
+
+// with returns the tree with a new node.
+func (t *gapNode) with(n *gapNode) *gapNode {
+	switch {
+	case t == nil || n.priority > t.priority:
+		n.left, n.right = t.split(n.lower)
+		return n.update()
+	case n.lower < t.lower:
+		t.left = t.left.with(n)
+	default:
+		t.right = t.right.with(n)
+	}
+	return t.update()
+}
+
+// without returns the tree without one of its nodes.
+func (t *gapNode) without(n *gapNode) *gapNode {
+	switch {
+	case t == n:
+		return t.left.join(t.right)
+	case n.lower < t.lower:
+		t.left = t.left.without(n)
+	default:
+		t.right = t.right.without(n)
+	}
+	return t.update()
+}
+
+// split divides the tree into the gaps that begin before row, and the others.
+func (t *gapNode) split(row string) (before, after *gapNode) {
+	switch {
+	case t == nil:
+		return nil, nil
+	case t.lower < row:
+		t.right, after = t.right.split(row)
+		return t.update(), after
+	}
+	before, t.left = t.left.split(row)
+	return before, t.update()
+}
+
+// join returns one tree with the gaps of both. Those in t must come first.
+func (t *gapNode) join(after *gapNode) *gapNode {
+	switch {
+	case t == nil:
+		return after
+	case after == nil:
+		return t
+	case t.priority > after.priority:
+		t.right = t.right.join(after)
+		return t.update()
+	}
+	after.left = t.join(after.left)
+	return after.update()
+}
+
+// each calls fn with the gaps in order.
+func (t *gapNode) each(fn func(*gap)) {
+	for ; t != nil; t = t.right {
+		t.left.each(fn)
+		fn(&t.gap)
+	}
+}
