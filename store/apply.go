@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/shrink"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -147,6 +148,7 @@ type applier struct {
 	leases   leases
 	// openResults contains the results of session batches that are in the open Pebble batch.
 	openResults map[resultID][]byte
+	resultsPeak shrink.Peak
 	// membersChanged is true if the open batch has changed the members, which must then be published.
 	membersChanged bool
 	// hashesLeases is true if the open batch ends with an entry that contains a command.HashLeases.
@@ -201,8 +203,8 @@ func (a *applier) begin(e *engine) {
 		a.scratch = nil
 	}
 	a.over.reset()
-	clear(a.leases.keys)
-	clear(a.openResults)
+	a.leases.keys = shrink.Clear(a.leases.keys, &a.leases.peaks.keys)
+	a.openResults = shrink.Clear(a.openResults, &a.resultsPeak)
 }
 
 // abandon discards the open batch after an error.

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/shrink"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -20,6 +21,8 @@ type leases struct {
 	// detached (false).
 	changed map[kv.LeaseID]changedLease
 	keys    map[kv.LeaseID]map[string]bool
+
+	peaks struct{ committed, changed, keys shrink.Peak }
 }
 
 type changedLease struct {
@@ -29,6 +32,7 @@ type changedLease struct {
 
 func (t *leases) adopt(committed map[kv.LeaseID]Lease) {
 	t.committed, t.count = committed, len(committed)
+	t.peaks.committed, t.peaks.changed, t.peaks.keys = shrink.Peak(len(committed)), 0, 0
 	t.changed, t.keys = make(map[kv.LeaseID]changedLease), make(map[kv.LeaseID]map[string]bool)
 }
 
@@ -283,5 +287,6 @@ func (a *applier) publishLeases() {
 		}
 	}
 	t.count.Store(int64(len(t.table)))
-	clear(a.leases.changed)
+	t.table = shrink.Map(t.table, &a.leases.peaks.committed)
+	a.leases.committed, a.leases.changed = t.table, shrink.Clear(a.leases.changed, &a.leases.peaks.changed)
 }

@@ -1,9 +1,6 @@
 package store
 
-import (
-	"maps"
-	"slices"
-)
+import "slices"
 
 // change is a change to a key, either in the open batch or being published.
 type change struct {
@@ -25,17 +22,23 @@ type overlay struct {
 	deleted int            // how many deletions have been added
 }
 
-// maxKeptChanges is the largest overlay whose memory is kept for the next batch. The time to clear a map
-// depends on the most keys that it has ever had.
+// maxKeptChanges is the largest overlay whose memory is kept for the next batch. Only a single large operation
+// exceeds it.
 const maxKeptChanges = 4 * maxApplyRows
 
 func (o *overlay) reset() {
 	if cap(o.changes) > maxKeptChanges {
 		*o = overlay{}
 	}
+	if 64*len(o.changes) >= cap(o.changes) {
+		clear(o.byKey)
+	} else { // the time to clear a map follows the most keys that it has ever had
+		for i := range o.changes {
+			delete(o.byKey, o.changes[i].key)
+		}
+	}
 	clear(o.changes)
 	o.changes = o.changes[:0]
-	clear(o.byKey)
 	o.sorted, o.added, o.deleted = nil, nil, 0
 }
 
@@ -82,7 +85,12 @@ func (o *overlay) get(key []byte) *change {
 // sort brings sorted up to date. It moves each key at most once, however many have been added.
 func (o *overlay) sort() {
 	if o.sorted == nil {
-		o.sorted = slices.Sorted(maps.Keys(o.byKey))
+		for i := range o.changes { // byKey may be much larger; see reset
+			if c := &o.changes[i]; c.older == 0 {
+				o.sorted = append(o.sorted, c.key)
+			}
+		}
+		slices.Sort(o.sorted)
 	}
 	slices.Sort(o.added)
 	end := len(o.sorted) // the keys from here on are in their places

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/shrink"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -29,6 +30,7 @@ type View struct {
 type views struct {
 	sync.Mutex
 	open map[*View]struct{}
+	peak shrink.Peak
 }
 
 // View opens a view of revision rev, or of the newest revision if rev is 0.
@@ -123,6 +125,7 @@ func (v *View) Close() error {
 	}
 	views := &v.e.index.views
 	views.Lock()
+	views.open = shrink.Map(views.open, &views.peak)
 	delete(views.open, v)
 	views.Unlock()
 	v.pinned.Load().release(v.e)

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/replkv/replkv/internal/shrink"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -64,8 +65,9 @@ type Lessor struct {
 	began  time.Time     // when the term began
 	ended  chan struct{} // closed when the term ends
 	leases map[kv.LeaseID]*entry
-	timers timers   // entries with a running timer
-	resets []*entry // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
+	peak   shrink.Peak // of leases
+	timers timers      // entries with a running timer
+	resets []*entry    // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
 	calm   time.Time
 }
 
@@ -105,7 +107,7 @@ func (l *Lessor) Begin(term uint64, leases []Lease) {
 	}
 	l.endLocked()
 	l.term, l.newest, l.ended = term, term, make(chan struct{})
-	l.leases = make(map[kv.LeaseID]*entry, len(leases))
+	l.leases, l.peak = make(map[kv.LeaseID]*entry, len(leases)), 0
 	l.began = time.Now()
 	for _, x := range leases {
 		l.addLocked(x, l.began)
@@ -158,6 +160,7 @@ func (l *Lessor) addLocked(x Lease, now time.Time) {
 }
 
 func (l *Lessor) dropLocked(e *entry) {
+	l.leases = shrink.Map(l.leases, &l.peak)
 	delete(l.leases, e.ID)
 	l.stopLocked(e)
 	e.answer()

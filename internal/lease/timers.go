@@ -1,5 +1,7 @@
 package lease
 
+import "github.com/replkv/replkv/internal/shrink"
+
 // timers is a heap of leases, ordered by when their timers fire.
 type timers []*entry
 
@@ -23,7 +25,7 @@ func (t *timers) Pop() any {
 	last := len(*t) - 1
 	e := (*t)[last]
 	(*t)[last] = nil
-	*t = (*t)[:last]
+	*t = shrink.Slice((*t)[:last])
 	e.at = -1
 	return e
 }

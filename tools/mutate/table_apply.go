@@ -19,8 +19,8 @@ var ofApply = []mutant{
 	{
 		name: "apply depends on map iteration order",
 		file: "store/overlay.go",
-		old:  "slices.Sorted(maps.Keys(o.byKey))",
-		new:  "slices.Collect(maps.Keys(o.byKey))",
+		old:  "slices.Sort(o.sorted)",
+		new:  "o.sorted = o.sorted[:0]\nfor key := range o.byKey {\no.sorted = append(o.sorted, key)\n}",
 		by:   trial{pkg: "store", run: "^TestGrouping$|^TestMetamorphic$", why: `entry \d+ batch \d+:|states differ`},
 	},
 	{
