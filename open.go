@@ -131,6 +131,7 @@ func (db *DB) dataDir() datadir.Config {
 		db.turns.Applied(txn, succeeded, member, member == db.cfg.ID)
 	}
 	c.Guard.OnFatal, c.State.OnDamage = db.fatal, db.damaged
+	c.State.OnBackground = db.failing.Report
 	return c
 }
 

@@ -94,7 +94,8 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 	fail := func(err error) { report(e, err) }
 	failed := &engineFailure{report: fail, ch: make(chan struct{})}
 	fs, opened, damaged, closing := disk.ForEngine(e.witness, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
-	e.failed, e.closing = failed, closing
+	work := newBackground(e.scheduler, o.OnBackground)
+	e.failed, e.closing = failed, func() { closing(); work.close() }
 	opts := &pebble.Options{
 		FS:                          fs,
 		FormatMajorVersion:          formatVersion,
@@ -129,7 +130,7 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 		opts.Levels[i].FilterPolicy = disk.Yielding(bloom.FilterPolicy(10))
 		opts.Levels[i].FilterType = pebble.TableFilter
 	}
-	opts.Experimental.CompactionScheduler = e.scheduler
+	opts.Experimental.CompactionScheduler = work
 	opts.Experimental.SpanPolicyFunc = e.spanPolicy
 	opts.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		// Disable the rewriting of blob files, because Pebble panics if a rewrite is interrupted
@@ -155,15 +156,20 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 			if errors.Is(err, disk.ErrClosing) {
 				return
 			}
-			o.Logger.Error("state: background operation failed", "error", err)
 			if errors.Is(asCorrupt(err), kv.ErrCorrupt) { // DataCorruption does not report every damaged block
 				damaged()
 				found(fmt.Errorf("state: %w", asCorrupt(err)))
 			}
+			if calledBy("flush") { // nothing can delay the retry of a flush
+				failed.set(fmt.Errorf("state: flush: %w", err))
+			}
 			if e.hasFailed() { // Pebble would keep retrying without a pause
+				o.Logger.Error("state: background operation failed", "error", err)
 				runtime.Goexit() // unlike park, this runs the deferred call that unlocks Pebble's mutex
 			}
+			work.failed(err)
 		},
+		TableStatsLoaded: func(pebble.TableStatsInfo) { work.note(statisticsFail, nil) },
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			found(fmt.Errorf("%w: state: %s: %w", kv.ErrCorrupt, i.Path, i.Details))
 		},
@@ -181,6 +187,7 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 			if isErrno(i.Err) && !oserr.DiskFull(i.Err) {
 				failed.set(fmt.Errorf("state: compaction: %w", i.Err))
 			}
+			work.compacted(i)
 			e.measure()
 		},
 		WriteStallBegin: func(i pebble.WriteStallBeginInfo) {
@@ -199,6 +206,7 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 	}
 	var db *pebble.DB
 	if err := e.whileWell(func() (err error) { db, err = pebble.Open(dir, opts); return err }); err != nil {
+		work.close()
 		return nil, fmt.Errorf("open state: %w", disk.OpenError(err))
 	}
 	opened()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/replkv/replkv/internal/failing"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -29,6 +30,10 @@ type Options struct {
 	// OnDamage, if set, is called instead of OnFatal when the state turns out to be damaged, and again if
 	// the store then has to refuse it. The store keeps running; see Store.Damage. OnDamage must not block.
 	OnDamage func()
+	// OnBackground is called when background work on the files has failed and will be retried, and with a nil
+	// error when that failure has ended. what is a constant text that describes the work. OnBackground must
+	// not block or call the store. The default logs each kind of failure once a minute.
+	OnBackground func(what string, err error)
 	// OnMembers is called after Apply has changed the members. It should arrange for this change to be
 	// made durable soon, and must not block.
 	OnMembers func()
@@ -50,6 +55,9 @@ type Options struct {
 func (o Options) withDefaults() Options {
 	o.FS = cmp.Or(o.FS, disk.Default)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	if o.OnBackground == nil {
+		o.OnBackground = failing.NewBoard(o.Logger).Report
+	}
 	o.CacheBytes = cmp.Or(o.CacheBytes, 128<<20)
 	o.MemTableBytes = cmp.Or(o.MemTableBytes, 8<<20)
 	o.limits = cmp.Or(o.limits, formatLimits)

@@ -10,8 +10,9 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// Scrub verifies the checksums in the tables, value files and manifest of the state. If a file is damaged, missing
-// or unreadable, Scrub returns kv.ErrCorrupt, and the store keeps running. It calls progress with byte
+// Scrub verifies the checksums in the tables, value files and manifest of the state. If a file is damaged or missing,
+// or the disk reports that it has lost the data, Scrub returns kv.ErrCorrupt, and the store keeps running. Other
+// errors, such as a lack of permission, are not damage. Scrub calls progress with byte
 // counts before the first file and after each one, and ends if progress returns an error.
 func (s *Store) Scrub(progress func(done, total int64) error) error {
 	for {
@@ -85,7 +86,7 @@ func (e *engine) scrubFile(fs disk.FS, name string) error {
 	if _, needed := live[name]; err != nil || !needed {
 		return err
 	}
-	if errors.Is(damage, kv.ErrCorrupt) {
+	if errors.Is(damage, kv.ErrCorrupt) || inaccessible(damage) {
 		return fmt.Errorf("%s: %w", path, damage)
 	}
 	return fmt.Errorf("%w: %s: %w", kv.ErrCorrupt, path, damage)

@@ -80,6 +80,9 @@ func Open(dir string, o Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkReadable(o.FS, o.FS.PathJoin(dir, name)); err != nil {
+		return nil, err
+	}
 	if err := s.removeLeftovers(name); err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"slices"
 	"strings"
@@ -169,10 +170,10 @@ func (e *forEngine) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 func (e *forEngine) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := e.FS.Open(name, opts...)
 	if err == nil && isTable(name) {
-		f = &readFile{File: f, fs: e, values: isValues(name)}
+		f = &readFile{File: f, fs: e, name: name, values: isValues(name)}
 	}
 	if !isValues(name) {
-		return f, err
+		return f, named("open", name, err)
 	}
 	if err == nil {
 		if err = checkValues(f); err != nil {
@@ -183,15 +184,27 @@ func (e *forEngine) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) 
 		err = fmt.Errorf("%w: blob file %s: %v", kv.ErrCorrupt, e.PathBase(name), err)
 	}
 	if err != nil {
-		return nil, err
+		return nil, named("open", name, err)
 	}
 	return f, nil
+}
+
+// named adds a file's name to an error that lacks it.
+func named(op, name string, err error) error {
+	if err == nil || err == io.EOF {
+		return err
+	}
+	if _, ok := errors.AsType[*fs.PathError](err); ok || errors.Is(err, kv.ErrCorrupt) {
+		return err
+	}
+	return &fs.PathError{Op: op, Path: name, Err: err}
 }
 
 // readFile is a table or blob file that has been opened for reading.
 type readFile struct {
 	vfs.File
 	fs     *forEngine
+	name   string
 	values bool
 }
 
@@ -202,7 +215,8 @@ func (f *readFile) ReadAt(p []byte, at int64) (int, error) {
 	if f.fs.damaged.Load() {
 		<-time.After(10 * time.Millisecond)
 	}
-	return f.File.ReadAt(p, at)
+	n, err := f.File.ReadAt(p, at)
+	return n, named("read", f.name, err)
 }
 
 // checkValues reads the end of a blob file.

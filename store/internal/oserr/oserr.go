@@ -10,7 +10,7 @@ import (
 )
 
 // numbers lists the error numbers that have each meaning.
-type numbers struct{ diskFull, noDescriptors, noMemory, locked, invalid []syscall.Errno }
+type numbers struct{ diskFull, noDescriptors, noMemory, locked, invalid, dataLost []syscall.Errno }
 
 var system = numbersOf(runtime.GOOS)
 
@@ -20,13 +20,22 @@ const (
 	errorTooManyOpenFiles  = 4
 	errorNotEnoughMemory   = 8
 	errorOutOfMemory       = 14
+	errorCRC               = 23
+	errorSectorNotFound    = 27
+	errorReadFault         = 30
 	errorSharingViolation  = 32
 	errorLockViolation     = 33
 	errorHandleDiskFull    = 39
 	errorDiskFull          = 112
+	errorIODevice          = 1117
 	errorDiskQuotaExceeded = 1295
+	errorFileCorrupt       = 1392
+	errorDiskCorrupt       = 1393
 	errorNoSystemResources = 1450
 )
+
+// Linux reports a bad sector as ENODATA, and a damaged file system as EUCLEAN.
+const linuxNoData, linuxUnclean = 61, 117
 
 func numbersOf(goos string) numbers {
 	n := numbers{
@@ -35,6 +44,10 @@ func numbersOf(goos string) numbers {
 		noMemory:      []syscall.Errno{syscall.ENOMEM},
 		locked:        []syscall.Errno{syscall.EAGAIN},
 		invalid:       []syscall.Errno{syscall.EINVAL, syscall.EBADF},
+		dataLost:      []syscall.Errno{syscall.EIO, syscall.EBADMSG},
+	}
+	if goos == "linux" {
+		n.dataLost = append(n.dataLost, linuxNoData, linuxUnclean)
 	}
 	if goos == "windows" { // the constants still apply, because a file system written in Go may return them
 		n.diskFull = append(n.diskFull, errorDiskFull, errorHandleDiskFull, errorDiskQuotaExceeded)
@@ -42,6 +55,7 @@ func numbersOf(goos string) numbers {
 		n.noMemory = append(n.noMemory, errorNotEnoughMemory, errorOutOfMemory, errorNoSystemResources)
 		n.locked = append(n.locked, errorSharingViolation, errorLockViolation)
 		n.invalid = append(n.invalid, errorInvalidFunction)
+		n.dataLost = append(n.dataLost, errorCRC, errorSectorNotFound, errorReadFault, errorIODevice, errorFileCorrupt, errorDiskCorrupt)
 	}
 	return n
 }
@@ -54,6 +68,9 @@ func NoDescriptors(err error) bool { return is(err, system.noDescriptors) }
 
 // NoMemory reports whether the kernel has run out of memory.
 func NoMemory(err error) bool { return is(err, system.noMemory) }
+
+// DataLost reports whether the disk or the file system cannot deliver what was written.
+func DataLost(err error) bool { return is(err, system.dataLost) }
 
 // Locked reports whether another process has locked the file.
 func Locked(err error) bool { return is(err, system.locked) }
