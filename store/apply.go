@@ -44,7 +44,8 @@ type Result struct {
 }
 
 // These limits on a single Pebble batch keep a burst of large entries from using too much memory.
-// Entries beyond the limits go into the next batch, which has its own applied index.
+// Entries beyond the limits go into the next batch, which has its own applied index. They need not grow with
+// the state: at this size, the fixed cost of a batch is already negligible.
 const (
 	maxApplyBytes = 4 << 20
 	maxApplyRows  = 4096
@@ -52,12 +53,13 @@ const (
 	maxApplyDeletions = 128
 )
 
-// maxScratch is the largest scratch buffer that is kept after a large entry.
+// maxScratch is the largest scratch buffer that is kept after a large entry. Only an entry of a similar size
+// has to allocate a larger one.
 const maxScratch = 1 << 20
 
 // maxNoRoom is how many operations in a batch may fail with errNoRoom. After that, operations that
 // return data or read ranges are rejected without being tried, because finding out that an
-// operation does not fit can take as long as running it.
+// operation does not fit can take as long as running it. It is part of the format.
 const maxNoRoom = 16
 
 // errNoRoom means that an operation would exceed its batch's limits on response bytes or keys. The

@@ -15,7 +15,7 @@ import (
 )
 
 // maxCheckpoints limits how many checkpoints can be open. Each may hold on to files that
-// compactions have replaced.
+// compactions have replaced, so the limit is a multiple of the size of the state.
 const maxCheckpoints = 4
 
 // Checkpoint is a frozen copy of the store's files. It consists of hard links, so it costs almost

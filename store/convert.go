@@ -47,7 +47,8 @@ func (s *Store) convertIfOld(name string) (string, error) {
 	return next, s.removeLeftovers(next)
 }
 
-// sortBytes is the memory for sorting the changes of a state.
+// sortBytes is the memory for sorting the changes of a state. A larger state is sorted in more files, and
+// is converted only once.
 const sortBytes = 32 << 20
 
 // convert writes the state in the engine from to a new engine.

@@ -103,7 +103,7 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 		ReadOnly:                    readOnly,
 		CacheSize:                   min(o.CacheBytes/4, max(32<<20, o.CacheBytes/8)),
 		MemTableSize:                uint64(o.MemTableBytes),
-		MemTableStopWritesThreshold: 8,
+		MemTableStopWritesThreshold: 8, // absorbs a slow flush, which does not depend on the size of the state
 		// After each range deletion, the next read sorts all of them in the memtable again.
 		FlushDelayDeleteRange: 10 * time.Minute,
 		// With a threshold of 4, compactions of level 0 were smaller but twice as frequent, and the p99
@@ -112,7 +112,8 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 		L0CompactionThreshold: 16,
 		// Write a single table per flush and span instead of several 2 MiB ones. The next level has small
 		// tables, because Pebble adds tables to a compaction of level 0 until it reaches 25 times their
-		// size. It would thus rewrite the tables of changes, which it can otherwise move.
+		// size. It would thus rewrite the tables of changes, which it can otherwise move. Pebble doubles the
+		// size for each further level, so the tables grow with the state.
 		TargetFileSizes: [7]int64{16 << 20, 256 << 10, 4 << 20},
 		// Apply blocks when level 0 reaches this depth. Well before that, leaders slow down their writes
 		// (see Pressure).

@@ -24,7 +24,7 @@ type link struct {
 	sum   [16]byte
 }
 
-// keptLinks covers about a second at full load.
+// keptLinks covers about a second at full load. It depends on how far members lag, not on the size of the state.
 const keptLinks = 4096
 
 // links holds the newest links of an engine, oldest first.
@@ -73,6 +73,7 @@ type Slice struct {
 	Next         string // where the next slice begins; "" after the last one
 }
 
+// These limit one step of hashing the items. A larger state takes more steps.
 const (
 	sliceItems = 1000
 	sliceBytes = 1 << 20

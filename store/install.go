@@ -78,7 +78,7 @@ func receiveFile(fs vfs.FS, path string, read func(io.Writer) error) error {
 		return err
 	}
 	// Make the kernel start writing early. Otherwise, the sync at the end would take a long time and
-	// delay syncs of the raft log.
+	// delay syncs of the raft log. The step bounds that delay, whatever the size of the file.
 	file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: 1 << 20, NoSyncOnClose: true})
 	if err = read(file); err == nil {
 		err = file.Sync()

@@ -75,6 +75,7 @@ const (
 	// to a key. After that, the key needs a new record.
 	versionRoom = 56
 
+	// blockBytes is the unit of allocation. A larger cache has more blocks, and a small one has smaller blocks.
 	blockBytes = 1 << 20
 	// placeBytes is the approximate size of an entry in generation.places.
 	placeBytes = 28

@@ -21,7 +21,7 @@ type Options struct {
 	// been deleted. The default is 128 MiB.
 	CacheBytes int64
 	// MemTableBytes is the size of a memtable. Up to 8 memtables can exist, but there are usually 2.
-	// The default is 8 MiB. Larger memtables would not make flushes more efficient, because changes
+	// The default is 8 MiB, whatever CacheBytes is. Larger memtables would not make flushes more efficient, because changes
 	// are written in order, but they would make the flush before a snapshot take longer.
 	MemTableBytes int64
 	// OnFatal is called once, with the first error that makes the state unreliable or unwritable. It

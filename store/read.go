@@ -241,7 +241,7 @@ func (s *Store) HashAt(rev kv.Revision) (sum [32]byte, items int, err error) {
 	var b []byte
 	from := kv.All()
 	for {
-		page, _, more, err := s.Scan(from, Page{Revision: rev, Limit: 1000, MaxBytes: 1 << 20})
+		page, _, more, err := s.Scan(from, Page{Revision: rev, Limit: sliceItems, MaxBytes: sliceBytes})
 		if err != nil {
 			return sum, 0, err
 		}

@@ -25,7 +25,7 @@ const (
 	streamTrailer = "replkvE1"
 	streamVersion = 1
 
-	maxStreamHeader = 16 << 20 // enough for about 500,000 files
+	maxStreamHeader = 16 << 20 // bounds what a damaged header can allocate; enough for about 500,000 files
 	maxFileName     = 255      // longer names cannot be created
 )
 
@@ -178,7 +178,8 @@ func readFiles(r io.Reader, h *streamHeader, keep func(name string, read func(w 
 // copySummed copies exactly n bytes and returns their checksum.
 func copySummed(w io.Writer, r io.Reader, n int64) ([]byte, error) {
 	h := crc32.New(castagnoli)
-	// The checksum comes first, because some files modify the buffers that they write.
+	// The checksum comes first, because some files modify the buffers that they write. A larger buffer would
+	// save few system calls.
 	copied, err := io.CopyBuffer(io.MultiWriter(h, w), io.LimitReader(r, n), make([]byte, 256<<10))
 	if err == nil && copied < n {
 		err = io.ErrUnexpectedEOF

@@ -322,7 +322,7 @@ type deletions struct {
 func (d *deletions) in(r pebble.Reader, inside span, c course, g *gap) (keys []string, ok bool, err error) {
 	if !d.tooMany && d.through < g.since {
 		for k := range rowKeys(r, numberKey(spaceDeleted, max(d.through, c.after)+1), numberKey(spaceDeleted, g.since+1), &err) {
-			if d.read++; d.read > 1024+g.weight()/8 {
+			if d.read++; d.read > 1024+g.weight()/8 { // follows the cost of crossing g; the constant is for pieces without weight
 				d.tooMany = true
 				break
 			}

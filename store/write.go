@@ -214,7 +214,7 @@ func (a *applier) hashChange(c *change) {
 		b = binary.AppendUvarint(b, u)
 	}
 	b = append(b, c.key...)
-	if len(b) > 4096 {
+	if len(b) > 4096 { // only a buffer: the hash is the same for any size
 		a.chain.Write(b)
 		b = b[:0]
 	}

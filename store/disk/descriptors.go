@@ -19,7 +19,7 @@ type osFS struct{ vfs.FS }
 
 const (
 	// spareFiles is how many descriptors each open store keeps in reserve. A flush and a few
-	// compactions together open fewer files than that.
+	// compactions together open fewer files than that, whatever the size of the state.
 	spareFiles = 16
 	// descriptorPatience limits how long to wait for a descriptor.
 	descriptorPatience = 10 * time.Second

@@ -113,7 +113,7 @@ func fill(f vfs.File, n int64) error {
 	if err != nil {
 		return err
 	}
-	zeros := make([]byte, 1<<20)
+	zeros := make([]byte, 1<<20) // for one write
 	for at := info.Size(); at < n; at += int64(len(zeros)) {
 		if _, err := f.WriteAt(zeros[:min(int64(len(zeros)), n-at)], at); err != nil {
 			return err

@@ -39,7 +39,8 @@ func (e *forEngine) createCopy(name string, c vfs.DiskWriteCategory) (vfs.File, 
 }
 
 // checkRoom returns an error if a copy of a file would leave too little space for the store's own
-// writes, which must not fail. It leaves half of the space at which a member starts refusing writes.
+// writes, which must not fail. It leaves half of the space at which a member starts refusing writes. Beyond
+// the cap, a larger disk does not make those writes larger.
 func (e *forEngine) checkRoom(name string) error {
 	du, err := e.GetDiskUsage(e.dir)
 	if err != nil {

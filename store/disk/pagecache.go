@@ -17,6 +17,7 @@ type unreadValues struct {
 }
 
 // cachedValueFiles is how many of the newest blob files always stay cached, for watches that lag behind.
+// They cover the latest writes, whatever the size of the state, and use the kernel's memory, not the store's.
 const cachedValueFiles = 4
 
 // created records a new blob file.

@@ -116,7 +116,8 @@ func (s *Scheduler) Compact(ctx context.Context, from, to []byte) error {
 	return err
 }
 
-// stepBytes is the approximate size of the tables in one step of Compact.
+// stepBytes is the approximate size of the tables in one step of Compact. It must not grow with the state,
+// because the reserve of free space has to cover a step.
 const stepBytes = 16 << 20
 
 // steps divides a range of keys into steps, and returns where each of them ends.

@@ -12,7 +12,7 @@ import (
 )
 
 // bufferedFile combines writes. Pebble writes 4 KiB at a time, which takes five times as much CPU
-// time, and twice as long to sync.
+// time, and twice as long to sync. The buffer only has to make system calls rare, so its size is fixed.
 type bufferedFile struct {
 	vfs.File
 	w *bufio.Writer

@@ -24,7 +24,8 @@ type yieldingWriter struct {
 	rows int
 }
 
-// yieldEvery is the number of rows between two pauses. Writing them takes about 200 us.
+// yieldEvery is the number of rows between two pauses. Writing them takes about 200 us, whatever the
+// size of the table.
 const yieldEvery = 256
 
 // AddKey is called for each row of a table.
