@@ -98,6 +98,25 @@ func TestQuietStoreFlushes(t *testing.T) {
 	})
 }
 
+// TestDeletedKeysLeaveMemory passes many keys through a queue that is mostly empty.
+func TestDeletedKeysLeaveMemory(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := &life{loader: memLoader(t, Options{}), sizes: map[string]int{}}
+		x := l.s.eng.Load().index
+		for round := range 60 {
+			l.each(0, 500, func(i int) *command.Op { return l.set(fmt.Sprint("job/", round, "/", i), 10) })
+			l.each(0, 500, func(i int) *command.Op { return l.delete(fmt.Sprint("job/", round, "/", i)) })
+			l.wait(2 * roundDelay)
+		}
+		x.mu.RLock()
+		defer x.mu.RUnlock()
+		if n := len(x.mu.young.places) + len(x.mu.old.places); n > 4*x.sizes.changed {
+			t.Errorf("the memory has %d keys of an empty store", n)
+		}
+	})
+}
+
 // life is a store that compacts its history while time passes, and the size that its items should have.
 type life struct {
 	*loader

@@ -94,25 +94,27 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 	fail := func(err error) { report(e, err) }
 	failed := &engineFailure{report: fail, ch: make(chan struct{})}
 	fs, opened, damaged, closing := disk.ForEngine(e.witness, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
-	e.failed, e.closing = failed, closing
+	work := newBackground(e.scheduler, o.OnBackground)
+	e.failed, e.closing = failed, func() { closing(); work.close() }
 	opts := &pebble.Options{
-		FS:                          fs,
-		FormatMajorVersion:          formatVersion,
-		DisableWAL:                  true, // the raft log serves as the write-ahead log
-		ReadOnly:                    readOnly,
-		CacheSize:                   min(o.CacheBytes/4, max(32<<20, o.CacheBytes/8)),
-		MemTableSize:                uint64(o.MemTableBytes),
-		MemTableStopWritesThreshold: 8,
+		FS:                 fs,
+		FormatMajorVersion: formatVersion,
+		DisableWAL:         true, // the raft log serves as the write-ahead log
+		ReadOnly:           readOnly,
+		CacheSize:          min(o.CacheBytes/4, max(32<<20, o.CacheBytes/8)),
+		MemTableSize:       uint64(o.MemTableBytes),
 		// Each flush and compaction adds to the manifest, and Open reads all of it. Pebble lets it grow beyond
 		// this size if it lists many files.
-		MaxManifestFileSize: 1 << 20,
+		MaxManifestFileSize:         1 << 20,
+		MemTableStopWritesThreshold: 8, // absorbs a slow flush, which does not depend on the size of the state
 		// With a threshold of 4, compactions of level 0 were smaller but twice as frequent, and the p99
 		// latency of Sets under full load was 50% higher. Thanks to the filters, Gets are still cheap
 		// with a threshold of 16.
 		L0CompactionThreshold: 16,
 		// Write a single table per flush and span instead of several 2 MiB ones. The next level has small
 		// tables, because Pebble adds tables to a compaction of level 0 until it reaches 25 times their
-		// size. It would thus rewrite the tables of changes, which it can otherwise move.
+		// size. It would thus rewrite the tables of changes, which it can otherwise move. Pebble doubles the
+		// size for each further level, so the tables grow with the state.
 		TargetFileSizes: [7]int64{16 << 20, 256 << 10, 4 << 20},
 		// Apply blocks when level 0 reaches this depth. Well before that, leaders slow down their writes
 		// (see Pressure).
@@ -130,7 +132,7 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 		opts.Levels[i].FilterPolicy = disk.Yielding(bloom.FilterPolicy(10))
 		opts.Levels[i].FilterType = pebble.TableFilter
 	}
-	opts.Experimental.CompactionScheduler = e.scheduler
+	opts.Experimental.CompactionScheduler = work
 	opts.Experimental.SpanPolicyFunc = e.spanPolicy
 	opts.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		// Disable the rewriting of blob files, because Pebble panics if a rewrite is interrupted
@@ -156,15 +158,20 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 			if errors.Is(err, disk.ErrClosing) {
 				return
 			}
-			o.Logger.Error("state: background operation failed", "error", err)
 			if errors.Is(asCorrupt(err), kv.ErrCorrupt) { // DataCorruption does not report every damaged block
 				damaged()
 				found(fmt.Errorf("state: %w", asCorrupt(err)))
 			}
+			if calledBy("flush") { // nothing can delay the retry of a flush
+				failed.set(fmt.Errorf("state: flush: %w", err))
+			}
 			if e.hasFailed() { // Pebble would keep retrying without a pause
+				o.Logger.Error("state: background operation failed", "error", err)
 				runtime.Goexit() // unlike park, this runs the deferred call that unlocks Pebble's mutex
 			}
+			work.failed(err)
 		},
+		TableStatsLoaded: func(pebble.TableStatsInfo) { work.note(statisticsFail, nil) },
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			found(fmt.Errorf("%w: state: %s: %w", kv.ErrCorrupt, i.Path, i.Details))
 		},
@@ -182,6 +189,7 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 			if isErrno(i.Err) && !oserr.DiskFull(i.Err) {
 				failed.set(fmt.Errorf("state: compaction: %w", i.Err))
 			}
+			work.compacted(i)
 			e.measure()
 		},
 		WriteStallBegin: func(i pebble.WriteStallBeginInfo) {
@@ -200,6 +208,7 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 	}
 	var db *pebble.DB
 	if err := e.whileWell(func() (err error) { db, err = pebble.Open(dir, opts); return err }); err != nil {
+		work.close()
 		return nil, fmt.Errorf("open state: %w", disk.OpenError(err))
 	}
 	opened()

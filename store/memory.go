@@ -75,6 +75,7 @@ const (
 	// to a key. After that, the key needs a new record.
 	versionRoom = 56
 
+	// blockBytes is the unit of allocation. A larger cache has more blocks, and a small one has smaller blocks.
 	blockBytes = 1 << 20
 	// placeBytes is the approximate size of an entry in generation.places.
 	placeBytes = 28
@@ -252,13 +253,13 @@ func (m *memory) block(n int) []byte {
 	return make([]byte, max(n, min(m.limit/8, blockBytes)))
 }
 
-// tidy makes room if the memory is full, by dropping keys that have not been used recently. It also
-// drops old if young contains nearly all of its keys. No record may be marked as changed when tidy
+// tidy makes room if the memory is full or young has more than mostKeys keys, by dropping keys that have not been used
+// recently. It also drops old if young contains nearly all of its keys. No record may be marked as changed when tidy
 // is called. The caller must free the returned blocks, preferably without holding a lock, because
 // this takes 50 ms for a gigabyte.
-func (m *memory) tidy() (unused blocks) {
+func (m *memory) tidy(mostKeys int) (unused blocks) {
 	switch {
-	case m.full():
+	case m.full() || len(m.young.places) > mostKeys:
 		unused = m.allocated.take(m.free) // blocks that young did not need
 		m.free = m.old.blocks
 		m.old, m.young = m.young, generation{places: map[uint64]place{}}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -50,7 +51,7 @@ func TestMemory(t *testing.T) {
 				t.Fatalf("revision %d: %s has no changed record", rev, key)
 			}
 			m.changed = m.changed[:0]
-			m.tidy()
+			m.tidy(math.MaxInt)
 		}
 		for key, c := range want {
 			r := m.find([]byte(key))
@@ -113,7 +114,7 @@ func TestMemoryIsReturned(t *testing.T) {
 			r.setFlags(r.flags() &^ recordChanged)
 		}
 		m.changed = m.changed[:0]
-		m.tidy()
+		m.tidy(math.MaxInt)
 	}
 	if used := len(m.young.blocks) + len(m.old.blocks) + len(m.free); len(m.allocated) != used {
 		t.Errorf("%d blocks are allocated, but only %d are in use", len(m.allocated), used)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/replkv/replkv/internal/failing"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -16,10 +17,11 @@ type Options struct {
 	Logger *slog.Logger // default: no logging
 	// CacheBytes limits the memory used for caches. Up to a quarter goes to Pebble, for memtables and
 	// blocks of its files, but at most 32 MiB or an eighth of CacheBytes, whichever is larger. The rest is
-	// for recently used keys and values, and a filter of all keys. The default is 128 MiB.
+	// for recently used keys and values, a filter of all keys, and a list of the ranges whose keys have all
+	// been deleted. The default is 128 MiB.
 	CacheBytes int64
 	// MemTableBytes is the size of a memtable. Up to 8 memtables can exist, but there are usually 2.
-	// The default is 8 MiB. Larger memtables would not make flushes more efficient, because changes
+	// The default is 8 MiB, whatever CacheBytes is. Larger memtables would not make flushes more efficient, because changes
 	// are written in order, but they would make the flush before a snapshot take longer.
 	MemTableBytes int64
 	// OnFatal is called once, with the first error that makes the state unreliable or unwritable. It
@@ -28,6 +30,10 @@ type Options struct {
 	// OnDamage, if set, is called instead of OnFatal when the state turns out to be damaged, and again if
 	// the store then has to refuse it. The store keeps running; see Store.Damage. OnDamage must not block.
 	OnDamage func()
+	// OnBackground is called when background work on the files has failed and will be retried, and with a nil
+	// error when that failure has ended. what is a constant text that describes the work. OnBackground must
+	// not block or call the store. The default logs each kind of failure once a minute.
+	OnBackground func(what string, err error)
 	// OnMembers is called after Apply has changed the members. It should arrange for this change to be
 	// made durable soon, and must not block.
 	OnMembers func()
@@ -49,6 +55,9 @@ type Options struct {
 func (o Options) withDefaults() Options {
 	o.FS = cmp.Or(o.FS, disk.Default)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	if o.OnBackground == nil {
+		o.OnBackground = failing.NewBoard(o.Logger).Report
+	}
 	o.CacheBytes = cmp.Or(o.CacheBytes, 128<<20)
 	o.MemTableBytes = cmp.Or(o.MemTableBytes, 8<<20)
 	o.limits = cmp.Or(o.limits, formatLimits)

@@ -162,7 +162,9 @@ func (x *index) writeStep(end bool) (more bool, err error) {
 	}
 	x.searched.Store(0)
 	x.mu.replay = 0
-	unused := x.mu.tidy() // safe, because the rows of all keys in old were written by an earlier call
+	// A key keeps its record after its history is gone. Without this limit, a queue would fill the memory with them.
+	mostKeys := x.sizes.changed + 2*x.mu.segments.needed()
+	unused := x.mu.tidy(mostKeys) // safe, because the rows of all keys in old were written by an earlier call
 	segments := x.mu.segments.take()
 	x.mu.Unlock()
 	unused.free()

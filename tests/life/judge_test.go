@@ -14,6 +14,8 @@ const (
 	mostLogBytes = (64 + 16 + 64) << 20
 	// stateAllowance is what a state may take beyond twice its live data.
 	stateAllowance = 16e6
+	// mostFilesSoon bounds the files of a short life.
+	mostFilesSoon = 100
 )
 
 // mostArchiveAge returns how old an object may be. An archive keeps the newest base that is older than
@@ -35,15 +37,22 @@ func judge(r record) (problems []string) {
 			fail("%s: it grew from %.4g to %.4g, which is more than %v times", f.name, by(second), by(last), most)
 		}
 	}
-	for _, f := range []figure{heapFigure, goroutinesFigure, openFilesFigure, filesFigure} {
-		grows(f, median, 1.5)
-	}
+	grows(heapFigure, median, 1.5)
+	grows(goroutinesFigure, median, 1.5)
 	if r.timed {
+		grows(openFilesFigure, median, 1.5)
+		grows(filesFigure, median, 1.5)
 		grows(cpuFigure, median, 2)
 	} else {
 		// A short sample either contains a burst of background work or does not. A median would jump
 		// between the two kinds, but a cost that grows with the uptime also raises the cheapest sample.
 		grows(allocatedFigure, slices.Min[[]float64], 2)
+		// The number of files rises with each flush and falls with each merge. A short life sees one such cycle at most.
+		for _, f := range []figure{openFilesFigure, filesFigure} {
+			if last := r.values(f, 5); len(last) > 0 && median(last) > mostFilesSoon {
+				fail("%s: there are %v, but the bound of a short life is %d", f.name, median(last), mostFilesSoon)
+			}
+		}
 	}
 	var log int64
 	var age time.Duration
@@ -92,6 +101,10 @@ func TestJudge(t *testing.T) {
 			r.timed = false
 			from(20, func(s *sample) { s.cpu, s.allocated = 1000, 201 })(r)
 		}, "allocated"},
+		{"files in the short form", func(r *record) {
+			r.timed = false
+			from(0, func(s *sample) { s.files = mostFilesSoon + 1 })(r)
+		}, "files"},
 		{"bursts in the short form", func(r *record) {
 			r.timed = false
 			from(21, func(s *sample) { s.allocated = 1000 })(r)
