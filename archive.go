@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/timeline"
+	"github.com/replkv/replkv/internal/upkeep/timeline"
 )
 
 // ListArchive returns what an archive can restore. The timeline with the newest data is last. ListArchive reads

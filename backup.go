@@ -7,8 +7,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/replkv/replkv/internal/datadir"
-	"github.com/replkv/replkv/internal/offload"
+	"github.com/replkv/replkv/internal/base/offload"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )

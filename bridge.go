@@ -6,7 +6,7 @@ import (
 	"log/slog"
 
 	"github.com/replkv/replkv/internal/bridge"
-	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/store"
 )
 

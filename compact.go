@@ -9,9 +9,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/consensus"
-	"github.com/replkv/replkv/internal/failing"
+	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/store"
 )
 

@@ -18,9 +18,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/hook"
-	"github.com/replkv/replkv/internal/membership"
-	"github.com/replkv/replkv/internal/quota"
+	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/raftlog"
 )

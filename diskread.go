@@ -6,7 +6,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/replkv/replkv/internal/offload"
+	"github.com/replkv/replkv/internal/base/offload"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/replkv/replkv/internal/failing"
+	"github.com/replkv/replkv/internal/base/failing"
 )
 
 // EventListener contains functions that the store calls to inform operators. Any of them may be

@@ -12,11 +12,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/consensus"
-	"github.com/replkv/replkv/internal/datadir"
-	"github.com/replkv/replkv/internal/feed"
-	"github.com/replkv/replkv/internal/repair"
-	"github.com/replkv/replkv/internal/turn"
+	"github.com/replkv/replkv/internal/base/turn"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/feed"
+	"github.com/replkv/replkv/internal/upkeep/repair"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
 )

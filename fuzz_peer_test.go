@@ -10,9 +10,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/hook"
-	"github.com/replkv/replkv/internal/wireerr"
+	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/transport"

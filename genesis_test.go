@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/store/disk"
 )
 

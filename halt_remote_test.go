@@ -19,7 +19,7 @@ import (
 
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/wireerr"
+	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/replkvtest"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/replkv/replkv/internal/consensus"
+	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/transport"
 )
 

@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/keepalive"
-	"github.com/replkv/replkv/internal/lease"
+	"github.com/replkv/replkv/internal/base/keepalive"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/lease"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/wireerr"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/wireerr"
 )
 
 // TestLeasesAreLimited checks that a Grant above the limit fails with a retryable error that states

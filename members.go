@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/membership"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )

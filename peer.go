@@ -6,10 +6,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/consensus"
-	"github.com/replkv/replkv/internal/lease"
-	"github.com/replkv/replkv/internal/membership"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/lease"
+	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
 )

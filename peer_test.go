@@ -10,9 +10,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/testkit/testcert"
-	"github.com/replkv/replkv/internal/wireerr"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
 )

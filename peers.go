@@ -4,10 +4,10 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/replkv/replkv/internal/input"
-	"github.com/replkv/replkv/internal/membership"
-	"github.com/replkv/replkv/internal/peerlist"
-	"github.com/replkv/replkv/internal/secret"
+	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/member/membership"
 )
 
 // usePeers fills in the fields that follow from Peers. The list becomes InitialCluster, but a new

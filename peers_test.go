@@ -9,7 +9,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/client"
-	"github.com/replkv/replkv/internal/secret"
+	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 

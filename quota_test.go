@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/replkv/replkv/internal/batch"
-	"github.com/replkv/replkv/internal/quota"
+	"github.com/replkv/replkv/internal/member/quota"
+	"github.com/replkv/replkv/internal/serve/batch"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/batch"
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/consensus"
-	"github.com/replkv/replkv/internal/quota"
-	"github.com/replkv/replkv/internal/session"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/quota"
+	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/internal/serve/batch"
 	"github.com/replkv/replkv/store"
 )
 

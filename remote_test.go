@@ -19,8 +19,8 @@ import (
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
-	"github.com/replkv/replkv/internal/hook"
-	"github.com/replkv/replkv/internal/wireerr"
+	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/replkvtest"
 	"github.com/replkv/replkv/store"
 )

@@ -8,9 +8,9 @@ import (
 
 	grpcpeer "google.golang.org/grpc/peer"
 
-	"github.com/replkv/replkv/internal/compare"
-	"github.com/replkv/replkv/internal/datadir"
-	"github.com/replkv/replkv/internal/repair"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/upkeep/compare"
+	"github.com/replkv/replkv/internal/upkeep/repair"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
 )

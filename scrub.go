@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/scrub"
+	"github.com/replkv/replkv/internal/upkeep/scrub"
 )
 
 // ScrubStatus describes a member's search for damaged files. See DB.Scrub.

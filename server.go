@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/replkv/replkv/internal/consensus"
-	"github.com/replkv/replkv/internal/netlimit"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/serve/netlimit"
 	"github.com/replkv/replkv/transport"
 )
 

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/consensus"
-	"github.com/replkv/replkv/internal/service"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/serve/service"
 )
 
 // ServiceOption is an option for RegisterClient and RegisterAdmin.

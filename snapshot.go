@@ -9,10 +9,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/consensus"
-	"github.com/replkv/replkv/internal/datadir"
-	"github.com/replkv/replkv/internal/failing"
-	"github.com/replkv/replkv/internal/feed"
+	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/feed"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/transport"
 )

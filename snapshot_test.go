@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
 )

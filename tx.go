@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/optimistic"
+	"github.com/replkv/replkv/internal/base/optimistic"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )

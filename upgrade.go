@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/transport"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/replkv/replkv/internal/watch"
+	"github.com/replkv/replkv/internal/member/watch"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/clearrange"
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/consensus"
-	"github.com/replkv/replkv/internal/wireerr"
+	"github.com/replkv/replkv/internal/base/clearrange"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/replkv/replkv/internal/optimistic"
+	"github.com/replkv/replkv/internal/base/optimistic"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/resolver"
 
-	"github.com/replkv/replkv/internal/secret"
+	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/kv"
 )
 

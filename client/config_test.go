@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/replkv/replkv/internal/service"
+	"github.com/replkv/replkv/internal/serve/service"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/internal/testkit/testcert"
 	"github.com/replkv/replkv/kv"

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/peer"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/dial"
-	"github.com/replkv/replkv/internal/wireerr"
+	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/replkv/replkv/internal/service"
+	"github.com/replkv/replkv/internal/serve/service"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 )
 

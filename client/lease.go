@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/keepalive"
+	"github.com/replkv/replkv/internal/base/keepalive"
 	"github.com/replkv/replkv/kv"
 )
 

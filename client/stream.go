@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/replkv/replkv/internal/wireerr"
+	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/optimistic"
+	"github.com/replkv/replkv/internal/base/optimistic"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/clearrange"
+	"github.com/replkv/replkv/internal/base/clearrange"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/flight"
+	"github.com/replkv/replkv/internal/base/flight"
 	"github.com/replkv/replkv/kv"
 )
 

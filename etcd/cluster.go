@@ -11,7 +11,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/roster"
-	"github.com/replkv/replkv/internal/membership"
+	"github.com/replkv/replkv/internal/member/membership"
 )
 
 func unimplemented(what string) error {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/format0"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/extsort"

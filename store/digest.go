@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/turn"
+	"github.com/replkv/replkv/internal/base/turn"
 )
 
 // digest lists the keys that a run of whole revisions has changed. With it, a reader of the history finds the

@@ -1,5 +1,5 @@
 // Package store is replkv's state machine. It is a multi-version map on top of Pebble that applies
-// the commands in internal/command. It does not depend on raft or gRPC.
+// the commands in internal/codec/command. It does not depend on raft or gRPC.
 //
 // This package exports only what package replkv needs. A program that imports it works with every
 // later release; see docs/upgrading.md.

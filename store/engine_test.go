@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/codec/command"
 )
 
 // TestChangesLeaveLevel0 checks that tables of changes do not accumulate in level 0. Once that level

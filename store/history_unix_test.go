@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/codec/command"
 )
 
 // TestSettleLeavesCPU checks that the janitor does not occupy a processor while it settles many

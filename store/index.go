@@ -13,8 +13,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/turn"
+	"github.com/replkv/replkv/internal/base/turn"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/shrink"
+	"github.com/replkv/replkv/internal/base/shrink"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 )
 

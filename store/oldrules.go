@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/format0"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 )
 

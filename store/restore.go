@@ -6,7 +6,7 @@ import (
 	"io"
 	"math"
 
-	"github.com/replkv/replkv/internal/format0"
+	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/replkv/replkv/internal/bridge"
-	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )

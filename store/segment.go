@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/radix"
+	"github.com/replkv/replkv/internal/base/radix"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/codec/command"
 )
 
 // TestSmallBatchesAfterALargeOne checks that apply gives up the maps that a large batch has grown. The time

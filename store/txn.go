@@ -7,8 +7,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/format0"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/replkv/replkv/internal/format0"
+	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/streamfs"

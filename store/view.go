@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/shrink"
+	"github.com/replkv/replkv/internal/base/shrink"
 	"github.com/replkv/replkv/kv"
 )
 

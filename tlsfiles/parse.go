@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 // certificates parses all certificates in a file. Unlike the standard library, it does not skip invalid

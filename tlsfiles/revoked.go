@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 // CheckRevoked returns an error if the newest revocation list contains a certificate of chain. The

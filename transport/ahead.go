@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/flight"
+	"github.com/replkv/replkv/internal/base/flight"
 )
 
 // ahead sends new entries to one follower while the leader is still writing them to its own log,

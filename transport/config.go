@@ -153,7 +153,7 @@ type Timeouts struct {
 }
 
 // Handler serves the Peer service. gRPC calls its methods concurrently. They must return soon after
-// ctx is done. Close cancels ctx. Their errors are encoded by package internal/wireerr.
+// ctx is done. Close cancels ctx. Their errors are encoded by package internal/codec/wireerr.
 type Handler interface {
 	// Confirm returns this member's current term and whether it is a voter in its latest
 	// configuration.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/flight"
+	"github.com/replkv/replkv/internal/base/flight"
 )
 
 // This file keeps track of the appends that are on their way to one follower.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/dial"
+	"github.com/replkv/replkv/internal/base/dial"
 )
 
 // Transport implements raft.Transport over gRPC. Create it with New, register it on a gRPC server,

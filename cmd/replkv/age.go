@@ -13,8 +13,8 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/datadir"
-	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/offsite"
 	"github.com/replkv/replkv/store"
 )

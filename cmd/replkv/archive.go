@@ -13,7 +13,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/offsite"
 )
 

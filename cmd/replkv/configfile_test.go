@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/peerlist"
+	"github.com/replkv/replkv/internal/base/peerlist"
 )
 
 // configOf returns the Config that serve builds from its flags.

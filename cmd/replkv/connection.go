@@ -22,8 +22,8 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
-	"github.com/replkv/replkv/internal/dial"
-	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/tlsfiles"
 )
 

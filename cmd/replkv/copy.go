@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/tlsfiles"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/peerlist"
+	"github.com/replkv/replkv/internal/base/peerlist"
 )
 
 // readPeers interprets --peers. If the list contains this member, readPeers fills in m.id and m.addr from

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/replkv/replkv/internal/membership"
+	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/tlsfiles"
 )

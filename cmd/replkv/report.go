@@ -16,7 +16,7 @@ import (
 
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/secret"
+	"github.com/replkv/replkv/internal/base/secret"
 )
 
 type health string

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/replkv/replkv/internal/input"
-	"github.com/replkv/replkv/internal/secret"
+	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/base/secret"
 )
 
 func (a *app) secretCommand() *cobra.Command {

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/secret"
+	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 

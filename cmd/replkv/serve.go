@@ -22,7 +22,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/metrics"
 	"github.com/replkv/replkv/statuspage"
 )

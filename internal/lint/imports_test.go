@@ -53,17 +53,17 @@ var importRules = []importRule{
 	},
 	{
 		why:   "only one directory may use the engine, so that it can be replaced; files of format 0 are Pebble's in any case",
-		but:   []string{"store", "internal/format0"},
+		but:   []string{"store", "internal/codec/format0"},
 		never: []string{pebbleModule},
 	},
 	{
 		why:   "only the owners of the state and of the directory may know about format 0",
-		but:   []string{"store", "internal/datadir"},
-		never: []string{"./internal/format0"},
+		but:   []string{"store", "internal/member/datadir"},
+		never: []string{"./internal/codec/format0"},
 	},
 	{
 		why: "only the store itself, its log and its transport may use raft",
-		but: []string{".", "internal/consensus", "internal/datadir", "internal/membership", "internal/timeline", "store/raftlog", "store/boltlog", "transport"}, never: []string{raftModule},
+		but: []string{".", "internal/member/consensus", "internal/member/datadir", "internal/member/membership", "internal/upkeep/timeline", "store/raftlog", "store/boltlog", "transport"}, never: []string{raftModule},
 	},
 	{
 		why:   "only boltlog may import raft-boltdb, because applications may have a version that does not build with our raft",
@@ -78,7 +78,7 @@ var importRules = []importRule{
 	{
 		why: "a client must link neither the engine nor raft",
 		in:  []string{"client"}, reach: true,
-		only: []string{"std", "./client", "./kv", "./tuple", "./api", "./internal/wireerr", "./internal/optimistic", "./internal/dial", "./internal/keepalive", "./internal/clearrange", "./internal/flight", "./internal/secret", "./internal/input", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto"},
+		only: []string{"std", "./client", "./kv", "./tuple", "./api", "./internal/codec/wireerr", "./internal/base/optimistic", "./internal/base/dial", "./internal/base/keepalive", "./internal/base/clearrange", "./internal/base/flight", "./internal/base/secret", "./internal/base/input", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto"},
 	},
 	{
 		why: "locks and elections must work with the embedded store and with package client",
@@ -91,11 +91,11 @@ var importRules = []importRule{
 	{
 		why: "the transport must not interpret what it sends",
 		in:  []string{"transport"}, reach: true,
-		never: []string{pebbleModule, "./store", "./internal/command"},
+		never: []string{pebbleModule, "./store", "./internal/codec/command"},
 	},
 	{
 		why: "package command may only encode and decode",
-		in:  []string{"internal/command"}, only: []string{"std", "./kv", "./internal/command"},
+		in:  []string{"internal/codec/command"}, only: []string{"std", "./kv", "./internal/codec/command"},
 	},
 	{
 		why:   "test helpers would add package testing, and its flags, to the application",
@@ -179,7 +179,7 @@ func matchImport(entry, name string) bool {
 func TestImportsPlanted(t *testing.T) {
 	for _, c := range []struct{ dir, imports, want string }{
 		{"kv", "google.golang.org/grpc/codes", "package kv imports google.golang.org/grpc/codes"},
-		{"kv", module + "/internal/command", "package kv imports"},
+		{"kv", module + "/internal/codec/command", "package kv imports"},
 		{"store", raftModule, "package store imports " + raftModule},
 		{"store/disk", grpcModule, "package store/disk imports"},
 		{"store", module + "/helper", "imports " + raftModule + " through helper"},
@@ -189,12 +189,12 @@ func TestImportsPlanted(t *testing.T) {
 		{"store/raftlog", boltModule + "/v2", "only boltlog may import raft-boltdb"},
 		{"store/boltlog", grpcModule, "package store/boltlog imports"},
 		{"replkvtest", pebbleModule + "/v2/vfs", "package replkvtest imports"},
-		{"internal/service", raftModule, "package internal/service imports"},
+		{"internal/serve/service", raftModule, "package internal/serve/service imports"},
 		{"client", module, "package client imports"},
 		{"client", module + "/helper", "imports " + module + "/helper"},
 		{"concurrency", module + "/client", "package concurrency imports"},
 		{"transport", module + "/store", "package transport imports"},
-		{"internal/command", "github.com/x/y", "package internal/command imports"},
+		{"internal/codec/command", "github.com/x/y", "package internal/codec/command imports"},
 		{".", "testing", "package . imports testing"},
 		{".", module + "/replkvtest", "package . imports"},
 		{"examples/node", module + "/transport/memnet", "fake network"},

@@ -13,7 +13,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/store/disk"

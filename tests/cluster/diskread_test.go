@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/hook"
-	"github.com/replkv/replkv/internal/wireerr"
+	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 	"github.com/replkv/replkv/store/raftlog"

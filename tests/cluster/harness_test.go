@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/replkvtest"
 	"github.com/replkv/replkv/store/disk"

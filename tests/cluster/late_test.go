@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/bridge/hook"
 )
 
 // sentSnapshots records the snapshots that members send, so that the test can resend them.

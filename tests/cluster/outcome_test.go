@@ -9,7 +9,7 @@ import (
 
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/wireerr"
+	"github.com/replkv/replkv/internal/codec/wireerr"
 )
 
 // TestRefusalKeepsUnknownOutcome covers a remote client's write that is forwarded and applied, but

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/store/disk"
 )
 

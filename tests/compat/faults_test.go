@@ -16,7 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"

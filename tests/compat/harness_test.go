@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/fixture"
 	"github.com/replkv/replkv/store/disk"

@@ -3,7 +3,7 @@ package compat
 import (
 	"testing"
 
-	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
 )

@@ -11,7 +11,7 @@ var ofBackups = []mutant{
 	},
 	{
 		name: "a restored cluster keeps the old cluster's ID",
-		file: "internal/datadir/identity.go",
+		file: "internal/member/datadir/identity.go",
 		old:  "cluster: foundedID(c.Token, c.First, source.Cluster, st)}",
 		new:  "cluster: source.Cluster}",
 		by:   trial{pkg: "tests/cluster", run: "^TestRestoreFromDifferentBackups$", why: `is not refused|stopped with`},
@@ -25,7 +25,7 @@ var ofBackups = []mutant{
 	},
 	{
 		name: "a recovered cluster loses changes that were only in the log",
-		file: "internal/datadir/replay.go",
+		file: "internal/member/datadir/replay.go",
 		old:  "r.state.ApplyUntil(r.batch, r.until)",
 		new:  "r.state.ApplyUntil(nil, r.until)",
 		by:   trial{pkg: "tests/cluster", run: "^TestRecover$", why: `not found`},

@@ -4,14 +4,14 @@ package main
 var ofLiveness = []mutant{
 	{
 		name: "followers never replace a leader that does not work",
-		file: "internal/consensus/distrust.go",
+		file: "internal/member/consensus/distrust.go",
 		old:  "return 1+int(others.Load()) > len(voters)/2",
 		new:  "return 1+int(others.Load()) > len(voters)",
 		by:   trial{seed: 8, why: `did not resume within`},
 	},
 	{
 		name: "a leader does not notice that its entries are slow to commit",
-		file: "internal/consensus/delay.go",
+		file: "internal/member/consensus/delay.go",
 		old:  "case time.Since(c.began) > c.limit:",
 		new:  "case time.Since(c.began) > 100*c.limit:",
 		by:   trial{seed: 3, why: `reports that it is healthy`},

@@ -174,9 +174,9 @@ var ofReplication = []mutant{
 	},
 	{
 		name: "an unknown outcome is reported as not done",
-		file: "internal/consensus/entries.go",
+		file: "internal/member/consensus/entries.go",
 		old:  "errors.Is(err, raft.ErrLeadershipTransferInProgress)\n}",
 		new:  "errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrLeadershipLost)\n}",
-		by:   trial{pkg: "internal/consensus", run: "^TestDefinitelyNotDone$", why: `certainly not done`},
+		by:   trial{pkg: "internal/member/consensus", run: "^TestDefinitelyNotDone$", why: `certainly not done`},
 	},
 }

@@ -4,28 +4,28 @@ package main
 var ofMembers = []mutant{
 	{
 		name: "a member votes after losing its data",
-		file: "internal/membership/eligibility.go",
+		file: "internal/member/membership/eligibility.go",
 		old:  "return errors.New(p.reason())",
 		new:  "return nil",
 		by:   trial{pkg: "tests/cluster", run: "^TestBelowFloor$", why: `is the leader, but lacks the newest write`},
 	},
 	{
 		name: "a member forgets that it has lost its data",
-		file: "internal/datadir/identity.go",
+		file: "internal/member/datadir/identity.go",
 		old:  "func(d *record) { d.lost = true }",
 		new:  "func(d *record) { d.lost = false }",
 		by:   trial{pkg: "tests/cluster", run: "^TestDataLossRemembered$|^TestBelowFloorTwice$", why: `may vote`},
 	},
 	{
 		name: "a membership change counts a non-voter towards the quorum",
-		file: "internal/membership/changes.go",
+		file: "internal/member/membership/changes.go",
 		old:  "if x.ID != removed && (!x.Nonvoter || x.ID == added) {",
 		new:  "if x.ID != removed {",
 		by:   trial{pkg: "tests/cluster", run: "^TestNonvotersDoNotCountForQuorum$", why: `Remove: `},
 	},
 	{
 		name: "a non-voter is promoted before it has caught up",
-		file: "internal/membership/changes.go",
+		file: "internal/member/membership/changes.go",
 		old:  "if why := m.lacks(id); why != \"\" {",
 		new:  "if why := m.lacks(id); why == \"?\" {",
 		by:   trial{pkg: "tests/cluster", run: "^TestAddVoterGivesUp$", why: `m3 is unreachable: .*, outcome`},

@@ -11,10 +11,10 @@ var ofOwners = []mutant{
 	},
 	{
 		name: "a vote that only raft has recorded is given again",
-		file: "internal/consensus/ballot.go",
+		file: "internal/member/consensus/ballot.go",
 		old:  `b.term, b.candidate = term, ""`,
 		new:  `b.term = term`,
-		by:   trial{pkg: "internal/consensus", run: "^TestBallotAfterUnknownVote$", why: `vote for a in term 6: true`},
+		by:   trial{pkg: "internal/member/consensus", run: "^TestBallotAfterUnknownVote$", why: `vote for a in term 6: true`},
 	},
 	{
 		name: "a torn vote goes to the previous candidate",

@@ -4,14 +4,14 @@ package main
 var ofRepairs = []mutant{
 	{
 		name: "a restart forgets that the state differs",
-		file: "internal/datadir/replace.go",
+		file: "internal/member/datadir/replace.go",
 		old:  "return disk.Mark(d.cfg.FS, d.cfg.path(differsName))",
 		new:  "return nil",
 		by:   trial{pkg: "tests/cluster", run: "^TestCrashDuringRepair$", why: `no crash came between|served after the verdict`},
 	},
 	{
 		name: "half of the voters overrule the other half",
-		file: "internal/compare/round.go",
+		file: "internal/upkeep/compare/round.go",
 		old:  "len(ids) >= 2 && votes > voters/2",
 		new:  "votes >= voters/2",
 		by:   trial{pkg: "tests/cluster", run: "^TestNoMajorityChangesNothing$", why: `Scrub: `},

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 // mostRequestBytes is the store's limit on a value, which must fit into one log entry.

@@ -12,7 +12,7 @@ import (
 
 	"sigs.k8s.io/yaml"
 
-	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 // sections maps the keys in the nested parts of etcd's configuration file to flags. All other keys have the

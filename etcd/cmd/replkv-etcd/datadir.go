@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/store/disk"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/replkv/replkv/etcd"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 // options contains the flags, which have etcd's names and defaults.

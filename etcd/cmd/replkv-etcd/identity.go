@@ -11,8 +11,8 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
 	"github.com/replkv/replkv/etcd/internal/roster"
-	"github.com/replkv/replkv/internal/datadir"
-	"github.com/replkv/replkv/internal/membership"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/store/disk"
 )
 

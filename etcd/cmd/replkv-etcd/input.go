@@ -10,7 +10,7 @@ import (
 
 	"github.com/replkv/replkv/etcd/internal/endpoint"
 	"github.com/replkv/replkv/etcd/internal/roster"
-	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 // parse reads the settings, and returns the arguments after the flags. As in etcd, each flag can also be set

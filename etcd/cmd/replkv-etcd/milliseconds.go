@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/replkv/replkv/internal/input"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 // millisecondsFlag is a number of milliseconds, as in etcd. It also accepts a duration with a unit.

@@ -24,7 +24,7 @@ import (
 	"github.com/replkv/replkv/etcd"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
 	"github.com/replkv/replkv/etcd/internal/roster"
-	"github.com/replkv/replkv/internal/netlimit"
+	"github.com/replkv/replkv/internal/serve/netlimit"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/membership"
+	"github.com/replkv/replkv/internal/member/membership"
 )
 
 const (

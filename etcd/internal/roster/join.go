@@ -8,7 +8,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/datadir"
+	"github.com/replkv/replkv/internal/member/datadir"
 )
 
 // Join returns the ID and the token with which a new member at urls joins the cluster of others. It waits

@@ -14,7 +14,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/membership"
+	"github.com/replkv/replkv/internal/member/membership"
 )
 
 // The reasons for refusing a change, besides those of package replkv.

@@ -7,7 +7,7 @@ import (
 	"math"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/bridge/hook"
 )
 
 // CheckEqual restarts members that are down and waits until all members have applied the same

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/optimistic"
+	"github.com/replkv/replkv/internal/base/optimistic"
 	"github.com/replkv/replkv/internal/testkit/kvmodel"
 	"github.com/replkv/replkv/kv"
 )

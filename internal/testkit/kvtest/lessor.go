@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/replkv/replkv/internal/keepalive"
+	"github.com/replkv/replkv/internal/base/keepalive"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/replkv/replkv/internal/batch"
+	"github.com/replkv/replkv/internal/serve/batch"
 	"github.com/replkv/replkv/kv"
 )
 

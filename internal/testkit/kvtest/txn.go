@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/replkv/replkv/internal/optimistic"
+	"github.com/replkv/replkv/internal/base/optimistic"
 	"github.com/replkv/replkv/kv"
 )
 

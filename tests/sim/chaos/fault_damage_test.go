@@ -15,7 +15,7 @@ import (
 
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/kv"
 )
 

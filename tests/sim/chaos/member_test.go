@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/hook"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 	"github.com/replkv/replkv/store/raftlog"

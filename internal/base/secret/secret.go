@@ -1,0 +1,118 @@
+// Package secret turns a cluster's shared secret into ordinary mutual TLS. Every holder of the secret
+// derives the same certificate authority from it, and issues its own certificate in memory.
+package secret
+
+import (
+	"crypto/ed25519"
+	"crypto/hkdf"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math/big"
+	"strings"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/input"
+)
+
+// MinLength is the least number of characters in a secret. Anyone who has seen a certificate can test
+// guesses offline, so a secret must be as strong as a key.
+const MinLength = 32
+
+// Generate returns a new secret with 256 random bits.
+func Generate() string {
+	var b [32]byte
+	rand.Read(b[:])
+	return hex.EncodeToString(b[:])
+}
+
+// Authorities are the certificate authorities of one or more secrets. The first one issues certificates,
+// and all are trusted.
+type Authorities struct {
+	issuer *x509.Certificate
+	key    ed25519.PrivateKey
+	pool   *x509.CertPool
+}
+
+// Parse reads one or more secrets, which commas, spaces or line ends separate. Lines that begin with #
+// are comments. Errors never quote the text.
+func Parse(text string) (*Authorities, error) {
+	secrets, err := split(text)
+	if err != nil {
+		return nil, err
+	}
+	a := &Authorities{pool: x509.NewCertPool()}
+	for i, secret := range secrets {
+		name := "the secret"
+		if len(secrets) > 1 {
+			name = fmt.Sprintf("secret %d of %d (spaces and commas separate secrets)", i+1, len(secrets))
+		}
+		switch {
+		case strings.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' }):
+			return nil, fmt.Errorf("%s has characters that are not printable ASCII; generate one with: replkv secret", name)
+		case len(secret) < MinLength:
+			return nil, fmt.Errorf("%s is shorter than %d characters, so it could be guessed; generate one with: replkv secret", name, MinLength)
+		}
+		cert, key, err := derive(secret)
+		if err != nil {
+			return nil, err
+		}
+		if a.pool.AddCert(cert); i == 0 {
+			a.issuer, a.key = cert, key
+		}
+	}
+	return a, nil
+}
+
+func split(text string) ([]string, error) {
+	text, err := input.Text([]byte(text))
+	if err != nil {
+		return nil, err
+	}
+	var secrets []string
+	for line := range strings.Lines(text) {
+		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") {
+			line, _, _ = strings.Cut(strings.ReplaceAll(line, "\t", " "), " #")
+			entries, _ := input.List(line) // it fails only for a line without entries
+			secrets = append(secrets, entries...)
+		}
+	}
+	if len(secrets) == 0 {
+		return nil, errors.New("the secret is empty; generate one with: replkv secret")
+	}
+	return secrets, nil
+}
+
+// always is the start of every certificate's validity, so that a clock that lags does no harm.
+var always = time.Unix(0, 0)
+
+// derive returns the authority of a secret. Members of different releases must get the same key and
+// the same subject, so neither may ever change.
+func derive(secret string) (*x509.Certificate, ed25519.PrivateKey, error) {
+	seed, err := hkdf.Key(sha256.New, []byte(secret), nil, "replkv authority v1", ed25519.SeedSize)
+	if err != nil {
+		return nil, nil, err
+	}
+	key := ed25519.NewKeyFromSeed(seed)
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "replkv secret"},
+		NotBefore: always, NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
+		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign}
+	cert, err := sign(template, template, key, key)
+	return cert, key, err
+}
+
+// sign returns a certificate for the owner's key.
+func sign(template, issuer *x509.Certificate, owner, issuerKey ed25519.PrivateKey) (*x509.Certificate, error) {
+	der, err := x509.CreateCertificate(rand.Reader, template, issuer, owner.Public(), issuerKey)
+	if err != nil {
+		return nil, err
+	}
+	return x509.ParseCertificate(der)
+}
+
+// Pool returns the certificates of the authorities. It is always the same pool.
+func (a *Authorities) Pool() *x509.CertPool { return a.pool }

@@ -1,0 +1,360 @@
+// Package consensus commits batches and confirms reads on any member, forwarding them to the leader
+// if necessary. It contains all workarounds for hashicorp/raft.
+package consensus
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"reflect"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/base/flight"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/store/raftlog"
+	"github.com/replkv/replkv/transport"
+)
+
+// Config configures a Node. Its functions may be called from any goroutine, and must not block.
+type Config struct {
+	ID                                                 string
+	Alone                                              bool // whether this store has no network, and therefore no other members
+	ElectionTimeout, HeartbeatInterval, RequestTimeout time.Duration
+	QueueBytes                                         int64  // maximum total size of the batches waiting to be proposed
+	TrailingLogBytes                                   int64  // how much of the log to keep after a snapshot
+	TrailingLogs                                       uint64 // 0 means the default
+
+	Peers     Peers
+	Log       *raftlog.Guard
+	FSM       raft.BatchingFSM
+	Snapshots raft.SnapshotStore
+	State     func() store.State // returns the applied state
+	Now       func() time.Time   // returns the time for log entries
+	Logger    *slog.Logger
+
+	// Ctx is canceled when the member stops. Calls made after that return its cause.
+	Ctx context.Context
+	// Go runs fn on a goroutine that the member waits for when it stops.
+	Go func(fn func())
+	// Fatal stops the member.
+	Fatal func(error)
+	// MayVote returns an error while this member must not vote or start an election.
+	MayVote func() error
+	// Refusal returns an error while this member applies no entries. It may be nil.
+	Refusal func() error
+	// Pace returns how long to pause after an entry that took the given time.
+	Pace func(took time.Duration) time.Duration
+
+	// OnLook is called when the leader has changed, and also twice per election timeout.
+	OnLook func()
+	// OnElection is called when the leader or the term has changed. again is true if this member had only
+	// lost contact with the same leader.
+	OnElection func(e Election, again bool)
+	// OnReached is called with the outcome of every request to another member.
+	OnReached func(id string, err error)
+	// OnMatched is called on the leader when a follower's log is known to match the leader's up to
+	// index matched. last is the index of the leader's newest entry.
+	OnMatched func(id string, matched, last uint64)
+	// OnStored is called after each write to the log.
+	OnStored func(began time.Time)
+	// OnStall is called when a write to the log is slow, and again when it has finished.
+	OnStall func(d time.Duration, over bool)
+}
+
+// Peers sends requests to the other members. *transport.Transport implements it.
+type Peers interface {
+	raft.Transport
+	raft.WithPreVote
+	raft.WithClose
+	Forward(ctx context.Context, id, addr string, batch []byte) (result []byte, index uint64, err error)
+	ReadIndex(ctx context.Context, id, addr string, confirmed uint64) (index, term uint64, err error)
+	Confirm(ctx context.Context, id, addr string, term uint64) (current uint64, voter bool, err error)
+	Probe(ctx context.Context, id, addr string) (transport.Condition, error)
+	LinkSpeed(ctx context.Context, id, addr string) (bytesPerSecond int64, err error)
+	SendAhead(commit uint64, entries []*raft.Log)
+	SendCommit(index, term uint64)
+	Hellos(id string) <-chan struct{}
+}
+
+// Counts holds counters that start at zero each time the store is opened.
+type Counts struct {
+	Entries, EntryBytes atomic.Uint64 // proposed by this member as the leader
+	ReadRounds          atomic.Uint64 // rounds of messages to determine a read index
+	Overloaded          atomic.Uint64 // batches refused because the queue was full
+}
+
+// Node is this member's raft node.
+type Node struct {
+	Counts Counts
+
+	cfg                Config
+	raft               atomic.Pointer[raft.Raft] // nil until Start has finished; raft's goroutines may already be running
+	entries            *entryQueue
+	reads              *reads
+	leader             *leaderWatch
+	log                *watchedLog
+	ballot             *ballot
+	delays             *delays
+	distances          *distances
+	distrust           *distrust
+	applied, revisions waitList
+	down               chan struct{} // closed once raft has shut down
+}
+
+// New returns a Node. Call Start once all functions in Config are ready to be called.
+func New(cfg Config) *Node {
+	n := &Node{cfg: cfg, down: make(chan struct{})}
+	n.leader = newLeaderWatch(n)
+	n.entries = newEntryQueue(n)
+	n.reads = newReads(n)
+	n.log = &watchedLog{Guard: cfg.Log, node: n}
+	n.ballot = &ballot{log: n.log}
+	n.delays = &delays{node: n}
+	n.distances = &distances{node: n, trips: map[string]*flight.RoundTrip{}}
+	n.distrust = &distrust{node: n, replaced: map[string]replacement{}}
+	n.Rebase(cfg.State())
+	n.Applied(cfg.State())
+	return n
+}
+
+// Start starts raft.
+func (n *Node) Start() error {
+	c := raft.DefaultConfig()
+	c.LocalID = raft.ServerID(n.cfg.ID)
+	c.ElectionTimeout = n.cfg.ElectionTimeout
+	c.HeartbeatTimeout = 10 * n.cfg.HeartbeatInterval // raft's leader waits at least a tenth of this between heartbeats
+	if n.cfg.Alone {
+		// raft's leader wakes up once per timeout, even without peers. electSelf does not wait for it.
+		c.ElectionTimeout, c.HeartbeatTimeout = time.Second, time.Second
+	}
+	// A leader that gets no answers waits as long as its followers do. The lease is a nanosecond shorter
+	// because lookForLeader shortens HeartbeatTimeout by that much, and raft refuses a longer lease.
+	c.LeaderLeaseTimeout = c.HeartbeatTimeout - time.Nanosecond
+	// SendCommit normally tells idle followers of a commit, so raft rarely has to. But with a longer
+	// timeout, SendAhead would no longer work after a pause, because it needs recent requests from raft.
+	c.CommitTimeout = n.cfg.HeartbeatInterval
+	c.MaxAppendEntries = maxAppendEntries // fill adds more for a follower that has fallen behind
+	c.BatchApplyCh = false
+	c.ShutdownOnRemove = false
+	c.NoSnapshotRestoreOnStart = true                // the state on disk is newer than any snapshot
+	c.SnapshotThreshold = ^uint64(0) >> 1            // the owner of the Node decides when to take snapshots
+	c.SnapshotInterval = 24 * time.Hour              // how often raft checks SnapshotThreshold
+	c.TrailingLogs = cmp.Or(n.cfg.TrailingLogs, 128) // the guard keeps more if these take up less than TrailingLogBytes
+	c.NoLegacyTelemetry = true
+	c.Logger = raftLogger{log: n.cfg.Logger}
+	return n.cfg.Log.Start(func() error {
+		if err := n.ballot.load(); err != nil {
+			return err
+		}
+		if err := n.replay(); err != nil {
+			return err
+		}
+		r, err := raft.NewRaft(c, n.cfg.FSM, n.log, n.cfg.Log, n.cfg.Snapshots, &watchedTransport{Peers: n.cfg.Peers, node: n})
+		if err == nil {
+			r.RegisterObserver(n.leader.observer)
+			n.raft.Store(r)
+		}
+		return err
+	})
+}
+
+// replay reapplies entries that had been applied before a crash, but whose effects were lost from
+// the state. raft would apply them only once there is a leader, and local reads would miss them
+// until then.
+func (n *Node) replay() error {
+	last, err := n.cfg.Log.LastIndex()
+	if err != nil {
+		return err
+	}
+	last = min(last, n.cfg.Log.Applied())
+	var entries []*raft.Log
+	for i := n.cfg.State().Index + 1; i <= last; i++ {
+		l := new(raft.Log)
+		if err := n.cfg.Log.GetLog(i, l); err != nil {
+			return err
+		}
+		if l.Type == raft.LogCommand || l.Type == raft.LogConfiguration { // raft does not apply any other types
+			entries = append(entries, l)
+		}
+		if len(entries) == maxAppendEntries || i == last && len(entries) > 0 {
+			n.cfg.FSM.ApplyBatch(entries)
+			entries = nil
+		}
+	}
+	return nil
+}
+
+// Run starts the node's goroutines.
+func (n *Node) Run() {
+	n.cfg.Go(n.leader.run)
+	if n.cfg.Alone {
+		n.cfg.Go(n.electSelf)
+	} else {
+		n.cfg.Go(n.leader.watchSilence)
+		n.cfg.Go(n.delays.run)
+		n.cfg.Go(n.distrust.run)
+	}
+	n.cfg.Go(n.reads.run)
+	n.cfg.Go(n.log.watch)
+	workers := entriesInFlight
+	if !n.cfg.Alone {
+		workers += flight.MaxExtra
+	}
+	for range workers {
+		n.cfg.Go(n.entries.work)
+	}
+}
+
+// Raft returns raft, or nil until Start has finished.
+func (n *Node) Raft() *raft.Raft { return n.raft.Load() }
+
+// Close makes the node refuse new batches.
+func (n *Node) Close() { n.entries.close() }
+
+// Shutdown stops raft.
+func (n *Node) Shutdown() error {
+	defer close(n.down)
+	return n.Raft().Shutdown().Error()
+}
+
+// endWithRaft makes the future return raft.ErrRaftShutdown once raft has shut down. raft v1.7.3 never
+// completes some futures that are pending at that time, because it does not set their ShutdownCh.
+func (n *Node) endWithRaft(future raft.Future) {
+	if v := reflect.Indirect(reflect.ValueOf(future)); v.Kind() == reflect.Struct {
+		if f := v.FieldByName("ShutdownCh"); f.CanSet() && f.Type() == reflect.TypeOf(n.down) {
+			f.Set(reflect.ValueOf(n.down))
+		}
+	}
+}
+
+// Bootstrap writes the first entry of a new cluster to the empty log.
+func (n *Node) Bootstrap(c raft.Configuration) error {
+	future := n.Raft().BootstrapCluster(c)
+	n.endWithRaft(future)
+	return future.Error()
+}
+
+// Snapshot takes a snapshot and truncates the log.
+func (n *Node) Snapshot() error {
+	future := n.Raft().Snapshot()
+	n.endWithRaft(future)
+	return future.Error()
+}
+
+// HandOver transfers leadership to the voter with this ID, or to any voter if id is empty. The
+// channel receives kv.ErrNoLeader if raft did not start the transfer.
+func (n *Node) HandOver(id, addr string) <-chan error {
+	n.leader.handed.Store(new(time.Now()))
+	var future raft.Future
+	if id == "" {
+		future = n.Raft().LeadershipTransfer()
+	} else {
+		future = n.Raft().LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(addr))
+	}
+	n.endWithRaft(future)
+	done := make(chan error, 1)
+	go func() {
+		err := future.Error()
+		if definitelyNotDone(err) {
+			err = kv.ErrNoLeader
+		}
+		done <- err
+	}()
+	return done
+}
+
+// Committed must be called with the newest committed entry before that entry is applied.
+func (n *Node) Committed(l *raft.Log) { n.cfg.Peers.SendCommit(l.Index, l.Term) }
+
+// Applied wakes all calls that are waiting for an index or revision that st has reached.
+func (n *Node) Applied(st store.State) {
+	n.applied.advance(st.Index)
+	n.revisions.advance(uint64(st.Revision))
+}
+
+// WaitApplied waits until this member has applied index, or until ctx or limit is done.
+func (n *Node) WaitApplied(ctx, limit context.Context, index uint64) error {
+	return n.applied.wait(ctx, limit, index)
+}
+
+// WaitRevision waits until this member has applied revision rev, or until ctx or limit is done.
+func (n *Node) WaitRevision(ctx, limit context.Context, rev uint64) error {
+	return n.revisions.wait(ctx, limit, rev)
+}
+
+// Rebase records that the log now continues from st, which has replaced the state. If that state was wrong, its
+// revision may have been higher.
+func (n *Node) Rebase(st store.State) {
+	n.log.rebase(st)
+	n.revisions.lower(uint64(st.Revision))
+}
+
+// Pending returns how long the current write to the log has taken so far, or 0 if there is none.
+func (n *Node) Pending() time.Duration { return n.log.pending() }
+
+// Configuration returns raft's latest configuration, whether or not it is committed.
+func (n *Node) Configuration() raft.Configuration {
+	f := n.Raft().GetConfiguration()
+	// The future has already completed.
+	if f.Error() != nil {
+		return raft.Configuration{}
+	}
+	return f.Configuration()
+}
+
+// Voters returns the voters in the latest configuration.
+func (n *Node) Voters() []raft.Server {
+	var out []raft.Server
+	for _, s := range n.Configuration().Servers {
+		if s.Suffrage == raft.Voter {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// Voter returns the ID of any voter, or "".
+func (n *Node) Voter() string {
+	if n.Raft() != nil {
+		for _, v := range n.Voters() {
+			return string(v.ID)
+		}
+	}
+	return ""
+}
+
+// IsVoter reports whether id is a voter in the latest configuration.
+func (n *Node) IsVoter(id string) bool { return contains(n.Voters(), id) }
+
+func contains(voters []raft.Server, id string) bool {
+	return slices.ContainsFunc(voters, func(v raft.Server) bool { return string(v.ID) == id })
+}
+
+// Ended returns why a call ended early. It checks ctx, the member's own context and limit, in that
+// order. At least one of them must be done.
+func (n *Node) Ended(ctx, limit context.Context) error {
+	switch {
+	case ctx.Err() != nil:
+		return kv.Ended(ctx)
+	case n.cfg.Ctx.Err() != nil:
+		return context.Cause(n.cfg.Ctx)
+	}
+	return context.Cause(limit)
+}
+
+// Pause waits for d, or until wake is closed or ctx is done.
+func Pause(ctx context.Context, wake <-chan struct{}, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-wake:
+	case <-ctx.Done():
+	}
+}
+
+// Retry pauses briefly before the next attempt. It returns early if wake is closed or ctx is done.
+func Retry(ctx context.Context, wake <-chan struct{}) { Pause(ctx, wake, 10*time.Millisecond) }

@@ -1,0 +1,433 @@
+// Package datadir opens a member's directory. The directory contains the member's identity, its
+// state, its log, and the floor file, which records what the member has promised to other members.
+// Open prepares the directory so that raft can start, or returns an error that explains why that is
+// impossible.
+//
+// The package also creates the directories of a new cluster from a backup or from another cluster's
+// data. It uses neither goroutines nor the network.
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/base/turn"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/raftlog"
+)
+
+// Config configures a member's directory. Most of its fields are copied from replkv.Config, after
+// validation and with defaults filled in.
+type Config struct {
+	FS     disk.FS
+	Dir    string
+	ID     string
+	Addr   string // "" for a member without a network
+	Token  string // ClusterToken
+	First  []kv.Member
+	Join   []string
+	Logger *slog.Logger
+	// Wait keeps an empty directory from founding the cluster of First when it is opened. The member
+	// later either calls Dir.Found or joins a cluster.
+	Wait bool
+	// Founding makes an empty cluster that this directory founds raise its format by itself.
+	Founding bool
+
+	// LogStore opens raft's log in a directory.
+	LogStore func(dir string) (raftlog.Store, error)
+	// State and Guard are the options for the state and for the log's guard. Open sets their FS,
+	// Logger, Floor and Applied fields.
+	State store.Options
+	Guard raftlog.GuardOptions
+	// Failpoint makes the named step fail in a test. It may be nil.
+	Failpoint func(name string) error
+}
+
+func (c *Config) path(name string) string { return c.FS.PathJoin(c.Dir, name) }
+
+func (c *Config) failpoint(name string) error {
+	if c.Failpoint == nil {
+		return nil
+	}
+	return c.Failpoint(name)
+}
+
+// The files in a member's directory.
+const (
+	identityName = "identity"
+	stateName    = "state"
+	logName      = "log"
+	// floorName is the file that records what the member has promised to others. It is separate from
+	// the log and the state because it is used to check them.
+	floorName   = "floor"
+	ballastName = "ballast"
+	scrubName   = "scrub"
+	outlineName = "outline" // see standin.go
+	originName  = "origin"  // see Dir.Origin
+	// differsName is a file that exists while the state is known to differ from that of the other members.
+	differsName = "differs"
+	// freshName is a peer's state that is about to replace this member's, and keepingName a copy of the latter
+	// that is being made. Once complete, the copy gets keptPrefix and its applied index.
+	freshName, keepingName, keptPrefix = "fresh", "keeping", "kept-"
+	// damagedLogPrefix begins the name of a log that has been set aside.
+	damagedLogPrefix = "damaged-log-"
+	// foundingName is a file that exists while a directory is being created from a backup. The
+	// identity is written last, and the other files are unusable without it.
+	foundingName = "restoring"
+)
+
+// Dir is an open directory.
+type Dir struct {
+	Identity *Identity
+	State    *store.Store
+	Log      *raftlog.Guard
+	// Lost describes the acknowledged data that is missing from the directory. It is "" if nothing is
+	// missing. If it is set, the member must not vote until it has caught up.
+	Lost string
+	// FloorIndex is the newest log entry recorded in the floor file.
+	FloorIndex uint64
+	Scrubbed   ScrubRecord
+
+	cfg        *Config
+	lock       io.Closer
+	floorFound bool
+	scrubbable scrubbableLog // nil for another kind of log
+	differs    atomic.Bool
+	keeping    turn.Lock // held while the state is copied or replaced
+	ballast    int64     // size that FitBallast has given the file, or 0
+
+	recording turn.Lock // held while the outline or the result of a scrub is written
+	outlined  bool      // the outline file may exist; guarded by recording
+}
+
+// Open opens the directory, creating it if necessary. Depending on the cause, errors wrap
+// kv.ErrInvalidConfig, kv.ErrDirLocked, kv.ErrWrongCluster, kv.ErrRemoved, kv.ErrStaleIdentity,
+// kv.ErrFormatTooNew or kv.ErrCorrupt.
+func Open(cfg Config) (*Dir, error) {
+	cfg.Dir = disk.Resolve(cfg.FS, cfg.Dir)
+	d := &Dir{cfg: &cfg, recording: turn.New(), keeping: turn.New()}
+	if err := d.open(); err != nil {
+		d.Close() // only the first error matters
+		return nil, err
+	}
+	return d, nil
+}
+
+func (d *Dir) open() (err error) {
+	c := d.cfg
+	if err = disk.MkdirAll(c.FS, c.Dir); err != nil {
+		return err
+	}
+	if d.lock, err = disk.Lock(c.FS, c.Dir); err != nil {
+		return err
+	}
+	if err = c.dropBallast(); err != nil {
+		return err
+	}
+	if err = c.adopt(); err != nil {
+		return err
+	}
+	if d.Identity, err = openIdentity(c); err != nil {
+		return err
+	}
+	if err = d.prepareConversion(); err != nil {
+		return err
+	}
+	d.Scrubbed = c.readScrubRecord()
+	_, err = c.FS.Stat(c.path(outlineName))
+	d.outlined = err == nil
+	if d.State, err = store.Open(c.path(stateName), d.stateOptions()); err != nil {
+		d.State, err = d.standIn(err)
+	}
+	if err != nil {
+		return errors.Join(err, c.abandonConversion())
+	}
+	if err = c.finishConversion(c.Dir); err != nil {
+		return fmt.Errorf("convert the log: %w", err)
+	}
+	for _, step := range []func() error{d.openLog, d.bridge, d.checkFloor, d.align, d.checkAddr, d.resumeRepair} {
+		if err = step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *Dir) stateOptions() store.Options {
+	c := d.cfg
+	o := c.State
+	o.FS, o.Logger = c.FS, c.Logger
+	o.OnMembers = func() {
+		if d.Log != nil && c.State.OnMembers != nil { // dropFirstEntry applies an entry before the caller is ready
+			c.State.OnMembers()
+		}
+	}
+	return o
+}
+
+// Close closes the log and the state, and unlocks the directory.
+func (d *Dir) Close() error {
+	var errs []error
+	if d.Log != nil {
+		errs = append(errs, d.Log.Close())
+	}
+	if d.State != nil {
+		errs = append(errs, d.State.Close())
+	}
+	if d.lock != nil {
+		errs = append(errs, d.lock.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// Unlock unlocks the directory. The log and the state must already be closed.
+func (d *Dir) Unlock() error { return d.lock.Close() }
+
+func (d *Dir) openLog() error {
+	c := d.cfg
+	floor, found, err := raftlog.OpenFloor(c.FS, c.path(floorName))
+	if errors.Is(err, kv.ErrCorrupt) {
+		// Treat the floor file as missing.
+		c.Logger.Error("the floor file is unreadable; creating a new one", "error", err)
+		if err := errors.Join(c.FS.Remove(c.path(floorName)), disk.SyncDir(c.FS, c.Dir)); err != nil {
+			return err
+		}
+		floor, found, err = raftlog.OpenFloor(c.FS, c.path(floorName))
+	}
+	if err != nil {
+		return err
+	}
+	l, err := d.openUsableLog(floor.State().Term)
+	if err != nil {
+		return errors.Join(err, floor.Close())
+	}
+	if err := dropFirstEntry(d.State, l, floor.State().Applied); err != nil {
+		return errors.Join(err, closeLogStore(l), floor.Close())
+	}
+	d.floorFound, d.FloorIndex = found, floor.State().Index
+	o := c.Guard
+	o.Logger, o.Floor, o.Applied = c.Logger, floor, func() uint64 { return d.State.State().Index }
+	if d.scrubbable, _ = l.(scrubbableLog); d.scrubbable != nil {
+		d.scrubbable.Tolerate(o.Applied)
+	}
+	d.Log = raftlog.NewGuard(l, o)
+	return nil
+}
+
+// openLogStore opens the log in a member's directory. known is the term in the floor file, or 0. If
+// the directory has been in use but the log is empty, openLogStore returns an error, because
+// Config.LogStore has most likely been changed. Without that error, the member would conclude that
+// it had lost its log.
+func (c *Config) openLogStore(dir string, known uint64) (raftlog.Store, error) {
+	dir = c.FS.PathJoin(dir, logName)
+	before, _ := c.FS.List(dir)
+	l, err := c.LogStore(dir)
+	if err != nil {
+		return nil, err // l may be a nil pointer
+	}
+	if known == 0 || len(before) == 0 {
+		return l, nil
+	}
+	last, err := l.LastIndex()
+	if err == nil && last == 0 {
+		if term, err := l.GetUint64([]byte("CurrentTerm")); err == nil && term > 0 {
+			return l, nil
+		}
+		err = fmt.Errorf("%w: LogStore found no entries in %s, although the directory is not empty: use the LogStore that the log was created with", kv.ErrInvalidConfig, dir)
+	}
+	if err != nil {
+		return nil, errors.Join(err, closeLogStore(l))
+	}
+	return l, nil
+}
+
+// closeLogStore closes l if it has a Close method.
+func closeLogStore(l logReader) error {
+	if c, ok := l.(io.Closer); ok {
+		return c.Close()
+	}
+	return nil
+}
+
+// checkFloor finds out whether the member has lost anything that it promised to others. If so, it
+// records the loss in the identity, and then repairs the term and the vote. The loss must be
+// recorded first, because the repair removes all signs of it.
+func (d *Dir) checkFloor() error {
+	lost, err := d.Log.CheckFloor()
+	if err != nil {
+		return err
+	}
+	if lost == "" && !d.floorFound {
+		last, err := d.Log.LastIndex()
+		if err != nil {
+			return err
+		}
+		if last > 1 || d.State.State().Index > 1 {
+			lost = "the floor file is missing, so data loss cannot be ruled out"
+		}
+	}
+	if lost == "" {
+		return nil
+	}
+	switch {
+	case !d.onlyVoter():
+		d.Lost = lost
+		if err := d.Identity.lose(); err != nil {
+			return err
+		}
+	case d.floorFound:
+		// No other member has the data, and the floor file is the only evidence that it was lost.
+		return fmt.Errorf("%w: acknowledged data is missing from %s, and there is no other voter: %s; restore a backup, or delete the file %s to continue without the data",
+			kv.ErrCorrupt, d.cfg.Dir, lost, floorName)
+	default:
+		d.cfg.Logger.Warn("continuing without a floor file, because this is the only voter", "lost", lost)
+	}
+	return d.Log.RaiseStable()
+}
+
+// onlyVoter reports whether this member is the only voter.
+func (d *Dir) onlyVoter() bool {
+	c, err := d.configuration()
+	voters, self := 0, false
+	for _, s := range c.Servers {
+		if s.Suffrage == raft.Voter {
+			voters++
+			self = self || string(s.ID) == d.cfg.ID
+		}
+	}
+	return err == nil && voters == 1 && self
+}
+
+// configuration returns the newest configuration that is known to be committed. It is empty if the
+// member has not joined a cluster yet.
+func (d *Dir) configuration() (c raft.Configuration, err error) {
+	data, index := d.State.Config()
+	if index == 0 {
+		var l raft.Log
+		err := d.Log.GetLog(1, &l)
+		if errors.Is(err, raft.ErrLogNotFound) {
+			return c, nil
+		}
+		if err != nil {
+			return c, err
+		}
+		data = l.Data
+	}
+	return DecodeConfiguration(data)
+}
+
+// align makes the log continue from the state, so that raft can start. If that is impossible, it
+// returns an error, because raft would panic or continue with a gap.
+func (d *Dir) align() error {
+	first, err := d.Log.FirstIndex()
+	if err != nil {
+		return err
+	}
+	last, err := d.Log.LastIndex()
+	if err != nil {
+		return err
+	}
+	st := d.State.State()
+	switch {
+	case last == 0 && st.Index == 0:
+		return d.empty()
+	case !d.Identity.begun() && last == 1 && st.Index == 0:
+		return d.genesis() // there was a crash after the entry was written, so write the same entry again
+	case last == 0:
+		// raft stores its term before anything else, so if there is no term, the log is missing.
+		if term, err := d.Log.GetUint64([]byte("CurrentTerm")); err != nil || term == 0 {
+			reason := "it has no term"
+			if err != nil {
+				reason = err.Error()
+			}
+			return fmt.Errorf("%w: the log of %s is missing (%s); remove the member and add it again", kv.ErrCorrupt, d.cfg.Dir, reason)
+		}
+		return nil // raft empties the log when it installs a snapshot
+	case last < st.Index:
+		// The state comes from an installed snapshot and is newer than the log.
+		return d.Log.DeleteRange(first, last)
+	case st.Index >= first && st.Index > 0:
+		return d.checkTerm(first, last, st)
+	}
+	return nil
+}
+
+// checkTerm drops the log if its entry at the applied index is not the one that was applied. This
+// happens when an installed snapshot has replaced that entry.
+func (d *Dir) checkTerm(first, last uint64, st store.State) error {
+	var l raft.Log
+	if err := d.Log.GetLog(st.Index, &l); err != nil {
+		return err
+	}
+	if l.Term == st.Term {
+		return nil
+	}
+	d.cfg.Logger.Warn("dropping the log, because it conflicts with the state", "index", st.Index, "log term", l.Term, "state term", st.Term)
+	return d.Log.DeleteRange(first, last)
+}
+
+// empty handles a directory that has neither a log nor a state. It may belong to a new member, or
+// to one that has joined and is waiting for the cluster's data.
+func (d *Dir) empty() error {
+	switch {
+	case !d.Identity.begun() && d.Identity.Cluster() == [16]byte{}: // the member will join a cluster
+		return nil
+	case !d.Identity.begun():
+		return d.genesis()
+	case !d.Identity.Settled() && d.FloorIndex == 0: // the member has joined, but has not received anything yet
+		return nil
+	}
+	return fmt.Errorf("%w: the log and state of %s are empty, but the member was in use, so its data is lost; remove the member, empty the directory and let it join again",
+		kv.ErrCorrupt, d.cfg.Dir)
+}
+
+// genesis writes the first log entry, which is the configuration. All founders write the same
+// entry, and rewrite it after a crash.
+func (d *Dir) genesis() error {
+	c := firstConfiguration(d.cfg.First)
+	if err := errors.Join(d.cfg.failpoint("genesis-term"), d.Log.SetUint64([]byte("CurrentTerm"), 1), d.cfg.failpoint("genesis-entry")); err != nil {
+		return err
+	}
+	if last, err := d.Log.LastIndex(); err != nil {
+		return err
+	} else if last > 0 {
+		if err := d.Log.DeleteRange(1, last); err != nil {
+			return err
+		}
+	}
+	entry := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(c)}
+	if err := d.Log.StoreLog(entry); err != nil {
+		return err
+	}
+	if err := d.cfg.failpoint("genesis-done"); err != nil {
+		return err
+	}
+	return d.Identity.begin(len(c.Servers) == 1) // if there is only one member, no other directory can have voted
+}
+
+// checkAddr returns an error if Addr is empty but this member has previously been opened with an
+// Addr. Addr may change, because members tell each other their addresses. A store that was created
+// without an Addr can be given one later, and other members can then join it.
+func (d *Dir) checkAddr() error {
+	c, err := d.configuration()
+	if err != nil {
+		return err
+	}
+	return d.cfg.checkAddr(c)
+}
+
+func (c *Config) checkAddr(members raft.Configuration) error {
+	for _, s := range members.Servers {
+		if string(s.ID) == c.ID && s.Address != LocalAddr && c.Addr == "" {
+			return fmt.Errorf("%w: directory %s belongs to a member at %s: set Addr", kv.ErrInvalidConfig, c.Dir, s.Address)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,187 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// Peers sends requests to the other members. *transport.Transport implements it.
+type Peers interface {
+	Leases(ctx context.Context, id, addr string, req *peerpb.LeasesRequest) (*peerpb.LeasesResponse, error)
+}
+
+// Leases handles lease requests on every member. Only the leader's Lessor can answer them, so the
+// other members forward them to the leader.
+type Leases struct {
+	KeepAlives, Looks *Calls // KeepAlives keeps leases alive; Looks only reads their state
+
+	ctx     context.Context // the member's context
+	node    *consensus.Node
+	state   *store.Store
+	peers   Peers
+	lessor  *Lessor
+	failing *failing.Board
+}
+
+const undecided = "could not renew or revoke leases"
+
+// NewLeases returns Leases that stop when ctx, the member's context, is done.
+func NewLeases(ctx context.Context, node *consensus.Node, state *store.Store, peers Peers, board *failing.Board) *Leases {
+	l := &Leases{ctx: ctx, node: node, state: state, peers: peers, failing: board}
+	l.lessor = New(l.decide)
+	calls := func(keepAlive bool) *Calls {
+		return NewCalls(ctx, func(ctx context.Context, ids []kv.LeaseID) ([]State, error) { return l.Ask(ctx, keepAlive, ids) })
+	}
+	l.KeepAlives, l.Looks = calls(true), calls(false)
+	return l
+}
+
+// Run starts the goroutines by passing them to background.
+func (l *Leases) Run(background func(func())) {
+	background(func() { l.lessor.Run(l.ctx) })
+	background(l.KeepAlives.Run)
+	background(l.Looks.Run)
+}
+
+// Update starts the lessor if this member is the leader and has applied a command from its own
+// term, and therefore everything from earlier terms. It stops the lessor if this member is no
+// longer the leader. Call Update after each apply and after each change of leader.
+func (l *Leases) Update() {
+	has := l.lessor.Term() // must be read before the state; if the lessor is active in a term, this member has applied a command from that term
+	if has != 0 && !l.node.Leads(has) {
+		l.lessor.End(has)
+		l.failing.Report(undecided, nil)
+	}
+	term := l.state.State().CommandTerm
+	if term == has || !l.node.Leads(term) {
+		return
+	}
+	l.state.WithLeases(func(table map[kv.LeaseID]store.Lease) {
+		leases := make([]Lease, 0, len(table))
+		for _, x := range table {
+			leases = append(leases, fromState(x))
+		}
+		l.lessor.Begin(term, leases)
+	})
+}
+
+func fromState(l store.Lease) Lease {
+	return Lease{ID: l.ID, Generation: l.Generation, TTL: l.TTL, Remaining: l.Remaining, Keys: l.Keys}
+}
+
+// Changed implements store.Options.OnLease.
+func (l *Leases) Changed(id kv.LeaseID, x store.Lease, there bool) {
+	x.ID = id
+	l.lessor.Changed(fromState(x), there)
+}
+
+// decide implements Log. The operations do not need a session, because applying one twice is
+// harmless: a revoked lease no longer exists, and a renewal sets the same remaining time again.
+func (l *Leases) decide(ctx context.Context, term uint64, ds []Decision) ([]bool, error) {
+	raw := command.AppendBatchHeader(nil, command.NoSession, 0, 0, len(ds))
+	for _, d := range ds {
+		op := command.Op{Kind: command.Renew, Lease: uint64(d.ID), Term: term, Generation: d.Generation, TTL: command.Millis(d.Remaining)}
+		if d.Revoke {
+			op.Kind, op.TTL = command.Revoke, 0
+		}
+		raw = command.AppendOp(raw, &op)
+	}
+	a := l.node.Submit(ctx, raw)
+	if ctx.Err() == nil && l.node.Leads(term) { // otherwise, the next leader decides
+		l.failing.Report(undecided, a.Err)
+	}
+	if a.Err != nil {
+		return nil, a.Err
+	}
+	done := make([]bool, len(a.Result.Ops))
+	for i := range done {
+		done[i] = a.Result.Ops[i].Status == command.OK
+	}
+	return done, nil
+}
+
+// Ask asks the leader about leases. It retries until it receives a response or ctx is done.
+func (l *Leases) Ask(ctx context.Context, keepAlive bool, ids []kv.LeaseID) (states []State, err error) {
+	_, err = l.node.AtLeader(ctx, func(ctx context.Context, leader consensus.Leader) (err error) {
+		if leader.Self {
+			states, err = l.serveLocally(ctx, keepAlive, ids)
+			return err
+		}
+		req := &peerpb.LeasesRequest{KeepAlive: keepAlive, Ids: make([]int64, len(ids))}
+		for i, id := range ids {
+			req.Ids[i] = int64(id)
+		}
+		resp, err := l.peers.Leases(ctx, leader.ID, leader.Addr, req)
+		if err != nil {
+			return err
+		}
+		if len(resp.GetLeases()) != len(ids) {
+			return fmt.Errorf("%w: the leader returned %d results for %d leases", kv.ErrCorrupt, len(resp.GetLeases()), len(ids))
+		}
+		states = make([]State, len(ids))
+		for i, x := range resp.GetLeases() {
+			states[i] = State{TTL: time.Duration(x.GetTtlMs()) * time.Millisecond, Remaining: time.Duration(x.GetRemainingMs()) * time.Millisecond,
+				Pending: x.GetPending()}
+		}
+		return nil
+	}, func(err error) bool { return errors.Is(err, kv.ErrInvalidArgument) })
+	return states, err
+}
+
+// serveLocally confirms that this member is the leader, and then asks its lessor.
+//
+// If the lessor knows a lease, its answer is valid, because this member has applied every grant and
+// revoke that was acknowledged earlier. If a lease is unknown, serveLocally waits until everything
+// that was committed before the call has been applied, and asks again. It does not wait for known
+// leases, because they must not expire during a slow apply while clients are keeping them alive.
+// A look always waits, because its caller may have seen on a follower that the lease's keys are gone.
+func (l *Leases) serveLocally(ctx context.Context, keepAlive bool, ids []kv.LeaseID) ([]State, error) {
+	index, term, err := l.node.ReadIndex(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ask := func(ids []kv.LeaseID) ([]State, error) {
+		if keepAlive {
+			return l.lessor.KeepAlive(ctx, term, ids)
+		}
+		return l.lessor.Look(term, ids)
+	}
+	states, err := ask(ids)
+	if keepAlive && err == nil && !slices.ContainsFunc(states, func(s State) bool { return s == State{} }) {
+		return states, nil
+	}
+	if err := l.node.WaitApplied(ctx, l.ctx, index); err != nil {
+		return nil, err
+	}
+	return ask(ids)
+}
+
+// Serve serves a request from another member, which considers this member the leader.
+func (l *Leases) Serve(ctx context.Context, req *peerpb.LeasesRequest) (*peerpb.LeasesResponse, error) {
+	if len(req.GetIds()) > MaxIDs {
+		return nil, fmt.Errorf("%w: the request has %d leases; the limit is %d", kv.ErrInvalidArgument, len(req.GetIds()), MaxIDs)
+	}
+	ids := make([]kv.LeaseID, len(req.GetIds()))
+	for i, id := range req.GetIds() {
+		ids[i] = kv.LeaseID(id)
+	}
+	states, err := l.serveLocally(ctx, req.GetKeepAlive(), ids)
+	if err != nil {
+		return nil, err
+	}
+	out := &peerpb.LeasesResponse{Leases: make([]*peerpb.LeaseState, len(states))}
+	for i, s := range states {
+		out.Leases[i] = &peerpb.LeaseState{TtlMs: s.TTL.Milliseconds(), RemainingMs: s.Remaining.Milliseconds(), Pending: s.Pending}
+	}
+	return out, nil
+}

@@ -1,0 +1,307 @@
+package lease
+
+import (
+	"container/heap"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/shrink"
+	"github.com/replkv/replkv/kv"
+)
+
+// Lease is the state of a lease in the log.
+type Lease struct {
+	ID         kv.LeaseID
+	Generation uint64 // distinguishes successive leases with the same ID
+	TTL        time.Duration
+	Remaining  time.Duration // latest remaining time in the log
+	Keys       uint64        // number of attached keys, which a revoke has to delete
+}
+
+// Decision is a change to a lease that the lessor proposes.
+type Decision struct {
+	ID         kv.LeaseID
+	Generation uint64
+	Revoke     bool
+	Remaining  time.Duration // new remaining time; unused if Revoke is set
+}
+
+// Log proposes decisions in a term. done reports, for each decision, whether it was applied in that
+// term. If Log returns an error, the decisions may or may not have been applied.
+type Log func(ctx context.Context, term uint64, ds []Decision) (done []bool, err error)
+
+// State is the state of a lease according to the leader's clock. TTL is 0 if the lease does not
+// exist.
+type State struct {
+	TTL, Remaining time.Duration
+	// Pending means that the outcome of a proposed revoke is unknown, or that the latest keep-alive is
+	// not in the log yet. Such a state must not be returned to a client.
+	Pending bool
+}
+
+// These constants limit the work in one round, which is one log entry. After each round that
+// revokes leases, there is a pause, so that writes can continue even while ten thousand leases are
+// expiring at once.
+const (
+	maxWork     = 1024 // number of leases, plus the keys of revoked leases; a round may always contain at least one lease
+	revokePause = 10 * time.Millisecond
+	retryPause  = 50 * time.Millisecond // after a failure
+)
+
+// stepOf returns how far the remaining time in the log may exceed the actual remaining time before
+// it is recorded again.
+func stepOf(ttl time.Duration) time.Duration { return max(ttl/10, 10*time.Second) }
+
+// Lessor runs the timers for all leases while this member is the leader. It is safe for concurrent
+// use. Changed never blocks.
+type Lessor struct {
+	log  Log
+	wake chan struct{} // receives a value when something becomes due earlier than expected; capacity 1
+
+	mu     sync.Mutex    // protects the fields below
+	term   uint64        // 0 while this member is not the leader
+	newest uint64        // the latest term passed to Begin
+	began  time.Time     // when the term began
+	ended  chan struct{} // closed when the term ends
+	leases map[kv.LeaseID]*entry
+	peak   shrink.Peak // of leases
+	timers timers      // entries with a running timer
+	resets []*entry    // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
+	calm   time.Time
+}
+
+// New returns a lessor that remains inactive until Begin is called.
+func New(log Log) *Lessor { return &Lessor{log: log, wake: make(chan struct{}, 1)} }
+
+// entry is a lease with its timer.
+type entry struct {
+	Lease
+	deadline time.Time
+	// logged is the shortest remaining time that a new leader might find in the log. It is reduced
+	// before a shorter time is proposed, but only increased after a longer one has been applied.
+	// Invariant: no keep-alive succeeds while logged is below TTL.
+	logged   time.Duration
+	revoking bool // a revoke has been proposed, but its outcome is not known yet
+	reset    bool // a reset to the full TTL is in resets or has already been proposed
+	decided  chan struct{}
+	next     time.Time // when the timer fires
+	at       int       // index in timers, or -1
+}
+
+// Term returns the term in which this lessor is active, or 0.
+func (l *Lessor) Term() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.term
+}
+
+// Begin starts the timers for a term. This member must be the leader and must have applied
+// everything from earlier terms. Call Begin once per term. Invariant: every change to a lease is
+// either included in leases, or passed to Changed afterwards.
+func (l *Lessor) Begin(term uint64, leases []Lease) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if term <= l.newest {
+		return
+	}
+	l.endLocked()
+	l.term, l.newest, l.ended = term, term, make(chan struct{})
+	l.leases, l.peak = make(map[kv.LeaseID]*entry, len(leases)), 0
+	l.began = time.Now()
+	for _, x := range leases {
+		l.addLocked(x, l.began)
+	}
+	l.signal()
+}
+
+// End stops the timers if the lessor is active in this term.
+func (l *Lessor) End(term uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.term == term {
+		l.endLocked()
+	}
+}
+
+func (l *Lessor) endLocked() {
+	if l.term == 0 {
+		return
+	}
+	close(l.ended)
+	l.term, l.leases, l.timers, l.resets, l.calm = 0, nil, nil, nil, time.Time{}
+}
+
+// Changed must be called for every change to a lease that is applied. there is false if the lease
+// has ended.
+func (l *Lessor) Changed(x Lease, there bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.term == 0 {
+		return
+	}
+	e := l.leases[x.ID]
+	switch {
+	case e != nil && there && e.Generation == x.Generation:
+		e.Keys = x.Keys // ignore x.Remaining, which settle has already handled
+		return
+	case e != nil:
+		l.dropLocked(e)
+	}
+	if there {
+		l.addLocked(x, time.Now())
+	}
+}
+
+func (l *Lessor) addLocked(x Lease, now time.Time) {
+	e := &entry{Lease: x, deadline: now.Add(x.Remaining), logged: x.Remaining, at: -1}
+	l.leases[x.ID] = e
+	l.armLocked(e)
+}
+
+func (l *Lessor) dropLocked(e *entry) {
+	l.leases = shrink.Map(l.leases, &l.peak)
+	delete(l.leases, e.ID)
+	l.stopLocked(e)
+	e.answer()
+}
+
+// answer wakes the callers that are waiting for a decision.
+func (e *entry) answer() {
+	if e.decided != nil {
+		close(e.decided)
+		e.decided = nil
+	}
+}
+
+func (e *entry) wait() <-chan struct{} {
+	if e.decided == nil {
+		e.decided = make(chan struct{})
+	}
+	return e.decided
+}
+
+// armLocked sets the timer to fire when the lease expires, or earlier if its remaining time must be
+// recorded in the log before then. Remaining times are recorded at whole seconds after the start of
+// the term, so that many leases can share one entry. If a lease is kept alive every third of its
+// TTL, nothing ever needs to be recorded. Nor is anything recorded while the latest keep-alive is
+// missing from the log, because one entry could then contain contradictory times.
+func (l *Lessor) armLocked(e *entry) {
+	e.next = e.deadline
+	if tell := min(e.TTL/2, e.logged-stepOf(e.TTL)); tell > 0 && !e.reset {
+		since := e.deadline.Add(-tell).Sub(l.began)
+		if t := l.began.Add((since + time.Second - 1).Truncate(time.Second)); t.Before(e.deadline) {
+			e.next = t
+		}
+	}
+	if e.at < 0 {
+		heap.Push(&l.timers, e)
+	} else {
+		heap.Fix(&l.timers, e.at)
+	}
+	if e.at == 0 {
+		l.signal()
+	}
+}
+
+func (l *Lessor) stopLocked(e *entry) {
+	if e.at >= 0 {
+		heap.Remove(&l.timers, e.at)
+	}
+}
+
+func (l *Lessor) signal() {
+	select {
+	case l.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Look returns the states of leases, in the order of ids. It returns kv.ErrNoLeader if the term has
+// ended.
+func (l *Lessor) Look(term uint64, ids []kv.LeaseID) ([]State, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.term != term || term == 0 {
+		return nil, kv.ErrNoLeader
+	}
+	out := make([]State, len(ids))
+	now := time.Now()
+	for i, id := range ids {
+		if e := l.leases[id]; e != nil {
+			out[i] = State{TTL: e.TTL, Remaining: max(e.deadline.Sub(now), 0)}
+		}
+	}
+	return out, nil
+}
+
+// patience is how long a keep-alive waits for the log before it returns Pending. It is short,
+// because the other leases in the same request have to wait as well.
+const patience = 100 * time.Millisecond
+
+// KeepAlive resets the remaining time of leases to their full TTL, and returns their states. The
+// caller must have confirmed, after receiving the request, that this member is the leader in term.
+// KeepAlive returns kv.ErrNoLeader if the term has ended.
+func (l *Lessor) KeepAlive(ctx context.Context, term uint64, ids []kv.LeaseID) ([]State, error) {
+	out := make([]State, len(ids))
+	enough := time.NewTimer(patience)
+	defer enough.Stop()
+	waits := true
+	for _, id := range ids { // reset all leases first, so that they are recorded in the log together
+		if _, _, err := l.keep(term, id); err != nil {
+			return nil, err
+		}
+	}
+	for i, id := range ids {
+		for {
+			s, w, err := l.keep(term, id)
+			if err != nil {
+				return nil, err
+			}
+			if w == nil || !waits {
+				out[i] = s
+				break
+			}
+			select {
+			case <-w.decided:
+			case <-w.ended:
+			case <-enough.C:
+				waits = false
+			case <-ctx.Done():
+				return nil, kv.Ended(ctx)
+			}
+		}
+	}
+	return out, nil
+}
+
+// wait contains the channels to wait for: decided is closed when a decision has been applied, and
+// ended is closed when the term ends.
+type wait struct{ decided, ended <-chan struct{} }
+
+// keep resets one lease. If the state is Pending, keep also returns what to wait for.
+func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *wait, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.term != term || term == 0 {
+		return State{}, nil, kv.ErrNoLeader
+	}
+	e := l.leases[id]
+	switch {
+	case e == nil:
+		return State{}, nil, nil
+	case e.revoking:
+		return State{Pending: true}, &wait{e.wait(), l.ended}, nil
+	}
+	e.deadline = time.Now().Add(e.TTL)
+	if e.logged < e.TTL && !e.reset {
+		e.reset = true
+		l.resets = append(l.resets, e)
+		l.signal()
+	}
+	l.armLocked(e)
+	if e.logged == e.TTL {
+		return State{TTL: e.TTL, Remaining: e.TTL}, nil, nil
+	}
+	return State{Pending: true}, &wait{e.wait(), l.ended}, nil
+}

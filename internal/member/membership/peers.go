@@ -1,0 +1,218 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport"
+)
+
+// peerTable records what this member knows about the other members.
+type peerTable struct {
+	log *slog.Logger
+
+	mu      sync.Mutex // guards the fields below
+	by      map[string]*peerState
+	elected time.Time // the latest change of leader
+}
+
+type peerState struct {
+	addr    string // the address that the peer has reported for itself, or ""
+	err     error  // error from the latest RPC to the peer
+	contact time.Time
+	release transport.Release // zero if the peer has not been heard from
+	// matched is the index of the newest entry that the peer is known to have. caughtUp is the time
+	// since which the peer has lacked at most underWay entries. It is zero if the peer lacks more.
+	matched  uint64
+	caughtUp time.Time
+	followed time.Time // when the peer last accepted an append, or this member began to lead
+	warned   bool      // the log says that it is unreachable
+	warnedAt time.Time
+}
+
+// warnEvery is the least time between two warnings about a peer whose requests fail now and then.
+const warnEvery = 10 * time.Second
+
+// underWay is how many entries a follower may lack and still count as up to date. It is slightly
+// more than the leader has in flight.
+const underWay = 64
+
+func (n *peerTable) of(id string) *peerState {
+	x := n.by[id]
+	if x == nil {
+		if n.by == nil {
+			n.by = make(map[string]*peerState)
+		}
+		x = new(peerState)
+		n.by[id] = x
+	}
+	return x
+}
+
+// note records the outcome of a request to a member, and logs when a member becomes unreachable or
+// reachable again. The errors are later included in kv.ErrNoLeader.
+func (n *peerTable) note(id string, err error) {
+	if errors.Is(err, context.Canceled) {
+		return // this member canceled the request
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	x := n.of(id)
+	x.err = err
+	if err == nil {
+		x.contact = time.Now()
+	} else {
+		x.caughtUp = time.Time{}
+	}
+	switch {
+	case err != nil && !x.warned && time.Since(x.warnedAt) >= warnEvery:
+		x.warned, x.warnedAt = true, time.Now()
+		n.log.Warn("peer unreachable", "peer", id, "error", err)
+	case err == nil && x.warned:
+		x.warned = false
+		n.log.Info("peer reachable again", "peer", id)
+	}
+}
+
+// forget deletes what was recorded under an address before the member's ID was known.
+func (n *peerTable) forget(addr string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.by, addr)
+}
+
+// progress records that a follower's log matches the leader's up to index matched. last is the
+// index of the leader's newest entry.
+func (n *peerTable) progress(id string, matched, last uint64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	x := n.of(id)
+	x.matched, x.followed = max(x.matched, matched), time.Now()
+	switch {
+	case matched+underWay < last:
+		x.caughtUp = time.Time{}
+	case x.caughtUp.IsZero():
+		x.caughtUp = time.Now()
+	}
+}
+
+// newLeadership discards what is known about the followers' logs, because that is only valid within
+// one term.
+func (n *peerTable) newLeadership() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.elected = time.Now()
+	for _, x := range n.by {
+		x.matched, x.caughtUp = 0, time.Time{}
+	}
+}
+
+// get returns what this member knows about another member.
+func (n *peerTable) get(id string) peerState {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	var p peerState
+	if x := n.by[id]; x != nil {
+		p = *x
+	}
+	if p.followed.Before(n.elected) {
+		p.followed = n.elected
+	}
+	return p
+}
+
+// foundAt records the address that a member has reported for itself. It returns true if that
+// address is new.
+func (n *peerTable) foundAt(id, addr string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	x := n.of(id)
+	if x.addr == addr {
+		return false
+	}
+	x.addr = addr
+	return true
+}
+
+// runs records the release that a member has reported for itself.
+func (n *peerTable) runs(id string, r transport.Release) {
+	r.Format = newest(r)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.of(id).release = r
+}
+
+// keep forgets all peers that are not in members. If a member's configured address has changed,
+// keep also forgets the address that the member had reported, because the configuration is more
+// recent.
+func (n *peerTable) keep(members []kv.Member, moved func(id string) bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for id, x := range n.by {
+		if !slices.ContainsFunc(members, func(m kv.Member) bool { return m.ID == id }) {
+			delete(n.by, id)
+		} else if moved(id) {
+			x.addr = ""
+		}
+	}
+}
+
+// resolve returns the address that a member has reported for itself.
+func (n *peerTable) resolve(id string) (addr string, ok bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if x := n.by[id]; x != nil && x.addr != "" {
+		return x.addr, true
+	}
+	return "", false
+}
+
+// grpcWrapping matches the error of a failed connection. Its group is the reason.
+var grpcWrapping = regexp.MustCompile(`^.*connection error: desc = "(?:transport: )?(?:Error while dialing: )?(.*)"$`)
+
+// notReached describes the members whose last request failed. cause is kv.ErrWrongCluster if one of
+// them belongs to another cluster, and nil otherwise.
+func (n *peerTable) notReached() (text string, cause error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	var parts []string
+	for id, x := range n.by {
+		if x.err == nil {
+			continue
+		}
+		parts = append(parts, id+": "+grpcWrapping.ReplaceAllString(x.err.Error(), "$1"))
+		if errors.Is(wireerr.FromStatus(x.err), kv.ErrWrongCluster) {
+			cause = kv.ErrWrongCluster
+		}
+	}
+	slices.Sort(parts)
+	return strings.Join(parts, "; "), cause
+}
+
+// NoLeader returns the error for a call that did not find a leader in time.
+func (g *Group) NoLeader() error {
+	text, cause := g.peers.notReached()
+	why := g.eligibility.reason()
+	if waiting := g.waiting.Load(); waiting != nil && *waiting != nil && !g.Joined() {
+		why = (*waiting).Error()
+	}
+	if why != "" {
+		text = strings.TrimPrefix(text+"; "+why, "; ")
+	}
+	switch {
+	case cause != nil:
+		return fmt.Errorf("%w: %w: %s", kv.ErrNoLeader, cause, text)
+	case text != "":
+		return fmt.Errorf("%w: %s", kv.ErrNoLeader, text)
+	}
+	return kv.ErrNoLeader
+}

@@ -1,0 +1,192 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// Format returns the cluster's format according to this member's applied state.
+func (g *Group) Format() kv.Format { return g.cfg.Dir.State.State().Format() }
+
+// newest returns the newest format that a release knows.
+func newest(r transport.Release) kv.Format { return max(r.Format, command.Format1) }
+
+// checkRelease refuses a member that does not know the cluster's format.
+func (g *Group) checkRelease(id string, r transport.Release) error {
+	if format := g.Format(); newest(r) < format {
+		return fmt.Errorf("%w: the cluster has format %d, but %s knows only formats up to %d; run a newer release there", kv.ErrFormatTooNew, format, id, newest(r))
+	}
+	return nil
+}
+
+// Upgrade raises the cluster to the newest format that this member knows. If automatic is set, it
+// does so only if the cluster would also do that by itself, and otherwise returns
+// kv.ErrUpgradeNeeded. When it returns nil, this member has applied the new format.
+func (g *Group) Upgrade(ctx context.Context, automatic bool) error {
+	format := newest(g.cfg.Release)
+	_, err := g.Ask(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_UPGRADE, Format: uint32(format), Automatic: automatic})
+	if errors.Is(err, kv.ErrInvalidArgument) { // the leader does not know this kind of change
+		leader, _, _ := g.cfg.Node.Leader()
+		return wrap(kv.OutcomeNotDone, errTooOld(format, []string{leader}))
+	}
+	if err != nil {
+		return err
+	}
+	if err := g.cfg.Node.Barrier(ctx, g.cfg.Ctx); err != nil {
+		return wrap(kv.OutcomeDone, err)
+	}
+	return nil
+}
+
+func errTooOld(format kv.Format, ids []string) error {
+	return fmt.Errorf("%w: format %d is unknown to %s; run a newer release there first", kv.ErrUnsafeChange, format, strings.Join(ids, ", "))
+}
+
+// Founding reports whether this member has founded an empty cluster that has yet to raise itself.
+func (g *Group) Founding() bool {
+	return g.Format() == command.Format1 && g.cfg.Dir.Identity.Founding()
+}
+
+// upgrade raises the format once every member has confirmed that it knows the new one.
+func (m *members) upgrade(ctx context.Context, table kv.Membership, format kv.Format, automatic bool) error {
+	if m.g.Format() >= format {
+		return nil
+	}
+	answers := m.askAll(ctx, table)
+	if automatic && !m.g.cfg.AutoUpgrade {
+		if err := m.checkFounding(answers); err != nil {
+			return m.not(err)
+		}
+	}
+	var old, silent []string
+	for _, a := range answers {
+		switch {
+		case a.err != nil:
+			silent = append(silent, fmt.Sprintf("%s: %v", a.id, a.err))
+		case newest(a.release) < format:
+			old = append(old, a.id)
+		}
+	}
+	switch {
+	case len(old) > 0:
+		return m.not(errTooOld(format, old))
+	case len(silent) > 0:
+		return notYet{fmt.Sprintf("every member must confirm format %d, so start or remove these: %s", format, strings.Join(silent, "; "))}
+	}
+	a := m.g.cfg.Node.Submit(ctx, command.Alone(&command.Op{Kind: command.Raise, Format: format, ConfigIndex: table.Index}))
+	if a.Err != nil {
+		return a.Err
+	}
+	if a.Result.Ops[0].Status != command.OK {
+		return notYet{"the members have changed"}
+	}
+	m.g.cfg.Logger.Info("format raised; releases that do not know it cannot use this cluster or its data", "format", format)
+	return nil
+}
+
+// checkFounding returns kv.ErrUpgradeNeeded unless the cluster is new. It is not if a release of
+// format 1 has ever run on the directory of a founder, because its users may want to go back.
+func (m *members) checkFounding(answers []confirmation) error {
+	oldFounder := slices.ContainsFunc(answers, func(a confirmation) bool { return a.err == nil && a.founder && !a.founding })
+	newFounder := slices.ContainsFunc(answers, func(a confirmation) bool { return a.founding })
+	if newFounder && !oldFounder {
+		return nil
+	}
+	if err := m.g.cfg.Dir.Identity.EndFounding(); err != nil {
+		m.g.cfg.Fatal(err)
+	}
+	return kv.ErrUpgradeNeeded
+}
+
+// confirmation is what a member has just reported about itself.
+type confirmation struct {
+	id       string
+	err      error
+	release  transport.Release
+	founder  bool // it was in the cluster's first configuration
+	founding bool // see Group.Founding
+}
+
+// askAll asks every member, including the non-voters and this one.
+func (m *members) askAll(ctx context.Context, table kv.Membership) []confirmation {
+	ctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
+	defer cancel()
+	out := make([]confirmation, len(table.Members))
+	var wg sync.WaitGroup
+	for i, x := range table.Members {
+		wg.Go(func() { out[i] = m.confirm(ctx, x) })
+	}
+	wg.Wait()
+	return out
+}
+
+func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
+	g, c := m.g, confirmation{id: x.ID}
+	if x.ID == g.cfg.ID {
+		c.release, c.founder, c.founding = g.cfg.Release, g.cfg.Dir.Identity.Claim().Since == 1, g.Founding()
+		return c
+	}
+	if addr, ok := g.Resolve(x.ID); ok {
+		x.Addr = addr
+	}
+	who, resp, err := g.cfg.Peers.Hello(ctx, x.Addr)
+	switch {
+	case err != nil:
+		c.err = err
+	case who.From != x.ID || who.Cluster != g.Cluster():
+		c.err = fmt.Errorf("it has not joined, or another member answers at %s", x.Addr)
+	default:
+		c.err = g.CheckPeer(who)
+	}
+	c.release, c.founder, c.founding = who.Release, who.Since == 1, resp.GetFounding()
+	return c
+}
+
+// upgradeByItself raises a new cluster, and any cluster with Config.AutoUpgrade. It runs until the
+// cluster has this member's newest format.
+func (g *Group) upgradeByItself() {
+	mayFound := func() bool { return g.cfg.Wait && g.cfg.Dir.Identity.Claim().Since == 0 }
+	for g.Format() < newest(g.cfg.Release) && (g.cfg.AutoUpgrade || mayFound() || g.Founding()) && g.cfg.Ctx.Err() == nil {
+		leadership := g.cfg.Node.Leadership()
+		if g.anyPeer(func(p peerState) bool { return p.release.Format == command.Format1 }) {
+			if err := g.cfg.Dir.Identity.EndFounding(); err != nil { // remembered, because that member may be removed later
+				g.cfg.Fatal(err)
+			}
+		} else if g.mayConfirm() {
+			ctx, cancel := context.WithTimeout(g.cfg.Ctx, 2*g.cfg.ElectionTimeout+time.Second)
+			_, err := g.members.step(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_UPGRADE, Format: uint32(newest(g.cfg.Release)), Automatic: true}, false)
+			cancel()
+			if err != nil {
+				g.cfg.Logger.Debug("the format cannot be raised yet", "error", err)
+			}
+		}
+		consensus.Pause(g.cfg.Ctx, leadership.Done(), g.cfg.ElectionTimeout/4)
+	}
+}
+
+// mayConfirm reports whether this member leads, and knows of no member that would keep it from
+// raising the format. Asking such a member over and over would delay other changes.
+func (g *Group) mayConfirm() bool {
+	_, _, self := g.cfg.Node.Leader()
+	return self && !g.anyPeer(func(p peerState) bool {
+		return p.err != nil || p.release.Format != 0 && p.release.Format < newest(g.cfg.Release)
+	})
+}
+
+// anyPeer reports whether is returns true for another member.
+func (g *Group) anyPeer(is func(peerState) bool) bool {
+	return slices.ContainsFunc(g.cfg.Node.Configuration().Servers, func(m raft.Server) bool { return is(g.peers.get(string(m.ID))) })
+}

@@ -1,0 +1,366 @@
+// Package quota keeps the state below a limit, and keeps some disk space free.
+//
+// The leader compares the size of its own files with the quota, and includes the result in its
+// responses to forwarded batches and read index requests. A member refuses callers' operations
+// before it queues them. Operations that are already queued are still executed, because their
+// retries must return the same results.
+//
+// The state machine never refuses an operation for lack of space, because the size of the state
+// differs between members. Deletions, Revoke, Compact and the members' own commands are never
+// refused, so that the store can shrink below its limit.
+package quota
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/base/turn"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/kv"
+)
+
+// Config configures a Quota.
+type Config struct {
+	Bytes   int64 // limit on the size of the state; 0 means none
+	Dir     *datadir.Dir
+	Node    *consensus.Node
+	Logger  *slog.Logger
+	Failing *failing.Board
+	Ctx     context.Context // canceled when the member stops
+	// OnChange is called when this member starts refusing operations, and when it accepts them again.
+	OnChange func(exceeded bool, stateBytes int64)
+}
+
+// Quota decides which operations this member refuses.
+type Quota struct {
+	// Exceeded is true if the state has reached the limit or disks are nearly full. It only matters
+	// while this member is the leader.
+	Exceeded atomic.Bool
+
+	cfg  Config
+	wake chan struct{} // receives a value when the leader has reported that the quota is exceeded; capacity 1
+	born time.Time     // told is measured from this time, using the monotonic clock
+
+	asked      chan chan struct{} // asks Run to measure now, and to close the channel afterwards
+	reclaiming turn.Lock
+
+	size atomic.Int64 // size of this member's state at the last measurement
+	free atomic.Int64 // free bytes on the disk if there are too few for the store to grow, or 0 if there are enough
+	told atomic.Int64 // when the leader's latest report that the quota is exceeded expires, or 0 if there is none
+
+	full sync.Map // member ID -> time.Time when it last reported that its disk is nearly full
+
+	shown bool          // whether the last logged message was about refusing writes; only used by Run's goroutine
+	pace  time.Duration // how often free space is measured
+}
+
+const (
+	// measureEvery is how often the state is measured. While a member believes that the quota is
+	// exceeded, it asks the leader at the same interval whether this is still the case.
+	measureEvery = time.Second
+	// wordLasts is how long the leader's report that the quota is exceeded remains valid. It cannot be
+	// much shorter, because members only ask once per second. If it were longer, a member that has
+	// lost its leader would return ErrQuota instead of ErrNoLeader.
+	wordLasts = 3 * time.Second
+	// After the quota has been exceeded, the state must shrink to 1/slack below the limit before it
+	// may grow again. Otherwise, Exceeded would flip with every file that Pebble writes.
+	slack = 32
+	// reclaimEvery is how often a state that is near its quota is searched for garbage. "Near" means
+	// that less than 1/reclaimNear of the quota is left. Garbage is removed if it makes up
+	// 1/reclaimEasily of the history, or only 1/reclaimHard once the quota is exceeded. The latter
+	// causes more disk writes, but by then there are no other writes to slow down, because they are
+	// refused.
+	reclaimEvery  = 2 * time.Second
+	reclaimNear   = 8
+	reclaimEasily = 8
+	reclaimHard   = 64
+	// MinBytes is the lowest limit that can be set. It leaves room for the files of an empty store.
+	MinBytes = 1 << 20
+)
+
+// New returns a Quota and measures the state.
+func New(cfg Config) *Quota {
+	q := &Quota{cfg: cfg, wake: make(chan struct{}, 1), born: time.Now(), asked: make(chan chan struct{}), reclaiming: turn.New()}
+	q.measure() // before the first call arrives
+	return q
+}
+
+// grows reports whether an operation may make the state grow.
+func grows(op *command.Op) bool {
+	switch op.Kind {
+	case command.Set, command.Add, command.Grant:
+		return true
+	case command.Txn:
+		return Puts(op.Txn)
+	}
+	return false
+}
+
+// Puts reports whether any branch of a transaction may put a key. Which branch is executed is not
+// known until the transaction is applied.
+func Puts(t *kv.Txn) bool {
+	for _, branch := range [][]kv.Op{t.Then, t.Else} {
+		for i := range branch {
+			if op := &branch[i]; op.Kind == kv.OpSet || op.Kind == kv.OpAdd || op.Kind == kv.OpTxn && Puts(op.Txn) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Admit returns an error if the quota is exceeded and the operation may make the state grow.
+func (q *Quota) Admit(op *command.Op) error {
+	if !q.Exceeded.Load() && q.told.Load() == 0 || !grows(op) {
+		return nil
+	}
+	return q.Refusal()
+}
+
+// Refusal returns the reason if operations are being refused, and nil otherwise.
+func (q *Quota) Refusal() error {
+	_, _, leads := q.cfg.Node.Leader()
+	switch free := q.free.Load(); {
+	case leads && free > 0:
+		return fmt.Errorf("%w: the last %d free bytes on the disk are reserved for deletes and compactions", kv.ErrQuota, free)
+	case leads && q.Exceeded.Load() && q.fewHaveRoom():
+		return fmt.Errorf("%w: the disks of most other members are nearly full", kv.ErrQuota)
+	case leads && q.Exceeded.Load():
+		return fmt.Errorf("%w: the state takes up %d bytes; the limit is %d bytes", kv.ErrQuota, q.size.Load(), q.cfg.Bytes)
+	case !leads && q.hasWord():
+		return fmt.Errorf("%w, according to the leader", kv.ErrQuota)
+	}
+	return nil
+}
+
+// DiskFull reports whether this member's disk is nearly full.
+func (q *Quota) DiskFull() bool { return q.free.Load() > 0 }
+
+// Hear processes the leader's report, which is part of its responses.
+func (q *Quota) Hear(exceeded bool) {
+	if !exceeded {
+		if q.told.Load() != 0 {
+			q.told.Store(0)
+		}
+		return
+	}
+	q.told.Store(int64(time.Since(q.born) + wordLasts))
+	select {
+	case q.wake <- struct{}{}:
+	default:
+	}
+}
+
+// hasWord reports whether the leader's report that the quota is exceeded is still valid.
+func (q *Quota) hasWord() bool { return int64(time.Since(q.born)) < q.told.Load() }
+
+// Run measures the state, and asks the leader whether the quota is still exceeded, until the member
+// stops.
+func (q *Quota) Run() {
+	next := time.NewTimer(0)
+	defer next.Stop()
+	for {
+		var measured chan struct{}
+		select {
+		case <-q.cfg.Ctx.Done():
+			return
+		case measured = <-q.asked:
+		case <-q.wake:
+			if q.shown { // already known, and the timer is running
+				continue
+			}
+		case <-next.C:
+		}
+		q.measure()
+		q.ask()
+		q.show()
+		if measured != nil {
+			close(measured)
+		}
+		next.Reset(q.pace)
+	}
+}
+
+// HearDiskFull records that a member's disk is nearly full.
+func (q *Quota) HearDiskFull(id string) { q.full.Store(id, time.Now()) }
+
+// HasFullDisk reports whether a member has recently reported that its disk is nearly full.
+func (q *Quota) HasFullDisk(id string) bool {
+	at, ok := q.full.Load(id)
+	return ok && time.Since(at.(time.Time)) < wordLasts
+}
+
+// fewHaveRoom reports whether the voters with enough free disk space fall short of a majority. If
+// writes continued in that case, a majority would run out of disk space and stop, and the cluster
+// would fail.
+func (q *Quota) fewHaveRoom() bool {
+	if _, _, leads := q.cfg.Node.Leader(); !leads {
+		return false
+	}
+	voters, full := q.cfg.Node.Voters(), 0
+	for _, v := range voters {
+		if q.HasFullDisk(string(v.ID)) {
+			full++
+		}
+	}
+	return full > 0 && len(voters)-full <= len(voters)/2
+}
+
+// measure compares the state with the quota, and the free disk space with what the store needs for
+// deletions and compactions.
+func (q *Quota) measure() {
+	low := q.measureDisk()
+	low = low || q.fewHaveRoom()
+	limit := q.cfg.Bytes
+	if limit == 0 {
+		if size, err := q.cfg.Dir.State.Size(); err == nil { // for OnChange
+			q.size.Store(size)
+		}
+		q.Exceeded.Store(low)
+		return
+	}
+	size, err := q.cfg.Dir.State.LiveSize()
+	if err != nil { // the store is closing
+		return
+	}
+	q.size.Store(size)
+	q.Exceeded.Store(low || exceeds(size, limit, q.Exceeded.Load()))
+}
+
+// measureDisk reports whether the store must stop growing because the disk is nearly full.
+func (q *Quota) measureDisk() bool {
+	r, known := q.cfg.Dir.Room()
+	if q.pace = measureEvery; !known {
+		q.free.Store(0) // otherwise, writes might be refused forever
+		return false
+	}
+	if r.Free < 3*r.Reserve {
+		q.pace /= 20 // fast writes could fill up the remaining space within a second
+	}
+	low := r.Free < r.Reserve
+	if q.free.Load() > 0 { // the store may only grow again once slightly more than the reserve is free
+		low = r.Free < r.Reserve+r.Reserve/slack
+	}
+	if low {
+		if q.free.Swap(max(1, r.Free)) == 0 { // followers log this too, because they stop when their disks are full
+			q.cfg.Logger.Warn("the disk is nearly full", "free", r.Free, "needed", r.Reserve)
+		}
+		return true
+	}
+	if q.free.Swap(0) > 0 {
+		q.cfg.Logger.Info("the disk has enough free space again", "free", r.Free)
+	}
+	const noBallast = "could not create the ballast file"
+	if q.cfg.Failing.Pause(noBallast) == 0 {
+		q.cfg.Failing.Report(noBallast, q.cfg.Dir.FitBallast(r))
+	}
+	return false
+}
+
+func exceeds(size, limit int64, before bool) bool {
+	if before {
+		limit -= limit / slack
+	}
+	return size >= limit
+}
+
+// ask requests a read index from the leader if the quota was exceeded or this member's disk is
+// nearly full. The response contains the leader's latest report. Without the request, this member
+// would only learn of a change when it forwards a write, and it refuses most writes. The request
+// also tells the leader whether this member's disk is nearly full.
+func (q *Quota) ask() {
+	if q.told.Load() == 0 && q.free.Load() == 0 {
+		return
+	}
+	if _, _, leads := q.cfg.Node.Leader(); !leads {
+		ctx, cancel := context.WithTimeout(q.cfg.Ctx, measureEvery)
+		defer cancel()
+		q.cfg.Node.ReadIndex(ctx) // the transport passes the leader's report to Hear
+	}
+	if until := q.told.Load(); until <= int64(time.Since(q.born)) {
+		q.told.CompareAndSwap(until, 0)
+	}
+}
+
+// show logs a change and calls OnChange.
+func (q *Quota) show() {
+	err := q.Refusal()
+	if (err != nil) == q.shown {
+		return
+	}
+	q.shown = err != nil
+	if q.shown {
+		q.cfg.Logger.Warn("refusing writes that need space", "reason", err, "bytes", q.size.Load())
+	} else {
+		q.cfg.Logger.Info("accepting all writes again", "bytes", q.size.Load())
+	}
+	q.cfg.OnChange(q.shown, q.size.Load())
+}
+
+// Reclaim frees the space used by deleted data as the state approaches the quota. Each member does
+// this on its own. Pebble alone would only free the space after further writes, which may be
+// refused. Reclaim starts before the quota is reached, so that no write is refused because of
+// garbage.
+func (q *Quota) Reclaim() {
+	const notReclaimed = "could not reclaim disk space"
+	limit := q.cfg.Bytes
+	tick := time.NewTicker(reclaimEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-q.cfg.Ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if q.free.Load() == 0 && (limit == 0 || q.size.Load() < limit-limit/reclaimNear) {
+			q.cfg.Failing.Report(notReclaimed, nil)
+			continue
+		}
+		part := reclaimEasily
+		if q.Exceeded.Load() {
+			part = reclaimHard
+		}
+		if err := q.reclaim(q.cfg.Ctx, part); q.cfg.Ctx.Err() == nil {
+			q.cfg.Failing.Report(notReclaimed, err)
+		}
+	}
+}
+
+func (q *Quota) reclaim(ctx context.Context, part int) error {
+	select {
+	case q.reclaiming <- struct{}{}:
+		defer q.reclaiming.Unlock()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return q.cfg.Dir.State.Reclaim(ctx, part)
+}
+
+// ReclaimNow frees the space of all compacted history, and compares the new size with the quota.
+func (q *Quota) ReclaimNow(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(q.cfg.Ctx, cancel)()
+	if err := q.reclaim(ctx, 0); err != nil {
+		return err
+	}
+	measured := make(chan struct{})
+	select {
+	case q.asked <- measured:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case <-measured:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,454 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/serve/batch"
+	"github.com/replkv/replkv/kv"
+)
+
+// authorized asks the application for permission before it passes a call on to the backend.
+//
+// It deliberately does not embed the Backend: if a method is added to Backend, the code does not
+// compile until authorized checks that method too.
+type authorized struct {
+	b   Backend
+	ask func(context.Context, kv.Access) error
+}
+
+var _ Backend = (*authorized)(nil)
+
+// may returns an error unless the application allows the access.
+func (a *authorized) may(ctx context.Context, kind kv.AccessKind, op string, ranges ...kv.Range) error {
+	if err := a.ask(ctx, kv.Access{Kind: kind, Op: op, Ranges: ranges}); err != nil {
+		return &kv.Error{Op: op, Outcome: kv.OutcomeNotDone, Err: fmt.Errorf("%w: %w", kv.ErrPermissionDenied, err)}
+	}
+	return nil
+}
+
+func (a *authorized) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
+	if err := a.may(ctx, kv.AccessRead, "Get", kv.Key(key)); err != nil {
+		return kv.Item{}, err
+	}
+	return a.b.Get(ctx, key, opts...)
+}
+
+// ReadMany refuses individual keys rather than the whole call, because package client combines Gets
+// from many callers.
+func (a *authorized) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool) error {
+	ranges := make([]kv.Range, len(keys))
+	for i, k := range keys {
+		ranges[i] = kv.Key(k)
+	}
+	refusal := a.may(ctx, kv.AccessRead, "GetMany", ranges...)
+	if refusal == nil {
+		return a.b.ReadMany(ctx, keys, fn)
+	}
+	refusals, permitted := make([]error, len(keys)), []string(nil)
+	for i, k := range keys {
+		if refusals[i] = a.may(ctx, kv.AccessRead, "GetMany", ranges[i]); refusals[i] == nil {
+			permitted = append(permitted, k)
+		}
+	}
+	if len(permitted) == 0 {
+		return refusal
+	}
+	i := 0 // index of the key for the next result
+	refuse := func() bool {
+		for ; i < len(keys) && refusals[i] != nil; i++ {
+			if !fn(kv.Item{}, refusals[i]) {
+				return false
+			}
+		}
+		return true
+	}
+	if !refuse() {
+		return nil
+	}
+	return a.b.ReadMany(ctx, permitted, func(item kv.Item, err error) bool {
+		i++
+		return fn(item, err) && refuse()
+	})
+}
+
+func (a *authorized) Set(ctx context.Context, key string, value []byte, opts ...kv.SetOption) (kv.Revision, error) {
+	var o kv.SetOptions
+	for _, opt := range opts {
+		opt.ApplySet(&o)
+	}
+	w := []batch.Write{{Op: "Set", Key: key, Set: o}}
+	if a.decide(ctx, w); w[0].Refused != nil {
+		return 0, w[0].Refused
+	}
+	return a.b.Set(ctx, key, value, opts...)
+}
+
+func (a *authorized) Add(ctx context.Context, key string, delta int64, opts ...kv.SetOption) (int64, error) {
+	w := []batch.Write{{Op: "Add", Key: key}}
+	for _, opt := range opts {
+		opt.ApplySet(&w[0].Set)
+	}
+	if a.decide(ctx, w); w[0].Refused != nil {
+		return 0, w[0].Refused
+	}
+	return a.b.Add(ctx, key, delta, opts...)
+}
+
+func (a *authorized) Delete(ctx context.Context, key string, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
+	if err := a.mayDelete(ctx, "Delete", kv.Key(key), opts...); err != nil {
+		return kv.DeleteResult{}, err
+	}
+	return a.b.Delete(ctx, key, opts...)
+}
+
+func (a *authorized) DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
+	if err := a.mayDelete(ctx, "DeleteRange", r, opts...); err != nil {
+		return kv.DeleteResult{}, err
+	}
+	return a.b.DeleteRange(ctx, r, opts...)
+}
+
+// mayDelete asks for write access, and also for read access if the call returns the deleted items.
+func (a *authorized) mayDelete(ctx context.Context, op string, r kv.Range, opts ...kv.DeleteOption) error {
+	var o kv.DeleteOptions
+	for _, opt := range opts {
+		opt.ApplyDelete(&o)
+	}
+	err := a.may(ctx, kv.AccessWrite, op, r)
+	if err == nil && o.ReturnPrev {
+		err = a.may(ctx, kv.AccessRead, op, r)
+	}
+	return err
+}
+
+func (a *authorized) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
+	w := []batch.Write{{Op: "Txn", Txn: t}}
+	if a.decide(ctx, w); w[0].Refused != nil {
+		return kv.TxnResult{}, w[0].Refused
+	}
+	return a.b.Txn(ctx, t)
+}
+
+// mayTxn asks for access to everything that any branch of the transaction might read or write.
+func (a *authorized) mayTxn(ctx context.Context, t *kv.Txn) error {
+	reads, writes := txnRanges(t)
+	if len(reads) > 0 || len(writes) == 0 { // even an empty transaction returns the revision
+		if err := a.may(ctx, kv.AccessRead, "Txn", reads...); err != nil {
+			return err
+		}
+	}
+	if len(writes) > 0 {
+		return a.may(ctx, kv.AccessWrite, "Txn", writes...)
+	}
+	return nil
+}
+
+func txnRanges(t *kv.Txn) (reads, writes []kv.Range) {
+	for _, c := range t.If {
+		reads = append(reads, c.Range)
+	}
+	for _, branch := range [][]kv.Op{t.Then, t.Else} {
+		for _, op := range branch {
+			if op.Txn != nil {
+				r, w := txnRanges(op.Txn)
+				reads, writes = append(reads, r...), append(writes, w...)
+				continue
+			}
+			if op.Kind != kv.OpGet {
+				writes = append(writes, op.Range)
+			}
+			if op.Kind == kv.OpGet || op.Kind == kv.OpAdd || op.ReturnPrev {
+				reads = append(reads, op.Range)
+			}
+		}
+	}
+	return reads, writes
+}
+
+func (a *authorized) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error] {
+	if err := a.may(ctx, kv.AccessRead, "Scan", r); err != nil {
+		return func(yield func(kv.Item, error) bool) { yield(kv.Item{}, err) }
+	}
+	return a.b.Scan(ctx, r, opts...)
+}
+
+func (a *authorized) Watch(ctx context.Context, r kv.Range, opts ...kv.WatchOption) iter.Seq2[kv.Change, error] {
+	if err := a.may(ctx, kv.AccessRead, "Watch", r); err != nil {
+		return func(yield func(kv.Change, error) bool) { yield(kv.Change{}, err) }
+	}
+	return a.b.Watch(ctx, r, opts...)
+}
+
+func (a *authorized) Count(ctx context.Context, r kv.Range, opts ...kv.ReadOption) (int64, error) {
+	if err := a.may(ctx, kv.AccessRead, "Count", r); err != nil {
+		return 0, err
+	}
+	return a.b.Count(ctx, r, opts...)
+}
+
+func (a *authorized) Revision(ctx context.Context, opts ...kv.ReadOption) (kv.Revision, error) {
+	if err := a.may(ctx, kv.AccessRead, "Revision"); err != nil {
+		return 0, err
+	}
+	return a.b.Revision(ctx, opts...)
+}
+
+func (a *authorized) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantOption) (kv.LeaseID, error) {
+	if err := a.may(ctx, kv.AccessWrite, "Grant"); err != nil {
+		return 0, err
+	}
+	return a.b.Grant(ctx, ttl, opts...)
+}
+
+func (a *authorized) Revoke(ctx context.Context, id kv.LeaseID) error {
+	if err := a.mayLease(ctx, "Revoke", id); err != nil {
+		return err
+	}
+	return a.b.Revoke(ctx, id)
+}
+
+func (a *authorized) KeepAliveOnce(ctx context.Context, id kv.LeaseID) (time.Duration, error) {
+	if err := a.mayLease(ctx, "KeepAlive", id); err != nil {
+		return 0, err
+	}
+	return a.b.KeepAliveOnce(ctx, id)
+}
+
+// mayLease asks for write access to the keys attached to a lease, because they are deleted when the
+// lease ends, and any client that can read one of them knows the lease's ID. Attaching another key
+// requires the same access. Otherwise, a client could attach a key that the lease's owner may not
+// write, and the owner could then neither revoke the lease nor keep it alive.
+func (a *authorized) mayLease(ctx context.Context, op string, id kv.LeaseID) error {
+	info, err := a.b.TimeToLive(ctx, id, kv.WithKeys())
+	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) { // the lease may be created by an earlier operation in the same batch
+		return err
+	}
+	return a.may(ctx, kv.AccessWrite, op, keyRanges(info.Keys)...)
+}
+
+func keyRanges(keys []string) []kv.Range {
+	out := make([]kv.Range, len(keys))
+	for i, k := range keys {
+		out[i] = kv.Key(k)
+	}
+	return out
+}
+
+func (a *authorized) TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.LeaseOption) (kv.LeaseInfo, error) {
+	info, err := a.b.TimeToLive(ctx, id, opts...)
+	if err := a.may(ctx, kv.AccessRead, "TimeToLive", keyRanges(info.Keys)...); err != nil { // also after an error, which reveals whether the lease exists
+		return kv.LeaseInfo{}, err
+	}
+	return info, err
+}
+
+func (a *authorized) Leases(ctx context.Context) ([]kv.LeaseInfo, error) {
+	if err := a.may(ctx, kv.AccessAdmin, "Leases"); err != nil {
+		return nil, err
+	}
+	return a.b.Leases(ctx)
+}
+
+func (a *authorized) OpenSession(ctx context.Context) (batch.Session, error) {
+	if err := a.may(ctx, kv.AccessWrite, "OpenSession"); err != nil {
+		return batch.Session{}, err
+	}
+	return a.b.OpenSession(ctx)
+}
+
+// Write refuses individual operations, and executes the rest of the batch.
+func (a *authorized) Write(ctx context.Context, b *batch.Batch) ([]batch.Result, error) {
+	if !slices.ContainsFunc(b.Writes, func(w batch.Write) bool { return w.Refused == nil }) { // decide would not ask, but the batch is still written to the log
+		if err := a.may(ctx, kv.AccessWrite, "Write"); err != nil {
+			return nil, err
+		}
+	}
+	a.decide(ctx, b.Writes)
+	return a.b.Write(ctx, b)
+}
+
+// decide refuses the writes that the application does not allow.
+func (a *authorized) decide(ctx context.Context, writes []batch.Write) {
+	for i := range writes {
+		if w := &writes[i]; w.Refused == nil {
+			w.Refused = a.mayWrite(ctx, w)
+		}
+	}
+	leases := a.leaseAnswers(ctx, writes)
+	for i := range writes {
+		w := &writes[i]
+		for _, use := range leaseUses(w) {
+			if err := leases[use]; err != nil {
+				w.Refused = err
+				break
+			}
+		}
+	}
+}
+
+// leaseUse is an operation on a lease.
+type leaseUse struct {
+	op string
+	id kv.LeaseID
+}
+
+// leaseLooks limits how many leases are read concurrently. Each may have 16 MiB of keys.
+const leaseLooks = 64
+
+// leaseAnswers returns the result of mayLease for each use of a lease. It reads the leases
+// concurrently, because each read takes a round trip to the leader.
+func (a *authorized) leaseAnswers(ctx context.Context, writes []batch.Write) map[leaseUse]error {
+	var mu sync.Mutex // guards answers
+	answers := map[leaseUse]error{}
+	seen := map[leaseUse]bool{}
+	var wg sync.WaitGroup
+	room := make(chan struct{}, leaseLooks)
+	for i := range writes {
+		for _, use := range leaseUses(&writes[i]) {
+			if seen[use] {
+				continue
+			}
+			seen[use] = true
+			room <- struct{}{}
+			wg.Go(func() {
+				err := a.mayLease(ctx, use.op, use.id)
+				mu.Lock()
+				answers[use] = err
+				mu.Unlock()
+				<-room
+			})
+		}
+	}
+	wg.Wait()
+	return answers
+}
+
+// leaseUses returns the leases that a write revokes or attaches keys to, or nil if the write has
+// already been refused.
+func leaseUses(w *batch.Write) []leaseUse {
+	switch {
+	case w.Refused != nil:
+	case (w.Op == "Set" || w.Op == "Add") && w.Set.Lease != 0:
+		return []leaseUse{{w.Op, w.Set.Lease}}
+	case w.Op == "Revoke":
+		return []leaseUse{{w.Op, w.Lease}}
+	case w.Op == "Txn":
+		return txnLeases(nil, &w.Txn)
+	}
+	return nil
+}
+
+func txnLeases(out []leaseUse, t *kv.Txn) []leaseUse {
+	for _, branch := range [][]kv.Op{t.Then, t.Else} {
+		for i := range branch {
+			if op := &branch[i]; op.Txn != nil {
+				out = txnLeases(out, op.Txn)
+			} else if op.Lease != 0 {
+				out = append(out, leaseUse{"Txn", op.Lease})
+			}
+		}
+	}
+	return out
+}
+
+// mayWrite asks for access to the keys that a write reads or changes.
+func (a *authorized) mayWrite(ctx context.Context, w *batch.Write) error {
+	switch w.Op {
+	case "Set", "Add", "Delete", "DeleteRange":
+		r := w.Range
+		if w.Op != "DeleteRange" {
+			r = kv.Key(w.Key)
+		}
+		err := a.may(ctx, kv.AccessWrite, w.Op, r)
+		if err == nil && (w.Op == "Add" || w.Delete.ReturnPrev || w.Set.Prev != nil) {
+			err = a.may(ctx, kv.AccessRead, w.Op, r)
+		}
+		return err
+	case "Txn":
+		return a.mayTxn(ctx, &w.Txn)
+	case "Grant":
+		return a.may(ctx, kv.AccessWrite, w.Op)
+	case "Revoke":
+		return nil // decide uses leaseAnswers for these
+	case "Compact":
+		return nil // decideCompacts has asked the Authorize of the Cluster service
+	}
+	return a.may(ctx, kv.AccessAdmin, w.Op)
+}
+
+func (a *authorized) Compact(ctx context.Context, rev kv.Revision) error {
+	if err := a.may(ctx, kv.AccessAdmin, "Compact"); err != nil {
+		return err
+	}
+	return a.b.Compact(ctx, rev)
+}
+
+func (a *authorized) Upgrade(ctx context.Context) error {
+	if err := a.may(ctx, kv.AccessAdmin, "Upgrade"); err != nil {
+		return err
+	}
+	return a.b.Upgrade(ctx)
+}
+
+func (a *authorized) Scrub(ctx context.Context) error {
+	if err := a.may(ctx, kv.AccessAdmin, "Scrub"); err != nil {
+		return err
+	}
+	return a.b.Scrub(ctx)
+}
+
+func (a *authorized) Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) error {
+	if err := a.may(ctx, kv.AccessAdmin, "Backup"); err != nil {
+		return err
+	}
+	return a.b.Backup(ctx, w, opts...)
+}
+
+func (a *authorized) Status(ctx context.Context) (*replkvv1.StatusResponse, error) {
+	if err := a.may(ctx, kv.AccessAdmin, "Status"); err != nil {
+		return nil, err
+	}
+	return a.b.Status(ctx)
+}
+
+func (a *authorized) Members(ctx context.Context) (kv.Membership, error) {
+	return a.members(ctx, "Members", func() (kv.Membership, error) { return a.b.Members(ctx) })
+}
+
+func (a *authorized) AddNonvoter(ctx context.Context, id, addr string, opts ...kv.MemberOption) (kv.Membership, error) {
+	return a.members(ctx, "AddNonvoter", func() (kv.Membership, error) { return a.b.AddNonvoter(ctx, id, addr, opts...) })
+}
+
+func (a *authorized) AddVoter(ctx context.Context, id, addr string, opts ...kv.MemberOption) (kv.Membership, error) {
+	return a.members(ctx, "AddVoter", func() (kv.Membership, error) { return a.b.AddVoter(ctx, id, addr, opts...) })
+}
+
+func (a *authorized) Promote(ctx context.Context, id string, opts ...kv.MemberOption) (kv.Membership, error) {
+	return a.members(ctx, "Promote", func() (kv.Membership, error) { return a.b.Promote(ctx, id, opts...) })
+}
+
+func (a *authorized) Remove(ctx context.Context, id string, opts ...kv.MemberOption) (kv.Membership, error) {
+	return a.members(ctx, "Remove", func() (kv.Membership, error) { return a.b.Remove(ctx, id, opts...) })
+}
+
+func (a *authorized) members(ctx context.Context, op string, do func() (kv.Membership, error)) (kv.Membership, error) {
+	if err := a.may(ctx, kv.AccessAdmin, op); err != nil {
+		return kv.Membership{}, err
+	}
+	return do()
+}
+
+func (a *authorized) TransferLeadership(ctx context.Context, to string) error {
+	if err := a.may(ctx, kv.AccessAdmin, "TransferLeadership"); err != nil {
+		return err
+	}
+	return a.b.TransferLeadership(ctx, to)
+}

@@ -1,0 +1,124 @@
+// Package service implements the gRPC services in replkv.v1 for clients: KV, Lease, Cluster and
+// TextKV. It validates requests and passes them to a Backend.
+//
+// Everything that comes from the network is checked here, even if the backend checks it again.
+// Errors are encoded by package wireerr. No message exceeds gRPC's default limits, so the services
+// work on a plain grpc.NewServer() with plain clients.
+package service
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/serve/batch"
+	"github.com/replkv/replkv/internal/serve/service/mount"
+	"github.com/replkv/replkv/kv"
+)
+
+// Backend executes the calls. Its methods are called concurrently, with the RPC's context. Once the
+// backend has been closed, they must return kv.ErrClosed, which clients receive as UNAVAILABLE.
+type Backend interface {
+	kv.Cluster
+	kv.Adder
+	Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error)
+	Set(ctx context.Context, key string, value []byte, opts ...kv.SetOption) (kv.Revision, error)
+	Delete(ctx context.Context, key string, opts ...kv.DeleteOption) (kv.DeleteResult, error)
+	DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteOption) (kv.DeleteResult, error)
+	Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error)
+	Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error]
+	Watch(ctx context.Context, r kv.Range, opts ...kv.WatchOption) iter.Seq2[kv.Change, error]
+	Count(ctx context.Context, r kv.Range, opts ...kv.ReadOption) (int64, error)
+	Revision(ctx context.Context, opts ...kv.ReadOption) (kv.Revision, error)
+	Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantOption) (kv.LeaseID, error)
+	Revoke(ctx context.Context, id kv.LeaseID) error
+	KeepAliveOnce(ctx context.Context, id kv.LeaseID) (time.Duration, error)
+	TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.LeaseOption) (kv.LeaseInfo, error)
+	Leases(ctx context.Context) ([]kv.LeaseInfo, error)
+	// Compact removes the history before a revision.
+	Compact(ctx context.Context, rev kv.Revision) error
+	// Upgrade raises the format.
+	Upgrade(ctx context.Context) error
+	// Scrub verifies the member's files, and compares the members.
+	Scrub(ctx context.Context) error
+	// Backup writes all data to w.
+	Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) error
+	// Status returns the member's status. The caller may modify the result.
+	Status(ctx context.Context) (*replkvv1.StatusResponse, error)
+	// ReadMany performs linearizable reads of the given keys. It calls fn with each result, in the
+	// order of the keys, until fn returns false.
+	ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool) error
+	// OpenSession opens a new session.
+	OpenSession(ctx context.Context) (batch.Session, error)
+	// Write executes a batch exactly once, even if it is called again with the same batch, and returns
+	// a result for each operation. It returns kv.ErrSessionNotFound if the session no longer exists.
+	Write(ctx context.Context, b *batch.Batch) ([]batch.Result, error)
+}
+
+// maxMessageBytes is gRPC's default limit on received messages, less a margin for framing.
+const maxMessageBytes = 4<<20 - 64<<10
+
+// Options configures the services.
+type Options struct {
+	// Authorize allows or refuses each call. If it is nil, all calls are allowed.
+	Authorize func(context.Context, kv.Access) error
+	// LongLeases allows TTLs above kv.MaxLeaseTTL.
+	LongLeases bool
+	// Admins connects Register with RegisterAdmin for the same backend. If it is nil, the KV service
+	// refuses to compact.
+	Admins *Admins
+}
+
+// Register adds the services that read and write data to s. It must be called before the server
+// starts serving. If one of them is already registered, Register returns kv.ErrAlreadyRegistered
+// and adds none.
+func Register(s grpc.ServiceRegistrar, b Backend, o Options) error {
+	unchecked := b
+	b, err := prepare(s, b, o, dataServices)
+	if err != nil {
+		return err
+	}
+	register(s, replkvv1.KV_ServiceDesc, &kvServer{b: b, cluster: clusterServer{b: unchecked},
+		mayCompact: func(ctx context.Context) error { return o.Admins.mayCompact(ctx, s) }})
+	register(s, replkvv1.Lease_ServiceDesc, &leaseServer{b: b, lists: make(chan struct{}, maxLeaseLists)})
+	register(s, replkvv1.TextKV_ServiceDesc, &textServer{b: b})
+	return nil
+}
+
+// RegisterAdmin adds the Cluster service to s, in the same way as Register.
+func RegisterAdmin(s grpc.ServiceRegistrar, b Backend, o Options) error {
+	b, err := prepare(s, b, o, adminServices)
+	if err != nil {
+		return err
+	}
+	register(s, replkvv1.Cluster_ServiceDesc, &clusterServer{b: b})
+	o.Admins.add(s, o)
+	return nil
+}
+
+func prepare(s grpc.ServiceRegistrar, b Backend, o Options, names []string) (Backend, error) {
+	if s == nil || b == nil {
+		return nil, fmt.Errorf("%w: the server and the backend must not be nil", kv.ErrInvalidArgument)
+	}
+	if !o.LongLeases {
+		b = shortLeases{b}
+	}
+	if o.Authorize != nil {
+		b = &authorized{b: b, ask: o.Authorize}
+	}
+	return b, mount.Check(s, names...)
+}
+
+var (
+	dataServices  = []string{replkvv1.KV_ServiceDesc.ServiceName, replkvv1.Lease_ServiceDesc.ServiceName, replkvv1.TextKV_ServiceDesc.ServiceName}
+	adminServices = []string{replkvv1.Cluster_ServiceDesc.ServiceName}
+)
+
+// Names returns the full names of all services.
+func Names() []string { return slices.Concat(dataServices, adminServices) }

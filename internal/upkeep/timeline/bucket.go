@@ -1,0 +1,235 @@
+package timeline
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"sync/atomic"
+	"time"
+
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/member/consensus"
+)
+
+// A call that makes no progress is given up. The patience doubles each time that happens, because a slow link
+// may need long for one part of an upload. A quick upload resets it.
+const (
+	firstPatience = 10 * time.Second
+	mostDoublings = 3
+)
+
+// bucket is an archive.Bucket whose calls do not hang, and whose errors name the object.
+type bucket struct {
+	inner  archive.Bucket
+	cipher archive.Cipher // may be nil
+	// slow is added to doublings. It is for bases, which have larger parts and are never urgent.
+	slow      int32
+	doublings atomic.Int32
+}
+
+// call is one call of a bucket.
+type call struct {
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	timer    *time.Timer
+	patience time.Duration
+}
+
+func (b *bucket) begin(ctx context.Context) *call {
+	doublings := b.doublings.Load()
+	c := &call{patience: firstPatience << (b.slow + doublings)}
+	c.ctx, c.cancel = context.WithCancelCause(ctx)
+	c.timer = time.AfterFunc(c.patience, func() {
+		b.doublings.CompareAndSwap(doublings, min(doublings+1, mostDoublings))
+		c.cancel(fmt.Errorf("no progress for %v", c.patience))
+	})
+	return c
+}
+
+func (c *call) progress() { c.timer.Reset(c.patience) }
+
+// end ends the call, and adds to its error what it was doing.
+func (c *call) end(verb, name string, err error) error {
+	if err != nil && c.ctx.Err() != nil {
+		err = context.Cause(c.ctx)
+	}
+	c.timer.Stop()
+	c.cancel(nil)
+	if err != nil {
+		return fmt.Errorf("%s %s: %w", verb, name, err)
+	}
+	return nil
+}
+
+// progressWriter is the pipe to a Put. The call's patience runs only while the Put does not read.
+type progressWriter struct {
+	io.Writer
+	call *call
+}
+
+func (w progressWriter) Write(p []byte) (int, error) {
+	w.call.progress()
+	defer w.call.timer.Stop()
+	return w.Writer.Write(p)
+}
+
+var errUnfinished = errors.New("the upload has ended early")
+
+// put stores what write writes. size is an estimate.
+func (b *bucket) put(ctx context.Context, name string, size int64, write func(io.Writer) error) error {
+	c := b.begin(ctx)
+	r, w := io.Pipe()
+	written := make(chan error, 1)
+	go func() {
+		err := errUnfinished // a log that has failed ends the goroutine
+		defer func() {
+			c.progress()
+			w.CloseWithError(err)
+			written <- err
+		}()
+		buffered := bufio.NewWriterSize(progressWriter{w, c}, int(min(size+1, bufferBytes)))
+		if failed := write(buffered); failed != nil {
+			err = failed
+			return
+		}
+		err = buffered.Flush()
+	}()
+	began := time.Now()
+	err := b.inner.Put(c.ctx, name, r, size)
+	if err == nil && time.Since(began) < firstPatience/2 {
+		b.doublings.Store(0)
+	}
+	r.CloseWithError(errUnfinished)
+	if failed := <-written; failed != nil && (err == nil || !errors.Is(failed, errUnfinished)) {
+		err = failed
+	}
+	return c.end("put", name, err)
+}
+
+func (b *bucket) putBytes(ctx context.Context, name string, content []byte) error {
+	return b.put(ctx, name, int64(len(content)), func(w io.Writer) error {
+		_, err := w.Write(content)
+		return err
+	})
+}
+
+// encrypt calls write with a writer that encrypts to w, if there is a cipher.
+func (b *bucket) encrypt(w io.Writer, write func(io.Writer) error) error {
+	if b.cipher == nil {
+		return write(w)
+	}
+	plain, err := b.cipher.Encrypt(w)
+	if err != nil {
+		return fmt.Errorf("encrypt: %w", err)
+	}
+	if err := write(plain); err != nil {
+		return err
+	}
+	return plain.Close()
+}
+
+// errEnough ends a listing early.
+var errEnough = errors.New("enough")
+
+// list calls fn with each object until it returns an error. fn must not take long.
+func (b *bucket) list(ctx context.Context, prefix, after string, fn func(archive.Object) error) (err error) {
+	c := b.begin(ctx)
+	for o, failed := range b.inner.List(c.ctx, prefix, after) {
+		if err = failed; err == nil {
+			err = fn(o)
+		}
+		if err != nil {
+			break
+		}
+		c.progress()
+	}
+	switch err {
+	case errEnough:
+		err = nil
+	case nil:
+		err = c.ctx.Err() // a listing may have ended without an error because of this
+	}
+	return c.end("list", "/"+prefix, err)
+}
+
+func (b *bucket) delete(ctx context.Context, name string) error {
+	c := b.begin(ctx)
+	return c.end("delete", name, b.inner.Delete(c.ctx, name))
+}
+
+// getAttempts is how often a download is tried at one position.
+const getAttempts = 5
+
+// download reads an object, and continues after errors.
+type download struct {
+	ctx  context.Context
+	b    *bucket
+	name string
+
+	call *call
+	r    io.ReadCloser
+	at   int64
+	err  error // why the download has been given up
+}
+
+func (b *bucket) get(ctx context.Context, name string) *download {
+	return &download{ctx: ctx, b: b, name: name}
+}
+
+func (d *download) Read(p []byte) (int, error) {
+	for attempt := 1; d.err == nil; attempt++ {
+		n, err := d.read(p)
+		d.at += int64(n)
+		if err == nil || err == io.EOF {
+			return n, err
+		}
+		switch err = d.end(err); {
+		case n > 0:
+			return n, nil
+		case attempt == getAttempts || d.ctx.Err() != nil || errors.Is(err, fs.ErrNotExist):
+			d.err = err
+		default:
+			consensus.Pause(d.ctx, nil, 100*time.Millisecond<<attempt)
+		}
+	}
+	return 0, d.err
+}
+
+func (d *download) read(p []byte) (int, error) {
+	if d.call == nil {
+		d.call = d.b.begin(d.ctx)
+		r, err := d.b.inner.Get(d.call.ctx, d.name)
+		if err != nil {
+			return 0, err
+		}
+		d.r = r
+		for left := d.at; left > 0; left -= bufferBytes {
+			d.call.progress()
+			if _, err := io.CopyN(io.Discard, r, min(left, bufferBytes)); err != nil {
+				return 0, fmt.Errorf("skip to byte %d: %w", d.at, err)
+			}
+		}
+	}
+	if err := d.call.ctx.Err(); err != nil {
+		return 0, err
+	}
+	d.call.progress()
+	defer d.call.timer.Stop() // the reader may take its time
+	return d.r.Read(p)
+}
+
+func (d *download) end(err error) error {
+	if d.r != nil {
+		d.r.Close()
+	}
+	if d.call != nil {
+		err = d.call.end("get", d.name, err)
+	}
+	d.call, d.r = nil, nil
+	return err
+}
+
+func (d *download) close() { d.end(nil) }

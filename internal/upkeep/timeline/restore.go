@@ -1,0 +1,144 @@
+package timeline
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
+)
+
+// Restore creates the directory for a member of a new cluster from an archive. If an object turns out to be
+// unusable, it looks for another way to the same point.
+func Restore(ctx context.Context, cfg datadir.Config, src archive.Source) (archive.Restored, error) {
+	b := &bucket{inner: src.Bucket, cipher: src.Cipher}
+	c, err := readCatalog(ctx, b)
+	if err != nil {
+		return archive.Restored{}, err
+	}
+	tip, err := c.branch(src.Timeline)
+	if err != nil {
+		return archive.Restored{}, err
+	}
+	lineage := c.lineage(tip)
+	var first *unusableError
+	for {
+		var reached archive.Restored
+		p, err := planFor(ctx, b, lineage, src)
+		if err == nil && p == nil {
+			return reached, noPoint(lineage, src, first)
+		}
+		if err == nil {
+			reached, err = p.restore(ctx, b, cfg)
+		}
+		unusable, ok := errors.AsType[*unusableError](err)
+		if !ok {
+			return reached, err
+		}
+		cfg.Logger.Warn("an object of the archive is unusable", "error", unusable)
+		c.find(unusable.object.timeline).unusable[unusable.object] = true
+		if errors.Is(unusable, errNoKey) {
+			dropUndecryptable(ctx, b, lineage)
+		}
+		first = cmp.Or(first, unusable)
+	}
+}
+
+// IsEmpty reports whether an error of Restore means that the archive was listed and has no data.
+func IsEmpty(err error) bool { return errors.Is(err, errNoData) }
+
+// dropUndecryptable marks the newest bases as unusable until the cipher has a key for one, so that no
+// error offers points that need another key.
+func dropUndecryptable(ctx context.Context, b *bucket, lineage []ancestor) {
+	for _, t := range lineage {
+		for o := last(t.usableBases()); o != nil; o = last(t.usableBases()) {
+			if !errors.Is(b.read(b.open(ctx, o), func(io.Reader) error { return nil }), errNoKey) {
+				return
+			}
+			t.unusable[o] = true
+		}
+	}
+}
+
+func (p *plan) restore(ctx context.Context, b *bucket, cfg datadir.Config) (reached archive.Restored, err error) {
+	err = datadir.Rebuild(cfg, func(dir string, o store.Options) (out datadir.Rebuilt, err error) {
+		err = b.read(b.open(ctx, p.base), func(r io.Reader) error {
+			if out.State, out.Source, err = store.Restore(dir, o, r); err == nil && !p.base.ends(out.Source.State) {
+				return fmt.Errorf("%w: it contains another state than its name says: revision %d", kv.ErrCorrupt, out.Source.State.Revision)
+			}
+			return err
+		})
+		if err != nil {
+			return out, err
+		}
+		r := &replay{plan: p, state: out.State, entries: datadir.NewReplay(out.State, p.revision), index: p.base.index, seal: p.base.seal, at: p.base.at}
+		for o := range b.openAhead(ctx, p.chunks) {
+			if err := r.chunk(ctx, b, o); err != nil {
+				return out, err
+			}
+		}
+		reached = archive.Restored{Timeline: p.timeline.name, ClockJumps: p.timeline.clockJumps(),
+			Point: archive.Point{Revision: out.State.State().Revision, Time: r.at.time()}}
+		out.Origin, err = json.Marshal(origin{reached.Timeline, reached.Point})
+		return out, err
+	})
+	return reached, err
+}
+
+// replay applies the chunks of a plan.
+type replay struct {
+	plan    *plan
+	state   *store.Store
+	entries *datadir.Replay
+	// index is the end of the latest object, and seal identifies that entry.
+	index, seal uint64
+	at          unixNanos // of the newest entry that has been applied
+}
+
+var errForeign = fmt.Errorf("%w: it does not continue the log before it, so another cluster has written it", kv.ErrCorrupt)
+
+// chunk reads all of a chunk, even if the plan needs only a part.
+func (r *replay) chunk(ctx context.Context, b *bucket, in *opened) error {
+	o, p := in.object, r.plan
+	// To find the time of a revision, the entries of the last chunk are applied one by one.
+	stepwise := p.revision != 0 && o.revision >= p.revision
+	begin := func(c *chunkReader) error {
+		if o.first == r.index+1 && c.previous != r.seal {
+			return errForeign
+		}
+		return nil
+	}
+	err := b.readEntries(in, begin, func(l *raft.Log) error {
+		switch {
+		case l.Index == r.index && sealOf(l) != r.seal:
+			return errForeign
+		case l.Index <= r.index || l.Index > p.index || stepwise && r.state.State().Revision >= p.revision:
+			return nil
+		}
+		r.at = timeOf(l)
+		if err := r.entries.Add(ctx, l); err != nil || !stepwise {
+			return err
+		}
+		return r.entries.Flush(ctx)
+	})
+	if err == nil {
+		err = r.entries.Flush(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	st := r.state.State()
+	if stepwise && st.Revision != p.revision || !stepwise && o.index <= p.index && !o.ends(st) {
+		return &unusableError{o, fmt.Errorf("%w: its entries lead to revision %d and another hash chain than on the member that wrote it", kv.ErrCorrupt, st.Revision)}
+	}
+	r.index, r.seal = o.index, o.seal
+	return nil
+}

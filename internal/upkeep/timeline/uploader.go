@@ -1,0 +1,230 @@
+package timeline
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/store/raftlog"
+)
+
+// Node is the member's view of the leadership. *consensus.Node implements it.
+type Node interface {
+	Leads(term uint64) bool
+	Leadership() context.Context
+	Barrier(ctx, limit context.Context) error
+}
+
+// Config configures an Uploader.
+type Config struct {
+	Archive archive.Config // with its defaults filled in
+	State   *store.Store
+	Log     *raftlog.Guard
+	Node    Node
+	// Origin is what Restore has left in the member's directory, or nil.
+	Origin []byte
+	// Directories returns the IDs of the members' directories, this member's first. It returns nil until the
+	// cluster knows this member's.
+	Directories func() [][16]byte
+	// Backup calls fn with a backup of this member's state.
+	Backup func(ctx context.Context, fn func(store.StreamInfo, func(io.Writer) error) error) error
+	// Generation changes when the state is replaced.
+	Generation func() uint64
+	DiskFull   func() bool
+	// LookBytes is after how many bytes of log a follower looks how far the archive has got.
+	LookBytes int64
+	// SmallPieces is for tests. It lowers the limits for chunks, bases and the log that is kept.
+	SmallPieces bool
+
+	Logger  *slog.Logger
+	Failing *failing.Board
+}
+
+// limits contains sizes in bytes of log.
+type limits struct {
+	chunk int64 // at which a backlog is cut
+	hold  int64 // how much a member keeps for the archive
+	// A chunk costs a restore as much as its size, but at least leastCost because of the request. A new base is
+	// not worth taking before a restore costs leastReplay.
+	leastCost, leastReplay int64
+}
+
+// Uploader keeps a cluster's archive up to date while its member is the leader. On a follower, it keeps the
+// part of the log that the archive lacks.
+type Uploader struct {
+	cfg        Config
+	bucket     *bucket
+	baseBucket *bucket
+	key        keyID
+	limits     limits
+	interval   time.Duration
+	origin     origin
+	stops      stops
+	hold       hold
+	wake       chan struct{}
+	conflict   string // the timeline that this member's log is known not to continue
+
+	mu     sync.Mutex // protects the fields below
+	status archive.Status
+	// done is the newest stop of which the archive has all changes. Its time is when that last held for the whole state.
+	done stop
+	errs map[task]error
+}
+
+// task is a kind of work, named by what a failure of it means.
+type task string
+
+const (
+	uploadTask task = "could not upload to the archive"
+	baseTask   task = "could not add a base to the archive"
+	pruneTask  task = "could not delete old objects from the archive"
+	followTask task = "could not read the archive"
+)
+
+// New returns an Uploader. Call Applied once before Run.
+func New(cfg Config) *Uploader {
+	u := &Uploader{cfg: cfg, bucket: &bucket{inner: cfg.Archive.Bucket, cipher: cfg.Archive.Cipher}, interval: cfg.Archive.MaxLoss / 5 * 2,
+		limits: limits{chunk: 4 << 20, hold: 1 << 30, leastCost: 32 << 10, leastReplay: 256 << 20},
+		wake:   make(chan struct{}, 1), errs: map[task]error{}}
+	u.baseBucket, u.key = &bucket{inner: u.bucket.inner, cipher: u.bucket.cipher, slow: 3}, keyOf(cfg.Archive.Cipher)
+	if cfg.SmallPieces {
+		u.limits = limits{chunk: 4 << 10, hold: 64 << 10, leastCost: 4 << 10, leastReplay: 64 << 10}
+	}
+	u.stops.every, u.stops.most = u.limits.chunk, int(4*u.limits.hold/u.limits.chunk)
+	u.hold = hold{log: cfg.Log, diskFull: cfg.DiskFull, applied: func() int64 { return u.stops.newest().bytes }, limit: u.limits.hold}
+	if cfg.Origin != nil && json.Unmarshal(cfg.Origin, &u.origin) != nil {
+		cfg.Logger.Warn("the record of this member's restore is damaged, so the archive may show a fork")
+		u.origin = origin{}
+	}
+	return u
+}
+
+// LeaseChanged must be called when an entry changes a lease, because the revision does not show that.
+func (u *Uploader) LeaseChanged() { u.stops.leaseChanges.Add(1) }
+
+// Applied must be called after each change of the state. bytes is the size of all entries applied since Open.
+func (u *Uploader) Applied(st store.State, bytes int64) { u.stops.add(st, bytes, u.cfg.Generation()) }
+
+// Run works until ctx is done.
+func (u *Uploader) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // a log that has failed ends the goroutine
+	if first, err := u.cfg.Log.FirstIndex(); err == nil {
+		u.hold.from(max(first, 1))
+	}
+	wg.Go(func() { u.hold.run(ctx) })
+	for looked := -u.cfg.LookBytes; ctx.Err() == nil; {
+		leadership := u.cfg.Node.Leadership()
+		during, end := context.WithCancel(ctx)
+		detach := context.AfterFunc(leadership, end)
+		if term := u.cfg.State.State().CommandTerm; u.cfg.Node.Leads(term) && u.cfg.Directories() != nil {
+			u.lead(during, term)
+		} else if bytes := u.stops.newest().bytes; bytes-looked >= u.cfg.LookBytes && u.cfg.Directories() != nil && u.cfg.Failing.Pause(string(followTask)) == 0 {
+			if u.report(during, followTask, u.follow(during)) {
+				looked = bytes
+			}
+		}
+		consensus.Pause(during, u.wake, u.interval/8)
+		detach()
+		end()
+	}
+}
+
+func (u *Uploader) witnesses() (out []string) {
+	for _, id := range u.cfg.Directories() {
+		out = append(out, digest("witness", id))
+	}
+	return out
+}
+
+// claims is like readClaims, but accepts a bucket that has not been created yet.
+func (u *Uploader) claims(ctx context.Context) (claims, error) {
+	all, err := readClaims(ctx, u.bucket)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return all, err
+}
+
+// follow releases the part of the log that the archive has.
+func (u *Uploader) follow(ctx context.Context) error {
+	timeline := u.Status().Timeline
+	if timeline == "" {
+		all, err := u.claims(ctx)
+		own := all.of(u.witnesses())
+		if err != nil || own == nil {
+			return err
+		}
+		timeline = own.Timeline
+	}
+	tip, err := readTip(ctx, u.bucket, timeline)
+	if err != nil {
+		return err
+	}
+	if o := tip.furthest(); o != nil {
+		u.hold.from(o.index)
+	} else {
+		timeline = "" // its claim may still be overruled
+	}
+	u.update(func(s *archive.Status) { s.Timeline = timeline })
+	return nil
+}
+
+// report records the outcome of a task, unless ctx has cut it short. It returns true if the task has succeeded.
+func (u *Uploader) report(ctx context.Context, t task, err error) bool {
+	if err == nil || ctx.Err() == nil {
+		u.cfg.Failing.Report(string(t), err)
+		u.update(func(*archive.Status) { u.errs[t] = err })
+	}
+	return err == nil
+}
+
+func (u *Uploader) update(fn func(*archive.Status)) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	fn(&u.status)
+}
+
+func (u *Uploader) poke() {
+	select {
+	case u.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Status does not block.
+func (u *Uploader) Status() archive.Status {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	s := u.status
+	s.Enabled, s.Err = true, cmp.Or(u.errs[uploadTask], u.errs[baseTask], u.errs[pruneTask])
+	if s.Uploading && !u.done.hasChangesOf(u.stops.newest()) {
+		s.Lag = max(time.Since(u.done.at), time.Nanosecond)
+	}
+	return s
+}
+
+// Flush waits until the archive has all changes, if this member is the leader. It returns false if ctx is
+// done first.
+func (u *Uploader) Flush(ctx context.Context) bool {
+	for ; ctx.Err() == nil; consensus.Pause(ctx, nil, 20*time.Millisecond) {
+		s := u.Status()
+		if s.Uploading && s.Lag == 0 || !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) {
+			return true
+		}
+		u.poke()
+	}
+	return false
+}
