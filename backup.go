@@ -93,7 +93,7 @@ func (db *DB) withBackup(ctx context.Context, fn func(s store.StreamInfo, write 
 // checkpoint creates a checkpoint of the state. If ctx is done first, it returns without waiting
 // for the disk.
 func (db *DB) checkpoint(ctx context.Context) (*store.Checkpoint, error) {
-	return offload.Do(ctx, db.ctx, db.readers, db.state.Checkpoint, db.drop)
+	return offload.Do(ctx, db.ctx, db.readers, db.dir.Checkpoint, db.drop)
 }
 
 func (db *DB) drop(c *store.Checkpoint) {

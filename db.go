@@ -16,6 +16,7 @@ import (
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/offload"
 	"github.com/replkv/replkv/internal/base/optimistic"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/lease"
@@ -24,9 +25,7 @@ import (
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/member/watch"
 	"github.com/replkv/replkv/internal/serve/service"
-	"github.com/replkv/replkv/internal/upkeep/compare"
-	"github.com/replkv/replkv/internal/upkeep/repair"
-	"github.com/replkv/replkv/internal/upkeep/scrub"
+	"github.com/replkv/replkv/internal/upkeep/integrity"
 	"github.com/replkv/replkv/internal/upkeep/timeline"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -47,11 +46,8 @@ type DB struct {
 	quota  *quota.Quota
 	peers  peerHandler
 
-	scrubber *scrub.Scrubber
-	comparer *compare.Comparer
-	repairer *repair.Repairer
+	keeper   *integrity.Keeper
 	uploader *timeline.Uploader // nil without an archive
-	running  atomic.Bool        // all parts exist
 
 	writes      *session.Writer
 	sessions    atomic.Uint64 // number of sessions opened since Open for this member's own writes
@@ -217,7 +213,7 @@ func (db *DB) drain(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return kv.Ended(ctx)
 		}
-		consensus.Retry(ctx, nil)
+		wait.Retry(ctx, nil)
 	}
 	return nil
 }
@@ -228,8 +224,9 @@ func (db *DB) handOver(ctx context.Context) error {
 	if db.ctx.Err() != nil || db.node.Raft().State() != raft.Leader || len(db.node.Voters()) < 2 {
 		return nil
 	}
+	to := db.group.Successor()
 	select {
-	case err := <-db.node.HandOver("", ""):
+	case err := <-db.node.HandOver(to.ID, to.Addr):
 		if err != nil {
 			db.log.Warn("leadership transfer failed", "error", err)
 		}
@@ -272,7 +269,7 @@ func (db *DB) teardown() {
 	}
 	errs = append(errs, err, db.waitFor("log", db.dir.Log.Close))
 	if damaged || errors.Is(db.Err(), ErrCorrupt) {
-		if err := db.waitFor("the record of damage", db.dir.RecordSuspect); err != nil {
+		if err := db.waitFor("the record of damage", db.dir.RecordDamage); err != nil {
 			db.log.Error("could not record the damage; the next start will not know about it", "error", err)
 		}
 	}

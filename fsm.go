@@ -12,17 +12,18 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/turn"
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/feed"
-	"github.com/replkv/replkv/internal/upkeep/repair"
+	"github.com/replkv/replkv/internal/upkeep/integrity"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
 )
 
-// fsm implements raft's state machine and, in snapshot.go, its snapshot store. raft calls the
-// methods in this file on a single goroutine.
+// fsm implements raft's state machine and, in snapshot.go, its snapshot store. raft applies
+// entries and installs snapshots on a single goroutine. A repair replaces the state from another one, between two batches.
 //
 // ApplyBatch never returns an error, because raft would panic or skip the entry. If applying fails,
 // the fail method stops the member and ends raft's goroutine. But after damage, the entries only stay in
@@ -37,6 +38,7 @@ type fsm struct {
 
 	diskFull   func() bool // reports whether this member's disk is nearly full
 	published  func()      // called after each change to the state
+	degraded   func()      // called after the grade has risen
 	configured func()      // called after each membership change
 
 	logBytes atomic.Int64  // size of the log entries applied since the last snapshot
@@ -44,7 +46,7 @@ type fsm struct {
 	feeds    feed.Feeds    // followers that are receiving the state
 	rate     feed.Rate     // shared by all feeds
 
-	applying   turn.Lock // held while entries are applied or the state is replaced
+	applying   wait.Lock // held while entries are applied or the state is replaced
 	handed     atomic.Uint64
 	generation atomic.Pointer[generation]
 
@@ -61,7 +63,7 @@ type generation struct {
 }
 
 var (
-	_ repair.FSM         = (*fsm)(nil)
+	_ integrity.FSM      = (*fsm)(nil)
 	_ raft.BatchingFSM   = (*fsm)(nil)
 	_ raft.SnapshotStore = (*fsm)(nil)
 	_ raft.FSMSnapshot   = (*fsm)(nil)
@@ -97,7 +99,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	if err == nil {
 		results, err = f.dir.State.Apply(entries)
 	}
-	if err != nil && f.dir.State.Refusal() != nil && f.dir.State.Err() == nil && (f.dir.HasPeers() || f.dir.Frozen() != nil) {
+	if err != nil && f.outlives() {
 		return make([]any, len(logs))
 	}
 	if err != nil {
@@ -116,6 +118,13 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		f.configured()
 	}
 	return out
+}
+
+// outlives reports whether the member keeps running although its state applies no entries. It does if a peer can
+// repair it, or if the state can still be read.
+func (f *fsm) outlives() bool {
+	g, _ := f.dir.Grade()
+	return !g.MayApply() && f.dir.State.Err() == nil && (f.dir.HasPeers() || g.MayRead())
 }
 
 func (f *fsm) fail(err error) {
@@ -139,7 +148,11 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	began := time.Now()
 	f.applying.Lock()
 	defer f.applying.Unlock()
-	if err := f.dir.Replace(func() error { return f.dir.State.Install(in) }); err != nil {
+	if in.State.Index <= f.dir.State.State().Index { // a repair has overtaken the snapshot
+		return in.Discard()
+	}
+	leader, _, _ := f.node.Leader()
+	if err := f.dir.Replace(leader, func() error { return f.dir.State.Install(in) }); err != nil {
 		// The state has not changed, unless the store has reported a failure.
 		return errors.Join(err, in.Discard())
 	}
@@ -151,37 +164,40 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// Handed implements repair.FSM.
+// Handed returns the index of the newest entry that raft has passed to ApplyBatch, even if it was not applied.
 func (f *fsm) Handed() uint64 { return f.handed.Load() }
 
 // skipped returns the index up to which entries do not wait to be applied, because the state is refused, or 0.
 func (f *fsm) skipped() uint64 {
-	if f.dir.State.Refusal() == nil {
+	if f.dir.Denies(condition.Grade.MayApply) == nil {
 		return 0
 	}
 	return f.Handed()
 }
 
-// Generation implements repair.FSM.
+// Generation implements integrity.FSM.
 func (f *fsm) Generation() uint64 { return f.generation.Load().number }
 
-// Exclusively implements repair.FSM.
+// Exclusively implements integrity.FSM.
 func (f *fsm) Exclusively(generation uint64, fn func() error) error {
 	f.applying.Lock()
 	defer f.applying.Unlock()
 	if f.Generation() != generation {
-		return repair.ErrReplaced
+		return integrity.ErrReplaced
 	}
 	return fn()
 }
 
-// Replaced implements repair.FSM.
+// Replaced implements integrity.FSM.
 func (f *fsm) Replaced() {
 	f.node.Rebase(f.dir.State.State())
 	f.configured()
 	f.published()
 	close(f.generation.Swap(&generation{f.Generation() + 1, make(chan struct{})}).ended)
 }
+
+// Degraded implements integrity.FSM.
+func (f *fsm) Degraded() { f.degraded() }
 
 // published wakes everything that is waiting for changes to the applied state.
 func (db *DB) published() {

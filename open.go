@@ -14,8 +14,9 @@ import (
 
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/offload"
-	"github.com/replkv/replkv/internal/base/turn"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/feed"
@@ -130,7 +131,7 @@ func (db *DB) dataDir() datadir.Config {
 	c.State.OnTxn = func(txn *Txn, succeeded bool, member string) {
 		db.turns.Applied(txn, succeeded, member, member == db.cfg.ID)
 	}
-	c.Guard.OnFatal, c.State.OnDamage = db.fatal, db.damaged
+	c.Guard.OnFatal, c.Repairs = db.fatal, true
 	c.State.OnBackground = db.failing.Report
 	return c
 }
@@ -186,8 +187,8 @@ func (db *DB) unapplied() int64 {
 func (db *DB) parts() {
 	db.events = newEvents(&db.cfg.Events, db.failing)
 	db.fsm = &fsm{ctx: db.ctx, cfg: &db.cfg, dir: db.dir, events: db.events, counts: &db.counts,
-		diskFull: func() bool { return db.quota.DiskFull() }, published: db.published, configured: db.configured,
-		applying: turn.New(), wake: make(chan struct{}, 1), rate: feed.Rate{PerSecond: db.cfg.SnapshotRateBytes}}
+		diskFull: func() bool { return db.quota.DiskFull() }, published: db.published, degraded: func() { db.watches.Published() }, configured: db.configured,
+		applying: wait.NewLock(), wake: make(chan struct{}, 1), rate: feed.Rate{PerSecond: db.cfg.SnapshotRateBytes}}
 	db.fsm.generation.Store(&generation{ended: make(chan struct{})})
 	db.fsm.feeds.Commit = func() uint64 { return db.node.Raft().CommitIndex() }
 	db.node = db.newNode()
@@ -196,10 +197,7 @@ func (db *DB) parts() {
 	db.group = db.newGroup()
 	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans, db.failing)
 	db.peers = peerHandler{Group: db.group, node: db.node, leases: db.leases}
-	scrubRate := &feed.Rate{PerSecond: scrubBytesPerSecond}
-	db.repairer = db.newRepairer()
-	db.comparer = db.newComparer(scrubRate.Wait)
-	db.scrubber = db.newScrubber(scrubRate.Wait)
+	db.keeper = db.newKeeper()
 	db.readers = offload.New(db.ctx)
 	db.limits.ctx, db.limits.timeout = db.ctx, db.cfg.RequestTimeout
 	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Logger: db.log, Failing: db.failing, Ctx: db.ctx,
@@ -208,13 +206,12 @@ func (db *DB) parts() {
 		}})
 	db.writes = session.New(session.Config{MaxQueued: db.cfg.MaxInFlightBytes, FullBatch: consensus.MaxEntryBytes, MaxBatch: db.cfg.maxBatchBytes(),
 		Open: db.openSession, Commit: db.node.Commit, Ended: db.node.Ended, NetworkTime: db.node.NetworkTime})
-	db.watches = watch.NewHub(history{db.state, db.diskFailed}, watch.Limits{Watchers: db.cfg.MaxWatches})
+	db.watches = watch.NewHub(history{db.dir, db.diskFailed}, watch.Limits{Watchers: db.cfg.MaxWatches})
 	if first, err := db.dir.Log.FirstIndex(); err == nil {
 		db.fsm.logBytes.Store(db.dir.Log.BytesFrom(first)) // so that a member that restarts often still truncates its log
 	}
 	db.uploader = db.newUploader()
 	db.published()
-	db.running.Store(true)
 }
 
 // newNode creates this member's consensus node.
@@ -224,7 +221,8 @@ func (db *DB) newNode() *consensus.Node {
 		ElectionTimeout: db.cfg.ElectionTimeout, HeartbeatInterval: db.cfg.HeartbeatInterval, RequestTimeout: db.cfg.RequestTimeout,
 		QueueBytes: db.cfg.MaxInFlightBytes, TrailingLogBytes: db.cfg.TrailingLogBytes, TrailingLogs: db.cfg.edges.TrailingLogs,
 		Peers: feedingTransport{db.trans, db.fsm}, Log: db.dir.Log, FSM: db.fsm, Snapshots: db.fsm, State: db.state.State, Now: db.cfg.edges.Now, Logger: db.log,
-		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, MayVote: func() error { return db.group.MayVote() }, Pace: db.state.Pace, Refusal: db.state.Refusal,
+		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, MayVote: func() error { return db.group.MayVote() }, Pace: db.state.Pace,
+		Refusal: func() error { return db.dir.Denies(condition.Grade.MayApply) },
 		OnLook: func() {
 			db.leases.Update()
 			db.fsm.feeds.ReleaseDeposed()
@@ -272,9 +270,7 @@ func (db *DB) run() {
 	db.background(func() { db.watches.Run(db.ctx) })
 	db.background(db.quota.Run)
 	db.background(db.quota.Reclaim)
-	db.background(func() { db.scrubber.Run(db.ctx) })
-	db.background(func() { db.repairer.Run(db.ctx) })
-	db.background(func() { db.comparer.Run(db.ctx, db.background) })
+	db.background(db.keep)
 	if db.uploader != nil {
 		db.background(func() { db.uploader.Run(db.ctx) })
 	}

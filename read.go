@@ -8,6 +8,7 @@ import (
 	"iter"
 	"syscall"
 
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -23,8 +24,11 @@ func (db *DB) barrier(ctx context.Context, o *kv.ReadOptions) error {
 	case o.MaxStaleness > 0 && (o.Local || o.AtLeast > 0):
 		return fmt.Errorf("%w: MaxStaleness cannot be combined with Local or AtLeast", ErrInvalidArgument)
 	}
-	if db.state.Refusal() != nil {
-		if db.dir.Frozen() != nil && o.AtLeast <= db.state.State().Revision {
+	if why := db.dir.Denies(condition.Grade.MayApply); why != nil {
+		if db.dir.Denies(condition.Grade.MayRead) == nil { // nothing can be written, so the state is up to date
+			if o.AtLeast > db.state.State().Revision {
+				return why
+			}
 			return nil
 		}
 		if err := db.awaitUsable(ctx); err != nil {

@@ -8,9 +8,8 @@ import (
 
 	grpcpeer "google.golang.org/grpc/peer"
 
-	"github.com/replkv/replkv/internal/member/datadir"
-	"github.com/replkv/replkv/internal/upkeep/compare"
-	"github.com/replkv/replkv/internal/upkeep/repair"
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/upkeep/integrity"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -40,44 +39,29 @@ type RepairStatus struct {
 	Running bool  // the member is fetching another member's state
 	Repairs int   // completed since Open
 	Err     error // why the latest attempt has failed; nil if nothing needs a repair
-	// Kept lists the directories of states that were replaced because they differed. They stay until an operator
-	// deletes them. Inspect and Recover accept them.
+	// Kept lists the directories of states that were replaced after they had differed from others. They stay until
+	// an operator deletes them. Inspect and Recover accept them.
 	Kept []string
 }
 
-// members returns the members in raft's latest configuration.
-func (db *DB) members() []Member { return datadir.Members(db.node.Configuration()) }
-
-func (db *DB) newRepairer() *repair.Repairer {
-	return repair.New(repair.Config{ID: db.cfg.ID, ElectionTimeout: db.cfg.ElectionTimeout, Dir: db.dir, Node: db.node, Peers: db.trans, FSM: db.fsm,
-		Members: db.members, Dispute: func() error { return db.comparer.Dispute() }, Limit: db.fsm.rate.Reader, Fatal: db.fatal, Logger: db.log,
-		Repaired: func() { db.background(func() { db.scrubber.Now(db.ctx) }) }}) // the result is in the status
+func (db *DB) newKeeper() *integrity.Keeper {
+	return integrity.New(integrity.Config{ID: db.cfg.ID, ElectionTimeout: db.cfg.ElectionTimeout, ScrubInterval: db.cfg.ScrubInterval,
+		Dir: db.dir, Node: db.node, Peers: db.group, States: db.trans, FSM: db.fsm, SendRate: &db.fsm.rate, Failing: db.failing, Logger: db.log})
 }
 
-func (db *DB) newComparer(pace func(context.Context, int) error) *compare.Comparer {
-	return compare.New(compare.Config{ID: db.cfg.ID, ElectionTimeout: db.cfg.ElectionTimeout, State: db.state, Members: db.members,
-		Ask: db.trans.Compare, Append: db.node.Append, Pace: pace, Generation: db.fsm.Generation, Condition: db.repairer.Condition, Logger: db.log,
-		WaitApplied: func(ctx context.Context, index uint64) error { return db.node.WaitApplied(ctx, db.ctx, index) },
-		Condemn: func(generation uint64, agreeing []string, why error) {
-			db.repairer.Condemn(generation, agreeing, why)
-			db.watches.Published() // ends the watches
-		}})
+func (db *DB) keep() {
+	defer db.keeper.Wait()
+	if err := db.keeper.Run(db.ctx); err != nil {
+		db.fatal(err)
+	}
 }
 
 func (db *DB) serveCompare(ctx context.Context, _ transport.Identity, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error) {
-	return db.comparer.Serve(ctx, req), nil
+	return db.keeper.Serve(ctx, req), nil
 }
 
 func (db *DB) sendState(ctx context.Context, to transport.Identity, index uint64, w io.Writer) error {
-	return db.repairer.SendState(ctx, to.From, index, w)
-}
-
-// damaged is called when the state has found damage, which may be before Open has created the other parts.
-func (db *DB) damaged() {
-	if db.running.Load() {
-		db.repairer.Wake()
-		db.watches.Published()
-	}
+	return db.keeper.SendState(ctx, to.From, index, w)
 }
 
 // unserved is the error for a read that needs a repair of this member. It matches ErrNoLeader, so that clients
@@ -118,11 +102,11 @@ func (db *DB) awaitRepair(ctx context.Context, g *generation) bool {
 	return false
 }
 
-// awaitUsable waits while the member refuses its state.
+// awaitUsable waits while the member may not serve reads.
 func (db *DB) awaitUsable(ctx context.Context) error {
 	for {
 		g := db.fsm.generation.Load()
-		if err := db.state.Refusal(); err == nil || !db.awaitRepair(ctx, g) {
+		if err := db.dir.Denies(condition.Grade.MayRead); err == nil || !db.awaitRepair(ctx, g) {
 			return db.needsRepair(err)
 		}
 	}

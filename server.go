@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/serve/netlimit"
 	"github.com/replkv/replkv/transport"
 )
@@ -174,7 +174,7 @@ func (db *DB) watchCertificate() {
 			}
 			next = min(max(left/16, time.Second), next)
 		}
-		consensus.Pause(db.ctx, nil, next)
+		wait.Pause(db.ctx, nil, next)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/serve/service"
 )
 
@@ -117,7 +117,7 @@ func (db *DB) keepHealth(set func(serving bool)) {
 			set(now)
 			served = now
 		}
-		consensus.Pause(db.ctx, leadership.Done(), time.Second)
+		wait.Pause(db.ctx, leadership.Done(), time.Second)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/failing"
-	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/feed"
 	"github.com/replkv/replkv/store"
@@ -130,11 +130,11 @@ func (f *fsm) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if id != liveID {
 		return f.openIncoming(id)
 	}
-	c, err := f.dir.State.Checkpoint()
+	c, err := f.dir.Checkpoint()
 	if err != nil {
 		// raft would retry immediately. It is safe to sleep here, because this raft goroutine serves only
 		// one follower.
-		consensus.Pause(f.ctx, nil, time.Second)
+		wait.Pause(f.ctx, nil, time.Second)
 		return nil, nil, err
 	}
 	m, err := snapshotMeta(id, c.State, c.Config, c.State.ConfigIndex, c.Info(f.dir.Identity.Cluster()).Bytes)

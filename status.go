@@ -149,7 +149,7 @@ func (db *DB) Status() Status {
 		}
 		s.Members = append(s.Members, row)
 	}
-	s.Scrub, s.Comparison, s.Repair = db.scrubStatus(), ComparisonStatus(db.comparer.Status()), RepairStatus(db.repairer.Status())
+	s.Scrub, s.Comparison, s.Repair = db.scrubStatus(), ComparisonStatus(db.keeper.ComparisonStatus()), RepairStatus(db.keeper.RepairStatus())
 	if db.uploader != nil {
 		s.Archive = db.uploader.Status()
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/watch"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -13,15 +15,15 @@ import (
 
 // history is where watches read the history. It reports errors to failed.
 type history struct {
-	state  *store.Store
+	dir    *datadir.Dir
 	failed func(error)
 }
 
 func (h history) Changes(q store.ChangesQuery) (store.ChangesPage, error) {
-	if why := h.state.Refusal(); why != nil { // otherwise a watch would wait for changes that do not come
+	if why := h.dir.Denies(condition.Grade.MayApply); why != nil { // otherwise a watch would wait for changes that do not come
 		return store.ChangesPage{}, why
 	}
-	page, err := h.state.Changes(q)
+	page, err := h.dir.State.Changes(q)
 	if err != nil {
 		h.failed(err)
 	}

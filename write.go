@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/clearrange"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -20,7 +22,7 @@ func (db *DB) write(ctx context.Context, name string, op *command.Op) (command.O
 	if err := db.check(ctx); err != nil {
 		return command.OpResult{}, db.wrap(name, OutcomeNotDone, err)
 	}
-	if err := cmp.Or(db.dir.Frozen(), db.quota.Admit(op)); err != nil {
+	if err := cmp.Or(db.dir.Denies(condition.Grade.MayWrite), db.quota.Admit(op)); err != nil {
 		db.counts.writeErrors.Add(1)
 		return command.OpResult{}, db.wrap(name, OutcomeNotDone, err)
 	}
@@ -228,7 +230,7 @@ const batchOverhead = command.MaxBatchHeader + 64
 // it. Each new session has a higher ordinal, because the state machine refuses sessions that are
 // older than the newest one.
 func (db *DB) openSession(ctx context.Context) (id command.SessionID, err error) {
-	for ; ctx.Err() == nil; consensus.Retry(ctx, nil) {
+	for ; ctx.Err() == nil; wait.Retry(ctx, nil) {
 		if !db.group.Joined() {
 			continue
 		}
@@ -253,7 +255,7 @@ func (db *DB) openSession(ctx context.Context) (id command.SessionID, err error)
 			return id, nil
 		}
 		db.group.RefuseIf(err)
-		consensus.Pause(ctx, nil, db.cfg.ElectionTimeout)
+		wait.Pause(ctx, nil, db.cfg.ElectionTimeout)
 	}
 	return id, context.Cause(ctx)
 }

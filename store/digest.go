@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/base/turn"
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // digest lists the keys that a run of whole revisions has changed. With it, a reader of the history finds the
@@ -76,7 +76,7 @@ func readDigest(r pebble.Reader, after, through uint64, enough int) (_ *digest, 
 type digests struct {
 	// building is held while a digest is read. Readers that need the same one wait for it, which also
 	// keeps them close together.
-	building turn.Lock
+	building wait.Lock
 
 	mu    sync.Mutex
 	list  []*digest // sorted, and without overlaps

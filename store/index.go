@@ -13,7 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/base/turn"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 )
@@ -113,7 +113,7 @@ func (o *Options) sizes() sizes {
 func newIndex(e *engine, o Options, full func()) *index {
 	x := &index{eng: e, db: e.db, sizes: o.sizes(), full: full}
 	x.mu.memory, x.mu.gaps.limit, x.mu.births = newMemory(x.sizes.memory/2), x.sizes.gaps, new(births)
-	x.digests.building = turn.New()
+	x.digests.building = wait.NewLock()
 	runtime.AddCleanup(x, blocks.free, x.mu.allocated) // runs once x is unreachable, so no method of x can still be using the blocks
 	return x
 }

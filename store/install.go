@@ -134,6 +134,9 @@ func (s *Store) swap(in *Incoming) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("install snapshot: %w", err), fs.RemoveAll(dir))
 	}
+	if old.refusal.Load() != nil && !old.standIn {
+		_ = old.flush(true) // for an owner that keeps the files, and that cannot call Flush
+	}
 	if err := s.writeCurrent(name); err != nil {
 		// It is now unknown which engine CURRENT refers to on disk. Both must be kept, and this process
 		// must not continue with either.

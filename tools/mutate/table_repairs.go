@@ -4,16 +4,16 @@ package main
 var ofRepairs = []mutant{
 	{
 		name: "a restart forgets that the state differs",
-		file: "internal/member/datadir/replace.go",
-		old:  "return disk.Mark(d.cfg.FS, d.cfg.path(differsName))",
-		new:  "return nil",
+		file: "internal/member/datadir/condition.go",
+		old:  "disk.Mark(d.cfg.FS, d.cfg.path(differsName))",
+		new:  "disk.SyncDir(d.cfg.FS, d.cfg.Dir)",
 		by:   trial{pkg: "tests/cluster", run: "^TestCrashDuringRepair$", why: `no crash came between|served after the verdict`},
 	},
 	{
 		name: "half of the voters overrule the other half",
-		file: "internal/upkeep/compare/round.go",
-		old:  "len(ids) >= 2 && votes > voters/2",
-		new:  "votes >= voters/2",
+		file: "internal/member/condition/votes.go",
+		old:  "independent(group) >= 2 && weight(group) > total/2",
+		new:  "weight(group) >= total/2",
 		by:   trial{pkg: "tests/cluster", run: "^TestNoMajorityChangesNothing$", why: `Scrub: `},
 	},
 	{

@@ -97,6 +97,7 @@ const (
 	Subject_SUBJECT_CHAIN  Subject = 1 // the hash chain at index
 	Subject_SUBJECT_ITEMS  Subject = 2 // the slice of items that begins with from, at revision
 	Subject_SUBJECT_LEASES Subject = 3 // the leases after the entry at index, which must ask for this hash
+	Subject_SUBJECT_RANGE  Subject = 4 // the items from from up to to, at revision, if there are few
 )
 
 // Enum value maps for Subject.
@@ -106,12 +107,14 @@ var (
 		1: "SUBJECT_CHAIN",
 		2: "SUBJECT_ITEMS",
 		3: "SUBJECT_LEASES",
+		4: "SUBJECT_RANGE",
 	}
 	Subject_value = map[string]int32{
 		"SUBJECT_NONE":   0,
 		"SUBJECT_CHAIN":  1,
 		"SUBJECT_ITEMS":  2,
 		"SUBJECT_LEASES": 3,
+		"SUBJECT_RANGE":  4,
 	}
 )
 
@@ -1137,6 +1140,7 @@ type CompareRequest struct {
 	Revision      int64                  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	From          []byte                 `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`
 	Judge         bool                   `protobuf:"varint,5,opt,name=judge,proto3" json:"judge,omitempty"` // instead of returning a hash, the receiver makes this comparison itself
+	To            []byte                 `protobuf:"bytes,6,opt,name=to,proto3" json:"to,omitempty"`        // empty: no upper bound
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1206,13 +1210,29 @@ func (x *CompareRequest) GetJudge() bool {
 	return false
 }
 
+func (x *CompareRequest) GetTo() []byte {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
 type CompareResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hash          []byte                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
-	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`      // why there is no hash
-	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`      // the receiver's damage, or a difference that it knows to have no majority
-	Unfit         bool                   `protobuf:"varint,4,opt,name=unfit,proto3" json:"unfit,omitempty"`         // the problem is the receiver's own
-	Repairing     bool                   `protobuf:"varint,5,opt,name=repairing,proto3" json:"repairing,omitempty"` // the receiver is fetching a state, or about to
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Hash      []byte                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
+	Unknown   string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`      // why there is no hash
+	Problem   string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`      // the receiver's damage, or a difference that it knows to have no majority
+	Unfit     bool                   `protobuf:"varint,4,opt,name=unfit,proto3" json:"unfit,omitempty"`         // the problem is the receiver's own
+	Repairing bool                   `protobuf:"varint,5,opt,name=repairing,proto3" json:"repairing,omitempty"` // the receiver is fetching a state, or about to
+	// The receiver's condition. v0.1.0 sends only the fields above.
+	Grade   uint32   `protobuf:"varint,6,opt,name=grade,proto3" json:"grade,omitempty"`
+	Why     string   `protobuf:"bytes,7,opt,name=why,proto3" json:"why,omitempty"`
+	Sources []string `protobuf:"bytes,8,rep,name=sources,proto3" json:"sources,omitempty"`
+	Dispute string   `protobuf:"bytes,9,opt,name=dispute,proto3" json:"dispute,omitempty"`
+	// For SUBJECT_ITEMS, where the next slice begins, unless last is set. For SUBJECT_RANGE, a key that divides
+	// its items, if there are several.
+	Next          []byte `protobuf:"bytes,10,opt,name=next,proto3" json:"next,omitempty"`
+	Last          bool   `protobuf:"varint,11,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1278,6 +1298,48 @@ func (x *CompareResponse) GetUnfit() bool {
 func (x *CompareResponse) GetRepairing() bool {
 	if x != nil {
 		return x.Repairing
+	}
+	return false
+}
+
+func (x *CompareResponse) GetGrade() uint32 {
+	if x != nil {
+		return x.Grade
+	}
+	return 0
+}
+
+func (x *CompareResponse) GetWhy() string {
+	if x != nil {
+		return x.Why
+	}
+	return ""
+}
+
+func (x *CompareResponse) GetSources() []string {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+func (x *CompareResponse) GetDispute() string {
+	if x != nil {
+		return x.Dispute
+	}
+	return ""
+}
+
+func (x *CompareResponse) GetNext() []byte {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+func (x *CompareResponse) GetLast() bool {
+	if x != nil {
+		return x.Last
 	}
 	return false
 }
@@ -1446,19 +1508,27 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"LeaseState\x12\x15\n" +
 	"\x06ttl_ms\x18\x01 \x01(\x03R\x05ttlMs\x12!\n" +
 	"\fremaining_ms\x18\x02 \x01(\x03R\vremainingMs\x12\x18\n" +
-	"\apending\x18\x03 \x01(\bR\apending\"\x9f\x01\n" +
+	"\apending\x18\x03 \x01(\bR\apending\"\xaf\x01\n" +
 	"\x0eCompareRequest\x121\n" +
 	"\asubject\x18\x01 \x01(\x0e2\x17.replkv.peer.v1.SubjectR\asubject\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x12\n" +
 	"\x04from\x18\x04 \x01(\fR\x04from\x12\x14\n" +
-	"\x05judge\x18\x05 \x01(\bR\x05judge\"\x8d\x01\n" +
+	"\x05judge\x18\x05 \x01(\bR\x05judge\x12\x0e\n" +
+	"\x02to\x18\x06 \x01(\fR\x02to\"\x91\x02\n" +
 	"\x0fCompareResponse\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x14\n" +
 	"\x05unfit\x18\x04 \x01(\bR\x05unfit\x12\x1c\n" +
-	"\trepairing\x18\x05 \x01(\bR\trepairing\")\n" +
+	"\trepairing\x18\x05 \x01(\bR\trepairing\x12\x14\n" +
+	"\x05grade\x18\x06 \x01(\rR\x05grade\x12\x10\n" +
+	"\x03why\x18\a \x01(\tR\x03why\x12\x18\n" +
+	"\asources\x18\b \x03(\tR\asources\x12\x18\n" +
+	"\adispute\x18\t \x01(\tR\adispute\x12\x12\n" +
+	"\x04next\x18\n" +
+	" \x01(\fR\x04next\x12\x12\n" +
+	"\x04last\x18\v \x01(\bR\x04last\")\n" +
 	"\x11FetchStateRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"(\n" +
 	"\x12FetchStateResponse\x12\x12\n" +
@@ -1472,12 +1542,13 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\rCHANGE_REMOVE\x10\x04\x12\x13\n" +
 	"\x0fCHANGE_TRANSFER\x10\x05\x12\x12\n" +
 	"\x0eCHANGE_MEMBERS\x10\x06\x12\x12\n" +
-	"\x0eCHANGE_UPGRADE\x10\a*U\n" +
+	"\x0eCHANGE_UPGRADE\x10\a*h\n" +
 	"\aSubject\x12\x10\n" +
 	"\fSUBJECT_NONE\x10\x00\x12\x11\n" +
 	"\rSUBJECT_CHAIN\x10\x01\x12\x11\n" +
 	"\rSUBJECT_ITEMS\x10\x02\x12\x12\n" +
-	"\x0eSUBJECT_LEASES\x10\x032\xae\x05\n" +
+	"\x0eSUBJECT_LEASES\x10\x03\x12\x11\n" +
+	"\rSUBJECT_RANGE\x10\x042\xae\x05\n" +
 	"\x04Peer\x12J\n" +
 	"\aConfirm\x12\x1e.replkv.peer.v1.ConfirmRequest\x1a\x1f.replkv.peer.v1.ConfirmResponse\x12P\n" +
 	"\tReadIndex\x12 .replkv.peer.v1.ReadIndexRequest\x1a!.replkv.peer.v1.ReadIndexResponse\x12J\n" +

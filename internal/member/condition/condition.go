@@ -8,7 +8,7 @@
 // only complete log.
 package condition
 
-// Grade says how fit a member is. A higher one permits no more than a lower one.
+// Grade says how fit a member is. Lower is fitter.
 type Grade uint8
 
 // These numbers are part of the protocol between members.
@@ -35,6 +35,9 @@ func (g Grade) MayRead() bool { return g <= ReadOnly }
 
 // MayApply reports whether the member applies entries. If not, they wait in its log.
 func (g Grade) MayApply() bool { return g <= Damaged }
+
+// MayWrite reports whether the member accepts writes. They wait while it is being repaired.
+func (g Grade) MayWrite() bool { return g != ReadOnly }
 
 // MayCompare reports whether the member's data counts in a comparison, as far as it can be read.
 func (g Grade) MayCompare() bool { return g <= Damaged }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
@@ -31,7 +32,7 @@ func (n *Node) AtLeader(ctx context.Context, try func(ctx context.Context, l Lea
 		if ctx.Err() != nil || n.cfg.Ctx.Err() != nil || final(err) {
 			return maybe, err
 		}
-		Retry(ctx, leadership.Done())
+		wait.Retry(ctx, leadership.Done())
 	}
 }
 

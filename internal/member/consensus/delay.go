@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/flight"
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // slowestLink is the speed, in bytes per second, that a leader allows for when it judges how long
@@ -74,7 +75,7 @@ func (d *delays) run() {
 	latency := commitLatency{limit: n.cfg.ElectionTimeout}
 	for n.cfg.Ctx.Err() == nil {
 		due := time.Now().Add(period)
-		Pause(n.cfg.Ctx, nil, period)
+		wait.Pause(n.cfg.Ctx, nil, period)
 		delay := time.Since(due)
 		commit, applied := n.Raft().CommitIndex(), n.cfg.State().Index
 		// Before the first command of a term, the commit index may be a no-op, which is never applied.

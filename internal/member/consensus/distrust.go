@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/transport"
 )
 
@@ -97,11 +98,11 @@ func (d *distrust) timeouts(n int) time.Duration {
 // run probes a new leader at once, then once per election timeout, and more often while it has a fault.
 func (d *distrust) run() {
 	for ctx := d.node.cfg.Ctx; ctx.Err() == nil; {
-		wait := d.timeouts(1)
+		pause := d.timeouts(1)
 		if !d.faultySince.IsZero() {
-			wait /= 4
+			pause /= 4
 		}
-		Pause(ctx, d.node.Leadership().Done(), wait)
+		wait.Pause(ctx, d.node.Leadership().Done(), pause)
 		d.check()
 	}
 }

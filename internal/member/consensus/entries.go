@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/flight"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -234,7 +235,7 @@ func (q *entryQueue) work() {
 		crowded, committed := q.propose(batches)
 		q.again(len(batches)-len(crowded), crowded)
 		if p := q.node.cfg.Pace(time.Since(began)); p > 0 {
-			Pause(q.node.cfg.Ctx, nil, p)
+			wait.Pause(q.node.cfg.Ctx, nil, p)
 		}
 		q.landed(f, committed) // the pause counts as work, and so narrows the window
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 )
 
@@ -170,7 +171,7 @@ func (w *leaderWatch) proposeEpoch(term uint64) {
 			if a := w.node.Submit(w.node.cfg.Ctx, raw); a.Err == nil {
 				return
 			}
-			Retry(w.node.cfg.Ctx, nil)
+			wait.Retry(w.node.cfg.Ctx, nil)
 		}
 	})
 }

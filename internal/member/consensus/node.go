@@ -294,6 +294,9 @@ func (n *Node) Rebase(st store.State) {
 	n.revisions.lower(uint64(st.Revision))
 }
 
+// Dispatched returns the index up to which raft has taken committed entries from the log.
+func (n *Node) Dispatched() uint64 { return n.Raft().AppliedIndex() }
+
 // Pending returns how long the current write to the log has taken so far, or 0 if there is none.
 func (n *Node) Pending() time.Duration { return n.log.pending() }
 
@@ -346,15 +349,3 @@ func (n *Node) Ended(ctx, limit context.Context) error {
 	}
 	return context.Cause(limit)
 }
-
-// Pause waits for d, or until wake is closed or ctx is done.
-func Pause(ctx context.Context, wake <-chan struct{}, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-wake:
-	case <-ctx.Done():
-	}
-}
-
-// Retry pauses briefly before the next attempt. It returns early if wake is closed or ctx is done.
-func Retry(ctx context.Context, wake <-chan struct{}) { Pause(ctx, wake, 10*time.Millisecond) }

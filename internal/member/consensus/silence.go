@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // watchSilence makes raft check on its leader as soon as a heartbeat is overdue. Each member waits
@@ -41,7 +43,7 @@ func (w *leaderWatch) watchSilence() {
 
 // electSelf makes a member without peers the leader soon after its start.
 func (n *Node) electSelf() {
-	Pause(n.cfg.Ctx, nil, 50*time.Millisecond)
+	wait.Pause(n.cfg.Ctx, nil, 50*time.Millisecond)
 	if n.cfg.Ctx.Err() == nil {
 		n.lookForLeader()
 	}

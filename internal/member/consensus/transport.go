@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // watchedTransport is the transport that raft uses. It reports which members respond and how much
@@ -59,12 +61,12 @@ func (t *watchedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 		t.node.distances.lost(string(id))
 	}
 	longest := t.node.cfg.ElectionTimeout / 4
-	for wait := longest / 32; err != nil && !heartbeat && t.wanted(id, to, req.Term); wait = min(2*wait, longest) {
+	for pause := longest / 32; err != nil && !heartbeat && t.wanted(id, to, req.Term); pause = min(2*pause, longest) {
 		hello := t.Hellos(string(id)) // obtained before the attempt, so that no Hello is missed
 		err = t.Peers.AppendEntries(id, to, req, resp)
 		t.note(id, err)
 		if err != nil {
-			Pause(t.node.cfg.Ctx, hello, wait)
+			wait.Pause(t.node.cfg.Ctx, hello, pause)
 		}
 	}
 	if err != nil || !resp.Success || heartbeat {
@@ -162,18 +164,18 @@ func (t *watchedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 		return t.node.Raft().State() == raft.Candidate && t.node.Raft().CurrentTerm()+1 == req.Term
 	}
 	// Do not ask more often than this, because the other member logs every refusal.
-	for began, wait, again := time.Now(), limit/20, false; ; wait, again = limit/10, true {
+	for began, pause, again := time.Now(), limit/20, false; ; pause, again = limit/10, true {
 		err := t.Peers.RequestPreVote(id, to, req, resp)
 		t.note(id, err)
 		if err == nil && resp.Granted && again {
 			// The other member may have become a candidate too, in which case it grants every pre-vote. If
 			// this member voted for itself now, the vote might be split.
-			Pause(t.node.cfg.Ctx, nil, limit/10)
+			wait.Pause(t.node.cfg.Ctx, nil, limit/10)
 		}
 		if err != nil || resp.Granted || resp.Term > req.Term || !stands() || time.Since(began) > limit {
 			return err
 		}
-		Pause(t.node.cfg.Ctx, nil, wait/2+rand.N(wait))
+		wait.Pause(t.node.cfg.Ctx, nil, pause/2+rand.N(pause))
 		if t.node.cfg.Ctx.Err() != nil {
 			return raft.ErrTransportShutdown
 		}

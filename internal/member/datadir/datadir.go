@@ -13,10 +13,11 @@ import (
 	"io"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/turn"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -39,6 +40,8 @@ type Config struct {
 	Wait bool
 	// Founding makes an empty cluster that this directory founds raise its format by itself.
 	Founding bool
+	// Repairs makes the member survive damage in its state, because it will repair it. See Dir.Damaged.
+	Repairs bool
 
 	// LogStore opens raft's log in a directory.
 	LogStore func(dir string) (raftlog.Store, error)
@@ -72,10 +75,17 @@ const (
 	outlineName = "outline" // see standin.go
 	originName  = "origin"  // see Dir.Origin
 	// differsName is a file that exists while the state is known to differ from that of the other members.
-	differsName = "differs"
-	// freshName is a peer's state that is about to replace this member's, and keepingName a copy of the latter
-	// that is being made. Once complete, the copy gets keptPrefix and its applied index.
-	freshName, keepingName, keptPrefix = "fresh", "keeping", "kept-"
+	differsName    = "differs"
+	provenanceName = "uncompared" // see provenance.go
+	// freshName is a peer's state that is about to replace this member's.
+	freshName = "fresh"
+	// These begin the names of replaced states; see keep.go.
+	keepingPrefix      = "keeping-"       // being prepared
+	keptPrefix         = "kept-"          // only an operator deletes it
+	damagedStatePrefix = "damaged-state-" // it stays until all voters have been compared
+	droppedPrefix      = "dropped-"       // being deleted
+	// copyingName is an incomplete copy of a state, which a crash of v0.1.0 may have left.
+	copyingName = "keeping"
 	// damagedLogPrefix begins the name of a log that has been set aside.
 	damagedLogPrefix = "damaged-log-"
 	// foundingName is a file that exists while a directory is being created from a backup. The
@@ -93,18 +103,23 @@ type Dir struct {
 	Lost string
 	// FloorIndex is the newest log entry recorded in the floor file.
 	FloorIndex uint64
-	Scrubbed   ScrubRecord
+	Scrubbed   time.Time // when a scrub had last found no damage before Open; zero if unknown
 
 	cfg        *Config
 	lock       io.Closer
 	floorFound bool
 	scrubbable scrubbableLog // nil for another kind of log
-	differs    atomic.Bool
-	keeping    turn.Lock // held while the state is copied or replaced
-	ballast    int64     // size that FitBallast has given the file, or 0
+	ballast    int64         // size that FitBallast has given the file, or 0
 
-	recording turn.Lock // held while the outline or the result of a scrub is written
-	outlined  bool      // the outline file may exist; guarded by recording
+	// See condition.go.
+	outvoted, earlierDamage atomic.Bool
+	diskFull                atomic.Pointer[error]
+	damaged                 chan struct{}
+	provenance              atomic.Pointer[provenance]
+
+	recording  wait.Lock // held while the outline, the provenance or the result of a scrub is written
+	outlined   bool      // the outline file may exist; guarded by recording
+	unrecorded bool      // the provenance may differ from its file; guarded by recording
 }
 
 // Open opens the directory, creating it if necessary. Depending on the cause, errors wrap
@@ -112,7 +127,7 @@ type Dir struct {
 // kv.ErrFormatTooNew or kv.ErrCorrupt.
 func Open(cfg Config) (*Dir, error) {
 	cfg.Dir = disk.Resolve(cfg.FS, cfg.Dir)
-	d := &Dir{cfg: &cfg, recording: turn.New(), keeping: turn.New()}
+	d := &Dir{cfg: &cfg, recording: wait.NewLock(), damaged: make(chan struct{}, 1)}
 	if err := d.open(); err != nil {
 		d.Close() // only the first error matters
 		return nil, err
@@ -140,7 +155,7 @@ func (d *Dir) open() (err error) {
 	if err = d.prepareConversion(); err != nil {
 		return err
 	}
-	d.Scrubbed = c.readScrubRecord()
+	d.readScrubRecord()
 	_, err = c.FS.Stat(c.path(outlineName))
 	d.outlined = err == nil
 	if d.State, err = store.Open(c.path(stateName), d.stateOptions()); err != nil {
@@ -163,7 +178,10 @@ func (d *Dir) open() (err error) {
 func (d *Dir) stateOptions() store.Options {
 	c := d.cfg
 	o := c.State
-	o.FS, o.Logger = c.FS, c.Logger
+	o.FS, o.Logger = keepingFS{c.FS, c}, c.Logger
+	if c.Repairs {
+		o.OnDamage = func() { wait.Wake(d.damaged) }
+	}
 	o.OnMembers = func() {
 		if d.Log != nil && c.State.OnMembers != nil { // dropFirstEntry applies an entry before the caller is ready
 			c.State.OnMembers()

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/replkv/replkv/internal/base/turn"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -28,7 +28,7 @@ type Identity struct {
 	// Present is the current start. A new start begins each time the directory is opened.
 	Present command.Start
 
-	saving turn.Lock  // held during a change, which may take a long time if the disk has stalled
+	saving wait.Lock  // held during a change, which may take a long time if the disk has stalled
 	mu     sync.Mutex // guards rec
 	rec    record
 }
@@ -275,7 +275,7 @@ func openIdentity(cfg *Config) (*Identity, error) {
 	if err := d.nextStart(); err != nil {
 		return nil, err
 	}
-	return &Identity{cfg: cfg, Present: d.present(), saving: turn.New(), rec: d}, d.save(cfg)
+	return &Identity{cfg: cfg, Present: d.present(), saving: wait.NewLock(), rec: d}, d.save(cfg)
 }
 
 func (d *record) save(cfg *Config) error {

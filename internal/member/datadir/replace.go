@@ -8,6 +8,7 @@ import (
 	iofs "io/fs"
 	"slices"
 
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -45,48 +46,58 @@ func (d *Dir) Replay(ctx context.Context, fresh *store.Store, last uint64) error
 	return replay(ctx, d.Log, fresh, last)
 }
 
-// Replace calls swap, which must replace the state. If the state differs from that of the others, Replace
-// keeps a copy. Calls of Replace and Condemn must not overlap.
-func (d *Dir) Replace(swap func() error) error {
+// Replace calls swap, which must replace the state with a copy of that of the member source, or of an unknown one if
+// source is "". It keeps the old state if that may be needed. Calls must not overlap.
+func (d *Dir) Replace(source string, swap func() error) (err error) {
 	c := d.cfg
-	d.keeping.Lock()
-	defer d.keeping.Unlock()
-	differed := d.Differs()
-	if err := d.keep(); err != nil {
-		return err
+	grade, _ := d.Grade()
+	before, sources := d.provenance.Load(), []string{source}
+	if source == "" {
+		sources = d.memberIDs()
 	}
-	if err := swap(); err != nil {
+	var prepared []string
+	switch condition.Keep(grade, before.Disputed, slices.Contains(before.Sources, source)) {
+	case condition.KeepForOperator:
+		prepared, err = d.prepareKeeping(keptPrefix)
+	case condition.KeepUntilCompared:
+		prepared, err = d.prepareKeeping(damagedStatePrefix)
+	}
+	if len(prepared) > 0 && grade != condition.Outvoted {
+		_, _ = d.State.Flush() // a damaged state may not manage that; the store flushes one that it refuses
+	}
+	if err == nil { // after a crash, the state is either the old one or the copy
+		err = d.changeProvenance(func(p *provenance) { p.addSources(c.ID, sources) })
+	}
+	index := d.State.State().Index
+	if err == nil {
+		err = swap()
+	}
+	if err != nil {
+		if d.State.Err() == nil && d.State.State().Index == index { // otherwise Open finds out which engine is live
+			for _, dir := range prepared {
+				err = errors.Join(err, c.FS.RemoveAll(dir))
+			}
+		}
 		return err
 	}
 	d.RecordOutline()
-	if !differed || d.State.Refusal() != nil {
-		return nil
+	d.outvoted.Store(false)
+	unrecorded := d.changeProvenance(func(p *provenance) { p.Sources, p.Majority = nil, nil; p.addSources(c.ID, sources) })
+	if grade == condition.Outvoted {
+		unrecorded = errors.Join(unrecorded, c.FS.RemoveAll(c.path(differsName)), disk.SyncDir(c.FS, c.Dir))
 	}
-	d.differs.Store(false)
-	if err := errors.Join(c.FS.RemoveAll(c.path(differsName)), disk.SyncDir(c.FS, c.Dir)); err != nil {
-		c.Logger.Warn("could not record the repair; the next start will repeat it", "error", err)
+	if unrecorded != nil {
+		c.Logger.Warn("could not record that the state was replaced; the next start may replace it again", "error", unrecorded)
 	}
 	return nil
 }
 
-// Condemn makes the member refuse its state, also after a restart, because it differs from that of the others.
-func (d *Dir) Condemn(why error) error {
-	d.differs.Store(true)
-	d.State.Refuse(why)
-	return disk.Mark(d.cfg.FS, d.cfg.path(differsName))
-}
-
-// Differs reports whether the state has been condemned.
-func (d *Dir) Differs() bool { return d.differs.Load() }
-
-var errDiffered = fmt.Errorf("%w: the state was found to differ from that of the other members", kv.ErrCorrupt)
-
-// differed returns errDiffered if the state in a member's directory has been condemned.
+// differed returns errOutvoted if the state in a member's directory has been outvoted.
 func (c *Config) differed(dir string) error {
 	_, err := c.FS.Stat(c.FS.PathJoin(dir, differsName))
 	switch {
 	case err == nil:
-		return errDiffered
+		return errOutvoted
 	case errors.Is(err, iofs.ErrNotExist):
 		return nil
 	}
@@ -96,57 +107,16 @@ func (c *Config) differed(dir string) error {
 // resumeRepair continues where the last start has left a repair.
 func (d *Dir) resumeRepair() error {
 	c := d.cfg
-	if err := c.differed(c.Dir); errors.Is(err, errDiffered) {
-		d.differs.Store(true)
+	if err := d.resumeKeeping(); err != nil {
+		return err
+	}
+	if err := c.differed(c.Dir); errors.Is(err, errOutvoted) {
+		d.outvoted.Store(true)
 		d.State.Refuse(err)
 	} else if err != nil {
 		return err
 	}
+	d.loadProvenance()
 	d.RecordOutline()
-	return errors.Join(c.FS.RemoveAll(c.path(freshName)), c.FS.RemoveAll(c.path(keepingName)))
-}
-
-// Keep makes the copy that Replace would make. Without hard links, that takes too long to hold up raft for it.
-func (d *Dir) Keep() error {
-	d.keeping.Lock()
-	defer d.keeping.Unlock()
-	return d.keep()
-}
-
-// keep copies a state that differs to a directory that Inspect and Recover accept. It has no log, so Open does not.
-func (d *Dir) keep() error {
-	c, fs, name := d.cfg, d.cfg.FS, fmt.Sprintf("%s%d", keptPrefix, d.State.State().Index)
-	if !d.Differs() {
-		return nil
-	}
-	if _, err := fs.Stat(c.path(name)); err == nil { // from an earlier call
-		return nil
-	}
-	tmp, id := c.path(keepingName), d.Identity.get()
-	if err := fs.RemoveAll(tmp); err != nil {
-		return err
-	}
-	err := d.State.CopyTo(fs.PathJoin(tmp, stateName))
-	if errors.Is(err, kv.ErrCorrupt) {
-		c.Logger.Error("the state that differs is also damaged, and cannot be kept", "error", err)
-		return fs.RemoveAll(tmp)
-	}
-	if err == nil {
-		err = disk.WriteFile(fs, fs.PathJoin(tmp, identityName), id.append(nil))
-	}
-	if err == nil {
-		err = errors.Join(fs.Rename(tmp, c.path(name)), disk.SyncDir(fs, c.Dir))
-	}
-	if err != nil {
-		return fmt.Errorf("keep the state that differs: %w", err)
-	}
-	c.Logger.Warn("kept the state that differs; delete it once you trust the cluster's data", "dir", c.path(name))
-	return nil
-}
-
-// Kept returns the directories of the states that were replaced because they differed.
-func (d *Dir) Kept() ([]string, error) {
-	paths, err := d.cfg.named(keptPrefix)
-	slices.Sort(paths)
-	return paths, err
+	return errors.Join(c.FS.RemoveAll(c.path(freshName)), c.FS.RemoveAll(c.path(copyingName)), d.DropDamagedStates())
 }

@@ -11,20 +11,13 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// ScrubRecord is what the directory remembered about damage when it was opened.
-type ScrubRecord struct {
-	Passed  time.Time // when the last scrub found no damage; zero if unknown
-	Suspect bool      // damage was found, and no scrub has passed since
-}
-
 // readScrubRecord treats anything but a missing file or a valid time as a sign of damage.
-func (c *Config) readScrubRecord() ScrubRecord {
-	b, err := disk.ReadFile(c.FS, c.path(scrubName), 64)
-	if errors.Is(err, iofs.ErrNotExist) {
-		return ScrubRecord{}
+func (d *Dir) readScrubRecord() {
+	b, err := disk.ReadFile(d.cfg.FS, d.cfg.path(scrubName), 64)
+	if !errors.Is(err, iofs.ErrNotExist) {
+		d.Scrubbed, err = time.Parse(time.RFC3339, string(b))
+		d.earlierDamage.Store(err != nil)
 	}
-	passed, err := time.Parse(time.RFC3339, string(b))
-	return ScrubRecord{Passed: passed, Suspect: err != nil}
 }
 
 // RecordPassed records that a scrub has found no damage, unless some has been found since.
@@ -37,8 +30,8 @@ func (d *Dir) RecordPassed(at time.Time) error {
 	return disk.WriteFile(d.cfg.FS, d.cfg.path(scrubName), []byte(at.UTC().Format(time.RFC3339)))
 }
 
-// RecordSuspect records that damage was found. The file is then empty, so this needs no free space.
-func (d *Dir) RecordSuspect() error {
+// RecordDamage records that damage was found, so that the next start scrubs at once. The file is then empty, so this needs no free space.
+func (d *Dir) RecordDamage() error {
 	d.recording.Lock()
 	defer d.recording.Unlock()
 	return disk.Mark(d.cfg.FS, d.cfg.path(scrubName))
@@ -51,6 +44,14 @@ func (d *Dir) Damage() error { return cmp.Or(d.State.Damage(), d.LogDamage()) }
 // the identity and the outline again instead, because their content is in memory. It calls progress with byte
 // counts, and ends if progress returns an error.
 func (d *Dir) Scrub(progress func(done, total int64) error) error {
+	err := d.scrub(progress)
+	if err == nil || errors.Is(err, kv.ErrCorrupt) {
+		d.earlierDamage.Store(false)
+	}
+	return err
+}
+
+func (d *Dir) scrub(progress func(done, total int64) error) error {
 	if err := d.Identity.refresh(); err != nil {
 		return err
 	}

@@ -30,15 +30,6 @@ func membersOf(s *store.Store) []kv.Member {
 // HasPeers reports whether the state knows of another member, which could replace it.
 func (d *Dir) HasPeers() bool { return len(membersOf(d.State)) > 1 }
 
-// Frozen returns why the state will never change again, or nil. It has halted, and no peer can replace it. Because
-// no write can succeed, reads are up to date.
-func (d *Dir) Frozen() error {
-	if why := d.State.Refusal(); why != nil && errors.Is(why, store.ErrHalted) && !d.HasPeers() {
-		return why
-	}
-	return nil
-}
-
 // Flush makes the state durable, so that the log can be truncated up to the returned index.
 func (d *Dir) Flush() (durable uint64, err error) {
 	if durable, err = d.State.Flush(); err == nil {
@@ -69,7 +60,7 @@ func (d *Dir) RecordOutline() {
 func (d *Dir) standIn(damage error) (*store.Store, error) {
 	c := d.cfg
 	outline, err := disk.ReadFile(c.FS, c.path(outlineName), maxOutlineBytes)
-	if err != nil || !errors.Is(damage, kv.ErrCorrupt) || c.State.OnDamage == nil {
+	if err != nil || !errors.Is(damage, kv.ErrCorrupt) || !c.Repairs {
 		return nil, damage
 	}
 	s, err := store.OpenStandIn(c.path(stateName), d.stateOptions(), outline, damage)

@@ -10,8 +10,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
@@ -299,7 +301,7 @@ func (m *members) addVoter(ctx context.Context, table kv.Membership, id, addr st
 		hctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
 		who, _, err := m.g.cfg.Peers.Hello(hctx, addr)
 		for pause := m.g.cfg.ElectionTimeout / 10; err != nil && !wireerr.Answered(err) && hctx.Err() == nil; { // it may have just been started
-			consensus.Pause(hctx, nil, pause)
+			wait.Pause(hctx, nil, pause)
 			if again, _, againErr := m.g.cfg.Peers.Hello(hctx, addr); againErr == nil {
 				who, err = again, nil
 			}
@@ -377,7 +379,12 @@ func (m *members) promote(ctx context.Context, table kv.Membership, id string) (
 	case !x.Nonvoter:
 		return table, nil
 	}
-	if why := m.lacks(id); why != "" {
+	why := m.lacks(id)
+	if why == "" {
+		m.g.conditionOf(ctx, x) // its last report may be several election timeouts old
+		why = m.lacks(id)
+	}
+	if why != "" {
 		return table, notYet{fmt.Sprintf("%s cannot become a voter yet: %s", id, why)}
 	}
 	if err := m.keepsQuorum(ctx, table, id, ""); err != nil {
@@ -389,7 +396,7 @@ func (m *members) promote(ctx context.Context, table kv.Membership, id string) (
 }
 
 // lacks returns why a member cannot become a voter yet, or "" if it can. A voter must be
-// responding, must have registered its directory, and must have been up to date for a while.
+// responding, must have registered its directory, must have been up to date for a while, and must be fit.
 func (m *members) lacks(id string) string {
 	n, now, timeout := m.g.peers.get(id), time.Now(), m.g.cfg.ElectionTimeout
 	last := m.g.cfg.Node.Raft().LastIndex()
@@ -402,6 +409,9 @@ func (m *members) lacks(id string) string {
 		return fmt.Sprintf("it still lacks %d of %d log entries", last-min(n.matched, last), last)
 	case now.Sub(n.caughtUp) < 2*timeout:
 		return "it has only just caught up"
+	}
+	if err := unfit(n.condition, condition.Grade.MayBePromoted); err != nil {
+		return err.Error()
 	}
 	return ""
 }
@@ -460,7 +470,7 @@ func (m *members) keepsQuorum(ctx context.Context, table kv.Membership, added, r
 			err := m.reach(ctx, x)
 			// A member that is far behind or is receiving a snapshot cannot confirm new entries yet.
 			for err == nil && m.g.peers.get(x.ID).caughtUp.IsZero() {
-				if consensus.Pause(ctx, nil, m.g.cfg.ElectionTimeout/100); ctx.Err() != nil {
+				if wait.Pause(ctx, nil, m.g.cfg.ElectionTimeout/100); ctx.Err() != nil {
 					err = errors.New("it has not caught up")
 				}
 			}
@@ -492,7 +502,7 @@ func (m *members) reach(ctx context.Context, x kv.Member) (first error) {
 			return err
 		}
 		first = cmp.Or(first, err)
-		if consensus.Pause(ctx, nil, m.g.cfg.ElectionTimeout/10); ctx.Err() != nil {
+		if wait.Pause(ctx, nil, m.g.cfg.ElectionTimeout/10); ctx.Err() != nil {
 			return first
 		}
 	}
@@ -523,8 +533,13 @@ func (m *members) transfer(ctx context.Context, table kv.Membership, to string) 
 			return m.not(fmt.Errorf("%w: %s is unreachable: %v", kv.ErrUnsafeChange, to, err))
 		}
 	}
+	if to == "" {
+		x = m.g.Successor()
+	} else if err := unfit(m.g.conditionOf(ctx, x).Condition, condition.Grade.MayLead); err != nil {
+		return m.not(fmt.Errorf("%w: %s cannot lead: %v", kv.ErrUnsafeChange, to, err))
+	}
 	select {
-	case err := <-m.g.cfg.Node.HandOver(to, x.Addr):
+	case err := <-m.g.cfg.Node.HandOver(x.ID, x.Addr):
 		switch {
 		case errors.Is(err, kv.ErrNoLeader):
 			return m.not(err) // there may soon be a new leader

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -281,7 +281,7 @@ func (s *discovery) join(addrs []string) {
 			// Each attempt costs the cluster a log entry.
 			s.g.cfg.Failing.Report(notJoined, err)
 			s.g.notAdmitted(err)
-			consensus.Pause(s.g.cfg.Ctx, nil, 2*s.g.cfg.ElectionTimeout)
+			wait.Pause(s.g.cfg.Ctx, nil, 2*s.g.cfg.ElectionTimeout)
 			return
 		case errors.Is(err, kv.ErrStaleIdentity):
 			s.g.RefuseIf(err)

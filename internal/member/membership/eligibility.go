@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
-	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -211,7 +211,7 @@ func (g *Group) Reached(id string, err error) {
 
 // askAgain waits for a while, and then sends another request to a member that has refused this one.
 func (g *Group) askAgain(id string) {
-	consensus.Pause(g.cfg.Ctx, nil, g.cfg.ElectionTimeout/2)
+	wait.Pause(g.cfg.Ctx, nil, g.cfg.ElectionTimeout/2)
 	for _, m := range g.cfg.Node.Configuration().Servers {
 		if string(m.ID) == id && g.cfg.Ctx.Err() == nil {
 			g.ask(id, string(m.Address))

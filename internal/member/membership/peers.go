@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 )
@@ -30,6 +31,8 @@ type peerState struct {
 	err     error  // error from the latest RPC to the peer
 	contact time.Time
 	release transport.Release // zero if the peer has not been heard from
+	// condition is what the peer has last reported. Its grade is 0, which permits everything, if there is no report.
+	condition condition.Condition
 	// matched is the index of the newest entry that the peer is known to have. caughtUp is the time
 	// since which the peer has lacked at most underWay entries. It is zero if the peer lacks more.
 	matched  uint64
@@ -149,6 +152,13 @@ func (n *peerTable) runs(id string, r transport.Release) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.of(id).release = r
+}
+
+// reports records the condition that a member has reported for itself.
+func (n *peerTable) reports(id string, c condition.Condition) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.of(id).condition = c
 }
 
 // keep forgets all peers that are not in members. If a member's configured address has changed,

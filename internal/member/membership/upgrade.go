@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -173,7 +173,7 @@ func (g *Group) upgradeByItself() {
 				g.cfg.Logger.Debug("the format cannot be raised yet", "error", err)
 			}
 		}
-		consensus.Pause(g.cfg.Ctx, leadership.Done(), g.cfg.ElectionTimeout/4)
+		wait.Pause(g.cfg.Ctx, leadership.Done(), g.cfg.ElectionTimeout/4)
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/failing"
-	"github.com/replkv/replkv/internal/base/turn"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
@@ -49,7 +49,7 @@ type Quota struct {
 	born time.Time     // told is measured from this time, using the monotonic clock
 
 	asked      chan chan struct{} // asks Run to measure now, and to close the channel afterwards
-	reclaiming turn.Lock
+	reclaiming wait.Lock
 
 	size atomic.Int64 // size of this member's state at the last measurement
 	free atomic.Int64 // free bytes on the disk if there are too few for the store to grow, or 0 if there are enough
@@ -87,7 +87,7 @@ const (
 
 // New returns a Quota and measures the state.
 func New(cfg Config) *Quota {
-	q := &Quota{cfg: cfg, wake: make(chan struct{}, 1), born: time.Now(), asked: make(chan chan struct{}), reclaiming: turn.New()}
+	q := &Quota{cfg: cfg, wake: make(chan struct{}, 1), born: time.Now(), asked: make(chan chan struct{}), reclaiming: wait.NewLock()}
 	q.measure() // before the first call arrives
 	return q
 }
@@ -213,10 +213,17 @@ func (q *Quota) fewHaveRoom() bool {
 	return full > 0 && len(voters)-full <= len(voters)/2
 }
 
+var errDiskFull = fmt.Errorf("%w: the disk is nearly full", kv.ErrQuota)
+
 // measure compares the state with the quota, and the free disk space with what the store needs for
 // deletions and compactions.
 func (q *Quota) measure() {
 	low := q.measureDisk()
+	var why error
+	if low {
+		why = errDiskFull
+	}
+	q.cfg.Dir.SetDiskFull(why)
 	low = low || q.fewHaveRoom()
 	limit := q.cfg.Bytes
 	if limit == 0 {

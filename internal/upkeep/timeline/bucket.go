@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // A call that makes no progress is given up. The patience doubles each time that happens, because a slow link
@@ -192,7 +192,7 @@ func (d *download) Read(p []byte) (int, error) {
 		case attempt == getAttempts || d.ctx.Err() != nil || errors.Is(err, fs.ErrNotExist):
 			d.err = err
 		default:
-			consensus.Pause(d.ctx, nil, 100*time.Millisecond<<attempt)
+			wait.Pause(d.ctx, nil, 100*time.Millisecond<<attempt)
 		}
 	}
 	return 0, d.err

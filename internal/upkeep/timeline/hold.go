@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/store/raftlog"
 )
 
@@ -54,7 +54,7 @@ func (h *hold) from(index uint64) {
 
 // run keeps the pin alive, also while a call to the bucket hangs.
 func (h *hold) run(ctx context.Context) {
-	for ; ctx.Err() == nil; consensus.Pause(ctx, nil, time.Second) {
+	for ; ctx.Err() == nil; wait.Pause(ctx, nil, time.Second) {
 		h.from(0)
 	}
 }

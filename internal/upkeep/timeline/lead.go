@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -57,7 +57,7 @@ func (u *Uploader) lead(ctx context.Context, term uint64) {
 		began := time.Now()
 		more, err := l.step(ctx)
 		if !u.report(ctx, uploadTask, err) || !more {
-			consensus.Pause(ctx, u.wake, u.interval-time.Since(began))
+			wait.Pause(ctx, u.wake, u.interval-time.Since(began))
 		}
 	}
 }

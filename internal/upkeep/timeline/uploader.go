@@ -13,7 +13,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/failing"
-	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
 )
@@ -136,7 +136,7 @@ func (u *Uploader) Run(ctx context.Context) {
 				looked = bytes
 			}
 		}
-		consensus.Pause(during, u.wake, u.interval/8)
+		wait.Pause(during, u.wake, u.interval/8)
 		detach()
 		end()
 	}
@@ -219,7 +219,7 @@ func (u *Uploader) Status() archive.Status {
 // Flush waits until the archive has all changes, if this member is the leader. It returns false if ctx is
 // done first.
 func (u *Uploader) Flush(ctx context.Context) bool {
-	for ; ctx.Err() == nil; consensus.Pause(ctx, nil, 20*time.Millisecond) {
+	for ; ctx.Err() == nil; wait.Pause(ctx, nil, 20*time.Millisecond) {
 		s := u.Status()
 		if s.Uploading && s.Lag == 0 || !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) {
 			return true

@@ -1,0 +1,71 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// This file keeps the conditions of the other members in the table of peers.
+
+// Members returns the members in raft's latest configuration.
+func (g *Group) Members() []kv.Member { return datadir.Members(g.cfg.Node.Configuration()) }
+
+// Compare sends a request to another member, and records the condition in its answer.
+func (g *Group) Compare(ctx context.Context, m kv.Member, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error) {
+	resp, err := g.cfg.Peers.Compare(ctx, m.ID, m.Addr, req)
+	if err == nil {
+		g.peers.reports(m.ID, condition.Decode(resp))
+	}
+	return resp, err
+}
+
+// Conditions asks all other members for their conditions, and returns the table.
+func (g *Group) Conditions(ctx context.Context) []condition.Peer {
+	others := slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID })
+	return wait.All(others, func(m kv.Member) condition.Peer { return g.conditionOf(ctx, m) })
+}
+
+func (g *Group) conditionOf(ctx context.Context, m kv.Member) condition.Peer {
+	ctx, cancel := context.WithTimeout(ctx, g.cfg.ElectionTimeout)
+	defer cancel()
+	p := condition.Peer{Member: m}
+	resp, err := g.Compare(ctx, m, &peerpb.CompareRequest{})
+	if p.Old = errors.Is(err, errors.ErrUnsupported); err != nil && !p.Old {
+		p.Err = err
+		return p
+	}
+	p.Condition, p.Ready = condition.Decode(resp), !g.peers.get(m.ID).caughtUp.IsZero()
+	return p
+}
+
+// Successor returns the voter that should lead after this member. It is zero if raft must choose, because
+// none is known to be fit and up to date. Unlike Conditions, it does not wait for members that are down.
+func (g *Group) Successor() kv.Member {
+	var peers []condition.Peer
+	for _, m := range g.Members() {
+		if x := g.peers.get(m.ID); m.ID != g.cfg.ID {
+			peers = append(peers, condition.Peer{Member: m, Condition: x.condition, Err: x.err, Ready: !x.caughtUp.IsZero()})
+		}
+	}
+	// raft chooses the longest log, which is better as long as all voters are fit.
+	if fit := condition.Successors(peers); len(fit) > 0 && slices.ContainsFunc(peers, func(p condition.Peer) bool { return !p.Nonvoter && !p.Grade.MayLead() }) {
+		return fit[0].Member
+	}
+	return kv.Member{}
+}
+
+// unfit returns an error if may does not accept a member's grade.
+func unfit(c condition.Condition, may func(condition.Grade) bool) error {
+	if may(c.Grade) {
+		return nil
+	}
+	return fmt.Errorf("it is %v: %v", c.Grade, c.Why)
+}

@@ -1,0 +1,270 @@
+package integrity
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/feed"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// This file decides when members are compared, and acts on the differences.
+//
+// Every few seconds, each member compares its hash chain with those of the others at one log index. That
+// reveals an entry that has had different effects. data.go compares the items and the leases.
+//
+// Invariant: only a member itself concludes that it is wrong, from answers that it has asked for.
+
+// ComparisonStatus is described by replkv.ComparisonStatus.
+type ComparisonStatus struct {
+	Agreed, DataAgreed time.Time
+	Items              int64
+	Unknown            string
+	Difference         error
+	Others             string
+}
+
+// These times are in election timeouts.
+const (
+	// chainEvery is the pause between two comparisons of the chains. It is one timeout while something is wrong.
+	chainEvery = 5
+	// disputeEvery is the pause before items or leases without a majority are compared again.
+	disputeEvery = 60
+	// dataEvery is the pause before a comparison of the data that has twice not passed is repeated.
+	dataEvery = 600
+	// answerWithin is how long a member may take to apply an index and to hash it.
+	answerWithin = 3
+)
+
+var subjects = []peerpb.Subject{peerpb.Subject_SUBJECT_CHAIN, peerpb.Subject_SUBJECT_ITEMS, peerpb.Subject_SUBJECT_LEASES}
+
+// comparer compares this member's state with those of the others.
+type comparer struct {
+	cfg   *Config
+	rate  *feed.Rate
+	found chan<- struct{} // signaled when this member has been outvoted
+	busy  wait.Lock       // held while all data is being compared
+
+	mu          sync.Mutex       // guards the fields below
+	status      ComparisonStatus // without Unknown and Difference
+	differences map[peerpb.Subject]*difference
+	// chainUnknown and dataUnknown say why the latest comparison was incomplete. They are "" if it was complete.
+	chainUnknown, dataUnknown string
+	repeated                  struct { // the latest comparison of the data that run has begun
+		at         time.Time
+		generation uint64
+	}
+}
+
+// difference is a finding that lasts until the members in question agree, or have left.
+type difference struct {
+	err      error
+	members  []string // see round.others
+	from, to string   // the keys of a slice; to is "" for the last one
+	disputed bool     // there was no majority
+	checked  time.Time
+}
+
+func newComparer(cfg *Config, rate *feed.Rate, found chan<- struct{}) *comparer {
+	return &comparer{cfg: cfg, rate: rate, found: found, busy: wait.NewLock(), differences: map[peerpb.Subject]*difference{},
+		chainUnknown: "the members have not been compared yet"}
+}
+
+func (c *comparer) report() ComparisonStatus {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := c.status
+	s.Unknown = cmp.Or(c.chainUnknown, c.dataUnknown)
+	for _, subject := range subjects {
+		if d := c.differences[subject]; d != nil && s.Difference == nil {
+			s.Difference = d.err
+		}
+	}
+	return s
+}
+
+// dispute returns a difference for which there is no majority, or nil.
+func (c *comparer) dispute() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, subject := range subjects {
+		if d := c.differences[subject]; d != nil && d.disputed {
+			return d.err
+		}
+	}
+	return nil
+}
+
+// run compares the chains, and follows up on findings, until ctx is done. It adds comparisons of the data to tasks.
+func (c *comparer) run(ctx context.Context, tasks *sync.WaitGroup) {
+	for pause := 1; ; {
+		if wait.Pause(ctx, nil, c.cfg.timeouts(pause)); ctx.Err() != nil {
+			return
+		}
+		r := c.compareChains(ctx)
+		c.followUp(ctx)
+		if c.owesData(r) {
+			tasks.Go(func() { c.data(ctx, false) }) // the result is in the status
+		}
+		if pause = chainEvery; r.problem != "" || c.report().Difference != nil {
+			pause = 1
+		}
+	}
+}
+
+func (c *comparer) compareChains(ctx context.Context) *round {
+	r := c.compare(ctx, &peerpb.CompareRequest{Subject: peerpb.Subject_SUBJECT_CHAIN, Index: c.cfg.Dir.State.State().Index})
+	var peers []condition.Peer
+	for _, a := range r.answers {
+		peers = append(peers, a.Peer)
+	}
+	c.cfg.hear(peers)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.chainUnknown, c.status.Others = r.unknown, r.problem; r.agreed() {
+		c.status.Agreed = time.Now()
+	}
+	return r
+}
+
+// owesData reports whether the data must be compared without waiting for a scrub. chains shows who would take part.
+func (c *comparer) owesData(chains *round) bool {
+	generation, needed := c.cfg.FSM.Generation(), c.cfg.Dir.NeedsComparison() && !lacksVoter(chains.answers, chains.absent)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	incomplete := c.dataUnknown != "" && chains.unknown == ""
+	tried := !c.repeated.at.IsZero() && c.repeated.generation == generation && time.Since(c.repeated.at) < c.cfg.timeouts(dataEvery)
+	if !needed && !incomplete || tried || len(c.busy) > 0 || chains.own.unknown != nil {
+		return false
+	}
+	c.repeated.at, c.repeated.generation = time.Now(), generation
+	return true
+}
+
+func lacksVoter(all []answer, absent []string) bool {
+	return slices.ContainsFunc(all, func(a answer) bool { return !a.Nonvoter && slices.Contains(absent, a.ID) })
+}
+
+// followUp compares the items and leases again that have differed.
+func (c *comparer) followUp(ctx context.Context) {
+	if d := c.due(peerpb.Subject_SUBJECT_ITEMS); d != nil {
+		c.compareItems(ctx, &itemWalk{from: d.from, to: d.to, pastDamage: true})
+	}
+	if c.due(peerpb.Subject_SUBJECT_LEASES) != nil {
+		c.compareLeases(ctx)
+	}
+}
+
+func (c *comparer) due(subject peerpb.Subject) *difference {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d := c.differences[subject]
+	if d == nil || d.disputed && time.Since(d.checked) < c.cfg.timeouts(disputeEvery) {
+		return nil
+	}
+	d.checked = time.Now()
+	return new(*d)
+}
+
+// compare runs a round about the chains or the leases, and acts on its result.
+func (c *comparer) compare(ctx context.Context, req *peerpb.CompareRequest) *round {
+	generation := c.cfg.FSM.Generation()
+	r := c.ask(ctx, req, nil)
+	if r.difference != nil {
+		c.conclude(ctx, generation, r, req.GetSubject(), "", "")
+	} else if r.own.unknown == nil {
+		c.forget(req.GetSubject(), r.absent, r.majority != nil, func(*difference) bool { return true })
+	}
+	return r
+}
+
+// conclude acts on a round that has found a difference. For items, from and to are the keys of its slice.
+func (c *comparer) conclude(ctx context.Context, generation uint64, r *round, subject peerpb.Subject, from, to string) {
+	if r.outvoted() {
+		c.acceptMajority(generation, r)
+		return
+	}
+	if r.majority == nil {
+		c.cfg.Failing.Report(notRecorded, c.cfg.Dir.HearDispute())
+	}
+	c.mu.Lock()
+	if c.differences[subject] == nil {
+		c.cfg.Logger.Error("members differ", "error", r.difference)
+	}
+	c.differences[subject] = &difference{err: r.difference, members: r.others, from: from, to: to, disputed: r.majority == nil, checked: time.Now()}
+	c.mu.Unlock()
+	if r.majority != nil {
+		c.notifyMinority(ctx, r)
+	}
+}
+
+// acceptMajority makes the member refuse the state of a generation, because a round has outvoted it.
+func (c *comparer) acceptMajority(generation uint64, r *round) {
+	err := c.cfg.FSM.Exclusively(generation, func() error {
+		if g, _ := c.cfg.Dir.Grade(); g == condition.Outvoted {
+			return nil
+		}
+		c.cfg.Logger.Error("this member differs from the majority, and serves no reads until it has been repaired", "error", r.difference)
+		return c.cfg.Dir.Outvote(r.majority, r.difference)
+	})
+	if err != nil && !errors.Is(err, ErrReplaced) {
+		c.cfg.Logger.Error("could not record that this member differs; the next start will not know", "error", err)
+	}
+	c.cfg.FSM.Degraded()
+	wait.Wake(c.found)
+}
+
+// forget drops a difference after a comparison that has found none, if that has covered it. If one of its members
+// was absent, the difference stays. But it is no longer a dispute if a majority has agreed.
+func (c *comparer) forget(subject peerpb.Subject, absent []string, majority bool, covered func(*difference) bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch d := c.differences[subject]; {
+	case d == nil || !covered(d):
+	case !slices.ContainsFunc(d.members, func(id string) bool { return slices.Contains(absent, id) }):
+		delete(c.differences, subject)
+	case majority:
+		d.disputed = false
+	}
+}
+
+// notifyMinority asks the members that differ from the majority to make the same comparison.
+func (c *comparer) notifyMinority(ctx context.Context, r *round) {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.timeouts(2*answerWithin))
+	defer cancel()
+	req := sameSubject(r.req)
+	req.Judge = true
+	for _, a := range r.answers {
+		if slices.Contains(r.others, a.ID) {
+			c.cfg.Peers.Compare(ctx, a.Member, req) // if this fails, followUp repeats it
+		}
+	}
+}
+
+func sameSubject(req *peerpb.CompareRequest) *peerpb.CompareRequest {
+	return &peerpb.CompareRequest{Subject: req.GetSubject(), Index: req.GetIndex(), Revision: req.GetRevision(), From: req.GetFrom(), To: req.GetTo()}
+}
+
+// serve answers another member's request, without this member's condition.
+func (c *comparer) serve(ctx context.Context, req *peerpb.CompareRequest) *peerpb.CompareResponse {
+	switch {
+	case req.GetJudge():
+		generation := c.cfg.FSM.Generation()
+		if r := c.ask(ctx, sameSubject(req), nil); r.outvoted() {
+			c.acceptMajority(generation, r)
+		}
+	case req.GetSubject() != peerpb.Subject_SUBJECT_NONE:
+		h, err := c.hash(ctx, req)
+		if err != nil {
+			return &peerpb.CompareResponse{Unknown: condition.Text(err)}
+		}
+		return &peerpb.CompareResponse{Hash: []byte(h.sum), Next: []byte(h.next), Last: h.last}
+	}
+	return &peerpb.CompareResponse{}
+}

@@ -1,0 +1,151 @@
+package integrity
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/store/raftlog"
+)
+
+// This file moves a state from one member to another.
+
+const (
+	// catchUpRounds limits how often the fresh state is brought up to date while entries are still being applied.
+	catchUpRounds = 5
+	// fewEntries is how many entries may be left for the time when nothing else is applied.
+	fewEntries = 16
+	// sourceWithin is how many election timeouts either side may take to reach the index of the other.
+	sourceWithin = 10
+)
+
+// replaceState replaces the state with that of the first peer that can send one.
+func (k *Keeper) replaceState(ctx context.Context, e *episode) error {
+	// Each member claims the turn before it asks again, so of two that can reach each other, at most one goes on.
+	k.fetching.Store(true)
+	defer k.fetching.Store(false)
+	s := k.situation(e)
+	s.Leads = false
+	k.askPeers(ctx, s, e)
+	step := condition.Next(s)
+	switch {
+	case k.cfg.FSM.Generation() != e.generation || s.Grade.MaySend():
+		return ErrReplaced
+	case step.Action != condition.Fetch:
+		return whyNot(step.Action, s.Peers)
+	}
+	errs := errNoSource
+	for _, p := range step.Peers {
+		err := k.fetch(ctx, p, e.generation)
+		if err == nil || errors.Is(err, ErrReplaced) {
+			return err
+		}
+		errs = fmt.Errorf("%w; %s: %v", errs, p.ID, err)
+	}
+	return errs
+}
+
+// fetch replaces the state with a member's. It applies the log to that state first, because the applied index
+// must not decrease.
+func (k *Keeper) fetch(ctx context.Context, from condition.Peer, generation uint64) (err error) {
+	dir, fsm := k.cfg.Dir, k.cfg.FSM
+	applied := dir.State.State().Index
+	pin, _ := dir.Log.Pin(applied + 1) // without it, the replay may fail, and the next attempt begins later
+	defer pin.Release()
+	k.cfg.Logger.Info("fetching a fresh state", "from", from.ID)
+	var fresh *store.Store
+	err = k.cfg.States.FetchState(ctx, from.ID, from.Addr, applied, func(stream io.Reader) (err error) {
+		fresh, err = dir.Receive(&pinningReader{Reader: stream, pin: pin})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err := dir.Discard(fresh); err != nil {
+			k.cfg.Logger.Warn("could not delete the files of a repair; they will be deleted at the next start", "error", err)
+		}
+	}()
+	if err := k.awaitRaft(ctx, max(fresh.State().Index, fsm.Handed())); err != nil {
+		return err
+	}
+	for i := 0; i < catchUpRounds && fresh.State().Index+fewEntries < fsm.Handed(); i++ {
+		if err := dir.Replay(ctx, fresh, fsm.Handed()); err != nil {
+			return err
+		}
+		pin.Advance(fresh.State().Index)
+	}
+	return fsm.Exclusively(generation, func() error {
+		// The applied index is ahead if the state ends with one of raft's own entries.
+		if err := dir.Replay(ctx, fresh, max(fsm.Handed(), dir.State.State().Index)); err != nil {
+			return err
+		}
+		if err := dir.Replace(from.ID, func() error { return dir.State.Replace(fresh) }); err != nil {
+			return err
+		}
+		k.cfg.hear([]condition.Peer{from})
+		fsm.Replaced()
+		return nil
+	})
+}
+
+// awaitRaft waits until raft has taken the entries up to index from the log. Before that, the log may end or
+// differ there, and raft may still need entries that the state would make look dispensable.
+func (k *Keeper) awaitRaft(ctx context.Context, index uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, k.cfg.timeouts(sourceWithin))
+	defer cancel()
+	for k.cfg.Node.Dispatched() < index {
+		if wait.Retry(ctx, nil); ctx.Err() != nil {
+			return fmt.Errorf("this member has not learned that entry %d is committed", index)
+		}
+	}
+	return nil
+}
+
+// pinningReader keeps the log while a state arrives, and lets it grow by as much as has arrived.
+type pinningReader struct {
+	io.Reader
+	pin   *raftlog.Pin
+	bytes int64
+}
+
+func (r *pinningReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	r.bytes += int64(n)
+	r.pin.Allow(r.bytes)
+	r.pin.Touch()
+	return n, err
+}
+
+// SendState writes this member's state to w for another member, once it has reached index. It verifies each
+// file before it sends it.
+func (k *Keeper) SendState(ctx context.Context, to string, index uint64, w io.Writer) error {
+	if !slices.ContainsFunc(k.cfg.Peers.Members(), func(m kv.Member) bool { return m.ID == to }) {
+		return fmt.Errorf("%w: %s", kv.ErrMemberNotFound, to)
+	}
+	select {
+	case k.sending <- struct{}{}:
+		defer func() { <-k.sending }()
+	default:
+		return fmt.Errorf("%w: the state is being sent already", kv.ErrOverloaded)
+	}
+	limit, cancel := context.WithTimeout(ctx, k.cfg.timeouts(sourceWithin))
+	defer cancel()
+	if k.cfg.Node.WaitApplied(limit, limit, index) != nil {
+		return fmt.Errorf("it has not applied entry %d yet", index)
+	}
+	c, err := k.cfg.Dir.Checkpoint()
+	if err != nil {
+		return err
+	}
+	k.cfg.Logger.Info("sending the state to repair a member", "to", to, "index", c.State.Index)
+	stream := c.Reader(k.cfg.Dir.Identity.Cluster())
+	_, err = io.CopyBuffer(w, k.cfg.SendRate.Reader(ctx, stream), make([]byte, 256<<10))
+	return errors.Join(err, stream.Close(), c.Close())
+}

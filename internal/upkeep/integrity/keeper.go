@@ -1,0 +1,171 @@
+// Package integrity finds damaged files and states that differ, and repairs them.
+//
+// A scrub verifies this member's files (scrub.go). Comparisons find members whose states differ (compare.go,
+// round.go). A repair takes the steps that package condition chooses (repair.go). It replaces a state with that of a
+// peer outside of raft, so the member keeps its log, and goes on voting and appending (fetch.go).
+package integrity
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/feed"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// Config is what a Keeper needs.
+type Config struct {
+	ID              string
+	ElectionTimeout time.Duration
+	ScrubInterval   time.Duration // between the ends of two scrubs; negative: only on request and after damage
+	Dir             *datadir.Dir
+	Node            Node
+	Peers           Peers
+	States          States
+	FSM             FSM
+	SendRate        *feed.Rate
+	Failing         *failing.Board
+	Logger          *slog.Logger
+}
+
+// Node is this member's part in raft. *consensus.Node implements it.
+type Node interface {
+	Leader() (id, addr string, self bool)
+	HandOver(id, addr string) <-chan error
+	// Append commits a batch, and returns the index of its entry.
+	Append(ctx context.Context, batch []byte) (uint64, error)
+	WaitApplied(ctx, limit context.Context, index uint64) error
+	// Dispatched returns the index up to which raft has taken committed entries from the log.
+	Dispatched() uint64
+}
+
+// Peers is the table of the other members. *membership.Group implements it.
+type Peers interface {
+	Members() []kv.Member // including this one
+	Conditions(ctx context.Context) []condition.Peer
+	Compare(ctx context.Context, m kv.Member, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error)
+}
+
+// States fetches the states of other members. *transport.Transport implements it.
+type States interface {
+	FetchState(ctx context.Context, id, addr string, index uint64, read func(io.Reader) error) error
+}
+
+// FSM is the state machine that raft calls.
+type FSM interface {
+	// Handed returns the index of the newest entry that raft has passed to it, even if it was not applied.
+	Handed() uint64
+	// Generation changes whenever the state is replaced.
+	Generation() uint64
+	// Exclusively calls fn while no entry is being applied. If the generation has ended, it returns ErrReplaced instead.
+	Exclusively(generation uint64, fn func() error) error
+	// Replaced must be called within Exclusively, after the state has been replaced.
+	Replaced()
+	// Degraded must be called after the member's grade has risen, so that calls stop waiting for the state.
+	Degraded()
+}
+
+// ErrReplaced is the result of FSM.Exclusively if the generation has ended.
+var ErrReplaced = errors.New("the state has been replaced in the meantime")
+
+// Keeper watches over the integrity of one member.
+type Keeper struct {
+	cfg   Config
+	tasks sync.WaitGroup // the goroutines that Run waits for
+
+	scrubs   *scrubber
+	compares *comparer
+
+	wake     chan struct{} // makes the repair look for work; capacity 1
+	sending  chan struct{} // held while the state is being sent
+	fetching atomic.Bool   // see condition.Condition
+
+	mu     sync.Mutex // guards status
+	status RepairStatus
+}
+
+// New returns a Keeper. It answers other members at once, but does nothing by itself until Run is called.
+func New(cfg Config) *Keeper {
+	k := &Keeper{cfg: cfg, wake: make(chan struct{}, 1), sending: make(chan struct{}, 1)}
+	rate := &feed.Rate{PerSecond: scrubBytesPerSecond}
+	k.compares = newComparer(&k.cfg, rate, k.wake)
+	k.scrubs = newScrubber(&k.cfg, rate, k.compares, k.wake)
+	return k
+}
+
+// Run works until ctx is done. It returns an error if the member must stop, and the caller must then cancel ctx.
+// Call Wait afterwards.
+func (k *Keeper) Run(ctx context.Context) error {
+	k.tasks.Go(func() { k.scrubs.run(ctx) })
+	k.tasks.Go(func() { k.compares.run(ctx, &k.tasks) })
+	k.tasks.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-k.cfg.Dir.Damaged():
+				k.cfg.FSM.Degraded()
+				wait.Wake(k.wake)
+			}
+		}
+	})
+	return k.repair(ctx)
+}
+
+// Wait waits for the goroutines that Run has started.
+func (k *Keeper) Wait() { k.tasks.Wait() }
+
+// Scrub returns the result of a scrub that begins after the call. If ctx is done first, Scrub returns its
+// cause, and a scrub that has begun goes on.
+func (k *Keeper) Scrub(ctx context.Context) error { return k.scrubs.now(ctx) }
+
+// ScrubStatus never waits for the disk or the network, and neither do the other two.
+func (k *Keeper) ScrubStatus() ScrubStatus { return k.scrubs.report() }
+
+// ComparisonStatus returns what the comparisons have found.
+func (k *Keeper) ComparisonStatus() ComparisonStatus { return k.compares.report() }
+
+// condition returns what this member reports about itself.
+func (k *Keeper) condition() condition.Condition {
+	c := condition.Condition{Sources: k.cfg.Dir.Sources(), Dispute: k.compares.dispute(), Fetching: k.fetching.Load()}
+	c.Grade, c.Why = k.cfg.Dir.Grade()
+	return c
+}
+
+// Serve answers another member's request for a hash, or only for this member's condition.
+func (k *Keeper) Serve(ctx context.Context, req *peerpb.CompareRequest) *peerpb.CompareResponse {
+	before := k.cfg.Dir.Sources() // the hash may be that of a state that has just been replaced
+	resp := k.compares.serve(ctx, req)
+	c := k.condition()
+	if len(resp.GetHash()) > 0 && !slices.Equal(before, c.Sources) {
+		c.Sources = slices.Concat(before, c.Sources)
+	}
+	c.Encode(resp)
+	return resp
+}
+
+func (c *Config) timeouts(n int) time.Duration { return time.Duration(n) * c.ElectionTimeout }
+
+// hear records what the conditions of other members mean for this member's state.
+func (c *Config) hear(peers []condition.Peer) {
+	var err error
+	for _, p := range peers {
+		if err = errors.Join(err, c.Dir.HearSources(p.ID, p.Sources)); p.Dispute != nil {
+			err = errors.Join(err, c.Dir.HearDispute())
+		}
+	}
+	c.Failing.Report(notRecorded, err)
+}
+
+const notRecorded = "could not record what comparisons have found"

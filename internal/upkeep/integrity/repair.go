@@ -1,0 +1,285 @@
+package integrity
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/condition"
+)
+
+// This file takes the steps that condition.Next chooses.
+
+// RepairStatus is described by replkv.RepairStatus.
+type RepairStatus struct {
+	Refusal error
+	Running bool
+	Repairs int
+	Err     error
+	Kept    []string
+}
+
+// These times are in election timeouts.
+const (
+	// longestRetry follows several attempts that have failed.
+	longestRetry = 32
+	// A transfer of leadership that fails holds up writes for a timeout. So the same member is not tried again
+	// for firstHandOverRetry, and for twice as long after each further failure.
+	firstHandOverRetry, longestHandOverRetry = 8, 256
+	// tidyEvery is how often the directory is searched for what earlier repairs have left.
+	tidyEvery = 10
+	// logGrace is how long a damaged log file stays after its entries have been applied. raft v1.7.3 gets
+	// stuck if the leader repeats an append that the follower has already deleted.
+	logGrace = 2
+)
+
+var (
+	errNotMyTurn  = errors.New("another member is being repaired")
+	errNoSource   = errors.New("no other member can send an intact state")
+	errNoMajority = errors.New("members differ without a majority, and this one may have the only right copy")
+)
+
+// RepairStatus returns the progress of the repair.
+func (k *Keeper) RepairStatus() RepairStatus {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	s := k.status
+	s.Refusal, s.Running, s.Kept = k.cfg.Dir.Denies(condition.Grade.MayApply), k.fetching.Load(), slices.Clone(s.Kept)
+	return s
+}
+
+func (k *Keeper) update(change func(*RepairStatus)) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	change(&k.status)
+}
+
+// backoff spaces out the attempts of something that fails.
+type backoff struct {
+	pause time.Duration
+	until time.Time
+}
+
+func (b *backoff) failed(first, longest time.Duration) {
+	b.pause = min(max(first, 2*b.pause), longest)
+	b.until = time.Now().Add(b.pause)
+}
+
+func (b backoff) waits() bool { return time.Now().Before(b.until) }
+
+// episode is what the repair remembers until the member is well again, or has another state.
+type episode struct {
+	generation uint64
+	reported   bool     // the damage has been logged and recorded
+	trusted    []string // see condition.Situation
+	attempts   backoff
+	handOvers  map[string]backoff // by member
+}
+
+// outcome is the result of a step that takes long.
+type outcome struct {
+	generation uint64 // in which it began
+	trusted    []string
+	err        error
+}
+
+// repair looks for a step once per election timeout, until ctx is done or the member must stop. Steps that take long
+// run beside it, one at a time, so that a leader can still hand over.
+func (k *Keeper) repair(ctx context.Context) error {
+	var e episode
+	var tidied time.Time
+	var running chan outcome // nil unless a step is running
+	for ; ctx.Err() == nil; wait.Pause(ctx, k.wake, k.cfg.timeouts(1)) {
+		select {
+		case o := <-running:
+			running, tidied = nil, time.Time{}
+			k.ended(&e, o)
+		default:
+		}
+		if time.Since(tidied) >= k.cfg.timeouts(tidyEvery) {
+			tidied = time.Now()
+			k.tidy()
+		}
+		if g := k.cfg.FSM.Generation(); g != e.generation {
+			e = episode{generation: g}
+		}
+		s := k.situation(&e)
+		if s.Grade.MaySend() && !s.LogDamaged {
+			k.update(func(s *RepairStatus) { s.Err = nil })
+			if e = (episode{generation: e.generation, handOvers: e.handOvers}); s.Grade.MayLead() || !s.Leads {
+				continue
+			}
+		} else if !e.reported {
+			e.reported = true
+			k.report(s)
+		}
+		idle := running == nil && !e.attempts.waits()
+		if !idle && !s.Leads {
+			continue
+		}
+		k.askPeers(ctx, s, &e)
+		switch step := condition.Next(s); {
+		case step.Action == condition.Stop && !k.cfg.Dir.HasPeers():
+			return s.Why
+		case step.Action == condition.HandOver:
+			k.handOver(ctx, s, step.Peers[0], &e)
+		case idle && step.Action != condition.Nothing:
+			done, own := make(chan outcome, 1), episode{generation: e.generation, trusted: e.trusted}
+			running = done
+			k.tasks.Go(func() {
+				o := k.take(ctx, s, step, &own)
+				o.generation = own.generation
+				done <- o
+				wait.Wake(k.wake)
+			})
+		}
+	}
+	return nil
+}
+
+// situation returns what this member knows without asking its peers.
+func (k *Keeper) situation(e *episode) *condition.Situation {
+	s := &condition.Situation{Condition: k.condition(), LogDamaged: k.cfg.Dir.LogDamage() != nil, Trusted: e.trusted}
+	if s.Leader, _, s.Leads = k.cfg.Node.Leader(); s.Grade == condition.Outvoted {
+		s.Trusted = k.cfg.Dir.Majority()
+	}
+	return s
+}
+
+// askPeers adds the table of peers to s.
+func (k *Keeper) askPeers(ctx context.Context, s *condition.Situation, e *episode) {
+	s.Peers = k.cfg.Peers.Conditions(ctx)
+	k.cfg.hear(s.Peers)
+	for i := range s.Peers {
+		s.Peers[i].Ready = s.Peers[i].Ready && !e.handOvers[s.Peers[i].ID].waits()
+	}
+}
+
+// take takes a step other than HandOver.
+func (k *Keeper) take(ctx context.Context, s *condition.Situation, step condition.Step, e *episode) (o outcome) {
+	began, what := time.Now(), "state"
+	switch step.Action {
+	case condition.Compare:
+		o.trusted, o.err = k.compares.data(ctx, true)
+		if o.err == nil && !slices.ContainsFunc(o.trusted, func(id string) bool { return id != k.cfg.ID && !slices.Contains(e.trusted, id) }) {
+			o.err = errNoSource // no peer has answered that had not done so before
+		}
+		return o
+	case condition.Fetch:
+		o.err = k.replaceState(ctx, e)
+	case condition.DropLog:
+		what, o.err = "log", k.dropLog(ctx)
+	default:
+		return outcome{err: whyNot(step.Action, s.Peers)}
+	}
+	if errors.Is(o.err, ErrReplaced) { // by the leader's snapshot
+		o.err = nil
+	}
+	if o.err == nil {
+		k.cfg.Logger.Info("repaired this member", "what", what, "took", time.Since(began))
+		k.update(func(s *RepairStatus) { s.Repairs++ })
+		k.tasks.Go(func() { k.scrubs.now(ctx) }) // the result is in the status
+	}
+	return o
+}
+
+// whyNot returns the error for a step that only waits.
+func whyNot(action condition.Action, peers []condition.Peer) error {
+	switch action {
+	case condition.AwaitMajority:
+		return errNoMajority
+	case condition.AwaitTurn:
+		return errNotMyTurn
+	}
+	err := errNoSource
+	for _, p := range peers {
+		if p.Old {
+			p.Err = errors.New("it runs a release that cannot send its state")
+		}
+		err = fmt.Errorf("%w; %s: %v", err, p.ID, cmp.Or(p.Err, p.Why, errors.New("it is not part of the majority")))
+	}
+	return err
+}
+
+// ended records the outcome of a step.
+func (k *Keeper) ended(e *episode, o outcome) {
+	if o.trusted != nil && o.generation == e.generation {
+		e.trusted = o.trusted
+	}
+	switch {
+	case o.err == nil:
+		k.update(func(s *RepairStatus) { s.Err = nil })
+	case errors.Is(o.err, errNotMyTurn):
+		e.attempts.until = time.Now().Add(rand.N(k.cfg.timeouts(2)))
+	default:
+		e.attempts.failed(k.cfg.timeouts(1), k.cfg.timeouts(longestRetry))
+		k.update(func(s *RepairStatus) { s.Err = o.err })
+		k.cfg.Logger.Warn("could not repair this member", "error", o.err, "retry", e.attempts.pause)
+	}
+}
+
+func (k *Keeper) report(s *condition.Situation) {
+	if s.Grade != condition.Outvoted {
+		k.cfg.Logger.Error("this member has damaged files", "error", cmp.Or(k.cfg.Dir.Damage(), s.Why))
+	}
+	if err := k.cfg.Dir.RecordDamage(); err != nil {
+		k.cfg.Logger.Error("could not record the damage; the next start will not know about it", "error", err)
+	}
+}
+
+// tidy deletes damaged logs that are no longer needed, and notices that an operator has deleted a kept state.
+func (k *Keeper) tidy() {
+	dir := k.cfg.Dir
+	kept, err := dir.Kept()
+	if err == nil {
+		k.update(func(s *RepairStatus) { s.Kept = kept })
+	}
+	if !dir.Identity.Lost() {
+		err = errors.Join(err, dir.DropLogsSetAside())
+	}
+	if err != nil {
+		k.cfg.Logger.Debug("could not look for what repairs have left", "error", err)
+	}
+}
+
+// dropLog appends an entry, which begins a new file, and drops the files before it.
+func (k *Keeper) dropLog(ctx context.Context) error {
+	limit, cancel := context.WithTimeout(ctx, k.cfg.timeouts(10))
+	defer cancel()
+	index, err := k.cfg.Node.Append(limit, command.Alone(&command.Op{Kind: command.Epoch, Member: []byte(k.cfg.ID)}))
+	if err == nil {
+		err = k.cfg.Node.WaitApplied(limit, limit, index)
+	}
+	if err != nil {
+		return fmt.Errorf("wait for a new log entry: %w", err)
+	}
+	if wait.Pause(ctx, nil, k.cfg.timeouts(logGrace)); ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return cmp.Or(k.cfg.Dir.DropDamagedLog(), k.cfg.Dir.LogDamage())
+}
+
+// handOver transfers the leadership.
+func (k *Keeper) handOver(ctx context.Context, s *condition.Situation, to condition.Peer, e *episode) {
+	var err error
+	select {
+	case err = <-k.cfg.Node.HandOver(to.ID, to.Addr):
+	case <-ctx.Done():
+		return
+	}
+	k.cfg.Logger.Info("handing over the leadership, because this member is "+s.Grade.String(), "to", to.ID, "error", err)
+	if e.handOvers == nil || err == nil {
+		e.handOvers = map[string]backoff{}
+	}
+	if err != nil && s.Grade.MayApply() { // otherwise there are no writes to hold up
+		b := e.handOvers[to.ID]
+		b.failed(k.cfg.timeouts(firstHandOverRetry), k.cfg.timeouts(longestHandOverRetry))
+		e.handOvers[to.ID] = b
+	}
+}

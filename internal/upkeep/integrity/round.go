@@ -1,0 +1,179 @@
+package integrity
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// This file asks all members for one hash, and counts the answers.
+
+// answer is one member's part in a round.
+type answer struct {
+	condition.Peer
+	hashed
+	unknown error  // why it has no hash
+	problem string // what it reports about itself
+}
+
+// damaged reports whether the member has no hash although it takes part in comparisons.
+func (a *answer) damaged() bool { return a.unknown != nil && a.Grade == condition.Damaged }
+
+// round is the result of asking all members for one hash.
+type round struct {
+	req     *peerpb.CompareRequest
+	answers []answer
+	own     answer        // this member's
+	took    time.Duration // how long this member needed for its hash
+
+	absent   []string // the members that have no hash
+	unknown  string   // why the first of them has none; "" if all have one
+	majority []string // the members that agree, if they are enough to outvote the others
+	// others are the members that differ from this one. If damage has kept it from taking part, they are those
+	// that differ from the majority, or all if there is none.
+	others     []string
+	difference error  // set if others is
+	problem    string // what another member has reported about itself
+}
+
+func (r *round) agreed() bool { return r.unknown == "" && r.difference == nil }
+
+// ownDamage returns the damage or the refusal that has kept this member from taking part, or nil.
+func (r *round) ownDamage() error {
+	if errors.Is(r.own.unknown, kv.ErrCorrupt) {
+		return r.own.unknown
+	}
+	return nil
+}
+
+// outvoted reports whether this member differs from a majority.
+func (r *round) outvoted() bool {
+	return r.own.unknown == nil && r.majority != nil && !slices.Contains(r.majority, r.own.ID)
+}
+
+// next returns where the first answer that says so continues, beginning with this member's.
+func (r *round) next() (key string, last, ok bool) {
+	for _, a := range append([]answer{r.own}, r.answers...) {
+		if a.unknown == nil && (a.next != "" || a.last) {
+			return a.next, a.last, true
+		}
+	}
+	return "", false, false
+}
+
+var errSkipped = errors.New("it has missed an earlier slice")
+
+// ask sends a request to all members except those in skip.
+func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []string) *round {
+	members := c.cfg.Peers.Members()
+	if !slices.ContainsFunc(members, func(m kv.Member) bool { return m.ID == c.cfg.ID }) {
+		err := errors.New("this member has not joined yet")
+		return &round{req: req, own: answer{unknown: err}, absent: []string{c.cfg.ID}, unknown: err.Error()}
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.timeouts(answerWithin))
+	defer cancel()
+	var took time.Duration
+	answers := wait.All(members, func(m kv.Member) answer {
+		a := answer{Peer: condition.Peer{Member: m}}
+		switch {
+		case slices.Contains(skip, m.ID):
+			a.Err, a.unknown = errSkipped, errSkipped
+		case m.ID == c.cfg.ID:
+			began := time.Now()
+			a.Sources = c.cfg.Dir.Sources()
+			a.hashed, a.unknown = c.hash(ctx, req)
+			a.Grade, _ = c.cfg.Dir.Grade()
+			took = time.Since(began)
+		default:
+			a.hear(c.cfg.Peers.Compare(ctx, m, req))
+		}
+		return a
+	})
+	r := tally(c.cfg.ID, req, answers)
+	r.took = took
+	return r
+}
+
+func (a *answer) hear(resp *peerpb.CompareResponse, err error) {
+	if a.Err, a.unknown = err, err; err != nil {
+		return
+	}
+	a.Condition, a.problem = condition.Decode(resp), resp.GetProblem()
+	if resp.GetUnknown() != "" || len(resp.GetHash()) == 0 {
+		a.unknown = errors.New(cmp.Or(resp.GetUnknown(), "it has sent no hash"))
+		return
+	}
+	a.hashed = hashed{sum: string(resp.GetHash()), next: string(resp.GetNext()), last: resp.GetLast()}
+}
+
+// describe names the subject of a request. It leaves out the key, because the verdict must not reveal data.
+func describe(req *peerpb.CompareRequest) string {
+	switch req.GetSubject() {
+	case peerpb.Subject_SUBJECT_ITEMS, peerpb.Subject_SUBJECT_RANGE:
+		return fmt.Sprintf("the items at revision %d", req.GetRevision())
+	case peerpb.Subject_SUBJECT_LEASES:
+		return fmt.Sprintf("the leases at entry %d", req.GetIndex())
+	}
+	return fmt.Sprintf("the effects of the log up to entry %d", req.GetIndex())
+}
+
+// tally compares the answers from the point of view of member self.
+func tally(self string, req *peerpb.CompareRequest, answers []answer) *round {
+	r := &round{req: req, answers: answers}
+	var votes, cast []condition.Vote
+	for _, a := range answers {
+		if a.problem != "" && r.problem == "" {
+			r.problem = fmt.Sprintf("member %s reports: %s", a.ID, a.problem)
+		}
+		if a.ID == self {
+			r.own = a
+		}
+		v := condition.Vote{ID: a.ID, Nonvoter: a.Nonvoter, Sources: a.Sources}
+		if a.unknown != nil {
+			r.absent = append(r.absent, a.ID)
+			r.unknown = cmp.Or(r.unknown, fmt.Sprintf("member %s: %v", a.ID, a.unknown))
+		} else {
+			v.Hash = a.sum
+			cast = append(cast, v)
+		}
+		votes = append(votes, v)
+	}
+	if r.own.unknown != nil && !r.own.damaged() {
+		return r
+	}
+	r.majority = condition.Majority(votes)
+	if !slices.ContainsFunc(cast, func(v condition.Vote) bool { return v.Hash != cast[0].Hash }) {
+		return r
+	}
+	for _, v := range cast {
+		if r.own.unknown == nil && v.Hash != r.own.sum || r.own.unknown != nil && !slices.Contains(r.majority, v.ID) {
+			r.others = append(r.others, v.ID)
+		}
+	}
+	switch subject, others := describe(req), strings.Join(r.others, ", "); {
+	case r.outvoted():
+		r.difference = fmt.Errorf("%w: %s differ between member %s and the majority", kv.ErrCorrupt, subject, self)
+	case r.majority != nil:
+		r.difference = fmt.Errorf("%w: %s differ between member %s and the majority", kv.ErrCorrupt, subject, others)
+	case r.own.unknown != nil:
+		r.difference = fmt.Errorf("%w: %s differ between the members %s, and no majority agrees", kv.ErrCorrupt, subject, others)
+	default:
+		r.difference = fmt.Errorf("%w: %s differ between member %s and %s, and no majority agrees", kv.ErrCorrupt, subject, self, others)
+	}
+	return r
+}
+
+// undecided reports whether a smaller part of the items might get the vote of a damaged member, and needs it.
+func (r *round) undecided() bool {
+	return r.majority == nil && len(r.absent) < len(r.answers) &&
+		(r.own.damaged() || r.difference != nil && slices.ContainsFunc(r.answers, func(a answer) bool { return a.damaged() }))
+}

@@ -1,0 +1,153 @@
+package integrity
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/feed"
+	"github.com/replkv/replkv/kv"
+)
+
+// ScrubStatus is described by replkv.ScrubStatus.
+type ScrubStatus struct {
+	Running               bool
+	DoneBytes, TotalBytes int64
+	Passed                time.Time
+	Damage                error
+}
+
+const (
+	// scrubBytesPerSecond limits how fast a scrub reads.
+	scrubBytesPerSecond = 16 << 20
+	// startDelay is the time after a start in which a member scrubs only after damage, because it may need
+	// its disk to catch up.
+	startDelay = 10 * time.Minute
+	// retryPause follows a scrub that could not finish.
+	retryPause = time.Minute
+	// never is a delay that does not end.
+	never time.Duration = -1
+)
+
+// firstScrub returns the time from the start to the first scrub. It counts from the last one, which has the given age,
+// so that restarts do not put it off.
+func firstScrub(interval, age time.Duration, damaged bool) time.Duration {
+	switch {
+	case damaged:
+		return 0
+	case interval < 0:
+		return never
+	}
+	return max(interval-max(0, age), min(interval, startDelay)) // the clock may have been set back
+}
+
+// nextScrub returns the time from a scrub with the given result to the next.
+func nextScrub(interval time.Duration, result error) time.Duration {
+	if !finished(result) {
+		return retryPause
+	}
+	return max(interval, never)
+}
+
+func finished(result error) bool { return result == nil || errors.Is(result, kv.ErrCorrupt) }
+
+// scrubber runs one scrub at a time.
+type scrubber struct {
+	cfg      *Config
+	rate     *feed.Rate
+	compares *comparer
+	found    chan<- struct{}             // signaled when a scrub has found damage or a difference
+	status   atomic.Pointer[ScrubStatus] // without Damage; only run replaces it
+	requests chan chan error
+}
+
+func newScrubber(cfg *Config, rate *feed.Rate, compares *comparer, found chan<- struct{}) *scrubber {
+	s := &scrubber{cfg: cfg, rate: rate, compares: compares, found: found, requests: make(chan chan error)}
+	s.status.Store(&ScrubStatus{Passed: cfg.Dir.Scrubbed})
+	return s
+}
+
+func (s *scrubber) report() ScrubStatus {
+	status := *s.status.Load()
+	status.Damage = cmp.Or(s.cfg.Dir.Damage(), s.cfg.Dir.EarlierDamage())
+	return status
+}
+
+func (s *scrubber) now(ctx context.Context) error {
+	result := make(chan error, 1)
+	select {
+	case s.requests <- result:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// run scrubs until ctx is done.
+func (s *scrubber) run(ctx context.Context) {
+	for delay := firstScrub(s.cfg.ScrubInterval, time.Since(s.cfg.Dir.Scrubbed), s.cfg.Dir.EarlierDamage() != nil); ; {
+		var due <-chan time.Time
+		if delay != never {
+			due = time.After(delay)
+		}
+		result := make(chan error, 1)
+		select {
+		case <-ctx.Done():
+			return
+		case <-due:
+		case result = <-s.requests:
+		}
+		err := s.scrub(ctx)
+		if result <- err; ctx.Err() != nil {
+			return
+		}
+		if delay = nextScrub(s.cfg.ScrubInterval, err); finished(err) {
+			err = nil
+		}
+		s.cfg.Failing.Report("could not finish a scrub", err)
+	}
+}
+
+// scrub verifies the files and compares the members once.
+func (s *scrubber) scrub(ctx context.Context) error {
+	dir, status, began := s.cfg.Dir, *s.status.Load(), time.Now()
+	publish := func() { s.status.Store(new(status)) }
+	defer publish()
+	status.Running, status.DoneBytes, status.TotalBytes = true, 0, 0
+	publish()
+	err := dir.Scrub(func(done, total int64) error {
+		read := max(0, done-status.DoneBytes) // done starts again if a snapshot replaces the state
+		status.DoneBytes, status.TotalBytes = done, total
+		publish()
+		return cmp.Or(s.rate.Wait(ctx, int(min(read, 1<<30))), context.Cause(ctx))
+	})
+	if err == nil {
+		_, err = s.compares.data(ctx, false)
+	}
+	status.Running = false
+	var unrecorded error
+	switch {
+	case err == nil:
+		status.Passed = time.Now()
+		s.cfg.Logger.Info("the scrub found no damage", "bytes", status.TotalBytes, "took", time.Since(began))
+		unrecorded = dir.RecordPassed(status.Passed)
+	case errors.Is(err, kv.ErrCorrupt):
+		s.cfg.Logger.Error("the scrub found damage or a difference", "error", err)
+		if dir.Damage() != nil || s.compares.dispute() != nil { // a member that is outvoted keeps its own record
+			unrecorded = dir.RecordDamage()
+		}
+		wait.Wake(s.found)
+	}
+	if unrecorded != nil {
+		s.cfg.Logger.Warn("could not record the result of the scrub", "error", unrecorded)
+	}
+	return err
+}
