@@ -60,6 +60,7 @@ const (
 	countSnapshotAgain = "whole snapshots sent twice"
 	countRotted        = "running members with flipped bits"
 	countPlanted       = "values changed silently"
+	countRotTwo        = "two members damaged at once"
 	countRotFound      = "scrubs that found silent damage"
 	countSieges        = "lasting faults of a minority"
 	countOutages       = "lasting faults that stopped all writes"

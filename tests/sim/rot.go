@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 )
@@ -20,7 +21,7 @@ const rotKeys = 8
 
 func rotKey(k int) string { return fmt.Sprint("rot/", k) }
 
-// rot damages a running voter silently, in half of the runs. One scrub must find the damage unless it
+// rot damages one or two running voters silently, in half of the runs. One scrub must find the damage unless it
 // is harmless, and the member must repair itself, even if it crashes meanwhile. No member may return
 // wrong data, except a changed value before the scrub.
 func (n *nemesis) rot() error {
@@ -31,6 +32,9 @@ func (n *nemesis) rot() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
+	if n.rng.IntN(2) == 0 {
+		return n.rotTwo(ctx, voters)
+	}
 	i, planted := voters[0], n.rng.IntN(2) == 0
 	if err := n.damage(ctx, i, planted); err != nil {
 		return fmt.Errorf("damage %s: %w", n.name(i), err)
@@ -52,6 +56,52 @@ func (n *nemesis) rot() error {
 		}
 	}
 	return n.repaired(ctx, i)
+}
+
+// rotTwo damages two voters at once, in half of the cases while a third is down. Once all are up, they must all
+// become well and right. A value changes only among five voters, because two faults among three can leave no majority.
+func (n *nemesis) rotTwo(ctx context.Context, voters []int) error {
+	n.r.count(countRotTwo)
+	victims, third, planted := voters[:2], voters[2], len(voters) >= 5 && n.rng.IntN(2) == 0
+	for k, i := range victims {
+		if err := n.damage(ctx, i, planted && k == 1); err != nil {
+			return fmt.Errorf("damage %s: %w", n.name(i), err)
+		}
+	}
+	down := n.rng.IntN(2) == 0
+	if down {
+		n.note("%s crashes", n.name(third))
+		n.crashNow(third)
+	}
+	if !planted {
+		defer n.readRotKeys(ctx)()
+	}
+	for k, err := range wait.All(victims, func(i int) error { return n.c.DB(i).Scrub(ctx) }) {
+		if n.note("the scrub of %s returns: %v", n.name(victims[k]), err); err != nil && !errors.Is(err, replkv.ErrCorrupt) {
+			return fmt.Errorf("the scrub of a damaged member returned %w", err)
+		}
+	}
+	if down {
+		pause(ctx, time.Duration(n.rng.Int64N(int64(40*n.r.plan.election))))
+		if err := n.start(third); err != nil {
+			return err
+		}
+	}
+	for slices.ContainsFunc(n.c.Up(), func(i int) bool { s := n.c.DB(i).Status(); return ailing(&s) || s.Comparison.Difference != nil }) {
+		if pause(ctx, n.r.plan.election); ctx.Err() != nil {
+			break // repaired says which member is not well
+		}
+	}
+	for _, i := range voters {
+		if err := n.repaired(ctx, i); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func ailing(s *replkv.Status) bool {
+	return s.Scrub.Damage != nil || s.Repair.Refusal != nil || s.Repair.Running
 }
 
 // damage either changes a value on member i and keeps the checksums valid, or flips some bits in its
@@ -123,7 +173,7 @@ func (n *nemesis) checkRotKeys(ctx context.Context, i int, opts ...replkv.GetOpt
 // repaired waits until member i knows of no damage, and checks that it is right.
 func (n *nemesis) repaired(ctx context.Context, i int) error {
 	db := n.c.DB(i)
-	for s := db.Status(); s.Scrub.Damage != nil || s.Repair.Refusal != nil || s.Repair.Running; s = db.Status() {
+	for s := db.Status(); ailing(&s); s = db.Status() {
 		if pause(ctx, n.r.plan.election/4); ctx.Err() != nil || s.Err != nil {
 			return fmt.Errorf("%s was not repaired: %v; %+v", s.ID, s.Health, s.Repair)
 		}

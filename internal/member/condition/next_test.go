@@ -1,0 +1,66 @@
+package condition
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// TestNext covers what the members of cluster_test.go do not have.
+func TestNext(t *testing.T) {
+	peer := func(id string, change func(*Peer)) Peer {
+		p := Peer{Member: kv.Member{ID: id}, Condition: Condition{Grade: Well}, Ready: true}
+		change(&p)
+		return p
+	}
+	well := peer("well", func(*Peer) {})
+	behind := peer("behind", func(p *Peer) { p.Ready = false })
+	nonvoter := peer("nonvoter", func(p *Peer) { p.Nonvoter = true })
+	old := peer("old", func(p *Peer) { p.Old = true })
+	fetching := peer("fetching", func(p *Peer) { p.Grade, p.Fetching = Unusable, true })
+	disputing := peer("disputing", func(p *Peer) { p.Dispute = errFault })
+	for name, c := range map[string]struct {
+		grade Grade
+		s     Situation
+		want  Action
+		first string
+	}{
+		"no handover to a member that is behind": {DiskFull, Situation{Leads: true, Peers: []Peer{behind, nonvoter}}, Nothing, ""},
+		"an old release can lead":                {DiskFull, Situation{Leads: true, Peers: []Peer{behind, old}}, HandOver, "old"},
+		"an old release cannot send":             {Unusable, Situation{Peers: []Peer{old}}, AwaitSource, ""},
+		"a non-voter can send":                   {Unusable, Situation{Peers: []Peer{nonvoter}}, Fetch, "nonvoter"},
+		"the leader sends last":                  {Unusable, Situation{Leader: "well", Peers: []Peer{disputing, well, behind}}, Fetch, "behind"},
+		"one repair at a time":                   {Unusable, Situation{Peers: []Peer{well, fetching}}, AwaitTurn, ""},
+		"the majority has left":                  {Outvoted, Situation{Trusted: []string{"gone"}, Peers: []Peer{well}}, Fetch, "well"},
+		"the majority cannot send":               {Outvoted, Situation{Trusted: []string{"old"}, Peers: []Peer{well, old}}, AwaitSource, ""},
+		"a single store that can be read":        {ReadOnly, Situation{Leads: true}, AwaitSource, ""},
+		"a single store that cannot":             {Unusable, Situation{Leads: true}, Stop, ""},
+	} {
+		c.s.Grade = c.grade
+		step, first := Next(&c.s), ""
+		if len(step.Peers) > 0 {
+			first = step.Peers[0].ID
+		}
+		if step.Action != c.want || first != c.first {
+			t.Errorf("%s: step %d with %q, want %d with %q", name, step.Action, first, c.want, c.first)
+		}
+	}
+}
+
+// TestWire checks that a condition survives the protocol, and what remains of it for v0.1.0.
+func TestWire(t *testing.T) {
+	for grade, old := range map[Grade]Grade{Flawed: Well, DiskFull: Well, Damaged: Damaged, Unusable: Damaged, Outvoted: Damaged} {
+		c, resp := Condition{Grade: grade, Why: errFault, Sources: []string{"a"}, Fetching: true}, &peerpb.CompareResponse{}
+		if c.Encode(resp); !reflect.DeepEqual(Decode(resp), c) {
+			t.Errorf("%v became %+v", grade, Decode(resp))
+		}
+		if got := Decode(&peerpb.CompareResponse{Problem: resp.GetProblem(), Unfit: resp.GetUnfit()}); got.Grade != old {
+			t.Errorf("without its number, %v became %v, want %v", grade, got.Grade, old)
+		}
+	}
+	if g := Decode(&peerpb.CompareResponse{Grade: 1 << 8}).Grade; g.MayRead() || g.MaySend() || g.MayLead() {
+		t.Errorf("an unknown grade became %v", g)
+	}
+}
