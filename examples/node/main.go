@@ -1,5 +1,5 @@
 // Command node runs one member of a replicated key-value store. It serves both its peers and its
-// clients on a single port.
+// clients on a single port. It trusts every caller, so it listens only on loopback. See examples/tls for certificates.
 //
 //	go run ./examples/node 1 127.0.0.1:50052,127.0.0.1:50053
 //	go run ./examples/node 2 127.0.0.1:50051,127.0.0.1:50053

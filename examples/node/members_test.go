@@ -2,10 +2,7 @@ package main
 
 import (
 	"errors"
-	"io"
-	"net/http"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -18,7 +15,7 @@ import (
 // and report the reason.
 func TestJoinMoveRemove(t *testing.T) {
 	t.Parallel()
-	procs := startThree(t, func(string) []string { return nil })
+	procs := startThree(t)
 	text, cluster := replkvv1.NewTextKVClient(procs[0].dial(t)), replkvv1.NewClusterClient(procs[0].dial(t))
 	ctx := t.Context()
 	if _, err := text.Set(ctx, &replkvv1.TextSetRequest{Key: "k", Value: "v"}); err != nil {
@@ -60,25 +57,5 @@ func TestJoinMoveRemove(t *testing.T) {
 	if code := run(ctx, []string{"-addr", freeAddr(t), "-dir", dir, "-join", procs[0].opts.addr, "4"}, &stdout, &stderr); code != 1 ||
 		!strings.Contains(stderr.String(), "was removed") || strings.Count(stderr.String(), "\n") != 1 {
 		t.Errorf("started again: code %d, stderr %q", code, stderr.String())
-	}
-}
-
-func TestMetrics(t *testing.T) {
-	t.Parallel()
-	l := listen(t)
-	p := start(t, l, "-addr", l.Addr().String(), "-dir", t.TempDir(), "-metrics", "127.0.0.1:0", "1")
-	url := regexp.MustCompile(`http://\S+`).FindString(p.ready(t))
-	r, err := http.Get(url)
-	if err != nil {
-		t.Fatalf("%q: %v", p.stdout.String(), err)
-	}
-	defer r.Body.Close()
-	body, err := io.ReadAll(r.Body)
-	if err != nil || !strings.Contains(string(body), `replkv_role{member="1",role="leader"} 1`) {
-		t.Errorf("%v: %s", err, body)
-	}
-	p.end(t)
-	if _, err := http.Get(url); err == nil {
-		t.Error("metrics are still served after the node has stopped")
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection"
@@ -28,7 +27,7 @@ const patience = 5 * time.Second
 // listenAndServe opens the port before the directory, so that a node that is accidentally started
 // twice does not touch its data.
 func listenAndServe(ctx context.Context, o options, stdout, stderr io.Writer) error {
-	l, err := net.Listen("tcp", o.listen)
+	l, err := net.Listen("tcp", o.addr)
 	if err != nil {
 		return err
 	}
@@ -38,11 +37,6 @@ func listenAndServe(ctx context.Context, o options, stdout, stderr io.Writer) er
 // serve runs a node. It takes ownership of l, and returns nil if it stopped because ctx is done.
 func serve(ctx context.Context, o options, l net.Listener, stdout, stderr io.Writer) error {
 	defer l.Close()
-	watched, err := listenMetrics(o.metrics)
-	if err != nil {
-		return err
-	}
-	defer watched.Close()
 	db, err := open(o, stderr)
 	if err != nil {
 		return err
@@ -50,17 +44,10 @@ func serve(ctx context.Context, o options, l net.Listener, stdout, stderr io.Wri
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer db.Close() // also ends announce if it is still running
-	if err := watched.serve(db); err != nil {
-		return err
-	}
 
-	opts := replkv.ServerOptions()
-	if o.serverTLS != nil {
-		opts = append(opts, grpc.Creds(credentials.NewTLS(o.serverTLS.TLS())))
-	}
-	srv := grpc.NewServer(opts...)
+	srv := grpc.NewServer(replkv.ServerOptions()...)
 	defer srv.Stop()
-	if err := errors.Join(db.RegisterPeer(srv), db.RegisterClient(srv), db.RegisterAdmin(srv, replkv.Authorize(o.authorizeAdmin))); err != nil {
+	if err := errors.Join(db.RegisterPeer(srv), db.RegisterClient(srv), db.RegisterAdmin(srv)); err != nil {
 		return err
 	}
 	status := health.NewServer()
@@ -71,7 +58,7 @@ func serve(ctx context.Context, o options, l net.Listener, stdout, stderr io.Wri
 
 	served := make(chan error, 1)
 	background.Go(func() { served <- srv.Serve(replkv.LimitListener(l, 0)) })
-	background.Go(func() { announce(db, o, watched, stdout, stderr) })
+	background.Go(func() { announce(db, o, stdout, stderr) })
 
 	select {
 	case <-ctx.Done():
@@ -87,10 +74,7 @@ func serve(ctx context.Context, o options, l net.Listener, stdout, stderr io.Wri
 // open opens the store. If the directory already belongs to a cluster, the members given on the
 // command line have no effect, so open warns about any that are unknown.
 func open(o options, stderr io.Writer) (*replkv.DB, error) {
-	cfg := replkv.Config{Dir: o.dir, ID: o.id, Addr: o.addr, InitialCluster: o.members, Join: o.join, InsecurePeers: o.tls == nil}
-	if o.tls != nil {
-		cfg.PeerTLS, cfg.PeerCAs = o.tls.TLS(), o.tls.CAs
-	}
+	cfg := replkv.Config{Dir: o.dir, ID: o.id, Addr: o.addr, InitialCluster: o.members, Join: o.join, InsecurePeers: true}
 	if o.verbose {
 		cfg.Logger = slog.New(slog.NewTextHandler(stderr, nil))
 	}
@@ -126,7 +110,7 @@ func table(members []replkv.MemberStatus) string {
 
 // announce waits until the node is ready and then prints a line. If this takes a while, it prints
 // the reason once.
-func announce(db *replkv.DB, o options, watched *metricsServer, stdout, stderr io.Writer) {
+func announce(db *replkv.DB, o options, stdout, stderr io.Writer) {
 	for said := false; ; said = true {
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 		err := db.Ready(ctx)
@@ -144,7 +128,7 @@ func announce(db *replkv.DB, o options, watched *metricsServer, stdout, stderr i
 		}
 	}
 	s := db.Status()
-	fmt.Fprintf(stdout, "node %s is ready at %s, %d member(s), leader %s, data in %s%s\n", o.id, o.addr, len(s.Members), s.LeaderID, o.dir, watched)
+	fmt.Fprintf(stdout, "node %s is ready at %s, %d member(s), leader %s, data in %s\n", o.id, o.addr, len(s.Members), s.LeaderID, o.dir)
 }
 
 // stop first closes the store, which ends its streams, and then the server. Other calls, such as a

@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection/grpc_reflection_v1"
@@ -78,11 +77,7 @@ func (p *proc) end(t *testing.T) {
 // dial connects to the node and waits until its health status is SERVING.
 func (p *proc) dial(t *testing.T) *grpc.ClientConn {
 	t.Helper()
-	creds := insecure.NewCredentials()
-	if p.opts.tls != nil {
-		creds = credentials.NewTLS(p.opts.tls.TLS())
-	}
-	conn, err := grpc.NewClient(p.opts.addr, grpc.WithTransportCredentials(creds))
+	conn, err := grpc.NewClient(p.opts.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,8 +121,8 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-// startThree runs a cluster of three nodes. extra returns additional arguments for each node.
-func startThree(t *testing.T, extra func(id string) []string) []*proc {
+// startThree runs a cluster of three nodes.
+func startThree(t *testing.T) []*proc {
 	t.Helper()
 	var ls []net.Listener
 	var peers []string
@@ -139,7 +134,7 @@ func startThree(t *testing.T, extra func(id string) []string) []*proc {
 	}
 	var procs []*proc
 	for i, id := range ids {
-		args := append(extra(id), "-addr", ls[i].Addr().String(), "-dir", filepath.Join(t.TempDir(), "a", "b"), id, strings.Join(peers, ","))
+		args := []string{"-addr", ls[i].Addr().String(), "-dir", filepath.Join(t.TempDir(), "a", "b"), id, strings.Join(peers, ",")}
 		procs = append(procs, start(t, ls[i], args...))
 	}
 	return procs
@@ -147,7 +142,7 @@ func startThree(t *testing.T, extra func(id string) []string) []*proc {
 
 func TestThreeNodes(t *testing.T) {
 	t.Parallel()
-	procs := startThree(t, func(string) []string { return nil })
+	procs := startThree(t)
 	var kv []replkvv1.TextKVClient
 	for _, p := range procs {
 		kv = append(kv, replkvv1.NewTextKVClient(p.dial(t)))

@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/tlsfiles"
 )
 
 // A node's port is basePort plus its ID, unless -addr is set.
@@ -32,34 +31,21 @@ help to find the members.
 type options struct {
 	id      string
 	addr    string // address for peers and clients
-	listen  string
 	dir     string
 	members []replkv.Member // the founding members, including this node; empty if join is set
 	join    []string        // addresses of members to contact
-	metrics string          // address for serving metrics to Prometheus; "" if disabled
-	tls     *tlsfiles.Files // for connections between members; nil means that they use plain text and every caller is trusted
 	verbose bool
-	// serverTLS is for the port shared by members and clients.
-	serverTLS *tlsfiles.Files
-	usage     string
+	usage   string
 }
 
 // parse parses the command line. Flags may appear anywhere.
 func parse(args []string) (options, error) {
 	var o options
-	var host, join, cert, key, ca, clientCA string
-	var insecure bool
+	var join string
 	fs := flag.NewFlagSet("node", flag.ContinueOnError)
-	fs.StringVar(&o.addr, "addr", "", "`host:port` that peers dial (default 127.0.0.1:(50050+id))")
-	fs.StringVar(&host, "host", "", "`host` to listen on (default: that of -addr)")
+	fs.StringVar(&o.addr, "addr", "", "`host:port` on this machine's loopback interface (default 127.0.0.1:(50050+id))")
 	fs.StringVar(&o.dir, "dir", "", "data `directory` (default replkv-data/node-<id>)")
 	fs.StringVar(&join, "join", "", "`addresses` of members of a running cluster to join, host:port separated by commas")
-	fs.StringVar(&o.metrics, "metrics", "", "`host:port` to serve /metrics on for Prometheus, without authentication")
-	fs.StringVar(&cert, "cert", "", "certificate `file`, PEM; its DNS names must contain the id. All certificate and key files are reloaded when they change")
-	fs.StringVar(&key, "key", "", "key `file` of -cert")
-	fs.StringVar(&ca, "ca", "", "`file` with the CA certificates for verifying members")
-	fs.StringVar(&clientCA, "client-ca", "", "`file` with the CA certificates for clients that must neither act as members nor administer the cluster")
-	fs.BoolVar(&insecure, "insecure", false, "serve other hosts without certificates; anyone who can reach the port has full access")
 	fs.BoolVar(&o.verbose, "v", false, "log to stderr")
 	var usage strings.Builder
 	usage.WriteString(usageHead)
@@ -73,18 +59,13 @@ func parse(args []string) (options, error) {
 	if err != nil {
 		return o, err
 	}
-	if err := o.place(words, host); err != nil {
+	if err := o.place(words); err != nil {
 		return o, err
 	}
 	if join != "" {
-		err = o.parseJoin(join, words[1:])
-	} else {
-		err = o.parsePeers(words[1:])
+		return o, o.parseJoin(join, words[1:])
 	}
-	if err != nil {
-		return o, err
-	}
-	return o, o.secure(cert, key, ca, clientCA, insecure)
+	return o, o.parsePeers(words[1:])
 }
 
 // parseMixed parses flags that appear before, between and after the other arguments.
@@ -100,8 +81,8 @@ func parseMixed(fs *flag.FlagSet, args []string) (words []string, err error) {
 	}
 }
 
-// place determines the node's ID, addresses and directory.
-func (o *options) place(words []string, host string) error {
+// place determines the node's ID, address and directory.
+func (o *options) place(words []string) error {
 	if len(words) == 0 {
 		return errors.New("no id given: use node <id> [peer addresses]; see -h")
 	}
@@ -116,20 +97,14 @@ func (o *options) place(words []string, host string) error {
 			return fmt.Errorf("id %s: port %d is out of range; set -addr", o.id, port)
 		}
 		o.addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-		if ip := net.ParseIP(host); host != "" && (ip == nil || !ip.IsUnspecified()) {
-			o.addr = net.JoinHostPort(host, strconv.Itoa(port))
-		} else if host != "" {
-			return fmt.Errorf("peers cannot connect to -host %s; also set -addr to an address that they can reach", host)
-		}
 	}
-	addrHost, port, err := net.SplitHostPort(o.addr)
+	host, _, err := net.SplitHostPort(o.addr)
 	if err != nil {
 		return fmt.Errorf("-addr %q is not host:port", o.addr)
 	}
-	if host == "" {
-		host = addrHost
+	if host != "localhost" && !net.ParseIP(host).IsLoopback() {
+		return fmt.Errorf(`%s is not a loopback address, and this example trusts every caller: use "replkv serve" between machines`, host)
 	}
-	o.listen = net.JoinHostPort(host, port)
 	if o.dir == "" {
 		o.dir = filepath.Join("replkv-data", "node-"+o.id)
 	}

@@ -16,10 +16,9 @@ import (
 
 func TestParseJoin(t *testing.T) {
 	for args, want := range map[string]string{
-		"-join 127.0.0.1:50051 4":                                 "4 127.0.0.1:50054 replkv-data/node-4 127.0.0.1:50051",
-		"4 -join 127.0.0.1:50051,localhost:7000":                  "4 127.0.0.1:50054 replkv-data/node-4 127.0.0.1:50051,localhost:7000",
-		"-join 127.0.0.1:50051 -addr 127.0.0.1:9 4 -dir d":        "4 127.0.0.1:9 d 127.0.0.1:50051",
-		"-insecure -join a:1 -host 0.0.0.0 -addr 10.0.0.1:7000 3": "3 10.0.0.1:7000 replkv-data/node-3 a:1",
+		"-join 127.0.0.1:50051 4":                          "4 127.0.0.1:50054 replkv-data/node-4 127.0.0.1:50051",
+		"4 -join 127.0.0.1:50051,localhost:7000":           "4 127.0.0.1:50054 replkv-data/node-4 127.0.0.1:50051,localhost:7000",
+		"-join 127.0.0.1:50051 -addr 127.0.0.1:9 4 -dir d": "4 127.0.0.1:9 d 127.0.0.1:50051",
 	} {
 		o, err := parse(strings.Fields(args))
 		got := strings.Join([]string{o.id, o.addr, filepath.ToSlash(o.dir), strings.Join(o.join, ",")}, " ")
@@ -31,29 +30,26 @@ func TestParseJoin(t *testing.T) {
 
 func TestParse(t *testing.T) {
 	for _, c := range []struct {
-		args                           string
-		id, addr, listen, dir, members string
+		args                   string
+		id, addr, dir, members string
 	}{
-		{"1", "1", "127.0.0.1:50051", "127.0.0.1:50051", "replkv-data/node-1", "1=127.0.0.1:50051"},
-		{"1 127.0.0.1:50052,127.0.0.1:50053", "1", "127.0.0.1:50051", "127.0.0.1:50051", "replkv-data/node-1",
+		{"1", "1", "127.0.0.1:50051", "replkv-data/node-1", "1=127.0.0.1:50051"},
+		{"1 127.0.0.1:50052,127.0.0.1:50053", "1", "127.0.0.1:50051", "replkv-data/node-1",
 			"1=127.0.0.1:50051,2=127.0.0.1:50052,3=127.0.0.1:50053"},
-		{"2 127.0.0.1:50051,127.0.0.1:50052", "2", "127.0.0.1:50052", "127.0.0.1:50052", "replkv-data/node-2",
+		{"2 127.0.0.1:50051,127.0.0.1:50052", "2", "127.0.0.1:50052", "replkv-data/node-2",
 			"1=127.0.0.1:50051,2=127.0.0.1:50052"}, // the list includes the node itself
-		{"1 127.0.0.1:50052 127.0.0.1:50053", "1", "127.0.0.1:50051", "127.0.0.1:50051", "replkv-data/node-1",
+		{"1 127.0.0.1:50052 127.0.0.1:50053", "1", "127.0.0.1:50051", "replkv-data/node-1",
 			"1=127.0.0.1:50051,2=127.0.0.1:50052,3=127.0.0.1:50053"},
-		{"-dir d 7 9=localhost:1234 -addr localhost:77", "7", "localhost:77", "localhost:77", "d", "7=localhost:77,9=localhost:1234"},
-		{"-host 10.0.0.1 -insecure 3 1=10.0.0.2:7000", "3", "10.0.0.1:50053", "10.0.0.1:50053", "replkv-data/node-3",
-			"1=10.0.0.2:7000,3=10.0.0.1:50053"},
-		{"-insecure -host 0.0.0.0 -addr 10.0.0.1:7000 3", "3", "10.0.0.1:7000", "0.0.0.0:7000", "replkv-data/node-3", "3=10.0.0.1:7000"},
-		{"4 -addr [::1]:7000", "4", "[::1]:7000", "[::1]:7000", "replkv-data/node-4", "4=[::1]:7000"},
+		{"-dir d 7 9=localhost:1234 -addr localhost:77", "7", "localhost:77", "d", "7=localhost:77,9=localhost:1234"},
+		{"4 -addr [::1]:7000", "4", "[::1]:7000", "replkv-data/node-4", "4=[::1]:7000"},
 	} {
 		o, err := parse(strings.Fields(c.args))
 		if err != nil {
 			t.Errorf("%s: %v", c.args, err)
 			continue
 		}
-		got := []string{o.id, o.addr, o.listen, filepath.ToSlash(o.dir), rows(o.members)}
-		for i, want := range []string{c.id, c.addr, c.listen, c.dir, c.members} {
+		got := []string{o.id, o.addr, filepath.ToSlash(o.dir), rows(o.members)}
+		for i, want := range []string{c.id, c.addr, c.dir, c.members} {
 			if got[i] != want {
 				t.Errorf("%s: got %q, want %q", c.args, got[i], want)
 			}
@@ -105,22 +101,16 @@ func TestErrorLines(t *testing.T) {
 		{"1 1=127.0.0.1:7000", "already has node 1 at 127.0.0.1:50051"},
 		{"1 2=127.0.0.1:7000,3=127.0.0.1:7000", "already has node 2 at 127.0.0.1:7000"},
 		{"1 -addr nonsense", `-addr "nonsense" is not host:port`},
-		{"1 -host 10.1.2.3", "10.1.2.3 is not a loopback address"},
-		{"1 -host 0.0.0.0", "also set -addr"},
-		{"1 -host 0.0.0.0 -addr 10.1.2.3:7000", "0.0.0.0 is not a loopback address"},
+		{"1 -addr 10.1.2.3:7000", "10.1.2.3 is not a loopback address"},
 		{"-join 127.0.0.1:50052 1 127.0.0.1:50052", "either -join or the peers"},
 		{"-join nonsense 1", `-join "nonsense" is not host:port`},
 		{"-join 127.0.0.1:50052, 1", `-join "" is not host:port`},
 		{"-join :50052 1", `-join ":50052" is not host:port`},
 		{"-join 127.0.0.1:50051 1", "-join 127.0.0.1:50051 is this node's own address"},
-		{"1 -cert a.pem", "set -cert, -key and -ca together"},
-		{"1 -cert a -key b -ca c -insecure", "-insecure cannot be combined with certificates"},
-		{"1 -cert a -key b -ca c", "open a"},
 		{"1 -addr " + busy.Addr().String() + " -dir " + t.TempDir(), "address already in use"},
 		{"1 -addr " + free + " -dir " + filepath.Join(file, "data"), "not a directory"},
 		{"1 -addr " + free + " -dir " + notOurs, "holiday.jpg"},
 		{"1 -addr " + free + " -dir " + foreign, `belongs to member "9", not "1"`},
-		{"1 -metrics " + busy.Addr().String() + " -addr " + free + " -dir " + t.TempDir(), "-metrics: listen tcp"},
 	} {
 		var stdout, stderr bytes.Buffer
 		code := run(context.Background(), strings.Fields(c.args), &stdout, &stderr)
