@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/offload"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -93,7 +93,7 @@ func (db *DB) withBackup(ctx context.Context, fn func(s store.StreamInfo, write 
 // checkpoint creates a checkpoint of the state. If ctx is done first, it returns without waiting
 // for the disk.
 func (db *DB) checkpoint(ctx context.Context) (*store.Checkpoint, error) {
-	return offload.Do(ctx, db.ctx, db.readers, db.dir.Checkpoint, db.drop)
+	return wait.Offload(ctx, db.ctx, db.readers, db.dir.Checkpoint, db.drop)
 }
 
 func (db *DB) drop(c *store.Checkpoint) {

@@ -14,8 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv/internal/base/failing"
-	"github.com/replkv/replkv/internal/base/offload"
-	"github.com/replkv/replkv/internal/base/optimistic"
+	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
@@ -44,7 +43,7 @@ type DB struct {
 	group  *membership.Group
 	leases *lease.Leases
 	quota  *quota.Quota
-	peers  peerHandler
+	peers  membership.Handler
 
 	keeper   *integrity.Keeper
 	uploader *timeline.Uploader // nil without an archive
@@ -53,12 +52,12 @@ type DB struct {
 	sessions    atomic.Uint64 // number of sessions opened since Open for this member's own writes
 	remoteBytes atomic.Int64  // total size of remote clients' batches that are in progress
 	watches     *watch.Hub
-	turns       optimistic.Turns // for Updates
+	turns       verbs.Turns // for Updates
 	events      *events
 	failing     *failing.Board
 	counts      counts
 	limits      limits
-	readers     *offload.Pool // runs reads that may wait for the disk
+	readers     *wait.Pool    // runs reads that may wait for the disk
 	backups     chan struct{} // semaphore that limits concurrent backups to maxBackups
 	leaseLists  chan struct{} // semaphore; see maxLeaseLists
 

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/replkv/replkv/internal/base/offload"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -16,13 +16,13 @@ import (
 // call.
 
 // fromDisk returns the results of read, unless the call ends first. read may then keep running, so it
-// must not use the caller's memory. See offload.Do for discard.
+// must not use the caller's memory. See wait.Offload for discard.
 func fromDisk[T any](ctx context.Context, db *DB, op string, read func() (T, error), discard func(T)) (T, error) {
 	limit := db.ctx
 	if op != "Scan" { // RequestTimeout does not apply to the pages of a scan
 		limit = db.limit(ctx)
 	}
-	value, err := offload.Do(ctx, limit, db.readers, func() (T, error) {
+	value, err := wait.Offload(ctx, limit, db.readers, func() (T, error) {
 		value, err := read()
 		if err != nil {
 			db.diskFailed(err)

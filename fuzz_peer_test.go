@@ -13,6 +13,7 @@ import (
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/transport"
@@ -123,7 +124,7 @@ func answered(m proto.Message, err error) error {
 
 // fuzzForwarded forwards a batch and checks that an accepted batch has a result for each
 // operation.
-func fuzzForwarded(ctx context.Context, t *testing.T, h *peerHandler, raw []byte) error {
+func fuzzForwarded(ctx context.Context, t *testing.T, h *membership.Handler, raw []byte) error {
 	out, index, err := h.Forward(ctx, fuzzFrom, bytes.Clone(raw))
 	if err != nil {
 		return err
@@ -144,7 +145,7 @@ func fuzzForwarded(ctx context.Context, t *testing.T, h *peerHandler, raw []byte
 
 // FuzzPeer checks that a leader responds to every request from other members and keeps working. Any
 // error in a response must be one that can be sent over the network. Applying a batch that has
-// passed checkBatch must not stop the member.
+// passed its checks must not stop the member.
 func FuzzPeer(f *testing.F) {
 	add := func(parts ...[]byte) { f.Add(bytes.Join(parts, fuzzSeparator)) }
 	set := command.AppendOp(nil, &command.Op{Kind: command.Set, Key: []byte("k"), Value: []byte("v")})

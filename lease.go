@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/keepalive"
+	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/lease"
 	"github.com/replkv/replkv/kv"
@@ -70,7 +70,7 @@ func (db *DB) KeepAliveOnce(ctx context.Context, id LeaseID) (time.Duration, err
 
 // KeepAlive keeps a lease alive until ctx is done or the lease ends. See kv.Lessor.
 func (db *DB) KeepAlive(ctx context.Context, id LeaseID) error {
-	return keepalive.Run(ctx, db.ctx, db.cfg.RequestTimeout, func(ctx context.Context) (time.Duration, error) {
+	return verbs.KeepAlive(ctx, db.ctx, db.cfg.RequestTimeout, func(ctx context.Context) (time.Duration, error) {
 		s, err := db.leaseState(ctx, "KeepAlive", id, db.leases.KeepAlives)
 		return s.TTL, err
 	}, nil)

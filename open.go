@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/replkv/replkv/internal/base/failing"
-	"github.com/replkv/replkv/internal/base/offload"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/member/condition"
@@ -25,6 +24,7 @@ import (
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/member/watch"
+	"github.com/replkv/replkv/internal/upkeep/compactor"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
 	"github.com/replkv/replkv/transport"
@@ -196,9 +196,9 @@ func (db *DB) parts() {
 	db.turns.Leads = db.node.Leading
 	db.group = db.newGroup()
 	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans, db.failing)
-	db.peers = peerHandler{Group: db.group, node: db.node, leases: db.leases}
+	db.peers = membership.NewHandler(db.group, db.leases, mostBatchBytes)
 	db.keeper = db.newKeeper()
-	db.readers = offload.New(db.ctx)
+	db.readers = wait.NewPool(db.ctx)
 	db.limits.ctx, db.limits.timeout = db.ctx, db.cfg.RequestTimeout
 	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Logger: db.log, Failing: db.failing, Ctx: db.ctx,
 		OnChange: func(exceeded bool, bytes int64) {
@@ -266,7 +266,10 @@ func (db *DB) run() {
 	}
 	db.background(func() { db.writes.Run(db.ctx) })
 	db.leases.Run(db.background)
-	db.background((&compactor{cfg: &db.cfg, state: db.state, node: db.node, ctx: db.ctx, failing: db.failing}).run)
+	db.background(func() {
+		compactor.Run(db.ctx, compactor.Config{Age: db.cfg.HistoryAge, Revisions: db.cfg.HistoryRevisions, Interval: db.cfg.CompactionInterval,
+			Now: db.cfg.edges.Now, State: db.state, Node: db.node, Failing: db.failing})
+	})
 	db.background(func() { db.watches.Run(db.ctx) })
 	db.background(db.quota.Run)
 	db.background(db.quota.Reclaim)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/member/quota"
-	"github.com/replkv/replkv/internal/serve/batch"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -31,19 +31,19 @@ func testQuotaOfOne(t *testing.T, limit int64) {
 		t.Fatal(err)
 	}
 	seq := uint64(0)
-	set := func(key string) batch.Write { return batch.Write{Op: "Set", Key: key} }
-	batchOf := func(ws ...batch.Write) *batch.Batch {
+	set := func(key string) session.RemoteWrite { return session.RemoteWrite{Op: "Set", Key: key} }
+	batchOf := func(ws ...session.RemoteWrite) *session.RemoteBatch {
 		seq++
-		return &batch.Batch{Session: id, Seq: seq, LowWater: seq - 1, Writes: ws}
+		return &session.RemoteBatch{Session: id, Seq: seq, LowWater: seq - 1, Writes: ws}
 	}
-	again := func(old *batch.Batch) *batch.Batch { // copies a batch, as if it had arrived over the network again
-		ws := append([]batch.Write(nil), old.Writes...)
+	again := func(old *session.RemoteBatch) *session.RemoteBatch { // copies a batch, as if it had arrived over the network again
+		ws := append([]session.RemoteWrite(nil), old.Writes...)
 		for i := range ws {
 			ws[i].Refused = nil
 		}
-		return &batch.Batch{Session: old.Session, Seq: old.Seq, LowWater: old.LowWater, Writes: ws}
+		return &session.RemoteBatch{Session: old.Session, Seq: old.Seq, LowWater: old.LowWater, Writes: ws}
 	}
-	write := func(w *batch.Batch) []batch.Result {
+	write := func(w *session.RemoteBatch) []session.RemoteResult {
 		t.Helper()
 		res, err := b.Write(ctx, w)
 		if err != nil {
@@ -88,12 +88,12 @@ func testQuotaOfOne(t *testing.T, limit int64) {
 
 	// An operation that was refused stays refused, while the other operations in its batch are
 	// applied.
-	var refused *batch.Batch
+	var refused *session.RemoteBatch
 	n := 0
 	over(func() bool {
 		n++
-		refused = batchOf(set(fmt.Sprintf("c%d", n)), batch.Write{Op: "Delete", Key: "a"}, batch.Write{Op: "Grant", Lease: LeaseID(n), TTL: time.Hour},
-			batch.Write{Op: "Txn", Txn: kv.Txn{Then: []kv.Op{kv.SetOp("d", nil)}}})
+		refused = batchOf(set(fmt.Sprintf("c%d", n)), session.RemoteWrite{Op: "Delete", Key: "a"}, session.RemoteWrite{Op: "Grant", Lease: LeaseID(n), TTL: time.Hour},
+			session.RemoteWrite{Op: "Txn", Txn: kv.Txn{Then: []kv.Op{kv.SetOp("d", nil)}}})
 		res := write(refused)
 		if res[1].Err != nil {
 			t.Fatalf("Delete: %v", res[1].Err)

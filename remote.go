@@ -11,7 +11,6 @@ import (
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/session"
-	"github.com/replkv/replkv/internal/serve/batch"
 	"github.com/replkv/replkv/store"
 )
 
@@ -23,7 +22,7 @@ import (
 // OpenSession opens a session for a remote client. It never proposes the same ID twice. Otherwise,
 // a late copy of the command could revive an evicted session, and old copies of its batches would
 // be accepted again.
-func (b serviceBackend) OpenSession(ctx context.Context) (id batch.Session, err error) {
+func (b serviceBackend) OpenSession(ctx context.Context) (id session.RemoteID, err error) {
 	db := b.DB
 	if err := db.check(ctx); err != nil {
 		return id, db.wrap("OpenSession", OutcomeNotDone, err)
@@ -53,7 +52,7 @@ func (b serviceBackend) OpenSession(ctx context.Context) (id batch.Session, err 
 }
 
 // Write commits a batch from a remote client's session.
-func (b serviceBackend) Write(ctx context.Context, w *batch.Batch) ([]batch.Result, error) {
+func (b serviceBackend) Write(ctx context.Context, w *session.RemoteBatch) ([]session.RemoteResult, error) {
 	db := b.DB
 	if err := db.check(ctx); err != nil {
 		return nil, db.wrap("Write", OutcomeNotDone, err)
@@ -103,7 +102,7 @@ func (b serviceBackend) admit(n int64) error {
 // encode encodes a batch. An operation that this member refuses is replaced with an invalid one, so
 // that apply refuses it too. The batch is proposed anyway: if another member has already accepted
 // it, the client receives the original result.
-func (db *DB) encode(ctx context.Context, b *batch.Batch) []byte {
+func (db *DB) encode(ctx context.Context, b *session.RemoteBatch) []byte {
 	var tooLow error // remembered, so that a batch waits for the format only once
 	raw := command.AppendBatchHeader(nil, command.SessionID(b.Session), b.Seq, b.LowWater, len(b.Writes))
 	for i := range b.Writes {
@@ -146,8 +145,8 @@ func (db *DB) encode(ctx context.Context, b *batch.Batch) []byte {
 	return raw
 }
 
-func (db *DB) written(ctx context.Context, b *batch.Batch, res *command.BatchResult, began time.Time) []batch.Result {
-	out := make([]batch.Result, len(res.Ops))
+func (db *DB) written(ctx context.Context, b *session.RemoteBatch, res *command.BatchResult, began time.Time) []session.RemoteResult {
+	out := make([]session.RemoteResult, len(res.Ops))
 	for i := range res.Ops {
 		w, r := &b.Writes[i], &res.Ops[i]
 		if r.Status == command.OK {
@@ -188,7 +187,7 @@ func (db *DB) written(ctx context.Context, b *batch.Batch, res *command.BatchRes
 }
 
 // writeGrows reports whether an operation that has not been encoded yet makes the state grow.
-func writeGrows(w *batch.Write) bool {
+func writeGrows(w *session.RemoteWrite) bool {
 	return w.Op == "Set" || w.Op == "Add" || w.Op == "Grant" || w.Op == "Txn" && quota.Puts(&w.Txn)
 }
 

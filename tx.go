@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/optimistic"
+	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -23,7 +23,7 @@ const maxTxnAge = 10 * time.Second
 func (db *DB) View(ctx context.Context, fn func(*ReadTx) error, opts ...ReadOption) error {
 	ctx, cancel := db.deadline(ctx)
 	defer cancel()
-	return optimistic.View(ctx, db.snapshots("View", readOptions(opts)), fn)
+	return verbs.View(ctx, db.snapshots("View", readOptions(opts)), fn)
 }
 
 // Update runs fn and commits its writes. If anything has changed since fn read it, Update runs fn
@@ -39,12 +39,12 @@ func (db *DB) Update(ctx context.Context, fn func(*Tx) error) (Revision, error) 
 	ctx, cancel := db.deadline(ctx)
 	defer cancel()
 	limits := kv.TxLimits{KeyBytes: db.cfg.MaxKeyBytes, ValueBytes: db.cfg.MaxValueBytes, Bytes: db.cfg.maxTxnBytes(), Size: db.cfg.MaxTxnOps}
-	return optimistic.Update(ctx, db.snapshots("Update", kv.ReadOptions{}), &db.turns, limits, fn, func() { db.counts.txnConflicts.Add(1) })
+	return verbs.Update(ctx, db.snapshots("Update", kv.ReadOptions{}), &db.turns, limits, fn, func() { db.counts.txnConflicts.Add(1) })
 }
 
 // snapshots returns the store that View and Update read from. op is the name of the call, for use
 // in errors.
-func (db *DB) snapshots(op string, o kv.ReadOptions) optimistic.Store {
+func (db *DB) snapshots(op string, o kv.ReadOptions) verbs.Store {
 	begin := func(ctx context.Context, after Revision) (kv.Snapshot, func(), error) {
 		o := o
 		if after > 0 {
@@ -71,7 +71,7 @@ func (db *DB) snapshots(op string, o kv.ReadOptions) optimistic.Store {
 			view.Close() // this closes only files that were being read, so an error does not matter
 		}, nil
 	}
-	return optimistic.Store{Begin: begin, Txn: db.Txn}
+	return verbs.Store{Begin: begin, Txn: db.Txn}
 }
 
 // snapshot reads from a view of the state. The view is closed if the transaction takes too long or

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/clearrange"
+	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
@@ -207,7 +207,7 @@ func deleteResult(res command.OpResult, err error) (DeleteResult, error) {
 // while it runs may survive. If it fails, the result says what has been deleted so far, and you can
 // call ClearRange again.
 func (db *DB) ClearRange(ctx context.Context, r Range) (DeleteResult, error) {
-	return clearrange.Run(ctx, db, r, db.cfg.MaxTxnOps)
+	return verbs.ClearRange(ctx, db, r, db.cfg.MaxTxnOps)
 }
 
 // maxBatchBytes limits the size of the batches that this member encodes. It leaves room for the

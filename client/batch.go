@@ -15,6 +15,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/flight"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 )
@@ -119,14 +120,7 @@ func resolvable(e *kv.Error) bool {
 		errors.Is(e.Err, context.DeadlineExceeded) || errors.Is(e.Err, context.Canceled) || status.Code(e.Err) == codes.Aborted
 }
 
-func pause(ctx context.Context) { sleep(ctx, retryPause) }
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
+func pause(ctx context.Context) { wait.Pause(ctx, nil, retryPause) }
 
 // note records the error, to be returned to callers that give up.
 func (w *writer) note(b *sentBatch, e *kv.Error) {

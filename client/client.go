@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/optimistic"
+	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -29,7 +29,7 @@ type Client struct {
 	cancel    context.CancelCauseFunc
 	writes    writer
 	reads     reader
-	queues    optimistic.Turns // for Update
+	queues    verbs.Turns // for Update
 }
 
 var (

@@ -13,6 +13,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 )
@@ -121,7 +122,7 @@ func (e *endpoint) attempt(ctx context.Context, others []*endpoint, patience tim
 					cancel(silentError{fmt.Errorf("%w: no response from %s", kv.ErrNoLeader, e.addr), better})
 				}
 			}
-			sleep(ctx, callPatience)
+			wait.Pause(ctx, nil, callPatience)
 		}
 	})
 	defer check.Stop()

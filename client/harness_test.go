@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/serve/service"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 )
@@ -32,7 +33,7 @@ func (w *world) dial(ctx context.Context, name string) (net.Conn, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	case "busy":
-		if sleep(ctx, 2*connectPatience); ctx.Err() != nil {
+		if wait.Pause(ctx, nil, 2*connectPatience); ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
 	}

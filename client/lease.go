@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/keepalive"
+	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -75,7 +75,7 @@ func (c *Client) KeepAliveOnce(ctx context.Context, id kv.LeaseID) (time.Duratio
 // KeepAlive keeps a lease alive until ctx is done, the lease has ended (kv.ErrLeaseNotFound), or
 // the server rejects this client. See kv.Lessor.
 func (c *Client) KeepAlive(ctx context.Context, id kv.LeaseID) error {
-	return keepalive.Run(ctx, c.ctx, c.timeout, func(ctx context.Context) (time.Duration, error) {
+	return verbs.KeepAlive(ctx, c.ctx, c.timeout, func(ctx context.Context) (time.Duration, error) {
 		return c.keepAlive(ctx, "KeepAlive", id)
 	}, func(err error) bool {
 		code := codes.OK

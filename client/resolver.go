@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/resolver"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // lookUpPause is the least time between two look-ups of an endpoint's name.
@@ -45,7 +47,7 @@ func (r *promptResolver) run(ctx context.Context, current resolver.Resolver, bui
 			case <-ctx.Done():
 			}
 		}
-		sleep(ctx, lookUpPause)
+		wait.Pause(ctx, nil, lookUpPause)
 		if current.Close(); ctx.Err() != nil {
 			return
 		}

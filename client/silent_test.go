@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
 )
@@ -52,7 +53,7 @@ func TestSilentServer(t *testing.T) {
 						<-ctx.Done()
 						return ctx.Err()
 					}
-					sleep(ctx, time.Until(until))
+					wait.Pause(ctx, nil, time.Until(until))
 					return ctx.Err()
 				}
 				if a.Before = busy; test.both {

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/optimistic"
+	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -108,7 +108,7 @@ func txnFromProto(m *replkvv1.TxnResponse, t *kv.Txn) kv.TxnResult {
 func (c *Client) View(ctx context.Context, fn func(*kv.ReadTx) error, opts ...kv.ReadOption) error {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return optimistic.View(ctx, c.snapshots(opts), fn)
+	return verbs.View(ctx, c.snapshots(opts), fn)
 }
 
 // Update runs fn and commits its writes. If anything that fn read changes before the commit, Update
@@ -116,7 +116,7 @@ func (c *Client) View(ctx context.Context, fn func(*kv.ReadTx) error, opts ...kv
 func (c *Client) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revision, error) {
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	return optimistic.Update(ctx, c.snapshots(nil), &c.queues, kv.TxLimits{Bytes: maxRequestBytes, Size: maxTxnSize}, fn, func() {})
+	return verbs.Update(ctx, c.snapshots(nil), &c.queues, kv.TxLimits{Bytes: maxRequestBytes, Size: maxTxnSize}, fn, func() {})
 }
 
 // maxTxnSize is the largest transaction that members accept.
@@ -124,8 +124,8 @@ const maxTxnSize = 100_000
 
 // snapshots returns a Store whose snapshots have the revision that a read with the same options
 // would see. Any member can serve reads at that revision.
-func (c *Client) snapshots(opts []kv.ReadOption) optimistic.Store {
-	return optimistic.Store{Txn: c.Txn, Begin: func(ctx context.Context, after kv.Revision) (kv.Snapshot, func(), error) {
+func (c *Client) snapshots(opts []kv.ReadOption) verbs.Store {
+	return verbs.Store{Txn: c.Txn, Begin: func(ctx context.Context, after kv.Revision) (kv.Snapshot, func(), error) {
 		rev, err := after, error(nil)
 		if after == 0 {
 			rev, err = c.Revision(ctx, opts...)

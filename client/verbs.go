@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/clearrange"
+	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -117,7 +117,7 @@ const firstClear = 10_000
 // while it runs may survive. If it fails, the result says what has been deleted so far, and you can
 // call ClearRange again. If ctx has no deadline, RequestTimeout applies to each transaction.
 func (c *Client) ClearRange(ctx context.Context, r kv.Range) (kv.DeleteResult, error) {
-	return clearrange.Run(ctx, c, r, firstClear)
+	return verbs.ClearRange(ctx, c, r, firstClear)
 }
 
 // Count returns the number of keys in r. Counting millions of keys may take longer than

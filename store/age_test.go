@@ -292,7 +292,7 @@ func TestManifestIsBounded(t *testing.T) {
 		if err != nil || manifests > 2*mb+mb/4 {
 			t.Errorf("the manifests have %d bytes, %v", manifests, err)
 		}
-		if err := e.witness.verify(); err != nil {
+		if err := e.manifestSums.verify(); err != nil {
 			t.Error(err)
 		}
 		mem := vfs.NewCrashableMem()

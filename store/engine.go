@@ -28,22 +28,22 @@ type engine struct {
 	refs    atomic.Int64 // invariant: the db is open while refs > 0
 	closing func()       // aborts compactions, which can take a long time
 	// closed is closed once db has been closed. closeErr is valid from then on.
-	closed    chan struct{}
-	closeErr  error
-	onClose   func() // runs after db has been closed
-	stalled   atomic.Bool
-	swept     atomic.Int64    // revision up to which history has been removed
-	depth     atomic.Int32    // number of sublevels in level 0
-	live      atomic.Int64    // size of the files that contain the current data
-	due       atomic.Bool     // whether the two fields above are about to be updated
-	measuring sync.Mutex      // prevents an older measurement from replacing a newer one
-	flattened pebble.TableNum // the table that flatten chose last; guarded by measuring
-	tables    atomic.Int64    // number of tables created by flushes and compactions since the engine was opened
-	failed    *engineFailure
-	files     *meter
-	witness   *witness
-	index     *index
-	scheduler *disk.Scheduler
+	closed       chan struct{}
+	closeErr     error
+	onClose      func() // runs after db has been closed
+	stalled      atomic.Bool
+	swept        atomic.Int64    // revision up to which history has been removed
+	depth        atomic.Int32    // number of sublevels in level 0
+	live         atomic.Int64    // size of the files that contain the current data
+	due          atomic.Bool     // whether the two fields above are about to be updated
+	measuring    sync.Mutex      // prevents an older measurement from replacing a newer one
+	flattened    pebble.TableNum // the table that flatten chose last; guarded by measuring
+	tables       atomic.Int64    // number of tables created by flushes and compactions since the engine was opened
+	failed       *engineFailure
+	files        *meter
+	manifestSums *manifestSums
+	index        *index
+	scheduler    *disk.Scheduler
 	// removing is the revision up to which history has been or is being removed. It is set before the
 	// first removal commits. A reader that loads it after taking a snapshot therefore knows what may
 	// be missing from the snapshot.
@@ -90,10 +90,10 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 		return nil, fmt.Errorf("open state: %w", err)
 	}
 	e := &engine{dir: dir, closed: make(chan struct{}), files: files, scheduler: disk.NewScheduler(),
-		witness: &witness{FS: files, dir: dir, files: map[string]written{}}}
+		manifestSums: &manifestSums{FS: files, dir: dir, files: map[string]written{}}}
 	fail := func(err error) { report(e, err) }
 	failed := &engineFailure{report: fail, ch: make(chan struct{})}
-	fs, opened, damaged, closing := disk.ForEngine(e.witness, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
+	fs, opened, damaged, closing := disk.ForEngine(e.manifestSums, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
 	work := newBackground(e.scheduler, o.OnBackground)
 	e.failed, e.closing = failed, func() { closing(); work.close() }
 	opts := &pebble.Options{
@@ -288,7 +288,7 @@ func (e *engine) checkpoint(dir string) error {
 				err = fmt.Errorf("panic: %w", cause)
 			}
 		}()
-		if err := e.witness.verify(); err != nil {
+		if err := e.manifestSums.verify(); err != nil {
 			return err
 		}
 		return asCorrupt(e.db.Checkpoint(dir))

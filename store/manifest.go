@@ -16,10 +16,10 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// witness is a file system that remembers a checksum of what an engine has written to its manifest and its
+// manifestSums is a file system that remembers a checksum of what an engine has written to its manifest and its
 // options. Pebble writes both anew in Open, and does not read them until the next one. It could not tell
 // a damaged end of the manifest from a write in progress, and the options have no checksum.
-type witness struct {
+type manifestSums struct {
 	vfs.FS
 	dir string
 
@@ -33,17 +33,17 @@ type written struct {
 	sum  uint32
 }
 
-func (w *witness) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (w *manifestSums) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := w.FS.Create(name, c)
 	base := w.PathBase(name)
 	if err != nil || name != w.PathJoin(w.dir, base) || !strings.HasPrefix(base, "MANIFEST") && !strings.HasSuffix(base, ".dbtmp") {
 		return f, err
 	}
-	return &witnessedFile{File: f, w: w, name: name}, nil
+	return &checksummedFile{File: f, w: w, name: name}, nil
 }
 
 // Rename follows the options from their temporary name.
-func (w *witness) Rename(old, name string) error {
+func (w *manifestSums) Rename(old, name string) error {
 	file, known := w.forget(old)
 	err := w.FS.Rename(old, name)
 	if known && err == nil {
@@ -52,21 +52,21 @@ func (w *witness) Rename(old, name string) error {
 	return err
 }
 
-func (w *witness) Remove(name string) error {
+func (w *manifestSums) Remove(name string) error {
 	w.forget(name)
 	return w.FS.Remove(name)
 }
 
 // Unwrap returns the wrapped file system.
-func (w *witness) Unwrap() vfs.FS { return w.FS }
+func (w *manifestSums) Unwrap() vfs.FS { return w.FS }
 
-func (w *witness) note(name string, file written) {
+func (w *manifestSums) note(name string, file written) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.files[name] = file
 }
 
-func (w *witness) forget(name string) (written, bool) {
+func (w *manifestSums) forget(name string) (written, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	file, known := w.files[name]
@@ -74,14 +74,14 @@ func (w *witness) forget(name string) (written, bool) {
 	return file, known
 }
 
-func (w *witness) known() map[string]written {
+func (w *manifestSums) known() map[string]written {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return maps.Clone(w.files)
 }
 
 // verify returns kv.ErrCorrupt if a file no longer begins with what was written.
-func (w *witness) verify() error {
+func (w *manifestSums) verify() error {
 	files := w.known()
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		err := w.verifyFile(name, files[name])
@@ -92,7 +92,7 @@ func (w *witness) verify() error {
 	return nil
 }
 
-func (w *witness) verifyFile(name string, want written) error {
+func (w *manifestSums) verifyFile(name string, want written) error {
 	f, err := disk.OpenUncached(w.FS, name)
 	if err != nil {
 		return disk.OpenError(err)
@@ -105,14 +105,14 @@ func (w *witness) verifyFile(name string, want written) error {
 	return err
 }
 
-type witnessedFile struct {
+type checksummedFile struct {
 	vfs.File
-	w       *witness
+	w       *manifestSums
 	name    string
 	written written
 }
 
-func (f *witnessedFile) Write(p []byte) (int, error) {
+func (f *checksummedFile) Write(p []byte) (int, error) {
 	sum := crc32.Update(f.written.sum, castagnoli, p) // first, because some files modify the buffers that they write
 	n, err := f.File.Write(p)
 	if err == nil {

@@ -40,7 +40,7 @@ func (s *Store) Scrub(progress func(done, total int64) error) error {
 var errReplaced = errors.New("the engine has been replaced")
 
 func (e *engine) scrub(fs disk.FS, progress func(done, total int64) error) error {
-	if err := e.witness.verify(); err != nil {
+	if err := e.manifestSums.verify(); err != nil {
 		return err
 	}
 	live, err := e.liveFiles()

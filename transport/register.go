@@ -7,7 +7,7 @@ import (
 	pb "github.com/Jille/raft-grpc-transport/proto"
 	"google.golang.org/grpc"
 
-	"github.com/replkv/replkv/internal/serve/service/mount"
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -19,7 +19,7 @@ func (t *Transport) Register(s grpc.ServiceRegistrar) error {
 	if s == nil {
 		return fmt.Errorf("%w: the gRPC server is nil", kv.ErrInvalidArgument)
 	}
-	if err := mount.Check(s, peerServices()...); err != nil {
+	if err := dial.CheckUnregistered(s, peerServices()...); err != nil {
 		return err
 	}
 	pb.RegisterRaftTransportServer(s, raftServer{t: t})

@@ -23,12 +23,51 @@ type importRule struct {
 	reach bool
 	// Exactly one of never and only is set. Their entries are import paths, which also match
 	// everything below them. "std" stands for the standard library. Packages in this module begin with
-	// "./".
+	// "./", and "." is only the root.
 	never []string
 	only  []string
 }
 
 var importRules = []importRule{
+	// The rooms of internal/. Imports point down this list, and docs/internals/architecture.md explains it.
+	{
+		why: "only the root may use upkeep, because every call must be correct without it; the commands and the page print its verdict",
+		but: []string{".", "internal/upkeep", "statuspage"}, never: []string{"./internal/upkeep"},
+	},
+	{
+		why: "upkeep watches over the member, and knows neither the root nor remote clients",
+		in:  []string{"internal/upkeep"}, never: []string{".", "./internal/serve", "./internal/bridge"},
+	},
+	{
+		why: "serve gets the store as an interface",
+		in:  []string{"internal/serve"}, never: []string{".", "./store", "./transport", "./internal/bridge"},
+	},
+	{
+		why: "a part of the member serves calls, wherever they come from",
+		in:  []string{"internal/member"}, never: []string{".", "./internal/serve"},
+	},
+	{
+		why: "the decisions about a member's condition must stay pure functions",
+		in:  []string{"internal/member/condition"}, only: []string{"std", "./kv", "./transport/peerpb"},
+	},
+	{
+		why: "store and transport lie below the parts of a member",
+		in:  []string{"store", "transport"}, never: []string{".", "./internal/member", "./internal/serve"},
+	},
+	{
+		why: "codec only encodes and decodes",
+		in:  []string{"internal/codec"}, reach: true,
+		never: []string{".", "./internal/member", "./internal/serve", "./internal/bridge", "./transport"},
+	},
+	{
+		why: "base knows nothing of raft or of the state",
+		in:  []string{"internal/base"}, only: []string{"std", "./kv", "./internal/base", grpcModule, "golang.org/x/sys"},
+	},
+	{
+		why: "the root and the store fill the bridge, so it must lie below both",
+		in:  []string{"internal/bridge"}, only: []string{"std", "./kv", "./store/disk", "./internal/base", "./internal/bridge"},
+	},
+
 	{
 		why: "processes that do not embed the store also use kv, so it must not add dependencies",
 		in:  []string{"kv"}, only: []string{"std", "./kv", "./tuple"},
@@ -78,7 +117,7 @@ var importRules = []importRule{
 	{
 		why: "a client must link neither the engine nor raft",
 		in:  []string{"client"}, reach: true,
-		only: []string{"std", "./client", "./kv", "./tuple", "./api", "./internal/codec/wireerr", "./internal/base/optimistic", "./internal/base/dial", "./internal/base/keepalive", "./internal/base/clearrange", "./internal/base/flight", "./internal/base/secret", "./internal/base/input", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto"},
+		only: []string{"std", "./client", "./kv", "./tuple", "./api", "./internal/codec/wireerr", "./internal/base", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto"},
 	},
 	{
 		why: "locks and elections must work with the embedded store and with package client",
@@ -170,6 +209,9 @@ func matchImport(entry, name string) bool {
 		first, _, _ := strings.Cut(name, "/")
 		return !strings.Contains(first, ".")
 	}
+	if entry == "." {
+		return name == module
+	}
 	if rest, ok := strings.CutPrefix(entry, "./"); ok {
 		entry = module + "/" + rest
 	}
@@ -180,6 +222,15 @@ func TestImportsPlanted(t *testing.T) {
 	for _, c := range []struct{ dir, imports, want string }{
 		{"kv", "google.golang.org/grpc/codes", "package kv imports google.golang.org/grpc/codes"},
 		{"kv", module + "/internal/codec/command", "package kv imports"},
+		{"internal/member/lease", module + "/internal/upkeep/integrity", "only the root may use upkeep"},
+		{"internal/upkeep/integrity", module, "upkeep watches over the member"},
+		{"internal/serve/service", module + "/store", "serve gets the store"},
+		{"internal/member/lease", module + "/internal/serve/service", "a part of the member"},
+		{"internal/member/condition", module + "/store", "pure functions"},
+		{"transport", module + "/internal/member/session", "lie below the parts"},
+		{"internal/codec/wireerr", module + "/internal/member/session", "codec only encodes"},
+		{"internal/base/wait", module + "/internal/codec/command", "base knows nothing"},
+		{"internal/bridge", module + "/store", "must lie below both"},
 		{"store", raftModule, "package store imports " + raftModule},
 		{"store/disk", grpcModule, "package store/disk imports"},
 		{"store", module + "/helper", "imports " + raftModule + " through helper"},

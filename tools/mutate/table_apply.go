@@ -11,7 +11,7 @@ var ofApply = []mutant{
 	},
 	{
 		name: "the age of history is measured only by wall clocks",
-		file: "compact.go",
+		file: "internal/upkeep/compactor/compactor.go",
 		old:  "return min(max(rev, old), young), err",
 		new:  "return max(rev, min(old, young)*0), err",
 		by:   trial{pkg: "tests/cluster", run: "^TestHistoryAgeByWrongClocks$", why: `after write \d+: compacted`},

@@ -1,4 +1,4 @@
-// Package wait waits for time, for a signal, for a lock, or for several calls.
+// Package wait waits for time, for a signal, for a lock, for several calls, or for one that may never return.
 package wait
 
 import (

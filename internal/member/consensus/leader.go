@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -181,6 +182,11 @@ func (w *leaderWatch) proposeEpoch(term uint64) {
 func (n *Node) Leads(term uint64) bool {
 	r := n.Raft()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
+}
+
+// LostLeadership reports whether a proposal has failed only because this member is not, or no longer, the leader.
+func LostLeadership(err error) bool {
+	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrLeadershipTransferInProgress)
 }
 
 // Leading reports whether this member is the leader and has applied everything that was committed

@@ -1,5 +1,5 @@
 // Package consensus commits batches and confirms reads on any member, forwarding them to the leader
-// if necessary. It contains all workarounds for hashicorp/raft.
+// if necessary. docs/internals/dependencies.md lists the workarounds for hashicorp/raft here and elsewhere.
 package consensus
 
 import (

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/offload"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -169,7 +169,7 @@ func (w *Watcher) step(ctx, stop context.Context) (more bool, err error) {
 	q := hub.limits.query(w.pos, w.o.want)
 	q.Keys = w.o.Range
 	due := w.reportDue() // a request that comes later may be for a newer revision than the page has
-	page, err := offload.Do(ctx, stop, nil, func() (store.ChangesPage, error) { return hub.src.Changes(q) }, nil)
+	page, err := wait.Offload(ctx, stop, nil, func() (store.ChangesPage, error) { return hub.src.Changes(q) }, nil)
 	if err != nil {
 		if err := ended(ctx, stop); err != nil {
 			return false, err
@@ -196,7 +196,7 @@ func (w *Watcher) step(ctx, stop context.Context) (more bool, err error) {
 	}
 	// attach waits for the hub, which may be waiting for the disk.
 	pos := w.pos
-	return offload.Do(ctx, stop, nil, func() (bool, error) { return !hub.attach(w, pos), nil }, nil)
+	return wait.Offload(ctx, stop, nil, func() (bool, error) { return !hub.attach(w, pos), nil }, nil)
 }
 
 func (w *Watcher) reportDue() bool {

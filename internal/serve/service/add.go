@@ -5,7 +5,7 @@ import (
 	"context"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/serve/batch"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -25,9 +25,9 @@ func (s *kvServer) Add(ctx context.Context, req *replkvv1.AddRequest) (*replkvv1
 	return &replkvv1.AddResponse{Sum: sum}, nil
 }
 
-func addOf(req *replkvv1.AddRequest) batch.Write {
+func addOf(req *replkvv1.AddRequest) session.RemoteWrite {
 	k, keyErr := key(req.GetKey())
 	lease, leaseErr := grantID(req.GetLease())
 	ttl, ttlErr := setTTL(req.GetTtlMs())
-	return batch.Write{Op: "Add", Key: k, Delta: req.GetDelta(), Set: kv.SetOptions{Lease: lease, TTL: ttl}, Refused: cmp.Or(keyErr, leaseErr, ttlErr)}
+	return session.RemoteWrite{Op: "Add", Key: k, Delta: req.GetDelta(), Set: kv.SetOptions{Lease: lease, TTL: ttl}, Refused: cmp.Or(keyErr, leaseErr, ttlErr)}
 }

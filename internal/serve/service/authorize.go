@@ -11,7 +11,7 @@ import (
 	"time"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/serve/batch"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -84,7 +84,7 @@ func (a *authorized) Set(ctx context.Context, key string, value []byte, opts ...
 	for _, opt := range opts {
 		opt.ApplySet(&o)
 	}
-	w := []batch.Write{{Op: "Set", Key: key, Set: o}}
+	w := []session.RemoteWrite{{Op: "Set", Key: key, Set: o}}
 	if a.decide(ctx, w); w[0].Refused != nil {
 		return 0, w[0].Refused
 	}
@@ -92,7 +92,7 @@ func (a *authorized) Set(ctx context.Context, key string, value []byte, opts ...
 }
 
 func (a *authorized) Add(ctx context.Context, key string, delta int64, opts ...kv.SetOption) (int64, error) {
-	w := []batch.Write{{Op: "Add", Key: key}}
+	w := []session.RemoteWrite{{Op: "Add", Key: key}}
 	for _, opt := range opts {
 		opt.ApplySet(&w[0].Set)
 	}
@@ -130,7 +130,7 @@ func (a *authorized) mayDelete(ctx context.Context, op string, r kv.Range, opts 
 }
 
 func (a *authorized) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
-	w := []batch.Write{{Op: "Txn", Txn: t}}
+	w := []session.RemoteWrite{{Op: "Txn", Txn: t}}
 	if a.decide(ctx, w); w[0].Refused != nil {
 		return kv.TxnResult{}, w[0].Refused
 	}
@@ -257,16 +257,16 @@ func (a *authorized) Leases(ctx context.Context) ([]kv.LeaseInfo, error) {
 	return a.b.Leases(ctx)
 }
 
-func (a *authorized) OpenSession(ctx context.Context) (batch.Session, error) {
+func (a *authorized) OpenSession(ctx context.Context) (session.RemoteID, error) {
 	if err := a.may(ctx, kv.AccessWrite, "OpenSession"); err != nil {
-		return batch.Session{}, err
+		return session.RemoteID{}, err
 	}
 	return a.b.OpenSession(ctx)
 }
 
 // Write refuses individual operations, and executes the rest of the batch.
-func (a *authorized) Write(ctx context.Context, b *batch.Batch) ([]batch.Result, error) {
-	if !slices.ContainsFunc(b.Writes, func(w batch.Write) bool { return w.Refused == nil }) { // decide would not ask, but the batch is still written to the log
+func (a *authorized) Write(ctx context.Context, b *session.RemoteBatch) ([]session.RemoteResult, error) {
+	if !slices.ContainsFunc(b.Writes, func(w session.RemoteWrite) bool { return w.Refused == nil }) { // decide would not ask, but the batch is still written to the log
 		if err := a.may(ctx, kv.AccessWrite, "Write"); err != nil {
 			return nil, err
 		}
@@ -276,7 +276,7 @@ func (a *authorized) Write(ctx context.Context, b *batch.Batch) ([]batch.Result,
 }
 
 // decide refuses the writes that the application does not allow.
-func (a *authorized) decide(ctx context.Context, writes []batch.Write) {
+func (a *authorized) decide(ctx context.Context, writes []session.RemoteWrite) {
 	for i := range writes {
 		if w := &writes[i]; w.Refused == nil {
 			w.Refused = a.mayWrite(ctx, w)
@@ -305,7 +305,7 @@ const leaseLooks = 64
 
 // leaseAnswers returns the result of mayLease for each use of a lease. It reads the leases
 // concurrently, because each read takes a round trip to the leader.
-func (a *authorized) leaseAnswers(ctx context.Context, writes []batch.Write) map[leaseUse]error {
+func (a *authorized) leaseAnswers(ctx context.Context, writes []session.RemoteWrite) map[leaseUse]error {
 	var mu sync.Mutex // guards answers
 	answers := map[leaseUse]error{}
 	seen := map[leaseUse]bool{}
@@ -333,7 +333,7 @@ func (a *authorized) leaseAnswers(ctx context.Context, writes []batch.Write) map
 
 // leaseUses returns the leases that a write revokes or attaches keys to, or nil if the write has
 // already been refused.
-func leaseUses(w *batch.Write) []leaseUse {
+func leaseUses(w *session.RemoteWrite) []leaseUse {
 	switch {
 	case w.Refused != nil:
 	case (w.Op == "Set" || w.Op == "Add") && w.Set.Lease != 0:
@@ -360,7 +360,7 @@ func txnLeases(out []leaseUse, t *kv.Txn) []leaseUse {
 }
 
 // mayWrite asks for access to the keys that a write reads or changes.
-func (a *authorized) mayWrite(ctx context.Context, w *batch.Write) error {
+func (a *authorized) mayWrite(ctx context.Context, w *session.RemoteWrite) error {
 	switch w.Op {
 	case "Set", "Add", "Delete", "DeleteRange":
 		r := w.Range

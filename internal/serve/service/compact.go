@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/serve/batch"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -59,7 +59,7 @@ func (s *kvServer) Compact(ctx context.Context, req *replkvv1.CompactRequest) (*
 }
 
 // decideCompacts refuses the compactions in a batch, unless the caller may compact.
-func (s *kvServer) decideCompacts(ctx context.Context, writes []batch.Write) {
+func (s *kvServer) decideCompacts(ctx context.Context, writes []session.RemoteWrite) {
 	asked := false
 	var answer error
 	for i := range writes {

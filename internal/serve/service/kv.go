@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/serve/batch"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -78,7 +78,7 @@ func (s *kvServer) Set(ctx context.Context, req *replkvv1.SetRequest) (*replkvv1
 		out.Prev = itemToProto(&prev)
 	}
 	if n := proto.Size(out); n > maxMessageBytes {
-		return nil, writeError("Set", dropped("Set", &batch.Result{DeleteResult: kv.DeleteResult{Revision: rev}}, n))
+		return nil, writeError("Set", dropped("Set", &session.RemoteResult{DeleteResult: kv.DeleteResult{Revision: rev}}, n))
 	}
 	return out, nil
 }
@@ -152,7 +152,7 @@ func deleteResponse(op string, res *kv.DeleteResult) (*replkvv1.DeleteResponse, 
 		out.Prev = append(out.Prev, itemToProto(&res.Prev[i]))
 	}
 	if n := proto.Size(out); n > maxMessageBytes {
-		return nil, writeError(op, dropped(op, &batch.Result{DeleteResult: *res}, n))
+		return nil, writeError(op, dropped(op, &session.RemoteResult{DeleteResult: *res}, n))
 	}
 	return out, nil
 }

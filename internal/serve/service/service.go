@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/serve/batch"
-	"github.com/replkv/replkv/internal/serve/service/mount"
+	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -55,10 +55,10 @@ type Backend interface {
 	// order of the keys, until fn returns false.
 	ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool) error
 	// OpenSession opens a new session.
-	OpenSession(ctx context.Context) (batch.Session, error)
+	OpenSession(ctx context.Context) (session.RemoteID, error)
 	// Write executes a batch exactly once, even if it is called again with the same batch, and returns
 	// a result for each operation. It returns kv.ErrSessionNotFound if the session no longer exists.
-	Write(ctx context.Context, b *batch.Batch) ([]batch.Result, error)
+	Write(ctx context.Context, b *session.RemoteBatch) ([]session.RemoteResult, error)
 }
 
 // maxMessageBytes is gRPC's default limit on received messages, less a margin for framing.
@@ -112,7 +112,7 @@ func prepare(s grpc.ServiceRegistrar, b Backend, o Options, names []string) (Bac
 	if o.Authorize != nil {
 		b = &authorized{b: b, ask: o.Authorize}
 	}
-	return b, mount.Check(s, names...)
+	return b, dial.CheckUnregistered(s, names...)
 }
 
 var (

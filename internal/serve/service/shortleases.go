@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/serve/batch"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -55,7 +55,7 @@ func (b shortLeases) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
 	return b.Backend.Txn(ctx, t)
 }
 
-func (b shortLeases) Write(ctx context.Context, bt *batch.Batch) ([]batch.Result, error) {
+func (b shortLeases) Write(ctx context.Context, bt *session.RemoteBatch) ([]session.RemoteResult, error) {
 	for i := range bt.Writes {
 		if w := &bt.Writes[i]; w.Refused == nil {
 			w.Refused = short(max(w.TTL, w.Set.TTL, command.LongestTTL(&w.Txn)))

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/serve/batch"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -39,25 +39,25 @@ func (s *kvServer) Write(ctx context.Context, req *replkvv1.WriteRequest) (*repl
 	return writeResponse(b, done), nil
 }
 
-func batchOf(req *replkvv1.WriteRequest) (*batch.Batch, error) {
-	b := &batch.Batch{Seq: req.GetSeq(), LowWater: req.GetLowWater()}
+func batchOf(req *replkvv1.WriteRequest) (*session.RemoteBatch, error) {
+	b := &session.RemoteBatch{Seq: req.GetSeq(), LowWater: req.GetLowWater()}
 	switch n := len(req.GetOperations()); {
-	case len(req.GetSession()) != len(b.Session) || batch.Session(req.GetSession()) == batch.Session{}:
+	case len(req.GetSession()) != len(b.Session) || session.RemoteID(req.GetSession()) == session.RemoteID{}:
 		return nil, invalid("the session ID must be 16 bytes long and must not be all zeros")
 	case b.Seq == 0 || b.LowWater >= b.Seq:
 		return nil, invalid("seq %d must be above low_water %d", b.Seq, b.LowWater)
-	case n == 0 || n > batch.MaxWrites:
-		return nil, invalid("the batch has %d operations, but must have between 1 and %d", n, batch.MaxWrites)
+	case n == 0 || n > session.MaxRemoteWrites:
+		return nil, invalid("the batch has %d operations, but must have between 1 and %d", n, session.MaxRemoteWrites)
 	}
-	b.Session = batch.Session(req.GetSession())
-	b.Writes = make([]batch.Write, len(req.GetOperations()))
+	b.Session = session.RemoteID(req.GetSession())
+	b.Writes = make([]session.RemoteWrite, len(req.GetOperations()))
 	for i, op := range req.GetOperations() {
 		b.Writes[i] = writeOf(op)
 	}
 	return b, nil
 }
 
-func writeOf(m *replkvv1.WriteOperation) (w batch.Write) {
+func writeOf(m *replkvv1.WriteOperation) (w session.RemoteWrite) {
 	switch op := m.GetOperation().(type) {
 	case *replkvv1.WriteOperation_Set:
 		w.Op, w.Value = "Set", op.Set.GetValue()
@@ -115,7 +115,7 @@ func grantOf(m *replkvv1.GrantRequest) (id kv.LeaseID, ttl time.Duration, err er
 	return id, ttl, err
 }
 
-func addCondition(w *batch.Write, m *replkvv1.Condition) {
+func addCondition(w *session.RemoteWrite, m *replkvv1.Condition) {
 	cond, err := condition(m)
 	switch {
 	case err != nil && w.Refused == nil:
@@ -128,7 +128,7 @@ func addCondition(w *batch.Write, m *replkvv1.Condition) {
 
 // writeResponse returns the response for a batch that was executed. If the response is too large
 // for a message, the items returned by the last operations are omitted.
-func writeResponse(b *batch.Batch, done []batch.Result) *replkvv1.WriteResponse {
+func writeResponse(b *session.RemoteBatch, done []session.RemoteResult) *replkvv1.WriteResponse {
 	out := &replkvv1.WriteResponse{Results: make([]*replkvv1.WriteResult, len(done))}
 	for i := range done {
 		d := &done[i]
@@ -172,7 +172,7 @@ func branchTaken(res *kv.TxnResult) *replkvv1.TxnResponse {
 
 // dropped returns the error for an operation that was executed, but whose result does not fit into
 // a message.
-func dropped(op string, d *batch.Result, n int) error {
+func dropped(op string, d *session.RemoteResult, n int) error {
 	if op == "Txn" {
 		return txnDropped(&d.Txn, n)
 	}

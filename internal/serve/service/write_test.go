@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/serve/batch"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
 )
@@ -63,7 +63,7 @@ func TestInvalidBatches(t *testing.T) {
 		"low water at seq":      {Session: id, Seq: 7, LowWater: 7, Operations: one},
 		"low water above seq":   {Session: id, Seq: 7, LowWater: 1 << 63, Operations: one},
 		"no operations":         {Session: id, Seq: 1},
-		"too many operations":   {Session: id, Seq: 1, Operations: make([]*replkvv1.WriteOperation, batch.MaxWrites+1)},
+		"too many operations":   {Session: id, Seq: 1, Operations: make([]*replkvv1.WriteOperation, session.MaxRemoteWrites+1)},
 		"outside of the window": {Session: id, Seq: 66, LowWater: 1, Operations: one},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -191,7 +191,9 @@ func TestWrongResultCount(t *testing.T) {
 
 type shortBackend struct{ *kvtest.Fake }
 
-func (shortBackend) Write(context.Context, *batch.Batch) ([]batch.Result, error) { return nil, nil }
+func (shortBackend) Write(context.Context, *session.RemoteBatch) ([]session.RemoteResult, error) {
+	return nil, nil
+}
 
 // TestOversizedPreviousItems checks that previous items that do not fit into a message are dropped,
 // starting with those of the last operation. Even a response with many errors must still fit.
@@ -206,7 +208,7 @@ func TestOversizedPreviousItems(t *testing.T) {
 	for i := range 3 {
 		ops = append(ops, deleteOp(&replkvv1.DeleteRequest{Key: fmt.Append(nil, i), ReturnPrev: true}))
 	}
-	for len(ops) < batch.MaxWrites/4 {
+	for len(ops) < session.MaxRemoteWrites/4 {
 		ops = append(ops, deleteOp(&replkvv1.DeleteRequest{}))
 	}
 	res, err := c.Write(t.Context(), &replkvv1.WriteRequest{Session: id, Seq: 1, Operations: ops})
@@ -254,7 +256,7 @@ func FuzzBatchOf(f *testing.F) {
 			}
 			return
 		}
-		if len(b.Writes) != len(req.GetOperations()) || b.Seq <= b.LowWater || b.Session == (batch.Session{}) {
+		if len(b.Writes) != len(req.GetOperations()) || b.Seq <= b.LowWater || b.Session == (session.RemoteID{}) {
 			t.Errorf("got %+v", b)
 		}
 		for _, w := range b.Writes {

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/keepalive"
+	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -139,7 +139,7 @@ func (f *Fake) KeepAliveOnce(ctx context.Context, id kv.LeaseID) (time.Duration,
 
 // KeepAlive implements kv.Lessor.
 func (f *Fake) KeepAlive(ctx context.Context, id kv.LeaseID) error {
-	return keepalive.Run(ctx, context.Background(), time.Minute, func(ctx context.Context) (time.Duration, error) {
+	return verbs.KeepAlive(ctx, context.Background(), time.Minute, func(ctx context.Context) (time.Duration, error) {
 		return f.KeepAliveOnce(ctx, id)
 	}, nil)
 }

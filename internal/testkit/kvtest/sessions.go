@@ -9,26 +9,26 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/replkv/replkv/internal/serve/batch"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
 
 // Sessions records the results of batches, as the state machine does.
 type Sessions struct {
 	mu     sync.Mutex // guards the fields below; held while a batch is being executed
-	open   map[batch.Session]*session
+	open   map[session.RemoteID]*fakeSession
 	next   uint64
 	opened int
 }
 
-type session struct {
+type fakeSession struct {
 	low     uint64
 	batches map[uint64]*doneBatch
 }
 
 type doneBatch struct {
-	writes  []batch.Write
-	results []batch.Result
+	writes  []session.RemoteWrite
+	results []session.RemoteResult
 }
 
 // window is how far a batch's number may be above the low-water mark.
@@ -36,7 +36,7 @@ const window = 64
 
 // NewSessions returns an empty Sessions.
 func NewSessions() *Sessions {
-	return &Sessions{open: make(map[batch.Session]*session)}
+	return &Sessions{open: make(map[session.RemoteID]*fakeSession)}
 }
 
 // Evict ends all sessions.
@@ -54,7 +54,7 @@ func (s *Sessions) Opened() int {
 }
 
 // OpenSession implements service.Backend.
-func (f *Fake) OpenSession(ctx context.Context) (id batch.Session, err error) {
+func (f *Fake) OpenSession(ctx context.Context) (id session.RemoteID, err error) {
 	err = f.begin(ctx, "OpenSession")
 	f.mu.Unlock()
 	if err != nil {
@@ -66,13 +66,13 @@ func (f *Fake) OpenSession(ctx context.Context) (id batch.Session, err error) {
 	s.next++
 	s.opened++
 	binary.BigEndian.PutUint64(id[:], s.next)
-	s.open[id] = &session{batches: make(map[uint64]*doneBatch)}
+	s.open[id] = &fakeSession{batches: make(map[uint64]*doneBatch)}
 	return id, nil
 }
 
 // Write implements service.Backend. Before is called with "Write" and can make the whole batch
 // fail. The individual operations are also counted as calls.
-func (f *Fake) Write(ctx context.Context, b *batch.Batch) ([]batch.Result, error) {
+func (f *Fake) Write(ctx context.Context, b *session.RemoteBatch) ([]session.RemoteResult, error) {
 	err := f.begin(ctx, "Write")
 	f.mu.Unlock()
 	if err != nil {
@@ -89,7 +89,7 @@ func (f *Fake) Write(ctx context.Context, b *batch.Batch) ([]batch.Result, error
 }
 
 // once executes a batch, unless it has already been executed.
-func (f *Fake) once(b *batch.Batch) ([]batch.Result, error) {
+func (f *Fake) once(b *session.RemoteBatch) ([]session.RemoteResult, error) {
 	f.Sessions.mu.Lock()
 	defer f.Sessions.mu.Unlock()
 	s := f.Sessions.open[b.Session]
@@ -124,14 +124,14 @@ type allOf kv.SetOptions
 
 func (o allOf) ApplySet(to *kv.SetOptions) { *to = kv.SetOptions(o) }
 
-func same(a, b batch.Write) bool {
+func same(a, b session.RemoteWrite) bool {
 	a.Set.Prev, b.Set.Prev = nil, nil
 	return a.Op == b.Op && a.Key == b.Key && bytes.Equal(a.Value, b.Value) && a.Range == b.Range && a.Set == b.Set && a.Delete == b.Delete &&
 		a.Delta == b.Delta && a.Lease == b.Lease && a.TTL == b.TTL && reflect.DeepEqual(a.Txn, b.Txn)
 }
 
 // write executes a single operation. It cannot be interrupted.
-func (f *Fake) write(w *batch.Write) (r batch.Result) {
+func (f *Fake) write(w *session.RemoteWrite) (r session.RemoteResult) {
 	ctx := context.WithValue(context.Background(), inBatch{}, true)
 	switch {
 	case w.Refused != nil:

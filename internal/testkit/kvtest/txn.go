@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/replkv/replkv/internal/base/optimistic"
+	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -97,16 +97,16 @@ func own(res *kv.TxnResult) {
 
 // View implements kv.KV.
 func (f *Fake) View(ctx context.Context, fn func(*kv.ReadTx) error, opts ...kv.ReadOption) error {
-	return optimistic.View(ctx, f.snapshots(opts), fn)
+	return verbs.View(ctx, f.snapshots(opts), fn)
 }
 
 // Update implements kv.KV.
 func (f *Fake) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revision, error) {
-	return optimistic.Update(ctx, f.snapshots(nil), &f.turns, kv.TxLimits{KeyBytes: MaxKeyBytes, ValueBytes: MaxValueBytes, Size: MaxTxnOps}, fn, func() {})
+	return verbs.Update(ctx, f.snapshots(nil), &f.turns, kv.TxLimits{KeyBytes: MaxKeyBytes, ValueBytes: MaxValueBytes, Size: MaxTxnOps}, fn, func() {})
 }
 
-func (f *Fake) snapshots(opts []kv.ReadOption) optimistic.Store {
-	return optimistic.Store{Txn: f.Txn, Begin: func(ctx context.Context, _ kv.Revision) (kv.Snapshot, func(), error) {
+func (f *Fake) snapshots(opts []kv.ReadOption) verbs.Store {
+	return verbs.Store{Txn: f.Txn, Begin: func(ctx context.Context, _ kv.Revision) (kv.Snapshot, func(), error) {
 		rev, err := f.Revision(ctx, opts...)
 		return snapshot{f, rev}, func() {}, err
 	}}

@@ -1,5 +1,4 @@
-// Package mount checks whether services can be added to an application's gRPC server.
-package mount
+package dial
 
 import (
 	"fmt"
@@ -9,11 +8,11 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Check returns kv.ErrAlreadyRegistered if one of the services is already registered on s. In that
+// CheckUnregistered returns kv.ErrAlreadyRegistered if one of the services is already registered on s. In that
 // case, gRPC's RegisterService would exit the process. It would also exit if the server were
-// already serving, which Check cannot detect. Call Check with all names before registering any
+// already serving, which CheckUnregistered cannot detect. Call CheckUnregistered with all names before registering any
 // service, so that the server is left unchanged on failure.
-func Check(s grpc.ServiceRegistrar, services ...string) error {
+func CheckUnregistered(s grpc.ServiceRegistrar, services ...string) error {
 	lister, ok := s.(interface {
 		GetServiceInfo() map[string]grpc.ServiceInfo
 	})

@@ -1,6 +1,4 @@
-// Package keepalive contains the loop that keeps a lease alive, for both the embedded store and the
-// remote client.
-package keepalive
+package verbs
 
 import (
 	"context"
@@ -11,18 +9,18 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// retryPause is the pause after a failed attempt.
+// retryPause is the pause after a failed attemptKeepAlive.
 const retryPause = 100 * time.Millisecond
 
-// Run keeps a lease alive until ctx or stop is done. stop is done when the store or client closes.
+// KeepAlive keeps a lease alive until ctx or stop is done. stop is done when the store or client closes.
 //
-// once sends a single keep-alive and returns the TTL. Run calls it three times per TTL. A call may
+// once sends a single keep-alive and returns the TTL. KeepAlive calls it three times per TTL. A call may
 // take at most patience, and no longer than the lease has left, because a call that tries several
-// members must reach a working one in time. After an error, Run tries again, unless final or over
+// members must reach a working one in time. After an error, KeepAlive tries again, unless final or over
 // returns true for that error. over may be nil.
-func Run(ctx, stop context.Context, patience time.Duration, once func(context.Context) (time.Duration, error), over func(error) bool) error {
+func KeepAlive(ctx, stop context.Context, patience time.Duration, once func(context.Context) (time.Duration, error), over func(error) bool) error {
 	for {
-		wait, err := attempt(ctx, patience, once)
+		wait, err := attemptKeepAlive(ctx, patience, once)
 		switch {
 		case err == nil:
 			wait /= 3
@@ -44,7 +42,7 @@ func Run(ctx, stop context.Context, patience time.Duration, once func(context.Co
 	}
 }
 
-func attempt(ctx context.Context, patience time.Duration, once func(context.Context) (time.Duration, error)) (time.Duration, error) {
+func attemptKeepAlive(ctx context.Context, patience time.Duration, once func(context.Context) (time.Duration, error)) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	return once(ctx)

@@ -1,6 +1,4 @@
-// Package offload runs functions that may block on the disk, so that their callers can return when a
-// context is done.
-package offload
+package wait
 
 import (
 	"context"
@@ -25,15 +23,15 @@ type Pool struct {
 	workers chan struct{} // semaphore
 }
 
-// New returns a pool whose workers end when ctx is done.
-func New(ctx context.Context) *Pool {
+// NewPool returns a pool whose workers end when ctx is done.
+func NewPool(ctx context.Context) *Pool {
 	return &Pool{ctx: ctx, jobs: make(chan func()), workers: make(chan struct{}, maxWorkers)}
 }
 
-// Do returns the results of fn. If ctx or limit is done first, Do returns the cause, and fn may keep
+// Offload returns the results of fn. If ctx or limit is done first, Offload returns the cause, and fn may keep
 // running. In that case, discard is called with the value if fn succeeds. discard may be nil. limit
 // must end no later than the pool's context. If p is nil, fn runs on a new goroutine.
-func Do[T any](ctx, limit context.Context, p *Pool, fn func() (T, error), discard func(T)) (T, error) {
+func Offload[T any](ctx, limit context.Context, p *Pool, fn func() (T, error), discard func(T)) (T, error) {
 	var value, none T
 	var err error
 	done := make(chan struct{})

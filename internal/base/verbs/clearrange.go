@@ -1,5 +1,4 @@
-// Package clearrange deletes ranges of any size, for both the embedded store and the remote client.
-package clearrange
+package verbs
 
 import (
 	"cmp"
@@ -9,10 +8,10 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Run deletes all keys in r, in transactions of at most chunk keys each. If Run fails, the result
+// ClearRange deletes all keys in r, in transactions of at most chunk keys each. If ClearRange fails, the result
 // covers the keys that had already been deleted.
-func Run(ctx context.Context, s kv.KV, r kv.Range, chunk int) (kv.DeleteResult, error) {
-	total, err := run(ctx, s, r, chunk)
+func ClearRange(ctx context.Context, s kv.KV, r kv.Range, chunk int) (kv.DeleteResult, error) {
+	total, err := clearRange(ctx, s, r, chunk)
 	if e, ok := errors.AsType[*kv.Error](err); ok { // err only describes the Scan or DeleteRange that failed
 		out := *e
 		if out.Op = "ClearRange"; total.Deleted > 0 || e.Outcome != kv.OutcomeNotDone {
@@ -23,7 +22,7 @@ func Run(ctx context.Context, s kv.KV, r kv.Range, chunk int) (kv.DeleteResult, 
 	return total, err
 }
 
-func run(ctx context.Context, s kv.KV, r kv.Range, chunk int) (total kv.DeleteResult, err error) {
+func clearRange(ctx context.Context, s kv.KV, r kv.Range, chunk int) (total kv.DeleteResult, err error) {
 	for {
 		first, last, err := ends(ctx, s, r, chunk)
 		if err != nil || last == "" {

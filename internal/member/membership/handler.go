@@ -1,4 +1,4 @@
-package replkv
+package membership
 
 import (
 	"context"
@@ -7,44 +7,54 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/member/consensus"
-	"github.com/replkv/replkv/internal/member/lease"
-	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// peerHandler serves requests from other members. It forwards only Join to the leader: on a
+// Handler serves requests from other members. It forwards only Join to the leader: on a
 // follower, all other requests that need the leader return an error.
-type peerHandler struct {
-	*membership.Group // serves Hello, Join and Change
-	node              *consensus.Node
-	leases            *lease.Leases
+type Handler struct {
+	*Group        // serves Hello, Join and Change
+	leases        Lessor
+	maxBatchBytes int
 }
 
-func (h *peerHandler) Confirm(context.Context, uint64) (term uint64, voter bool, err error) {
-	term, voter = h.node.Confirm()
+// Lessor serves requests about leases on the leader. *lease.Leases implements it.
+type Lessor interface {
+	Serve(ctx context.Context, req *peerpb.LeasesRequest) (*peerpb.LeasesResponse, error)
+}
+
+// NewHandler returns a Handler that refuses forwarded batches above maxBatchBytes.
+func NewHandler(g *Group, leases Lessor, maxBatchBytes int) Handler {
+	return Handler{g, leases, maxBatchBytes}
+}
+
+// Confirm returns this member's term, and whether it counts as a voter.
+func (h *Handler) Confirm(context.Context, uint64) (term uint64, voter bool, err error) {
+	term, voter = h.cfg.Node.Confirm()
 	return term, voter, nil
 }
 
-func (h *peerHandler) ReadIndex(ctx context.Context, from transport.Identity, confirmed uint64) (index, term uint64, err error) {
+// ReadIndex returns the index that a linearizable read on another member must wait for.
+func (h *Handler) ReadIndex(ctx context.Context, from transport.Identity, confirmed uint64) (index, term uint64, err error) {
 	if err := h.leads(); err != nil {
 		return 0, 0, err
 	}
-	return h.node.ReadIndexFor(ctx, from.From, confirmed)
+	return h.cfg.Node.ReadIndexFor(ctx, from.From, confirmed)
 }
 
 // Forward proposes a batch on behalf of another member. Because the batch comes from the network,
 // Forward decodes and checks it first: an invalid entry in the log would stop every member.
-func (h *peerHandler) Forward(ctx context.Context, from transport.Identity, raw []byte) ([]byte, uint64, error) {
-	err := checkBatch(raw, from.From, mostBatchBytes)
+func (h *Handler) Forward(ctx context.Context, from transport.Identity, raw []byte) ([]byte, uint64, error) {
+	err := checkBatch(raw, from.From, h.maxBatchBytes)
 	if err != nil {
-		return nil, 0, &Error{Outcome: OutcomeNotDone, Err: err}
+		return nil, 0, &kv.Error{Outcome: kv.OutcomeNotDone, Err: err}
 	}
 	if err := h.leads(); err != nil {
 		return nil, 0, err
 	}
-	a := h.node.Submit(ctx, raw)
+	a := h.cfg.Node.Submit(ctx, raw)
 	if a.Err != nil {
 		return nil, 0, a.Err
 	}
@@ -52,7 +62,7 @@ func (h *peerHandler) Forward(ctx context.Context, from transport.Identity, raw 
 }
 
 // Leases serves lease requests.
-func (h *peerHandler) Leases(ctx context.Context, req *peerpb.LeasesRequest) (*peerpb.LeasesResponse, error) {
+func (h *Handler) Leases(ctx context.Context, req *peerpb.LeasesRequest) (*peerpb.LeasesResponse, error) {
 	if err := h.leads(); err != nil {
 		return nil, err
 	}
@@ -60,9 +70,9 @@ func (h *peerHandler) Leases(ctx context.Context, req *peerpb.LeasesRequest) (*p
 }
 
 // leads returns an error unless this member is the leader.
-func (h *peerHandler) leads() error {
-	if h.node.Raft().State() != raft.Leader {
-		return &Error{Outcome: OutcomeNotDone, Err: ErrNoLeader}
+func (h *Handler) leads() error {
+	if h.cfg.Node.Raft().State() != raft.Leader {
+		return &kv.Error{Outcome: kv.OutcomeNotDone, Err: kv.ErrNoLeader}
 	}
 	return nil
 }
@@ -72,11 +82,11 @@ func (h *peerHandler) leads() error {
 // own directory was an old copy, and stop.
 func checkBatch(raw []byte, from string, limit int) error {
 	if len(raw) > limit {
-		return fmt.Errorf("%w: the batch is %d bytes long; the limit is %d bytes", ErrTooLarge, len(raw), limit)
+		return fmt.Errorf("%w: the batch is %d bytes long; the limit is %d bytes", kv.ErrTooLarge, len(raw), limit)
 	}
 	b, err := command.DecodeBatch(raw)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalidArgument, err)
+		return fmt.Errorf("%w: %w", kv.ErrInvalidArgument, err)
 	}
 	sessioned := b.Session != command.NoSession
 	err = b.Ops(func(_ int, op *command.Op) error {
@@ -99,7 +109,7 @@ func checkBatch(raw []byte, from string, limit int) error {
 		return fmt.Errorf("operation %v is not allowed in a forwarded batch", op.Kind)
 	})
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalidArgument, err)
+		return fmt.Errorf("%w: %w", kv.ErrInvalidArgument, err)
 	}
 	return nil
 }

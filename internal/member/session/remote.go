@@ -1,6 +1,4 @@
-// Package batch defines the batches in which a remote client sends its writes. Package service
-// decodes them, and the store executes them.
-package batch
+package session
 
 import (
 	"time"
@@ -8,22 +6,24 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// MaxWrites limits the number of writes in a batch, because a batch is always applied as part of a
+// This file defines the batches in which a remote client sends its writes. Package service decodes them.
+
+// MaxRemoteWrites limits the number of writes in a batch, because a batch is always applied as part of a
 // single log entry.
-const MaxWrites = 4096
+const MaxRemoteWrites = 4096
 
-// Session identifies a client's session.
-type Session [16]byte
+// RemoteID identifies a client's session.
+type RemoteID [16]byte
 
-// Batch is a group of writes that are applied exactly once.
-type Batch struct {
-	Session       Session
+// RemoteBatch is a group of writes that are applied exactly once.
+type RemoteBatch struct {
+	Session       RemoteID
 	Seq, LowWater uint64
-	Writes        []Write
+	Writes        []RemoteWrite
 }
 
-// Write is one operation in a batch.
-type Write struct {
+// RemoteWrite is one operation in a batch.
+type RemoteWrite struct {
 	Op       string // "Set", "Add", "Delete", "DeleteRange", "Txn", "Grant", "Revoke" or "Compact"
 	Key      string // for Set, Add and Delete
 	Value    []byte // for Set
@@ -40,8 +40,8 @@ type Write struct {
 	Refused error
 }
 
-// Result is the result of a Write.
-type Result struct {
+// RemoteResult is the result of a RemoteWrite.
+type RemoteResult struct {
 	kv.DeleteResult // a Set, Add or Txn fills in only the revision, and a Revoke only the number of deleted keys
 	Txn             kv.TxnResult
 	Sum             int64 // for Add

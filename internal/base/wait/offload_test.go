@@ -1,4 +1,4 @@
-package offload
+package wait
 
 import (
 	"context"
@@ -13,11 +13,11 @@ import (
 // is limited, and that abandoned results are discarded. synctest checks that the workers end.
 func TestHangingFunctions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, release := New(t.Context()), make(chan struct{})
+		p, release := NewPool(t.Context()), make(chan struct{})
 		var started, discarded atomic.Int64
 		for range maxWorkers + 10 {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			_, err := Do(ctx, t.Context(), p, func() (int64, error) {
+			_, err := Offload(ctx, t.Context(), p, func() (int64, error) {
 				started.Add(1)
 				<-release
 				return 1, nil
@@ -32,7 +32,7 @@ func TestHangingFunctions(t *testing.T) {
 		if started.Load() != maxWorkers || discarded.Load() != maxWorkers {
 			t.Errorf("%d functions started and %d results were discarded, want %d", started.Load(), discarded.Load(), maxWorkers)
 		}
-		if n, err := Do(t.Context(), t.Context(), p, func() (int, error) { return 7, nil }, nil); n != 7 || err != nil {
+		if n, err := Offload(t.Context(), t.Context(), p, func() (int, error) { return 7, nil }, nil); n != 7 || err != nil {
 			t.Errorf("got %d, %v after the functions returned", n, err)
 		}
 		<-time.After(3 * idleTime)

@@ -1,8 +1,4 @@
-// Package optimistic runs the functions passed to View and Update on a snapshot, without locks.
-// When an Update commits, the state machine checks whether anything that the function read has
-// changed. If so, the function runs again. See Kung and Robinson, On Optimistic Methods for
-// Concurrency Control, 1981 (backward validation).
-package optimistic
+package verbs
 
 import (
 	"context"
@@ -15,8 +11,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
+
+// This file runs the functions passed to View and Update on a snapshot, without locks. When an Update commits, the
+// state machine checks whether anything that the function read has changed. If so, the function runs again. See Kung and
+// Robinson, On Optimistic Methods for Concurrency Control, 1981 (backward validation).
 
 // Store is the store that View and Update operate on.
 type Store struct {
@@ -163,12 +164,7 @@ const lastPause = 16 * time.Millisecond
 
 // pause waits for a random time, whose upper bound doubles with each run.
 func pause(ctx context.Context, run int) {
-	t := time.NewTimer(rand.N(min(500*time.Microsecond<<min(run, 10), lastPause)))
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
+	wait.Pause(ctx, nil, rand.N(min(500*time.Microsecond<<min(run, 10), lastPause)))
 }
 
 // errGone means that the snapshot's revision was compacted while fn was running.
