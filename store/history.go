@@ -193,7 +193,12 @@ func (x *index) dropDeleted(from []byte, edge uint64) (next []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return next, x.eng.commit(b)
+	if b.Empty() {
+		return nil, b.Close()
+	}
+	err = x.eng.commit(b)
+	x.changeCensus(func(c *census) { c.exact = false })
+	return next, err
 }
 
 // split makes a segment end at a compacted revision, so that it can be settled.

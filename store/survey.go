@@ -69,6 +69,8 @@ type census struct {
 	// rows is the number of keys that the last survey found, or an upper bound. The others count the
 	// changes since it began.
 	rows, created, deleted int
+	// exact is true if no row has been removed since the last survey began. A new filter would have the same keys.
+	exact bool
 }
 
 func (c *census) create(hash uint64) {
@@ -84,8 +86,11 @@ func (c *census) due(least int) bool {
 	if c.filter == nil {
 		return keys >= least
 	}
-	return keys > filterGrowth*c.filter.keys || c.deleted >= max(least, keys/4)
+	return c.crowded() || c.deleted >= max(least, keys/4)
 }
+
+// crowded reports whether the filter holds too many keys.
+func (c *census) crowded() bool { return c.rows+c.created > filterGrowth*c.filter.keys }
 
 // absentLocked reports whether key is known to have no row.
 func (x *index) absentLocked(key []byte) bool {
@@ -99,18 +104,58 @@ func (x *index) surveyDue() bool {
 	return x.mu.census.due(x.sizes.changed)
 }
 
-// survey walks over all keys. It fills a new filter, and finds the gaps before a reader has to. It calls
-// rest often, and ends if that returns an error. After a failed read, the index has no filter. Calls must not overlap.
+// survey walks over all keys. It finds the gaps before a reader has to, and fills a new filter unless the old one is as
+// good. It calls rest often, and ends if that returns an error. After a failed read, the index has no filter. Calls must not overlap.
 func (x *index) survey(rest func() error) error {
+	var keep bool
+	x.changeCensus(func(c *census) { keep = c.exact && c.filter != nil && !c.crowded() })
+	if keep {
+		return x.findGaps(rest)
+	}
 	keys, err := x.estimateKeys()
 	f, rows := newFilter(max(keys, x.sizes.changed), x.sizes.filter), 0
 	var before census
-	x.changeCensus(func(c *census) { before, c.next, c.created, c.deleted = *c, f, 0, 0 })
+	x.changeCensus(func(c *census) { before, c.next, c.created, c.deleted, c.exact = *c, f, 0, 0, true })
+	if err == nil {
+		err = x.walkAll(0, rest, func(key []byte) {
+			f.add(filterHash(key))
+			rows++
+		})
+	}
+	x.changeCensus(func(c *census) {
+		switch c.next = nil; {
+		case err == nil:
+			c.filter, c.rows = f, rows
+		case errors.Is(err, kv.ErrClosed): // the survey is still due, also after a restart
+			c.created, c.deleted, c.exact = c.created+before.created, c.deleted+before.deleted, false
+		default:
+			*c = census{}
+		}
+	})
+	return err
+}
+
+// findGaps is a survey that keeps the filter. So it can jump over the gaps that are known, instead of reading their
+// rows again and pushing other blocks out of Pebble's cache.
+func (x *index) findGaps(rest func() error) error {
+	x.mu.RLock()
+	rev, deleted := uint64(x.mu.state.Revision), x.mu.census.deleted
+	x.mu.RUnlock()
+	err := x.walkAll(rev, rest, func([]byte) {})
+	if !errors.Is(err, kv.ErrClosed) { // otherwise the survey is still due after a restart
+		x.changeCensus(func(c *census) { c.deleted -= deleted })
+	}
+	return err
+}
+
+// walkAll calls fn with each key that has a row, except in gaps that course.after allows it to jump over.
+func (x *index) walkAll(after uint64, rest func() error, fn func(key []byte)) (err error) {
+	rows := 0
 	for left := allKeys; err == nil && !left.empty(); {
 		part := left
 		left = span{}
-		for key := range (source{x: x}).versions(course{span: part}, &err) {
-			f.add(filterHash(key))
+		for key := range (source{x: x}).versions(course{span: part, after: after, withDeleted: true}, &err) {
+			fn(key)
 			if rows++; rows%x.sizes.step == 0 {
 				if err = rest(); err != nil {
 					break
@@ -122,16 +167,6 @@ func (x *index) survey(rest func() error) error {
 			}
 		}
 	}
-	x.changeCensus(func(c *census) {
-		switch c.next = nil; {
-		case err == nil:
-			c.filter, c.rows = f, rows
-		case errors.Is(err, kv.ErrClosed): // the survey is still due, also after a restart
-			c.created, c.deleted = c.created+before.created, c.deleted+before.deleted
-		default:
-			*c = census{}
-		}
-	})
 	return err
 }
 

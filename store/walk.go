@@ -39,6 +39,8 @@ type course struct {
 	// after allows the walk to leave out keys that were deleted at or before this revision. If it is
 	// 0, the walk visits every row.
 	after uint64
+	// withDeleted makes the walk leave out only the keys in gaps, so that the caller can pause among deleted keys.
+	withDeleted bool
 	// stepped, if set, is called for each row, also if its key is left out.
 	stepped func()
 }
@@ -101,6 +103,7 @@ type walk struct {
 
 	it      *pebble.Iterator
 	steps   int          // how many steps Pebble has taken, including those over tombstones
+	seen    int          // how many rows it has found
 	waiting []keyVersion // keys in the span whose rows had not been written when the walk began, sorted
 	births  *births      // keys created since then
 
@@ -140,7 +143,16 @@ func (w *walk) rows(yield func([]byte, *version) bool) {
 		} else {
 			rest.lower = g.upper
 		}
-		if !w.cross(before, yield) || !w.jump(&g, inside, yield) {
+		seen := w.seen
+		if !w.cross(before, yield) {
+			return
+		}
+		// A gap that begins at the walk's lower bound spares the next such walk a seek, and a block of deleted keys. Keys
+		// are rarely created before the head of a queue. They are after its tail, so a reverse walk does not do this.
+		if !w.reverse && before.lower == w.lower && !before.empty() && w.seen == seen && len(w.waiting) == 0 {
+			w.run.extend([]byte(before.lower), []byte(before.upper), 0, w.x.sizes.gap)
+		}
+		if !w.jump(&g, inside, yield) {
 			return
 		}
 	}
@@ -177,6 +189,7 @@ func (w *walk) cross(s span, yield func([]byte, *version) bool) bool {
 			return false
 		}
 		row := w.it.Key()
+		w.seen++
 		near = boundary(near, row, w.reverse)
 		w.crossed(behind, near)
 		behind = boundary(behind, row, !w.reverse)
@@ -188,7 +201,7 @@ func (w *walk) cross(s span, yield func([]byte, *version) bool) bool {
 		} else {
 			w.run.extend(near, behind, v.mod, 1)
 		}
-		if (v.live() || v.mod > w.after) && !yield(row[1:], &v) {
+		if (v.live() || v.mod > w.after || w.withDeleted) && !yield(row[1:], &v) {
 			return false
 		}
 	}
