@@ -34,6 +34,8 @@ const (
 type Floor struct {
 	fs   disk.FS
 	name string
+	// intact is true if OpenFloor could read both slots. Otherwise, the damaged one may have held a newer state.
+	intact bool
 
 	mu struct { // protects the fields below; held across writes, which are sequential anyway
 		sync.Mutex
@@ -58,11 +60,13 @@ func OpenFloor(fs disk.FS, name string) (f *Floor, found bool, err error) {
 	if err != nil {
 		return nil, false, fmt.Errorf("read floor file: %w", err)
 	}
+	f.intact = true
 	for i := range int64(2) {
 		state, seq, err := decodeFloorSlot(b, i)
 		if errors.Is(err, kv.ErrFormatTooNew) {
 			return nil, true, fmt.Errorf("floor file %s: %w", name, err)
 		}
+		f.intact = f.intact && err == nil
 		if err == nil && seq > f.mu.seq {
 			f.mu.state, f.mu.seq, f.mu.slot = state, seq, i
 		}

@@ -71,7 +71,7 @@ func Open(dir string, o Options) (*Log, error) {
 		err = l.load()
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open raft log: %w", err), l.closeFiles())
+		return nil, errors.Join(fmt.Errorf("open raft log: %w", l.withRemedy(err)), l.closeFiles())
 	}
 	l.worker = startWorker(l.failed)
 	return l, nil

@@ -32,7 +32,7 @@ func (l *Log) GetLog(index uint64, entry *raft.Log) error {
 			return raft.ErrLogNotFound
 		}
 		if err != nil {
-			return l.failed.fail(err)
+			return l.failed.fail(l.withRemedy(err))
 		}
 		row = rows[0]
 		l.mu.Lock()

@@ -228,7 +228,7 @@ func TestCallsOutlastDamage(t *testing.T) {
 	}
 }
 
-// TestOpenRepairs damages a stopped member. Unless its log is affected, it must make up the quorum.
+// TestOpenRepairs damages a stopped member. Unless it loses entries that its state lacks, it must make up the quorum.
 func TestOpenRepairs(t *testing.T) {
 	for kind, damage := range map[string]func(c *Cluster, victim int){
 		"tables":    func(c *Cluster, victim int) { c.damage(victim, tables) },
@@ -237,8 +237,9 @@ func TestOpenRepairs(t *testing.T) {
 		"no table":  func(c *Cluster, victim int) { c.in.At(victim).FS.Remove(c.filesLike(victim, tables)[0]) },
 		"no values": func(c *Cluster, victim int) { c.in.At(victim).FS.Remove(c.filesLike(victim, values)[0]) },
 		"no state":  func(c *Cluster, victim int) { c.in.At(victim).FS.RemoveAll("data/state") },
-		"log":       func(c *Cluster, victim int) { c.damage(victim, logs) },
-		"both":      func(c *Cluster, victim int) { c.damage(victim, logs); c.damage(victim, manifests) },
+		"old log":   func(c *Cluster, victim int) { c.damage(victim, logs) },
+		"log":       func(c *Cluster, victim int) { c.flipInLog(victim, "hidden", true) },
+		"both":      func(c *Cluster, victim int) { c.flipInLog(victim, "hidden", true); c.damage(victim, manifests) },
 	} {
 		t.Run(kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -246,11 +247,16 @@ func TestOpenRepairs(t *testing.T) {
 				leader := c.Leader()
 				victim, other := (leader+1)%3, (leader+2)%3
 				term := c.DB(victim).Status().Term
-				c.Stop(victim)
+				lostLog := kind == "log" || kind == "both"
+				if lostLog {
+					c.crashAheadOfState(victim)
+				} else {
+					c.Stop(victim)
+				}
 				damage(c, victim)
 				c.Crash(leader)
 				c.Restart(victim)
-				s, lostLog := c.DB(victim).Status(), kind == "log" || kind == "both"
+				s := c.DB(victim).Status()
 				if s.Term < term || s.MayVote == lostLog {
 					t.Fatalf("term %d, was %d; may vote: %v", s.Term, term, s.MayVote)
 				}

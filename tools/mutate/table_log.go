@@ -85,6 +85,13 @@ var ofSnapshots = []mutant{
 		by:   trial{pkg: "tests/sim", run: "^TestFirstEntryAfterSnapshot$", why: `\d+ snapshots were sent, want one`},
 	},
 	{
+		name: "a leader sends a placeholder instead of a damaged entry",
+		file: "internal/member/consensus/log.go",
+		old:  "index > 1 && !l.leads() {\n\t\t*entry = *base",
+		new:  "index > 1 {\n\t\t*entry = raft.Log{Index: base.Index, Term: base.Term, Type: raft.LogNoop}",
+		by:   trial{pkg: "tests/cluster", run: "^TestLeaderSendsNoPlaceholder$", why: "the follower lacks an acknowledged write: .*not found"},
+	},
+	{
 		name: "a late snapshot counts as covered by an entry from a different term",
 		file: "snapshot.go",
 		old:  "f.dir.Log.GetLog(index, &l) == nil && l.Term == term\n",

@@ -18,7 +18,7 @@ func openBallot(t *testing.T, fs disk.FS, st store.State) *ballot {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &ballot{log: &watchedLog{Guard: raftlog.NewGuard(l, raftlog.GuardOptions{})}}
+	b := &ballot{log: &watchedLog{node: new(Node), Guard: raftlog.NewGuard(l, raftlog.GuardOptions{})}}
 	t.Cleanup(func() { b.log.Close() })
 	b.log.rebase(st)
 	if err := b.load(); err != nil {

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"bytes"
 	"errors"
 	"runtime"
 	"sync/atomic"
@@ -28,8 +29,13 @@ type watchedLog struct {
 
 // rebase records that the log now continues from st.
 func (l *watchedLog) rebase(st store.State) {
-	l.base.Store(&raft.Log{Index: st.Index, Term: st.Term, Type: raft.LogNoop})
+	l.base.Store(&raft.Log{Index: st.Index, Term: st.Term, Type: raft.LogNoop, Extensions: placeholderMark})
 }
+
+// placeholderMark distinguishes base from the real entry, whose content it lacks.
+var placeholderMark = []byte("placeholder")
+
+func isPlaceholder(l *raft.Log) bool { return bytes.Equal(l.Extensions, placeholderMark) }
 
 // GetLog returns base if the log does not contain that entry. raft v1.7.3 empties the log when it
 // installs a snapshot, and then knows the snapshot's last entry only until another entry arrives.
@@ -38,16 +44,21 @@ func (l *watchedLog) rebase(st store.State) {
 // at a time, and finally send the snapshot again. Ongaro's thesis (section 5.1) keeps the
 // snapshot's index and term for this comparison.
 //
-// Invariant: raft never sends this artificial entry to other members. It sends entries only if it
-// has found the entry before them, or if they start at index 1, and a log that lacks the base has
-// no entries before it.
+// Invariant: this placeholder never reaches another member. A leader does not get it, and so sends a snapshot
+// if the real entry is damaged or deleted. Replication can outlast the leadership, so watchedTransport also
+// refuses to send it.
 func (l *watchedLog) GetLog(index uint64, entry *raft.Log) error {
 	err := l.Guard.GetLog(index, entry)
-	if base := l.base.Load(); errors.Is(err, raft.ErrLogNotFound) && base.Index == index && index > 1 {
+	if base := l.base.Load(); errors.Is(err, raft.ErrLogNotFound) && base.Index == index && index > 1 && !l.leads() {
 		*entry = *base
 		return nil
 	}
 	return err
+}
+
+func (l *watchedLog) leads() bool {
+	r := l.node.Raft()
+	return r != nil && r.State() == raft.Leader
 }
 
 // last returns the newest entry of the log, or base if that is newer.

@@ -49,6 +49,9 @@ func (t *watchedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 		*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: req.Term, Success: true}
 		return nil
 	}
+	if slices.ContainsFunc(req.Entries, isPlaceholder) {
+		return raft.ErrLogNotFound
+	}
 	t.fill(req)
 	began := time.Now()
 	err := t.Peers.AppendEntries(id, to, req, resp)
@@ -108,7 +111,7 @@ func (t *watchedTransport) fill(req *raft.AppendEntriesRequest) {
 	for last := t.node.Raft().LastIndex(); len(entries) < filledEntries; {
 		next := entries[len(entries)-1].Index + 1
 		l := new(raft.Log)
-		if next > last || t.node.log.GetLog(next, l) != nil {
+		if next > last || t.node.cfg.Log.GetLog(next, l) != nil {
 			break
 		}
 		if bytes += int64(len(l.Data)); bytes > limit {

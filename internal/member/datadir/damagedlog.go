@@ -20,6 +20,13 @@ type scrubbableLog interface {
 	DropDamaged(keep uint64) error
 }
 
+// logDamage is the error of a *raftlog.Log that cannot be opened or read because of damage.
+type logDamage interface {
+	error
+	Salvage(index, term uint64, floor *raftlog.Floor) (ok bool, err error)
+	Remains(applied uint64) (entries logReader, complete bool, err error)
+}
+
 // LogDamage returns the damage that is known in the log, or nil.
 func (d *Dir) LogDamage() error {
 	if d.scrubbable == nil {
@@ -38,11 +45,11 @@ func (d *Dir) DropDamagedLog() error {
 	return d.scrubbable.DropDamaged(durable)
 }
 
-// openUsableLog opens the log. If raft could not start on it, and other voters have its entries, it sets the
-// log aside and begins an empty one. The floor then restores the term and the vote. known is the term in the
-// floor file, or 0.
-func (d *Dir) openUsableLog(known uint64) (raftlog.Store, error) {
-	c := d.cfg
+// openUsableLog opens the log, without any damaged entries that the state contains. If raft still could not start on
+// it, and other voters have its entries, it sets the log aside and begins an empty one. The floor then restores the
+// term and the vote.
+func (d *Dir) openUsableLog(floor *raftlog.Floor) (raftlog.Store, error) {
+	c, known, st := d.cfg, floor.State().Term, d.State.State()
 	aside, err := c.named(damagedLogPrefix)
 	if err != nil {
 		return nil, err
@@ -51,12 +58,19 @@ func (d *Dir) openUsableLog(known uint64) (raftlog.Store, error) {
 	if len(aside) > 0 && d.Identity.Lost() { // a crash may have left the new log without a term
 		expected = 0
 	}
-	l, err := c.openLogStore(c.Dir, expected)
-	if err == nil {
-		if err = readFrom(l, d.State.State().Index); err == nil {
-			return l, nil
+	l, err := c.openReadableLog(expected, st.Index)
+	if damage, ok := errors.AsType[logDamage](err); ok {
+		salvaged, salvageErr := damage.Salvage(st.Index, st.Term, floor)
+		if salvageErr != nil {
+			return nil, fmt.Errorf("remove damage from the log (%v): %w", err, salvageErr)
 		}
-		closeLogStore(l) // only the first error matters
+		if salvaged {
+			c.Logger.Warn("deleted the damaged beginning of the log; the state contains its entries", "error", err)
+			l, err = c.openReadableLog(expected, st.Index)
+		}
+	}
+	if err == nil {
+		return l, nil
 	}
 	if !errors.Is(err, kv.ErrCorrupt) || known == 0 || !d.hasOtherVoters() {
 		return nil, err
@@ -71,6 +85,19 @@ func (d *Dir) openUsableLog(known uint64) (raftlog.Store, error) {
 		return nil, errors.Join(err, moveErr)
 	}
 	return c.openLogStore(c.Dir, 0)
+}
+
+// openReadableLog is like openLogStore, but also reads the entries from index onwards.
+func (c *Config) openReadableLog(known, index uint64) (raftlog.Store, error) {
+	l, err := c.openLogStore(c.Dir, known)
+	if err != nil {
+		return nil, err
+	}
+	if err := readFrom(l, index); err != nil {
+		closeLogStore(l) // only the first error matters
+		return nil, err
+	}
+	return l, nil
 }
 
 // readFrom reads the entries from index onwards.

@@ -204,7 +204,7 @@ func (d *Dir) openLog() error {
 	if err != nil {
 		return err
 	}
-	l, err := d.openUsableLog(floor.State().Term)
+	l, err := d.openUsableLog(floor)
 	if err != nil {
 		return errors.Join(err, floor.Close())
 	}

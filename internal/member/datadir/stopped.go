@@ -35,7 +35,7 @@ func Inspect(cfg Config) (Info, error) {
 	}
 	info, err := d.info()
 	if err == nil {
-		damage := cmp.Or(cfg.differed(disk.Resolve(cfg.FS, cfg.Dir)), d.state.Verify(), readFrom(d.log, d.state.State.Index+1))
+		damage := cmp.Or(cfg.differed(disk.Resolve(cfg.FS, cfg.Dir)), d.state.Verify(), d.readEntries())
 		if errors.Is(damage, kv.ErrCorrupt) {
 			info.Damage = damage.Error()
 		} else {
@@ -43,6 +43,14 @@ func Inspect(cfg Config) (Info, error) {
 		}
 	}
 	return info, errors.Join(err, d.Close())
+}
+
+// readEntries reads the entries that Recover would apply.
+func (d *stopped) readEntries() (err error) {
+	for i := d.state.State.Index + 1; i <= d.last && err == nil; i++ {
+		err = d.log.GetLog(i, new(raft.Log))
+	}
+	return err
 }
 
 // stopped is a stopped member's directory.
@@ -53,10 +61,11 @@ type stopped struct {
 	floor raftlog.FloorState
 	log   logReader // nil if it could not be opened
 	last  uint64    // end of the part of the log that continues from the state; 0 if there is none
+	aside []string  // the logs that were set aside
 }
 
 // logReader is the part of a log that is needed to read it.
-type logReader interface {
+type logReader = interface {
 	FirstIndex() (uint64, error)
 	LastIndex() (uint64, error)
 	GetLog(index uint64, l *raft.Log) error
@@ -94,10 +103,13 @@ func (d *stopped) open(c *Config, dir string, needFloor bool) (err error) {
 	if err != nil && (needFloor || !errors.Is(err, kv.ErrCorrupt)) {
 		return err
 	}
-	if d.log, err = c.openLogReader(dir, d.floor.Term); err != nil {
+	if d.log, err = d.readableLog(c, dir); err != nil {
 		return err
 	}
-	return d.bounds()
+	if err := d.bounds(); err != nil {
+		return err
+	}
+	return d.useLogsSetAside(*c, dir)
 }
 
 // openLogReader is like openLogStore, but also opens a log of format 0, which it does not change.
@@ -174,6 +186,8 @@ func (d *stopped) lost(last uint64) string {
 	switch had := max(d.floor.Index, d.floor.Applied); {
 	case d.id.refused != notRefused:
 		return "its cluster refused the directory and continued without it"
+	case d.id.lost && len(d.aside) > 0:
+		return d.setAside(last)
 	case d.id.lost:
 		return "it lost acknowledged data before an earlier start"
 	case had > last:
