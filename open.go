@@ -225,6 +225,7 @@ func (db *DB) newNode() *consensus.Node {
 		QueueBytes: db.cfg.MaxInFlightBytes, TrailingLogBytes: db.cfg.TrailingLogBytes, TrailingLogs: db.cfg.edges.TrailingLogs,
 		Peers: feedingTransport{db.trans, db.fsm}, Log: db.dir.Log, FSM: db.fsm, Snapshots: db.fsm, State: db.state.State, Now: db.cfg.edges.Now, Logger: db.log,
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, MayVote: func() error { return db.group.MayVote() }, Pace: db.state.Pace, Refusal: db.state.Refusal,
+		RecordDiverged: db.dir.RecordDiverged,
 		OnLook: func() {
 			db.leases.Update()
 			db.fsm.feeds.ReleaseDeposed()

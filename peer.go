@@ -34,6 +34,15 @@ func (h *peerHandler) ReadIndex(ctx context.Context, from transport.Identity, co
 	return h.node.ReadIndexFor(ctx, from.From, confirmed)
 }
 
+// CheckAppend and CheckSnapshot see a leader's requests before raft does.
+func (h *peerHandler) CheckAppend(ctx context.Context, req *raft.AppendEntriesRequest) error {
+	return h.node.CheckAppend(ctx, req)
+}
+
+func (h *peerHandler) CheckSnapshot(ctx context.Context, req *raft.InstallSnapshotRequest) error {
+	return h.node.CheckSnapshot(ctx, req)
+}
+
 // Forward proposes a batch on behalf of another member. Because the batch comes from the network,
 // Forward decodes and checks it first: an invalid entry in the log would stop every member.
 func (h *peerHandler) Forward(ctx context.Context, from transport.Identity, raw []byte) ([]byte, uint64, error) {

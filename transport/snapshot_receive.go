@@ -43,6 +43,9 @@ func (s raftServer) InstallSnapshot(rpc pb.RaftTransport_InstallSnapshotServer) 
 	if err == nil {
 		err = cmp.Or(s.t.credible(cmd.Term, cmd.LastLogIndex), s.t.follows(cmd.Term))
 	}
+	if err == nil {
+		err = consistent(ctx, s.t, leaderChecker.CheckSnapshot, cmd)
+	}
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 
 	pb "github.com/Jille/raft-grpc-transport/proto"
@@ -86,6 +87,22 @@ func (t *Transport) follows(term uint64) error {
 	}
 	if err := t.cfg.CheckLeader(term); err != nil {
 		return status.Error(codes.FailedPrecondition, err.Error())
+	}
+	return nil
+}
+
+// leaderChecker is a Handler that compares a leader's requests with the entries that are known to be committed.
+type leaderChecker interface {
+	CheckAppend(context.Context, *raft.AppendEntriesRequest) error
+	CheckSnapshot(context.Context, *raft.InstallSnapshotRequest) error
+}
+
+// consistent calls a method of the Handler if that is a leaderChecker, and returns any error as a gRPC status.
+func consistent[Req any](ctx context.Context, t *Transport, check func(leaderChecker, context.Context, Req) error, req Req) error {
+	if c, ok := t.cfg.Handler.(leaderChecker); ok {
+		if err := check(c, ctx, req); err != nil {
+			return status.Error(codes.Unavailable, err.Error())
+		}
 	}
 	return nil
 }

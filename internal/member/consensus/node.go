@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"reflect"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -43,6 +44,9 @@ type Config struct {
 	Go func(fn func())
 	// Fatal stops the member.
 	Fatal func(error)
+	// RecordDiverged records that the leader lacks committed entries, and returns the error to stop with. It may wait for
+	// the disk.
+	RecordDiverged func(evidence string) error
 	// MayVote returns an error while this member must not vote or start an election.
 	MayVote func() error
 	// Refusal returns an error while this member applies no entries. It may be nil.
@@ -104,6 +108,9 @@ type Node struct {
 	distrust           *distrust
 	applied, revisions waitList
 	down               chan struct{} // closed once raft has shut down
+
+	divergence  sync.Once
+	divergedErr error // set by divergence
 }
 
 // New returns a Node. Call Start once all functions in Config are ready to be called.

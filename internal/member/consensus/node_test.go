@@ -82,7 +82,8 @@ func (n *network) node(id string, c raft.Configuration) *Node {
 			default:
 			}
 		},
-		MayVote: func() error { return nil }, Pace: func(time.Duration) time.Duration { return 0 },
+		RecordDiverged: errors.New,
+		MayVote:        func() error { return nil }, Pace: func(time.Duration) time.Duration { return 0 },
 		OnLook: func() {}, OnElection: func(Election, bool) {}, OnReached: func(string, error) {}, OnMatched: func(string, uint64, uint64) {},
 		OnStored: func(time.Time) {}, OnStall: func(time.Duration, bool) {}})
 	machine.node = node

@@ -239,12 +239,14 @@ func (r *reads) round(b *readBatch) (a readAnswer) {
 		if l.Self {
 			a.index, a.term, err = r.conf.confirm(ctx)
 		} else {
+			before := r.node.cfg.State()
 			term, voter := r.node.Confirm()
 			if !voter {
 				term = 0
 			}
 			if a.index, a.term, err = r.node.cfg.Peers.ReadIndex(ctx, l.ID, l.Addr, term); err == nil {
 				r.node.distances.note(l.ID, asked)
+				err = r.node.checkReadIndex(&before, a.index, a.term)
 			}
 		}
 		if err == nil {

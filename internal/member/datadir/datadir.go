@@ -128,6 +128,9 @@ func (d *Dir) open() (err error) {
 	if d.lock, err = disk.Lock(c.FS, c.Dir); err != nil {
 		return err
 	}
+	if err = d.checkDiverged(); err != nil {
+		return err
+	}
 	if err = c.dropBallast(); err != nil {
 		return err
 	}
