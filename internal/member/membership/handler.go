@@ -44,6 +44,16 @@ func (h *Handler) ReadIndex(ctx context.Context, from transport.Identity, confir
 	return h.cfg.Node.ReadIndexFor(ctx, from.From, confirmed)
 }
 
+// CheckAppend sees a leader's append before raft does.
+func (h *Handler) CheckAppend(ctx context.Context, req *raft.AppendEntriesRequest) error {
+	return h.cfg.Node.CheckAppend(ctx, req)
+}
+
+// CheckSnapshot sees a leader's snapshot before raft does.
+func (h *Handler) CheckSnapshot(ctx context.Context, req *raft.InstallSnapshotRequest) error {
+	return h.cfg.Node.CheckSnapshot(ctx, req)
+}
+
 // Forward proposes a batch on behalf of another member. Because the batch comes from the network,
 // Forward decodes and checks it first: an invalid entry in the log would stop every member.
 func (h *Handler) Forward(ctx context.Context, from transport.Identity, raw []byte) ([]byte, uint64, error) {
