@@ -2,14 +2,13 @@ package client
 
 import (
 	"context"
-	"regexp"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/connerr"
 )
 
 // errUnreachable says why there is no connection. Nothing was sent.
@@ -33,26 +32,19 @@ func (e *endpoint) unreachable(ctx context.Context) errUnreachable {
 	return why
 }
 
-// wrapping matches what gRPC and package net add around the actual reason for a failed connection.
-var wrapping = regexp.MustCompile(`^connection error: desc = "(transport: )?(Error while dialing: |authentication handshake failed: )?(dial tcp \S+ (connect: )?)?|"$`)
-
-// closed matches the errors that occur when the server closes a connection right after it was
-// opened. The server may have rejected the client's certificate: with TLS 1.3, the client learns
-// this only after it has completed its handshake, and a write may fail before that.
-var closed = regexp.MustCompile(`server preface|broken pipe|connection reset`)
-
 // reason replaces error texts from gRPC and crypto/tls that would not help the user.
 func reason(text string, tls bool) errUnreachable {
-	text = wrapping.ReplaceAllString(text, "")
+	why := connerr.Parse(text)
+	closed := why.Kind == connerr.Closed || why.Kind == connerr.RefusedCertificate
 	switch {
-	case strings.Contains(text, "first record does not look like a TLS handshake"):
+	case why.Kind == connerr.NoTLS:
 		return "the server does not use TLS, but Config.TLS is set"
-	case closed.MatchString(text) && tls:
-		return errUnreachable("the server closed the connection: it may require a certificate in Config.TLS, or a different one (" + text + ")")
-	case closed.MatchString(text):
-		return errUnreachable("the server closed the connection: it may use TLS, but Config.TLS is not set (" + text + ")")
-	case strings.Contains(text, "context deadline exceeded"):
-		return errNoAnswer
+	case closed && tls:
+		return errUnreachable("the server closed the connection: it may require a certificate in Config.TLS, or a different one (" + why.Text + ")")
+	case closed:
+		return errUnreachable("the server closed the connection: it may use TLS, but Config.TLS is not set (" + why.Text + ")")
+	case why.Kind == connerr.BadCertificate:
+		return errUnreachable("x509: " + why.Text)
 	}
-	return errUnreachable(text)
+	return errUnreachable(why.Text)
 }

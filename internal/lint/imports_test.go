@@ -78,7 +78,7 @@ var importRules = []importRule{
 	{
 		why: "a client must link neither the engine nor raft",
 		in:  []string{"client"}, reach: true,
-		only: []string{"std", "./client", "./kv", "./tuple", "./api", "./internal/codec/wireerr", "./internal/base/optimistic", "./internal/base/dial", "./internal/base/keepalive", "./internal/base/clearrange", "./internal/base/flight", "./internal/base/secret", "./internal/base/input", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto"},
+		only: []string{"std", "./client", "./kv", "./tuple", "./api", "./internal/codec/wireerr", "./internal/base/optimistic", "./internal/base/dial", "./internal/base/connerr", "./internal/base/keepalive", "./internal/base/clearrange", "./internal/base/flight", "./internal/base/secret", "./internal/base/input", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto"},
 	},
 	{
 		why: "locks and elections must work with the embedded store and with package client",
