@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -109,5 +110,70 @@ func TestBallastFollowsStore(t *testing.T) {
 		want("in an empty store that had a larger one", 8, 8)
 		writeNoise(t, db, 512)
 		want("with 4 MiB of data", 24, 44)
+	})
+}
+
+// fewInodes is a disk on which other programs leave only some inodes to the store.
+type fewInodes struct {
+	disk.FS
+	mem  *disk.Mem
+	left atomic.Int64
+}
+
+func newFewInodes(mem *disk.Mem) *fewInodes {
+	full := faultfs.New(mem)
+	d := &fewInodes{FS: full, mem: mem}
+	d.left.Store(1000)
+	full.SetFault(faultfs.Fail(syscall.ENOSPC, func(o faultfs.Op) bool { return o.Is(faultfs.Create, "") && d.free() == 0 }))
+	return d
+}
+
+func (d *fewInodes) used(name string) int64 {
+	n := int64(1)
+	if info, err := d.mem.Stat(name); err == nil && info.IsDir() {
+		names, _ := d.mem.List(name)
+		for _, child := range names {
+			n += d.used(path.Join(name, child))
+		}
+	}
+	return n
+}
+
+func (d *fewInodes) free() int64 { return max(0, d.left.Load()-d.used("data")) }
+
+func (d *fewInodes) Limits(string) []disk.Limit {
+	return []disk.Limit{{Resource: disk.Inodes, Free: d.free(), Total: 1000}}
+}
+
+func TestOutOfInodes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, d := t.Context(), newFewInodes(disk.NewMem())
+		db := openAlone(t, d, replkv.Config{})
+		refuses := func() {
+			t.Helper()
+			_, err := db.Set(ctx, "k", nil)
+			if s := db.Status(); !errors.Is(err, replkv.ErrQuota) || s.Disk != "full" || !strings.Contains(s.Health.Reason, "inodes") {
+				t.Errorf("Set: %v; the disk is %s; %v", err, s.Disk, s.Health)
+			}
+		}
+		writeNoise(t, db, 16)
+		d.left.Store(d.used("data") + 200)
+		time.Sleep(2 * time.Second) // the disk is measured once a second
+		refuses()
+		noErrors(t, db.Close())
+
+		d.left.Store(d.used("data"))
+		db = openAlone(t, d, replkv.Config{})
+		refuses()
+		res, err := db.ClearRange(ctx, replkv.All())
+		noErrors(t, err, db.Compact(ctx, res.Revision))
+
+		d.left.Store(1000)
+		time.Sleep(2 * time.Second)
+		_, err = db.Set(ctx, "k", nil)
+		if noErrors(t, err); d.used("data/ballast-inodes") < 32 {
+			t.Error("the ballast was not created again")
+		}
 	})
 }

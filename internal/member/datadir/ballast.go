@@ -5,52 +5,66 @@ import (
 	"errors"
 	"fmt"
 	iofs "io/fs"
+	"strconv"
 
 	"github.com/replkv/replkv/store/disk"
 )
 
 // Nothing works on a full disk, because even opening the store or deleting data requires writing
 // files. The store therefore stops growing before the disk is full (see replkv's quota), and keeps
-// a ballast file that does nothing but take up space. If other programs fill the disk, Open deletes
-// the ballast file, so that the store can start, delete data and compact.
+// ballast: a file that only takes up space, and empty files that only take up inodes. If other programs
+// fill the disk, Open deletes the ballast, so that the store can start, delete data and compact.
 
-// Room describes the free space on the disk that contains a member's directory.
-type Room struct {
-	Free int64
-	// Reserve is how much space must be free for the store to grow: a quarter of the disk, but at most
-	// 512 MiB. Writes in progress and compactions need some of it.
+// Supply describes how much of one resource is left. It is zero if that is unknown.
+type Supply struct {
+	disk.Limit
+	// Reserve is how much must be free for the store to grow: a quarter, but at most 512 MiB or 1,024
+	// inodes. Writes in progress and compactions need some of it.
 	Reserve int64
-	// Ballast is the largest size of the ballast file: a tenth of the disk, but at most 128 MiB.
+	// Ballast is the most that the ballast takes: a tenth, but at most 128 MiB or 32 inodes.
 	Ballast int64
 }
 
-// Room returns the disk's free space, or false if the file system does not report it.
+// Room describes what is free on the disk that contains a member's directory.
+type Room struct {
+	Supply // of bytes
+	Inodes Supply
+}
+
+// Room returns what is free on the disk, or false if the file system does not report it.
 func (d *Dir) Room() (Room, bool) { return d.cfg.room() }
 
 func (c *Config) room() (Room, bool) {
-	du, err := c.FS.GetDiskUsage(c.Dir)
-	if err != nil || du.TotalBytes == 0 { // many FUSE file systems report zeros
-		return Room{}, false
-	}
-	return Room{Free: int64(min(du.AvailBytes, 1<<62)), Reserve: int64(min(du.TotalBytes/4, 512<<20)), Ballast: int64(min(du.TotalBytes/10, 128<<20))}, true
+	bytes, inodes := disk.Limits(c.FS, c.Dir)
+	return Room{
+		Supply{bytes, min(bytes.Total/4, 512<<20), min(bytes.Total/10, 128<<20)},
+		Supply{inodes, min(inodes.Total/4, 1024), min(inodes.Total/10, 32)},
+	}, bytes.Total > 0 || inodes.Total > 0
 }
 
-// dropBallast deletes the ballast file if the disk is full, so that the store can be opened.
+// dropBallast deletes the ballast of a resource that has run out, so that the store can be opened.
 func (c *Config) dropBallast() error {
-	r, known := c.room()
-	if !known || r.Free >= r.Ballast {
-		return nil
+	r, _ := c.room()
+	for _, b := range []struct {
+		Supply
+		name string
+	}{{r.Supply, ballastName}, {r.Inodes, inodeBallastName}} {
+		if b.Free >= b.Ballast {
+			continue
+		}
+		if _, err := c.FS.Stat(c.path(b.name)); errors.Is(err, iofs.ErrNotExist) {
+			continue
+		}
+		if err := c.FS.RemoveAll(c.path(b.name)); err != nil {
+			return fmt.Errorf("the disk is full, and its reserved space cannot be released: %w", err)
+		}
+		c.Logger.Warn("the disk is full, so the reserved space was released; delete data or other files", "free", b.Free, "of", b.Resource)
 	}
-	err := c.FS.Remove(c.path(ballastName))
-	if errors.Is(err, iofs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("the disk is full, and its reserved space cannot be released: %w", err)
-	}
-	c.Logger.Warn("the disk is full, so the reserved space was released; delete data or other files", "free", r.Free)
 	return nil
 }
+
+// inodeBallastName is a directory of empty files.
+const inodeBallastName = "ballast-inodes"
 
 const (
 	// minBallast is enough to begin new files, and for a memtable of tiny keys, which take very little
@@ -64,9 +78,40 @@ const (
 	ballastStep = 1 << 20
 )
 
-// FitBallast gives the ballast file the size that the store needs, unless that would use the
-// reserve. It must not be called concurrently.
+// FitBallast gives the ballast the size that the store needs, unless that would use the reserve. It must
+// not be called concurrently.
 func (d *Dir) FitBallast(r Room) error {
+	return errors.Join(d.fitBytes(r.Supply), d.fitInodes(r.Inodes))
+}
+
+func (d *Dir) fitInodes(s Supply) error {
+	if s.Ballast == 0 || s.Free <= s.Reserve+s.Ballast {
+		return nil
+	}
+	fs, dir := d.cfg.FS, d.cfg.path(inodeBallastName)
+	name := func(i int64) string { return fs.PathJoin(dir, strconv.FormatInt(i+1, 10)) }
+	if _, err := fs.Stat(name(s.Ballast - 1)); !errors.Is(err, iofs.ErrNotExist) {
+		return err
+	}
+	if err := fs.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	for i := range s.Ballast {
+		f, err := fs.Create(name(i), "")
+		if err != nil {
+			return err
+		}
+		if err := f.Close(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *Dir) fitBytes(r Supply) error {
+	if r.Total == 0 {
+		return nil
+	}
 	state, err := d.State.Size()
 	if err != nil {
 		return nil // the store is closing

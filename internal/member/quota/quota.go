@@ -52,8 +52,9 @@ type Quota struct {
 	reclaiming wait.Lock
 
 	size atomic.Int64 // size of this member's state at the last measurement
-	free atomic.Int64 // free bytes on the disk if there are too few for the store to grow, or 0 if there are enough
 	told atomic.Int64 // when the leader's latest report that the quota is exceeded expires, or 0 if there is none
+
+	short atomic.Pointer[shortage] // nil if the disk has enough room for the store to grow
 
 	full sync.Map // member ID -> time.Time when it last reported that its disk is nearly full
 
@@ -127,9 +128,9 @@ func (q *Quota) Admit(op *command.Op) error {
 // Refusal returns the reason if operations are being refused, and nil otherwise.
 func (q *Quota) Refusal() error {
 	_, _, leads := q.cfg.Node.Leader()
-	switch free := q.free.Load(); {
-	case leads && free > 0:
-		return fmt.Errorf("%w: the last %d free bytes on the disk are reserved for deletes and compactions", kv.ErrQuota, free)
+	switch short := q.short.Load(); {
+	case leads && short != nil:
+		return fmt.Errorf("%w: %v", kv.ErrQuota, short)
 	case leads && q.Exceeded.Load() && q.fewHaveRoom():
 		return fmt.Errorf("%w: the disks of most other members are nearly full", kv.ErrQuota)
 	case leads && q.Exceeded.Load():
@@ -139,9 +140,6 @@ func (q *Quota) Refusal() error {
 	}
 	return nil
 }
-
-// DiskFull reports whether this member's disk is nearly full.
-func (q *Quota) DiskFull() bool { return q.free.Load() > 0 }
 
 // Hear processes the leader's report, which is part of its responses.
 func (q *Quota) Hear(exceeded bool) {
@@ -241,36 +239,6 @@ func (q *Quota) measure() {
 	q.Exceeded.Store(low || exceeds(size, limit, q.Exceeded.Load()))
 }
 
-// measureDisk reports whether the store must stop growing because the disk is nearly full.
-func (q *Quota) measureDisk() bool {
-	r, known := q.cfg.Dir.Room()
-	if q.pace = measureEvery; !known {
-		q.free.Store(0) // otherwise, writes might be refused forever
-		return false
-	}
-	if r.Free < 3*r.Reserve {
-		q.pace /= 20 // fast writes could fill up the remaining space within a second
-	}
-	low := r.Free < r.Reserve
-	if q.free.Load() > 0 { // the store may only grow again once slightly more than the reserve is free
-		low = r.Free < r.Reserve+r.Reserve/slack
-	}
-	if low {
-		if q.free.Swap(max(1, r.Free)) == 0 { // followers log this too, because they stop when their disks are full
-			q.cfg.Logger.Warn("the disk is nearly full", "free", r.Free, "needed", r.Reserve)
-		}
-		return true
-	}
-	if q.free.Swap(0) > 0 {
-		q.cfg.Logger.Info("the disk has enough free space again", "free", r.Free)
-	}
-	const noBallast = "could not create the ballast file"
-	if q.cfg.Failing.Pause(noBallast) == 0 {
-		q.cfg.Failing.Report(noBallast, q.cfg.Dir.FitBallast(r))
-	}
-	return false
-}
-
 func exceeds(size, limit int64, before bool) bool {
 	if before {
 		limit -= limit / slack
@@ -283,7 +251,7 @@ func exceeds(size, limit int64, before bool) bool {
 // would only learn of a change when it forwards a write, and it refuses most writes. The request
 // also tells the leader whether this member's disk is nearly full.
 func (q *Quota) ask() {
-	if q.told.Load() == 0 && q.free.Load() == 0 {
+	if q.told.Load() == 0 && !q.DiskFull() {
 		return
 	}
 	if _, _, leads := q.cfg.Node.Leader(); !leads {
@@ -326,7 +294,7 @@ func (q *Quota) Reclaim() {
 			return
 		case <-tick.C:
 		}
-		if q.free.Load() == 0 && (limit == 0 || q.size.Load() < limit-limit/reclaimNear) {
+		if !q.DiskFull() && (limit == 0 || q.size.Load() < limit-limit/reclaimNear) {
 			q.cfg.Failing.Report(notReclaimed, nil)
 			continue
 		}

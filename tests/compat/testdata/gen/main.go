@@ -72,6 +72,7 @@ func ready(db *replkv.DB) *replkv.DB {
 func copyIdle(from, to string) {
 	check(os.CopyFS(to, os.DirFS(from)))
 	check(os.RemoveAll(filepath.Join(to, "ballast"))) // it only reserves space
+	check(os.RemoveAll(filepath.Join(to, "ballast-inodes")))
 }
 
 // prepared returns a store whose first writes are in its state on disk.

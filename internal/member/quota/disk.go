@@ -1,0 +1,65 @@
+package quota
+
+import (
+	"fmt"
+
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/store/disk"
+)
+
+// shortage is a resource of the disk that has fallen below its reserve.
+type shortage struct{ datadir.Supply }
+
+func (s *shortage) Error() string {
+	what := map[disk.Resource]string{disk.Bytes: "bytes on the disk", disk.Inodes: "inodes on the disk",
+		disk.QuotaBytes: "bytes of the user's disk quota", disk.QuotaInodes: "inodes of the user's disk quota"}[s.Resource]
+	return fmt.Sprintf("the last %d free %s are reserved for deletes and compactions", s.Free, what)
+}
+
+// DiskFull reports whether this member's disk is nearly full.
+func (q *Quota) DiskFull() bool { return q.short.Load() != nil }
+
+// Lacks returns what this member's disk has too little of, or "".
+func (q *Quota) Lacks() disk.Resource {
+	if s := q.short.Load(); s != nil {
+		return s.Resource
+	}
+	return ""
+}
+
+// measureDisk reports whether the store must stop growing because the disk is nearly full.
+func (q *Quota) measureDisk() bool {
+	r, known := q.cfg.Dir.Room() // if it is unknown, nothing is short, or writes might be refused forever
+	q.pace = measureEvery
+	var short *shortage
+	for _, s := range []datadir.Supply{r.Inodes, r.Supply} {
+		if s.Free < 3*s.Reserve {
+			q.pace = measureEvery / 20 // fast writes could use up the rest within a second
+		}
+		needed := s.Reserve
+		if q.Lacks() == s.Resource { // the store may only grow again once slightly more than the reserve is free
+			needed += s.Reserve / slack
+		}
+		if s.Free < needed {
+			short = &shortage{s}
+		}
+	}
+	before := q.short.Swap(short)
+	if short != nil {
+		if before == nil { // followers log this too, because they stop when their disks are full
+			q.cfg.Logger.Warn("the disk is nearly full", "free", short.Free, "needed", short.Reserve, "of", short.Resource)
+		}
+		return true
+	}
+	if !known {
+		return false
+	}
+	if before != nil {
+		q.cfg.Logger.Info("the disk has enough free space again", "free", r.Free)
+	}
+	const noBallast = "could not create the ballast file"
+	if q.cfg.Failing.Pause(noBallast) == 0 {
+		q.cfg.Failing.Report(noBallast, q.cfg.Dir.FitBallast(r))
+	}
+	return false
+}
