@@ -2,11 +2,13 @@ package replkv
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/upkeep/health"
 	"github.com/replkv/replkv/store"
 )
 
@@ -41,6 +43,15 @@ func (b bridged) Reclaim(ctx context.Context) error {
 	}
 	return nil
 }
+
+func (b bridged) Ready(ctx context.Context) error {
+	if v, passes := health.Ready(ctx, judged(b)); !passes {
+		return errors.New(v.String())
+	}
+	return nil
+}
+
+func (b bridged) Corruption() error { return health.Corruption(judged(b).Facts()) }
 
 func found(ctx context.Context, cfg Config, s bridge.Seed) (BackupInfo, error) {
 	cfg, err := cfg.withDefaults()

@@ -152,8 +152,8 @@ func (db *DB) noLeader() error {
 	if db.cfg.Addr != "" && !db.trans.Registered() {
 		return fmt.Errorf("%w: the other members cannot reach this one: set Config.Listen, or call RegisterPeer", ErrNoLeader)
 	}
-	if why := db.certificateFault.Load(); why != nil && *why != "" {
-		return fmt.Errorf("%w; the other members refuse this one: %s", db.group.NoLeader(), *why)
+	if why := db.certificate.Fault(); why != "" {
+		return fmt.Errorf("%w; the other members refuse this one: %s", db.group.NoLeader(), why)
 	}
 	return db.group.NoLeader()
 }

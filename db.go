@@ -25,6 +25,7 @@ import (
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/member/watch"
 	"github.com/replkv/replkv/internal/serve/service"
+	"github.com/replkv/replkv/internal/upkeep/certificate"
 	"github.com/replkv/replkv/internal/upkeep/integrity"
 	"github.com/replkv/replkv/internal/upkeep/timeline"
 	"github.com/replkv/replkv/kv"
@@ -62,10 +63,8 @@ type DB struct {
 	backups     chan struct{} // semaphore that limits concurrent backups to maxBackups
 	leaseLists  chan struct{} // semaphore; see maxLeaseLists
 
-	certificateExpires atomic.Pointer[time.Time] // nil if unknown
-	certificateDue     atomic.Pointer[time.Time] // from when its expiry degrades the verdict; nil if unknown
-	certificateFault   atomic.Pointer[string]    // why peers will refuse the certificate; nil or "" if they will not
-	began              time.Time                 // when Open was called
+	certificate *certificate.Watch
+	began       time.Time // when Open was called
 
 	listener net.Listener // the DB's own; nil if the application mounts the peer service
 	server   *grpc.Server

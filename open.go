@@ -25,6 +25,7 @@ import (
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/member/watch"
+	"github.com/replkv/replkv/internal/upkeep/health"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
 	"github.com/replkv/replkv/transport"
@@ -198,6 +199,7 @@ func (db *DB) parts() {
 	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans, db.failing)
 	db.peers = peerHandler{Group: db.group, node: db.node, leases: db.leases}
 	db.keeper = db.newKeeper()
+	db.certificate = db.newCertificateWatch()
 	db.readers = offload.New(db.ctx)
 	db.limits.ctx, db.limits.timeout = db.ctx, db.cfg.RequestTimeout
 	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Logger: db.log, Failing: db.failing, Ctx: db.ctx,
@@ -261,8 +263,11 @@ func (db *DB) elected(e consensus.Election, again bool) {
 func (db *DB) run() {
 	db.node.Run()
 	if db.cfg.PeerTLS != nil {
-		db.judgeCertificate(db.cfg.certificate())
-		db.background(db.watchCertificate)
+		db.certificate.Check(db.cfg.certificate())
+		db.background(func() { db.certificate.Run(db.ctx) })
+	}
+	if db.cfg.Addr != "" {
+		db.background(func() { health.LogOutages(db.ctx, judged{db}, db.cfg.ElectionTimeout, db.log) })
 	}
 	db.background(func() { db.writes.Run(db.ctx) })
 	db.leases.Run(db.background)

@@ -1,18 +1,14 @@
 package replkv
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"net"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
-	"github.com/replkv/replkv/internal/testkit/testcert"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -117,22 +113,5 @@ func TestChangeByUnknownMember(t *testing.T) {
 	req := &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_ADD_NONVOTER, Id: "x", Addr: "x:1"}
 	if _, err := db.peers.Change(t.Context(), transport.Identity{From: "x"}, req); !errors.Is(err, ErrMemberNotFound) {
 		t.Errorf("got %v", err)
-	}
-}
-
-// TestExpiry checks that expiry returns the authority's expiration time if it is earlier than the
-// certificate's, even if that time has already passed.
-func TestExpiry(t *testing.T) {
-	now := time.Now().Truncate(time.Second)
-	for _, left := range []time.Duration{time.Hour, -time.Minute} {
-		authority := testcert.Issue(t, nil, x509.Certificate{NotBefore: now.Add(-2 * time.Hour), NotAfter: now.Add(left)})
-		leaf := testcert.Issue(t, authority, x509.Certificate{NotAfter: now.Add(9 * time.Hour)}).Leaf
-		trusting := Config{PeerCAs: func() *x509.CertPool { return testcert.Pool(authority) }}
-		if at := trusting.expiry(leaf); !at.Equal(now.Add(left)) {
-			t.Errorf("it expires in %v, want %v", at.Sub(now), left)
-		}
-		if at := (&Config{PeerTLS: &tls.Config{}}).expiry(leaf); !at.Equal(leaf.NotAfter) {
-			t.Errorf("a certificate of an unknown authority expires at %v", at)
-		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -14,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/serve/netlimit"
+	"github.com/replkv/replkv/internal/upkeep/certificate"
 	"github.com/replkv/replkv/transport"
 )
 
@@ -148,71 +147,17 @@ func (db *DB) countInsecure(delta int64) {
 	}
 }
 
-// watchCertificate checks the certificate that this member presents to its peers, and logs a
-// warning before it expires.
-func (db *DB) watchCertificate() {
-	var warned time.Time
-	for db.ctx.Err() == nil {
-		next := time.Minute
-		own, err := db.cfg.loadCertificate()
-		db.failing.Report("could not load the peer certificate", err)
-		if cert := transport.Leaf(own); cert != nil {
-			db.judgeCertificate(own)
-			expires := db.cfg.expiry(cert)
-			db.certificateExpires.Store(&expires)
-			db.certificateDue.Store(new(expires.Add(-min(warnBefore(cert), certificateNotice))))
-			left := time.Until(expires)
-			switch {
-			case left > warnBefore(cert):
-			case time.Since(warned) < min(max(left/4, time.Minute), 24*time.Hour):
-			case left > 0:
-				warned = time.Now()
-				db.log.Warn("the peer certificate or its authority expires soon; renew it", "id", db.cfg.ID, "expires", expires)
-			default:
-				warned = time.Now()
-				db.log.Error("the peer certificate or its authority has expired, so the other members reject it; renew it", "id", db.cfg.ID, "expired", expires)
-			}
-			next = min(max(left/16, time.Second), next)
-		}
-		wait.Pause(db.ctx, nil, next)
-	}
-}
-
-// expiry returns the time from which the other members refuse a certificate because it or its
-// authority has expired.
-func (c *Config) expiry(cert *x509.Certificate) time.Time {
-	opts := x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
-	if c.PeerCAs != nil {
-		opts.Roots = c.PeerCAs()
-	} else if c.PeerTLS != nil {
-		opts.Roots = c.PeerTLS.RootCAs
-	}
-	var last time.Time
-	for _, opts.CurrentTime = range []time.Time{cert.NotBefore, time.Now()} { // once the authority has expired, verification succeeds only for the first of these times
-		chains, _ := cert.Verify(opts)
-		for _, chain := range chains {
-			first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
-			if first.After(last) {
-				last = first
-			}
-		}
-	}
-	if last.IsZero() { // unknown authority, or an intermediate certificate is missing
-		return cert.NotAfter
-	}
-	return last
-}
-
-// warnBefore returns how long before a certificate's expiry the warnings begin. Tools that renew
-// certificates usually do so when a third of the lifetime is left.
-func warnBefore(c *x509.Certificate) time.Duration {
-	return min(c.NotAfter.Sub(c.NotBefore)/4, 30*24*time.Hour)
+// newCertificateWatch returns the watch over the certificate that this member presents to its peers.
+func (db *DB) newCertificateWatch() *certificate.Watch {
+	c := &db.cfg
+	return certificate.NewWatch(certificate.Config{ID: c.ID, TLS: c.PeerTLS, CAs: c.PeerCAs, Insecure: c.InsecurePeers,
+		Load: c.loadCertificate, IDs: c.memberIDs, OwnIDs: c.PeerID != nil, Logger: db.log, Failing: db.failing})
 }
 
 // certificate returns the certificate that this member currently presents to its peers, or nil if
 // it has none.
 func (c *Config) certificate() *tls.Certificate {
-	cert, _ := c.loadCertificate() // watchCertificate reports the error
+	cert, _ := c.loadCertificate() // certificate.Watch reports the error
 	return cert
 }
 
@@ -257,6 +202,6 @@ func unknownToSystem(cert *tls.Certificate) bool {
 	if leaf == nil {
 		return false
 	}
-	_, err := leaf.Verify(x509.VerifyOptions{Intermediates: intermediates(cert), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	_, err := leaf.Verify(x509.VerifyOptions{Intermediates: certificate.Intermediates(cert), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 	return errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.SystemRootsError))
 }

@@ -16,6 +16,7 @@ import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/serve/service"
+	verdict "github.com/replkv/replkv/internal/upkeep/health"
 )
 
 // ServiceOption is an option for RegisterClient and RegisterAdmin.
@@ -154,13 +155,13 @@ func (b serviceBackend) Status(ctx context.Context) (*replkvv1.StatusResponse, e
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	ready := b.Ready(ctx) == nil
-	s, cluster := b.DB.Status(), b.group.Cluster()
-	out := s.toProto()
+	s, facts := b.status()
+	out, cluster := s.toProto(facts), b.group.Cluster()
 	out.Ready, out.Cluster = ready, cluster[:]
 	return out, nil
 }
 
-func (s *Status) toProto() *replkvv1.StatusResponse {
+func (s *Status) toProto(f *verdict.Facts) *replkvv1.StatusResponse {
 	out := &replkvv1.StatusResponse{Id: s.ID, Address: s.Addr, Role: s.Role, LeaderId: s.LeaderID, LeaderAddress: s.LeaderAddr,
 		Term: s.Term, CommitIndex: s.CommitIndex, AppliedIndex: s.AppliedIndex, LastLogIndex: s.LastLogIndex,
 		Revision: int64(s.Revision), CompactedRevision: int64(s.CompactedRevision),
@@ -168,7 +169,8 @@ func (s *Status) toProto() *replkvv1.StatusResponse {
 		MembershipIndex: s.MembershipIndex, MayVote: s.MayVote, Leases: int64(s.Leases), QuotaBytes: s.QuotaBytes, QuotaExceeded: s.QuotaExceeded, Error: errorText(s.Err),
 		CertificateExpires: timeToProto(s.CertificateExpires), Version: s.Version, Format: uint32(s.Format), NewestFormat: uint32(s.NewestFormat),
 		Damage: errorText(s.Scrub.Damage), Upkeep: s.upkeep(), Health: string(s.Health.State), HealthReason: strings.ToValidUTF8(s.Health.Reason, "\uFFFD")}
-	out.HealthCause, out.HealthAdvice = string(s.Health.Cause), s.Health.Advice
+	out.HealthCause, out.HealthAdvice = string(s.Health.Cause), strings.ToValidUTF8(s.Health.Advice, "\uFFFD")
+	out.Corrupt, out.AwaitsAdd, out.DiskLacks = verdict.Corruption(f) != nil, f.AwaitsAdd(), string(f.Lacks)
 	if a := s.Archive; a.Enabled {
 		out.Archive = &replkvv1.ArchiveStatus{Uploading: a.Uploading, Timeline: a.Timeline, LagMillis: a.Lag.Milliseconds(), Revision: int64(a.Newest.Revision),
 			BaseRevision: int64(a.Base.Revision), BaseTime: timeToProto(a.Base.Time), Gaps: int64(a.Gaps), Error: errorText(a.Err)}
@@ -176,10 +178,11 @@ func (s *Status) toProto() *replkvv1.StatusResponse {
 	if e := s.LastElection; !e.At.IsZero() {
 		out.LastElection = &replkvv1.Election{At: timeToProto(e.At), Term: e.Term, LeaderId: e.LeaderID, Reason: e.Reason}
 	}
-	for _, m := range s.Members {
+	for i, m := range s.Members {
 		out.Members = append(out.Members, &replkvv1.Member{Id: m.ID, Address: m.Addr, Voter: !m.Nonvoter,
 			Peer: &replkvv1.PeerState{LastError: errorText(m.LastError), LastContact: timeToProto(m.LastContact),
-				MatchIndex: m.MatchIndex, Lag: m.Lag, Spare: m.Spare, Down: m.Down, Version: m.Version, NewestFormat: uint32(m.NewestFormat)}})
+				MatchIndex: m.MatchIndex, Lag: m.Lag, Spare: m.Spare, Down: m.Down, Version: m.Version, NewestFormat: uint32(m.NewestFormat),
+				Fault: string(f.Members[i].Fault(f.Now, f.ElectionTimeout))}})
 	}
 	return out
 }

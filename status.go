@@ -9,6 +9,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
 // Status describes a member and what it knows about its cluster.
@@ -46,7 +47,7 @@ type Status struct {
 	// QuotaExceeded is true while this member refuses writes that make the state grow (ErrQuota). The
 	// quota that was exceeded may be the leader's; see Config.QuotaBytes.
 	QuotaExceeded bool
-	// Disk is "ok", "full" (nearly full, so writes may be refused), "stalled" (a write hangs or is
+	// Disk is "ok", "full" (nearly out of bytes or inodes, so writes may be refused), "stalled" (a write hangs or is
 	// waiting for flushes) or "failed".
 	Disk string
 
@@ -110,6 +111,12 @@ type MemberStatus struct {
 // Status returns what this member knows. It never blocks, and still works after the store has
 // stopped.
 func (db *DB) Status() Status {
+	s, _ := db.status()
+	return s
+}
+
+// status also returns the facts behind the verdict.
+func (db *DB) status() (Status, *health.Facts) {
 	st, now := db.state.State(), time.Now()
 	s := Status{ID: db.cfg.ID, Addr: db.cfg.Addr, Cluster: db.dir.Identity.Cluster(), Role: "stopped", AppliedIndex: st.Index, Term: db.node.Raft().CurrentTerm(),
 		Revision: st.Revision, CompactedRevision: st.Compacted, SweptRevision: db.state.Swept(), Err: db.Err(), MembershipIndex: st.ConfigIndex,
@@ -131,10 +138,9 @@ func (db *DB) Status() Status {
 	if leads {
 		s.LastContact = now
 	}
-	if at := db.certificateExpires.Load(); at != nil {
-		s.CertificateExpires = *at
-	}
-	for _, m := range db.node.Configuration().Servers {
+	s.CertificateExpires, _ = db.certificate.Expiry()
+	members := db.node.Configuration().Servers
+	for _, m := range members {
 		n := db.group.Peer(string(m.ID))
 		row := MemberStatus{Member: Member{ID: string(m.ID), Addr: string(m.Address), Nonvoter: m.Suffrage != raft.Voter},
 			LastError: n.Err, LastContact: n.Contact, Version: n.Release.Version, NewestFormat: n.Release.Format}
@@ -156,8 +162,13 @@ func (db *DB) Status() Status {
 	for _, f := range db.failing.Lasting() {
 		s.Failing = append(s.Failing, Failure(f))
 	}
-	db.judge(&s)
-	return s
+	f := db.facts(&s, db.peerFacts(members))
+	for i := range s.Members {
+		s.Members[i].Down = f.Down(&f.Members[i])
+	}
+	v := health.Judge(f)
+	s.Health = Health{State: HealthState(v.State), Reason: v.Reason, Cause: HealthCause(v.Cause), Advice: v.Advice}
+	return s, f
 }
 
 func (db *DB) disk() string {

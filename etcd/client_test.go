@@ -26,6 +26,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -583,5 +584,30 @@ func TestRegisterTwice(t *testing.T) {
 	}
 	if err := etcd.Register(db, s, etcd.Options{}); !errors.Is(err, replkv.ErrAlreadyRegistered) {
 		t.Errorf("got %v", err)
+	}
+}
+
+// TestAlarmCorrupt lets two members differ while the third is down, so that neither is repaired.
+func TestAlarmCorrupt(t *testing.T) {
+	cluster, ctx := replkvtest.NewCluster(t, 3), within(t, time.Minute)
+	leader := cluster.Leader()
+	db, away := cluster.DB((leader+1)%3), (leader+2)%3
+	c := connect(t, serve(t, db, etcd.Options{}))
+	_, err := db.Set(ctx, "k", nil)
+	cluster.Stop(away)
+	if err = errors.Join(err, db.Ready(ctx), hook.Inspect(db).Plant("k", "wrong")); err != nil {
+		t.Fatal(err)
+	}
+	if err := db.Scrub(ctx); !errors.Is(err, replkv.ErrCorrupt) {
+		t.Fatalf("Scrub: %v", err)
+	}
+	list := must[*clientv3.AlarmResponse](t)(c.AlarmList(ctx))
+	if a := list.Alarms; len(a) != 1 || a[0].Alarm != pb.AlarmType_CORRUPT || a[0].MemberID != list.Header.MemberId {
+		t.Errorf("the alarms are %v", a)
+	}
+	cluster.Restart(away)
+	for len(list.Alarms) > 0 {
+		time.Sleep(10 * time.Millisecond)
+		list = must[*clientv3.AlarmResponse](t)(c.AlarmList(ctx))
 	}
 }

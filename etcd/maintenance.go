@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -12,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/bridge"
 )
 
 type maintenanceServer struct {
@@ -35,7 +37,7 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	for _, m := range st.Members {
 		resp.IsLearner = resp.IsLearner || m.ID == st.ID && m.Nonvoter
 	}
-	for _, a := range alarms(&st) {
+	for _, a := range s.alarms(&st) {
 		resp.Errors = append(resp.Errors, a.String())
 	}
 	return resp, nil
@@ -46,13 +48,16 @@ func storageVersion() string {
 	return version.Version[:strings.LastIndexByte(version.Version, '.')] + ".0"
 }
 
-// alarms returns a NOSPACE alarm if this member is refusing writes. It names the leader, whose space
-// decides, so that all members return the same alarm. The alarm clears by itself.
-func alarms(st *replkv.Status) []*pb.AlarmMember {
+// alarms returns this member's alarms, which clear by themselves. NOSPACE means that it refuses writes. That
+// one names the leader, whose space decides, so that all members return the same alarm.
+func (s *maintenanceServer) alarms(st *replkv.Status) (out []*pb.AlarmMember) {
 	if st.QuotaExceeded {
-		return []*pb.AlarmMember{{MemberID: memberID(cmp.Or(st.LeaderID, st.ID)), Alarm: pb.AlarmType_NOSPACE}}
+		out = append(out, &pb.AlarmMember{MemberID: memberID(cmp.Or(st.LeaderID, st.ID)), Alarm: pb.AlarmType_NOSPACE})
 	}
-	return nil
+	if bridge.Of(s.db).Corruption() != nil {
+		out = append(out, &pb.AlarmMember{MemberID: memberID(st.ID), Alarm: pb.AlarmType_CORRUPT})
+	}
+	return out
 }
 
 func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
@@ -67,9 +72,7 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	resp := &pb.AlarmResponse{Header: s.header(st.Revision)}
 	switch r.Action {
 	case pb.AlarmRequest_GET:
-		if r.Alarm != pb.AlarmType_CORRUPT {
-			resp.Alarms = alarms(&st)
-		}
+		resp.Alarms = slices.DeleteFunc(s.alarms(&st), func(a *pb.AlarmMember) bool { return r.Alarm != pb.AlarmType_NONE && a.Alarm != r.Alarm })
 	case pb.AlarmRequest_DEACTIVATE: // nothing to do, because alarms clear by themselves
 	default:
 		return nil, unimplemented("an alarm cannot be raised by a client")

@@ -9,13 +9,16 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/base/human"
+	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
 // justNow is the age up to which a contact is shown as "now".
 const justNow = 3 * time.Second
 
-// health is the sentence at the top of the page, in the form "State: Summary: Next."
-type health struct {
+// banner is the sentence at the top of the page, in the form "State: Summary: Next."
+type banner struct {
 	Level   string // ok, warn or bad
 	State   string
 	Summary string
@@ -60,7 +63,7 @@ func members(s *replkv.Status, now time.Time) []member {
 			row.Contact = contact(m.LastContact, now)
 		}
 		if leads && s.LastElection.LeaderID == m.ID {
-			row.Since = short(now.Sub(s.LastElection.At))
+			row.Since = human.Duration(now.Sub(s.LastElection.At))
 		}
 		if m.Nonvoter && row.Role != "stopped" {
 			if row.Role = "non-voter"; m.Spare {
@@ -68,7 +71,7 @@ func members(s *replkv.Status, now time.Time) []member {
 			}
 		}
 		if row.Down && m.LastError != nil {
-			row.Problem = reason(m.LastError)
+			row.Problem = connerr.Of(m.LastError).Text
 		}
 		out = append(out, row)
 	}
@@ -86,17 +89,6 @@ func contact(t, now time.Time) string {
 	return ago(t, now)
 }
 
-// reason returns only the last part of a gRPC error, because the first part is always the same.
-func reason(err error) string {
-	text := strings.Trim(err.Error(), `" `)
-	for _, before := range []string{"desc = ", ": "} {
-		if i := strings.LastIndex(text, before); i >= 0 {
-			text = text[i+len(before):]
-		}
-	}
-	return text
-}
-
 // headings contains the causes that have a heading of their own.
 var headings = map[replkv.HealthCause]string{
 	replkv.CauseStopped: "Stopped", replkv.CauseNotJoined: "Not joined", replkv.CauseElection: "Electing",
@@ -104,20 +96,20 @@ var headings = map[replkv.HealthCause]string{
 }
 
 // headline presents the member's verdict.
-func headline(s *replkv.Status) health {
-	v, voters, down := s.Health, 0, 0
+func headline(s *replkv.Status) banner {
+	v := s.Health
+	var voters health.Voters
 	for _, m := range s.Members {
-		if m.Nonvoter {
-			continue
-		}
-		if voters++; m.Down {
-			down++
+		if !m.Nonvoter {
+			voters.Add(!m.Down)
 		}
 	}
 	if v.State == replkv.Healthy {
-		return healthy(s, voters)
+		h := healthy(s, voters)
+		h.Next = cmp.Or(v.Advice, h.Next)
+		return h
 	}
-	h := health{"warn", cmp.Or(headings[v.Cause], sentence(string(v.State))), sentence(v.Reason), v.Advice, ""}
+	h := banner{"warn", cmp.Or(headings[v.Cause], sentence(string(v.State))), sentence(v.Reason), v.Advice, ""}
 	if v.State == replkv.Unavailable && v.Cause != replkv.CauseElection {
 		h.Level = "bad"
 	}
@@ -130,27 +122,27 @@ func headline(s *replkv.Status) health {
 		h.Summary, h.More = "This member has stopped", "The reason is: "+s.Err.Error()
 	case v.Cause == replkv.CauseNoQuorum:
 		h.More = "Until then, writes fail, and so do reads without the option Local. If too few members can ever come back, recover the cluster from one that is left."
-	case v.Cause == replkv.CauseMember && down > 0:
-		h.Summary = fmt.Sprintf("%d of %d voters answer, and %s", voters-down, voters, losses(voters, down, "more may fail"))
+	case v.Cause == replkv.CauseMember && v.State == replkv.Degraded && voters.Up < voters.All:
+		h.Summary = fmt.Sprintf("%v, and %s", voters, voters.Losses("the cluster"))
 		h.More = "If it will not come back, remove it, and add a new member with an empty directory."
 	}
 	return h
 }
 
 // healthy describes a cluster without a problem.
-func healthy(s *replkv.Status, voters int) health {
+func healthy(s *replkv.Status, voters health.Voters) banner {
 	const nothing = "there is nothing to do"
 	switch {
 	case s.Role != "leader":
-		return health{"ok", "Serving", fmt.Sprintf("Member %s is the leader, and this member follows it", s.LeaderID),
+		return banner{"ok", "Serving", fmt.Sprintf("Member %s is the leader, and this member follows it", s.LeaderID),
 			fmt.Sprintf("see the page of member %s, which knows the state of all members", s.LeaderID), ""}
 	case upgradable(s):
-		return health{"ok", "Healthy", fmt.Sprintf("All members answer and know format %d, but the cluster has format %d", s.NewestFormat, s.Format),
+		return banner{"ok", "Healthy", fmt.Sprintf("All members answer and know format %d, but the cluster has format %d", s.NewestFormat, s.Format),
 			"upgrade the cluster when you no longer need to go back to the previous release", "Call DB.Upgrade, or run: replkv upgrade"}
-	case voters == 1:
-		return health{"ok", "Healthy", "The only voter works", nothing, "To survive the loss of a machine, run three members."}
+	case voters.All == 1:
+		return banner{"ok", "Healthy", "The only voter works", nothing, "To survive the loss of a machine, run three members."}
 	}
-	return health{"ok", "Healthy", fmt.Sprintf("All %d voters answer, and %s", voters, losses(voters, 0, "may fail")), nothing, ""}
+	return banner{"ok", "Healthy", fmt.Sprintf("All %d voters answer, and %s", voters.All, voters.Losses("the cluster")), nothing, ""}
 }
 
 // sentence capitalizes a text, which is never empty.
@@ -159,12 +151,4 @@ func sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] 
 // upgradable reports whether all members know a newer format than the cluster has.
 func upgradable(s *replkv.Status) bool {
 	return s.NewestFormat > s.Format && !slices.ContainsFunc(s.Members, func(m replkv.MemberStatus) bool { return m.NewestFormat < s.NewestFormat })
-}
-
-// losses describes how many more voters may fail.
-func losses(voters, down int, mayFail string) string {
-	if spare := (voters-1)/2 - down; spare > 0 {
-		return fmt.Sprintf("%d %s", spare, mayFail)
-	}
-	return "the next loss stops the cluster"
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/base/human"
 )
 
 // These limits apply to every store. docs/limits.md lists them.
@@ -32,9 +33,9 @@ func limits(s *replkv.Status, m replkv.Metrics, now time.Time) []limit {
 	counted := func(name string, n, most int64) limit {
 		return limit{name, count(n) + " of " + count(most), n, most}
 	}
-	state := bytesText(s.StateBytes) + ", no quota"
+	state := human.Bytes(s.StateBytes) + ", no quota"
 	if s.QuotaBytes > 0 {
-		state = bytesText(s.StateBytes) + " of " + bytesText(s.QuotaBytes)
+		state = human.Bytes(s.StateBytes) + " of " + human.Bytes(s.QuotaBytes)
 	}
 	certificate := "none"
 	if !s.CertificateExpires.IsZero() {
@@ -45,7 +46,7 @@ func limits(s *replkv.Status, m replkv.Metrics, now time.Time) []limit {
 		counted("Leases", int64(s.Leases), maxLeases),
 		counted("Watches on this member", int64(s.Watchers), int64(cmp.Or(s.MaxWatches, maxWatches))),
 		counted("Members", int64(len(s.Members)), maxMembers),
-		{"Log on disk", bytesText(s.LogBytes), 0, 0},
+		{"Log on disk", human.Bytes(s.LogBytes), 0, 0},
 		{"Revisions that can be read", count(max(1, s.CompactedRevision)) + " to " + count(s.Revision), 0, 0},
 		{"Calls refused because of overload", count(m.Overloaded) + " since the start", 0, 0},
 		{"Format", count(int(s.Format)), 0, 0},
@@ -85,37 +86,11 @@ func count[T ~int | ~int64 | ~uint64](n T) string {
 	return b.String()
 }
 
-func bytesText(n int64) string {
-	if n < 1<<10 {
-		return fmt.Sprintf("%d B", n)
-	}
-	v, unit := float64(n), ""
-	for _, unit = range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if v /= 1 << 10; v < 1000 {
-			break
-		}
-	}
-	return fmt.Sprintf("%.3g %s", v, unit)
-}
-
-// short formats a duration in its largest unit.
-func short(d time.Duration) string {
-	switch {
-	case d < time.Minute:
-		return fmt.Sprintf("%d s", d/time.Second)
-	case d < time.Hour:
-		return fmt.Sprintf("%d min", d/time.Minute)
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%d h", d/time.Hour)
-	}
-	return fmt.Sprintf("%d days", d/(24*time.Hour))
-}
-
-func ago(t, now time.Time) string { return short(max(0, now.Sub(t))) + " ago" }
+func ago(t, now time.Time) string { return human.Duration(max(0, now.Sub(t))) + " ago" }
 
 func until(t, now time.Time) string {
 	if !t.After(now) {
 		return ago(t, now)
 	}
-	return "in " + short(t.Sub(now))
+	return "in " + human.Duration(t.Sub(now))
 }

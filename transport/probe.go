@@ -21,6 +21,7 @@ type Condition struct {
 	Down      []string      // from the leader: the members that do not answer it
 	// Sending is the number of bytes on their way, if they are what causes the Delay.
 	Sending int64
+	Grade   uint8 // from the leader: how fit it is, or 0 if its release does not report that
 }
 
 // Probe asks a member for its Config.Condition. The result is zero if it has none.
@@ -44,7 +45,7 @@ func (t *Transport) Probe(ctx context.Context, id, addr string) (c Condition, er
 	err = t.call(small, id, addr, l, 2*t.cfg.Timeouts.Confirm, func(ctx context.Context, cc *grpc.ClientConn) error {
 		m, err := peerpb.NewPeerClient(cc).Confirm(ctx, &peerpb.ConfirmRequest{Probe: true})
 		c = Condition{Delay: time.Duration(m.GetDelayMs()) * time.Millisecond, Distrusts: m.GetDistrustedTerm(), Problem: m.GetProblem(),
-			Down: m.GetDown(), Sending: int64(min(m.GetSendingBytes(), math.MaxInt32))}
+			Down: m.GetDown(), Sending: int64(min(m.GetSendingBytes(), math.MaxInt32)), Grade: uint8(min(m.GetGrade(), math.MaxUint8))}
 		return err
 	})
 	if err = peerError(err); err == nil {
@@ -102,6 +103,6 @@ func (t *Transport) addCondition(resp *peerpb.ConfirmResponse) {
 	if t.cfg.Condition != nil {
 		c := t.cfg.Condition()
 		resp.DelayMs, resp.DistrustedTerm, resp.Problem = uint32(min(c.Delay.Milliseconds(), math.MaxUint32)), c.Distrusts, c.Problem
-		resp.Down, resp.SendingBytes = c.Down, uint64(c.Sending)
+		resp.Down, resp.SendingBytes, resp.Grade = c.Down, uint64(c.Sending), uint32(c.Grade)
 	}
 }

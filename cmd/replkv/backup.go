@@ -15,6 +15,8 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/base/human"
+	"github.com/replkv/replkv/internal/upkeep/health"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -217,7 +219,7 @@ func (a *app) showBackup(name string, info replkv.BackupInfo) error {
 		return a.printJSON(backupReport(name, info))
 	}
 	_, err := fmt.Fprintf(a.out, "%s: good, %s, revision %d, cluster %.8s, members %s\n",
-		line(name), bytesText(info.Bytes), info.Revision, clusterText(info.Cluster[:]), membersText(info.Members))
+		line(name), human.Bytes(info.Bytes), info.Revision, health.ClusterText(info.Cluster[:]), membersText(info.Members))
 	return err
 }
 
@@ -228,7 +230,7 @@ func backupReport(name string, info replkv.BackupInfo) any {
 		Revision replkv.Revision `json:"revision"`
 		Cluster  string          `json:"cluster"`
 		Members  []memberRow     `json:"members"`
-	}{name, info.Bytes, info.Revision, clusterText(info.Cluster[:]), memberRows(info.Members)}
+	}{name, info.Bytes, info.Revision, health.ClusterText(info.Cluster[:]), memberRows(info.Members)}
 }
 
 func membersText(members []replkv.Member) string {

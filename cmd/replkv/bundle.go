@@ -109,7 +109,7 @@ func (b *bundle) add(name string, content []byte, err error) {
 
 // addStatus adds the output of the status command and each member's complete response.
 func (b *bundle) addStatus(s *survey) {
-	for _, res := range s.answers {
+	for _, res := range s.Answers {
 		removeKeys(res)
 	}
 	r := s.report()
@@ -117,7 +117,7 @@ func (b *bundle) addStatus(s *survey) {
 	err := r.print(&page, false)
 	b.add("status.txt", page.Bytes(), err)
 	for _, m := range r.Members {
-		if res := s.answers[m.ID]; res != nil {
+		if res := s.Answers[m.ID]; res != nil {
 			text, err := protojson.MarshalOptions{Multiline: true}.Marshal(res)
 			b.add("member-"+m.ID+".json", text, err)
 		}

@@ -34,11 +34,11 @@ time=2026-12-17T18:00:02Z level=ERROR msg="state: (removed)
 
 func TestStatusKeepsKeysOut(t *testing.T) {
 	s := threeMembers()
-	s.answers["1"].Error = "replkv: data is corrupt: key 736563726574"
-	s.answers["2"].Members[0].Peer = &replkvv1.PeerState{LastError: `AppendEntries to 1: data is corrupt: row "secret"`}
+	s.Answers["1"].Error = "replkv: data is corrupt: key 736563726574"
+	s.Answers["2"].Members[0].Peer = &replkvv1.PeerState{LastError: `AppendEntries to 1: data is corrupt: row "secret"`}
 	b := newBundle()
 	b.addStatus(s)
-	text := s.answers["1"].String() + s.answers["2"].String()
+	text := s.Answers["1"].String() + s.Answers["2"].String()
 	if strings.Contains(text, "secret") || strings.Contains(text, "7365") || !strings.Contains(text, "data is corrupt (removed)") {
 		t.Error(text)
 	}

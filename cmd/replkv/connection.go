@@ -4,13 +4,10 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,6 +19,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/base/connerr"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/tlsfiles"
@@ -196,31 +194,17 @@ func (c *connection) ask(ctx context.Context, addr, id string) (*replkvv1.Status
 	if lacksService(err) {
 		return nil, whatIsServed(ctx, addr, conn)
 	}
-	return nil, errors.New(reason(status.Convert(err).Message()))
+	return nil, err
 }
 
-// wrapping matches the text that gRPC and package net add around the reason for a failed
-// connection.
-var wrapping = regexp.MustCompile(`^connection error: desc = "(transport: )?(Error while dialing: |authentication handshake failed: )?(dial tcp \S+ (connect: )?)?|"$`)
-
-// refusedCertificate appears in the error if the other side does not accept the caller's
-// certificate.
-const refusedCertificate = "remote error: tls: "
-
-// reason shortens the error text of a failed call so that it fits in a table.
-func reason(text string) string {
-	text = wrapping.ReplaceAllString(text, "")
-	switch {
-	case strings.Contains(text, "x509: "):
-		return text[strings.Index(text, "x509: ")+len("x509: "):]
-	case strings.Contains(text, refusedCertificate):
-		return strings.TrimSuffix(text[strings.Index(text, refusedCertificate):], `"`)
-	case strings.Contains(text, "server preface"):
-		return "the server closed the connection: if it expects TLS, give --ca, --cert and --key, or " + giveSecret
-	case strings.Contains(text, "first record does not look like a TLS handshake"):
-		return "the server does not use TLS: leave out --ca, --cert and --key, or the secret"
-	case strings.Contains(text, "context deadline exceeded"):
-		return "no response in time"
+// reason returns why a call has failed, in a text that fits in a table.
+func reason(err error) connerr.Reason {
+	why := connerr.Of(err)
+	switch why.Kind {
+	case connerr.Closed:
+		why.Text = "the server closed the connection: if it expects TLS, give --ca, --cert and --key, or " + giveSecret
+	case connerr.NoTLS:
+		why.Text += ": leave out --ca, --cert and --key, or the secret"
 	}
-	return text
+	return why
 }

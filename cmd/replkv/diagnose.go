@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/connerr"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -31,7 +31,7 @@ func (e unserved) Error() string {
 
 // lacksService reports whether err is gRPC's answer to a call of a service that is not mounted.
 func lacksService(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "unknown service replkv.v1.")
+	return connerr.Of(err).Kind == connerr.UnknownService
 }
 
 // whatIsServed describes a server that lacks the admin service.
@@ -60,14 +60,8 @@ func (c *connection) diagnose(ctx context.Context, err error) error {
 	switch {
 	case !timedOut && errors.As(why, new(unserved)):
 		return why
-	case !timedOut || why != nil || len(s.answers) == 0 || s.serves():
+	case !timedOut || why != nil || s.Outage() == nil:
 		return err
 	}
-	reasons := []string{cmp.Or(s.table().GetHealthReason(), "no leader")}
-	for _, m := range s.table().GetMembers() {
-		if text := m.GetPeer().GetLastError(); text != "" {
-			reasons = append(reasons, m.GetId()+": "+reason(text[max(strings.Index(text, "connection error: "), 0):]))
-		}
-	}
-	return fmt.Errorf("%w: %s", err, strings.Join(reasons, "; "))
+	return fmt.Errorf("%w: %s", err, strings.Join(s.Outage(), "; "))
 }

@@ -61,7 +61,7 @@ func TestSuggestedCommands(t *testing.T) {
 		}
 		advice := func(voter bool) string {
 			s := threeMembers()
-			s.answers["2"].Members = append(s.answers["2"].Members, &replkvv1.Member{Id: "-n", Address: text, Voter: voter})
+			s.Answers["2"].Members = append(s.Answers["2"].Members, &replkvv1.Member{Id: "-n", Address: text, Voter: voter})
 			_, command, _ := strings.Cut(s.report().Next, "run: ")
 			return command
 		}
@@ -72,7 +72,9 @@ func TestSuggestedCommands(t *testing.T) {
 		check(remove, nil, "-n")
 		check(add, []string{"nonvoter"}, "true", "-n", text)
 
-		_, add, _ = strings.Cut((&survey{answers: map[string]*replkvv1.StatusResponse{"n": {Id: "n", Address: text}}}).report().Next, "run: ")
+		s := newSurvey(0)
+		s.Answers["n"] = &replkvv1.StatusResponse{Id: "n", Address: text}
+		_, add, _ = strings.Cut(s.report().Next, "run: ")
 		check(add, nil, "n", text)
 
 		var out bytes.Buffer

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
 // directory is what inspect reports about a directory. It also defines the JSON output.
@@ -41,7 +42,7 @@ func inspect(names []string) ([]*directory, *directory) {
 	var best *directory
 	for _, name := range names {
 		info, err := replkv.Inspect(replkv.Config{Dir: name})
-		d := &directory{Dir: name, ID: info.ID, Cluster: clusterText(info.Cluster[:]), Revision: info.Revision, LastTerm: info.LastTerm,
+		d := &directory{Dir: name, ID: info.ID, Cluster: health.ClusterText(info.Cluster[:]), Revision: info.Revision, LastTerm: info.LastTerm,
 			LastIndex: info.LastIndex, Members: memberRows(info.Members), Lost: info.Lost, Damage: info.Damage, info: info}
 		switch {
 		case errors.Is(err, replkv.ErrDirLocked):

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/internal/upkeep/health"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/tlsfiles"
 )
@@ -187,12 +188,12 @@ func (c *cluster) obstacle(ctx context.Context, id string, err error) string {
 }
 
 // find returns a member's row in the status report.
-func (c *cluster) find(ctx context.Context, id string) (*memberReport, error) {
+func (c *cluster) find(ctx context.Context, id string) (*health.Row, error) {
 	r, err := c.report(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(r.Members, func(m *memberReport) bool { return m.ID == id }); i >= 0 {
+	if i := slices.IndexFunc(r.Members, func(m *health.Row) bool { return m.ID == id }); i >= 0 {
 		return r.Members[i], nil
 	}
 	return nil, fmt.Errorf("%w: %s", kv.ErrMemberNotFound, id)

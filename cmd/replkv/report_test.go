@@ -10,12 +10,14 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
 // threeMembers returns the survey of a healthy cluster that is led by member 2.
 func threeMembers() *survey {
 	now := time.Now().Add(-time.Hour) // the members' clocks may differ from the operator's
-	s := &survey{answers: map[string]*replkvv1.StatusResponse{}, failures: map[string]string{}, expiry: 7 * 24 * time.Hour}
+	s := newSurvey(7 * 24 * time.Hour)
 	table := []*replkvv1.Member{}
 	for _, id := range []string{"1", "2", "3"} {
 		table = append(table, &replkvv1.Member{Id: id, Address: "host" + id + ":7000", Voter: true,
@@ -27,23 +29,23 @@ func threeMembers() *survey {
 		for _, m := range table {
 			res.Members = append(res.Members, proto.CloneOf(m))
 		}
-		s.answers[m.GetId()] = res
+		s.Answers[m.GetId()] = res
 	}
-	s.answers["2"].Role = "leader"
-	s.answers["2"].LastElection = &replkvv1.Election{LeaderId: "2", At: timestamppb.New(now.Add(-4 * time.Minute))}
+	s.Answers["2"].Role = "leader"
+	s.Answers["2"].LastElection = &replkvv1.Election{LeaderId: "2", At: timestamppb.New(now.Add(-4 * time.Minute))}
 	return s
 }
 
 // lose makes a member look as if neither the leader nor the operator has been able to reach it for
 // the given time.
 func (s *survey) lose(id string, ago time.Duration) {
-	delete(s.answers, id)
-	s.failures["host"+id+":7000"] = "connection refused"
+	delete(s.Answers, id)
+	s.Failures["host"+id+":7000"] = connerr.Parse("connection refused")
 	s.unheard(id, ago)
 }
 
 func (s *survey) unheard(id string, ago time.Duration) {
-	for _, m := range s.answers["2"].GetMembers() {
+	for _, m := range s.Answers["2"].GetMembers() {
 		if m.GetId() == id {
 			m.Peer.LastContact = timestamppb.New(m.GetPeer().GetLastContact().AsTime().Add(-ago))
 			m.Peer.LastError = "connection refused"
@@ -53,13 +55,13 @@ func (s *survey) unheard(id string, ago time.Duration) {
 }
 
 func (s *survey) stuck() {
-	res := s.answers["2"]
+	res := s.Answers["2"]
 	res.Health, res.HealthCause = "unavailable", "slow"
 	res.HealthReason, res.HealthAdvice = "writes have been held up for 4s", "check the disks and the network"
 }
 
 func (s *survey) noLeader() {
-	for _, res := range s.answers {
+	for _, res := range s.Answers {
 		res.Role, res.Ready = "follower", false
 	}
 }
@@ -68,78 +70,78 @@ func TestReport(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		change  func(*survey)
-		health  health
+		health  health.ClusterState
 		summary string
 		next    string
 		row     string // the table must contain this
 	}{
-		{"healthy", func(*survey) {}, healthy, "all 3 voters answer, 1 may fail", "nothing", "2   host2:7000  leader"},
-		{"one down", func(s *survey) { s.lose("3", 4*time.Minute) }, degraded, "2 of 3 voters answer, the next loss stops it", "start 3 again",
+		{"healthy", func(*survey) {}, health.ClusterHealthy, "all 3 voters answer, 1 may fail", "nothing", "2   host2:7000  leader"},
+		{"one down", func(s *survey) { s.lose("3", 4*time.Minute) }, health.ClusterDegraded, "2 of 3 voters answer, the next loss stops it", "start 3 again",
 			"3   host3:7000  DOWN      5    4m    -     -              -     -        connection refused"},
 		{"writes are stuck", func(s *survey) {
 			s.stuck()
 		},
-			noQuorum, "writes have been held up for 4s", "check the disks and the network", ""},
-		{"died before the election", func(s *survey) { s.lose("3", time.Minute); s.answers["2"].LastLogIndex = 5 }, degraded, "2 of 3", "start 3 again", "DOWN      -    1m"},
+			health.ClusterNoQuorum, "writes have been held up for 4s", "check the disks and the network", ""},
+		{"died before the election", func(s *survey) { s.lose("3", time.Minute); s.Answers["2"].LastLogIndex = 5 }, health.ClusterDegraded, "2 of 3", "start 3 again", "DOWN      -    1m"},
 		{"writes are stuck after a loss", func(s *survey) {
 			s.lose("3", time.Minute)
 			s.stuck()
-		}, noQuorum, "held up for 4s; 2 of 3 voters answer", "check the disks and the network", "DOWN"},
+		}, health.ClusterNoQuorum, "held up for 4s; 2 of 3 voters answer", "check the disks and the network", "DOWN"},
 		{"a follower cannot reach the leader", func(s *survey) {
-			s.answers["1"].Ready, s.answers["1"].Health, s.answers["1"].HealthReason = false, "unavailable", "member 1 cannot reach the leader 2"
-			s.answers["1"].HealthAdvice = "check the network between 1 and 2"
-		}, degraded, "cannot reach the leader 2", "between 1 and 2", ""},
+			s.Answers["1"].Ready, s.Answers["1"].Health, s.Answers["1"].HealthReason = false, "unavailable", "member 1 cannot reach the leader 2"
+			s.Answers["1"].HealthAdvice = "check the network between 1 and 2"
+		}, health.ClusterDegraded, "cannot reach the leader 2", "between 1 and 2", ""},
 		{"an old release tries to join", func(s *survey) {
-			s.answers["2"].Format, s.answers["3"].Cluster, s.answers["3"].Ready = 2, nil, false
+			s.Answers["2"].Format, s.Answers["3"].Cluster, s.Answers["3"].Ready = 2, nil, false
 			s.unheard("3", time.Minute)
 		},
 			degraded, "2 of 3", "start 3 with the release", "does not know the cluster's format"},
-		{"just died", func(s *survey) { s.lose("3", 0) }, degraded, "2 of 3", "start 3 again", "DOWN"},
-		{"majority down", func(s *survey) { s.lose("1", 0); s.lose("3", 0); s.noLeader() }, noQuorum, "1 of 3 voters answer, 2 are needed", "start 1 and 3 again", "DOWN"},
-		{"election", func(s *survey) { s.noLeader() }, noQuorum, "3 of 3 voters answer, but there is no leader", "in a few seconds", ""},
-		{"cut off from the leader", func(s *survey) { s.unheard("1", time.Minute) }, degraded, "2 of 3 voters", "between 2 and 1", "CUT OFF"},
+		{"just died", func(s *survey) { s.lose("3", 0) }, health.ClusterDegraded, "2 of 3", "start 3 again", "DOWN"},
+		{"majority down", func(s *survey) { s.lose("1", 0); s.lose("3", 0); s.noLeader() }, health.ClusterNoQuorum, "1 of 3 voters answer, 2 are needed", "start 1 and 3 again", "DOWN"},
+		{"election", func(s *survey) { s.noLeader() }, health.ClusterNoQuorum, "3 of 3 voters answer, but there is no leader", "in a few seconds", ""},
+		{"cut off from the leader", func(s *survey) { s.unheard("1", time.Minute) }, health.ClusterDegraded, "2 of 3 voters", "between 2 and 1", "CUT OFF"},
 		{"clients have another port", func(s *survey) {
-			delete(s.answers, "1")
-			s.failures["host1:7000"] = "unknown service replkv.v1.Cluster"
-		}, healthy, "all 3 voters", "nothing", "1   host1:7000  up"},
-		{"store stopped", func(s *survey) { s.answers["1"].Error = "disk failed" }, degraded, "2 of 3 voters", "restart 1", "STOPPED"},
-		{"stopped on damage", func(s *survey) { s.answers["1"].Error = "state: data is corrupt" }, degraded, "2 of 3 voters", "move its directory aside", "STOPPED"},
+			delete(s.Answers, "1")
+			s.Failures["host1:7000"] = connerr.Parse("unknown service replkv.v1.Cluster")
+		}, health.ClusterHealthy, "all 3 voters", "nothing", "1   host1:7000  up"},
+		{"store stopped", func(s *survey) { s.Answers["1"].Error = "disk failed" }, health.ClusterDegraded, "2 of 3 voters", "restart 1", "STOPPED"},
+		{"stopped on damage", func(s *survey) { s.Answers["1"].Error, s.Answers["1"].Corrupt = "state: data is corrupt", true }, health.ClusterDegraded, "2 of 3 voters", "move its directory aside", "STOPPED"},
 		{"damaged", func(s *survey) {
-			own := s.answers["1"]
+			own := s.Answers["1"]
 			own.Health, own.HealthCause, own.HealthReason, own.HealthAdvice = "degraded", "damage", "000007.blob", "wait for the repair"
-		}, degraded, "member 1: 000007.blob", "wait for the repair", ""},
-		{"repaired", func(s *survey) { s.answers["1"].Upkeep = &replkvv1.Upkeep{Kept: []string{"data/kept-7"}} }, healthy, "all 3 voters", "delete data/kept-7", ""},
-		{"disk", func(s *survey) { s.answers["2"].Disk = "stalled" }, degraded, "member 2: its disk is stalled", "replkv member lead", ""},
+		}, health.ClusterDegraded, "member 1: 000007.blob", "wait for the repair", ""},
+		{"repaired", func(s *survey) { s.Answers["1"].Upkeep = &replkvv1.Upkeep{Kept: []string{"data/kept-7"}} }, health.ClusterHealthy, "all 3 voters", "delete data/kept-7", ""},
+		{"disk", func(s *survey) { s.Answers["2"].Disk = "stalled" }, health.ClusterDegraded, "member 2: its disk is stalled", "replkv member lead", ""},
 		{"full disk", func(s *survey) {
-			s.answers["2"].Disk = "full"
-			for _, res := range s.answers {
+			s.Answers["2"].Disk = "full"
+			for _, res := range s.Answers {
 				res.QuotaExceeded = true
 			}
-		}, degraded, "writes are refused: the disk of 2 is full", "free space on the disk of 2", "full"},
-		{"election with a loss", func(s *survey) { s.lose("3", 0); s.noLeader() }, noQuorum, "2 of 3 voters answer, but there is no leader", "start 3 again", ""},
-		{"lags", func(s *survey) { s.answers["1"].Ready = false }, degraded, "member 1: it is catching up", "wait until 1", ""},
-		{"quota", func(s *survey) { s.answers["2"].QuotaExceeded = true }, degraded, "writes are refused", "replkv compact", ""},
-		{"quota with a loss", func(s *survey) { s.lose("3", 0); s.answers["2"].QuotaExceeded = true }, degraded, "2 of 3 voters answer, the next loss stops it; writes are refused", "replkv compact", "DOWN"},
+		}, health.ClusterDegraded, "writes are refused: the disk of 2 is full", "free space on the disk of 2", "full"},
+		{"election with a loss", func(s *survey) { s.lose("3", 0); s.noLeader() }, health.ClusterNoQuorum, "2 of 3 voters answer, but there is no leader", "start 3 again", ""},
+		{"lags", func(s *survey) { s.Answers["1"].Ready = false }, health.ClusterDegraded, "member 1: it is catching up", "wait until 1", ""},
+		{"quota", func(s *survey) { s.Answers["2"].QuotaExceeded = true }, health.ClusterDegraded, "writes are refused", "replkv compact", ""},
+		{"quota with a loss", func(s *survey) { s.lose("3", 0); s.Answers["2"].QuotaExceeded = true }, health.ClusterDegraded, "2 of 3 voters answer, the next loss stops it; writes are refused", "replkv compact", "DOWN"},
 		{"certificate", func(s *survey) {
-			s.answers["3"].CertificateExpires = timestamppb.New(time.Now().Add(50 * time.Hour))
-		}, degraded, "its certificate expires soon", "renew the certificate of 3", "2d"},
-		{"another cluster", func(s *survey) { s.answers["3"].Cluster = []byte("x"); s.unheard("3", time.Minute) }, degraded, "another cluster also accepts writes: 3 at host3:7000", "stop the members of the other", "another cluster"},
+			s.Answers["3"].CertificateExpires = timestamppb.New(time.Now().Add(50 * time.Hour))
+		}, health.ClusterDegraded, "its certificate expires soon", "renew the certificate of 3", "2d"},
+		{"another cluster", func(s *survey) { s.Answers["3"].Cluster = []byte("x"); s.unheard("3", time.Minute) }, health.ClusterDegraded, "another cluster also accepts writes: 3 at host3:7000", "stop the members of the other", "another cluster"},
 		{"empty disk began a cluster", func(s *survey) {
 			s.unheard("1", time.Minute)
-			s.answers["1"].Role, s.answers["1"].MembershipIndex, s.answers["1"].Members = "leader", 0, s.answers["1"].GetMembers()[:1]
-		}, degraded, "2 of 3 voters", "between 2 and 1", "1   host1:7000  CUT OFF"},
+			s.Answers["1"].Role, s.Answers["1"].MembershipIndex, s.Answers["1"].Members = "leader", 0, s.Answers["1"].GetMembers()[:1]
+		}, health.ClusterDegraded, "2 of 3 voters", "between 2 and 1", "1   host1:7000  CUT OFF"},
 		{"empty disk of a founder began another cluster", func(s *survey) {
-			for _, res := range s.answers {
+			for _, res := range s.Answers {
 				res.MembershipIndex = 1
 			}
-			one := s.answers["1"]
+			one := s.Answers["1"]
 			one.Cluster, one.Role, one.Members = []byte("x"), "leader", one.GetMembers()[:1]
 			s.unheard("1", time.Minute)
-		}, degraded, "another cluster also accepts writes: 1 at host1:7000", "stop the members of the other", "2   host2:7000  leader"},
-		{"nothing answers", func(s *survey) { s.lose("1", 0); s.lose("3", 0); s.lose("2", 0) }, noQuorum, "no member answers: host1:7000: connection refused", "--endpoints", ""},
+		}, health.ClusterDegraded, "another cluster also accepts writes: 1 at host1:7000", "stop the members of the other", "2   host2:7000  leader"},
+		{"nothing answers", func(s *survey) { s.lose("1", 0); s.lose("3", 0); s.lose("2", 0) }, health.ClusterNoQuorum, "no member answers: host1:7000: connection refused", "--endpoints", ""},
 		{"not joined", func(s *survey) {
-			s.answers = map[string]*replkvv1.StatusResponse{"4": {Id: "4", Address: "host4:7000"}}
-		}, noQuorum, "member 4 has not joined", "replkv member add 4 host4:7000", ""},
+			s.Answers = map[string]*replkvv1.StatusResponse{"4": {Id: "4", Address: "host4:7000"}}
+		}, health.ClusterNoQuorum, "member 4 has not joined", "replkv member add 4 host4:7000", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := threeMembers()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/human"
 )
 
 // scrubResult is the outcome of one member's scrub.
@@ -78,7 +79,7 @@ Exit code: 0 all have passed; 1 something was found, or could not be checked.`,
 
 func (s scrubbed) String() string {
 	if s.Result == scrubPassed {
-		return fmt.Sprintf("member %s: passed: %s of files verified, %d keys compared", cell(s.ID), bytesText(s.Bytes), s.Items)
+		return fmt.Sprintf("member %s: passed: %s of files verified, %d keys compared", cell(s.ID), human.Bytes(s.Bytes), s.Items)
 	}
 	return fmt.Sprintf("member %s: %s: %s", cell(s.ID), s.Result, escaped(s.Reason))
 }
@@ -89,7 +90,7 @@ func (c *connection) scrubTargets(ctx context.Context, ids []string) ([]*replkvv
 	if err != nil {
 		return nil, err
 	}
-	members := s.table().GetMembers()
+	members := s.Table().GetMembers()
 	if len(members) == 0 {
 		return nil, fmt.Errorf("%w: no member of a cluster answers", replkv.ErrNoLeader)
 	}
@@ -148,7 +149,7 @@ func (a *app) scrub(ctx context.Context, c *connection, m *replkvv1.Member) (scr
 	case status.Code(err) == codes.Unimplemented:
 		out.Reason = "it runs a release that cannot scrub"
 	case err != nil:
-		out.Reason = reason(text)
+		out.Reason = reason(err).Text
 	case u.GetUnknown() != "":
 		out.Reason = "its files are intact, but the comparison is incomplete: " + u.GetUnknown()
 	default:
@@ -159,18 +160,7 @@ func (a *app) scrub(ctx context.Context, c *connection, m *replkvv1.Member) (scr
 
 func progressText(u *replkvv1.Upkeep) string {
 	if u.GetDoneBytes() < u.GetTotalBytes() {
-		return fmt.Sprintf("%s of %s verified", bytesText(u.GetDoneBytes()), bytesText(u.GetTotalBytes()))
+		return fmt.Sprintf("%s of %s verified", human.Bytes(u.GetDoneBytes()), human.Bytes(u.GetTotalBytes()))
 	}
 	return fmt.Sprintf("%d keys compared", u.GetComparedItems())
-}
-
-// keptAdvice tells of a state that a repair has kept, or returns "".
-func (r *report) keptAdvice() string {
-	for _, m := range r.Members {
-		if len(m.Kept) > 0 {
-			return fmt.Sprintf("member %s differed from the majority, and was repaired. Check its disk and memory. Once you trust the cluster's data, delete %s there",
-				cell(m.ID), cell(m.Kept[0]))
-		}
-	}
-	return ""
 }

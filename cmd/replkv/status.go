@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -13,7 +12,13 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+
+	"github.com/replkv/replkv/internal/base/human"
+	"github.com/replkv/replkv/internal/upkeep/health"
 )
+
+// report is the output of the status command.
+type report struct{ *health.Report }
 
 func (a *app) statusCommand() *cobra.Command {
 	var watch bool
@@ -76,11 +81,13 @@ codes.`,
 			return err
 		case a.json:
 			err = a.printJSON(r)
+		case r.Kept() != "":
+			_, err = fmt.Fprintf(a.out, "%s: %s; %s\n", r.Health, escaped(r.Summary), escaped(r.Kept()))
 		default:
 			_, err = fmt.Fprintf(a.out, "%s: %s\n", r.Health, escaped(r.Summary))
 		}
-		if err == nil && r.Health != healthy {
-			return exitCode(map[health]int{degraded: exitFailed, noQuorum: exitNoQuorum}[r.Health])
+		if err == nil && r.Health != health.ClusterHealthy {
+			return exitCode(map[health.ClusterState]int{health.ClusterDegraded: exitFailed, health.ClusterNoQuorum: exitNoQuorum}[r.Health])
 		}
 		return err
 	}
@@ -104,7 +111,7 @@ func (a *app) showStatus(r *report) (err error) {
 func (r *report) print(w io.Writer, colour bool) error {
 	state := string(r.Health)
 	if colour {
-		state = fmt.Sprintf("\x1b[%dm%s\x1b[0m", map[health]int{healthy: 32, degraded: 33, noQuorum: 31}[r.Health], state)
+		state = fmt.Sprintf("\x1b[%dm%s\x1b[0m", map[health.ClusterState]int{health.ClusterHealthy: 32, health.ClusterDegraded: 33, health.ClusterNoQuorum: 31}[r.Health], state)
 	}
 	head := fmt.Sprintf("%s: %s", state, escaped(r.Summary))
 	if r.Cluster != "" {
@@ -113,7 +120,7 @@ func (r *report) print(w io.Writer, colour bool) error {
 	if r.Leader != "" {
 		head += fmt.Sprintf("   leader %s", cell(r.Leader))
 		if r.LeaderSince != nil {
-			head += " for " + short(r.now.Sub(*r.LeaderSince))
+			head += " for " + human.Short(max(0, r.Now.Sub(*r.LeaderSince)))
 		}
 	}
 	if r.Format > 0 {
@@ -125,14 +132,19 @@ func (r *report) print(w io.Writer, colour bool) error {
 	if len(r.Members) > 0 {
 		t := newTable(w, "  ID", "ADDRESS", "ROLE", "LAG", "SEEN", "DISK", "STATE / QUOTA", "CERT", "VERSION", r.problems())
 		for _, m := range r.Members {
-			t.row(m.cells(r.now, r.Format)...)
+			t.row(memberCells(m, r.Now, r.Format)...)
 		}
 		if err := t.print(); err != nil {
 			return err
 		}
 	}
 	if r.Archive != nil {
-		if _, err := fmt.Fprintln(w, "archive:", r.Archive.text(r.now)); err != nil {
+		if _, err := fmt.Fprintln(w, "archive:", archiveText(r.Archive, r.Now)); err != nil {
+			return err
+		}
+	}
+	if kept := r.Kept(); kept != "" && kept != r.Next {
+		if _, err := fmt.Fprintln(w, "kept:", escaped(kept)); err != nil {
 			return err
 		}
 	}
@@ -143,25 +155,27 @@ func (r *report) print(w io.Writer, colour bool) error {
 // justNow is the age up to which a contact is shown as "now".
 const justNow = 3 * time.Second
 
-func (m *memberReport) cells(now time.Time, format uint32) []string {
+func memberCells(m *health.Row, now time.Time, format uint32) []string {
 	lag, seen, disk, state, cert := "-", "-", "-", "-", "-"
 	if m.Lag != nil {
 		lag = fmt.Sprint(*m.Lag)
 	}
 	if m.Seen != nil {
-		seen = short(now.Sub(*m.Seen))
+		seen = human.Short(now.Sub(*m.Seen))
 		if now.Sub(*m.Seen) < justNow {
 			seen = "now"
 		}
 	}
 	if m.Disk != "" {
-		disk, state = m.Disk, bytesText(m.StateBytes)+" / none"
+		disk, state = m.Disk, human.Bytes(m.StateBytes)+" / none"
 		if m.QuotaBytes > 0 {
-			state = bytesText(m.StateBytes) + " / " + bytesText(m.QuotaBytes)
+			state = human.Bytes(m.StateBytes) + " / " + human.Bytes(m.QuotaBytes)
 		}
 	}
 	if m.CertificateExpires != nil {
-		cert = short(m.CertificateExpires.Sub(now))
+		if cert = "expired"; !m.CertificateExpires.Before(now) {
+			cert = human.Short(m.CertificateExpires.Sub(now))
+		}
 	}
 	role := m.Role
 	if !m.Up {
@@ -241,43 +255,6 @@ func terminal(w io.Writer) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0 && !os.SameFile(info, null)
 }
 
-// short formats a duration using a single unit, such as 5m.
-func short(d time.Duration) string {
-	switch {
-	case d < 0:
-		return "expired"
-	case d < time.Minute:
-		return fmt.Sprintf("%ds", d/time.Second)
-	case d < time.Hour:
-		return fmt.Sprintf("%dm", d/time.Minute)
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%dh", d/time.Hour)
-	}
-	return fmt.Sprintf("%dd", d/(24*time.Hour))
-}
-
-func bytesText(n int64) string {
-	if n < 1<<10 {
-		return fmt.Sprintf("%d B", n)
-	}
-	v, unit := float64(n), ""
-	for _, unit = range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if v /= 1 << 10; v < 1000 {
-			break
-		}
-	}
-	return fmt.Sprintf("%.3g %s", v, unit)
-}
-
-func clusterText(id []byte) string {
-	for _, b := range id {
-		if b != 0 {
-			return hex.EncodeToString(id)
-		}
-	}
-	return ""
-}
-
 // report asks the members for their status, and keeps asking while an election may be in progress.
 func (c *connection) report(ctx context.Context) (*report, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
@@ -291,7 +268,7 @@ func (c *connection) report(ctx context.Context) (*report, error) {
 		if last != nil && ctx.Err() != nil {
 			return last, nil // the timeout may have cut the new survey short
 		}
-		if last = s.report(); !last.electing || ctx.Err() != nil {
+		if last = s.report(); !last.Electing || ctx.Err() != nil {
 			return last, nil
 		}
 	}

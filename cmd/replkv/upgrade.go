@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -35,25 +34,4 @@ be running, including the non-voters.`,
 		_, err = fmt.Fprintf(a.out, "the cluster has format %d\n", res.GetNewestFormat())
 		return err
 	})
-}
-
-// upgradeAdvice returns the next step of a rolling upgrade, or "" if none is under way.
-func (r *report) upgradeAdvice() string {
-	newest := r.Format
-	for _, m := range r.Members {
-		newest = max(newest, m.NewestFormat)
-	}
-	var old []string
-	for _, m := range r.Members {
-		if m.NewestFormat < newest {
-			old = append(old, cell(m.ID))
-		}
-	}
-	switch {
-	case newest == r.Format:
-		return ""
-	case len(old) > 0:
-		return fmt.Sprintf("restart %s with the new release, one at a time", strings.Join(old, " and "))
-	}
-	return fmt.Sprintf("all members know format %d. When you no longer need to go back to the previous release, run: replkv upgrade", newest)
 }

@@ -29,12 +29,12 @@ func TestStatusDuringUpgrade(t *testing.T) {
 		}
 	}
 	want("next: nothing")
-	s.answers["2"].Format, s.answers["2"].NewestFormat = 1, 2
+	s.Answers["2"].Format, s.Answers["2"].NewestFormat = 1, 2
 	want("   format 1\n", "v1.2.3 (knows format 2)", "next: restart 1 and 3 with the new release")
-	for _, res := range s.answers {
+	for _, res := range s.Answers {
 		res.Format, res.NewestFormat = 1, 2
 	}
 	want("run: replkv upgrade")
-	s.answers["2"].Format = 2
+	s.Answers["2"].Format = 2
 	want("   format 2\n", "next: nothing")
 }

@@ -8,11 +8,12 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
 // judges gives a member a degraded verdict.
 func (s *survey) judges(id string, cause replkv.HealthCause) {
-	res := s.answers[id]
+	res := s.Answers[id]
 	res.Health, res.HealthCause, res.HealthReason, res.HealthAdvice = "degraded", string(cause), "reason of "+id, "advice of "+id
 }
 
@@ -20,25 +21,25 @@ func TestReportPresentsVerdicts(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		change        func(*survey)
-		health        health
+		health        health.ClusterState
 		summary, next string
 	}{
-		{"the leader's", func(s *survey) { s.judges("2", replkv.CauseMember) }, degraded, "reason of 2", "advice of 2"},
-		{"a follower's own", func(s *survey) { s.judges("1", replkv.CauseFailing) }, degraded, "reason of 1", "advice of 1"},
-		{"an unknown cause", func(s *survey) { s.judges("1", "new") }, degraded, "reason of 1", "advice of 1"},
-		{"a follower repeats an earlier one", func(s *survey) { s.judges("1", replkv.CauseMember) }, healthy, "all 3 voters", "nothing"},
-		{"the leader waits longer for a member", func(s *survey) { s.unheard("1", 10*time.Second) }, healthy, "all 3 voters", "nothing"},
+		{"the leader's", func(s *survey) { s.judges("2", replkv.CauseMember) }, health.ClusterDegraded, "reason of 2", "advice of 2"},
+		{"a follower's own", func(s *survey) { s.judges("1", replkv.CauseFailing) }, health.ClusterDegraded, "reason of 1", "advice of 1"},
+		{"an unknown cause", func(s *survey) { s.judges("1", "new") }, health.ClusterDegraded, "reason of 1", "advice of 1"},
+		{"a follower repeats an earlier one", func(s *survey) { s.judges("1", replkv.CauseMember) }, health.ClusterHealthy, "all 3 voters", "nothing"},
+		{"the leader waits longer for a member", func(s *survey) { s.unheard("1", 10*time.Second) }, health.ClusterHealthy, "all 3 voters", "nothing"},
 		{"the leader has given up on a member", func(s *survey) {
 			s.judges("2", replkv.CauseMember)
-			s.answers["2"].GetMembers()[0].Peer.Down = true
-		}, degraded, "2 of 3 voters", "between 2 and 1"},
+			s.Answers["2"].GetMembers()[0].Peer.Down = true
+		}, health.ClusterDegraded, "2 of 3 voters", "between 2 and 1"},
 		{"--cert-warning decides", func(s *survey) {
 			s.judges("2", replkv.CauseCertificate)
-			s.answers["2"].CertificateExpires, s.expiry = timestamppb.New(time.Now().Add(50*time.Hour)), time.Hour
-		}, healthy, "all 3 voters", "nothing"},
+			s.Answers["2"].CertificateExpires, s.Expiry = timestamppb.New(time.Now().Add(50*time.Hour)), time.Hour
+		}, health.ClusterHealthy, "all 3 voters", "nothing"},
 	} {
 		s := threeMembers()
-		for _, res := range s.answers {
+		for _, res := range s.Answers {
 			res.Health = "healthy"
 		}
 		c.change(s)

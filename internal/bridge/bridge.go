@@ -26,6 +26,10 @@ type Store interface {
 	Events(ctx context.Context, rev kv.Revision) ([]kv.Event, error)
 	// Reclaim removes the compacted history from this member's files, and returns when the space is free.
 	Reclaim(ctx context.Context) error
+	// Ready returns the verdict as an error if the probe /readyz of DB.HealthHandler fails.
+	Ready(ctx context.Context) error
+	// Corruption returns the damage or the difference in this member's data, or nil.
+	Corruption() error
 }
 
 // Found is like replkv.Restore, but takes the data from a Seed. cfg must be a replkv.Config, and the

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/store/disk"
 )
 
 // verdicts returns what the members report during d.
@@ -100,7 +102,11 @@ func TestDeadMembers(t *testing.T) {
 		time.Sleep(1500 * time.Millisecond)
 		for _, i := range []int{leader, last} {
 			s := c.DB(i).Status()
-			if h := s.Health; h.Cause != replkv.CauseMember || h.Advice != fmt.Sprintf("start member m%d again", old) {
+			want := fmt.Sprintf("start member m%d again", old)
+			if i != leader {
+				want += fmt.Sprintf(" if it has stopped; otherwise follow the advice of the leader m%d", leader)
+			}
+			if h := s.Health; h.Cause != replkv.CauseMember || h.Advice != want {
 				t.Errorf("member %d: %v; %s", i, h, h.Advice)
 			}
 			for j, m := range s.Members {
@@ -165,5 +171,43 @@ func TestSlowLeaderIsNeverHealthy(t *testing.T) {
 		if seen := c.verdicts(20*time.Second, leader); slices.ContainsFunc(seen, hasState(replkv.Healthy)) {
 			t.Errorf("the verdicts were %v", seen)
 		}
+	})
+}
+
+// TestAdviceForRunningMember checks that the leader does not advise to start a member that is running.
+func TestAdviceForRunningMember(t *testing.T) {
+	withListed(t, 3, func(t *testing.T, c *listed) {
+		c.start(0, 1, 2)
+		leader := c.Leader()
+		odd := (leader + 1) % 3
+		advises := func(i int, text string) {
+			t.Helper()
+			c.wait(fmt.Sprintf("member %d to advise %q", i, text), func() bool { return strings.Contains(c.DB(i).Status().Health.Advice, text) })
+		}
+		c.stop(odd)
+		c.secrets[odd] = secret.Generate()
+		c.open(odd)
+		advises(leader, "the same secret")
+		advises(odd, "the same secret")
+
+		c.stop(odd)
+		delete(c.secrets, odd)
+		c.in.Members[odd].FS = disk.NewMem()
+		c.open(odd)
+		advises(leader, "empty directory")
+		advises(odd, "its own directory")
+		c.giveUp(odd)
+		advises(leader, fmt.Sprintf("start member m%d again", odd))
+	})
+}
+
+// TestAdviceForOneWayLink has a member that can call the others, but cannot be called.
+func TestAdviceForOneWayLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newAiling(t, 3)
+		leader := c.Leader()
+		deaf := (leader + 1) % 3
+		c.hole.set(func(_ int, to string, _ int) bool { return to == fmt.Sprint("m", deaf) })
+		c.wait("advice about the address", func() bool { return strings.Contains(c.DB(leader).Status().Health.Advice, "check that it listens at") })
 	})
 }

@@ -206,6 +206,7 @@ type ConfirmResponse struct {
 	Problem        string                 `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`                                      // from the leader: what is wrong with its followers
 	Down           []string               `protobuf:"bytes,50,rep,name=down,proto3" json:"down,omitempty"`                                           // from the leader: the members that do not answer it
 	SendingBytes   uint64                 `protobuf:"varint,51,opt,name=sending_bytes,json=sendingBytes,proto3" json:"sending_bytes,omitempty"`      // from the leader: how much it is sending, if that causes the delay
+	Grade          uint32                 `protobuf:"varint,52,opt,name=grade,proto3" json:"grade,omitempty"`                                        // from the leader: its condition.Grade; v0.1.0 sends none
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -285,6 +286,13 @@ func (x *ConfirmResponse) GetDown() []string {
 func (x *ConfirmResponse) GetSendingBytes() uint64 {
 	if x != nil {
 		return x.SendingBytes
+	}
+	return 0
+}
+
+func (x *ConfirmResponse) GetGrade() uint32 {
+	if x != nil {
+		return x.Grade
 	}
 	return 0
 }
@@ -1439,7 +1447,7 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x1btransport/peerpb/peer.proto\x12\x0ereplkv.peer.v1\":\n" +
 	"\x0eConfirmRequest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
-	"\x05probe\x18\x02 \x01(\bR\x05probe\"\xd2\x01\n" +
+	"\x05probe\x18\x02 \x01(\bR\x05probe\"\xe8\x01\n" +
 	"\x0fConfirmResponse\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05voter\x18\x02 \x01(\bR\x05voter\x12\x19\n" +
@@ -1447,7 +1455,8 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x0fdistrusted_term\x18\x04 \x01(\x04R\x0edistrustedTerm\x12\x18\n" +
 	"\aproblem\x18\x05 \x01(\tR\aproblem\x12\x12\n" +
 	"\x04down\x182 \x03(\tR\x04down\x12#\n" +
-	"\rsending_bytes\x183 \x01(\x04R\fsendingBytes\"C\n" +
+	"\rsending_bytes\x183 \x01(\x04R\fsendingBytes\x12\x14\n" +
+	"\x05grade\x184 \x01(\rR\x05grade\"C\n" +
 	"\x10ReadIndexRequest\x12\x1b\n" +
 	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"\\\n" +

@@ -3509,8 +3509,12 @@ type StatusResponse struct {
 	Upkeep  *Upkeep        `protobuf:"bytes,33,opt,name=upkeep,proto3" json:"upkeep,omitempty"`   // unset by releases of format 1
 	Archive *ArchiveStatus `protobuf:"bytes,34,opt,name=archive,proto3" json:"archive,omitempty"` // unset if the member has no archive
 	// The kind of the worst problem (see replkv.HealthCause), and what to do about it.
-	HealthCause   string `protobuf:"bytes,50,opt,name=health_cause,json=healthCause,proto3" json:"health_cause,omitempty"`
-	HealthAdvice  string `protobuf:"bytes,51,opt,name=health_advice,json=healthAdvice,proto3" json:"health_advice,omitempty"`
+	HealthCause  string `protobuf:"bytes,50,opt,name=health_cause,json=healthCause,proto3" json:"health_cause,omitempty"`
+	HealthAdvice string `protobuf:"bytes,51,opt,name=health_advice,json=healthAdvice,proto3" json:"health_advice,omitempty"`
+	Corrupt      bool   `protobuf:"varint,52,opt,name=corrupt,proto3" json:"corrupt,omitempty"`                      // the member's data is damaged, or differs from that of others
+	AwaitsAdd    bool   `protobuf:"varint,53,opt,name=awaits_add,json=awaitsAdd,proto3" json:"awaits_add,omitempty"` // the member belongs to no cluster, and waits for an operator to add it
+	// What a full disk has too little of: "bytes", "inodes", "quota bytes" or "quota inodes".
+	DiskLacks     string `protobuf:"bytes,54,opt,name=disk_lacks,json=diskLacks,proto3" json:"disk_lacks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3797,6 +3801,27 @@ func (x *StatusResponse) GetHealthAdvice() string {
 	return ""
 }
 
+func (x *StatusResponse) GetCorrupt() bool {
+	if x != nil {
+		return x.Corrupt
+	}
+	return false
+}
+
+func (x *StatusResponse) GetAwaitsAdd() bool {
+	if x != nil {
+		return x.AwaitsAdd
+	}
+	return false
+}
+
+func (x *StatusResponse) GetDiskLacks() string {
+	if x != nil {
+		return x.DiskLacks
+	}
+	return ""
+}
+
 type Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3880,10 +3905,13 @@ type PeerState struct {
 	// The member's version of replkv and the newest format that it knows, as it has last
 	// reported them. Both are unset if it has not been heard from. A release of format 1
 	// reports no version.
-	Version       string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
-	NewestFormat  uint32 `protobuf:"varint,6,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
-	Spare         bool   `protobuf:"varint,7,opt,name=spare,proto3" json:"spare,omitempty"` // see AddNonvoterRequest
-	Down          bool   `protobuf:"varint,50,opt,name=down,proto3" json:"down,omitempty"`  // the member does not answer the leader; releases of format 1 never set it
+	Version      string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
+	NewestFormat uint32 `protobuf:"varint,6,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
+	Spare        bool   `protobuf:"varint,7,opt,name=spare,proto3" json:"spare,omitempty"` // see AddNonvoterRequest
+	Down         bool   `protobuf:"varint,50,opt,name=down,proto3" json:"down,omitempty"`  // the member does not answer the leader; releases of format 1 never set it
+	// Why the member does not answer although it runs: "secret", "credentials", "certificate",
+	// "empty", "other cluster" or "address". Later releases may add values.
+	Fault         string `protobuf:"bytes,51,opt,name=fault,proto3" json:"fault,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3972,6 +4000,13 @@ func (x *PeerState) GetDown() bool {
 		return x.Down
 	}
 	return false
+}
+
+func (x *PeerState) GetFault() string {
+	if x != nil {
+		return x.Fault
+	}
+	return ""
 }
 
 // A change of leader.
@@ -5529,7 +5564,8 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\rLeasesRequest\">\n" +
 	"\x0eLeasesResponse\x12,\n" +
 	"\x06leases\x18\x01 \x03(\v2\x14.replkv.v1.LeaseInfoR\x06leases\"\x0f\n" +
-	"\rStatusRequest\"\xe3\t\n" +
+	"\rStatusRequest\"\xbb\n" +
+	"\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
@@ -5569,12 +5605,17 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x06upkeep\x18! \x01(\v2\x11.replkv.v1.UpkeepR\x06upkeep\x122\n" +
 	"\aarchive\x18\" \x01(\v2\x18.replkv.v1.ArchiveStatusR\aarchive\x12!\n" +
 	"\fhealth_cause\x182 \x01(\tR\vhealthCause\x12#\n" +
-	"\rhealth_advice\x183 \x01(\tR\fhealthAdvice\"r\n" +
+	"\rhealth_advice\x183 \x01(\tR\fhealthAdvice\x12\x18\n" +
+	"\acorrupt\x184 \x01(\bR\acorrupt\x12\x1d\n" +
+	"\n" +
+	"awaits_add\x185 \x01(\bR\tawaitsAdd\x12\x1d\n" +
+	"\n" +
+	"disk_lacks\x186 \x01(\tR\tdiskLacks\"r\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12(\n" +
-	"\x04peer\x18\x04 \x01(\v2\x14.replkv.v1.PeerStateR\x04peer\"\x85\x02\n" +
+	"\x04peer\x18\x04 \x01(\v2\x14.replkv.v1.PeerStateR\x04peer\"\x9b\x02\n" +
 	"\tPeerState\x12\x1d\n" +
 	"\n" +
 	"last_error\x18\x01 \x01(\tR\tlastError\x12=\n" +
@@ -5585,7 +5626,8 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\tR\aversion\x12#\n" +
 	"\rnewest_format\x18\x06 \x01(\rR\fnewestFormat\x12\x14\n" +
 	"\x05spare\x18\a \x01(\bR\x05spare\x12\x12\n" +
-	"\x04down\x182 \x01(\bR\x04down\"\x7f\n" +
+	"\x04down\x182 \x01(\bR\x04down\x12\x14\n" +
+	"\x05fault\x183 \x01(\tR\x05fault\"\x7f\n" +
 	"\bElection\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +

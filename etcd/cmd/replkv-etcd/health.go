@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/bridge"
 )
 
 // check is one of the checks of /livez and /readyz.
@@ -24,15 +25,7 @@ func handleHealth(mux *http.ServeMux, db *replkv.DB) {
 		_, err := db.Revision(ctx, replkv.Local())
 		return err
 	}
-	quorum := func(ctx context.Context) error {
-		if db.Err() == nil && db.Status().LeaderID == "" {
-			return replkv.ErrNoLeader
-		}
-		ctx, cancel := context.WithTimeout(ctx, stopTime)
-		defer cancel()
-		_, err := db.Revision(ctx)
-		return err
-	}
+	member := bridge.Of(db)
 	voter := func(context.Context) error {
 		st := db.Status()
 		if slices.ContainsFunc(st.Members, func(m replkv.MemberStatus) bool { return m.ID == st.ID && m.Nonvoter }) {
@@ -40,18 +33,20 @@ func handleHealth(mux *http.ServeMux, db *replkv.DB) {
 		}
 		return nil
 	}
-	intact := func(context.Context) error { return nil } // a member with corrupt data stops
+	intact := func(context.Context) error { return member.Corruption() }
 	handleChecks(mux, "/livez", check{"serializable_read", local})
-	handleChecks(mux, "/readyz", check{"data_corruption", intact}, check{"serializable_read", local}, check{"linearizable_read", quorum}, check{"non_learner", voter})
+	handleChecks(mux, "/readyz", check{"data_corruption", intact}, check{"serializable_read", local}, check{"linearizable_read", member.Ready}, check{"non_learner", voter})
 
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, r *http.Request) {
-		query, read := r.URL.Query(), quorum
+		query, read := r.URL.Query(), member.Ready
 		if query.Get("serializable") == "true" {
 			read = local
 		}
 		health := map[string]string{"health": "true", "reason": ""}
 		if db.Status().QuotaExceeded && !slices.Contains(query["exclude"], "NOSPACE") {
 			health = map[string]string{"health": "false", "reason": "ALARM NOSPACE"}
+		} else if member.Corruption() != nil && !slices.Contains(query["exclude"], "CORRUPT") {
+			health = map[string]string{"health": "false", "reason": "ALARM CORRUPT"}
 		} else if err := read(r.Context()); err != nil {
 			health = map[string]string{"health": "false", "reason": err.Error()}
 		}

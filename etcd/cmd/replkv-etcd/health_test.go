@@ -2,13 +2,16 @@ package main
 
 import (
 	"crypto/rand"
+	"errors"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -50,5 +53,37 @@ func TestHealth(t *testing.T) {
 		}
 		expect(503, "/health", "/health?serializable=true")
 		expect(200, "/health?exclude=NOSPACE", "/readyz")
+	})
+}
+
+// TestCorruptionFailsProbes lets two members differ while the third is down, so that neither is repaired.
+func TestCorruptionFailsProbes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := replkvtest.NewCluster(t, 3)
+		leader := c.Leader()
+		wrong, away := (leader+1)%3, (leader+2)%3
+		mux := http.NewServeMux()
+		handleHealth(mux, c.DB(wrong))
+		answers := func(want int) bool {
+			return !slices.ContainsFunc([]string{"/readyz/data_corruption", "/readyz", "/health"}, func(path string) bool {
+				w := httptest.NewRecorder()
+				mux.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+				return w.Code != want
+			})
+		}
+		_, err := c.DB(wrong).Set(t.Context(), "k", nil)
+		c.Stop(away)
+		if err = errors.Join(err, c.DB(wrong).Ready(t.Context()), hook.Inspect(c.DB(wrong)).Plant("k", "wrong")); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.DB(wrong).Scrub(t.Context()); !errors.Is(err, replkv.ErrCorrupt) || !answers(503) {
+			t.Errorf("a probe passes after the scrub has returned %v", err)
+		}
+		c.Restart(away)
+		for end := time.Now().Add(time.Minute); !answers(200); time.Sleep(100 * time.Millisecond) {
+			if time.Now().After(end) {
+				t.Fatalf("a probe still fails: %v", c.DB(wrong).Status().Health)
+			}
+		}
 	})
 }

@@ -44,6 +44,17 @@ func (f *freshness) settle(applied uint64) bool {
 	return true
 }
 
+// ReadWait returns for how long this member has lacked entries that a read needs, or 0.
+func (n *Node) ReadWait() time.Duration {
+	f, applied := &n.reads.fresh, n.cfg.State().Index
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.settle(applied) {
+		return 0
+	}
+	return time.Since(f.waiting.asked)
+}
+
 // within reports whether the state is at most d old. applied is the state's applied index.
 func (f *freshness) within(d time.Duration, applied uint64) bool {
 	f.mu.Lock()

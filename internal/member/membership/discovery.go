@@ -24,7 +24,6 @@ type discovery struct {
 	g       *Group
 	lost    time.Time // when contact with the leader was lost; zero if there is a leader
 	greeted bool      // whether the other members have been told that this member is running
-	outage  outage
 }
 
 // run calls look four times per election timeout.
@@ -55,7 +54,6 @@ func (s *discovery) look() {
 	if !s.lost.IsZero() {
 		lost = time.Since(s.lost)
 	}
-	s.outage.report(lost)
 	switch {
 	case !s.g.Joined() && s.g.cfg.Wait:
 		s.choose()

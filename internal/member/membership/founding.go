@@ -83,7 +83,11 @@ func (s *discovery) joinRunning(running []greeting) {
 // must not match another member's error.
 func (g *Group) notAdmitted(err error) {
 	g.waiting.Store(new(fmt.Errorf("%w: %v", errNotAdmitted, err)))
+	g.refused.Store(&err)
 }
+
+// Refused returns why the latest attempt to join has failed, for a member with Config.Wait.
+func (g *Group) Refused() error { return *cmp.Or(g.refused.Load(), new(error)) }
 
 // found makes this member a founder. It may vote once birth has found that the cluster is new.
 func (g *Group) found() {

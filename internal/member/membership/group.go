@@ -56,6 +56,7 @@ type Group struct {
 	members     *members
 	table       atomic.Pointer[kv.Membership] // the latest result of Configured
 	waiting     atomic.Pointer[error]         // why a member with Config.Wait belongs to no cluster yet
+	refused     atomic.Pointer[error]         // see Refused
 }
 
 // New returns a Group and decides whether the member may vote from the start.
@@ -72,7 +73,7 @@ func (g *Group) Run() {
 	g.cfg.Go(g.eligibility.run)
 	g.cfg.Go(g.upgradeByItself)
 	if g.cfg.Addr != "" {
-		g.cfg.Go((&discovery{g: g, outage: outage{g: g}}).run)
+		g.cfg.Go((&discovery{g: g}).run)
 		g.cfg.Go((&promoter{g: g, failed: map[string]error{}}).run)
 	}
 }
@@ -135,6 +136,8 @@ type Peer struct {
 	Followed time.Time // on the leader: when the peer last accepted an append, or this member began to lead
 	// Release is what the peer has last reported. It is zero if the peer has not been heard from.
 	Release transport.Release
+	// Called is when the peer last called this member since requests to it have begun to fail.
+	Called time.Time
 }
 
 // Peer returns what this member knows about another member.
@@ -143,7 +146,7 @@ func (g *Group) Peer(id string) Peer {
 	if id == g.cfg.ID {
 		x.release = transport.Release{Format: newest(g.cfg.Release), Version: g.cfg.Release.Version}
 	}
-	return Peer{x.err, x.contact, x.matched, x.followed, x.release}
+	return Peer{x.err, x.contact, x.matched, x.followed, x.release, x.called}
 }
 
 // wrap returns err with the given outcome, which replaces any outcome that err already has.

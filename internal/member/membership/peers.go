@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/connerr"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
@@ -30,6 +30,7 @@ type peerState struct {
 	addr    string // the address that the peer has reported for itself, or ""
 	err     error  // error from the latest RPC to the peer
 	contact time.Time
+	called  time.Time         // see Peer
 	release transport.Release // zero if the peer has not been heard from
 	// condition is what the peer has last reported. Its grade is 0, which permits everything, if there is no report.
 	condition condition.Condition
@@ -72,7 +73,7 @@ func (n *peerTable) note(id string, err error) {
 	x := n.of(id)
 	x.err = err
 	if err == nil {
-		x.contact = time.Now()
+		x.contact, x.called = time.Now(), time.Time{}
 	} else {
 		x.caughtUp = time.Time{}
 	}
@@ -151,7 +152,10 @@ func (n *peerTable) runs(id string, r transport.Release) {
 	r.Format = newest(r)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.of(id).release = r
+	x := n.of(id)
+	if x.release = r; x.err != nil {
+		x.called = time.Now()
+	}
 }
 
 // reports records the condition that a member has reported for itself.
@@ -186,9 +190,6 @@ func (n *peerTable) resolve(id string) (addr string, ok bool) {
 	return "", false
 }
 
-// grpcWrapping matches the error of a failed connection. Its group is the reason.
-var grpcWrapping = regexp.MustCompile(`^.*connection error: desc = "(?:transport: )?(?:Error while dialing: )?(.*)"$`)
-
 // notReached describes the members whose last request failed. cause is kv.ErrWrongCluster if one of
 // them belongs to another cluster, and nil otherwise.
 func (n *peerTable) notReached() (text string, cause error) {
@@ -199,7 +200,7 @@ func (n *peerTable) notReached() (text string, cause error) {
 		if x.err == nil {
 			continue
 		}
-		parts = append(parts, id+": "+grpcWrapping.ReplaceAllString(x.err.Error(), "$1"))
+		parts = append(parts, id+": "+connerr.Unwrap(x.err.Error()))
 		if errors.Is(wireerr.FromStatus(x.err), kv.ErrWrongCluster) {
 			cause = kv.ErrWrongCluster
 		}

@@ -1,0 +1,84 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/upkeep/health"
+)
+
+// survey contains the members' responses to a status request.
+type survey struct {
+	health.Survey
+	refused  error // set if a member has rejected the request for lack of permission
+	unserved error // set if a server lacks the admin service
+}
+
+func newSurvey(expiry time.Duration) *survey {
+	return &survey{Survey: health.Survey{Now: time.Now(), Answers: map[string]*replkvv1.StatusResponse{}, Failures: map[string]connerr.Reason{},
+		Expiry: expiry, Suggest: suggest, GiveSecret: giveSecret}}
+}
+
+// report judges the responses.
+func (s *survey) report() *report { return &report{s.Report()} }
+
+// survey asks the endpoints for their status, and then every other member that they know of.
+func (c *connection) survey(ctx context.Context) (*survey, error) {
+	if _, err := c.tls(); err != nil {
+		return nil, err // every call would fail with this error
+	}
+	s := newSurvey(c.expiry)
+	targets := map[string]string{} // address -> ID
+	for _, addr := range c.endpoints {
+		targets[addr] = ""
+	}
+	for len(targets) > 0 {
+		c.askAll(ctx, s, targets)
+		targets = map[string]string{}
+		for _, m := range s.Table().GetMembers() {
+			if _, failed := s.Failures[m.GetAddress()]; s.Answers[m.GetId()] == nil && !failed {
+				targets[m.GetAddress()] = m.GetId()
+			}
+		}
+	}
+	if len(s.Answers) == 0 && s.refused != nil {
+		return nil, s.refused
+	}
+	if len(s.Answers) == 0 && s.unserved != nil { // the cluster may be healthy
+		return nil, s.unserved
+	}
+	return s, nil
+}
+
+// askAll asks several members concurrently.
+func (c *connection) askAll(ctx context.Context, s *survey, targets map[string]string) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout/3) // leaves time for other members if one does not respond
+	defer cancel()
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for addr, id := range targets {
+		wg.Go(func() {
+			res, err := c.ask(ctx, addr, id)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				s.Failures[addr] = reason(err)
+				if errors.As(err, new(usageError)) {
+					s.refused = err
+				} else if errors.As(err, new(unserved)) {
+					s.unserved = err
+				}
+				return
+			}
+			s.Answers[res.GetId()] = res
+			if id != "" && res.GetId() != id {
+				s.Failures[addr] = connerr.Reason{Text: "member " + res.GetId() + " answers there"}
+			}
+		})
+	}
+	wg.Wait()
+}

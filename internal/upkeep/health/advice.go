@@ -1,0 +1,162 @@
+package health
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
+)
+
+// advice says what an operator should do about the cause of a verdict.
+func advice(cause Cause, f *Facts) string {
+	const investigate = "check the disks and the network of the members, and read their logs"
+	switch cause {
+	case CauseStopped:
+		return afterStop(f.Stopped)
+	case CauseNotJoined:
+		return toJoin(f)
+	case CauseElection:
+		return "wait, because an election takes a few seconds"
+	case CauseNoQuorum:
+		return forQuorum(f)
+	case CauseNoLeader:
+		if f.Listens != "" && f.Listens != f.Addr {
+			return fmt.Sprintf("check that the others can reach member %s at %s, as it listens at %s, and read their logs", f.ID, f.Addr, f.Listens)
+		}
+		return "check that the members can reach each other, and read their logs"
+	case CauseUnreachable:
+		return fmt.Sprintf("check the network and the certificates between %s and %s", f.ID, f.Leader.ID)
+	case CauseSlow:
+		return investigate
+	case CauseDamage:
+		return forDamage(f)
+	case CauseDifference:
+		return "start all members, so that a majority can decide which one is repaired; if none agree, keep all directories, and recover from the right one"
+	case CauseQuota:
+		if f.Lacks != "" {
+			return makeRoom(f.Lacks, "member "+f.ID)
+		}
+		return "delete keys and compact the history, or free space if a member's disk is full"
+	case CauseDisk:
+		if f.Lacks != "" {
+			return makeRoom(f.Lacks, "member "+f.ID)
+		}
+		return "check for a full or slow disk, and transfer leadership to another member"
+	case CauseMember:
+		return cmp.Or(forOthers(f), investigate)
+	case CauseCatchingUp:
+		return fmt.Sprintf("wait until member %s has caught up", f.ID)
+	case CauseFailing:
+		return fmt.Sprintf("read the log of member %s, and remove the cause; the member keeps trying", f.ID)
+	case CauseArchive:
+		if f.Archive.Err == nil {
+			return "wait if a large base is being uploaded; otherwise check the speed of the link to the archive"
+		}
+		return fmt.Sprintf("check that member %s can write to the archive; it keeps trying", f.ID)
+	case CauseCertificate:
+		return "renew the certificate of member " + f.ID
+	}
+	return ""
+}
+
+// afterStop returns what to do about a member that err has stopped.
+func afterStop(err error) string {
+	switch {
+	case errors.Is(err, kv.ErrRemoved):
+		return "switch it off"
+	case errors.Is(err, kv.ErrCorrupt):
+		return "start it again, so that the other members repair it; if it does not start, keep its directory, and replace it"
+	case errors.Is(err, kv.ErrStaleIdentity):
+		return "remove it from the cluster, and add it again with an empty directory"
+	case errors.Is(err, kv.ErrFormatTooNew):
+		return "start it with a newer release"
+	case disk.Full(err):
+		return "free space or inodes on its disk, or raise its user's disk quota, and start it again"
+	}
+	return "start it again"
+}
+
+func toJoin(f *Facts) string {
+	switch {
+	case errors.Is(f.Refused, kv.ErrStaleIdentity):
+		return fmt.Sprintf("give member %s its own directory back; if that is lost, replace the member", f.ID)
+	case f.JoinsByItself:
+		return "start all members with the same list and credentials, and correct what keeps this one from founding or joining their cluster"
+	}
+	return fmt.Sprintf("add member %s at %s on a member of the cluster", f.ID, f.Addr)
+}
+
+func forQuorum(f *Facts) string {
+	var stopped, steps []string
+	for i := range f.Members {
+		p := &f.Members[i]
+		switch step := p.Fault(f.Now, f.ElectionTimeout).advice(p.ID, p.Addr); {
+		case !p.Voter || !f.Down(p):
+		case step == "":
+			stopped = append(stopped, p.ID)
+		default:
+			steps = append(steps, step)
+		}
+	}
+	switch len(stopped) {
+	case 0:
+	case 1:
+		steps = append(steps, "start member "+stopped[0]+" again, with the same directory")
+	default:
+		steps = append(steps, "start members "+list(stopped)+" again, with the same directories")
+	}
+	return strings.Join(steps, "; ")
+}
+
+func forDamage(f *Facts) string {
+	switch {
+	case f.RepairErr == nil:
+		return fmt.Sprintf("wait until member %s has repaired itself, and check its disk and memory", f.ID)
+	case len(f.Members) == 1:
+		return "no other member can repair it, so keep its directory, copy the keys that can be read, and restore a backup"
+	}
+	return fmt.Sprintf("start all members, so that one can repair member %s; the last attempt failed: %v", f.ID, f.RepairErr)
+}
+
+// forOthers returns what to do about the problem of another member, or "" if this one cannot tell.
+func forOthers(f *Facts) string {
+	if !f.Leader.Grade.MayApply() {
+		return fmt.Sprintf("start all members, so that another one can lead, and repair member %s", f.Leader.ID)
+	}
+	for i := range f.Members {
+		switch p := &f.Members[i]; {
+		case !f.Down(p):
+		case f.Leader.ID != f.ID: // followers do not call each other
+			return fmt.Sprintf("start member %s again if it has stopped; otherwise follow the advice of the leader %s", p.ID, f.Leader.ID)
+		default:
+			return cmp.Or(p.Fault(f.Now, f.ElectionTimeout).advice(p.ID, p.Addr), "start member "+p.ID+" again")
+		}
+	}
+	return ""
+}
+
+// makeRoom says what to do about a member's full disk.
+func makeRoom(lacks disk.Resource, member string) string {
+	switch lacks {
+	case disk.Inodes:
+		return "free inodes on the disk of " + member + " by deleting files of other programs"
+	case disk.QuotaBytes, disk.QuotaInodes:
+		return "raise the disk quota of the user that runs " + member + ", or delete other files of that user"
+	}
+	return "free space on the disk of " + member
+}
+
+func keptAdvice(id string, dirs []string) string {
+	return fmt.Sprintf("member %s was repaired, and has kept its former state. Check its disk and memory. Once you trust the cluster's data, delete %s there", id, list(dirs))
+}
+
+// list returns "a", "a and b" or "a, b and c".
+func list(words []string) string {
+	if n := len(words); n > 1 {
+		return strings.Join(words[:n-1], ", ") + " and " + words[n-1]
+	}
+	return strings.Join(words, "")
+}

@@ -1,0 +1,110 @@
+package health
+
+import (
+	"context"
+	"time"
+
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/store/disk"
+)
+
+// Member is a running member.
+type Member interface {
+	// Facts never blocks.
+	Facts() *Facts
+	// Read makes a linearizable read.
+	Read(ctx context.Context) error
+	// Leader returns the leader's ID or "", and a channel that is closed when that changes.
+	Leader() (id string, changed <-chan struct{})
+}
+
+// Facts are what a member knows about itself and its cluster. An error or a text is zero unless it applies.
+type Facts struct {
+	Now             time.Time
+	ElectionTimeout time.Duration
+
+	ID, Addr string
+	Listens  string // the address of its own listener
+	Stopped  error
+
+	Members []Peer // including this one; empty until it has joined a cluster
+	// JoinsByItself is true if the member needs no operator to add it. NotJoined then says what it waits for, and
+	// Refused is the cluster's answer to its request.
+	JoinsByItself      bool
+	NotJoined, Refused error
+
+	Leader     Leader
+	Leaderless time.Duration // since the last contact with a leader, or since Open
+	Transfer   time.Time     // when a transfer of leadership began that has not ended yet
+
+	MayVote   bool
+	Committed bool   // this member has applied a command of the current term
+	Unapplied uint64 // entries that it knows to be committed
+	// ReadWait is for how long it has lacked entries that a read needs, and ReadErr why a probe's read has failed.
+	ReadWait time.Duration
+	ReadErr  error
+
+	Grade      condition.Grade
+	GradeCause error
+	Damage     error    // in its files
+	Difference error    // between its state and those of others
+	Others     string   // the damage or the difference that another member reports
+	RepairErr  error    // of the latest attempt
+	Kept       []string // the directories of states that a repair has replaced
+
+	QuotaExceeded bool
+	Disk          string        // see replkv.Status
+	Lacks         disk.Resource // what the disk has too little of
+
+	Archive     Archive
+	Failing     []Failure
+	Certificate Certificate
+}
+
+// Leader is what the leader has last reported. It may be this member.
+type Leader struct {
+	ID      string          // "" if none is known
+	Err     error           // why this member cannot reach it
+	Grade   condition.Grade // 0 if its release reports none
+	Delay   time.Duration   // for how long it holds up writes
+	Problem string          // see Leading.Report
+	Down    []string
+}
+
+// Peer is what a member knows about a member of its cluster.
+type Peer struct {
+	ID, Addr string
+	Voter    bool
+	Err      error     // of the latest request to it
+	Refusal  error     // set if that error is a refusal of this member's identity
+	Contact  time.Time // when it last responded
+	Called   time.Time // when it last called this member since requests to it have begun to fail
+
+	// Only the leader knows these.
+	Matched  uint64    // the newest entry that it is known to have
+	Followed time.Time // when it last accepted an append, or this member began to lead
+}
+
+// Archive describes a member's uploads.
+type Archive struct {
+	Lag, MaxLoss time.Duration
+	Err          error
+}
+
+// Failure is background work that keeps failing.
+type Failure struct {
+	What string
+	Err  error
+}
+
+// Certificate describes the certificate that a member presents to its peers. It is zero if there is none.
+type Certificate struct {
+	Expires time.Time
+	Warning time.Duration // how long before that it should have been renewed
+}
+
+// AwaitsAdd reports whether the member waits for an operator to add it to a cluster.
+func (f *Facts) AwaitsAdd() bool { return len(f.Members) == 0 && !f.JoinsByItself }
+
+// timeouts returns the length of n election timeouts.
+func (f *Facts) timeouts(n int) time.Duration { return time.Duration(n) * f.ElectionTimeout }

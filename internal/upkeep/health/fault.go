@@ -1,0 +1,91 @@
+package health
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/kv"
+)
+
+// Fault says why a member that is running does not answer. It is "" if nothing shows that the member runs. Its
+// values are part of a member's status.
+type Fault string
+
+// These are the faults of a running member.
+const (
+	FaultSecret       Fault = "secret"
+	FaultCredentials  Fault = "credentials" // it uses another kind of them
+	FaultCertificate  Fault = "certificate"
+	FaultEmpty        Fault = "empty" // its directory belongs to no cluster
+	FaultOtherCluster Fault = "other cluster"
+	FaultAddress      Fault = "address" // it calls others, but does not answer at its own address
+	FaultOldRelease   Fault = "old release"
+)
+
+// recentCall is for how many election timeouts a call shows that a member runs. One that hears no leader asks
+// for votes every one to two timeouts.
+const recentCall = 3
+
+// Fault returns why requests to the member fail although it runs.
+func (p *Peer) Fault(now time.Time, timeout time.Duration) Fault {
+	switch fault := faultOf(connerr.Of(p.Err).Kind); {
+	case p.Err == nil:
+		return ""
+	case errors.Is(p.Refusal, kv.ErrWrongCluster):
+		return FaultOtherCluster
+	case errors.Is(p.Refusal, kv.ErrNoLeader): // the refusal of a member that has not joined
+		return FaultEmpty
+	case fault == "" && p.Refusal == nil && now.Sub(p.Called) < recentCall*timeout:
+		return FaultAddress
+	default:
+		return fault
+	}
+}
+
+func faultOf(kind connerr.Kind) Fault {
+	switch kind {
+	case connerr.OtherSecret:
+		return FaultSecret
+	case connerr.NoSecret, connerr.NoTLS:
+		return FaultCredentials
+	case connerr.BadCertificate, connerr.RefusedCertificate:
+		return FaultCertificate
+	}
+	return "" // a connection is also Closed when the server dies
+}
+
+// text describes the fault. It is "" for one that this release does not know.
+func (f Fault) text() string {
+	return map[Fault]string{
+		FaultSecret:       "it uses a different secret",
+		FaultCredentials:  "it uses another kind of credentials",
+		FaultCertificate:  "a certificate is refused",
+		FaultEmpty:        "it has not joined yet",
+		FaultOtherCluster: "another member or cluster answers at its address",
+		FaultAddress:      "it is running, but does not answer at its address",
+		FaultOldRelease:   "its release does not know the cluster's format",
+	}[f]
+}
+
+// advice says what to do about the fault of the member id, whose address is addr. It is "" if text is.
+func (f Fault) advice(id, addr string) string {
+	switch f {
+	case FaultSecret:
+		return fmt.Sprintf("give all members the same secret: %s is running with a different one", id)
+	case FaultCredentials:
+		return fmt.Sprintf("give all members the same secret, or certificates to all: %s is running with another kind of credentials", id)
+	case FaultCertificate:
+		return fmt.Sprintf("correct the certificate of %s, or the authorities that it and the others trust", id)
+	case FaultEmpty:
+		return fmt.Sprintf("%s is running with an empty directory. Unless it has just been added, give it its own directory back", id)
+	case FaultOtherCluster:
+		return fmt.Sprintf("check which member listens at %s, and that %s runs there with its own directory", addr, id)
+	case FaultAddress:
+		return fmt.Sprintf("%s is running: check that it listens at %s, and that no firewall blocks that address", id, addr)
+	case FaultOldRelease:
+		return fmt.Sprintf("start %s with the release that the others run", id)
+	}
+	return ""
+}

@@ -1,0 +1,57 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+)
+
+// silentFollower is how many election timeouts a follower may go without accepting an append. The leader sends
+// one every one to two heartbeat intervals, also if nothing is written.
+const silentFollower = 3
+
+// Leading is what only a leader knows.
+type Leading struct {
+	Now             time.Time
+	ElectionTimeout time.Duration
+
+	ID          string
+	Members     []Peer
+	LastIndex   uint64
+	Damaged     bool
+	Sending     bool // large entries on their way hold up its commits
+	SlowCommits bool
+}
+
+// Report returns the worst problem that the leader tells its followers, and the members that do not answer it.
+func (l *Leading) Report() (problem string, down []string) {
+	timeout, lagging := l.ElectionTimeout, ""
+	for i := range l.Members {
+		p := &l.Members[i]
+		// A new leader gives its followers time, except those that have already failed, such as its predecessor.
+		failed := p.Matched == 0 && p.Err != nil && !p.Contact.IsZero() && l.Now.Sub(p.Contact) > timeout
+		switch {
+		case p.ID == l.ID:
+		case failed, l.Now.Sub(p.Followed) > silentFollower*timeout:
+			text := fmt.Sprintf("member %s does not follow the leader", p.ID)
+			if why := p.Fault(l.Now, timeout).text(); why != "" {
+				text += ": " + why
+			}
+			problem = cmp.Or(problem, text)
+			if failed || l.Now.Sub(p.Contact) > silentFollower*timeout {
+				down = append(down, p.ID)
+			}
+		case p.Matched > 0 && p.Matched+maxLag < l.LastIndex:
+			lagging = fmt.Sprintf("member %s is catching up", p.ID)
+		}
+	}
+	switch problem = cmp.Or(problem, lagging); {
+	case l.Damaged:
+		problem = fmt.Sprintf("the leader %s has damaged files", l.ID)
+	case l.Sending:
+		problem = cmp.Or(problem, "large writes are held up by the network")
+	case l.SlowCommits:
+		problem = cmp.Or(problem, "writes are slow to commit")
+	}
+	return problem, down
+}

@@ -1,0 +1,32 @@
+package health
+
+import "context"
+
+// Live decides what /livez answers. It fails once the store has stopped, so that the process is restarted.
+func Live(m Member) (v Verdict, passes bool) {
+	v = Judge(m.Facts())
+	return v, v.Cause != CauseStopped
+}
+
+// Ready decides what /readyz answers. It passes if a linearizable read through the member works in normal time,
+// and the member is not unavailable for another reason.
+//
+// Only a read can show that a member has the data: heartbeats carry no commit index, so a member that waits for
+// a snapshot does not know how far behind it is. The read also waits for a change of leader like any other call,
+// so a transfer does not make the probe fail.
+func Ready(ctx context.Context, m Member) (v Verdict, passes bool) {
+	f := m.Facts()
+	if v = Judge(f); !mayRead(v) {
+		return v, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, f.timeouts(stuck))
+	defer cancel()
+	err := m.Read(ctx)
+	f = m.Facts()
+	f.ReadErr = err
+	v = Judge(f)
+	return v, err == nil && mayRead(v)
+}
+
+// mayRead reports whether a verdict leaves the decision to a read.
+func mayRead(v Verdict) bool { return v.State != Unavailable || v.Cause == CauseElection }

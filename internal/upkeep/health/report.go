@@ -1,0 +1,256 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/connerr"
+)
+
+// ClusterState is the verdict on a whole cluster.
+type ClusterState string
+
+// These values are part of the command's output.
+const (
+	ClusterHealthy  ClusterState = "HEALTHY"
+	ClusterDegraded ClusterState = "DEGRADED"
+	ClusterNoQuorum ClusterState = "NO QUORUM"
+)
+
+// Report is what follows from a Survey. It also defines the JSON output of the status command.
+type Report struct {
+	Cluster     string         `json:"cluster,omitempty"`
+	Health      ClusterState   `json:"health"`
+	Summary     string         `json:"summary"`
+	Leader      string         `json:"leader,omitempty"`
+	LeaderSince *time.Time     `json:"leaderSince,omitempty"`
+	Format      uint32         `json:"format,omitempty"` // 0 if all members run a release of format 1
+	Members     []*Row         `json:"members"`
+	Archive     *ArchiveReport `json:"archive,omitempty"`
+	Next        string         `json:"next"`
+
+	Now      time.Time `json:"-"` // according to the leader's clock, like the times above
+	Electing bool      `json:"-"` // a majority responds, so there may be a leader soon
+}
+
+// ArchiveReport describes the leader's archive.
+type ArchiveReport struct {
+	Timeline     string     `json:"timeline,omitempty"`
+	LagSeconds   float64    `json:"lagSeconds"`
+	Revision     int64      `json:"revision"`
+	BaseRevision int64      `json:"baseRevision"`
+	BaseTime     *time.Time `json:"baseTime,omitempty"`
+	Gaps         int64      `json:"gaps,omitempty"`
+	Error        string     `json:"error,omitempty"`
+}
+
+// Report judges the cluster.
+func (s *Survey) Report() *Report {
+	table := s.Table()
+	r := &Report{Now: s.Now, Health: ClusterNoQuorum, Cluster: ClusterText(table.GetCluster()), Members: []*Row{}}
+	switch {
+	case table == nil:
+		r.Summary, r.Next = s.unanswered()
+	case len(table.GetMembers()) > 0:
+		s.clusterOf(table).report(r, table)
+	case sendsVerdict(table) && !table.GetAwaitsAdd():
+		r.Summary, r.Next = table.GetHealthReason(), table.GetHealthAdvice()
+	default:
+		r.Summary = fmt.Sprintf("member %s has not joined a cluster yet", table.GetId())
+		r.Next = "on a member of the cluster, run: " + s.Suggest("member add", table.GetId(), table.GetAddress())
+	}
+	return r
+}
+
+// unanswered explains why no member answers.
+func (s *Survey) unanswered() (summary, next string) {
+	var why []string
+	kinds := map[connerr.Kind]bool{}
+	for _, addr := range slices.Sorted(maps.Keys(s.Failures)) {
+		why = append(why, addr+": "+s.Failures[addr].Text)
+		kinds[s.Failures[addr].Kind] = true
+	}
+	switch next = "start the members, or use --endpoints to name one that is running"; {
+	case kinds[connerr.OtherSecret]:
+		next = "give the cluster's secret with " + s.GiveSecret
+	case kinds[connerr.RefusedCertificate]:
+		next = "check your certificate, --cert, or your secret: the members refuse it"
+	case kinds[connerr.NoSecret], kinds[connerr.Closed], kinds[connerr.NoTLS]:
+		next = "give the kind of credentials that the members use"
+	case kinds[connerr.BadCertificate]:
+		next = "check your --ca and --server-name, and the members' certificates"
+	}
+	return "no member answers: " + strings.Join(why, "; "), next
+}
+
+func (c *cluster) report(r *Report, table *replkvv1.StatusResponse) {
+	for _, res := range c.Answers {
+		r.Format = max(r.Format, res.GetFormat())
+	}
+	leader := c.leader()
+	peers := map[string]*replkvv1.PeerState{} // as seen by the leader
+	if leader != nil {
+		r.Leader = leader.GetId()
+		if e := leader.GetLastElection(); e.GetLeaderId() == r.Leader {
+			r.LeaderSince = TimeOf(e.GetAt())
+		}
+		for _, m := range leader.GetMembers() {
+			peers[m.GetId()] = m.GetPeer()
+		}
+		r.Now = peers[r.Leader].GetLastContact().AsTime()
+	}
+	var voters Voters
+	for _, m := range table.GetMembers() {
+		row := c.row(m, peers[m.GetId()], r)
+		if r.Members = append(r.Members, row); row.Voter {
+			voters.Add(row.Up)
+		}
+	}
+	slices.SortFunc(r.Members, func(a, b *Row) int { return cmp.Compare(a.ID, b.ID) })
+	if c.serves() {
+		r.serving(voters)
+	} else {
+		r.notServing(voters)
+	}
+	// A leader that confirms reads may still be unable to commit or to apply writes.
+	acting := cmp.Or(leader, c.newest(func(res *replkvv1.StatusResponse) bool { return res.GetRole() == "leader" && c.follows(res.GetId()) }))
+	if v := verdictOf(acting); v.State == Unavailable {
+		r.Health, r.Summary, r.Next = ClusterNoQuorum, v.Reason+"; "+r.Summary, v.Advice
+	} else if r.Health == ClusterHealthy && v.State != Healthy {
+		r.Health, r.Summary, r.Next = ClusterDegraded, v.Reason, v.Advice
+	}
+	c.addArchive(r)
+	if len(c.rivals) > 0 {
+		if r.Health == ClusterHealthy {
+			r.Health = ClusterDegraded
+		}
+		r.Summary += "; another cluster also accepts writes: " + strings.Join(c.rivals, ", ")
+		r.Next = "decide which cluster is the right one, and stop the members of the other. Clients may be writing to both"
+	}
+}
+
+// follows reports whether a member that serves reads has this leader.
+func (c *cluster) follows(leader string) bool {
+	return slices.ContainsFunc(c.sorted(), func(res *replkvv1.StatusResponse) bool { return res.GetReady() && res.GetLeaderId() == leader })
+}
+
+// notServing concludes for a cluster in which no member can reach a quorum.
+func (r *Report) notServing(v Voters) {
+	var stopped, steps []string
+	for _, m := range r.Members {
+		switch {
+		case !m.Voter || m.Up:
+		case m.runs:
+			steps = append(steps, m.advice)
+		default:
+			stopped = append(stopped, m.ID)
+		}
+	}
+	if len(stopped) > 0 {
+		steps = append(steps, fmt.Sprintf("start %s again, with the same directories", strings.Join(stopped, " and ")))
+	}
+	r.Health, r.Electing = ClusterNoQuorum, v.HasQuorum()
+	if r.Electing {
+		r.Summary = fmt.Sprintf("%v, but there is no leader", v)
+		steps = slices.Insert(steps, 0, "run this again in a few seconds. If there is still no leader, check that the members can reach each other")
+		r.Next = strings.Join(steps, "; ")
+		return
+	}
+	r.Summary = fmt.Sprintf("%v, %d are needed", v, v.Quorum())
+	r.Next = strings.Join(steps, "; ") + ". If too few of them can ever come back, see: replkv recover --help"
+}
+
+// serving concludes for a cluster that has a quorum.
+func (r *Report) serving(v Voters) {
+	var worst *Row // the member to deal with first
+	for _, m := range r.Members {
+		if m.advice != "" && (worst == nil || worst.Up && !m.Up) {
+			worst = m
+		}
+	}
+	refused := ""
+	for _, m := range r.Members {
+		if m.refuses { // this is worse than a missing member
+			refused, worst = "; "+m.Problem, m
+		}
+	}
+	switch r.Health = ClusterDegraded; {
+	case v.Up < v.All:
+		r.Summary = fmt.Sprintf("%v, %s%s", v, v.Losses("it"), refused)
+	case worst != nil && !worst.Up:
+		r.Summary = fmt.Sprintf("member %s is %s: %s", worst.ID, worst.Role, worst.Problem)
+	case worst != nil:
+		r.Summary = fmt.Sprintf("member %s: %s", worst.ID, worst.Problem)
+	case v.All == 1:
+		r.Health, r.Summary = ClusterHealthy, "the only voter answers"
+	default:
+		r.Health, r.Summary = ClusterHealthy, fmt.Sprintf("all %d voters answer, %s", v.All, v.Losses("it"))
+	}
+	switch {
+	case worst != nil:
+		r.Next = worst.advice
+	case r.Kept() != "":
+		r.Next = r.Kept()
+	case r.upgradeAdvice() != "":
+		r.Next = r.upgradeAdvice()
+	case v.All < 3 && len(r.Members) > v.All:
+		r.Next = "wait until the new members vote, which they do once they have caught up. For others, run: replkv member promote ID"
+	case v.All < 3:
+		r.Next = "nothing. To survive the loss of a machine, run three members: replkv serve --help"
+	default:
+		r.Next = "nothing"
+	}
+}
+
+// Kept returns the advice about the states that repairs have kept, or "".
+func (r *Report) Kept() string {
+	var all []string
+	for _, m := range r.Members {
+		if len(m.Kept) > 0 {
+			all = append(all, keptAdvice(m.ID, m.Kept))
+		}
+	}
+	return strings.Join(all, "; ")
+}
+
+// upgradeAdvice returns the next step of a rolling upgrade, or "" if none is under way.
+func (r *Report) upgradeAdvice() string {
+	newest := r.Format
+	for _, m := range r.Members {
+		newest = max(newest, m.NewestFormat)
+	}
+	var old []string
+	for _, m := range r.Members {
+		if m.NewestFormat < newest {
+			old = append(old, m.ID)
+		}
+	}
+	switch {
+	case newest == r.Format:
+		return ""
+	case len(old) > 0:
+		return fmt.Sprintf("restart %s with the new release, one at a time", strings.Join(old, " and "))
+	}
+	return fmt.Sprintf("all members know format %d. When you no longer need to go back to the previous release, run: replkv upgrade", newest)
+}
+
+// addArchive adds the leader's archive to a report. Only a survey can see that the leader alone has none.
+func (c *cluster) addArchive(r *Report) {
+	leader := c.leader()
+	if a := leader.GetArchive(); a != nil {
+		r.Archive = &ArchiveReport{Timeline: a.GetTimeline(), LagSeconds: float64(a.GetLagMillis()) / 1000, Revision: a.GetRevision(),
+			BaseRevision: a.GetBaseRevision(), BaseTime: TimeOf(a.GetBaseTime()), Gaps: a.GetGaps(), Error: a.GetError()}
+		return
+	}
+	for _, res := range c.sorted() {
+		if leader != nil && r.Health == ClusterHealthy && res.GetArchive() != nil {
+			r.Health, r.Summary = ClusterDegraded, fmt.Sprintf("nothing is archived, because the leader %s has no archive, unlike member %s", r.Leader, res.GetId())
+			r.Next = "start all members with the same --archive"
+		}
+	}
+}

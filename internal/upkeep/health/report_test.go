@@ -1,0 +1,98 @@
+package health
+
+import (
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/member/condition"
+)
+
+// surveyed returns the survey of a healthy cluster in which a leads b and c.
+func surveyed() *Survey {
+	s := &Survey{Now: now, Answers: map[string]*replkvv1.StatusResponse{}, Failures: map[string]connerr.Reason{}, GiveSecret: "--secret-file",
+		Suggest: func(command string, args ...string) string { return command + " " + strings.Join(args, " ") }}
+	ids := []string{"a", "b", "c"}
+	for _, id := range ids {
+		res := &replkvv1.StatusResponse{Id: id, Address: id + ":1", Role: "follower", LeaderId: "a", Ready: true, Disk: "ok", Health: "healthy", Cluster: []byte{1}}
+		for _, id := range ids {
+			res.Members = append(res.Members, &replkvv1.Member{Id: id, Address: id + ":1", Voter: true, Peer: &replkvv1.PeerState{LastContact: timestamppb.New(now)}})
+		}
+		s.Answers[id] = res
+	}
+	s.Answers["a"].Role = "leader"
+	return s
+}
+
+// lose lets the requests to a member fail, both those of the command and those of member a.
+func (s *Survey) lose(id string, err error) *replkvv1.PeerState {
+	peer := s.Answers["a"].GetMembers()[id[0]-'a'].GetPeer()
+	peer.Down, peer.LastError = true, err.Error()
+	delete(s.Answers, id)
+	s.Failures[id+":1"] = connerr.Of(err)
+	return peer
+}
+
+func (s *Survey) judge(id string, f *Facts) {
+	v, res := Judge(f), s.Answers[id]
+	res.Health, res.HealthCause, res.HealthReason, res.HealthAdvice = string(v.State), string(v.Cause), v.Reason, v.Advice
+}
+
+// TestReport covers the causes. The command's tests cover the rest, together with its output.
+func TestReport(t *testing.T) {
+	for name, c := range map[string]struct {
+		change        func(*Survey)
+		state         ClusterState
+		summary, next string
+		running       bool // the advice must not be to start a member
+	}{
+		"down":           {func(s *Survey) { s.lose("c", errRefused) }, ClusterDegraded, "2 of 3", "start c again", false},
+		"another secret": {func(s *Survey) { s.lose("c", errOtherSecret) }, ClusterDegraded, "2 of 3", "the same secret", true},
+		"only the leader sees the secret": {func(s *Survey) { s.lose("c", errRefused).LastError = errOtherSecret.Error() },
+			ClusterDegraded, "2 of 3", "the same secret", true},
+		"another address": {func(s *Survey) { s.lose("c", errRefused).Fault = "address" }, ClusterDegraded, "2 of 3", "listens at c:1", true},
+		"a newer fault":   {func(s *Survey) { s.lose("c", errRefused).Fault = "new" }, ClusterDegraded, "2 of 3", "start c again", false},
+		"an empty disk": {func(s *Survey) {
+			s.lose("c", errWhy)
+			s.Answers["c"] = &replkvv1.StatusResponse{Id: "c", Address: "c:1"}
+		},
+			ClusterDegraded, "2 of 3", "own directory back. If its disk is lost, run: member replace c c c:1", true},
+		"two with another secret": {func(s *Survey) {
+			s.lose("b", errOtherSecret)
+			s.lose("c", errOtherSecret)
+			s.Answers["a"].Ready = false
+		},
+			ClusterNoQuorum, "1 of 3", "the same secret", true},
+		"the command has another secret": {func(s *Survey) { s.lose("b", errRefused); s.lose("c", errRefused); s.lose("a", errOtherSecret) },
+			ClusterNoQuorum, "no member answers", "secret with --secret-file", true},
+		"inodes": {func(s *Survey) {
+			a := s.Answers["a"]
+			a.Health, a.HealthCause, a.Disk, a.DiskLacks = "degraded", "quota", "full", "inodes"
+		}, ClusterDegraded, "the disk of a is full (out of inodes)", "free inodes", true},
+		"the leader cannot apply": {func(s *Survey) {
+			f := well()
+			f.Grade, f.GradeCause, s.Answers["a"].Ready = condition.Unusable, errWhy, false
+			s.judge("a", f)
+		}, ClusterNoQuorum, "member a cannot use its state", "repaired itself", true},
+		"waits to be added": {func(s *Survey) {
+			s.Answers = map[string]*replkvv1.StatusResponse{"d": {Id: "d", Address: "d:1", Health: "unavailable", AwaitsAdd: true}}
+		}, ClusterNoQuorum, "has not joined", "member add d d:1", true},
+		"joins by itself": {func(s *Survey) {
+			s.Answers = map[string]*replkvv1.StatusResponse{"d": {Id: "d", Health: "unavailable", HealthReason: "why", HealthAdvice: "act"}}
+		}, ClusterNoQuorum, "why", "act", true},
+	} {
+		s := surveyed()
+		c.change(s)
+		answers := len(s.Answers)
+		r := s.Report()
+		if r.Health != c.state || !has(r.Summary, c.summary) || !has(r.Next, c.next) || c.running && strings.Contains(r.Next, "start") {
+			t.Errorf("%s: %s: %s; next: %s", name, r.Health, r.Summary, r.Next)
+		}
+		if len(s.Answers) != answers {
+			t.Errorf("%s: Report has changed the survey", name)
+		}
+	}
+}

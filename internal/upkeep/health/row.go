@@ -1,0 +1,188 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/store/disk"
+)
+
+// Row describes one member in a Report.
+type Row struct {
+	ID                 string     `json:"id"`
+	Address            string     `json:"address"`
+	Voter              bool       `json:"voter"`
+	Up                 bool       `json:"up"`
+	Role               string     `json:"role"` // leader, follower, candidate, non-voter, spare, up, stopped, cut off or down
+	Lag                *uint64    `json:"lag,omitempty"`
+	Seen               *time.Time `json:"seen,omitempty"`
+	Disk               string     `json:"disk,omitempty"`
+	StateBytes         int64      `json:"stateBytes,omitempty"`
+	QuotaBytes         int64      `json:"quotaBytes,omitempty"`
+	CertificateExpires *time.Time `json:"certificateExpires,omitempty"`
+	Version            string     `json:"version,omitempty"`
+	NewestFormat       uint32     `json:"newestFormat,omitempty"`
+	Problem            string     `json:"problem,omitempty"`
+	Kept               []string   `json:"kept,omitempty"` // see replkv.RepairStatus
+
+	advice  string // what to do about the problem
+	runs    bool   // it is not Up, but starting it would not help
+	refuses bool   // the problem is that writes are refused
+}
+
+func (row *Row) problem(text, advice string, args ...any) {
+	row.Problem, row.advice = text, fmt.Sprintf(advice, args...)
+}
+
+// row describes a member. peer is nil if there is no information from the leader.
+func (c *cluster) row(m *replkvv1.Member, peer *replkvv1.PeerState, r *Report) *Row {
+	own := c.Answers[m.GetId()]
+	row := &Row{ID: m.GetId(), Address: m.GetAddress(), Voter: m.GetVoter(), Up: true, Role: own.GetRole(),
+		Kept: own.GetUpkeep().GetKept(), Disk: own.GetDisk(), StateBytes: own.GetStateBytes(), QuotaBytes: own.GetQuotaBytes(),
+		CertificateExpires: TimeOf(own.GetCertificateExpires()), Version: cmp.Or(own.GetVersion(), peer.GetVersion()),
+		NewestFormat: cmp.Or(own.GetNewestFormat(), peer.GetNewestFormat())}
+	if own.GetRole() == "follower" && !m.GetVoter() {
+		row.Role = "non-voter"
+		if peer.GetSpare() {
+			row.Role = "spare"
+		}
+	}
+	heard := false // whether the leader has heard from this member recently
+	if peer != nil {
+		row.Seen = TimeOf(peer.GetLastContact())
+		heard = row.Seen != nil && !isDown(c.leader(), peer, r.Now)
+		if unknown := peer.GetLag() > 0 && peer.GetLag() == c.leader().GetLastLogIndex(); row.ID != r.Leader && !unknown {
+			row.Lag = &peer.Lag
+		}
+	}
+	switch {
+	case own.GetError() != "":
+		c.stopped(row, own)
+	case own == nil && heard && peer.GetLastError() == "":
+		row.Role = "up" // the leader can reach it, but clients may not be able to
+		if !row.Voter {
+			row.Role = "non-voter"
+		}
+		row.Problem = "status: " + c.failure(row.Address)
+	case own == nil:
+		c.down(row, peer)
+	case peer != nil && !heard:
+		row.Up, row.Role = false, "cut off"
+		row.problem("the leader cannot reach it: "+connerr.Parse(peer.GetLastError()).Text, "%s", cmp.Or(c.seenFault(row.ID).advice(row.ID, row.Address),
+			fmt.Sprintf("check the network and the certificates between %s and %s", r.Leader, row.ID)))
+	default:
+		c.running(row, own, peer, r)
+	}
+	return row
+}
+
+// failure says why no member of the cluster has answered at an address.
+func (c *cluster) failure(addr string) string {
+	return cmp.Or(c.strangers[addr].text(), c.Failures[addr].Text)
+}
+
+// replace returns the commands that replace a member with an empty one.
+func (c *cluster) replace(row *Row) string {
+	if !row.Voter {
+		return c.Suggest("member rm", row.ID) + " && " + c.Suggest("member add --nonvoter", row.ID, row.Address)
+	}
+	return c.Suggest("member replace", row.ID, row.ID, row.Address) + ". If its machine is lost, run: " + c.Suggest("member replace", row.ID, "NEW", "ADDRESS")
+}
+
+// stopped describes a member whose process answers, but whose store has stopped.
+func (c *cluster) stopped(row *Row, own *replkvv1.StatusResponse) {
+	row.Up, row.Role = false, "stopped"
+	var voters Voters
+	for _, m := range own.GetMembers() {
+		if m.GetVoter() {
+			voters.Add(m.GetId() != row.ID)
+		}
+	}
+	switch {
+	case !own.GetCorrupt() && own.GetDamage() == "":
+		row.problem(own.GetError(), "restart %s. If its disk has failed, stop it and run: %s", row.ID, c.replace(row))
+	case row.Voter && !voters.HasQuorum():
+		row.problem(own.GetError(), "the files of %s are damaged. If it does not start again, keep its directory, and see: replkv restore --help", row.ID)
+	default:
+		row.problem(own.GetError(), "the files of %s are damaged. Restart it, so that the others repair it. If it does not start, move its directory aside, and run: %s",
+			row.ID, c.replace(row))
+	}
+}
+
+// down describes a member that answers neither the command nor the leader.
+func (c *cluster) down(row *Row, peer *replkvv1.PeerState) {
+	own, seen := cmp.Or(c.strangers[row.Address], faultOf(c.Failures[row.Address].Kind)), c.seenFault(row.ID)
+	fault, text := cmp.Or(own, seen), cmp.Or(c.failure(row.Address), peer.GetLastError())
+	if own == "" && seen != "" {
+		text = seen.text() + ": " + text
+	}
+	row.Up, row.Role, row.runs = false, "down", fault != ""
+	switch {
+	case fault == "":
+		row.problem(text, "start %s again. If its disk is lost, run: %s", row.ID, c.replace(row))
+	case own == FaultCertificate:
+		row.problem(text, "correct the certificate of %s, or your --ca. Members load new files without a restart", row.ID)
+	case fault == FaultEmpty && c.serves(): // a member cannot be replaced without a quorum
+		row.problem(text, "%s. If its disk is lost, run: %s", fault.advice(row.ID, row.Address), c.replace(row))
+	default:
+		row.problem(text, "%s", fault.advice(row.ID, row.Address))
+	}
+}
+
+// running describes a member that answers.
+func (c *cluster) running(row *Row, own *replkvv1.StatusResponse, peer *replkvv1.PeerState, r *Report) {
+	const lead = ". If it is the leader, run: replkv member lead"
+	v, fullDisk := verdictOf(own), c.full()
+	row.refuses = v.Cause == CauseQuota
+	switch lacks := disk.Resource(own.GetDiskLacks()); {
+	case v.Cause == CauseDamage, v.Cause == CauseDifference:
+		row.problem(v.Reason, "%s", v.Advice)
+	case v.Cause == CauseQuota && fullDisk != nil:
+		id, lacks := fullDisk.GetId(), disk.Resource(fullDisk.GetDiskLacks())
+		row.problem("writes are refused: the disk of "+id+" is "+full(lacks), "%s"+lead, makeRoom(lacks, id))
+	case v.Cause == CauseQuota:
+		row.problem("writes are refused: the quota is exceeded", "delete keys, then run: replkv compact")
+	case v.Cause == CauseDisk && lacks != "":
+		row.problem("its disk is "+diskText(own.GetDisk(), lacks), "%s"+lead, makeRoom(lacks, row.ID))
+	case v.Cause == CauseDisk:
+		row.problem("its disk is "+own.GetDisk(), "check for a full or slow disk on %s"+lead, row.ID)
+	case r.Leader != "" && isOwn(v):
+		row.problem(v.Reason, "%s", v.Advice)
+	case r.Leader != "" && !own.GetReady(), isBehind(c.leader(), peer):
+		row.problem("it is catching up", "wait until %s has caught up; run: replkv status --watch", row.ID)
+	case row.CertificateExpires != nil && row.CertificateExpires.Sub(r.Now) < c.Expiry:
+		row.problem("its certificate expires soon", "renew the certificate of %s", row.ID)
+	}
+}
+
+// verdictOf returns a member's verdict. It omits a certificate that expires, because Survey.Expiry
+// decides about that, and no other problem is less severe.
+func verdictOf(res *replkvv1.StatusResponse) Verdict {
+	v := Verdict{State(res.GetHealth()), Cause(res.GetHealthCause()), res.GetHealthReason(), res.GetHealthAdvice()}
+	switch {
+	case v.Cause == CauseCertificate, res == nil:
+		return Verdict{State: Healthy}
+	case sendsVerdict(res):
+		return v
+	}
+	return oldVerdict(res)
+}
+
+// isOwn reports whether a verdict names a problem of the member itself. For problems of the whole
+// cluster, the leader's verdict counts, because the others only repeat an earlier one.
+func isOwn(v Verdict) bool {
+	return v.State != Healthy && v.Cause != CauseSlow && v.Cause != CauseMember
+}
+
+// TimeOf converts a time that may be unset.
+func TimeOf(t *timestamppb.Timestamp) *time.Time {
+	if t == nil {
+		return nil
+	}
+	return new(t.AsTime())
+}

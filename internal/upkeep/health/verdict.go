@@ -1,0 +1,223 @@
+package health
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
+)
+
+// State is described by replkv.HealthState.
+type State string
+
+// These values are part of the API.
+const (
+	Healthy     State = "healthy"
+	Degraded    State = "degraded"
+	Unavailable State = "unavailable"
+)
+
+// Cause is described by replkv.HealthCause.
+type Cause string
+
+// These values are part of the API.
+const (
+	CauseStopped     Cause = "stopped"
+	CauseNotJoined   Cause = "not joined"
+	CauseElection    Cause = "election"
+	CauseNoQuorum    Cause = "no quorum"
+	CauseNoLeader    Cause = "no leader"
+	CauseUnreachable Cause = "unreachable"
+	CauseSlow        Cause = "slow"
+	CauseDamage      Cause = "damage"
+	CauseDifference  Cause = "difference"
+	CauseQuota       Cause = "quota"
+	CauseDisk        Cause = "disk"
+	CauseMember      Cause = "member"
+	CauseCatchingUp  Cause = "catching up"
+	CauseFailing     Cause = "failing"
+	CauseCertificate Cause = "certificate"
+	CauseArchive     Cause = "archive"
+)
+
+// Verdict is described by replkv.Health.
+type Verdict struct {
+	State  State
+	Cause  Cause
+	Reason string
+	Advice string
+}
+
+func (v Verdict) String() string {
+	switch {
+	case v.Reason != "":
+		return string(v.State) + ": " + v.Reason
+	case v.Advice != "":
+		return string(v.State) + "; " + v.Advice
+	}
+	return string(v.State)
+}
+
+// These limits are in election timeouts.
+const (
+	slowWrites = 1
+	// stuck is how long a write or a read may wait before the member is unavailable. It must exceed longTransfer.
+	stuck = 3
+	// longElection is how long an election may take, and longTransfer a transfer of leadership.
+	longElection, longTransfer = 5, 2
+)
+
+const (
+	// maxLag is how many entries a member may lack.
+	maxLag = 10_000
+	// archiveGrace is by how much the archive's lag may exceed its MaxLoss without needing attention.
+	archiveGrace = 25 * time.Second
+	// certificateNotice is the longest time before its expiry for which a certificate needs attention.
+	certificateNotice = 7 * 24 * time.Hour
+)
+
+// Judge returns a member's verdict.
+func Judge(f *Facts) Verdict {
+	v := worst(f)
+	if v.Advice = advice(v.Cause, f); len(f.Kept) > 0 {
+		if v.Advice != "" {
+			v.Advice += "; also, "
+		}
+		v.Advice += keptAdvice(f.ID, f.Kept)
+	}
+	return v
+}
+
+func unavailable(cause Cause, format string, args ...any) Verdict {
+	return Verdict{State: Unavailable, Cause: cause, Reason: fmt.Sprintf(format, args...)}
+}
+
+func degraded(cause Cause, format string, args ...any) Verdict {
+	return Verdict{State: Degraded, Cause: cause, Reason: fmt.Sprintf(format, args...)}
+}
+
+// worst finds the worst problem.
+func worst(f *Facts) Verdict {
+	leader, archive, cert := &f.Leader, &f.Archive, &f.Certificate
+	delay := leader.Delay.Round(100 * time.Millisecond)
+	switch {
+	case f.Stopped != nil:
+		return unavailable(CauseStopped, "member %s has stopped: %v", f.ID, f.Stopped)
+	case !f.Grade.MayRead():
+		return unavailable(CauseDamage, "member %s cannot use its state until it has been repaired: %v", f.ID, f.GradeCause)
+	case !f.Grade.MayApply():
+		return unavailable(CauseDamage, "member %s cannot apply writes: %v", f.ID, f.GradeCause)
+	case leader.ID == "":
+		return leaderless(f)
+	case leader.Err != nil:
+		return unavailable(CauseUnreachable, "member %s cannot reach the leader %s", f.ID, leader.ID)
+	case !leader.Grade.MayApply():
+		return unavailable(CauseMember, "the leader %s cannot apply writes, because its state is %s", leader.ID, leader.Grade)
+	case leader.Delay >= f.timeouts(stuck):
+		return unavailable(CauseSlow, "writes have been held up for %v", delay)
+	case f.ReadWait >= f.timeouts(stuck), f.ReadWait > 0 && f.ReadErr != nil:
+		return unavailable(CauseCatchingUp, "member %s is catching up, and cannot answer reads yet", f.ID)
+	case f.ReadErr != nil:
+		return unavailable(CauseSlow, "a read through member %s has failed: %v", f.ID, f.ReadErr)
+
+	case f.Damage != nil:
+		return degraded(CauseDamage, "member %s has damaged files: %v", f.ID, f.Damage)
+	case f.Difference != nil:
+		return degraded(CauseDifference, "%v", f.Difference)
+	case f.Others != "":
+		return degraded(CauseMember, "%s", f.Others)
+	case f.QuotaExceeded && f.Lacks != "":
+		return degraded(CauseQuota, "writes that need space are refused, and the disk of member %s is %s", f.ID, full(f.Lacks))
+	case f.QuotaExceeded:
+		return degraded(CauseQuota, "writes that need space are refused")
+	case f.Disk != "ok":
+		return degraded(CauseDisk, "the disk of member %s is %s", f.ID, diskText(f.Disk, f.Lacks))
+	case leader.Delay >= f.timeouts(slowWrites):
+		return degraded(CauseSlow, "writes are held up for %v", delay)
+	case leader.Problem != "":
+		return degraded(CauseMember, "%s", leader.Problem)
+	case !f.MayVote, f.Unapplied > maxLag:
+		return degraded(CauseCatchingUp, "member %s is catching up", f.ID)
+	case !f.Committed:
+		return degraded(CauseElection, "member %s has not seen the leader %s commit a write yet", f.ID, leader.ID)
+	case archive.Lag > archive.MaxLoss+archiveGrace && archive.Err != nil:
+		return degraded(CauseArchive, "the archive lacks the last %v: %v", archive.Lag.Round(time.Second), archive.Err)
+	case archive.Lag > archive.MaxLoss+archiveGrace:
+		return degraded(CauseArchive, "the archive lacks the last %v", archive.Lag.Round(time.Second))
+	case len(f.Failing) > 0:
+		return degraded(CauseFailing, "on member %s: %s: %v", f.ID, f.Failing[0].What, f.Failing[0].Err)
+	case !cert.Expires.IsZero() && cert.Expires.Sub(f.Now) < min(cert.Warning, certificateNotice):
+		return degraded(CauseCertificate, "the certificate of member %s expires at %s", f.ID, cert.Expires.UTC().Format(time.RFC3339))
+	}
+	return Verdict{State: Healthy}
+}
+
+// leaderless judges a member that knows no leader.
+func leaderless(f *Facts) Verdict {
+	switch v := f.voters(); {
+	case f.AwaitsAdd():
+		return unavailable(CauseNotJoined, "member %s is waiting to be added to its cluster", f.ID)
+	case len(f.Members) == 0:
+		return unavailable(CauseNotJoined, "member %s belongs to no cluster yet: %v", f.ID, f.NotJoined)
+	case !f.Transfer.IsZero() && f.Now.Sub(f.Transfer) < f.timeouts(longTransfer): // calls wait for the next leader
+		return degraded(CauseElection, "leadership is being transferred")
+	case f.Leaderless < f.timeouts(longElection):
+		return unavailable(CauseElection, "member %s knows no leader at the moment", f.ID)
+	case !v.HasQuorum():
+		return unavailable(CauseNoQuorum, "%v, and %d are needed", v, v.Quorum())
+	default:
+		return unavailable(CauseNoLeader, "%v, but none was elected", v)
+	}
+}
+
+// Corruption returns the damage or the difference in the member's own data, or nil. A verdict names it too,
+// unless there is a worse problem.
+func Corruption(f *Facts) error {
+	switch {
+	case errors.Is(f.Stopped, kv.ErrCorrupt):
+		return f.Stopped
+	case !f.Grade.MayApply():
+		return f.GradeCause
+	}
+	return cmp.Or(f.Damage, f.Difference)
+}
+
+// Down reports whether a member does not answer the leader or, if there is none, this member.
+func (f *Facts) Down(p *Peer) bool {
+	switch {
+	case p.ID == f.ID || f.Stopped != nil:
+		return false
+	case f.Leader.ID == "":
+		return p.Err != nil
+	}
+	return slices.Contains(f.Leader.Down, p.ID)
+}
+
+func (f *Facts) voters() (v Voters) {
+	for i := range f.Members {
+		if p := &f.Members[i]; p.Voter {
+			v.Add(!f.Down(p))
+		}
+	}
+	return v
+}
+
+// diskText completes "the disk is".
+func diskText(state string, lacks disk.Resource) string {
+	if state == "full" {
+		return full(lacks)
+	}
+	return state
+}
+
+func full(lacks disk.Resource) string {
+	return "full" + map[disk.Resource]string{
+		disk.Inodes:      " (out of inodes)",
+		disk.QuotaBytes:  " (the user's quota of bytes is used up)",
+		disk.QuotaInodes: " (the user's quota of inodes is used up)",
+	}[lacks]
+}

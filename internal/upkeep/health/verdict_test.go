@@ -1,0 +1,150 @@
+package health
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
+)
+
+var (
+	now            = time.Date(2026, 12, 17, 12, 0, 0, 0, time.UTC)
+	errWhy         = errors.New("why")
+	errRefused     = errors.New(`connection error: desc = "transport: Error while dialing: dial tcp c:1: connect: connection refused"`)
+	errOtherSecret = errors.New(`connection error: desc = "transport: authentication handshake failed: the server uses a different secret"`)
+)
+
+// well returns the facts of member a, which leads b and c.
+func well() *Facts {
+	f := &Facts{Now: now, ElectionTimeout: time.Second, ID: "a", Addr: "a:1", Leader: Leader{ID: "a", Grade: condition.Well},
+		MayVote: true, Committed: true, Grade: condition.Well, Disk: "ok"}
+	for _, id := range []string{"a", "b", "c"} {
+		f.Members = append(f.Members, Peer{ID: id, Addr: id + ":1", Voter: true, Contact: now, Followed: now, Matched: 1})
+	}
+	return f
+}
+
+// lose lets the leader's requests to member c fail.
+func (f *Facts) lose(err error) *Peer {
+	c := &f.Members[2]
+	c.Err, c.Contact, c.Followed = err, now.Add(-time.Minute), now.Add(-time.Minute)
+	return c
+}
+
+// lead adds the report that member a makes as the leader.
+func (f *Facts) lead() {
+	l := Leading{Now: now, ElectionTimeout: time.Second, ID: "a", Members: f.Members}
+	f.Leader.Problem, f.Leader.Down = l.Report()
+}
+
+func (f *Facts) leaderless(d time.Duration) { f.Leader, f.Leaderless = Leader{}, d }
+
+func TestJudge(t *testing.T) {
+	for name, c := range map[string]struct {
+		change         func(*Facts)
+		state          State
+		cause          Cause
+		reason, advice string // parts of them
+	}{
+		"well":    {func(*Facts) {}, Healthy, "", "", ""},
+		"removed": {func(f *Facts) { f.Stopped = kv.ErrRemoved }, Unavailable, CauseStopped, "has stopped", "switch it off"},
+		"stopped by a quota": {func(f *Facts) { f.Stopped = fmt.Errorf("write: %w", syscall.EDQUOT) },
+			Unavailable, CauseStopped, "has stopped", "disk quota"},
+		"outvoted": {func(f *Facts) { f.Grade, f.GradeCause = condition.Outvoted, errWhy }, Unavailable, CauseDamage, "repaired: why", "wait until"},
+		"read-only": {func(f *Facts) { f.Grade, f.Members, f.RepairErr = condition.ReadOnly, f.Members[:1], errWhy },
+			Unavailable, CauseDamage, "cannot apply writes", "restore a backup"},
+		"damaged": {func(f *Facts) { f.Grade, f.Damage = condition.Damaged, errWhy }, Degraded, CauseDamage, "damaged files: why", "wait until"},
+		"differs": {func(f *Facts) { f.Difference = errWhy }, Degraded, CauseDifference, "why", "majority"},
+
+		"the leader cannot apply": {func(f *Facts) { f.Leader, f.Damage = Leader{ID: "b", Grade: condition.Unusable}, errWhy },
+			Unavailable, CauseMember, "the leader b cannot apply writes", "repair member b"},
+		"the leader reports no grade": {func(f *Facts) { f.Leader = Leader{ID: "b"} }, Healthy, "", "", ""},
+		"the leader is unreachable":   {func(f *Facts) { f.Leader = Leader{ID: "b", Err: errWhy} }, Unavailable, CauseUnreachable, "leader b", "between a and b"},
+		"slow writes":                 {func(f *Facts) { f.Leader.Delay = time.Second }, Degraded, CauseSlow, "held up for 1s", "check the disks"},
+		"stuck writes":                {func(f *Facts) { f.Leader.Delay = 3 * time.Second }, Unavailable, CauseSlow, "held up for 3s", "check the disks"},
+		"a read waits briefly":        {func(f *Facts) { f.ReadWait = 2 * time.Second }, Healthy, "", "", ""},
+		"a read waits for long":       {func(f *Facts) { f.ReadWait = 3 * time.Second }, Unavailable, CauseCatchingUp, "cannot answer reads", "caught up"},
+		"may not vote":                {func(f *Facts) { f.MayVote = false }, Degraded, CauseCatchingUp, "catching up", "caught up"},
+		"a new term":                  {func(f *Facts) { f.Committed = false }, Degraded, CauseElection, "commit a write", "wait"},
+
+		"transfer":      {func(f *Facts) { f.leaderless(0); f.Transfer = now }, Degraded, CauseElection, "transferred", "wait"},
+		"long transfer": {func(f *Facts) { f.leaderless(0); f.Transfer = now.Add(-2 * time.Second) }, Unavailable, CauseElection, "no leader", "wait"},
+		"no quorum": {func(f *Facts) { f.leaderless(time.Minute); f.Members[1].Err = errRefused; f.lose(errRefused) },
+			Unavailable, CauseNoQuorum, "1 of 3 voters answer, and 2 are needed", "start members b and c again"},
+		"no quorum for two reasons": {func(f *Facts) { f.leaderless(time.Minute); f.Members[1].Err = errRefused; f.lose(errOtherSecret) },
+			Unavailable, CauseNoQuorum, "1 of 3", "c is running with a different one; start member b again"},
+		"listens elsewhere": {func(f *Facts) { f.leaderless(time.Minute); f.Listens = "127.0.0.1:1" },
+			Unavailable, CauseNoLeader, "3 of 3", "at a:1, as it listens at 127.0.0.1:1"},
+		"not added": {func(f *Facts) { f.leaderless(0); f.Members = nil }, Unavailable, CauseNotJoined, "to be added", "add member a at a:1"},
+		"own disk is empty": {func(f *Facts) {
+			f.leaderless(0)
+			f.Members, f.JoinsByItself, f.NotJoined, f.Refused = nil, true, errWhy, kv.ErrStaleIdentity
+		}, Unavailable, CauseNotJoined, "no cluster yet: why", "its own directory"},
+
+		"c is down":           {func(f *Facts) { f.lose(errRefused); f.lead() }, Degraded, CauseMember, "c does not follow", "start member c again"},
+		"c has died recently": {func(f *Facts) { f.lose(errRefused).Called = now.Add(-3 * time.Second); f.lead() }, Degraded, CauseMember, "c does not", "start member c again"},
+		"c has another secret": {func(f *Facts) { f.lose(errOtherSecret); f.lead() },
+			Degraded, CauseMember, "a different secret", "the same secret"},
+		"c has an empty disk": {func(f *Facts) { f.lose(errWhy).Refusal = kv.ErrNoLeader; f.lead() },
+			Degraded, CauseMember, "not joined", "empty directory"},
+		"c is in another cluster": {func(f *Facts) { f.lose(errWhy).Refusal = kv.ErrWrongCluster; f.lead() },
+			Degraded, CauseMember, "another member or cluster", "which member listens at c:1"},
+		"c listens elsewhere": {func(f *Facts) { f.lose(errRefused).Called = now; f.lead() },
+			Degraded, CauseMember, "it is running", "listens at c:1"},
+		"a follower has heard of c": {func(f *Facts) { f.lose(errOtherSecret); f.lead(); f.ID = "b" },
+			Degraded, CauseMember, "a different secret", "advice of the leader a"},
+
+		"quota":     {func(f *Facts) { f.QuotaExceeded = true }, Degraded, CauseQuota, "refused", "delete keys"},
+		"no bytes":  {func(f *Facts) { f.QuotaExceeded, f.Disk, f.Lacks = true, "full", disk.Bytes }, Degraded, CauseQuota, "is full", "free space"},
+		"no inodes": {func(f *Facts) { f.QuotaExceeded, f.Disk, f.Lacks = true, "full", disk.Inodes }, Degraded, CauseQuota, "out of inodes", "free inodes"},
+		"the user's quota": {func(f *Facts) { f.Disk, f.Lacks = "full", disk.QuotaBytes },
+			Degraded, CauseDisk, "user's quota of bytes", "raise the disk quota"},
+		"stalled": {func(f *Facts) { f.Disk = "stalled" }, Degraded, CauseDisk, "is stalled", "slow disk"},
+
+		"archive":             {func(f *Facts) { f.Archive = Archive{Lag: time.Minute, Err: errWhy} }, Degraded, CauseArchive, "1m0s: why", "can write"},
+		"failing":             {func(f *Facts) { f.Failing = []Failure{{"no snapshot", errWhy}} }, Degraded, CauseFailing, "no snapshot: why", "read the log"},
+		"certificate":         {func(f *Facts) { f.Certificate = Certificate{now.Add(time.Hour), 2 * time.Hour} }, Degraded, CauseCertificate, "expires", "renew"},
+		"a brief certificate": {func(f *Facts) { f.Certificate = Certificate{now.Add(time.Hour), time.Minute} }, Healthy, "", "", ""},
+		"kept":                {func(f *Facts) { f.Kept = []string{"kept-1", "kept-7"} }, Healthy, "", "", "delete kept-1 and kept-7"},
+		"kept and stalled":    {func(f *Facts) { f.Kept, f.Disk = []string{"kept-1"}, "stalled" }, Degraded, CauseDisk, "stalled", "delete kept-1"},
+	} {
+		f := well()
+		c.change(f)
+		v := Judge(f)
+		if v.State != c.state || v.Cause != c.cause || !has(v.Reason, c.reason) || !has(v.Advice, c.advice) {
+			t.Errorf("%s: got %#v", name, v)
+		}
+		if v.State == Healthy && !strings.HasSuffix(v.String(), v.Advice) {
+			t.Errorf("%s: %q lacks the advice", name, v)
+		}
+	}
+}
+
+// has reports whether text contains part. An empty part matches only an empty text.
+func has(text, part string) bool { return strings.Contains(text, part) && (text == "") == (part == "") }
+
+func TestCorruption(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Facts)
+		want   error
+	}{
+		"closed":                   {func(f *Facts) { f.Stopped = kv.ErrClosed }, nil},
+		"stopped by damage":        {func(f *Facts) { f.Stopped = kv.ErrCorrupt }, kv.ErrCorrupt},
+		"full":                     {func(f *Facts) { f.Grade, f.GradeCause = condition.DiskFull, errWhy }, nil},
+		"outvoted":                 {func(f *Facts) { f.Grade, f.GradeCause = condition.Outvoted, errWhy }, errWhy},
+		"damaged without a leader": {func(f *Facts) { f.leaderless(0); f.Damage = errWhy }, errWhy},
+		"differs":                  {func(f *Facts) { f.Difference = errWhy }, errWhy},
+		"another is damaged":       {func(f *Facts) { f.Others = "b is damaged" }, nil},
+	} {
+		f := well()
+		if c.change(f); Corruption(f) != c.want {
+			t.Errorf("%s: got %v", name, Corruption(f))
+		}
+	}
+}
