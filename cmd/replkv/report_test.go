@@ -95,7 +95,7 @@ func TestReport(t *testing.T) {
 			s.Answers["2"].Format, s.Answers["3"].Cluster, s.Answers["3"].Ready = 2, nil, false
 			s.unheard("3", time.Minute)
 		},
-			degraded, "2 of 3", "start 3 with the release", "does not know the cluster's format"},
+			health.ClusterDegraded, "2 of 3", "start 3 with the release", "does not know the cluster's format"},
 		{"just died", func(s *survey) { s.lose("3", 0) }, health.ClusterDegraded, "2 of 3", "start 3 again", "DOWN"},
 		{"majority down", func(s *survey) { s.lose("1", 0); s.lose("3", 0); s.noLeader() }, health.ClusterNoQuorum, "1 of 3 voters answer, 2 are needed", "start 1 and 3 again", "DOWN"},
 		{"election", func(s *survey) { s.noLeader() }, health.ClusterNoQuorum, "3 of 3 voters answer, but there is no leader", "in a few seconds", ""},
