@@ -593,7 +593,7 @@ func TestAlarmCorrupt(t *testing.T) {
 	leader := cluster.Leader()
 	db, away := cluster.DB((leader+1)%3), (leader+2)%3
 	c := connect(t, serve(t, db, etcd.Options{}))
-	_, err := db.Set(ctx, "k", nil)
+	_, err := db.Set(ctx, "k", []byte("right"))
 	cluster.Stop(away)
 	if err = errors.Join(err, db.Ready(ctx), hook.Inspect(db).Plant("k", "wrong")); err != nil {
 		t.Fatal(err)
@@ -604,6 +604,9 @@ func TestAlarmCorrupt(t *testing.T) {
 	list := must[*clientv3.AlarmResponse](t)(c.AlarmList(ctx))
 	if a := list.Alarms; len(a) != 1 || a[0].Alarm != pb.AlarmType_CORRUPT || a[0].MemberID != list.Header.MemberId {
 		t.Errorf("the alarms are %v", a)
+	}
+	if err := hook.Inspect(db).Plant("k", "right"); err != nil {
+		t.Fatal(err)
 	}
 	cluster.Restart(away)
 	for len(list.Alarms) > 0 {

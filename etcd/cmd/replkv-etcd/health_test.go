@@ -71,13 +71,16 @@ func TestCorruptionFailsProbes(t *testing.T) {
 				return w.Code != want
 			})
 		}
-		_, err := c.DB(wrong).Set(t.Context(), "k", nil)
+		_, err := c.DB(wrong).Set(t.Context(), "k", []byte("right"))
 		c.Stop(away)
 		if err = errors.Join(err, c.DB(wrong).Ready(t.Context()), hook.Inspect(c.DB(wrong)).Plant("k", "wrong")); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.DB(wrong).Scrub(t.Context()); !errors.Is(err, replkv.ErrCorrupt) || !answers(503) {
 			t.Errorf("a probe passes after the scrub has returned %v", err)
+		}
+		if err := hook.Inspect(c.DB(wrong)).Plant("k", "right"); err != nil {
+			t.Fatal(err)
 		}
 		c.Restart(away)
 		for end := time.Now().Add(time.Minute); !answers(200); time.Sleep(100 * time.Millisecond) {
