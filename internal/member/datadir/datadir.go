@@ -143,6 +143,9 @@ func (d *Dir) open() (err error) {
 	if d.lock, err = disk.Lock(c.FS, c.Dir); err != nil {
 		return err
 	}
+	if err = d.checkDiverged(); err != nil {
+		return err
+	}
 	if err = c.dropBallast(); err != nil {
 		return err
 	}
@@ -222,7 +225,7 @@ func (d *Dir) openLog() error {
 	if err != nil {
 		return err
 	}
-	l, err := d.openUsableLog(floor.State().Term)
+	l, err := d.openUsableLog(floor)
 	if err != nil {
 		return errors.Join(err, floor.Close())
 	}

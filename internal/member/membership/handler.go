@@ -1,0 +1,125 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// Handler serves requests from other members. It forwards only Join to the leader: on a
+// follower, all other requests that need the leader return an error.
+type Handler struct {
+	*Group        // serves Hello, Join and Change
+	leases        Lessor
+	maxBatchBytes int
+}
+
+// Lessor serves requests about leases on the leader. *lease.Leases implements it.
+type Lessor interface {
+	Serve(ctx context.Context, req *peerpb.LeasesRequest) (*peerpb.LeasesResponse, error)
+}
+
+// NewHandler returns a Handler that refuses forwarded batches above maxBatchBytes.
+func NewHandler(g *Group, leases Lessor, maxBatchBytes int) Handler {
+	return Handler{g, leases, maxBatchBytes}
+}
+
+// Confirm returns this member's term, and whether it counts as a voter.
+func (h *Handler) Confirm(context.Context, uint64) (term uint64, voter bool, err error) {
+	term, voter = h.cfg.Node.Confirm()
+	return term, voter, nil
+}
+
+// ReadIndex returns the index that a linearizable read on another member must wait for.
+func (h *Handler) ReadIndex(ctx context.Context, from transport.Identity, confirmed uint64) (index, term uint64, err error) {
+	if err := h.leads(); err != nil {
+		return 0, 0, err
+	}
+	return h.cfg.Node.ReadIndexFor(ctx, from.From, confirmed)
+}
+
+// CheckAppend sees a leader's append before raft does.
+func (h *Handler) CheckAppend(ctx context.Context, req *raft.AppendEntriesRequest) error {
+	return h.cfg.Node.CheckAppend(ctx, req)
+}
+
+// CheckSnapshot sees a leader's snapshot before raft does.
+func (h *Handler) CheckSnapshot(ctx context.Context, req *raft.InstallSnapshotRequest) error {
+	return h.cfg.Node.CheckSnapshot(ctx, req)
+}
+
+// Forward proposes a batch on behalf of another member. Because the batch comes from the network,
+// Forward decodes and checks it first: an invalid entry in the log would stop every member.
+func (h *Handler) Forward(ctx context.Context, from transport.Identity, raw []byte) ([]byte, uint64, error) {
+	err := checkBatch(raw, from.From, h.maxBatchBytes)
+	if err != nil {
+		return nil, 0, &kv.Error{Outcome: kv.OutcomeNotDone, Err: err}
+	}
+	if err := h.leads(); err != nil {
+		return nil, 0, err
+	}
+	a := h.cfg.Node.Submit(ctx, raw)
+	if a.Err != nil {
+		return nil, 0, a.Err
+	}
+	return command.AppendResult(nil, a.Result), a.Index, nil
+}
+
+// Leases serves lease requests.
+func (h *Handler) Leases(ctx context.Context, req *peerpb.LeasesRequest) (*peerpb.LeasesResponse, error) {
+	if err := h.leads(); err != nil {
+		return nil, err
+	}
+	return h.leases.Serve(ctx, req)
+}
+
+// leads returns an error unless this member is the leader.
+func (h *Handler) leads() error {
+	if h.cfg.Node.Raft().State() != raft.Leader {
+		return &kv.Error{Outcome: kv.OutcomeNotDone, Err: kv.ErrNoLeader}
+	}
+	return nil
+}
+
+// checkBatch validates a batch from another member. A member may open sessions for itself and for
+// remote clients. If it opened one on behalf of another member, that member would conclude that its
+// own directory was an old copy, and stop.
+func checkBatch(raw []byte, from string, limit int) error {
+	if len(raw) > limit {
+		return fmt.Errorf("%w: the batch is %d bytes long; the limit is %d bytes", kv.ErrTooLarge, len(raw), limit)
+	}
+	b, err := command.DecodeBatch(raw)
+	if err != nil {
+		return fmt.Errorf("%w: %w", kv.ErrInvalidArgument, err)
+	}
+	sessioned := b.Session != command.NoSession
+	err = b.Ops(func(_ int, op *command.Op) error {
+		switch op.Kind {
+		case command.Set, command.Add, command.Delete, command.DeleteRange, command.Txn, command.Grant, command.Revoke:
+			if sessioned && op.Term == 0 { // only the leader's lessor sets a term, for its own decisions
+				return nil
+			}
+		case command.Compact:
+			return nil
+		case command.OpenSession:
+			if !sessioned && (len(op.Member) == 0 || string(op.Member) == from) {
+				return nil
+			}
+		case command.Epoch: // Admit is not allowed, because only the leader proposes it
+			if !sessioned {
+				return nil
+			}
+		}
+		return fmt.Errorf("operation %v is not allowed in a forwarded batch", op.Kind)
+	})
+	if err != nil {
+		return fmt.Errorf("%w: %w", kv.ErrInvalidArgument, err)
+	}
+	return nil
+}
