@@ -33,7 +33,7 @@ func TestBallastRecreated(t *testing.T) {
 	var free atomic.Int64
 	var log bytes.Buffer // read after Close
 	cfg := Config{Dir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(&log, nil))}
-	cfg.edges.FS = smallDisk{disk.Default, &free}
+	cfg.edges().FS = smallDisk{disk.Default, &free}
 	db, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestFollowersDisksAreFull(t *testing.T) {
 	for i, m := range table {
 		free[i].Store(40)
 		cfg := Config{Dir: t.TempDir(), ID: m.ID, Addr: m.Addr, Listener: listeners[i], InitialCluster: table, InsecurePeers: true}
-		cfg.edges.FS = smallDisk{disk.Default, &free[i]}
+		cfg.edges().FS = smallDisk{disk.Default, &free[i]}
 		db, err := Open(cfg)
 		if err != nil {
 			t.Fatal(err)

@@ -3,19 +3,22 @@ package replkv
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 
 	"github.com/replkv/replkv/internal/bridge"
-	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/upkeep/health"
 	"github.com/replkv/replkv/store"
 )
 
-func init() {
-	bridge.Of = func(db any) bridge.Store { return bridged{db.(*DB)} }
-	bridge.Found = func(ctx context.Context, cfg any, s bridge.Seed) (any, error) { return found(ctx, cfg.(Config), s) }
-}
+// This file is the root's side of package bridge. DB and Config embed these types, whose only methods are private to
+// that package, so they add nothing to the API.
+type (
+	door     = bridge.Door
+	edgeSlot = hook.Slot
+)
+
+func (c *Config) edges() *hook.Edges { return hook.EdgesIn(&c.edgeSlot) }
 
 // bridged implements bridge.Store.
 type bridged struct{ db *DB }
@@ -53,14 +56,34 @@ func (b bridged) Ready(ctx context.Context) error {
 
 func (b bridged) Corruption() error { return health.Corruption(judged(b).Facts()) }
 
-func found(ctx context.Context, cfg Config, s bridge.Seed) (BackupInfo, error) {
-	cfg, err := cfg.withDefaults()
-	if err != nil {
-		return BackupInfo{}, fmt.Errorf("replkv: Import: %w", err)
+// Insides implements hook.Inspector.
+func (b bridged) Insides() hook.Insides {
+	db := b.db
+	return hook.Insides{
+		HashAt: func(rev int64) ([32]byte, int, error) { return db.state.HashAt(Revision(rev)) },
+		Chain: func() (uint64, [32]byte) {
+			st := db.state.State()
+			return st.Index, st.Chain
+		},
+		FS:         db.cfg.edges().FS,
+		Dir:        db.cfg.Dir,
+		HashLeases: db.state.HashLeases,
+		Plant:      db.state.Plant,
+		Knows: func(other bridge.DB) bool {
+			o := bridge.Of(other).(bridged).db
+			m, _ := db.state.Member(o.cfg.ID)
+			return m.Start == o.dir.Identity.Present
+		},
+		Founding:  db.group.Founding,
+		Installed: func() int { return int(db.counts.snapshotsInstalled.Load()) },
+		FirstIndex: func() uint64 {
+			first, _ := db.dir.Log.FirstIndex()
+			return first
+		},
+		Leaks: func() string {
+			db.mu.Lock()
+			defer db.mu.Unlock()
+			return db.left
+		},
 	}
-	source, err := datadir.Import(ctx, cfg.dataDir(), s)
-	if err != nil {
-		return BackupInfo{}, fmt.Errorf("replkv: Import %s: %w", cfg.Dir, err)
-	}
-	return backupInfo(source)
 }

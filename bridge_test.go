@@ -49,7 +49,7 @@ func seeded(t *testing.T, fs *disk.Mem, before func(i int)) *cluster.Cluster {
 		}
 		return err
 	}
-	if _, err := bridge.Found(t.Context(), hook.WithEdges(cfg, hook.Edges{FS: fs}), seed); err != nil {
+	if _, err := replkv.Restore(t.Context(), hook.WithEdges(cfg, hook.Edges{FS: fs}), bridge.SeedReader{Seed: seed}); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -114,7 +114,7 @@ func TestSeededCluster(t *testing.T) {
 		check(joined.Scrub(ctx))
 
 		for _, fromBackup := range []bool{true, false} {
-			cfg := hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.NewMem()}).(replkv.Config)
+			cfg := hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.NewMem()})
 			if fromBackup {
 				_, err = replkv.Restore(ctx, cfg, &backup)
 			} else {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -18,8 +19,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/bridge/hook"
-	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/raftlog"
@@ -209,7 +211,7 @@ type Config struct {
 	// any revision or time. The archive never holds up the store. Status.Archive shows how far it lags.
 	Archive archive.Config
 
-	edges hook.Edges
+	edgeSlot // see bridge.go
 }
 
 // LogStore is where raft keeps its log, term and vote. It must not acknowledge data before the data
@@ -253,7 +255,7 @@ func (c Config) withDefaults() (Config, error) {
 			c.ID = localID
 		}
 	}
-	if err := membership.CheckID(c.ID); err != nil {
+	if err := peerlist.CheckID(c.ID); err != nil {
 		return bad("ID: %w", err)
 	}
 	if c.Addr != "" {
@@ -279,7 +281,7 @@ func (c Config) withDefaults() (Config, error) {
 		return Config{}, err
 	}
 	for _, m := range c.InitialCluster {
-		if err := membership.CheckNewAddr(m.Addr, c.Dial != nil); err != nil && c.dataDir().IsNew() { // an existing cluster keeps its addresses
+		if err := peerlist.CheckNewAddr(m.Addr, c.Dial != nil); err != nil && c.dataDir().IsNew() { // an existing cluster keeps its addresses
 			return bad("member %s: %w", m.ID, err)
 		}
 	}
@@ -288,7 +290,7 @@ func (c Config) withDefaults() (Config, error) {
 
 // checkNetwork validates the settings of a member that has peers.
 func (c *Config) checkNetwork() error {
-	if err := membership.CheckAddr(c.Addr); err != nil {
+	if err := peerlist.CheckAddr(c.Addr); err != nil {
 		return err
 	}
 	if c.Listen != "" && c.Listener != nil {
@@ -301,14 +303,14 @@ func (c *Config) checkNetwork() error {
 		return fmt.Errorf("%w: set either InitialCluster to create a cluster or Join to join an existing one, not both", ErrInvalidConfig)
 	}
 	for _, addr := range c.Join {
-		if err := membership.CheckAddr(addr); err != nil {
+		if err := peerlist.CheckAddr(addr); err != nil {
 			return fmt.Errorf("field Join: %w", err)
 		}
 	}
 	seen := map[string]bool{}
 	for _, m := range c.InitialCluster {
 		switch {
-		case membership.CheckID(m.ID) != nil:
+		case peerlist.CheckID(m.ID) != nil:
 			return fmt.Errorf("%w: InitialCluster: member ID %q must consist of 1 to 63 characters from [a-z0-9.-]", ErrInvalidConfig, m.ID)
 		case seen[m.ID] || seen[m.Addr]:
 			return fmt.Errorf("%w: InitialCluster: duplicate member %s at %s", ErrInvalidConfig, m.ID, m.Addr)
@@ -317,7 +319,7 @@ func (c *Config) checkNetwork() error {
 		case m.ID == c.ID && m.Addr != c.Addr:
 			return fmt.Errorf("%w: InitialCluster has %s at %s, but Addr is %s", ErrInvalidConfig, m.ID, m.Addr, c.Addr)
 		}
-		if err := membership.CheckAddr(m.Addr); err != nil {
+		if err := peerlist.CheckAddr(m.Addr); err != nil {
 			return err
 		}
 		seen[m.ID], seen[m.Addr] = true, true
@@ -400,20 +402,20 @@ func (c Config) limits() (Config, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	if c.edges.FS == nil {
-		c.edges.FS = disk.Default
+	if c.edges().FS == nil {
+		c.edges().FS = disk.Default
 	}
 	if c.LogStore == nil {
 		c.LogStore = func(dir string) (LogStore, error) {
-			o := raftlog.Options{FS: c.edges.FS, Logger: c.Logger, WriteDeadline: c.WriteDeadline}
-			if c.edges.SmallPieces {
+			o := raftlog.Options{FS: c.edges().FS, Logger: c.Logger, WriteDeadline: c.WriteDeadline}
+			if c.edges().SmallPieces {
 				o.SegmentBytes = 16 << 10
 			}
 			return raftlog.Open(dir, o)
 		}
 	}
-	if c.edges.Now == nil {
-		c.edges.Now = time.Now
+	if c.edges().Now == nil {
+		c.edges().Now = time.Now
 	}
 	return c, nil
 }
@@ -441,8 +443,83 @@ func defaultCacheBytes() int64 {
 
 // failpoint returns the error that a test injects at the named step, if any.
 func (c *Config) failpoint(name string) error {
-	if c.edges.Failpoint == nil {
+	if c.edges().Failpoint == nil {
 		return nil
 	}
-	return c.edges.Failpoint(name)
+	return c.edges().Failpoint(name)
+}
+
+// usePeers fills in the fields that follow from Peers. The list becomes InitialCluster, but a new
+// directory waits for the other members before it founds a cluster (see datadir.Config.Wait).
+func (c *Config) usePeers() error {
+	if c.Peers == "" {
+		return nil
+	}
+	if len(c.InitialCluster) > 0 || len(c.Join) > 0 {
+		return fmt.Errorf("%w: Peers replaces InitialCluster and Join, so leave those empty", ErrInvalidConfig)
+	}
+	if c.InsecurePeers && c.PeerTLS == nil && input.HasTLSScheme(c.Peers) {
+		return fmt.Errorf("%w: an address in Peers asks for TLS, but InsecurePeers is set", ErrInvalidConfig)
+	}
+	list, err := peerlist.Parse(c.Peers)
+	for _, m := range list {
+		err = errors.Join(err, peerlist.CheckID(m.ID))
+	}
+	if err != nil {
+		return fmt.Errorf("%w: Peers: %w", ErrInvalidConfig, err)
+	}
+	self, err := peerlist.Self(list, c.ID, c.Addr)
+	if errors.Is(err, peerlist.ErrWhich) {
+		err = fmt.Errorf("%w; set ID", err)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: Peers: %w", ErrInvalidConfig, err)
+	}
+	listens := c.Addr == "" // otherwise the application may mount the peer service
+	c.ID, c.Addr, c.InitialCluster = self.ID, self.Addr, list
+	if listens {
+		c.listenByDefault()
+	}
+	return nil
+}
+
+// waits reports whether an empty directory must hear from other members before it belongs to a cluster.
+func (c *Config) waits() bool { return c.Peers != "" && len(c.InitialCluster) > 1 }
+
+// useSecret fills in the fields that follow from Secret.
+func (c *Config) useSecret() error {
+	switch {
+	case c.Secret == "":
+		return nil
+	case c.Addr == "":
+		return fmt.Errorf("%w: Secret is set, but Peers and Addr are empty, so the store would not use the network", ErrInvalidConfig)
+	case c.PeerTLS != nil || c.PeerCAs != nil || c.PeerID != nil || c.InsecurePeers:
+		return fmt.Errorf("%w: Secret cannot be combined with PeerTLS, PeerCAs, PeerID or InsecurePeers", ErrInvalidConfig)
+	}
+	authorities, err := secret.Parse(c.Secret)
+	if err != nil {
+		return fmt.Errorf("%w: Secret: %w", ErrInvalidConfig, err)
+	}
+	c.PeerTLS, c.PeerCAs = authorities.Member(c.ID), authorities.Pool
+	c.listenByDefault() // the application's server has no certificate from the secret
+	return nil
+}
+
+func (c *Config) listenByDefault() {
+	switch {
+	case c.Listen != "" || c.Listener != nil:
+	case c.InsecurePeers: // never open more interfaces than the application has named
+		c.Listen = c.Addr
+	default:
+		c.Listen = peerlist.ListenAddr(c.Addr)
+	}
+}
+
+// serveSecretHolders mounts the data and admin services on the DB's own server, which with a secret
+// accepts connections only from its holders.
+func (db *DB) serveSecretHolders() error {
+	if db.cfg.Secret == "" {
+		return nil
+	}
+	return errors.Join(db.RegisterClient(db.server, LongLeases()), db.RegisterAdmin(db.server))
 }

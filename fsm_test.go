@@ -66,7 +66,7 @@ func TestHalt(t *testing.T) {
 // TestApplyHangs checks that the store stops if applying an entry takes forever.
 func TestApplyHangs(t *testing.T) {
 	hang, release := make(chan struct{}), make(chan struct{})
-	v, err := hook.Open(Config{Dir: "data", WriteDeadline: 200 * time.Millisecond}, hook.Edges{FS: disk.NewMem(), Failpoint: func(name string) error {
+	db, err := Open(hook.WithEdges(Config{Dir: "data", WriteDeadline: 200 * time.Millisecond}, hook.Edges{FS: disk.NewMem(), Failpoint: func(name string) error {
 		select {
 		case <-hang:
 			if name == "apply" {
@@ -75,11 +75,10 @@ func TestApplyHangs(t *testing.T) {
 		default:
 		}
 		return nil
-	}})
+	}}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	db := v.(*DB)
 	if _, err := db.Set(t.Context(), "k", nil); err != nil { // after this write, the store has a session
 		t.Fatal(err)
 	}

@@ -30,12 +30,12 @@ func openFuzzed(t *testing.T) *DB {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v, err := hook.Open(Config{Dir: "data", ID: "a", Addr: "a:1", Listener: l, Dial: n.Dialer("a"), InsecurePeers: true, CacheBytes: 1 << 20,
-		InitialCluster: []Member{{ID: "a", Addr: "a:1"}}}, hook.Edges{FS: disk.NewMem()})
+	v, err := Open(hook.WithEdges(Config{Dir: "data", ID: "a", Addr: "a:1", Listener: l, Dial: n.Dialer("a"), InsecurePeers: true, CacheBytes: 1 << 20,
+		InitialCluster: []Member{{ID: "a", Addr: "a:1"}}}, hook.Edges{FS: disk.NewMem()}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return v.(*DB)
+	return v
 }
 
 var (

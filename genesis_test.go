@@ -17,21 +17,20 @@ func TestTornGenesis(t *testing.T) {
 		for seed := range uint64(8) {
 			fs := disk.NewMem()
 			met := false
-			_, err := hook.Open(replkv.Config{Dir: "data"}, hook.Edges{FS: fs, Failpoint: func(name string) error {
+			_, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: fs, Failpoint: func(name string) error {
 				if name == point {
 					met = true
 					return torn
 				}
 				return nil
-			}})
+			}}))
 			if !met || !errors.Is(err, torn) {
 				t.Fatalf("%s: reached %v, %v", point, met, err)
 			}
-			v, err := hook.Open(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.Crash(fs, seed)})
+			db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.Crash(fs, seed)}))
 			if err != nil {
 				t.Fatalf("after a crash at %s: %v", point, err)
 			}
-			db := v.(*replkv.DB)
 			if rev, err := db.Set(t.Context(), "k", nil); err != nil || rev != 2 {
 				t.Errorf("after a crash at %s: revision %d, %v", point, rev, err)
 			}

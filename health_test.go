@@ -36,7 +36,7 @@ func TestLeaderCannotApply(t *testing.T) {
 	}
 	start := func(i int, cfg Config) *DB {
 		cfg.Dir, cfg.ID, cfg.Addr, cfg.Listener, cfg.InsecurePeers = "data", members[i].ID, members[i].Addr, listeners[i], true
-		cfg.edges.FS = noRepairs{disk.NewMem()}
+		cfg.edges().FS = noRepairs{disk.NewMem()}
 		db, err := Open(cfg)
 		if err != nil {
 			t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
@@ -30,16 +30,6 @@ import (
 	"github.com/replkv/replkv/store/raftlog"
 	"github.com/replkv/replkv/transport"
 )
-
-func init() {
-	hook.Open = func(cfg any, e hook.Edges) (any, error) { return Open(hook.WithEdges(cfg, e).(Config)) }
-	hook.WithEdges = func(cfg any, e hook.Edges) any {
-		c := cfg.(Config)
-		c.edges = e
-		return c
-	}
-	hook.Inspect = func(db any) hook.Insides { return db.(*DB).insides() }
-}
 
 // Open opens the store in cfg.Dir, creating it if necessary. It uses only the local disk, unless
 // Archive.RestoreEmpty is set, and never waits for peers; use Ready for that. It returns ErrInvalidConfig, ErrDirLocked, ErrWrongCluster,
@@ -64,6 +54,7 @@ func open(cfg Config) (*DB, error) {
 	}
 	db := &DB{cfg: cfg, log: cfg.Logger, began: time.Now(), failing: failing.NewBoard(cfg.Logger),
 		gone: make(chan struct{}), backups: make(chan struct{}, maxBackups), leaseLists: make(chan struct{}, maxLeaseLists)}
+	db.door = bridge.NewDoor(bridged{db})
 	db.ctx, db.cancel = context.WithCancelCause(context.Background())
 	if err := db.open(); err != nil {
 		db.cancel(err)
@@ -142,10 +133,10 @@ func (c *Config) dataDir() datadir.Config {
 	if c.Addr == "" {
 		first = []Member{{ID: c.ID, Addr: datadir.LocalAddr}}
 	}
-	return datadir.Config{FS: c.edges.FS, Dir: c.Dir, ID: c.ID, Addr: c.Addr, Token: c.ClusterToken, First: first, Join: c.Join, Wait: c.waits(),
-		Logger: c.Logger, Founding: !c.edges.Format1, Failpoint: c.edges.Failpoint,
+	return datadir.Config{FS: c.edges().FS, Dir: c.Dir, ID: c.ID, Addr: c.Addr, Token: c.ClusterToken, First: first, Join: c.Join, Wait: c.waits(),
+		Logger: c.Logger, Founding: !c.edges().Format1, Failpoint: c.edges().Failpoint,
 		LogStore: func(dir string) (raftlog.Store, error) { return c.LogStore(dir) },
-		State:    store.Options{CacheBytes: c.CacheBytes, SmallPieces: c.edges.SmallPieces},
+		State:    store.Options{CacheBytes: c.CacheBytes, SmallPieces: c.edges().SmallPieces},
 		Guard:    raftlog.GuardOptions{TrailingBytes: c.TrailingLogBytes, Deadline: c.WriteDeadline}}
 }
 
@@ -221,8 +212,8 @@ func (db *DB) newNode() *consensus.Node {
 	return consensus.New(consensus.Config{
 		ID: db.cfg.ID, Alone: db.cfg.Addr == "",
 		ElectionTimeout: db.cfg.ElectionTimeout, HeartbeatInterval: db.cfg.HeartbeatInterval, RequestTimeout: db.cfg.RequestTimeout,
-		QueueBytes: db.cfg.MaxInFlightBytes, TrailingLogBytes: db.cfg.TrailingLogBytes, TrailingLogs: db.cfg.edges.TrailingLogs,
-		Peers: feedingTransport{db.trans, db.fsm}, Log: db.dir.Log, FSM: db.fsm, Snapshots: db.fsm, State: db.state.State, Now: db.cfg.edges.Now, Logger: db.log,
+		QueueBytes: db.cfg.MaxInFlightBytes, TrailingLogBytes: db.cfg.TrailingLogBytes, TrailingLogs: db.cfg.edges().TrailingLogs,
+		Peers: feedingTransport{db.trans, db.fsm}, Log: db.dir.Log, FSM: db.fsm, Snapshots: db.fsm, State: db.state.State, Now: db.cfg.edges().Now, Logger: db.log,
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, MayVote: func() error { return db.group.MayVote() }, Pace: db.state.Pace,
 		Refusal:        func() error { return db.dir.Denies(condition.Grade.MayApply) },
 		RecordDiverged: db.dir.RecordDiverged,
@@ -274,7 +265,7 @@ func (db *DB) run() {
 	db.leases.Run(db.background)
 	db.background(func() {
 		compactor.Run(db.ctx, compactor.Config{Age: db.cfg.HistoryAge, Revisions: db.cfg.HistoryRevisions, Interval: db.cfg.CompactionInterval,
-			Now: db.cfg.edges.Now, State: db.state, Node: db.node, Failing: db.failing})
+			Now: db.cfg.edges().Now, State: db.state, Node: db.node, Failing: db.failing})
 	})
 	db.background(func() { db.watches.Run(db.ctx) })
 	db.background(db.quota.Run)

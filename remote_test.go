@@ -303,11 +303,10 @@ func TestSessionFlood(t *testing.T) {
 // batches from the old session are refused for good.
 func TestIdleSession(t *testing.T) {
 	var ahead atomic.Int64 // how far the store's clock is ahead
-	opened, err := hook.Open(replkv.Config{Dir: t.TempDir()}, hook.Edges{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }})
+	db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: t.TempDir()}, hook.Edges{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	db := opened.(*replkv.DB)
 	defer db.Close()
 	f := &front{}
 	f.start(t, db)

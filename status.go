@@ -8,7 +8,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
@@ -193,37 +192,6 @@ func role(s raft.RaftState) string {
 		return "stopped"
 	}
 	return "follower"
-}
-
-// insides gives tests access to the state.
-func (db *DB) insides() hook.Insides {
-	return hook.Insides{
-		HashAt: func(rev int64) ([32]byte, int, error) { return db.state.HashAt(Revision(rev)) },
-		Chain: func() (uint64, [32]byte) {
-			st := db.state.State()
-			return st.Index, st.Chain
-		},
-		FS:         db.cfg.edges.FS,
-		Dir:        db.cfg.Dir,
-		HashLeases: db.state.HashLeases,
-		Plant:      db.state.Plant,
-		Knows: func(other any) bool {
-			o := other.(*DB)
-			m, _ := db.state.Member(o.cfg.ID)
-			return m.Start == o.dir.Identity.Present
-		},
-		Founding:  db.group.Founding,
-		Installed: func() int { return int(db.counts.snapshotsInstalled.Load()) },
-		FirstIndex: func() uint64 {
-			first, _ := db.dir.Log.FirstIndex()
-			return first
-		},
-		Leaks: func() string {
-			db.mu.Lock()
-			defer db.mu.Unlock()
-			return db.left
-		},
-	}
 }
 
 // version returns the version of this module that is built into the running program.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"time"
 
@@ -274,4 +275,50 @@ func openingError(id string, res *command.BatchResult) error {
 		return fmt.Errorf("%w: the cluster has a record of a newer or different directory for %s: this one is a copy, or was restored from a backup", ErrStaleIdentity, id)
 	}
 	return fmt.Errorf("the session was refused with status %d", res.Ops[0].Status)
+}
+
+var _ Adder = (*DB)(nil)
+
+// Add adds delta to the number stored under key, and returns the sum. A key that does not exist
+// counts as 0. The options TTL and WithLease apply only if Add creates the key. See [kv.Adder].
+func (db *DB) Add(ctx context.Context, key string, delta int64, opts ...SetOption) (int64, error) {
+	var o kv.SetOptions
+	for _, opt := range opts {
+		opt.ApplySet(&o)
+	}
+	op, err := db.addOp(key, delta, &o)
+	if err != nil {
+		return 0, db.wrap("Add", OutcomeNotDone, err)
+	}
+	res, err := db.write(ctx, "Add", &op)
+	return res.Sum(), err
+}
+
+func (db *DB) addOp(key string, delta int64, o *kv.SetOptions) (command.Op, error) {
+	return command.Op{Kind: command.Add, Key: []byte(key), Delta: delta, Lease: uint64(o.Lease), TTL: command.Millis(o.TTL)},
+		cmp.Or(db.checkPut(key, nil), o.ValidateAdd())
+}
+
+// Compact deletes the history before revision rev. From then on, reads at earlier revisions return
+// a *CompactedError on all members. Compact returns ErrCompacted if that history is already gone,
+// and ErrFutureRevision if rev does not exist yet. The store also compacts automatically; see
+// Config.HistoryAge.
+func (db *DB) Compact(ctx context.Context, rev Revision) error {
+	if rev < 1 {
+		return db.wrap("Compact", OutcomeNotDone, fmt.Errorf("%w: revision %d is not positive", ErrInvalidArgument, rev))
+	}
+	_, err := db.write(ctx, "Compact", &command.Op{Kind: command.Compact, Revision: uint64(rev)})
+	return db.compacted(ctx, rev, err)
+}
+
+// compacted logs a compaction that succeeded, or adds the revisions to its error.
+func (db *DB) compacted(ctx context.Context, rev Revision, err error) error {
+	if err == nil {
+		db.log.Info("history compacted", "revision", rev, "by", caller(ctx))
+	}
+	if errors.Is(err, ErrCompacted) {
+		// If this member has not applied the earlier compaction yet, its state contains a lower revision.
+		err = db.wrap("Compact", OutcomeNotDone, &CompactedError{Revision: rev, Compacted: max(rev, db.state.State().Compacted)})
+	}
+	return err
 }

@@ -25,7 +25,6 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/sorter"
 	"github.com/replkv/replkv/internal/bridge"
-	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/store"
 )
 
@@ -71,8 +70,7 @@ func Import(ctx context.Context, cfg replkv.Config, snapshot string) (replkv.Bac
 	if err := im.survey(ctx); err != nil {
 		return fail(err)
 	}
-	info, err := bridge.Found(ctx, cfg, im.seed)
-	return info.(replkv.BackupInfo), err
+	return replkv.Restore(ctx, cfg, bridge.SeedReader{Seed: im.seed})
 }
 
 func checkSum(snapshot string) error {
@@ -222,9 +220,9 @@ func (im *importer) keep(c surveyed) error {
 	}
 	if l := im.leases[c.lease]; l != nil {
 		l.keys, l.bytes = l.keys+1, l.bytes+uint64(len(c.key))
-		if l.keys > command.MaxLeaseKeys2 || l.bytes > command.MaxLeaseKeyBytes2 {
+		if l.keys > bridge.MaxLeaseKeys || l.bytes > bridge.MaxLeaseKeyBytes {
 			return fmt.Errorf("%w: lease %016x, which has the key %.200q, exceeds the limit of %d keys or %d bytes of keys",
-				replkv.ErrTooLarge, c.lease, c.key, command.MaxLeaseKeys2, command.MaxLeaseKeyBytes2)
+				replkv.ErrTooLarge, c.lease, c.key, bridge.MaxLeaseKeys, bridge.MaxLeaseKeyBytes)
 		}
 	}
 	return im.live.Add(bytes.Clone(c.change), nil)

@@ -88,7 +88,7 @@ func TestTokenExpires(t *testing.T) {
 func TestTokenInFormat1(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := disk.NewMem()
-		db := must[any](t)(hook.Open(replkv.Config{Dir: "data"}, hook.Edges{FS: fs, Format1: true})).(*replkv.DB)
+		db := must[*replkv.DB](t)(replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: fs, Format1: true})))
 		conn := inMemoryWith(t, db, expiring)
 		enableAuth(t, conn)
 		old := loggedIn(t, conn, "root")
@@ -96,7 +96,7 @@ func TestTokenInFormat1(t *testing.T) {
 		wantToken(t, old, conn, "in format 1", nil)
 		db.Close()
 
-		db = must[any](t)(hook.Open(replkv.Config{Dir: "data"}, hook.Edges{FS: fs})).(*replkv.DB)
+		db = must[*replkv.DB](t)(replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: fs})))
 		defer db.Close()
 		if err := db.Upgrade(t.Context()); err != nil {
 			t.Fatal(err)

@@ -16,11 +16,10 @@ import (
 // ends.
 func Open(t testing.TB) *replkv.DB {
 	t.Helper()
-	v, err := hook.Open(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.NewMem()})
+	db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.NewMem()}))
 	if err != nil {
 		t.Fatalf("replkvtest: %v", err)
 	}
-	db := v.(*replkv.DB)
 	t.Cleanup(func() {
 		if err := errors.Join(cluster.CheckSize(db), cluster.CloseAndCheck(db)); err != nil {
 			t.Errorf("replkvtest: the store: %v", err)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -79,9 +80,7 @@ func newSelf(id Identity) *self {
 
 // ValidAddr reports whether an address can be part of the identity that is sent to peers. gRPC
 // metadata must be printable ASCII, and newSelf uses semicolons as separators.
-func ValidAddr(addr string) bool {
-	return !strings.ContainsFunc(addr, func(r rune) bool { return r < ' ' || r > '~' || r == ';' })
-}
+func ValidAddr(addr string) bool { return peerlist.SendableAddr(addr) }
 
 // to returns the metadata for an RPC or response to the member with this id.
 func (s *self) to(id string) []string {

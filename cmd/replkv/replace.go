@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/upkeep/health"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/tlsfiles"
@@ -100,8 +100,8 @@ func (a *app) replaceDisk(ctx context.Context, db *cluster, table kv.Membership,
 			return table, badUsage("--cert is the certificate of %s, which loses its rights when the member is removed: use that of an operator or of another member", next.ID)
 		}
 		// The cluster would refuse the address only after the member had been removed.
-		ownDial := membership.CheckNewAddr(m.Addr, false) != nil
-		if err := membership.CheckNewAddr(next.Addr, ownDial); err != nil {
+		ownDial := peerlist.CheckNewAddr(m.Addr, false) != nil
+		if err := peerlist.CheckNewAddr(next.Addr, ownDial); err != nil {
 			return table, fmt.Errorf("%w: %w", kv.ErrInvalidArgument, err)
 		}
 		fmt.Fprintf(a.err, "removing %s with its lost directory\n", next.ID)

@@ -94,6 +94,8 @@ The flags can also be in a file for --config, which restore and recover read as 
 	flags.Var(addrFlag{addr: &o.metrics}, "metrics", "`host:port` to serve /metrics on for Prometheus, and /livez and /readyz for probes")
 	flags.Var(addrFlag{addr: &o.page}, "status-page", "`host:port` for a web page that shows the state of the cluster, such as 127.0.0.1:8080")
 	flags.BoolVar(&o.keys, "status-keys", false, "show all keys and values on the status page, to everyone who can open it")
+	sizeVar(flags, &o.cache, "cache", 0, "`size` of the memory for caches, such as 2GiB; 0: an eighth of the machine's, from 128MiB to 4GiB")
+	sizeVar(flags, &o.trailingLog, "trailing-log", 0, "`size` of the log that is kept for members that are behind; 0: 16MiB")
 	sizeVar(flags, &o.quota, "quota", 0, "refuse writes when the state has reached this `size` on disk, such as 8GiB; 0: no limit")
 	durationVar(flags, &o.history, "history", 10*time.Minute, "how long old values can be read, and watches resumed; the same on all members")
 	durationVar(flags, &o.election, "election-timeout", time.Second, "how long followers wait for the leader; at least 1.5 times any pause of a process or the network")
@@ -114,7 +116,7 @@ The flags can also be in a file for --config, which restore and recover read as 
 type serveOptions struct {
 	metrics, page                 string // addresses; "" if disabled
 	keys, longLeases, autoUpgrade bool
-	quota                         int64
+	quota, cache, trailingLog     int64
 
 	history, election, replaceAfter, scrub time.Duration
 
@@ -140,6 +142,7 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 		return err
 	}
 	defer l.Close()
+	cfg.CacheBytes, cfg.TrailingLogBytes = o.cache, o.trailingLog
 	cfg.QuotaBytes, cfg.HistoryAge, cfg.ElectionTimeout, cfg.AutoUpgrade = o.quota, o.history, o.election, o.autoUpgrade
 	cfg.ReplaceAfter, cfg.ScrubInterval = o.replaceAfter, o.scrub
 	var events statuspage.Recorder

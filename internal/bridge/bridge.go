@@ -1,16 +1,28 @@
-// Package bridge gives the module etcd access to the parts of a store that are not public. Package
-// replkv sets its functions.
+// Package bridge is all that the libraries in the other modules may import from internal/. A program can combine them
+// with a later release of this module, so this package only grows, and tools/compat checks that.
 package bridge
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 
 	"github.com/replkv/replkv/kv"
 )
 
-// Of returns the Store for a *replkv.DB.
-var Of func(db any) Store
+// DB is a *replkv.DB.
+type DB interface{ store() Store }
+
+// Of returns the parts of db that are not public.
+func Of(db DB) Store { return db.store() }
+
+// Door makes the type that embeds it a DB.
+type Door struct{ s Store }
+
+// NewDoor returns a Door to s.
+func NewDoor(s Store) Door { return Door{s} }
+
+func (d *Door) store() Store { return d.s }
 
 // Store is an open store.
 type Store interface {
@@ -32,9 +44,11 @@ type Store interface {
 	Corruption() error
 }
 
-// Found is like replkv.Restore, but takes the data from a Seed. cfg must be a replkv.Config, and the
-// result is a replkv.BackupInfo.
-var Found func(ctx context.Context, cfg any, s Seed) (any, error)
+// SeedReader makes replkv.Restore take the data from a Seed instead of a backup.
+type SeedReader struct{ Seed Seed }
+
+// Read always fails, because Restore does not call it.
+func (SeedReader) Read([]byte) (int, error) { return 0, errors.ErrUnsupported }
 
 // Seed is the data for a new cluster, whose items keep their revisions and versions.
 type Seed struct {

@@ -65,7 +65,7 @@ var importRules = []importRule{
 	},
 	{
 		why: "the root and the store fill the bridge, so it must lie below both",
-		in:  []string{"internal/bridge"}, only: []string{"std", "./kv", "./store/disk", "./internal/base", "./internal/bridge"},
+		in:  []string{"internal/bridge"}, only: []string{"std", "./kv", "./store/disk", "./internal/base", "./internal/codec/command", "./internal/bridge"},
 	},
 
 	{

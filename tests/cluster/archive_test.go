@@ -81,7 +81,7 @@ func timelines(t testing.TB, b archive.Bucket, want int) []archive.Timeline {
 func wantRefused(t testing.TB, from archive.Source, want error, texts ...string) {
 	t.Helper()
 	fs := disk.NewMem()
-	_, err := replkv.RestoreArchive(t.Context(), hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: fs}).(replkv.Config), from)
+	_, err := replkv.RestoreArchive(t.Context(), hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: fs}), from)
 	if !errors.Is(err, want) || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(err.Error(), text) }) {
 		t.Errorf("got %v, want %q with %q", err, want, texts)
 	}

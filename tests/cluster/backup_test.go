@@ -52,7 +52,7 @@ func restored(t *testing.T, n int, backup []byte, opts ...Option) *Cluster {
 }
 
 func restoreTo(ctx context.Context, cfg replkv.Config, fs disk.FS, backup []byte) error {
-	_, err := replkv.Restore(ctx, hook.WithEdges(cfg, hook.Edges{FS: fs}).(replkv.Config), bytes.NewReader(backup))
+	_, err := replkv.Restore(ctx, hook.WithEdges(cfg, hook.Edges{FS: fs}), bytes.NewReader(backup))
 	return err
 }
 
@@ -353,11 +353,10 @@ func TestRestoreDiskFails(t *testing.T) {
 			names, lerr := mem.List("data")
 			if slices.Contains(names, "identity") {
 				done++ // the only step that failed was an unimportant one at the end
-				v, err := hook.Open(replkv.Config{Dir: "data"}, hook.Edges{FS: mem})
+				db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: mem}))
 				if err != nil {
 					t.Fatalf("Open after a harmless failure at operation %d: %v", k, err)
 				}
-				db := v.(*replkv.DB)
 				if got := allItems(t, db); len(got) != len(items) {
 					t.Errorf("a failure at operation %d: %d items, want %d", k, len(got), len(items))
 				}
@@ -371,7 +370,7 @@ func TestRestoreDiskFails(t *testing.T) {
 				t.Errorf("operation %d: %v", k, err)
 			}
 			if lerr == nil && len(names) > 1 { // the lock file always exists
-				if _, err := hook.Open(replkv.Config{Dir: "data"}, hook.Edges{FS: mem}); !errors.Is(err, replkv.ErrInvalidConfig) {
+				if _, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: mem})); !errors.Is(err, replkv.ErrInvalidConfig) {
 					t.Errorf("Open of %v, after Restore failed at operation %d: %v", names, k, err)
 				}
 			}

@@ -53,12 +53,12 @@ func (c *Cluster) stray(t *testing.T) (id string, stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v, err := hook.Open(replkv.Config{Dir: "data", ID: m.ID, Addr: m.ID + ":1", Listener: l, Dial: c.in.Net.Dialer(m.ID), InsecurePeers: true,
-		Join: []string{"nowhere:1"}, ElectionTimeout: electionTimeout}, hook.Edges{FS: m.FS})
+	v, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", ID: m.ID, Addr: m.ID + ":1", Listener: l, Dial: c.in.Net.Dialer(m.ID), InsecurePeers: true,
+		Join: []string{"nowhere:1"}, ElectionTimeout: electionTimeout}, hook.Edges{FS: m.FS}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return m.ID, func() { v.(*replkv.DB).Close() }
+	return m.ID, func() { v.Close() }
 }
 
 // TestCanceledTransferOutcome cancels a TransferLeadership when the other member has already been

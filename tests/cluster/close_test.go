@@ -76,13 +76,12 @@ func TestCloseAfterFailure(t *testing.T) {
 				fs := faultfs.New(disk.NewMem())
 				tt.edges.FS = fs
 				self := replkv.Member{ID: "a", Addr: "a:1"}
-				v, err := hook.Open(replkv.Config{Dir: "data", ID: self.ID, Addr: self.Addr, InitialCluster: []replkv.Member{self}, InsecurePeers: true,
+				db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", ID: self.ID, Addr: self.Addr, InitialCluster: []replkv.Member{self}, InsecurePeers: true,
 					Dial:             func(context.Context, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED },
-					SnapshotLogBytes: 1 << 10, TrailingLogBytes: 1 << 10}, tt.edges)
+					SnapshotLogBytes: 1 << 10, TrailingLogBytes: 1 << 10}, tt.edges))
 				if err != nil {
 					t.Fatal(err)
 				}
-				db := v.(*replkv.DB)
 				if _, err := db.Set(t.Context(), "a", nil); err != nil {
 					t.Fatal(err)
 				}
@@ -103,11 +102,11 @@ func TestReopenAfterStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := faultfs.New(disk.NewMem())
 		open := func() *replkv.DB {
-			v, err := hook.Open(replkv.Config{Dir: "data"}, hook.Edges{FS: fs})
+			v, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: fs}))
 			if err != nil {
 				t.Fatal(err)
 			}
-			return v.(*replkv.DB)
+			return v
 		}
 		db := open()
 		hang := faultfs.NewHang(faultfs.Of(faultfs.Syncs, "/log/"))

@@ -19,15 +19,6 @@ import (
 
 // Each test in this file checks once that a decision of package condition takes effect.
 
-// lead makes a member the leader.
-func (c *Cluster) lead(i int) {
-	c.t.Helper()
-	if err := c.DB(i).TransferLeadership(c.t.Context(), c.in.At(i).ID); err != nil {
-		c.t.Fatal(err)
-	}
-	c.WaitReady()
-}
-
 // damageValue flips a bit in the stored value of one key, and has a scrub find that.
 func (c *Cluster) damageValue(i int, key string) {
 	c.t.Helper()

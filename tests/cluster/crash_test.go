@@ -354,11 +354,10 @@ func singleConfig() replkv.Config {
 
 func singleLife(fs disk.FS, ack func(key string, there bool)) (err error) {
 	for round := range 2 {
-		v, err := hook.Open(singleConfig(), hook.Edges{FS: fs})
+		db, err := replkv.Open(hook.WithEdges(singleConfig(), hook.Edges{FS: fs}))
 		if err != nil {
 			return err
 		}
-		db := v.(*replkv.DB)
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		for i := range 12 {
 			key := fmt.Sprintf("k%d/%d", round, i)
@@ -384,11 +383,10 @@ func singleLife(fs disk.FS, ack func(key string, there bool)) (err error) {
 // checkSingle opens a store after a crash and compares its contents with what was acknowledged. A
 // delete that was in progress when the crash happened may have taken effect.
 func checkSingle(fs *disk.Mem, acked map[string]bool) error {
-	v, err := hook.Open(singleConfig(), hook.Edges{FS: fs})
+	db, err := replkv.Open(hook.WithEdges(singleConfig(), hook.Edges{FS: fs}))
 	if err != nil {
 		return fmt.Errorf("after the crash: %w", err)
 	}
-	db := v.(*replkv.DB)
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	for key, there := range acked {

@@ -64,11 +64,10 @@ func TestReadFails(t *testing.T) {
 func TestCompactionReadFails(t *testing.T) {
 	t.Parallel()
 	fs := faultfs.New(disk.NewMem())
-	v, err := hook.Open(replkv.Config{Dir: "data", SnapshotLogBytes: 64 << 10, CacheBytes: 1 << 20}, hook.Edges{FS: fs})
+	db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", SnapshotLogBytes: 64 << 10, CacheBytes: 1 << 20}, hook.Edges{FS: fs}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	db := v.(*replkv.DB)
 	defer db.Close()
 	var failed atomic.Int64
 	fs.SetFault(func(o faultfs.Op) error {
@@ -94,11 +93,10 @@ func TestCompactionReadFails(t *testing.T) {
 // TestStatusWithoutDisk checks that Status does not block while the disk hangs.
 func TestStatusWithoutDisk(t *testing.T) {
 	fs := faultfs.New(disk.NewMem())
-	v, err := hook.Open(replkv.Config{Dir: "data", SnapshotLogBytes: 1 << 10}, hook.Edges{FS: fs})
+	db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", SnapshotLogBytes: 1 << 10}, hook.Edges{FS: fs}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	db := v.(*replkv.DB)
 	defer db.Close()
 	hang := faultfs.NewHang(func(o faultfs.Op) bool {
 		return o.Is(faultfs.Mutating, "/state/") && strings.Contains(o.Path, "MANIFEST")
@@ -131,7 +129,7 @@ func TestLockFails(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.EROFS, syscall.ENOSPC, syscall.EMFILE} {
 		fs := faultfs.New(disk.NewMem())
 		fs.SetFault(faultfs.Fail(errno, faultfs.Of(faultfs.Lock, "")))
-		if _, err := hook.Open(replkv.Config{Dir: "data"}, hook.Edges{FS: fs}); !errors.Is(err, errno) || errors.Is(err, replkv.ErrDirLocked) {
+		if _, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: fs})); !errors.Is(err, errno) || errors.Is(err, replkv.ErrDirLocked) {
 			t.Errorf("%v: %v", errno, err)
 		}
 	}

@@ -123,8 +123,8 @@ func TestFileSystems(t *testing.T) {
 			c.Stop(2)
 
 			edges := hook.Edges{FS: wrap(t, c.in.Members[2].FS)}
-			restored := hook.WithEdges(replkv.Config{Dir: "restored"}, edges).(replkv.Config)
-			recovered := hook.WithEdges(replkv.Config{Dir: "recovered"}, edges).(replkv.Config)
+			restored := hook.WithEdges(replkv.Config{Dir: "restored"}, edges)
+			recovered := hook.WithEdges(replkv.Config{Dir: "recovered"}, edges)
 			_, err = replkv.Restore(t.Context(), restored, &backup)
 			noErrors(t, err)
 			_, err = replkv.Recover(t.Context(), recovered, "data")
@@ -170,9 +170,8 @@ func TestLogTruncatedDuringRead(t *testing.T) {
 func openAlone(t *testing.T, fs disk.FS, cfg replkv.Config) *replkv.DB {
 	t.Helper()
 	cfg.Dir = "data"
-	v, err := hook.Open(cfg, hook.Edges{FS: fs})
+	db, err := replkv.Open(hook.WithEdges(cfg, hook.Edges{FS: fs}))
 	noErrors(t, err)
-	db := v.(*replkv.DB)
 	t.Cleanup(func() { db.Close() })
 	noErrors(t, db.Ready(t.Context()))
 	return db

@@ -93,12 +93,11 @@ func TestHistoryAgeByWrongClocks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var offset atomic.Int64
-				v, err := hook.Open(replkv.Config{Dir: "data", HistoryAge: age}, hook.Edges{FS: disk.NewMem(),
-					Now: func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }})
+				db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", HistoryAge: age}, hook.Edges{FS: disk.NewMem(),
+					Now: func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }}))
 				if err != nil {
 					t.Fatal(err)
 				}
-				db := v.(*replkv.DB)
 				defer db.Close()
 				if err := db.Ready(t.Context()); err != nil {
 					t.Fatal(err)

@@ -179,7 +179,7 @@ func TestRolledBackDirectory(t *testing.T) {
 // TestSecondProcess checks that a second process cannot open the same directory.
 func TestSecondProcess(t *testing.T) {
 	c := NewCluster(t, 1)
-	_, err := hook.Open(replkv.Config{Dir: "data", ID: "m0", Addr: "other:1", InsecurePeers: true}, hook.Edges{FS: c.in.Members[0].FS})
+	_, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", ID: "m0", Addr: "other:1", InsecurePeers: true}, hook.Edges{FS: c.in.Members[0].FS}))
 	if !errors.Is(err, replkv.ErrDirLocked) {
 		t.Fatal(err)
 	}

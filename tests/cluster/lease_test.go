@@ -408,16 +408,15 @@ func TestLeasesSurvive(t *testing.T) {
 func TestLeasesDuringApplyStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Int64
-		v, err := hook.Open(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.NewMem(), Failpoint: func(name string) error {
+		db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.NewMem(), Failpoint: func(name string) error {
 			if name == "apply" {
 				time.Sleep(time.Duration(slow.Load()))
 			}
 			return nil
-		}})
+		}}))
 		if err != nil {
 			t.Fatal(err)
 		}
-		db := v.(*replkv.DB)
 		defer func() {
 			if err := cluster.CloseAndCheck(db); err != nil {
 				t.Error(err)
@@ -457,16 +456,15 @@ func TestLeasesDuringApplyStall(t *testing.T) {
 // TestTimeToLiveSeesCommittedRevoke asks a leader that has not applied a revoke yet. A follower may have.
 func TestTimeToLiveSeesCommittedRevoke(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v, err := hook.Open(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.NewMem(), Failpoint: func(name string) error {
+		db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.NewMem(), Failpoint: func(name string) error {
 			if name == "apply" {
 				time.Sleep(100 * time.Millisecond)
 			}
 			return nil
-		}})
+		}}))
 		if err != nil {
 			t.Fatal(err)
 		}
-		db := v.(*replkv.DB)
 		defer db.Close()
 		id, err := db.Grant(t.Context(), time.Minute)
 		if err != nil {

@@ -15,7 +15,7 @@ import (
 // inspect calls Inspect for a directory on the given disk.
 func inspect(t *testing.T, fs disk.FS, dir string) replkv.DirInfo {
 	t.Helper()
-	info, err := replkv.Inspect(hook.WithEdges(replkv.Config{Dir: dir}, hook.Edges{FS: fs}).(replkv.Config))
+	info, err := replkv.Inspect(hook.WithEdges(replkv.Config{Dir: dir}, hook.Edges{FS: fs}))
 	if err != nil {
 		t.Fatalf("Inspect: %v", err)
 	}
@@ -33,7 +33,7 @@ func recovered(t *testing.T, fs *disk.Mem) *Cluster {
 	}))
 	c.in.Members[0].FS = fs
 	cfg := replkv.Config{Dir: "new", ID: "m0", Addr: "m0:1", InsecurePeers: true, InitialCluster: []replkv.Member{{ID: "m0", Addr: "m0:1"}}}
-	if _, err := replkv.Recover(t.Context(), hook.WithEdges(cfg, hook.Edges{FS: fs}).(replkv.Config), "data"); err != nil {
+	if _, err := replkv.Recover(t.Context(), hook.WithEdges(cfg, hook.Edges{FS: fs}), "data"); err != nil {
 		t.Fatalf("Recover: %v", err)
 	}
 	return c
@@ -95,16 +95,15 @@ func TestRecover(t *testing.T) {
 // TestRecoverRefuses checks the cases in which Recover rejects a directory.
 func TestRecoverRefuses(t *testing.T) {
 	mem := disk.NewMem()
-	v, err := hook.Open(replkv.Config{Dir: "data"}, hook.Edges{FS: mem})
+	db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: mem}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	db := v.(*replkv.DB)
 	if _, err := db.Set(t.Context(), "k", nil); err != nil {
 		t.Fatal(err)
 	}
 	cfg := func(dir string) replkv.Config {
-		return hook.WithEdges(replkv.Config{Dir: dir}, hook.Edges{FS: mem}).(replkv.Config)
+		return hook.WithEdges(replkv.Config{Dir: dir}, hook.Edges{FS: mem})
 	}
 	if _, err := replkv.Inspect(cfg("data")); !errors.Is(err, replkv.ErrDirLocked) {
 		t.Errorf("Inspect of a directory in use: %v", err)

@@ -105,7 +105,7 @@ func start(t *testing.T, c *cluster.Cluster, members ...int) {
 // config returns the configuration of a single store.
 func config(fs disk.FS, dir string) replkv.Config {
 	return hook.WithEdges(replkv.Config{Dir: dir, HistoryAge: -1, CacheBytes: 16 << 20, ElectionTimeout: 50 * time.Millisecond},
-		hook.Edges{FS: fs, SmallPieces: true}).(replkv.Config)
+		hook.Edges{FS: fs, SmallPieces: true})
 }
 
 // with opens a store for the duration of fn.

@@ -61,7 +61,7 @@ func openWorld(t *testing.T, members int, f form) *world {
 			cfg.Listener, cfg.Dial, cfg.InsecurePeers = listener, network.Dialer(m.ID), true
 			cfg.Archive = archive.Config{Bucket: w.bucket, Retention: w.retention}
 		}
-		db, err := replkv.Open(hook.WithEdges(cfg, hook.Edges{FS: noSync{disk.Default}}).(replkv.Config))
+		db, err := replkv.Open(hook.WithEdges(cfg, hook.Edges{FS: noSync{disk.Default}}))
 		check(t, err)
 		t.Cleanup(func() { check(t, cluster.CloseAndCheck(db)) })
 		w.dbs, w.dirs = append(w.dbs, db), append(w.dirs, cfg.Dir)

@@ -22,6 +22,13 @@ type packageSet map[string]*types.Package
 // private matches the packages that come with no promise.
 var private = regexp.MustCompile(`/(internal|examples|bench|tests|tools)(/|$)`)
 
+// stableBridge reports whether path is the package through which the other modules use the library. A program may combine
+// them with a later release of the library. That holds from v0.2.0 on, whose packages are the first to be in rooms.
+func stableBridge(t tree, path string) bool {
+	_, err := os.Stat(filepath.Join(t.dir, "internal", "member"))
+	return err == nil && strings.HasSuffix(path, "/replkv/internal/bridge")
+}
+
 // publicPackages loads the packages that programs may import.
 func publicPackages(t tree) (packageSet, error) {
 	set := packageSet{}
@@ -33,7 +40,7 @@ func publicPackages(t tree) (packageSet, error) {
 		if err != nil {
 			return nil, err
 		}
-		paths := slices.DeleteFunc(strings.Fields(list), private.MatchString)
+		paths := slices.DeleteFunc(strings.Fields(list), func(path string) bool { return private.MatchString(path) && !stableBridge(t, path) })
 		if len(paths) == 0 {
 			continue
 		}

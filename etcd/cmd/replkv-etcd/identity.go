@@ -11,8 +11,9 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
 	"github.com/replkv/replkv/etcd/internal/roster"
+	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/member/datadir"
-	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -55,7 +56,7 @@ func (o *options) firstStart(ctx context.Context, known *roster.Roster, owner *d
 	case o.state == "existing" && len(members) == 1:
 		return cfg, fmt.Errorf("--initial-cluster-state is existing, but %s has no data and --initial-cluster has no other member to join", o.dir)
 	case owner != nil:
-		cfg.ID, cfg.ClusterToken = owner.ID, datadir.TokenFor(owner.TokenHash, o.token)
+		cfg.ID, cfg.ClusterToken = owner.ID, secret.TokenFor(owner.TokenHash, o.token)
 	case o.state == "existing":
 		if cfg.ID, cfg.ClusterToken, err = known.Join(ctx, all[1:], members[0].urls, o.token); err != nil {
 			return cfg, err
@@ -77,15 +78,15 @@ func (o *options) restart(ctx context.Context, known *roster.Roster, owner datad
 	for _, name := range o.discovery {
 		log.Info("ignoring a setting of etcd, because this member already has data", "setting", name)
 	}
-	cfg.ID, cfg.ClusterToken = owner.ID, datadir.TokenFor(owner.TokenHash, o.token)
+	cfg.ID, cfg.ClusterToken = owner.ID, secret.TokenFor(owner.TokenHash, o.token)
 	listed, _ := parseCluster(o.cluster, o.token) // only helps to find members that have all moved
 	for _, m := range listed {
 		known.Guess(m.ID, m.name, m.urls)
-		if membership.CheckAddr(m.Addr) == nil {
+		if peerlist.CheckAddr(m.Addr) == nil {
 			cfg.Join = append(cfg.Join, m.Addr)
 		}
 	}
-	known.CatchUp(ctx, owner)
+	known.CatchUp(ctx, owner.ID, owner.Cluster)
 	urls, err := o.ownURLs(known, owner, listed)
 	if err != nil {
 		return cfg, err

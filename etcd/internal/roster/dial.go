@@ -1,13 +1,13 @@
 package roster
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"slices"
 	"time"
 
 	"github.com/replkv/replkv/etcd/internal/endpoint"
+	"github.com/replkv/replkv/internal/bridge"
 )
 
 // headStart is how long a URL is tried alone before the member's next one is tried, too.
@@ -20,40 +20,7 @@ func (r *Roster) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if len(urls) == 1 {
 		return r.cfg.Dial(ctx, urls[0])
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	type result struct {
-		conn net.Conn
-		err  error
-	}
-	results, returned := make(chan result), make(chan struct{})
-	defer close(returned)
-	var first error
-	for started, failed := 0, 0; failed < len(urls); {
-		var next <-chan time.Time
-		if started < len(urls) {
-			go func(u endpoint.URL) {
-				conn, err := r.cfg.Dial(ctx, u)
-				select {
-				case results <- result{conn, err}:
-				case <-returned:
-					if err == nil {
-						conn.Close()
-					}
-				}
-			}(urls[started])
-			started, next = started+1, time.After(headStart)
-		}
-		select {
-		case <-next:
-		case res := <-results:
-			if res.err == nil {
-				return res.conn, nil
-			}
-			failed, first = failed+1, cmp.Or(first, res.err)
-		}
-	}
-	return nil, first
+	return bridge.FirstConn(ctx, len(urls), headStart, func(ctx context.Context, i int) (net.Conn, error) { return r.cfg.Dial(ctx, urls[i]) })
 }
 
 func (r *Roster) dialer(addr string) func(context.Context, string) (net.Conn, error) {

@@ -12,12 +12,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/member/datadir"
 )
 
 // ErrNoMajority means that too few voters have answered. A change may still take effect.
@@ -213,9 +211,9 @@ func (r *Roster) Glance(ctx context.Context) {
 
 // CatchUp fetches the changes that a member has missed while it was down, such as its new peer URLs. It is
 // for use before Attach. Members that do not answer soon are skipped.
-func (r *Roster) CatchUp(ctx context.Context, owner datadir.Owner) {
+func (r *Roster) CatchUp(ctx context.Context, id string, cluster [16]byte) {
 	ctx, cancel := context.WithTimeout(ctx, 2*patience)
 	defer cancel()
-	r.self.ID = owner.ID
-	r.exchange(ctx, owner.Cluster)
+	r.self.ID = id
+	r.exchange(ctx, cluster)
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/bridge"
 )
 
 // Join returns the ID and the token with which a new member at urls joins the cluster of others. It waits
@@ -17,7 +17,7 @@ import (
 // A member that an operator has added gets its ID and the token from the cluster, because etcdctl prints
 // neither as a setting. Any other member keeps its own token, so it cannot join another cluster by accident.
 func (r *Roster) Join(ctx context.Context, others []replkv.Member, urls endpoint.List, token string) (id, clusterToken string, err error) {
-	response, err := r.askAny(ctx, others, message{URLs: urls.Texts(), TokenHash: datadir.TokenHash(token)})
+	response, err := r.askAny(ctx, others, message{URLs: urls.Texts(), TokenHash: bridge.TokenHash(token)})
 	if err != nil {
 		return "", "", err
 	}
@@ -31,7 +31,7 @@ func (r *Roster) Join(ctx context.Context, others []replkv.Member, urls endpoint
 	case refused: // before the directory records the token
 		return "", "", fmt.Errorf("the cluster has no member at %s and another --initial-cluster-token: run etcdctl member add first, or set that token", urls)
 	case id != "":
-		return id, datadir.TokenFor(response.TokenHash, token), nil
+		return id, bridge.TokenFor(response.TokenHash, token), nil
 	}
 	id = freeID(response.Members, urls, token)
 	r.moveLocked(id, urls) // a former member with this ID may have had other URLs
@@ -46,7 +46,7 @@ func (r *Roster) welcome(ctx context.Context, request message) (message, error) 
 	}
 	response := message{From: r.self.ID, Entries: r.copy(), Members: r.members()}
 	urls, _ := endpoint.ParseList(request.URLs) // invalid URLs belong to no member
-	if hash := datadir.TokenHash(r.self.Token); request.TokenHash == hash || response.Entries[response.Entries.at(response.Members, urls)].awaited() {
+	if hash := bridge.TokenHash(r.self.Token); request.TokenHash == hash || response.Entries[response.Entries.at(response.Members, urls)].awaited() {
 		response.TokenHash = hash
 	}
 	return response, nil

@@ -14,7 +14,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/internal/bridge"
 )
 
 // The reasons for refusing a change, besides those of package replkv.
@@ -65,7 +65,7 @@ func (r *Roster) parse(texts []string) (endpoint.List, error) {
 	}
 	for _, u := range urls {
 		bare := u.Text == u.Scheme()+"://"+u.Target || u.Unix && u.Text == u.Scheme()+":"+u.Target
-		if !bare || len(u.Text) > mostURLBytes || membership.CheckNewAddr(u.Addr(), u.Unix) != nil || r.cfg.Check(u) != nil {
+		if !bare || len(u.Text) > mostURLBytes || bridge.CheckNewAddr(u.Addr(), u.Unix) != nil || r.cfg.Check(u) != nil {
 			return nil, ErrBadURLs
 		}
 	}

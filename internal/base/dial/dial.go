@@ -1,13 +1,14 @@
 // Package dial opens TCP connections to members, whose names may resolve slowly, to stale addresses,
-// or to several addresses of which only one is right.
+// or to several addresses of which only one is right. mount.go checks the servers that accept them.
 package dial
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 const (
@@ -50,39 +51,7 @@ func connect(ctx context.Context, addr string) (net.Conn, error) {
 
 // connectAny returns the first connection that succeeds, or the first error. ips must not be empty.
 func connectAny(ctx context.Context, ips []net.IPAddr, port string) (net.Conn, error) {
-	type result struct {
-		conn net.Conn
-		err  error
-	}
-	results, returned := make(chan result), make(chan struct{})
-	defer close(returned)
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var first error
-	for open := 0; open > 0 || len(ips) > 0; {
-		var next <-chan time.Time
-		if len(ips) > 0 {
-			addr := net.JoinHostPort(ips[0].String(), port)
-			ips, open, next = ips[1:], open+1, time.After(headStart)
-			go func() {
-				conn, err := connect(ctx, addr)
-				select {
-				case results <- result{conn, err}:
-				case <-returned:
-					if err == nil {
-						conn.Close()
-					}
-				}
-			}()
-		}
-		select {
-		case <-next:
-		case r := <-results:
-			if r.err == nil {
-				return r.conn, nil
-			}
-			open, first = open-1, cmp.Or(first, r.err)
-		}
-	}
-	return nil, first
+	return wait.First(ctx, len(ips), headStart, func(ctx context.Context, i int) (net.Conn, error) {
+		return connect(ctx, net.JoinHostPort(ips[i].String(), port))
+	})
 }

@@ -1,11 +1,10 @@
-// Package hook lets tests replace a store's disk and clock, and access its internal state. Its
-// functions are set by package replkv, and called by package replkvtest and the simulation. None of
-// this is part of the public API.
+// Package hook is the tests' side of the bridge. It replaces a store's disk and clock, and looks into its state.
 package hook
 
 import (
 	"time"
 
+	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -28,15 +27,28 @@ type Edges struct {
 	Format1 bool
 }
 
-// Open opens a store with these edges. cfg must be a replkv.Config, and the result is a *replkv.DB.
-var Open func(cfg any, e Edges) (any, error)
+// Slot holds the Edges in a replkv.Config, which embeds it.
+type Slot struct{ edges Edges }
 
-// WithEdges returns a copy of cfg that uses these edges, for functions such as Restore. cfg must be
-// a replkv.Config.
-var WithEdges func(cfg any, e Edges) any
+func (s *Slot) slot() *Slot { return s }
+
+// EdgesIn returns the edges in s.
+func EdgesIn(s *Slot) *Edges { return &s.edges }
+
+// WithEdges returns a copy of a replkv.Config that uses these edges.
+func WithEdges[Config any, P interface {
+	*Config
+	slot() *Slot
+}](cfg Config, e Edges) Config {
+	P(&cfg).slot().edges = e
+	return cfg
+}
+
+// Inspector is implemented by each bridge.Store.
+type Inspector interface{ Insides() Insides }
 
 // Inspect gives tests access to the internal state of an open store.
-var Inspect func(db any) Insides
+func Inspect(db bridge.DB) Insides { return bridge.Of(db).(Inspector).Insides() }
 
 // Insides gives tests access to the internal state of a store.
 type Insides struct {
@@ -54,7 +66,7 @@ type Insides struct {
 	Plant func(key, value string) error
 	// Knows reports whether this member has applied the log entry in which another member announced
 	// its latest start.
-	Knows func(other any) bool
+	Knows func(other bridge.DB) bool
 	// Founding reports whether the cluster is new and has yet to raise its format by itself.
 	Founding func() bool
 	// Installed returns the number of snapshots installed since Open.

@@ -10,9 +10,9 @@ import (
 	"hash/crc32"
 	iofs "io/fs"
 	"slices"
-	"strings"
 	"sync"
 
+	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
@@ -234,15 +234,6 @@ func (d *record) origin() uint64 {
 	return 1
 }
 
-func tokenHash(token string) (t [16]byte) {
-	if hash, ok := strings.CutPrefix(token, hashedToken); ok && len(hash) == len(t) {
-		return [16]byte([]byte(hash))
-	}
-	sum := sha256.Sum256([]byte("replkv token v1\x00" + token))
-	copy(t[:], sum[:])
-	return t
-}
-
 // openIdentity reads the identity and adds the current start. If the directory is empty, it creates
 // a new identity.
 func openIdentity(cfg *Config) (*Identity, error) {
@@ -302,7 +293,7 @@ func newRecord(cfg *Config) (d record, err error) {
 	if len(cfg.First) == 0 && len(cfg.Join) == 0 {
 		return d, fmt.Errorf("%w: directory %s is empty: set InitialCluster or Join", kv.ErrInvalidConfig, cfg.Dir)
 	}
-	d = record{id: cfg.ID, token: tokenHash(cfg.Token)}
+	d = record{id: cfg.ID, token: secret.TokenHash(cfg.Token)}
 	_, err = rand.Read(d.incarnation[:])
 	d.cluster = d.newCluster(cfg)
 	return d, err
@@ -310,7 +301,7 @@ func newRecord(cfg *Config) (d record, err error) {
 
 // makeIdentity writes the identity for a member of a new cluster that is being created from source.
 func (c *Config) makeIdentity(source store.StreamInfo, st store.State) error {
-	d := record{id: c.ID, token: tokenHash(c.Token), begun: true, founded: true, since: st.Index,
+	d := record{id: c.ID, token: secret.TokenHash(c.Token), begun: true, founded: true, since: st.Index,
 		settled: len(c.First) == 1, cluster: foundedID(c.Token, c.First, source.Cluster, st)}
 	if _, err := rand.Read(d.incarnation[:]); err != nil {
 		return err
@@ -324,7 +315,7 @@ func (d *record) check(cfg *Config) error {
 	if d.id != cfg.ID {
 		return fmt.Errorf("%w: directory %s belongs to member %q, not %q", kv.ErrInvalidConfig, cfg.Dir, d.id, cfg.ID)
 	}
-	if d.token != tokenHash(cfg.Token) {
+	if d.token != secret.TokenHash(cfg.Token) {
 		return fmt.Errorf("%w: directory %s was created with a different ClusterToken", kv.ErrWrongCluster, cfg.Dir)
 	}
 	switch d.refused {

@@ -30,21 +30,6 @@ func ReadOwner(fs disk.FS, dir string) (Owner, error) {
 	return Owner{ID: d.id, Cluster: d.cluster, TokenHash: d.token, Begun: d.begun}, nil
 }
 
-// hashedToken begins a token that stands for the hash after it. No flag can contain it.
-const hashedToken = "\x00replkv token hash\x00"
-
-// TokenHash returns the hash of a token, which is all that directories and members know of it.
-func TokenHash(token string) [16]byte { return tokenHash(token) }
-
-// TokenFor returns a token with the given hash: the guess if it is right, and otherwise a substitute. The
-// substitute opens the directories of the cluster and joins it, but cannot found the same cluster.
-func TokenFor(hash [16]byte, guess string) string {
-	if tokenHash(guess) == hash {
-		return guess
-	}
-	return hashedToken + string(hash[:])
-}
-
 // IsMemberFile reports whether a file of this name shows that a member has used a directory, or that a
 // restore into it has begun.
 func IsMemberFile(name string) bool {

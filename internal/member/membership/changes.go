@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
@@ -91,7 +92,7 @@ func (g *Group) check(req *peerpb.ChangeRequest) error {
 			return err
 		}
 	}
-	if err := CheckID(req.GetId()); err != nil {
+	if err := peerlist.CheckID(req.GetId()); err != nil {
 		return fmt.Errorf("%w: %w", kv.ErrInvalidArgument, err)
 	}
 	return nil
@@ -338,7 +339,7 @@ func (m *members) addVoter(ctx context.Context, table kv.Membership, id, addr st
 // join admits a directory that asks to join, provided that an operator has added its ID. With
 // Config.AdmitAll, any directory may join, because its owner could also call AddVoter.
 func (m *members) join(ctx context.Context, req *peerpb.JoinRequest) (kv.Membership, error) {
-	if !validID.MatchString(req.GetId()) || CheckAddr(req.GetAddr()) != nil || len(req.GetIncarnation()) != 16 {
+	if peerlist.CheckID(req.GetId()) != nil || peerlist.CheckAddr(req.GetAddr()) != nil || len(req.GetIncarnation()) != 16 {
 		return kv.Membership{}, m.not(fmt.Errorf("%w: malformed join request from %q at %q", kv.ErrInvalidArgument, req.GetId(), req.GetAddr()))
 	}
 	if err := m.lock(ctx); err != nil {
@@ -569,4 +570,17 @@ func (m *members) succeeded(ctx context.Context) error {
 			return wrap(kv.OutcomeUnknown, kv.ErrClosed)
 		}
 	}
+}
+
+// checkAddrOf is like CheckNewAddr, but accepts the address that the member already has.
+func (g *Group) checkAddrOf(id, addr string) error {
+	for _, m := range g.cfg.Node.Configuration().Servers {
+		if string(m.ID) == id && string(m.Address) == addr {
+			return nil
+		}
+	}
+	if err := peerlist.CheckNewAddr(addr, g.cfg.OwnDial); err != nil {
+		return fmt.Errorf("%w: %w", kv.ErrInvalidArgument, err)
+	}
+	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -91,7 +92,7 @@ func (s *promoter) move(table kv.Membership, m kv.Member) bool {
 	if !known || addr == m.Addr {
 		return false
 	}
-	if err := CheckNewAddr(addr, s.g.cfg.OwnDial); err != nil {
+	if err := peerlist.CheckNewAddr(addr, s.g.cfg.OwnDial); err != nil {
 		s.fail(notMoved, m.ID, err)
 		return false
 	}

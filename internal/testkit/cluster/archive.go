@@ -13,7 +13,7 @@ import (
 
 // InMemory returns the configuration of a single member on a new disk in memory.
 func InMemory() replkv.Config {
-	return hook.WithEdges(replkv.Config{Dir: "data", CacheBytes: 4 << 20}, hook.Edges{FS: disk.NewMem()}).(replkv.Config)
+	return hook.WithEdges(replkv.Config{Dir: "data", CacheBytes: 4 << 20}, hook.Edges{FS: disk.NewMem()})
 }
 
 // Restored is what a store contains after a restore from an archive.

@@ -25,7 +25,7 @@ func (c *Cluster) CheckBackup(i int) error {
 	if err != nil {
 		return err
 	}
-	cfg := hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.NewMem()}).(replkv.Config)
+	cfg := hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.NewMem()})
 	if _, err := replkv.Restore(ctx, cfg, &b); err != nil {
 		return fmt.Errorf("restore the backup of member %d: %w", i, err)
 	}

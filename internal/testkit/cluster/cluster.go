@@ -122,11 +122,11 @@ func (c *Cluster) Open(i int) error {
 	}
 	cfg, edges := c.config(i)
 	cfg.Listener = l
-	v, err := hook.Open(cfg, edges)
+	v, err := replkv.Open(hook.WithEdges(cfg, edges))
 	if err != nil {
 		return errors.Join(err, l.Close())
 	}
-	m.db.Store(v.(*replkv.DB))
+	m.db.Store(v)
 	m.Down = false
 	return nil
 }
@@ -134,7 +134,7 @@ func (c *Cluster) Open(i int) error {
 // Restore writes a backup to member i's disk. The member must be new and down.
 func (c *Cluster) Restore(i int, backup io.Reader) error {
 	cfg, edges := c.config(i)
-	_, err := replkv.Restore(context.Background(), hook.WithEdges(cfg, edges).(replkv.Config), backup)
+	_, err := replkv.Restore(context.Background(), hook.WithEdges(cfg, edges), backup)
 	return err
 }
 

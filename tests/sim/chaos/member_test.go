@@ -117,9 +117,9 @@ func openMember(cfg replkv.Config, lie bool) (*replkv.DB, error) {
 	}
 	fs := faultfs.New(disk.Default)
 	fs.SetFault(faultfs.Fail(faultfs.ErrSkip, faultfs.Of(faultfs.Sync, "/log/")))
-	db, err := hook.Open(cfg, hook.Edges{FS: fs})
+	db, err := replkv.Open(hook.WithEdges(cfg, hook.Edges{FS: fs}))
 	if err != nil {
 		return nil, err
 	}
-	return db.(*replkv.DB), nil
+	return db, nil
 }

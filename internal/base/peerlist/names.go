@@ -1,4 +1,4 @@
-package membership
+package peerlist
 
 import (
 	"fmt"
@@ -6,9 +6,9 @@ import (
 	"net/netip"
 	"regexp"
 	"strconv"
+	"strings"
 
 	"github.com/replkv/replkv/kv"
-	"github.com/replkv/replkv/transport"
 )
 
 var validID = regexp.MustCompile(`^[a-z0-9.-]{1,63}$`)
@@ -31,7 +31,7 @@ func CheckAddr(addr string) error {
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		return fmt.Errorf("%w: peers cannot dial address %q", kv.ErrInvalidConfig, addr)
 	}
-	if !transport.ValidAddr(addr) {
+	if !SendableAddr(addr) {
 		return fmt.Errorf("%w: address %q must be printable ASCII without semicolons", kv.ErrInvalidConfig, addr)
 	}
 	return nil
@@ -58,15 +58,8 @@ func CheckNewAddr(addr string, ownDial bool) error {
 	return nil
 }
 
-// checkAddrOf is like CheckNewAddr, but accepts the address that the member already has.
-func (g *Group) checkAddrOf(id, addr string) error {
-	for _, m := range g.cfg.Node.Configuration().Servers {
-		if string(m.ID) == id && string(m.Address) == addr {
-			return nil
-		}
-	}
-	if err := CheckNewAddr(addr, g.cfg.OwnDial); err != nil {
-		return fmt.Errorf("%w: %w", kv.ErrInvalidArgument, err)
-	}
-	return nil
+// SendableAddr reports whether an address can be part of the identity that is sent to peers. gRPC
+// metadata must be printable ASCII, and semicolons separate the fields.
+func SendableAddr(addr string) bool {
+	return !strings.ContainsFunc(addr, func(r rune) bool { return r < ' ' || r > '~' || r == ';' })
 }
