@@ -5,6 +5,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // maxIntegerBytes is the length of the lowest int64 in decimal.
@@ -36,7 +37,7 @@ func (t *txnRun) addStep(op *kv.Op, res *kv.OpResult) error {
 	from, _, _ := op.Range.Bounds()
 	key := []byte(from)
 	before, err := t.a.newest(key)
-	if err == nil && op.ReturnPrev && before.live() {
+	if err == nil && op.ReturnPrev && before.Live() {
 		err = t.add(res, key, &before, false)
 	}
 	if err == nil {
@@ -47,9 +48,9 @@ func (t *txnRun) addStep(op *kv.Op, res *kv.OpResult) error {
 
 // stageSum adds delta to the value of before, which is the newest version of key, and stages a put
 // of the sum. lease and ttl apply only to a new key.
-func (t *txnRun) stageSum(key []byte, before *version, delta int64, lease, ttl uint64) (int64, *change, error) {
+func (t *txnRun) stageSum(key []byte, before *row.Version, delta int64, lease, ttl uint64) (int64, *row.Change, error) {
 	sum := delta
-	if before.live() {
+	if before.Live() {
 		value, err := t.a.value(key, before)
 		if err != nil {
 			return 0, nil, err
@@ -63,7 +64,7 @@ func (t *txnRun) stageSum(key []byte, before *version, delta int64, lease, ttl u
 		}
 	}
 	lease, ttl = t.a.leaseAfter(before, lease, ttl, true, t.rev, t.sub)
-	if err := t.hold(key, lease, before.lease, ttl); err != nil {
+	if err := t.hold(key, lease, before.Lease, ttl); err != nil {
 		return 0, nil, err
 	}
 	c := t.a.put(t.rev, key, t.sub, before, lease, ttl, strconv.AppendInt(make([]byte, 0, maxIntegerBytes), sum, 10))

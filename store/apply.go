@@ -15,6 +15,7 @@ import (
 	"github.com/replkv/replkv/internal/base/shrink"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // EntryKind is the type of a log entry.
@@ -168,7 +169,7 @@ type applier struct {
 
 	chain   hash.Hash
 	scratch []byte   // encoded effects that have not been written to chain yet
-	timed   struct { // the newest row in spaceTime
+	timed   struct { // the newest row in row.SpaceTime
 		rev    kv.Revision
 		millis uint64
 	}
@@ -225,9 +226,9 @@ func (a *applier) commit() error {
 		return err
 	}
 	a.scratch = a.st.append(a.scratch[:0])
-	err := errors.Join(a.writeLeases(), a.batch.Set(stateKey, a.scratch, nil))
+	err := errors.Join(a.writeLeases(), a.batch.Set(row.StateKey, a.scratch, nil))
 	if err == nil && a.config != nil {
-		err = a.batch.Set(configKey, a.config, nil)
+		err = a.batch.Set(row.ConfigKey, a.config, nil)
 	}
 	if err == nil {
 		err = a.index.eng.commit(a.batch)

@@ -18,6 +18,7 @@ import (
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // flushedStore returns a store with tables and value files.
@@ -124,7 +125,7 @@ func TestBackgroundRetries(t *testing.T) {
 					synctest.Wait()
 					fs.err.Store(&c.cause)
 					for range 40 { // overlapping tables fill level 0
-						if err := errors.Join(e.db.Set([]byte{spaceKey, 'k'}, nil, pebble.NoSync), e.db.Flush()); err != nil {
+						if err := errors.Join(e.db.Set([]byte{row.SpaceKey, 'k'}, nil, pebble.NoSync), e.db.Flush()); err != nil {
 							t.Fatal(err)
 						}
 					}

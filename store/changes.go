@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // Wanted tells Changes what to do with a change.
@@ -87,11 +88,11 @@ func (s *Store) Changes(q ChangesQuery) (page ChangesPage, err error) {
 		return page, fmt.Errorf("%w: requested changes after revision %d, but the newest is %d", kv.ErrFutureRevision, q.After, st.Revision)
 	}
 	r := changesReader{snap: snap, q: q, page: ChangesPage{Newest: st.Revision}}
-	if keys := spanOf(q.Keys.Bounds()); !q.Keys.IsZero() && keys != allKeys {
+	if keys := row.SpanOf(q.Keys.Bounds()); !q.Keys.IsZero() && keys != row.AllKeys {
 		err = r.only(e.index, keys)
 		return r.page, err
 	}
-	for k, b := range rows(snap, numberKey(spaceChange, uint64(q.After)+1), []byte{spaceChange + 1}, &err) {
+	for k, b := range row.All(snap, row.NumberKey(row.SpaceChange, uint64(q.After)+1), []byte{row.SpaceChange + 1}, &err) {
 		e.index.visits.Add(1)
 		if full, err := r.change(k, b); full || err != nil {
 			return r.page, err
@@ -117,10 +118,10 @@ type changesReader struct {
 // only reads the changes to some keys. A page covers a small part of what the cache of digests can hold, even
 // if its digests were cached. Readers that take turns therefore stay together, and none of them drops a digest
 // that the others still need.
-func (r *changesReader) only(x *index, keys span) (err error) {
+func (r *changesReader) only(x *index, keys row.Span) (err error) {
 	r.page.Through = r.q.After
-	changes := changeReader{from: r.snap}
-	defer func() { err = errors.Join(err, asCorrupt(changes.close())) }()
+	changes := row.ChangeReader{From: r.snap}
+	defer func() { err = errors.Join(err, row.AsCorrupt(changes.Close())) }()
 	room := x.sizes.digests / 4
 	for at, newest := uint64(r.q.After), uint64(r.page.Newest); at < newest && room >= 0 && !r.full(); {
 		d, err := x.digest(r.snap, at, newest)
@@ -128,12 +129,12 @@ func (r *changesReader) only(x *index, keys span) (err error) {
 			return err
 		}
 		for _, i := range d.matches(keys, at) {
-			rev, key, _ := splitNumberKey(d.row(i))
+			rev, key, _ := row.SplitNumberKey(d.row(i))
 			if rev > newest {
 				break
 			}
 			x.visits.Add(1)
-			b, err := changes.row(rev, key)
+			b, err := changes.Row(rev, key)
 			if err != nil {
 				return err
 			}
@@ -151,16 +152,16 @@ func (r *changesReader) only(x *index, keys span) (err error) {
 
 // change adds a change to the page. It returns true if the page was already full.
 func (r *changesReader) change(k, b []byte) (full bool, err error) {
-	rev, key, err := splitNumberKey(k)
+	rev, key, err := row.SplitNumberKey(k)
 	if err != nil {
 		return false, err
 	}
-	v, value, err := decodeVersion(b, rev)
+	v, value, err := row.DecodeVersion(b, rev)
 	if err != nil {
 		return false, err
 	}
 	c := IndexedChange{Revision: kv.Revision(rev), Kind: kv.EventPut, Key: key}
-	if !v.live() {
+	if !v.Live() {
 		c.Kind = kv.EventDelete
 	}
 	if c.Revision != r.last {
@@ -175,16 +176,16 @@ func (r *changesReader) change(k, b []byte) (full bool, err error) {
 	if want == Skip {
 		return false, nil
 	}
-	ev := kv.Event{Kind: c.Kind, Item: v.item(string(key))}
-	if v.live() {
-		ev.Item.Value = clone(value)
+	ev := kv.Event{Kind: c.Kind, Item: v.Item(string(key))}
+	if v.Live() {
+		ev.Item.Value = row.Clone(value)
 	}
-	if want == WantPrevious && r.previous < kv.MaxPreviousBytes && v.prev != 0 && !v.first() {
+	if want == WantPrevious && r.previous < kv.MaxPreviousBytes && v.Prev != 0 && !v.First() {
 		ev.Prev, err = r.before(&v, key)
 	}
 	r.events++
 	r.bytes += len(ev.Item.Key) + len(ev.Item.Value)
-	r.cur = append(r.cur, subEvent{v.sub, ev})
+	r.cur = append(r.cur, subEvent{v.Sub, ev})
 	return false, err
 }
 
@@ -196,12 +197,12 @@ type subEvent struct {
 
 // before returns the item that change v replaced. That item still exists, because it is kept for as
 // long as v is.
-func (r *changesReader) before(v *version, key []byte) (*kv.Item, error) {
-	p, value, err := changeRow(r.snap, v.prev, key)
+func (r *changesReader) before(v *row.Version, key []byte) (*kv.Item, error) {
+	p, value, err := row.ReadChange(r.snap, v.Prev, key)
 	if err != nil {
 		return nil, err
 	}
-	item := p.item(string(key))
+	item := p.Item(string(key))
 	item.Value = value
 	size := len(item.Key) + len(item.Value)
 	r.previous += size

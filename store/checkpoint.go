@@ -12,6 +12,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // maxCheckpoints limits how many checkpoints can be open. Each may hold on to files that
@@ -104,7 +105,7 @@ func (c *Checkpoint) read() error {
 		return err
 	}
 	if c.State, err = loadState(e.db); err == nil {
-		c.Config, err = getCopy(e.db, configKey)
+		c.Config, err = row.Get(e.db, row.ConfigKey)
 	}
 	return errors.Join(err, c.list(disk.NeededBy(e.db)), e.end())
 }
@@ -122,24 +123,24 @@ func (c *Checkpoint) readOld() error {
 
 // durableState reads the flushed state and configuration.
 func durableState(db *pebble.DB) (st State, config []byte, err error) {
-	lower, upper := spaceBounds(spaceMeta)
+	lower, upper := row.SpaceBounds(row.SpaceMeta)
 	it, err := db.NewIter(&pebble.IterOptions{OnlyReadGuaranteedDurable: true, LowerBound: lower, UpperBound: upper})
 	if err != nil {
-		return st, nil, fmt.Errorf("state: %w", asCorrupt(err))
+		return st, nil, fmt.Errorf("state: %w", row.AsCorrupt(err))
 	}
 	st.Revision = 1
 	for ok := it.First(); ok; ok = it.Next() {
 		switch {
-		case bytes.Equal(it.Key(), stateKey):
+		case bytes.Equal(it.Key(), row.StateKey):
 			st, err = decodeState(it.Value())
-		case bytes.Equal(it.Key(), configKey):
+		case bytes.Equal(it.Key(), row.ConfigKey):
 			config = bytes.Clone(it.Value())
 		}
 		if err != nil {
 			break
 		}
 	}
-	return st, config, errors.Join(err, asCorrupt(it.Error()), it.Close())
+	return st, config, errors.Join(err, row.AsCorrupt(it.Error()), it.Close())
 }
 
 // list adds the needed files in c.dir to c.files.
@@ -246,7 +247,7 @@ func (c *Checkpoint) failed(err error) { c.s.failed(c.e, err) }
 
 // Verify verifies the checksums in the checkpoint's files. It returns kv.ErrCorrupt for damage.
 func (c *Checkpoint) Verify() (err error) {
-	defer unpanic(&err)
+	defer row.Unpanic(&err)
 	fs := c.s.opts.FS
 	for _, f := range c.files {
 		if err := verifyFile(fs, fs.PathJoin(c.dir, f.name), c.old); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/extsort"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // convertIfOld converts the live engine if it has format 0, and returns the name of the engine that
@@ -74,10 +75,10 @@ func (s *Store) convert(from, to string) (err error) {
 	// Format 0 orders changes by key, but they must be written in the order of their revisions (see
 	// spanPolicy).
 	total, progress := uint64(0), format0.Begin(s.opts.Logger, "read the keys", 0)
-	st, err := translate(old, out.set, func(key []byte, v *version, value []byte) error {
+	st, err := translate(old, out.set, func(key []byte, v *row.Version, value []byte) error {
 		total++
 		progress.Add()
-		return sorted.Add(appendChangeKey(nil, v.mod, key), v.append(nil), value)
+		return sorted.Add(row.AppendChangeKey(nil, v.Mod, key), v.Append(nil), value)
 	})
 	if err == nil {
 		out.e.index = newIndex(out.e, s.opts, func() {})
@@ -118,28 +119,28 @@ func (s State) converted() State {
 
 // translate reads and checks a state of format 0. It passes the changes to change, grouped by key,
 // and all other rows of the new state to set. It returns the new state.
-func translate(old *format0.State, set func(key, value []byte) error, change func(key []byte, v *version, value []byte) error) (State, error) {
+func translate(old *format0.State, set func(key, value []byte) error, change func(key []byte, v *row.Version, value []byte) error) (State, error) {
 	st, err := oldState(old)
 	if err != nil {
 		return st, err
 	}
 	st = st.converted()
 	leases := map[uint64]*Lease{} // at most format0.MaxLeases
-	var last version              // of the current key
+	var last row.Version          // of the current key
 	var timed uint64
 	steps := []func() error{
-		func() error { return set(stateKey, st.append(nil)) },
+		func() error { return set(row.StateKey, st.append(nil)) },
 		func() error {
 			if old.Config == nil {
 				return nil
 			}
-			return set(configKey, old.Config)
+			return set(row.ConfigKey, old.Config)
 		},
 		func() error { return old.RuleRows(set) },
 		func() error {
 			return old.Members(func(o format0.Member) error {
 				m := Member{Incarnation: o.Incarnation, Start: o.Start, Sessions: o.Sessions, Added: o.Added, Promote: o.Promote}
-				return set(memberKey(o.ID), m.append(nil))
+				return set(row.MemberKey(o.ID), m.append(nil))
 			})
 		},
 		func() error {
@@ -148,7 +149,7 @@ func translate(old *format0.State, set func(key, value []byte) error, change fun
 				for _, seq := range o.Applied { // without the results, because no caller waits for an entry of format 0
 					s.results = append(s.results, keptResult{seq: seq})
 				}
-				return set(sessionKey(o.ID), s.append(nil))
+				return set(row.SessionKey(o.ID), s.append(nil))
 			})
 		},
 		func() error {
@@ -157,7 +158,7 @@ func translate(old *format0.State, set func(key, value []byte) error, change fun
 					return nil
 				}
 				timed = millis
-				return set(numberKey(spaceTime, revision), binary.BigEndian.AppendUint64(nil, millis))
+				return set(row.NumberKey(row.SpaceTime, revision), binary.BigEndian.AppendUint64(nil, millis))
 			})
 		},
 		func() error {
@@ -168,10 +169,10 @@ func translate(old *format0.State, set func(key, value []byte) error, change fun
 		},
 		func() error {
 			return old.Changes(uint64(st.Compacted), uint64(st.Revision), func(c format0.Change, newest bool) error {
-				v := last.next(c.Revision, uint64(st.Compacted))
-				v.sub, v.create, v.number, v.lease = c.Sub, c.Create, c.Version, c.Lease
+				v := last.Next(c.Revision, uint64(st.Compacted))
+				v.Sub, v.Create, v.Number, v.Lease = c.Sub, c.Create, c.Version, c.Lease
 				if last = v; newest {
-					last = version{}
+					last = row.Version{}
 				}
 				if err := change(c.Key, &v, c.Value); err != nil || !newest || c.Lease == 0 {
 					return err
@@ -182,13 +183,13 @@ func translate(old *format0.State, set func(key, value []byte) error, change fun
 				}
 				l.Keys++
 				l.KeyBytes += uint64(len(c.Key))
-				return set(heldKey(l.ID, string(c.Key)), nil)
+				return set(row.HeldKey(l.ID, string(c.Key)), nil)
 			})
 		},
 		func() (err error) {
 			for _, id := range slices.Sorted(maps.Keys(leases)) {
 				if err == nil {
-					err = set(leaseKey(kv.LeaseID(id)), leases[id].append(nil))
+					err = set(row.LeaseKey(kv.LeaseID(id)), leases[id].append(nil))
 				}
 			}
 			return err
@@ -236,8 +237,8 @@ func (w *rowWriter) close() error { return errors.Join(w.b.Close(), w.e.end()) }
 
 // copyChanges writes the rows that each provides in the order of their revisions, and indexes them as
 // apply does.
-func (w *rowWriter) copyChanges(st State, each func(add func(k, row []byte) error) error) error {
-	var changes []change
+func (w *rowWriter) copyChanges(st State, each func(add func(k, encoded []byte) error) error) error {
+	var changes []row.Change
 	bytes, x := 0, w.e.index
 	publish := func(through uint64) error {
 		if err := w.commit(); err != nil {
@@ -250,28 +251,28 @@ func (w *rowWriter) copyChanges(st State, each func(add func(k, row []byte) erro
 		}
 		return x.write()
 	}
-	err := each(func(k, row []byte) error {
-		rev, key, err := splitNumberKey(k)
+	err := each(func(k, encoded []byte) error {
+		rev, key, err := row.SplitNumberKey(k)
 		if err != nil {
 			return err
 		}
 		// A segment can end only between two revisions.
-		if n := len(changes); n > 0 && changes[n-1].mod < rev && (n >= min(maxApplyRows, x.sizes.segmentChanges) || bytes >= maxApplyBytes) {
+		if n := len(changes); n > 0 && changes[n-1].Mod < rev && (n >= min(maxApplyRows, x.sizes.segmentChanges) || bytes >= maxApplyBytes) {
 			if err := publish(rev - 1); err != nil {
 				return err
 			}
 		}
-		c := change{key: string(key)}
-		if c.version, c.value, err = decodeVersion(slices.Clone(row), rev); err != nil {
+		c := row.Change{Key: string(key)}
+		if c.Version, c.Value, err = row.DecodeVersion(slices.Clone(encoded), rev); err != nil {
 			return err
 		}
-		changes, bytes = append(changes, c), bytes+len(k)+len(row)
-		if !c.live() {
-			if err := w.set(deletedKey(rev, c.key), nil); err != nil {
+		changes, bytes = append(changes, c), bytes+len(k)+len(encoded)
+		if !c.Live() {
+			if err := w.set(row.DeletedKey(rev, c.Key), nil); err != nil {
 				return err
 			}
 		}
-		return w.set(k, row)
+		return w.set(k, encoded)
 	})
 	if err != nil {
 		return err

@@ -12,13 +12,14 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // digest lists the keys that a run of whole revisions has changed. With it, a reader of the history finds the
 // changes to its own keys without looking at the others. It never changes.
 type digest struct {
 	after, through uint64  // it covers the revisions between these, without after
-	data           []byte  // the keys of the rows in spaceChange, in order
+	data           []byte  // the keys of the rows in row.SpaceChange, in order
 	ends           []int32 // where each of them ends in data
 	byKey          []int32 // their positions, sorted by user key
 }
@@ -33,14 +34,14 @@ func (d *digest) row(i int32) []byte {
 	return d.data[d.ends[i-1]:d.ends[i]]
 }
 
-func (d *digest) key(i int32) []byte { return d.row(i)[numberKeyLen:] }
+func (d *digest) key(i int32) []byte { return d.row(i)[row.NumberKeyLen:] }
 
 // matches returns the positions of the rows after a revision whose keys are in s, in order.
-func (d *digest) matches(s span, after uint64) (found []int32) {
-	lower := numberKey(spaceChange, after+1)
+func (d *digest) matches(s row.Span, after uint64) (found []int32) {
+	lower := row.NumberKey(row.SpaceChange, after+1)
 	first := int32(sort.Search(len(d.ends), func(i int) bool { return bytes.Compare(d.row(int32(i)), lower) >= 0 }))
-	from := sort.Search(len(d.byKey), func(i int) bool { return string(d.key(d.byKey[i])) >= s.lower[1:] })
-	n := sort.Search(len(d.byKey)-from, func(i int) bool { return !s.has(d.key(d.byKey[from+i])) })
+	from := sort.Search(len(d.byKey), func(i int) bool { return string(d.key(d.byKey[i])) >= s.Lower[1:] })
+	n := sort.Search(len(d.byKey)-from, func(i int) bool { return !s.Has(d.key(d.byKey[from+i])) })
 	for _, i := range d.byKey[from:][:n] {
 		if i >= first {
 			found = append(found, i)
@@ -56,8 +57,8 @@ const maxDigestBytes = 256 << 10
 // readDigest reads the revisions from after+1 up to at most through, until it has enough changes.
 func readDigest(r pebble.Reader, after, through uint64, enough int) (_ *digest, err error) {
 	d, last := &digest{after: after, through: through}, after
-	for k := range rowKeys(r, numberKey(spaceChange, after+1), numberKey(spaceChange, through+1), &err) {
-		rev, _, err := splitNumberKey(k)
+	for k := range row.Keys(r, row.NumberKey(row.SpaceChange, after+1), row.NumberKey(row.SpaceChange, through+1), &err) {
+		rev, _, err := row.SplitNumberKey(k)
 		if err != nil {
 			return nil, err
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/oserr"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // engine is an open Pebble database. Readers hold references to it, so that Install can replace the
@@ -158,9 +159,9 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 			if errors.Is(err, disk.ErrClosing) {
 				return
 			}
-			if errors.Is(asCorrupt(err), kv.ErrCorrupt) { // DataCorruption does not report every damaged block
+			if errors.Is(row.AsCorrupt(err), kv.ErrCorrupt) { // DataCorruption does not report every damaged block
 				damaged()
-				found(fmt.Errorf("state: %w", asCorrupt(err)))
+				found(fmt.Errorf("state: %w", row.AsCorrupt(err)))
 			}
 			if calledBy("flush") { // nothing can delay the retry of a flush
 				failed.set(fmt.Errorf("state: flush: %w", err))
@@ -229,11 +230,11 @@ func openEngine(dir string, o Options, readOnly bool, report func(*engine, error
 //
 // The values of changes are kept in separate blob files, which compactions neither read nor write.
 func (e *engine) spanPolicy(k []byte) (policy pebble.SpanPolicy, end []byte, err error) {
-	if bytes.Compare(k, []byte{spaceChange}) < 0 {
+	if bytes.Compare(k, []byte{row.SpaceChange}) < 0 {
 		policy.ValueStoragePolicy = pebble.ValueStorageLowReadLatency
 	}
 	kept := uint64(e.removing.Load()) + 1
-	for _, end := range [...][]byte{{spaceList}, numberKey(spaceList, kept), {spaceKey}, {spaceChange}, numberKey(spaceChange, kept)} {
+	for _, end := range [...][]byte{{row.SpaceList}, row.NumberKey(row.SpaceList, kept), {row.SpaceKey}, {row.SpaceChange}, row.NumberKey(row.SpaceChange, kept)} {
 		if bytes.Compare(k, end) < 0 {
 			return policy, end, nil
 		}
@@ -243,7 +244,7 @@ func (e *engine) spanPolicy(k []byte) (policy pebble.SpanPolicy, end []byte, err
 
 // ordered reports whether a table that begins with k contains rows that were written in order.
 func (e *engine) ordered(k []byte) bool {
-	return (k[0] == spaceChange || k[0] == spaceList) && bytes.Compare(k, numberKey(k[0], uint64(e.removing.Load())+1)) >= 0
+	return (k[0] == row.SpaceChange || k[0] == row.SpaceList) && bytes.Compare(k, row.NumberKey(k[0], uint64(e.removing.Load())+1)) >= 0
 }
 
 // isErrno reports whether err comes from the operating system.
@@ -272,7 +273,7 @@ func (e *engine) flush(rows bool) error {
 
 // compact compacts the tables that overlap a range of keys.
 func (e *engine) compact(ctx context.Context, from, to []byte) error {
-	return asCorrupt(e.whileWell(func() error { return e.scheduler.Compact(ctx, from, to) }))
+	return row.AsCorrupt(e.whileWell(func() error { return e.scheduler.Compact(ctx, from, to) }))
 }
 
 // checkpoint hard-links the engine's files into dir. It recovers from the panic that Pebble raises
@@ -291,7 +292,7 @@ func (e *engine) checkpoint(dir string) error {
 		if err := e.manifestSums.verify(); err != nil {
 			return err
 		}
-		return asCorrupt(e.db.Checkpoint(dir))
+		return row.AsCorrupt(e.db.Checkpoint(dir))
 	})
 }
 
@@ -349,7 +350,7 @@ func (e *engine) release() {
 	} else {
 		e.closing()
 		e.closeErr = e.whileWell(func() (err error) {
-			defer unpanic(&err)
+			defer row.Unpanic(&err)
 			e.scheduler.Stop()
 			return e.db.Close()
 		})
@@ -365,21 +366,6 @@ func (e *engine) end() error {
 	e.release()
 	<-e.closed
 	return e.closeErr
-}
-
-// unpanic converts a panic to an error. Pebble panics when it reads a value from a file that was
-// missing when the database was opened (event.go:1338), and again when the database is then closed.
-func unpanic(err *error) {
-	if p := recover(); p != nil {
-		*err = fmt.Errorf("%w: state: %v", kv.ErrCorrupt, p)
-	}
-}
-
-func asCorrupt(err error) error {
-	if err != nil && pebble.IsCorruptionError(err) && !errors.Is(err, kv.ErrCorrupt) {
-		return fmt.Errorf("%w: %w", kv.ErrCorrupt, err)
-	}
-	return err
 }
 
 // pebbleLog forwards Pebble's messages to the logger.

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // TestChangesLeaveLevel0 checks that tables of changes do not accumulate in level 0. Once that level
@@ -26,7 +27,7 @@ func TestChangesLeaveLevel0(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, table := range levels[0] {
-			if table.Smallest.UserKey[0] == spaceChange {
+			if table.Smallest.UserKey[0] == row.SpaceChange {
 				t.Errorf("table %v is still in level 0", table.FileNum)
 			}
 		}

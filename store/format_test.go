@@ -22,8 +22,8 @@ func TestRaise(t *testing.T) {
 	want := func(format kv.Format, version byte) {
 		t.Helper()
 		st := l.s.State()
-		if row := st.append(nil); st.Format() != format || row[0] != version {
-			t.Fatalf("format %d in a row of version %d, want %d and %d", st.Format(), row[0], format, version)
+		if b := st.append(nil); st.Format() != format || b[0] != version {
+			t.Fatalf("format %d in a row of version %d, want %d and %d", st.Format(), b[0], format, version)
 		}
 	}
 	l.configure("a")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // openFuzz opens a store. This may fail, depending on the fuzzer's input.
@@ -151,13 +152,13 @@ func applyGroups(t *testing.T, entries []Entry, n int) (out applied, err error) 
 // reject the row, whether in Open, in Install or when the row is read.
 func FuzzForeignRow(f *testing.F) {
 	lease := (&Lease{Generation: 3, TTL: 60e9, Remaining: 1e9}).append(nil)
-	for _, k := range [][]byte{stateKey, configKey, indexedKey, sessionKey(goldenSession), resultKey(goldenSession, 2), leaseKey(7), heldKey(7, "a"),
-		memberKey("m"), numberKey(spaceTime, 2), deletedKey(2, "a"), numberKey(spaceSegment, 2), appendUserKey(nil, "a"), appendChangeKey(nil, 3, "a")} {
+	for _, k := range [][]byte{row.StateKey, row.ConfigKey, row.IndexedKey, row.SessionKey(goldenSession), row.ResultKey(goldenSession, 2), row.LeaseKey(7), row.HeldKey(7, "a"),
+		row.MemberKey("m"), row.NumberKey(row.SpaceTime, 2), row.DeletedKey(2, "a"), row.NumberKey(row.SpaceSegment, 2), row.AppendUserKey(nil, "a"), row.AppendChangeKey(nil, 3, "a")} {
 		f.Add(k, lease)
 	}
-	f.Add(appendChangeKey(nil, 9, "a"), (&version{mod: 9, create: 9, number: 1}).append(nil))
-	f.Add([]byte{spaceLease}, lease)
-	f.Add([]byte{spaceHeld}, []byte{})
+	f.Add(row.AppendChangeKey(nil, 9, "a"), (&row.Version{Mod: 9, Create: 9, Number: 1}).Append(nil))
+	f.Add([]byte{row.SpaceLease}, lease)
+	f.Add([]byte{row.SpaceHeld}, []byte{})
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		if len(key) == 0 || len(key) > 4<<10 {
 			return

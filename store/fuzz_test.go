@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // Like those in internal/codec/command, the decoders in this package must be able to handle hostile
@@ -47,16 +48,16 @@ func fuzzDecoder(f *testing.F, recode func([]byte) ([]byte, error)) {
 
 func FuzzVersion(f *testing.F) {
 	for _, v := range goldenVersions() {
-		f.Add(binary.AppendUvarint(nil, v.mod), v.append(nil))
+		f.Add(binary.AppendUvarint(nil, v.Mod), v.Append(nil))
 	}
 	f.Fuzz(func(t *testing.T, mod, b []byte) {
-		v, err := decodeNewest(append(mod, b...))
+		v, err := row.DecodeNewest(append(mod, b...))
 		if err != nil {
 			checkError(t, err)
 			return
 		}
-		out := v.append(binary.AppendUvarint(nil, v.mod))
-		if again, err := decodeNewest(out); err != nil || !reflect.DeepEqual(again, v) {
+		out := v.Append(binary.AppendUvarint(nil, v.Mod))
+		if again, err := row.DecodeNewest(out); err != nil || !reflect.DeepEqual(again, v) {
 			t.Fatalf("%+v came back as %+v, %v", v, again, err)
 		}
 	})

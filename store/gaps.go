@@ -1,32 +1,15 @@
 package store
 
-import "math/rand/v2"
+import (
+	"math/rand/v2"
 
-// span is a range of rows in spaceKey, from lower up to, but not including, upper.
-type span struct{ lower, upper string }
-
-// allKeys is the span of all keys.
-var allKeys = span{string(rune(spaceKey)), string(rune(spaceKey + 1))}
-
-// spanOf returns the span of a range of user keys.
-func spanOf(from, to string, open bool) span {
-	if open {
-		return span{allKeys.lower + from, allKeys.upper}
-	}
-	return span{allKeys.lower + from, allKeys.lower + to}
-}
-
-func (s span) empty() bool { return s.lower >= s.upper }
-
-// has reports whether the row of a user key is in s.
-func (s span) has(key []byte) bool {
-	return string(key) >= s.lower[1:] && (s.upper == allKeys.upper || string(key) < s.upper[1:])
-}
+	"github.com/replkv/replkv/store/internal/row"
+)
 
 // gap is a span in which no key exists. A walk jumps over it, instead of visiting the rows of
 // deleted keys and Pebble's tombstones one by one.
 type gap struct {
-	span
+	row.Span
 	since uint64 // no key in the span has changed after this revision, apart from history that has been removed
 	// low and high estimate how many steps the gap saves near each of its ends. If new keys divide a
 	// gap, the pieces between two of them get neither, because they are usually empty.
@@ -36,11 +19,11 @@ type gap struct {
 func (g *gap) weight() int { return g.low + g.high }
 
 // size returns how much memory g takes up in a gapNode.
-func (g *gap) size() int { return 96 + len(g.lower) + len(g.upper) }
+func (g *gap) size() int { return 96 + len(g.Lower) + len(g.Upper) }
 
 // shared returns the length of the prefix that g's bounds share. Wide gaps have a short one.
 func (g *gap) shared() (n int) {
-	for n < min(len(g.lower), len(g.upper)) && g.lower[n] == g.upper[n] {
+	for n < min(len(g.Lower), len(g.Upper)) && g.Lower[n] == g.Upper[n] {
 		n++
 	}
 	return n
@@ -66,7 +49,7 @@ func (x *index) shareMemoryLocked() {
 }
 
 // first returns the first gap that overlaps s, or the last one if reverse is true.
-func (l *gaps) first(s span, reverse bool) (gap, bool) {
+func (l *gaps) first(s row.Span, reverse bool) (gap, bool) {
 	if n := l.tree.overlap(s, reverse); n != nil {
 		return n.gap, true
 	}
@@ -76,8 +59,8 @@ func (l *gaps) first(s span, reverse bool) (gap, bool) {
 // add adds a gap, and merges it with those that it overlaps.
 func (l *gaps) add(g gap) {
 	known := 0
-	for o := l.tree.overlap(g.span, false); o != nil; o = l.tree.overlap(g.span, false) {
-		g.lower, g.upper, g.since = min(g.lower, o.lower), max(g.upper, o.upper), max(g.since, o.since)
+	for o := l.tree.overlap(g.Span, false); o != nil; o = l.tree.overlap(g.Span, false) {
+		g.Lower, g.Upper, g.since = min(g.Lower, o.Lower), max(g.Upper, o.Upper), max(g.since, o.since)
 		known += o.weight()
 		l.remove(o)
 	}
@@ -92,10 +75,10 @@ func (l *gaps) divide(key string) {
 	if g == nil {
 		return
 	}
-	next := allKeys.lower + key + "\x00"
+	next := row.AllKeys.Lower + key + "\x00"
 	l.remove(g)
-	l.insert(gap{span: span{g.lower, next[:len(next)-1]}, since: g.since, low: g.low})
-	l.insert(gap{span: span{next, g.upper}, since: g.since, high: g.high})
+	l.insert(gap{Span: row.Span{Lower: g.Lower, Upper: next[:len(next)-1]}, since: g.since, low: g.low})
+	l.insert(gap{Span: row.Span{Lower: next, Upper: g.Upper}, since: g.since, high: g.high})
 }
 
 // insert adds a gap that overlaps no other, and drops the least useful ones until the rest fit. These may
@@ -104,7 +87,7 @@ func (l *gaps) divide(key string) {
 // Each key that is created in a gap can leave a piece without weight. These pieces get only a small part of
 // the limit, because they would otherwise take all of it from the cache.
 func (l *gaps) insert(g gap) {
-	if g.empty() {
+	if g.Empty() {
 		return
 	}
 	l.tree = l.tree.with(&gapNode{gap: g, priority: uint32(l.rng.Uint64()), common: int32(g.shared())})

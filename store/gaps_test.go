@@ -8,6 +8,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 func (l *gaps) list() (all []gap) {
@@ -27,7 +28,7 @@ func queueKey(queue, item int) string {
 }
 
 func queueGap(queue int) gap {
-	return gap{span: spanOf(queueKey(queue, 0), queueKey(queue, 350), false), low: 350}
+	return gap{Span: row.SpanOf(queueKey(queue, 0), queueKey(queue, 350), false), low: 350}
 }
 
 // TestCostOfManyQueues finds the head of each of many queues, with a small cache.
@@ -79,7 +80,7 @@ func TestManyGaps(t *testing.T) {
 			hits = 0
 			for q := range queues {
 				g := queueGap(q)
-				if _, ok := l.first(g.span, false); ok {
+				if _, ok := l.first(g.Span, false); ok {
 					hits++
 				} else {
 					l.add(g)
@@ -95,7 +96,7 @@ func TestManyGaps(t *testing.T) {
 // TestPiecesOfAGap checks that keys that are created in a gap take little memory from the cache.
 func TestPiecesOfAGap(t *testing.T) {
 	l, rng := gaps{limit: 4 << 20}, rand.New(rand.NewPCG(1, 2))
-	l.add(gap{span: allKeys, low: 1 << 20})
+	l.add(gap{Span: row.AllKeys, low: 1 << 20})
 	for range 20_000 {
 		key := fmt.Sprintf("%016x", rng.Uint64())
 		if l.divide(key); l.tree.around(key) != nil {

@@ -1,5 +1,7 @@
 package store
 
+import "github.com/replkv/replkv/store/internal/row"
+
 // gapNode is a node in a tree of gaps. The tree is a treap: it is sorted by the bounds of the gaps, and
 // balanced by random priorities. Each operation takes logarithmic time, which matters because the index
 // is locked meanwhile. The empty tree is nil.
@@ -34,12 +36,12 @@ func (t *gapNode) update() *gapNode {
 }
 
 // overlap returns the first gap that overlaps s, or the last one if reverse is true. It returns nil if there is none.
-func (t *gapNode) overlap(s span, reverse bool) (found *gapNode) {
+func (t *gapNode) overlap(s row.Span, reverse bool) (found *gapNode) {
 	for t != nil {
 		switch {
-		case t.upper <= s.lower:
+		case t.Upper <= s.Lower:
 			t = t.right
-		case t.lower >= s.upper:
+		case t.Lower >= s.Upper:
 			t = t.left
 		case reverse:
 			found, t = t, t.right
@@ -54,13 +56,13 @@ func (t *gapNode) overlap(s span, reverse bool) (found *gapNode) {
 func (t *gapNode) around(key string) *gapNode {
 	var last *gapNode // that begins at or before key
 	for t != nil {
-		if t.lower[1:] > key {
+		if t.Lower[1:] > key {
 			t = t.left
 		} else {
 			last, t = t, t.right
 		}
 	}
-	if last == nil || last.upper != allKeys.upper && last.upper[1:] <= key {
+	if last == nil || last.Upper != row.AllKeys.Upper && last.Upper[1:] <= key {
 		return nil
 	}
 	return last
@@ -70,9 +72,9 @@ func (t *gapNode) around(key string) *gapNode {
 func (t *gapNode) with(n *gapNode) *gapNode {
 	switch {
 	case t == nil || n.priority > t.priority:
-		n.left, n.right = t.split(n.lower)
+		n.left, n.right = t.split(n.Lower)
 		return n.update()
-	case n.lower < t.lower:
+	case n.Lower < t.Lower:
 		t.left = t.left.with(n)
 	default:
 		t.right = t.right.with(n)
@@ -85,7 +87,7 @@ func (t *gapNode) without(n *gapNode) *gapNode {
 	switch {
 	case t == n:
 		return t.left.join(t.right)
-	case n.lower < t.lower:
+	case n.Lower < t.Lower:
 		t.left = t.left.without(n)
 	default:
 		t.right = t.right.without(n)
@@ -98,7 +100,7 @@ func (t *gapNode) split(row string) (before, after *gapNode) {
 	switch {
 	case t == nil:
 		return nil, nil
-	case t.lower < row:
+	case t.Lower < row:
 		t.right, after = t.right.split(row)
 		return t.update(), after
 	}

@@ -3,6 +3,8 @@ package store
 import (
 	"cmp"
 	"slices"
+
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // This file decides how to get rid of garbage. Garbage is every byte in the state's files that is not live:
@@ -30,7 +32,7 @@ type piece struct {
 }
 
 func (p *piece) bounds() (lower, upper []byte) {
-	return numberKey(spaceChange, p.first), numberKey(spaceChange, p.next)
+	return row.NumberKey(row.SpaceChange, p.first), row.NumberKey(row.SpaceChange, p.next)
 }
 
 // pieces returns the settled segments, the size of all others, and the last revision that is settled.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 var update = flag.Bool("update", false, "write the golden files")
@@ -47,35 +48,35 @@ func (g *golden) check(t *testing.T, file string) {
 
 func TestGoldenKeys(t *testing.T) {
 	var g golden
-	g.add("state", stateKey)
-	g.add("config", configKey)
-	g.add("indexed", indexedKey)
-	g.add("session", sessionKey(goldenSession))
-	g.add("result of seq 300", resultKey(goldenSession, 300))
-	g.add("lease 77", leaseKey(77))
-	g.add("key of lease 77", heldKey(77, "k\x00"))
-	g.add("member n1", memberKey("n1"))
-	g.add("time of revision 300", numberKey(spaceTime, 300))
-	g.add("deleted by revision 300", deletedKey(300, "k\x00"))
-	g.add("segment from revision 300 on", numberKey(spaceSegment, 300))
-	g.add("newest version", appendUserKey(nil, "k\x00"))
-	g.add("change of revision 300", appendChangeKey(nil, 300, "k\x00"))
+	g.add("state", row.StateKey)
+	g.add("config", row.ConfigKey)
+	g.add("indexed", row.IndexedKey)
+	g.add("session", row.SessionKey(goldenSession))
+	g.add("result of seq 300", row.ResultKey(goldenSession, 300))
+	g.add("lease 77", row.LeaseKey(77))
+	g.add("key of lease 77", row.HeldKey(77, "k\x00"))
+	g.add("member n1", row.MemberKey("n1"))
+	g.add("time of revision 300", row.NumberKey(row.SpaceTime, 300))
+	g.add("deleted by revision 300", row.DeletedKey(300, "k\x00"))
+	g.add("segment from revision 300 on", row.NumberKey(row.SpaceSegment, 300))
+	g.add("newest version", row.AppendUserKey(nil, "k\x00"))
+	g.add("change of revision 300", row.AppendChangeKey(nil, 300, "k\x00"))
 	g.check(t, "keys")
 }
 
 // goldenVersions returns versions with all combinations of flags.
-func goldenVersions() []version {
-	out := []version{{mod: 1, create: 1, number: 1, height: 1}}
-	for flags := range byte(versionFlags + 1) {
-		v := version{mod: 1 << 33, prev: 1<<33 - 300, create: 200, number: 3, height: 2, marks: []mark{{1<<33 - 400, 2}, {1<<33 - 401, 3}}}
-		if flags&versionDeleted != 0 {
-			v.create, v.number = 0, 0
+func goldenVersions() []row.Version {
+	out := []row.Version{{Mod: 1, Create: 1, Number: 1, Height: 1}}
+	for flags := range byte(row.VersionFlags + 1) {
+		v := row.Version{Mod: 1 << 33, Prev: 1<<33 - 300, Create: 200, Number: 3, Height: 2, Marks: []row.Mark{{Rev: 1<<33 - 400, Height: 2}, {Rev: 1<<33 - 401, Height: 3}}}
+		if flags&row.VersionDeleted != 0 {
+			v.Create, v.Number = 0, 0
 		}
-		if flags&versionSub != 0 {
-			v.sub = 300
+		if flags&row.VersionSub != 0 {
+			v.Sub = 300
 		}
-		if flags&versionLease != 0 {
-			v.lease = 1 << 40
+		if flags&row.VersionLease != 0 {
+			v.Lease = 1 << 40
 		}
 		out = append(out, v)
 	}
@@ -85,9 +86,9 @@ func goldenVersions() []version {
 func TestGoldenVersions(t *testing.T) {
 	var g golden
 	for _, v := range goldenVersions() {
-		b := v.append(nil)
-		g.add(fmt.Sprintf("%+v", v), b)
-		back, rest, err := decodeVersion(append(b, "value"...), v.mod)
+		b := v.Append(nil)
+		g.add(strings.ToLower(fmt.Sprintf("%+v", v)), b)
+		back, rest, err := row.DecodeVersion(append(b, "value"...), v.Mod)
 		if err != nil || string(rest) != "value" || !reflect.DeepEqual(back, v) {
 			t.Errorf("%+v came back as %+v, %q, %v", v, back, rest, err)
 		}
@@ -215,7 +216,7 @@ func TestNewerVersions(t *testing.T) {
 	body := func(b []byte) []byte { return b[12 : len(b)-4] }
 	newer := func(b []byte) []byte { b = bytes.Clone(b); b[0]++; return b }
 	errs := map[string]error{}
-	_, _, errs["version"] = decodeVersion([]byte{versionFlags + 1, 0, 0, 0, 0}, 1)
+	_, _, errs["version"] = row.DecodeVersion([]byte{row.VersionFlags + 1, 0, 0, 0, 0}, 1)
 	_, errs["segment"] = decodeSegment(1, []byte{segmentVersion + 1})
 	_, errs["state"] = decodeState(newer(st.append(nil)))
 	_, errs["session"] = decodeSession(newer((&session{}).append(nil)))

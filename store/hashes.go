@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // This file computes the hashes by which members compare their states. They cover only what is the same on
@@ -99,8 +100,8 @@ func (s source) hashSlice(rev kv.Revision, from string) (out Slice, err error) {
 	if err != nil {
 		return out, err
 	}
-	changes := changeReader{from: s.reader()}
-	defer func() { err = errors.Join(err, asCorrupt(changes.close())) }()
+	changes := row.ChangeReader{From: s.reader()}
+	defer func() { err = errors.Join(err, row.AsCorrupt(changes.Close())) }()
 	h := sha256.New()
 	var b []byte
 	for _, item := range items {
@@ -109,7 +110,7 @@ func (s source) hashSlice(rev kv.Revision, from string) (out Slice, err error) {
 			break
 		}
 		key, mod := []byte(item.Key), uint64(item.ModRevision)
-		if item.Value, err = changes.value(mod, key); err != nil {
+		if item.Value, err = changes.Value(mod, key); err != nil {
 			return Slice{}, err
 		}
 		b = appendItem(b[:0], &item)
@@ -127,7 +128,7 @@ func (s source) hashSlice(rev kv.Revision, from string) (out Slice, err error) {
 }
 
 func appendItem(b []byte, it *kv.Item) []byte {
-	b = appendBytes(appendBytes(b, []byte(it.Key)), it.Value)
+	b = row.AppendBytes(row.AppendBytes(b, []byte(it.Key)), it.Value)
 	for _, v := range [...]uint64{uint64(it.CreateRevision), uint64(it.ModRevision), uint64(it.Version), uint64(it.Lease)} {
 		b = binary.AppendUvarint(b, v)
 	}
@@ -141,11 +142,11 @@ func hashLeases(snap *pebble.Snapshot) (index uint64, sum [32]byte, err error) {
 		return 0, sum, err
 	}
 	h := sha256.New()
-	lower, _ := spaceBounds(spaceLease)
-	_, upper := spaceBounds(spaceHeld)
+	lower, _ := row.SpaceBounds(row.SpaceLease)
+	_, upper := row.SpaceBounds(row.SpaceHeld)
 	var b []byte
-	for key, value := range rows(snap, lower, upper, &err) {
-		b = appendBytes(appendBytes(b[:0], key), value)
+	for key, value := range row.All(snap, lower, upper, &err) {
+		b = row.AppendBytes(row.AppendBytes(b[:0], key), value)
 		h.Write(b)
 	}
 	h.Sum(sum[:0])

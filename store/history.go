@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // This file finds out which changes a compaction has turned into garbage, and removes the segments that hold
@@ -54,7 +55,7 @@ func (x *index) remove(ctx context.Context, compacted uint64, exact bool) (bool,
 	if err != nil {
 		return false, err
 	}
-	for p, from := newPacer(ctx), numberKey(spaceDeleted, x.cleared+1); from != nil; {
+	for p, from := newPacer(ctx), row.NumberKey(row.SpaceDeleted, x.cleared+1); from != nil; {
 		if from, err = x.dropDeleted(from, edge); err != nil {
 			return false, err
 		}
@@ -95,7 +96,7 @@ func (x *index) settle(ctx context.Context, compacted uint64) error {
 		}
 		err = x.change(func(b *pebble.Batch) error {
 			x.mu.segments.settle(first, list, 8*uint64(x.sizes.segmentChanges))
-			return b.DeleteRange(numberKey(spaceList, first), numberKey(spaceList, first+1), nil)
+			return b.DeleteRange(row.NumberKey(row.SpaceList, first), row.NumberKey(row.SpaceList, first+1), nil)
 		})
 		if err != nil {
 			return err
@@ -143,14 +144,14 @@ func (x *index) dropSegments() (edge uint64, err error) {
 			}
 			if s.gone == s.changes {
 				x.dropped += s.size()
-				if err := b.DeleteRange(numberKey(spaceChange, s.first), numberKey(spaceChange, (*l)[i+1].first), nil); err != nil {
+				if err := b.DeleteRange(row.NumberKey(row.SpaceChange, s.first), row.NumberKey(row.SpaceChange, (*l)[i+1].first), nil); err != nil {
 					return err
 				}
 			} else if n := len(kept); n == 0 || !x.sizes.join(&kept[n-1], &s) {
 				kept = append(kept, s)
 				continue
 			}
-			if err := b.Delete(numberKey(spaceSegment, s.first), nil); err != nil {
+			if err := b.Delete(row.NumberKey(row.SpaceSegment, s.first), nil); err != nil {
 				return err
 			}
 		}
@@ -160,7 +161,7 @@ func (x *index) dropSegments() (edge uint64, err error) {
 			return nil
 		}
 		// Range deletions must not nest, because Pebble splits each one at the bounds of all the others.
-		return b.DeleteRange(numberKey(spaceTime, x.cleared), numberKey(spaceTime, edge), nil)
+		return b.DeleteRange(row.NumberKey(row.SpaceTime, x.cleared), row.NumberKey(row.SpaceTime, edge), nil)
 	})
 	return edge, err
 }
@@ -172,18 +173,18 @@ func (x *index) dropDeleted(from []byte, edge uint64) (next []byte, err error) {
 	x.writing.Lock()
 	defer x.writing.Unlock()
 	b := x.db.NewBatch()
-	for k := range rowKeys(x.db, from, numberKey(spaceDeleted, max(edge, x.cleared)+1), &err) {
+	for k := range row.Keys(x.db, from, row.NumberKey(row.SpaceDeleted, max(edge, x.cleared)+1), &err) {
 		if int(b.Count()) >= x.sizes.step {
 			next = bytes.Clone(k)
 			break
 		}
-		rev, key, err := splitNumberKey(k)
+		rev, key, err := row.SplitNumberKey(k)
 		if err != nil {
 			return nil, err
 		}
 		v, err := x.newest(key)
-		if err == nil && v.mod == rev {
-			err = b.Delete(appendUserKey(nil, key), nil)
+		if err == nil && v.Mod == rev {
+			err = b.Delete(row.AppendUserKey(nil, key), nil)
 			x.dropped += int64(len(key)) + rowBytes
 		}
 		if err = errors.Join(err, b.Delete(k, nil)); err != nil {
@@ -221,7 +222,7 @@ func (x *index) split(compacted uint64) error {
 		return nil
 	}
 	head := segments{{first: s.first}}
-	err := eachChange(x.db, s.first, compacted+1, func(c *change) { head.count(&c.version, len(c.key)+len(c.value)) })
+	err := row.EachChange(x.db, s.first, compacted+1, func(c *row.Change) { head.count(&c.Version, len(c.Key)+len(c.Value)) })
 	if err != nil {
 		return err
 	}
@@ -234,7 +235,7 @@ func (x *index) split(compacted uint64) error {
 		tail.changed = true
 		x.mu.segments = slices.Replace(x.mu.segments, i, i+1, head[0], tail)
 		x.mu.segments[i].changed = true
-		return b.DeleteRange(numberKey(spaceList, s.first), numberKey(spaceList, s.first+1), nil)
+		return b.DeleteRange(row.NumberKey(row.SpaceList, s.first), row.NumberKey(row.SpaceList, s.first+1), nil)
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // superseded returns the number of rows in compacted segments that no reader needs. It is 0 after a
@@ -31,25 +32,25 @@ func superseded(t *testing.T, s *Store) (n int) {
 	if edge == 0 {
 		return 0
 	}
-	for range rowKeys(e.db, []byte{spaceDeleted}, numberKey(spaceDeleted, edge+1), &err) {
+	for range row.Keys(e.db, []byte{row.SpaceDeleted}, row.NumberKey(row.SpaceDeleted, edge+1), &err) {
 		n++
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	for k := range rowKeys(e.db, []byte{spaceChange}, numberKey(spaceChange, edge+1), &err) {
-		rev, key, err := splitNumberKey(k)
+	for k := range row.Keys(e.db, []byte{row.SpaceChange}, row.NumberKey(row.SpaceChange, edge+1), &err) {
+		rev, key, err := row.SplitNumberKey(k)
 		if err != nil {
 			t.Fatal(err)
 		}
 		v, err := x.newest(key)
 		if err == nil {
-			v, _, err = versionAt(e.db, key, v, edge)
+			v, _, err = row.VersionAt(e.db, key, v, edge)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		if v.mod != rev || !v.live() {
+		if v.Mod != rev || !v.Live() {
 			n++
 		}
 	}

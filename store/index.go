@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/maphash"
-	"iter"
 	"math"
 	"runtime"
 	"slices"
@@ -16,13 +15,14 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
-// index finds the newest version of each key. On disk, that version is a row in spaceKey. Apply
+// index finds the newest version of each key. On disk, that version is a row in row.SpaceKey. Apply
 // does not write these rows, because keys arrive in random order, and writing their rows one at a
 // time would cost more than the rest of the write. Instead, the index remembers which keys have
 // changed and writes their rows in sorted order, many at a time. After a crash, it finds these keys
-// in spaceChange.
+// in row.SpaceChange.
 //
 // The index also caches values that have been read, and the versions of recently used keys, so that
 // a write does not have to read the previous version from disk.
@@ -53,7 +53,7 @@ type index struct {
 	values []byte
 
 	// Only the janitor uses these.
-	cleared uint64 // up to this revision, no rows are left in spaceDeleted and spaceTime
+	cleared uint64 // up to this revision, no rows are left in row.SpaceDeleted and row.SpaceTime
 	dropped int64  // size of the rows that it has deleted since its last flush
 
 	mu struct {
@@ -69,7 +69,7 @@ type index struct {
 	}
 }
 
-// keyRow is a row in spaceKey.
+// keyRow is a row in row.SpaceKey.
 type keyRow struct{ key, value []byte }
 
 // sizes limits how much is kept in memory and how much work is done in one step. The limits may
@@ -119,7 +119,7 @@ func newIndex(e *engine, o Options, full func()) *index {
 }
 
 // newest returns the newest committed version of key.
-func (x *index) newest(key []byte) (version, error) {
+func (x *index) newest(key []byte) (row.Version, error) {
 	x.mu.RLock()
 	if r := x.mu.find(key); r != nil {
 		defer x.mu.RUnlock()
@@ -128,10 +128,10 @@ func (x *index) newest(key []byte) (version, error) {
 	absent := x.absentLocked(key)
 	x.mu.RUnlock()
 	if absent {
-		return version{}, nil
+		return row.Version{}, nil
 	}
 	x.visits.Add(1)
-	return newestRow(x.db, key)
+	return row.ReadNewest(x.db, key)
 }
 
 // compacted returns the compacted revision.
@@ -153,18 +153,18 @@ func (x *index) value(key []byte, mod uint64) []byte {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if r := x.mu.find(key); r != nil && r.mod() == mod && r.value() != nil {
-		return clone(r.value())
+		return row.Clone(r.value())
 	}
 	return nil
 }
 
 // publish records the changes in a committed batch, and calls show, which makes the batch's state
 // visible to readers.
-func (x *index) publish(changes []change, st State, show func()) {
+func (x *index) publish(changes []row.Change, st State, show func()) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for part := range slices.Chunk(changes, preloadKeys) {
-		x.mu.preload(len(part), func(i int) uint64 { return maphash.String(x.mu.seed, part[i].key) })
+		x.mu.preload(len(part), func(i int) uint64 { return maphash.String(x.mu.seed, part[i].Key) })
 		for i := range part {
 			x.changeLocked(&part[i])
 		}
@@ -182,25 +182,25 @@ func (x *index) publish(changes []change, st State, show func()) {
 	show()
 }
 
-func (x *index) changeLocked(c *change) {
-	x.mu.segments.count(&c.version, len(c.key)+len(c.value))
-	x.mu.replay += int64(replayOfChange + len(c.key) + len(c.value))
+func (x *index) changeLocked(c *row.Change) {
+	x.mu.segments.count(&c.Version, len(c.Key)+len(c.Value))
+	x.mu.replay += int64(replayOfChange + len(c.Key) + len(c.Value))
 	x.mu.change(c)
 	switch {
-	case c.first():
-		x.mu.gaps.divide(c.key)
-		x.mu.births.keys = append(x.mu.births.keys, c.key)
-		x.mu.census.create(filterHash(c.key))
-	case !c.live():
+	case c.First():
+		x.mu.gaps.divide(c.Key)
+		x.mu.births.keys = append(x.mu.births.keys, c.Key)
+		x.mu.census.create(filterHash(c.Key))
+	case !c.Live():
 		x.mu.census.deleted++
-		x.mu.emptied.add(c.key)
+		x.mu.emptied.add(c.Key)
 	}
 }
 
 // read caches a version that a reader has loaded from disk, along with its value. rotations is the
 // value that x.mu.rotations had before the load. If the lock is not available, read does nothing,
 // because caching is optional.
-func (x *index) read(key string, v *version, value []byte, rotations int) {
+func (x *index) read(key string, v *row.Version, value []byte, rotations int) {
 	if !x.mu.TryLock() {
 		return
 	}
@@ -214,7 +214,7 @@ func (x *index) read(key string, v *version, value []byte, rotations int) {
 	}
 	at := x.mu.spot([]byte(key))
 	switch r := at.record; {
-	case r != nil && r.mod() != v.mod:
+	case r != nil && r.mod() != v.Mod:
 		return
 	case r == nil && x.mu.rotations > rotations+1:
 		return // since the read, a newer change may have been added and dropped again
@@ -226,14 +226,14 @@ func (x *index) read(key string, v *version, value []byte, rotations int) {
 // written when the store was closed or copied.
 func (x *index) load(st State) error {
 	x.mu.state = st
-	b, err := getCopy(x.db, indexedKey)
+	b, err := row.Get(x.db, row.IndexedKey)
 	if err != nil {
 		return err
 	}
 	indexed := uint64(0)
 	if b != nil {
 		if len(b) != 8 {
-			return fmt.Errorf("%w: row %q is %d bytes long, want 8", kv.ErrCorrupt, indexedKey, len(b))
+			return fmt.Errorf("%w: row %q is %d bytes long, want 8", kv.ErrCorrupt, row.IndexedKey, len(b))
 		}
 		indexed = binary.BigEndian.Uint64(b)
 	}
@@ -241,65 +241,11 @@ func (x *index) load(st State) error {
 	if x.mu.segments, err = loadSegments(x.db); err != nil {
 		return err
 	}
-	if err := eachChange(x.db, indexed+1, math.MaxUint64, x.changeLocked); err != nil {
+	if err := row.EachChange(x.db, indexed+1, math.MaxUint64, x.changeLocked); err != nil {
 		return err
 	}
 	x.mu.births, x.mu.census = new(births), census{rows: x.mu.segments.needed()}
 	return nil
-}
-
-// eachChange calls fn with the changes from revision first up to, but not including, next. Their values
-// are valid only during the call.
-func eachChange(r pebble.Reader, first, next uint64, fn func(*change)) (err error) {
-	for k, b := range rows(r, numberKey(spaceChange, first), numberKey(spaceChange, next), &err) {
-		rev, key, err := splitNumberKey(k)
-		if err != nil {
-			return err
-		}
-		v, value, err := decodeVersion(b, rev)
-		if err != nil {
-			return err
-		}
-		fn(&change{key: string(key), version: v, value: value})
-	}
-	return err
-}
-
-// rows returns the rows from lower up to, but not including, upper. They are valid only until the next
-// one. If an error occurs, rows stores it in err and ends.
-func rows(r pebble.Reader, lower, upper []byte, err *error) iter.Seq2[[]byte, []byte] {
-	return func(yield func(key, value []byte) bool) {
-		for k, it := range rowKeys(r, lower, upper, err) {
-			var b []byte
-			if b, *err = readValue(it); *err != nil || !yield(k, b) {
-				return
-			}
-		}
-	}
-}
-
-// rowKeys is like rows, but the caller reads only the values that it needs, with readValue.
-func rowKeys(r pebble.Reader, lower, upper []byte, err *error) iter.Seq2[[]byte, *pebble.Iterator] {
-	return func(yield func([]byte, *pebble.Iterator) bool) {
-		it, ierr := r.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-		if ierr != nil {
-			*err = asCorrupt(ierr)
-			return
-		}
-		defer it.Close()
-		for ok := it.First(); ok; ok = it.Next() {
-			if !yield(it.Key(), it) {
-				return
-			}
-		}
-		*err = asCorrupt(it.Error())
-	}
-}
-
-func readValue(it *pebble.Iterator) (b []byte, err error) {
-	defer unpanic(&err)
-	b, err = it.ValueAndErr()
-	return b, asCorrupt(err)
 }
 
 // forget drops the cached value of a key.

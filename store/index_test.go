@@ -15,6 +15,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // TestReadsNeverGoBack checks that a read always sees everything that was applied before it
@@ -110,23 +111,23 @@ func TestLateReader(t *testing.T) {
 // TestOldRevisions checks that it takes only a few steps to find any version of a key that has
 // changed a hundred thousand times.
 func TestOldRevisions(t *testing.T) {
-	var v version
-	all := map[uint64]version{}
+	var v row.Version
+	all := map[uint64]row.Version{}
 	const changes = 100_000
 	for rev := uint64(1); rev <= changes; rev++ {
-		v = v.put(v.next(rev, 0), 0)
+		v = v.Put(v.Next(rev, 0), 0)
 		all[rev] = v
 	}
-	if len(v.marks) > 17 {
-		t.Errorf("%d marks", len(v.marks))
+	if len(v.Marks) > 17 {
+		t.Errorf("%d marks", len(v.Marks))
 	}
 	for want := uint64(1); want <= changes; want += 997 {
 		at, steps := v, 0
-		for ; at.mod > want; steps++ {
-			at = all[at.before(want)]
+		for ; at.Mod > want; steps++ {
+			at = all[at.Before(want)]
 		}
-		if at.mod != want || steps > 40 {
-			t.Fatalf("revision %d: found %d in %d steps", want, at.mod, steps)
+		if at.Mod != want || steps > 40 {
+			t.Fatalf("revision %d: found %d in %d steps", want, at.Mod, steps)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // fillStore sets n keys to the same value, each in an entry of its own.
@@ -161,7 +162,7 @@ func TestInstallUnreadable(t *testing.T) {
 		return in
 	}
 	good := receive()
-	if err := src.eng.Load().db.Set(sessionKey(command.SessionID{9}), []byte{sessionVersion + 1}, pebble.NoSync); err != nil {
+	if err := src.eng.Load().db.Set(row.SessionKey(command.SessionID{9}), []byte{sessionVersion + 1}, pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}
 	fillStore(t, src, 22, 1, "new") // otherwise, Checkpoint would return the previous one

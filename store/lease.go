@@ -14,6 +14,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // Lease is the replicated part of a lease, which is the same on all members. Only the leader's
@@ -50,7 +51,7 @@ func (l *Lease) append(dst []byte) []byte {
 }
 
 func decodeLease(b []byte) (Lease, error) {
-	v, rest, err := decodeRow("lease", b, leaseVersion, 6)
+	v, rest, err := row.Decode("lease", b, leaseVersion, 6)
 	if err == nil && (len(rest) > 0 || v[0] > 1 || v[2] > command.MaxLongLeaseTTL || v[3] > v[2]) {
 		err = fmt.Errorf("%w: invalid lease row: flags %#x, TTL %d ms, %d ms remaining, %d trailing bytes", kv.ErrCorrupt, v[0], v[2], v[3], len(rest))
 	}
@@ -65,10 +66,10 @@ func millis(ms uint64) time.Duration { return time.Duration(ms) * time.Milliseco
 func loadLeases(db *pebble.DB) (map[kv.LeaseID]Lease, error) {
 	var err error
 	out := make(map[kv.LeaseID]Lease)
-	lower, upper := spaceBounds(spaceLease)
-	for k, b := range rows(db, lower, upper, &err) {
+	lower, upper := row.SpaceBounds(row.SpaceLease)
+	for k, b := range row.All(db, lower, upper, &err) {
 		l, err := decodeLease(b)
-		if err == nil && len(k) != numberKeyLen {
+		if err == nil && len(k) != row.NumberKeyLen {
 			err = fmt.Errorf("%w: invalid lease key %x", kv.ErrCorrupt, k)
 		}
 		if err != nil {
@@ -124,8 +125,8 @@ func (s *Store) LeaseKeys(id kv.LeaseID) (keys []string, there bool, err error) 
 	defer s.notice(e, &err)
 	snap := e.db.NewSnapshot()
 	defer e.scheduler.Release(snap)
-	row, err := getCopy(snap, leaseKey(id))
-	if row == nil || err != nil {
+	b, err := row.Get(snap, row.LeaseKey(id))
+	if b == nil || err != nil {
 		return nil, false, err
 	}
 	keys, err = heldKeys(snap, id)
@@ -140,8 +141,8 @@ func (s *Store) NextLeaseKey(id kv.LeaseID, from string) (_ string, err error) {
 	}
 	defer e.release()
 	defer s.notice(e, &err)
-	for k := range rowKeys(e.db, heldKey(id, from), heldKey(id+1, ""), &err) {
-		return string(k[numberKeyLen:]), nil
+	for k := range row.Keys(e.db, row.HeldKey(id, from), row.HeldKey(id+1, ""), &err) {
+		return string(k[row.NumberKeyLen:]), nil
 	}
 	return "", err
 }

@@ -10,10 +10,11 @@ import (
 	"github.com/replkv/replkv/internal/base/shrink"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // leases contains the leases as apply sees them. Each key attached to a lease has a row in
-// spaceHeld.
+// row.SpaceHeld.
 type leases struct {
 	committed map[kv.LeaseID]Lease // the table that readers see
 	count     int                  // includes the open batch
@@ -50,7 +51,7 @@ func (a *applier) setLease(l Lease) {
 		a.leases.count++
 	}
 	a.leases.changed[l.ID] = changedLease{l, true}
-	a.scratch = l.append(append(a.scratch, leaseKey(l.ID)...)) // included in the hash of effects
+	a.scratch = l.append(append(a.scratch, row.LeaseKey(l.ID)...)) // included in the hash of effects
 }
 
 // writeLeases adds the rows of the changed leases to the open batch. It writes each row once, although a lease
@@ -58,9 +59,9 @@ func (a *applier) setLease(l Lease) {
 func (a *applier) writeLeases() (err error) {
 	for _, id := range slices.Sorted(maps.Keys(a.leases.changed)) {
 		if l := a.leases.changed[id]; l.there {
-			err = errors.Join(err, a.batch.Set(leaseKey(id), l.append(nil), nil))
+			err = errors.Join(err, a.batch.Set(row.LeaseKey(id), l.append(nil), nil))
 		} else {
-			err = errors.Join(err, a.batch.Delete(leaseKey(id), nil))
+			err = errors.Join(err, a.batch.Delete(row.LeaseKey(id), nil))
 		}
 	}
 	return err
@@ -160,24 +161,24 @@ func (a *applier) endLease(l Lease) error {
 	}
 	a.leases.changed[l.ID] = changedLease{l, false}
 	a.leases.count--
-	a.scratch = append(append(a.scratch, leaseKey(l.ID)...), 0) // included in the hash of effects; 0 cannot be mistaken for a row, because a row starts with its version
+	a.scratch = append(append(a.scratch, row.LeaseKey(l.ID)...), 0) // included in the hash of effects; 0 cannot be mistaken for a row, because a row starts with its version
 	return nil
 }
 
 // leaseAfter returns the lease that a key is attached to after a Set. rev and sub identify the
 // Set's change, and before is the version that it replaces. If the returned TTL is not 0, the Set
 // creates the key's own lease, or renews it, with that TTL.
-func (a *applier) leaseAfter(before *version, lease, ttl uint64, keep bool, rev, sub uint64) (id, after uint64) {
+func (a *applier) leaseAfter(before *row.Version, lease, ttl uint64, keep bool, rev, sub uint64) (id, after uint64) {
 	switch {
-	case keep && before.live():
-		return before.lease, 0
+	case keep && before.Live():
+		return before.Lease, 0
 	case ttl == 0:
 		return lease, 0
 	}
 	// Renew the lease only if no other keys are attached to it, because the caller may not have access
 	// to the other keys.
-	if l, ok := a.leases.get(kv.LeaseID(before.lease)); ok && l.Own && l.Keys == 1 {
-		return before.lease, ttl
+	if l, ok := a.leases.get(kv.LeaseID(before.Lease)); ok && l.Own && l.Keys == 1 {
+		return before.Lease, ttl
 	}
 	// This id is available unless a user has chosen it for a lease. The next candidate is
 	// pseudo-random, so that a user cannot slow down many Sets by occupying consecutive ids.
@@ -199,7 +200,7 @@ func (a *applier) moveLease(key string, from, to, ttl uint64) error {
 		l.Keys--
 		l.KeyBytes -= uint64(len(key))
 		a.noteHeld(l.ID, key, false)
-		err := a.batch.Delete(heldKey(l.ID, key), nil)
+		err := a.batch.Delete(row.HeldKey(l.ID, key), nil)
 		if l.Own && l.Keys == 0 {
 			err = errors.Join(err, a.endLease(l))
 		} else {
@@ -224,7 +225,7 @@ func (a *applier) moveLease(key string, from, to, ttl uint64) error {
 		l.KeyBytes += uint64(len(key))
 		a.noteHeld(l.ID, key, true)
 		a.setLease(l)
-		return a.batch.Set(heldKey(l.ID, key), nil, nil)
+		return a.batch.Set(row.HeldKey(l.ID, key), nil, nil)
 	}
 	return nil
 }
@@ -260,8 +261,8 @@ func (a *applier) heldKeys(l *Lease) ([]string, error) {
 }
 
 func heldKeys(r pebble.Reader, id kv.LeaseID) (keys []string, err error) {
-	for k := range rowKeys(r, heldKey(id, ""), heldKey(id+1, ""), &err) {
-		keys = append(keys, string(k[numberKeyLen:]))
+	for k := range row.Keys(r, row.HeldKey(id, ""), row.HeldKey(id+1, ""), &err) {
+		keys = append(keys, string(k[row.NumberKeyLen:]))
 	}
 	return keys, err
 }

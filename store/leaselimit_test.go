@@ -63,7 +63,7 @@ func TestRevokeWritesLeaseOnce(t *testing.T) {
 	e := encodeEntry(l.index+1, encodeBatch(testSession, l.seq+1, l.seq, &command.Op{Kind: command.Revoke, Lease: 1}))
 	err := l.s.change(func(a *applier, _ *engine) error {
 		_, err := a.entry(&e)
-		if rows := a.batch.Count(); rows > 3*keys+10 { // the change, and the rows in spaceDeleted and spaceHeld
+		if rows := a.batch.Count(); rows > 3*keys+10 { // the change, and the rows in row.SpaceDeleted and row.SpaceHeld
 			t.Errorf("%d rows for %d keys", rows, keys)
 		}
 		return err

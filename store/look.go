@@ -8,6 +8,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // This file contains the functions that apply uses to read data. They look for changes in the open
@@ -15,33 +16,33 @@ import (
 // later changes, and go back from them to their own revision.
 
 // newest returns the newest version of key.
-func (a *applier) newest(key []byte) (version, error) {
+func (a *applier) newest(key []byte) (row.Version, error) {
 	if c := a.over.get(key); c != nil {
-		return c.version, nil
+		return c.Version, nil
 	}
 	a.looked()
 	v, err := a.src.newest(key)
 	if err == nil {
-		v, _, err = versionAt(a.db, key, v, uint64(a.st.Revision))
+		v, _, err = row.VersionAt(a.db, key, v, uint64(a.st.Revision))
 	}
 	return v, err
 }
 
 // value returns the value of v, which must be the newest version of key.
-func (a *applier) value(key []byte, v *version) ([]byte, error) {
-	if c := a.over.get(key); c != nil && c.mod == v.mod {
-		return clone(c.value), nil
+func (a *applier) value(key []byte, v *row.Version) ([]byte, error) {
+	if c := a.over.get(key); c != nil && c.Mod == v.Mod {
+		return row.Clone(c.Value), nil
 	}
-	if value := a.src.x.value(key, v.mod); value != nil {
+	if value := a.src.x.value(key, v.Mod); value != nil {
 		return value, nil
 	}
-	_, value, err := changeRow(a.db, v.mod, key)
+	_, value, err := row.ReadChange(a.db, v.Mod, key)
 	return value, err
 }
 
 // item returns v, the newest version of key, as an item that the caller owns.
-func (a *applier) item(key []byte, v *version, keysOnly bool) (kv.Item, error) {
-	item := v.item(string(key))
+func (a *applier) item(key []byte, v *row.Version, keysOnly bool) (kv.Item, error) {
+	item := v.Item(string(key))
 	if keysOnly {
 		return item, nil
 	}
@@ -50,15 +51,10 @@ func (a *applier) item(key []byte, v *version, keysOnly bool) (kv.Item, error) {
 	return item, err
 }
 
-// item returns v without its value.
-func (v *version) item(key string) kv.Item {
-	return kv.Item{Key: key, CreateRevision: kv.Revision(v.create), ModRevision: kv.Revision(v.mod), Version: int64(v.number), Lease: kv.LeaseID(v.lease)}
-}
-
 // appendPrev adds v, the newest version of key, to the previous items of res.
-func (a *applier) appendPrev(res *command.OpResult, key []byte, v *version) error {
+func (a *applier) appendPrev(res *command.OpResult, key []byte, v *row.Version) error {
 	value, err := a.value(key, v)
-	res.Prev = append(res.Prev, command.PrevItem{Key: bytes.Clone(key), Value: value, Create: v.create, Mod: v.mod, Version: v.number, Lease: v.lease})
+	res.Prev = append(res.Prev, command.PrevItem{Key: bytes.Clone(key), Value: value, Create: v.Create, Mod: v.Mod, Version: v.Number, Lease: v.Lease})
 	return err
 }
 
@@ -77,10 +73,10 @@ func (a *applier) skipsDeleted() bool { return a.st.Format() >= command.Format2 
 // Deleted keys count towards that limit if this entry has deleted them, or in format 1 until their
 // deletion has been compacted. Counting any others would lead to different results, because members
 // differ in which of them they visit.
-func (a *applier) liveKeys(from, to []byte, open, reverse bool, err *error) iter.Seq2[[]byte, *version] {
-	return func(yield func([]byte, *version) bool) {
-		c := course{span: spanOf(string(from), string(to), open), reverse: reverse, after: uint64(a.st.Compacted), stepped: a.looked}
-		if c.empty() {
+func (a *applier) liveKeys(from, to []byte, open, reverse bool, err *error) iter.Seq2[[]byte, *row.Version] {
+	return func(yield func([]byte, *row.Version) bool) {
+		c := course{Span: row.SpanOf(string(from), string(to), open), reverse: reverse, after: uint64(a.st.Compacted), stepped: a.looked}
+		if c.Empty() {
 			return
 		}
 		a.looked()
@@ -89,29 +85,29 @@ func (a *applier) liveKeys(from, to []byte, open, reverse bool, err *error) iter
 		}
 		dead := uint64(0)
 		for key, v := range merge(a.src.versions(c, err), a.over.versions(from, to, open), reverse, err) {
-			if a.batch == nil && v.mod > uint64(a.st.Revision) {
-				var old version // v belongs to the walk
-				if old, _, *err = versionAt(a.db, key, *v, uint64(a.st.Revision)); *err != nil {
+			if a.batch == nil && v.Mod > uint64(a.st.Revision) {
+				var old row.Version // v belongs to the walk
+				if old, _, *err = row.VersionAt(a.db, key, *v, uint64(a.st.Revision)); *err != nil {
 					return
 				}
 				v = &old
 			}
-			if !v.live() && v.mod <= c.after {
+			if !v.Live() && v.Mod <= c.after {
 				continue
 			}
-			if !v.live() && !a.skipsDeleted() {
+			if !v.Live() && !a.skipsDeleted() {
 				if dead++; dead > a.limits.deadKeys {
 					*err = errTooManyDead
 					return
 				}
 			}
-			if a.st.oldRules && v.live() {
+			if a.st.oldRules && v.Live() {
 				if a.ranged++; a.ranged > format0.MaxEntryKeys {
 					*err = errTooManyDead // it has the same effect: the operation is too large
 					return
 				}
 			}
-			if *err = a.looksAt(1); *err != nil || v.live() && !yield(key, v) {
+			if *err = a.looksAt(1); *err != nil || v.Live() && !yield(key, v) {
 				return
 			}
 		}

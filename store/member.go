@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // Member records which directory belongs to a member of the cluster, and the newest known start of
@@ -65,7 +66,7 @@ func (m *Member) append(dst []byte) []byte {
 }
 
 func decodeMember(b []byte) (m Member, err error) {
-	v, rest, err := decodeRow("member", b, memberVersion, 4)
+	v, rest, err := row.Decode("member", b, memberVersion, 4)
 	if err == nil && (len(rest) < 16+8 || (len(rest) > 16+8) != (v[0]&memberReplaces != 0) || v[0] > memberPromote|memberSpare|memberReplaces) {
 		err = fmt.Errorf("%w: invalid member row: flags %#x, %d bytes follow the numbers", kv.ErrCorrupt, v[0], len(rest))
 	}
@@ -80,8 +81,8 @@ func decodeMember(b []byte) (m Member, err error) {
 func loadMembers(db *pebble.DB) (members, error) {
 	var err error
 	out := make(members)
-	lower, upper := spaceBounds(spaceMember)
-	for k, b := range rows(db, lower, upper, &err) {
+	lower, upper := row.SpaceBounds(row.SpaceMember)
+	for k, b := range row.All(db, lower, upper, &err) {
 		m, err := decodeMember(b)
 		if err != nil {
 			return nil, err
@@ -208,7 +209,7 @@ func (a *applier) configure(index uint64, refs []Ref) error {
 		delete(a.members, id)
 		a.membersChanged = true
 		a.scratch = append(a.scratch, id...) // included in the hash of effects
-		if err := errors.Join(a.batch.Delete(memberKey(id), nil), a.noteRemoved(id, index)); err != nil {
+		if err := errors.Join(a.batch.Delete(row.MemberKey(id), nil), a.noteRemoved(id, index)); err != nil {
 			return err
 		}
 		if err := errors.Join(a.endSessionsOf(id), a.endReplacements(id)); err != nil {
@@ -221,7 +222,7 @@ func (a *applier) configure(index uint64, refs []Ref) error {
 func (a *applier) setMember(id string, m Member) error {
 	a.members[id] = m
 	a.membersChanged = true
-	row := m.append(nil)
-	a.scratch = append(append(a.scratch, id...), row...) // included in the hash of effects
-	return a.batch.Set(memberKey(id), row, nil)
+	encoded := m.append(nil)
+	a.scratch = append(append(a.scratch, id...), encoded...) // included in the hash of effects
+	return a.batch.Set(row.MemberKey(id), encoded, nil)
 }

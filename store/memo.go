@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // The memo is a file in which Close saves the filter and the gaps, so that Open needs no survey. It is
@@ -15,7 +16,7 @@ const memoName = "memo"
 
 // memoHead returns the beginning of the memo for a state of e.
 func (s *Store) memoHead(e *engine, st State) []byte {
-	return appendBytes(appendBytes([]byte("replkvM1"), []byte(s.opts.FS.PathBase(e.dir))), st.append(nil))
+	return row.AppendBytes(row.AppendBytes([]byte("replkvM1"), []byte(s.opts.FS.PathBase(e.dir))), st.append(nil))
 }
 
 // saveMemo writes the memo of an engine that no longer changes. A failure only costs a survey.
@@ -48,9 +49,9 @@ func (s *Store) loadMemo(e *engine) {
 	if !ok {
 		return
 	}
-	r := reader{b: body}
-	c, found := r.census(), r.gaps()
-	if r.short || c.filter.size() > x.sizes.filter+8 {
+	r := row.Reader{Rest: body}
+	c, found := readCensus(&r), readGaps(&r)
+	if r.Short || c.filter.size() > x.sizes.filter+8 {
 		return
 	}
 	x.changeCensus(func(to *census) {
@@ -71,20 +72,20 @@ func (c *census) append(b []byte) []byte {
 	return b
 }
 
-func (r *reader) census() census {
-	c := census{rows: int(r.uvarint()), created: int(r.uvarint()), deleted: int(r.uvarint()), filter: &filter{keys: int(r.uvarint())}}
-	words := r.bytes()
+func readCensus(r *row.Reader) census {
+	c := census{rows: int(r.Uvarint()), created: int(r.Uvarint()), deleted: int(r.Uvarint()), filter: &filter{keys: int(r.Uvarint())}}
+	words := r.Bytes()
 	c.filter.words = make([]atomic.Uint64, len(words)/8)
 	for i := range c.filter.words {
 		c.filter.words[i].Store(binary.LittleEndian.Uint64(words[8*i:]))
 	}
-	r.short = r.short || len(words) < 8
+	r.Short = r.Short || len(words) < 8
 	return c
 }
 
 func (l *gaps) append(b []byte) []byte {
 	l.tree.each(func(g *gap) {
-		b = appendBytes(appendBytes(b, []byte(g.lower)), []byte(g.upper))
+		b = row.AppendBytes(row.AppendBytes(b, []byte(g.Lower)), []byte(g.Upper))
 		for _, n := range [...]uint64{g.since, uint64(g.low), uint64(g.high)} {
 			b = binary.AppendUvarint(b, n)
 		}
@@ -92,10 +93,10 @@ func (l *gaps) append(b []byte) []byte {
 	return b
 }
 
-func (r *reader) gaps() (list []gap) {
-	for len(r.b) > 0 {
-		g := gap{span: span{string(r.bytes()), string(r.bytes())}, since: r.uvarint(), low: int(r.uvarint()), high: int(r.uvarint())}
-		r.short = r.short || g.lower < allKeys.lower || g.empty() || len(list) > 0 && g.lower < list[len(list)-1].upper
+func readGaps(r *row.Reader) (list []gap) {
+	for len(r.Rest) > 0 {
+		g := gap{Span: row.Span{Lower: string(r.Bytes()), Upper: string(r.Bytes())}, since: r.Uvarint(), low: int(r.Uvarint()), high: int(r.Uvarint())}
+		r.Short = r.Short || g.Lower < row.AllKeys.Lower || g.Empty() || len(list) > 0 && g.Lower < list[len(list)-1].Upper
 		list = append(list, g)
 	}
 	return list

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"hash/maphash"
 	"runtime"
+
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // memory caches the newest version of each recently used key, and most of the values. A key moves
@@ -140,17 +142,17 @@ func (m *memory) preload(n int, hash func(i int) uint64) {
 // change records a change. It caches the value if the previous value was cached, or if there is
 // plenty of room: nothing has been dropped recently, or young is less than half full. While the index
 // is loaded, nothing can be dropped.
-func (m *memory) change(c *change) {
-	key := []byte(c.key)
+func (m *memory) change(c *row.Change) {
+	key := []byte(c.Key)
 	s := m.spot(key)
 	var value []byte
-	if c.live() && m.keeps(c.value) && (m.old.places == nil && !m.full() || m.young.bytes < m.limit/2 || s.record.value() != nil && m.young.bytes < m.limit*5/4) {
-		value = c.value
+	if c.Live() && m.keeps(c.Value) && (m.old.places == nil && !m.full() || m.young.bytes < m.limit/2 || s.record.value() != nil && m.young.bytes < m.limit*5/4) {
+		value = c.Value
 		if value == nil {
 			value = []byte{}
 		}
 	}
-	p, r := m.put(s, key, &c.version, value)
+	p, r := m.put(s, key, &c.Version, value)
 	if r.flags()&recordChanged == 0 {
 		r.setFlags(r.flags() | recordChanged)
 		m.changed = append(m.changed, p)
@@ -159,19 +161,19 @@ func (m *memory) change(c *change) {
 
 // put writes a version and its value into key's record in young. If value is nil, only the version
 // is cached.
-func (m *memory) put(s spot, key []byte, v *version, value []byte) (place, record) {
+func (m *memory) put(s spot, key []byte, v *row.Version, value []byte) (place, record) {
 	before := s.record
 	if s.old {
 		m.old.alone--
 		before = nil
 	}
-	m.encoded = v.append(m.encoded[:0])
+	m.encoded = v.Append(m.encoded[:0])
 	if before != nil && before.fits(m.encoded, value) {
-		before.write(v.mod, m.encoded, value)
+		before.write(v.Mod, m.encoded, value)
 		return s.place, before
 	}
 	p, r := m.add(s.number, key, len(m.encoded), len(value))
-	r.write(v.mod, m.encoded, value)
+	r.write(v.Mod, m.encoded, value)
 	if before != nil && before.flags()&recordChanged != 0 {
 		before.setFlags(0)
 		r.setFlags(r.flags() | recordChanged)
@@ -307,13 +309,13 @@ func (r record) value() []byte {
 }
 
 // head returns the version without its marks.
-func (r record) head() version {
-	b := reader{b: r.encoded()}
-	return b.head(r.mod())
+func (r record) head() row.Version {
+	b := row.Reader{Rest: r.encoded()}
+	return b.Head(r.mod())
 }
 
-func (r record) version() (version, error) {
-	v, _, err := decodeVersion(r.encoded(), r.mod())
+func (r record) version() (row.Version, error) {
+	v, _, err := row.DecodeVersion(r.encoded(), r.mod())
 	return v, err
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // TestMemory compares a memory with a map while keys are being written, deleted and dropped. The
@@ -22,14 +23,14 @@ func TestMemory(t *testing.T) {
 	const keys = 50
 	rng := rand.New(rand.NewPCG(1, 1))
 	m := newMemory(8 << 10)
-	want := map[string]change{}
+	want := map[string]row.Change{}
 	used := map[string]int{} // the rotation in which each key was last used
 	for rev := uint64(1); rev < 20_000; rev++ {
 		key := fmt.Sprint("k", rng.IntN(keys))
 		before := want[key]
-		c := change{key: key, version: before.next(rev, 0), value: bytes.Repeat([]byte{byte(rev)}, rng.IntN(40))}
+		c := row.Change{Key: key, Version: before.Next(rev, 0), Value: bytes.Repeat([]byte{byte(rev)}, rng.IntN(40))}
 		if rng.IntN(5) > 0 {
-			c.version = before.put(c.version, uint64(rng.IntN(3)))
+			c.Version = before.Put(c.Version, uint64(rng.IntN(3)))
 		}
 		m.change(&c)
 		want[key], used[key] = c, m.rotations
@@ -65,12 +66,12 @@ func TestMemory(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !slices.Equal(v.marks, c.marks) {
-				t.Fatalf("revision %d: %s has marks %v, want %v", rev, key, v.marks, c.marks)
+			if !slices.Equal(v.Marks, c.Marks) {
+				t.Fatalf("revision %d: %s has marks %v, want %v", rev, key, v.Marks, c.Marks)
 			}
-			v.marks, c.marks = nil, nil
-			if fmt.Sprint(v) != fmt.Sprint(c.version) || r.value() != nil && !bytes.Equal(r.value(), c.value) {
-				t.Fatalf("revision %d: %s is %+v with %x, want %+v with %x", rev, key, v, r.value(), c.version, c.value)
+			v.Marks, c.Marks = nil, nil
+			if fmt.Sprint(v) != fmt.Sprint(c.Version) || r.value() != nil && !bytes.Equal(r.value(), c.Value) {
+				t.Fatalf("revision %d: %s is %+v with %x, want %+v with %x", rev, key, v, r.value(), c.Version, c.Value)
 			}
 		}
 	}
@@ -107,7 +108,7 @@ func TestMemoryIsReturned(t *testing.T) {
 	for _, blocks := range []int{40, 40, 20, 20, 40, 40} {
 		for len(m.young.blocks) < blocks {
 			key++
-			m.change(&change{key: fmt.Sprint(key), version: version{mod: 1, create: 1, number: 1}, value: make([]byte, 4000)})
+			m.change(&row.Change{Key: fmt.Sprint(key), Version: row.Version{Mod: 1, Create: 1, Number: 1}, Value: make([]byte, 4000)})
 		}
 		for _, p := range m.changed {
 			r := m.young.record(p)
@@ -133,7 +134,7 @@ func testMissingKeyIsCached(t *testing.T) {
 		x.mu.RLock()
 		defer x.mu.RUnlock()
 		r := x.mu.find(key)
-		return r != nil && r.head().create == 0
+		return r != nil && r.head().Create == 0
 	}
 	missing := func() {
 		t.Helper()
@@ -161,7 +162,7 @@ func TestLoadedValuesAreBounded(t *testing.T) {
 	m := newMemory(8 * blockBytes)
 	defer m.allocated.free()
 	for i := range 400 {
-		m.change(&change{key: fmt.Sprint(i % 100), version: version{mod: 1, create: 1, number: 1}, value: make([]byte, 200_000+100*i)})
+		m.change(&row.Change{Key: fmt.Sprint(i % 100), Version: row.Version{Mod: 1, Create: 1, Number: 1}, Value: make([]byte, 200_000+100*i)})
 	}
 	if m.young.bytes > m.limit*3/2 {
 		t.Errorf("%d bytes, with a limit of %d", m.young.bytes, m.limit)

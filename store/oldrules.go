@@ -8,6 +8,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // The entries that a release of format 0 has written must have the same effects here as they had
@@ -26,7 +27,7 @@ var oldLimits = limits{rangeKeys: maxRangeKeys, rangeBytes: MaxRangeBytes, respo
 func (a *applier) oldRules() format0.Rules {
 	return format0.Rules{Batch: a.batch, Revision: uint64(a.st.Revision), LeaseOf: func(key []byte) (uint64, error) {
 		v, err := a.newest(key)
-		return v.lease, err
+		return v.Lease, err
 	}}
 }
 
@@ -52,14 +53,14 @@ func (a *applier) dropOldRules() error {
 		return nil
 	}
 	a.st.oldRules, a.limits = false, a.s.opts.limits
-	return a.dropSpace(spaceOldRules)
+	return a.dropSpace(row.SpaceOldRules)
 }
 
 // noteOldEntry records the changes of an entry that was applied by the old rules.
-func (a *applier) noteOldEntry(changes []change) error {
+func (a *applier) noteOldEntry(changes []row.Change) error {
 	return a.oldRules().NoteEntry(a.st.TimeMillis, func(yield func(format0.Change) bool) {
 		for i := range changes {
-			if c := &changes[i]; !yield(format0.Change{Key: []byte(c.key), Revision: c.mod, Sub: c.sub}) {
+			if c := &changes[i]; !yield(format0.Change{Key: []byte(c.Key), Revision: c.Mod, Sub: c.Sub}) {
 				return
 			}
 		}
@@ -106,5 +107,5 @@ func (a *applier) openOldSession(s *session) error {
 	}
 	s.used = use{time: a.st.TimeMillis, index: a.st.Index + 1}
 	a.sessions.add(s)
-	return a.batch.Set(sessionKey(s.id), s.append(nil), nil)
+	return a.batch.Set(row.SessionKey(s.id), s.append(nil), nil)
 }

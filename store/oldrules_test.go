@@ -14,6 +14,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // oldBackup returns a backup of format 0.
@@ -81,7 +82,7 @@ func TestOldRulesEnd(t *testing.T) {
 		t.Fatalf("after the mark: %+v", st)
 	}
 	var err error
-	for k := range rowKeys(s.eng.Load().db, []byte{spaceOldRules}, []byte{spaceOldRules + 1}, &err) {
+	for k := range row.Keys(s.eng.Load().db, []byte{row.SpaceOldRules}, []byte{row.SpaceOldRules + 1}, &err) {
 		t.Fatalf("row %x is left over", k)
 	}
 
@@ -157,7 +158,7 @@ func TestConvertedHistoryIsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	left := 0
-	for range rowKeys(s.eng.Load().db, []byte{spaceChange}, []byte{spaceChange + 1}, &err) {
+	for range row.Keys(s.eng.Load().db, []byte{row.SpaceChange}, []byte{row.SpaceChange + 1}, &err) {
 		left++
 	}
 	if got, _, err2 := s.HashAt(0); got != want || left != items || err != nil || err2 != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 const outlineMagic = "replkvO1"
@@ -30,12 +31,12 @@ func (s *Store) Outline() []byte {
 	}
 	members := *s.members.Load() // at least as new as st, which is what Judge needs
 	b := []byte(outlineMagic)
-	row := func(key, value []byte) { b = appendBytes(appendBytes(b, key), value) }
-	row(stateKey, st.append(nil))
-	row(configKey, config)
+	add := func(key, value []byte) { b = row.AppendBytes(row.AppendBytes(b, key), value) }
+	add(row.StateKey, st.append(nil))
+	add(row.ConfigKey, config)
 	for _, id := range slices.Sorted(maps.Keys(members)) {
 		m := members[id]
-		row(memberKey(id), m.append(nil))
+		add(row.MemberKey(id), m.append(nil))
 	}
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
@@ -82,9 +83,9 @@ func writeOutline(db *pebble.DB, outline []byte) error {
 		crc32.Checksum(outline[:end], castagnoli) != binary.LittleEndian.Uint32(outline[end:]) {
 		return fmt.Errorf("%w: the outline of the state is damaged", kv.ErrCorrupt)
 	}
-	for r := (reader{b: outline[len(outlineMagic):end]}); len(r.b) > 0; {
-		key, value := r.bytes(), r.bytes()
-		if r.short || len(key) == 0 {
+	for r := (row.Reader{Rest: outline[len(outlineMagic):end]}); len(r.Rest) > 0; {
+		key, value := r.Bytes(), r.Bytes()
+		if r.Short || len(key) == 0 {
 			return fmt.Errorf("%w: the outline of the state has an invalid row", kv.ErrCorrupt)
 		}
 		if err := db.Set(key, value, pebble.NoSync); err != nil {

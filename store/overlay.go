@@ -1,21 +1,15 @@
 package store
 
-import "slices"
+import (
+	"slices"
 
-// change is a change to a key, either in the open batch or being published.
-type change struct {
-	key string
-	version
-	value []byte
-	held  uint64 // lease that the key was attached to before the change
-	ttl   uint64 // if not 0, the key's own lease is created or renewed with this TTL
-	older int    // 1 + position of the previous change to the same key; 0 if there is none
-}
+	"github.com/replkv/replkv/store/internal/row"
+)
 
 // overlay contains the changes in the open Pebble batch. An indexed Pebble batch would be more
 // expensive, because it inserts every write into a skip list.
 type overlay struct {
-	changes []change
+	changes []row.Change
 	byKey   map[string]int // newest change to each key
 	sorted  []string       // the keys of byKey in order, except for added; nil until inRange needs them
 	added   []string       // the keys that are new since sorted was brought up to date
@@ -34,7 +28,7 @@ func (o *overlay) reset() {
 		clear(o.byKey)
 	} else { // the time to clear a map follows the most keys that it has ever had
 		for i := range o.changes {
-			delete(o.byKey, o.changes[i].key)
+			delete(o.byKey, o.changes[i].Key)
 		}
 	}
 	clear(o.changes)
@@ -42,29 +36,29 @@ func (o *overlay) reset() {
 	o.sorted, o.added, o.deleted = nil, nil, 0
 }
 
-func (o *overlay) add(c change) {
+func (o *overlay) add(c row.Change) {
 	if o.byKey == nil {
 		o.byKey = make(map[string]int)
 	}
-	if i, ok := o.byKey[c.key]; ok {
-		c.older = i + 1
+	if i, ok := o.byKey[c.Key]; ok {
+		c.Older = i + 1
 	} else if o.sorted != nil {
-		o.added = append(o.added, c.key)
+		o.added = append(o.added, c.Key)
 	}
-	if !c.live() {
+	if !c.Live() {
 		o.deleted++
 	}
-	o.byKey[c.key] = len(o.changes)
+	o.byKey[c.Key] = len(o.changes)
 	o.changes = append(o.changes, c)
 }
 
 // cut undoes all changes except for the first mark ones.
 func (o *overlay) cut(mark int) {
 	for i := len(o.changes) - 1; i >= mark; i-- {
-		if c := &o.changes[i]; c.older > 0 {
-			o.byKey[c.key] = c.older - 1
+		if c := &o.changes[i]; c.Older > 0 {
+			o.byKey[c.Key] = c.Older - 1
 		} else {
-			delete(o.byKey, c.key)
+			delete(o.byKey, c.Key)
 		}
 	}
 	if mark < len(o.changes) {
@@ -75,7 +69,7 @@ func (o *overlay) cut(mark int) {
 }
 
 // get returns the newest change to key, or nil if there is none.
-func (o *overlay) get(key []byte) *change {
+func (o *overlay) get(key []byte) *row.Change {
 	if i, ok := o.byKey[string(key)]; ok {
 		return &o.changes[i]
 	}
@@ -86,8 +80,8 @@ func (o *overlay) get(key []byte) *change {
 func (o *overlay) sort() {
 	if o.sorted == nil {
 		for i := range o.changes { // byKey may be much larger; see reset
-			if c := &o.changes[i]; c.older == 0 {
-				o.sorted = append(o.sorted, c.key)
+			if c := &o.changes[i]; c.Older == 0 {
+				o.sorted = append(o.sorted, c.Key)
 			}
 		}
 		slices.Sort(o.sorted)
@@ -105,10 +99,10 @@ func (o *overlay) sort() {
 
 // inRange returns the newest change to each key in the range, sorted by key. The changes are valid
 // until the next call to add.
-func (o *overlay) inRange(from, to []byte, open bool) []*change {
+func (o *overlay) inRange(from, to []byte, open bool) []*row.Change {
 	o.sort()
 	at, _ := slices.BinarySearch(o.sorted, string(from))
-	var out []*change
+	var out []*row.Change
 	for _, key := range o.sorted[at:] {
 		if !open && key >= string(to) {
 			break
@@ -119,11 +113,11 @@ func (o *overlay) inRange(from, to []byte, open bool) []*change {
 }
 
 // versions returns the newest version of each changed key in the range, sorted by key.
-func (o *overlay) versions(from, to []byte, open bool) []keyVersion {
+func (o *overlay) versions(from, to []byte, open bool) []row.KeyVersion {
 	changes := o.inRange(from, to, open)
-	out := make([]keyVersion, len(changes))
+	out := make([]row.KeyVersion, len(changes))
 	for i, c := range changes {
-		out[i] = keyVersion{[]byte(c.key), c.version}
+		out[i] = row.KeyVersion{Key: []byte(c.Key), Version: c.Version}
 	}
 	return out
 }

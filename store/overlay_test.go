@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // TestOverlayOrder mixes changes, ranges and undone changes.
@@ -14,17 +16,17 @@ func TestOverlayOrder(t *testing.T) {
 	for range 300 {
 		mark := len(o.changes)
 		for range rng.IntN(8) {
-			o.add(change{key: fmt.Sprint(rng.IntN(1000))})
+			o.add(row.Change{Key: fmt.Sprint(rng.IntN(1000))})
 		}
 		if rng.IntN(10) == 0 {
 			o.cut(mark)
 		}
 		var got, want []string
 		for _, c := range o.inRange(nil, nil, true) {
-			got = append(got, c.key)
+			got = append(got, c.Key)
 		}
 		for _, c := range o.changes {
-			want = append(want, c.key)
+			want = append(want, c.Key)
 		}
 		if slices.Sort(want); !slices.Equal(got, slices.Compact(want)) {
 			t.Fatalf("got %q, want %q", got, want)
@@ -36,10 +38,10 @@ func TestOverlayOrder(t *testing.T) {
 // and that later batches do not have to clear a large map.
 func TestOverlayOfLargeDeletion(t *testing.T) {
 	var o overlay
-	o.add(change{key: "z"})
+	o.add(row.Change{Key: "z"})
 	o.inRange(nil, nil, true)
 	for i := range 100_000 {
-		if o.add(change{key: fmt.Sprintf("%06d", i)}); o.sorted[0] != "z" {
+		if o.add(row.Change{Key: fmt.Sprintf("%06d", i)}); o.sorted[0] != "z" {
 			t.Error("a change has moved the sorted keys")
 			break
 		}

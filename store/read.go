@@ -1,8 +1,6 @@
 package store
 
 import (
-	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -11,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // Get returns the item stored under key at revision rev, or kv.ErrNotFound. If rev is 0, it reads
@@ -50,11 +49,11 @@ func (s *Store) GetCached(key string) (item kv.Item, ok bool, err error) {
 	}
 	v := r.head()
 	if value := r.value(); value != nil {
-		item = v.item(key)
-		item.Value = clone(value)
+		item = v.Item(key)
+		item.Value = row.Clone(value)
 		return item, true, nil
 	}
-	if !v.live() {
+	if !v.Live() {
 		return item, true, kv.ErrNotFound
 	}
 	return item, false, nil
@@ -68,12 +67,12 @@ func (x *index) get(key string, rev uint64) (kv.Item, error) {
 		r := x.mu.find([]byte(key))
 		if value := r.value(); value != nil && r.mod() <= rev {
 			v := r.head()
-			item := v.item(key)
-			item.Value = clone(value)
+			item := v.Item(key)
+			item.Value = row.Clone(value)
 			x.mu.RUnlock()
 			return item, nil
 		}
-		var v version
+		var v row.Version
 		var err error
 		if r != nil {
 			v, err = r.version()
@@ -82,48 +81,31 @@ func (x *index) get(key string, rev uint64) (kv.Item, error) {
 		x.mu.RUnlock()
 		if r == nil && !absent {
 			x.visits.Add(1)
-			v, err = newestRow(x.db, key)
+			v, err = row.ReadNewest(x.db, key)
 		}
 		switch {
 		case err != nil:
 			return kv.Item{}, err
-		case v.mod > rev:
-			return itemAt(x.db, key, v, rev)
-		case !v.live():
+		case v.Mod > rev:
+			return row.ItemAt(x.db, key, v, rev)
+		case !v.Live():
 			if r == nil {
 				x.read(key, &v, nil, rotations)
 			}
 			return kv.Item{}, kv.ErrNotFound
 		}
-		item := v.item(key)
+		item := v.Item(key)
 		x.visits.Add(1)
-		if _, item.Value, err = changeRow(x.db, v.mod, key); err == nil {
+		if _, item.Value, err = row.ReadChange(x.db, v.Mod, key); err == nil {
 			x.read(key, &v, item.Value, rotations)
 			return item, nil
 		}
 		// If the key has changed since v was read, that version may be gone, so try again.
-		if now, err2 := x.newest([]byte(key)); !errors.Is(err, errNoChange) || err2 != nil || now.mod == v.mod {
+		if now, err2 := x.newest([]byte(key)); !errors.Is(err, row.ErrNoChange) || err2 != nil || now.Mod == v.Mod {
 			return item, errors.Join(err, err2)
 		}
 	}
 }
-
-// itemAt returns the item stored under key at revision rev. v must be the newest version of key.
-func itemAt(r pebble.Reader, key string, v version, rev uint64) (item kv.Item, err error) {
-	v, value, err := versionAt(r, key, v, rev)
-	if err != nil || !v.live() {
-		return item, cmp.Or(err, kv.ErrNotFound)
-	}
-	if value == nil {
-		_, value, err = changeRow(r, v.mod, key)
-	}
-	item = v.item(key)
-	item.Value = value
-	return item, err
-}
-
-// clone returns a copy of b. It never returns nil.
-func clone(b []byte) []byte { return append([]byte{}, b...) }
 
 // Check returns an error if the state cannot be read at revision rev.
 func (s *State) Check(rev kv.Revision) error {
@@ -161,27 +143,27 @@ func (s *Store) Scan(r kv.Range, p Page) (items []kv.Item, rev kv.Revision, more
 
 // scan reads a page of r.
 func (s source) scan(r kv.Range, p Page) (items []kv.Item, more bool, err error) {
-	changes := changeReader{from: s.reader()}
-	defer func() { err = errors.Join(err, changes.close()) }()
+	changes := row.ChangeReader{From: s.reader()}
+	defer func() { err = errors.Join(err, changes.Close()) }()
 	size := 0
-	for key, newest := range s.versions(course{span: spanOf(r.Bounds()), reverse: p.Reverse, after: uint64(p.Revision)}, &err) {
-		v, value, err := versionAt(changes.from, key, *newest, uint64(p.Revision))
+	for key, newest := range s.versions(course{Span: row.SpanOf(r.Bounds()), reverse: p.Reverse, after: uint64(p.Revision)}, &err) {
+		v, value, err := row.VersionAt(changes.From, key, *newest, uint64(p.Revision))
 		if err != nil {
 			return nil, false, err
 		}
-		if !v.live() {
+		if !v.Live() {
 			continue
 		}
 		if p.Limit > 0 && len(items) == p.Limit || p.MaxBytes > 0 && size >= p.MaxBytes {
 			return items, true, nil
 		}
-		item := v.item(string(key))
+		item := v.Item(string(key))
 		if !p.KeysOnly {
 			if value == nil {
-				value = s.x.value(key, v.mod)
+				value = s.x.value(key, v.Mod)
 			}
 			if value == nil {
-				if value, err = changes.value(v.mod, key); err != nil {
+				if value, err = changes.Value(v.Mod, key); err != nil {
 					return nil, false, err
 				}
 			}
@@ -191,47 +173,6 @@ func (s source) scan(r kv.Range, p Page) (items []kv.Item, more bool, err error)
 		items = append(items, item)
 	}
 	return items, false, err
-}
-
-// changeReader reads the values of many changes. It uses a single iterator, because adjacent keys
-// were often written one after another, so that their changes are close together.
-type changeReader struct {
-	from pebble.Reader
-	it   *pebble.Iterator // nil before the first call to value
-	key  []byte           // buffer
-}
-
-// value returns the value that key was set to at revision rev. The caller owns it.
-func (c *changeReader) value(rev uint64, key []byte) (value []byte, err error) {
-	b, err := c.row(rev, key)
-	if err != nil {
-		return nil, err
-	}
-	_, value, err = decodeVersion(b, rev)
-	return clone(value), err
-}
-
-// row returns the row of the change to key at revision rev. It is valid until the next call.
-func (c *changeReader) row(rev uint64, key []byte) (b []byte, err error) {
-	defer unpanic(&err)
-	if c.it == nil {
-		lower, upper := spaceBounds(spaceChange)
-		if c.it, err = c.from.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper}); err != nil {
-			return nil, asCorrupt(err)
-		}
-	}
-	c.key = appendChangeKey(c.key[:0], rev, key)
-	if !c.it.SeekGE(c.key) || !bytes.Equal(c.it.Key(), c.key) {
-		return nil, cmp.Or(asCorrupt(c.it.Error()), fmt.Errorf("state: %q at revision %d: %w", key, rev, errNoChange))
-	}
-	return readValue(c.it)
-}
-
-func (c *changeReader) close() error {
-	if c.it == nil {
-		return nil
-	}
-	return c.it.Close()
 }
 
 // HashAt returns a hash of all items at revision rev, and the number of items. Members with
@@ -267,9 +208,9 @@ func (s *Store) Plant(key, value string) error {
 	}
 	defer e.release()
 	v, err := e.index.newest([]byte(key))
-	if err != nil || !v.live() {
+	if err != nil || !v.Live() {
 		return errors.Join(err, kv.ErrNotFound)
 	}
 	e.index.forget(key)
-	return e.db.Set(appendChangeKey(nil, v.mod, key), append(v.append(nil), value...), pebble.NoSync)
+	return e.db.Set(row.AppendChangeKey(nil, v.Mod, key), append(v.Append(nil), value...), pebble.NoSync)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // This file returns the space of garbage to the file system. garbage.go decides which garbage.
@@ -109,7 +110,7 @@ func (e *engine) compactRemoved(ctx context.Context) error {
 		return err
 	}
 	e.index.dropped = 0
-	return postponed(e.compact(ctx, []byte{0}, numberKey(spaceChange, uint64(e.removing.Load())+1))) // later changes are all needed
+	return postponed(e.compact(ctx, []byte{0}, row.NumberKey(row.SpaceChange, uint64(e.removing.Load())+1))) // later changes are all needed
 }
 
 // errPostponed marks an error that does not stop the store, such as a compaction that finds no space. The

@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // remotes simulates clients with sessions. Each entry in the log contains one batch.
@@ -204,7 +205,7 @@ func TestSessionsExpire(t *testing.T) {
 	if got := len(r.s.apply.applier.sessions.byID); got != 1 {
 		t.Errorf("%d sessions are left", got)
 	}
-	it, err := r.s.eng.Load().db.NewIter(&pebble.IterOptions{LowerBound: []byte{spaceResult}, UpperBound: []byte{spaceResult + 1}})
+	it, err := r.s.eng.Load().db.NewIter(&pebble.IterOptions{LowerBound: []byte{row.SpaceResult}, UpperBound: []byte{row.SpaceResult + 1}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,11 +4,12 @@ import (
 	"encoding/binary"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 const removedVersion = 1
 
-func removedKey(id string) []byte { return append([]byte{spaceRemoved}, id...) }
+func removedKey(id string) []byte { return append([]byte{row.SpaceRemoved}, id...) }
 
 // Removed reports whether the member with this ID was removed and has not been added again. The
 // state remembers only removals in format 2 or later.
@@ -18,9 +19,9 @@ func (s *Store) Removed(id string) (bool, error) {
 		return false, err
 	}
 	defer e.release()
-	row, err := getCopy(e.db, removedKey(id))
+	b, err := row.Get(e.db, removedKey(id))
 	s.notice(e, &err)
-	return row != nil, err
+	return b != nil, err
 }
 
 // noteRemoved records that the configuration at index has removed a member.
@@ -28,9 +29,9 @@ func (a *applier) noteRemoved(id string, index uint64) error {
 	if !a.remembersRemoved() {
 		return nil
 	}
-	row := binary.AppendUvarint([]byte{removedVersion}, index)
-	a.scratch = append(a.scratch, row...) // included in the hash of effects
-	return a.batch.Set(removedKey(id), row, nil)
+	b := binary.AppendUvarint([]byte{removedVersion}, index)
+	a.scratch = append(a.scratch, b...) // included in the hash of effects
+	return a.batch.Set(removedKey(id), b, nil)
 }
 
 // noteAdded forgets that a member was removed.

@@ -9,6 +9,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // StreamInfo describes a stream.
@@ -147,7 +148,7 @@ func checkFounding(st State) error {
 // found applies a founding entry.
 func (a *applier) found(e *Entry) error {
 	clear(a.members)
-	if err := errors.Join(a.dropOldRules(), a.dropSessions(), a.dropSpace(spaceMember)); err != nil {
+	if err := errors.Join(a.dropOldRules(), a.dropSessions(), a.dropSpace(row.SpaceMember)); err != nil {
 		return err
 	}
 	a.st.Revision += foundingGap

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // This file reads the changes of one segment, to measure its garbage or to copy the rest.
@@ -22,11 +23,11 @@ const samples = 256
 func (x *index) measure(ctx context.Context, p *piece, edge uint64) (err error) {
 	sizeOf := func(k []byte, it *pebble.Iterator) int {
 		value := it.LazyValue()
-		return len(k) - numberKeyLen + value.Len()
+		return len(k) - row.NumberKeyLen + value.Len()
 	}
 	lower, upper := p.bounds()
 	var found segment
-	for k, it := range rowKeys(x.db, lower, upper, &err) {
+	for k, it := range row.Keys(x.db, lower, upper, &err) {
 		found.add(sizeOf(k, it))
 	}
 	if err != nil {
@@ -36,7 +37,7 @@ func (x *index) measure(ctx context.Context, p *piece, edge uint64) (err error) 
 	rng, stride := rand.New(rand.NewPCG(p.first, uint64(p.gone))), float64(found.size())/samples
 	pace := newPacer(ctx)
 	taken, dead, next, passed := 0, 0, rng.Float64()*stride, 0.0
-	for k, it := range rowKeys(x.db, lower, upper, &err) {
+	for k, it := range row.Keys(x.db, lower, upper, &err) {
 		before := taken
 		for passed += float64(sizeOf(k, it) + rowBytes); taken < samples && next < passed; {
 			taken++
@@ -45,7 +46,7 @@ func (x *index) measure(ctx context.Context, p *piece, edge uint64) (err error) 
 		if taken == before {
 			continue
 		}
-		rev, key, err := splitNumberKey(k)
+		rev, key, err := row.SplitNumberKey(k)
 		if err != nil {
 			return err
 		}
@@ -73,8 +74,8 @@ func (x *index) sharedRevisions(p *piece) (shared map[uint64]bool, err error) {
 	shared = map[uint64]bool{}
 	last := uint64(0)
 	lower, upper := p.bounds()
-	for k := range rowKeys(x.db, lower, upper, &err) {
-		rev, _, err := splitNumberKey(k)
+	for k := range row.Keys(x.db, lower, upper, &err) {
+		rev, _, err := row.SplitNumberKey(k)
 		if err != nil {
 			return nil, err
 		}
@@ -98,8 +99,8 @@ func (x *index) rewrite(ctx context.Context, p *piece, edge uint64) (err error) 
 	b := x.db.NewBatch()
 	kept := segment{first: p.first, settled: true, changed: true}
 	lower, upper := p.bounds()
-	for k, it := range rowKeys(x.db, lower, upper, &err) {
-		rev, key, err := splitNumberKey(k)
+	for k, it := range row.Keys(x.db, lower, upper, &err) {
+		rev, key, err := row.SplitNumberKey(k)
 		if err != nil {
 			return err
 		}
@@ -113,7 +114,7 @@ func (x *index) rewrite(ctx context.Context, p *piece, edge uint64) (err error) 
 			err = b.Delete(k, nil)
 		} else {
 			var value []byte
-			if value, err = readValue(it); err == nil {
+			if value, err = row.ReadValue(it); err == nil {
 				kept.add(len(key) + len(value))
 				err = b.Set(k, value, nil)
 			}
@@ -150,7 +151,7 @@ func (x *index) rewrite(ctx context.Context, p *piece, edge uint64) (err error) 
 func (x *index) isGone(rev uint64, key []byte, edge uint64) (bool, error) {
 	v, err := x.newest(key)
 	if err == nil {
-		v, _, err = versionAt(x.db, key, v, edge)
+		v, _, err = row.VersionAt(x.db, key, v, edge)
 	}
-	return v.mod != rev || !v.live(), err
+	return v.Mod != rev || !v.Live(), err
 }

@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // This file writes the rows of changed keys, and shows a walk those that are still waiting.
@@ -75,7 +77,7 @@ func (x *index) begin(w *walk) error {
 	for end := math.MaxInt; end > 0; {
 		x.mu.Lock()
 		var rows []keyRow
-		rows, end = x.takeRows(w.span, end)
+		rows, end = x.takeRows(w.Span, end)
 		x.mu.Unlock()
 		if err := x.writeRows(rows); err != nil {
 			return err
@@ -92,7 +94,7 @@ func (x *index) beginLocked(w *walk, most int) (ok bool, err error) {
 	}
 	x.mu.RLock()
 	w.births = x.mu.births
-	w.waiting, ok, err = x.mu.waiting(w.span, most)
+	w.waiting, ok, err = x.mu.waiting(w.Span, most)
 	n := len(x.mu.changed)
 	x.mu.RUnlock()
 	if !ok || err != nil {
@@ -101,17 +103,17 @@ func (x *index) beginLocked(w *walk, most int) (ok bool, err error) {
 	if x.searched.Add(int64(n + costOfMerging*len(w.waiting))); x.searchedTooLong(n) {
 		x.full()
 	}
-	slices.SortFunc(w.waiting, func(a, b keyVersion) int { return bytes.Compare(a.key, b.key) })
-	w.it, err = x.db.NewIter(&pebble.IterOptions{LowerBound: []byte(w.lower), UpperBound: []byte(w.upper)})
-	return true, asCorrupt(err)
+	slices.SortFunc(w.waiting, func(a, b row.KeyVersion) int { return bytes.Compare(a.Key, b.Key) })
+	w.it, err = x.db.NewIter(&pebble.IterOptions{LowerBound: []byte(w.Lower), UpperBound: []byte(w.Upper)})
+	return true, row.AsCorrupt(err)
 }
 
 // waiting returns the keys in s whose rows have not been written. ok is false if there are more than most.
-func (m *memory) waiting(s span, most int) (keys []keyVersion, ok bool, err error) {
+func (m *memory) waiting(s row.Span, most int) (keys []row.KeyVersion, ok bool, err error) {
 	var copies []byte
 	for _, p := range m.changed {
 		r := m.young.record(p)
-		if r.flags()&recordChanged == 0 || !s.has(r.key()) {
+		if r.flags()&recordChanged == 0 || !s.Has(r.key()) {
 			continue
 		}
 		v, err := r.version()
@@ -119,7 +121,7 @@ func (m *memory) waiting(s span, most int) (keys []keyVersion, ok bool, err erro
 			return nil, false, err
 		}
 		copies = append(copies, r.key()...)
-		keys = append(keys, keyVersion{slices.Clip(copies[len(copies)-len(r.key()):]), v})
+		keys = append(keys, row.KeyVersion{Key: slices.Clip(copies[len(copies)-len(r.key()):]), Version: v})
 	}
 	return keys, true, nil
 }
@@ -150,7 +152,7 @@ func (x *index) writeStep(end bool) (more bool, err error) {
 		return false, x.eng.failed.err
 	}
 	x.mu.Lock()
-	rows, left := x.takeRows(allKeys, math.MaxInt)
+	rows, left := x.takeRows(row.AllKeys, math.MaxInt)
 	if left > 0 {
 		x.mu.Unlock()
 		return true, x.writeRows(rows)
@@ -184,7 +186,7 @@ func (x *index) writeStep(end bool) (more bool, err error) {
 	// When the index is loaded again, only the changes after this revision have to be searched for
 	// keys without a row. The revision is committed together with the segments, which have counted the
 	// changes up to the same revision.
-	if err := last.Set(indexedKey, binary.BigEndian.AppendUint64(nil, uint64(st.Revision)), nil); err != nil {
+	if err := last.Set(row.IndexedKey, binary.BigEndian.AppendUint64(nil, uint64(st.Revision)), nil); err != nil {
 		return false, err
 	}
 	if err := x.eng.commit(last); err != nil {
@@ -197,11 +199,11 @@ func (x *index) writeStep(end bool) (more bool, err error) {
 // takeRows returns the rows of up to sizes.changed changed keys in s, which are valid until the next
 // call. It searches backwards from position end of memory.changed, and returns where to continue.
 // The caller must hold x.writing and x.mu, and must write the rows.
-func (x *index) takeRows(s span, end int) (_ []keyRow, left int) {
+func (x *index) takeRows(s row.Span, end int) (_ []keyRow, left int) {
 	rows, values, changed := x.rows[:0], x.values[:0], x.mu.changed
 	for end = min(end, len(changed)); end > 0 && len(rows) < x.sizes.changed; end-- {
 		r := x.mu.young.record(changed[end-1])
-		if !s.has(r.key()) {
+		if !s.Has(r.key()) {
 			continue
 		}
 		changed[end-1], changed = changed[len(changed)-1], changed[:len(changed)-1]
@@ -211,7 +213,7 @@ func (x *index) takeRows(s span, end int) (_ []keyRow, left int) {
 		r.setFlags(r.flags() &^ recordChanged)
 		// The keys are copied, because sorting is much faster if they are close to each other.
 		from := len(values)
-		values = appendUserKey(values, r.key())
+		values = row.AppendUserKey(values, r.key())
 		middle := len(values)
 		values = append(binary.AppendUvarint(values, r.mod()), r.encoded()...)
 		rows = append(rows, keyRow{values[from:middle], values[middle:]})

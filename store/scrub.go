@@ -8,6 +8,7 @@ import (
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // Scrub verifies the checksums in the tables, value files and manifest of the state. If a file is damaged or missing,
@@ -76,7 +77,7 @@ func (e *engine) scrubFile(fs disk.FS, name string) error {
 	defer pin.Close()
 	path := fs.PathJoin(e.dir, name)
 	damage := func() (err error) {
-		defer unpanic(&err)
+		defer row.Unpanic(&err)
 		return disk.VerifyOnDisk(fs, path)
 	}()
 	if damage == nil || disk.NoResources(damage) {

@@ -10,6 +10,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // seedIndex is the index and term of a seeded state. It is not 0, because a founding at index 1 would
@@ -50,7 +51,7 @@ func (w *rowWriter) seed(ctx context.Context, o Options, seed bridge.Seed) error
 		return err
 	}
 	last := kv.Revision(1)
-	err = w.copyChanges(st, func(add func(k, row []byte) error) error {
+	err = w.copyChanges(st, func(add func(k, encoded []byte) error) error {
 		return seed.Items(func(it kv.Item) error {
 			if it.Key == "" || it.Version < 1 || it.CreateRevision < 1 || it.CreateRevision > it.ModRevision || it.ModRevision < last || it.ModRevision > st.Revision {
 				return fmt.Errorf("%w: key %.200q has version %d and revisions %d and %d, which is impossible", kv.ErrCorrupt, it.Key, it.Version, it.CreateRevision, it.ModRevision)
@@ -59,18 +60,18 @@ func (w *rowWriter) seed(ctx context.Context, o Options, seed bridge.Seed) error
 			if err := errors.Join(context.Cause(ctx), w.attach(leases, &o.limits, &it)); err != nil {
 				return err
 			}
-			v := version{mod: uint64(it.ModRevision), create: uint64(it.CreateRevision), number: uint64(it.Version), lease: uint64(it.Lease), height: 1}
-			return add(appendChangeKey(nil, v.mod, it.Key), slices.Concat(v.append(nil), it.Value))
+			v := row.Version{Mod: uint64(it.ModRevision), Create: uint64(it.CreateRevision), Number: uint64(it.Version), Lease: uint64(it.Lease), Height: 1}
+			return add(row.AppendChangeKey(nil, v.Mod, it.Key), slices.Concat(v.Append(nil), it.Value))
 		})
 	})
 	for i := 0; i < len(seed.Leases) && err == nil; i++ {
 		id := seed.Leases[i].ID
-		err = w.set(leaseKey(id), leases[id].append(nil))
+		err = w.set(row.LeaseKey(id), leases[id].append(nil))
 	}
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(w.set(stateKey, st.append(nil)), w.commit()); err != nil {
+	if err := errors.Join(w.set(row.StateKey, st.append(nil)), w.commit()); err != nil {
 		return err
 	}
 	return w.e.flush(true)
@@ -104,5 +105,5 @@ func (w *rowWriter) attach(leases map[kv.LeaseID]*Lease, limits *limits, it *kv.
 	if keys, bytes := limits.perLease(command.NewestFormat); l.Keys > keys || l.KeyBytes > bytes {
 		return fmt.Errorf("%w: lease %d exceeds %d keys or %d bytes of keys", kv.ErrTooLarge, l.ID, keys, bytes)
 	}
-	return w.set(heldKey(l.ID, it.Key), nil)
+	return w.set(row.HeldKey(l.ID, it.Key), nil)
 }

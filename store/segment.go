@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/radix"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // segment is a range of consecutive changes. It keeps count of them, so that it can be removed as a
@@ -88,15 +89,15 @@ func (l segments) at(rev uint64) int {
 }
 
 // count adds a new change to the last segment.
-func (l segments) count(v *version, bytes int) {
+func (l segments) count(v *row.Version, bytes int) {
 	s := &l[len(l)-1]
 	s.changed = true
 	s.add(bytes)
-	if !v.live() {
-		s.list = binary.AppendVarint(s.list, int64(v.mod-s.first))
+	if !v.Live() {
+		s.list = binary.AppendVarint(s.list, int64(v.Mod-s.first))
 	}
-	if v.prev != 0 && !v.first() { // the previous change is a put
-		s.list = binary.AppendVarint(s.list, int64(v.prev-s.first))
+	if v.Prev != 0 && !v.First() { // the previous change is a put
+		s.list = binary.AppendVarint(s.list, int64(v.Prev-s.first))
 	}
 }
 
@@ -196,7 +197,7 @@ func (s *segment) append(dst []byte) []byte {
 }
 
 func decodeSegment(first uint64, b []byte) (segment, error) {
-	v, rest, err := decodeRow("segment", b, segmentVersion, 4)
+	v, rest, err := row.Decode("segment", b, segmentVersion, 4)
 	if err != nil {
 		return segment{}, err
 	}
@@ -209,19 +210,19 @@ func decodeSegment(first uint64, b []byte) (segment, error) {
 // write adds a segment's row and the new part of its list to b. indexed is the revision up to which
 // changes have been counted. It makes the key of the new part unique.
 func (s *segment) write(b *pebble.Batch, indexed uint64) error {
-	if err := b.Set(numberKey(spaceSegment, s.first), s.append(nil), nil); err != nil || len(s.list) == 0 {
+	if err := b.Set(row.NumberKey(row.SpaceSegment, s.first), s.append(nil), nil); err != nil || len(s.list) == 0 {
 		return err
 	}
 	return b.Set(listKey(s.first, indexed), s.list, nil)
 }
 
 func listKey(first, indexed uint64) []byte {
-	return binary.BigEndian.AppendUint64(numberKey(spaceList, first), indexed)
+	return binary.BigEndian.AppendUint64(row.NumberKey(row.SpaceList, first), indexed)
 }
 
 // readList returns a segment's list, sorted.
 func readList(r pebble.Reader, first uint64) (list []uint64, err error) {
-	for _, b := range rows(r, numberKey(spaceList, first), numberKey(spaceList, first+1), &err) {
+	for _, b := range row.All(r, row.NumberKey(row.SpaceList, first), row.NumberKey(row.SpaceList, first+1), &err) {
 		if list, err = appendList(list, b, first); err != nil {
 			return nil, err
 		}
@@ -243,9 +244,9 @@ func appendList(list []uint64, b []byte, first uint64) ([]uint64, error) {
 }
 
 func loadSegments(r pebble.Reader) (l segments, err error) {
-	lower, upper := spaceBounds(spaceSegment)
-	for k, b := range rows(r, lower, upper, &err) {
-		first, _, err := splitNumberKey(k)
+	lower, upper := row.SpaceBounds(row.SpaceSegment)
+	for k, b := range row.All(r, lower, upper, &err) {
+		first, _, err := row.SplitNumberKey(k)
 		s, err2 := decodeSegment(first, b)
 		if err = errors.Join(err, err2); err != nil {
 			return nil, err

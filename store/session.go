@@ -13,6 +13,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // Sessions make it safe to retry a batch. A batch, identified by (session, seq), takes effect at
@@ -153,7 +154,7 @@ func (s *session) append(dst []byte) []byte {
 }
 
 func decodeSession(b []byte) (*session, error) {
-	v, rest, err := decodeRow("session", b, sessionVersion, 6)
+	v, rest, err := row.Decode("session", b, sessionVersion, 6)
 	if err != nil {
 		return nil, err
 	}
@@ -161,22 +162,22 @@ func decodeSession(b []byte) (*session, error) {
 	if v[5] > command.SessionWindow {
 		return nil, fmt.Errorf("%w: session row has too many results (%d)", kv.ErrCorrupt, v[5])
 	}
-	r := reader{b: rest}
+	r := row.Reader{Rest: rest}
 	for range v[5] {
-		ahead, size := r.uvarint(), r.uvarint()
-		if r.short || ahead == 0 || ahead > command.SessionWindow || size > 1<<30 || s.result(s.lowWater+ahead) != nil {
+		ahead, size := r.Uvarint(), r.Uvarint()
+		if r.Short || ahead == 0 || ahead > command.SessionWindow || size > 1<<30 || s.result(s.lowWater+ahead) != nil {
 			return nil, fmt.Errorf("%w: session row has an invalid result: offset %d, %d bytes", kv.ErrCorrupt, ahead, size)
 		}
 		s.results = append(s.results, keptResult{s.lowWater + ahead, int(size)})
 	}
-	s.member = string(r.b)
+	s.member = string(r.Rest)
 	return s, nil
 }
 
 func loadSessions(db *pebble.DB) (t sessions, err error) {
 	var all []*session
-	lower, upper := spaceBounds(spaceSession)
-	for k, b := range rows(db, lower, upper, &err) {
+	lower, upper := row.SpaceBounds(row.SpaceSession)
+	for k, b := range row.All(db, lower, upper, &err) {
 		s, err := decodeSession(b)
 		if err == nil && len(k) != 1+len(s.id) {
 			err = fmt.Errorf("%w: invalid session key %x", kv.ErrCorrupt, k)
@@ -269,7 +270,7 @@ func (a *applier) keptAnswer(s *session, r *keptResult) (*command.BatchResult, e
 		enc = slices.Clone(enc)
 	} else {
 		var err error
-		if enc, err = getCopy(a.db, resultKey(s.id, r.seq)); err != nil {
+		if enc, err = row.Get(a.db, row.ResultKey(s.id, r.seq)); err != nil {
 			return nil, err
 		}
 	}
@@ -294,7 +295,7 @@ func (a *applier) keepResult(b *command.Batch, s *session, res *command.BatchRes
 		enc = command.AppendResult(nil, res.WithoutResponses())
 	}
 	if a.sessions.fits(s, len(enc)) {
-		if err := a.batch.Set(resultKey(s.id, b.Seq), enc, nil); err != nil {
+		if err := a.batch.Set(row.ResultKey(s.id, b.Seq), enc, nil); err != nil {
 			return err
 		}
 		a.openResults[resultID{s.id, b.Seq}] = enc
@@ -315,7 +316,7 @@ func (a *applier) dropResults(s *session, upTo uint64) error {
 		}
 		if r.bytes > 0 {
 			a.sessions.count(s, -r.bytes)
-			err = errors.Join(err, a.batch.Delete(resultKey(s.id, r.seq), nil))
+			err = errors.Join(err, a.batch.Delete(row.ResultKey(s.id, r.seq), nil))
 		}
 		return true
 	})
@@ -327,7 +328,7 @@ func (a *applier) useSession(s *session) error {
 	a.uses++
 	s.used = use{a.st.TimeMillis, a.at, a.uses}
 	a.sessions.place(s)
-	return a.batch.Set(sessionKey(s.id), s.append(nil), nil)
+	return a.batch.Set(row.SessionKey(s.id), s.append(nil), nil)
 }
 
 // openSession opens a session and ends the member's previous one. Batches from the old session that
@@ -432,12 +433,12 @@ func (a *applier) endSessionsOf(member string) error {
 func (a *applier) dropSessions() error {
 	a.sessions = newSessions()
 	clear(a.openResults)
-	return errors.Join(a.dropSpace(spaceSession), a.dropSpace(spaceResult))
+	return errors.Join(a.dropSpace(row.SpaceSession), a.dropSpace(row.SpaceResult))
 }
 
 // dropSpace deletes all rows in a space.
 func (a *applier) dropSpace(space byte) error {
-	lower, upper := spaceBounds(space)
+	lower, upper := row.SpaceBounds(space)
 	return a.batch.DeleteRange(lower, upper, nil)
 }
 
@@ -447,5 +448,5 @@ func (a *applier) endSession(s *session) error {
 	}
 	a.sessions.unlist(s)
 	delete(a.sessions.byID, s.id)
-	return a.batch.Delete(sessionKey(s.id), nil)
+	return a.batch.Delete(row.SessionKey(s.id), nil)
 }

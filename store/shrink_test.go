@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // TestSmallBatchesAfterALargeOne checks that apply gives up the maps that a large batch has grown. The time
@@ -43,12 +44,12 @@ func TestSmallBatchesAfterALargeOne(t *testing.T) {
 func TestOverlayTouchesOnlyItsChanges(t *testing.T) {
 	var o overlay
 	for i := range maxApplyRows {
-		o.add(change{key: fmt.Sprint(i)})
+		o.add(row.Change{Key: fmt.Sprint(i)})
 	}
 	o.reset()
 	o.byKey["planted"] = 0
-	o.add(change{key: "k"})
-	o.add(change{key: "k"})
+	o.add(row.Change{Key: "k"})
+	o.add(row.Change{Key: "k"})
 	if n := len(o.inRange(nil, nil, true)); n != 1 {
 		t.Errorf("a range finds %d keys", n)
 	}

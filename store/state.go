@@ -6,6 +6,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // State describes how far the state machine has applied the log. It is committed in the same Pebble
@@ -68,7 +69,7 @@ func decodeState(b []byte) (State, error) {
 	if len(b) > 0 && b[0] == stateVersionRaised {
 		version = stateVersionRaised
 	}
-	v, rest, err := decodeRow("state", b, version, 7)
+	v, rest, err := row.Decode("state", b, version, 7)
 	if err != nil {
 		return State{}, err
 	}
@@ -77,22 +78,22 @@ func decodeState(b []byte) (State, error) {
 	if len(rest) < len(s.Chain) {
 		return State{}, fmt.Errorf("%w: state row has a hash of %d bytes, want 32", kv.ErrCorrupt, len(rest))
 	}
-	r := reader{b: rest[copy(s.Chain[:], rest):]}
+	r := row.Reader{Rest: rest[copy(s.Chain[:], rest):]}
 	if version == stateVersionRaised {
-		format := r.uvarint()
+		format := r.Uvarint()
 		if format < uint64(command.Format2) || format > uint64(command.NewestFormat) { // checked first, because a later format may add fields
 			return State{}, errFormatTooNew(format)
 		}
 		s.raised = kv.Format(format)
-		if len(r.b) == 1 && r.b[0] != 0 {
-			if flags := r.byte(); flags != stateOldRules {
+		if len(r.Rest) == 1 && r.Rest[0] != 0 {
+			if flags := r.Byte(); flags != stateOldRules {
 				return State{}, fmt.Errorf("%w: state row has unknown flags %#x", kv.ErrFormatTooNew, flags)
 			}
 			s.oldRules = true
 		}
 	}
-	if len(r.b) > 0 {
-		return State{}, fmt.Errorf("%w: state row has %d trailing bytes", kv.ErrCorrupt, len(r.b))
+	if len(r.Rest) > 0 {
+		return State{}, fmt.Errorf("%w: state row has %d trailing bytes", kv.ErrCorrupt, len(r.Rest))
 	}
 	return s, nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // Store is the state machine. Any number of goroutines may read from it. Apply and Install run one
@@ -208,7 +209,7 @@ func (s *Store) load(eng *engine) (c contents, err error) {
 		return c, err
 	}
 	eng.removing.Store(int64(c.state.Compacted)) // some of this history may already be gone
-	if c.config, err = getCopy(eng.db, configKey); err != nil {
+	if c.config, err = row.Get(eng.db, row.ConfigKey); err != nil {
 		return c, err
 	}
 	if c.sessions, err = loadSessions(eng.db); err != nil {
@@ -241,24 +242,11 @@ func (s *Store) adopt(eng *engine, c contents) {
 }
 
 func loadState(r pebble.Reader) (State, error) {
-	b, err := getCopy(r, stateKey)
+	b, err := row.Get(r, row.StateKey)
 	if b == nil {
 		return State{Revision: 1}, err
 	}
 	return decodeState(b)
-}
-
-// getCopy returns a copy of the value of key, or nil if there is none.
-func getCopy(r pebble.Reader, key []byte) ([]byte, error) {
-	v, closer, err := r.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("state: %w", asCorrupt(err))
-	}
-	defer closer.Close()
-	return append([]byte{}, v...), nil
 }
 
 // Progress shows whether a long-running Apply is making progress. If so, looks or tables has

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // The stream of a checkpoint, used by InstallSnapshot and Backup:
@@ -56,12 +57,12 @@ func (h *streamHeader) size() int64 {
 func (h *streamHeader) append(dst []byte) []byte {
 	body := []byte{streamVersion}
 	body = append(body, h.Cluster[:]...)
-	body = appendBytes(body, h.State.append(nil))
-	body = appendBytes(body, h.Config)
+	body = row.AppendBytes(body, h.State.append(nil))
+	body = row.AppendBytes(body, h.Config)
 	body = binary.AppendUvarint(body, h.format)
 	body = binary.AppendUvarint(body, uint64(len(h.files)))
 	for _, f := range h.files {
-		body = appendBytes(body, []byte(f.name))
+		body = row.AppendBytes(body, []byte(f.name))
 		body = binary.AppendUvarint(body, uint64(f.size))
 	}
 	start := len(dst)
@@ -69,10 +70,6 @@ func (h *streamHeader) append(dst []byte) []byte {
 	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(body)))
 	dst = append(dst, body...)
 	return binary.LittleEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
-}
-
-func appendBytes(dst, b []byte) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
 }
 
 // readStreamHeader reads and validates the header of a stream.
@@ -114,12 +111,12 @@ func decodeStreamHeader(b []byte) (*streamHeader, error) {
 	}
 	h := &streamHeader{}
 	copy(h.Cluster[:], b[1:])
-	r := reader{b: b[17:]}
-	state := r.bytes()
-	h.Config = r.bytes()
-	h.format = r.uvarint()
-	files := r.uvarint()
-	if r.short || files > uint64(len(r.b)/2) {
+	r := row.Reader{Rest: b[17:]}
+	state := r.Bytes()
+	h.Config = r.Bytes()
+	h.format = r.Uvarint()
+	files := r.Uvarint()
+	if r.Short || files > uint64(len(r.Rest)/2) {
 		return nil, short
 	}
 	var err error
@@ -130,8 +127,8 @@ func decodeStreamHeader(b []byte) (*streamHeader, error) {
 		return nil, fmt.Errorf("%w: snapshot has engine format %d, but this release supports only formats up to %d", kv.ErrFormatTooNew, h.format, formatVersion)
 	}
 	for range files {
-		f := fileInfo{name: string(r.bytes()), size: int64(r.uvarint())}
-		if r.short || f.size < 0 {
+		f := fileInfo{name: string(r.Bytes()), size: int64(r.Uvarint())}
+		if r.Short || f.size < 0 {
 			return nil, short
 		}
 		if f.name == "." || len(f.name) > maxFileName || strings.ContainsAny(f.name, "/\\:\x00") || !filepath.IsLocal(f.name) {
@@ -139,8 +136,8 @@ func decodeStreamHeader(b []byte) (*streamHeader, error) {
 		}
 		h.files = append(h.files, f)
 	}
-	if len(r.b) > 0 {
-		return nil, fmt.Errorf("%w: snapshot stream header has %d trailing bytes", kv.ErrCorrupt, len(r.b))
+	if len(r.Rest) > 0 {
+		return nil, fmt.Errorf("%w: snapshot stream header has %d trailing bytes", kv.ErrCorrupt, len(r.Rest))
 	}
 	h.Bytes = h.size()
 	return h, nil

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // filter is a Bloom filter of the keys that have a row or are waiting for one. It spares a new key
@@ -151,10 +152,10 @@ func (x *index) findGaps(rest func() error) error {
 // walkAll calls fn with each key that has a row, except in gaps that course.after allows it to jump over.
 func (x *index) walkAll(after uint64, rest func() error, fn func(key []byte)) (err error) {
 	rows := 0
-	for left := allKeys; err == nil && !left.empty(); {
+	for left := row.AllKeys; err == nil && !left.Empty(); {
 		part := left
-		left = span{}
-		for key := range (source{x: x}).versions(course{span: part, after: after, withDeleted: true}, &err) {
+		left = row.Span{}
+		for key := range (source{x: x}).versions(course{Span: part, after: after, withDeleted: true}, &err) {
 			fn(key)
 			if rows++; rows%x.sizes.step == 0 {
 				if err = rest(); err != nil {
@@ -162,7 +163,7 @@ func (x *index) walkAll(after uint64, rest func() error, fn func(key []byte)) (e
 				}
 			}
 			if rows%(x.sizes.step*x.sizes.changed) == 0 { // a walk keeps old files alive, so begin a new one
-				left = span{allKeys.lower + string(key) + "\x00", allKeys.upper}
+				left = row.Span{Lower: row.AllKeys.Lower + string(key) + "\x00", Upper: row.AllKeys.Upper}
 				break
 			}
 		}
@@ -178,8 +179,8 @@ func (x *index) estimateKeys() (int, error) {
 	if c.filter != nil {
 		return c.rows + c.created, nil
 	}
-	bytes, err := x.db.EstimateDiskUsage([]byte(allKeys.lower), []byte(allKeys.upper))
-	return min(c.rows, int(bytes/8)+waiting) + c.created, asCorrupt(err) // c.rows also counts the history
+	bytes, err := x.db.EstimateDiskUsage([]byte(row.AllKeys.Lower), []byte(row.AllKeys.Upper))
+	return min(c.rows, int(bytes/8)+waiting) + c.created, row.AsCorrupt(err) // c.rows also counts the history
 }
 
 // changeCensus calls fn, and then gives the memory what the filters leave.
@@ -216,8 +217,8 @@ func (x *index) explore() (err error) {
 		return nil
 	}
 	live := 0
-	for _, v := range (source{x: x}).versions(course{span: spanOf(e.first, e.last+"\x00", false), after: uint64(rev)}, &err) {
-		if v.live() {
+	for _, v := range (source{x: x}).versions(course{Span: row.SpanOf(e.first, e.last+"\x00", false), after: uint64(rev)}, &err) {
+		if v.Live() {
 			if live++; live > x.sizes.step {
 				break
 			}

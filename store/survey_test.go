@@ -8,6 +8,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 const testQueues, passedItems = 100, 200
@@ -64,9 +65,9 @@ func TestGapReachesLowerBound(t *testing.T) {
 		}
 		wantHead(itemKey(7, passedItems))
 		wantHead(itemKey(7, passedItems))
-		s := spanOf(queue.Bounds())
-		if g, _ := l.s.eng.Load().index.mu.gaps.first(s, false); g.lower != s.lower {
-			t.Errorf("the gap begins at %q, want %q", g.lower, s.lower)
+		s := row.SpanOf(queue.Bounds())
+		if g, _ := l.s.eng.Load().index.mu.gaps.first(s, false); g.Lower != s.Lower {
+			t.Errorf("the gap begins at %q, want %q", g.Lower, s.Lower)
 		}
 		l.one(setOp("q007/!", "x"))
 		wantHead("q007/!")

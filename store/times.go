@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // This file finds the revision of a time.
@@ -34,7 +35,7 @@ func (s *Store) RevisionAt(timeMillis uint64) (kv.Revision, error) {
 	return kv.Revision(rev), nil
 }
 
-// timeStep is the minimum time between two rows in spaceTime, in milliseconds.
+// timeStep is the minimum time between two rows in row.SpaceTime, in milliseconds.
 const timeStep = 1000
 
 // noteTime records the newest revision for RevisionAt, before replicated time advances to now.
@@ -43,15 +44,15 @@ func (a *applier) noteTime(now uint64) error {
 		return nil
 	}
 	a.timed.rev, a.timed.millis = a.st.Revision, a.st.TimeMillis
-	return a.batch.Set(numberKey(spaceTime, uint64(a.st.Revision)), binary.BigEndian.AppendUint64(nil, a.st.TimeMillis), nil)
+	return a.batch.Set(row.NumberKey(row.SpaceTime, uint64(a.st.Revision)), binary.BigEndian.AppendUint64(nil, a.st.TimeMillis), nil)
 }
 
 // newestAt returns the newest revision that was recorded at or before timeMillis, or 0 if there is
 // none.
 func newestAt(r pebble.Reader, timeMillis uint64) (rev uint64, err error) {
-	lower, upper := spaceBounds(spaceTime)
-	for k, b := range rows(r, lower, upper, &err) {
-		at, _, err := splitNumberKey(k)
+	lower, upper := row.SpaceBounds(row.SpaceTime)
+	for k, b := range row.All(r, lower, upper, &err) {
+		at, _, err := row.SplitNumberKey(k)
 		if err != nil || len(b) != 8 {
 			return 0, fmt.Errorf("%w: invalid time row %x: %x", kv.ErrCorrupt, k, b)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // txnRun is a transaction that is being applied. Its changes are staged in the overlay, where its
@@ -161,13 +162,13 @@ func (t *txnRun) set(op *kv.Op, res *kv.OpResult) error {
 	if err != nil {
 		return err
 	}
-	if op.ReturnPrev && before.live() {
+	if op.ReturnPrev && before.Live() {
 		if err := t.add(res, key, &before, false); err != nil {
 			return err
 		}
 	}
 	lease, ttl := t.a.leaseAfter(&before, uint64(op.Lease), command.Millis(op.TTL), op.KeepLease, t.rev, t.sub)
-	if err := t.hold(key, lease, before.lease, ttl); err != nil {
+	if err := t.hold(key, lease, before.Lease, ttl); err != nil {
 		return err
 	}
 	t.a.put(t.rev, key, t.sub, &before, lease, ttl, op.Value)
@@ -211,7 +212,7 @@ func (t *txnRun) hold(key []byte, lease, held, ttl uint64) error {
 }
 
 // add adds an item to the result.
-func (t *txnRun) add(res *kv.OpResult, key []byte, v *version, keysOnly bool) error {
+func (t *txnRun) add(res *kv.OpResult, key []byte, v *row.Version, keysOnly bool) error {
 	item, err := t.a.item(key, v, keysOnly)
 	if err != nil {
 		return err
@@ -237,11 +238,11 @@ func (t *txnRun) looked(key []byte) error {
 // each returns the live keys in the range, in order, with their versions. They are valid only until
 // the next one. The caller must not stage any changes before the loop has ended. If an error occurs,
 // each stores it in err and ends.
-func (t *txnRun) each(r kv.Range, reverse bool, err *error) iter.Seq2[[]byte, *version] {
-	return func(yield func([]byte, *version) bool) {
+func (t *txnRun) each(r kv.Range, reverse bool, err *error) iter.Seq2[[]byte, *row.Version] {
+	return func(yield func([]byte, *row.Version) bool) {
 		if key, ok := r.Single(); ok {
 			v, verr := t.a.newest([]byte(key))
-			if *err = verr; verr == nil && v.live() {
+			if *err = verr; verr == nil && v.Live() {
 				yield([]byte(key), &v)
 			}
 			return
@@ -259,7 +260,7 @@ func (t *txnRun) each(r kv.Range, reverse bool, err *error) iter.Seq2[[]byte, *v
 }
 
 func (t *txnRun) get(op *kv.Op, res *kv.OpResult) (err error) {
-	found := func(key []byte, v *version) (more bool, err error) {
+	found := func(key []byte, v *row.Version) (more bool, err error) {
 		switch {
 		case op.CountOnly:
 			res.Count++
@@ -274,7 +275,7 @@ func (t *txnRun) get(op *kv.Op, res *kv.OpResult) (err error) {
 	if op.Reverse && !t.a.skipsDeleted() { // all keys in the range count towards the limits
 		keys, err := t.all(op.Range)
 		for i, more := len(keys)-1, true; i >= 0 && more && err == nil; i-- {
-			more, err = found(keys[i].key, &keys[i].version)
+			more, err = found(keys[i].Key, &keys[i].Version)
 		}
 		return err
 	}
@@ -287,9 +288,9 @@ func (t *txnRun) get(op *kv.Op, res *kv.OpResult) (err error) {
 }
 
 // all returns the live keys in the range, in order.
-func (t *txnRun) all(r kv.Range) (keys []keyVersion, err error) {
+func (t *txnRun) all(r kv.Range) (keys []row.KeyVersion, err error) {
 	for key, v := range t.each(r, false, &err) {
-		keys = append(keys, keyVersion{slices.Clone(key), *v})
+		keys = append(keys, row.KeyVersion{Key: slices.Clone(key), Version: *v})
 	}
 	return keys, err
 }
@@ -299,9 +300,9 @@ func (t *txnRun) delete(op *kv.Op, res *kv.OpResult) error {
 	for i := 0; i < len(keys) && err == nil; i++ {
 		k := &keys[i]
 		if op.ReturnPrev {
-			err = t.add(res, k.key, &k.version, false)
+			err = t.add(res, k.Key, &k.Version, false)
 		}
-		t.a.removal(t.rev, k.key, t.sub, &k.version)
+		t.a.removal(t.rev, k.Key, t.sub, &k.Version)
 		t.sub++
 	}
 	res.Count = int64(len(keys))
@@ -330,12 +331,12 @@ func (t *txnRun) holds(c *kv.Compare) (_ bool, err error) {
 	if err != nil || any {
 		return err == nil, err
 	}
-	return t.keyHolds(c, nil, &version{})
+	return t.keyHolds(c, nil, &row.Version{})
 }
 
-func (t *txnRun) keyHolds(c *kv.Compare, key []byte, v *version) (bool, error) {
+func (t *txnRun) keyHolds(c *kv.Compare, key []byte, v *row.Version) (bool, error) {
 	var item kv.Item
-	if v.live() {
+	if v.Live() {
 		var err error
 		if item, err = t.a.item(key, v, c.Target != kv.TargetValue); err != nil {
 			return false, err
@@ -356,11 +357,11 @@ func (t *txnRun) unchanged(r kv.Range, since uint64) (bool, error) {
 	}
 	if key, ok := r.Single(); ok {
 		v, err := a.newest([]byte(key))
-		return err == nil && v.mod <= since, err
+		return err == nil && v.Mod <= since, err
 	}
 	from, to, open := r.Bounds()
 	for _, c := range a.over.inRange([]byte(from), []byte(to), open) {
-		if c.mod > since {
+		if c.Mod > since {
 			return false, nil
 		}
 	}
@@ -430,15 +431,15 @@ func (a *applier) changedSince(since uint64) (*changedKeys, error) {
 		maxBytes = math.MaxInt
 	}
 	for i := range a.over.changes {
-		if x := &a.over.changes[i]; x.mod > since && x.mod <= uint64(a.st.Revision) {
+		if x := &a.over.changes[i]; x.Mod > since && x.Mod <= uint64(a.st.Revision) {
 			changes++
-			bytes += len(x.key)
+			bytes += len(x.Key)
 		}
 	}
 	var err error
-	for k := range rowKeys(a.db, numberKey(spaceChange, since+1), []byte{spaceChange + 1}, &err) {
+	for k := range row.Keys(a.db, row.NumberKey(row.SpaceChange, since+1), []byte{row.SpaceChange + 1}, &err) {
 		a.looked()
-		rev, key, err := splitNumberKey(k)
+		rev, key, err := row.SplitNumberKey(k)
 		if err != nil {
 			return nil, err
 		}

@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // This file finds the live bytes in each file of an engine. It reads no file.
@@ -56,9 +58,9 @@ func valueRefs(t *pebble.TableInfo) (refs []valueRef) {
 	return refs
 }
 
-// revisionOf returns the revision of a table's bound, which may lie outside of spaceChange.
+// revisionOf returns the revision of a table's bound, which may lie outside of row.SpaceChange.
 func revisionOf(bound []byte) uint64 {
-	if bound[0] != spaceChange || len(bound) < numberKeyLen {
+	if bound[0] != row.SpaceChange || len(bound) < row.NumberKeyLen {
 		return 0
 	}
 	return binary.BigEndian.Uint64(bound[1:])
@@ -98,11 +100,11 @@ func compactionUsage(levels [][]pebble.SSTableInfo, ordered func(first []byte) b
 				u.obsolete += int64(t.TableStats.PointDeletionsBytesEstimate + t.TableStats.RangeDeletionsBytesEstimate)
 				above = true
 			}
-			if t.Smallest.UserKey[0] < spaceChange {
+			if t.Smallest.UserKey[0] < row.SpaceChange {
 				mutable[level] += int64(t.Size)
 			}
 			// Only a rewrite merges tables of changes that are needed, because no later row overlaps them.
-			if above && t.Size < smallFileBytes && (t.Smallest.UserKey[0] < spaceChange || t.TableStats.NumDeletions > 0) {
+			if above && t.Size < smallFileBytes && (t.Smallest.UserKey[0] < row.SpaceChange || t.TableStats.NumDeletions > 0) {
 				u.smallTables++
 			}
 		}
@@ -128,7 +130,7 @@ func changeTables(levels [][]pebble.SSTableInfo, edge uint64, pinned pebble.SeqN
 	for level, tables := range levels {
 		for i := range tables {
 			t := &tables[i]
-			if bytes.Compare(t.Largest.UserKey, []byte{spaceChange}) <= 0 {
+			if bytes.Compare(t.Largest.UserKey, []byte{row.SpaceChange}) <= 0 {
 				continue
 			}
 			c := changeTable{first: revisionOf(t.Smallest.UserKey), last: revisionOf(t.Largest.UserKey)}

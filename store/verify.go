@@ -8,6 +8,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/row"
 	"github.com/replkv/replkv/store/internal/streamfs"
 )
 
@@ -46,7 +47,7 @@ func VerifyStream(r io.Reader) (_ StreamInfo, err error) {
 
 // verifyFiles checks the files of a stream, which are in dir.
 func (h *streamHeader) verifyFiles(fs disk.FS, dir string) (err error) {
-	defer unpanic(&err)
+	defer row.Unpanic(&err)
 	old, err := format0.IsState(fs, dir)
 	if err != nil {
 		return err
@@ -78,7 +79,7 @@ func (h *streamHeader) verifyOld(fs disk.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	st, err := translate(old, func(_, _ []byte) error { return nil }, func([]byte, *version, []byte) error { return nil })
+	st, err := translate(old, func(_, _ []byte) error { return nil }, func([]byte, *row.Version, []byte) error { return nil })
 	if err == nil {
 		err = h.checkConverted(st, old.Config)
 	}
@@ -99,5 +100,5 @@ func verifyFile(fs disk.FS, name string, old bool) error {
 	if old {
 		return format0.Verify(fs, name)
 	}
-	return asCorrupt(disk.Verify(fs, name))
+	return row.AsCorrupt(disk.Verify(fs, name))
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // unpacked is a stream that a test can change.
@@ -68,8 +69,8 @@ func (u *unpacked) drop(part string) {
 func streamWith(t *testing.T, rows ...[]byte) *unpacked {
 	l := &memberLog{t: t, s: openMem(t, vfs.NewMem())}
 	l.configure("a")
-	for row := range slices.Chunk(rows, 2) {
-		if err := l.s.eng.Load().db.Set(row[0], row[1], pebble.NoSync); err != nil {
+	for pair := range slices.Chunk(rows, 2) {
+		if err := l.s.eng.Load().db.Set(pair[0], pair[1], pebble.NoSync); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -122,10 +123,10 @@ func TestVerifyRefusesWhatRestoreRefuses(t *testing.T) {
 			wantRefused(t, format+", "+what, u, kv.ErrCorrupt)
 		}
 	}
-	wantRefused(t, "newer row", streamWith(t, leaseKey(1), []byte{leaseVersion + 1}), kv.ErrFormatTooNew)
-	wantRefused(t, "short row", streamWith(t, sessionKey(command.SessionID{1}), []byte{sessionVersion}), kv.ErrCorrupt)
+	wantRefused(t, "newer row", streamWith(t, row.LeaseKey(1), []byte{leaseVersion + 1}), kv.ErrFormatTooNew)
+	wantRefused(t, "short row", streamWith(t, row.SessionKey(command.SessionID{1}), []byte{sessionVersion}), kv.ErrCorrupt)
 	last := State{Index: 1, Revision: math.MaxInt64}
-	wantRefused(t, "last revision", streamWith(t, stateKey, last.append(nil)), kv.ErrInvalidArgument)
+	wantRefused(t, "last revision", streamWith(t, row.StateKey, last.append(nil)), kv.ErrInvalidArgument)
 }
 
 // TestVerifyLargePipe verifies a stream that can neither be read twice nor be kept in memory.

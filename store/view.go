@@ -8,6 +8,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/shrink"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // View reads the store at a single revision, regardless of later writes and compactions. An open
@@ -163,7 +164,7 @@ func (v *View) Get(key string) (item kv.Item, err error) {
 		}
 		newest, err := src.newest([]byte(key))
 		if err == nil {
-			item, err = itemAt(src.snap, key, newest, uint64(v.rev))
+			item, err = row.ItemAt(src.snap, key, newest, uint64(v.rev))
 		}
 		return err
 	})

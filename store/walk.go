@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // source is where reads find the newest versions of keys.
@@ -25,16 +27,16 @@ func (s source) reader() pebble.Reader {
 }
 
 // newest returns the newest version of key.
-func (s source) newest(key []byte) (version, error) {
+func (s source) newest(key []byte) (row.Version, error) {
 	if s.snap != nil {
-		return newestRow(s.snap, key)
+		return row.ReadNewest(s.snap, key)
 	}
 	return s.x.newest(key)
 }
 
 // course describes a walk over a span of keys.
 type course struct {
-	span
+	row.Span
 	reverse bool
 	// after allows the walk to leave out keys that were deleted at or before this revision. If it is
 	// 0, the walk visits every row.
@@ -48,9 +50,9 @@ type course struct {
 // versions returns the keys in a span, in order, with their newest versions. They are valid only until
 // the next one, and must not be changed. Keys that change meanwhile may appear with either version. If an error occurs,
 // versions stores it in err and ends.
-func (s source) versions(c course, err *error) iter.Seq2[[]byte, *version] {
-	return func(yield func([]byte, *version) bool) {
-		if c.empty() {
+func (s source) versions(c course, err *error) iter.Seq2[[]byte, *row.Version] {
+	return func(yield func([]byte, *row.Version) bool) {
+		if c.Empty() {
 			return
 		}
 		w := walk{source: s, course: c, err: err}
@@ -64,11 +66,11 @@ func (s source) versions(c course, err *error) iter.Seq2[[]byte, *version] {
 
 // merge adds newer versions, which are sorted by key, to the versions of a walk. It ends if the walk
 // has stored an error in err.
-func merge(walk iter.Seq2[[]byte, *version], newer []keyVersion, reverse bool, err *error) iter.Seq2[[]byte, *version] {
+func merge(walk iter.Seq2[[]byte, *row.Version], newer []row.KeyVersion, reverse bool, err *error) iter.Seq2[[]byte, *row.Version] {
 	if len(newer) == 0 {
 		return walk
 	}
-	return func(yield func([]byte, *version) bool) {
+	return func(yield func([]byte, *row.Version) bool) {
 		at, step := 0, 1
 		if reverse {
 			at, step = len(newer)-1, -1
@@ -76,13 +78,13 @@ func merge(walk iter.Seq2[[]byte, *version], newer []keyVersion, reverse bool, e
 		for key, v := range walk {
 			for ; at >= 0 && at < len(newer); at += step {
 				n := &newer[at]
-				order := step * bytes.Compare(n.key, key)
+				order := step * bytes.Compare(n.Key, key)
 				if order > 0 {
 					break
 				}
 				if order == 0 {
-					v = &n.version
-				} else if !yield(n.key, &n.version) {
+					v = &n.Version
+				} else if !yield(n.Key, &n.Version) {
 					return
 				}
 			}
@@ -90,7 +92,7 @@ func merge(walk iter.Seq2[[]byte, *version], newer []keyVersion, reverse bool, e
 				return
 			}
 		}
-		for ; *err == nil && at >= 0 && at < len(newer) && yield(newer[at].key, &newer[at].version); at += step {
+		for ; *err == nil && at >= 0 && at < len(newer) && yield(newer[at].Key, &newer[at].Version); at += step {
 		}
 	}
 }
@@ -102,10 +104,10 @@ type walk struct {
 	err *error
 
 	it      *pebble.Iterator
-	steps   int          // how many steps Pebble has taken, including those over tombstones
-	seen    int          // how many rows it has found
-	waiting []keyVersion // keys in the span whose rows had not been written when the walk began, sorted
-	births  *births      // keys created since then
+	steps   int              // how many steps Pebble has taken, including those over tombstones
+	seen    int              // how many rows it has found
+	waiting []row.KeyVersion // keys in the span whose rows had not been written when the walk began, sorted
+	births  *births          // keys created since then
 
 	run     run
 	deleted deletions
@@ -116,32 +118,32 @@ func (w *walk) open() (err error) {
 		return w.x.begin(w)
 	}
 	w.it, err = w.snap.NewIter(nil)
-	return asCorrupt(err)
+	return row.AsCorrupt(err)
 }
 
 func (w *walk) close() {
 	if *w.err == nil {
 		w.endRun()
 	}
-	if err := asCorrupt(w.it.Close()); err != nil { // callers compare some errors directly
+	if err := row.AsCorrupt(w.it.Close()); err != nil { // callers compare some errors directly
 		*w.err = errors.Join(*w.err, err)
 	}
 	w.x.visits.Add(int64(w.steps))
 }
 
 // rows yields the keys that have rows.
-func (w *walk) rows(yield func([]byte, *version) bool) {
-	for rest := w.span; !rest.empty(); {
+func (w *walk) rows(yield func([]byte, *row.Version) bool) {
+	for rest := w.Span; !rest.Empty(); {
 		g, ok := w.nextGap(rest)
 		if !ok {
 			w.cross(rest, yield)
 			return
 		}
-		before, inside := span{rest.lower, g.lower}, span{max(g.lower, rest.lower), min(g.upper, rest.upper)}
+		before, inside := row.Span{Lower: rest.Lower, Upper: g.Lower}, row.Span{Lower: max(g.Lower, rest.Lower), Upper: min(g.Upper, rest.Upper)}
 		if w.reverse {
-			before, rest.upper = span{g.upper, rest.upper}, g.lower
+			before, rest.Upper = row.Span{Lower: g.Upper, Upper: rest.Upper}, g.Lower
 		} else {
-			rest.lower = g.upper
+			rest.Lower = g.Upper
 		}
 		seen := w.seen
 		if !w.cross(before, yield) {
@@ -149,8 +151,8 @@ func (w *walk) rows(yield func([]byte, *version) bool) {
 		}
 		// A gap that begins at the walk's lower bound spares the next such walk a seek, and a block of deleted keys. Keys
 		// are rarely created before the head of a queue. They are after its tail, so a reverse walk does not do this.
-		if !w.reverse && before.lower == w.lower && !before.empty() && w.seen == seen && len(w.waiting) == 0 {
-			w.run.extend([]byte(before.lower), []byte(before.upper), 0, w.x.sizes.gap)
+		if !w.reverse && before.Lower == w.Lower && !before.Empty() && w.seen == seen && len(w.waiting) == 0 {
+			w.run.extend([]byte(before.Lower), []byte(before.Upper), 0, w.x.sizes.gap)
 		}
 		if !w.jump(&g, inside, yield) {
 			return
@@ -158,7 +160,7 @@ func (w *walk) rows(yield func([]byte, *version) bool) {
 	}
 }
 
-func (w *walk) nextGap(rest span) (gap, bool) {
+func (w *walk) nextGap(rest row.Span) (gap, bool) {
 	if w.snap != nil || w.after == 0 {
 		return gap{}, false
 	}
@@ -168,44 +170,44 @@ func (w *walk) nextGap(rest span) (gap, bool) {
 }
 
 // cross visits each row in s. It returns false if the walk must end.
-func (w *walk) cross(s span, yield func([]byte, *version) bool) bool {
-	if s.empty() {
+func (w *walk) cross(s row.Span, yield func([]byte, *row.Version) bool) bool {
+	if s.Empty() {
 		return true
 	}
-	w.it.SetBounds([]byte(s.lower), []byte(s.upper))
-	first, next, from, to := w.it.First, w.it.Next, s.lower, s.upper
+	w.it.SetBounds([]byte(s.Lower), []byte(s.Upper))
+	first, next, from, to := w.it.First, w.it.Next, s.Lower, s.Upper
 	if w.reverse {
-		first, next, from, to = w.it.Last, w.it.Prev, s.upper, s.lower
+		first, next, from, to = w.it.Last, w.it.Prev, s.Upper, s.Lower
 	}
-	var v version
+	var v row.Version
 	behind := []byte(from) // the boundary between what has been visited and the rest
 	var near []byte        // the boundary of the current row on that side
 	for ok := first(); ok; ok = next() {
 		b, err := w.it.ValueAndErr()
 		if err == nil {
-			v, err = decodeNewest(b)
+			v, err = row.DecodeNewest(b)
 		}
-		if *w.err = asCorrupt(err); err != nil {
+		if *w.err = row.AsCorrupt(err); err != nil {
 			return false
 		}
-		row := w.it.Key()
+		k := w.it.Key()
 		w.seen++
-		near = boundary(near, row, w.reverse)
+		near = boundary(near, k, w.reverse)
 		w.crossed(behind, near)
-		behind = boundary(behind, row, !w.reverse)
+		behind = boundary(behind, k, !w.reverse)
 		if w.stepped != nil {
 			w.stepped()
 		}
-		if v.live() {
+		if v.Live() {
 			w.endRun()
 		} else {
-			w.run.extend(near, behind, v.mod, 1)
+			w.run.extend(near, behind, v.Mod, 1)
 		}
-		if (v.live() || v.mod > w.after || w.withDeleted) && !yield(row[1:], &v) {
+		if (v.Live() || v.Mod > w.after || w.withDeleted) && !yield(k[1:], &v) {
 			return false
 		}
 	}
-	if *w.err = asCorrupt(w.it.Error()); *w.err != nil {
+	if *w.err = row.AsCorrupt(w.it.Error()); *w.err != nil {
 		return false
 	}
 	w.crossed(behind, []byte(to))
@@ -232,7 +234,7 @@ func (w *walk) crossed(from, to []byte) {
 }
 
 // jump passes the part of a gap that is in the walk's span. It returns false if the walk must end.
-func (w *walk) jump(g *gap, inside span, yield func([]byte, *version) bool) bool {
+func (w *walk) jump(g *gap, inside row.Span, yield func([]byte, *row.Version) bool) bool {
 	var keys []string
 	if g.since > w.after {
 		var ok bool
@@ -240,7 +242,7 @@ func (w *walk) jump(g *gap, inside span, yield func([]byte, *version) bool) bool
 			return *w.err == nil && w.cross(inside, yield)
 		}
 	}
-	near, far, cost := g.lower, g.upper, 0
+	near, far, cost := g.Lower, g.Upper, 0
 	if w.reverse {
 		near, far = far, near
 	}
@@ -254,8 +256,8 @@ func (w *walk) jump(g *gap, inside span, yield func([]byte, *version) bool) bool
 			i = len(keys) - 1 - i
 		}
 		key := []byte(keys[i])
-		var v version
-		if v, *w.err = w.newest(key); *w.err != nil || v.mod != 0 && !yield(key, &v) {
+		var v row.Version
+		if v, *w.err = w.newest(key); *w.err != nil || v.Mod != 0 && !yield(key, &v) {
 			return false
 		}
 	}
@@ -284,16 +286,16 @@ func (w *walk) endRun() {
 	if r.wasted < w.x.sizes.gap || w.snap != nil {
 		return
 	}
-	g := gap{span: span{string(r.near), string(r.far)}, since: r.since, low: r.wasted + r.known}
+	g := gap{Span: row.Span{Lower: string(r.near), Upper: string(r.far)}, since: r.since, low: r.wasted + r.known}
 	if w.reverse {
-		g.lower, g.upper = g.upper, g.lower
+		g.Lower, g.Upper = g.Upper, g.Lower
 	}
 	var born []string // keys in the gap that the rows do not show
 	for i := range w.waiting {
-		if k := &w.waiting[i]; g.has(k.key) && k.live() {
-			born = append(born, string(k.key))
-		} else if g.has(k.key) {
-			g.since = max(g.since, k.mod)
+		if k := &w.waiting[i]; g.Has(k.Key) && k.Live() {
+			born = append(born, string(k.Key))
+		} else if g.Has(k.Key) {
+			g.since = max(g.since, k.Mod)
 		}
 	}
 	w.x.addGap(g, born, w.births, 8*r.wasted)
@@ -309,7 +311,7 @@ func (x *index) addGap(g gap, born []string, since *births, most int) {
 	}
 	for b := since; b != nil; b = b.next {
 		for _, key := range b.keys {
-			if g.has([]byte(key)) {
+			if g.Has([]byte(key)) {
 				born = append(born, key)
 			}
 		}
@@ -326,29 +328,29 @@ func (x *index) addGap(g gap, born []string, since *births, most int) {
 type deletions struct {
 	keys    []string // sorted
 	through uint64   // they are complete up to this revision
-	read    int      // rows of spaceDeleted
+	read    int      // rows of row.SpaceDeleted
 	tooMany bool
 }
 
 // in returns the deletions in a part of g. ok is false if finding them would take longer than
 // crossing g.
-func (d *deletions) in(r pebble.Reader, inside span, c course, g *gap) (keys []string, ok bool, err error) {
+func (d *deletions) in(r pebble.Reader, inside row.Span, c course, g *gap) (keys []string, ok bool, err error) {
 	if !d.tooMany && d.through < g.since {
-		for k := range rowKeys(r, numberKey(spaceDeleted, max(d.through, c.after)+1), numberKey(spaceDeleted, g.since+1), &err) {
+		for k := range row.Keys(r, row.NumberKey(row.SpaceDeleted, max(d.through, c.after)+1), row.NumberKey(row.SpaceDeleted, g.since+1), &err) {
 			if d.read++; d.read > 1024+g.weight()/8 { // follows the cost of crossing g; the constant is for pieces without weight
 				d.tooMany = true
 				break
 			}
-			if key := k[min(len(k), numberKeyLen):]; c.has(key) {
+			if key := k[min(len(k), row.NumberKeyLen):]; c.Has(key) {
 				d.keys = append(d.keys, string(key))
 			}
 		}
 		slices.Sort(d.keys)
 		d.keys, d.through = slices.Compact(d.keys), g.since
 	}
-	from, _ := slices.BinarySearch(d.keys, inside.lower[1:])
-	n, _ := slices.BinarySearchFunc(d.keys[from:], inside, func(key string, s span) int {
-		return cmp.Compare(allKeys.lower+key, s.upper)
+	from, _ := slices.BinarySearch(d.keys, inside.Lower[1:])
+	n, _ := slices.BinarySearchFunc(d.keys[from:], inside, func(key string, s row.Span) int {
+		return cmp.Compare(row.AllKeys.Lower+key, s.Upper)
 	})
 	return d.keys[from:][:n], !d.tooMany, err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // sparse is a history in which most keys are deleted most of the time, so that there are many gaps.
@@ -221,14 +222,14 @@ func TestChangesAheadOfState(t *testing.T) {
 // TestHeavyGapsStay fills a gap with more new keys than there is room for pieces.
 func TestHeavyGapsStay(t *testing.T) {
 	l := gaps{limit: 4 << 10}
-	l.add(gap{span: spanOf("0/000000", "2/100000", false), low: 300_000})
+	l.add(gap{Span: row.SpanOf("0/000000", "2/100000", false), low: 300_000})
 	for i := range 1000 {
 		if l.divide(fmt.Sprintf("%d/%06d", i%2, 100_000+i)); l.bytes > l.limit {
 			t.Fatalf("%d bytes", l.bytes)
 		}
 	}
 	for _, key := range []string{"0/050000", "1/050000", "2/050000"} {
-		if _, ok := l.first(spanOf(key, key+"\x00", false), false); !ok {
+		if _, ok := l.first(row.SpanOf(key, key+"\x00", false), false); !ok {
 			t.Errorf("the gap around %s is gone", key)
 		}
 	}

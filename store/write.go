@@ -8,6 +8,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 func (a *applier) set(op *command.Op) (command.OpResult, error) {
@@ -25,13 +26,13 @@ func (a *applier) set(op *command.Op) (command.OpResult, error) {
 		return res, nil
 	}
 	lease, ttl := a.leaseAfter(&before, op.Lease, op.TTL, op.KeepLease, uint64(a.st.Revision)+1, 0)
-	if err := (&txnRun{a: a}).hold(op.Key, lease, before.lease, ttl); err != nil {
+	if err := (&txnRun{a: a}).hold(op.Key, lease, before.Lease, ttl); err != nil {
 		if res.Status = refusal(err); res.Status == command.OK {
 			return res, err
 		}
 		return res, nil
 	}
-	if op.ReturnPrev && before.live() {
+	if op.ReturnPrev && before.Live() {
 		if err := a.returnPrev(&res, op.Key, &before); err != nil {
 			return res, err
 		}
@@ -47,7 +48,7 @@ func validPut(op *command.Op) bool {
 
 // returnPrev adds the key's previous item to the result. It returns errNoRoom if this would make
 // the batch's results too large.
-func (a *applier) returnPrev(res *command.OpResult, key []byte, before *version) error {
+func (a *applier) returnPrev(res *command.OpResult, key []byte, before *row.Version) error {
 	if err := a.appendPrev(res, key, before); err != nil {
 		return err
 	}
@@ -56,11 +57,11 @@ func (a *applier) returnPrev(res *command.OpResult, key []byte, before *version)
 
 // conditionHolds reports whether the key's ModRevision is want. If want is 0, the key must not
 // exist.
-func conditionHolds(v *version, want uint64) bool {
+func conditionHolds(v *row.Version, want uint64) bool {
 	if want == 0 {
-		return !v.live()
+		return !v.Live()
 	}
-	return v.live() && v.mod == want
+	return v.Live() && v.Mod == want
 }
 
 func (a *applier) delete(op *command.Op) (command.OpResult, error) {
@@ -77,7 +78,7 @@ func (a *applier) delete(op *command.Op) (command.OpResult, error) {
 		res.Status = command.Conflict
 		return res, nil
 	}
-	if !before.live() {
+	if !before.Live() {
 		return res, nil // deleting a key that does not exist does not advance the revision
 	}
 	if op.ReturnPrev {
@@ -88,12 +89,6 @@ func (a *applier) delete(op *command.Op) (command.OpResult, error) {
 	a.st.Revision++
 	res.Deleted = 1
 	return res, a.write(a.removal(uint64(a.st.Revision), op.Key, 0, &before))
-}
-
-// keyVersion is a key and its version before a change.
-type keyVersion struct {
-	key []byte
-	version
 }
 
 // deleteRange deletes all keys in a range at a single revision. Each key's deletion is a separate
@@ -110,11 +105,11 @@ func (a *applier) deleteRange(op *command.Op) (res command.OpResult, err error) 
 	if op.MaxKeys > 0 {
 		limit = min(limit, op.MaxKeys)
 	}
-	var keys []keyVersion
+	var keys []row.KeyVersion
 	bytes := uint64(0)
 	for key, v := range a.liveKeys(op.Key, op.To, op.Open, false, &err) {
 		bytes += uint64(len(key))
-		keys = append(keys, keyVersion{slices.Clone(key), *v})
+		keys = append(keys, row.KeyVersion{Key: slices.Clone(key), Version: *v})
 		if op.ReturnPrev {
 			if err := a.appendPrev(&res, key, v); err != nil {
 				return res, err
@@ -140,7 +135,7 @@ func (a *applier) deleteRange(op *command.Op) (res command.OpResult, err error) 
 	a.st.Revision++
 	res.Deleted = uint64(len(keys))
 	for i := range keys {
-		if err := a.write(a.removal(uint64(a.st.Revision), keys[i].key, uint64(i), &keys[i].version)); err != nil {
+		if err := a.write(a.removal(uint64(a.st.Revision), keys[i].Key, uint64(i), &keys[i].Version)); err != nil {
 			return res, err
 		}
 	}
@@ -160,43 +155,43 @@ func (a *applier) compact(op *command.Op) (command.OpStatus, error) {
 }
 
 // put adds a put at revision rev to the overlay. lease and ttl were returned by leaseAfter.
-func (a *applier) put(rev uint64, key []byte, sub uint64, before *version, lease, ttl uint64, value []byte) *change {
-	c := a.stage(key, sub, before, before.put(before.next(rev, uint64(a.st.Compacted)), lease), value)
-	c.ttl = ttl
+func (a *applier) put(rev uint64, key []byte, sub uint64, before *row.Version, lease, ttl uint64, value []byte) *row.Change {
+	c := a.stage(key, sub, before, before.Put(before.Next(rev, uint64(a.st.Compacted)), lease), value)
+	c.Ttl = ttl
 	return c
 }
 
 // removal adds a deletion at revision rev to the overlay.
-func (a *applier) removal(rev uint64, key []byte, sub uint64, before *version) *change {
-	return a.stage(key, sub, before, before.next(rev, uint64(a.st.Compacted)), nil)
+func (a *applier) removal(rev uint64, key []byte, sub uint64, before *row.Version) *row.Change {
+	return a.stage(key, sub, before, before.Next(rev, uint64(a.st.Compacted)), nil)
 }
 
-func (a *applier) stage(key []byte, sub uint64, before *version, after version, value []byte) *change {
-	after.sub = sub
-	a.over.add(change{key: string(key), version: after, value: value, held: before.lease})
+func (a *applier) stage(key []byte, sub uint64, before *row.Version, after row.Version, value []byte) *row.Change {
+	after.Sub = sub
+	a.over.add(row.Change{Key: string(key), Version: after, Value: value, Held: before.Lease})
 	return &a.over.changes[len(a.over.changes)-1]
 }
 
 // write adds a change in the overlay to the Pebble batch and to the hash of effects.
-func (a *applier) write(c *change) error {
-	if err := a.moveLease(c.key, c.held, c.lease, c.ttl); err != nil {
+func (a *applier) write(c *row.Change) error {
+	if err := a.moveLease(c.Key, c.Held, c.Lease, c.Ttl); err != nil {
 		return err
 	}
-	if a.st.oldRules && c.lease != 0 {
-		if err := a.oldRules().Attached(c.lease, c.key); err != nil {
+	if a.st.oldRules && c.Lease != 0 {
+		if err := a.oldRules().Attached(c.Lease, c.Key); err != nil {
 			return err
 		}
 	}
-	if !c.live() {
-		if err := a.batch.Set(deletedKey(c.mod, c.key), nil, nil); err != nil {
+	if !c.Live() {
+		if err := a.batch.Set(row.DeletedKey(c.Mod, c.Key), nil, nil); err != nil {
 			return err
 		}
 	}
 	var buf [128]byte
-	header := c.version.append(buf[:0])
-	op := a.batch.SetDeferred(numberKeyLen+len(c.key), len(header)+len(c.value))
-	appendChangeKey(op.Key[:0], c.mod, c.key)
-	copy(op.Value[copy(op.Value, header):], c.value)
+	header := c.Version.Append(buf[:0])
+	op := a.batch.SetDeferred(row.NumberKeyLen+len(c.Key), len(header)+len(c.Value))
+	row.AppendChangeKey(op.Key[:0], c.Mod, c.Key)
+	copy(op.Value[copy(op.Value, header):], c.Value)
 	if err := op.Finish(); err != nil {
 		return err
 	}
@@ -207,13 +202,13 @@ func (a *applier) write(c *change) error {
 // hashChange adds a change to the hash of effects, leaving out the parts that may differ between
 // members. It adds only a checksum of the value, because hashing entire values with SHA-256 took up
 // 3% of a Set's CPU time.
-func (a *applier) hashChange(c *change) {
+func (a *applier) hashChange(c *row.Change) {
 	b := a.scratch
-	for _, u := range [...]uint64{c.mod, c.sub, c.create, c.number, c.lease, uint64(len(c.key)), uint64(len(c.value)),
-		uint64(crc32.Checksum(c.value, castagnoli))} {
+	for _, u := range [...]uint64{c.Mod, c.Sub, c.Create, c.Number, c.Lease, uint64(len(c.Key)), uint64(len(c.Value)),
+		uint64(crc32.Checksum(c.Value, castagnoli))} {
 		b = binary.AppendUvarint(b, u)
 	}
-	b = append(b, c.key...)
+	b = append(b, c.Key...)
 	if len(b) > 4096 { // only a buffer: the hash is the same for any size
 		a.chain.Write(b)
 		b = b[:0]
