@@ -87,12 +87,12 @@ func TestQuietStoreFlushes(t *testing.T) {
 		l.one(setOp("a", "1"))
 		time.Sleep(flushDelay + 2*roundDelay)
 		e := l.s.eng.Load()
-		if st, _, err := durableState(e.db); err != nil || st != l.s.State() {
+		if st, _, err := durableState(e.DB); err != nil || st != l.s.State() {
 			t.Errorf("the files have the state %+v, %v", st, err)
 		}
-		tables := e.tables.Load()
+		tables := e.TablesCreated()
 		time.Sleep(3 * flushDelay)
-		if n := e.tables.Load() - tables; n > 0 {
+		if n := e.TablesCreated() - tables; n > 0 {
 			t.Errorf("the idle store created %d tables", n)
 		}
 	})
@@ -232,7 +232,7 @@ func TestSmallFilesAreMerged(t *testing.T) {
 				t.Fatal(err)
 			}
 			l.wait(2 * roundDelay)
-			if names, err := l.s.opts.FS.List(e.dir); err != nil || len(names) > 2*spareSmallFiles+25 {
+			if names, err := l.s.opts.FS.List(e.Dir); err != nil || len(names) > 2*spareSmallFiles+25 {
 				t.Fatalf("%d files after %d records, %v", len(names), i+1, err)
 			}
 		}
@@ -253,9 +253,9 @@ func TestGarbageOutlivesView(t *testing.T) {
 		defer v.Close()
 		l.each(0, 20, func(i int) *command.Op { return l.delete(fmt.Sprint("k", 100*i+99)) })
 		l.wait(time.Minute)
-		tables := l.s.eng.Load().tables.Load()
+		tables := l.s.eng.Load().TablesCreated()
 		l.wait(5 * time.Minute)
-		if n := l.s.eng.Load().tables.Load() - tables; n > 0 {
+		if n := l.s.eng.Load().TablesCreated() - tables; n > 0 {
 			t.Errorf("%d tables were written although nothing could be freed", n)
 		}
 		if item, err := v.Get("k99"); err != nil || len(item.Value) != 130+mb {
@@ -277,22 +277,22 @@ func TestManifestIsBounded(t *testing.T) {
 		l := &life{loader: memLoader(t, Options{}), sizes: map[string]int{}}
 		for range 150 {
 			l.one(l.set(strings.Repeat("k", 4<<10), 0)) // the manifest has the bounds of each table
-			if err := l.s.eng.Load().flush(true); err != nil {
+			if err := l.s.eng.Load().flushAll(); err != nil {
 				t.Fatal(err)
 			}
 			l.wait(2 * roundDelay)
 		}
 		e, manifests := l.s.eng.Load(), int64(0)
-		names, err := l.s.opts.FS.List(e.dir)
+		names, err := l.s.opts.FS.List(e.Dir)
 		for _, name := range names {
 			if strings.HasPrefix(name, "MANIFEST") {
-				manifests += e.files.size(name)
+				manifests += e.TestHooks().FileSize(name)
 			}
 		}
 		if err != nil || manifests > 2*mb+mb/4 {
 			t.Errorf("the manifests have %d bytes, %v", manifests, err)
 		}
-		if err := e.manifestSums.verify(); err != nil {
+		if err := e.TestHooks().VerifyManifest(); err != nil {
 			t.Error(err)
 		}
 		mem := vfs.NewCrashableMem()

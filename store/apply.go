@@ -78,7 +78,7 @@ func (s *Store) Apply(entries []Entry) ([]Result, error) { return s.ApplyUntil(e
 // Found. 0 means no limit.
 func (s *Store) ApplyUntil(entries []Entry, until kv.Revision) ([]Result, error) {
 	results := make([]Result, len(entries))
-	err := s.change(func(a *applier, e *engine) (err error) {
+	err := s.change(func(a *applier, e *database) (err error) {
 		a.until = until
 		for i := range entries {
 			if results[i], err = a.entry(&entries[i]); err != nil {
@@ -102,7 +102,7 @@ func (s *Store) ApplyUntil(entries []Entry, until kv.Revision) ([]Result, error)
 // Advance raises the applied index to (index, term). The log contains entries that the state
 // machine never sees, such as raft's no-ops, and a snapshot must record that it covers them too.
 func (s *Store) Advance(index, term uint64) error {
-	return s.change(func(a *applier, _ *engine) error {
+	return s.change(func(a *applier, _ *database) error {
 		if a.st.Index < index {
 			a.st.Index, a.st.Term = index, max(term, a.st.Term)
 		}
@@ -112,7 +112,7 @@ func (s *Store) Advance(index, term uint64) error {
 
 // change calls fn with a new Pebble batch, and commits it. Any error stops the store, or makes it refuse
 // the state.
-func (s *Store) change(fn func(a *applier, e *engine) error) error {
+func (s *Store) change(fn func(a *applier, e *database) error) error {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	if err := cmp.Or(s.Err(), s.Refusal()); err != nil {
@@ -122,7 +122,7 @@ func (s *Store) change(fn func(a *applier, e *engine) error) error {
 	if err != nil {
 		return err
 	}
-	defer e.release()
+	defer e.Release()
 	a := &s.apply.applier
 	a.begin(e)
 	if err = fn(a, e); err == nil {
@@ -161,6 +161,7 @@ type applier struct {
 
 	src    source
 	db     pebble.Reader // src.reader()
+	eng    *database     // nil for read-only transactions
 	index  *index        // nil for read-only transactions
 	batch  *pebble.Batch // nil for read-only transactions
 	config []byte        // set by a configuration entry in the open batch
@@ -194,13 +195,13 @@ func (a *applier) adopt(s *Store, st State, sess sessions, m members) {
 	a.chain, a.openResults, a.ops = sha256.New(), make(map[resultID][]byte), make([]command.Op, preloadKeys)
 }
 
-func (a *applier) begin(e *engine) {
-	a.db, a.index, a.config, a.links, a.hashesLeases = e.db, e.index, nil, a.links[:0], false
-	a.src = source{x: e.index}
+func (a *applier) begin(e *database) {
+	a.db, a.index, a.config, a.links, a.hashesLeases = e.DB, e.index, nil, a.links[:0], false
+	a.eng, a.src = e, source{x: e.index}
 	if a.st.oldRules {
-		a.batch = e.db.NewIndexedBatch() // see format0.Rules
+		a.batch = e.DB.NewIndexedBatch() // see format0.Rules
 	} else {
-		a.batch = e.db.NewBatch()
+		a.batch = e.DB.NewBatch()
 	}
 	if cap(a.scratch) > maxScratch {
 		a.scratch = nil
@@ -231,7 +232,7 @@ func (a *applier) commit() error {
 		err = a.batch.Set(row.ConfigKey, a.config, nil)
 	}
 	if err == nil {
-		err = a.index.eng.commit(a.batch)
+		err = a.eng.Commit(a.batch)
 		a.batch = nil
 	}
 	if err != nil {
@@ -249,9 +250,9 @@ func (a *applier) commit() error {
 		a.membersChanged = false
 	}
 	a.publishLeases()
-	a.index.eng.links.add(a.links...)
+	a.eng.links.add(a.links...)
 	if a.hashesLeases {
-		a.s.beginLeaseHash(a.index.eng, a.st.Index)
+		a.s.beginLeaseHash(a.eng, a.st.Index)
 	}
 	st := a.st
 	compacted := st.Compacted != a.s.state.Load().Compacted

@@ -18,6 +18,7 @@ import (
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
+	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -25,7 +26,7 @@ import (
 func flushedStore(t *testing.T, o Options) *loader {
 	l := memLoader(t, o)
 	l.fill(2000)
-	if err := l.s.eng.Load().flush(true); err != nil {
+	if err := l.s.eng.Load().flushAll(); err != nil {
 		t.Fatal(err)
 	}
 	synctest.Wait()
@@ -99,9 +100,9 @@ func TestBackgroundRetries(t *testing.T) {
 		what  string
 		cause error
 	}{
-		"statistics, EIO":    {statisticsFail, syscall.EIO},
-		"statistics, EACCES": {statisticsFail, syscall.EACCES},
-		"compaction":         {compactionFail, errors.New("no error number")},
+		"statistics, EIO":    {engine.StatisticsFail, syscall.EIO},
+		"statistics, EACCES": {engine.StatisticsFail, syscall.EACCES},
+		"compaction":         {engine.CompactionFail, errors.New("no error number")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -109,30 +110,30 @@ func TestBackgroundRetries(t *testing.T) {
 				logger := slog.New(slog.NewTextHandler(&log, nil))
 				fs, board := &badReads{FS: disk.NewMem()}, failing.NewBoard(logger)
 				l := flushedStore(t, Options{FS: fs, Logger: logger, OnBackground: board.Report})
-				dir := l.s.eng.Load().dir
+				dir := l.s.eng.Load().Dir
 				if err := l.s.Close(); err != nil {
 					t.Fatal(err)
 				}
-				if c.what == statisticsFail {
+				if c.what == engine.StatisticsFail {
 					fs.err.Store(&c.cause)
 				}
-				e, err := openEngine(dir, l.s.opts, false, func(_ *engine, err error) { t.Error(err) })
+				e, err := openDatabase(dir, l.s.opts, false, func(_ *database, err error) { t.Error(err) })
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer e.end()
-				if c.what == compactionFail {
+				defer e.End()
+				if c.what == engine.CompactionFail {
 					synctest.Wait()
 					fs.err.Store(&c.cause)
 					for range 40 { // overlapping tables fill level 0
-						if err := errors.Join(e.db.Set([]byte{row.SpaceKey, 'k'}, nil, pebble.NoSync), e.db.Flush()); err != nil {
+						if err := errors.Join(e.DB.Set([]byte{row.SpaceKey, 'k'}, nil, pebble.NoSync), e.DB.Flush()); err != nil {
 							t.Fatal(err)
 						}
 					}
 				}
 				time.Sleep(time.Minute)
 				synctest.Wait()
-				e.db.NewSnapshot().Close() // needs Pebble's mutex
+				e.DB.NewSnapshot().Close() // needs Pebble's mutex
 				listed := board.Lasting()
 				if len(listed) == 0 || listed[0].What != c.what || !errors.Is(listed[0].Err, c.cause) || !strings.Contains(listed[0].Err.Error(), ".sst") {
 					t.Errorf("listed: %v", listed)
@@ -141,7 +142,7 @@ func TestBackgroundRetries(t *testing.T) {
 					t.Errorf("%d attempts, and %d lines in the log", n, lines)
 				}
 				fs.err.Store(nil)
-				time.Sleep(5 * retryPause)
+				time.Sleep(5 * engine.RetryPause)
 				for _, f := range board.Lasting() {
 					if f.What == c.what {
 						t.Errorf("still listed: %v", f)

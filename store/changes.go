@@ -65,21 +65,21 @@ func (s *Store) Changes(q ChangesQuery) (page ChangesPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	defer e.release()
+	defer e.Release()
 	defer s.notice(e, &err)
 	if newest := s.State().Revision; q.After == newest {
 		return ChangesPage{Through: newest, Newest: newest}, nil
 	}
 	// Take the snapshot first, and then read the compacted revision from it.
-	snap := e.db.NewSnapshot()
-	defer e.scheduler.Release(snap)
+	snap := e.DB.NewSnapshot()
+	defer e.ReleaseSnapshot(snap)
 	st, err := loadState(snap)
 	if err != nil {
 		return page, err
 	}
 	first := st.Compacted // all changes after this revision still exist
 	if q.Compacted {
-		first = min(first, kv.Revision(e.removing.Load())) // must be loaded after taking the snapshot
+		first = min(first, kv.Revision(e.Removing())) // must be loaded after taking the snapshot
 	}
 	switch {
 	case q.After < first:

@@ -12,6 +12,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -26,7 +27,7 @@ type Checkpoint struct {
 	State  State  // state contained in the files
 	Config []byte // read-only
 	s      *Store
-	e      *engine // the origin of the files, which may have been closed since; nil if stopped is true
+	e      *database // the origin of the files, which may have been closed since; nil if stopped is true
 	dir    string
 	files  []fileInfo
 	// stopped is true if the files belong to a store that is not open, in which case Close leaves them
@@ -46,7 +47,7 @@ func (s *Store) Checkpoint() (*Checkpoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer e.release()
+	defer e.Release()
 	if err := loadError(e.damage.Load()); err != nil {
 		return nil, err
 	}
@@ -71,20 +72,20 @@ func (s *Store) Checkpoint() (*Checkpoint, error) {
 }
 
 // link flushes the engine and links its files into c.dir.
-func (c *Checkpoint) link(e *engine) error {
+func (c *Checkpoint) link(e *database) error {
 	// The checkpoint contains everything that is flushed before its files are linked. This may include
 	// another flush after ours, so the state has to be read from the linked files.
-	if err := e.flush(true); err != nil {
+	if err := e.flushAll(); err != nil {
 		return err
 	}
-	before, config, err := durableState(e.db)
+	before, config, err := durableState(e.DB)
 	if err != nil {
 		return err
 	}
-	if err := e.checkpoint(c.dir); err != nil {
+	if err := e.Checkpoint(c.dir); err != nil {
 		return err
 	}
-	after, _, err := durableState(e.db)
+	after, _, err := durableState(e.DB)
 	if err != nil {
 		return err
 	}
@@ -100,14 +101,14 @@ func (c *Checkpoint) read() error {
 	if c.old {
 		return c.readOld()
 	}
-	e, err := openEngine(c.dir, c.s.opts, true, func(_ *engine, err error) { c.failed(err) })
+	e, err := openDatabase(c.dir, c.s.opts, true, func(_ *database, err error) { c.failed(err) })
 	if err != nil {
 		return err
 	}
-	if c.State, err = loadState(e.db); err == nil {
-		c.Config, err = row.Get(e.db, row.ConfigKey)
+	if c.State, err = loadState(e.DB); err == nil {
+		c.Config, err = row.Get(e.DB, row.ConfigKey)
 	}
-	return errors.Join(err, c.list(disk.NeededBy(e.db)), e.end())
+	return errors.Join(err, c.list(disk.NeededBy(e.DB)), e.End())
 }
 
 // readOld is like read, for files of format 0.
@@ -220,7 +221,7 @@ func (c *Checkpoint) writeFile(w io.Writer, f fileInfo) error {
 	fs := c.s.opts.FS
 	name := fs.PathJoin(c.dir, f.name)
 	if err := verifyFile(fs, name, c.old); err != nil {
-		if !isErrno(err) {
+		if !engine.IsErrno(err) {
 			err = disk.OpenError(err)
 		}
 		err = fmt.Errorf("state: verify checkpoint file %s: %w", f.name, err)

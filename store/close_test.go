@@ -27,14 +27,14 @@ func TestCloseEndsCompactions(t *testing.T) {
 		e := s.eng.Load()
 		fill := func() {
 			l.fill(2000)
-			if err := e.flush(true); err != nil { // leaves nothing for Close to flush
+			if err := e.flushAll(); err != nil { // leaves nothing for Close to flush
 				t.Fatal(err)
 			}
 		}
 		fs.SetFault(faultfs.Slow(time.Minute, func(o faultfs.Op) bool {
-			return o.Kind == faultfs.Write && strings.HasSuffix(o.Path, ".sst") && e.db.Metrics().Compact.NumInProgress > 0
+			return o.Kind == faultfs.Write && strings.HasSuffix(o.Path, ".sst") && e.DB.Metrics().Compact.NumInProgress > 0
 		}))
-		for i := 0; e.db.Metrics().Compact.NumInProgress == 0; i++ {
+		for i := 0; e.DB.Metrics().Compact.NumInProgress == 0; i++ {
 			if i == 30 {
 				t.Fatal("no compaction began: the test proves nothing")
 			}
@@ -74,7 +74,7 @@ func TestSnapshotsAreClosed(t *testing.T) {
 				}
 			}
 			<-time.After(time.Second) // virtual time
-			if n := s.eng.Load().db.Metrics().Snapshots.Count; n != 0 {
+			if n := s.eng.Load().DB.Metrics().Snapshots.Count; n != 0 {
 				t.Fatalf("%d snapshots are open after %d scans", n, scans)
 			}
 		}

@@ -81,7 +81,7 @@ func (s *Store) convert(from, to string) (err error) {
 		return sorted.Add(row.AppendChangeKey(nil, v.Mod, key), v.Append(nil), value)
 	})
 	if err == nil {
-		out.e.index = newIndex(out.e, s.opts, func() {})
+		out.e.index = newIndex(&out.e.Engine, s.opts, func() {})
 		err = out.e.index.load(State{})
 	}
 	if err == nil {
@@ -96,7 +96,7 @@ func (s *Store) convert(from, to string) (err error) {
 	if err != nil {
 		return err
 	}
-	return out.e.flush(true)
+	return out.e.flushAll()
 }
 
 // oldState decodes the state row of format 0.
@@ -205,7 +205,7 @@ func translate(old *format0.State, set func(key, value []byte) error, change fun
 
 // rowWriter fills a new engine in batches of limited size.
 type rowWriter struct {
-	e *engine
+	e *database
 	b *pebble.Batch
 }
 
@@ -213,11 +213,11 @@ func (s *Store) newRowWriter(dir string) (*rowWriter, error) {
 	if err := disk.MkdirAll(s.opts.FS, dir); err != nil {
 		return nil, err
 	}
-	e, err := openEngine(dir, s.opts, false, func(*engine, error) {}) // the next commit or flush returns the error
+	e, err := openDatabase(dir, s.opts, false, func(*database, error) {}) // the next commit or flush returns the error
 	if err != nil {
 		return nil, err
 	}
-	return &rowWriter{e, e.db.NewBatch()}, nil
+	return &rowWriter{e, e.DB.NewBatch()}, nil
 }
 
 func (w *rowWriter) set(key, value []byte) error {
@@ -229,11 +229,11 @@ func (w *rowWriter) set(key, value []byte) error {
 
 func (w *rowWriter) commit() error {
 	b := w.b
-	w.b = w.e.db.NewBatch()
-	return w.e.commit(b)
+	w.b = w.e.DB.NewBatch()
+	return w.e.Commit(b)
 }
 
-func (w *rowWriter) close() error { return errors.Join(w.b.Close(), w.e.end()) }
+func (w *rowWriter) close() error { return errors.Join(w.b.Close(), w.e.End()) }
 
 // copyChanges writes the rows that each provides in the order of their revisions, and indexes them as
 // apply does.

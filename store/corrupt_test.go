@@ -73,7 +73,7 @@ func corruptTable(t *testing.T, fromEnd int64) {
 		// Each new table spans all keys, so Pebble soon compacts it with the damaged ones.
 		_, err := l.s.Apply([]Entry{l.entry([]*command.Op{{Kind: command.Set, Key: benchKey(0)}, {Kind: command.Set, Key: benchKey(1999)}})})
 		if err == nil {
-			err = l.s.eng.Load().flush(true)
+			err = l.s.eng.Load().flushAll()
 		}
 		if err != nil && !errors.Is(err, kv.ErrCorrupt) {
 			t.Fatal(err)

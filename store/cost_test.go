@@ -13,6 +13,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/engine"
 )
 
 // The tests in this file count the rows that operations visit, at one size and at ten times that size.
@@ -418,9 +419,9 @@ func TestAscendingKeysCauseNoPressure(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := memLoader(t, Options{})
-		for i := range 2 * fullDepth {
+		for i := range 2 * engine.FullDepth {
 			l.write([]int{10 * i, 10*i + 15})
-			if err := l.s.eng.Load().flush(true); err != nil {
+			if err := l.s.eng.Load().flushAll(); err != nil {
 				t.Fatal(err)
 			}
 			if synctest.Wait(); l.s.Pressure() > 0 {

@@ -25,12 +25,12 @@ func (s *Store) survives(err error) bool {
 }
 
 // notice records the damage that a use of e has found, if any.
-func (s *Store) notice(e *engine, err *error) {
+func (s *Store) notice(e *database, err *error) {
 	if !s.survives(*err) {
 		return
 	}
 	first := e.damage.CompareAndSwap(nil, new(*err))
-	if e.hasFailed() {
+	if e.HasFailed() {
 		first = e.refusal.CompareAndSwap(nil, new(*err)) || first
 	}
 	if first && s.eng.Load() == e {
@@ -39,7 +39,7 @@ func (s *Store) notice(e *engine, err *error) {
 }
 
 // failed handles an error that e has reported, or that leaves it unreliable.
-func (s *Store) failed(e *engine, err error) {
+func (s *Store) failed(e *database, err error) {
 	s.notice(e, &err)
 	s.fail(err)
 }

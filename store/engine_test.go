@@ -22,7 +22,7 @@ func TestChangesLeaveLevel0(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		levels, err := s.eng.Load().db.SSTables()
+		levels, err := s.eng.Load().DB.SSTables()
 		if err != nil {
 			t.Fatal(err)
 		}

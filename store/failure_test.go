@@ -42,19 +42,19 @@ func TestCallsReturnAfterFailure(t *testing.T) {
 			l, e := &loader{tb: t, s: s, index: 1}, s.eng.Load()
 			view, err := s.View(0)
 			check(err)
-			it, err := e.db.NewIter(nil)
+			it, err := e.DB.NewIter(nil)
 			check(err)
 			for range 2 {
 				l.fill(2000)
-				check(e.flush(true))
+				check(e.flushAll())
 			}
-			work := func() error { return e.scheduler.Compact(t.Context(), []byte{0}, []byte{0xff}) }
+			work := func() error { return e.TestHooks().Scheduler.Compact(t.Context(), []byte{0}, []byte{0xff}) }
 			if !c.compaction {
 				l.fill(2000)
-				work = e.db.Flush
+				work = e.DB.Flush
 			}
 			fs.SetFault(faultfs.Fail(syscall.EIO, c.when))
-			if err := e.whileWell(work); !errors.Is(err, syscall.EIO) {
+			if err := e.WhileWell(work); !errors.Is(err, syscall.EIO) {
 				t.Fatalf("got %v, want EIO", err)
 			}
 
@@ -105,14 +105,14 @@ func TestFailureDuringStall(t *testing.T) {
 			_, err = s.Apply([]Entry{encodeEntry(i, encodeBatch(testSession, i, i-1, set))})
 		}
 	}()
-	for tick := time.Tick(time.Millisecond); !e.stalled.Load(); {
+	for tick := time.Tick(time.Millisecond); !e.Stalled(); {
 		<-tick
 	}
 	done := make(chan error, 2)
 	go func() { done <- s.Close() }()
 	<-s.janitor.ctx.Done() // Close has begun
 	close(fail)
-	<-e.failed.ch
+	<-e.TestHooks().Failed
 	go func() {
 		_, _, _, err := s.Scan(kv.Prefix("k"), Page{})
 		done <- err

@@ -171,7 +171,7 @@ func FuzzForeignRow(f *testing.F) {
 		if _, err := s.Apply(fuzzEntries(nil)); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.eng.Load().db.Set(key, value, pebble.NoSync); err != nil {
+		if err := s.eng.Load().DB.Set(key, value, pebble.NoSync); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := s.Flush(); err != nil { // Flush reads the state to return the durable index

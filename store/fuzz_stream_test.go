@@ -65,13 +65,13 @@ func sealStream(header []byte, files [][]byte) []byte {
 
 // checkLeft closes a store, and fails if its directory then contains anything other than CURRENT
 // and the live engine. The previous engine must also be closed.
-func checkLeft(t *testing.T, s *Store, before *engine) {
+func checkLeft(t *testing.T, s *Store, before *database) {
 	t.Helper()
-	live := s.opts.FS.PathBase(s.eng.Load().dir)
+	live := s.opts.FS.PathBase(s.eng.Load().Dir)
 	if err := s.Close(); err != nil {
 		checkError(t, err)
 	}
-	<-before.closed // measure may still be running
+	<-before.TestHooks().Closed // measure may still be running
 	names, err := s.opts.FS.List(s.dir)
 	if err != nil {
 		t.Fatal(err)

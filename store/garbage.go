@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -52,25 +53,25 @@ func (x *index) pieces() (settled []piece, recent int64, edge uint64) {
 }
 
 // share divides a table's waste among the pieces that it overlaps, by their likely part of its rows.
-func share(t *changeTable, all []piece) {
+func share(t *engine.ChangeTable, all []piece) {
 	at := func(rev uint64) int {
 		i, _ := slices.BinarySearchFunc(all, rev+1, func(p piece, end uint64) int { return cmp.Compare(p.next, end) })
 		return i
 	}
-	pieces := all[at(t.first):min(at(t.last)+1, len(all))]
-	if len(pieces) == 0 || pieces[0].first > t.last {
+	pieces := all[at(t.First):min(at(t.Last)+1, len(all))]
+	if len(pieces) == 0 || pieces[0].first > t.Last {
 		return
 	}
-	pieces[0].smallFiles += t.smallFiles
+	pieces[0].smallFiles += t.SmallFiles
 	weight := func(p *piece) float64 {
-		return float64(p.size()+1) * float64(min(p.next, t.last+1)-max(p.first, t.first)) / float64(p.next-p.first)
+		return float64(p.size()+1) * float64(min(p.next, t.Last+1)-max(p.first, t.First)) / float64(p.next-p.first)
 	}
 	sum := 0.0
 	for i := range pieces {
 		sum += weight(&pieces[i])
 	}
 	for i := range pieces {
-		pieces[i].waste += int64(float64(t.waste) * weight(&pieces[i]) / sum)
+		pieces[i].waste += int64(float64(t.Waste) * weight(&pieces[i]) / sum)
 	}
 }
 
@@ -108,23 +109,23 @@ const (
 )
 
 // next returns the next step, and the piece that it concerns. recent is the size of the segments that are not settled.
-func (c *collector) next(settled []piece, recent int64, files usage) (step, *piece) {
+func (c *collector) next(settled []piece, recent int64, files engine.Usage) (step, *piece) {
 	rows := recent
 	for i := range settled {
 		rows += settled[i].size()
 	}
-	for i := range files.tables {
-		share(&files.tables[i], settled)
+	for i := range files.Tables {
+		share(&files.Tables[i], settled)
 	}
 	// Segments count bytes before compression. The lower bound is for rows that have not been flushed.
-	shrink := min(1, max(1.0/16, float64(files.changes-files.obsolete)/float64(rows+1)))
+	shrink := min(1, max(1.0/16, float64(files.Changes-files.Obsolete)/float64(rows+1)))
 	onDisk := func(n int64) int64 { return int64(float64(n) * shrink) }
 
 	var richest, vaguest, mostScattered best
 	if !c.compacted {
-		richest.offer(nil, float64(files.obsolete)/float64(files.compactable+stepBytes))
+		richest.offer(nil, float64(files.Obsolete)/float64(files.Compactable+stepBytes))
 	}
-	live, garbage, doubt, smallFiles := onDisk(recent), files.obsolete, int64(0), 0
+	live, garbage, doubt, smallFiles := onDisk(recent), files.Obsolete, int64(0), 0
 	for i := range settled {
 		p := &settled[i]
 		likely, most := p.goneBytes()
@@ -143,7 +144,7 @@ func (c *collector) next(settled []piece, recent int64, files usage) (step, *pie
 	case vaguest.score > 0 && c.rows > 0 && tooMuch(garbage+doubt):
 		c.rows -= vaguest.piece.changes
 		return stepMeasure, vaguest.piece
-	case !c.compacted && int64(files.smallTables) > spareSmallFiles+files.compactable/stepBytes:
+	case !c.compacted && int64(files.SmallTables) > spareSmallFiles+files.Compactable/stepBytes:
 		return c.take(nil)
 	case mostScattered.score > 0 && int64(smallFiles-2*len(settled)) > spareSmallFiles+mostScattered.piece.size()/stepBytes:
 		return c.take(mostScattered.piece)

@@ -3,6 +3,8 @@ package store
 import (
 	"slices"
 	"testing"
+
+	"github.com/replkv/replkv/store/internal/engine"
 )
 
 const mb = 1 << 20
@@ -23,14 +25,14 @@ func TestCollectorSteps(t *testing.T) {
 	harmless.measured = measurement{gone: 100, bytes: mb}
 	reopened := evenPiece(1, 60*mb, 1)
 	reopened.largest = 0
-	scattered := []changeTable{{first: 1, last: 9, smallFiles: 3}, {first: 1001, last: 1009, smallFiles: 70}}
+	scattered := []engine.ChangeTable{{First: 1, Last: 9, SmallFiles: 3}, {First: 1001, Last: 1009, SmallFiles: 70}}
 
 	for _, c := range []struct {
 		name    string
 		part    int
 		settled []piece
 		recent  int64
-		files   usage
+		files   engine.Usage
 		step    step
 		piece   int // position in settled
 	}{
@@ -45,20 +47,20 @@ func TestCollectorSteps(t *testing.T) {
 		{name: "large changes are gone", part: 2, settled: []piece{evenPiece(0, 9*mb, 0), measured}, step: stepRewrite, piece: 1},
 		{name: "small changes are gone", part: 2, settled: []piece{evenPiece(0, 9*mb, 0), harmless}, step: stepNone},
 		{name: "sizes are unknown after a start", part: 2, settled: []piece{evenPiece(0, 9*mb, 0), reopened}, step: stepMeasure, piece: 1},
-		{name: "deleted rows", part: 2, settled: []piece{evenPiece(0, 9*mb, 10)}, files: usage{obsolete: 20 * mb, compactable: mb}, step: stepCompact},
+		{name: "deleted rows", part: 2, settled: []piece{evenPiece(0, 9*mb, 10)}, files: engine.Usage{Obsolete: 20 * mb, Compactable: mb}, step: stepCompact},
 		{name: "value files outlive their rows", part: 2, settled: []piece{evenPiece(0, mb, 0), evenPiece(1, mb, 0)},
-			files: usage{tables: []changeTable{{first: 1001, last: 1500, waste: 8 * mb}}}, step: stepRewrite, piece: 1},
+			files: engine.Usage{Tables: []engine.ChangeTable{{First: 1001, Last: 1500, Waste: 8 * mb}}}, step: stepRewrite, piece: 1},
 		{name: "many small files", part: 2, settled: []piece{evenPiece(0, mb, 0), evenPiece(1, mb, 0)},
-			files: usage{tables: scattered}, step: stepRewrite, piece: 1},
-		{name: "many small tables", part: 2, files: usage{smallTables: 70, compactable: mb}, step: stepCompact},
-		{name: "small tables beside a large index", part: 2, files: usage{smallTables: 70, compactable: 100 * mb}, step: stepNone},
+			files: engine.Usage{Tables: scattered}, step: stepRewrite, piece: 1},
+		{name: "many small tables", part: 2, files: engine.Usage{SmallTables: 70, Compactable: mb}, step: stepCompact},
+		{name: "small tables beside a large index", part: 2, files: engine.Usage{SmallTables: 70, Compactable: 100 * mb}, step: stepNone},
 		{name: "few small files", part: 2, settled: []piece{evenPiece(0, mb, 0), evenPiece(1, mb, 0)},
-			files: usage{tables: scattered[:1]}, step: stepNone},
+			files: engine.Usage{Tables: scattered[:1]}, step: stepNone},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			c.files.changes = c.recent + c.files.obsolete
+			c.files.Changes = c.recent + c.files.Obsolete
 			for i := range c.settled {
-				c.files.changes += c.settled[i].size()
+				c.files.Changes += c.settled[i].size()
 			}
 			z := (&Options{}).sizes()
 			step, p := newCollector(c.part, &z).next(c.settled, c.recent, c.files)
@@ -77,7 +79,7 @@ func TestCollectionEnds(t *testing.T) {
 	c := newCollector(64, &z)
 	taken := map[step]int{}
 	for taken[stepNone] == 0 {
-		step, _ := c.next(slices.Clone(settled), 0, usage{changes: 200 * mb, obsolete: 80 * mb})
+		step, _ := c.next(slices.Clone(settled), 0, engine.Usage{Changes: 200 * mb, Obsolete: 80 * mb})
 		if taken[step]++; taken[stepCompact] > 1 || taken[stepRewrite] > 2 || taken[stepMeasure] > z.segmentChanges {
 			t.Fatalf("steps by kind: %v", taken)
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -136,7 +137,7 @@ func TestGoldenRows(t *testing.T) {
 }
 
 func goldenHeader() *streamHeader {
-	h := &streamHeader{StreamInfo: StreamInfo{State: goldenState(), Config: []byte("configuration")}, format: uint64(formatVersion),
+	h := &streamHeader{StreamInfo: StreamInfo{State: goldenState(), Config: []byte("configuration")}, format: uint64(engine.FormatVersion),
 		files: []fileInfo{{"000004.sst", 1 << 20}, {"MANIFEST-000001", 300}, {"empty", 0}}}
 	copy(h.Cluster[:], "cluster-0123456789")
 	return h
@@ -186,11 +187,11 @@ func TestGoldenStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer e.release()
+	defer e.Release()
 	if err := e.index.write(); err != nil {
 		t.Fatal(err)
 	}
-	it, err := e.db.NewIter(nil)
+	it, err := e.DB.NewIter(nil)
 	if err != nil {
 		t.Fatal(err)
 	}

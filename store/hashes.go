@@ -172,7 +172,7 @@ type leaseHashes struct {
 }
 
 // beginLeaseHash hashes the leases in the background, as they are in e after the entry at index.
-func (s *Store) beginLeaseHash(e *engine, index uint64) {
+func (s *Store) beginLeaseHash(e *database, index uint64) {
 	l := &e.leaseHashes
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -186,12 +186,12 @@ func (s *Store) beginLeaseHash(e *engine, index uint64) {
 	}
 	h := &leaseHash{index: index, done: make(chan struct{})}
 	l.list = append(l.list, h)
-	e.tryAcquire() // succeeds, because the caller holds a reference
-	snap := e.db.NewSnapshot()
+	e.TryAcquire() // succeeds, because the caller holds a reference
+	snap := e.DB.NewSnapshot()
 	go func() {
 		defer close(h.done)
-		defer e.release()
-		defer e.scheduler.Release(snap)
+		defer e.Release()
+		defer e.ReleaseSnapshot(snap)
 		_, h.sum, h.err = hashLeases(snap)
 		s.notice(e, &h.err)
 	}()

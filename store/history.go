@@ -21,7 +21,7 @@ import (
 // compacted revision. After a restart, it is 0 until the first removal.
 func (s *Store) Swept() kv.Revision {
 	if e := s.eng.Load(); e != nil {
-		return kv.Revision(e.swept.Load())
+		return kv.Revision(e.index.swept.Load())
 	}
 	return 0
 }
@@ -34,10 +34,10 @@ func (x *index) remove(ctx context.Context, compacted uint64, exact bool) (bool,
 	unsettled = unsettled || exact && x.mu.segments.edge() < compacted
 	x.mu.RUnlock()
 	e := x.eng
-	e.removing.Store(max(e.removing.Load(), int64(compacted))) // must be set before anything is removed
+	e.SetRemoving(max(e.Removing(), compacted)) // must be set before anything is removed
 	// The first removal after Open is never skipped, because an earlier one may have been interrupted.
-	if !unsettled && e.swept.Load() > 0 {
-		e.swept.Store(max(e.swept.Load(), int64(compacted)))
+	if !unsettled && x.swept.Load() > 0 {
+		x.swept.Store(max(x.swept.Load(), int64(compacted)))
 		return false, nil
 	}
 	if err := x.protect(kv.Revision(compacted)); err != nil {
@@ -64,7 +64,7 @@ func (x *index) remove(ctx context.Context, compacted uint64, exact bool) (bool,
 		}
 	}
 	x.cleared = max(x.cleared, edge)
-	e.swept.Store(max(e.swept.Load(), int64(compacted)))
+	x.swept.Store(max(x.swept.Load(), int64(compacted)))
 	return true, nil
 }
 
@@ -125,7 +125,7 @@ func (x *index) change(fn func(b *pebble.Batch) error) error {
 			return err
 		}
 	}
-	return x.eng.commit(b)
+	return x.eng.Commit(b)
 }
 
 // dropSegments removes the settled segments that no reader needs. It returns the last revision that
@@ -197,7 +197,7 @@ func (x *index) dropDeleted(from []byte, edge uint64) (next []byte, err error) {
 	if b.Empty() {
 		return nil, b.Close()
 	}
-	err = x.eng.commit(b)
+	err = x.eng.Commit(b)
 	x.changeCensus(func(c *census) { c.exact = false })
 	return next, err
 }

@@ -24,7 +24,7 @@ func superseded(t *testing.T, s *Store) (n int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer e.release()
+	defer e.Release()
 	x := e.index
 	x.mu.Lock()
 	edge := x.mu.segments.edge()
@@ -32,20 +32,20 @@ func superseded(t *testing.T, s *Store) (n int) {
 	if edge == 0 {
 		return 0
 	}
-	for range row.Keys(e.db, []byte{row.SpaceDeleted}, row.NumberKey(row.SpaceDeleted, edge+1), &err) {
+	for range row.Keys(e.DB, []byte{row.SpaceDeleted}, row.NumberKey(row.SpaceDeleted, edge+1), &err) {
 		n++
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	for k := range row.Keys(e.db, []byte{row.SpaceChange}, row.NumberKey(row.SpaceChange, edge+1), &err) {
+	for k := range row.Keys(e.DB, []byte{row.SpaceChange}, row.NumberKey(row.SpaceChange, edge+1), &err) {
 		rev, key, err := row.SplitNumberKey(k)
 		if err != nil {
 			t.Fatal(err)
 		}
 		v, err := x.newest(key)
 		if err == nil {
-			v, _, err = row.VersionAt(e.db, key, v, edge)
+			v, _, err = row.VersionAt(e.DB, key, v, edge)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -92,7 +92,7 @@ func TestRevisionAt(t *testing.T) {
 	l.want(command.OK, 1, &command.Op{Kind: command.Compact, Revision: uint64(revs[20])})
 	for _, remove := range []bool{false, true} {
 		if remove {
-			if err := l.s.eng.Load().sweep(t.Context()); err != nil {
+			if err := l.s.eng.Load().index.sweep(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -112,7 +112,7 @@ func TestLateCompactionWaits(t *testing.T) {
 	l.do(1, setK)
 	compacted := l.s.State().Revision
 	e := l.s.eng.Load()
-	e.removing.Store(int64(compacted))
+	e.SetRemoving(uint64(compacted))
 	l.do(1, &command.Op{Kind: command.Delete, Key: setK.Key})
 	l.do(1, &command.Op{Kind: command.Compact, Revision: uint64(compacted) + 1})
 	if err := e.index.settle(t.Context(), uint64(compacted)); err != nil {
@@ -166,7 +166,7 @@ func TestSegmentBeginsWithChange(t *testing.T) {
 	for range 20 {
 		l.do(1, setK)
 	}
-	if err := l.s.eng.Load().db.Flush(); err != nil { // unlike Store.Flush, this does not write any rows of the index
+	if err := l.s.eng.Load().DB.Flush(); err != nil { // unlike Store.Flush, this does not write any rows of the index
 		t.Fatal(err)
 	}
 	s := openWith(t, Options{FS: fs.CrashClone(vfs.CrashCloneCfg{}), SmallPieces: true})

@@ -34,7 +34,7 @@ func TestSettleLeavesCPU(t *testing.T) {
 	if err := e.index.write(); err != nil {
 		t.Fatal(err)
 	}
-	if err := e.scheduler.Compact(t.Context(), []byte{0}, []byte{0xff}); err != nil { // leaves Pebble nothing to do
+	if err := e.TestHooks().Scheduler.Compact(t.Context(), []byte{0}, []byte{0xff}); err != nil { // leaves Pebble nothing to do
 		t.Fatal(err)
 	}
 	runtime.GC()

@@ -15,6 +15,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -30,7 +31,7 @@ import (
 // Invariant: if a key is in memory, so is its newest version as of the newest committed batch.
 // Otherwise, the key's row is up to date.
 type index struct {
-	eng   *engine
+	eng   *engine.Engine
 	db    *pebble.DB // eng.db
 	sizes sizes
 	full  func() // wakes the janitor, which calls write
@@ -47,6 +48,7 @@ type index struct {
 	// indexed is the revision up to which the rows of all keys and segments have been written. It
 	// changes only while writing is held.
 	indexed atomic.Uint64
+	swept   atomic.Int64 // revision up to which history has been removed
 
 	// rows and values are buffers for takeRows.
 	rows   []keyRow
@@ -110,8 +112,8 @@ func (o *Options) sizes() sizes {
 	return z
 }
 
-func newIndex(e *engine, o Options, full func()) *index {
-	x := &index{eng: e, db: e.db, sizes: o.sizes(), full: full}
+func newIndex(e *engine.Engine, o Options, full func()) *index {
+	x := &index{eng: e, db: e.DB, sizes: o.sizes(), full: full}
 	x.mu.memory, x.mu.gaps.limit, x.mu.births = newMemory(x.sizes.memory/2), x.sizes.gaps, new(births)
 	x.digests.building = wait.NewLock()
 	runtime.AddCleanup(x, blocks.free, x.mu.allocated) // runs once x is unreachable, so no method of x can still be using the blocks

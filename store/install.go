@@ -116,42 +116,42 @@ func (s *Store) swap(in *Incoming) error {
 	if old, err := format0.IsState(fs, in.dir); old || err != nil {
 		return errors.Join(fmt.Errorf("install snapshot: %w", cmp.Or(err, errOldSnapshot)), in.Discard())
 	}
-	name := nextEngineName(fs.PathBase(old.dir))
+	name := nextEngineName(fs.PathBase(old.Dir))
 	dir := fs.PathJoin(s.dir, name)
 	if err := errors.Join(fs.RemoveAll(dir), fs.Rename(in.dir, dir), disk.SyncDir(fs, s.dir)); err != nil {
 		return errors.Join(fmt.Errorf("install snapshot: %w", err), in.Discard(), fs.RemoveAll(dir))
 	}
-	eng, err := openEngine(dir, s.opts, false, s.failed)
+	eng, err := openDatabase(dir, s.opts, false, s.failed)
 	var c contents
 	if err == nil {
 		if c, err = s.load(eng); err == nil {
 			err = in.check(c.state, c.config)
 		}
 		if err != nil {
-			err = errors.Join(err, eng.end())
+			err = errors.Join(err, eng.End())
 		}
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("install snapshot: %w", err), fs.RemoveAll(dir))
 	}
 	if old.refusal.Load() != nil && !old.standIn {
-		_ = old.flush(true) // for an owner that keeps the files, and that cannot call Flush
+		_ = old.flushAll() // for an owner that keeps the files, and that cannot call Flush
 	}
 	if err := s.writeCurrent(name); err != nil {
 		// It is now unknown which engine CURRENT refers to on disk. Both must be kept, and this process
 		// must not continue with either.
-		eng.end() // only the error from writing CURRENT matters
+		eng.End() // only the error from writing CURRENT matters
 		s.fail(err)
 		return fmt.Errorf("install snapshot: %w", err)
 	}
 	s.adopt(eng, c)
 	s.janitor.look() // Swept starts at 0 for the new engine
-	old.onClose = func() {
-		if err := fs.RemoveAll(fs.PathJoin(s.dir, fs.PathBase(old.dir))); err != nil {
+	old.OnClose = func() {
+		if err := fs.RemoveAll(fs.PathJoin(s.dir, fs.PathBase(old.Dir))); err != nil {
 			s.opts.Logger.Warn("state: could not delete the old engine; it will be deleted at the next start", "error", err)
 		}
 	}
-	old.release()
+	old.Release()
 	return nil
 }
 

@@ -162,7 +162,7 @@ func TestInstallUnreadable(t *testing.T) {
 		return in
 	}
 	good := receive()
-	if err := src.eng.Load().db.Set(row.SessionKey(command.SessionID{9}), []byte{sessionVersion + 1}, pebble.NoSync); err != nil {
+	if err := src.eng.Load().DB.Set(row.SessionKey(command.SessionID{9}), []byte{sessionVersion + 1}, pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}
 	fillStore(t, src, 22, 1, "new") // otherwise, Checkpoint would return the previous one

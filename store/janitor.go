@@ -33,7 +33,7 @@ type janitor struct {
 
 	// Only keepHistory uses these. They describe the engine eng.
 	last struct {
-		eng       weak.Pointer[engine]
+		eng       weak.Pointer[database]
 		compacted uint64    // as of the previous round
 		flushed   progress  // as of the last flush
 		flushedAt time.Time // or when the first round began
@@ -131,16 +131,16 @@ func (j *janitor) keepHistory() {
 }
 
 // removeSegments removes the segments that are compacted as a whole.
-func removeSegments(ctx context.Context, e *engine) error {
+func removeSegments(ctx context.Context, e *database) error {
 	if removed, err := e.index.remove(ctx, e.index.compacted(), false); !removed {
 		return err
 	}
-	return e.collect(ctx, usualPart)
+	return e.index.collect(ctx, usualPart)
 }
 
 // round does the work that further writes would cause, in case none arrive. It removes history that has waited for
 // the end of its segment since the previous round, collects garbage, and flushes.
-func (j *janitor) round(ctx context.Context, e *engine) error {
+func (j *janitor) round(ctx context.Context, e *database) error {
 	x, last := e.index, &j.last
 	if id := weak.Make(e); last.eng != id {
 		last.eng, last.compacted, last.flushed, last.flushedAt = id, 0, progress{}, time.Now()
@@ -151,7 +151,7 @@ func (j *janitor) round(ctx context.Context, e *engine) error {
 			return err
 		}
 	}
-	if err := e.collect(ctx, usualPart); err != nil {
+	if err := e.index.collect(ctx, usualPart); err != nil {
 		return err
 	}
 	// Pebble frees the space of deleted rows only after a flush.
@@ -160,23 +160,23 @@ func (j *janitor) round(ctx context.Context, e *engine) error {
 		return nil
 	}
 	last.flushed, last.flushedAt, x.dropped = now, time.Now(), 0
-	return e.flush(false)
+	return e.Flush()
 }
 
 // with calls work with the live engine.
-func (j *janitor) with(ctx context.Context, work func(context.Context, *engine) error) error {
+func (j *janitor) with(ctx context.Context, work func(context.Context, *database) error) error {
 	e, err := j.s.acquire()
 	if err != nil {
 		return err
 	}
-	defer e.release()
+	defer e.Release()
 	err = work(ctx, e)
 	j.s.notice(e, &err)
 	return err
 }
 
 // ask has keepHistory call work, and waits for the result. The context of work is also canceled by stop.
-func (j *janitor) ask(ctx context.Context, work func(context.Context, *engine) error) error {
+func (j *janitor) ask(ctx context.Context, work func(context.Context, *database) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -212,7 +212,7 @@ func (j *janitor) tidy(due bool) error {
 	if err != nil {
 		return err
 	}
-	defer e.release()
+	defer e.Release()
 	if err := e.index.explore(); err != nil { // only a cache is missing; a failed write has stopped the engine
 		j.s.notice(e, &err)
 	}
@@ -235,7 +235,7 @@ func (j *janitor) survey() {
 	j.tasks.Go(func() {
 		defer j.look() // the next one may be due
 		defer j.surveying.Store(false)
-		defer e.release()
+		defer e.Release()
 		p := newPacer(j.ctx)
 		err := e.index.survey(func() error {
 			if j.s.eng.Load() != e {

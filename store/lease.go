@@ -121,10 +121,10 @@ func (s *Store) LeaseKeys(id kv.LeaseID) (keys []string, there bool, err error) 
 	if err != nil {
 		return nil, false, err
 	}
-	defer e.release()
+	defer e.Release()
 	defer s.notice(e, &err)
-	snap := e.db.NewSnapshot()
-	defer e.scheduler.Release(snap)
+	snap := e.DB.NewSnapshot()
+	defer e.ReleaseSnapshot(snap)
 	b, err := row.Get(snap, row.LeaseKey(id))
 	if b == nil || err != nil {
 		return nil, false, err
@@ -139,9 +139,9 @@ func (s *Store) NextLeaseKey(id kv.LeaseID, from string) (_ string, err error) {
 	if err != nil {
 		return "", err
 	}
-	defer e.release()
+	defer e.Release()
 	defer s.notice(e, &err)
-	for k := range row.Keys(e.db, row.HeldKey(id, from), row.HeldKey(id+1, ""), &err) {
+	for k := range row.Keys(e.DB, row.HeldKey(id, from), row.HeldKey(id+1, ""), &err) {
 		return string(k[row.NumberKeyLen:]), nil
 	}
 	return "", err
@@ -154,8 +154,8 @@ func (s *Store) HashLeases() (index uint64, sum [32]byte, err error) {
 	if err != nil {
 		return 0, sum, err
 	}
-	defer e.release()
-	snap := e.db.NewSnapshot()
-	defer e.scheduler.Release(snap)
+	defer e.Release()
+	snap := e.DB.NewSnapshot()
+	defer e.ReleaseSnapshot(snap)
 	return hashLeases(snap)
 }

@@ -61,7 +61,7 @@ func TestRevokeWritesLeaseOnce(t *testing.T) {
 		l.want(command.OK, 1, leasedOp(fmt.Sprint(i), 1))
 	}
 	e := encodeEntry(l.index+1, encodeBatch(testSession, l.seq+1, l.seq, &command.Op{Kind: command.Revoke, Lease: 1}))
-	err := l.s.change(func(a *applier, _ *engine) error {
+	err := l.s.change(func(a *applier, _ *database) error {
 		_, err := a.entry(&e)
 		if rows := a.batch.Count(); rows > 3*keys+10 { // the change, and the rows in row.SpaceDeleted and row.SpaceHeld
 			t.Errorf("%d rows for %d keys", rows, keys)

@@ -15,12 +15,12 @@ import (
 const memoName = "memo"
 
 // memoHead returns the beginning of the memo for a state of e.
-func (s *Store) memoHead(e *engine, st State) []byte {
-	return row.AppendBytes(row.AppendBytes([]byte("replkvM1"), []byte(s.opts.FS.PathBase(e.dir))), st.append(nil))
+func (s *Store) memoHead(e *database, st State) []byte {
+	return row.AppendBytes(row.AppendBytes([]byte("replkvM1"), []byte(s.opts.FS.PathBase(e.Dir))), st.append(nil))
 }
 
 // saveMemo writes the memo of an engine that no longer changes. A failure only costs a survey.
-func (s *Store) saveMemo(e *engine) {
+func (s *Store) saveMemo(e *database) {
 	x := e.index
 	x.mu.RLock()
 	c, b := x.mu.census, s.memoHead(e, x.mu.state)
@@ -38,7 +38,7 @@ func (s *Store) saveMemo(e *engine) {
 }
 
 // loadMemo gives a new index what the memo has for it.
-func (s *Store) loadMemo(e *engine) {
+func (s *Store) loadMemo(e *database) {
 	x := e.index
 	b, err := disk.ReadFile(s.opts.FS, s.opts.FS.PathJoin(s.dir, memoName), int64(x.sizes.filter+x.sizes.gaps+1<<10))
 	end := len(b) - 4

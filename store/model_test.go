@@ -523,7 +523,7 @@ func forget(t *testing.T, s *Store) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer e.release()
+	defer e.Release()
 	e.index.mu.Lock()
 	e.index.mu.young.bytes = e.index.mu.limit // pretend that it is full
 	e.index.mu.Unlock()
@@ -591,13 +591,13 @@ func checkLeases(t *testing.T, s *Store, want map[uint64]modelLease) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer e.release()
+	defer e.Release()
 	ids := []kv.LeaseID{0, 1, 2, 3, 4, 5}
 	for id := range want {
 		ids = append(ids, kv.LeaseID(id))
 	}
 	for _, id := range ids {
-		keys, err := heldKeys(e.db, id)
+		keys, err := heldKeys(e.DB, id)
 		if err != nil {
 			t.Fatal(err)
 		}

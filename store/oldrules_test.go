@@ -82,7 +82,7 @@ func TestOldRulesEnd(t *testing.T) {
 		t.Fatalf("after the mark: %+v", st)
 	}
 	var err error
-	for k := range row.Keys(s.eng.Load().db, []byte{row.SpaceOldRules}, []byte{row.SpaceOldRules + 1}, &err) {
+	for k := range row.Keys(s.eng.Load().DB, []byte{row.SpaceOldRules}, []byte{row.SpaceOldRules + 1}, &err) {
 		t.Fatalf("row %x is left over", k)
 	}
 
@@ -158,7 +158,7 @@ func TestConvertedHistoryIsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	left := 0
-	for range row.Keys(s.eng.Load().db, []byte{row.SpaceChange}, []byte{row.SpaceChange + 1}, &err) {
+	for range row.Keys(s.eng.Load().DB, []byte{row.SpaceChange}, []byte{row.SpaceChange + 1}, &err) {
 		left++
 	}
 	if got, _, err2 := s.HashAt(0); got != want || left != items || err != nil || err2 != nil {

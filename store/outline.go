@@ -58,16 +58,16 @@ func OpenStandIn(dir string, o Options, outline []byte, why error) (*Store, erro
 	name := slices.Max(append(names, enginePrefix+"000001"))
 	memory := o
 	memory.FS = disk.NewMem()
-	eng, err := openEngine(name, memory, false, s.failed)
+	eng, err := openDatabase(name, memory, false, s.failed)
 	if err != nil {
 		return nil, err
 	}
 	var c contents
-	if err = writeOutline(eng.db, outline); err == nil {
+	if err = writeOutline(eng.DB, outline); err == nil {
 		c, err = s.load(eng)
 	}
 	if err != nil {
-		return nil, errors.Join(err, eng.end())
+		return nil, errors.Join(err, eng.End())
 	}
 	eng.standIn = true
 	eng.damage.Store(&why)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/engine"
 )
 
 // TestPressure checks that the pressure depends on how much data has been flushed but not merged.
@@ -30,8 +31,8 @@ func TestPressure(t *testing.T) {
 				t.Fatal(err)
 			}
 			synctest.Wait()
-			deep := e.db.Metrics().Levels[0].Sublevels
-			if got := e.depth.Load(); got != deep {
+			deep := e.DB.Metrics().Levels[0].Sublevels
+			if got := e.TestHooks().Depth.Load(); got != deep {
 				t.Fatalf("there are %d sublevels, but depth is %d", deep, got)
 			}
 			deepest = max(deepest, deep)
@@ -39,8 +40,8 @@ func TestPressure(t *testing.T) {
 		if deepest < 2 {
 			t.Errorf("only %d sublevels: the test proves nothing", deepest)
 		}
-		for depth, want := range map[int32]float64{0: 0, easyDepth: 0, (easyDepth + fullDepth) / 2: 0.5, fullDepth: 1, stopDepth: 1} {
-			e.depth.Store(depth)
+		for depth, want := range map[int32]float64{0: 0, engine.EasyDepth: 0, (engine.EasyDepth + engine.FullDepth) / 2: 0.5, engine.FullDepth: 1, engine.StopDepth: 1} {
+			e.TestHooks().Depth.Store(depth)
 			if got := s.Pressure(); got != want {
 				t.Errorf("%d sublevels: pressure %v, want %v", depth, got, want)
 			}
@@ -84,15 +85,15 @@ func TestPressureAfterOpen(t *testing.T) {
 		check := func(when string, least int32) {
 			t.Helper()
 			synctest.Wait()
-			if got, deep := e.depth.Load(), e.db.Metrics().Levels[0].Sublevels; got != deep || deep < least {
+			if got, deep := e.TestHooks().Depth.Load(), e.DB.Metrics().Levels[0].Sublevels; got != deep || deep < least {
 				t.Errorf("%s: depth is %d, but there are %d sublevels", when, got, deep)
 			}
 		}
 		check("opened", 3)
-		e.refs.Store(0) // as if the engine were still being opened
-		e.measure()
+		e.TestHooks().Refs.Store(0) // as if the engine were still being opened
+		e.TestHooks().Measure()
 		synctest.Wait()
-		e.refs.Store(1)
+		e.TestHooks().Refs.Store(1)
 		grow()
 		check("grown", 0)
 	})

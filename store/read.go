@@ -19,7 +19,7 @@ func (s *Store) Get(key string, rev kv.Revision) (kv.Item, error) {
 	if err != nil {
 		return kv.Item{}, err
 	}
-	defer e.release()
+	defer e.Release()
 	if rev == 0 {
 		item, err := e.index.get(key, math.MaxUint64)
 		s.notice(e, &err)
@@ -206,11 +206,11 @@ func (s *Store) Plant(key, value string) error {
 	if err != nil {
 		return err
 	}
-	defer e.release()
+	defer e.Release()
 	v, err := e.index.newest([]byte(key))
 	if err != nil || !v.Live() {
 		return errors.Join(err, kv.ErrNotFound)
 	}
 	e.index.forget(key)
-	return e.db.Set(row.AppendChangeKey(nil, v.Mod, key), append(v.Append(nil), value...), pebble.NoSync)
+	return e.DB.Set(row.AppendChangeKey(nil, v.Mod, key), append(v.Append(nil), value...), pebble.NoSync)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
@@ -16,50 +15,54 @@ import (
 // a part of 2, so Reclaim is needed only if space is short. If part is 0, Reclaim removes all compacted
 // history, and also waits for the files to be deleted.
 func (s *Store) Reclaim(ctx context.Context, part int) error {
-	return s.janitor.ask(ctx, func(ctx context.Context, e *engine) error {
-		if part == 0 {
-			return e.reclaimAll(ctx)
-		}
-		if err := e.removeCompacted(ctx); err != nil {
-			return err
-		}
-		return e.collect(ctx, part)
-	})
+	return s.janitor.ask(ctx, func(ctx context.Context, e *database) error { return e.index.reclaim(ctx, part) })
 }
 
-func (e *engine) reclaimAll(ctx context.Context) error {
-	if err := e.sweep(ctx); err != nil {
+// reclaim frees disk space until at most 1/part of the state is garbage. If part is 0, it removes all compacted
+// history, and also waits for the files to be deleted.
+func (x *index) reclaim(ctx context.Context, part int) error {
+	if part == 0 {
+		return x.reclaimAll(ctx)
+	}
+	if err := x.removeCompacted(ctx); err != nil {
 		return err
 	}
-	if err := e.compactRemoved(ctx); err != nil {
+	return x.collect(ctx, part)
+}
+
+func (x *index) reclaimAll(ctx context.Context) error {
+	if err := x.sweep(ctx); err != nil {
 		return err
 	}
-	if err := e.collect(ctx, strictPart); err != nil {
+	if err := x.compactRemoved(ctx); err != nil {
 		return err
 	}
-	return e.awaitDeletions(ctx)
+	if err := x.collect(ctx, strictPart); err != nil {
+		return err
+	}
+	return x.eng.AwaitDeletions(ctx)
 }
 
 // Sweep immediately removes all compacted history, and returns once it has been removed.
 func (s *Store) Sweep() error {
-	return s.janitor.ask(context.Background(), func(ctx context.Context, e *engine) error { return e.sweep(ctx) })
+	return s.janitor.ask(context.Background(), func(ctx context.Context, e *database) error { return e.index.sweep(ctx) })
 }
 
 // removeCompacted settles the history exactly up to the compacted revision.
-func (e *engine) removeCompacted(ctx context.Context) error {
-	_, err := e.index.remove(ctx, e.index.compacted(), true)
+func (x *index) removeCompacted(ctx context.Context) error {
+	_, err := x.remove(ctx, x.compacted(), true)
 	return err
 }
 
 // sweep removes every change that no reader needs.
-func (e *engine) sweep(ctx context.Context) error {
-	if err := e.removeCompacted(ctx); err != nil {
+func (x *index) sweep(ctx context.Context) error {
+	if err := x.removeCompacted(ctx); err != nil {
 		return err
 	}
-	settled, _, edge := e.index.pieces()
+	settled, _, edge := x.pieces()
 	for i := range settled {
 		if p := &settled[i]; p.gone > 0 {
-			if err := e.replace(ctx, p, edge); err != nil {
+			if err := x.replace(ctx, p, edge); err != nil {
 				return err
 			}
 		}
@@ -68,25 +71,24 @@ func (e *engine) sweep(ctx context.Context) error {
 }
 
 // collect takes steps until at most 1/part of the state is garbage.
-func (e *engine) collect(ctx context.Context, part int) error {
-	x := e.index
+func (x *index) collect(ctx context.Context, part int) error {
 	c := newCollector(part, &x.sizes)
 	for {
 		settled, recent, edge := x.pieces()
-		files, err := e.usage(edge)
+		files, err := x.eng.Usage(edge)
 		if err != nil {
 			return err
 		}
-		files.obsolete += x.dropped
+		files.Obsolete += x.dropped
 		switch step, p := c.next(settled, recent, files); step {
 		case stepNone:
 			return nil
 		case stepCompact:
-			err = e.compactRemoved(ctx)
+			err = x.compactRemoved(ctx)
 		case stepMeasure:
 			err = x.measure(ctx, p, edge)
 		case stepRewrite:
-			err = e.replace(ctx, p, edge)
+			err = x.replace(ctx, p, edge)
 		}
 		if err != nil {
 			return err
@@ -96,21 +98,21 @@ func (e *engine) collect(ctx context.Context, part int) error {
 
 // replace rewrites a segment, and frees its old files. So the free space that collect needs does not grow with
 // the state.
-func (e *engine) replace(ctx context.Context, p *piece, edge uint64) error {
-	if err := e.index.rewrite(ctx, p, edge); err != nil {
+func (x *index) replace(ctx context.Context, p *piece, edge uint64) error {
+	if err := x.rewrite(ctx, p, edge); err != nil {
 		return err
 	}
 	from, to := p.bounds()
-	return postponed(e.compact(ctx, from, to))
+	return postponed(x.eng.Compact(ctx, from, to))
 }
 
 // compactRemoved makes Pebble drop the rows that have been deleted or overwritten.
-func (e *engine) compactRemoved(ctx context.Context) error {
-	if err := e.flush(false); err != nil {
+func (x *index) compactRemoved(ctx context.Context) error {
+	if err := x.eng.Flush(); err != nil {
 		return err
 	}
-	e.index.dropped = 0
-	return postponed(e.compact(ctx, []byte{0}, row.NumberKey(row.SpaceChange, uint64(e.removing.Load())+1))) // later changes are all needed
+	x.dropped = 0
+	return postponed(x.eng.Compact(ctx, []byte{0}, row.NumberKey(row.SpaceChange, x.eng.Removing()+1))) // later changes are all needed
 }
 
 // errPostponed marks an error that does not stop the store, such as a compaction that finds no space. The
@@ -122,25 +124,4 @@ func postponed(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w: %w", errPostponed, err)
-}
-
-// deletionPatience is how long awaitDeletions waits. A reader may need old files for much longer.
-const deletionPatience = 2 * time.Second
-
-// awaitDeletions waits until Pebble has deleted the files that compactions have replaced.
-func (e *engine) awaitDeletions(ctx context.Context) error {
-	for began := time.Now(); time.Since(began) < deletionPatience; {
-		if err := e.measureNow(); err != nil {
-			return err
-		}
-		if live := e.live.Load(); e.files.total.Load() < live+live/64+256<<10 { // the manifest is not live
-			break
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
-	return nil
 }

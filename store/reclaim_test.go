@@ -132,7 +132,7 @@ func TestReclaimSkipsSmallGarbage(t *testing.T) {
 	}
 	// Pebble may still be running a compaction of its own. Wait until it has finished.
 	calm := func() bool {
-		m := e.db.Metrics().Compact
+		m := e.DB.Metrics().Compact
 		if m.NumInProgress > 0 {
 			return false
 		}
@@ -141,7 +141,7 @@ func TestReclaimSkipsSmallGarbage(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		return e.db.Metrics().Compact.Count == m.Count
+		return e.DB.Metrics().Compact.Count == m.Count
 	}
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -150,7 +150,7 @@ func TestReclaimSkipsSmallGarbage(t *testing.T) {
 			t.Fatal("compactions did not stop at 4% garbage")
 		}
 	}
-	e.release()
+	e.Release()
 	remove(t, l, 100, func(int) bool { return true })
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

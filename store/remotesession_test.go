@@ -61,8 +61,8 @@ func waitForPebble(t *testing.T, s *Store) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer e.release()
-	for m := e.db.Metrics(); m.Flush.NumInProgress+m.Compact.NumInProgress > 0; m = e.db.Metrics() {
+	defer e.Release()
+	for m := e.DB.Metrics(); m.Flush.NumInProgress+m.Compact.NumInProgress > 0; m = e.DB.Metrics() {
 		runtime.Gosched()
 	}
 }
@@ -205,7 +205,7 @@ func TestSessionsExpire(t *testing.T) {
 	if got := len(r.s.apply.applier.sessions.byID); got != 1 {
 		t.Errorf("%d sessions are left", got)
 	}
-	it, err := r.s.eng.Load().db.NewIter(&pebble.IterOptions{LowerBound: []byte{row.SpaceResult}, UpperBound: []byte{row.SpaceResult + 1}})
+	it, err := r.s.eng.Load().DB.NewIter(&pebble.IterOptions{LowerBound: []byte{row.SpaceResult}, UpperBound: []byte{row.SpaceResult + 1}})
 	if err != nil {
 		t.Fatal(err)
 	}

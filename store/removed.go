@@ -18,8 +18,8 @@ func (s *Store) Removed(id string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	defer e.release()
-	b, err := row.Get(e.db, removedKey(id))
+	defer e.Release()
+	b, err := row.Get(e.DB, removedKey(id))
 	s.notice(e, &err)
 	return b != nil, err
 }

@@ -17,7 +17,7 @@ func (s *Store) Replace(fresh *Store) error {
 		return fmt.Errorf("replace the state: %w", err)
 	}
 	config, _ := fresh.Config()
-	in := &Incoming{StreamInfo: StreamInfo{State: fresh.State(), Config: config}, s: s, dir: e.dir}
+	in := &Incoming{StreamInfo: StreamInfo{State: fresh.State(), Config: config}, s: s, dir: e.Dir}
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	if applied := s.State().Index; in.State.Index < applied {
@@ -32,18 +32,18 @@ func (s *Store) Replace(fresh *Store) error {
 // Deprecated: replkv keeps a replaced state by renaming it.
 func (s *Store) CopyTo(dir string) error {
 	e := s.eng.Load()
-	if e == nil || !e.tryAcquire() {
+	if e == nil || !e.TryAcquire() {
 		return kv.ErrClosed
 	}
-	defer e.release()
+	defer e.Release()
 	if e.standIn {
 		return s.Refusal()
 	}
 	c, name := &Store{dir: dir, opts: s.opts}, enginePrefix+"000001"
-	if err := errors.Join(e.flush(true), disk.MkdirAll(s.opts.FS, dir)); err != nil {
+	if err := errors.Join(e.flushAll(), disk.MkdirAll(s.opts.FS, dir)); err != nil {
 		return err
 	}
-	if err := e.checkpoint(s.opts.FS.PathJoin(dir, name)); err != nil {
+	if err := e.Checkpoint(s.opts.FS.PathJoin(dir, name)); err != nil {
 		return fmt.Errorf("state: copy: %w", err)
 	}
 	return c.writeCurrent(name)

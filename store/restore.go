@@ -127,7 +127,7 @@ func (s *Store) Found(config []byte, members []Ref) error {
 	if err := checkFounding(s.State()); err != nil {
 		return err
 	}
-	err := s.change(func(a *applier, _ *engine) error {
+	err := s.change(func(a *applier, _ *database) error {
 		_, err := a.entry(&Entry{Index: a.st.Index + 1, Term: a.st.Term + 1, Kind: founding, Data: config, Refs: members})
 		return err
 	})

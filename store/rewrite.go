@@ -125,7 +125,7 @@ func (x *index) rewrite(ctx context.Context, p *piece, edge uint64) (err error) 
 		if int(b.Count()) < x.sizes.step && b.Len() < maxApplyBytes {
 			continue
 		}
-		err = errors.Join(x.eng.commit(b), context.Cause(ctx))
+		err = errors.Join(x.eng.Commit(b), context.Cause(ctx))
 		b = x.db.NewBatch()
 		if err != nil {
 			return err
@@ -137,7 +137,7 @@ func (x *index) rewrite(ctx context.Context, p *piece, edge uint64) (err error) 
 	if kept.changes != p.changes-p.gone {
 		return fmt.Errorf("%w: found %d changes to keep in the segment at revision %d, but expected %d", kv.ErrCorrupt, kept.changes, p.first, p.changes-p.gone)
 	}
-	if err := x.eng.commit(b); err != nil {
+	if err := x.eng.Commit(b); err != nil {
 		return err
 	}
 	return x.change(func(*pebble.Batch) error {

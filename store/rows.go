@@ -89,8 +89,8 @@ func (x *index) begin(w *walk) error {
 
 // beginLocked does the work of begin, unless more than most keys are waiting in the span.
 func (x *index) beginLocked(w *walk, most int) (ok bool, err error) {
-	if x.eng.hasFailed() { // rows may have been taken that could not be written
-		return false, x.eng.failed.err
+	if x.eng.HasFailed() { // rows may have been taken that could not be written
+		return false, x.eng.Failure()
 	}
 	x.mu.RLock()
 	w.births = x.mu.births
@@ -148,8 +148,8 @@ func (x *index) writeThen(end bool, done func()) error {
 
 // writeStep writes up to sizes.changed rows. The caller must hold x.writing.
 func (x *index) writeStep(end bool) (more bool, err error) {
-	if x.eng.hasFailed() { // an earlier call may have taken rows that it could not write
-		return false, x.eng.failed.err
+	if x.eng.HasFailed() { // an earlier call may have taken rows that it could not write
+		return false, x.eng.Failure()
 	}
 	x.mu.Lock()
 	rows, left := x.takeRows(row.AllKeys, math.MaxInt)
@@ -189,7 +189,7 @@ func (x *index) writeStep(end bool) (more bool, err error) {
 	if err := last.Set(row.IndexedKey, binary.BigEndian.AppendUint64(nil, uint64(st.Revision)), nil); err != nil {
 		return false, err
 	}
-	if err := x.eng.commit(last); err != nil {
+	if err := x.eng.Commit(last); err != nil {
 		return false, fmt.Errorf("state: index: %w", err)
 	}
 	x.indexed.Store(uint64(st.Revision))
@@ -233,7 +233,7 @@ func (x *index) writeRows(rows []keyRow) error {
 				return err
 			}
 		}
-		if err := x.eng.commit(b); err != nil {
+		if err := x.eng.Commit(b); err != nil {
 			return fmt.Errorf("state: index: %w", err)
 		}
 	}

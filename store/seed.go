@@ -46,7 +46,7 @@ func (w *rowWriter) seed(ctx context.Context, o Options, seed bridge.Seed) error
 	if err != nil {
 		return err
 	}
-	w.e.index = newIndex(w.e, o, func() {})
+	w.e.index = newIndex(&w.e.Engine, o, func() {})
 	if err := w.e.index.load(State{}); err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (w *rowWriter) seed(ctx context.Context, o Options, seed bridge.Seed) error
 	if err := errors.Join(w.set(row.StateKey, st.append(nil)), w.commit()); err != nil {
 		return err
 	}
-	return w.e.flush(true)
+	return w.e.flushAll()
 }
 
 func seedLeases(infos []kv.LeaseInfo, limits *limits) (map[kv.LeaseID]*Lease, error) {

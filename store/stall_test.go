@@ -49,13 +49,13 @@ func TestStalledCallsReturn(t *testing.T) {
 		return err
 	})
 	tick := time.Tick(time.Millisecond)
-	for !e.stalled.Load() {
+	for !e.Stalled() {
 		<-tick
 	}
 	if items, _, _, err := s.Scan(kv.Prefix("k"), Page{}); err != nil || len(items) != 1 {
 		t.Errorf("a small scan finds %d items, %v", len(items), err)
 	}
-	refs := e.refs.Load()
+	refs := e.TestHooks().Refs.Load()
 	for i := range 3 {
 		start(fmt.Sprint("Scan ", i), func() error { _, _, _, err := s.Scan(kv.All(), Page{}); return err })
 	}
@@ -65,7 +65,7 @@ func TestStalledCallsReturn(t *testing.T) {
 		e.index.writing.RUnlock()
 	}
 	start("Sweep", s.Sweep)
-	for e.refs.Load() < refs+6 { // until all of them use the engine
+	for e.TestHooks().Refs.Load() < refs+6 { // until all of them use the engine
 		<-tick
 	}
 	start("Advance", func() error { return s.Advance(1<<40, 1) })
@@ -107,12 +107,12 @@ func TestCompactionExceedsDiskQuota(t *testing.T) {
 	for try := 0; try < 20 && !hit.Load(); try++ {
 		for range 2 {
 			l.fill(2000)
-			if err := e.flush(true); err != nil {
+			if err := e.flushAll(); err != nil {
 				t.Fatal(err)
 			}
 		}
 		fs.SetFault(once)
-		if err := e.compact(t.Context(), []byte{0}, []byte{0xff}); err != nil && !errors.Is(err, syscall.EDQUOT) {
+		if err := e.Compact(t.Context(), []byte{0}, []byte{0xff}); err != nil && !errors.Is(err, syscall.EDQUOT) {
 			t.Fatalf("got %v, want EDQUOT", err)
 		}
 		fs.SetFault(nil)
@@ -120,7 +120,7 @@ func TestCompactionExceedsDiskQuota(t *testing.T) {
 	if !hit.Load() {
 		t.Fatal("no compaction has met the quota")
 	}
-	if err := e.compact(t.Context(), []byte{0}, []byte{0xff}); err != nil || s.Err() != nil {
+	if err := e.Compact(t.Context(), []byte{0}, []byte{0xff}); err != nil || s.Err() != nil {
 		t.Errorf("with enough space: %v, %v", err, s.Err())
 	}
 }

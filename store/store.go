@@ -17,6 +17,7 @@ import (
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -29,9 +30,9 @@ type Store struct {
 	// store has been closed, and must then not delete the files of a store that was opened later.
 	nonce string
 
-	eng   atomic.Pointer[engine] // nil once closed
-	state atomic.Pointer[State]  // state as of the last committed batch
-	looks atomic.Int64           // operations applied, and rows that they read; see Progress
+	eng   atomic.Pointer[database] // nil once closed
+	state atomic.Pointer[State]    // state as of the last committed batch
+	looks atomic.Int64             // operations applied, and rows that they read; see Progress
 
 	// apply serializes Apply, Advance and Install, and guards the applier.
 	apply struct {
@@ -81,7 +82,7 @@ func Open(dir string, o Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkReadable(o.FS, o.FS.PathJoin(dir, name)); err != nil {
+	if err := engine.CheckReadable(o.FS, o.FS.PathJoin(dir, name)); err != nil {
 		return nil, err
 	}
 	if err := s.removeLeftovers(name); err != nil {
@@ -90,13 +91,13 @@ func Open(dir string, o Options) (*Store, error) {
 	if name, err = s.convertIfOld(name); err != nil {
 		return nil, err
 	}
-	eng, err := openEngine(o.FS.PathJoin(dir, name), o, false, s.failed)
+	eng, err := openDatabase(o.FS.PathJoin(dir, name), o, false, s.failed)
 	if err != nil {
 		return nil, err
 	}
 	c, err := s.load(eng)
 	if err != nil {
-		return nil, errors.Join(err, eng.end())
+		return nil, errors.Join(err, eng.End())
 	}
 	s.loadMemo(eng)
 	s.adopt(eng, c)
@@ -114,7 +115,7 @@ func (s *Store) currentEngine() (string, error) {
 			return "", fmt.Errorf("%w: state: %s has invalid content %q", kv.ErrCorrupt, currentName, b)
 		}
 		files, err := fs.List(fs.PathJoin(s.dir, name))
-		if err != nil && (!isErrno(err) || errors.Is(err, iofs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)) {
+		if err != nil && (!engine.IsErrno(err) || errors.Is(err, iofs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)) {
 			err = fmt.Errorf("%w: %s refers to a missing directory: %w", kv.ErrCorrupt, currentName, err)
 		}
 		if err != nil {
@@ -204,29 +205,29 @@ type contents struct {
 }
 
 // load reads the contents of eng.
-func (s *Store) load(eng *engine) (c contents, err error) {
-	if c.state, err = loadState(eng.db); err != nil {
+func (s *Store) load(eng *database) (c contents, err error) {
+	if c.state, err = loadState(eng.DB); err != nil {
 		return c, err
 	}
-	eng.removing.Store(int64(c.state.Compacted)) // some of this history may already be gone
-	if c.config, err = row.Get(eng.db, row.ConfigKey); err != nil {
+	eng.SetRemoving(uint64(c.state.Compacted)) // some of this history may already be gone
+	if c.config, err = row.Get(eng.DB, row.ConfigKey); err != nil {
 		return c, err
 	}
-	if c.sessions, err = loadSessions(eng.db); err != nil {
+	if c.sessions, err = loadSessions(eng.DB); err != nil {
 		return c, err
 	}
-	if c.members, err = loadMembers(eng.db); err != nil {
+	if c.members, err = loadMembers(eng.DB); err != nil {
 		return c, err
 	}
-	if c.leases, err = loadLeases(eng.db); err != nil {
+	if c.leases, err = loadLeases(eng.DB); err != nil {
 		return c, err
 	}
-	eng.index = newIndex(eng, s.opts, func() { s.janitor.look() })
+	eng.index = newIndex(&eng.Engine, s.opts, func() { s.janitor.look() })
 	return c, eng.index.load(c.state)
 }
 
 // adopt makes eng the live engine. c is what load returned for it.
-func (s *Store) adopt(eng *engine, c contents) {
+func (s *Store) adopt(eng *database, c contents) {
 	s.leases.adopt(c.leases)
 	s.apply.applier.leases.adopt(c.leases)
 	published := maps.Clone(c.members)
@@ -256,7 +257,7 @@ func loadState(r pebble.Reader) (State, error) {
 func (s *Store) Progress() (looks int64, stalled bool, tables int64) {
 	looks = s.looks.Load()
 	if e := s.eng.Load(); e != nil {
-		stalled, tables = e.stalled.Load(), e.tables.Load()
+		stalled, tables = e.Stalled(), e.TablesCreated()
 	}
 	return looks, stalled, tables
 }
@@ -273,7 +274,7 @@ func (s *Store) Config() ([]byte, uint64) {
 }
 
 // engine returns the live engine. It may be closed at any time, so the caller must not use its db.
-func (s *Store) engine() (*engine, error) {
+func (s *Store) engine() (*database, error) {
 	e := s.eng.Load()
 	if e == nil {
 		return nil, kv.ErrClosed
@@ -281,20 +282,20 @@ func (s *Store) engine() (*engine, error) {
 	if why := e.refusal.Load(); why != nil {
 		return nil, *why
 	}
-	if e.hasFailed() {
-		return nil, e.failed.err
+	if e.HasFailed() {
+		return nil, e.Failure()
 	}
 	return e, nil
 }
 
 // acquire returns the live engine. The caller must release it.
-func (s *Store) acquire() (*engine, error) {
+func (s *Store) acquire() (*database, error) {
 	for {
 		e, err := s.engine()
 		if err != nil {
 			return nil, err
 		}
-		if e.tryAcquire() {
+		if e.TryAcquire() {
 			return e, nil
 		}
 		// The engine was replaced between the two calls. The next load will return the new one.
@@ -330,18 +331,18 @@ func (s *Store) Flush() (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer e.release()
-	if err := e.flush(false); err != nil {
+	defer e.Release()
+	if err := e.Flush(); err != nil {
 		return 0, err
 	}
-	st, _, err := durableState(e.db)
+	st, _, err := durableState(e.DB)
 	s.notice(e, &err)
 	return st.Index, err
 }
 
 // ErrEngineLeft is returned by Close if Pebble has failed and cannot be closed. The engine then
 // stays open until the process exits.
-var ErrEngineLeft = errors.New("the failed storage engine cannot be closed and will stay open until the process exits")
+var ErrEngineLeft = engine.ErrLeft
 
 // Close flushes the store and closes it once its readers have finished. After a fatal error, it
 // does not flush. Calling Close again has no effect.
@@ -353,25 +354,25 @@ func (s *Store) Close() error {
 	if closing {
 		return nil
 	}
-	var e *engine
+	var e *database
 	live := s.eng.Load()
-	err := live.whileWell(func() error { // apply and the janitor may be waiting for a flush that fails
+	err := live.WhileWell(func() error { // apply and the janitor may be waiting for a flush that fails
 		s.janitor.stop()
 		s.apply.Lock()
 		defer s.apply.Unlock()
 		e = s.eng.Swap(nil)
 		return nil
 	})
-	if live.hasFailed() {
+	if live.HasFailed() {
 		s.eng.Store(nil)
-		return fmt.Errorf("%w: %w", ErrEngineLeft, live.failed.err)
+		return fmt.Errorf("%w: %w", ErrEngineLeft, live.Failure())
 	}
 	if fatal == nil {
-		if err = e.flush(true); err == nil { // Pebble's Close does not flush
+		if err = e.flushAll(); err == nil { // Pebble's Close does not flush
 			s.saveMemo(e)
 		}
 	}
-	return errors.Join(err, e.end())
+	return errors.Join(err, e.End())
 }
 
 // Size returns how much disk space the store's files take up. It does not wait for the disk.
@@ -380,7 +381,7 @@ func (s *Store) Size() (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return e.files.total.Load(), nil
+	return e.Size(), nil
 }
 
 // LiveSize returns the size of the files that contain the current data. This excludes the output of
@@ -390,16 +391,16 @@ func (s *Store) LiveSize() (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer e.release()
-	err = e.measureNow()
-	return e.live.Load(), err
+	defer e.Release()
+	err = e.MeasureNow()
+	return e.LiveSize(), err
 }
 
 // MeasuredSize is like LiveSize, but returns the latest measurement without waiting for the disk. It
 // returns 0 after Close.
 func (s *Store) MeasuredSize() int64 {
 	if e := s.eng.Load(); e != nil {
-		return e.live.Load()
+		return e.LiveSize()
 	}
 	return 0
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -40,7 +41,7 @@ type streamHeader struct {
 }
 
 func (c *Checkpoint) header(cluster [16]byte) *streamHeader {
-	h := &streamHeader{StreamInfo{Cluster: cluster, State: c.State, Config: c.Config}, uint64(formatVersion), c.files}
+	h := &streamHeader{StreamInfo{Cluster: cluster, State: c.State, Config: c.Config}, uint64(engine.FormatVersion), c.files}
 	h.Bytes = h.size()
 	return h
 }
@@ -123,8 +124,8 @@ func decodeStreamHeader(b []byte) (*streamHeader, error) {
 	if h.State, err = decodeState(state); err != nil {
 		return nil, err
 	}
-	if h.format > uint64(formatVersion) {
-		return nil, fmt.Errorf("%w: snapshot has engine format %d, but this release supports only formats up to %d", kv.ErrFormatTooNew, h.format, formatVersion)
+	if h.format > uint64(engine.FormatVersion) {
+		return nil, fmt.Errorf("%w: snapshot has engine format %d, but this release supports only formats up to %d", kv.ErrFormatTooNew, h.format, engine.FormatVersion)
 	}
 	for range files {
 		f := fileInfo{name: string(r.Bytes()), size: int64(r.Uvarint())}

@@ -20,12 +20,12 @@ func (s *Store) RevisionAt(timeMillis uint64) (kv.Revision, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer e.release()
+	defer e.Release()
 	st := s.State()
 	rev := uint64(0)
 	if st.TimeMillis <= timeMillis {
 		rev = uint64(st.Revision)
-	} else if rev, err = newestAt(e.db, timeMillis); err != nil {
+	} else if rev, err = newestAt(e.DB, timeMillis); err != nil {
 		s.notice(e, &err)
 		return 0, err
 	}

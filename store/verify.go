@@ -61,11 +61,11 @@ func (h *streamHeader) verifyFiles(fs disk.FS, dir string) (err error) {
 		return h.verifyOld(fs, dir)
 	}
 	s := &Store{opts: Options{FS: fs}.withDefaults()}
-	e, err := openEngine(dir, s.opts, true, s.failed)
+	e, err := openDatabase(dir, s.opts, true, s.failed)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, e.end()) }()
+	defer func() { err = errors.Join(err, e.End()) }()
 	c, err := s.load(e)
 	if err != nil {
 		return err

@@ -70,7 +70,7 @@ func streamWith(t *testing.T, rows ...[]byte) *unpacked {
 	l := &memberLog{t: t, s: openMem(t, vfs.NewMem())}
 	l.configure("a")
 	for pair := range slices.Chunk(rows, 2) {
-		if err := l.s.eng.Load().db.Set(pair[0], pair[1], pebble.NoSync); err != nil {
+		if err := l.s.eng.Load().DB.Set(pair[0], pair[1], pebble.NoSync); err != nil {
 			t.Fatal(err)
 		}
 	}

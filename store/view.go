@@ -8,6 +8,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/shrink"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -24,7 +25,7 @@ type View struct {
 	pinned atomic.Pointer[pinned]
 
 	mu sync.Mutex // held during each read, so that Close waits for it
-	e  *engine    // nil once closed
+	e  *database  // nil once closed
 }
 
 // views are the open views of an engine that have no snapshot.
@@ -45,7 +46,7 @@ func (s *Store) view(rev kv.Revision, history bool) (*View, error) {
 	}
 	v := &View{s: s, e: e, rev: rev}
 	if err := e.index.admit(v, history); err != nil {
-		e.release()
+		e.Release()
 		return nil, err
 	}
 	return v, nil
@@ -108,9 +109,9 @@ type pinned struct {
 	users atomic.Int64
 }
 
-func (p *pinned) release(e *engine) {
+func (p *pinned) release(e *engine.Engine) {
 	if p != nil && p.users.Add(-1) == 0 {
-		e.scheduler.Release(p.snap)
+		e.ReleaseSnapshot(p.snap)
 	}
 }
 
@@ -129,8 +130,8 @@ func (v *View) Close() error {
 	views.open = shrink.Map(views.open, &views.peak)
 	delete(views.open, v)
 	views.Unlock()
-	v.pinned.Load().release(v.e)
-	v.e.release()
+	v.pinned.Load().release(&v.e.Engine)
+	v.e.Release()
 	v.e = nil
 	return nil
 }

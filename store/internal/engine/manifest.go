@@ -1,4 +1,4 @@
-package store
+package engine
 
 import (
 	"errors"
@@ -15,6 +15,8 @@ import (
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // manifestSums is a file system that remembers a checksum of what an engine has written to its manifest and its
 // options. Pebble writes both anew in Open, and does not read them until the next one. It could not tell

@@ -1,4 +1,4 @@
-package store
+package engine
 
 import (
 	"bytes"
@@ -15,20 +15,20 @@ import (
 
 // This file finds the live bytes in each file of an engine. It reads no file.
 
-// usage describes an engine's files, in bytes on disk.
-type usage struct {
-	changes     int64 // the tables of changes, and the values that they refer to
-	obsolete    int64 // deleted and overwritten rows, which a compaction drops
-	compactable int64 // the tables that this compaction would copy
-	smallTables int   // the small ones among them, which it would merge
-	tables      []changeTable
+// Usage describes an engine's files, in bytes on disk.
+type Usage struct {
+	Changes     int64 // the tables of changes, and the values that they refer to
+	Obsolete    int64 // deleted and overwritten rows, which a compaction drops
+	Compactable int64 // the tables that this compaction would copy
+	SmallTables int   // the small ones among them, which it would merge
+	Tables      []ChangeTable
 }
 
-// changeTable is a table of changes that rewriting its segments would replace.
-type changeTable struct {
-	first, last uint64 // revisions
-	waste       int64  // bytes that this would free, although no segment counts them
-	smallFiles  int    // how many of the table and its value files are small
+// ChangeTable is a table of changes that rewriting its segments would replace.
+type ChangeTable struct {
+	First, Last uint64 // revisions
+	Waste       int64  // bytes that this would free, although no segment counts them
+	SmallFiles  int    // how many of the table and its value files are small
 }
 
 // smallFileBytes is the size below which a file costs more as a file than as bytes: Pebble keeps it open, and a
@@ -66,27 +66,27 @@ func revisionOf(bound []byte) uint64 {
 	return binary.BigEndian.Uint64(bound[1:])
 }
 
-// usage returns the usage of the files. Segments can be rewritten up to the revision edge.
-func (e *engine) usage(edge uint64) (usage, error) {
+// Usage returns the usage of the files. Segments can be rewritten up to the revision edge.
+func (e *Engine) Usage(edge uint64) (Usage, error) {
 	var levels [][]pebble.SSTableInfo
 	pinned := pebble.SeqNum(math.MaxUint64)
-	err := e.whileWell(func() (err error) {
-		if m := e.db.Metrics().Snapshots; m.Count > 0 {
+	err := e.WhileWell(func() (err error) {
+		if m := e.DB.Metrics().Snapshots; m.Count > 0 {
 			pinned = m.EarliestSeqNum
 		}
-		levels, err = e.db.SSTables()
+		levels, err = e.DB.SSTables()
 		return err
 	})
 	if err != nil {
-		return usage{}, fmt.Errorf("state: list tables: %w", err)
+		return Usage{}, fmt.Errorf("state: list tables: %w", err)
 	}
 	u := compactionUsage(levels, e.ordered)
-	u.changes, u.tables = changeTables(levels, edge, pinned, func(file uint64) int64 { return e.files.size(fmt.Sprintf("%06d.blob", file)) })
+	u.Changes, u.Tables = changeTables(levels, edge, pinned, func(file uint64) int64 { return e.files.size(fmt.Sprintf("%06d.blob", file)) })
 	return u, nil
 }
 
 // compactionUsage estimates what a compaction would do to all tables that are not ordered.
-func compactionUsage(levels [][]pebble.SSTableInfo, ordered func(first []byte) bool) (u usage) {
+func compactionUsage(levels [][]pebble.SSTableInfo, ordered func(first []byte) bool) (u Usage) {
 	mutable := make([]int64, len(levels)) // size of the tables whose rows can be overwritten, by level
 	above := false                        // there is a table above the last level
 	for level, tables := range levels {
@@ -95,9 +95,9 @@ func compactionUsage(levels [][]pebble.SSTableInfo, ordered func(first []byte) b
 			if ordered(t.Smallest.UserKey) {
 				continue
 			}
-			u.compactable += int64(t.Size)
+			u.Compactable += int64(t.Size)
 			if level < len(levels)-1 { // a manual compaction does not start from the last level
-				u.obsolete += int64(t.TableStats.PointDeletionsBytesEstimate + t.TableStats.RangeDeletionsBytesEstimate)
+				u.Obsolete += int64(t.TableStats.PointDeletionsBytesEstimate + t.TableStats.RangeDeletionsBytesEstimate)
 				above = true
 			}
 			if t.Smallest.UserKey[0] < row.SpaceChange {
@@ -105,21 +105,21 @@ func compactionUsage(levels [][]pebble.SSTableInfo, ordered func(first []byte) b
 			}
 			// Only a rewrite merges tables of changes that are needed, because no later row overlaps them.
 			if above && t.Size < smallFileBytes && (t.Smallest.UserKey[0] < row.SpaceChange || t.TableStats.NumDeletions > 0) {
-				u.smallTables++
+				u.SmallTables++
 			}
 		}
 	}
 	// At worst, all levels repeat the rows of the largest one. The tables of level 0 can also repeat each other.
 	for _, n := range mutable {
-		u.obsolete += n
+		u.Obsolete += n
 	}
-	u.obsolete -= slices.Max(mutable[1:])
+	u.Obsolete -= slices.Max(mutable[1:])
 	return u
 }
 
 // changeTables returns the size of all changes, and the tables that end at or before the revision edge. It leaves out
 // those with rows from the sequence number pinned on, because a snapshot may need what these rows replace.
-func changeTables(levels [][]pebble.SSTableInfo, edge uint64, pinned pebble.SeqNum, fileSize func(uint64) int64) (total int64, out []changeTable) {
+func changeTables(levels [][]pebble.SSTableInfo, edge uint64, pinned pebble.SeqNum, fileSize func(uint64) int64) (total int64, out []ChangeTable) {
 	type valueFile struct {
 		live    int64
 		held    bool // a table that is left out refers to it
@@ -133,11 +133,11 @@ func changeTables(levels [][]pebble.SSTableInfo, edge uint64, pinned pebble.SeqN
 			if bytes.Compare(t.Largest.UserKey, []byte{row.SpaceChange}) <= 0 {
 				continue
 			}
-			c := changeTable{first: revisionOf(t.Smallest.UserKey), last: revisionOf(t.Largest.UserKey)}
-			if t.Largest.IsExclusiveSentinel() && c.last > c.first {
-				c.last--
+			c := ChangeTable{First: revisionOf(t.Smallest.UserKey), Last: revisionOf(t.Largest.UserKey)}
+			if t.Largest.IsExclusiveSentinel() && c.Last > c.First {
+				c.Last--
 			}
-			size, refs, held := int64(t.Size), valueRefs(&t.TableInfo), c.last > edge || t.LargestSeqNum >= pinned
+			size, refs, held := int64(t.Size), valueRefs(&t.TableInfo), c.Last > edge || t.LargestSeqNum >= pinned
 			for _, r := range refs {
 				f := files[r.file]
 				files[r.file], size = valueFile{live: f.live + r.bytes, held: f.held || held}, size+r.bytes
@@ -146,11 +146,11 @@ func changeTables(levels [][]pebble.SSTableInfo, edge uint64, pinned pebble.SeqN
 				continue
 			}
 			if size < smallFileBytes {
-				c.smallFiles++
+				c.SmallFiles++
 			}
 			// The last level has deletions only if a snapshot needed the rows below them. Pebble may keep those for good.
 			if level == len(levels)-1 && t.TableStats.NumDeletions > 0 {
-				c.waste = size / 2
+				c.Waste = size / 2
 			}
 			out, refsOf = append(out, c), append(refsOf, refs)
 		}
@@ -161,9 +161,9 @@ func changeTables(levels [][]pebble.SSTableInfo, edge uint64, pinned pebble.SeqN
 			if f.held {
 				continue
 			}
-			out[i].waste += int64(float64(max(0, size-f.live)) * float64(r.bytes) / float64(max(f.live, 1)))
+			out[i].Waste += int64(float64(max(0, size-f.live)) * float64(r.bytes) / float64(max(f.live, 1)))
 			if size < smallFileBytes && !f.counted {
-				out[i].smallFiles++
+				out[i].SmallFiles++
 				f.counted = true
 				files[r.file] = f
 			}

@@ -1,6 +1,6 @@
 //go:build cgo && linux
 
-package store
+package engine
 
 /*
 #include <malloc.h>

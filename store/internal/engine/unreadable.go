@@ -1,4 +1,4 @@
-package store
+package engine
 
 import (
 	"errors"
@@ -14,13 +14,13 @@ import (
 // inaccessible reports whether the operating system has refused to read a file whose data may be intact.
 // That is no damage, so it must not lead to a repair.
 func inaccessible(err error) bool {
-	return (isErrno(err) || errors.Is(err, iofs.ErrPermission)) && !errors.Is(err, iofs.ErrNotExist) && !oserr.DataLost(err)
+	return (IsErrno(err) || errors.Is(err, iofs.ErrPermission)) && !errors.Is(err, iofs.ErrNotExist) && !oserr.DataLost(err)
 }
 
-// checkReadable returns an error if a table or value file in dir cannot be opened. Pebble opens these files
+// CheckReadable returns an error if a table or value file in dir cannot be opened. Pebble opens these files
 // only when it needs them, so the store would start, and then fail at some read or compaction. The error
 // is never kv.ErrCorrupt, because the data may well be intact.
-func checkReadable(fs disk.FS, dir string) error {
+func CheckReadable(fs disk.FS, dir string) error {
 	names, err := fs.List(dir)
 	if err != nil {
 		return fmt.Errorf("state: %w", err)

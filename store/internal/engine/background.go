@@ -1,4 +1,4 @@
-package store
+package engine
 
 import (
 	"runtime"
@@ -14,14 +14,14 @@ import (
 	"github.com/replkv/replkv/store/internal/oserr"
 )
 
-// retryPause is the time before Pebble may retry background work. It does not grow, because it also holds
+// RetryPause is the time before Pebble may retry background work. It does not grow, because it also holds
 // up work on other files, and writes stall without compactions.
-const retryPause = time.Second
+const RetryPause = time.Second
 
 // These name the work for Options.OnBackground.
 const (
-	statisticsFail = "could not read a table of the state"
-	compactionFail = "could not compact the files of the state"
+	StatisticsFail = "could not read a table of the state"
+	CompactionFail = "could not compact the files of the state"
 )
 
 // background paces and reports the background work of Pebble that fails. Pebble itself retries it without
@@ -64,19 +64,19 @@ func (d heldDB) GetAllowedWithoutPermission() int {
 // readers need.
 func (b *background) failed(err error) {
 	if calledBy("collectTableStats") {
-		b.note(statisticsFail, err)
+		b.note(StatisticsFail, err)
 		select {
-		case <-time.After(retryPause):
+		case <-time.After(RetryPause):
 		case <-b.closing:
 		}
 		return
 	}
-	b.note(compactionFail, err)
+	b.note(CompactionFail, err)
 	if oserr.DiskFull(err) { // package disk has paused, and other compactions may free space
 		return
 	}
 	b.holds.Add(1)
-	time.AfterFunc(retryPause, func() {
+	time.AfterFunc(RetryPause, func() {
 		b.holds.Add(-1)
 		b.UpdateGetAllowedWithoutPermission()
 	})
@@ -108,7 +108,7 @@ func (b *background) compacted(c pebble.CompactionInfo) {
 		b.inputs = inputs
 	} else if slices.ContainsFunc(b.inputs, func(t pebble.TableNum) bool { return slices.Contains(inputs, t) }) {
 		b.inputs = nil
-		b.noteLocked(compactionFail, nil)
+		b.noteLocked(CompactionFail, nil)
 	}
 }
 
@@ -130,8 +130,8 @@ func (b *background) noteLocked(what string, err error) {
 func (b *background) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.noteLocked(statisticsFail, nil)
-	b.noteLocked(compactionFail, nil)
+	b.noteLocked(StatisticsFail, nil)
+	b.noteLocked(CompactionFail, nil)
 	b.failing = nil
 	close(b.closing)
 }

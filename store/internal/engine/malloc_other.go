@@ -1,5 +1,5 @@
 //go:build !cgo || !linux
 
-package store
+package engine
 
 func tuneMalloc() {}

@@ -1,0 +1,33 @@
+package store
+
+import (
+	"sync/atomic"
+
+	"github.com/replkv/replkv/store/internal/engine"
+)
+
+// database is an engine with its index, and with what the store knows about this copy of the state. Install and
+// Replace swap it as a whole.
+type database struct {
+	engine.Engine
+	index *index
+
+	damage, refusal, halt atomic.Pointer[error] // see Store.Damage, Store.Refuse and ErrHalted
+	standIn               bool                  // see OpenStandIn
+	links                 links
+	leaseHashes           leaseHashes
+}
+
+// openDatabase opens the engine in dir, without an index. It calls report if the engine fails or finds damaged data.
+func openDatabase(dir string, o Options, readOnly bool, report func(*database, error)) (*database, error) {
+	e := new(database)
+	err := e.Open(dir, engine.Options{FS: o.FS, Logger: o.Logger, CacheBytes: o.CacheBytes, MemTableBytes: o.MemTableBytes,
+		ReadOnly: readOnly, OnBackground: o.OnBackground, OnError: func(err error) { report(e, err) }})
+	if err != nil {
+		return nil, err
+	}
+	return e, nil
+}
+
+// flushAll is like Flush, but includes the rows of all keys. After Flush, the index may have to reconstruct some of them.
+func (e *database) flushAll() error { return e.FlushAfter(e.index.write) }

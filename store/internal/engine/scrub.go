@@ -1,0 +1,83 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/row"
+)
+
+// Scrub verifies the checksums in the tables, value files and manifest. It calls progress with byte counts, and ends if that returns an error.
+func (e *Engine) Scrub(fs disk.FS, progress func(done, total int64) error) error {
+	if err := e.manifestSums.verify(); err != nil {
+		return err
+	}
+	live, err := e.liveFiles()
+	if err != nil {
+		return err
+	}
+	var done, total int64
+	for name := range live {
+		if info, err := fs.Stat(fs.PathJoin(e.Dir, name)); err == nil { // scrubFile judges errors
+			live[name] = info.Size()
+			total += info.Size()
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(live)) {
+		if err := progress(done, total); err != nil {
+			return err
+		}
+		if err := e.WhileWell(func() error { return e.scrubFile(fs, name) }); err != nil {
+			return err
+		}
+		done += live[name]
+	}
+	return progress(done, total)
+}
+
+// scrubFile verifies a file, unless a compaction has replaced it.
+func (e *Engine) scrubFile(fs disk.FS, name string) error {
+	// While the iterator is open, Pebble deletes no live file. On Windows, it could not delete an open one.
+	pin, err := e.DB.NewIter(nil)
+	if err != nil {
+		return err
+	}
+	defer pin.Close()
+	path := fs.PathJoin(e.Dir, name)
+	damage := func() (err error) {
+		defer row.Unpanic(&err)
+		return disk.VerifyOnDisk(fs, path)
+	}()
+	if damage == nil || disk.NoResources(damage) {
+		return damage
+	}
+	live, err := e.liveFiles()
+	if _, needed := live[name]; err != nil || !needed {
+		return err
+	}
+	if errors.Is(damage, kv.ErrCorrupt) || inaccessible(damage) {
+		return fmt.Errorf("%s: %w", path, damage)
+	}
+	return fmt.Errorf("%w: %s: %w", kv.ErrCorrupt, path, damage)
+}
+
+// liveFiles returns the names of the tables and value files in use, each with the size 0. A value file
+// is named after its ID, because the engine never rewrites one.
+func (e *Engine) liveFiles() (map[string]int64, error) {
+	levels, err := e.DB.SSTables()
+	if err != nil {
+		return nil, fmt.Errorf("state: list the tables: %w", err)
+	}
+	names := map[string]int64{}
+	for _, table := range slices.Concat(levels...) {
+		names[table.BackingSSTNum.String()+".sst"] = 0
+		for _, id := range table.GetBlobReferenceFiles() {
+			names[fmt.Sprintf("%06d.blob", uint64(id))] = 0
+		}
+	}
+	return names, nil
+}

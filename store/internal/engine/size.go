@@ -1,0 +1,33 @@
+package engine
+
+import (
+	"context"
+	"time"
+)
+
+// Size returns how much disk space the engine's files take up.
+func (e *Engine) Size() int64 { return e.files.total.Load() }
+
+// LiveSize returns the size of the files that contain the current data, as of the latest measurement.
+func (e *Engine) LiveSize() int64 { return e.live.Load() }
+
+// deletionPatience is how long AwaitDeletions waits. A reader may need old files for much longer.
+const deletionPatience = 2 * time.Second
+
+// AwaitDeletions waits until Pebble has deleted the files that compactions have replaced.
+func (e *Engine) AwaitDeletions(ctx context.Context) error {
+	for began := time.Now(); time.Since(began) < deletionPatience; {
+		if err := e.MeasureNow(); err != nil {
+			return err
+		}
+		if live := e.live.Load(); e.files.total.Load() < live+live/64+256<<10 { // the manifest is not live
+			break
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+	return nil
+}

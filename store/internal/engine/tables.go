@@ -1,0 +1,44 @@
+package engine
+
+import (
+	"bytes"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/replkv/replkv/store/internal/row"
+)
+
+// spanPolicy returns where a table that begins with key k must end, and how it stores values. Rows
+// that are written in order have their own tables, which do not overlap, so that Pebble can move
+// them from level to level without rewriting them. This applies to changes and to the lists of
+// segments.
+//
+// Removing history deletes ranges of old rows. If these deletions shared a table with new rows,
+// that table would overlap with the entire history, and compactions would rewrite it.
+//
+// The values of changes are kept in separate blob files, which compactions neither read nor write.
+func (e *Engine) spanPolicy(k []byte) (policy pebble.SpanPolicy, end []byte, err error) {
+	if bytes.Compare(k, []byte{row.SpaceChange}) < 0 {
+		policy.ValueStoragePolicy = pebble.ValueStorageLowReadLatency
+	}
+	kept := e.Removing() + 1
+	for _, end := range [...][]byte{{row.SpaceList}, row.NumberKey(row.SpaceList, kept), {row.SpaceKey}, {row.SpaceChange}, row.NumberKey(row.SpaceChange, kept)} {
+		if bytes.Compare(k, end) < 0 {
+			return policy, end, nil
+		}
+	}
+	return policy, nil, nil
+}
+
+// ordered reports whether a table that begins with k contains rows that were written in order.
+func (e *Engine) ordered(k []byte) bool {
+	return (k[0] == row.SpaceChange || k[0] == row.SpaceList) && bytes.Compare(k, row.NumberKey(k[0], e.Removing()+1)) >= 0
+}
+
+// Removing returns the revision up to which history has been or is being removed. It is set before the
+// first removal commits. A reader that loads it after taking a snapshot therefore knows what may
+// be missing from the snapshot.
+func (e *Engine) Removing() uint64 { return e.removing.Load() }
+
+// SetRemoving sets what Removing returns. Older and newer changes get separate tables from then on.
+func (e *Engine) SetRemoving(rev uint64) { e.removing.Store(rev) }
