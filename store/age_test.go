@@ -61,14 +61,11 @@ func TestStartReadsLittleHistory(t *testing.T) {
 			}
 			s := openWith(t, Options{FS: mem.CrashClone(vfs.CrashCloneCfg{})})
 			defer s.Close()
-			x := s.eng.Load().index
-			x.mu.RLock()
-			defer x.mu.RUnlock()
-			return x.mu.replay
+			return s.eng.Load().index.TestHooks().Stats().Replay
 		}
 		value := string(make([]byte, 4<<10))
 		l.each(0, 10_000, func(i int) *command.Op { return setOp(fmt.Sprint("gauge/", i%10), value) })
-		if n := afterKill(); n > replayAllowed+10*replayPerRow {
+		if n, z := afterKill(), l.s.eng.Load().index.TestHooks().Stats(); n > z.ReplayAllowed+10*z.ReplayPerRow {
 			t.Errorf("a start reads %d bytes of a busy store", n)
 		}
 		l.one(setOp("gauge/0", value))
@@ -109,13 +106,14 @@ func TestDeletedKeysLeaveMemory(t *testing.T) {
 			l.each(0, 500, func(i int) *command.Op { return l.delete(fmt.Sprint("job/", round, "/", i)) })
 			l.wait(2 * roundDelay)
 		}
-		x.mu.RLock()
-		defer x.mu.RUnlock()
-		if n := len(x.mu.young.places) + len(x.mu.old.places); n > 4*x.sizes.changed {
+		z := x.TestHooks().Stats()
+		if n := z.Keys; n > 4*z.RowsPerStep {
 			t.Errorf("the memory has %d keys of an empty store", n)
 		}
 	})
 }
+
+const mb = 1 << 20
 
 // life is a store that compacts its history while time passes, and the size that its items should have.
 type life struct {
@@ -186,10 +184,10 @@ func TestGarbageLeavesTheDisk(t *testing.T) {
 			t.Run(fmt.Sprint(name, "/inherited=", inherited), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					l := &life{loader: memLoader(t, Options{}), sizes: map[string]int{}}
-					z := &l.s.eng.Load().index.sizes
-					slack := z.slack
+					limit := l.s.eng.Load().index.TestHooks().Slack()
+					slack := *limit
 					if inherited {
-						z.slack = 1 << 40
+						*limit = 1 << 40
 					}
 					for round := range 20 {
 						write(l, round)
@@ -232,7 +230,7 @@ func TestSmallFilesAreMerged(t *testing.T) {
 				t.Fatal(err)
 			}
 			l.wait(2 * roundDelay)
-			if names, err := l.s.opts.FS.List(e.Dir); err != nil || len(names) > 2*spareSmallFiles+25 {
+			if names, err := l.s.opts.FS.List(e.Dir); err != nil || len(names) > 2*e.index.TestHooks().Stats().SpareSmallFiles+25 {
 				t.Fatalf("%d files after %d records, %v", len(names), i+1, err)
 			}
 		}

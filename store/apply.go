@@ -15,6 +15,7 @@ import (
 	"github.com/replkv/replkv/internal/base/shrink"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -159,10 +160,10 @@ type applier struct {
 	links        []link      // of the entries in the open batch
 	until        kv.Revision // see ApplyUntil
 
-	src    source
+	src    index.Source
 	db     pebble.Reader // src.reader()
 	eng    *database     // nil for read-only transactions
-	index  *index        // nil for read-only transactions
+	index  *index.Index  // nil for read-only transactions
 	batch  *pebble.Batch // nil for read-only transactions
 	config []byte        // set by a configuration entry in the open batch
 	over   overlay
@@ -192,12 +193,12 @@ func (a *applier) adopt(s *Store, st State, sess sessions, m members) {
 	if st.oldRules {
 		a.limits = oldLimits
 	}
-	a.chain, a.openResults, a.ops = sha256.New(), make(map[resultID][]byte), make([]command.Op, preloadKeys)
+	a.chain, a.openResults, a.ops = sha256.New(), make(map[resultID][]byte), make([]command.Op, index.PreloadKeys)
 }
 
 func (a *applier) begin(e *database) {
 	a.db, a.index, a.config, a.links, a.hashesLeases = e.DB, e.index, nil, a.links[:0], false
-	a.eng, a.src = e, source{x: e.index}
+	a.eng, a.src = e, e.index.Source()
 	if a.st.oldRules {
 		a.batch = e.DB.NewIndexedBatch() // see format0.Rules
 	} else {
@@ -256,13 +257,16 @@ func (a *applier) commit() error {
 	}
 	st := a.st
 	compacted := st.Compacted != a.s.state.Load().Compacted
-	a.index.publish(a.over.changes, st, func() { a.s.state.Store(&st) })
-	backlog := a.index.backlog()
-	if backlog >= backlogDue || compacted {
+	a.index.Publish(a.over.changes, st.position(), func() {
+		a.eng.state = st
+		a.s.state.Store(&st)
+	})
+	backlog := a.index.Backlog()
+	if backlog >= index.BacklogDue || compacted {
 		a.s.janitor.look()
 	}
-	if backlog == backlogOver {
-		if err := a.index.write(); err != nil {
+	if backlog == index.BacklogOver {
+		if err := a.index.Write(); err != nil {
 			return err
 		}
 	}
@@ -349,7 +353,7 @@ func (a *applier) command(e *Entry) ([]*command.BatchResult, error) {
 func (a *applier) batchOps(b *command.Batch) (*command.BatchResult, error) {
 	res := &command.BatchResult{Status: command.Applied, Ops: make([]command.OpResult, b.Len())}
 	noRoom, opFailed := 0, false
-	err := b.OpsAhead(a.ops, a.index.preload, func(i int, op *command.Op) error {
+	err := b.OpsAhead(a.ops, a.index.Preload, func(i int, op *command.Op) error {
 		var r command.OpResult
 		var err error
 		if noRoom < maxNoRoom || !op.Returns() {

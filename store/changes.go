@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -93,7 +94,7 @@ func (s *Store) Changes(q ChangesQuery) (page ChangesPage, err error) {
 		return r.page, err
 	}
 	for k, b := range row.All(snap, row.NumberKey(row.SpaceChange, uint64(q.After)+1), []byte{row.SpaceChange + 1}, &err) {
-		e.index.visits.Add(1)
+		e.index.CountVisit()
 		if full, err := r.change(k, b); full || err != nil {
 			return r.page, err
 		}
@@ -118,32 +119,32 @@ type changesReader struct {
 // only reads the changes to some keys. A page covers a small part of what the cache of digests can hold, even
 // if its digests were cached. Readers that take turns therefore stay together, and none of them drops a digest
 // that the others still need.
-func (r *changesReader) only(x *index, keys row.Span) (err error) {
+func (r *changesReader) only(x *index.Index, keys row.Span) (err error) {
 	r.page.Through = r.q.After
 	changes := row.ChangeReader{From: r.snap}
 	defer func() { err = errors.Join(err, row.AsCorrupt(changes.Close())) }()
-	room := x.sizes.digests / 4
+	room := x.DigestLimit() / 4
 	for at, newest := uint64(r.q.After), uint64(r.page.Newest); at < newest && room >= 0 && !r.full(); {
-		d, err := x.digest(r.snap, at, newest)
+		d, err := x.Digest(r.snap, at, newest)
 		if err != nil {
 			return err
 		}
-		for _, i := range d.matches(keys, at) {
-			rev, key, _ := row.SplitNumberKey(d.row(i))
+		for _, i := range d.Matches(keys, at) {
+			rev, key, _ := row.SplitNumberKey(d.Row(i))
 			if rev > newest {
 				break
 			}
-			x.visits.Add(1)
+			x.CountVisit()
 			b, err := changes.Row(rev, key)
 			if err != nil {
 				return err
 			}
-			if full, err := r.change(d.row(i), b); full || err != nil {
+			if full, err := r.change(d.Row(i), b); full || err != nil {
 				return err
 			}
 		}
-		at = min(d.through, newest)
-		r.scanned, room = r.scanned+len(d.data), room-d.size()
+		at = min(d.Through(), newest)
+		r.scanned, room = r.scanned+d.KeyBytes(), room-d.Size()
 		r.endRevision()
 		r.last, r.page.Through = kv.Revision(at), kv.Revision(at)
 	}

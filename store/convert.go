@@ -15,6 +15,7 @@ import (
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/extsort"
+	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -81,8 +82,8 @@ func (s *Store) convert(from, to string) (err error) {
 		return sorted.Add(row.AppendChangeKey(nil, v.Mod, key), v.Append(nil), value)
 	})
 	if err == nil {
-		out.e.index = newIndex(&out.e.Engine, s.opts, func() {})
-		err = out.e.index.load(State{})
+		out.e.index = index.New(&out.e.Engine, s.opts.index(), func() {})
+		err = out.e.index.Load(index.Position{})
 	}
 	if err == nil {
 		progress := format0.Begin(s.opts.Logger, "write the history", total)
@@ -244,12 +245,12 @@ func (w *rowWriter) copyChanges(st State, each func(add func(k, encoded []byte) 
 		if err := w.commit(); err != nil {
 			return err
 		}
-		x.publish(changes, State{Revision: kv.Revision(through)}, func() {})
+		x.Publish(changes, index.Position{Revision: kv.Revision(through)}, func() {})
 		clear(changes)
-		if changes, bytes = changes[:0], 0; x.backlog() < backlogFull {
+		if changes, bytes = changes[:0], 0; x.Backlog() < index.BacklogFull {
 			return nil
 		}
-		return x.write()
+		return x.Write()
 	}
 	err := each(func(k, encoded []byte) error {
 		rev, key, err := row.SplitNumberKey(k)
@@ -257,7 +258,7 @@ func (w *rowWriter) copyChanges(st State, each func(add func(k, encoded []byte) 
 			return err
 		}
 		// A segment can end only between two revisions.
-		if n := len(changes); n > 0 && changes[n-1].Mod < rev && (n >= min(maxApplyRows, x.sizes.segmentChanges) || bytes >= maxApplyBytes) {
+		if n := len(changes); n > 0 && changes[n-1].Mod < rev && (n >= min(maxApplyRows, x.SegmentChanges()) || bytes >= maxApplyBytes) {
 			if err := publish(rev - 1); err != nil {
 				return err
 			}

@@ -83,9 +83,9 @@ func (l *loader) compact() {
 func (l *loader) visits(fn func()) int64 {
 	synctest.Wait()
 	x := l.s.eng.Load().index
-	before := x.visits.Load()
+	before := x.TestHooks().Visits()
 	fn()
-	return x.visits.Load() - before
+	return x.TestHooks().Visits() - before
 }
 
 func deleteOp(key string) *command.Op { return &command.Op{Kind: command.Delete, Key: []byte(key)} }
@@ -164,7 +164,7 @@ func useOldRange(t *testing.T, size int, key func(int) string, record func(strin
 				for range 10 {
 					l.one(setOp(key(next), ""))
 					l.apply([]*command.Op{setOp(key(next+1), ""), deleteOp(key(next + 1))})
-					if err := l.s.eng.Load().index.write(); err != nil {
+					if err := l.s.eng.Load().index.Write(); err != nil {
 						t.Fatal(err)
 					}
 					if n := op.find(); n != 1 {
@@ -224,7 +224,7 @@ func TestDeletedKeysCount(t *testing.T) {
 			t.Errorf("format %d: within an entry, deleted keys must count: %+v", format, r)
 		}
 		for range 2 { // the second time, there is a gap
-			if err := l.s.eng.Load().index.write(); err != nil {
+			if err := l.s.eng.Load().index.Write(); err != nil {
 				t.Fatal(err)
 			}
 			l.want(want, 1, all)
@@ -273,7 +273,7 @@ func TestMemo(t *testing.T) {
 			}
 		}
 		l.visits(func() { l.one(setOp(key+"new", "")); find() })
-		if n := l.s.eng.Load().index.visits.Load(); n > 10 {
+		if n := l.s.eng.Load().index.TestHooks().Visits(); n > 10 {
 			t.Errorf("with a memo, %d rows were visited", n)
 		}
 		for _, change := range []func([]byte) []byte{
@@ -365,13 +365,7 @@ func TestLargeValuesAreCached(t *testing.T) {
 			if read(key); l.visits(func() { read(key) })+l.visits(func() { read(key) }) > 1 {
 				t.Fatalf("a value of %d bytes is not cached", len(values[key]))
 			}
-			x, used := l.s.eng.Load().index, 0
-			x.mu.RLock()
-			for _, b := range x.mu.allocated {
-				used += len(b)
-			}
-			x.mu.RUnlock()
-			if used > 28<<20 {
+			if used := l.s.eng.Load().index.TestHooks().Stats().AllocatedBytes; used > 28<<20 {
 				t.Fatalf("the memory has %d bytes", used)
 			}
 		}
@@ -429,4 +423,53 @@ func TestAscendingKeysCauseNoPressure(t *testing.T) {
 			}
 		}
 	})
+}
+
+func inboxKey(queue, item int) string {
+	return fmt.Sprintf("tenants/acme/devices/%036d/inbox/%010d", queue, item)
+}
+
+// TestCostOfManyQueues finds the head of each of many queues, with a small cache.
+func TestCostOfManyQueues(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const queues, passed = 600, 40
+		l := memLoader(t, Options{CacheBytes: 8 << 20})
+		x := l.s.eng.Load().index
+		l.each(0, queues*(passed+1), func(i int) *command.Op { return setOp(inboxKey(i/(passed+1), i%(passed+1)), "") })
+		l.each(0, queues*passed, func(i int) *command.Op { return deleteOp(inboxKey(i/passed, i%passed)) })
+		if err := x.Write(); err != nil {
+			t.Fatal(err)
+		}
+		heads := func() {
+			for q := range queues {
+				items, _, _, err := l.s.Scan(kv.Between(inboxKey(q, 0), inboxKey(q+1, 0)), Page{Limit: 1})
+				if err != nil || len(items) != 1 || items[0].Key != inboxKey(q, passed) {
+					t.Fatal(items, err)
+				}
+			}
+		}
+		for _, when := range []string{"at first", "after a restart"} {
+			if when == "at first" {
+				heads()
+			} else {
+				l.restartWith(func(memo []byte) []byte { return memo })
+				x = l.s.eng.Load().index
+			}
+			if n := l.visits(heads); n > 4*queues {
+				t.Errorf("%s, finding %d heads visits %d rows", when, queues, n)
+			}
+			z := x.TestHooks().Stats()
+			if total := z.CacheBytes + z.GapBytes + z.FilterBytes; total > z.MemoryLimit || total < z.MemoryLimit-1 {
+				t.Errorf("%s, the cache, the gaps and the filter have %d of %d bytes", when, total, z.MemoryLimit)
+			}
+		}
+	})
+}
+
+// TestDefaultCache checks the size that TestManyGaps in package index relies on.
+func TestDefaultCache(t *testing.T) {
+	if n := (Options{}).withDefaults().CacheBytes; n < 128<<20 {
+		t.Errorf("the default cache has %d bytes, want at least 128 MiB", n)
+	}
 }

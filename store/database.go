@@ -4,13 +4,17 @@ import (
 	"sync/atomic"
 
 	"github.com/replkv/replkv/store/internal/engine"
+	"github.com/replkv/replkv/store/internal/index"
 )
 
 // database is an engine with its index, and with what the store knows about this copy of the state. Install and
 // Replace swap it as a whole.
 type database struct {
 	engine.Engine
-	index *index
+	index *index.Index
+	// state is the state as of the newest committed batch. The index's lock guards it: it changes only in the
+	// callback of Publish, and views read it in the callback of Admit.
+	state State
 
 	damage, refusal, halt atomic.Pointer[error] // see Store.Damage, Store.Refuse and ErrHalted
 	standIn               bool                  // see OpenStandIn
@@ -30,4 +34,4 @@ func openDatabase(dir string, o Options, readOnly bool, report func(*database, e
 }
 
 // flushAll is like Flush, but includes the rows of all keys. After Flush, the index may have to reconstruct some of them.
-func (e *database) flushAll() error { return e.FlushAfter(e.index.write) }
+func (e *database) flushAll() error { return e.FlushAfter(e.index.Write) }

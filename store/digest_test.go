@@ -8,6 +8,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
 )
 
 // TestCatchingUpBeyondTheCache lets readers take turns, as the watches of a loop do. They must read the
@@ -42,10 +43,10 @@ func TestCatchingUpBeyondTheCache(t *testing.T) {
 				if events != each*readers || visits > int64(2*each*keys) {
 					t.Errorf("%d events after %d visits to %d changes", events, visits, each*keys)
 				}
-				time.Sleep(extraTime)
+				time.Sleep(index.ExtraTime)
 				synctest.Wait()
-				if x := l.s.eng.Load().index; x.digests.bytes > x.sizes.digests {
-					t.Errorf("the digests keep %d bytes, and the limit is %d", x.digests.bytes, x.sizes.digests)
+				if x := l.s.eng.Load().index; x.TestHooks().Stats().DigestBytes > x.DigestLimit() {
+					t.Errorf("the digests keep %d bytes, and the limit is %d", x.TestHooks().Stats().DigestBytes, x.DigestLimit())
 				}
 			})
 		})

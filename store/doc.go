@@ -10,6 +10,9 @@
 // used to find the newest version of a key. The janitor writes the rows of the index and removes
 // history.
 //
+// Three internal packages lie below this one: row defines the rows, engine runs Pebble, and index finds
+// versions and removes history. Each imports only the ones before it.
+//
 // The state has no write-ahead log, because the raft log serves that purpose. Pebble flushes
 // memtables in order, so the disk always contains a prefix of what has been applied, and all of it
 // after Flush.

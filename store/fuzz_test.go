@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -64,14 +65,8 @@ func FuzzVersion(f *testing.F) {
 }
 
 func FuzzSegment(f *testing.F) {
-	f.Add((&segment{first: 300, changes: 5, gone: 2}).append(nil))
-	fuzzDecoder(f, func(b []byte) ([]byte, error) {
-		s, err := decodeSegment(300, b)
-		if err != nil {
-			return nil, err
-		}
-		return s.append(nil), nil
-	})
+	f.Add(index.SegmentRowForTest(5, 2, 0, false))
+	fuzzDecoder(f, func(b []byte) ([]byte, error) { return index.RecodeSegmentForTest(300, b) })
 }
 
 func FuzzState(f *testing.F) {

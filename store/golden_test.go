@@ -18,6 +18,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/engine"
+	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -94,11 +95,7 @@ func TestGoldenVersions(t *testing.T) {
 			t.Errorf("%+v came back as %+v, %q, %v", v, back, rest, err)
 		}
 	}
-	s := segment{first: 300, changes: 5, gone: 2, bytes: 1000, settled: true, unknown: true}
-	g.add("segment", s.append(nil))
-	if back, err := decodeSegment(300, s.append(nil)); err != nil || !reflect.DeepEqual(back, s) {
-		t.Errorf("%+v came back as %+v, %v", s, back, err)
-	}
+	g.add("segment", index.SegmentRowForTest(5, 2, 1000, true))
 	g.check(t, "versions")
 }
 
@@ -188,7 +185,7 @@ func TestGoldenStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer e.Release()
-	if err := e.index.write(); err != nil {
+	if err := e.index.Write(); err != nil {
 		t.Fatal(err)
 	}
 	it, err := e.DB.NewIter(nil)
@@ -218,7 +215,7 @@ func TestNewerVersions(t *testing.T) {
 	newer := func(b []byte) []byte { b = bytes.Clone(b); b[0]++; return b }
 	errs := map[string]error{}
 	_, _, errs["version"] = row.DecodeVersion([]byte{row.VersionFlags + 1, 0, 0, 0, 0}, 1)
-	_, errs["segment"] = decodeSegment(1, []byte{segmentVersion + 1})
+	_, errs["segment"] = index.RecodeSegmentForTest(1, newer(index.SegmentRowForTest(0, 0, 0, false))[:1])
 	_, errs["state"] = decodeState(newer(st.append(nil)))
 	_, errs["session"] = decodeSession(newer((&session{}).append(nil)))
 	_, errs["lease"] = decodeLease(newer((&Lease{Own: true}).append(nil)))

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -88,19 +89,19 @@ func (s *Store) HashSlice(rev kv.Revision, from string) (out Slice, err error) {
 		return out, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	err = v.read(func(src source) (err error) {
-		out, err = src.hashSlice(v.rev, from)
+	err = v.read(func(src index.Source) (err error) {
+		out, err = hashSlice(src, v.rev, from)
 		return err
 	})
 	return out, err
 }
 
-func (s source) hashSlice(rev kv.Revision, from string) (out Slice, err error) {
-	items, more, err := s.scan(kv.From(from), Page{Revision: rev, Limit: sliceItems, KeysOnly: true})
+func hashSlice(src index.Source, rev kv.Revision, from string) (out Slice, err error) {
+	items, more, err := scanPage(src, kv.From(from), Page{Revision: rev, Limit: sliceItems, KeysOnly: true})
 	if err != nil {
 		return out, err
 	}
-	changes := row.ChangeReader{From: s.reader()}
+	changes := row.ChangeReader{From: src.Reader()}
 	defer func() { err = errors.Join(err, row.AsCorrupt(changes.Close())) }()
 	h := sha256.New()
 	var b []byte
@@ -114,7 +115,7 @@ func (s source) hashSlice(rev kv.Revision, from string) (out Slice, err error) {
 			return Slice{}, err
 		}
 		b = appendItem(b[:0], &item)
-		if cached := s.x.value(key, mod); cached != nil && !bytes.Equal(cached, item.Value) {
+		if cached := src.Value(key, mod); cached != nil && !bytes.Equal(cached, item.Value) {
 			b = append(b, cached...)
 		}
 		h.Write(b)

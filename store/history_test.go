@@ -26,9 +26,7 @@ func superseded(t *testing.T, s *Store) (n int) {
 	}
 	defer e.Release()
 	x := e.index
-	x.mu.Lock()
-	edge := x.mu.segments.edge()
-	x.mu.Unlock()
+	edge := x.TestHooks().Stats().Edge
 	if edge == 0 {
 		return 0
 	}
@@ -43,7 +41,7 @@ func superseded(t *testing.T, s *Store) (n int) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		v, err := x.newest(key)
+		v, err := x.Newest(key)
 		if err == nil {
 			v, _, err = row.VersionAt(e.DB, key, v, edge)
 		}
@@ -92,7 +90,7 @@ func TestRevisionAt(t *testing.T) {
 	l.want(command.OK, 1, &command.Op{Kind: command.Compact, Revision: uint64(revs[20])})
 	for _, remove := range []bool{false, true} {
 		if remove {
-			if err := l.s.eng.Load().index.sweep(t.Context()); err != nil {
+			if err := l.s.eng.Load().index.Sweep(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -115,10 +113,10 @@ func TestLateCompactionWaits(t *testing.T) {
 	e.SetRemoving(uint64(compacted))
 	l.do(1, &command.Op{Kind: command.Delete, Key: setK.Key})
 	l.do(1, &command.Op{Kind: command.Compact, Revision: uint64(compacted) + 1})
-	if err := e.index.settle(t.Context(), uint64(compacted)); err != nil {
+	if err := e.index.TestHooks().Settle(t.Context(), uint64(compacted)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.index.dropSegments(); err != nil {
+	if _, err := e.index.TestHooks().DropSegments(); err != nil {
 		t.Fatal(err)
 	}
 	page, err := l.s.Changes(ChangesQuery{After: compacted, MaxEvents: 9, MaxBytes: 99, MaxScanned: 99, Compacted: true, Want: every})
@@ -138,7 +136,7 @@ func TestInterruptedRemoval(t *testing.T) {
 		}
 		rev := uint64(l.s.State().Revision)
 		l.do(1, &command.Op{Kind: command.Compact, Revision: rev})
-		if err := l.s.eng.Load().index.settle(t.Context(), rev); err != nil {
+		if err := l.s.eng.Load().index.TestHooks().Settle(t.Context(), rev); err != nil {
 			t.Fatal(err)
 		}
 		if err := l.s.Close(); err != nil {
@@ -172,15 +170,15 @@ func TestSegmentBeginsWithChange(t *testing.T) {
 	s := openWith(t, Options{FS: fs.CrashClone(vfs.CrashCloneCfg{}), SmallPieces: true})
 	s.janitor.stop()
 	x := s.eng.Load().index
-	segments := len(x.mu.segments)
-	if !x.sizes.ends(&x.mu.segments[segments-1]) {
+	segments := x.TestHooks().Stats().Segments
+	if !x.TestHooks().Stats().SegmentFull {
 		t.Fatal("the newest segment is not overfull")
 	}
 	st := s.State()
 	if err := s.Advance(st.Index+1, st.Term); err != nil {
 		t.Fatal(err)
 	}
-	if n := len(x.mu.segments); n != segments {
+	if n := x.TestHooks().Stats().Segments; n != segments {
 		t.Errorf("%d segments instead of %d", n, segments)
 	}
 }
@@ -194,7 +192,7 @@ func TestSettleEndsOnStop(t *testing.T) {
 	}
 	rev := uint64(l.s.State().Revision)
 	l.do(1, &command.Op{Kind: command.Compact, Revision: rev})
-	if err := l.s.eng.Load().index.settle(l.s.janitor.ctx, rev); !errors.Is(err, kv.ErrClosed) {
+	if err := l.s.eng.Load().index.TestHooks().Settle(l.s.janitor.ctx, rev); !errors.Is(err, kv.ErrClosed) {
 		t.Errorf("settle returned %v after the janitor was stopped, want %v", err, kv.ErrClosed)
 	}
 }

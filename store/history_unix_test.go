@@ -31,7 +31,7 @@ func TestSettleLeavesCPU(t *testing.T) {
 	rev := uint64(l.s.State().Revision)
 	l.do(1, &command.Op{Kind: command.Compact, Revision: rev})
 	e := l.s.eng.Load()
-	if err := e.index.write(); err != nil {
+	if err := e.index.Write(); err != nil {
 		t.Fatal(err)
 	}
 	if err := e.TestHooks().Scheduler.Compact(t.Context(), []byte{0}, []byte{0xff}); err != nil { // leaves Pebble nothing to do
@@ -40,7 +40,7 @@ func TestSettleLeavesCPU(t *testing.T) {
 	runtime.GC()
 
 	began, before := time.Now(), cpuTime(t)
-	if err := e.index.settle(t.Context(), rev); err != nil {
+	if err := e.index.TestHooks().Settle(t.Context(), rev); err != nil {
 		t.Fatal(err)
 	}
 	if used, took := cpuTime(t)-before, time.Since(began); used > took*3/4 {

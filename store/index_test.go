@@ -92,17 +92,15 @@ func TestLateReader(t *testing.T) {
 	forget(t, l.s)
 	forget(t, l.s)
 	x := l.s.eng.Load().index
-	x.mu.RLock()
-	rotations := x.mu.rotations
-	x.mu.RUnlock()
-	v, err := x.newest([]byte("k"))
+	rotations := x.TestHooks().Stats().Rotations
+	v, err := x.Newest([]byte("k"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.do(1, setOp("k", "new"))
 	forget(t, l.s)
 	forget(t, l.s)
-	x.read("k", &v, []byte("old"), rotations)
+	x.TestHooks().CacheRead("k", &v, []byte("old"), rotations)
 	if item, err := l.s.Get("k", 0); err != nil || string(item.Value) != "new" {
 		t.Errorf("after a late reader: %+v, %v", item, err)
 	}
@@ -145,17 +143,15 @@ func TestReadsAreForgotten(t *testing.T) {
 		l.do(1, ops...)
 	}
 	x := l.s.eng.Load().index
-	if err := x.write(); err != nil { // allows memory to drop the keys
+	if err := x.Write(); err != nil { // allows memory to drop the keys
 		t.Fatal(err)
 	}
 	for i := range keys {
 		if _, err := l.s.Get(fmt.Sprint("k", i), 0); err != nil {
 			t.Fatal(err)
 		}
-		x.mu.RLock()
-		bytes := x.mu.young.bytes
-		x.mu.RUnlock()
-		if bytes > x.sizes.memory/2+1000 {
+		bytes := x.TestHooks().Stats().YoungBytes
+		if bytes > x.TestHooks().Stats().MemoryLimit/2+1000 {
 			t.Fatalf("after %d reads, memory has %d bytes", i, bytes)
 		}
 	}
@@ -170,9 +166,7 @@ func TestRowsWait(t *testing.T) {
 		const keys = 10_000
 		waiting := func() int {
 			synctest.Wait()
-			x.mu.RLock()
-			defer x.mu.RUnlock()
-			return len(x.mu.changed)
+			return x.TestHooks().Stats().Waiting
 		}
 		scan := func(n int) {
 			items, _, _, err := l.s.Scan(kv.Between(string(benchKey(0)), string(benchKey(n))), Page{KeysOnly: true})
@@ -207,4 +201,36 @@ func TestRowsWait(t *testing.T) {
 			t.Errorf("after the delay, %d rows wait", n)
 		}
 	})
+}
+
+// TestMissingKeyIsCached checks that only the first of several Gets of a missing key reads from
+// disk, and that the key can still be set and deleted.
+func TestMissingKeyIsCached(t *testing.T) { synctest.Test(t, testMissingKeyIsCached) }
+
+func testMissingKeyIsCached(t *testing.T) {
+	s := openMem(t, vfs.NewMem())
+	key := []byte("k")
+	cached := func() bool {
+		_, ok, err := s.GetCached("k")
+		return ok && errors.Is(err, kv.ErrNotFound)
+	}
+	missing := func() {
+		t.Helper()
+		synctest.Wait() // Get caches nothing while the janitor has the lock
+		if _, err := s.Get("k", 0); !errors.Is(err, kv.ErrNotFound) {
+			t.Fatal(err)
+		}
+		if !cached() {
+			t.Fatal("the missing key is not cached")
+		}
+	}
+	missing()
+	s.applyOps(t, &command.Op{Kind: command.Set, Key: key, Value: []byte("v")})
+	if item, err := s.Get("k", 0); err != nil || item.Version != 1 {
+		t.Fatal(item, err)
+	}
+	s.applyOps(t, &command.Op{Kind: command.Delete, Key: key})
+	forget(t, s)
+	forget(t, s)
+	missing()
 }

@@ -10,6 +10,7 @@ import (
 	"weak"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
 )
 
 // janitor writes the rows of changed keys, surveys them, removes compacted history, and collects
@@ -132,10 +133,10 @@ func (j *janitor) keepHistory() {
 
 // removeSegments removes the segments that are compacted as a whole.
 func removeSegments(ctx context.Context, e *database) error {
-	if removed, err := e.index.remove(ctx, e.index.compacted(), false); !removed {
+	if removed, err := e.index.Remove(ctx, e.index.Compacted(), false); !removed {
 		return err
 	}
-	return e.index.collect(ctx, usualPart)
+	return e.index.Collect(ctx, index.UsualPart)
 }
 
 // round does the work that further writes would cause, in case none arrive. It removes history that has waited for
@@ -146,21 +147,20 @@ func (j *janitor) round(ctx context.Context, e *database) error {
 		last.eng, last.compacted, last.flushed, last.flushedAt = id, 0, progress{}, time.Now()
 	}
 	waited := last.compacted
-	if last.compacted = x.compacted(); waited > 0 {
-		if _, err := x.remove(ctx, waited, true); err != nil {
+	if last.compacted = x.Compacted(); waited > 0 {
+		if _, err := x.Remove(ctx, waited, true); err != nil {
 			return err
 		}
 	}
-	if err := e.index.collect(ctx, usualPart); err != nil {
+	if err := e.index.Collect(ctx, index.UsualPart); err != nil {
 		return err
 	}
-	// Pebble frees the space of deleted rows only after a flush.
-	now := progress{applied: j.s.State().Index, indexed: x.indexed.Load(), cleared: x.cleared}
-	if x.dropped <= x.sizes.slack/4 && (now == last.flushed || time.Since(last.flushedAt) < flushDelay) {
+	now := progress{applied: j.s.State().Index, indexed: x.Indexed(), cleared: x.Cleared()}
+	if !x.FlushDue() && (now == last.flushed || time.Since(last.flushedAt) < flushDelay) {
 		return nil
 	}
-	last.flushed, last.flushedAt, x.dropped = now, time.Now(), 0
-	return e.Flush()
+	last.flushed, last.flushedAt = now, time.Now()
+	return x.FlushRemoved()
 }
 
 // with calls work with the live engine.
@@ -182,7 +182,7 @@ func (j *janitor) ask(ctx context.Context, work func(context.Context, *database)
 	}
 	both, cancel := context.WithCancelCause(j.ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(ctx, func() { cancel(postponed(ctx.Err())) })()
+	defer context.AfterFunc(ctx, func() { cancel(index.Postponed(ctx.Err())) })()
 	result := make(chan error, 1)
 	select {
 	case j.asked <- func() {
@@ -201,7 +201,7 @@ func (j *janitor) ask(ctx context.Context, work func(context.Context, *database)
 // report stops the store after an error, because the store cannot continue without the janitor. It
 // ignores the error if the store is closing or refused, or if the work can be repeated.
 func (j *janitor) report(err error) {
-	if err != nil && !errors.Is(err, kv.ErrClosed) && !errors.Is(err, errPostponed) && !errors.Is(err, j.s.Refusal()) {
+	if err != nil && !errors.Is(err, kv.ErrClosed) && !errors.Is(err, index.ErrPostponed) && !errors.Is(err, j.s.Refusal()) {
 		j.s.fail(fmt.Errorf("state: maintain history: %w", err))
 	}
 }
@@ -213,18 +213,18 @@ func (j *janitor) tidy(due bool) error {
 		return err
 	}
 	defer e.Release()
-	if err := e.index.explore(); err != nil { // only a cache is missing; a failed write has stopped the engine
+	if err := e.index.Explore(); err != nil { // only a cache is missing; a failed write has stopped the engine
 		j.s.notice(e, &err)
 	}
-	if e.index.backlog() < backlogFull && (!due || e.index.indexed.Load() >= uint64(j.s.State().Revision)) {
+	if e.index.Backlog() < index.BacklogFull && (!due || e.index.Indexed() >= uint64(j.s.State().Revision)) {
 		return nil
 	}
-	return e.index.write()
+	return e.index.Write()
 }
 
 // survey starts a survey if one is due and none is in progress.
 func (j *janitor) survey() {
-	if e := j.s.eng.Load(); e == nil || !e.index.surveyDue() || j.surveying.Load() {
+	if e := j.s.eng.Load(); e == nil || !e.index.SurveyDue() || j.surveying.Load() {
 		return
 	}
 	e, err := j.s.acquire()
@@ -236,36 +236,14 @@ func (j *janitor) survey() {
 		defer j.look() // the next one may be due
 		defer j.surveying.Store(false)
 		defer e.Release()
-		p := newPacer(j.ctx)
-		err := e.index.survey(func() error {
+		err := e.index.Survey(j.ctx, func() error {
 			if j.s.eng.Load() != e {
 				return kv.ErrClosed
 			}
-			return p.rest()
+			return nil
 		})
 		if j.s.notice(e, &err); err != nil && !errors.Is(err, kv.ErrClosed) {
 			j.s.opts.Logger.Warn("state: could not read the keys, so creating new ones is slower", "error", err)
 		}
 	})
-}
-
-// pacer limits a loop to a third of a processor. If background work occupies all processors, Go runs
-// the goroutines of callers only every 10 ms.
-type pacer struct {
-	ctx   context.Context
-	began time.Time
-}
-
-func newPacer(ctx context.Context) *pacer { return &pacer{ctx, time.Now()} }
-
-// rest sleeps if the loop has worked for a while. It returns the cause once the context is done.
-func (p *pacer) rest() error {
-	if worked := time.Since(p.began); worked >= time.Millisecond {
-		select {
-		case <-p.ctx.Done():
-		case <-time.After(2 * min(worked, 50*time.Millisecond)):
-		}
-		p.began = time.Now()
-	}
-	return context.Cause(p.ctx)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -21,7 +22,7 @@ func (a *applier) newest(key []byte) (row.Version, error) {
 		return c.Version, nil
 	}
 	a.looked()
-	v, err := a.src.newest(key)
+	v, err := a.src.Newest(key)
 	if err == nil {
 		v, _, err = row.VersionAt(a.db, key, v, uint64(a.st.Revision))
 	}
@@ -33,7 +34,7 @@ func (a *applier) value(key []byte, v *row.Version) ([]byte, error) {
 	if c := a.over.get(key); c != nil && c.Mod == v.Mod {
 		return row.Clone(c.Value), nil
 	}
-	if value := a.src.x.value(key, v.Mod); value != nil {
+	if value := a.src.Value(key, v.Mod); value != nil {
 		return value, nil
 	}
 	_, value, err := row.ReadChange(a.db, v.Mod, key)
@@ -75,16 +76,16 @@ func (a *applier) skipsDeleted() bool { return a.st.Format() >= command.Format2 
 // differ in which of them they visit.
 func (a *applier) liveKeys(from, to []byte, open, reverse bool, err *error) iter.Seq2[[]byte, *row.Version] {
 	return func(yield func([]byte, *row.Version) bool) {
-		c := course{Span: row.SpanOf(string(from), string(to), open), reverse: reverse, after: uint64(a.st.Compacted), stepped: a.looked}
+		c := index.Course{Span: row.SpanOf(string(from), string(to), open), Reverse: reverse, After: uint64(a.st.Compacted), Stepped: a.looked}
 		if c.Empty() {
 			return
 		}
 		a.looked()
 		if a.skipsDeleted() {
-			c.after = uint64(a.entered)
+			c.After = uint64(a.entered)
 		}
 		dead := uint64(0)
-		for key, v := range merge(a.src.versions(c, err), a.over.versions(from, to, open), reverse, err) {
+		for key, v := range index.Merge(a.src.Versions(c, err), a.over.versions(from, to, open), reverse, err) {
 			if a.batch == nil && v.Mod > uint64(a.st.Revision) {
 				var old row.Version // v belongs to the walk
 				if old, _, *err = row.VersionAt(a.db, key, *v, uint64(a.st.Revision)); *err != nil {
@@ -92,7 +93,7 @@ func (a *applier) liveKeys(from, to []byte, open, reverse bool, err *error) iter
 				}
 				v = &old
 			}
-			if !v.Live() && v.Mod <= c.after {
+			if !v.Live() && v.Mod <= c.After {
 				continue
 			}
 			if !v.Live() && !a.skipsDeleted() {

@@ -524,10 +524,8 @@ func forget(t *testing.T, s *Store) {
 		t.Fatal(err)
 	}
 	defer e.Release()
-	e.index.mu.Lock()
-	e.index.mu.young.bytes = e.index.mu.limit // pretend that it is full
-	e.index.mu.Unlock()
-	if err := e.index.write(); err != nil {
+	e.index.TestHooks().PretendFull()
+	if err := e.index.Write(); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/index"
 )
 
 // Options configures a store. If a field is zero, its documented default applies.
@@ -62,4 +63,8 @@ func (o Options) withDefaults() Options {
 	o.MemTableBytes = cmp.Or(o.MemTableBytes, 8<<20)
 	o.limits = cmp.Or(o.limits, formatLimits)
 	return o
+}
+
+func (o *Options) index() index.Options {
+	return index.Options{CacheBytes: o.CacheBytes, SmallPieces: o.SmallPieces}
 }

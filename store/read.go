@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -21,7 +22,7 @@ func (s *Store) Get(key string, rev kv.Revision) (kv.Item, error) {
 	}
 	defer e.Release()
 	if rev == 0 {
-		item, err := e.index.get(key, math.MaxUint64)
+		item, err := e.index.Get(key, math.MaxUint64)
 		s.notice(e, &err)
 		return item, err
 	}
@@ -40,71 +41,7 @@ func (s *Store) GetCached(key string) (item kv.Item, ok bool, err error) {
 	if err != nil {
 		return item, true, err
 	}
-	x := e.index
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	r := x.mu.find([]byte(key))
-	if r == nil {
-		return item, false, nil
-	}
-	v := r.head()
-	if value := r.value(); value != nil {
-		item = v.Item(key)
-		item.Value = row.Clone(value)
-		return item, true, nil
-	}
-	if !v.Live() {
-		return item, true, kv.ErrNotFound
-	}
-	return item, false, nil
-}
-
-// get returns the item stored under key at revision rev, which may be in the future.
-func (x *index) get(key string, rev uint64) (kv.Item, error) {
-	for {
-		x.mu.RLock()
-		rotations := x.mu.rotations
-		r := x.mu.find([]byte(key))
-		if value := r.value(); value != nil && r.mod() <= rev {
-			v := r.head()
-			item := v.Item(key)
-			item.Value = row.Clone(value)
-			x.mu.RUnlock()
-			return item, nil
-		}
-		var v row.Version
-		var err error
-		if r != nil {
-			v, err = r.version()
-		}
-		absent := r == nil && x.absentLocked([]byte(key))
-		x.mu.RUnlock()
-		if r == nil && !absent {
-			x.visits.Add(1)
-			v, err = row.ReadNewest(x.db, key)
-		}
-		switch {
-		case err != nil:
-			return kv.Item{}, err
-		case v.Mod > rev:
-			return row.ItemAt(x.db, key, v, rev)
-		case !v.Live():
-			if r == nil {
-				x.read(key, &v, nil, rotations)
-			}
-			return kv.Item{}, kv.ErrNotFound
-		}
-		item := v.Item(key)
-		x.visits.Add(1)
-		if _, item.Value, err = row.ReadChange(x.db, v.Mod, key); err == nil {
-			x.read(key, &v, item.Value, rotations)
-			return item, nil
-		}
-		// If the key has changed since v was read, that version may be gone, so try again.
-		if now, err2 := x.newest([]byte(key)); !errors.Is(err, row.ErrNoChange) || err2 != nil || now.Mod == v.Mod {
-			return item, errors.Join(err, err2)
-		}
-	}
+	return e.index.GetCached(key)
 }
 
 // Check returns an error if the state cannot be read at revision rev.
@@ -141,12 +78,12 @@ func (s *Store) Scan(r kv.Range, p Page) (items []kv.Item, rev kv.Revision, more
 	return items, v.rev, more, err
 }
 
-// scan reads a page of r.
-func (s source) scan(r kv.Range, p Page) (items []kv.Item, more bool, err error) {
-	changes := row.ChangeReader{From: s.reader()}
+// scanPage reads a page of r.
+func scanPage(src index.Source, r kv.Range, p Page) (items []kv.Item, more bool, err error) {
+	changes := row.ChangeReader{From: src.Reader()}
 	defer func() { err = errors.Join(err, changes.Close()) }()
 	size := 0
-	for key, newest := range s.versions(course{Span: row.SpanOf(r.Bounds()), reverse: p.Reverse, after: uint64(p.Revision)}, &err) {
+	for key, newest := range src.Versions(index.Course{Span: row.SpanOf(r.Bounds()), Reverse: p.Reverse, After: uint64(p.Revision)}, &err) {
 		v, value, err := row.VersionAt(changes.From, key, *newest, uint64(p.Revision))
 		if err != nil {
 			return nil, false, err
@@ -160,7 +97,7 @@ func (s source) scan(r kv.Range, p Page) (items []kv.Item, more bool, err error)
 		item := v.Item(string(key))
 		if !p.KeysOnly {
 			if value == nil {
-				value = s.x.value(key, v.Mod)
+				value = src.Value(key, v.Mod)
 			}
 			if value == nil {
 				if value, err = changes.Value(v.Mod, key); err != nil {
@@ -207,10 +144,10 @@ func (s *Store) Plant(key, value string) error {
 		return err
 	}
 	defer e.Release()
-	v, err := e.index.newest([]byte(key))
+	v, err := e.index.Newest([]byte(key))
 	if err != nil || !v.Live() {
 		return errors.Join(err, kv.ErrNotFound)
 	}
-	e.index.forget(key)
+	e.index.Forget(key)
 	return e.DB.Set(row.AppendChangeKey(nil, v.Mod, key), append(v.Append(nil), value...), pebble.NoSync)
 }

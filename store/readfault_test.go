@@ -34,7 +34,7 @@ func TestApplyReadFails(t *testing.T) {
 			// Long keys make a range span several blocks of a table.
 			l.want(command.OK, 1, &command.Op{Kind: command.Set, Key: fmt.Appendf(nil, "k%02d/%0700d", i, 0)})
 		}
-		if err := l.s.eng.Load().index.write(); err != nil {
+		if err := l.s.eng.Load().index.Write(); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := l.s.Flush(); err != nil {

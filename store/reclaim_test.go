@@ -181,7 +181,7 @@ func TestReclaimNeedsLittleSpace(t *testing.T) {
 			mem := vfs.NewMem()
 			fs := faultfs.New(mem)
 			l := newLeaseLogOn(t, fs)
-			l.s.eng.Load().index.sizes.segmentBytes = 4 << 20
+			l.s.eng.Load().index.TestHooks().SetSegmentBytes(4 << 20)
 			for i := 0; i < c.changes; {
 				var ops []*command.Op
 				for n := 0; n < 100_000; n, i = n+c.size, i+1 {

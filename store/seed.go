@@ -10,6 +10,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -46,8 +47,8 @@ func (w *rowWriter) seed(ctx context.Context, o Options, seed bridge.Seed) error
 	if err != nil {
 		return err
 	}
-	w.e.index = newIndex(&w.e.Engine, o, func() {})
-	if err := w.e.index.load(State{}); err != nil {
+	w.e.index = index.New(&w.e.Engine, o.index(), func() {})
+	if err := w.e.index.Load(index.Position{}); err != nil {
 		return err
 	}
 	last := kv.Revision(1)

@@ -40,7 +40,7 @@ func TestStalledCallsReturn(t *testing.T) {
 	start("Apply", func() error {
 		_, err := s.Apply([]Entry{openSessionEntry(1)})
 		sets := []*command.Op{{Kind: command.Set, Key: []byte("k"), Value: make([]byte, 10_000)}}
-		for i := range e.index.sizes.merged { // a scan of all keys has to write their rows
+		for i := range e.index.TestHooks().Stats().MergedKeys { // a scan of all keys has to write their rows
 			sets = append(sets, setOp(fmt.Sprint(i), ""))
 		}
 		for i := uint64(2); err == nil; i++ {
@@ -61,8 +61,8 @@ func TestStalledCallsReturn(t *testing.T) {
 	}
 	start("ReadTxn", func() error { _, err := s.ReadTxn(&kv.Txn{Then: []kv.Op{kv.GetOp(kv.All())}}); return err })
 	start("Checkpoint", func() error { _, err := s.Checkpoint(); return err })
-	for ; e.index.writing.TryRLock(); <-tick { // until a scan is writing rows
-		e.index.writing.RUnlock()
+	for !e.index.TestHooks().WritingRows() { // until a scan is writing rows
+		<-tick
 	}
 	start("Sweep", s.Sweep)
 	for e.TestHooks().Refs.Load() < refs+6 { // until all of them use the engine

@@ -6,6 +6,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -96,4 +97,9 @@ func decodeState(b []byte) (State, error) {
 		return State{}, fmt.Errorf("%w: state row has %d trailing bytes", kv.ErrCorrupt, len(r.Rest))
 	}
 	return s, nil
+}
+
+// position returns what the index needs to know of s.
+func (s *State) position() index.Position {
+	return index.Position{Revision: s.Revision, Compacted: s.Compacted}
 }

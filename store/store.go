@@ -18,6 +18,7 @@ import (
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/engine"
+	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -222,8 +223,9 @@ func (s *Store) load(eng *database) (c contents, err error) {
 	if c.leases, err = loadLeases(eng.DB); err != nil {
 		return c, err
 	}
-	eng.index = newIndex(&eng.Engine, s.opts, func() { s.janitor.look() })
-	return c, eng.index.load(c.state)
+	eng.state = c.state
+	eng.index = index.New(&eng.Engine, s.opts.index(), func() { s.janitor.look() })
+	return c, eng.index.Load(c.state.position())
 }
 
 // adopt makes eng the live engine. c is what load returned for it.

@@ -33,11 +33,11 @@ func TestSurveyJumpsOverGaps(t *testing.T) {
 		l := drainedQueues(t)
 		x := l.s.eng.Load().index
 		survey := func() int64 {
-			before := x.visits.Load()
-			if err := x.survey(func() error { return nil }); err != nil {
+			before := x.TestHooks().Visits()
+			if err := x.Survey(t.Context(), func() error { return nil }); err != nil {
 				t.Fatal(err)
 			}
-			return x.visits.Load() - before
+			return x.TestHooks().Visits() - before
 		}
 		survey()
 		if n := survey(); n > 10*testQueues {
@@ -46,7 +46,7 @@ func TestSurveyJumpsOverGaps(t *testing.T) {
 		l.one(&command.Op{Kind: command.Compact, Revision: uint64(l.s.State().Revision)})
 		time.Sleep(time.Minute)
 		survey()
-		if rows := x.mu.census.rows; rows != testQueues {
+		if rows := x.TestHooks().Stats().SurveyedKeys; rows != testQueues {
 			t.Errorf("after the deleted keys were removed, the filter has %d keys, want %d", rows, testQueues)
 		}
 	})
@@ -66,7 +66,7 @@ func TestGapReachesLowerBound(t *testing.T) {
 		wantHead(itemKey(7, passedItems))
 		wantHead(itemKey(7, passedItems))
 		s := row.SpanOf(queue.Bounds())
-		if g, _ := l.s.eng.Load().index.mu.gaps.first(s, false); g.Lower != s.Lower {
+		if g := l.s.eng.Load().index.TestHooks().FirstGap(s); g.Lower != s.Lower {
 			t.Errorf("the gap begins at %q, want %q", g.Lower, s.Lower)
 		}
 		l.one(setOp("q007/!", "x"))

@@ -10,6 +10,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -43,8 +44,8 @@ func (s *Store) ReadTxn(txn *kv.Txn) (res kv.TxnResult, err error) {
 		return res, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	err = v.read(func(src source) (err error) {
-		a := applier{s: s, st: v.st, entered: v.rev, limits: s.opts.limits, src: src, db: src.reader()}
+	err = v.read(func(src index.Source) (err error) {
+		a := applier{s: s, st: v.st, entered: v.rev, limits: s.opts.limits, src: src, db: src.Reader()}
 		a.st.oldRules = false // they apply only to log entries
 		res, err = (&txnRun{a: &a, whole: txn}).run(txn)
 		return err

@@ -12,7 +12,6 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
-	"github.com/replkv/replkv/store/internal/row"
 )
 
 // sparse is a history in which most keys are deleted most of the time, so that there are many gaps.
@@ -107,9 +106,7 @@ func TestViewsOverGaps(t *testing.T) {
 						t.Fatalf("entry %d: history is left, %v", i, err)
 					}
 				}
-				x.mu.RLock()
-				mostGaps = max(mostGaps, len(x.mu.gaps.list()))
-				x.mu.RUnlock()
+				mostGaps = max(mostGaps, x.TestHooks().Stats().Gaps)
 			}
 			if mostGaps < 3 {
 				t.Errorf("there were at most %d gaps", mostGaps)
@@ -165,7 +162,7 @@ func TestChangesOfKeys(t *testing.T) {
 // read any range.
 func overtaken(t *testing.T, l *loader, txn *kv.Txn, op *command.Op) kv.TxnResult {
 	x, done := l.s.eng.Load().index, make(chan kv.TxnResult)
-	x.writing.Lock()
+	unblock := x.TestHooks().BlockWalks()
 	go func() {
 		res, err := l.s.ReadTxn(txn)
 		if err != nil {
@@ -173,13 +170,11 @@ func overtaken(t *testing.T, l *loader, txn *kv.Txn, op *command.Op) kv.TxnResul
 		}
 		done <- res
 	}()
-	for open := 0; open == 0; runtime.Gosched() {
-		x.views.Lock()
-		open = len(x.views.open)
-		x.views.Unlock()
+	for x.TestHooks().OpenViews() == 0 {
+		runtime.Gosched()
 	}
 	l.one(op)
-	x.writing.Unlock()
+	unblock()
 	return <-done
 }
 
@@ -190,7 +185,7 @@ func TestOvertakenTxn(t *testing.T) {
 	since := l.s.State().Revision
 	l.one(&command.Op{Kind: command.DeleteRange, Key: []byte("k"), Open: true})
 	x := l.s.eng.Load().index
-	if err := x.write(); err != nil {
+	if err := x.Write(); err != nil {
 		t.Fatal(err)
 	}
 	unchanged := kv.TxnOp(kv.Txn{If: []kv.Compare{kv.Unchanged(kv.Key(key), since)}})
@@ -198,7 +193,7 @@ func TestOvertakenTxn(t *testing.T) {
 	if len(res.Results[0].Items) > 0 || res.Results[1].Txn.Succeeded {
 		t.Errorf("the transaction finds %+v, and unchanged is %v", res.Results[0].Items, res.Results[1].Txn.Succeeded)
 	}
-	if err := x.write(); err != nil {
+	if err := x.Write(); err != nil {
 		t.Fatal(err)
 	}
 	if items, _, _, err := l.s.Scan(kv.All(), Page{}); err != nil || len(items) != 1 {
@@ -215,22 +210,6 @@ func TestChangesAheadOfState(t *testing.T) {
 	for _, keys := range []kv.Range{kv.All(), kv.Key("k")} {
 		if page, err := l.s.Changes(ChangesQuery{After: newest, Keys: keys, Want: every}); err != nil || page.Through != newest {
 			t.Errorf("%v: %+v, %v", keys, page, err)
-		}
-	}
-}
-
-// TestHeavyGapsStay fills a gap with more new keys than there is room for pieces.
-func TestHeavyGapsStay(t *testing.T) {
-	l := gaps{limit: 4 << 10}
-	l.add(gap{Span: row.SpanOf("0/000000", "2/100000", false), low: 300_000})
-	for i := range 1000 {
-		if l.divide(fmt.Sprintf("%d/%06d", i%2, 100_000+i)); l.bytes > l.limit {
-			t.Fatalf("%d bytes", l.bytes)
-		}
-	}
-	for _, key := range []string{"0/050000", "1/050000", "2/050000"} {
-		if _, ok := l.first(row.SpanOf(key, key+"\x00", false), false); !ok {
-			t.Errorf("the gap around %s is gone", key)
 		}
 	}
 }

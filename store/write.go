@@ -157,7 +157,7 @@ func (a *applier) compact(op *command.Op) (command.OpStatus, error) {
 // put adds a put at revision rev to the overlay. lease and ttl were returned by leaseAfter.
 func (a *applier) put(rev uint64, key []byte, sub uint64, before *row.Version, lease, ttl uint64, value []byte) *row.Change {
 	c := a.stage(key, sub, before, before.Put(before.Next(rev, uint64(a.st.Compacted)), lease), value)
-	c.Ttl = ttl
+	c.TTL = ttl
 	return c
 }
 
@@ -174,7 +174,7 @@ func (a *applier) stage(key []byte, sub uint64, before *row.Version, after row.V
 
 // write adds a change in the overlay to the Pebble batch and to the hash of effects.
 func (a *applier) write(c *row.Change) error {
-	if err := a.moveLease(c.Key, c.Held, c.Lease, c.Ttl); err != nil {
+	if err := a.moveLease(c.Key, c.Held, c.Lease, c.TTL); err != nil {
 		return err
 	}
 	if a.st.oldRules && c.Lease != 0 {

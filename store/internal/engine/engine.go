@@ -21,9 +21,9 @@ type Engine struct {
 	Dir     string // contains the engine's files
 	OnClose func() // runs after the database has been closed; set it before releasing the last reference
 
-	refs    atomic.Int64 // invariant: the db is open while refs > 0
+	refs    atomic.Int64 // invariant: DB is open while refs > 0
 	closing func()       // aborts compactions, which can take a long time
-	// closed is closed once db has been closed. closeErr is valid from then on.
+	// closed is closed once DB has been closed. closeErr is valid from then on.
 	closed       chan struct{}
 	closeErr     error
 	stalled      atomic.Bool
@@ -112,7 +112,7 @@ func (e *Engine) TryAcquire() bool {
 	}
 }
 
-// Release releases a reference. Releasing the last one closes db.
+// Release releases a reference. Releasing the last one closes DB.
 func (e *Engine) Release() {
 	if e.refs.Add(-1) > 0 {
 		return

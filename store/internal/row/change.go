@@ -6,11 +6,11 @@ type Change struct {
 	Version
 	Value []byte
 	Held  uint64 // lease that the key was attached to before the change
-	Ttl   uint64 // if not 0, the key's own lease is created or renewed with this TTL
+	TTL   uint64 // if not 0, the key's own lease is created or renewed with this TTL
 	Older int    // 1 + position of the previous change to the same key; 0 if there is none
 }
 
-// KeyVersion is a key and its version before a change.
+// KeyVersion is a key with one of its versions.
 type KeyVersion struct {
 	Key []byte
 	Version

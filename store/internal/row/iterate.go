@@ -36,7 +36,7 @@ func All(r pebble.Reader, lower, upper []byte, err *error) iter.Seq2[[]byte, []b
 	}
 }
 
-// Keys is like rows, but the caller reads only the values that it needs, with ReadValue.
+// Keys is like All, but the caller reads only the values that it needs, with ReadValue.
 func Keys(r pebble.Reader, lower, upper []byte, err *error) iter.Seq2[[]byte, *pebble.Iterator] {
 	return func(yield func([]byte, *pebble.Iterator) bool) {
 		it, ierr := r.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})

@@ -83,7 +83,7 @@ func Get(r pebble.Reader, key []byte) ([]byte, error) {
 	return append([]byte{}, v...), nil
 }
 
-// ReadNewest reads key's row in SpaceKey. If there is no row, v.mod is 0.
+// ReadNewest reads key's row in SpaceKey. If there is no row, v.Mod is 0.
 func ReadNewest[K []byte | string](r pebble.Reader, key K) (v Version, err error) {
 	var buf [128]byte
 	b, closer, err := r.Get(AppendUserKey(buf[:0], key))

@@ -7,10 +7,10 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Reader reads the fields of a row from b.
+// Reader reads the fields of a row.
 type Reader struct {
-	Rest  []byte
-	Short bool // b ended before all fields had been read
+	Rest  []byte // what has not been read yet
+	Short bool   // the row ended before all fields had been read
 }
 
 // Uvarint reads a number.
@@ -35,7 +35,7 @@ func (r *Reader) Byte() byte {
 	return c
 }
 
-// Bytes reads a length and as many bytes, which alias b.
+// Bytes reads a length and as many bytes, which alias Rest.
 func (r *Reader) Bytes() []byte {
 	n := r.Uvarint()
 	if n > uint64(len(r.Rest)) {
@@ -64,6 +64,7 @@ func Decode(what string, b []byte, version byte, n int) (numbers []uint64, rest 
 	return numbers, r.Rest, nil
 }
 
+// AppendBytes appends the length of b, and then b. Reader.Bytes reads them.
 func AppendBytes(dst, b []byte) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
 }

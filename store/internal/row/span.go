@@ -1,6 +1,6 @@
 package row
 
-// Span is a range of rows in SpaceKey, from lower up to, but not including, upper.
+// Span is a range of rows in SpaceKey, from Lower up to, but not including, Upper.
 type Span struct{ Lower, Upper string }
 
 // AllKeys is the span of all keys.

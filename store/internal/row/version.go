@@ -16,7 +16,7 @@ type Version struct {
 	Lease  uint64 // 0 if none
 	Prev   uint64 // revision of the key's previous change; 0 if there is none
 
-	// marks are earlier changes to the key, newest first. They let a reader of an old revision skip
+	// Marks are earlier changes to the key, newest first. They let a reader of an old revision skip
 	// many changes in a single step. Each change is the root of a complete binary tree, which consists
 	// of that change and the changes right before it. Height is the height of that tree, and the first
 	// mark is the newest change before the tree. A key with n changes has at most log2(n) marks, and
@@ -56,7 +56,7 @@ func (v *Version) Next(rev, compacted uint64) Version {
 	return n
 }
 
-// Put completes n, a version returned by next, for a put.
+// Put completes n, a version returned by Next, for a put.
 func (v *Version) Put(n Version, lease uint64) Version {
 	n.Create, n.Number, n.Lease = n.Mod, 1, lease
 	if v.Live() {

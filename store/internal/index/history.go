@@ -1,4 +1,4 @@
-package store
+package index
 
 import (
 	"bytes"
@@ -17,18 +17,15 @@ import (
 // This file finds out which changes a compaction has turned into garbage, and removes the segments that hold
 // nothing else.
 
-// Swept returns the revision up to which this member has removed history. It never exceeds the
-// compacted revision. After a restart, it is 0 until the first removal.
-func (s *Store) Swept() kv.Revision {
-	if e := s.eng.Load(); e != nil {
-		return kv.Revision(e.index.swept.Load())
-	}
-	return 0
-}
+// Swept returns the revision up to which history has been removed since the index was loaded.
+func (x *Index) Swept() kv.Revision { return kv.Revision(x.swept.Load()) }
 
-// remove settles the segments that a compaction covers, and drops those that no reader needs. If exact is true, it
+// Cleared returns the revision up to which the rows of deleted keys have been removed. It must not overlap with Remove.
+func (x *Index) Cleared() uint64 { return x.cleared }
+
+// Remove settles the segments that a compaction covers, and drops those that no reader needs. If exact is true, it
 // first ends a segment at the compacted revision. It reports whether there was anything to do.
-func (x *index) remove(ctx context.Context, compacted uint64, exact bool) (bool, error) {
+func (x *Index) Remove(ctx context.Context, compacted uint64, exact bool) (bool, error) {
 	x.mu.RLock()
 	_, unsettled := x.mu.segments.unsettled(compacted)
 	unsettled = unsettled || exact && x.mu.segments.edge() < compacted
@@ -70,10 +67,10 @@ func (x *index) remove(ctx context.Context, compacted uint64, exact bool) (bool,
 
 // settle settles the segments (see segment) up to a compacted revision. It ignores later
 // compactions, because watchers may still be reading the history that they cover.
-func (x *index) settle(ctx context.Context, compacted uint64) error {
+func (x *Index) settle(ctx context.Context, compacted uint64) error {
 	// The lists are complete up to x.indexed. If the compaction is newer, write the rest first.
 	if compacted > x.indexed.Load() {
-		if err := x.write(); err != nil {
+		if err := x.Write(); err != nil {
 			return err
 		}
 	}
@@ -108,7 +105,7 @@ func (x *index) settle(ctx context.Context, compacted uint64) error {
 // changes that fn makes to the segments. fn may change only compacted segments. Their rows do not
 // depend on changes that have not been indexed yet, so change does not have to write the rows of
 // any keys.
-func (x *index) change(fn func(b *pebble.Batch) error) error {
+func (x *Index) change(fn func(b *pebble.Batch) error) error {
 	x.writing.Lock()
 	defer x.writing.Unlock()
 	b := x.db.NewBatch()
@@ -130,7 +127,7 @@ func (x *index) change(fn func(b *pebble.Batch) error) error {
 
 // dropSegments removes the settled segments that no reader needs. It returns the last revision that
 // is in a settled segment.
-func (x *index) dropSegments() (edge uint64, err error) {
+func (x *Index) dropSegments() (edge uint64, err error) {
 	err = x.change(func(b *pebble.Batch) error {
 		l := &x.mu.segments
 		if edge = l.edge(); edge == 0 {
@@ -169,7 +166,7 @@ func (x *index) dropSegments() (edge uint64, err error) {
 // dropDeleted removes the rows of keys that were deleted at or before revision edge and have not
 // been set since. Each call removes a limited number of rows. If more remain, it returns where the
 // next call must start.
-func (x *index) dropDeleted(from []byte, edge uint64) (next []byte, err error) {
+func (x *Index) dropDeleted(from []byte, edge uint64) (next []byte, err error) {
 	x.writing.Lock()
 	defer x.writing.Unlock()
 	b := x.db.NewBatch()
@@ -182,7 +179,7 @@ func (x *index) dropDeleted(from []byte, edge uint64) (next []byte, err error) {
 		if err != nil {
 			return nil, err
 		}
-		v, err := x.newest(key)
+		v, err := x.Newest(key)
 		if err == nil && v.Mod == rev {
 			err = b.Delete(row.AppendUserKey(nil, key), nil)
 			x.dropped += int64(len(key)) + rowBytes
@@ -203,7 +200,7 @@ func (x *index) dropDeleted(from []byte, edge uint64) (next []byte, err error) {
 }
 
 // split makes a segment end at a compacted revision, so that it can be settled.
-func (x *index) split(compacted uint64) error {
+func (x *Index) split(compacted uint64) error {
 	find := func() (s segment, inside, open bool) {
 		x.mu.RLock()
 		defer x.mu.RUnlock()
@@ -241,7 +238,7 @@ func (x *index) split(compacted uint64) error {
 
 // listWithout returns the stored list of the segment that begins with head, without head's own list. It
 // is encoded for a segment that begins at first.
-func (x *index) listWithout(head *segment, first uint64) (list []byte, err error) {
+func (x *Index) listWithout(head *segment, first uint64) (list []byte, err error) {
 	all, err := readList(x.db, head.first)
 	if err != nil {
 		return nil, err

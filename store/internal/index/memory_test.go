@@ -1,19 +1,13 @@
-package store
+package index
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"testing/synctest"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -120,41 +114,6 @@ func TestMemoryIsReturned(t *testing.T) {
 	if used := len(m.young.blocks) + len(m.old.blocks) + len(m.free); len(m.allocated) != used {
 		t.Errorf("%d blocks are allocated, but only %d are in use", len(m.allocated), used)
 	}
-}
-
-// TestMissingKeyIsCached checks that only the first of several Gets of a missing key reads from
-// disk, and that the key can still be set and deleted.
-func TestMissingKeyIsCached(t *testing.T) { synctest.Test(t, testMissingKeyIsCached) }
-
-func testMissingKeyIsCached(t *testing.T) {
-	s := openMem(t, vfs.NewMem())
-	key := []byte("k")
-	cached := func() bool {
-		x := s.eng.Load().index
-		x.mu.RLock()
-		defer x.mu.RUnlock()
-		r := x.mu.find(key)
-		return r != nil && r.head().Create == 0
-	}
-	missing := func() {
-		t.Helper()
-		synctest.Wait() // Get caches nothing while the janitor has the lock
-		if _, err := s.Get("k", 0); !errors.Is(err, kv.ErrNotFound) {
-			t.Fatal(err)
-		}
-		if !cached() {
-			t.Fatal("the missing key is not cached")
-		}
-	}
-	missing()
-	s.applyOps(t, &command.Op{Kind: command.Set, Key: key, Value: []byte("v")})
-	if item, err := s.Get("k", 0); err != nil || item.Version != 1 {
-		t.Fatal(item, err)
-	}
-	s.applyOps(t, &command.Op{Kind: command.Delete, Key: key})
-	forget(t, s)
-	forget(t, s)
-	missing()
 }
 
 // TestLoadedValuesAreBounded adds large values without a chance to drop any, as load does after a crash.

@@ -1,6 +1,6 @@
 //go:build !unix
 
-package store
+package index
 
 func allocate(n int) ([]byte, error) { return make([]byte, n), nil }
 

@@ -1,6 +1,7 @@
-package store
+package index
 
 import (
+	"context"
 	"errors"
 	"math/bits"
 	"sync/atomic"
@@ -94,20 +95,32 @@ func (c *census) due(least int) bool {
 func (c *census) crowded() bool { return c.rows+c.created > filterGrowth*c.filter.keys }
 
 // absentLocked reports whether key is known to have no row.
-func (x *index) absentLocked(key []byte) bool {
+func (x *Index) absentLocked(key []byte) bool {
 	return x.mu.census.filter.lacks(filterHash(key))
 }
 
-// surveyDue reports whether survey should be called.
-func (x *index) surveyDue() bool {
+// SurveyDue reports whether Survey should be called.
+func (x *Index) SurveyDue() bool {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return x.mu.census.due(x.sizes.changed)
 }
 
-// survey walks over all keys. It finds the gaps before a reader has to, and fills a new filter unless the old one is as
+// Survey walks over all keys, to find gaps and to renew the filter. It uses a third of a processor. It calls check
+// often, and ends if that returns an error or ctx is done. Calls must not overlap.
+func (x *Index) Survey(ctx context.Context, check func() error) error {
+	p := newPacer(ctx)
+	return x.survey(func() error {
+		if err := check(); err != nil {
+			return err
+		}
+		return p.rest()
+	})
+}
+
+// survey does the work of Survey. It finds the gaps before a reader has to, and fills a new filter unless the old one is as
 // good. It calls rest often, and ends if that returns an error. After a failed read, the index has no filter. Calls must not overlap.
-func (x *index) survey(rest func() error) error {
+func (x *Index) survey(rest func() error) error {
 	var keep bool
 	x.changeCensus(func(c *census) { keep = c.exact && c.filter != nil && !c.crowded() })
 	if keep {
@@ -138,7 +151,7 @@ func (x *index) survey(rest func() error) error {
 
 // findGaps is a survey that keeps the filter. So it can jump over the gaps that are known, instead of reading their
 // rows again and pushing other blocks out of Pebble's cache.
-func (x *index) findGaps(rest func() error) error {
+func (x *Index) findGaps(rest func() error) error {
 	x.mu.RLock()
 	rev, deleted := uint64(x.mu.state.Revision), x.mu.census.deleted
 	x.mu.RUnlock()
@@ -149,13 +162,13 @@ func (x *index) findGaps(rest func() error) error {
 	return err
 }
 
-// walkAll calls fn with each key that has a row, except in gaps that course.after allows it to jump over.
-func (x *index) walkAll(after uint64, rest func() error, fn func(key []byte)) (err error) {
+// walkAll calls fn with each key that has a row, except in gaps that Course.After allows it to jump over.
+func (x *Index) walkAll(after uint64, rest func() error, fn func(key []byte)) (err error) {
 	rows := 0
 	for left := row.AllKeys; err == nil && !left.Empty(); {
 		part := left
 		left = row.Span{}
-		for key := range (source{x: x}).versions(course{Span: part, after: after, withDeleted: true}, &err) {
+		for key := range (Source{x: x}).Versions(Course{Span: part, After: after, withDeleted: true}, &err) {
 			fn(key)
 			if rows++; rows%x.sizes.step == 0 {
 				if err = rest(); err != nil {
@@ -172,7 +185,7 @@ func (x *index) walkAll(after uint64, rest func() error, fn func(key []byte)) (e
 }
 
 // estimateKeys returns about how many keys have rows or are waiting for one.
-func (x *index) estimateKeys() (int, error) {
+func (x *Index) estimateKeys() (int, error) {
 	x.mu.RLock()
 	c, waiting := x.mu.census, len(x.mu.changed)
 	x.mu.RUnlock()
@@ -184,7 +197,7 @@ func (x *index) estimateKeys() (int, error) {
 }
 
 // changeCensus calls fn, and then gives the memory what the filters leave.
-func (x *index) changeCensus(fn func(*census)) {
+func (x *Index) changeCensus(fn func(*census)) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	fn(&x.mu.census)
@@ -204,9 +217,9 @@ func (e *emptied) add(key string) {
 	e.first, e.last = min(e.first, key), max(e.last, key)
 }
 
-// explore looks for a gap where many keys have just been deleted, without waiting for a survey. It gives
+// Explore looks for a gap where many keys have just been deleted, without waiting for a survey. It gives
 // up if it finds live keys there instead.
-func (x *index) explore() (err error) {
+func (x *Index) Explore() (err error) {
 	x.mu.Lock()
 	e, rev := x.mu.emptied, x.mu.state.Revision
 	if e.count >= x.sizes.changed {
@@ -217,7 +230,7 @@ func (x *index) explore() (err error) {
 		return nil
 	}
 	live := 0
-	for _, v := range (source{x: x}).versions(course{Span: row.SpanOf(e.first, e.last+"\x00", false), after: uint64(rev)}, &err) {
+	for _, v := range (Source{x: x}).Versions(Course{Span: row.SpanOf(e.first, e.last+"\x00", false), After: uint64(rev)}, &err) {
 		if v.Live() {
 			if live++; live > x.sizes.step {
 				break

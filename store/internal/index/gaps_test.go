@@ -1,13 +1,10 @@
-package store
+package index
 
 import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"testing/synctest"
 
-	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -31,49 +28,12 @@ func queueGap(queue int) gap {
 	return gap{Span: row.SpanOf(queueKey(queue, 0), queueKey(queue, 350), false), low: 350}
 }
 
-// TestCostOfManyQueues finds the head of each of many queues, with a small cache.
-func TestCostOfManyQueues(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		const queues, passed = 600, 40
-		l := memLoader(t, Options{CacheBytes: 8 << 20})
-		x := l.s.eng.Load().index
-		l.each(0, queues*(passed+1), func(i int) *command.Op { return setOp(queueKey(i/(passed+1), i%(passed+1)), "") })
-		l.each(0, queues*passed, func(i int) *command.Op { return deleteOp(queueKey(i/passed, i%passed)) })
-		if err := x.write(); err != nil {
-			t.Fatal(err)
-		}
-		heads := func() {
-			for q := range queues {
-				items, _, _, err := l.s.Scan(kv.Between(queueKey(q, 0), queueKey(q+1, 0)), Page{Limit: 1})
-				if err != nil || len(items) != 1 || items[0].Key != queueKey(q, passed) {
-					t.Fatal(items, err)
-				}
-			}
-		}
-		for _, when := range []string{"at first", "after a restart"} {
-			if when == "at first" {
-				heads()
-			} else {
-				l.restartWith(func(memo []byte) []byte { return memo })
-				x = l.s.eng.Load().index
-			}
-			if n := l.visits(heads); n > 4*queues {
-				t.Errorf("%s, finding %d heads visits %d rows", when, queues, n)
-			}
-			if total := 2*x.mu.limit + x.mu.gaps.bytes + x.mu.census.filter.size(); total > x.sizes.memory || total < x.sizes.memory-1 {
-				t.Errorf("%s, the cache, the gaps and the filter have %d of %d bytes", when, total, x.sizes.memory)
-			}
-		}
-	})
-}
-
-// TestManyGaps visits queues in turn. With the default cache, 60,000 gaps fit. If they do not fit, those that
+// TestManyGaps visits queues in turn. With a cache of 128 MiB, which is the default, 60,000 gaps fit. If they do not fit, those that
 // do must still be of use.
 func TestManyGaps(t *testing.T) {
 	t.Parallel()
 	const queues = 60_000
-	one, o := queueGap(0), Options{}.withDefaults()
+	one, o := queueGap(0), Options{CacheBytes: 128 << 20}
 	for limit, want := range map[int]int{o.sizes().gaps: queues, queues / 2 * one.size(): queues / 4} {
 		l, hits := gaps{limit: limit}, 0
 		for range 3 {
@@ -109,5 +69,21 @@ func TestPiecesOfAGap(t *testing.T) {
 	}
 	if bytes != l.bytes || bytes > l.limit/32 {
 		t.Errorf("the pieces have %d bytes, counted as %d", bytes, l.bytes)
+	}
+}
+
+// TestHeavyGapsStay fills a gap with more new keys than there is room for pieces.
+func TestHeavyGapsStay(t *testing.T) {
+	l := gaps{limit: 4 << 10}
+	l.add(gap{Span: row.SpanOf("0/000000", "2/100000", false), low: 300_000})
+	for i := range 1000 {
+		if l.divide(fmt.Sprintf("%d/%06d", i%2, 100_000+i)); l.bytes > l.limit {
+			t.Fatalf("%d bytes", l.bytes)
+		}
+	}
+	for _, key := range []string{"0/050000", "1/050000", "2/050000"} {
+		if _, ok := l.first(row.SpanOf(key, key+"\x00", false), false); !ok {
+			t.Errorf("the gap around %s is gone", key)
+		}
 	}
 }

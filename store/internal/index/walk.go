@@ -1,4 +1,4 @@
-package store
+package index
 
 import (
 	"bytes"
@@ -12,61 +12,39 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// source is where reads find the newest versions of keys.
-type source struct {
-	x *index
-	// snap, if set, is read instead of the engine and its memory. It contains the rows of all keys.
-	snap *pebble.Snapshot
-}
-
-func (s source) reader() pebble.Reader {
-	if s.snap != nil {
-		return s.snap
-	}
-	return s.x.db
-}
-
-// newest returns the newest version of key.
-func (s source) newest(key []byte) (row.Version, error) {
-	if s.snap != nil {
-		return row.ReadNewest(s.snap, key)
-	}
-	return s.x.newest(key)
-}
-
-// course describes a walk over a span of keys.
-type course struct {
+// Course describes a walk over a span of keys.
+type Course struct {
 	row.Span
-	reverse bool
-	// after allows the walk to leave out keys that were deleted at or before this revision. If it is
+	Reverse bool
+	// After allows the walk to leave out keys that were deleted at or before this revision. If it is
 	// 0, the walk visits every row.
-	after uint64
+	After uint64
 	// withDeleted makes the walk leave out only the keys in gaps, so that the caller can pause among deleted keys.
 	withDeleted bool
-	// stepped, if set, is called for each row, also if its key is left out.
-	stepped func()
+	// Stepped, if set, is called for each row, also if its key is left out.
+	Stepped func()
 }
 
-// versions returns the keys in a span, in order, with their newest versions. They are valid only until
+// Versions returns the keys in a span, in order, with their newest versions. They are valid only until
 // the next one, and must not be changed. Keys that change meanwhile may appear with either version. If an error occurs,
-// versions stores it in err and ends.
-func (s source) versions(c course, err *error) iter.Seq2[[]byte, *row.Version] {
+// Versions stores it in err and ends.
+func (s Source) Versions(c Course, err *error) iter.Seq2[[]byte, *row.Version] {
 	return func(yield func([]byte, *row.Version) bool) {
 		if c.Empty() {
 			return
 		}
-		w := walk{source: s, course: c, err: err}
+		w := walk{Source: s, Course: c, err: err}
 		if *err = w.open(); *err != nil {
 			return
 		}
 		defer w.close()
-		merge(w.rows, w.waiting, c.reverse, err)(yield)
+		Merge(w.rows, w.waiting, c.Reverse, err)(yield)
 	}
 }
 
-// merge adds newer versions, which are sorted by key, to the versions of a walk. It ends if the walk
+// Merge adds newer versions, which are sorted by key, to the versions of a walk. It ends if the walk
 // has stored an error in err.
-func merge(walk iter.Seq2[[]byte, *row.Version], newer []row.KeyVersion, reverse bool, err *error) iter.Seq2[[]byte, *row.Version] {
+func Merge(walk iter.Seq2[[]byte, *row.Version], newer []row.KeyVersion, reverse bool, err *error) iter.Seq2[[]byte, *row.Version] {
 	if len(newer) == 0 {
 		return walk
 	}
@@ -99,8 +77,8 @@ func merge(walk iter.Seq2[[]byte, *row.Version], newer []row.KeyVersion, reverse
 
 // walk reads the rows of a span. It jumps over the gaps that the index knows, and tells it of new ones.
 type walk struct {
-	source
-	course
+	Source
+	Course
 	err *error
 
 	it      *pebble.Iterator
@@ -140,7 +118,7 @@ func (w *walk) rows(yield func([]byte, *row.Version) bool) {
 			return
 		}
 		before, inside := row.Span{Lower: rest.Lower, Upper: g.Lower}, row.Span{Lower: max(g.Lower, rest.Lower), Upper: min(g.Upper, rest.Upper)}
-		if w.reverse {
+		if w.Reverse {
 			before, rest.Upper = row.Span{Lower: g.Upper, Upper: rest.Upper}, g.Lower
 		} else {
 			rest.Lower = g.Upper
@@ -151,7 +129,7 @@ func (w *walk) rows(yield func([]byte, *row.Version) bool) {
 		}
 		// A gap that begins at the walk's lower bound spares the next such walk a seek, and a block of deleted keys. Keys
 		// are rarely created before the head of a queue. They are after its tail, so a reverse walk does not do this.
-		if !w.reverse && before.Lower == w.Lower && !before.Empty() && w.seen == seen && len(w.waiting) == 0 {
+		if !w.Reverse && before.Lower == w.Lower && !before.Empty() && w.seen == seen && len(w.waiting) == 0 {
 			w.run.extend([]byte(before.Lower), []byte(before.Upper), 0, w.x.sizes.gap)
 		}
 		if !w.jump(&g, inside, yield) {
@@ -161,12 +139,12 @@ func (w *walk) rows(yield func([]byte, *row.Version) bool) {
 }
 
 func (w *walk) nextGap(rest row.Span) (gap, bool) {
-	if w.snap != nil || w.after == 0 {
+	if w.snap != nil || w.After == 0 {
 		return gap{}, false
 	}
 	w.x.mu.RLock()
 	defer w.x.mu.RUnlock()
-	return w.x.mu.gaps.first(rest, w.reverse)
+	return w.x.mu.gaps.first(rest, w.Reverse)
 }
 
 // cross visits each row in s. It returns false if the walk must end.
@@ -176,7 +154,7 @@ func (w *walk) cross(s row.Span, yield func([]byte, *row.Version) bool) bool {
 	}
 	w.it.SetBounds([]byte(s.Lower), []byte(s.Upper))
 	first, next, from, to := w.it.First, w.it.Next, s.Lower, s.Upper
-	if w.reverse {
+	if w.Reverse {
 		first, next, from, to = w.it.Last, w.it.Prev, s.Upper, s.Lower
 	}
 	var v row.Version
@@ -192,18 +170,18 @@ func (w *walk) cross(s row.Span, yield func([]byte, *row.Version) bool) bool {
 		}
 		k := w.it.Key()
 		w.seen++
-		near = boundary(near, k, w.reverse)
+		near = boundary(near, k, w.Reverse)
 		w.crossed(behind, near)
-		behind = boundary(behind, k, !w.reverse)
-		if w.stepped != nil {
-			w.stepped()
+		behind = boundary(behind, k, !w.Reverse)
+		if w.Stepped != nil {
+			w.Stepped()
 		}
 		if v.Live() {
 			w.endRun()
 		} else {
 			w.run.extend(near, behind, v.Mod, 1)
 		}
-		if (v.Live() || v.Mod > w.after || w.withDeleted) && !yield(k[1:], &v) {
+		if (v.Live() || v.Mod > w.After || w.withDeleted) && !yield(k[1:], &v) {
 			return false
 		}
 	}
@@ -236,14 +214,14 @@ func (w *walk) crossed(from, to []byte) {
 // jump passes the part of a gap that is in the walk's span. It returns false if the walk must end.
 func (w *walk) jump(g *gap, inside row.Span, yield func([]byte, *row.Version) bool) bool {
 	var keys []string
-	if g.since > w.after {
+	if g.since > w.After {
 		var ok bool
-		if keys, ok, *w.err = w.deleted.in(w.x.db, inside, w.course, g); *w.err != nil || !ok {
+		if keys, ok, *w.err = w.deleted.in(w.x.db, inside, w.Course, g); *w.err != nil || !ok {
 			return *w.err == nil && w.cross(inside, yield)
 		}
 	}
 	near, far, cost := g.Lower, g.Upper, 0
-	if w.reverse {
+	if w.Reverse {
 		near, far = far, near
 	}
 	if w.run.known > 0 {
@@ -252,12 +230,12 @@ func (w *walk) jump(g *gap, inside row.Span, yield func([]byte, *row.Version) bo
 	w.run.extend([]byte(near), []byte(far), g.since, cost)
 	w.run.known += 1 + g.weight()
 	for i := range keys {
-		if w.reverse {
+		if w.Reverse {
 			i = len(keys) - 1 - i
 		}
 		key := []byte(keys[i])
 		var v row.Version
-		if v, *w.err = w.newest(key); *w.err != nil || v.Mod != 0 && !yield(key, &v) {
+		if v, *w.err = w.Newest(key); *w.err != nil || v.Mod != 0 && !yield(key, &v) {
 			return false
 		}
 	}
@@ -287,7 +265,7 @@ func (w *walk) endRun() {
 		return
 	}
 	g := gap{Span: row.Span{Lower: string(r.near), Upper: string(r.far)}, since: r.since, low: r.wasted + r.known}
-	if w.reverse {
+	if w.Reverse {
 		g.Lower, g.Upper = g.Upper, g.Lower
 	}
 	var born []string // keys in the gap that the rows do not show
@@ -303,7 +281,7 @@ func (w *walk) endRun() {
 
 // addGap adds a gap, apart from the keys in born and those that have been created since a link. It does
 // nothing if more than most have been created, so that it never takes longer than crossing the gap did.
-func (x *index) addGap(g gap, born []string, since *births, most int) {
+func (x *Index) addGap(g gap, born []string, since *births, most int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.mu.births.before-since.before > most {
@@ -323,7 +301,7 @@ func (x *index) addGap(g gap, born []string, since *births, most int) {
 	x.shareMemoryLocked()
 }
 
-// deletions are the keys in a walk's span that were deleted after course.after. They are the only ones
+// deletions are the keys in a walk's span that were deleted after Course.After. They are the only ones
 // that the walk has to visit in a gap. So a reader of a recent revision can jump over a gap, too.
 type deletions struct {
 	keys    []string // sorted
@@ -334,9 +312,9 @@ type deletions struct {
 
 // in returns the deletions in a part of g. ok is false if finding them would take longer than
 // crossing g.
-func (d *deletions) in(r pebble.Reader, inside row.Span, c course, g *gap) (keys []string, ok bool, err error) {
+func (d *deletions) in(r pebble.Reader, inside row.Span, c Course, g *gap) (keys []string, ok bool, err error) {
 	if !d.tooMany && d.through < g.since {
-		for k := range row.Keys(r, row.NumberKey(row.SpaceDeleted, max(d.through, c.after)+1), row.NumberKey(row.SpaceDeleted, g.since+1), &err) {
+		for k := range row.Keys(r, row.NumberKey(row.SpaceDeleted, max(d.through, c.After)+1), row.NumberKey(row.SpaceDeleted, g.since+1), &err) {
 			if d.read++; d.read > 1024+g.weight()/8 { // follows the cost of crossing g; the constant is for pieces without weight
 				d.tooMany = true
 				break

@@ -1,4 +1,4 @@
-package store
+package index
 
 import (
 	"cmp"
@@ -17,9 +17,9 @@ import (
 // A compaction frees the second kind. Rewriting a segment frees the others.
 
 const (
-	// usualPart is how much of the state may be garbage while space is not short: a half. With less, each change
+	// UsualPart is how much of the state may be garbage while space is not short: a half. With less, each change
 	// that outlives its neighbours would be rewritten more often.
-	usualPart = 2
+	UsualPart = 2
 	// strictPart is for callers that want all space back. Freeing the rest could rewrite the whole state.
 	strictPart = 256
 )
@@ -37,7 +37,7 @@ func (p *piece) bounds() (lower, upper []byte) {
 }
 
 // pieces returns the settled segments, the size of all others, and the last revision that is settled.
-func (x *index) pieces() (settled []piece, recent int64, edge uint64) {
+func (x *Index) pieces() (settled []piece, recent int64, edge uint64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	l := x.mu.segments
@@ -97,7 +97,7 @@ type collector struct {
 // state shrinks faster than that, because a quota can be smaller than the usual slack.
 func newCollector(part int, z *sizes) *collector {
 	n := int64(min(max(part, 1), 1<<16))
-	return &collector{part: n, slack: z.slack * usualPart * usualPart / (n * n), rows: 4 * z.segmentChanges, rewritten: map[uint64]bool{}}
+	return &collector{part: n, slack: z.slack * UsualPart * UsualPart / (n * n), rows: 4 * z.segmentChanges, rewritten: map[uint64]bool{}}
 }
 
 const (

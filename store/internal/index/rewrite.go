@@ -1,4 +1,4 @@
-package store
+package index
 
 import (
 	"context"
@@ -20,7 +20,7 @@ const samples = 256
 
 // measure finds out how much of p is garbage. It picks a byte in each of several equal parts, and looks up the
 // changes that these bytes belong to. It reads no values.
-func (x *index) measure(ctx context.Context, p *piece, edge uint64) (err error) {
+func (x *Index) measure(ctx context.Context, p *piece, edge uint64) (err error) {
 	sizeOf := func(k []byte, it *pebble.Iterator) int {
 		value := it.LazyValue()
 		return len(k) - row.NumberKeyLen + value.Len()
@@ -70,7 +70,7 @@ func (x *index) measure(ctx context.Context, p *piece, edge uint64) (err error) 
 }
 
 // sharedRevisions returns the revisions in p that have several changes.
-func (x *index) sharedRevisions(p *piece) (shared map[uint64]bool, err error) {
+func (x *Index) sharedRevisions(p *piece) (shared map[uint64]bool, err error) {
 	shared = map[uint64]bool{}
 	last := uint64(0)
 	lower, upper := p.bounds()
@@ -87,9 +87,12 @@ func (x *index) sharedRevisions(p *piece) (shared map[uint64]bool, err error) {
 	return shared, err
 }
 
+// maxRewriteBytes limits the memory of each batch that rewrite commits.
+const maxRewriteBytes = 4 << 20
+
 // rewrite deletes the changes in p that no reader needs, and writes the others again. The next flush stores them
 // in new files, and no row refers to the old ones any more. edge is the last revision that is settled.
-func (x *index) rewrite(ctx context.Context, p *piece, edge uint64) (err error) {
+func (x *Index) rewrite(ctx context.Context, p *piece, edge uint64) (err error) {
 	var shared map[uint64]bool
 	if p.gone > 0 {
 		if shared, err = x.sharedRevisions(p); err != nil {
@@ -122,7 +125,7 @@ func (x *index) rewrite(ctx context.Context, p *piece, edge uint64) (err error) 
 		if err != nil {
 			return err
 		}
-		if int(b.Count()) < x.sizes.step && b.Len() < maxApplyBytes {
+		if int(b.Count()) < x.sizes.step && b.Len() < maxRewriteBytes {
 			continue
 		}
 		err = errors.Join(x.eng.Commit(b), context.Cause(ctx))
@@ -148,8 +151,8 @@ func (x *index) rewrite(ctx context.Context, p *piece, edge uint64) (err error) 
 
 // isGone reports whether the change to key at revision rev is no longer needed by any reader after
 // a compaction up to revision edge.
-func (x *index) isGone(rev uint64, key []byte, edge uint64) (bool, error) {
-	v, err := x.newest(key)
+func (x *Index) isGone(rev uint64, key []byte, edge uint64) (bool, error) {
+	v, err := x.Newest(key)
 	if err == nil {
 		v, _, err = row.VersionAt(x.db, key, v, edge)
 	}

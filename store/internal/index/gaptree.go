@@ -1,4 +1,4 @@
-package store
+package index
 
 import "github.com/replkv/replkv/store/internal/row"
 

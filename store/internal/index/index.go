@@ -1,4 +1,4 @@
-package store
+package index
 
 import (
 	"encoding/binary"
@@ -19,7 +19,7 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// index finds the newest version of each key. On disk, that version is a row in row.SpaceKey. Apply
+// Index finds the newest version of each key. On disk, that version is a row in row.SpaceKey. Apply
 // does not write these rows, because keys arrive in random order, and writing their rows one at a
 // time would cost more than the rest of the write. Instead, the index remembers which keys have
 // changed and writes their rows in sorted order, many at a time. After a crash, it finds these keys
@@ -30,11 +30,11 @@ import (
 //
 // Invariant: if a key is in memory, so is its newest version as of the newest committed batch.
 // Otherwise, the key's row is up to date.
-type index struct {
+type Index struct {
 	eng   *engine.Engine
 	db    *pebble.DB // eng.db
 	sizes sizes
-	full  func() // wakes the janitor, which calls write
+	full  func() // wakes the janitor, which calls Write
 
 	// writing is held while the rows of keys are being written or removed. A walk holds it for reading
 	// while it begins, so that each changed key is either waiting in memory or has its row.
@@ -61,9 +61,9 @@ type index struct {
 	mu struct {
 		sync.RWMutex
 		memory
-		state    State // state as of the newest committed batch
+		state    Position // as of the newest committed batch
 		segments segments
-		replay   int64 // what reading the changes after indexed would cost load; see behind
+		replay   int64 // what reading the changes after indexed would cost Load; see behind
 		gaps     gaps
 		births   *births
 		emptied  emptied
@@ -71,57 +71,27 @@ type index struct {
 	}
 }
 
+// Position is how far the state has come.
+type Position struct {
+	Revision  kv.Revision // of the newest change
+	Compacted kv.Revision // history is compacted up to this revision
+}
+
 // keyRow is a row in row.SpaceKey.
 type keyRow struct{ key, value []byte }
 
-// sizes limits how much is kept in memory and how much work is done in one step. The limits may
-// differ between members.
-type sizes struct {
-	memory int // bytes for both generations of the memory, the filters and the gaps
-	// These are the most bytes for a filter, the gaps and the digests.
-	filter, gaps, digests int
-	// The others limit the work of one step, or of one read. That must not grow with the cache or the state.
-
-	// most is how many changed keys may wait for their rows, because each walk searches all of them. changed is
-	// how many rows are sorted and written in one step, and the fewest keys that are worth a survey.
-	changed, most int
-	merged        int // how many of these keys a walk takes from memory, instead of writing their rows
-	gap           int // how many steps a gap must save
-	digest        int // how many changes make a digest
-	// A segment ends when it reaches this number of changes or bytes. Segments are removed as a whole,
-	// so if they were larger, space would be freed later. If they were smaller, the overhead would be
-	// higher, because each segment has a row and a list.
-	segmentChanges, segmentBytes int
-	// slack is how much garbage is not worth a flush and a compaction, however small the state is. See
-	// newCollector.
-	slack int64
-	// step is how many rows are written or removed at a time, so that other writers do not have to
-	// wait for long.
-	step int
-}
-
-func (o *Options) sizes() sizes {
-	if o.SmallPieces {
-		return sizes{memory: 8 << 10, filter: 64, gaps: 1 << 10, digests: 4 << 10, changed: 7, most: 14, merged: 3, gap: 2, digest: 8,
-			segmentChanges: 5, segmentBytes: 1000, step: 2}
-	}
-	cache := int(o.CacheBytes)
-	z := sizes{filter: cache / 8, gaps: gapBytes(cache), digests: min(cache/16, 32<<20), changed: 4 << 10, most: 128 << 10,
-		merged: 256, gap: 32, digest: 2 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, slack: 4 << 20, step: 256}
-	z.memory = cache/4*3 - z.digests
-	return z
-}
-
-func newIndex(e *engine.Engine, o Options, full func()) *index {
-	x := &index{eng: e, db: e.DB, sizes: o.sizes(), full: full}
+// New returns an index of e, which must be loaded before use. The index calls full when Write should be called
+// soon. full must not block.
+func New(e *engine.Engine, o Options, full func()) *Index {
+	x := &Index{eng: e, db: e.DB, sizes: o.sizes(), full: full}
 	x.mu.memory, x.mu.gaps.limit, x.mu.births = newMemory(x.sizes.memory/2), x.sizes.gaps, new(births)
 	x.digests.building = wait.NewLock()
 	runtime.AddCleanup(x, blocks.free, x.mu.allocated) // runs once x is unreachable, so no method of x can still be using the blocks
 	return x
 }
 
-// newest returns the newest committed version of key.
-func (x *index) newest(key []byte) (row.Version, error) {
+// Newest returns the newest committed version of key.
+func (x *Index) Newest(key []byte) (row.Version, error) {
 	x.mu.RLock()
 	if r := x.mu.find(key); r != nil {
 		defer x.mu.RUnlock()
@@ -136,22 +106,22 @@ func (x *index) newest(key []byte) (row.Version, error) {
 	return row.ReadNewest(x.db, key)
 }
 
-// compacted returns the compacted revision.
-func (x *index) compacted() uint64 {
+// Compacted returns the compacted revision.
+func (x *Index) Compacted() uint64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return uint64(x.mu.state.Compacted)
 }
 
-// preload is memory.preload for the keys of operations.
-func (x *index) preload(ops []command.Op) {
+// Preload loads the keys of up to PreloadKeys operations into the processor's cache; see memory.preload.
+func (x *Index) Preload(ops []command.Op) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	x.mu.preload(len(ops), func(i int) uint64 { return maphash.Bytes(x.mu.seed, ops[i].Key) })
 }
 
 // value returns the value that key was set to at revision mod, or nil if it is not in memory.
-func (x *index) value(key []byte, mod uint64) []byte {
+func (x *Index) value(key []byte, mod uint64) []byte {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if r := x.mu.find(key); r != nil && r.mod() == mod && r.value() != nil {
@@ -160,12 +130,12 @@ func (x *index) value(key []byte, mod uint64) []byte {
 	return nil
 }
 
-// publish records the changes in a committed batch, and calls show, which makes the batch's state
-// visible to readers.
-func (x *index) publish(changes []row.Change, st State, show func()) {
+// Publish records the changes in a committed batch, and calls show, which makes the batch's state
+// visible to readers. show runs while the index is locked, and must not call it.
+func (x *Index) Publish(changes []row.Change, st Position, show func()) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	for part := range slices.Chunk(changes, preloadKeys) {
+	for part := range slices.Chunk(changes, PreloadKeys) {
 		x.mu.preload(len(part), func(i int) uint64 { return maphash.String(x.mu.seed, part[i].Key) })
 		for i := range part {
 			x.changeLocked(&part[i])
@@ -184,7 +154,7 @@ func (x *index) publish(changes []row.Change, st State, show func()) {
 	show()
 }
 
-func (x *index) changeLocked(c *row.Change) {
+func (x *Index) changeLocked(c *row.Change) {
 	x.mu.segments.count(&c.Version, len(c.Key)+len(c.Value))
 	x.mu.replay += int64(replayOfChange + len(c.Key) + len(c.Value))
 	x.mu.change(c)
@@ -202,7 +172,7 @@ func (x *index) changeLocked(c *row.Change) {
 // read caches a version that a reader has loaded from disk, along with its value. rotations is the
 // value that x.mu.rotations had before the load. If the lock is not available, read does nothing,
 // because caching is optional.
-func (x *index) read(key string, v *row.Version, value []byte, rotations int) {
+func (x *Index) read(key string, v *row.Version, value []byte, rotations int) {
 	if !x.mu.TryLock() {
 		return
 	}
@@ -224,9 +194,9 @@ func (x *index) read(key string, v *row.Version, value []byte, rotations int) {
 	x.mu.put(at, []byte(key), v, value)
 }
 
-// load reads what has to be in memory: the segments, and any keys whose rows may not have been
+// Load reads what has to be in memory: the segments, and any keys whose rows may not have been
 // written when the store was closed or copied.
-func (x *index) load(st State) error {
+func (x *Index) Load(st Position) error {
 	x.mu.state = st
 	b, err := row.Get(x.db, row.IndexedKey)
 	if err != nil {
@@ -250,8 +220,14 @@ func (x *index) load(st State) error {
 	return nil
 }
 
-// forget drops the cached value of a key.
-func (x *index) forget(key string) {
+// Indexed returns the revision up to which the rows of all keys and segments have been written.
+func (x *Index) Indexed() uint64 { return x.indexed.Load() }
+
+// CountVisit counts a row that the caller has read by itself. Tests use the count to check the cost of reads.
+func (x *Index) CountVisit() { x.visits.Add(1) }
+
+// Forget drops the cached value of a key.
+func (x *Index) Forget(key string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if r := x.mu.find([]byte(key)); r != nil {

@@ -1,4 +1,4 @@
-package store
+package index
 
 import (
 	"encoding/binary"
@@ -64,7 +64,7 @@ type place struct{ block, offset uint32 }
 //	length of the version | room for it           2 bytes each
 //	length of the value | room for it             4 bytes each
 //	flags                                         1 byte
-//	key | version, see version.append | value
+//	key | version, see row.Version.Append | value
 type record []byte
 
 const (
@@ -114,18 +114,18 @@ func (m *memory) spot(key []byte) (s spot) {
 // find returns the record of key, or nil if there is none.
 func (m *memory) find(key []byte) record { return m.spot(key).record }
 
-// preloadKeys is how many keys are preloaded at a time. With hundreds, the processor has forgotten
+// PreloadKeys is how many keys are preloaded at a time. With hundreds, the processor has forgotten
 // the first ones by the time they are used.
-const preloadKeys = 32
+const PreloadKeys = 32
 
 // preload loads the records of n keys into the processor's cache. A single lookup waits for main
 // memory several times. Here, these waits overlap, because the steps of each loop are independent.
 func (m *memory) preload(n int, hash func(i int) uint64) {
-	var hashes [preloadKeys]uint64
+	var hashes [PreloadKeys]uint64
 	for i := range n {
 		hashes[i] = hash(i)
 	}
-	places := make([]place, 0, preloadKeys)
+	places := make([]place, 0, PreloadKeys)
 	for _, h := range hashes[:n] {
 		if p, ok := m.young.places[h]; ok {
 			places = append(places, p)

@@ -1,4 +1,4 @@
-package store
+package index
 
 import (
 	"bytes"
@@ -15,28 +15,30 @@ import (
 
 // This file writes the rows of changed keys, and shows a walk those that are still waiting.
 
-// backlog indicates how urgent it is to write the rows of changed keys.
-type backlog int
+// Backlog indicates how urgent it is to write the rows of changed keys.
+type Backlog int
 
 const (
-	backlogSmall backlog = iota
-	backlogDue           // the janitor should check whether a survey is due
-	backlogFull          // write them now
-	backlogOver          // the janitor is too slow, so apply has to write them itself
+	// BacklogSmall and the following values are in the order of rising urgency.
+	BacklogSmall Backlog = iota
+	BacklogDue           // the janitor should check whether a survey is due
+	BacklogFull          // write them now
+	BacklogOver          // the janitor is too slow, so apply has to write them itself
 )
 
-func (x *index) backlog() backlog {
+// Backlog reports how urgent it is to call Write.
+func (x *Index) Backlog() Backlog {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	switch n, bytes := len(x.mu.changed), x.mu.young.bytes; {
 	case n >= 2*x.sizes.most || bytes >= 2*x.mu.limit:
-		return backlogOver
+		return BacklogOver
 	case n >= x.sizes.most || x.mu.full() || x.searchedTooLong(n) || behind(x.mu.replay, n):
-		return backlogFull
+		return BacklogFull
 	case n >= x.sizes.changed:
-		return backlogDue
+		return BacklogDue
 	}
-	return backlogSmall
+	return BacklogSmall
 }
 
 // These are the costs that behind compares, in units of reading one byte of a change.
@@ -59,13 +61,13 @@ const (
 
 // searchedTooLong reports whether walks have spent more time on the n waiting keys than writing
 // their rows would take.
-func (x *index) searchedTooLong(n int) bool {
+func (x *Index) searchedTooLong(n int) bool {
 	return x.searched.Load() > int64(costOfWriting+costOfRow*n)
 }
 
 // begin gives a walk an iterator, and the keys in its span whose rows the iterator lacks. If there
 // are many of them, it first writes their rows. It writes no others.
-func (x *index) begin(w *walk) error {
+func (x *Index) begin(w *walk) error {
 	x.writing.RLock()
 	ok, err := x.beginLocked(w, x.sizes.merged)
 	x.writing.RUnlock()
@@ -88,7 +90,7 @@ func (x *index) begin(w *walk) error {
 }
 
 // beginLocked does the work of begin, unless more than most keys are waiting in the span.
-func (x *index) beginLocked(w *walk, most int) (ok bool, err error) {
+func (x *Index) beginLocked(w *walk, most int) (ok bool, err error) {
 	if x.eng.HasFailed() { // rows may have been taken that could not be written
 		return false, x.eng.Failure()
 	}
@@ -126,13 +128,13 @@ func (m *memory) waiting(s row.Span, most int) (keys []row.KeyVersion, ok bool, 
 	return keys, true, nil
 }
 
-// write writes the rows of all changed keys and segments. If the memory is full, it drops keys that
+// Write writes the rows of all changed keys and segments. If the memory is full, it drops keys that
 // have not been used recently.
-func (x *index) write() error { return x.writeThen(false, func() {}) }
+func (x *Index) Write() error { return x.writeThen(false, func() {}) }
 
-// writeThen is like write, but first ends the newest segment if end is true. It calls done while
+// writeThen is like Write, but first ends the newest segment if end is true. It calls done while
 // the rows of all keys exist.
-func (x *index) writeThen(end bool, done func()) error {
+func (x *Index) writeThen(end bool, done func()) error {
 	for { // walks can begin between two steps
 		x.writing.Lock()
 		more, err := x.writeStep(end)
@@ -147,7 +149,7 @@ func (x *index) writeThen(end bool, done func()) error {
 }
 
 // writeStep writes up to sizes.changed rows. The caller must hold x.writing.
-func (x *index) writeStep(end bool) (more bool, err error) {
+func (x *Index) writeStep(end bool) (more bool, err error) {
 	if x.eng.HasFailed() { // an earlier call may have taken rows that it could not write
 		return false, x.eng.Failure()
 	}
@@ -199,7 +201,7 @@ func (x *index) writeStep(end bool) (more bool, err error) {
 // takeRows returns the rows of up to sizes.changed changed keys in s, which are valid until the next
 // call. It searches backwards from position end of memory.changed, and returns where to continue.
 // The caller must hold x.writing and x.mu, and must write the rows.
-func (x *index) takeRows(s row.Span, end int) (_ []keyRow, left int) {
+func (x *Index) takeRows(s row.Span, end int) (_ []keyRow, left int) {
 	rows, values, changed := x.rows[:0], x.values[:0], x.mu.changed
 	for end = min(end, len(changed)); end > 0 && len(rows) < x.sizes.changed; end-- {
 		r := x.mu.young.record(changed[end-1])
@@ -223,7 +225,7 @@ func (x *index) takeRows(s row.Span, end int) (_ []keyRow, left int) {
 }
 
 // writeRows sorts the rows and writes them. The caller must hold x.writing.
-func (x *index) writeRows(rows []keyRow) error {
+func (x *Index) writeRows(rows []keyRow) error {
 	slices.SortFunc(rows, func(a, b keyRow) int { return bytes.Compare(a.key, b.key) })
 	for part := range slices.Chunk(rows, x.sizes.step) {
 		runtime.Gosched() // lets writers commit in between

@@ -1,4 +1,4 @@
-package store
+package index
 
 import (
 	"math/rand/v2"
@@ -43,7 +43,7 @@ type gaps struct {
 func gapBytes(cache int) int { return cache / 4 }
 
 // shareMemoryLocked gives the cache of keys and values what the filters and the gaps leave.
-func (x *index) shareMemoryLocked() {
+func (x *Index) shareMemoryLocked() {
 	c := &x.mu.census
 	x.mu.limit = (x.sizes.memory - c.filter.size() - c.next.size() - x.mu.gaps.bytes) / 2
 }

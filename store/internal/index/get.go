@@ -1,0 +1,77 @@
+package index
+
+import (
+	"errors"
+
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
+)
+
+// GetCached returns the newest item stored under key, without reading from the disk. ok is false if the answer
+// is not in memory.
+func (x *Index) GetCached(key string) (item kv.Item, ok bool, err error) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	r := x.mu.find([]byte(key))
+	if r == nil {
+		return item, false, nil
+	}
+	v := r.head()
+	if value := r.value(); value != nil {
+		item = v.Item(key)
+		item.Value = row.Clone(value)
+		return item, true, nil
+	}
+	if !v.Live() {
+		return item, true, kv.ErrNotFound
+	}
+	return item, false, nil
+}
+
+// Get returns the item stored under key at revision rev, which may be in the future.
+func (x *Index) Get(key string, rev uint64) (kv.Item, error) {
+	for {
+		x.mu.RLock()
+		rotations := x.mu.rotations
+		r := x.mu.find([]byte(key))
+		if value := r.value(); value != nil && r.mod() <= rev {
+			v := r.head()
+			item := v.Item(key)
+			item.Value = row.Clone(value)
+			x.mu.RUnlock()
+			return item, nil
+		}
+		var v row.Version
+		var err error
+		if r != nil {
+			v, err = r.version()
+		}
+		absent := r == nil && x.absentLocked([]byte(key))
+		x.mu.RUnlock()
+		if r == nil && !absent {
+			x.visits.Add(1)
+			v, err = row.ReadNewest(x.db, key)
+		}
+		switch {
+		case err != nil:
+			return kv.Item{}, err
+		case v.Mod > rev:
+			return row.ItemAt(x.db, key, v, rev)
+		case !v.Live():
+			if r == nil {
+				x.read(key, &v, nil, rotations)
+			}
+			return kv.Item{}, kv.ErrNotFound
+		}
+		item := v.Item(key)
+		x.visits.Add(1)
+		if _, item.Value, err = row.ReadChange(x.db, v.Mod, key); err == nil {
+			x.read(key, &v, item.Value, rotations)
+			return item, nil
+		}
+		// If the key has changed since v was read, that version may be gone, so try again.
+		if now, err2 := x.Newest([]byte(key)); !errors.Is(err, row.ErrNoChange) || err2 != nil || now.Mod == v.Mod {
+			return item, errors.Join(err, err2)
+		}
+	}
+}

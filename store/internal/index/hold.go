@@ -1,0 +1,107 @@
+package index
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/replkv/replkv/internal/base/shrink"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/engine"
+)
+
+// views are the open views of an engine that have no snapshot.
+type views struct {
+	sync.Mutex
+	open map[*Hold]struct{}
+	peak shrink.Peak
+}
+
+// Hold keeps history readable for an open view. The zero value is ready for Admit.
+type Hold struct {
+	oldest kv.Revision // the view needs the history after this revision
+
+	// A view reads the engine itself, and goes back from each key's newest version. It gets a snapshot
+	// only if history that it needs is about to be removed.
+	pinned atomic.Pointer[pinned]
+}
+
+// Admit makes h keep the history after the revision that oldest returns, until Dismiss. oldest runs while the
+// index is locked, so no batch is being published. It must not call the index.
+func (x *Index) Admit(h *Hold, oldest func() (kv.Revision, error)) (err error) {
+	x.views.Lock() // before reading the state, so that protect sees all views of an older one
+	defer x.views.Unlock()
+	x.mu.RLock()
+	h.oldest, err = oldest()
+	x.mu.RUnlock()
+	if err != nil {
+		return err
+	}
+	if x.views.open == nil {
+		x.views.open = map[*Hold]struct{}{}
+	}
+	x.views.open[h] = struct{}{}
+	return nil
+}
+
+// Dismiss ends a hold.
+func (x *Index) Dismiss(h *Hold) {
+	views := &x.views
+	views.Lock()
+	views.open = shrink.Map(views.open, &views.peak)
+	delete(views.open, h)
+	views.Unlock()
+	h.pinned.Load().release(x.eng)
+}
+
+// ReadHeld calls fn with a source that has the history that h keeps. If h gets a snapshot meanwhile, fn may have
+// missed some history, and is called again.
+func (x *Index) ReadHeld(h *Hold, fn func(Source) error) error {
+	if h.pinned.Load() == nil {
+		if err := fn(Source{x: x}); h.pinned.Load() == nil {
+			return err
+		}
+	}
+	return fn(Source{x: x, snap: h.pinned.Load().snap})
+}
+
+// protect gives a snapshot to each view that needs history up to a compacted revision. That
+// history can be removed afterwards.
+func (x *Index) protect(compacted kv.Revision) error {
+	each := func(fn func(*Hold)) {
+		x.views.Lock()
+		defer x.views.Unlock()
+		for v := range x.views.open {
+			if v.oldest < compacted {
+				fn(v)
+			}
+		}
+	}
+	needed := false
+	if each(func(*Hold) { needed = true }); !needed {
+		return nil
+	}
+	return x.writeThen(false, func() {
+		p := &pinned{snap: x.db.NewSnapshot()}
+		p.users.Store(1)
+		each(func(v *Hold) {
+			p.users.Add(1)
+			v.pinned.Store(p)
+			delete(x.views.open, v)
+		})
+		p.release(x.eng)
+	})
+}
+
+// pinned is a snapshot that views share.
+type pinned struct {
+	snap  *pebble.Snapshot
+	users atomic.Int64
+}
+
+func (p *pinned) release(e *engine.Engine) {
+	if p != nil && p.users.Add(-1) == 0 {
+		e.ReleaseSnapshot(p.snap)
+	}
+}

@@ -1,0 +1,48 @@
+package index
+
+// Options configures an index. See the fields of the same names in store.Options.
+type Options struct {
+	CacheBytes  int64
+	SmallPieces bool
+}
+
+// sizes limits how much is kept in memory and how much work is done in one step. The limits may
+// differ between members.
+type sizes struct {
+	memory int // bytes for both generations of the memory, the filters and the gaps
+	// These are the most bytes for a filter, the gaps and the digests.
+	filter, gaps, digests int
+	// The others limit the work of one step, or of one read. That must not grow with the cache or the state.
+
+	// most is how many changed keys may wait for their rows, because each walk searches all of them. changed is
+	// how many rows are sorted and written in one step, and the fewest keys that are worth a survey.
+	changed, most int
+	merged        int // how many of these keys a walk takes from memory, instead of writing their rows
+	gap           int // how many steps a gap must save
+	digest        int // how many changes make a digest
+	// A segment ends when it reaches this number of changes or bytes. Segments are removed as a whole,
+	// so if they were larger, space would be freed later. If they were smaller, the overhead would be
+	// higher, because each segment has a row and a list.
+	segmentChanges, segmentBytes int
+	// slack is how much garbage is not worth a flush and a compaction, however small the state is. See
+	// newCollector.
+	slack int64
+	// step is how many rows are written or removed at a time, so that other writers do not have to
+	// wait for long.
+	step int
+}
+
+func (o *Options) sizes() sizes {
+	if o.SmallPieces {
+		return sizes{memory: 8 << 10, filter: 64, gaps: 1 << 10, digests: 4 << 10, changed: 7, most: 14, merged: 3, gap: 2, digest: 8,
+			segmentChanges: 5, segmentBytes: 1000, step: 2}
+	}
+	cache := int(o.CacheBytes)
+	z := sizes{filter: cache / 8, gaps: gapBytes(cache), digests: min(cache/16, 32<<20), changed: 4 << 10, most: 128 << 10,
+		merged: 256, gap: 32, digest: 2 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, slack: 4 << 20, step: 256}
+	z.memory = cache/4*3 - z.digests
+	return z
+}
+
+// SegmentChanges returns the number of changes at which a segment ends.
+func (x *Index) SegmentChanges() int { return x.sizes.segmentChanges }
