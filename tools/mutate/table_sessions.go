@@ -86,8 +86,8 @@ var ofTransactions = []mutant{
 	{
 		name: "an Unchanged condition ignores changes in the open Pebble batch",
 		file: "store/txn.go",
-		old:  "if c.mod > since {",
-		new:  "if c.mod > since && c.mod == 0 {",
+		old:  "if c.Mod > since {",
+		new:  "if c.Mod > since && c.Mod == 0 {",
 		by:   trial{pkg: "store", run: "^TestGrouping$|^TestMetamorphic$|^TestUnchanged", why: `got |states differ|differ|Get\(|want`},
 	},
 	{
