@@ -15,6 +15,8 @@ import (
 	"github.com/replkv/replkv/internal/base/shrink"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // EntryKind is the type of a log entry.
@@ -77,7 +79,7 @@ func (s *Store) Apply(entries []Entry) ([]Result, error) { return s.ApplyUntil(e
 // Found. 0 means no limit.
 func (s *Store) ApplyUntil(entries []Entry, until kv.Revision) ([]Result, error) {
 	results := make([]Result, len(entries))
-	err := s.change(func(a *applier, e *engine) (err error) {
+	err := s.change(func(a *applier, e *database) (err error) {
 		a.until = until
 		for i := range entries {
 			if results[i], err = a.entry(&entries[i]); err != nil {
@@ -101,7 +103,7 @@ func (s *Store) ApplyUntil(entries []Entry, until kv.Revision) ([]Result, error)
 // Advance raises the applied index to (index, term). The log contains entries that the state
 // machine never sees, such as raft's no-ops, and a snapshot must record that it covers them too.
 func (s *Store) Advance(index, term uint64) error {
-	return s.change(func(a *applier, _ *engine) error {
+	return s.change(func(a *applier, _ *database) error {
 		if a.st.Index < index {
 			a.st.Index, a.st.Term = index, max(term, a.st.Term)
 		}
@@ -111,7 +113,7 @@ func (s *Store) Advance(index, term uint64) error {
 
 // change calls fn with a new Pebble batch, and commits it. Any error stops the store, or makes it refuse
 // the state.
-func (s *Store) change(fn func(a *applier, e *engine) error) error {
+func (s *Store) change(fn func(a *applier, e *database) error) error {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	if err := cmp.Or(s.Err(), s.Refusal()); err != nil {
@@ -121,7 +123,7 @@ func (s *Store) change(fn func(a *applier, e *engine) error) error {
 	if err != nil {
 		return err
 	}
-	defer e.release()
+	defer e.Release()
 	a := &s.apply.applier
 	a.begin(e)
 	if err = fn(a, e); err == nil {
@@ -158,9 +160,10 @@ type applier struct {
 	links        []link      // of the entries in the open batch
 	until        kv.Revision // see ApplyUntil
 
-	src    source
+	src    index.Source
 	db     pebble.Reader // src.reader()
-	index  *index        // nil for read-only transactions
+	eng    *database     // nil for read-only transactions
+	index  *index.Index  // nil for read-only transactions
 	batch  *pebble.Batch // nil for read-only transactions
 	config []byte        // set by a configuration entry in the open batch
 	over   overlay
@@ -168,7 +171,7 @@ type applier struct {
 
 	chain   hash.Hash
 	scratch []byte   // encoded effects that have not been written to chain yet
-	timed   struct { // the newest row in spaceTime
+	timed   struct { // the newest row in row.SpaceTime
 		rev    kv.Revision
 		millis uint64
 	}
@@ -190,16 +193,16 @@ func (a *applier) adopt(s *Store, st State, sess sessions, m members) {
 	if st.oldRules {
 		a.limits = oldLimits
 	}
-	a.chain, a.openResults, a.ops = sha256.New(), make(map[resultID][]byte), make([]command.Op, preloadKeys)
+	a.chain, a.openResults, a.ops = sha256.New(), make(map[resultID][]byte), make([]command.Op, index.PreloadKeys)
 }
 
-func (a *applier) begin(e *engine) {
-	a.db, a.index, a.config, a.links, a.hashesLeases = e.db, e.index, nil, a.links[:0], false
-	a.src = source{x: e.index}
+func (a *applier) begin(e *database) {
+	a.db, a.index, a.config, a.links, a.hashesLeases = e.DB, e.index, nil, a.links[:0], false
+	a.eng, a.src = e, e.index.Source()
 	if a.st.oldRules {
-		a.batch = e.db.NewIndexedBatch() // see format0.Rules
+		a.batch = e.DB.NewIndexedBatch() // see format0.Rules
 	} else {
-		a.batch = e.db.NewBatch()
+		a.batch = e.DB.NewBatch()
 	}
 	if cap(a.scratch) > maxScratch {
 		a.scratch = nil
@@ -225,12 +228,12 @@ func (a *applier) commit() error {
 		return err
 	}
 	a.scratch = a.st.append(a.scratch[:0])
-	err := errors.Join(a.writeLeases(), a.batch.Set(stateKey, a.scratch, nil))
+	err := errors.Join(a.writeLeases(), a.batch.Set(row.StateKey, a.scratch, nil))
 	if err == nil && a.config != nil {
-		err = a.batch.Set(configKey, a.config, nil)
+		err = a.batch.Set(row.ConfigKey, a.config, nil)
 	}
 	if err == nil {
-		err = a.index.eng.commit(a.batch)
+		err = a.eng.Commit(a.batch)
 		a.batch = nil
 	}
 	if err != nil {
@@ -248,19 +251,22 @@ func (a *applier) commit() error {
 		a.membersChanged = false
 	}
 	a.publishLeases()
-	a.index.eng.links.add(a.links...)
+	a.eng.links.add(a.links...)
 	if a.hashesLeases {
-		a.s.beginLeaseHash(a.index.eng, a.st.Index)
+		a.s.beginLeaseHash(a.eng, a.st.Index)
 	}
 	st := a.st
 	compacted := st.Compacted != a.s.state.Load().Compacted
-	a.index.publish(a.over.changes, st, func() { a.s.state.Store(&st) })
-	backlog := a.index.backlog()
-	if backlog >= backlogDue || compacted {
+	a.index.Publish(a.over.changes, st.position(), func() {
+		a.eng.state = st
+		a.s.state.Store(&st)
+	})
+	backlog := a.index.Backlog()
+	if backlog >= index.BacklogDue || compacted {
 		a.s.janitor.look()
 	}
-	if backlog == backlogOver {
-		if err := a.index.write(); err != nil {
+	if backlog == index.BacklogOver {
+		if err := a.index.Write(); err != nil {
 			return err
 		}
 	}
@@ -347,7 +353,7 @@ func (a *applier) command(e *Entry) ([]*command.BatchResult, error) {
 func (a *applier) batchOps(b *command.Batch) (*command.BatchResult, error) {
 	res := &command.BatchResult{Status: command.Applied, Ops: make([]command.OpResult, b.Len())}
 	noRoom, opFailed := 0, false
-	err := b.OpsAhead(a.ops, a.index.preload, func(i int, op *command.Op) error {
+	err := b.OpsAhead(a.ops, a.index.Preload, func(i int, op *command.Op) error {
 		var r command.OpResult
 		var err error
 		if noRoom < maxNoRoom || !op.Returns() {

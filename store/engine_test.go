@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // TestChangesLeaveLevel0 checks that tables of changes do not accumulate in level 0. Once that level
@@ -21,12 +22,12 @@ func TestChangesLeaveLevel0(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		levels, err := s.eng.Load().db.SSTables()
+		levels, err := s.eng.Load().DB.SSTables()
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, table := range levels[0] {
-			if table.Smallest.UserKey[0] == spaceChange {
+			if table.Smallest.UserKey[0] == row.SpaceChange {
 				t.Errorf("table %v is still in level 0", table.FileNum)
 			}
 		}

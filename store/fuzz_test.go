@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // Like those in internal/codec/command, the decoders in this package must be able to handle hostile
@@ -47,30 +49,24 @@ func fuzzDecoder(f *testing.F, recode func([]byte) ([]byte, error)) {
 
 func FuzzVersion(f *testing.F) {
 	for _, v := range goldenVersions() {
-		f.Add(binary.AppendUvarint(nil, v.mod), v.append(nil))
+		f.Add(binary.AppendUvarint(nil, v.Mod), v.Append(nil))
 	}
 	f.Fuzz(func(t *testing.T, mod, b []byte) {
-		v, err := decodeNewest(append(mod, b...))
+		v, err := row.DecodeNewest(append(mod, b...))
 		if err != nil {
 			checkError(t, err)
 			return
 		}
-		out := v.append(binary.AppendUvarint(nil, v.mod))
-		if again, err := decodeNewest(out); err != nil || !reflect.DeepEqual(again, v) {
+		out := v.Append(binary.AppendUvarint(nil, v.Mod))
+		if again, err := row.DecodeNewest(out); err != nil || !reflect.DeepEqual(again, v) {
 			t.Fatalf("%+v came back as %+v, %v", v, again, err)
 		}
 	})
 }
 
 func FuzzSegment(f *testing.F) {
-	f.Add((&segment{first: 300, changes: 5, gone: 2}).append(nil))
-	fuzzDecoder(f, func(b []byte) ([]byte, error) {
-		s, err := decodeSegment(300, b)
-		if err != nil {
-			return nil, err
-		}
-		return s.append(nil), nil
-	})
+	f.Add(index.SegmentRowForTest(5, 2, 0, false))
+	fuzzDecoder(f, func(b []byte) ([]byte, error) { return index.RecodeSegmentForTest(300, b) })
 }
 
 func FuzzState(f *testing.F) {

@@ -13,6 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // This file computes the hashes by which members compare their states. They cover only what is the same on
@@ -87,20 +89,20 @@ func (s *Store) HashSlice(rev kv.Revision, from string) (out Slice, err error) {
 		return out, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	err = v.read(func(src source) (err error) {
-		out, err = src.hashSlice(v.rev, from)
+	err = v.read(func(src index.Source) (err error) {
+		out, err = hashSlice(src, v.rev, from)
 		return err
 	})
 	return out, err
 }
 
-func (s source) hashSlice(rev kv.Revision, from string) (out Slice, err error) {
-	items, more, err := s.scan(kv.From(from), Page{Revision: rev, Limit: sliceItems, KeysOnly: true})
+func hashSlice(src index.Source, rev kv.Revision, from string) (out Slice, err error) {
+	items, more, err := scanPage(src, kv.From(from), Page{Revision: rev, Limit: sliceItems, KeysOnly: true})
 	if err != nil {
 		return out, err
 	}
-	changes := changeReader{from: s.reader()}
-	defer func() { err = errors.Join(err, asCorrupt(changes.close())) }()
+	changes := row.ChangeReader{From: src.Reader()}
+	defer func() { err = errors.Join(err, row.AsCorrupt(changes.Close())) }()
 	h := sha256.New()
 	var b []byte
 	for _, item := range items {
@@ -109,11 +111,11 @@ func (s source) hashSlice(rev kv.Revision, from string) (out Slice, err error) {
 			break
 		}
 		key, mod := []byte(item.Key), uint64(item.ModRevision)
-		if item.Value, err = changes.value(mod, key); err != nil {
+		if item.Value, err = changes.Value(mod, key); err != nil {
 			return Slice{}, err
 		}
 		b = appendItem(b[:0], &item)
-		if cached := s.x.value(key, mod); cached != nil && !bytes.Equal(cached, item.Value) {
+		if cached := src.Value(key, mod); cached != nil && !bytes.Equal(cached, item.Value) {
 			b = append(b, cached...)
 		}
 		h.Write(b)
@@ -127,7 +129,7 @@ func (s source) hashSlice(rev kv.Revision, from string) (out Slice, err error) {
 }
 
 func appendItem(b []byte, it *kv.Item) []byte {
-	b = appendBytes(appendBytes(b, []byte(it.Key)), it.Value)
+	b = row.AppendBytes(row.AppendBytes(b, []byte(it.Key)), it.Value)
 	for _, v := range [...]uint64{uint64(it.CreateRevision), uint64(it.ModRevision), uint64(it.Version), uint64(it.Lease)} {
 		b = binary.AppendUvarint(b, v)
 	}
@@ -141,11 +143,11 @@ func hashLeases(snap *pebble.Snapshot) (index uint64, sum [32]byte, err error) {
 		return 0, sum, err
 	}
 	h := sha256.New()
-	lower, _ := spaceBounds(spaceLease)
-	_, upper := spaceBounds(spaceHeld)
+	lower, _ := row.SpaceBounds(row.SpaceLease)
+	_, upper := row.SpaceBounds(row.SpaceHeld)
 	var b []byte
-	for key, value := range rows(snap, lower, upper, &err) {
-		b = appendBytes(appendBytes(b[:0], key), value)
+	for key, value := range row.All(snap, lower, upper, &err) {
+		b = row.AppendBytes(row.AppendBytes(b[:0], key), value)
 		h.Write(b)
 	}
 	h.Sum(sum[:0])
@@ -171,7 +173,7 @@ type leaseHashes struct {
 }
 
 // beginLeaseHash hashes the leases in the background, as they are in e after the entry at index.
-func (s *Store) beginLeaseHash(e *engine, index uint64) {
+func (s *Store) beginLeaseHash(e *database, index uint64) {
 	l := &e.leaseHashes
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -185,12 +187,12 @@ func (s *Store) beginLeaseHash(e *engine, index uint64) {
 	}
 	h := &leaseHash{index: index, done: make(chan struct{})}
 	l.list = append(l.list, h)
-	e.tryAcquire() // succeeds, because the caller holds a reference
-	snap := e.db.NewSnapshot()
+	e.TryAcquire() // succeeds, because the caller holds a reference
+	snap := e.DB.NewSnapshot()
 	go func() {
 		defer close(h.done)
-		defer e.release()
-		defer e.scheduler.Release(snap)
+		defer e.Release()
+		defer e.ReleaseSnapshot(snap)
 		_, h.sum, h.err = hashLeases(snap)
 		s.notice(e, &h.err)
 	}()

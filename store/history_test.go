@@ -13,6 +13,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // superseded returns the number of rows in compacted segments that no reader needs. It is 0 after a
@@ -23,33 +24,31 @@ func superseded(t *testing.T, s *Store) (n int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer e.release()
+	defer e.Release()
 	x := e.index
-	x.mu.Lock()
-	edge := x.mu.segments.edge()
-	x.mu.Unlock()
+	edge := x.TestHooks().Stats().Edge
 	if edge == 0 {
 		return 0
 	}
-	for range rowKeys(e.db, []byte{spaceDeleted}, numberKey(spaceDeleted, edge+1), &err) {
+	for range row.Keys(e.DB, []byte{row.SpaceDeleted}, row.NumberKey(row.SpaceDeleted, edge+1), &err) {
 		n++
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	for k := range rowKeys(e.db, []byte{spaceChange}, numberKey(spaceChange, edge+1), &err) {
-		rev, key, err := splitNumberKey(k)
+	for k := range row.Keys(e.DB, []byte{row.SpaceChange}, row.NumberKey(row.SpaceChange, edge+1), &err) {
+		rev, key, err := row.SplitNumberKey(k)
 		if err != nil {
 			t.Fatal(err)
 		}
-		v, err := x.newest(key)
+		v, err := x.Newest(key)
 		if err == nil {
-			v, _, err = versionAt(e.db, key, v, edge)
+			v, _, err = row.VersionAt(e.DB, key, v, edge)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		if v.mod != rev || !v.live() {
+		if v.Mod != rev || !v.Live() {
 			n++
 		}
 	}
@@ -91,7 +90,7 @@ func TestRevisionAt(t *testing.T) {
 	l.want(command.OK, 1, &command.Op{Kind: command.Compact, Revision: uint64(revs[20])})
 	for _, remove := range []bool{false, true} {
 		if remove {
-			if err := l.s.eng.Load().sweep(t.Context()); err != nil {
+			if err := l.s.eng.Load().index.Sweep(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -111,13 +110,13 @@ func TestLateCompactionWaits(t *testing.T) {
 	l.do(1, setK)
 	compacted := l.s.State().Revision
 	e := l.s.eng.Load()
-	e.removing.Store(int64(compacted))
+	e.SetRemoving(uint64(compacted))
 	l.do(1, &command.Op{Kind: command.Delete, Key: setK.Key})
 	l.do(1, &command.Op{Kind: command.Compact, Revision: uint64(compacted) + 1})
-	if err := e.index.settle(t.Context(), uint64(compacted)); err != nil {
+	if err := e.index.TestHooks().Settle(t.Context(), uint64(compacted)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.index.dropSegments(); err != nil {
+	if _, err := e.index.TestHooks().DropSegments(); err != nil {
 		t.Fatal(err)
 	}
 	page, err := l.s.Changes(ChangesQuery{After: compacted, MaxEvents: 9, MaxBytes: 99, MaxScanned: 99, Compacted: true, Want: every})
@@ -137,7 +136,7 @@ func TestInterruptedRemoval(t *testing.T) {
 		}
 		rev := uint64(l.s.State().Revision)
 		l.do(1, &command.Op{Kind: command.Compact, Revision: rev})
-		if err := l.s.eng.Load().index.settle(t.Context(), rev); err != nil {
+		if err := l.s.eng.Load().index.TestHooks().Settle(t.Context(), rev); err != nil {
 			t.Fatal(err)
 		}
 		if err := l.s.Close(); err != nil {
@@ -165,21 +164,21 @@ func TestSegmentBeginsWithChange(t *testing.T) {
 	for range 20 {
 		l.do(1, setK)
 	}
-	if err := l.s.eng.Load().db.Flush(); err != nil { // unlike Store.Flush, this does not write any rows of the index
+	if err := l.s.eng.Load().DB.Flush(); err != nil { // unlike Store.Flush, this does not write any rows of the index
 		t.Fatal(err)
 	}
 	s := openWith(t, Options{FS: fs.CrashClone(vfs.CrashCloneCfg{}), SmallPieces: true})
 	s.janitor.stop()
 	x := s.eng.Load().index
-	segments := len(x.mu.segments)
-	if !x.sizes.ends(&x.mu.segments[segments-1]) {
+	segments := x.TestHooks().Stats().Segments
+	if !x.TestHooks().Stats().SegmentFull {
 		t.Fatal("the newest segment is not overfull")
 	}
 	st := s.State()
 	if err := s.Advance(st.Index+1, st.Term); err != nil {
 		t.Fatal(err)
 	}
-	if n := len(x.mu.segments); n != segments {
+	if n := x.TestHooks().Stats().Segments; n != segments {
 		t.Errorf("%d segments instead of %d", n, segments)
 	}
 }
@@ -193,7 +192,7 @@ func TestSettleEndsOnStop(t *testing.T) {
 	}
 	rev := uint64(l.s.State().Revision)
 	l.do(1, &command.Op{Kind: command.Compact, Revision: rev})
-	if err := l.s.eng.Load().index.settle(l.s.janitor.ctx, rev); !errors.Is(err, kv.ErrClosed) {
+	if err := l.s.eng.Load().index.TestHooks().Settle(l.s.janitor.ctx, rev); !errors.Is(err, kv.ErrClosed) {
 		t.Errorf("settle returned %v after the janitor was stopped, want %v", err, kv.ErrClosed)
 	}
 }

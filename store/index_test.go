@@ -15,6 +15,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // TestReadsNeverGoBack checks that a read always sees everything that was applied before it
@@ -91,17 +92,15 @@ func TestLateReader(t *testing.T) {
 	forget(t, l.s)
 	forget(t, l.s)
 	x := l.s.eng.Load().index
-	x.mu.RLock()
-	rotations := x.mu.rotations
-	x.mu.RUnlock()
-	v, err := x.newest([]byte("k"))
+	rotations := x.TestHooks().Stats().Rotations
+	v, err := x.Newest([]byte("k"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.do(1, setOp("k", "new"))
 	forget(t, l.s)
 	forget(t, l.s)
-	x.read("k", &v, []byte("old"), rotations)
+	x.TestHooks().CacheRead("k", &v, []byte("old"), rotations)
 	if item, err := l.s.Get("k", 0); err != nil || string(item.Value) != "new" {
 		t.Errorf("after a late reader: %+v, %v", item, err)
 	}
@@ -110,23 +109,23 @@ func TestLateReader(t *testing.T) {
 // TestOldRevisions checks that it takes only a few steps to find any version of a key that has
 // changed a hundred thousand times.
 func TestOldRevisions(t *testing.T) {
-	var v version
-	all := map[uint64]version{}
+	var v row.Version
+	all := map[uint64]row.Version{}
 	const changes = 100_000
 	for rev := uint64(1); rev <= changes; rev++ {
-		v = v.put(v.next(rev, 0), 0)
+		v = v.Put(v.Next(rev, 0), 0)
 		all[rev] = v
 	}
-	if len(v.marks) > 17 {
-		t.Errorf("%d marks", len(v.marks))
+	if len(v.Marks) > 17 {
+		t.Errorf("%d marks", len(v.Marks))
 	}
 	for want := uint64(1); want <= changes; want += 997 {
 		at, steps := v, 0
-		for ; at.mod > want; steps++ {
-			at = all[at.before(want)]
+		for ; at.Mod > want; steps++ {
+			at = all[at.Before(want)]
 		}
-		if at.mod != want || steps > 40 {
-			t.Fatalf("revision %d: found %d in %d steps", want, at.mod, steps)
+		if at.Mod != want || steps > 40 {
+			t.Fatalf("revision %d: found %d in %d steps", want, at.Mod, steps)
 		}
 	}
 }
@@ -144,17 +143,15 @@ func TestReadsAreForgotten(t *testing.T) {
 		l.do(1, ops...)
 	}
 	x := l.s.eng.Load().index
-	if err := x.write(); err != nil { // allows memory to drop the keys
+	if err := x.Write(); err != nil { // allows memory to drop the keys
 		t.Fatal(err)
 	}
 	for i := range keys {
 		if _, err := l.s.Get(fmt.Sprint("k", i), 0); err != nil {
 			t.Fatal(err)
 		}
-		x.mu.RLock()
-		bytes := x.mu.young.bytes
-		x.mu.RUnlock()
-		if bytes > x.sizes.memory/2+1000 {
+		bytes := x.TestHooks().Stats().YoungBytes
+		if bytes > x.TestHooks().Stats().MemoryLimit/2+1000 {
 			t.Fatalf("after %d reads, memory has %d bytes", i, bytes)
 		}
 	}
@@ -169,9 +166,7 @@ func TestRowsWait(t *testing.T) {
 		const keys = 10_000
 		waiting := func() int {
 			synctest.Wait()
-			x.mu.RLock()
-			defer x.mu.RUnlock()
-			return len(x.mu.changed)
+			return x.TestHooks().Stats().Waiting
 		}
 		scan := func(n int) {
 			items, _, _, err := l.s.Scan(kv.Between(string(benchKey(0)), string(benchKey(n))), Page{KeysOnly: true})
@@ -206,4 +201,36 @@ func TestRowsWait(t *testing.T) {
 			t.Errorf("after the delay, %d rows wait", n)
 		}
 	})
+}
+
+// TestMissingKeyIsCached checks that only the first of several Gets of a missing key reads from
+// disk, and that the key can still be set and deleted.
+func TestMissingKeyIsCached(t *testing.T) { synctest.Test(t, testMissingKeyIsCached) }
+
+func testMissingKeyIsCached(t *testing.T) {
+	s := openMem(t, vfs.NewMem())
+	key := []byte("k")
+	cached := func() bool {
+		_, ok, err := s.GetCached("k")
+		return ok && errors.Is(err, kv.ErrNotFound)
+	}
+	missing := func() {
+		t.Helper()
+		synctest.Wait() // Get caches nothing while the janitor has the lock
+		if _, err := s.Get("k", 0); !errors.Is(err, kv.ErrNotFound) {
+			t.Fatal(err)
+		}
+		if !cached() {
+			t.Fatal("the missing key is not cached")
+		}
+	}
+	missing()
+	s.applyOps(t, &command.Op{Kind: command.Set, Key: key, Value: []byte("v")})
+	if item, err := s.Get("k", 0); err != nil || item.Version != 1 {
+		t.Fatal(item, err)
+	}
+	s.applyOps(t, &command.Op{Kind: command.Delete, Key: key})
+	forget(t, s)
+	forget(t, s)
+	missing()
 }

@@ -10,6 +10,7 @@ import (
 	"weak"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
 )
 
 // janitor writes the rows of changed keys, surveys them, removes compacted history, and collects
@@ -33,7 +34,7 @@ type janitor struct {
 
 	// Only keepHistory uses these. They describe the engine eng.
 	last struct {
-		eng       weak.Pointer[engine]
+		eng       weak.Pointer[database]
 		compacted uint64    // as of the previous round
 		flushed   progress  // as of the last flush
 		flushedAt time.Time // or when the first round began
@@ -131,58 +132,57 @@ func (j *janitor) keepHistory() {
 }
 
 // removeSegments removes the segments that are compacted as a whole.
-func removeSegments(ctx context.Context, e *engine) error {
-	if removed, err := e.index.remove(ctx, e.index.compacted(), false); !removed {
+func removeSegments(ctx context.Context, e *database) error {
+	if removed, err := e.index.Remove(ctx, e.index.Compacted(), false); !removed {
 		return err
 	}
-	return e.collect(ctx, usualPart)
+	return e.index.Collect(ctx, index.UsualPart)
 }
 
 // round does the work that further writes would cause, in case none arrive. It removes history that has waited for
 // the end of its segment since the previous round, collects garbage, and flushes.
-func (j *janitor) round(ctx context.Context, e *engine) error {
+func (j *janitor) round(ctx context.Context, e *database) error {
 	x, last := e.index, &j.last
 	if id := weak.Make(e); last.eng != id {
 		last.eng, last.compacted, last.flushed, last.flushedAt = id, 0, progress{}, time.Now()
 	}
 	waited := last.compacted
-	if last.compacted = x.compacted(); waited > 0 {
-		if _, err := x.remove(ctx, waited, true); err != nil {
+	if last.compacted = x.Compacted(); waited > 0 {
+		if _, err := x.Remove(ctx, waited, true); err != nil {
 			return err
 		}
 	}
-	if err := e.collect(ctx, usualPart); err != nil {
+	if err := e.index.Collect(ctx, index.UsualPart); err != nil {
 		return err
 	}
-	// Pebble frees the space of deleted rows only after a flush.
-	now := progress{applied: j.s.State().Index, indexed: x.indexed.Load(), cleared: x.cleared}
-	if x.dropped <= x.sizes.slack/4 && (now == last.flushed || time.Since(last.flushedAt) < flushDelay) {
+	now := progress{applied: j.s.State().Index, indexed: x.Indexed(), cleared: x.Cleared()}
+	if !x.FlushDue() && (now == last.flushed || time.Since(last.flushedAt) < flushDelay) {
 		return nil
 	}
-	last.flushed, last.flushedAt, x.dropped = now, time.Now(), 0
-	return e.flush(false)
+	last.flushed, last.flushedAt = now, time.Now()
+	return x.FlushRemoved()
 }
 
 // with calls work with the live engine.
-func (j *janitor) with(ctx context.Context, work func(context.Context, *engine) error) error {
+func (j *janitor) with(ctx context.Context, work func(context.Context, *database) error) error {
 	e, err := j.s.acquire()
 	if err != nil {
 		return err
 	}
-	defer e.release()
+	defer e.Release()
 	err = work(ctx, e)
 	j.s.notice(e, &err)
 	return err
 }
 
 // ask has keepHistory call work, and waits for the result. The context of work is also canceled by stop.
-func (j *janitor) ask(ctx context.Context, work func(context.Context, *engine) error) error {
+func (j *janitor) ask(ctx context.Context, work func(context.Context, *database) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	both, cancel := context.WithCancelCause(j.ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(ctx, func() { cancel(postponed(ctx.Err())) })()
+	defer context.AfterFunc(ctx, func() { cancel(index.Postponed(ctx.Err())) })()
 	result := make(chan error, 1)
 	select {
 	case j.asked <- func() {
@@ -201,7 +201,7 @@ func (j *janitor) ask(ctx context.Context, work func(context.Context, *engine) e
 // report stops the store after an error, because the store cannot continue without the janitor. It
 // ignores the error if the store is closing or refused, or if the work can be repeated.
 func (j *janitor) report(err error) {
-	if err != nil && !errors.Is(err, kv.ErrClosed) && !errors.Is(err, errPostponed) && !errors.Is(err, j.s.Refusal()) {
+	if err != nil && !errors.Is(err, kv.ErrClosed) && !errors.Is(err, index.ErrPostponed) && !errors.Is(err, j.s.Refusal()) {
 		j.s.fail(fmt.Errorf("state: maintain history: %w", err))
 	}
 }
@@ -212,19 +212,19 @@ func (j *janitor) tidy(due bool) error {
 	if err != nil {
 		return err
 	}
-	defer e.release()
-	if err := e.index.explore(); err != nil { // only a cache is missing; a failed write has stopped the engine
+	defer e.Release()
+	if err := e.index.Explore(); err != nil { // only a cache is missing; a failed write has stopped the engine
 		j.s.notice(e, &err)
 	}
-	if e.index.backlog() < backlogFull && (!due || e.index.indexed.Load() >= uint64(j.s.State().Revision)) {
+	if e.index.Backlog() < index.BacklogFull && (!due || e.index.Indexed() >= uint64(j.s.State().Revision)) {
 		return nil
 	}
-	return e.index.write()
+	return e.index.Write()
 }
 
 // survey starts a survey if one is due and none is in progress.
 func (j *janitor) survey() {
-	if e := j.s.eng.Load(); e == nil || !e.index.surveyDue() || j.surveying.Load() {
+	if e := j.s.eng.Load(); e == nil || !e.index.SurveyDue() || j.surveying.Load() {
 		return
 	}
 	e, err := j.s.acquire()
@@ -235,37 +235,15 @@ func (j *janitor) survey() {
 	j.tasks.Go(func() {
 		defer j.look() // the next one may be due
 		defer j.surveying.Store(false)
-		defer e.release()
-		p := newPacer(j.ctx)
-		err := e.index.survey(func() error {
+		defer e.Release()
+		err := e.index.Survey(j.ctx, func() error {
 			if j.s.eng.Load() != e {
 				return kv.ErrClosed
 			}
-			return p.rest()
+			return nil
 		})
 		if j.s.notice(e, &err); err != nil && !errors.Is(err, kv.ErrClosed) {
 			j.s.opts.Logger.Warn("state: could not read the keys, so creating new ones is slower", "error", err)
 		}
 	})
-}
-
-// pacer limits a loop to a third of a processor. If background work occupies all processors, Go runs
-// the goroutines of callers only every 10 ms.
-type pacer struct {
-	ctx   context.Context
-	began time.Time
-}
-
-func newPacer(ctx context.Context) *pacer { return &pacer{ctx, time.Now()} }
-
-// rest sleeps if the loop has worked for a while. It returns the cause once the context is done.
-func (p *pacer) rest() error {
-	if worked := time.Since(p.began); worked >= time.Millisecond {
-		select {
-		case <-p.ctx.Done():
-		case <-time.After(2 * min(worked, 50*time.Millisecond)):
-		}
-		p.began = time.Now()
-	}
-	return context.Cause(p.ctx)
 }

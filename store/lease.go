@@ -14,6 +14,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // Lease is the replicated part of a lease, which is the same on all members. Only the leader's
@@ -50,7 +51,7 @@ func (l *Lease) append(dst []byte) []byte {
 }
 
 func decodeLease(b []byte) (Lease, error) {
-	v, rest, err := decodeRow("lease", b, leaseVersion, 6)
+	v, rest, err := row.Decode("lease", b, leaseVersion, 6)
 	if err == nil && (len(rest) > 0 || v[0] > 1 || v[2] > command.MaxLongLeaseTTL || v[3] > v[2]) {
 		err = fmt.Errorf("%w: invalid lease row: flags %#x, TTL %d ms, %d ms remaining, %d trailing bytes", kv.ErrCorrupt, v[0], v[2], v[3], len(rest))
 	}
@@ -65,10 +66,10 @@ func millis(ms uint64) time.Duration { return time.Duration(ms) * time.Milliseco
 func loadLeases(db *pebble.DB) (map[kv.LeaseID]Lease, error) {
 	var err error
 	out := make(map[kv.LeaseID]Lease)
-	lower, upper := spaceBounds(spaceLease)
-	for k, b := range rows(db, lower, upper, &err) {
+	lower, upper := row.SpaceBounds(row.SpaceLease)
+	for k, b := range row.All(db, lower, upper, &err) {
 		l, err := decodeLease(b)
-		if err == nil && len(k) != numberKeyLen {
+		if err == nil && len(k) != row.NumberKeyLen {
 			err = fmt.Errorf("%w: invalid lease key %x", kv.ErrCorrupt, k)
 		}
 		if err != nil {
@@ -120,12 +121,12 @@ func (s *Store) LeaseKeys(id kv.LeaseID) (keys []string, there bool, err error) 
 	if err != nil {
 		return nil, false, err
 	}
-	defer e.release()
+	defer e.Release()
 	defer s.notice(e, &err)
-	snap := e.db.NewSnapshot()
-	defer e.scheduler.Release(snap)
-	row, err := getCopy(snap, leaseKey(id))
-	if row == nil || err != nil {
+	snap := e.DB.NewSnapshot()
+	defer e.ReleaseSnapshot(snap)
+	b, err := row.Get(snap, row.LeaseKey(id))
+	if b == nil || err != nil {
 		return nil, false, err
 	}
 	keys, err = heldKeys(snap, id)
@@ -138,10 +139,10 @@ func (s *Store) NextLeaseKey(id kv.LeaseID, from string) (_ string, err error) {
 	if err != nil {
 		return "", err
 	}
-	defer e.release()
+	defer e.Release()
 	defer s.notice(e, &err)
-	for k := range rowKeys(e.db, heldKey(id, from), heldKey(id+1, ""), &err) {
-		return string(k[numberKeyLen:]), nil
+	for k := range row.Keys(e.DB, row.HeldKey(id, from), row.HeldKey(id+1, ""), &err) {
+		return string(k[row.NumberKeyLen:]), nil
 	}
 	return "", err
 }
@@ -153,8 +154,8 @@ func (s *Store) HashLeases() (index uint64, sum [32]byte, err error) {
 	if err != nil {
 		return 0, sum, err
 	}
-	defer e.release()
-	snap := e.db.NewSnapshot()
-	defer e.scheduler.Release(snap)
+	defer e.Release()
+	snap := e.DB.NewSnapshot()
+	defer e.ReleaseSnapshot(snap)
 	return hashLeases(snap)
 }

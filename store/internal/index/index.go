@@ -1,0 +1,236 @@
+package index
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/maphash"
+	"math"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/engine"
+	"github.com/replkv/replkv/store/internal/row"
+)
+
+// Index finds the newest version of each key. On disk, that version is a row in row.SpaceKey. Apply
+// does not write these rows, because keys arrive in random order, and writing their rows one at a
+// time would cost more than the rest of the write. Instead, the index remembers which keys have
+// changed and writes their rows in sorted order, many at a time. After a crash, it finds these keys
+// in row.SpaceChange.
+//
+// The index also caches values that have been read, and the versions of recently used keys, so that
+// a write does not have to read the previous version from disk.
+//
+// Invariant: if a key is in memory, so is its newest version as of the newest committed batch.
+// Otherwise, the key's row is up to date.
+type Index struct {
+	eng   *engine.Engine
+	db    *pebble.DB // eng.db
+	sizes sizes
+	full  func() // wakes the janitor, which calls Write
+
+	// writing is held while the rows of keys are being written or removed. A walk holds it for reading
+	// while it begins, so that each changed key is either waiting in memory or has its row.
+	writing  sync.RWMutex
+	searched atomic.Int64 // what walks have spent on the waiting keys; see searchedTooLong
+	visits   atomic.Int64 // rows that reads and apply have stepped over or looked up; tests count them
+
+	views   views
+	digests digests
+
+	// indexed is the revision up to which the rows of all keys and segments have been written. It
+	// changes only while writing is held.
+	indexed atomic.Uint64
+	swept   atomic.Int64 // revision up to which history has been removed
+
+	// rows and values are buffers for takeRows.
+	rows   []keyRow
+	values []byte
+
+	// Only the janitor uses these.
+	cleared uint64 // up to this revision, no rows are left in row.SpaceDeleted and row.SpaceTime
+	dropped int64  // size of the rows that it has deleted since its last flush
+
+	mu struct {
+		sync.RWMutex
+		memory
+		state    Position // as of the newest committed batch
+		segments segments
+		replay   int64 // what reading the changes after indexed would cost Load; see behind
+		gaps     gaps
+		births   *births
+		emptied  emptied
+		census   census
+	}
+}
+
+// Position is how far the state has come.
+type Position struct {
+	Revision  kv.Revision // of the newest change
+	Compacted kv.Revision // history is compacted up to this revision
+}
+
+// keyRow is a row in row.SpaceKey.
+type keyRow struct{ key, value []byte }
+
+// New returns an index of e, which must be loaded before use. The index calls full when Write should be called
+// soon. full must not block.
+func New(e *engine.Engine, o Options, full func()) *Index {
+	x := &Index{eng: e, db: e.DB, sizes: o.sizes(), full: full}
+	x.mu.memory, x.mu.gaps.limit, x.mu.births = newMemory(x.sizes.memory/2), x.sizes.gaps, new(births)
+	x.digests.building = wait.NewLock()
+	runtime.AddCleanup(x, blocks.free, x.mu.allocated) // runs once x is unreachable, so no method of x can still be using the blocks
+	return x
+}
+
+// Newest returns the newest committed version of key.
+func (x *Index) Newest(key []byte) (row.Version, error) {
+	x.mu.RLock()
+	if r := x.mu.find(key); r != nil {
+		defer x.mu.RUnlock()
+		return r.version()
+	}
+	absent := x.absentLocked(key)
+	x.mu.RUnlock()
+	if absent {
+		return row.Version{}, nil
+	}
+	x.visits.Add(1)
+	return row.ReadNewest(x.db, key)
+}
+
+// Compacted returns the compacted revision.
+func (x *Index) Compacted() uint64 {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return uint64(x.mu.state.Compacted)
+}
+
+// Preload loads the keys of up to PreloadKeys operations into the processor's cache; see memory.preload.
+func (x *Index) Preload(ops []command.Op) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	x.mu.preload(len(ops), func(i int) uint64 { return maphash.Bytes(x.mu.seed, ops[i].Key) })
+}
+
+// value returns the value that key was set to at revision mod, or nil if it is not in memory.
+func (x *Index) value(key []byte, mod uint64) []byte {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	if r := x.mu.find(key); r != nil && r.mod() == mod && r.value() != nil {
+		return row.Clone(r.value())
+	}
+	return nil
+}
+
+// Publish records the changes in a committed batch, and calls show, which makes the batch's state
+// visible to readers. show runs while the index is locked, and must not call it.
+func (x *Index) Publish(changes []row.Change, st Position, show func()) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for part := range slices.Chunk(changes, PreloadKeys) {
+		x.mu.preload(len(part), func(i int) uint64 { return maphash.String(x.mu.seed, part[i].Key) })
+		for i := range part {
+			x.changeLocked(&part[i])
+		}
+	}
+	if b := x.mu.births; len(b.keys) > 0 {
+		b.next = &births{before: b.before + len(b.keys)}
+		x.mu.births = b.next
+	}
+	// Only a change ends a segment. The new segment therefore begins after all revisions whose rows
+	// have been written, so x.change does not have to write the segment's row.
+	if len(changes) > 0 && x.sizes.ends(&x.mu.segments[len(x.mu.segments)-1]) {
+		x.mu.segments.begin(uint64(st.Revision) + 1)
+	}
+	x.mu.state = st
+	show()
+}
+
+func (x *Index) changeLocked(c *row.Change) {
+	x.mu.segments.count(&c.Version, len(c.Key)+len(c.Value))
+	x.mu.replay += int64(replayOfChange + len(c.Key) + len(c.Value))
+	x.mu.change(c)
+	switch {
+	case c.First():
+		x.mu.gaps.divide(c.Key)
+		x.mu.births.keys = append(x.mu.births.keys, c.Key)
+		x.mu.census.create(filterHash(c.Key))
+	case !c.Live():
+		x.mu.census.deleted++
+		x.mu.emptied.add(c.Key)
+	}
+}
+
+// read caches a version that a reader has loaded from disk, along with its value. rotations is the
+// value that x.mu.rotations had before the load. If the lock is not available, read does nothing,
+// because caching is optional.
+func (x *Index) read(key string, v *row.Version, value []byte, rotations int) {
+	if !x.mu.TryLock() {
+		return
+	}
+	defer x.mu.Unlock()
+	if x.mu.full() {
+		x.full()
+		return
+	}
+	if !x.mu.keeps(value) {
+		value = nil
+	}
+	at := x.mu.spot([]byte(key))
+	switch r := at.record; {
+	case r != nil && r.mod() != v.Mod:
+		return
+	case r == nil && x.mu.rotations > rotations+1:
+		return // since the read, a newer change may have been added and dropped again
+	}
+	x.mu.put(at, []byte(key), v, value)
+}
+
+// Load reads what has to be in memory: the segments, and any keys whose rows may not have been
+// written when the store was closed or copied.
+func (x *Index) Load(st Position) error {
+	x.mu.state = st
+	b, err := row.Get(x.db, row.IndexedKey)
+	if err != nil {
+		return err
+	}
+	indexed := uint64(0)
+	if b != nil {
+		if len(b) != 8 {
+			return fmt.Errorf("%w: row %q is %d bytes long, want 8", kv.ErrCorrupt, row.IndexedKey, len(b))
+		}
+		indexed = binary.BigEndian.Uint64(b)
+	}
+	x.indexed.Store(indexed)
+	if x.mu.segments, err = loadSegments(x.db); err != nil {
+		return err
+	}
+	if err := row.EachChange(x.db, indexed+1, math.MaxUint64, x.changeLocked); err != nil {
+		return err
+	}
+	x.mu.births, x.mu.census = new(births), census{rows: x.mu.segments.needed()}
+	return nil
+}
+
+// Indexed returns the revision up to which the rows of all keys and segments have been written.
+func (x *Index) Indexed() uint64 { return x.indexed.Load() }
+
+// CountVisit counts a row that the caller has read by itself. Tests use the count to check the cost of reads.
+func (x *Index) CountVisit() { x.visits.Add(1) }
+
+// Forget drops the cached value of a key.
+func (x *Index) Forget(key string) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if r := x.mu.find([]byte(key)); r != nil {
+		r.setFlags(r.flags() &^ recordValued)
+	}
+}
