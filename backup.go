@@ -152,6 +152,7 @@ func (db *DB) copyBackup(ctx context.Context, w io.Writer, r io.ReadCloser) erro
 // place. From another reader, it copies a backup of more than 64 MiB to a file in os.TempDir, which it
 // removes again.
 func VerifyBackup(r io.Reader) (BackupInfo, error) {
+	//lint:ignore SA1019 replkv itself may use it
 	s, err := store.VerifyStream(r)
 	var info BackupInfo
 	if err == nil {

@@ -295,6 +295,7 @@ func fromState[T any](ctx context.Context, db *DB, op string, read func() (T, er
 // getLocal returns the item stored under key at revision rev, or at the newest revision if rev is 0.
 func (db *DB) getLocal(ctx context.Context, key string, rev Revision) (Item, error) {
 	if rev == 0 {
+		//lint:ignore SA1019 replkv itself may use it
 		if item, ok, err := db.state.GetCached(key); ok && err == nil {
 			return item, nil
 		} else if err != nil && !errors.Is(err, ErrCorrupt) {

@@ -236,6 +236,7 @@ func (db *DB) refuseRemoved(ctx context.Context, a Access) error {
 		if m, ok := db.state.Member(id); ok && m.Added > 0 {
 			return nil
 		}
+		//lint:ignore SA1019 replkv itself may use it
 		removed, err := db.state.Removed(id)
 		if err != nil && (a.Op != "Status" || !errors.Is(err, ErrCorrupt)) { // Status must tell of the damage
 			return err

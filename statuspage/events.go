@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/human"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 const (
@@ -45,10 +45,10 @@ func (r *Recorder) Listen(next replkv.EventListener) replkv.EventListener {
 			return snapshotEvent("a snapshot truncated the log", e)
 		}),
 		SnapshotSent: record(r, next.SnapshotSent, func(e replkv.SnapshotEvent) event {
-			return snapshotEvent(fmt.Sprintf("member %s was too far behind to catch up from the log and was sent the state, %s", e.Peer, human.Bytes(e.Bytes)), e)
+			return snapshotEvent(fmt.Sprintf("member %s was too far behind to catch up from the log and was sent the state, %s", e.Peer, input.FormatBytes(e.Bytes)), e)
 		}),
 		SnapshotInstalled: record(r, next.SnapshotInstalled, func(e replkv.SnapshotEvent) event {
-			return snapshotEvent(fmt.Sprintf("this member was too far behind to catch up from the log and received the state, %s", human.Bytes(e.Bytes)), e)
+			return snapshotEvent(fmt.Sprintf("this member was too far behind to catch up from the log and received the state, %s", input.FormatBytes(e.Bytes)), e)
 		}),
 		DiskStalled: record(r, next.DiskStalled, func(e replkv.StallEvent) event {
 			if e.Over {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/connerr"
-	"github.com/replkv/replkv/internal/base/human"
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
@@ -63,7 +63,7 @@ func members(s *replkv.Status, now time.Time) []member {
 			row.Contact = contact(m.LastContact, now)
 		}
 		if leads && s.LastElection.LeaderID == m.ID {
-			row.Since = human.Duration(now.Sub(s.LastElection.At))
+			row.Since = input.FormatDuration(now.Sub(s.LastElection.At))
 		}
 		if m.Nonvoter && row.Role != "stopped" {
 			if row.Role = "non-voter"; m.Spare {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/base/human"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 // These limits apply to every store. docs/limits.md lists them.
@@ -33,9 +33,9 @@ func limits(s *replkv.Status, m replkv.Metrics, now time.Time) []limit {
 	counted := func(name string, n, most int64) limit {
 		return limit{name, count(n) + " of " + count(most), n, most}
 	}
-	state := human.Bytes(s.StateBytes) + ", no quota"
+	state := input.FormatBytes(s.StateBytes) + ", no quota"
 	if s.QuotaBytes > 0 {
-		state = human.Bytes(s.StateBytes) + " of " + human.Bytes(s.QuotaBytes)
+		state = input.FormatBytes(s.StateBytes) + " of " + input.FormatBytes(s.QuotaBytes)
 	}
 	certificate := "none"
 	if !s.CertificateExpires.IsZero() {
@@ -46,7 +46,7 @@ func limits(s *replkv.Status, m replkv.Metrics, now time.Time) []limit {
 		counted("Leases", int64(s.Leases), maxLeases),
 		counted("Watches on this member", int64(s.Watchers), int64(cmp.Or(s.MaxWatches, maxWatches))),
 		counted("Members", int64(len(s.Members)), maxMembers),
-		{"Log on disk", human.Bytes(s.LogBytes), 0, 0},
+		{"Log on disk", input.FormatBytes(s.LogBytes), 0, 0},
 		{"Revisions that can be read", count(max(1, s.CompactedRevision)) + " to " + count(s.Revision), 0, 0},
 		{"Calls refused because of overload", count(m.Overloaded) + " since the start", 0, 0},
 		{"Format", count(int(s.Format)), 0, 0},
@@ -86,11 +86,11 @@ func count[T ~int | ~int64 | ~uint64](n T) string {
 	return b.String()
 }
 
-func ago(t, now time.Time) string { return human.Duration(max(0, now.Sub(t))) + " ago" }
+func ago(t, now time.Time) string { return input.FormatDuration(max(0, now.Sub(t))) + " ago" }
 
 func until(t, now time.Time) string {
 	if !t.After(now) {
 		return ago(t, now)
 	}
-	return "in " + human.Duration(t.Sub(now))
+	return "in " + input.FormatDuration(t.Sub(now))
 }

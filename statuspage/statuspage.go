@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/human"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 // Options configures what the page shows. All fields are optional.
@@ -31,7 +31,7 @@ var static embed.FS
 var templates embed.FS
 
 var pages = template.Must(template.New("").Funcs(template.FuncMap{
-	"key": keyText, "preview": preview, "size": func(b []byte) string { return human.Bytes(int64(len(b))) },
+	"key": keyText, "preview": preview, "size": func(b []byte) string { return input.FormatBytes(int64(len(b))) },
 }).ParseFS(templates, "*.html"))
 
 // New returns the status page of db. Mount it at a path that ends with a slash, behind

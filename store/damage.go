@@ -55,6 +55,8 @@ func (s *Store) Damage() error {
 
 // Refuse makes all reads, Apply and Checkpoint fail with why, which must wrap kv.ErrCorrupt, until Install
 // or Replace brings another state. State, Config and Member still describe the refused state.
+//
+// Deprecated: only replkv itself needs it.
 func (s *Store) Refuse(why error) {
 	if e := s.eng.Load(); e != nil {
 		e.refusal.Store(&why)

@@ -134,6 +134,8 @@ func (s *Store) LeaseKeys(id kv.LeaseID) (keys []string, there bool, err error) 
 }
 
 // NextLeaseKey returns the lowest key of a lease that is not below from, or "" if there is none.
+//
+// Deprecated: only replkv itself needs it.
 func (s *Store) NextLeaseKey(id kv.LeaseID, from string) (_ string, err error) {
 	e, err := s.acquire()
 	if err != nil {

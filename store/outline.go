@@ -22,6 +22,8 @@ const outlineMagic = "replkvO1"
 
 // Outline returns the part of the state that a member needs to vote and to append entries: its position, its
 // configuration and its members. See OpenStandIn.
+//
+// Deprecated: only replkv itself needs it.
 func (s *Store) Outline() []byte {
 	st := s.State()
 	config, index := s.Config()
@@ -43,6 +45,8 @@ func (s *Store) Outline() []byte {
 
 // OpenStandIn is like Open, for a directory whose state cannot be used. The store knows only what an Outline
 // of that state contains, and refuses it with why. The files in dir stay until Install or Replace succeeds.
+//
+// Deprecated: only replkv itself needs it.
 func OpenStandIn(dir string, o Options, outline []byte, why error) (*Store, error) {
 	o = o.withDefaults()
 	s := &Store{dir: disk.Resolve(o.FS, dir), opts: o, nonce: rand.Text()[:8]}

@@ -36,6 +36,8 @@ func (s *Store) Get(key string, rev kv.Revision) (kv.Item, error) {
 
 // GetCached is like Get at the newest revision, but never reads from the disk. ok is false if the
 // answer is not in memory.
+//
+// Deprecated: only replkv itself needs it.
 func (s *Store) GetCached(key string) (item kv.Item, ok bool, err error) {
 	e, err := s.engine()
 	if err != nil {
@@ -114,6 +116,8 @@ func scanPage(src index.Source, r kv.Range, p Page) (items []kv.Item, more bool,
 
 // HashAt returns a hash of all items at revision rev, and the number of items. Members with
 // the same data return the same hash, regardless of how much history each has removed.
+//
+// Deprecated: only replkv itself needs it.
 func (s *Store) HashAt(rev kv.Revision) (sum [32]byte, items int, err error) {
 	h := sha256.New()
 	var b []byte
@@ -138,6 +142,8 @@ func (s *Store) HashAt(rev kv.Revision) (sum [32]byte, items int, err error) {
 
 // Plant overwrites the newest value of key without a log entry. Tests use it to check that
 // differences between replicas are detected.
+//
+// Deprecated: only replkv itself needs it.
 func (s *Store) Plant(key, value string) error {
 	e, err := s.acquire()
 	if err != nil {

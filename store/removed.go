@@ -13,6 +13,8 @@ func removedKey(id string) []byte { return append([]byte{row.SpaceRemoved}, id..
 
 // Removed reports whether the member with this ID was removed and has not been added again. The
 // state remembers only removals in format 2 or later.
+//
+// Deprecated: only replkv itself needs it.
 func (s *Store) Removed(id string) (bool, error) {
 	e, err := s.acquire()
 	if err != nil {

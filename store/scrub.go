@@ -6,6 +6,8 @@ import "errors"
 // or the disk reports that it has lost the data, Scrub returns kv.ErrCorrupt, and the store keeps running. Other
 // errors, such as a lack of permission, are not damage. Scrub calls progress with byte
 // counts before the first file and after each one, and ends if progress returns an error.
+//
+// Deprecated: only replkv itself needs it.
 func (s *Store) Scrub(progress func(done, total int64) error) error {
 	for {
 		e, err := s.acquire()

@@ -18,6 +18,8 @@ import (
 var errTooOld = fmt.Errorf("%w: it runs a release that cannot compare or send its state", errors.ErrUnsupported)
 
 // Compare calls Config.Compare on a member. It returns errors.ErrUnsupported if that member has none.
+//
+// Deprecated: only replkv itself needs it.
 func (t *Transport) Compare(ctx context.Context, id, addr string, req *peerpb.CompareRequest) (resp *peerpb.CompareResponse, err error) {
 	err = t.call(ctx, id, addr, laneControl, t.cfg.Timeouts.Request, func(ctx context.Context, cc *grpc.ClientConn) error {
 		if resp, err = peerpb.NewPeerClient(cc).Compare(ctx, req); status.Code(err) == codes.Unimplemented {
@@ -33,6 +35,8 @@ func (t *Transport) Compare(ctx context.Context, id, addr string, req *peerpb.Co
 
 // FetchState calls Config.SendState on a member, and passes what that writes to read. It fails if it makes no
 // progress for twice Timeouts.SnapshotStall.
+//
+// Deprecated: only replkv itself needs it.
 func (t *Transport) FetchState(ctx context.Context, id, addr string, index uint64, read func(io.Reader) error) (err error) {
 	p, err := t.peer(id, addr)
 	if err != nil {

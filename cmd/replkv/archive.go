@@ -13,7 +13,6 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/base/human"
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/offsite"
 )
@@ -159,7 +158,7 @@ func (b countedBucket) Get(ctx context.Context, name string) (io.ReadCloser, err
 }
 
 func jumpText(j archive.ClockJump) string {
-	return fmt.Sprintf("the clock went back by %s shortly before revision %d", human.Short(j.Back), j.Before)
+	return fmt.Sprintf("the clock went back by %s shortly before revision %d", input.FormatShort(j.Back), j.Before)
 }
 
 func (a *app) archiveCommand() *cobra.Command {
@@ -193,7 +192,7 @@ func (a *app) showTimelines(list []archive.Timeline) (err error) {
 		if !t.Continued {
 			branches, broken = branches+1, broken || len(t.Problems) > 0
 		}
-		fmt.Fprintf(&out, "timeline %s: %s", cell(t.Name), human.Bytes(t.Bytes))
+		fmt.Fprintf(&out, "timeline %s: %s", cell(t.Name), input.FormatBytes(t.Bytes))
 		if t.Encrypted {
 			out.WriteString(", encrypted")
 		}
@@ -203,7 +202,7 @@ func (a *app) showTimelines(list []archive.Timeline) (err error) {
 		out.WriteString("\n")
 		for i, s := range t.Spans {
 			if i > 0 {
-				fmt.Fprintf(&out, "  GAP of %s\n", human.Short(max(0, s.From.Time.Sub(t.Spans[i-1].To.Time))))
+				fmt.Fprintf(&out, "  GAP of %s\n", input.FormatShort(max(0, s.From.Time.Sub(t.Spans[i-1].To.Time))))
 			}
 			fmt.Fprintf(&out, "  from  %v\n  to    %v\n", s.From, s.To)
 		}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/human"
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
@@ -13,7 +13,7 @@ func archiveText(a *health.ArchiveReport, now time.Time) string {
 	text := "has no verified base yet"
 	if a.BaseTime != nil {
 		text = fmt.Sprintf("lags %.1fs, restores up to revision %d, newest verified base at revision %d from %s ago",
-			a.LagSeconds, a.Revision, a.BaseRevision, human.Short(max(0, now.Sub(*a.BaseTime))))
+			a.LagSeconds, a.Revision, a.BaseRevision, input.FormatShort(max(0, now.Sub(*a.BaseTime))))
 	}
 	if a.Gaps > 0 {
 		text += fmt.Sprintf("; %d new gaps, see: replkv archive ls", a.Gaps)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/base/human"
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/upkeep/health"
 	"github.com/replkv/replkv/kv"
 )
@@ -219,7 +219,7 @@ func (a *app) showBackup(name string, info replkv.BackupInfo) error {
 		return a.printJSON(backupReport(name, info))
 	}
 	_, err := fmt.Fprintf(a.out, "%s: good, %s, revision %d, cluster %.8s, members %s\n",
-		line(name), human.Bytes(info.Bytes), info.Revision, health.ClusterText(info.Cluster[:]), membersText(info.Members))
+		line(name), input.FormatBytes(info.Bytes), info.Revision, health.ClusterText(info.Cluster[:]), membersText(info.Members))
 	return err
 }
 

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/replkv/replkv/internal/base/human"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 // TestEveryDurationAcceptsDays fails for a flag that was added without durationVar.
@@ -34,7 +34,7 @@ func TestEveryDurationAcceptsDays(t *testing.T) {
 
 func TestQuotaAcceptsWhatStatusPrints(t *testing.T) {
 	quota := new(app).serveCommand().Flags().Lookup("quota").Value
-	if err := quota.Set(human.Bytes(8 << 30)); err != nil || quota.String() != "8589934592" {
+	if err := quota.Set(input.FormatBytes(8 << 30)); err != nil || quota.String() != "8589934592" {
 		t.Fatalf("got %s, %v", quota, err)
 	}
 }

@@ -19,7 +19,6 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
-	"github.com/replkv/replkv/internal/base/human"
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/kv"
 )
@@ -80,7 +79,7 @@ func readRecords(in io.Reader) iter.Seq2[record, error] {
 			}
 		}
 		if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
-			yield(record{}, badUsage("line %d is longer than %s", n, human.Bytes(maxLineBytes)))
+			yield(record{}, badUsage("line %d is longer than %s", n, input.FormatBytes(maxLineBytes)))
 		} else if err != nil {
 			yield(record{}, fmt.Errorf("line %d: %w", n, err))
 		}

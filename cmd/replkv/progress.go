@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/human"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 // progress counts the bytes written to it and displays the count on a terminal.
@@ -40,10 +40,10 @@ func (p *progress) show(text func() string) {
 
 func (p *progress) text(passed time.Duration) string {
 	rate := float64(p.n) / max(passed.Seconds(), 0.001)
-	out := fmt.Sprintf("%s, %s/s", human.Bytes(p.n), human.Bytes(int64(rate)))
+	out := fmt.Sprintf("%s, %s/s", input.FormatBytes(p.n), input.FormatBytes(int64(rate)))
 	if p.total > p.n {
 		left := time.Duration(float64(p.total-p.n) / rate * float64(time.Second))
-		out = fmt.Sprintf("%d%%, %s, about %s left", 100*p.n/p.total, out, human.Short(left))
+		out = fmt.Sprintf("%d%%, %s, about %s left", 100*p.n/p.total, out, input.FormatShort(left))
 	}
 	return out
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/human"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 // scrubResult is the outcome of one member's scrub.
@@ -79,7 +79,7 @@ Exit code: 0 all have passed; 1 something was found, or could not be checked.`,
 
 func (s scrubbed) String() string {
 	if s.Result == scrubPassed {
-		return fmt.Sprintf("member %s: passed: %s of files verified, %d keys compared", cell(s.ID), human.Bytes(s.Bytes), s.Items)
+		return fmt.Sprintf("member %s: passed: %s of files verified, %d keys compared", cell(s.ID), input.FormatBytes(s.Bytes), s.Items)
 	}
 	return fmt.Sprintf("member %s: %s: %s", cell(s.ID), s.Result, escaped(s.Reason))
 }
@@ -160,7 +160,7 @@ func (a *app) scrub(ctx context.Context, c *connection, m *replkvv1.Member) (scr
 
 func progressText(u *replkvv1.Upkeep) string {
 	if u.GetDoneBytes() < u.GetTotalBytes() {
-		return fmt.Sprintf("%s of %s verified", human.Bytes(u.GetDoneBytes()), human.Bytes(u.GetTotalBytes()))
+		return fmt.Sprintf("%s of %s verified", input.FormatBytes(u.GetDoneBytes()), input.FormatBytes(u.GetTotalBytes()))
 	}
 	return fmt.Sprintf("%d keys compared", u.GetComparedItems())
 }

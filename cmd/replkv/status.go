@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/replkv/replkv/internal/base/human"
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
@@ -120,7 +120,7 @@ func (r *report) print(w io.Writer, colour bool) error {
 	if r.Leader != "" {
 		head += fmt.Sprintf("   leader %s", cell(r.Leader))
 		if r.LeaderSince != nil {
-			head += " for " + human.Short(max(0, r.Now.Sub(*r.LeaderSince)))
+			head += " for " + input.FormatShort(max(0, r.Now.Sub(*r.LeaderSince)))
 		}
 	}
 	if r.Format > 0 {
@@ -161,20 +161,20 @@ func memberCells(m *health.Row, now time.Time, format uint32) []string {
 		lag = fmt.Sprint(*m.Lag)
 	}
 	if m.Seen != nil {
-		seen = human.Short(now.Sub(*m.Seen))
+		seen = input.FormatShort(now.Sub(*m.Seen))
 		if now.Sub(*m.Seen) < justNow {
 			seen = "now"
 		}
 	}
 	if m.Disk != "" {
-		disk, state = m.Disk, human.Bytes(m.StateBytes)+" / none"
+		disk, state = m.Disk, input.FormatBytes(m.StateBytes)+" / none"
 		if m.QuotaBytes > 0 {
-			state = human.Bytes(m.StateBytes) + " / " + human.Bytes(m.QuotaBytes)
+			state = input.FormatBytes(m.StateBytes) + " / " + input.FormatBytes(m.QuotaBytes)
 		}
 	}
 	if m.CertificateExpires != nil {
 		if cert = "expired"; !m.CertificateExpires.Before(now) {
-			cert = human.Short(m.CertificateExpires.Sub(now))
+			cert = input.FormatShort(m.CertificateExpires.Sub(now))
 		}
 	}
 	role := m.Role

@@ -103,10 +103,14 @@ func (l *Log) Damage() error {
 // Tolerate changes what GetLog does with a damaged entry up to the index that applied returns: instead of
 // failing the log, it records the Damage and returns raft.ErrLogNotFound, as if the entry had been deleted.
 // Call it before the log is in use.
+//
+// Deprecated: only replkv itself needs it.
 func (l *Log) Tolerate(applied func() uint64) { l.applied = applied }
 
 // DropDamaged deletes the beginning of the log, including all damaged files. It does nothing unless the
 // entry at index keep, and all later ones, would remain.
+//
+// Deprecated: only replkv itself needs it.
 func (l *Log) DropDamaged(keep uint64) error {
 	return l.write("DropDamaged", func() error {
 		l.mu.Lock()

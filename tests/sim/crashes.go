@@ -1,5 +1,7 @@
 package sim
 
+//lint:file-ignore SA1019 replkv itself may use these names
+
 import (
 	"fmt"
 	"math/rand/v2"

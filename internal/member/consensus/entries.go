@@ -245,6 +245,7 @@ func (q *entryQueue) work() {
 // which it returns.
 func (q *entryQueue) propose(batches []*queuedBatch) (crowded []*queuedBatch, committed bool) {
 	env := command.Envelope{TimeMillis: uint64(max(0, q.node.cfg.Now().UnixMilli())), Batches: make([][]byte, len(batches))}
+	//lint:ignore SA1019 replkv itself may use it
 	env.EndsFormat0 = q.node.cfg.State().Format0Rules()
 	size := command.EnvelopeOverhead(len(batches))
 	for i, b := range batches {

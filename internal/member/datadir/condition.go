@@ -72,6 +72,7 @@ func (d *Dir) Damaged() <-chan struct{} { return d.damaged }
 // Calls of Outvote and Replace must not overlap.
 func (d *Dir) Outvote(majority []string, why error) error {
 	d.outvoted.Store(true)
+	//lint:ignore SA1019 replkv itself may use it
 	d.State.Refuse(why)
 	return errors.Join(disk.Mark(d.cfg.FS, d.cfg.path(differsName)), d.changeProvenance(func(p *provenance) { p.Majority = majority }))
 }

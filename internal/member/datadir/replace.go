@@ -112,6 +112,7 @@ func (d *Dir) resumeRepair() error {
 	}
 	if err := c.differed(c.Dir); errors.Is(err, errOutvoted) {
 		d.outvoted.Store(true)
+		//lint:ignore SA1019 replkv itself may use it
 		d.State.Refuse(err)
 	} else if err != nil {
 		return err

@@ -69,6 +69,7 @@ func (d *Dir) scrub(progress func(done, total int64) error) error {
 	if logErr != nil && !errors.Is(logErr, kv.ErrCorrupt) {
 		return logErr
 	}
+	//lint:ignore SA1019 replkv itself may use it
 	return cmp.Or(d.State.Scrub(func(done, total int64) error { return progress(logBytes+done, logBytes+total) }), logErr)
 }
 

@@ -46,6 +46,7 @@ func (d *Dir) RecordOutline() {
 	var err error
 	switch {
 	case d.HasPeers():
+		//lint:ignore SA1019 replkv itself may use it
 		d.outlined, err = true, disk.WriteFile(c.FS, name, d.State.Outline())
 	case d.outlined:
 		d.outlined, err = false, c.FS.RemoveAll(name)
@@ -63,6 +64,7 @@ func (d *Dir) standIn(damage error) (*store.Store, error) {
 	if err != nil || !errors.Is(damage, kv.ErrCorrupt) || !c.Repairs {
 		return nil, damage
 	}
+	//lint:ignore SA1019 replkv itself may use it
 	s, err := store.OpenStandIn(c.path(stateName), d.stateOptions(), outline, damage)
 	if err != nil {
 		return nil, errors.Join(damage, err)

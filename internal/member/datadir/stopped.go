@@ -35,6 +35,7 @@ func Inspect(cfg Config) (Info, error) {
 	}
 	info, err := d.info()
 	if err == nil {
+		//lint:ignore SA1019 replkv itself may use it
 		damage := cmp.Or(cfg.differed(disk.Resolve(cfg.FS, cfg.Dir)), d.state.Verify(), d.readEntries())
 		if errors.Is(damage, kv.ErrCorrupt) {
 			info.Damage = damage.Error()

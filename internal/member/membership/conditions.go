@@ -20,6 +20,7 @@ func (g *Group) Members() []kv.Member { return datadir.Members(g.cfg.Node.Config
 
 // Compare sends a request to another member, and records the condition in its answer.
 func (g *Group) Compare(ctx context.Context, m kv.Member, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error) {
+	//lint:ignore SA1019 replkv itself may use it
 	resp, err := g.cfg.Peers.Compare(ctx, m.ID, m.Addr, req)
 	if err == nil {
 		g.peers.reports(m.ID, condition.Decode(resp))

@@ -86,6 +86,7 @@ func (k *Keeper) fetch(ctx context.Context, from condition.Peer, generation uint
 		if err := dir.Replay(ctx, fresh, max(fsm.Handed(), dir.State.State().Index)); err != nil {
 			return err
 		}
+		//lint:ignore SA1019 replkv itself may use it
 		if err := dir.Replace(from.ID, func() error { return dir.State.Replace(fresh) }); err != nil {
 			return err
 		}

@@ -199,6 +199,7 @@ func (l *leader) checkContinues(ctx context.Context, o *object) error {
 		l.conflict = o.timeline
 		return fmt.Errorf("this cluster's log does not continue %s, so its disks were copied or set back; use another archive, or remove that timeline from this one", o.name)
 	}
+	//lint:ignore SA1019 replkv itself may use it
 	if sum, err := l.cfg.State.ChainAt(o.index); err == nil && chainOf(sum[:]) != o.chain {
 		l.doubtful = true
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/base/radix"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -227,7 +226,7 @@ func readList(r pebble.Reader, first uint64) (list []uint64, err error) {
 			return nil, err
 		}
 	}
-	radix.Sort(list) // because settle, during which writers wait, is then much faster
+	radixSort(list) // because settle, during which writers wait, is then much faster
 	return list, err
 }
 

@@ -1,5 +1,4 @@
-// Package radix sorts long lists of numbers.
-package radix
+package index
 
 import "slices"
 
@@ -9,9 +8,9 @@ const (
 	digits    = 1 << digitBits
 )
 
-// Sort sorts list in ascending order. It needs one pass for every 11 bits of the difference between
+// radixSort sorts list in ascending order. It needs one pass for every 11 bits of the difference between
 // the largest and the smallest number, and a temporary copy of list.
-func Sort(list []uint64) {
+func radixSort(list []uint64) {
 	if len(list) < digits {
 		slices.Sort(list)
 		return

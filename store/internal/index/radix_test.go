@@ -1,4 +1,4 @@
-package radix
+package index
 
 import (
 	"math"
@@ -17,13 +17,13 @@ func numbers(n int, least uint64, bits int) []uint64 {
 	return list
 }
 
-func TestSort(t *testing.T) {
+func TestRadixSort(t *testing.T) {
 	for _, n := range []int{0, 1, digits - 1, digits, 3 * digits} {
 		for bits := range 65 {
 			for _, least := range []uint64{0, 1<<33 - 5, math.MaxUint64 << bits} {
 				got := numbers(n, least, bits)
 				want := slices.Sorted(slices.Values(got))
-				if Sort(got); !slices.Equal(got, want) {
+				if radixSort(got); !slices.Equal(got, want) {
 					t.Fatalf("%d numbers of %d bits from %d on are not sorted", n, bits, least)
 				}
 			}
@@ -34,7 +34,7 @@ func TestSort(t *testing.T) {
 // BenchmarkSort sorts a list like that of a segment in package store.
 func BenchmarkSort(b *testing.B) {
 	unsorted := numbers(64<<10, 1<<33, 20)
-	for name, sort := range map[string]func([]uint64){"radix": Sort, "slices": slices.Sort[[]uint64]} {
+	for name, sort := range map[string]func([]uint64){"radix": radixSort, "slices": slices.Sort[[]uint64]} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
 				sort(slices.Clone(unsorted))

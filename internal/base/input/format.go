@@ -1,13 +1,12 @@
-// Package human formats sizes and durations for people.
-package human
+package input
 
 import (
 	"fmt"
 	"time"
 )
 
-// Bytes formats a size with three digits, such as 6.25 MiB.
-func Bytes(n int64) string {
+// FormatBytes formats a size with three digits, such as 6.25 MiB.
+func FormatBytes(n int64) string {
 	if n < 1<<10 {
 		return fmt.Sprintf("%d B", n)
 	}
@@ -20,11 +19,11 @@ func Bytes(n int64) string {
 	return fmt.Sprintf("%.3g %s", v, unit)
 }
 
-// Short formats a duration in its largest unit for a table, such as 5m.
-func Short(d time.Duration) string { return largest(d, "s", "m", "h", "d") }
+// FormatShort formats a duration in its largest unit for a table, such as 5m.
+func FormatShort(d time.Duration) string { return largest(d, "s", "m", "h", "d") }
 
-// Duration is like Short, but for a sentence, such as 5 min.
-func Duration(d time.Duration) string { return largest(d, " s", " min", " h", " days") }
+// FormatDuration is like FormatShort, but for a sentence, such as 5 min.
+func FormatDuration(d time.Duration) string { return largest(d, " s", " min", " h", " days") }
 
 func largest(d time.Duration, seconds, minutes, hours, days string) string {
 	unit, name := 24*time.Hour, days
