@@ -15,6 +15,10 @@ type provenance struct {
 	Sources  []string `json:"sources,omitempty"`  // see condition.Condition
 	Disputed bool     `json:"disputed,omitempty"` // members have differed without a majority
 	Majority []string `json:"majority,omitempty"` // the members that have outvoted this one
+
+	// copyOf is the member whose state is certain to have replaced this one's since the start, or "". Sources may name
+	// more: it is recorded before a replacement that may fail, and guessed if the file cannot be read.
+	copyOf string
 }
 
 func (p *provenance) equal(o *provenance) bool {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	iofs "io/fs"
-	"slices"
 
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
@@ -56,7 +55,7 @@ func (d *Dir) Replace(source string, swap func() error) (err error) {
 		sources = d.memberIDs()
 	}
 	var prepared []string
-	switch condition.Keep(grade, before.Disputed, slices.Contains(before.Sources, source)) {
+	switch condition.Keep(grade, before.Disputed, source != "" && source == before.copyOf) {
 	case condition.KeepForOperator:
 		prepared, err = d.prepareKeeping(keptPrefix)
 	case condition.KeepUntilCompared:
@@ -82,7 +81,10 @@ func (d *Dir) Replace(source string, swap func() error) (err error) {
 	}
 	d.RecordOutline()
 	d.outvoted.Store(false)
-	unrecorded := d.changeProvenance(func(p *provenance) { p.Sources, p.Majority = nil, nil; p.addSources(c.ID, sources) })
+	unrecorded := d.changeProvenance(func(p *provenance) {
+		p.Sources, p.Majority, p.copyOf = nil, nil, source
+		p.addSources(c.ID, sources)
+	})
 	if grade == condition.Outvoted {
 		unrecorded = errors.Join(unrecorded, c.FS.RemoveAll(c.path(differsName)), disk.SyncDir(c.FS, c.Dir))
 	}

@@ -1,0 +1,70 @@
+package datadir
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/replkv/replkv/store/disk"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// replaceFrom replaces the state with a copy that counts as that of member source.
+func replaceFrom(t *testing.T, d *Dir, source string) {
+	t.Helper()
+	c, err := d.Checkpoint()
+	must(t, err)
+	stream := c.Reader(d.Identity.Cluster())
+	fresh, err := d.Receive(stream)
+	must(t, errors.Join(err, stream.Close(), c.Close()))
+	must(t, d.Replace(source, func() error { return d.State.Replace(fresh) }))
+	must(t, d.Discard(fresh))
+}
+
+// TestDisputedStateIsKeptOnce checks that a disputed state is kept although its sources name a member that it was
+// never copied from, and that the copy which replaces it is not kept as well.
+func TestDisputedStateIsKeptOnce(t *testing.T) {
+	// Each function returns the disk to start from, or nil if the member keeps running.
+	for name, before := range map[string]func(*testing.T, *Dir, *disk.Mem) disk.FS{
+		"nothing": func(*testing.T, *Dir, *disk.Mem) disk.FS { return nil },
+		"a failed attempt": func(t *testing.T, d *Dir, _ *disk.Mem) disk.FS {
+			if d.Replace("b", func() error { return errors.New("no space") }) == nil {
+				t.Fatal("Replace has ignored the error")
+			}
+			return nil
+		},
+		"a crash before the swap": func(t *testing.T, d *Dir, mem *disk.Mem) (left disk.FS) {
+			must(t, d.Replace("b", func() error { left = disk.CrashHard(mem); return nil }))
+			return left
+		},
+		"an unreadable record": func(t *testing.T, d *Dir, mem *disk.Mem) disk.FS {
+			must(t, disk.WriteFile(mem, d.cfg.path(provenanceName), []byte("rotten")))
+			return disk.CrashHard(mem)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			mem := disk.NewMem()
+			d, err := Open(config(mem))
+			must(t, err)
+			must(t, d.Replay(t.Context(), d.State, 1))
+			_, err = d.Flush()
+			must(t, errors.Join(err, d.HearDispute()))
+			if left := before(t, d, mem); left != nil {
+				must(t, d.Close())
+				d, err = Open(config(left))
+				must(t, err)
+			}
+			replaceFrom(t, d, "b")
+			replaceFrom(t, d, "b")
+			must(t, d.Close())
+			if kept, err := d.Kept(); err != nil || len(kept) != 1 {
+				t.Errorf("kept %v (%v), want one state", kept, err)
+			}
+		})
+	}
+}
