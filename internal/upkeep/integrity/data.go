@@ -37,7 +37,7 @@ const mostNarrowings = 4096
 // not take part, it returns nil, and the status says why.
 //
 // If this member cannot read its data, it also returns kv.ErrCorrupt, unless a repair is waiting. For a repair, it
-// compares as much as it can, and does so faster. It then returns the peers that have answered.
+// compares as much as it can, and does so faster. It then returns the peers that have hashed all items.
 func (c *comparer) data(ctx context.Context, forRepair bool) (answered []string, err error) {
 	select {
 	case c.busy <- struct{}{}:
@@ -45,6 +45,7 @@ func (c *comparer) data(ctx context.Context, forRepair bool) (answered []string,
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+	const itemsStep = 1
 	generation, unknown, complete := c.cfg.FSM.Generation(), "", true
 	for i, step := range []func(context.Context) *round{
 		c.compareChains,
@@ -59,7 +60,7 @@ func (c *comparer) data(ctx context.Context, forRepair bool) (answered []string,
 		}
 		unknown, complete = cmp.Or(unknown, r.unknown), complete && r.own.unknown == nil && !lacksVoter(r.answers, r.absent)
 		for _, a := range r.answers {
-			if i == 0 && a.Err == nil {
+			if i == itemsStep && !slices.Contains(r.absent, a.ID) {
 				answered = append(answered, a.ID)
 			}
 		}
