@@ -11,7 +11,8 @@ import (
 )
 
 // This file keeps a state that is replaced although it may be needed. It renames the state, because a damaged one
-// cannot be copied. The result is a directory that Inspect and Recover accept. It has no log, so Open does not.
+// cannot be copied. The result is a directory that Recover accepts unless the state's files are damaged. It has no log,
+// so Open does not.
 //
 // Readers may use the old engine long after its replacement, and a crash may come in between. So the directory
 // is prepared beforehand as keeping-ENGINE-NAME. When the store deletes ENGINE, now or in a later Open, keepingFS
