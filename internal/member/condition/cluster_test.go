@@ -151,7 +151,9 @@ func (c *cluster) step(i int) error {
 		}
 	}
 	step := Next(&s)
-	target := func() int { return slices.IndexFunc(c.members, func(m member) bool { return m.id == step.Peers[0].ID }) }
+	target := func() int {
+		return slices.IndexFunc(c.members, func(m member) bool { return m.id == step.Peers[0].ID })
+	}
 	switch self.waits = false; step.Action {
 	case Nothing:
 		return nil
