@@ -16,6 +16,7 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
+// lead makes a member the leader.
 func (c *Cluster) lead(i int) {
 	c.t.Helper()
 	if err := c.DB(i).TransferLeadership(c.t.Context(), c.in.At(i).ID); err != nil {

@@ -26,8 +26,8 @@ var ofMembers = []mutant{
 	{
 		name: "a non-voter is promoted before it has caught up",
 		file: "internal/member/membership/changes.go",
-		old:  "if why := m.lacks(id); why != \"\" {",
-		new:  "if why := m.lacks(id); why == \"?\" {",
+		old:  "if why != \"\" {\n\t\treturn table, notYet",
+		new:  "if why == \"?\" {\n\t\treturn table, notYet",
 		by:   trial{pkg: "tests/cluster", run: "^TestAddVoterGivesUp$", why: `m3 is unreachable: .*, outcome`},
 	},
 	{

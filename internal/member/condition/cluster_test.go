@@ -191,7 +191,7 @@ func (c *cluster) step(i int) error {
 }
 
 func replace(self, source *member) error {
-	keeping := Keep(self.grade(), self.disputed, slices.Contains(self.sources, source.id))
+	keeping := Replaced{Grade: self.grade(), Disputed: self.disputed, Copy: slices.Contains(self.sources, source.id), Others: 2}.Keeping()
 	switch {
 	case !source.up || source.ailment > diskFull:
 		return fmt.Errorf("%s copies %s, which cannot send", self.id, source.id)

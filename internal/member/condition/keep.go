@@ -9,13 +9,22 @@ const (
 	KeepForOperator                  // it stays until an operator deletes it
 )
 
-// Keep decides about a state that is about to be replaced. disputed is true if members have differed without a majority
-// since all voters were last compared. copied is true if the state is an uncompared copy of the one that replaces it.
-func Keep(g Grade, disputed, copied bool) Keeping {
+// Replaced describes a state that is about to be replaced.
+type Replaced struct {
+	Grade    Grade
+	Disputed bool // members have differed without a majority since all voters were last compared
+	Copy     bool // it is an uncompared copy of the state that replaces it
+	Others   int  // how many other voters there are
+}
+
+// Keeping decides what becomes of the state.
+func (r Replaced) Keeping() Keeping {
 	switch {
-	case g == Outvoted, disputed && !copied:
+	case r.Grade == Outvoted, r.Disputed && !r.Copy:
 		return KeepForOperator
-	case g >= Damaged:
+	case r.Grade == Unusable && r.Others < 2 && !r.Copy: // its successor can only be compared with its own source
+		return KeepForOperator
+	case r.Grade >= Damaged:
 		return KeepUntilCompared
 	}
 	return Discard

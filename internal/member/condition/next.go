@@ -82,7 +82,7 @@ func Next(s *Situation) Step {
 // another member would hold up writes until it has failed.
 func Successors(peers []Peer) []Peer {
 	peers = slices.DeleteFunc(slices.Clone(peers), func(p Peer) bool { return p.Err != nil || p.Nonvoter || !p.Ready })
-	slices.SortStableFunc(peers, func(a, b Peer) int { return cmp.Compare(a.Grade, b.Grade) })
+	slices.SortStableFunc(peers, func(a, b Peer) int { return cmp.Compare(max(a.Grade, Well), max(b.Grade, Well)) })
 	return peers
 }
 

@@ -49,6 +49,21 @@ func TestNext(t *testing.T) {
 	}
 }
 
+// TestKeepingAmongTwo checks that a state which was never compared outlasts a comparison that cannot fail.
+func TestKeepingAmongTwo(t *testing.T) {
+	for r, want := range map[Replaced]Keeping{
+		{Grade: Unusable, Others: 1}:             KeepForOperator,
+		{Grade: Unusable, Others: 1, Copy: true}: KeepUntilCompared,
+		{Grade: Unusable, Others: 2}:             KeepUntilCompared,
+		{Grade: Damaged, Others: 1}:              KeepUntilCompared,
+		{Grade: Well, Others: 1}:                 Discard,
+	} {
+		if got := r.Keeping(); got != want {
+			t.Errorf("%+v: %d, want %d", r, got, want)
+		}
+	}
+}
+
 // TestWire checks that a condition survives the protocol, and what remains of it for v0.1.0.
 func TestWire(t *testing.T) {
 	for grade, old := range map[Grade]Grade{Flawed: Well, DiskFull: Well, Damaged: Damaged, Unusable: Damaged, Outvoted: Damaged} {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	iofs "io/fs"
+	"slices"
 
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
@@ -55,7 +56,9 @@ func (d *Dir) Replace(source string, swap func() error) (err error) {
 		sources = d.memberIDs()
 	}
 	var prepared []string
-	switch condition.Keep(grade, before.Disputed, source != "" && source == before.copyOf) {
+	others := slices.DeleteFunc(membersOf(d.State), func(m kv.Member) bool { return m.Nonvoter || m.ID == c.ID })
+	old := condition.Replaced{Grade: grade, Disputed: before.Disputed, Copy: source != "" && source == before.copyOf, Others: len(others)}
+	switch old.Keeping() {
 	case condition.KeepForOperator:
 		prepared, err = d.prepareKeeping(keptPrefix)
 	case condition.KeepUntilCompared:

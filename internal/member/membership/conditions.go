@@ -47,8 +47,8 @@ func (g *Group) conditionOf(ctx context.Context, m kv.Member) condition.Peer {
 	return p
 }
 
-// Successor returns the voter that should lead after this member. It is zero if raft must choose, because
-// none is known to be fit and up to date. Unlike Conditions, it does not wait for members that are down.
+// Successor returns the voter that should lead after this member: the fittest that is up to date. It is zero if raft should
+// choose. Unlike Conditions, it does not wait for members that are down.
 func (g *Group) Successor() kv.Member {
 	var peers []condition.Peer
 	for _, m := range g.Members() {
