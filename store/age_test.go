@@ -3,6 +3,7 @@ package store
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -263,6 +264,36 @@ func TestGarbageOutlivesView(t *testing.T) {
 		l.wait(time.Minute)
 		if size, err := l.s.Size(); err != nil || size > 6*mb {
 			t.Errorf("%d bytes are left, %v", size, err)
+		}
+	})
+}
+
+// TestDamageEndsCollection checks that the store does not keep copying a segment up to a value that it cannot read.
+func TestDamageEndsCollection(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := &life{loader: memLoader(t, Options{OnDamage: func() {}}), sizes: map[string]int{}}
+		l.each(0, 12, func(int) *command.Op { return l.set("document", mb) })
+		l.each(0, 8000, func(i int) *command.Op { return l.set(fmt.Sprint("record/", i), 1000) })
+		if _, err := l.s.Flush(); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		fs, e := l.s.opts.FS, l.s.eng.Load()
+		names, _ := fs.List(e.Dir)
+		newest := slices.Max(slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, ".blob") }))
+		info, err := fs.Stat(fs.PathJoin(e.Dir, newest))
+		if err != nil {
+			t.Fatal(err)
+		}
+		flipBit(t, fs, fs.PathJoin(e.Dir, newest), info.Size()/2)
+		l.wait(3 * roundDelay)
+		if l.s.Damage() == nil {
+			t.Fatal("the collector has not met the damage")
+		}
+		tables := e.TablesCreated()
+		if l.wait(5 * roundDelay); e.TablesCreated() > tables {
+			t.Errorf("the damaged store has written %d more tables", e.TablesCreated()-tables)
 		}
 	})
 }

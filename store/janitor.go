@@ -136,6 +136,15 @@ func removeSegments(ctx context.Context, e *database) error {
 	if removed, err := e.index.Remove(ctx, e.index.Compacted(), false); !removed {
 		return err
 	}
+	return collect(ctx, e)
+}
+
+// collect frees garbage, unless the state is damaged. It would then copy the same changes in each round, and fail at
+// the same one.
+func collect(ctx context.Context, e *database) error {
+	if e.damage.Load() != nil {
+		return nil
+	}
 	return e.index.Collect(ctx, index.UsualPart)
 }
 
@@ -152,7 +161,7 @@ func (j *janitor) round(ctx context.Context, e *database) error {
 			return err
 		}
 	}
-	if err := e.index.Collect(ctx, index.UsualPart); err != nil {
+	if err := collect(ctx, e); err != nil {
 		return err
 	}
 	now := progress{applied: j.s.State().Index, indexed: x.Indexed(), cleared: x.Cleared()}
