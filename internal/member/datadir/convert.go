@@ -297,6 +297,9 @@ func (l oldLog) FirstIndex() (uint64, error) { return l.First, nil }
 func (l oldLog) LastIndex() (uint64, error)  { return l.Last, nil }
 
 func (l oldLog) GetLog(index uint64, out *raft.Log) error {
+	if index == 0 || index < l.First || index > l.Last {
+		return raft.ErrLogNotFound
+	}
 	e, err := l.Entry(index)
 	*out = raft.Log{Index: e.Index, Term: e.Term, Type: raft.LogType(e.Type), Data: e.Data, Extensions: e.Extensions, AppendedAt: e.AppendedAt}
 	return err
