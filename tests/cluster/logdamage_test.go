@@ -69,9 +69,11 @@ func (c *Cluster) flipInLog(i int, key string, head bool) {
 // crashAheadOfState crashes a member whose log has the keys "intact", "hidden" and "last", which its state lacks.
 func (c *Cluster) crashAheadOfState(i int) {
 	c.t.Helper()
+	time.Sleep(8 * electionTimeout) // a member flushes whenever the cluster records a start or raises its format
 	c.flush(i)
 	for _, key := range []string{"intact", "hidden", "last"} {
 		c.put(i, key)
+		synctest.Wait() // for a frame of its own. If time passed instead, the member might take a snapshot, which flushes.
 	}
 	c.Crash(i)
 }
