@@ -61,7 +61,7 @@ func publicPackages(t tree) (packageSet, error) {
 
 // apiBreaks returns the changes that apidiff finds incompatible.
 //
-// There is one exception. The client interface that gRPC generates for a service gains a method
+// There are two exceptions. One is described at onlyMoved. The client interface that gRPC generates for a service gains a method
 // with each new RPC, and the generator offers no way to avoid that. Without the exception, no
 // service could ever grow. A program that implements such an interface must embed it.
 func apiBreaks(old, now packageSet, clientMethods map[string]bool) (out []string) {
@@ -72,10 +72,22 @@ func apiBreaks(old, now packageSet, clientMethods map[string]bool) (out []string
 		}
 		for _, c := range apidiff.Changes(old[path], now[path]).Changes {
 			name, added := strings.CutSuffix(c.Message, ": added")
-			if !c.Compatible && !(added && clientMethods[path+"."+name]) {
+			if !c.Compatible && !onlyMoved(c.Message) && !(added && clientMethods[path+"."+name]) {
 				out = append(out, path+": "+c.Message)
 			}
 		}
 	}
 	return out
+}
+
+var (
+	typeChange = regexp.MustCompile(`^[\w.()*]+: changed from (.+) to (.+)$`)
+	room       = regexp.MustCompile(`/internal/(\w+/)+`)
+)
+
+// onlyMoved reports whether a message of apidiff is about nothing but a package that has moved within internal/.
+// No program can import such a package, so none contains its path.
+func onlyMoved(message string) bool {
+	m := typeChange.FindStringSubmatch(message)
+	return m != nil && m[1] != m[2] && room.ReplaceAllString(m[1], "/internal/") == room.ReplaceAllString(m[2], "/internal/")
 }
