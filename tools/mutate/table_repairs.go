@@ -35,7 +35,7 @@ var ofRepairs = []mutant{
 		file: "internal/member/condition/condition.go",
 		old:  "MaySend() bool { return g <= DiskFull }",
 		new:  "MaySend() bool { return g <= DiskFull && g != Flawed }",
-		by:   trial{pkg: "internal/member/condition", run: "^TestEveryClusterOfThree$", why: `is not well, although the right state is known`},
+		by:   trial{pkg: "internal/member/condition", run: "^TestFlawedStateIsUsable$", why: `the intact state is not used`},
 	},
 	{
 		name: "a leader with a full disk keeps the leadership",

@@ -79,3 +79,13 @@ func TestWire(t *testing.T) {
 		t.Errorf("an unknown grade became %v", g)
 	}
 }
+
+// TestFlawedStateIsUsable checks that damage outside the state does not keep the only intact state from other members.
+// The clusters of cluster_test.go cannot show that, because their members always succeed in deleting a damaged log file.
+func TestFlawedStateIsUsable(t *testing.T) {
+	for _, f := range []Facts{{HasPeers: true, LogDamage: errFault}, {HasPeers: true, EarlierDamage: errFault}} {
+		if g, _ := f.Grade(); !g.MaySend() || !g.MayRead() || !g.MayApply() {
+			t.Errorf("%+v: the intact state is not used", f)
+		}
+	}
+}
