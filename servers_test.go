@@ -64,7 +64,7 @@ func mountThree(t *testing.T) []*mounted {
 // streams, and that a store that was closed while its server keeps running returns ErrClosed to
 // clients.
 func TestWrongOrder(t *testing.T) {
-	sweep.Long(t, "waits for the rotation of streams")
+	sweep.Alone(t, "waits for the rotation of streams")
 	nodes := mountThree(t)
 	ctx := t.Context()
 	for i, n := range nodes {

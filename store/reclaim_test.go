@@ -168,7 +168,7 @@ func TestReclaimSkipsSmallGarbage(t *testing.T) {
 // TestReclaimNeedsLittleSpace checks that Reclaim does not need free space in proportion to the
 // state. Members call Reclaim when the disk is nearly full, and they stop if a flush finds no space.
 func TestReclaimNeedsLittleSpace(t *testing.T) {
-	sweep.Long(t, "writes 350 MB")
+	sweep.Alone(t, "writes 350 MB")
 	for name, c := range map[string]struct {
 		changes, size int
 		key           func(change int) int

@@ -142,7 +142,7 @@ func TestCertificatesAreRenewed(t *testing.T) {
 		run(t, 23)
 		return
 	}
-	sweep.Long(t, "writes for a long virtual time")
+	sweep.Alone(t, "writes for a long virtual time")
 	synctest.Test(t, func(t *testing.T) { run(t, 9) })
 }
 
@@ -150,7 +150,7 @@ func TestCertificatesAreRenewed(t *testing.T) {
 // expire during the transfer. The snapshot must be sent only once, and no write may fail.
 func TestSnapshotOutlivesCertificates(t *testing.T) {
 	t.Parallel()
-	sweep.Long(t, "writes for a long virtual time")
+	sweep.Alone(t, "writes for a long virtual time")
 	synctest.Test(t, func(t *testing.T) {
 		certs := newCertificates(t, 5*time.Second)
 		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {

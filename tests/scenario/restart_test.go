@@ -19,7 +19,7 @@ import (
 // no matter how long it was away.
 func TestRollingRestart(t *testing.T) {
 	if os.Getenv("REPLKV_RESTARTS") == "" {
-		sweep.Long(t, "builds and restarts processes")
+		sweep.Alone(t, "builds and restarts processes")
 	}
 	// The limit is longer than the 1 s that we promise, because other tests may be running at the same
 	// time. Set REPLKV_RESTARTS only if the machine is otherwise idle.

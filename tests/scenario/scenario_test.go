@@ -19,7 +19,7 @@ import (
 // writes, and the cluster survives a SIGKILL of the leader, a long outage of one node, and a
 // SIGKILL of all nodes at once.
 func TestProcesses(t *testing.T) {
-	sweep.Long(t, "builds and kills processes")
+	sweep.Alone(t, "builds and kills processes")
 	c := newCluster(t)
 	ctx := t.Context()
 	lead, followers := c.leader()

@@ -1,5 +1,5 @@
-// Package sweep selects how much of a long test runs. By default, a test tries a sample of its cases,
-// with fixed seeds. With REPLKV_EXHAUSTIVE=1, it tries all of them, with fresh seeds.
+// Package sweep selects which tests run, and how much of each. By default, a test tries a sample of its
+// cases, with fixed seeds. With REPLKV_EXHAUSTIVE=1, it tries all of them, with fresh seeds.
 package sweep
 
 import (
@@ -20,11 +20,3 @@ func Size[T any](sample, all T) T {
 
 // Seed returns a fresh seed in an exhaustive run, and 0 otherwise. The test must print it if it fails.
 func Seed() uint64 { return Size(0, rand.Uint64N(1<<32)) }
-
-// Long skips a test that cannot be sampled, unless the run is exhaustive. Add the name of such a test
-// to the step long of .ci/run, so that it still runs for each change.
-func Long(t interface{ Skipf(string, ...any) }, why string) {
-	if !Exhaustive() {
-		t.Skipf("%s; set REPLKV_EXHAUSTIVE=1", why)
-	}
-}
