@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"slices"
 	"time"
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/upkeep/timeline"
 	"github.com/replkv/replkv/kv"
@@ -56,7 +56,7 @@ const maxBackups = 2
 func (db *DB) Backup(ctx context.Context, w io.Writer, opts ...ReadOption) (BackupInfo, error) {
 	o := readOptions(opts)
 	fail := func(err error) (BackupInfo, error) {
-		return BackupInfo{}, db.callError(ctx, "Backup", OutcomeNotDone, err)
+		return BackupInfo{}, db.calls.Failed(ctx, "Backup", OutcomeNotDone, err)
 	}
 	if o.Revision != 0 {
 		return fail(fmt.Errorf("%w: Backup always saves the newest revision, so it cannot be combined with AtRevision", ErrInvalidArgument))
@@ -69,7 +69,7 @@ func (db *DB) Backup(ctx context.Context, w io.Writer, opts ...ReadOption) (Back
 		if info, err = backupInfo(s); err != nil {
 			return err
 		}
-		db.log.Info("backup started", "revision", info.Revision, "bytes", info.Bytes, "by", caller(ctx))
+		db.log.Info("backup started", "revision", info.Revision, "bytes", info.Bytes, "by", call.Origin(ctx))
 		return write(w)
 	})
 	if err != nil {
@@ -337,41 +337,6 @@ func (db *DB) newUploader() *timeline.Uploader {
 		return nil
 	}
 	return timeline.New(timeline.Config{Archive: db.cfg.Archive, State: db.state, Log: db.dir.Log, Node: db.node, Origin: db.dir.Origin(),
-		Directories: db.directories, Backup: db.withBackup, Generation: db.fsm.Generation, DiskFull: db.quota.DiskFull,
+		Directories: db.group.Directories, Backup: db.withBackup, Generation: func() uint64 { return db.generation.Load().number }, DiskFull: db.quota.DiskFull,
 		LookBytes: db.cfg.SnapshotLogBytes / 4, SmallPieces: db.cfg.edges().SmallPieces, Logger: db.log, Failing: db.failing})
-}
-
-// directories implements timeline.Config.Directories.
-func (db *DB) directories() [][16]byte {
-	own := db.dir.Identity.Claim().Incarnation
-	if m, _ := db.state.Member(db.cfg.ID); m.Incarnation != own {
-		return nil
-	}
-	ids := [][16]byte{own}
-	for _, s := range db.node.Configuration().Servers {
-		if m, _ := db.state.Member(string(s.ID)); m.Incarnation != [16]byte{} && !slices.Contains(ids, m.Incarnation) {
-			ids = append(ids, m.Incarnation)
-		}
-	}
-	return ids
-}
-
-// flushPatience is how long Shutdown waits for the archive.
-const flushPatience = 2 * time.Second
-
-// flushArchive uploads the last writes. It leaves half of the caller's time to the rest of Shutdown.
-func (db *DB) flushArchive(ctx context.Context) {
-	if db.uploader == nil || db.ctx.Err() != nil {
-		return
-	}
-	patience := flushPatience
-	if end, ok := ctx.Deadline(); ok {
-		patience = min(patience, time.Until(end)/2)
-	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if !db.uploader.Flush(ctx) {
-		s := db.uploader.Status()
-		db.log.Warn("stopping although the archive lacks the newest writes", "lag", s.Lag, "error", s.Err)
-	}
 }

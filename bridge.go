@@ -44,7 +44,7 @@ func (b bridged) Events(ctx context.Context, rev Revision) ([]Event, error) {
 
 func (b bridged) Reclaim(ctx context.Context) error {
 	if err := b.db.quota.ReclaimNow(ctx); err != nil {
-		return b.db.callError(ctx, "Reclaim", OutcomeNotDone, err)
+		return b.db.calls.Failed(ctx, "Reclaim", OutcomeNotDone, err)
 	}
 	return nil
 }

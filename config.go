@@ -23,6 +23,8 @@ import (
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/member/quota"
+	"github.com/replkv/replkv/internal/member/write"
+	"github.com/replkv/replkv/internal/upkeep/certificate"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/raftlog"
 )
@@ -222,12 +224,14 @@ type LogStore interface {
 	raft.StableStore
 }
 
-// The highest limits that a Config may set. They exist because a log entry must fit into one
-// message.
-const (
-	mostKeyBytes   = 64 << 10
-	mostValueBytes = 3 << 20
-)
+// writeLimits returns the limits for the writes that arrive at this member.
+func (c *Config) writeLimits() write.Limits {
+	return write.Limits{KeyBytes: c.MaxKeyBytes, ValueBytes: c.MaxValueBytes, TxnOps: c.MaxTxnOps}
+}
+
+func (c *Config) peerTLS() certificate.Settings {
+	return certificate.Settings{TLS: c.PeerTLS, CAs: c.PeerCAs, ID: c.PeerID, Insecure: c.InsecurePeers}
+}
 
 // localID is the ID of a member without a network.
 const localID = "local"
@@ -296,7 +300,7 @@ func (c *Config) checkNetwork() error {
 	if c.Listen != "" && c.Listener != nil {
 		return fmt.Errorf("%w: set either Listen or Listener, not both", ErrInvalidConfig)
 	}
-	if err := c.checkPeerTLS(); err != nil {
+	if err := c.peerTLS().Validate(c.Addr); err != nil {
 		return err
 	}
 	if len(c.InitialCluster) > 0 && len(c.Join) > 0 {
@@ -373,8 +377,8 @@ func (c Config) limits() (Config, error) {
 			wrong = append(wrong, fmt.Sprintf("%s %d is not between %d and %d", name, v, low, high))
 		}
 	}
-	check("MaxKeyBytes", int64(c.MaxKeyBytes), 1, mostKeyBytes)
-	check("MaxValueBytes", int64(c.MaxValueBytes), 1, mostValueBytes)
+	check("MaxKeyBytes", int64(c.MaxKeyBytes), 1, write.MostKeyBytes)
+	check("MaxValueBytes", int64(c.MaxValueBytes), 1, write.MostValueBytes)
 	check("MaxTxnOps", int64(c.MaxTxnOps), 1, 100_000)
 	check("MaxWatches", int64(c.MaxWatches), 1, math.MaxInt32)
 	check("MaxInFlightBytes", c.MaxInFlightBytes, 4<<20, 1<<40)
@@ -513,13 +517,4 @@ func (c *Config) listenByDefault() {
 	default:
 		c.Listen = peerlist.ListenAddr(c.Addr)
 	}
-}
-
-// serveSecretHolders mounts the data and admin services on the DB's own server, which with a secret
-// accepts connections only from its holders.
-func (db *DB) serveSecretHolders() error {
-	if db.cfg.Secret == "" {
-		return nil
-	}
-	return errors.Join(db.RegisterClient(db.server, LongLeases()), db.RegisterAdmin(db.server))
 }

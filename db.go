@@ -10,12 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/lease"
@@ -23,6 +23,7 @@ import (
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/member/watch"
+	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/internal/serve/service"
 	"github.com/replkv/replkv/internal/upkeep/certificate"
 	"github.com/replkv/replkv/internal/upkeep/integrity"
@@ -48,21 +49,22 @@ type DB struct {
 	quota  *quota.Quota
 	peers  membership.Handler
 
+	generation atomic.Pointer[generation] // of the state
+
 	keeper   *integrity.Keeper
 	uploader *timeline.Uploader // nil without an archive
 
-	writes      *session.Writer
-	sessions    atomic.Uint64 // number of sessions opened since Open for this member's own writes
-	remoteBytes atomic.Int64  // total size of remote clients' batches that are in progress
-	watches     *watch.Hub
-	turns       verbs.Turns // for Updates
-	events      *events
-	failing     *failing.Board
-	counts      counts
-	limits      limits
-	readers     *wait.Pool    // runs reads that may wait for the disk
-	backups     chan struct{} // semaphore that limits concurrent backups to maxBackups
-	leaseLists  chan struct{} // semaphore; see maxLeaseLists
+	calls      *call.Calls
+	writer     *write.Writer
+	session    *session.Writer // of this member's own writes
+	watches    *watch.Hub
+	turns      verbs.Turns // for Updates
+	events     *events
+	failing    *failing.Board
+	counts     counts
+	readers    *wait.Pool    // runs reads that may wait for the disk
+	backups    chan struct{} // semaphore that limits concurrent backups to maxBackups
+	leaseLists chan struct{} // semaphore; see maxLeaseLists
 
 	certificate *certificate.Watch
 	began       time.Time // when Open was called
@@ -151,7 +153,7 @@ func (db *DB) Ready(ctx context.Context) error {
 	for {
 		err := db.await(ctx, "Ready", &kv.ReadOptions{})
 		if id, _, _ := db.node.Leader(); id == "" && db.ctx.Err() == nil && errors.Is(err, context.Canceled) && !errors.Is(err, ErrNoLeader) {
-			return db.wrap("Ready", OutcomeNotDone, fmt.Errorf("%w (%w)", db.noLeader(), kv.Ended(ctx)))
+			return db.calls.Wrap("Ready", OutcomeNotDone, fmt.Errorf("%w (%w)", db.calls.NoLeader(), kv.Ended(ctx)))
 		}
 		if _, limited := ctx.Deadline(); err == nil || limited || ctx.Err() != nil || db.ctx.Err() != nil {
 			return err
@@ -196,46 +198,18 @@ func (db *DB) Close() error {
 // first, it closes the store immediately and returns ctx's error. Call it before the gRPC server's
 // GracefulStop.
 func (db *DB) Shutdown(ctx context.Context) error {
-	db.writes.Close()
-	err := db.drain(ctx)
+	db.session.Close()
+	err := db.session.Drain(ctx, db.ctx)
 	if err == nil {
-		db.flushArchive(ctx)
-		err = db.handOver(ctx)
+		if db.uploader != nil && db.ctx.Err() == nil {
+			db.uploader.Finish(ctx)
+		}
+		err = db.group.Resign(ctx)
 	}
 	if err != nil {
-		err = ctxError(ctx, err)
+		err = call.WithCtx(ctx, err)
 	}
 	return errors.Join(err, db.Close())
-}
-
-func (db *DB) drain(ctx context.Context) error {
-	for !db.writes.Drained() && db.ctx.Err() == nil {
-		if ctx.Err() != nil {
-			return kv.Ended(ctx)
-		}
-		wait.Retry(ctx, nil)
-	}
-	return nil
-}
-
-// handOver transfers leadership to another voter if this member is the leader and another voter
-// exists. If the transfer fails, it logs a warning and returns nil.
-func (db *DB) handOver(ctx context.Context) error {
-	if db.ctx.Err() != nil || db.node.Raft().State() != raft.Leader || len(db.node.Voters()) < 2 {
-		return nil
-	}
-	to := db.group.Successor()
-	select {
-	case err := <-db.node.HandOver(to.ID, to.Addr):
-		if err != nil {
-			db.log.Warn("leadership transfer failed", "error", err)
-		}
-		return nil
-	case <-ctx.Done():
-		return kv.Ended(ctx)
-	case <-db.ctx.Done():
-		return nil
-	}
 }
 
 // teardownPatience limits each wait in teardown, because operations on a hanging disk may never
@@ -252,7 +226,7 @@ func (db *DB) teardown() {
 	}
 	defer close(db.gone)
 	var errs []error
-	db.writes.Close()
+	db.session.Close()
 	db.node.Close()
 	if db.server != nil {
 		db.server.Stop()

@@ -1,11 +1,16 @@
 package replkv
 
 import (
-	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/feed"
+	"github.com/replkv/replkv/internal/member/lease"
+	"github.com/replkv/replkv/internal/member/membership"
 )
 
 // EventListener contains functions that the store calls to inform operators. Any of them may be
@@ -64,55 +69,24 @@ type QuotaEvent struct {
 type events struct {
 	to      *EventListener
 	failing *failing.Board
-	queue   chan func()
+	queue   wait.Queue
 }
 
 // maxEvents is how many events can be queued for delivery.
 const maxEvents = 512
 
 func newEvents(to *EventListener, board *failing.Board) *events {
-	return &events{to: to, failing: board, queue: make(chan func(), maxEvents)}
+	return &events{to: to, failing: board, queue: make(wait.Queue, maxEvents)}
 }
 
 var errSlowListener = errors.New("the listener is too slow")
 
 func (e *events) add(call func()) {
 	var err error
-	select {
-	case e.queue <- call:
-	default:
+	if !e.queue.Add(call) {
 		err = errSlowListener
 	}
 	e.failing.Report("event dropped", err)
-}
-
-// run delivers events until ctx is done. It then calls Stopped with the result of cause.
-func (e *events) run(ctx context.Context, cause func() error) {
-	for {
-		select {
-		case call := <-e.queue:
-			call()
-		case <-ctx.Done():
-			e.last(cause())
-			return
-		}
-	}
-}
-
-// last delivers the events that are still queued, and then calls Stopped.
-func (e *events) last(cause error) {
-	for {
-		select {
-		case call := <-e.queue:
-			call()
-			continue
-		default:
-		}
-		break
-	}
-	if f := e.to.Stopped; f != nil {
-		f(cause)
-	}
 }
 
 func (e *events) leader(x Election) {
@@ -144,3 +118,36 @@ func (e *events) quota(x QuotaEvent) {
 		e.add(func() { f(x) })
 	}
 }
+
+// observer passes on what the consensus node sees.
+type observer struct {
+	group  *membership.Group
+	leases *lease.Leases
+	feeds  *feed.Feeds
+	events *events
+	counts *counts
+	log    *slog.Logger
+}
+
+func (o observer) Looked() {
+	o.leases.Update()
+	o.feeds.ReleaseDeposed()
+}
+
+func (o observer) Elected(e consensus.Election, again bool) {
+	o.group.Elected()
+	if e.LeaderID != "" && !again {
+		o.counts.leaderChanges.Add(1)
+		o.log.Info("new leader", "leader", e.LeaderID, "term", e.Term, "why", e.Reason)
+	}
+	o.events.leader(Election(e))
+}
+
+func (o observer) Matched(id string, matched, last uint64) {
+	o.feeds.Matched(id, matched)
+	o.group.Matched(id, matched, last)
+}
+
+func (o observer) Reached(id string, err error)       { o.group.Reached(id, err) }
+func (o observer) Stored(began time.Time)             { o.counts.syncLatency.Since(began) }
+func (o observer) Stalled(d time.Duration, over bool) { o.events.stall(StallEvent{For: d, Over: over}) }

@@ -17,7 +17,12 @@ import (
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/feed"
+	"github.com/replkv/replkv/internal/member/lease"
+	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/internal/member/watch"
+	"github.com/replkv/replkv/internal/upkeep/compactor"
 	"github.com/replkv/replkv/internal/upkeep/integrity"
+	"github.com/replkv/replkv/internal/upkeep/timeline"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
 )
@@ -32,23 +37,23 @@ type fsm struct {
 	ctx    context.Context // of the store
 	cfg    *Config
 	dir    *datadir.Dir
-	node   *consensus.Node // set before raft starts
+	node   *consensus.Node
 	events *events
 	counts *counts
 
-	diskFull   func() bool // reports whether this member's disk is nearly full
-	published  func()      // called after each change to the state
-	degraded   func()      // called after the grade has risen
-	configured func()      // called after each membership change
+	// These parts are told of changes.
+	group    *membership.Group
+	leases   *lease.Leases
+	watches  *watch.Hub
+	uploader *timeline.Uploader // nil without an archive
+	log      *compactor.Log
 
-	logBytes atomic.Int64  // size of the log entries applied since the last snapshot
-	wake     chan struct{} // receives a value when a snapshot is due; capacity 1
-	feeds    feed.Feeds    // followers that are receiving the state
-	rate     feed.Rate     // shared by all feeds
+	feeds feed.Feeds // followers that are receiving the state
+	rate  feed.Rate  // shared by all feeds
 
 	applying   wait.Lock // held while entries are applied or the state is replaced
 	handed     atomic.Uint64
-	generation atomic.Pointer[generation]
+	generation *atomic.Pointer[generation]
 
 	mu       sync.Mutex // protects the fields below
 	incoming *store.Incoming
@@ -63,10 +68,9 @@ type generation struct {
 }
 
 var (
-	_ integrity.FSM      = (*fsm)(nil)
-	_ raft.BatchingFSM   = (*fsm)(nil)
-	_ raft.SnapshotStore = (*fsm)(nil)
-	_ raft.FSMSnapshot   = (*fsm)(nil)
+	_ integrity.FSM     = (*fsm)(nil)
+	_ consensus.Machine = (*fsm)(nil)
+	_ raft.FSMSnapshot  = (*fsm)(nil)
 )
 
 // Apply is never called, because raft prefers ApplyBatch.
@@ -105,7 +109,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	if err != nil {
 		f.fail(err)
 	}
-	f.counts.applyLatency.since(began)
+	f.counts.applyLatency.Since(began)
 	out := make([]any, len(results))
 	for i := range results {
 		out[i] = results[i]
@@ -113,7 +117,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	f.counts.appliedBytes.Add(uint64(bytes))
 	f.published()
 	f.counts.applied.Add(uint64(len(logs)))
-	f.grown(bytes)
+	f.log.Grown(bytes)
 	if configured {
 		f.configured()
 	}
@@ -197,25 +201,25 @@ func (f *fsm) Replaced() {
 }
 
 // Degraded implements integrity.FSM.
-func (f *fsm) Degraded() { f.degraded() }
+func (f *fsm) Degraded() { f.watches.Published() }
 
 // published wakes everything that is waiting for changes to the applied state.
-func (db *DB) published() {
-	if db.uploader != nil {
-		db.uploader.Applied(db.state.State(), int64(db.counts.appliedBytes.Load()))
+func (f *fsm) published() {
+	if f.uploader != nil {
+		f.uploader.Applied(f.dir.State.State(), int64(f.counts.appliedBytes.Load()))
 	}
-	db.group.Applied()
-	db.leases.Update()
-	db.node.Applied(db.state.State())
-	db.watches.Published()
+	f.group.Applied()
+	f.leases.Update()
+	f.node.Applied(f.dir.State.State())
+	f.watches.Published()
 }
 
 // configured puts a new membership into effect.
-func (db *DB) configured() {
-	table, err := db.group.Configured()
+func (f *fsm) configured() {
+	table, err := f.group.Configured()
 	if err != nil {
 		return // cannot happen: raft has already decoded the same bytes
 	}
-	db.log.Info("members changed", "index", table.Index, "table", table.Members)
-	db.events.membership(table)
+	f.cfg.Logger.Info("members changed", "index", table.Index, "table", table.Members)
+	f.events.membership(table)
 }

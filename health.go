@@ -10,6 +10,8 @@ import (
 
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/internal/upkeep/certificate"
 	"github.com/replkv/replkv/internal/upkeep/health"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
@@ -93,6 +95,72 @@ func (db *DB) HealthHandler() http.Handler {
 	return mux
 }
 
+// ScrubStatus describes a member's search for damaged files. See DB.Scrub.
+type ScrubStatus struct {
+	Running               bool
+	DoneBytes, TotalBytes int64     // of the current or the last scrub since Open
+	Passed                time.Time // when a scrub last found no damage; zero if unknown
+	// Damage wraps ErrCorrupt from the moment damage is found until it is repaired or a scrub passes, also across restarts.
+	// It is nil if no damage is known.
+	Damage error
+}
+
+func (db *DB) scrubStatus() ScrubStatus { return ScrubStatus(db.keeper.ScrubStatus()) }
+
+// Scrub verifies the checksums in this member's files, and then compares the items and leases of all members. It
+// reads at a limited rate, and Status shows its progress. RequestTimeout does not apply. If ctx is
+// done first, Scrub returns, and a scrub that has begun goes on. Each member also scrubs by itself; see
+// Config.ScrubInterval.
+//
+// Scrub returns ErrCorrupt if a file is damaged or if members differ. The member in question then repairs itself
+// if it can; see docs/damage.md. Scrub needs no quorum: if a member cannot be compared, it returns nil, and
+// Status.Comparison.Unknown says why.
+func (db *DB) Scrub(ctx context.Context) error {
+	call, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(db.ctx, cancel)()
+	err := db.keeper.Scrub(call)
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return db.calls.Wrap("Scrub", OutcomeNotDone, ctx.Err())
+	case db.ctx.Err() != nil:
+		err = db.stopped()
+	}
+	return db.calls.Wrap("Scrub", OutcomeNotDone, err)
+}
+
+// ComparisonStatus describes what a member has learned by comparing its state with those of the others. See
+// docs/damage.md.
+type ComparisonStatus struct {
+	// Agreed is when the log had last had the same effects on all members. This is checked every five election
+	// timeouts. DataAgreed is when a scrub last found the same items and leases on all members. Both are zero if
+	// that has not happened since Open.
+	Agreed, DataAgreed time.Time
+	// Items is how many items the current or the last scrub has compared.
+	Items int64
+	// Unknown says why the latest comparison has not covered all members. It is "" if it has.
+	Unknown string
+	// Difference wraps ErrCorrupt while other members are known to differ from this one.
+	Difference error
+	// Others is the damage or the difference that another member has just reported, or "".
+	Others string
+}
+
+// RepairStatus describes the repair of a member's damaged files, or of a state that differs from the majority's.
+type RepairStatus struct {
+	// Refusal wraps ErrCorrupt while the member serves no reads, because its state differs from the majority's, or
+	// is too damaged to apply entries. It still votes and appends. A single store refuses only writes.
+	Refusal error
+	Running bool  // the member is fetching another member's state
+	Repairs int   // completed since Open
+	Err     error // why the latest attempt has failed; nil if nothing needs a repair
+	// Kept lists the directories of states that were replaced after they had differed from others. They stay until
+	// an operator deletes them. Inspect and Recover accept them.
+	Kept []string
+}
+
 // judged implements health.Member.
 type judged struct{ db *DB }
 
@@ -125,7 +193,7 @@ func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 	}
 	f.Leader = health.Leader{ID: s.LeaderID, Err: report.Err, Grade: condition.Grade(report.Grade), Delay: report.Delay, Problem: report.Problem, Down: report.Down}
 	if len(members) == 0 {
-		f.NotJoined, f.Refused = db.noLeader(), db.group.Refused()
+		f.NotJoined, f.Refused = db.calls.NoLeader(), db.group.Refused()
 	}
 	if e := s.LastElection; e.Planned && e.LeaderID == "" {
 		f.Transfer = e.At
@@ -162,4 +230,23 @@ func (db *DB) condition() transport.Condition {
 	c.Problem, c.Down = l.Report()
 	c.Grade = uint8(grade)
 	return c
+}
+
+// leaders implements call.Member.
+type leaders struct {
+	*consensus.Node
+	group       *membership.Group
+	trans       *transport.Transport
+	certificate *certificate.Watch
+	alone       bool
+}
+
+func (l leaders) NoLeader() error {
+	if !l.alone && !l.trans.Registered() {
+		return fmt.Errorf("%w: the other members cannot reach this one: set Config.Listen, or call RegisterPeer", ErrNoLeader)
+	}
+	if why := l.certificate.Fault(); why != "" {
+		return fmt.Errorf("%w; the other members refuse this one: %s", l.group.NoLeader(), why)
+	}
+	return l.group.NoLeader()
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/lease"
+	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -30,17 +31,13 @@ func (db *DB) Grant(ctx context.Context, ttl time.Duration, opts ...GrantOption)
 		err = id.Validate()
 	}
 	if err != nil {
-		return 0, db.wrap("Grant", OutcomeNotDone, err)
+		return 0, db.calls.Wrap("Grant", OutcomeNotDone, err)
 	}
-	op := grantOp(id, ttl)
-	if _, err := db.write(ctx, "Grant", &op); err != nil {
+	op := write.Grant(id, ttl)
+	if _, err := db.writer.Do(ctx, "Grant", &op); err != nil {
 		return 0, err
 	}
 	return id, nil
-}
-
-func grantOp(id LeaseID, ttl time.Duration) command.Op {
-	return command.Op{Kind: command.Grant, Lease: uint64(id), TTL: command.Millis(ttl)}
 }
 
 // randomLease returns a random ID. The chance of a collision is negligible.
@@ -56,9 +53,9 @@ func randomLease() (id LeaseID) {
 // Revoke ends a lease and deletes its keys at a single revision. See kv.Lessor.
 func (db *DB) Revoke(ctx context.Context, id LeaseID) error {
 	if err := id.Validate(); err != nil {
-		return db.wrap("Revoke", OutcomeNotDone, err)
+		return db.calls.Wrap("Revoke", OutcomeNotDone, err)
 	}
-	_, err := db.write(ctx, "Revoke", &command.Op{Kind: command.Revoke, Lease: uint64(id)})
+	_, err := db.writer.Do(ctx, "Revoke", &command.Op{Kind: command.Revoke, Lease: uint64(id)})
 	return err
 }
 
@@ -110,14 +107,14 @@ func (db *DB) Leases(ctx context.Context) ([]LeaseInfo, error) {
 	for _, l := range db.state.Leases() {
 		ids = append(ids, l.ID)
 	}
-	ctx, cancel := db.deadline(ctx)
+	ctx, cancel := db.calls.Deadline(ctx)
 	defer cancel()
 	var out []LeaseInfo
 	for len(ids) > 0 {
 		n := min(len(ids), lease.MaxIDs)
 		states, err := db.leases.Ask(ctx, false, ids[:n])
 		if err != nil {
-			return nil, db.callError(ctx, name, OutcomeNotDone, err)
+			return nil, db.calls.Failed(ctx, name, OutcomeNotDone, err)
 		}
 		for i, s := range states {
 			if s.TTL > 0 { // otherwise, the lease has ended since its ID was read
@@ -133,12 +130,12 @@ func (db *DB) Leases(ctx context.Context) ([]LeaseInfo, error) {
 func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, calls *lease.Calls) (lease.State, error) {
 	err := id.Validate()
 	if err == nil {
-		err = db.check(ctx)
+		err = db.calls.Check(ctx)
 	}
 	if err != nil {
-		return lease.State{}, db.wrap(name, OutcomeNotDone, err)
+		return lease.State{}, db.calls.Wrap(name, OutcomeNotDone, err)
 	}
-	limit := db.limit(ctx)
+	limit := db.calls.Limit(ctx)
 	s, over, err := calls.Do(ctx, limit, id)
 	if over {
 		err = db.node.Ended(ctx, limit)
@@ -148,11 +145,11 @@ func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, calls *le
 	}
 	switch {
 	case err == nil && s.TTL == 0:
-		return s, db.wrap(name, OutcomeNotDone, fmt.Errorf("%w: %d", ErrLeaseNotFound, id))
+		return s, db.calls.Wrap(name, OutcomeNotDone, fmt.Errorf("%w: %d", ErrLeaseNotFound, id))
 	case err == nil:
 		return s, nil
 	case calls == db.leases.KeepAlives && !errors.Is(err, ErrOverloaded):
-		return s, db.callError(ctx, name, OutcomeUnknown, err)
+		return s, db.calls.Failed(ctx, name, OutcomeUnknown, err)
 	}
-	return s, db.callError(ctx, name, OutcomeNotDone, err)
+	return s, db.calls.Failed(ctx, name, OutcomeNotDone, err)
 }

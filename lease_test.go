@@ -3,26 +3,12 @@ package replkv
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"time"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
-	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/codec/wireerr"
 )
 
-// TestLeasesAreLimited checks that a Grant above the limit fails with a retryable error that states
-// the limit. It also checks that the TTL is limited.
-func TestLeasesAreLimited(t *testing.T) {
+func TestLeaseTTLIsLimited(t *testing.T) {
 	db := openSingle(t, t.TempDir())
-	err := db.statusError("Grant", &command.OpResult{Status: command.Full})
-	if code := status.Code(wireerr.ToStatus(err)); !errors.Is(err, ErrOverloaded) || OutcomeOf(err) != OutcomeNotDone || code != codes.ResourceExhausted ||
-		!strings.Contains(err.Error(), "1048576") {
-		t.Errorf("got %v (%v, %v)", err, OutcomeOf(err), code)
-	}
 	if _, err := db.Grant(t.Context(), MaxLongLeaseTTL+time.Second); !errors.Is(err, ErrInvalidArgument) {
 		t.Errorf("got %v", err)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -76,19 +77,19 @@ func (db *DB) checkMove() error {
 func (db *DB) changeMembers(ctx context.Context, op string, req *peerpb.ChangeRequest, opts []MemberOption) (Membership, error) {
 	o := kv.MemberOptionsOf(opts)
 	req.Conditional, req.IfIndex = o.Conditional, o.IfIndex
-	ctx, cancel := db.deadline(ctx)
+	ctx, cancel := db.calls.Deadline(ctx)
 	defer cancel()
 	if req.Spare = o.Spare && req.Kind == peerpb.ChangeKind_CHANGE_ADD_NONVOTER; req.Spare {
-		if err := db.needFormat(ctx, command.Format2); err != nil {
-			return Membership{}, db.callError(ctx, op, OutcomeNotDone, err)
+		if err := db.writer.NeedFormat(ctx, command.Format2); err != nil {
+			return Membership{}, db.calls.Failed(ctx, op, OutcomeNotDone, err)
 		}
 	}
 	table, err := db.group.Ask(ctx, req)
 	if err != nil {
-		err = db.callError(ctx, op, OutcomeOf(err), err)
+		err = db.calls.Failed(ctx, op, OutcomeOf(err), err)
 	}
 	if req.Kind != peerpb.ChangeKind_CHANGE_MEMBERS {
-		db.log.Info("membership change requested", "change", op, "peer", req.Id, "addr", req.Addr, "by", caller(ctx), "error", err)
+		db.log.Info("membership change requested", "change", op, "peer", req.Id, "addr", req.Addr, "by", call.Origin(ctx), "error", err)
 	}
 	return table, err
 }
@@ -104,42 +105,16 @@ func AsSpare() MemberOption { return kv.AsSpare() }
 // ErrUnsafeChange if a member runs an older release, or has not answered when ctx is done. See
 // docs/upgrading.md.
 func (db *DB) Upgrade(ctx context.Context) error {
-	if err := db.check(ctx); err != nil {
-		return db.wrap("Upgrade", OutcomeNotDone, err)
+	if err := db.calls.Check(ctx); err != nil {
+		return db.calls.Wrap("Upgrade", OutcomeNotDone, err)
 	}
-	ctx, cancel := db.deadline(ctx)
+	ctx, cancel := db.calls.Deadline(ctx)
 	defer cancel()
 	err := db.group.Upgrade(ctx, false)
 	if err != nil {
-		err = db.callError(ctx, "Upgrade", OutcomeOf(err), err)
+		err = db.calls.Failed(ctx, "Upgrade", OutcomeOf(err), err)
 	}
-	db.log.Info("upgrade requested", "by", caller(ctx), "format", db.group.Format(), "error", err)
-	return err
-}
-
-// needFormat returns nil once the cluster has at least the given format. It waits for a cluster
-// that raises its format by itself.
-func (db *DB) needFormat(ctx context.Context, format Format) error {
-	if format <= command.Format1 || db.group.Format() >= format {
-		return nil
-	}
-	ctx, cancel := db.deadline(ctx)
-	defer cancel()
-	err := db.group.Upgrade(ctx, true)
-	if db.group.Format() >= format {
-		return nil
-	}
-	if e, ok := errors.AsType[*Error](err); ok {
-		err = e.Err // the outcome of the upgrade is not that of the call
-	}
-	const advice = "%w: the call needs format %d, but the cluster has format %d; once all members run this release, call DB.Upgrade, run \"replkv upgrade\", or restart them with --auto-upgrade"
-	needed := fmt.Errorf(advice, ErrUpgradeNeeded, format, db.group.Format())
-	switch {
-	case err == nil, errors.Is(err, ErrUpgradeNeeded):
-		return needed
-	case errors.Is(err, ErrUnsafeChange):
-		return fmt.Errorf("%w (%v)", needed, err)
-	}
+	db.log.Info("upgrade requested", "by", call.Origin(ctx), "format", db.group.Format(), "error", err)
 	return err
 }
 

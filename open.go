@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge"
-	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/feed"
@@ -24,11 +25,15 @@ import (
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/member/watch"
+	"github.com/replkv/replkv/internal/member/write"
+	"github.com/replkv/replkv/internal/upkeep/certificate"
 	"github.com/replkv/replkv/internal/upkeep/compactor"
 	"github.com/replkv/replkv/internal/upkeep/health"
+	"github.com/replkv/replkv/internal/upkeep/integrity"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
 	"github.com/replkv/replkv/transport"
+	"github.com/replkv/replkv/transport/peerpb"
 )
 
 // Open opens the store in cfg.Dir, creating it if necessary. It uses only the local disk, unless
@@ -100,7 +105,7 @@ func (db *DB) open() (err error) {
 		undo = append(undo, db.listener.Close)
 	}
 	db.parts()
-	if err = db.node.Start(); err != nil {
+	if err = db.node.Start(db.fsm, db.group, observer{db.group, db.leases, &db.fsm.feeds, db.events, &db.counts, db.log}); err != nil {
 		return err
 	}
 	db.countInsecure(1)
@@ -140,13 +145,15 @@ func (c *Config) dataDir() datadir.Config {
 		Guard:    raftlog.GuardOptions{TrailingBytes: c.TrailingLogBytes, Deadline: c.WriteDeadline}}
 }
 
+// openTransport creates the transport before the parts, which send through it. It calls them back only once raft has
+// started. They are closures because transport.Config is released API.
 func (db *DB) openTransport() (err error) {
 	addr := cmp.Or(db.cfg.Addr, datadir.LocalAddr)
 	id := db.dir.Identity.Claim()
 	db.trans, err = transport.New(transport.Config{
 		ID: db.cfg.ID, Addr: addr,
 		Cluster: db.dir.Identity.Cluster(), Incarnation: id.Incarnation, Since: id.Since, Starts: membership.Starts(id.Starts), Release: db.cfg.release(),
-		Resolve:   func(id string) (string, bool) { return db.group.Resolve(id) }, // looked up lazily, because db.group is created after the transport
+		Resolve:   func(id string) (string, bool) { return db.group.Resolve(id) },
 		CheckPeer: func(id transport.Identity) error { return db.group.CheckPeer(id) },
 		CheckVote: func(last uint64) error { return db.group.CheckVote(last) },
 		CastVote: func(ctx context.Context, candidate string, req *raft.RequestVoteRequest) bool {
@@ -169,42 +176,57 @@ func (db *DB) openTransport() (err error) {
 	return err
 }
 
+func (db *DB) serveCompare(ctx context.Context, _ transport.Identity, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error) {
+	return db.keeper.Serve(ctx, req), nil
+}
+
+func (db *DB) sendState(ctx context.Context, to transport.Identity, index uint64, w io.Writer) error {
+	return db.keeper.SendState(ctx, to.From, index, w)
+}
+
 // unapplied returns the size of the entries that are committed but not applied yet. It must not be
 // called before raft has started.
 func (db *DB) unapplied() int64 {
 	return db.dir.Log.BytesFrom(max(db.state.State().Index, db.fsm.skipped())+1) - db.dir.Log.BytesFrom(db.node.Raft().CommitIndex()+1)
 }
 
-// parts creates the components that raft calls.
+// parts creates the parts of the member. Each receives only parts that exist already.
 func (db *DB) parts() {
 	db.events = newEvents(&db.cfg.Events, db.failing)
-	db.fsm = &fsm{ctx: db.ctx, cfg: &db.cfg, dir: db.dir, events: db.events, counts: &db.counts,
-		diskFull: func() bool { return db.quota.DiskFull() }, published: db.published, degraded: func() { db.watches.Published() }, configured: db.configured,
-		applying: wait.NewLock(), wake: make(chan struct{}, 1), rate: feed.Rate{PerSecond: db.cfg.SnapshotRateBytes}}
-	db.fsm.generation.Store(&generation{ended: make(chan struct{})})
-	db.fsm.feeds.Commit = func() uint64 { return db.node.Raft().CommitIndex() }
 	db.node = db.newNode()
-	db.fsm.node = db.node
 	db.turns.Leads = db.node.Leading
 	db.group = db.newGroup()
 	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans, db.failing)
-	db.peers = membership.NewHandler(db.group, db.leases, mostBatchBytes)
-	db.keeper = db.newKeeper()
+	db.peers = membership.NewHandler(db.group, db.leases, write.MostBatchBytes)
 	db.readers = wait.NewPool(db.ctx)
-	db.certificate = db.newCertificateWatch()
-	db.limits.ctx, db.limits.timeout = db.ctx, db.cfg.RequestTimeout
+	db.certificate = certificate.NewWatch(db.cfg.ID, db.cfg.peerTLS(), db.log, db.failing)
+	db.calls = call.New(db.ctx, db.cfg.RequestTimeout, db.cfg.Addr == "", leaders{db.node, db.group, db.trans, db.certificate, db.cfg.Addr == ""})
 	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Logger: db.log, Failing: db.failing, Ctx: db.ctx,
 		OnChange: func(exceeded bool, bytes int64) {
 			db.events.quota(QuotaEvent{Exceeded: exceeded, StateBytes: bytes, QuotaBytes: db.cfg.QuotaBytes})
 		}})
-	db.writes = session.New(session.Config{MaxQueued: db.cfg.MaxInFlightBytes, FullBatch: consensus.MaxEntryBytes, MaxBatch: db.cfg.maxBatchBytes(),
-		Open: db.openSession, Commit: db.node.Commit, Ended: db.node.Ended, NetworkTime: db.node.NetworkTime})
+	db.session = session.New(session.Config{MaxQueued: db.cfg.MaxInFlightBytes, FullBatch: consensus.MaxEntryBytes, MaxBatch: db.cfg.writeLimits().BatchBytes(),
+		Open: db.group.OpenSession, Commit: db.node.Commit, Ended: db.node.Ended, NetworkTime: db.node.NetworkTime})
+	db.writer = write.New(write.Config{Limits: db.cfg.writeLimits(), RemoteBytes: db.cfg.MaxInFlightBytes,
+		Calls: db.calls, Dir: db.dir, Node: db.node, Session: db.session, Group: db.group, Quota: db.quota, Logger: db.log})
 	db.watches = watch.NewHub(history{db.dir, db.diskFailed}, watch.Limits{Watchers: db.cfg.MaxWatches})
-	if first, err := db.dir.Log.FirstIndex(); err == nil {
-		db.fsm.logBytes.Store(db.dir.Log.BytesFrom(first)) // so that a member that restarts often still truncates its log
-	}
+	db.generation.Store(&generation{ended: make(chan struct{})})
 	db.uploader = db.newUploader()
-	db.published()
+	db.fsm = db.newFSM()
+	db.keeper = integrity.New(integrity.Config{ID: db.cfg.ID, ElectionTimeout: db.cfg.ElectionTimeout, ScrubInterval: db.cfg.ScrubInterval,
+		Dir: db.dir, Node: db.node, Peers: db.group, States: db.trans, FSM: db.fsm, SendRate: &db.fsm.rate, Failing: db.failing, Logger: db.log})
+	db.fsm.published()
+}
+
+func (db *DB) newFSM() *fsm {
+	var existing int64
+	if first, err := db.dir.Log.FirstIndex(); err == nil {
+		existing = db.dir.Log.BytesFrom(first)
+	}
+	return &fsm{ctx: db.ctx, cfg: &db.cfg, dir: db.dir, node: db.node, events: db.events, counts: &db.counts,
+		group: db.group, leases: db.leases, watches: db.watches, uploader: db.uploader, log: compactor.NewLog(db.cfg.SnapshotLogBytes, existing, db.quota),
+		feeds: feed.Feeds{Commit: func() uint64 { return db.node.Raft().CommitIndex() }}, rate: feed.Rate{PerSecond: db.cfg.SnapshotRateBytes},
+		applying: wait.NewLock(), generation: &db.generation}
 }
 
 // newNode creates this member's consensus node.
@@ -213,22 +235,8 @@ func (db *DB) newNode() *consensus.Node {
 		ID: db.cfg.ID, Alone: db.cfg.Addr == "",
 		ElectionTimeout: db.cfg.ElectionTimeout, HeartbeatInterval: db.cfg.HeartbeatInterval, RequestTimeout: db.cfg.RequestTimeout,
 		QueueBytes: db.cfg.MaxInFlightBytes, TrailingLogBytes: db.cfg.TrailingLogBytes, TrailingLogs: db.cfg.edges().TrailingLogs,
-		Peers: feedingTransport{db.trans, db.fsm}, Log: db.dir.Log, FSM: db.fsm, Snapshots: db.fsm, State: db.state.State, Now: db.cfg.edges().Now, Logger: db.log,
-		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, MayVote: func() error { return db.group.MayVote() }, Pace: db.state.Pace,
-		Refusal:        func() error { return db.dir.Denies(condition.Grade.MayApply) },
-		RecordDiverged: db.dir.RecordDiverged,
-		OnLook: func() {
-			db.leases.Update()
-			db.fsm.feeds.ReleaseDeposed()
-		},
-		OnElection: db.elected, OnReached: func(id string, err error) { db.group.Reached(id, err) },
-		OnMatched: func(id string, matched, last uint64) {
-			db.fsm.feeds.Matched(id, matched)
-			db.group.Matched(id, matched, last)
-		},
-		OnStored: db.counts.syncLatency.since,
-		OnStall:  func(d time.Duration, over bool) { db.events.stall(StallEvent{For: d, Over: over}) },
-	})
+		Peers: db.trans, Log: db.dir.Log, State: db.state, Dir: db.dir, Now: db.cfg.edges().Now, Logger: db.log,
+		Ctx: db.ctx, Go: db.background, Fatal: db.fatal})
 }
 
 // newGroup creates the component that tracks the cluster's members.
@@ -241,27 +249,17 @@ func (db *DB) newGroup() *membership.Group {
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal})
 }
 
-// elected handles a change of leader.
-func (db *DB) elected(e consensus.Election, again bool) {
-	db.group.Elected()
-	if e.LeaderID != "" && !again {
-		db.counts.leaderChanges.Add(1)
-		db.log.Info("new leader", "leader", e.LeaderID, "term", e.Term, "why", e.Reason)
-	}
-	db.events.leader(Election(e))
-}
-
 // run starts all goroutines of the DB. teardown waits for them.
 func (db *DB) run() {
 	db.node.Run()
 	if db.cfg.PeerTLS != nil {
-		db.certificate.Check(db.cfg.certificate())
+		db.certificate.Check(db.cfg.peerTLS().Current())
 		db.background(func() { db.certificate.Run(db.ctx) })
 	}
 	if db.cfg.Addr != "" {
 		db.background(func() { health.LogOutages(db.ctx, judged{db}, db.cfg.ElectionTimeout, db.log) })
 	}
-	db.background(func() { db.writes.Run(db.ctx) })
+	db.background(func() { db.session.Run(db.ctx) })
 	db.leases.Run(db.background)
 	db.background(func() {
 		compactor.Run(db.ctx, compactor.Config{Age: db.cfg.HistoryAge, Revisions: db.cfg.HistoryRevisions, Interval: db.cfg.CompactionInterval,
@@ -270,19 +268,29 @@ func (db *DB) run() {
 	db.background(func() { db.watches.Run(db.ctx) })
 	db.background(db.quota.Run)
 	db.background(db.quota.Reclaim)
-	db.background(db.keep)
+	db.background(func() {
+		defer db.keeper.Wait()
+		if err := db.keeper.Run(db.ctx); err != nil {
+			db.fatal(err)
+		}
+	})
 	if db.uploader != nil {
 		db.background(func() { db.uploader.Run(db.ctx) })
 	}
 	db.group.Run()
-	db.background(func() { db.events.run(db.ctx, db.cause) })
-	db.background(func() { db.fsm.run(db.failing) })
+	db.background(func() {
+		db.events.queue.Run(db.ctx)
+		if f := db.cfg.Events.Stopped; f != nil {
+			f(db.cause())
+		}
+	})
+	db.background(func() { db.fsm.log.Run(db.ctx, db.failing, db.fsm.take) })
 	if db.listener == nil {
 		return
 	}
 	opts := []grpc.ServerOption{grpc.ForceServerCodecV2(transport.Codec{})}
 	if db.cfg.PeerTLS != nil {
-		opts = append(opts, grpc.Creds(credentials.NewTLS(db.cfg.listenerTLS())))
+		opts = append(opts, grpc.Creds(credentials.NewTLS(db.cfg.peerTLS().Listener())))
 	}
 	db.server = grpc.NewServer(append(opts, ServerOptions()...)...)
 	if err := errors.Join(db.trans.Register(db.server), db.serveSecretHolders()); err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -59,11 +60,11 @@ func TestRaftRefusalIsTyped(t *testing.T) {
 // TestLargestBatchFitsEntry checks that an entry has room for the largest batch that any Config
 // allows, because another member may have such a Config.
 func TestLargestBatchFitsEntry(t *testing.T) {
-	c := Config{MaxKeyBytes: mostKeyBytes, MaxValueBytes: mostValueBytes}
-	if c.maxBatchBytes() != mostBatchBytes {
-		t.Errorf("the largest batch has %d bytes, another member's may have %d", c.maxBatchBytes(), mostBatchBytes)
+	c := Config{MaxKeyBytes: write.MostKeyBytes, MaxValueBytes: write.MostValueBytes}
+	if c.writeLimits().BatchBytes() != write.MostBatchBytes {
+		t.Errorf("the largest batch has %d bytes, another member's may have %d", c.writeLimits().BatchBytes(), write.MostBatchBytes)
 	}
-	if n := mostBatchBytes + command.EnvelopeOverhead(1); n > transport.MaxEntryBytes {
+	if n := write.MostBatchBytes + command.EnvelopeOverhead(1); n > transport.MaxEntryBytes {
 		t.Errorf("an entry of %d bytes cannot be sent", n)
 	}
 }

@@ -9,12 +9,16 @@ import (
 	"iter"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
+
+	"google.golang.org/grpc/peer"
 )
 
 // barrier waits until this member has the state required by the options.
@@ -42,22 +46,22 @@ func (db *DB) barrier(ctx context.Context, o *kv.ReadOptions) error {
 	case o.Local:
 		return nil
 	case o.AtLeast > 0:
-		return db.node.WaitRevision(ctx, db.limit(ctx), uint64(o.AtLeast))
+		return db.node.WaitRevision(ctx, db.calls.Limit(ctx), uint64(o.AtLeast))
 	case o.MaxStaleness > 0 && db.node.Fresh(o.MaxStaleness):
 		return nil
 	}
-	return db.node.Barrier(ctx, db.limit(ctx))
+	return db.node.Barrier(ctx, db.calls.Limit(ctx))
 }
 
 // await checks that the store is open, and then waits like barrier. Errors use op as the name of
 // the call.
 func (db *DB) await(ctx context.Context, op string, o *kv.ReadOptions) error {
-	err := db.check(ctx)
+	err := db.calls.Check(ctx)
 	if err == nil {
 		err = db.barrier(ctx, o)
 	}
 	if err != nil {
-		return db.callError(ctx, op, OutcomeNotDone, err)
+		return db.calls.Failed(ctx, op, OutcomeNotDone, err)
 	}
 	return nil
 }
@@ -76,8 +80,8 @@ func readOptions[O interface{ ApplyGet(*kv.ReadOptions) }](opts []O) kv.ReadOpti
 // Get returns the item stored under key, or ErrNotFound. See KV.
 func (db *DB) Get(ctx context.Context, key string, opts ...GetOption) (Item, error) {
 	o := readOptions(opts)
-	if err := checkKey(key); err != nil {
-		return Item{}, db.wrap("Get", OutcomeNotDone, err)
+	if err := write.CheckKey(key); err != nil {
+		return Item{}, db.calls.Wrap("Get", OutcomeNotDone, err)
 	}
 	if err := db.await(ctx, "Get", &o); err != nil {
 		return Item{}, err
@@ -112,10 +116,10 @@ func (db *DB) readMany(ctx context.Context, keys []string, fn func(Item, error) 
 	}
 	db.counts.reads.Add(uint64(len(keys)))
 	for _, key := range keys {
-		err := checkKey(key)
+		err := write.CheckKey(key)
 		var item Item
 		if err != nil {
-			err = db.wrap("Get", OutcomeNotDone, err)
+			err = db.calls.Wrap("Get", OutcomeNotDone, err)
 		} else {
 			item, err = db.getLocal(ctx, key, 0)
 		}
@@ -132,7 +136,7 @@ func (db *DB) readError(op string, err error) error {
 	if db.ctx.Err() != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrCompacted) && !errors.Is(err, ErrFutureRevision) && !errors.Is(err, ErrInvalidArgument) {
 		err = db.stopped()
 	}
-	return db.wrap(op, OutcomeNotDone, db.needsRepair(err))
+	return db.calls.Wrap(op, OutcomeNotDone, db.needsRepair(err))
 }
 
 // diskFailed stops the store if err means that its disk has failed. Later reads would also fail, and
@@ -197,7 +201,7 @@ func (db *DB) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[I
 			err = fmt.Errorf("%w: limit %d is negative", ErrInvalidArgument, o.Limit)
 		}
 		if err != nil {
-			err = db.wrap("Scan", OutcomeNotDone, err)
+			err = db.calls.Wrap("Scan", OutcomeNotDone, err)
 		} else {
 			err = db.await(ctx, "Scan", &o.ReadOptions)
 		}
@@ -207,8 +211,8 @@ func (db *DB) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[I
 		}
 		rev := o.Revision
 		pages(r, o, yield, func(r Range, p *store.Page) (items []Item, more bool, err error) {
-			if err := db.check(ctx); err != nil {
-				return nil, false, db.wrap("Scan", OutcomeNotDone, err)
+			if err := db.calls.Check(ctx); err != nil {
+				return nil, false, db.calls.Wrap("Scan", OutcomeNotDone, err)
 			}
 			p.Revision = rev
 			db.counts.reads.Add(1)
@@ -265,7 +269,7 @@ func pages(r Range, o kv.ScanOptions, yield func(Item, error) bool, read func(Ra
 func fromDisk[T any](ctx context.Context, db *DB, op string, read func() (T, error), discard func(T)) (T, error) {
 	limit := db.ctx
 	if op != "Scan" { // RequestTimeout does not apply to the pages of a scan
-		limit = db.limit(ctx)
+		limit = db.calls.Limit(ctx)
 	}
 	value, err := wait.Offload(ctx, limit, db.readers, func() (T, error) {
 		value, err := read()
@@ -361,4 +365,52 @@ func (db *DB) leaseKeysLocal(ctx context.Context, op string, id LeaseID) ([]stri
 		}
 		return keys, err
 	}, nil)
+}
+
+// unserved is the error for a read that needs a repair of this member. It matches ErrNoLeader, so that clients
+// try another member.
+type unserved struct{ damage error }
+
+func (e unserved) Error() string {
+	return "this member cannot serve the call until it has been repaired: " + e.damage.Error()
+}
+func (e unserved) Unwrap() error        { return e.damage }
+func (e unserved) Is(target error) bool { return target == ErrNoLeader }
+
+// needsRepair returns err as an unserved if it is damage that another member can repair.
+func (db *DB) needsRepair(err error) error {
+	if _, already := errors.AsType[unserved](err); already || !errors.Is(err, ErrCorrupt) || db.ctx.Err() != nil || !db.dir.HasPeers() {
+		return err
+	}
+	return unserved{err}
+}
+
+// awaitRepair reports whether the state of a generation has been replaced before the call has ended. A call that
+// has arrived over gRPC waits only briefly, because its client can ask another member.
+func (db *DB) awaitRepair(ctx context.Context, g *generation) bool {
+	if !db.dir.HasPeers() {
+		return false
+	}
+	var brief <-chan time.Time
+	if _, remote := peer.FromContext(ctx); remote {
+		brief = time.After(db.cfg.ElectionTimeout / 4)
+	}
+	select {
+	case <-g.ended:
+		return true
+	case <-brief:
+	case <-ctx.Done():
+	case <-db.calls.Limit(ctx).Done():
+	}
+	return false
+}
+
+// awaitUsable waits while the member may not serve reads.
+func (db *DB) awaitUsable(ctx context.Context) error {
+	for {
+		g := db.generation.Load()
+		if err := db.dir.Denies(condition.Grade.MayRead); err == nil || !db.awaitRepair(ctx, g) {
+			return db.needsRepair(err)
+		}
+	}
 }

@@ -1,39 +1,28 @@
 package replkv
 
 import (
-	"crypto/tls"
-	"crypto/x509"
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/health"
+	"google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/member/call"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/serve/netlimit"
-	"github.com/replkv/replkv/internal/upkeep/certificate"
+	"github.com/replkv/replkv/internal/serve/service"
+	verdict "github.com/replkv/replkv/internal/upkeep/health"
 	"github.com/replkv/replkv/transport"
-)
-
-const (
-	// peerWindow is the flow-control window for each stream between members. The window for a
-	// connection is twice as large. Messages are at most 4 MiB long.
-	peerWindow = 4 << 20
-	// handshakeTimeout bounds TLS and HTTP/2 handshakes. gRPC's default is 2 min.
-	handshakeTimeout = 10 * time.Second
-	// maxStreams limits the concurrent calls on a connection. A gRPC client that reaches this limit
-	// waits without reporting an error, so the limit must be higher than the number of watches that
-	// a member allows.
-	maxStreams = 20_000
-	// maxHeaderBytes limits the metadata of a call. HPACK lets a client repeat a header with a single
-	// byte, so with gRPC's default of 16 MiB, a few kilobytes could expand to 12 MiB in memory.
-	maxHeaderBytes = 16 << 10
-	// streamWorkers is how many goroutines gRPC keeps for handling calls. If it created a goroutine for
-	// each call, each of them would have to grow its stack first.
-	streamWorkers = 16
 )
 
 // ServerOptions returns options for the application's gRPC server. You can combine them with your
@@ -46,15 +35,7 @@ const (
 //   - Fixed flow-control windows make large appends between members cheaper.
 //
 // Use them together with [LimitListener].
-func ServerOptions() []grpc.ServerOption {
-	return []grpc.ServerOption{
-		grpc.MaxConcurrentStreams(maxStreams), grpc.ChainUnaryInterceptor(netlimit.Unary), grpc.ChainStreamInterceptor(netlimit.Stream),
-		grpc.InitialWindowSize(peerWindow), grpc.InitialConnWindowSize(2 * peerWindow),
-		grpc.ConnectionTimeout(handshakeTimeout), grpc.MaxHeaderListSize(maxHeaderBytes),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: 20 * time.Second}),
-		grpc.NumStreamWorkers(streamWorkers),
-	}
-}
+func ServerOptions() []grpc.ServerOption { return netlimit.ServerOptions() }
 
 // LimitListener limits the number of connections that l accepts, so that clients cannot use up the
 // file descriptors that the store needs. Above the limit, each new connection replaces the one that
@@ -83,23 +64,6 @@ func (db *DB) listen() (err error) {
 		db.listener = LimitListener(db.listener, 0)
 	}
 	return err
-}
-
-// listenerTLS returns the TLS configuration for the DB's own listener, based on PeerTLS.
-func (c *Config) listenerTLS() *tls.Config {
-	cfg := c.PeerTLS.Clone()
-	if cfg.ClientAuth == tls.NoClientCert {
-		cfg.ClientAuth = tls.RequestClientCert // the handlers verify the certificate
-	}
-	if c.PeerCAs != nil && cfg.GetConfigForClient == nil {
-		static := cfg.Clone()
-		cfg.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-			now := static.Clone()
-			now.ClientCAs = c.PeerCAs()
-			return now, nil
-		}
-	}
-	return cfg
 }
 
 // RegisterPeer mounts the service for the other members on the application's gRPC server. Call it
@@ -147,61 +111,188 @@ func (db *DB) countInsecure(delta int64) {
 	}
 }
 
-// newCertificateWatch returns the watch over the certificate that this member presents to its peers.
-func (db *DB) newCertificateWatch() *certificate.Watch {
-	c := &db.cfg
-	return certificate.NewWatch(certificate.Config{ID: c.ID, TLS: c.PeerTLS, CAs: c.PeerCAs, Insecure: c.InsecurePeers,
-		Load: c.loadCertificate, IDs: c.memberIDs, OwnIDs: c.PeerID != nil, Logger: db.log, Failing: db.failing})
-}
-
-// certificate returns the certificate that this member currently presents to its peers, or nil if
-// it has none.
-func (c *Config) certificate() *tls.Certificate {
-	cert, _ := c.loadCertificate() // certificate.Watch reports the error
-	return cert
-}
-
-func (c *Config) loadCertificate() (*tls.Certificate, error) {
-	switch t := c.PeerTLS; {
-	case t == nil:
-	case t.GetClientCertificate != nil:
-		cert, err := t.GetClientCertificate(&tls.CertificateRequestInfo{Version: tls.VersionTLS13, SignatureSchemes: []tls.SignatureScheme{
-			tls.ECDSAWithP256AndSHA256, tls.ECDSAWithP384AndSHA384, tls.ECDSAWithP521AndSHA512, tls.Ed25519, tls.PSSWithSHA256}})
-		if err != nil {
-			return nil, err
-		}
-		return cert, nil
-	case len(t.Certificates) > 0:
-		return &t.Certificates[0], nil
-	}
-	return nil, nil
-}
-
-// checkPeerTLS returns an error if the settings ask for a protection that the member would not have.
-func (c *Config) checkPeerTLS() error {
-	switch t := c.PeerTLS; {
-	case t == nil && !c.InsecurePeers:
-		return fmt.Errorf("%w: the member has an address, but Secret is empty and there is no PeerTLS: set one of them, or set InsecurePeers to let anyone who can reach %s act as a member",
-			ErrInvalidConfig, c.Addr)
-	case c.InsecurePeers && (t != nil && t.ClientCAs != nil || c.PeerCAs != nil || c.PeerID != nil): // PeerTLS alone only encrypts
-		return fmt.Errorf("%w: InsecurePeers accepts any caller as a member, so it cannot be combined with PeerCAs, PeerID, or ClientCAs in PeerTLS", ErrInvalidConfig)
-	case t == nil:
+// serveSecretHolders mounts the data and admin services on the DB's own server, which with a secret
+// accepts connections only from its holders.
+func (db *DB) serveSecretHolders() error {
+	if db.cfg.Secret == "" {
 		return nil
-	case len(t.Certificates) == 0 && (t.GetCertificate == nil || t.GetClientCertificate == nil):
-		return fmt.Errorf("%w: PeerTLS has no certificate: members need one both as servers and as clients", ErrInvalidConfig)
-	case t.RootCAs == nil && t.ClientCAs == nil && c.PeerCAs == nil && unknownToSystem(c.certificate()):
-		return fmt.Errorf("%w: PeerTLS has no authorities, and the system does not know the issuer of its certificate: set PeerCAs, or RootCAs in PeerTLS", ErrInvalidConfig)
+	}
+	return errors.Join(db.RegisterClient(db.server, LongLeases()), db.RegisterAdmin(db.server))
+}
+
+// ServiceOption is an option for RegisterClient and RegisterAdmin.
+type ServiceOption func(*service.Options)
+
+// Authorize sets the function that allows or refuses each call from a remote client. fn is passed
+// the caller's ctx, including any values added by the application's interceptors. It runs before
+// the call has any effect. It may run several times for one call, for example if the call both
+// reads and writes. For a stream, it runs once, when the stream begins. If fn returns an error, the
+// caller receives ErrPermissionDenied with the text of that error.
+func Authorize(fn func(ctx context.Context, a Access) error) ServiceOption {
+	return func(o *service.Options) { o.Authorize = fn }
+}
+
+// LongLeases lets remote clients use TTLs above MaxLeaseTTL. Clients that abandon such leases can
+// use up the limit on leases for good, so allow this only to clients that you trust.
+func LongLeases() ServiceOption { return func(o *service.Options) { o.LongLeases = true } }
+
+// RegisterClient mounts the services for reading and writing data on the application's gRPC server.
+// The server's interceptors authenticate the callers, and Authorize decides what each caller may
+// do. Without Authorize, every caller may read and write everything.
+//
+// Call RegisterClient before Serve. It returns ErrAlreadyRegistered if the server already has these
+// services. After Close, their methods return UNAVAILABLE.
+func (db *DB) RegisterClient(s grpc.ServiceRegistrar, opts ...ServiceOption) error {
+	if err := service.Register(s, serviceBackend{db}, db.serviceOptions(opts)); err != nil {
+		return fmt.Errorf("replkv: RegisterClient: %w", err)
 	}
 	return nil
 }
 
-// unknownToSystem reports whether there is a certificate that none of the system's authorities has
-// issued.
-func unknownToSystem(cert *tls.Certificate) bool {
-	leaf := transport.Leaf(cert)
-	if leaf == nil {
-		return false
+// RegisterAdmin mounts the service for administering the store: status, members, backups, upgrades
+// and compaction. Its callers can read all data and remove members, so mount it on a server that only
+// operators can reach, or pass Authorize. See RegisterClient.
+//
+// If RegisterClient is called with the same s, the deprecated KV.Compact and compactions in KV.Write
+// work there too. The Authorize of RegisterAdmin decides about them. An interceptor that recognizes
+// administration by the service's name does not see them, so pass Authorize in that case.
+//
+// The service refuses callers that present the certificate of a removed member, until another
+// operator adds that member again. This needs format 2 at the time of the removal.
+func (db *DB) RegisterAdmin(s grpc.ServiceRegistrar, opts ...ServiceOption) error {
+	o := db.serviceOptions(opts)
+	authorize := o.Authorize
+	o.Authorize = func(ctx context.Context, a Access) error {
+		if authorize != nil {
+			if err := authorize(ctx, a); err != nil {
+				return err
+			}
+		}
+		return db.group.RefuseRemoved(ctx, db.cfg.peerTLS().IDs(call.Certificate(ctx)), a)
 	}
-	_, err := leaf.Verify(x509.VerifyOptions{Intermediates: certificate.Intermediates(cert), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
-	return errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.SystemRootsError))
+	if err := service.RegisterAdmin(s, serviceBackend{db}, o); err != nil {
+		return fmt.Errorf("replkv: RegisterAdmin: %w", err)
+	}
+	return nil
+}
+
+func (db *DB) serviceOptions(opts []ServiceOption) service.Options {
+	o := service.Options{Admins: &db.admins}
+	for _, opt := range opts {
+		opt(&o)
+	}
+	return o
+}
+
+// ServeHealth keeps the status of services on the application's gRPC health server up to date. Once
+// this member has caught up after Open, the status is SERVING while it knows the leader. If no
+// services are given, those of RegisterClient and RegisterAdmin are used. The service "" stands for
+// the whole server.
+func (db *DB) ServeHealth(h *health.Server, services ...string) {
+	if len(services) == 0 {
+		services = service.Names()
+	}
+	set := func(serving bool) {
+		status := grpc_health_v1.HealthCheckResponse_NOT_SERVING
+		if serving {
+			status = grpc_health_v1.HealthCheckResponse_SERVING
+		}
+		for _, s := range services {
+			h.SetServingStatus(s, status)
+		}
+	}
+	set(false)
+	db.background(func() { verdict.Serving(db.ctx, judged{db}, set) })
+}
+
+// serviceBackend implements the client services. In addition to the DB's own methods, it provides
+// those of the Cluster service and the sessions of remote clients.
+type serviceBackend struct{ *DB }
+
+func (b serviceBackend) Backup(ctx context.Context, w io.Writer, opts ...ReadOption) error {
+	_, err := b.DB.Backup(ctx, w, opts...)
+	return err
+}
+
+// Status extends DB.Status with the cluster's ID, and whether this member can
+// currently serve a linearizable read.
+func (b serviceBackend) Status(ctx context.Context) (*replkvv1.StatusResponse, error) {
+	patience := b.cfg.ElectionTimeout
+	if end, ok := ctx.Deadline(); ok {
+		patience = min(patience, time.Until(end)/2) // the caller needs the answer most when there is no leader
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	ready := b.Ready(ctx) == nil
+	s, facts := b.status()
+	out, cluster := s.toProto(facts), b.group.Cluster()
+	out.Ready, out.Cluster = ready, cluster[:]
+	return out, nil
+}
+
+func (s *Status) toProto(f *verdict.Facts) *replkvv1.StatusResponse {
+	out := &replkvv1.StatusResponse{Id: s.ID, Address: s.Addr, Role: s.Role, LeaderId: s.LeaderID, LeaderAddress: s.LeaderAddr,
+		Term: s.Term, CommitIndex: s.CommitIndex, AppliedIndex: s.AppliedIndex, LastLogIndex: s.LastLogIndex,
+		Revision: int64(s.Revision), CompactedRevision: int64(s.CompactedRevision),
+		LastContact: timeToProto(s.LastContact), StateBytes: s.StateBytes, LogBytes: s.LogBytes, Disk: s.Disk,
+		MembershipIndex: s.MembershipIndex, MayVote: s.MayVote, Leases: int64(s.Leases), QuotaBytes: s.QuotaBytes, QuotaExceeded: s.QuotaExceeded, Error: errorText(s.Err),
+		CertificateExpires: timeToProto(s.CertificateExpires), Version: s.Version, Format: uint32(s.Format), NewestFormat: uint32(s.NewestFormat),
+		Damage: errorText(s.Scrub.Damage), Upkeep: s.upkeep(), Health: string(s.Health.State), HealthReason: strings.ToValidUTF8(s.Health.Reason, "\uFFFD")}
+	out.HealthCause, out.HealthAdvice = string(s.Health.Cause), strings.ToValidUTF8(s.Health.Advice, "\uFFFD")
+	out.Corrupt, out.AwaitsAdd, out.DiskLacks = verdict.Corruption(f) != nil, f.AwaitsAdd(), string(f.Lacks)
+	if a := s.Archive; a.Enabled {
+		out.Archive = &replkvv1.ArchiveStatus{Uploading: a.Uploading, Timeline: a.Timeline, LagMillis: a.Lag.Milliseconds(), Revision: int64(a.Newest.Revision),
+			BaseRevision: int64(a.Base.Revision), BaseTime: timeToProto(a.Base.Time), Gaps: int64(a.Gaps), Error: errorText(a.Err)}
+	}
+	if e := s.LastElection; !e.At.IsZero() {
+		out.LastElection = &replkvv1.Election{At: timeToProto(e.At), Term: e.Term, LeaderId: e.LeaderID, Reason: e.Reason}
+	}
+	for i, m := range s.Members {
+		out.Members = append(out.Members, &replkvv1.Member{Id: m.ID, Address: m.Addr, Voter: !m.Nonvoter,
+			Peer: &replkvv1.PeerState{LastError: errorText(m.LastError), LastContact: timeToProto(m.LastContact),
+				MatchIndex: m.MatchIndex, Lag: m.Lag, Spare: m.Spare, Down: m.Down, Version: m.Version, NewestFormat: uint32(m.NewestFormat),
+				Fault: string(f.Members[i].Fault(f.Now, f.ElectionTimeout))}})
+	}
+	return out
+}
+
+func (s *Status) upkeep() *replkvv1.Upkeep {
+	c, r := &s.Comparison, &s.Repair
+	out := &replkvv1.Upkeep{Scrubbing: s.Scrub.Running, DoneBytes: s.Scrub.DoneBytes, TotalBytes: s.Scrub.TotalBytes, ScrubPassed: timeToProto(s.Scrub.Passed),
+		ComparedItems: c.Items, Agreed: timeToProto(c.Agreed), DataAgreed: timeToProto(c.DataAgreed), Unknown: strings.ToValidUTF8(c.Unknown, "\uFFFD"),
+		Difference: errorText(c.Difference), Repairing: r.Running, Repairs: int64(r.Repairs), RepairError: errorText(r.Err)}
+	for _, dir := range r.Kept {
+		out.Kept = append(out.Kept, strings.ToValidUTF8(dir, "\uFFFD"))
+	}
+	return out
+}
+
+func timeToProto(t time.Time) *timestamppb.Timestamp {
+	if t.IsZero() {
+		return nil
+	}
+	return timestamppb.New(t)
+}
+
+// errorText returns the text of err as valid UTF-8, which a proto3 string requires.
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return strings.ToValidUTF8(err.Error(), "\uFFFD")
+}
+
+// ReadMany implements service.Backend.
+func (b serviceBackend) ReadMany(ctx context.Context, keys []string, fn func(Item, error) bool) error {
+	return b.readMany(ctx, keys, fn)
+}
+
+// OpenSession implements service.Backend.
+func (b serviceBackend) OpenSession(ctx context.Context) (session.RemoteID, error) {
+	return b.writer.OpenSession(ctx)
+}
+
+// Write implements service.Backend.
+func (b serviceBackend) Write(ctx context.Context, w *session.RemoteBatch) ([]session.RemoteResult, error) {
+	return b.writer.Write(ctx, w)
 }

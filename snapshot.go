@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/feed"
@@ -28,39 +27,8 @@ const (
 	incomingPrefix = "incoming-"
 )
 
-// scarceLogBytes caps Config.SnapshotLogBytes while the disk is nearly full.
-const scarceLogBytes = 4 << 20
-
-// grown counts the bytes of applied log entries and triggers a snapshot once there are enough.
-// raft's own threshold counts entries, which may be tiny or half a megabyte each.
-func (f *fsm) grown(n int) {
-	limit := f.cfg.SnapshotLogBytes
-	if f.diskFull() {
-		limit = min(limit, scarceLogBytes)
-	}
-	if f.logBytes.Add(int64(n)) >= limit {
-		select {
-		case f.wake <- struct{}{}:
-		default:
-		}
-	}
-}
-
-// run takes a snapshot whenever one is due.
-func (f *fsm) run(board *failing.Board) {
-	for {
-		select {
-		case <-f.ctx.Done():
-			return
-		case <-f.wake:
-		}
-		board.Retry(f.ctx, "snapshot failed", f.take)
-	}
-}
-
 // take asks raft for a snapshot, which makes the state durable and truncates the log.
 func (f *fsm) take() error {
-	f.logBytes.Store(0)
 	began := time.Now()
 	err := f.node.Snapshot()
 	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
@@ -184,36 +152,24 @@ func (f *fsm) Create(version raft.SnapshotVersion, index, term uint64, configura
 		Configuration: configuration, ConfigurationIndex: configurationIndex}}, nil
 }
 
-// snapshotSink reads the stream on its own goroutine. Close and Cancel wait for it.
+// snapshotSink implements raft.SnapshotSink.
 type snapshotSink struct {
 	f    *fsm
 	meta raft.SnapshotMeta
-	pipe *io.PipeWriter // nil until the first byte
-	n    int64          // bytes received
-	done chan struct{}
-	in   *store.Incoming // valid after done is closed
-	err  error           // valid after done is closed
+	sink *feed.Sink // nil until the first byte
 }
 
 func (k *snapshotSink) ID() string { return k.meta.ID }
 
 // Write runs on raft's main goroutine, so nothing is written to the log while it runs.
 func (k *snapshotSink) Write(p []byte) (int, error) {
-	if k.pipe == nil {
+	if k.sink == nil {
 		if k.f.covers(k.meta.Index, k.meta.Term) {
 			return 0, transport.ErrCovered
 		}
-		r, w := io.Pipe()
-		k.pipe, k.done = w, make(chan struct{})
-		go func() {
-			defer close(k.done)
-			k.in, k.err = k.f.dir.State.Receive(r)
-			r.CloseWithError(errors.Join(k.err, errTrailing))
-		}()
+		k.sink = feed.NewSink(k.f.dir.State)
 	}
-	n, err := k.pipe.Write(p)
-	k.n += int64(n)
-	return n, err
+	return k.sink.Write(p)
 }
 
 // covers reports whether this member already has everything in a snapshot. A duplicate of an old
@@ -229,27 +185,24 @@ func (f *fsm) covers(index, term uint64) bool {
 	return err == nil && first <= applied+1 && f.dir.Log.GetLog(index, &l) == nil && l.Term == term
 }
 
-var errTrailing = errors.New("unexpected data after the end of the snapshot stream")
-
 // Close finishes the snapshot. raft calls Restore next.
 func (k *snapshotSink) Close() error {
-	if k.pipe == nil {
+	if k.sink == nil {
 		return nil
 	}
-	k.pipe.Close()
-	<-k.done
-	if k.err != nil {
-		return k.err
+	in, bytes, err := k.sink.Close()
+	if err != nil {
+		return err
 	}
-	if k.in.Cluster != k.f.dir.Identity.Cluster() {
-		return errors.Join(fmt.Errorf("%w: the snapshot is from another cluster", ErrWrongCluster), k.in.Discard())
+	if in.Cluster != k.f.dir.Identity.Cluster() {
+		return errors.Join(fmt.Errorf("%w: the snapshot is from another cluster", ErrWrongCluster), in.Discard())
 	}
-	if k.in.State.Index != k.meta.Index || k.in.State.Term != k.meta.Term {
-		return errors.Join(fmt.Errorf("%w: the snapshot has index %d, but was announced with index %d", ErrCorrupt, k.in.State.Index, k.meta.Index), k.in.Discard())
+	if in.State.Index != k.meta.Index || in.State.Term != k.meta.Term {
+		return errors.Join(fmt.Errorf("%w: the snapshot has index %d, but was announced with index %d", ErrCorrupt, in.State.Index, k.meta.Index), in.Discard())
 	}
 	k.f.mu.Lock()
 	old := k.f.incoming
-	k.f.incoming, k.f.received = k.in, k.n
+	k.f.incoming, k.f.received = in, bytes
 	k.f.mu.Unlock()
 	if old != nil {
 		return old.Discard()
@@ -259,33 +212,20 @@ func (k *snapshotSink) Close() error {
 
 // Cancel discards everything that was received.
 func (k *snapshotSink) Cancel() error {
-	if k.pipe == nil {
+	if k.sink == nil {
 		return nil
 	}
-	k.pipe.CloseWithError(errors.New("cancelled"))
-	<-k.done
-	if k.in != nil {
-		return k.in.Discard()
-	}
-	return nil
+	return k.sink.Cancel()
 }
 
-// feedingTransport tells fsm.feeds which follower is receiving a snapshot, so that the log entries
-// after the snapshot are kept for that follower.
-type feedingTransport struct {
-	*transport.Transport
-	f *fsm
-}
-
-// InstallSnapshot sends the state to a follower.
-func (t feedingTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+// Sending implements consensus.Machine. It keeps the log entries after the snapshot for the follower.
+func (f *fsm) Sending(to string, req *raft.InstallSnapshotRequest, data io.Reader) (ended func(error)) {
 	if r, ok := data.(*feed.Reader); ok {
-		t.f.feeds.Begin(string(id), r)
+		f.feeds.Begin(to, r)
 	}
 	began := time.Now()
-	t.f.counts.snapshotsSent.Add(1)
-	err := t.Transport.InstallSnapshot(id, to, req, resp, data)
-	t.f.events.snapshot(t.f.cfg.Events.SnapshotSent,
-		SnapshotEvent{Index: req.LastLogIndex, Bytes: req.Size, Duration: time.Since(began), Peer: string(id), Err: err})
-	return err
+	f.counts.snapshotsSent.Add(1)
+	return func(err error) {
+		f.events.snapshot(f.cfg.Events.SnapshotSent, SnapshotEvent{Index: req.LastLogIndex, Bytes: req.Size, Duration: time.Since(began), Peer: to, Err: err})
+	}
 }

@@ -3,11 +3,13 @@ package replkv
 import (
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/base/flight"
 	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
@@ -210,4 +212,68 @@ func version() string {
 		return info.Main.Version
 	}
 	return "unknown"
+}
+
+// Metrics contains counters that start at zero when the store is opened, and never decrease.
+type Metrics struct {
+	Writes      uint64 // successful operations
+	WriteErrors uint64 // failed operations
+	Reads       uint64 // Gets, and pages of Scans
+	Overloaded  uint64 // operations refused because too much data was already queued
+
+	Batches      uint64 // batches of this member's own writes
+	Entries      uint64 // log entries proposed by this member as leader
+	EntryBytes   uint64 // size of those entries
+	ReadRounds   uint64 // confirmations of leadership for linearizable reads
+	TxnConflicts uint64 // how often an Update had to rerun its function because data it had read had changed
+	Applied      uint64 // log entries applied
+	AppliedBytes uint64 // size of those entries
+
+	LeaderChanges      uint64 // noticed by this member
+	SnapshotsTaken     uint64 // snapshots that truncated the log
+	SnapshotsSent      uint64 // snapshots sent to followers; counted when sending begins
+	SnapshotsInstalled uint64 // snapshots received and installed
+
+	// WatchDemotions counts how often a watch's queue was full, so that the watch had to continue from
+	// the history on disk. No events are lost when this happens.
+	WatchDemotions uint64
+
+	// WriteLatency contains the durations of successful writes.
+	WriteLatency Histogram
+	// SyncLatency contains the durations of appends to this member's log.
+	SyncLatency Histogram
+	// ApplyLatency contains the time taken to apply each batch of committed entries.
+	ApplyLatency Histogram
+}
+
+// Histogram counts durations. Counts[i] is the number of durations above Bounds[i-1], up to and
+// including Bounds[i]. The last element of Counts is the number of durations above all bounds.
+type Histogram struct {
+	Bounds []float64 // shared; do not modify
+	Counts []uint64
+	Sum    float64 // seconds
+}
+
+// Metrics returns the current values of the counters. It never blocks, and still works after the
+// store has stopped.
+func (db *DB) Metrics() Metrics {
+	c, n, w := &db.counts, &db.node.Counts, &db.writer.Counts
+	return Metrics{
+		Writes: w.Done.Load(), WriteErrors: w.Failed.Load(), Reads: c.reads.Load(), Overloaded: c.overloaded.Load() + w.Overloaded.Load() + db.session.Overloaded() + n.Overloaded.Load(),
+		Batches: db.session.Batches(), Entries: n.Entries.Load(), EntryBytes: n.EntryBytes.Load(), ReadRounds: n.ReadRounds.Load(),
+		TxnConflicts: c.txnConflicts.Load(),
+		Applied:      c.applied.Load(), AppliedBytes: c.appliedBytes.Load(),
+		WatchDemotions: db.watches.Demotions(),
+		LeaderChanges:  c.leaderChanges.Load(), SnapshotsTaken: c.snapshotsTaken.Load(), SnapshotsSent: c.snapshotsSent.Load(),
+		SnapshotsInstalled: c.snapshotsInstalled.Load(),
+		WriteLatency:       Histogram(w.Latency.Read()), SyncLatency: Histogram(c.syncLatency.Read()), ApplyLatency: Histogram(c.applyLatency.Read()),
+	}
+}
+
+// counts holds the counters for Metrics.
+type counts struct {
+	reads, overloaded, txnConflicts                   atomic.Uint64
+	applied, appliedBytes, leaderChanges              atomic.Uint64
+	snapshotsTaken, snapshotsSent, snapshotsInstalled atomic.Uint64
+	syncLatency, applyLatency                         flight.Latencies
 }

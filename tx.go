@@ -2,13 +2,13 @@ package replkv
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/verbs"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/call"
+	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -21,7 +21,7 @@ const maxTxnAge = 10 * time.Second
 // View runs fn on the state at one revision and returns fn's error unchanged. It returns
 // ErrTxnTooOld if fn takes longer than 10 s. See KV.
 func (db *DB) View(ctx context.Context, fn func(*ReadTx) error, opts ...ReadOption) error {
-	ctx, cancel := db.deadline(ctx)
+	ctx, cancel := db.calls.Deadline(ctx)
 	defer cancel()
 	return verbs.View(ctx, db.snapshots("View", readOptions(opts)), fn)
 }
@@ -36,9 +36,9 @@ func (db *DB) View(ctx context.Context, fn func(*ReadTx) error, opts ...ReadOpti
 // ranges, or more bytes than fit into a log entry, and ErrTxnTooOld if fn takes longer than 10 s.
 // See KV.
 func (db *DB) Update(ctx context.Context, fn func(*Tx) error) (Revision, error) {
-	ctx, cancel := db.deadline(ctx)
+	ctx, cancel := db.calls.Deadline(ctx)
 	defer cancel()
-	limits := kv.TxLimits{KeyBytes: db.cfg.MaxKeyBytes, ValueBytes: db.cfg.MaxValueBytes, Bytes: db.cfg.maxTxnBytes(), Size: db.cfg.MaxTxnOps}
+	limits := kv.TxLimits{KeyBytes: db.cfg.MaxKeyBytes, ValueBytes: db.cfg.MaxValueBytes, Bytes: db.cfg.writeLimits().TxnBytes(), Size: db.cfg.MaxTxnOps}
 	return verbs.Update(ctx, db.snapshots("Update", kv.ReadOptions{}), &db.turns, limits, fn, func() { db.counts.txnConflicts.Add(1) })
 }
 
@@ -86,7 +86,7 @@ type snapshot struct {
 func (s *snapshot) Revision() Revision { return s.view.Revision() }
 
 func (s *snapshot) Get(ctx context.Context, key string) (Item, error) {
-	err := checkKey(key)
+	err := write.CheckKey(key)
 	if err == nil && time.Since(s.began) >= maxTxnAge { // explains more than the timeout, which has usually passed too
 		err = ErrTxnTooOld
 	}
@@ -104,7 +104,7 @@ func (s *snapshot) Scan(ctx context.Context, r Range, o kv.ScanOptions) iter.Seq
 	return func(yield func(Item, error) bool) {
 		pages(r, o, yield, func(r Range, p *store.Page) (items []Item, more bool, err error) {
 			if err := kv.Ended(ctx); err != nil {
-				return nil, false, s.db.readError("Scan", ctxError(ctx, err))
+				return nil, false, s.db.readError("Scan", call.WithCtx(ctx, err))
 			}
 			s.reads.Add(1)
 			read, err := fromDisk(ctx, s.db, "Scan", func() (out page, err error) {
@@ -119,14 +119,14 @@ func (s *snapshot) Scan(ctx context.Context, r Range, o kv.ScanOptions) iter.Seq
 
 // Txn runs a transaction. See the type Txn and KV.
 func (db *DB) Txn(ctx context.Context, t Txn) (TxnResult, error) {
-	op, err := db.txnOp(&t)
+	op, err := db.cfg.writeLimits().Txn(&t)
 	if err != nil {
-		return TxnResult{}, db.wrap("Txn", OutcomeNotDone, err)
+		return TxnResult{}, db.calls.Wrap("Txn", OutcomeNotDone, err)
 	}
 	if t.ReadOnly() {
 		return db.readTxn(ctx, &t)
 	}
-	return txnResult(db.write(ctx, "Txn", &op))
+	return write.TxnResult(db.writer.Do(ctx, "Txn", &op))
 }
 
 // readTxn runs a read-only transaction on this member's state after a read barrier. Going through
@@ -137,67 +137,4 @@ func (db *DB) readTxn(ctx context.Context, t *Txn) (TxnResult, error) {
 	}
 	db.counts.reads.Add(1)
 	return db.txnLocal(ctx, t)
-}
-
-// txnOp validates a transaction against this member's limits. Apply has its own limits.
-func (db *DB) txnOp(t *kv.Txn) (command.Op, error) {
-	op := command.Op{Kind: command.Txn, Txn: t}
-	if err := t.Validate(); err != nil {
-		return op, err
-	}
-	if n := t.Size(); n > db.cfg.MaxTxnOps {
-		return op, fmt.Errorf("%w: %d comparisons and operations exceed the limit of %d", ErrTooLarge, n, db.cfg.MaxTxnOps)
-	}
-	if err := db.checkTxn(t); err != nil {
-		return op, err
-	}
-	if n, limit := command.OpLen(&op), db.cfg.maxTxnBytes(); n > limit {
-		return op, fmt.Errorf("%w: the transaction is %d bytes long; the limit is %d bytes", ErrTooLarge, n, limit)
-	}
-	return op, nil
-}
-
-// maxTxnBytes limits the size of an encoded transaction, which must fit into a batch.
-func (c *Config) maxTxnBytes() int { return c.maxBatchBytes() - command.MaxBatchHeader }
-
-// checkTxn checks the sizes of all keys and values.
-func (db *DB) checkTxn(t *kv.Txn) error {
-	for i := range t.If {
-		if err := checkRange(t.If[i].Range); err != nil {
-			return err
-		}
-	}
-	for _, branch := range [][]kv.Op{t.Then, t.Else} {
-		for i := range branch {
-			var err error
-			switch op := &branch[i]; {
-			case op.Kind == kv.OpTxn:
-				err = db.checkTxn(op.Txn)
-			case op.Kind == kv.OpSet:
-				key, _, _ := op.Range.Bounds()
-				err = db.checkPut(key, op.Value)
-			case op.Kind == kv.OpAdd:
-				key, _, _ := op.Range.Bounds()
-				err = db.checkPut(key, nil)
-			default:
-				err = checkRange(op.Range)
-			}
-			if err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func txnResult(res command.OpResult, err error) (TxnResult, error) {
-	if err != nil && (OutcomeOf(err) != OutcomeDone || len(res.Response) == 0) {
-		return TxnResult{Revision: Revision(res.Revision)}, err
-	}
-	out, badly := command.DecodeTxnResult(res.Response)
-	out.Revision = Revision(res.Revision)
-	if badly != nil { // the transaction was applied anyway
-		err = &Error{Op: "Txn", Outcome: OutcomeDone, Err: badly}
-	}
-	return out, err // with ErrResultDropped, the result still shows which branch was taken
 }

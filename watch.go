@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/watch"
@@ -53,7 +54,7 @@ func (db *DB) watch(ctx context.Context, o watch.Options) iter.Seq2[Change, erro
 // beginWatch validates the options and determines the start revision.
 func (db *DB) beginWatch(ctx context.Context, o *watch.Options) error {
 	if err := errors.Join(o.Range.Validate(), o.Validate()); err != nil {
-		return db.wrap("Watch", OutcomeNotDone, err)
+		return db.calls.Wrap("Watch", OutcomeNotDone, err)
 	}
 	o.Led = func() bool { _, led := db.node.Term(); return led }
 	read := kv.ReadOptions{Local: o.Resume && o.After <= db.state.State().Revision}
@@ -65,7 +66,7 @@ func (db *DB) beginWatch(ctx context.Context, o *watch.Options) error {
 	case !o.Resume:
 		o.After = newest
 	case o.After > newest:
-		return db.wrap("Watch", OutcomeNotDone, fmt.Errorf("%w: requested changes after revision %d, but the newest is %d", ErrFutureRevision, o.After, newest))
+		return db.calls.Wrap("Watch", OutcomeNotDone, fmt.Errorf("%w: requested changes after revision %d, but the newest is %d", ErrFutureRevision, o.After, newest))
 	}
 	return nil
 }
@@ -76,13 +77,13 @@ func (db *DB) watchEnded(ctx context.Context, err error) error {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		err = ctxError(ctx, err)
+		err = call.WithCtx(ctx, err)
 	case db.ctx.Err() != nil:
 		err = db.stopped()
 	case errors.Is(err, ErrOverloaded):
 		db.counts.overloaded.Add(1)
 	}
-	return db.wrap("Watch", OutcomeNotDone, db.needsRepair(err))
+	return db.calls.Wrap("Watch", OutcomeNotDone, db.needsRepair(err))
 }
 
 // WatchLoop runs many watches on a single goroutine. It is meant for callers that have thousands of

@@ -55,7 +55,7 @@ var ofReads = []mutant{
 		name: "a View does not request a read index",
 		file: "tx.go",
 		old:  "err := db.await(ctx, op, &o)",
-		new:  "err := db.check(ctx)",
+		new:  "err := db.calls.Check(ctx)",
 		by:   trial{why: stale},
 	},
 	{

@@ -50,9 +50,9 @@ func (n *Node) attempt(ctx, leadership context.Context, l Leader, try func(ctx c
 	defer context.AfterFunc(leadership, cancel)()
 	err := try(ctx, l)
 	if ctx.Err() != nil {
-		n.cfg.OnReached(l.ID, context.Canceled) // this member canceled the request
+		n.observer.Reached(l.ID, context.Canceled) // this member canceled the request
 	} else {
-		n.cfg.OnReached(l.ID, err)
+		n.observer.Reached(l.ID, err)
 	}
 	return err
 }

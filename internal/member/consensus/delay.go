@@ -77,9 +77,9 @@ func (d *delays) run() {
 		due := time.Now().Add(period)
 		wait.Pause(n.cfg.Ctx, nil, period)
 		delay := time.Since(due)
-		commit, applied := n.Raft().CommitIndex(), n.cfg.State().Index
+		commit, applied := n.Raft().CommitIndex(), n.cfg.State.State().Index
 		// Before the first command of a term, the commit index may be a no-op, which is never applied.
-		delay = max(delay, applying.since(applied, applied < commit && n.cfg.State().CommandTerm == n.Raft().CurrentTerm()))
+		delay = max(delay, applying.since(applied, applied < commit && n.cfg.State.State().CommandTerm == n.Raft().CurrentTerm()))
 		leads, last := n.Raft().State() == raft.Leader, n.Raft().LastIndex()
 		d.slowCommits.Store(latency.slow(leads, commit, last))
 		var stuck time.Duration

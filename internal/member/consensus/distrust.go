@@ -128,7 +128,7 @@ func (d *distrust) check() {
 	if fault != nil && d.link.asSlow(n, id, report.Condition) {
 		fault = nil
 	}
-	if !d.lasts(fault, asked) || !n.IsVoter(n.cfg.ID) || n.cfg.MayVote() != nil {
+	if !d.lasts(fault, asked) || !n.IsVoter(n.cfg.ID) || n.voter.MayVote() != nil {
 		d.term.Store(0)
 		return
 	}
@@ -145,7 +145,7 @@ func (d *distrust) probe(leader, addr string, term uint64) *LeaderReport {
 	r, began := &LeaderReport{term: term}, time.Now()
 	if r.Condition, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, leader, addr); r.Err == nil {
 		d.node.distances.note(leader, began)
-		d.node.cfg.OnReached(leader, nil)
+		d.node.observer.Reached(leader, nil)
 	}
 	if r.Err == nil || r.Sending > 0 || !d.faultySince.IsZero() { // one failed probe proves little
 		d.report.Store(r)

@@ -20,7 +20,7 @@ import (
 // diverged stops the member, and returns the reason.
 func (n *Node) diverged(format string, args ...any) error {
 	n.divergence.Do(func() {
-		n.divergedErr = n.cfg.RecordDiverged(fmt.Sprintf(format, args...))
+		n.divergedErr = n.cfg.Dir.RecordDiverged(fmt.Sprintf(format, args...))
 		n.cfg.Fatal(n.divergedErr)
 	})
 	return n.divergedErr
@@ -43,7 +43,7 @@ func (n *Node) checkLeaderLog(ctx context.Context, term, prevIndex, prevTerm uin
 	if r == nil || prevIndex == 0 && len(entries) == 0 {
 		return nil
 	}
-	st, committed := n.cfg.State(), r.CommitIndex()
+	st, committed := n.cfg.State.State(), r.CommitIndex()
 	if term < max(r.CurrentTerm(), st.Term) {
 		return nil
 	}
@@ -120,7 +120,7 @@ func (l *watchedLog) DeleteRange(low, high uint64) error {
 		return err
 	}
 	if n := l.node; first > 0 && low > first && n.Raft() != nil {
-		st := n.cfg.State()
+		st := n.cfg.State.State()
 		if committed := n.knownCommitted(n.Raft().CommitIndex(), st.Index, st.Term); low <= committed {
 			return n.diverged("the leader replaces the entries from %d on, but they are committed up to %d", low, committed)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/replkv/replkv/internal/base/flight"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -82,10 +83,8 @@ func newEntryQueue(node *Node) *entryQueue {
 
 // Submit proposes a batch on this member. It only succeeds if this member is the leader.
 func (n *Node) Submit(ctx context.Context, raw []byte) Answer {
-	if n.cfg.Refusal != nil {
-		if why := n.cfg.Refusal(); why != nil { // the batch would have no result
-			return Answer{Err: notDone(fmt.Errorf("%w: the leader cannot apply entries: %v", kv.ErrNoLeader, why))}
-		}
+	if why := n.cfg.Dir.Denies(condition.Grade.MayApply); why != nil { // the batch would have no result
+		return Answer{Err: notDone(fmt.Errorf("%w: the leader cannot apply entries: %v", kv.ErrNoLeader, why))}
 	}
 	return n.entries.submit(ctx, raw)
 }
@@ -234,7 +233,7 @@ func (q *entryQueue) work() {
 		began := time.Now()
 		crowded, committed := q.propose(batches)
 		q.again(len(batches)-len(crowded), crowded)
-		if p := q.node.cfg.Pace(time.Since(began)); p > 0 {
+		if p := q.node.cfg.State.Pace(time.Since(began)); p > 0 {
 			wait.Pause(q.node.cfg.Ctx, nil, p)
 		}
 		q.landed(f, committed) // the pause counts as work, and so narrows the window
@@ -246,7 +245,7 @@ func (q *entryQueue) work() {
 func (q *entryQueue) propose(batches []*queuedBatch) (crowded []*queuedBatch, committed bool) {
 	env := command.Envelope{TimeMillis: uint64(max(0, q.node.cfg.Now().UnixMilli())), Batches: make([][]byte, len(batches))}
 	//lint:ignore SA1019 replkv itself may use it
-	env.EndsFormat0 = q.node.cfg.State().Format0Rules()
+	env.EndsFormat0 = q.node.cfg.State.State().Format0Rules()
 	size := command.EnvelopeOverhead(len(batches))
 	for i, b := range batches {
 		env.Batches[i] = b.raw

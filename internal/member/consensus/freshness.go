@@ -46,7 +46,7 @@ func (f *freshness) settle(applied uint64) bool {
 
 // ReadWait returns for how long this member has lacked entries that a read needs, or 0.
 func (n *Node) ReadWait() time.Duration {
-	f, applied := &n.reads.fresh, n.cfg.State().Index
+	f, applied := &n.reads.fresh, n.cfg.State.State().Index
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.settle(applied) {

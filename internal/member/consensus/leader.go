@@ -73,7 +73,7 @@ func (w *leaderWatch) run() {
 			term, leader = t, id
 		}
 		w.current() // cancels the requests to a former leader
-		w.node.cfg.OnLook()
+		w.node.observer.Looked()
 		if t != epoch && w.node.Raft().State() == raft.Leader {
 			epoch = t
 			w.proposeEpoch(t)
@@ -127,7 +127,7 @@ func (w *leaderWatch) changed(before, now string, oldTerm, term uint64) {
 	w.mu.Lock()
 	w.election = e
 	w.mu.Unlock()
-	w.node.cfg.OnElection(e, again)
+	w.node.observer.Elected(e, again)
 }
 
 // handingOver reports whether the leader that this member has just lost is handing over. A follower
@@ -191,7 +191,7 @@ func LostLeadership(err error) bool {
 
 // Leading reports whether this member is the leader and has applied everything that was committed
 // before its term. That is the case once it has applied the first command of its term.
-func (n *Node) Leading() bool { return n.Leads(n.cfg.State().CommandTerm) }
+func (n *Node) Leading() bool { return n.Leads(n.cfg.State.State().CommandTerm) }
 
 // Leader returns the leader if this member knows it.
 func (n *Node) Leader() (id, addr string, self bool) {

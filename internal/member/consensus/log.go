@@ -85,7 +85,7 @@ func (l *watchedLog) StoreLogs(entries []*raft.Log) error {
 	}
 	err := l.Guard.StoreLogs(entries)
 	l.node.delays.stored(time.Since(began))
-	l.node.cfg.OnStored(began)
+	l.node.observer.Stored(began)
 	return err
 }
 
@@ -112,12 +112,12 @@ func (l *watchedLog) watch() {
 		case p > limit && stalled == 0:
 			stalled = p
 			l.node.cfg.Logger.Warn("slow write to the raft log", "so far", p)
-			l.node.cfg.OnStall(p, false)
+			l.node.observer.Stalled(p, false)
 		case p > limit:
 			stalled = p
 		case stalled > 0:
 			l.node.cfg.Logger.Info("slow write to the raft log has finished", "took at least", stalled)
-			l.node.cfg.OnStall(stalled, true)
+			l.node.observer.Stalled(stalled, true)
 			stalled = 0
 		}
 	}

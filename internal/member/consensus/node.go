@@ -18,10 +18,9 @@ import (
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
-	"github.com/replkv/replkv/transport"
 )
 
-// Config configures a Node. Its functions may be called from any goroutine, and must not block.
+// Config configures a Node.
 type Config struct {
 	ID                                                 string
 	Alone                                              bool // whether this store has no network, and therefore no other members
@@ -30,13 +29,12 @@ type Config struct {
 	TrailingLogBytes                                   int64  // how much of the log to keep after a snapshot
 	TrailingLogs                                       uint64 // 0 means the default
 
-	Peers     Peers
-	Log       *raftlog.Guard
-	FSM       raft.BatchingFSM
-	Snapshots raft.SnapshotStore
-	State     func() store.State // returns the applied state
-	Now       func() time.Time   // returns the time for log entries
-	Logger    *slog.Logger
+	Peers  Peers
+	Log    *raftlog.Guard
+	State  State
+	Dir    Dir
+	Now    func() time.Time // returns the time for log entries
+	Logger *slog.Logger
 
 	// Ctx is canceled when the member stops. Calls made after that return its cause.
 	Ctx context.Context
@@ -44,45 +42,6 @@ type Config struct {
 	Go func(fn func())
 	// Fatal stops the member.
 	Fatal func(error)
-	// RecordDiverged records that the leader lacks committed entries, and returns the error to stop with. It may wait for
-	// the disk.
-	RecordDiverged func(evidence string) error
-	// MayVote returns an error while this member must not vote or start an election.
-	MayVote func() error
-	// Refusal returns an error while this member applies no entries. It may be nil.
-	Refusal func() error
-	// Pace returns how long to pause after an entry that took the given time.
-	Pace func(took time.Duration) time.Duration
-
-	// OnLook is called when the leader has changed, and also twice per election timeout.
-	OnLook func()
-	// OnElection is called when the leader or the term has changed. again is true if this member had only
-	// lost contact with the same leader.
-	OnElection func(e Election, again bool)
-	// OnReached is called with the outcome of every request to another member.
-	OnReached func(id string, err error)
-	// OnMatched is called on the leader when a follower's log is known to match the leader's up to
-	// index matched. last is the index of the leader's newest entry.
-	OnMatched func(id string, matched, last uint64)
-	// OnStored is called after each write to the log.
-	OnStored func(began time.Time)
-	// OnStall is called when a write to the log is slow, and again when it has finished.
-	OnStall func(d time.Duration, over bool)
-}
-
-// Peers sends requests to the other members. *transport.Transport implements it.
-type Peers interface {
-	raft.Transport
-	raft.WithPreVote
-	raft.WithClose
-	Forward(ctx context.Context, id, addr string, batch []byte) (result []byte, index uint64, err error)
-	ReadIndex(ctx context.Context, id, addr string, confirmed uint64) (index, term uint64, err error)
-	Confirm(ctx context.Context, id, addr string, term uint64) (current uint64, voter bool, err error)
-	Probe(ctx context.Context, id, addr string) (transport.Condition, error)
-	LinkSpeed(ctx context.Context, id, addr string) (bytesPerSecond int64, err error)
-	SendAhead(commit uint64, entries []*raft.Log)
-	SendCommit(index, term uint64)
-	Hellos(id string) <-chan struct{}
 }
 
 // Counts holds counters that start at zero each time the store is opened.
@@ -96,7 +55,13 @@ type Counts struct {
 type Node struct {
 	Counts Counts
 
-	cfg                Config
+	cfg Config
+
+	// These are the arguments of Start. Only raft and the goroutines of Run use them.
+	machine  Machine
+	voter    Voter
+	observer Observer
+
 	raft               atomic.Pointer[raft.Raft] // nil until Start has finished; raft's goroutines may already be running
 	entries            *entryQueue
 	reads              *reads
@@ -113,7 +78,7 @@ type Node struct {
 	divergedErr error // set by divergence
 }
 
-// New returns a Node. Call Start once all functions in Config are ready to be called.
+// New returns a Node.
 func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, down: make(chan struct{})}
 	n.leader = newLeaderWatch(n)
@@ -124,13 +89,14 @@ func New(cfg Config) *Node {
 	n.delays = &delays{node: n}
 	n.distances = &distances{node: n, trips: map[string]*flight.RoundTrip{}}
 	n.distrust = &distrust{node: n, replaced: map[string]replacement{}}
-	n.Rebase(cfg.State())
-	n.Applied(cfg.State())
+	n.Rebase(cfg.State.State())
+	n.Applied(cfg.State.State())
 	return n
 }
 
-// Start starts raft.
-func (n *Node) Start() error {
+// Start starts raft. It receives the parts that need the Node themselves.
+func (n *Node) Start(m Machine, v Voter, o Observer) error {
+	n.machine, n.voter, n.observer = m, v, o
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(n.cfg.ID)
 	c.ElectionTimeout = n.cfg.ElectionTimeout
@@ -161,7 +127,7 @@ func (n *Node) Start() error {
 		if err := n.replay(); err != nil {
 			return err
 		}
-		r, err := raft.NewRaft(c, n.cfg.FSM, n.log, n.cfg.Log, n.cfg.Snapshots, &watchedTransport{Peers: n.cfg.Peers, node: n})
+		r, err := raft.NewRaft(c, n.machine, n.log, n.cfg.Log, n.machine, &watchedTransport{Peers: n.cfg.Peers, node: n})
 		if err == nil {
 			r.RegisterObserver(n.leader.observer)
 			n.raft.Store(r)
@@ -180,7 +146,7 @@ func (n *Node) replay() error {
 	}
 	last = min(last, n.cfg.Log.Applied())
 	var entries []*raft.Log
-	for i := n.cfg.State().Index + 1; i <= last; i++ {
+	for i := n.cfg.State.State().Index + 1; i <= last; i++ {
 		l := new(raft.Log)
 		if err := n.cfg.Log.GetLog(i, l); err != nil {
 			return err
@@ -189,7 +155,7 @@ func (n *Node) replay() error {
 			entries = append(entries, l)
 		}
 		if len(entries) == maxAppendEntries || i == last && len(entries) > 0 {
-			n.cfg.FSM.ApplyBatch(entries)
+			n.machine.ApplyBatch(entries)
 			entries = nil
 		}
 	}

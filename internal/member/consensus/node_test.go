@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -48,7 +49,7 @@ func newNet(t *testing.T, ids ...string) *network {
 		n.nodes[a] = n.node(a, c)
 	}
 	for _, node := range n.nodes {
-		if err := node.Start(); err != nil {
+		if err := node.Start(node.cfg.State.(*counter), bystander{}, bystander{}); err != nil {
 			t.Fatal(err)
 		}
 		node.Run()
@@ -73,19 +74,14 @@ func (n *network) node(id string, c raft.Configuration) *Node {
 	guard := raftlog.NewGuard(l, raftlog.GuardOptions{})
 	node := New(Config{ID: id, Alone: len(c.Servers) == 1, ElectionTimeout: 200 * time.Millisecond, HeartbeatInterval: 20 * time.Millisecond,
 		RequestTimeout: 10 * time.Second, QueueBytes: 1 << 20, TrailingLogBytes: 1 << 20,
-		Peers: peers{n.trans[id], n}, Log: guard, FSM: machine, Snapshots: raft.NewDiscardSnapshotStore(),
-		State: func() store.State { return *machine.state.Load() }, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+		Peers: peers{n.trans[id], n}, Log: guard, State: machine, Dir: bystander{}, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 		Ctx: ctx, Go: func(fn func()) { wg.Go(fn) },
 		Fatal: func(err error) {
 			select {
 			case n.fatal <- err:
 			default:
 			}
-		},
-		RecordDiverged: errors.New,
-		MayVote:        func() error { return nil }, Pace: func(time.Duration) time.Duration { return 0 },
-		OnLook: func() {}, OnElection: func(Election, bool) {}, OnReached: func(string, error) {}, OnMatched: func(string, uint64, uint64) {},
-		OnStored: func(time.Time) {}, OnStall: func(time.Duration, bool) {}})
+		}})
 	machine.node = node
 	n.t.Cleanup(func() {
 		stop(kv.ErrClosed)
@@ -100,6 +96,19 @@ func (n *network) node(id string, c raft.Configuration) *Node {
 	})
 	return node
 }
+
+// bystander is a Dir, a Voter and an Observer that allows everything and records nothing.
+type bystander struct{}
+
+func (bystander) Denies(func(condition.Grade) bool) error { return nil }
+func (bystander) RecordDiverged(evidence string) error    { return errors.New(evidence) }
+func (bystander) MayVote() error                          { return nil }
+func (bystander) Looked()                                 {}
+func (bystander) Elected(Election, bool)                  {}
+func (bystander) Reached(string, error)                   {}
+func (bystander) Matched(string, uint64, uint64)          {}
+func (bystander) Stored(time.Time)                        {}
+func (bystander) Stalled(time.Duration, bool)             {}
 
 // peers implements Peers. raft's RPCs use raft's in-memory transport, and all other RPCs call the
 // other node directly.
@@ -162,9 +171,16 @@ func (peers) Hellos(string) <-chan struct{} { return nil }
 
 // counter is a state machine that only records the last applied entry.
 type counter struct {
+	raft.DiscardSnapshotStore
 	node  *Node
 	state atomic.Pointer[store.State]
 	slow  time.Duration // how long it takes to apply a batch
+}
+
+func (c *counter) State() store.State               { return *c.state.Load() }
+func (c *counter) Pace(time.Duration) time.Duration { return 0 }
+func (c *counter) Sending(string, *raft.InstallSnapshotRequest, io.Reader) func(error) {
+	return func(error) {}
 }
 
 func (c *counter) Apply(l *raft.Log) any { return c.ApplyBatch([]*raft.Log{l})[0] }
@@ -214,13 +230,13 @@ func TestCommitAnywhere(t *testing.T) {
 			}
 			committed := uint64(0) // the highest applied index: the leader has already applied the batch
 			for _, node := range n.nodes {
-				committed = max(committed, node.cfg.State().Index)
+				committed = max(committed, node.cfg.State.State().Index)
 			}
 			for _, reader := range ids {
 				if err := n.nodes[reader].Barrier(ctx, ctx); err != nil {
 					t.Fatalf("%s: %v", reader, err)
 				}
-				if at := n.nodes[reader].cfg.State().Index; at < committed {
+				if at := n.nodes[reader].cfg.State.State().Index; at < committed {
 					t.Errorf("%s reads at index %d, but %d was committed before", reader, at, committed)
 				}
 			}
@@ -285,7 +301,7 @@ func TestShutdownWithEntriesInFlight(t *testing.T) {
 				t.Fatal(err)
 			}
 			synctest.Wait() // raft may still be applying an entry, which reads slow
-			node.cfg.FSM.(*counter).slow = time.Second
+			node.machine.(*counter).slow = time.Second
 			for range entriesInFlight {
 				go node.Submit(t.Context(), epoch)
 				synctest.Wait()
@@ -304,7 +320,7 @@ func TestCanceledSubmit(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait() // raft may still be applying an entry, which reads slow
-		node.cfg.FSM.(*counter).slow = time.Second
+		node.machine.(*counter).slow = time.Second
 		ctx, cancel := context.WithCancelCause(t.Context())
 		time.AfterFunc(time.Second/2, func() { cancel(notDone(kv.ErrOverloaded)) })
 		if a := node.Submit(ctx, epoch); kv.OutcomeOf(a.Err) != kv.OutcomeUnknown {

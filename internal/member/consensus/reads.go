@@ -165,7 +165,7 @@ func (n *Node) ReadIndexFor(ctx context.Context, id string, confirmed uint64) (i
 func (n *Node) Barrier(ctx, limit context.Context) error { return n.reads.barrier(ctx, limit) }
 
 // Fresh reports whether this member's state is at most d old.
-func (n *Node) Fresh(d time.Duration) bool { return n.reads.fresh.within(d, n.cfg.State().Index) }
+func (n *Node) Fresh(d time.Duration) bool { return n.reads.fresh.within(d, n.cfg.State.State().Index) }
 
 func (r *reads) barrier(ctx, limit context.Context) error {
 	b, err := r.join(ctx, limit)
@@ -239,7 +239,7 @@ func (r *reads) round(b *readBatch) (a readAnswer) {
 		if l.Self {
 			a.index, a.term, err = r.conf.confirm(ctx)
 		} else {
-			before := r.node.cfg.State()
+			before := r.node.cfg.State.State()
 			term, voter := r.node.Confirm()
 			if !voter {
 				term = 0
@@ -250,7 +250,7 @@ func (r *reads) round(b *readBatch) (a readAnswer) {
 			}
 		}
 		if err == nil {
-			r.fresh.note(readPoint{asked, a.index}, r.node.cfg.State().Index)
+			r.fresh.note(readPoint{asked, a.index}, r.node.cfg.State.State().Index)
 		}
 		return err
 	}, func(error) bool { return r.gone(b) })
@@ -334,7 +334,7 @@ func (c *confirmer) confirm(ctx context.Context) (index, term uint64, err error)
 func (c *confirmer) unconfirmed() (voters []raft.Server, index, term uint64, err error) {
 	n := c.node
 	term = n.Raft().CurrentTerm()
-	if st := n.cfg.State(); st.CommandTerm != term {
+	if st := n.cfg.State.State(); st.CommandTerm != term {
 		return nil, 0, 0, fmt.Errorf("%w: the leader of term %d is not ready yet", kv.ErrNoLeader, term)
 	}
 	voters, index = n.Voters(), n.Raft().CommitIndex()
@@ -415,7 +415,7 @@ func (c *confirmer) ask(ctx context.Context, p *confirmPeer) {
 		stamp, addr := c.round, p.addr // both must be read before the request is sent
 		c.mu.Unlock()
 		term, voter, err := c.node.cfg.Peers.Confirm(ctx, p.id, addr, c.node.Raft().CurrentTerm())
-		c.node.cfg.OnReached(p.id, err)
+		c.node.observer.Reached(p.id, err)
 		if err == nil {
 			c.answer(p, stamp, term, voter)
 		}

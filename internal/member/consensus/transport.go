@@ -36,7 +36,9 @@ func (t *watchedTransport) probed(id raft.ServerID, term uint64) bool {
 	return ok && last.term == term && time.Since(last.sent) < t.node.cfg.HeartbeatInterval*3/2
 }
 
-func (t *watchedTransport) note(id raft.ServerID, err error) { t.node.cfg.OnReached(string(id), err) }
+func (t *watchedTransport) note(id raft.ServerID, err error) {
+	t.node.observer.Reached(string(id), err)
+}
 
 // AppendEntries retries everything except heartbeats while the follower is unreachable. raft itself
 // backs off for up to 10 s, during which a follower that has come back could not serve reads.
@@ -81,7 +83,7 @@ func (t *watchedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	} else {
 		t.probes.Store(id, probe{req.Term, began})
 	}
-	t.node.cfg.OnMatched(string(id), matched, t.node.Raft().LastIndex())
+	t.node.observer.Matched(string(id), matched, t.node.Raft().LastIndex())
 	return nil
 }
 
@@ -138,13 +140,15 @@ func (t *watchedTransport) wanted(id raft.ServerID, to raft.ServerAddress, term 
 }
 
 func (t *watchedTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	ended := t.node.machine.Sending(string(id), req, data)
 	err := t.Peers.InstallSnapshot(id, to, req, resp, data)
+	ended(err)
 	t.note(id, err)
 	return err
 }
 
 func (t *watchedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if err := t.node.cfg.MayVote(); err != nil {
+	if err := t.node.voter.MayVote(); err != nil {
 		return err
 	}
 	if !t.node.ballot.reserve(req.Term, t.node.cfg.ID) {
@@ -159,7 +163,7 @@ func (t *watchedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, 
 // other member may not have noticed yet that the leader is gone. raft itself would wait one to two
 // election timeouts before trying again.
 func (t *watchedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if err := t.node.cfg.MayVote(); err != nil {
+	if err := t.node.voter.MayVote(); err != nil {
 		return err
 	}
 	limit := t.node.cfg.ElectionTimeout // after this, raft starts another election

@@ -1,4 +1,4 @@
-// Package feed reads the state for followers and backups at a limited rate. It also retains the log
+// Package feed reads the state for followers and backups at a limited rate, and receives it on a follower. It also retains the log
 // entries that a follower needs after a snapshot.
 package feed
 

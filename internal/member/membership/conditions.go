@@ -11,6 +11,8 @@ import (
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
+
+	"github.com/hashicorp/raft"
 )
 
 // This file keeps the conditions of the other members in the table of peers.
@@ -61,6 +63,26 @@ func (g *Group) Successor() kv.Member {
 		return fit[0].Member
 	}
 	return kv.Member{}
+}
+
+// Resign transfers leadership to another voter if this member is the leader and another voter
+// exists. If the transfer fails, it logs a warning and returns nil.
+func (g *Group) Resign(ctx context.Context) error {
+	if g.cfg.Ctx.Err() != nil || g.cfg.Node.Raft().State() != raft.Leader || len(g.cfg.Node.Voters()) < 2 {
+		return nil
+	}
+	to := g.Successor()
+	select {
+	case err := <-g.cfg.Node.HandOver(to.ID, to.Addr):
+		if err != nil {
+			g.cfg.Logger.Warn("leadership transfer failed", "error", err)
+		}
+		return nil
+	case <-ctx.Done():
+		return kv.Ended(ctx)
+	case <-g.cfg.Ctx.Done():
+		return nil
+	}
 }
 
 // unfit returns an error if may does not accept a member's grade.

@@ -57,6 +57,7 @@ type Group struct {
 	table       atomic.Pointer[kv.Membership] // the latest result of Configured
 	waiting     atomic.Pointer[error]         // why a member with Config.Wait belongs to no cluster yet
 	refused     atomic.Pointer[error]         // see Refused
+	sessions    atomic.Uint64                 // how many sessions OpenSession has proposed
 }
 
 // New returns a Group and decides whether the member may vote from the start.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/flight"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 )
@@ -485,6 +486,17 @@ func (w *Writer) Close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.closed = true
+}
+
+// Drain waits until all operations have finished, or until limit is done. It returns an error if ctx is done first.
+func (w *Writer) Drain(ctx, limit context.Context) error {
+	for !w.Drained() && limit.Err() == nil {
+		if ctx.Err() != nil {
+			return kv.Ended(ctx)
+		}
+		wait.Retry(ctx, nil)
+	}
+	return nil
 }
 
 // Drained reports whether all operations have finished.

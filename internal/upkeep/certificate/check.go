@@ -13,16 +13,16 @@ import (
 )
 
 // check makes the checks that a peer with the same configuration makes.
-func (c *Config) check(own *tls.Certificate) error {
+func (c Settings) check(id string, own *tls.Certificate) error {
 	leaf := transport.Leaf(own)
 	if leaf == nil || c.Insecure {
 		return nil
 	}
-	if ids := c.IDs(leaf); !slices.Contains(ids, c.ID) {
-		if c.OwnIDs {
-			return fmt.Errorf("PeerID returns %q for the certificate, but the member's ID is %q", ids, c.ID)
+	if ids := c.IDs(leaf); !slices.Contains(ids, id) {
+		if c.ID != nil {
+			return fmt.Errorf("PeerID returns %q for the certificate, but the member's ID is %q", ids, id)
 		}
-		return fmt.Errorf("the certificate's DNS names are %q, but must contain the member's ID, %q", ids, c.ID)
+		return fmt.Errorf("the certificate's DNS names are %q, but must contain the member's ID, %q", ids, id)
 	}
 	opts := x509.VerifyOptions{Roots: cmp.Or(c.TLS.ClientCAs, c.TLS.RootCAs), Intermediates: Intermediates(own)}
 	if c.CAs != nil {
@@ -58,7 +58,7 @@ func Intermediates(cert *tls.Certificate) *x509.CertPool {
 
 // expiry returns the time from which the other members refuse a certificate because it or its
 // authority has expired.
-func (c *Config) expiry(cert *x509.Certificate) time.Time {
+func (c Settings) expiry(cert *x509.Certificate) time.Time {
 	opts := x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
 	if c.CAs != nil {
 		opts.Roots = c.CAs()

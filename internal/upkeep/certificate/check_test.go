@@ -16,11 +16,11 @@ func TestExpiry(t *testing.T) {
 	for _, left := range []time.Duration{time.Hour, -time.Minute} {
 		authority := testcert.Issue(t, nil, x509.Certificate{NotBefore: now.Add(-2 * time.Hour), NotAfter: now.Add(left)})
 		leaf := testcert.Issue(t, authority, x509.Certificate{NotAfter: now.Add(9 * time.Hour)}).Leaf
-		trusting := Config{CAs: func() *x509.CertPool { return testcert.Pool(authority) }}
+		trusting := Settings{CAs: func() *x509.CertPool { return testcert.Pool(authority) }}
 		if at := trusting.expiry(leaf); !at.Equal(now.Add(left)) {
 			t.Errorf("it expires in %v, want %v", at.Sub(now), left)
 		}
-		if at := (&Config{TLS: &tls.Config{}}).expiry(leaf); !at.Equal(leaf.NotAfter) {
+		if at := (Settings{TLS: &tls.Config{}}).expiry(leaf); !at.Equal(leaf.NotAfter) {
 			t.Errorf("a certificate of an unknown authority expires at %v", at)
 		}
 	}

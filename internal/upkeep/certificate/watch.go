@@ -16,23 +16,12 @@ import (
 	"github.com/replkv/replkv/transport"
 )
 
-// Config configures a Watch. The first fields are those of replkv.Config for peers.
-type Config struct {
-	ID       string
-	TLS      *tls.Config
-	CAs      func() *x509.CertPool
-	Insecure bool
-
-	Load    func() (*tls.Certificate, error)
-	IDs     func(*x509.Certificate) []string // the member IDs that a certificate is valid for
-	OwnIDs  bool                             // IDs uses the application's PeerID
-	Logger  *slog.Logger
-	Failing *failing.Board
-}
-
 // Watch keeps what is known about the certificate.
 type Watch struct {
-	cfg Config
+	id       string // of the member
+	settings Settings
+	log      *slog.Logger
+	failing  *failing.Board
 
 	mu      sync.Mutex // guards the fields below
 	expires time.Time
@@ -41,7 +30,9 @@ type Watch struct {
 }
 
 // NewWatch returns a Watch that knows nothing yet.
-func NewWatch(cfg Config) *Watch { return &Watch{cfg: cfg} }
+func NewWatch(id string, s Settings, log *slog.Logger, board *failing.Board) *Watch {
+	return &Watch{id: id, settings: s, log: log, failing: board}
+}
 
 // Expiry returns when the certificate expires, and how long before that the warnings begin. Both are zero
 // if there is none.
@@ -61,7 +52,7 @@ func (w *Watch) Fault() string {
 // Check warns if the other members will refuse a certificate, and remembers the reason. It is not an error,
 // because the files may be corrected while the member runs, and the others may trust more authorities.
 func (w *Watch) Check(own *tls.Certificate) {
-	why, err := "", w.cfg.check(own)
+	why, err := "", w.settings.check(w.id, own)
 	if err != nil {
 		why = err.Error()
 	}
@@ -71,21 +62,20 @@ func (w *Watch) Check(own *tls.Certificate) {
 	w.mu.Unlock()
 	invalid, _ := errors.AsType[x509.CertificateInvalidError](err)
 	if err != nil && (old == "" || old != why && invalid.Reason != x509.Expired) { // that text contains the time
-		w.cfg.Logger.Warn("the other members will refuse this member's certificate", "error", err)
+		w.log.Warn("the other members will refuse this member's certificate", "error", err)
 	}
 }
 
 // Run checks the current certificate until ctx is done.
 func (w *Watch) Run(ctx context.Context) {
-	c := &w.cfg
 	var warned time.Time
 	for ctx.Err() == nil {
 		next := time.Minute
-		own, err := c.Load()
-		c.Failing.Report("could not load the peer certificate", err)
+		own, err := w.settings.load()
+		w.failing.Report("could not load the peer certificate", err)
 		if cert := transport.Leaf(own); cert != nil {
 			w.Check(own)
-			expires := c.expiry(cert)
+			expires := w.settings.expiry(cert)
 			w.mu.Lock()
 			w.expires, w.warning = expires, warnBefore(cert)
 			w.mu.Unlock()
@@ -95,10 +85,10 @@ func (w *Watch) Run(ctx context.Context) {
 			case time.Since(warned) < min(max(left/4, time.Minute), 24*time.Hour):
 			case left > 0:
 				warned = time.Now()
-				c.Logger.Warn("the peer certificate or its authority expires soon; renew it", "id", c.ID, "expires", expires)
+				w.log.Warn("the peer certificate or its authority expires soon; renew it", "id", w.id, "expires", expires)
 			default:
 				warned = time.Now()
-				c.Logger.Error("the peer certificate or its authority has expired, so the other members reject it; renew it", "id", c.ID, "expired", expires)
+				w.log.Error("the peer certificate or its authority has expired, so the other members reject it; renew it", "id", w.id, "expired", expires)
 			}
 			next = min(max(left/16, time.Second), next)
 		}

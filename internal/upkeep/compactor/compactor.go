@@ -1,4 +1,4 @@
-// Package compactor compacts the history by its age or its length.
+// Package compactor decides when to compact the history, by its age or its length, and when to truncate the log, by its size.
 //
 // Log entries contain the proposer's wall clock time, which may be wrong. The compactor trusts that
 // time only within bounds set by its own monotonic clock.

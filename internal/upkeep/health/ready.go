@@ -1,6 +1,11 @@
 package health
 
-import "context"
+import (
+	"context"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
+)
 
 // Live decides what /livez answers. It fails once the store has stopped, so that the process is restarted.
 func Live(m Member) (v Verdict, passes bool) {
@@ -30,3 +35,19 @@ func Ready(ctx context.Context, m Member) (v Verdict, passes bool) {
 
 // mayRead reports whether a verdict leaves the decision to a read.
 func mayRead(v Verdict) bool { return v.State != Unavailable || v.Cause == CauseElection }
+
+// Serving decides what gRPC's health service answers, until ctx is done. It calls set with each change. A member serves
+// once a read has worked, and from then on while it knows the leader.
+func Serving(ctx context.Context, m Member, set func(serving bool)) {
+	defer set(false)
+	for ready, served := false, false; ctx.Err() == nil; {
+		_, changed := m.Leader()
+		ready = ready || m.Read(ctx) == nil
+		id, _ := m.Leader()
+		if now := ready && id != ""; now != served && ctx.Err() == nil {
+			set(now)
+			served = now
+		}
+		wait.Pause(ctx, changed, time.Second)
+	}
+}

@@ -216,9 +216,26 @@ func (u *Uploader) Status() archive.Status {
 	return s
 }
 
-// Flush waits until the archive has all changes, if this member is the leader. It returns false if ctx is
+// flushPatience is how long Shutdown waits for the archive.
+const flushPatience = 2 * time.Second
+
+// Finish uploads the last writes before the member stops. It leaves half of the caller's time to the rest of Shutdown.
+func (u *Uploader) Finish(ctx context.Context) {
+	patience := flushPatience
+	if end, ok := ctx.Deadline(); ok {
+		patience = min(patience, time.Until(end)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if !u.flush(ctx) {
+		s := u.Status()
+		u.cfg.Logger.Warn("stopping although the archive lacks the newest writes", "lag", s.Lag, "error", s.Err)
+	}
+}
+
+// flush waits until the archive has all changes, if this member is the leader. It returns false if ctx is
 // done first.
-func (u *Uploader) Flush(ctx context.Context) bool {
+func (u *Uploader) flush(ctx context.Context) bool {
 	for ; ctx.Err() == nil; wait.Pause(ctx, nil, 20*time.Millisecond) {
 		s := u.Status()
 		if s.Uploading && s.Lag == 0 || !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) {

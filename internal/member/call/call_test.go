@@ -1,10 +1,12 @@
-package replkv
+package call
 
 import (
 	"context"
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/replkv/replkv/kv"
 )
 
 // TestRefusedNearDeadline checks the error of a call that is refused just before its deadline by a
@@ -12,7 +14,7 @@ import (
 func TestRefusedNearDeadline(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	if err := ctxError(ctx, ErrNoLeader); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrNoLeader) {
+	if err := WithCtx(ctx, kv.ErrNoLeader); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, kv.ErrNoLeader) {
 		t.Error(err)
 	}
 }

@@ -1,0 +1,81 @@
+package membership
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/kv"
+)
+
+// OpenSession opens the session in which this member writes. It retries until it succeeds or the
+// store stops.
+//
+// The command also identifies this member's directory, so that the cluster can detect old copies of
+// it. Each new session has a higher ordinal, because the state machine refuses sessions that are
+// older than the newest one.
+func (g *Group) OpenSession(ctx context.Context) (id command.SessionID, err error) {
+	for ; ctx.Err() == nil; wait.Retry(ctx, nil) {
+		if !g.Joined() {
+			continue
+		}
+		// A new single store raises its format first, so that no entry follows its first write by chance.
+		// If that fails, the write does not need it.
+		if g.cfg.Addr == "" && g.Founding() {
+			g.Upgrade(ctx, true)
+		}
+		c, err := g.cfg.Dir.Identity.Announce()
+		if err != nil {
+			g.cfg.Fatal(err)
+			return id, err
+		}
+		rand.Read(id[:])
+		res, _, err := g.cfg.Node.Commit(ctx, command.Alone(&command.Op{Kind: command.OpenSession, Session: id, Member: []byte(g.cfg.ID),
+			Ordinal: g.sessions.Add(1), Incarnation: c.Incarnation, Since: c.Since, Starts: c.Starts}))
+		if err != nil {
+			continue
+		}
+		err = openingError(g.cfg.ID, res)
+		if g.cfg.Failing.Report("could not open a session for writes", err); err == nil {
+			return id, nil
+		}
+		g.RefuseIf(err)
+		wait.Pause(ctx, nil, g.cfg.ElectionTimeout)
+	}
+	return id, context.Cause(ctx)
+}
+
+// openingError returns why a session was not opened, or nil if it was.
+func openingError(id string, res *command.BatchResult) error {
+	if len(res.Ops) != 1 {
+		return fmt.Errorf("%w: opening a session returned %d results, want 1", kv.ErrCorrupt, len(res.Ops))
+	}
+	switch res.Ops[0].Status {
+	case command.OK:
+		return nil
+	case command.RemovedMember:
+		return fmt.Errorf("%w: %s; to add it again, start it with an empty directory and let it join", kv.ErrRemoved, id)
+	case command.OtherIdentity:
+		return fmt.Errorf("%w: the cluster has a record of a newer or different directory for %s: this one is a copy, or was restored from a backup", kv.ErrStaleIdentity, id)
+	}
+	return fmt.Errorf("the session was refused with status %d", res.Ops[0].Status)
+}
+
+// Directories returns the IDs of the members' directories, this member's first. It returns nil until the cluster has
+// recorded this one.
+func (g *Group) Directories() [][16]byte {
+	own := g.cfg.Dir.Identity.Claim().Incarnation
+	if m, _ := g.cfg.Dir.State.Member(g.cfg.ID); m.Incarnation != own {
+		return nil
+	}
+	ids := [][16]byte{own}
+	for _, s := range g.cfg.Node.Configuration().Servers {
+		if m, _ := g.cfg.Dir.State.Member(string(s.ID)); m.Incarnation != [16]byte{} && !slices.Contains(ids, m.Incarnation) {
+			ids = append(ids, m.Incarnation)
+		}
+	}
+	return ids
+}

@@ -1,0 +1,127 @@
+// Package write turns the arguments of a call into an operation, decides whether the member accepts it, commits it, and
+// turns the result into an answer. It does so for the member's own calls, and for the batches of remote clients.
+package write
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/flight"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/call"
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/kv"
+)
+
+// Config configures a Writer.
+type Config struct {
+	Limits      Limits
+	RemoteBytes int64 // limits the total size of remote clients' batches that are in progress
+
+	Calls   *call.Calls
+	Dir     *datadir.Dir
+	Node    *consensus.Node
+	Session *session.Writer // of the member's own writes
+	Group   Group
+	Quota   Quota
+	Logger  *slog.Logger
+}
+
+// A Group knows the cluster's format. *membership.Group implements it.
+type Group interface {
+	Format() kv.Format
+	Upgrade(ctx context.Context, automatic bool) error
+}
+
+// A Quota refuses operations for which there is no room. *quota.Quota implements it.
+type Quota interface{ Admit(*command.Op) error }
+
+// Counts count operations since the store was opened.
+type Counts struct {
+	Done, Failed atomic.Uint64
+	Overloaded   atomic.Uint64    // batches and sessions of remote clients that were refused
+	Latency      flight.Latencies // of those that were done
+}
+
+// A Writer commits the writes that arrive at one member.
+type Writer struct {
+	Counts Counts
+
+	cfg         Config
+	remoteBytes atomic.Int64 // see Config.RemoteBytes
+}
+
+// New returns a Writer. It has no goroutines.
+func New(cfg Config) *Writer { return &Writer{cfg: cfg} }
+
+// Do commits an operation of this member, and converts its status to an error. name is that of the call.
+func (w *Writer) Do(ctx context.Context, name string, op *command.Op) (command.OpResult, error) {
+	if err := w.cfg.Calls.Check(ctx); err != nil {
+		return command.OpResult{}, w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, err)
+	}
+	if err := cmp.Or(w.cfg.Dir.Denies(condition.Grade.MayWrite), w.cfg.Quota.Admit(op)); err != nil {
+		w.Counts.Failed.Add(1)
+		return command.OpResult{}, w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, err)
+	}
+	if err := w.NeedFormat(ctx, op.Needs()); err != nil {
+		w.Counts.Failed.Add(1)
+		return command.OpResult{}, w.cfg.Calls.Failed(ctx, name, kv.OutcomeNotDone, err)
+	}
+	began := time.Now()
+	a := w.cfg.Session.Do(ctx, w.cfg.Calls.Limit(ctx), op)
+	if a.Err == nil && a.Result.Status == command.OK {
+		w.Counts.Done.Add(1)
+		w.Counts.Latency.Since(began)
+	} else {
+		w.Counts.Failed.Add(1)
+	}
+	if fn := kv.WriteTrace(ctx); fn != nil {
+		fn(writeTimes(began, a.Sent, time.Now()))
+	}
+	if a.Err != nil {
+		return command.OpResult{}, w.cfg.Calls.Failed(ctx, name, a.Outcome, a.Err)
+	}
+	return a.Result, w.statusError(name, &a.Result)
+}
+
+// writeTimes breaks down how long a write took. sent is zero if the write never left the queue.
+func writeTimes(began, sent, ended time.Time) kv.WriteTimes {
+	if sent.IsZero() {
+		sent = ended
+	}
+	return kv.WriteTimes{Queued: sent.Sub(began), Commit: ended.Sub(sent)}
+}
+
+// NeedFormat returns nil once the cluster has at least the given format. It waits for a cluster
+// that raises its format by itself.
+func (w *Writer) NeedFormat(ctx context.Context, format kv.Format) error {
+	if format <= command.Format1 || w.cfg.Group.Format() >= format {
+		return nil
+	}
+	ctx, cancel := w.cfg.Calls.Deadline(ctx)
+	defer cancel()
+	err := w.cfg.Group.Upgrade(ctx, true)
+	if w.cfg.Group.Format() >= format {
+		return nil
+	}
+	if e, ok := errors.AsType[*kv.Error](err); ok {
+		err = e.Err // the outcome of the upgrade is not that of the call
+	}
+	const advice = "%w: the call needs format %d, but the cluster has format %d; once all members run this release, call DB.Upgrade, run \"replkv upgrade\", or restart them with --auto-upgrade"
+	needed := fmt.Errorf(advice, kv.ErrUpgradeNeeded, format, w.cfg.Group.Format())
+	switch {
+	case err == nil, errors.Is(err, kv.ErrUpgradeNeeded):
+		return needed
+	case errors.Is(err, kv.ErrUnsafeChange):
+		return fmt.Errorf("%w (%v)", needed, err)
+	}
+	return err
+}

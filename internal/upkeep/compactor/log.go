@@ -1,0 +1,58 @@
+package compactor
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/base/wait"
+)
+
+// scarceLogBytes caps the limit of a Log while the disk is nearly full.
+const scarceLogBytes = 4 << 20
+
+// A Disk knows whether it is nearly full. *quota.Quota implements it.
+type Disk interface{ DiskFull() bool }
+
+// A Log counts the bytes of applied entries, and asks for a snapshot once there are enough.
+// raft's own threshold counts entries, which may be tiny or half a megabyte each.
+type Log struct {
+	limit int64
+	disk  Disk
+	bytes atomic.Int64  // since the last snapshot
+	due   chan struct{} // capacity 1
+}
+
+// NewLog returns a Log with the limit replkv.Config.SnapshotLogBytes. It begins with the size of the entries that
+// exist, so that a member that restarts often still truncates its log.
+func NewLog(limit, existing int64, disk Disk) *Log {
+	l := &Log{limit: limit, disk: disk, due: make(chan struct{}, 1)}
+	l.bytes.Store(existing)
+	return l
+}
+
+// Grown counts entries that have been applied.
+func (l *Log) Grown(bytes int) {
+	limit := l.limit
+	if l.disk.DiskFull() {
+		limit = min(limit, scarceLogBytes)
+	}
+	if l.bytes.Add(int64(bytes)) >= limit {
+		wait.Wake(l.due)
+	}
+}
+
+// Run calls snapshot whenever one is due, until ctx is done. It repeats a call that fails.
+func (l *Log) Run(ctx context.Context, board *failing.Board, snapshot func() error) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-l.due:
+		}
+		board.Retry(ctx, "snapshot failed", func() error {
+			l.bytes.Store(0)
+			return snapshot()
+		})
+	}
+}
