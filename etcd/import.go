@@ -23,7 +23,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/etcd/internal/sorter"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/store"
 )
@@ -61,7 +60,7 @@ func Import(ctx context.Context, cfg replkv.Config, snapshot string) (replkv.Bac
 		return fail(err)
 	}
 	defer tx.Rollback()
-	live, err := sorter.New(sortBytes)
+	live, err := newSorter()
 	if err != nil {
 		return fail(err)
 	}
@@ -105,8 +104,8 @@ type importer struct {
 	changes *bolt.Bucket
 	seed    bridge.Seed
 	leases  map[int64]*leaseUse
-	live    *sorter.Sorter // its keys are the bolt keys of the changes to import
-	users   []byte         // the value of usersKey, if there are users or roles
+	live    bridge.Sorter // its keys are the bolt keys of the changes to import
+	users   []byte        // the value of usersKey, if there are users or roles
 }
 
 // leaseUse counts the keys of a lease.
@@ -162,7 +161,7 @@ func (im *importer) readLeases() error {
 
 // findLive sorts the changes by key, and passes the last one of each key to keep.
 func (im *importer) findLive(ctx context.Context) error {
-	byKey, err := sorter.New(sortBytes)
+	byKey, err := newSorter()
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/etcd/internal/sorter"
+	"github.com/replkv/replkv/internal/bridge"
 )
 
 // An etcd snapshot is a bbolt database followed by its SHA-256. These are the buckets and keys that
@@ -52,6 +52,8 @@ const deletionKeyLen = 8 + 1 + 8 + 1
 
 // sortBytes is the memory for sorting the changes of a snapshot.
 const sortBytes = 16 << 20
+
+func newSorter() (bridge.Sorter, error) { return bridge.NewSorter("replkv-etcd-sort-", sortBytes) }
 
 // Snapshot sends the current state as an etcd snapshot. The history is not included, so etcd
 // considers it compacted.
@@ -126,7 +128,7 @@ func (s *server) export(ctx context.Context, db *bolt.DB) error {
 		leases[l.ID] = l.TTL
 	}
 	// bbolt keeps each page that a transaction changes in memory, so the changes must be written in its order.
-	sorted, err := sorter.New(sortBytes)
+	sorted, err := newSorter()
 	if err != nil {
 		return err
 	}

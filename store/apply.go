@@ -12,7 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/base/shrink"
+	"github.com/replkv/replkv/internal/base/collection"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
@@ -154,7 +154,7 @@ type applier struct {
 	leases   leases
 	// openResults contains the results of session batches that are in the open Pebble batch.
 	openResults map[resultID][]byte
-	resultsPeak shrink.Peak
+	resultsPeak collection.Peak
 	// membersChanged is true if the open batch has changed the members, which must then be published.
 	membersChanged bool
 	// hashesLeases is true if the open batch ends with an entry that contains a command.HashLeases.
@@ -210,8 +210,8 @@ func (a *applier) begin(e *database) {
 		a.scratch = nil
 	}
 	a.over.reset()
-	a.leases.keys = shrink.Clear(a.leases.keys, &a.leases.peaks.keys)
-	a.openResults = shrink.Clear(a.openResults, &a.resultsPeak)
+	a.leases.keys = collection.ClearMap(a.leases.keys, &a.leases.peaks.keys)
+	a.openResults = collection.ClearMap(a.openResults, &a.resultsPeak)
 }
 
 // abandon discards the open batch after an error.

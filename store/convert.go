@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/replkv/replkv/internal/base/collection"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
-	"github.com/replkv/replkv/store/internal/extsort"
 	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -49,7 +50,7 @@ func (s *Store) convertIfOld(name string) (string, error) {
 	return next, s.removeLeftovers(next)
 }
 
-// sortBytes is the memory for sorting the changes of a state. A larger state is sorted in more files, and
+// sortBytes is the memory for sorting the changes of a state. A larger state is sorted in more runs, and
 // is converted only once.
 const sortBytes = 32 << 20
 
@@ -60,12 +61,18 @@ func (s *Store) convert(from, to string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, old.Close()) }()
-	sorted := &extsort.Sorter{FS: s.opts.FS, Dir: s.opts.FS.PathJoin(s.dir, tempPrefix+"convert"), Memory: sortBytes}
+	temp := s.opts.FS.PathJoin(s.dir, tempPrefix+"convert") // removeLeftovers deletes it
+	if err := disk.MkdirAll(s.opts.FS, temp); err != nil {
+		return err
+	}
+	file, err := s.opts.FS.Create(s.opts.FS.PathJoin(temp, "changes"), vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+	sorted := &collection.Sorter{File: file, Memory: sortBytes, Compress: true} // format0.StateSpace relies on compression
 	if s.opts.SmallPieces {
 		sorted.Memory = 8 << 10
-	}
-	if err := disk.MkdirAll(s.opts.FS, sorted.Dir); err != nil {
-		return err
 	}
 	out, err := s.newRowWriter(to)
 	if err != nil {
@@ -79,7 +86,7 @@ func (s *Store) convert(from, to string) (err error) {
 	st, err := translate(old, out.set, func(key []byte, v *row.Version, value []byte) error {
 		total++
 		progress.Add()
-		return sorted.Add(row.AppendChangeKey(nil, v.Mod, key), v.Append(nil), value)
+		return sorted.Add(row.AppendChangeKey(nil, v.Mod, key), append(v.Append(nil), value...))
 	})
 	if err == nil {
 		out.e.index = index.New(&out.e.Engine, s.opts.index(), func() {})

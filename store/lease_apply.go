@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/base/shrink"
+	"github.com/replkv/replkv/internal/base/collection"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
@@ -23,7 +23,7 @@ type leases struct {
 	changed map[kv.LeaseID]changedLease
 	keys    map[kv.LeaseID]map[string]bool
 
-	peaks struct{ committed, changed, keys shrink.Peak }
+	peaks struct{ committed, changed, keys collection.Peak }
 }
 
 type changedLease struct {
@@ -33,7 +33,7 @@ type changedLease struct {
 
 func (t *leases) adopt(committed map[kv.LeaseID]Lease) {
 	t.committed, t.count = committed, len(committed)
-	t.peaks.committed, t.peaks.changed, t.peaks.keys = shrink.Peak(len(committed)), 0, 0
+	t.peaks.committed, t.peaks.changed, t.peaks.keys = collection.Peak(len(committed)), 0, 0
 	t.changed, t.keys = make(map[kv.LeaseID]changedLease), make(map[kv.LeaseID]map[string]bool)
 }
 
@@ -288,6 +288,6 @@ func (a *applier) publishLeases() {
 		}
 	}
 	t.count.Store(int64(len(t.table)))
-	t.table = shrink.Map(t.table, &a.leases.peaks.committed)
-	a.leases.committed, a.leases.changed = t.table, shrink.Clear(a.leases.changed, &a.leases.peaks.changed)
+	t.table = collection.ShrinkMap(t.table, &a.leases.peaks.committed)
+	a.leases.committed, a.leases.changed = t.table, collection.ClearMap(a.leases.changed, &a.leases.peaks.changed)
 }

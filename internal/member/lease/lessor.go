@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/shrink"
+	"github.com/replkv/replkv/internal/base/collection"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -65,9 +65,9 @@ type Lessor struct {
 	began  time.Time     // when the term began
 	ended  chan struct{} // closed when the term ends
 	leases map[kv.LeaseID]*entry
-	peak   shrink.Peak // of leases
-	timers timers      // entries with a running timer
-	resets []*entry    // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
+	peak   collection.Peak // of leases
+	timers timers          // entries with a running timer
+	resets []*entry        // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
 	calm   time.Time
 }
 
@@ -160,7 +160,7 @@ func (l *Lessor) addLocked(x Lease, now time.Time) {
 }
 
 func (l *Lessor) dropLocked(e *entry) {
-	l.leases = shrink.Map(l.leases, &l.peak)
+	l.leases = collection.ShrinkMap(l.leases, &l.peak)
 	delete(l.leases, e.ID)
 	l.stopLocked(e)
 	e.answer()

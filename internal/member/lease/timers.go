@@ -1,6 +1,6 @@
 package lease
 
-import "github.com/replkv/replkv/internal/base/shrink"
+import "github.com/replkv/replkv/internal/base/collection"
 
 // timers is a heap of leases, ordered by when their timers fire.
 type timers []*entry
@@ -25,7 +25,7 @@ func (t *timers) Pop() any {
 	last := len(*t) - 1
 	e := (*t)[last]
 	(*t)[last] = nil
-	*t = shrink.Slice((*t)[:last])
+	*t = collection.ShrinkSlice((*t)[:last])
 	e.at = -1
 	return e
 }

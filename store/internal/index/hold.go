@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/base/shrink"
+	"github.com/replkv/replkv/internal/base/collection"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/engine"
 )
@@ -15,7 +15,7 @@ import (
 type views struct {
 	sync.Mutex
 	open map[*Hold]struct{}
-	peak shrink.Peak
+	peak collection.Peak
 }
 
 // Hold keeps history readable for an open view. The zero value is ready for Admit.
@@ -49,7 +49,7 @@ func (x *Index) Admit(h *Hold, oldest func() (kv.Revision, error)) (err error) {
 func (x *Index) Dismiss(h *Hold) {
 	views := &x.views
 	views.Lock()
-	views.open = shrink.Map(views.open, &views.peak)
+	views.open = collection.ShrinkMap(views.open, &views.peak)
 	delete(views.open, h)
 	views.Unlock()
 	h.pinned.Load().release(x.eng)

@@ -1,9 +1,10 @@
-// Package shrink replaces maps and slices that are much larger than their contents. A Go map never
-// shrinks, and clearing it or ranging over it takes time in proportion to the most entries that it has
-// ever had. Without this package, one large operation would slow down all later ones.
-package shrink
+package collection
 
 import "maps"
+
+// This file replaces maps and slices that are much larger than their contents. A Go map never
+// shrinks, and clearing it or ranging over it takes time in proportion to the most entries that it has
+// ever had. One large operation would otherwise slow down all later ones.
 
 const (
 	// small is the size up to which the unused room costs less than a new allocation.
@@ -11,7 +12,7 @@ const (
 	// slack is how many times larger than its contents a map or slice may be. Copying the contents
 	// therefore costs a fraction of what the removals before it did.
 	slack = 8
-	// huge is the size above which Clear does not keep a map, because the next round may be far away.
+	// huge is the size above which ClearMap does not keep a map, because the next round may be far away.
 	huge = 16 << 10
 )
 
@@ -24,8 +25,8 @@ func (p *Peak) oversized(n int) bool {
 	return *p > small && int(*p) > slack*n
 }
 
-// Map returns m, or a smaller copy if most of its entries are gone. Call it between changes to m.
-func Map[K comparable, V any](m map[K]V, p *Peak) map[K]V {
+// ShrinkMap returns m, or a smaller copy if most of its entries are gone. Call it between changes to m.
+func ShrinkMap[K comparable, V any](m map[K]V, p *Peak) map[K]V {
 	if !p.oversized(len(m)) {
 		return m
 	}
@@ -35,9 +36,9 @@ func Map[K comparable, V any](m map[K]V, p *Peak) map[K]V {
 	return smaller
 }
 
-// Clear returns an empty map for the next round of work. It reuses m unless the last round needed only
+// ClearMap returns an empty map for the next round of work. It reuses m unless the last round needed only
 // a small part of it.
-func Clear[K comparable, V any](m map[K]V, p *Peak) map[K]V {
+func ClearMap[K comparable, V any](m map[K]V, p *Peak) map[K]V {
 	if p.oversized(len(m)) || len(m) > huge {
 		*p = 0
 		return map[K]V{}
@@ -46,8 +47,8 @@ func Clear[K comparable, V any](m map[K]V, p *Peak) map[K]V {
 	return m
 }
 
-// Slice returns s, or a smaller copy if most of its capacity is unused.
-func Slice[S ~[]E, E any](s S) S {
+// ShrinkSlice returns s, or a smaller copy if most of its capacity is unused.
+func ShrinkSlice[S ~[]E, E any](s S) S {
 	if cap(s) <= small || cap(s) <= slack*len(s) {
 		return s
 	}
