@@ -58,29 +58,22 @@ func (r *promptResolver) run(ctx context.Context, current resolver.Resolver, bui
 	}
 }
 
-func notify(event chan<- struct{}) {
-	select {
-	case event <- struct{}{}:
-	default:
-	}
-}
-
 func (r *promptResolver) UpdateState(s resolver.State) error {
-	defer notify(r.answered)
+	defer wait.Wake(r.answered)
 	err := r.ClientConn.UpdateState(s)
 	if err != nil { // the name has no addresses
-		notify(r.outdated)
+		wait.Wake(r.outdated)
 	}
 	return err
 }
 
 func (r *promptResolver) ReportError(err error) {
 	r.ClientConn.ReportError(err)
-	notify(r.answered)
-	notify(r.outdated)
+	wait.Wake(r.answered)
+	wait.Wake(r.outdated)
 }
 
-func (r *promptResolver) ResolveNow(resolver.ResolveNowOptions) { notify(r.outdated) }
+func (r *promptResolver) ResolveNow(resolver.ResolveNowOptions) { wait.Wake(r.outdated) }
 
 func (r *promptResolver) Close() {
 	r.stop()

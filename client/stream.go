@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"io"
-	"time"
 
 	"google.golang.org/grpc"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 )
@@ -70,8 +70,7 @@ func (s *stream[M]) wait(fn func() error) error {
 	if _, ok := s.ctx.Deadline(); ok {
 		return fn()
 	}
-	t := time.AfterFunc(s.c.timeout, func() { s.cancel(errTimeout) })
-	defer t.Stop()
+	defer wait.CancelOnStall(s.cancel, s.c.timeout, errTimeout).Stop()
 	return fn()
 }
 

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 )
@@ -176,15 +177,15 @@ func (w *watch) follow(s *watchStream, yield func(kv.Change, error) bool) *kv.Er
 // change receives one change, which may span several messages. If the stream ends partway through,
 // the partial change is discarded, and the next stream sends the whole change again.
 func (w *watch) change(s *watchStream) (kv.Change, error) {
-	t := time.AfterFunc(w.c.silence, func() { s.cancel(errSilent) })
-	defer t.Stop()
+	stall := wait.CancelOnStall(s.cancel, w.c.silence, errSilent)
+	defer stall.Stop()
 	var c kv.Change
 	for {
 		msg, err := s.Recv()
 		if err != nil {
 			return c, err
 		}
-		t.Reset(w.c.silence)
+		stall.Progress()
 		w.heard = time.Now()
 		c.Revision, c.Progress = kv.Revision(msg.GetRevision()), msg.GetProgress()
 		for _, e := range msg.GetEvents() {

@@ -14,6 +14,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/flight"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -27,9 +28,7 @@ type writer struct {
 	// wg counts the senders. Senders are added only while mu is held and closed is false.
 	wg sync.WaitGroup
 
-	// opening has capacity 1 and is full while a session is being opened. It is a channel rather than
-	// a mutex, because a goroutine that is waiting for a mutex blocks the fake clock in tests.
-	opening chan struct{}
+	opening wait.Lock // held while a session is being opened
 
 	mu      sync.Mutex // protects the fields below, and those of writes and batches
 	closed  bool
@@ -82,7 +81,7 @@ type written struct {
 }
 
 func (w *writer) init(c *Client) {
-	w.c, w.open, w.opening = c, make(map[uint64]bool), make(chan struct{}, 1)
+	w.c, w.open, w.opening = c, make(map[uint64]bool), wait.NewLock()
 	w.window = flight.Window{Base: batchesInFlight, Bytes: (batchesInFlight - 1) * maxBatchBytes, Wake: func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -276,8 +275,8 @@ func (w *writer) detach(ctx context.Context, until time.Time) (context.Context, 
 // openSession opens a session, unless another sender has just done so. It continues even if callers
 // give up. If it fails, the waiting callers receive the error.
 func (w *writer) openSession() {
-	w.opening <- struct{}{}
-	defer func() { <-w.opening }()
+	w.opening.Lock()
+	defer w.opening.Unlock()
 	w.mu.Lock()
 	if w.session != nil || len(w.queue) == 0 {
 		w.mu.Unlock()

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
@@ -49,8 +49,7 @@ func (t *Transport) FetchState(ctx context.Context, id, addr string, index uint6
 	defer func() { p.done(c, err == nil) }()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(context.Canceled)
-	r := &stateReader{patience: 2 * t.cfg.Timeouts.SnapshotStall}
-	r.stall = time.AfterFunc(r.patience, func() { cancel(errStalled) })
+	r := &stateReader{stall: wait.CancelOnStall(cancel, 2*t.cfg.Timeouts.SnapshotStall, errStalled)}
 	defer r.stall.Stop()
 	if r.rpc, err = peerpb.NewPeerClient(c).FetchState(t.outgoing(ctx, id), &peerpb.FetchStateRequest{Index: index}); err == nil {
 		if r.next(); r.err == nil {
@@ -75,15 +74,14 @@ func (t *Transport) FetchState(ctx context.Context, id, addr string, index uint6
 
 // stateReader reads the stream of FetchState.
 type stateReader struct {
-	rpc      grpc.ServerStreamingClient[peerpb.FetchStateResponse]
-	patience time.Duration
-	stall    *time.Timer // runs while the reader waits for a message
-	buf      []byte
-	err      error
+	rpc   grpc.ServerStreamingClient[peerpb.FetchStateResponse]
+	stall wait.Stall // runs while the reader waits for a message
+	buf   []byte
+	err   error
 }
 
 func (r *stateReader) next() {
-	r.stall.Reset(r.patience)
+	r.stall.Progress()
 	defer r.stall.Stop()
 	m, err := r.rpc.Recv()
 	r.buf, r.err = m.GetData(), err
@@ -126,28 +124,20 @@ func (s peerServer) FetchState(m *peerpb.FetchStateRequest, rpc grpc.ServerStrea
 		case from.From == "":
 			return errNoIdentity
 		}
-		ctx, cancel := context.WithCancelCause(ctx)
-		defer cancel(context.Canceled)
-		w := &stateWriter{rpc: rpc, patience: 2 * s.t.cfg.Timeouts.SnapshotStall}
-		w.stall = time.AfterFunc(w.patience, func() { cancel(errStalled) })
-		defer w.stall.Stop()
-		// A blocked Send does not return until the handler has returned, so it runs on its own goroutine.
-		done := make(chan error, 1)
-		go func() { done <- s.t.cfg.SendState(ctx, from, m.GetIndex(), w) }()
-		select {
-		case err := <-done:
-			return err
-		case <-ctx.Done():
+		err := wait.UnlessStalled(ctx, 2*s.t.cfg.Timeouts.SnapshotStall, errStalled, func(ctx context.Context, sent func()) error {
+			return s.t.cfg.SendState(ctx, from, m.GetIndex(), &stateWriter{rpc, sent})
+		})
+		if err != nil && ctx.Err() != nil {
 			return s.t.ended(ctx)
 		}
+		return err
 	})
 }
 
 // stateWriter writes the stream of FetchState.
 type stateWriter struct {
-	rpc      grpc.ServerStreamingServer[peerpb.FetchStateResponse]
-	patience time.Duration
-	stall    *time.Timer
+	rpc  grpc.ServerStreamingServer[peerpb.FetchStateResponse]
+	sent func()
 }
 
 func (w *stateWriter) Write(p []byte) (n int, err error) {
@@ -156,7 +146,7 @@ func (w *stateWriter) Write(p []byte) (n int, err error) {
 		if err := w.rpc.Send(&peerpb.FetchStateResponse{Data: part}); err != nil {
 			return n, err
 		}
-		w.stall.Reset(w.patience)
+		w.sent()
 		n += len(part)
 	}
 	return n, nil

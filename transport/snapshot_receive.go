@@ -6,12 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	pb "github.com/Jille/raft-grpc-transport/proto"
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // InstallSnapshot passes a snapshot to raft. raft reads it on its main goroutine, so reads must not
@@ -23,7 +24,7 @@ func (s raftServer) InstallSnapshot(rpc pb.RaftTransport_InstallSnapshotServer) 
 	}
 	ctx, cancel := s.t.bound(rpc.Context())
 	defer cancel(context.Canceled)
-	stall := time.AfterFunc(s.t.cfg.Timeouts.SnapshotStall, func() { cancel(errStalled) })
+	stall := wait.CancelOnStall(cancel, s.t.cfg.Timeouts.SnapshotStall, errStalled)
 	defer stall.Stop()
 
 	// A blocked Recv does not return until the handler has returned, so it runs on its own goroutine.
@@ -59,8 +60,8 @@ func (s raftServer) InstallSnapshot(rpc pb.RaftTransport_InstallSnapshotServer) 
 			}
 		},
 		ctx: ctx, messages: messages, buf: first.m.GetData(), left: cmd.Size,
-		progress: func() { stall.Reset(s.t.cfg.Timeouts.SnapshotStall) },
-		complete: func() { stall.Reset(s.t.cfg.Timeouts.SnapshotFinish) },
+		progress: stall.Progress,
+		complete: func() { stall.Allow(s.t.cfg.Timeouts.SnapshotFinish) },
 	}
 	resp, err := submit[*raft.InstallSnapshotResponse](ctx, s.t, cmd, r)
 	if status.Code(err) == codes.AlreadyExists { // this error shows that raft is in the request's term

@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // snapshotChunkBytes is the size of a snapshot message. It is large enough to be efficient, but
@@ -36,10 +38,9 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	ctx, cancel := context.WithCancelCause(t.ctx)
 	defer cancel(context.Canceled) // also tells the receiver that there is no more data
 	s := &snapshotSender{
-		check:      p.checkStream,
-		stallAfter: 2 * t.cfg.Timeouts.SnapshotStall, finish: t.cfg.Timeouts.SnapshotFinish,
+		check: p.checkStream, finish: t.cfg.Timeouts.SnapshotFinish,
+		stall: wait.CancelOnStall(cancel, 2*t.cfg.Timeouts.SnapshotStall, errStalled),
 	}
-	s.stall = time.AfterFunc(s.stallAfter, func() { cancel(errStalled) })
 	defer s.stall.Stop()
 	m, err := s.send(t.outgoing(ctx, p.id), pb.NewRaftTransportClient(c), args, data)
 	if err == nil {
@@ -59,9 +60,9 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 }
 
 type snapshotSender struct {
-	stallAfter, finish time.Duration
-	check              func(metadata.MD, error) error // checks which member responded
-	stall              *time.Timer                    // cancels the RPC; reset after each sent message
+	finish time.Duration
+	check  func(metadata.MD, error) error // checks which member responded
+	stall  wait.Stall                     // cancels the RPC; each sent message is progress
 }
 
 func (s *snapshotSender) send(ctx context.Context, client pb.RaftTransportClient, args *raft.InstallSnapshotRequest, data io.Reader) (*pb.InstallSnapshotResponse, error) {
@@ -76,7 +77,7 @@ func (s *snapshotSender) send(ctx context.Context, client pb.RaftTransportClient
 	if err != nil && !errors.Is(err, errReceiverEnded) && err != io.EOF {
 		return nil, err
 	}
-	s.stall.Reset(s.finish)
+	s.stall.Allow(s.finish)
 	m, err := rpc.CloseAndRecv() // if the receiver ended the stream, this returns the reason
 	if err == nil {
 		err = s.check(rpc.Header())
@@ -99,7 +100,7 @@ func (s *snapshotSender) copy(rpc pb.RaftTransport_InstallSnapshotClient, size i
 			if err := rpc.Send(&pb.InstallSnapshotRequest{Data: buf[:n]}); err != nil {
 				return sendError(err)
 			}
-			s.stall.Reset(s.stallAfter)
+			s.stall.Progress()
 		}
 		switch {
 		case err == nil:

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // streamAge is the age by which the client stops using an append stream. It is less than
@@ -25,11 +27,10 @@ type appendStream struct {
 	rpc      pb.RaftTransport_AppendEntriesPipelineClient
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
-	deadline *time.Timer // runs while a response is due, and cancels the stream with errDeadline
+	deadline wait.Stall  // runs while a response is due, and cancels the stream with errDeadline
 	expiry   *time.Timer // retires the stream at until
 	until    time.Time
-	// sending is full while a request is being sent. A mutex would block the fake clock in tests.
-	sending chan struct{}
+	sending  wait.Lock // held while a request is being sent
 
 	// Guarded by peer.mu:
 	users      int           // between takeStream or openStream and putStream
@@ -79,9 +80,9 @@ func (p *peer) openStream() (*appendStream, error) {
 	}
 	// A new stream holds up its follower for some round trips. Random ages keep that from happening to all
 	// followers at the same time.
-	st := &appendStream{conn: c, until: time.Now().Add(streamAge - rand.N(streamAge/8)), sending: make(chan struct{}, 1), users: 1}
+	st := &appendStream{conn: c, until: time.Now().Add(streamAge - rand.N(streamAge/8)), sending: wait.NewLock(), users: 1}
 	st.ctx, st.cancel = context.WithCancelCause(p.t.ctx)
-	st.deadline = time.AfterFunc(p.t.cfg.Timeouts.Append, func() { st.cancel(errDeadline) })
+	st.deadline = wait.CancelOnStall(st.cancel, p.t.cfg.Timeouts.Append, errDeadline)
 	st.rpc, err = pb.NewRaftTransportClient(c).AppendEntriesPipeline(p.t.outgoing(st.ctx, p.id))
 	if err != nil {
 		err = p.failStream(st, err)
@@ -97,13 +98,13 @@ func (p *peer) openStream() (*appendStream, error) {
 // result to receive, which ends its use of st.
 func (p *peer) send(st *appendStream, req *pb.AppendEntriesRequest) sentAppend {
 	st.conn.appending.Add(1)
-	st.sending <- struct{}{}
-	defer func() { <-st.sending }()
+	st.sending.Lock()
+	defer st.sending.Unlock()
 	s := sentAppend{st: st, done: make(chan struct{})}
 	p.mu.Lock()
 	s.before, st.newest = st.newest, s.done
 	if st.unanswered++; st.unanswered == 1 {
-		st.deadline.Reset(p.t.cfg.Timeouts.Append)
+		st.deadline.Progress()
 	}
 	p.mu.Unlock()
 	s.err = st.rpc.Send(prompt(req))
@@ -127,7 +128,7 @@ func (p *peer) receive(s sentAppend) (resp *pb.AppendEntriesResponse, err error)
 	if st.unanswered--; !st.deadline.Stop() { // it has failed, or the response arrived just as the deadline canceled it
 		st.close()
 	} else if st.unanswered > 0 {
-		st.deadline.Reset(p.t.cfg.Timeouts.Append)
+		st.deadline.Progress()
 	}
 	p.mu.Unlock()
 	p.putStream(st)

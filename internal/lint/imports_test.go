@@ -88,7 +88,7 @@ var importRules = []importRule{
 	{
 		why: "a log store may use raft's interfaces, but neither the network nor the state machine",
 		in:  []string{"store/raftlog", "store/boltlog"}, reach: true,
-		never: []string{grpcModule, "./transport", "./api", "./internal"},
+		never: []string{grpcModule, "./transport", "./api", "./internal/codec", "./internal/member", "./internal/serve", "./internal/upkeep", "./internal/bridge", "./internal/testkit"},
 	},
 	{
 		why:   "only one directory may use the engine, so that it can be replaced; files of format 0 are Pebble's in any case",
@@ -235,6 +235,7 @@ func TestImportsPlanted(t *testing.T) {
 		{"store/disk", grpcModule, "package store/disk imports"},
 		{"store", module + "/helper", "imports " + raftModule + " through helper"},
 		{"store/raftlog", grpcModule, "package store/raftlog imports"},
+		{"store/raftlog", module + "/internal/codec/command", "neither the network nor the state machine"},
 		{".", pebbleModule + "/v2/vfs", "package . imports " + pebbleModule},
 		{".", module + "/store/boltlog", "only boltlog may import raft-boltdb"},
 		{"store/raftlog", boltModule + "/v2", "only boltlog may import raft-boltdb"},

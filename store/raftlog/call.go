@@ -2,8 +2,9 @@ package raftlog
 
 import (
 	"fmt"
-	"sync"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // call is an operation with a deadline. If the deadline passes before end is called, the store
@@ -12,15 +13,8 @@ type call struct {
 	failed   *failure
 	op       string
 	deadline time.Duration
-
-	mu    sync.Mutex // protects the fields below
-	timer *time.Timer
-	left  int // number of steps until the deadline
+	watchdog wait.Watchdog
 }
-
-// callSteps is the number of consecutive timers that must expire before a deadline counts as
-// passed. A single timer would also expire if the process had merely been suspended.
-const callSteps = 10
 
 // begin starts the timer for an operation. It returns nil if deadline is not positive, which means
 // that there is no limit.
@@ -32,37 +26,23 @@ func (f *failure) begin(op string, deadline time.Duration) *call {
 	if c == nil {
 		c = &call{failed: f}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.op, c.deadline, c.left = op, deadline, callSteps
-	if c.timer == nil {
-		c.timer = time.AfterFunc(deadline/callSteps, c.step)
-	} else {
-		c.timer.Reset(deadline / callSteps)
-	}
+	c.op, c.deadline = op, deadline
+	c.watchdog.Start(c, deadline)
 	return c
 }
 
-func (c *call) step() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch c.left--; {
-	case c.left > 0:
-		c.timer.Reset(c.deadline / callSteps)
-	case c.left == 0:
-		c.failed.fail(stalled(c.op, c.deadline))
-	}
-}
+// Progressed implements wait.Watched. The deadline of a call is fixed.
+func (c *call) Progressed() bool { return false }
+
+// Overdue implements wait.Watched.
+func (c *call) Overdue() { c.failed.fail(stalled(c.op, c.deadline)) }
 
 // end stops the timer. c may be nil, and must not be used afterwards.
 func (c *call) end() {
 	if c == nil {
 		return
 	}
-	c.mu.Lock()
-	c.left = 0
-	c.timer.Stop()
-	c.mu.Unlock()
+	c.watchdog.Stop()
 	c.failed.calls.Put(c)
 }
 

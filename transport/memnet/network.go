@@ -21,6 +21,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // Network connects hosts. A host is the part of an address before the colon. Hosts do not have to
@@ -318,12 +320,10 @@ func sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return nil
 	}
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
+	if wait.Pause(ctx, nil, d) != nil {
 		return dialError(ctx)
 	}
+	return nil
 }
 
 // dialError returns the error that net.Dialer returns when ctx has ended.

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 const (
@@ -113,9 +115,7 @@ func (b *Board) Retry(ctx context.Context, what string, try func() error) {
 		if b.Report(what, err); err == nil {
 			return
 		}
-		select {
-		case <-time.After(b.Pause(what)):
-		case <-ctx.Done():
+		if wait.Pause(ctx, nil, b.Pause(what)) != nil {
 			return
 		}
 	}

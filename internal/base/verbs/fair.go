@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -86,12 +87,6 @@ func (t *turn) yield(ctx context.Context, leads bool) (waited bool) {
 	if owed == nil || d <= 0 || goesOn {
 		return false
 	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-owed:
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	wait.Pause(ctx, owed, d)
 	return true
 }

@@ -3,17 +3,19 @@ package wait
 
 import (
 	"context"
-	"sync"
 	"time"
 )
 
-// Pause waits for d, or until wake delivers or ctx is done. wake may be nil.
-func Pause(ctx context.Context, wake <-chan struct{}, d time.Duration) {
+// Pause waits for d, or until wake delivers or ctx is done. Only in the last case does it return an error, which
+// is the cause of ctx. wake may be nil.
+func Pause(ctx context.Context, wake <-chan struct{}, d time.Duration) error {
 	select {
 	case <-time.After(d):
 	case <-wake:
 	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
+	return nil
 }
 
 // Retry pauses briefly before the next attempt. It returns early if wake delivers or ctx is done.
@@ -25,15 +27,4 @@ func Wake(c chan<- struct{}) {
 	case c <- struct{}{}:
 	default:
 	}
-}
-
-// All calls ask for all items at once, and returns the results in the same order.
-func All[T, R any](items []T, ask func(T) R) []R {
-	results := make([]R, len(items))
-	var wg sync.WaitGroup
-	for i, item := range items {
-		wg.Go(func() { results[i] = ask(item) })
-	}
-	wg.Wait()
-	return results
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -39,12 +40,7 @@ func (r *Rate) Wait(ctx context.Context, n int) error {
 	if d <= 0 {
 		return nil
 	}
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return wait.Pause(ctx, nil, d)
 }
 
 // Reader limits the rate at which from is read. Reads fail once ctx is done.

@@ -275,12 +275,12 @@ func (l *Lessor) KeepAlive(ctx context.Context, term uint64, ids []kv.LeaseID) (
 	return out, nil
 }
 
-// wait contains the channels to wait for: decided is closed when a decision has been applied, and
+// pending contains the channels to wait for: decided is closed when a decision has been applied, and
 // ended is closed when the term ends.
-type wait struct{ decided, ended <-chan struct{} }
+type pending struct{ decided, ended <-chan struct{} }
 
 // keep resets one lease. If the state is Pending, keep also returns what to wait for.
-func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *wait, error) {
+func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *pending, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.term != term || term == 0 {
@@ -291,7 +291,7 @@ func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *wait, error) {
 	case e == nil:
 		return State{}, nil, nil
 	case e.revoking:
-		return State{Pending: true}, &wait{e.wait(), l.ended}, nil
+		return State{Pending: true}, &pending{e.wait(), l.ended}, nil
 	}
 	e.deadline = time.Now().Add(e.TTL)
 	if e.logged < e.TTL && !e.reset {
@@ -303,5 +303,5 @@ func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *wait, error) {
 	if e.logged == e.TTL {
 		return State{TTL: e.TTL, Remaining: e.TTL}, nil, nil
 	}
-	return State{Pending: true}, &wait{e.wait(), l.ended}, nil
+	return State{Pending: true}, &pending{e.wait(), l.ended}, nil
 }

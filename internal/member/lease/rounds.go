@@ -3,6 +3,8 @@ package lease
 import (
 	"context"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // round is a group of decisions that are proposed together. Rounds are proposed one at a time, so
@@ -27,30 +29,21 @@ func (r *round) fits(work uint64) bool { return len(r.ds) == 0 || r.work+work <=
 func (l *Lessor) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		r, idle := l.next(time.Now())
+		if len(r.ds) == 0 && idle < 0 {
+			select {
+			case <-l.wake:
+			case <-ctx.Done():
+			}
+			continue
+		}
 		if len(r.ds) == 0 {
-			l.sleep(ctx, idle, l.wake)
+			wait.Pause(ctx, l.wake, idle)
 			continue
 		}
 		done, err := l.log(ctx, r.term, r.ds)
 		if l.settle(r, done, err) {
-			l.sleep(ctx, retryPause, nil)
+			wait.Pause(ctx, nil, retryPause)
 		}
-	}
-}
-
-// sleep returns after d, when something arrives on wake, or when ctx is done. If d is negative,
-// there is no time limit.
-func (l *Lessor) sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
-	var ring <-chan time.Time
-	if d >= 0 {
-		t := time.NewTimer(d)
-		defer t.Stop()
-		ring = t.C
-	}
-	select {
-	case <-ring:
-	case <-wake:
-	case <-ctx.Done():
 	}
 }
 

@@ -101,10 +101,10 @@ func (g *Group) check(req *peerpb.ChangeRequest) error {
 // members changes the cluster's members while this member is the leader, one change at a time.
 type members struct {
 	g  *Group
-	mu chan struct{} // held during a change; capacity 1
+	mu wait.Lock // held during a change
 }
 
-func newMembers(g *Group) *members { return &members{g: g, mu: make(chan struct{}, 1)} }
+func newMembers(g *Group) *members { return &members{g: g, mu: wait.NewLock()} }
 
 // notYet means that a change has to wait, for example until a member has caught up.
 type notYet struct{ why string }
@@ -210,7 +210,7 @@ func (m *members) lock(ctx context.Context) error {
 	}
 }
 
-func (m *members) unlock() { <-m.mu }
+func (m *members) unlock() { m.mu.Unlock() }
 
 // not marks err as the outcome of a change that had no effect.
 func (m *members) not(err error) error { return wrap(kv.OutcomeNotDone, err) }

@@ -8,6 +8,8 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 const (
@@ -22,21 +24,9 @@ const (
 var errStalled = fmt.Errorf("%w: the client has not read anything for %v", context.DeadlineExceeded, maxStall)
 
 // whileRead runs send until send returns or the client stops reading. send must call sent after
-// each message. A blocked Send does not return until the client reads or the handler returns, so
-// send runs in its own goroutine.
+// each message.
 func whileRead(ctx context.Context, send func(ctx context.Context, sent func()) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	stall := time.AfterFunc(maxStall, func() { cancel(errStalled) })
-	defer stall.Stop()
-	done := make(chan error, 1)
-	go func() { done <- send(ctx, func() { stall.Reset(maxStall) }) }()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return wait.UnlessStalled(ctx, maxStall, errStalled, send)
 }
 
 // Backup sends the data that the backend writes.

@@ -132,7 +132,7 @@ func (k *Keeper) SendState(ctx context.Context, to string, index uint64, w io.Wr
 	}
 	select {
 	case k.sending <- struct{}{}:
-		defer func() { <-k.sending }()
+		defer k.sending.Unlock()
 	default:
 		return fmt.Errorf("%w: the state is being sent already", kv.ErrOverloaded)
 	}

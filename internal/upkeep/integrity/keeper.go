@@ -88,7 +88,7 @@ type Keeper struct {
 	compares *comparer
 
 	wake     chan struct{} // makes the repair look for work; capacity 1
-	sending  chan struct{} // held while the state is being sent
+	sending  wait.Lock     // held while the state is being sent
 	fetching atomic.Bool   // see condition.Condition
 
 	mu     sync.Mutex // guards status
@@ -97,7 +97,7 @@ type Keeper struct {
 
 // New returns a Keeper. It answers other members at once, but does nothing by itself until Run is called.
 func New(cfg Config) *Keeper {
-	k := &Keeper{cfg: cfg, wake: make(chan struct{}, 1), sending: make(chan struct{}, 1)}
+	k := &Keeper{cfg: cfg, wake: make(chan struct{}, 1), sending: wait.NewLock()}
 	rate := &feed.Rate{PerSecond: scrubBytesPerSecond}
 	k.compares = newComparer(&k.cfg, rate, k.wake)
 	k.scrubs = newScrubber(&k.cfg, rate, k.compares, k.wake)

@@ -32,31 +32,28 @@ type bucket struct {
 
 // call is one call of a bucket.
 type call struct {
-	ctx      context.Context
-	cancel   context.CancelCauseFunc
-	timer    *time.Timer
-	patience time.Duration
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	stall  wait.Stall
 }
 
 func (b *bucket) begin(ctx context.Context) *call {
 	doublings := b.doublings.Load()
-	c := &call{patience: firstPatience << (b.slow + doublings)}
+	c, patience := new(call), firstPatience<<(b.slow+doublings)
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
-	c.timer = time.AfterFunc(c.patience, func() {
+	c.stall = wait.CancelOnStall(func(cause error) {
 		b.doublings.CompareAndSwap(doublings, min(doublings+1, mostDoublings))
-		c.cancel(fmt.Errorf("no progress for %v", c.patience))
-	})
+		c.cancel(cause)
+	}, patience, fmt.Errorf("no progress for %v", patience))
 	return c
 }
-
-func (c *call) progress() { c.timer.Reset(c.patience) }
 
 // end ends the call, and adds to its error what it was doing.
 func (c *call) end(verb, name string, err error) error {
 	if err != nil && c.ctx.Err() != nil {
 		err = context.Cause(c.ctx)
 	}
-	c.timer.Stop()
+	c.stall.Stop()
 	c.cancel(nil)
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", verb, name, err)
@@ -71,8 +68,8 @@ type progressWriter struct {
 }
 
 func (w progressWriter) Write(p []byte) (int, error) {
-	w.call.progress()
-	defer w.call.timer.Stop()
+	w.call.stall.Progress()
+	defer w.call.stall.Stop()
 	return w.Writer.Write(p)
 }
 
@@ -86,7 +83,7 @@ func (b *bucket) put(ctx context.Context, name string, size int64, write func(io
 	go func() {
 		err := errUnfinished // a log that has failed ends the goroutine
 		defer func() {
-			c.progress()
+			c.stall.Progress()
 			w.CloseWithError(err)
 			written <- err
 		}()
@@ -144,7 +141,7 @@ func (b *bucket) list(ctx context.Context, prefix, after string, fn func(archive
 		if err != nil {
 			break
 		}
-		c.progress()
+		c.stall.Progress()
 	}
 	switch err {
 	case errEnough:
@@ -207,7 +204,7 @@ func (d *download) read(p []byte) (int, error) {
 		}
 		d.r = r
 		for left := d.at; left > 0; left -= bufferBytes {
-			d.call.progress()
+			d.call.stall.Progress()
 			if _, err := io.CopyN(io.Discard, r, min(left, bufferBytes)); err != nil {
 				return 0, fmt.Errorf("skip to byte %d: %w", d.at, err)
 			}
@@ -216,8 +213,8 @@ func (d *download) read(p []byte) (int, error) {
 	if err := d.call.ctx.Err(); err != nil {
 		return 0, err
 	}
-	d.call.progress()
-	defer d.call.timer.Stop() // the reader may take its time
+	d.call.stall.Progress()
+	defer d.call.stall.Stop() // the reader may take its time
 	return d.r.Read(p)
 }
 

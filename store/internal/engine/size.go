@@ -3,6 +3,8 @@ package engine
 import (
 	"context"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // Size returns how much disk space the engine's files take up.
@@ -23,10 +25,8 @@ func (e *Engine) AwaitDeletions(ctx context.Context) error {
 		if live := e.live.Load(); e.files.total.Load() < live+live/64+256<<10 { // the manifest is not live
 			break
 		}
-		select {
-		case <-ctx.Done():
+		if wait.Pause(ctx, nil, 10*time.Millisecond) != nil {
 			return ctx.Err()
-		case <-time.After(10 * time.Millisecond):
 		}
 	}
 	return nil

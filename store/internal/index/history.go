@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -86,10 +87,9 @@ func (x *Index) settle(ctx context.Context, compacted uint64) error {
 		if err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(3 * time.Since(began)): // sorting one list after another would starve the writers
+		// Sorting one list after another would starve the writers.
+		if err := wait.Pause(ctx, nil, 3*time.Since(began)); err != nil {
+			return err
 		}
 		err = x.change(func(b *pebble.Batch) error {
 			x.mu.segments.settle(first, list, 8*uint64(x.sizes.segmentChanges))

@@ -3,6 +3,8 @@ package index
 import (
 	"context"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // pacer limits a loop to a third of a processor. If background work occupies all processors, Go runs
@@ -17,10 +19,7 @@ func newPacer(ctx context.Context) *pacer { return &pacer{ctx, time.Now()} }
 // rest sleeps if the loop has worked for a while. It returns the cause once the context is done.
 func (p *pacer) rest() error {
 	if worked := time.Since(p.began); worked >= time.Millisecond {
-		select {
-		case <-p.ctx.Done():
-		case <-time.After(2 * min(worked, 50*time.Millisecond)):
-		}
+		wait.Pause(p.ctx, nil, 2*min(worked, 50*time.Millisecond))
 		p.began = time.Now()
 	}
 	return context.Cause(p.ctx)

@@ -1,0 +1,44 @@
+package wait
+
+import (
+	"context"
+	"time"
+)
+
+// Stall cancels a call that makes no progress.
+type Stall struct {
+	timer    *time.Timer
+	patience time.Duration
+}
+
+// CancelOnStall calls cancel with cause when patience has passed without progress. The caller must stop the Stall.
+func CancelOnStall(cancel context.CancelCauseFunc, patience time.Duration, cause error) Stall {
+	return Stall{time.AfterFunc(patience, func() { cancel(cause) }), patience}
+}
+
+// Progress starts the patience over, also after Stop.
+func (s Stall) Progress() { s.timer.Reset(s.patience) }
+
+// Allow is like Progress, for one step that has its own limit.
+func (s Stall) Allow(d time.Duration) { s.timer.Reset(d) }
+
+// Stop stops the clock until the next Progress or Allow. It reports whether the clock was running.
+func (s Stall) Stop() bool { return s.timer.Stop() }
+
+// UnlessStalled returns the result of fn, or cause if fn has not called progress for patience, or the cause of ctx.
+// fn runs on its own goroutine, and may outlive the call. That suits the handler of a gRPC stream, whose blocked
+// Send ends only when the handler has returned.
+func UnlessStalled(ctx context.Context, patience time.Duration, cause error, fn func(ctx context.Context, progress func()) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stall := CancelOnStall(cancel, patience, cause)
+	defer stall.Stop()
+	done := make(chan error, 1)
+	go func() { done <- fn(ctx, stall.Progress) }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
