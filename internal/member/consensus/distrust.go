@@ -3,9 +3,12 @@ package consensus
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/transport"
@@ -186,19 +189,22 @@ func (d *distrust) lasts(fault error, asked time.Time) bool {
 // can elect another one without it.
 func (d *distrust) quorumDistrusts(leader string, term uint64) bool {
 	n, voters := d.node, d.node.Voters()
-	var wg sync.WaitGroup
-	var others atomic.Int32
-	for _, v := range voters {
-		if id := string(v.ID); id != leader && id != n.cfg.ID {
-			wg.Go(func() {
-				if c, err := n.cfg.Peers.Probe(n.cfg.Ctx, id, string(v.Address)); err == nil && c.Distrusts == term {
-					others.Add(1)
-				}
-			})
+	agrees := func(v raft.Server) bool {
+		c, err := n.cfg.Peers.Probe(n.cfg.Ctx, string(v.ID), string(v.Address))
+		return err == nil && c.Distrusts == term
+	}
+	votes := 1
+	for _, yes := range wait.All(n.otherFollowers(voters, leader), agrees) {
+		if yes {
+			votes++
 		}
 	}
-	wg.Wait()
-	return 1+int(others.Load()) > len(voters)/2
+	return votes > len(voters)/2
+}
+
+// otherFollowers returns the voters without the leader and this member.
+func (n *Node) otherFollowers(voters []raft.Server, leader string) []raft.Server {
+	return slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return string(v.ID) == leader || string(v.ID) == n.cfg.ID })
 }
 
 func (d *distrust) replace(leader string, term uint64) {

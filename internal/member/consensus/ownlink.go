@@ -3,6 +3,9 @@ package consensus
 import (
 	"time"
 
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/transport"
 )
 
@@ -29,19 +32,12 @@ func (l *ownLink) asSlow(n *Node, leader string, c transport.Condition) bool {
 
 // fastestLink returns the speed to the first other follower that takes a sample, or 0.
 func fastestLink(n *Node, leader string) int64 {
-	voters := n.Voters()
-	speeds, asked := make(chan int64, len(voters)), 0
-	for _, v := range voters {
-		if id := string(v.ID); id != leader && id != n.cfg.ID {
-			asked++
-			go func() {
-				speed, _ := n.cfg.Peers.LinkSpeed(n.cfg.Ctx, id, string(v.Address))
-				speeds <- speed
-			}()
-		}
+	measure := func(v raft.Server) int64 {
+		speed, _ := n.cfg.Peers.LinkSpeed(n.cfg.Ctx, string(v.ID), string(v.Address))
+		return speed
 	}
-	for range asked {
-		if speed := <-speeds; speed > 0 {
+	for _, speed := range wait.Each(n.otherFollowers(n.Voters(), leader), measure) {
+		if speed > 0 {
 			return speed
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -455,36 +455,18 @@ func (m *members) keepsQuorum(ctx context.Context, table kv.Membership, added, r
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
 	defer cancel()
-	var mu sync.Mutex
-	var wg sync.WaitGroup
+	others := slices.DeleteFunc(slices.Clone(after), func(x kv.Member) bool { return x.ID == m.g.cfg.ID })
 	down, awaited := map[string]error{}, map[string]bool{}
-	for _, x := range after {
-		if x.ID != m.g.cfg.ID {
-			awaited[x.ID] = true
+	for _, x := range others {
+		awaited[x.ID] = true
+	}
+	for x, err := range wait.Each(others, func(x kv.Member) error { return m.upToDate(ctx, x) }) {
+		if err != nil {
+			down[x.ID] = err
+		} else if delete(awaited, x.ID); len(after)-len(awaited) > len(after)/2 && !awaited[added] {
+			cancel() // the others make no difference
 		}
 	}
-	for _, x := range after {
-		if x.ID == m.g.cfg.ID {
-			continue
-		}
-		wg.Go(func() {
-			err := m.reach(ctx, x)
-			// A member that is far behind or is receiving a snapshot cannot confirm new entries yet.
-			for err == nil && m.g.peers.get(x.ID).caughtUp.IsZero() {
-				if wait.Pause(ctx, nil, m.g.cfg.ElectionTimeout/100); ctx.Err() != nil {
-					err = errors.New("it has not caught up")
-				}
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				down[x.ID] = err
-			} else if delete(awaited, x.ID); len(after)-len(awaited) > len(after)/2 && !awaited[added] {
-				cancel() // the others make no difference
-			}
-		})
-	}
-	wg.Wait()
 	if err := down[added]; added != "" && err != nil {
 		return m.not(fmt.Errorf("%w: %s is unreachable: %v", kv.ErrUnsafeChange, added, err))
 	}
@@ -492,6 +474,18 @@ func (m *members) keepsQuorum(ctx context.Context, table kv.Membership, added, r
 		return m.not(fmt.Errorf("%w: the cluster would have %d voters, but only %d are up to date; errors from the others: %v", kv.ErrUnsafeChange, len(after), up, down))
 	}
 	return nil
+}
+
+// upToDate waits until a member answers and has caught up. One that is far behind or is receiving a snapshot cannot
+// confirm new entries yet.
+func (m *members) upToDate(ctx context.Context, x kv.Member) error {
+	err := m.reach(ctx, x)
+	for err == nil && m.g.peers.get(x.ID).caughtUp.IsZero() {
+		if wait.Pause(ctx, nil, m.g.cfg.ElectionTimeout/100); ctx.Err() != nil {
+			err = errors.New("it has not caught up")
+		}
+	}
+	return err
 }
 
 // reach asks a member until it answers or ctx is done. The first request to a member that has just been

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -113,26 +112,21 @@ func (s *discovery) hello() []greeting {
 	s.greeted = true
 	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, s.g.cfg.ElectionTimeout)
 	defer cancel()
-	var mu sync.Mutex
-	var out []greeting
-	var wg sync.WaitGroup
-	for _, addr := range s.addresses() {
-		wg.Go(func() {
-			id, resp, err := s.g.cfg.Peers.Hello(ctx, addr)
-			if err != nil {
-				s.unanswered(addr, err)
-				return
-			}
-			s.g.peers.forget(addr)
-			if id.From == s.g.cfg.ID {
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			out = append(out, greeting{addr, id, resp})
-		})
+	greet := func(addr string) *greeting {
+		id, resp, err := s.g.cfg.Peers.Hello(ctx, addr)
+		if err != nil {
+			s.unanswered(addr, err)
+			return nil
+		}
+		s.g.peers.forget(addr)
+		return &greeting{addr, id, resp}
 	}
-	wg.Wait()
+	var out []greeting
+	for _, g := range wait.Each(s.addresses(), greet) {
+		if g != nil && g.id.From != s.g.cfg.ID {
+			out = append(out, *g)
+		}
+	}
 	for _, g := range out {
 		if s.g.Joined() {
 			s.met(g)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -124,13 +123,7 @@ type confirmation struct {
 func (m *members) askAll(ctx context.Context, table kv.Membership) []confirmation {
 	ctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
 	defer cancel()
-	out := make([]confirmation, len(table.Members))
-	var wg sync.WaitGroup
-	for i, x := range table.Members {
-		wg.Go(func() { out[i] = m.confirm(ctx, x) })
-	}
-	wg.Wait()
-	return out
+	return wait.All(table.Members, func(x kv.Member) confirmation { return m.confirm(ctx, x) })
 }
 
 func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
