@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/shrink"
+	"github.com/replkv/replkv/internal/base/collection"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -65,9 +65,9 @@ type Lessor struct {
 	began  time.Time     // when the term began
 	ended  chan struct{} // closed when the term ends
 	leases map[kv.LeaseID]*entry
-	peak   shrink.Peak // of leases
-	timers timers      // entries with a running timer
-	resets []*entry    // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
+	peak   collection.Peak // of leases
+	timers timers          // entries with a running timer
+	resets []*entry        // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
 	calm   time.Time
 }
 
@@ -160,7 +160,7 @@ func (l *Lessor) addLocked(x Lease, now time.Time) {
 }
 
 func (l *Lessor) dropLocked(e *entry) {
-	l.leases = shrink.Map(l.leases, &l.peak)
+	l.leases = collection.ShrinkMap(l.leases, &l.peak)
 	delete(l.leases, e.ID)
 	l.stopLocked(e)
 	e.answer()
@@ -275,12 +275,12 @@ func (l *Lessor) KeepAlive(ctx context.Context, term uint64, ids []kv.LeaseID) (
 	return out, nil
 }
 
-// wait contains the channels to wait for: decided is closed when a decision has been applied, and
+// pending contains the channels to wait for: decided is closed when a decision has been applied, and
 // ended is closed when the term ends.
-type wait struct{ decided, ended <-chan struct{} }
+type pending struct{ decided, ended <-chan struct{} }
 
 // keep resets one lease. If the state is Pending, keep also returns what to wait for.
-func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *wait, error) {
+func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *pending, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.term != term || term == 0 {
@@ -291,7 +291,7 @@ func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *wait, error) {
 	case e == nil:
 		return State{}, nil, nil
 	case e.revoking:
-		return State{Pending: true}, &wait{e.wait(), l.ended}, nil
+		return State{Pending: true}, &pending{e.wait(), l.ended}, nil
 	}
 	e.deadline = time.Now().Add(e.TTL)
 	if e.logged < e.TTL && !e.reset {
@@ -303,5 +303,5 @@ func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *wait, error) {
 	if e.logged == e.TTL {
 		return State{TTL: e.TTL, Remaining: e.TTL}, nil, nil
 	}
-	return State{Pending: true}, &wait{e.wait(), l.ended}, nil
+	return State{Pending: true}, &pending{e.wait(), l.ended}, nil
 }
