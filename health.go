@@ -222,6 +222,8 @@ func (db *DB) peerFacts(members []raft.Server) []health.Peer {
 func (db *DB) condition() transport.Condition {
 	c := db.node.Condition()
 	if _, _, self := db.node.Leader(); !self {
+		// Only a member that takes this one for the leader reads this. A nonvoter may do so for three election timeouts.
+		c.Problem = fmt.Sprintf("member %s has given up the leadership", db.cfg.ID)
 		return c
 	}
 	l := health.Leading{Now: time.Now(), ElectionTimeout: db.cfg.ElectionTimeout, ID: db.cfg.ID, Members: db.peerFacts(db.node.Configuration().Servers),

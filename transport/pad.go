@@ -14,7 +14,12 @@ const promptBytes = 1000
 // padNumber is a field number that no message uses, so receivers ignore the field.
 const padNumber = 1999
 
-var padding = protoreflect.RawFields(protowire.AppendBytes(protowire.AppendTag(nil, padNumber, protowire.BytesType), make([]byte, promptBytes)))
+var padding = padOf(promptBytes)
+
+// padOf returns a field of this many bytes that receivers ignore.
+func padOf(bytes int) protoreflect.RawFields {
+	return protowire.AppendBytes(protowire.AppendTag(nil, padNumber, protowire.BytesType), make([]byte, bytes))
+}
 
 // prompt pads a small message so that gRPC writes it immediately. It is used for messages that a
 // commit is waiting for.

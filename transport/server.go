@@ -274,6 +274,9 @@ func (s peerServer) Confirm(ctx context.Context, m *peerpb.ConfirmRequest) (resp
 		if m.GetProbe() {
 			s.t.addCondition(resp)
 		}
+		if len(m.ProtoReflect().GetUnknown()) >= sampleBytes {
+			resp.ProtoReflect().SetUnknown(padOf(packetBytes))
+		}
 		return err
 	})
 	return resp, err

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -36,10 +35,11 @@ func (t *Transport) LinkSpeed(ctx context.Context, id, addr string) (bytesPerSec
 }
 
 // sample sends a request with this many bytes of padding, and returns how long it took. It uses the
-// connection for snapshots, so that it holds up no other requests.
+// connection for snapshots, so that it holds up no other requests. The answer to a request of sampleBytes has
+// packetBytes, so that it also shows whether large packets come back.
 func (t *Transport) sample(ctx context.Context, id, addr string, bytes int, timeout time.Duration) (time.Duration, error) {
 	req := new(peerpb.ConfirmRequest)
-	req.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, padNumber, protowire.BytesType), make([]byte, bytes)))
+	req.ProtoReflect().SetUnknown(padOf(bytes))
 	began := time.Now()
 	err := t.call(ctx, id, addr, laneSnapshot, timeout, func(ctx context.Context, cc *grpc.ClientConn) error {
 		_, err := peerpb.NewPeerClient(cc).Confirm(ctx, req)

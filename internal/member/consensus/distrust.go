@@ -53,6 +53,8 @@ type distrust struct {
 	shun   atomic.Pointer[shun]
 	report atomic.Pointer[LeaderReport] // the latest probe of a leader
 
+	successors successors
+
 	// Only used by run.
 	watched                uint64    // the term to which the times below belong
 	faultySince, wellSince time.Time // at most one is set
@@ -131,7 +133,11 @@ func (d *distrust) check() {
 	if fault != nil && d.link.asSlow(n, id, report.Condition) {
 		fault = nil
 	}
-	if !d.lasts(fault, asked) || !n.IsVoter(n.cfg.ID) || n.voter.MayVote() != nil {
+	lasts, votes := d.lasts(fault, asked), n.IsVoter(n.cfg.ID) && n.voter.MayVote() == nil
+	if votes {
+		d.successors.check(n, id, d.faultySince)
+	}
+	if !lasts || !votes {
 		d.term.Store(0)
 		return
 	}
@@ -231,6 +237,7 @@ func (d *distrust) shuns(term uint64) bool {
 
 var (
 	errShunned  = errors.New("a majority has found that the leader does not work properly, and elects another one")
+	errDoubted  = errors.New("large messages to or from the candidate do not arrive, so the others campaign first")
 	errReplaced = errors.New("the candidate did not work properly as the leader, so the others campaign first")
 )
 
@@ -265,6 +272,9 @@ func (n *Node) CheckCandidate(id string) error {
 	if ok && time.Since(r.at) < d.timeouts(probation) &&
 		time.Since(n.Raft().LastContact()) < d.timeouts(r.delay()) {
 		return errReplaced
+	}
+	if d.successors.doubts(id) && time.Since(n.Raft().LastContact()) < d.timeouts(campaignDelay) {
+		return errDoubted
 	}
 	return nil
 }
