@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/base/dial"
 )
 
 // errUnreachable says why there is no connection. Nothing was sent.
@@ -34,16 +34,16 @@ func (e *endpoint) unreachable(ctx context.Context) errUnreachable {
 
 // reason replaces error texts from gRPC and crypto/tls that would not help the user.
 func reason(text string, tls bool) errUnreachable {
-	why := connerr.Parse(text)
-	closed := why.Kind == connerr.Closed || why.Kind == connerr.RefusedCertificate
+	why := dial.ParseReason(text)
+	closed := why.Kind == dial.Closed || why.Kind == dial.RefusedCertificate
 	switch {
-	case why.Kind == connerr.NoTLS:
+	case why.Kind == dial.NoTLS:
 		return "the server does not use TLS, but Config.TLS is set"
 	case closed && tls:
 		return errUnreachable("the server closed the connection: it may require a certificate in Config.TLS, or a different one (" + why.Text + ")")
 	case closed:
 		return errUnreachable("the server closed the connection: it may use TLS, but Config.TLS is not set (" + why.Text + ")")
-	case why.Kind == connerr.BadCertificate:
+	case why.Kind == dial.BadCertificate:
 		return errUnreachable("x509: " + why.Text)
 	}
 	return errUnreachable(why.Text)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/upkeep/health"
 )
@@ -71,7 +71,7 @@ func members(s *replkv.Status, now time.Time) []member {
 			}
 		}
 		if row.Down && m.LastError != nil {
-			row.Problem = connerr.Of(m.LastError).Text
+			row.Problem = dial.ReasonOf(m.LastError).Text
 		}
 		out = append(out, row)
 	}

@@ -19,7 +19,6 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
-	"github.com/replkv/replkv/internal/base/connerr"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/tlsfiles"
@@ -198,12 +197,12 @@ func (c *connection) ask(ctx context.Context, addr, id string) (*replkvv1.Status
 }
 
 // reason returns why a call has failed, in a text that fits in a table.
-func reason(err error) connerr.Reason {
-	why := connerr.Of(err)
+func reason(err error) dial.Reason {
+	why := dial.ReasonOf(err)
 	switch why.Kind {
-	case connerr.Closed:
+	case dial.Closed:
 		why.Text = "the server closed the connection: if it expects TLS, give --ca, --cert and --key, or " + giveSecret
-	case connerr.NoTLS:
+	case dial.NoTLS:
 		why.Text += ": leave out --ca, --cert and --key, or the secret"
 	}
 	return why

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -31,7 +31,7 @@ func (e unserved) Error() string {
 
 // lacksService reports whether err is gRPC's answer to a call of a service that is not mounted.
 func lacksService(err error) bool {
-	return connerr.Of(err).Kind == connerr.UnknownService
+	return dial.ReasonOf(err).Kind == dial.UnknownService
 }
 
 // whatIsServed describes a server that lacks the admin service.

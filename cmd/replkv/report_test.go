@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
@@ -40,7 +40,7 @@ func threeMembers() *survey {
 // the given time.
 func (s *survey) lose(id string, ago time.Duration) {
 	delete(s.Answers, id)
-	s.Failures["host"+id+":7000"] = connerr.Parse("connection refused")
+	s.Failures["host"+id+":7000"] = dial.ParseReason("connection refused")
 	s.unheard(id, ago)
 }
 
@@ -102,7 +102,7 @@ func TestReport(t *testing.T) {
 		{"cut off from the leader", func(s *survey) { s.unheard("1", time.Minute) }, health.ClusterDegraded, "2 of 3 voters", "between 2 and 1", "CUT OFF"},
 		{"clients have another port", func(s *survey) {
 			delete(s.Answers, "1")
-			s.Failures["host1:7000"] = connerr.Parse("unknown service replkv.v1.Cluster")
+			s.Failures["host1:7000"] = dial.ParseReason("unknown service replkv.v1.Cluster")
 		}, health.ClusterHealthy, "all 3 voters", "nothing", "1   host1:7000  up"},
 		{"store stopped", func(s *survey) { s.Answers["1"].Error = "disk failed" }, health.ClusterDegraded, "2 of 3 voters", "restart 1", "STOPPED"},
 		{"stopped on damage", func(s *survey) { s.Answers["1"].Error, s.Answers["1"].Corrupt = "state: data is corrupt", true }, health.ClusterDegraded, "2 of 3 voters", "move its directory aside", "STOPPED"},

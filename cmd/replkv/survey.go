@@ -7,7 +7,7 @@ import (
 	"time"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
@@ -19,7 +19,7 @@ type survey struct {
 }
 
 func newSurvey(expiry time.Duration) *survey {
-	return &survey{Survey: health.Survey{Now: time.Now(), Answers: map[string]*replkvv1.StatusResponse{}, Failures: map[string]connerr.Reason{},
+	return &survey{Survey: health.Survey{Now: time.Now(), Answers: map[string]*replkvv1.StatusResponse{}, Failures: map[string]dial.Reason{},
 		Expiry: expiry, Suggest: suggest, GiveSecret: giveSecret}}
 }
 
@@ -76,7 +76,7 @@ func (c *connection) askAll(ctx context.Context, s *survey, targets map[string]s
 			}
 			s.Answers[res.GetId()] = res
 			if id != "" && res.GetId() != id {
-				s.Failures[addr] = connerr.Reason{Text: "member " + res.GetId() + " answers there"}
+				s.Failures[addr] = dial.Reason{Text: "member " + res.GetId() + " answers there"}
 			}
 		})
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/replkv/replkv/etcd"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
 	"github.com/replkv/replkv/etcd/internal/roster"
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/serve/netlimit"
 )
 
@@ -222,7 +223,7 @@ func (n *node) announce(ctx context.Context, notifySocket string) {
 		}
 		n.roster.Share(ctx)
 		n.log.Info("ready to serve client requests", "urls", n.listenClient.List.String())
-		if err := notifyReady(notifySocket); err != nil {
+		if err := dial.NotifySystemd(notifySocket, "READY=1"); err != nil {
 			n.log.Warn("cannot notify systemd", "socket", notifySocket, "error", err)
 		}
 		return

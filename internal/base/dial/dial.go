@@ -1,5 +1,6 @@
 // Package dial opens TCP connections to members, whose names may resolve slowly, to stale addresses,
-// or to several addresses of which only one is right. mount.go checks the servers that accept them.
+// or to several addresses of which only one is right. reason.go finds out why a connection has failed,
+// mount.go checks the servers that accept connections, and systemd.go sends to the service manager.
 package dial
 
 import (

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
@@ -200,7 +200,7 @@ func (n *peerTable) notReached() (text string, cause error) {
 		if x.err == nil {
 			continue
 		}
-		parts = append(parts, id+": "+connerr.Unwrap(x.err.Error()))
+		parts = append(parts, id+": "+dial.Cause(x.err.Error()))
 		if errors.Is(wireerr.FromStatus(x.err), kv.ErrWrongCluster) {
 			cause = kv.ErrWrongCluster
 		}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -30,7 +30,7 @@ const recentCall = 3
 
 // Fault returns why requests to the member fail although it runs.
 func (p *Peer) Fault(now time.Time, timeout time.Duration) Fault {
-	switch fault := faultOf(connerr.Of(p.Err).Kind); {
+	switch fault := faultOf(dial.ReasonOf(p.Err).Kind); {
 	case p.Err == nil:
 		return ""
 	case errors.Is(p.Refusal, kv.ErrWrongCluster):
@@ -44,13 +44,13 @@ func (p *Peer) Fault(now time.Time, timeout time.Duration) Fault {
 	}
 }
 
-func faultOf(kind connerr.Kind) Fault {
+func faultOf(kind dial.Kind) Fault {
 	switch kind {
-	case connerr.OtherSecret:
+	case dial.OtherSecret:
 		return FaultSecret
-	case connerr.NoSecret, connerr.NoTLS:
+	case dial.NoSecret, dial.NoTLS:
 		return FaultCredentials
-	case connerr.BadCertificate, connerr.RefusedCertificate:
+	case dial.BadCertificate, dial.RefusedCertificate:
 		return FaultCertificate
 	}
 	return "" // a connection is also Closed when the server dies

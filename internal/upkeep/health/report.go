@@ -9,7 +9,7 @@ import (
 	"time"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/base/dial"
 )
 
 // ClusterState is the verdict on a whole cluster.
@@ -70,19 +70,19 @@ func (s *Survey) Report() *Report {
 // unanswered explains why no member answers.
 func (s *Survey) unanswered() (summary, next string) {
 	var why []string
-	kinds := map[connerr.Kind]bool{}
+	kinds := map[dial.Kind]bool{}
 	for _, addr := range slices.Sorted(maps.Keys(s.Failures)) {
 		why = append(why, addr+": "+s.Failures[addr].Text)
 		kinds[s.Failures[addr].Kind] = true
 	}
 	switch next = "start the members, or use --endpoints to name one that is running"; {
-	case kinds[connerr.OtherSecret]:
+	case kinds[dial.OtherSecret]:
 		next = "give the cluster's secret with " + s.GiveSecret
-	case kinds[connerr.RefusedCertificate]:
+	case kinds[dial.RefusedCertificate]:
 		next = "check your certificate, --cert, or your secret: the members refuse it"
-	case kinds[connerr.NoSecret], kinds[connerr.Closed], kinds[connerr.NoTLS]:
+	case kinds[dial.NoSecret], kinds[dial.Closed], kinds[dial.NoTLS]:
 		next = "give the kind of credentials that the members use"
-	case kinds[connerr.BadCertificate]:
+	case kinds[dial.BadCertificate]:
 		next = "check your --ca and --server-name, and the members' certificates"
 	}
 	return "no member answers: " + strings.Join(why, "; "), next

@@ -7,13 +7,13 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/member/condition"
 )
 
 // surveyed returns the survey of a healthy cluster in which a leads b and c.
 func surveyed() *Survey {
-	s := &Survey{Now: now, Answers: map[string]*replkvv1.StatusResponse{}, Failures: map[string]connerr.Reason{}, GiveSecret: "--secret-file",
+	s := &Survey{Now: now, Answers: map[string]*replkvv1.StatusResponse{}, Failures: map[string]dial.Reason{}, GiveSecret: "--secret-file",
 		Suggest: func(command string, args ...string) string { return command + " " + strings.Join(args, " ") }}
 	ids := []string{"a", "b", "c"}
 	for _, id := range ids {
@@ -32,7 +32,7 @@ func (s *Survey) lose(id string, err error) *replkvv1.PeerState {
 	peer := s.Answers["a"].GetMembers()[id[0]-'a'].GetPeer()
 	peer.Down, peer.LastError = true, err.Error()
 	delete(s.Answers, id)
-	s.Failures[id+":1"] = connerr.Of(err)
+	s.Failures[id+":1"] = dial.ReasonOf(err)
 	return peer
 }
 

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -73,7 +73,7 @@ func (c *cluster) row(m *replkvv1.Member, peer *replkvv1.PeerState, r *Report) *
 		c.down(row, peer)
 	case peer != nil && !heard:
 		row.Up, row.Role = false, "cut off"
-		row.problem("the leader cannot reach it: "+connerr.Parse(peer.GetLastError()).Text, "%s", cmp.Or(c.seenFault(row.ID).advice(row.ID, row.Address),
+		row.problem("the leader cannot reach it: "+dial.ParseReason(peer.GetLastError()).Text, "%s", cmp.Or(c.seenFault(row.ID).advice(row.ID, row.Address),
 			fmt.Sprintf("check the network and the certificates between %s and %s", r.Leader, row.ID)))
 	default:
 		c.running(row, own, peer, r)

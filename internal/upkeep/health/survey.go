@@ -9,14 +9,14 @@ import (
 	"time"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/connerr"
+	"github.com/replkv/replkv/internal/base/dial"
 )
 
 // Survey contains the members' responses to the command's status requests.
 type Survey struct {
 	Now      time.Time
 	Answers  map[string]*replkvv1.StatusResponse // by ID
-	Failures map[string]connerr.Reason           // why there is no response, by address
+	Failures map[string]dial.Reason              // why there is no response, by address
 	Expiry   time.Duration                       // certificates that expire within this time are a problem
 
 	// Suggest returns a command line for the operator to paste, and GiveSecret names the ways to give a secret.
@@ -67,7 +67,7 @@ func (s *Survey) Outage() (reasons []string) {
 	reasons = []string{cmp.Or(s.Table().GetHealthReason(), "no leader")}
 	for _, m := range s.Table().GetMembers() {
 		if text := m.GetPeer().GetLastError(); text != "" {
-			reasons = append(reasons, m.GetId()+": "+connerr.Parse(text).Text)
+			reasons = append(reasons, m.GetId()+": "+dial.ParseReason(text).Text)
 		}
 	}
 	return reasons
@@ -134,7 +134,7 @@ func (s *Survey) seenFault(id string) Fault {
 	for _, res := range views {
 		for _, m := range res.GetMembers() {
 			// Older releases send only the error.
-			fault := cmp.Or(Fault(m.GetPeer().GetFault()), faultOf(connerr.Parse(m.GetPeer().GetLastError()).Kind))
+			fault := cmp.Or(Fault(m.GetPeer().GetFault()), faultOf(dial.ParseReason(m.GetPeer().GetLastError()).Kind))
 			if m.GetId() == id && fault.text() != "" {
 				return fault
 			}

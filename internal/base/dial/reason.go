@@ -1,8 +1,4 @@
-// Package connerr finds out why a gRPC connection has failed.
-//
-// gRPC reports the cause only as text. This is the one place that reads such text, so that all other
-// code can decide by a Kind.
-package connerr
+package dial
 
 import (
 	"regexp"
@@ -10,6 +6,9 @@ import (
 
 	"github.com/replkv/replkv/internal/base/secret"
 )
+
+// gRPC reports why a connection has failed only as text. This is the one file that reads such text, so that all
+// other code can decide by a Kind.
 
 // Kind is the kind of a failure.
 type Kind uint8
@@ -33,12 +32,12 @@ type Reason struct {
 	Text string // without what gRPC and package net add around the cause
 }
 
-// Of returns the reason for err. It is zero if err is nil.
-func Of(err error) Reason {
+// ReasonOf returns the reason for err. It is zero if err is nil.
+func ReasonOf(err error) Reason {
 	if err == nil {
 		return Reason{}
 	}
-	return Parse(err.Error())
+	return ParseReason(err.Error())
 }
 
 var (
@@ -51,13 +50,13 @@ var (
 	closed = regexp.MustCompile(`server preface|broken pipe|connection reset`)
 )
 
-// Unwrap removes what gRPC adds around the cause of a failed connection. It keeps the address that
+// Cause removes what gRPC adds around the cause of a failed connection. It keeps the address that
 // was dialed, and leaves other errors alone.
-func Unwrap(text string) string { return connection.ReplaceAllString(text, "$1") }
+func Cause(text string) string { return connection.ReplaceAllString(text, "$1") }
 
-// Parse is like Of, for an error that is only known as text, such as one in a member's status.
-func Parse(text string) Reason {
-	text = dialing.ReplaceAllString(call.ReplaceAllString(Unwrap(text), ""), "")
+// ParseReason is like ReasonOf, for an error that is only known as text, such as one in a member's status.
+func ParseReason(text string) Reason {
+	text = dialing.ReplaceAllString(call.ReplaceAllString(Cause(text), ""), "")
 	has := func(part string) bool { return strings.Contains(text, part) }
 	const x509, alert = "x509: ", "remote error: tls: "
 	switch {

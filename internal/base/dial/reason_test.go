@@ -1,8 +1,8 @@
-package connerr
+package dial
 
 import "testing"
 
-func TestParse(t *testing.T) {
+func TestParseReason(t *testing.T) {
 	const dial, handshake = "transport: Error while dialing: ", "transport: authentication handshake failed: "
 	for cause, want := range map[string]Reason{
 		dial + "dial tcp 10.0.0.1:7000: connect: connection refused":                                   {Other, "connection refused"},
@@ -18,7 +18,7 @@ func TestParse(t *testing.T) {
 	} {
 		for _, before := range []string{"", "AppendEntries to c: rpc error: code = Unavailable desc = "} {
 			text := before + `connection error: desc = "` + cause + `"`
-			if got := Parse(text); got != want {
+			if got := ParseReason(text); got != want {
 				t.Errorf("%s: got %v, want %v", text, got, want)
 			}
 		}
@@ -28,7 +28,7 @@ func TestParse(t *testing.T) {
 		"rpc error: code = Unimplemented desc = unknown service replkv.v1.Cluster": {UnknownService, "unknown service replkv.v1.Cluster"},
 		`no member "x"`: {Other, `no member "x"`},
 	} {
-		if got := Parse(text); got != want {
+		if got := ParseReason(text); got != want {
 			t.Errorf("%s: got %v, want %v", text, got, want)
 		}
 	}
