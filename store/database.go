@@ -17,7 +17,7 @@ type database struct {
 	state State
 
 	damage, refusal, halt atomic.Pointer[error] // see Store.Damage, Store.Refuse and ErrHalted
-	standIn               bool                  // see OpenStandIn
+	placeholder           bool                  // see OpenStandIn
 	links                 links
 	leaseHashes           leaseHashes
 }

@@ -134,7 +134,7 @@ func (s *Store) swap(in *Incoming) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("install snapshot: %w", err), fs.RemoveAll(dir))
 	}
-	if old.refusal.Load() != nil && !old.standIn {
+	if old.refusal.Load() != nil && !old.placeholder {
 		_ = old.flushAll() // for an owner that keeps the files, and that cannot call Flush
 	}
 	if err := s.writeCurrent(name); err != nil {

@@ -38,7 +38,7 @@ func (s *Store) CopyTo(dir string) error {
 		return kv.ErrClosed
 	}
 	defer e.Release()
-	if e.standIn {
+	if e.placeholder {
 		return s.Refusal()
 	}
 	c, name := &Store{dir: dir, opts: s.opts}, enginePrefix+"000001"

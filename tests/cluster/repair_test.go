@@ -413,7 +413,7 @@ func TestCrashDuringRepair(t *testing.T) {
 		}
 		// The cluster accepts only one future of a directory, so each disk runs alone, and the last one for good.
 		c.Partition([]int{(v + 1) % 3, (v + 2) % 3})
-		condemned := false
+		refused := false
 		for n, fs := range disks {
 			c.in.At(v).FS = fs
 			c.Restart(v)
@@ -421,7 +421,7 @@ func TestCrashDuringRepair(t *testing.T) {
 			item, err := c.DB(v).Get(ctx, coldKey(7), replkv.Local())
 			cancel()
 			right := err == nil && bytes.Equal(item.Value, cluster.ValueOf(coldKey(7)))
-			if condemned = condemned || errors.Is(err, replkv.ErrCorrupt); condemned && !right && !errors.Is(err, replkv.ErrCorrupt) {
+			if refused = refused || errors.Is(err, replkv.ErrCorrupt); refused && !right && !errors.Is(err, replkv.ErrCorrupt) {
 				t.Errorf("crash %d: the wrong value is served after the verdict (%v)", n, err)
 			}
 			if right && len(cluster.Kept(fs)) != 1 {
@@ -429,7 +429,7 @@ func TestCrashDuringRepair(t *testing.T) {
 			}
 			c.Crash(v)
 		}
-		if !condemned {
+		if !refused {
 			t.Error("no crash came between the verdict and the repair")
 		}
 		c.Heal()

@@ -21,8 +21,8 @@ const (
 	distrustAfter = 3
 	// trustAfter is how long a leader must work for that doubling to start over.
 	trustAfter = 10
-	// shunFor is how long a leader's requests are refused if no election takes place.
-	shunFor = 5
+	// refuseFor is how long a leader's requests are refused if no election takes place.
+	refuseFor = 5
 	// A replaced leader gets pre-votes only after campaignDelay without a leader, for each time that it
 	// was replaced, up to longestCampaignDelay. It must stay electable, because it may later have the
 	// only complete log.
@@ -48,10 +48,10 @@ const (
 //
 // Invariant: distrust only drops messages, which cannot affect raft's safety.
 type distrust struct {
-	node   *Node
-	term   atomic.Uint64 // the term whose leader this member distrusts, or 0
-	shun   atomic.Pointer[shun]
-	report atomic.Pointer[LeaderReport] // the latest probe of a leader
+	node    *Node
+	term    atomic.Uint64 // the term whose leader this member distrusts, or 0
+	refusal atomic.Pointer[refusal]
+	report  atomic.Pointer[LeaderReport] // the latest probe of a leader
 
 	// Only used by run.
 	watched                uint64    // the term to which the times below belong
@@ -71,8 +71,8 @@ type LeaderReport struct {
 	term uint64
 }
 
-// shun is the refusal of a leader's requests.
-type shun struct {
+// refusal says which leader's requests are refused, and for how long.
+type refusal struct {
 	term  uint64
 	until time.Time
 }
@@ -113,7 +113,7 @@ func (d *distrust) run() {
 func (d *distrust) check() {
 	n := d.node
 	leader, term := leaderAndTerm(n.Raft())
-	if d.shuns(term) {
+	if d.refuses(term) {
 		return // the others may still ask whether this member distrusts the leader
 	}
 	id, addr, self := n.Leader()
@@ -210,7 +210,7 @@ func (n *Node) otherFollowers(voters []raft.Server, leader string) []raft.Server
 func (d *distrust) replace(leader string, term uint64) {
 	afterTrust := d.doublings == 0
 	d.doublings = min(d.doublings+1, maxDoublings)
-	d.shun.Store(&shun{term, time.Now().Add(d.timeouts(shunFor))})
+	d.refusal.Store(&refusal{term, time.Now().Add(d.timeouts(refuseFor))})
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for id, r := range d.replaced {
@@ -224,14 +224,14 @@ func (d *distrust) replace(leader string, term uint64) {
 	d.replaced[leader] = replacement{times: d.replaced[leader].times + 1, at: time.Now()}
 }
 
-func (d *distrust) shuns(term uint64) bool {
-	s := d.shun.Load()
+func (d *distrust) refuses(term uint64) bool {
+	s := d.refusal.Load()
 	return s != nil && s.term == term && time.Now().Before(s.until)
 }
 
 var (
-	errShunned  = errors.New("a majority has found that the leader does not work properly, and elects another one")
-	errReplaced = errors.New("the candidate did not work properly as the leader, so the others campaign first")
+	errDistrusted = errors.New("a majority has found that the leader does not work properly, and elects another one")
+	errReplaced   = errors.New("the candidate did not work properly as the leader, so the others campaign first")
 )
 
 // Condition returns this member's answer to a probe, without what it knows about the followers.
@@ -249,8 +249,8 @@ func (n *Node) LeaderReport() LeaderReport {
 
 // CheckLeader returns an error if the requests of the leader of term must be refused.
 func (n *Node) CheckLeader(term uint64) error {
-	if n.distrust.shuns(term) {
-		return errShunned
+	if n.distrust.refuses(term) {
+		return errDistrusted
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ const (
 	floorName   = "floor"
 	ballastName = "ballast"
 	scrubName   = "scrub"
-	outlineName = "outline" // see standin.go
+	summaryName = "outline" // see placeholder.go
 	originName  = "origin"  // see Dir.Origin
 	// differsName is a file that exists while the state is known to differ from that of the other members.
 	differsName    = "differs"
@@ -117,8 +117,8 @@ type Dir struct {
 	damaged                 chan struct{}
 	provenance              atomic.Pointer[provenance]
 
-	recording  wait.Lock // held while the outline, the provenance or the result of a scrub is written
-	outlined   bool      // the outline file may exist; guarded by recording
+	recording  wait.Lock // held while the summary, the provenance or the result of a scrub is written
+	hasSummary bool      // the summary file may exist; guarded by recording
 	unrecorded bool      // the provenance may differ from its file; guarded by recording
 }
 
@@ -159,10 +159,10 @@ func (d *Dir) open() (err error) {
 		return err
 	}
 	d.readScrubRecord()
-	_, err = c.FS.Stat(c.path(outlineName))
-	d.outlined = err == nil
+	_, err = c.FS.Stat(c.path(summaryName))
+	d.hasSummary = err == nil
 	if d.State, err = store.Open(c.path(stateName), d.stateOptions()); err != nil {
-		d.State, err = d.standIn(err)
+		d.State, err = d.placeholder(err)
 	}
 	if err != nil {
 		return errors.Join(err, c.abandonConversion())
@@ -170,7 +170,7 @@ func (d *Dir) open() (err error) {
 	if err = c.finishConversion(c.Dir); err != nil {
 		return fmt.Errorf("convert the log: %w", err)
 	}
-	for _, step := range []func() error{d.openLog, d.bridge, d.checkFloor, d.align, d.checkAddr, d.resumeRepair} {
+	for _, step := range []func() error{d.openLog, d.checkGap, d.checkFloor, d.align, d.checkAddr, d.resumeRepair} {
 		if err = step(); err != nil {
 			return err
 		}

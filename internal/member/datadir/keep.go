@@ -110,7 +110,7 @@ func (c *Config) renameUniquely(dir, name string) (string, error) {
 }
 
 // resumeKeeping finishes or deletes the prepared directories. It runs after the state has been opened, which has
-// moved the engines that were replaced. A stand-in moves none, so it keeps its preparations if they are complete.
+// moved the engines that were replaced. A placeholder moves none, so it keeps its preparations if they are complete.
 func (d *Dir) resumeKeeping() error {
 	c, fs := d.cfg, d.cfg.FS
 	prepared, err := c.named(keepingPrefix)

@@ -82,7 +82,7 @@ func (d *Dir) Replace(source string, swap func() error) (err error) {
 		}
 		return err
 	}
-	d.RecordOutline()
+	d.RecordSummary()
 	d.outvoted.Store(false)
 	unrecorded := d.changeProvenance(func(p *provenance) {
 		p.Sources, p.Majority, p.copyOf = nil, nil, source
@@ -123,6 +123,6 @@ func (d *Dir) resumeRepair() error {
 		return err
 	}
 	d.loadProvenance()
-	d.RecordOutline()
+	d.RecordSummary()
 	return errors.Join(c.FS.RemoveAll(c.path(freshName)), c.FS.RemoveAll(c.path(copyingName)), d.DropDamagedStates())
 }

@@ -41,7 +41,7 @@ func (d *Dir) RecordDamage() error {
 func (d *Dir) Damage() error { return cmp.Or(d.State.Damage(), d.LogDamage()) }
 
 // Scrub verifies the files of the log and the state, and returns kv.ErrCorrupt if one is damaged. It writes
-// the identity and the outline again instead, because their content is in memory. It calls progress with byte
+// the identity and the summary again instead, because their content is in memory. It calls progress with byte
 // counts, and ends if progress returns an error.
 func (d *Dir) Scrub(progress func(done, total int64) error) error {
 	err := d.scrub(progress)
@@ -55,7 +55,7 @@ func (d *Dir) scrub(progress func(done, total int64) error) error {
 	if err := d.Identity.refresh(); err != nil {
 		return err
 	}
-	d.RecordOutline()
+	d.RecordSummary()
 	var logBytes int64
 	var logErr error
 	if d.scrubbable != nil {

@@ -27,9 +27,9 @@ type claim struct {
 	Version  int    `json:"version"`
 	Timeline string `json:"timeline"`
 	Term     uint64 `json:"term"`
-	// Witnesses identifies the directories of the members. A directory has a random ID and belongs to
+	// DirHashes identify the directories of the members. A directory has a random ID and belongs to
 	// one cluster for life, whereas a cluster that is founded again has the same ID as before.
-	Witnesses []string `json:"witnesses"`
+	DirHashes []string `json:"witnesses"`
 	Origin    origin   `json:"origin,omitzero"`
 
 	name string
@@ -102,17 +102,17 @@ func readClaims(ctx context.Context, b *bucket) (all claims, err error) {
 // newest returns the claim of the highest term that ok accepts, or nil.
 func (all claims) newest(ok func(*claim) bool) (newest *claim) {
 	for _, c := range all.list {
-		if ok(c) && (newest == nil || c.Term > newest.Term || c.Term == newest.Term && len(c.Witnesses) > len(newest.Witnesses)) {
+		if ok(c) && (newest == nil || c.Term > newest.Term || c.Term == newest.Term && len(c.DirHashes) > len(newest.DirHashes)) {
 			newest = c
 		}
 	}
 	return newest
 }
 
-// of returns the claim that decides the timeline of a cluster with these witnesses, or nil.
-func (all claims) of(witnesses []string) *claim {
+// of returns the claim that decides the timeline of a cluster with these hashes of directories, or nil.
+func (all claims) of(dirHashes []string) *claim {
 	return all.newest(func(c *claim) bool {
-		return slices.ContainsFunc(witnesses, func(w string) bool { return slices.Contains(c.Witnesses, w) })
+		return slices.ContainsFunc(dirHashes, func(w string) bool { return slices.Contains(c.DirHashes, w) })
 	})
 }
 
@@ -124,7 +124,7 @@ func (all claims) originOf(timeline string) origin {
 	return origin{}
 }
 
-// names reports whether the claim has all of these witnesses.
-func (c *claim) names(witnesses []string) bool {
-	return !slices.ContainsFunc(witnesses, func(w string) bool { return !slices.Contains(c.Witnesses, w) })
+// names reports whether the claim has all of these hashes of directories.
+func (c *claim) names(dirHashes []string) bool {
+	return !slices.ContainsFunc(dirHashes, func(w string) bool { return !slices.Contains(c.DirHashes, w) })
 }

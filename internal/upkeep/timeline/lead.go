@@ -84,8 +84,8 @@ func (l *leader) step(ctx context.Context) (more bool, err error) {
 			l.hold.allow(0)
 		}
 	}
-	if witnesses := l.witnesses(); err == nil && (!l.claim.names(witnesses) || l.claim.Origin.Timeline == "" && l.origin.Timeline != "") {
-		err = l.putClaim(ctx, *l.claim, witnesses)
+	if dirHashes := l.dirHashes(); err == nil && (!l.claim.names(dirHashes) || l.claim.Origin.Timeline == "" && l.origin.Timeline != "") {
+		err = l.putClaim(ctx, *l.claim, dirHashes)
 	}
 	if l.basing == nil && l.needsBase() && l.cfg.Failing.Pause(string(baseTask)) == 0 {
 		l.startBase(ctx)
@@ -140,10 +140,10 @@ func (l *leader) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	witnesses := l.witnesses()
-	own, tip := all.of(witnesses), newContents("")
+	dirHashes := l.dirHashes()
+	own, tip := all.of(dirHashes), newContents("")
 	if own == nil {
-		own = &claim{Timeline: digest("timeline", witnesses, l.term), Origin: l.origin}
+		own = &claim{Timeline: digest("timeline", dirHashes, l.term), Origin: l.origin}
 	} else if tip, err = readTip(ctx, l.bucket, own.Timeline); err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func (l *leader) begin(ctx context.Context) error {
 		if len(all.list) > 0 && own.name == "" && own.Origin.Timeline == "" {
 			l.cfg.Logger.Warn("the archive contains another cluster; a restore will have to name the timeline", "timeline", own.Timeline)
 		}
-		return l.putClaim(ctx, *own, witnesses)
+		return l.putClaim(ctx, *own, dirHashes)
 	}
 	if err := l.checkContinues(ctx, tip.furthest()); err != nil {
 		return err
@@ -173,8 +173,8 @@ func (l *leader) begin(ctx context.Context) error {
 
 // putClaim claims a timeline, and confirms that this member was still the leader afterwards. So every later
 // leader finds this claim, and none of a higher term names another timeline.
-func (l *leader) putClaim(ctx context.Context, c claim, witnesses []string) error {
-	c.Term, c.Witnesses, c.Origin = l.term, witnesses, cmp.Or(c.Origin, l.origin) // only members that were restored know the origin
+func (l *leader) putClaim(ctx context.Context, c claim, dirHashes []string) error {
+	c.Term, c.DirHashes, c.Origin = l.term, dirHashes, cmp.Or(c.Origin, l.origin) // only members that were restored know the origin
 	if err := c.put(ctx, l.bucket); err != nil {
 		return err
 	}

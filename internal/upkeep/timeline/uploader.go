@@ -142,9 +142,10 @@ func (u *Uploader) Run(ctx context.Context) {
 	}
 }
 
-func (u *Uploader) witnesses() (out []string) {
+// dirHashes returns what a claim records about the current members.
+func (u *Uploader) dirHashes() (out []string) {
 	for _, id := range u.cfg.Directories() {
-		out = append(out, digest("witness", id))
+		out = append(out, digest("witness", id)) // the word is part of the archive's format
 	}
 	return out
 }
@@ -163,7 +164,7 @@ func (u *Uploader) follow(ctx context.Context) error {
 	timeline := u.Status().Timeline
 	if timeline == "" {
 		all, err := u.claims(ctx)
-		own := all.of(u.witnesses())
+		own := all.of(u.dirHashes())
 		if err != nil || own == nil {
 			return err
 		}

@@ -18,10 +18,10 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-const outlineMagic = "replkvO1"
+const summaryMagic = "replkvO1"
 
-// Outline returns the part of the state that a member needs to vote and to append entries: its position, its
-// configuration and its members. See OpenStandIn.
+// Outline returns a summary of the state, with what a member needs to vote and to append entries: its position,
+// its configuration and its members. See OpenStandIn.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) Outline() []byte {
@@ -32,7 +32,7 @@ func (s *Store) Outline() []byte {
 		st = s.State()
 	}
 	members := *s.members.Load() // at least as new as st, which is what Judge needs
-	b := []byte(outlineMagic)
+	b := []byte(summaryMagic)
 	add := func(key, value []byte) { b = row.AppendBytes(row.AppendBytes(b, key), value) }
 	add(row.StateKey, st.append(nil))
 	add(row.ConfigKey, config)
@@ -43,11 +43,12 @@ func (s *Store) Outline() []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// OpenStandIn is like Open, for a directory whose state cannot be used. The store knows only what an Outline
-// of that state contains, and refuses it with why. The files in dir stay until Install or Replace succeeds.
+// OpenStandIn is like Open, for a directory whose state cannot be used. The store is a placeholder that
+// knows only the summary from Outline, and refuses its state with why.
+// The files in dir stay until Install or Replace succeeds.
 //
 // Deprecated: only replkv itself needs it.
-func OpenStandIn(dir string, o Options, outline []byte, why error) (*Store, error) {
+func OpenStandIn(dir string, o Options, summary []byte, why error) (*Store, error) {
 	o = o.withDefaults()
 	s := &Store{dir: disk.Resolve(o.FS, dir), opts: o, nonce: rand.Text()[:8]}
 	if err := disk.MkdirAll(o.FS, s.dir); err != nil {
@@ -67,13 +68,13 @@ func OpenStandIn(dir string, o Options, outline []byte, why error) (*Store, erro
 		return nil, err
 	}
 	var c contents
-	if err = writeOutline(eng.DB, outline); err == nil {
+	if err = writeSummary(eng.DB, summary); err == nil {
 		c, err = s.load(eng)
 	}
 	if err != nil {
 		return nil, errors.Join(err, eng.End())
 	}
-	eng.standIn = true
+	eng.placeholder = true
 	eng.damage.Store(&why)
 	eng.refusal.Store(&why)
 	s.adopt(eng, c)
@@ -81,16 +82,16 @@ func OpenStandIn(dir string, o Options, outline []byte, why error) (*Store, erro
 	return s, nil
 }
 
-func writeOutline(db *pebble.DB, outline []byte) error {
-	end := len(outline) - 4
-	if end < len(outlineMagic) || string(outline[:len(outlineMagic)]) != outlineMagic ||
-		crc32.Checksum(outline[:end], castagnoli) != binary.LittleEndian.Uint32(outline[end:]) {
-		return fmt.Errorf("%w: the outline of the state is damaged", kv.ErrCorrupt)
+func writeSummary(db *pebble.DB, summary []byte) error {
+	end := len(summary) - 4
+	if end < len(summaryMagic) || string(summary[:len(summaryMagic)]) != summaryMagic ||
+		crc32.Checksum(summary[:end], castagnoli) != binary.LittleEndian.Uint32(summary[end:]) {
+		return fmt.Errorf("%w: the summary of the state is damaged", kv.ErrCorrupt)
 	}
-	for r := (row.Reader{Rest: outline[len(outlineMagic):end]}); len(r.Rest) > 0; {
+	for r := (row.Reader{Rest: summary[len(summaryMagic):end]}); len(r.Rest) > 0; {
 		key, value := r.Bytes(), r.Bytes()
 		if r.Short || len(key) == 0 {
-			return fmt.Errorf("%w: the outline of the state has an invalid row", kv.ErrCorrupt)
+			return fmt.Errorf("%w: the summary of the state has an invalid row", kv.ErrCorrupt)
 		}
 		if err := db.Set(key, value, pebble.NoSync); err != nil {
 			return err

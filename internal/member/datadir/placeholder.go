@@ -9,13 +9,13 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// A member whose state cannot be opened starts on a stand-in, so that it can vote and append until a peer
-// has sent it a state. The stand-in is built from the outline file.
+// A member whose state cannot be opened starts on a placeholder, so that it can vote and append until a peer
+// has sent it a state. The placeholder is built from a summary of the state: its position, configuration and members.
 //
-// Invariant: the outline is written before the log is truncated, so the log continues from it. If that has
-// failed, or a release of format 1 has truncated the log, there is no stand-in.
+// Invariant: the summary is written before the log is truncated, so the log continues from it. If that has
+// failed, or a release of format 1 has truncated the log, there is no placeholder.
 
-const maxOutlineBytes = 16 << 20
+const maxSummaryBytes = 16 << 20
 
 // membersOf returns the members in a state's configuration.
 func membersOf(s *store.Store) []kv.Member {
@@ -33,39 +33,39 @@ func (d *Dir) HasPeers() bool { return len(membersOf(d.State)) > 1 }
 // Flush makes the state durable, so that the log can be truncated up to the returned index.
 func (d *Dir) Flush() (durable uint64, err error) {
 	if durable, err = d.State.Flush(); err == nil {
-		d.RecordOutline()
+		d.RecordSummary()
 	}
 	return durable, err
 }
 
-// RecordOutline writes the outline file. A failure costs only the stand-in, so it is logged.
-func (d *Dir) RecordOutline() {
+// RecordSummary writes the summary file. A failure costs only the placeholder, so it is logged.
+func (d *Dir) RecordSummary() {
 	d.recording.Lock()
 	defer d.recording.Unlock()
-	c, name := d.cfg, d.cfg.path(outlineName)
+	c, name := d.cfg, d.cfg.path(summaryName)
 	var err error
 	switch {
 	case d.HasPeers():
 		//lint:ignore SA1019 replkv itself may use it
-		d.outlined, err = true, disk.WriteFile(c.FS, name, d.State.Outline())
-	case d.outlined:
-		d.outlined, err = false, c.FS.RemoveAll(name)
+		d.hasSummary, err = true, disk.WriteFile(c.FS, name, d.State.Outline())
+	case d.hasSummary:
+		d.hasSummary, err = false, c.FS.RemoveAll(name)
 	}
 	if err != nil {
-		c.Logger.Warn("could not write the outline of the state", "error", err)
+		c.Logger.Warn("could not write the summary of the state", "error", err)
 	}
 }
 
-// standIn returns a stand-in for a state that is unusable because of damage. It returns damage itself if no
+// placeholder returns a placeholder for a state that is unusable because of damage. It returns damage itself if no
 // peer can repair it.
-func (d *Dir) standIn(damage error) (*store.Store, error) {
+func (d *Dir) placeholder(damage error) (*store.Store, error) {
 	c := d.cfg
-	outline, err := disk.ReadFile(c.FS, c.path(outlineName), maxOutlineBytes)
+	summary, err := disk.ReadFile(c.FS, c.path(summaryName), maxSummaryBytes)
 	if err != nil || !errors.Is(damage, kv.ErrCorrupt) || !c.Repairs {
 		return nil, damage
 	}
 	//lint:ignore SA1019 replkv itself may use it
-	s, err := store.OpenStandIn(c.path(stateName), d.stateOptions(), outline, damage)
+	s, err := store.OpenStandIn(c.path(stateName), d.stateOptions(), summary, damage)
 	if err != nil {
 		return nil, errors.Join(damage, err)
 	}
@@ -73,9 +73,9 @@ func (d *Dir) standIn(damage error) (*store.Store, error) {
 	return s, nil
 }
 
-// bridge switches to a stand-in if the state ends before the log begins. Pebble takes damage at the end of its
+// checkGap switches to a placeholder if the state ends before the log begins. Pebble takes damage at the end of its
 // manifest for a torn write, and opens an older state.
-func (d *Dir) bridge() error {
+func (d *Dir) checkGap() error {
 	first, err := d.Log.FirstIndex()
 	if err != nil || first <= d.State.State().Index+1 {
 		return err
@@ -85,7 +85,7 @@ func (d *Dir) bridge() error {
 		if err := d.State.Close(); err != nil {
 			return errors.Join(gap, err)
 		}
-		if s, err := d.standIn(gap); err == nil {
+		if s, err := d.placeholder(gap); err == nil {
 			if d.State = s; first <= s.State().Index+1 {
 				return nil
 			}
