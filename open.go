@@ -129,6 +129,7 @@ func (db *DB) dataDir() datadir.Config {
 		db.turns.Applied(txn, succeeded, member, member == db.cfg.ID)
 	}
 	c.Guard.OnFatal, c.Repairs = db.fatal, true
+	//lint:ignore SA1019 replkv itself may use it
 	c.State.OnBackground = db.failing.Report
 	return c
 }

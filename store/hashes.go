@@ -71,6 +71,8 @@ func (s *Store) ChainAt(index uint64) ([16]byte, error) {
 }
 
 // Slice describes consecutive items.
+//
+// Deprecated: only replkv itself needs it.
 type Slice struct {
 	Sum          [32]byte
 	Items, Bytes int

@@ -82,12 +82,18 @@ type Config struct {
 	// if a member can start at another member's former address. It may block until ctx is done. It
 	// may be nil.
 	CastVote func(ctx context.Context, candidate string, req *raft.RequestVoteRequest) bool
-	// CheckLeader is called with the term of each heartbeat, append and snapshot, and CheckCandidate with
-	// the sender of each request for a pre-vote. If they return an error, the request is not passed to
-	// raft. They must not block. They may be nil.
-	CheckLeader    func(term uint64) error
+	// CheckLeader is called with the term of each heartbeat, append and snapshot. If it returns an error, the
+	// request is not passed to raft. It must not block. It may be nil.
+	//
+	// Deprecated: only replkv itself needs it.
+	CheckLeader func(term uint64) error
+	// CheckCandidate is like CheckLeader, for the sender of each request for a pre-vote.
+	//
+	// Deprecated: only replkv itself needs it.
 	CheckCandidate func(id string) error
 	// Condition answers Probe. It must not block. It may be nil.
+	//
+	// Deprecated: only replkv itself needs it.
 	Condition func() Condition
 	// Voter returns the ID of any voter in this member's newest configuration. It must not block. If
 	// it is nil, this member does not vote for a candidate until it knows that the candidate is a
@@ -95,9 +101,13 @@ type Config struct {
 	Voter func() string
 	// Handler serves the Peer service.
 	Handler Handler
-	// Compare answers Transport.Compare, and SendState answers Transport.FetchState. They must return soon after
-	// ctx is done. They may be nil.
-	Compare   func(ctx context.Context, from Identity, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error)
+	// Compare answers Transport.Compare. It must return soon after ctx is done. It may be nil.
+	//
+	// Deprecated: only replkv itself needs it.
+	Compare func(ctx context.Context, from Identity, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error)
+	// SendState is like Compare, and answers Transport.FetchState.
+	//
+	// Deprecated: only replkv itself needs it.
 	SendState func(ctx context.Context, to Identity, index uint64, w io.Writer) error
 	// Unapplied returns the number of bytes received but not yet applied. While it exceeds
 	// UnappliedLimit, this member delays AppendEntries requests that contain entries. It may be nil.

@@ -13,6 +13,8 @@ import (
 // Scrub verifies the log's files on the disk while the log is in use. It returns kv.ErrCorrupt if one is
 // damaged, which Damage then remembers. It calls read with the size of each file that it has read, and ends
 // if read returns an error.
+//
+// Deprecated: only replkv itself needs it.
 func (l *Log) Scrub(read func(bytes int64) error) error {
 	l.mu.Lock()
 	segments := slices.Clone(l.mu.segments)
@@ -44,6 +46,7 @@ func (l *Log) scrubFile(s *segment) (int64, error) {
 	end, growing := s.end, s == l.mu.segments[len(l.mu.segments)-1]
 	l.mu.Unlock()
 	defer l.release(s)
+	//lint:ignore SA1019 replkv itself may use it
 	f, err := disk.OpenUncached(l.opts.FS, l.path(s.name()))
 	var b []byte
 	if err == nil {
@@ -54,6 +57,7 @@ func (l *Log) scrubFile(s *segment) (int64, error) {
 		b, err = io.ReadAll(r)
 		err = errors.Join(err, f.Close())
 	}
+	//lint:ignore SA1019 replkv itself may use it
 	if disk.NoResources(err) {
 		return 0, err
 	}
@@ -89,6 +93,8 @@ func (l *Log) damaged(s *segment, err error) {
 
 // Damage returns the damage that is known in one of the log's files, or nil. The next entry after damage
 // begins a new file.
+//
+// Deprecated: only replkv itself needs it.
 func (l *Log) Damage() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -19,11 +19,13 @@ var (
 
 // facts returns the facts that can be read without a lock. The others only tell Flawed from Well.
 func (d *Dir) facts() condition.Facts {
+	//lint:ignore SA1019 replkv itself may use it
 	f := condition.Facts{Refusal: d.State.Refusal(), StateDamage: d.State.Damage()}
 	if why := d.diskFull.Load(); why != nil {
 		f.DiskFull = *why
 	}
 	if f.Refusal != nil {
+		//lint:ignore SA1019 replkv itself may use it
 		f.HasPeers, f.Halted, f.Outvoted = d.HasPeers(), errors.Is(f.Refusal, store.ErrHalted), d.outvoted.Load()
 	}
 	return f

@@ -183,6 +183,7 @@ func (d *Dir) stateOptions() store.Options {
 	o := c.State
 	o.FS, o.Logger = keepingFS{c.FS, c}, c.Logger
 	if c.Repairs {
+		//lint:ignore SA1019 replkv itself may use it
 		o.OnDamage = func() { wait.Wake(d.damaged) }
 	}
 	o.OnMembers = func() {

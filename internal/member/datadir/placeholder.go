@@ -81,6 +81,7 @@ func (d *Dir) checkGap() error {
 		return err
 	}
 	gap := fmt.Errorf("%w: the log begins at index %d, but the state ends at %d: the entries in between are missing", kv.ErrCorrupt, first, d.State.State().Index)
+	//lint:ignore SA1019 replkv itself may use it
 	if d.State.Refusal() == nil {
 		if err := d.State.Close(); err != nil {
 			return errors.Join(gap, err)
@@ -91,5 +92,6 @@ func (d *Dir) checkGap() error {
 			}
 		}
 	}
+	//lint:ignore SA1019 replkv itself may use it
 	return errors.Join(d.State.Damage(), fmt.Errorf("%w; remove the member and add it again", gap))
 }

@@ -38,6 +38,7 @@ func (d *Dir) RecordDamage() error {
 }
 
 // Damage returns the damage that is known in the state or the log, or nil.
+//lint:ignore SA1019 replkv itself may use it
 func (d *Dir) Damage() error { return cmp.Or(d.State.Damage(), d.LogDamage()) }
 
 // Scrub verifies the files of the log and the state, and returns kv.ErrCorrupt if one is damaged. It writes
@@ -78,6 +79,7 @@ func (i *Identity) refresh() error {
 	i.saving.Lock()
 	defer i.saving.Unlock()
 	d, name := i.get(), i.cfg.path(identityName)
+	//lint:ignore SA1019 replkv itself may use it
 	if f, err := disk.OpenUncached(i.cfg.FS, name); err == nil {
 		f.Close()
 	}

@@ -64,6 +64,7 @@ func (u *Uploader) lead(ctx context.Context, term uint64) {
 
 // step does what is due. more is true if the next step should follow at once.
 func (l *leader) step(ctx context.Context) (more bool, err error) {
+	//lint:ignore SA1019 replkv itself may use it
 	if err := l.cfg.State.Refusal(); err != nil {
 		return false, err
 	}
