@@ -5,8 +5,8 @@ var ofLiveness = []mutant{
 	{
 		name: "followers never replace a leader that does not work",
 		file: "internal/member/consensus/distrust.go",
-		old:  "return 1+int(others.Load()) > len(voters)/2",
-		new:  "return 1+int(others.Load()) > len(voters)",
+		old:  "return votes > len(voters)/2",
+		new:  "return votes > len(voters)",
 		by:   trial{seed: 8, why: `did not resume within`},
 	},
 	{

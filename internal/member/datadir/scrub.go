@@ -38,6 +38,7 @@ func (d *Dir) RecordDamage() error {
 }
 
 // Damage returns the damage that is known in the state or the log, or nil.
+//
 //lint:ignore SA1019 replkv itself may use it
 func (d *Dir) Damage() error { return cmp.Or(d.State.Damage(), d.LogDamage()) }
 
