@@ -38,10 +38,12 @@ func (d *Dir) RecordDamage() error {
 }
 
 // Damage returns the damage that is known in the state or the log, or nil.
+//
+//lint:ignore SA1019 replkv itself may use it
 func (d *Dir) Damage() error { return cmp.Or(d.State.Damage(), d.LogDamage()) }
 
 // Scrub verifies the files of the log and the state, and returns kv.ErrCorrupt if one is damaged. It writes
-// the identity and the outline again instead, because their content is in memory. It calls progress with byte
+// the identity and the summary again instead, because their content is in memory. It calls progress with byte
 // counts, and ends if progress returns an error.
 func (d *Dir) Scrub(progress func(done, total int64) error) error {
 	err := d.scrub(progress)
@@ -55,7 +57,7 @@ func (d *Dir) scrub(progress func(done, total int64) error) error {
 	if err := d.Identity.refresh(); err != nil {
 		return err
 	}
-	d.RecordOutline()
+	d.RecordSummary()
 	var logBytes int64
 	var logErr error
 	if d.scrubbable != nil {
@@ -78,6 +80,7 @@ func (i *Identity) refresh() error {
 	i.saving.Lock()
 	defer i.saving.Unlock()
 	d, name := i.get(), i.cfg.path(identityName)
+	//lint:ignore SA1019 replkv itself may use it
 	if f, err := disk.OpenUncached(i.cfg.FS, name); err == nil {
 		f.Close()
 	}
