@@ -76,7 +76,14 @@ func (b bridged) Insides() hook.Insides {
 			m, _ := db.state.Member(o.cfg.ID)
 			return m.Start == o.dir.Identity.Present
 		},
-		Founding:  db.group.Founding,
+		Founding: db.group.Founding,
+		Promotes: func(id string) bool {
+			m, _ := db.state.Member(id)
+			return m.Promote && !db.node.IsVoter(id)
+		},
+		Pins:      db.fsm.feeds.Pins,
+		Busy:      b.busy,
+		Snapshot:  db.fsm.take,
 		Installed: func() int { return int(db.counts.snapshotsInstalled.Load()) },
 		FirstIndex: func() uint64 {
 			first, _ := db.dir.Log.FirstIndex()
@@ -88,4 +95,19 @@ func (b bridged) Insides() hook.Insides {
 			return db.left
 		},
 	}
+}
+
+// busy implements hook.Insides.Busy. Each kind of work can cause those that are checked after it.
+func (b bridged) busy() string {
+	switch db := b.db; {
+	case len(db.fsm.applying) > 0:
+		return "is applying entries"
+	case db.fsm.due.Pending():
+		return "is taking a snapshot"
+	case db.group.Flushing():
+		return "is writing the list of members to disk"
+	case db.state.Busy():
+		return "is tidying its state"
+	}
+	return ""
 }

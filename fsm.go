@@ -41,10 +41,10 @@ type fsm struct {
 	degraded   func()      // called after the grade has risen
 	configured func()      // called after each membership change
 
-	logBytes atomic.Int64  // size of the log entries applied since the last snapshot
-	wake     chan struct{} // receives a value when a snapshot is due; capacity 1
-	feeds    feed.Feeds    // followers that are receiving the state
-	rate     feed.Rate     // shared by all feeds
+	logBytes atomic.Int64 // size of the log entries applied since the last snapshot
+	due      *wait.Chore  // takes a snapshot
+	feeds    feed.Feeds   // followers that are receiving the state
+	rate     feed.Rate    // shared by all feeds
 
 	applying   wait.Lock // held while entries are applied or the state is replaced
 	handed     atomic.Uint64
@@ -208,6 +208,7 @@ func (db *DB) published() {
 	db.leases.Update()
 	db.node.Applied(db.state.State())
 	db.watches.Published()
+	wait.Wake(db.cfg.edges().Changed)
 }
 
 // configured puts a new membership into effect.

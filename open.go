@@ -180,7 +180,7 @@ func (db *DB) parts() {
 	db.events = newEvents(&db.cfg.Events, db.failing)
 	db.fsm = &fsm{ctx: db.ctx, cfg: &db.cfg, dir: db.dir, events: db.events, counts: &db.counts,
 		diskFull: func() bool { return db.quota.DiskFull() }, published: db.published, degraded: func() { db.watches.Published() }, configured: db.configured,
-		applying: wait.NewLock(), wake: make(chan struct{}, 1), rate: feed.Rate{PerSecond: db.cfg.SnapshotRateBytes}}
+		applying: wait.NewLock(), due: wait.NewChore(), rate: feed.Rate{PerSecond: db.cfg.SnapshotRateBytes}}
 	db.fsm.generation.Store(&generation{ended: make(chan struct{})})
 	db.fsm.feeds.Commit = func() uint64 { return db.node.Raft().CommitIndex() }
 	db.node = db.newNode()
@@ -249,6 +249,7 @@ func (db *DB) elected(e consensus.Election, again bool) {
 		db.log.Info("new leader", "leader", e.LeaderID, "term", e.Term, "why", e.Reason)
 	}
 	db.events.leader(Election(e))
+	wait.Wake(db.cfg.edges().Changed)
 }
 
 // run starts all goroutines of the DB. teardown waits for them.

@@ -39,23 +39,13 @@ func (f *fsm) grown(n int) {
 		limit = min(limit, scarceLogBytes)
 	}
 	if f.logBytes.Add(int64(n)) >= limit {
-		select {
-		case f.wake <- struct{}{}:
-		default:
-		}
+		f.due.Ask()
 	}
 }
 
 // run takes a snapshot whenever one is due.
 func (f *fsm) run(board *failing.Board) {
-	for {
-		select {
-		case <-f.ctx.Done():
-			return
-		case <-f.wake:
-		}
-		board.Retry(f.ctx, "snapshot failed", f.take)
-	}
+	f.due.Run(f.ctx, func() { board.Retry(f.ctx, "snapshot failed", f.take) })
 }
 
 // take asks raft for a snapshot, which makes the state durable and truncates the log.

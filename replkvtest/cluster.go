@@ -110,10 +110,33 @@ func (c *Cluster) Leader() int {
 	return leader
 }
 
-// wait polls until ok returns true.
+// Lead makes member i the leader, and waits until every member that is up follows it. The member must be a voter, and
+// the members that are up must be able to reach each other.
+func (c *Cluster) Lead(i int) {
+	c.t.Helper()
+	if err := c.in.Lead(i); err != nil {
+		c.t.Fatalf("replkvtest: Lead: %v", err)
+	}
+}
+
+// Quiesce waits until the cluster has finished what earlier calls have set in motion. Afterwards, every member that is
+// up has applied all entries, so local reads see all writes. Members that have joined are voters, the archive has all
+// changes, and no snapshot, repair, flush or compaction is in progress or waiting.
+//
+// It does not wait for work that only the passing of time causes, such as the expiry of a lease. The members that are
+// up must be a majority and able to reach each other, and nobody may keep writing. Otherwise the test fails, with a
+// message that says what is still busy.
+func (c *Cluster) Quiesce() {
+	c.t.Helper()
+	if err := c.in.Quiesce(); err != nil {
+		c.t.Fatalf("replkvtest: Quiesce: %v", err)
+	}
+}
+
+// wait waits until ok returns true.
 func (c *Cluster) wait(what string, ok func() bool) {
 	c.t.Helper()
-	if err := cluster.Poll(c.in.Timeout(), ok); err != nil {
+	if err := c.in.Await(c.in.Timeout(), ok); err != nil {
 		c.t.Fatalf("replkvtest: waiting for %s: %v", what, err)
 	}
 }

@@ -69,6 +69,19 @@ func startJanitor(s *Store) *janitor {
 	return j
 }
 
+// Busy reports whether the store is flushing, compacting or surveying, or has yet to remove compacted history. Work that
+// becomes due only as time passes does not count.
+//
+// Deprecated: only replkv itself needs it.
+func (s *Store) Busy() bool {
+	e, err := s.acquire()
+	if err != nil {
+		return false
+	}
+	defer e.Release()
+	return s.State().Compacted > s.Swept() || s.janitor.surveying.Load() || e.Busy()
+}
+
 func (j *janitor) stop() {
 	j.quit(kv.ErrClosed)
 	j.tasks.Wait()

@@ -25,6 +25,8 @@ type Edges struct {
 	SmallPieces bool
 	// Format1 makes the member appear to the others as a release of format 1, and found clusters as one.
 	Format1 bool
+	// Changed is signaled without blocking when the state has changed, and after each election.
+	Changed chan<- struct{}
 }
 
 // Slot holds the Edges in a replkv.Config, which embeds it.
@@ -69,6 +71,14 @@ type Insides struct {
 	Knows func(other bridge.DB) bool
 	// Founding reports whether the cluster is new and has yet to raise its format by itself.
 	Founding func() bool
+	// Promotes reports whether a member is a non-voter that is meant to become a voter.
+	Promotes func(id string) bool
+	// Pins reports whether this member keeps its log for a follower that has been sent a snapshot.
+	Pins func(id string) bool
+	// Busy describes background work that is in progress or has been asked for, or returns "" if there is none.
+	Busy func() string
+	// Snapshot takes a snapshot. The next one is due after another Config.SnapshotLogBytes.
+	Snapshot func() error
 	// Installed returns the number of snapshots installed since Open.
 	Installed func() int
 	// FirstIndex returns the index of the oldest entry in the log.

@@ -57,6 +57,14 @@ func (f *Feeds) Matched(id string, index uint64) {
 	}
 }
 
+// Pins reports whether the log is kept for a follower.
+func (f *Feeds) Pins(id string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	pin, ok := f.pins[id]
+	return ok && pin.Held()
+}
+
 // ReleaseDeposed releases the pins of terms that this member does not lead any more. Only a leader
 // sees a follower catch up, so they would stay until they expire.
 func (f *Feeds) ReleaseDeposed() {

@@ -33,8 +33,8 @@ import (
 type eligibility struct {
 	g     *Group
 	whole atomic.Bool
-	done  atomic.Bool   // the cluster knows this member's current start
-	dirty chan struct{} // signals that the table of members in the state must be made durable; capacity 1
+	done  atomic.Bool // the cluster knows this member's current start
+	flush *wait.Chore // makes the table of members in the state durable
 
 	doubts sync.Map // member id -> when it first refused this member; deleted once it accepts this member again
 
@@ -61,28 +61,18 @@ func (p *eligibility) begin() {
 }
 
 // changed is called when the members in the applied state have changed.
-func (p *eligibility) changed() {
-	select {
-	case p.dirty <- struct{}{}:
-	default:
-	}
-}
+func (p *eligibility) changed() { p.flush.Ask() }
 
 // run flushes the state whenever its members or its format have changed. After a crash, this member has
 // only the flushed state until there is a leader again, but it must already know which directories
 // to refuse.
 func (p *eligibility) run() {
-	for {
-		select {
-		case <-p.g.cfg.Ctx.Done():
-			return
-		case <-p.dirty:
-		}
+	p.flush.Run(p.g.cfg.Ctx, func() {
 		p.g.cfg.Failing.Retry(p.g.cfg.Ctx, "could not write the list of members to disk", func() error {
 			_, err := p.g.cfg.Dir.Flush()
 			return err
 		})
-	}
+	})
 }
 
 // mayVote returns an error if this member must not vote yet.

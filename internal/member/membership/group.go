@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
@@ -62,7 +63,7 @@ type Group struct {
 // New returns a Group and decides whether the member may vote from the start.
 func New(cfg Config) *Group {
 	g := &Group{cfg: cfg, peers: peerTable{log: cfg.Logger}}
-	g.eligibility = eligibility{g: g, dirty: make(chan struct{}, 1)}
+	g.eligibility = eligibility{g: g, flush: wait.NewChore()}
 	g.members = newMembers(g)
 	g.eligibility.begin()
 	return g
@@ -113,6 +114,9 @@ func (g *Group) Applied() { g.eligibility.applied() }
 
 // Changed is called when the table of members in the state machine has changed.
 func (g *Group) Changed() { g.eligibility.changed() }
+
+// Flushing reports whether a change of the members has yet to be made durable.
+func (g *Group) Flushing() bool { return g.eligibility.flush.Pending() }
 
 // MayVote returns an error if this member must not vote yet.
 func (g *Group) MayVote() error { return g.eligibility.mayVote() }

@@ -46,7 +46,7 @@ func RestoreArchive(ctx context.Context, from archive.Source) (r Restored, err e
 
 // AwaitArchive waits until the archive has everything that the leader has applied.
 func (c *Cluster) AwaitArchive() (s archive.Status, err error) {
-	err = Poll(4*c.Timeout(), func() bool {
+	err = c.Await(4*c.Timeout(), func() bool {
 		leader, ok := c.LeaderNow()
 		if ok {
 			s = c.DB(leader).Status().Archive

@@ -45,6 +45,7 @@ type Cluster struct {
 	mu      sync.RWMutex // protects the slice; the goroutine that changes it reads it without the lock
 	Members []*Member
 
+	changed  chan struct{} // see hook.Edges.Changed
 	crashes  uint64
 	election time.Duration // the longest ElectionTimeout of any member
 }
@@ -63,7 +64,23 @@ type Member struct {
 	Down bool
 	Out  bool // removed, so nothing is expected of it
 
-	db atomic.Pointer[replkv.DB]
+	db       atomic.Pointer[replkv.DB]
+	crashing atomic.Pointer[chan struct{}] // closed once the latest crash has saved the disk
+}
+
+// listener keeps a member from noticing that a crash has closed it. The member would stop and flush its state, which
+// would turn the crash into a shutdown.
+type listener struct {
+	net.Listener
+	member *Member
+}
+
+func (l listener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if saved := l.member.crashing.Load(); err != nil && saved != nil {
+		<-*saved
+	}
+	return conn, err
 }
 
 // DB returns the newest handle. It is closed while the member is down, and nil before the member is
@@ -78,7 +95,7 @@ func (m *Member) Host() string {
 
 // New creates a cluster of n founding members, all of which are down.
 func New(n int) *Cluster {
-	c := &Cluster{Net: memnet.New(), Founded: n}
+	c := &Cluster{Net: memnet.New(), Founded: n, changed: make(chan struct{}, 1)}
 	for range n {
 		c.Add()
 	}
@@ -121,7 +138,7 @@ func (c *Cluster) Open(i int) error {
 		return err
 	}
 	cfg, edges := c.config(i)
-	cfg.Listener = l
+	cfg.Listener = listener{l, m}
 	v, err := replkv.Open(hook.WithEdges(cfg, edges))
 	if err != nil {
 		return errors.Join(err, l.Close())
@@ -158,7 +175,7 @@ func (c *Cluster) config(i int) (replkv.Config, hook.Edges) {
 		c.Config(i, &cfg)
 	}
 	c.election = max(c.election, cfg.ElectionTimeout)
-	edges := hook.Edges{FS: m.FS}
+	edges := hook.Edges{FS: m.FS, Changed: c.changed}
 	if c.Edges != nil {
 		c.Edges(i, &edges)
 	}
@@ -179,8 +196,11 @@ func (c *Cluster) CrashTo(i int, left func(*disk.Mem) *disk.Mem) {
 	m := c.Members[i]
 	// Disconnect the member before replacing its disk. The old handle keeps running on the old disk,
 	// and the other members must not hear from it again.
+	saved := make(chan struct{})
+	m.crashing.Store(&saved)
 	c.Net.Kill(m.Host())
 	m.FS = left(m.FS)
+	close(saved)
 	m.Down = true
 	_ = m.DB().Close() // on the old disk, so the result does not matter
 }
@@ -243,16 +263,19 @@ func (c *Cluster) In() (n int) {
 // majority. It returns false if there is currently none.
 func (c *Cluster) LeaderNow() (int, bool) {
 	votes := map[string]int{}
-	leads := -1
+	var leaders []int
 	for _, i := range c.Up() {
-		votes[c.DB(i).Status().LeaderID]++
-	}
-	for _, i := range c.Up() {
-		if votes[c.Members[i].ID] > c.In()/2 && c.DB(i).Status().Role == "leader" {
-			leads = i
+		s := c.DB(i).Status()
+		if votes[s.LeaderID]++; s.Role == "leader" {
+			leaders = append(leaders, i)
 		}
 	}
-	return leads, leads >= 0
+	for _, i := range leaders {
+		if votes[c.Members[i].ID] > c.In()/2 {
+			return i, true
+		}
+	}
+	return -1, false
 }
 
 // Ready waits until every member that is up is ready.
@@ -275,7 +298,7 @@ func (c *Cluster) Start() error {
 			return fmt.Errorf("member %d: %w", i, err)
 		}
 	}
-	err := Poll(c.Timeout(), func() bool {
+	err := c.Await(c.Timeout(), func() bool {
 		leader, ok := c.LeaderNow()
 		return ok && !hook.Inspect(c.DB(leader)).Founding()
 	})
@@ -313,19 +336,6 @@ func (c *Cluster) Cut(from, to int) { c.Net.Cut(c.Members[from].Host(), c.Member
 // Delay delays all traffic from one member to another by d.
 func (c *Cluster) Delay(from, to int, d time.Duration) {
 	c.Net.Delay(c.Members[from].Host(), c.Members[to].Host(), d)
-}
-
-// Poll waits until ok returns true.
-func Poll(timeout time.Duration, ok func() bool) error {
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(timeout); !ok(); {
-		if time.Now().After(end) {
-			return fmt.Errorf("timed out after %v", timeout)
-		}
-		<-tick.C
-	}
-	return nil
 }
 
 // Close closes all members, and returns an error if they leave anything behind.

@@ -3,6 +3,8 @@ package engine
 import (
 	"context"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2"
 )
 
 // Size returns how much disk space the engine's files take up.
@@ -30,4 +32,13 @@ func (e *Engine) AwaitDeletions(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// Busy reports whether Pebble is flushing or compacting.
+func (e *Engine) Busy() bool {
+	var m *pebble.Metrics
+	if e.WhileWell(func() error { m = e.DB.Metrics(); return nil }) != nil {
+		return false // an engine that has failed does no more work
+	}
+	return m.Flush.NumInProgress > 0 || m.Compact.NumInProgress > 0
 }
