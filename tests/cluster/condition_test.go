@@ -61,7 +61,7 @@ func (c *Cluster) wantBalance(members ...int) {
 func TestDamagedMemberBreaksTie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
-		c.lead(0)
+		c.Lead(0)
 		c.plant(2, c.setSmall())
 		c.damageValue(1, coldKey(7))
 		c.wantRepaired(2)
@@ -74,7 +74,7 @@ func TestDamagedMemberBreaksTie(t *testing.T) {
 func TestOnlyRightCopyOutlastsDamage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
-		c.lead(0)
+		c.Lead(0)
 		key := c.setSmall()
 		c.Stop(2)
 		c.plant(0, key)
@@ -101,11 +101,11 @@ func TestOnlyRightCopyOutlastsDamage(t *testing.T) {
 func TestCopyHasNoVoteOfItsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
-		c.lead(0)
+		c.Lead(0)
 		key := c.setSmall()
 		c.Stop(2)
-		c.lead(1) // ends the appends that wait for member 2
-		c.lead(0)
+		c.Lead(1) // ends the appends that wait for member 2
+		c.Lead(0)
 		for range 3 * coldKeys {
 			if _, err := c.DB(0).Set(t.Context(), coldKey(0), cluster.ValueOf(coldKey(0))); err != nil {
 				t.Fatal(err)
@@ -135,7 +135,7 @@ func TestCopyHasNoVoteOfItsOwn(t *testing.T) {
 func TestDamagedStateStaysUntilCompared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
-		c.lead(0)
+		c.Lead(0)
 		c.Stop(2)
 		c.damageValue(1, coldKey(7))
 		c.wantRepaired(1)
@@ -154,7 +154,7 @@ func TestDamagedStateStaysUntilCompared(t *testing.T) {
 func TestUnusableLeaderGivesWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
-		c.lead(0)
+		c.Lead(0)
 		c.Stop(2)
 		c.in.Partition()
 		go c.DB(0).Set(t.Context(), "only in the log of 0", nil)
@@ -196,7 +196,7 @@ func TestFullDiskNeitherLeadsNorIsPromoted(t *testing.T) {
 		c := NewCluster(t, 5, func(c *Cluster) {
 			c.wrap = func(i int, fs disk.FS) disk.FS { return scarceDisk{fs, &full[i]} }
 		})
-		c.lead(0)
+		c.Lead(0)
 		nonvoter := c.addNonvoter()
 		for _, i := range []int{0, 1, nonvoter} {
 			full[i].Store(true)

@@ -173,7 +173,7 @@ func TestBelowFloor(t *testing.T) {
 		c.writes(leader, "two know")
 		time.Sleep(3 * time.Second) // the floor file is updated within a second
 		c.Crash(leader)
-		c.in.Members[liar].FS = crashHard(c, liar)
+		crashHard(c, liar)
 		c.Restart(behind)
 		c.Restart(liar)
 		for end := time.Now().Add(20 * electionTimeout); time.Now().Before(end); time.Sleep(electionTimeout) {
@@ -211,13 +211,7 @@ func forgets(o faultfs.Op) error {
 }
 
 // crashHard is like Crash, but loses everything that has not been synced.
-func crashHard(c *Cluster, i int) *disk.Mem {
-	c.in.Net.Kill(c.in.Members[i].Host())
-	fs := disk.CrashHard(c.in.Members[i].FS)
-	c.in.Members[i].Down = true
-	c.DB(i).Close()
-	return fs
-}
+func crashHard(c *Cluster, i int) { c.in.CrashTo(i, disk.CrashHard) }
 
 // TestWatching checks that status, metrics, events and health reflect what is happening.
 func TestWatching(t *testing.T) {

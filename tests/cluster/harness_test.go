@@ -60,10 +60,10 @@ func assemble(t testing.TB, n int, opts ...Option) *Cluster {
 	return c
 }
 
-// wait polls until ok returns true. If it gives up, it says where each member stands.
+// wait waits until ok returns true. If it gives up, it says where each member stands.
 func (c *Cluster) wait(what string, ok func() bool) {
 	c.t.Helper()
-	if err := cluster.Poll(c.in.Timeout(), ok); err != nil {
+	if err := c.in.Await(c.in.Timeout(), ok); err != nil {
 		for _, i := range c.in.Up() {
 			s := c.in.DB(i).Status()
 			c.t.Logf("member %d: %s in term %d, log %d to %d, applied %d, %d snapshots installed", i, s.Role, s.Term,

@@ -10,20 +10,11 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/store/disk"
 )
-
-// lead makes a member the leader.
-func (c *Cluster) lead(i int) {
-	c.t.Helper()
-	if err := c.DB(i).TransferLeadership(c.t.Context(), c.in.At(i).ID); err != nil {
-		c.t.Fatal(err)
-	}
-	c.WaitReady()
-}
 
 // put sets a key to a value that flipInLog can find.
 func (c *Cluster) put(i int, key string) {
@@ -69,29 +60,35 @@ func (c *Cluster) flipInLog(i int, key string, head bool) {
 // crashAheadOfState crashes a member whose log has the keys "intact", "hidden" and "last", which its state lacks.
 func (c *Cluster) crashAheadOfState(i int) {
 	c.t.Helper()
-	time.Sleep(8 * electionTimeout) // a member flushes whenever the cluster records a start or raises its format
-	c.flush(i)
+	c.Quiesce()
+	noErrors(c.t, hook.Inspect(c.DB(i)).Snapshot()) // it flushes, and the next one is not due for three small entries
+	c.Quiesce()
+	durable := c.DB(i).Status().AppliedIndex
 	for _, key := range []string{"intact", "hidden", "last"} {
+		before := c.DB(i).Status().LastLogIndex
 		c.put(i, key)
-		synctest.Wait() // for a frame of its own. If time passed instead, the member might take a snapshot, which flushes.
+		c.wait("a frame with "+key, func() bool { synctest.Wait(); return c.DB(i).Status().LastLogIndex > before })
 	}
 	c.Crash(i)
+	if info := inspect(c.t, disk.CrashHard(c.in.At(i).FS), "data"); info.Applied != durable || info.LastIndex != durable+3 {
+		c.t.Fatalf("the state was flushed at entry %d, and three entries followed, but the crash has left %+v", durable, info)
+	}
 }
 
 // TestLeaderSendsNoPlaceholder damages the entry at which the leader's state was opened. A follower needs that entry.
 func TestLeaderSendsNoPlaceholder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3)
-		c.lead(0)
+		c.Lead(0)
 		c.Stop(2)
 		c.put(0, "before")
 		c.put(1, "base")
 		c.flush(1)
 		c.sets(0, "later", 30, 1000)
-		time.Sleep(8 * electionTimeout)
+		c.Quiesce()
 		c.Crash(1)
 		c.Restart(1)
-		c.lead(1)
+		c.Lead(1)
 		c.flipInLog(1, "base", false)
 		c.Restart(2)
 		if item, err := c.DB(2).Get(t.Context(), "base"); err != nil || !bytes.Equal(item.Value, marked("base")) {
@@ -108,7 +105,7 @@ func TestAppliedLogDamageKeepsVote(t *testing.T) {
 				t.Run(fmt.Sprintf("%s,head=%v,crash=%v", key, head, crash), func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
 						c := NewCluster(t, 3)
-						c.lead(0)
+						c.Lead(0)
 						c.Crash(2)
 						c.put(1, "old")
 						c.sets(1, "more", 10, 100)
@@ -144,7 +141,7 @@ func TestRecoverFromLogSetAside(t *testing.T) {
 		t.Run(fmt.Sprint("head=", head), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := NewCluster(t, 3)
-				c.lead(0)
+				c.Lead(0)
 				c.put(1, "old")
 				c.crashAheadOfState(1)
 				c.flipInLog(1, "old", true)

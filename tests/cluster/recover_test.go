@@ -15,7 +15,7 @@ import (
 )
 
 // inspect calls Inspect for a directory on the given disk.
-func inspect(t *testing.T, fs disk.FS, dir string) replkv.DirInfo {
+func inspect(t testing.TB, fs disk.FS, dir string) replkv.DirInfo {
 	t.Helper()
 	info, err := replkv.Inspect(hook.WithEdges(replkv.Config{Dir: dir}, hook.Edges{FS: fs}))
 	if err != nil {

@@ -74,7 +74,7 @@ func TestDataLossRemembered(t *testing.T) {
 		}
 		c.writes(liar, "two know") // not covered by the floor file
 		c.Crash(leader)
-		c.in.Members[liar].FS = crashHard(c, liar)
+		crashHard(c, liar)
 		c.Restart(behind)
 		c.Restart(liar)
 		for range 3 {

@@ -37,12 +37,12 @@ func TestMajorityRolledBack(t *testing.T) {
 				if err := c.in.Start(); err != nil {
 					t.Fatal(err)
 				}
-				c.lead(1)
+				c.Lead(1)
 				time.Sleep(2 * time.Second)
 				synctest.Wait()
 				old := []*disk.Mem{1: disk.CrashHard(c.in.At(1).FS), 2: disk.CrashHard(c.in.At(2).FS)}
 				if test.sameTerm {
-					c.lead(0)
+					c.Lead(0)
 				}
 				c.sets(0, "lost", test.lost, 1000)
 				c.put(0, "lost")
@@ -56,7 +56,7 @@ func TestMajorityRolledBack(t *testing.T) {
 				c.put(1, "new")
 				c.sets(1, "since", test.since, 1000)
 				if test.truncate { // a leader repeats its first append for as long as it leads
-					c.lead(3 - c.Leader())
+					c.Lead(3 - c.Leader())
 				}
 
 				stopped := func(err error) bool { return err != nil && strings.Contains(err.Error(), "has lost committed writes") }
