@@ -44,7 +44,7 @@ func (b bridged) Events(ctx context.Context, rev Revision) ([]Event, error) {
 
 func (b bridged) Reclaim(ctx context.Context) error {
 	if err := b.db.quota.ReclaimNow(ctx); err != nil {
-		return b.db.callError(ctx, "Reclaim", OutcomeNotDone, err)
+		return b.db.calls.Failed(ctx, "Reclaim", OutcomeNotDone, err)
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (b bridged) Insides() hook.Insides {
 		},
 		Pins:      db.fsm.feeds.Pins,
 		Busy:      b.busy,
-		Snapshot:  db.fsm.take,
+		Snapshot:  db.fsm.log.Ask,
 		Installed: func() int { return int(db.counts.snapshotsInstalled.Load()) },
 		FirstIndex: func() uint64 {
 			first, _ := db.dir.Log.FirstIndex()
@@ -102,7 +102,7 @@ func (b bridged) busy() string {
 	switch db := b.db; {
 	case len(db.fsm.applying) > 0:
 		return "is applying entries"
-	case db.fsm.due.Pending():
+	case db.fsm.log.Busy():
 		return "is taking a snapshot"
 	case db.group.Flushing():
 		return "is writing the list of members to disk"

@@ -61,7 +61,7 @@ func (c *Cluster) flipInLog(i int, key string, head bool) {
 func (c *Cluster) crashAheadOfState(i int) {
 	c.t.Helper()
 	c.Quiesce()
-	noErrors(c.t, hook.Inspect(c.DB(i)).Snapshot()) // it flushes, and the next one is not due for three small entries
+	hook.Inspect(c.DB(i)).Snapshot() // it flushes, and the next one is not due for three small entries
 	c.Quiesce()
 	durable := c.DB(i).Status().AppliedIndex
 	for _, key := range []string{"intact", "hidden", "last"} {

@@ -77,8 +77,8 @@ type Insides struct {
 	Pins func(id string) bool
 	// Busy describes background work that is in progress or has been asked for, or returns "" if there is none.
 	Busy func() string
-	// Snapshot takes a snapshot. The next one is due after another Config.SnapshotLogBytes.
-	Snapshot func() error
+	// Snapshot makes a snapshot due. The next one is due after another Config.SnapshotLogBytes.
+	Snapshot func()
 	// Installed returns the number of snapshots installed since Open.
 	Installed func() int
 	// FirstIndex returns the index of the oldest entry in the log.

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // Size returns how much disk space the engine's files take up.
@@ -25,10 +27,8 @@ func (e *Engine) AwaitDeletions(ctx context.Context) error {
 		if live := e.live.Load(); e.files.total.Load() < live+live/64+256<<10 { // the manifest is not live
 			break
 		}
-		select {
-		case <-ctx.Done():
+		if wait.Pause(ctx, nil, 10*time.Millisecond) != nil {
 			return ctx.Err()
-		case <-time.After(10 * time.Millisecond):
 		}
 	}
 	return nil
