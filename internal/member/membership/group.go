@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -82,6 +83,14 @@ func (g *Group) Run() {
 
 // Table returns the members according to this member's applied state.
 func (g *Group) Table() (kv.Membership, error) {
+	// A leader asks several times per election timeout, and decoding is slow.
+	if known := g.table.Load(); known != nil && known.Index == g.cfg.Dir.State.State().ConfigIndex {
+		return kv.Membership{Index: known.Index, Members: slices.Clone(known.Members)}, nil
+	}
+	return g.decodeTable()
+}
+
+func (g *Group) decodeTable() (kv.Membership, error) {
 	data, index := g.cfg.Dir.State.Config()
 	out := kv.Membership{Index: index}
 	if index == 0 {
@@ -94,11 +103,11 @@ func (g *Group) Table() (kv.Membership, error) {
 
 // Configured must be called whenever the configuration has changed. It returns the members.
 func (g *Group) Configured() (kv.Membership, error) {
-	table, err := g.Table()
+	table, err := g.decodeTable()
 	if err != nil {
 		return table, err
 	}
-	old := g.table.Swap(&table)
+	old := g.table.Swap(&kv.Membership{Index: table.Index, Members: slices.Clone(table.Members)})
 	g.peers.keep(table.Members, func(id string) bool {
 		if old == nil {
 			return false
