@@ -411,7 +411,7 @@ func (c Config) limits() (Config, error) {
 	}
 	if c.LogStore == nil {
 		c.LogStore = func(dir string) (LogStore, error) {
-			o := raftlog.Options{FS: c.edges().FS, Logger: c.Logger, WriteDeadline: c.WriteDeadline}
+			o := raftlog.Options{FS: c.edges().FS, Logger: c.Logger, WriteDeadline: c.WriteDeadline, SegmentBytes: c.edges().SegmentBytes}
 			if c.edges().SmallPieces {
 				o.SegmentBytes = 16 << 10
 			}

@@ -16,7 +16,7 @@ import (
 // ends.
 func Open(t testing.TB) *replkv.DB {
 	t.Helper()
-	db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.NewMem()}))
+	db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: disk.NewMem(), SegmentBytes: cluster.SegmentBytes}))
 	if err != nil {
 		t.Fatalf("replkvtest: %v", err)
 	}

@@ -23,6 +23,8 @@ type Edges struct {
 	// SmallPieces makes the state start a new segment after a few changes instead of 64,000, and the
 	// raft log start a new file after 16 KiB. This lets short tests cover all of the code.
 	SmallPieces bool
+	// SegmentBytes is the size at which the raft log starts a new file, unless SmallPieces is set. 0 means the default.
+	SegmentBytes int64
 	// Format1 makes the member appear to the others as a release of format 1, and found clusters as one.
 	Format1 bool
 	// Changed is signaled without blocking when the state has changed, and after each election.

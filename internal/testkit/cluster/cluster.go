@@ -28,6 +28,9 @@ const Timeout = 30 * time.Second
 // ElectionTimeout is short enough for a cluster to be ready in well under a second.
 const ElectionTimeout = 250 * time.Millisecond
 
+// SegmentBytes is a size for the files of a raft log in memory, where each sync copies the whole file.
+const SegmentBytes = 96 << 10
+
 // Cluster is an in-memory cluster. Members are numbered from 0. Methods that change a member must
 // all be called from the same goroutine. DB, At and Len may be called from any goroutine.
 type Cluster struct {
@@ -175,7 +178,7 @@ func (c *Cluster) config(i int) (replkv.Config, hook.Edges) {
 		c.Config(i, &cfg)
 	}
 	c.election = max(c.election, cfg.ElectionTimeout)
-	edges := hook.Edges{FS: m.FS, Changed: c.changed}
+	edges := hook.Edges{FS: m.FS, SegmentBytes: SegmentBytes, Changed: c.changed}
 	if c.Edges != nil {
 		c.Edges(i, &edges)
 	}
