@@ -133,7 +133,7 @@ func TestArchiveRestoresRevisionsAndTimes(t *testing.T) {
 func TestArchiveLosesLittleAndRests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
-		c := NewCluster(t, 1, archivedTo(b))
+		c := NewCluster(t, 1, patient(2*time.Second), archivedTo(b))
 		c.archived()
 		rev := c.writeRound(1, 10)
 		time.Sleep(2500 * time.Millisecond)
@@ -163,7 +163,7 @@ func TestArchiveLosesLittleAndRests(t *testing.T) {
 
 // smallArchive starts a cluster that keeps only 64 KiB of log for the archive.
 func smallArchive(t *testing.T, n int, a archive.Config) *Cluster {
-	c := assemble(t, n, WithConfig(func(_ int, cfg *replkv.Config) {
+	c := assemble(t, n, patient(2*time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
 		cfg.Archive, cfg.HistoryAge, cfg.SnapshotLogBytes, cfg.TrailingLogBytes = a, -1, 4<<10, 1
 	}))
 	c.in.Edges = func(_ int, e *hook.Edges) { e.SmallPieces, e.TrailingLogs = true, 2 }

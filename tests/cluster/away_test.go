@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestRestartedMemberReadyQuickly checks that a restarted member can serve reads within a second,
@@ -19,6 +20,7 @@ import (
 func TestRestartedMemberReadyQuickly(t *testing.T) {
 	t.Parallel()
 	const limit = time.Second
+	aways := []time.Duration{300 * time.Millisecond, 10300 * time.Millisecond, 3 * time.Second, 12 * time.Second, time.Minute}
 	ends := map[string]func(*Cluster, int){
 		"stopped": (*Cluster).Stop,
 		"crashed": (*Cluster).Crash,
@@ -30,7 +32,7 @@ func TestRestartedMemberReadyQuickly(t *testing.T) {
 		},
 	}
 	for how, end := range ends {
-		for _, away := range []time.Duration{300 * time.Millisecond, 3 * time.Second, 10300 * time.Millisecond, 12 * time.Second, time.Minute} {
+		for _, away := range sweep.Size(aways[:2], aways) {
 			t.Run(fmt.Sprint(how, " for ", away), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.ElectionTimeout = time.Second }))

@@ -98,147 +98,156 @@ func (c *Cluster) holds(items []replkv.Item) {
 func TestBackupRestore(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			ctx := t.Context()
-			c := NewCluster(t, 3)
-			by := (c.Leader() + 1) % 3 // a follower
-			c.sets(by, "k", 100, 1000)
-			kept, err := c.DB(by).Grant(ctx, time.Hour)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for i := range 10 { // creates history, tombstones and keys attached to a lease
-				c.sets(by, "k", 10, 500)
-				if _, err := c.DB(by).Delete(ctx, fmt.Sprint("k/", i)); err != nil {
-					t.Fatal(err)
-				}
-				if _, err := c.DB(by).Set(ctx, fmt.Sprint("l/", i), nil, replkv.WithLease(kept)); err != nil {
-					t.Fatal(err)
-				}
-			}
-			before := c.DB(by).Status().Revision
-			stop, done := make(chan struct{}), make(chan struct{})
-			go func() { // keeps writing
-				defer close(done)
-				for i := 0; ; i++ {
-					select {
-					case <-stop:
-						return
-					default:
-					}
-					if _, err := c.DB(0).Set(ctx, fmt.Sprint("w/", i%50), []byte(fmt.Sprint(i))); err != nil {
-						t.Error(err)
-						return
-					}
-				}
-			}()
-			backup, info := c.backup(by)
-			close(stop)
-			<-done
-			if info.Revision < before || len(info.Members) != 3 {
-				t.Errorf("the backup has revision %d and members %v; revision %d was acknowledged before", info.Revision, info.Members, before)
-			}
-			var items []replkv.Item
-			for item, err := range c.DB(by).Scan(ctx, replkv.All(), replkv.AtRevision(info.Revision)) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx := t.Context()
+				c := NewCluster(t, 3)
+				by := (c.Leader() + 1) % 3 // a follower
+				c.sets(by, "k", 100, 1000)
+				kept, err := c.DB(by).Grant(ctx, time.Hour)
 				if err != nil {
 					t.Fatal(err)
 				}
-				items = append(items, item)
-			}
-			c.sets(by, "later", 5, 10) // the old cluster carries on
-			old := c.DB(by).Status().Revision
+				for i := range 10 { // creates history, tombstones and keys attached to a lease
+					c.sets(by, "k", 10, 500)
+					if _, err := c.DB(by).Delete(ctx, fmt.Sprint("k/", i)); err != nil {
+						t.Fatal(err)
+					}
+					if _, err := c.DB(by).Set(ctx, fmt.Sprint("l/", i), nil, replkv.WithLease(kept)); err != nil {
+						t.Fatal(err)
+					}
+				}
+				before := c.DB(by).Status().Revision
+				stop, done := make(chan struct{}), make(chan struct{})
+				go func() { // keeps writing
+					defer close(done)
+					for i := 0; ; i++ {
+						if i%20 == 19 {
+							time.Sleep(time.Millisecond) // lets virtual time pass
+						}
+						select {
+						case <-stop:
+							return
+						default:
+						}
+						if _, err := c.DB(0).Set(ctx, fmt.Sprint("w/", i%50), []byte(fmt.Sprint(i))); err != nil {
+							t.Error(err)
+							return
+						}
+					}
+				}()
+				backup, info := c.backup(by)
+				close(stop)
+				<-done
+				if info.Revision < before || len(info.Members) != 3 {
+					t.Errorf("the backup has revision %d and members %v; revision %d was acknowledged before", info.Revision, info.Members, before)
+				}
+				var items []replkv.Item
+				for item, err := range c.DB(by).Scan(ctx, replkv.All(), replkv.AtRevision(info.Revision)) {
+					if err != nil {
+						t.Fatal(err)
+					}
+					items = append(items, item)
+				}
+				c.sets(by, "later", 5, 10) // the old cluster carries on
+				old := c.DB(by).Status().Revision
 
-			r := restored(t, n, backup)
-			for i := range n {
-				r.Restart(i)
-			}
-			r.WaitReady()
-			if got := allItems(t, r.DB(n-1)); len(got) != len(items) {
-				t.Errorf("%d items, want %d", len(got), len(items))
-			}
-			r.holds(items)
-			if l, err := r.DB(0).TimeToLive(ctx, kept, replkv.WithKeys()); err != nil || len(l.Keys) != 10 {
-				t.Errorf("the lease: %+v, %v", l, err)
-			}
-			_, err = r.DB(0).Get(ctx, "l/0", replkv.AtRevision(old))
-			if !errors.Is(err, replkv.ErrCompacted) {
-				t.Errorf("Get at a revision of the old cluster: %v", err)
-			}
-			for _, err := range r.DB(n-1).Watch(ctx, replkv.All(), replkv.AfterRevision(old)) {
-				var compacted *replkv.CompactedError
-				if !errors.As(err, &compacted) {
-					t.Errorf("Watch from a revision of the old cluster: %v", err)
+				r := restored(t, n, backup)
+				for i := range n {
+					r.Restart(i)
 				}
-				break
-			}
-			rev, err := r.DB(n-1).Set(ctx, "k/50", []byte("new"))
-			if err != nil || rev <= old {
-				t.Errorf("Set: revision %d, %v; the old cluster is at %d", rev, err, old)
-			}
-			if item, err := r.DB(0).Get(ctx, "k/50"); err != nil || item.Version != 2 || item.ModRevision != rev {
-				t.Errorf("%+v, %v", item, err)
-			}
-			if n == 1 {
-				r.Join() // one member was restored, and the others now join it
 				r.WaitReady()
-			}
-			again, _ := r.backup(0)
-			if twice := restored(t, 1, again); true {
-				twice.Restart(0)
-				twice.WaitReady()
-				if got := allItems(t, twice.DB(0)); len(got) != len(items) {
-					t.Errorf("restored twice: %d items, want %d", len(got), len(items))
+				if got := allItems(t, r.DB(n-1)); len(got) != len(items) {
+					t.Errorf("%d items, want %d", len(got), len(items))
 				}
-			}
+				r.holds(items)
+				if l, err := r.DB(0).TimeToLive(ctx, kept, replkv.WithKeys()); err != nil || len(l.Keys) != 10 {
+					t.Errorf("the lease: %+v, %v", l, err)
+				}
+				_, err = r.DB(0).Get(ctx, "l/0", replkv.AtRevision(old))
+				if !errors.Is(err, replkv.ErrCompacted) {
+					t.Errorf("Get at a revision of the old cluster: %v", err)
+				}
+				for _, err := range r.DB(n-1).Watch(ctx, replkv.All(), replkv.AfterRevision(old)) {
+					var compacted *replkv.CompactedError
+					if !errors.As(err, &compacted) {
+						t.Errorf("Watch from a revision of the old cluster: %v", err)
+					}
+					break
+				}
+				rev, err := r.DB(n-1).Set(ctx, "k/50", []byte("new"))
+				if err != nil || rev <= old {
+					t.Errorf("Set: revision %d, %v; the old cluster is at %d", rev, err, old)
+				}
+				if item, err := r.DB(0).Get(ctx, "k/50"); err != nil || item.Version != 2 || item.ModRevision != rev {
+					t.Errorf("%+v, %v", item, err)
+				}
+				if n == 1 {
+					r.Join() // one member was restored, and the others now join it
+					r.WaitReady()
+				}
+				again, _ := r.backup(0)
+				if twice := restored(t, 1, again); true {
+					twice.Restart(0)
+					twice.WaitReady()
+					if got := allItems(t, twice.DB(0)); len(got) != len(items) {
+						t.Errorf("restored twice: %d items, want %d", len(got), len(items))
+					}
+				}
+			})
 		})
 	}
 }
 
 // TestLocalBackup checks that a cluster can still be backed up when only one member is left.
 func TestLocalBackup(t *testing.T) {
-	c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.RequestTimeout = time.Second }))
-	c.sets(0, "k", 20, 10)
-	if err := c.DB(0).Ready(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	items := allItems(t, c.DB(0))
-	c.Crash(1)
-	c.Crash(2)
-	var b bytes.Buffer
-	if _, err := c.DB(0).Backup(t.Context(), &b); !errors.Is(err, replkv.ErrNoLeader) || b.Len() > 0 {
-		t.Errorf("without a quorum: %v, %d bytes", err, b.Len())
-	}
-	backup, _ := c.backup(0, replkv.Local())
-	r := restored(t, 3, backup)
-	for i := range 3 {
-		r.Restart(i)
-	}
-	r.WaitReady()
-	r.holds(items)
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.RequestTimeout = time.Second }))
+		c.sets(0, "k", 20, 10)
+		if err := c.DB(0).Ready(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		items := allItems(t, c.DB(0))
+		c.Crash(1)
+		c.Crash(2)
+		var b bytes.Buffer
+		if _, err := c.DB(0).Backup(t.Context(), &b); !errors.Is(err, replkv.ErrNoLeader) || b.Len() > 0 {
+			t.Errorf("without a quorum: %v, %d bytes", err, b.Len())
+		}
+		backup, _ := c.backup(0, replkv.Local())
+		r := restored(t, 3, backup)
+		for i := range 3 {
+			r.Restart(i)
+		}
+		r.WaitReady()
+		r.holds(items)
+	})
 }
 
 // TestRestoreFromDifferentBackups checks that members restored from different backups do not form a
 // cluster, even if the backups contain the same data.
 func TestRestoreFromDifferentBackups(t *testing.T) {
-	c := NewCluster(t, 3)
-	c.sets(0, "k", 3, 10)
-	first, _ := c.backup(0)
-	c.sets(0, "more", 1, 10)
-	second, _ := c.backup(0)
-	r := restored(t, 2, first)
-	r.in.Founded = 3
-	i := r.in.Add()
-	for j, b := range [][]byte{first, first, second} {
-		r.in.Members[j].FS = disk.NewMem()
-		if err := r.in.Restore(j, bytes.NewReader(b)); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3)
+		c.sets(0, "k", 3, 10)
+		first, _ := c.backup(0)
+		c.sets(0, "more", 1, 10)
+		second, _ := c.backup(0)
+		r := restored(t, 2, first)
+		r.in.Founded = 3
+		i := r.in.Add()
+		for j, b := range [][]byte{first, first, second} {
+			r.in.Members[j].FS = disk.NewMem()
+			if err := r.in.Restore(j, bytes.NewReader(b)); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	r.Restart(0)
-	r.Restart(1)
-	r.WaitReady()
-	r.refuses(i, replkv.ErrWrongCluster, "does not match the InitialCluster")
-	r.writes(0, "x")
-	r.in.Members[i].Out = true
+		r.Restart(0)
+		r.Restart(1)
+		r.WaitReady()
+		r.refuses(i, replkv.ErrWrongCluster, "does not match the InitialCluster")
+		r.writes(0, "x")
+		r.in.Members[i].Out = true
+	})
 }
 
 // TestRestoredAgain restores a member a second time after the new cluster has been in use. The
@@ -336,7 +345,9 @@ func TestCrashRestoreBackup(t *testing.T) {
 // all later ones, as on a full disk. Restore must return an error and leave nothing behind that
 // Open accepts.
 func TestRestoreDiskFails(t *testing.T) {
-	backup, items, _ := filled(t)
+	var backup []byte
+	var items []replkv.Item
+	synctest.Test(t, func(t *testing.T) { backup, items, _ = filled(t) })
 	restore := func(fs disk.FS) error {
 		return restoreTo(t.Context(), replkv.Config{Dir: "data"}, fs, backup)
 	}
@@ -390,90 +401,94 @@ func TestRestoreDiskFails(t *testing.T) {
 // TestDamagedBackup checks that VerifyBackup and Restore detect any damage to a backup, and that
 // Restore leaves no files behind.
 func TestDamagedBackup(t *testing.T) {
-	backup, _, _ := filled(t)
-	restore := func(b []byte) (*disk.Mem, error) {
-		fs := disk.NewMem()
-		return fs, restoreTo(t.Context(), replkv.Config{Dir: "data"}, fs, b)
-	}
-	if _, err := restore(backup); err != nil {
-		t.Fatal(err)
-	}
-	check := func(what string, b []byte, full bool) {
-		t.Helper()
-		if _, err := replkv.VerifyBackup(bytes.NewReader(b)); err == nil {
-			t.Errorf("VerifyBackup of %s: no error", what)
+	synctest.Test(t, func(t *testing.T) {
+		backup, _, _ := filled(t)
+		restore := func(b []byte) (*disk.Mem, error) {
+			fs := disk.NewMem()
+			return fs, restoreTo(t.Context(), replkv.Config{Dir: "data"}, fs, b)
 		}
-		if !full {
-			return
+		if _, err := restore(backup); err != nil {
+			t.Fatal(err)
 		}
-		fs, err := restore(b)
-		if err == nil {
-			t.Errorf("Restore of %s: no error", what)
+		check := func(what string, b []byte, full bool) {
+			t.Helper()
+			if _, err := replkv.VerifyBackup(bytes.NewReader(b)); err == nil {
+				t.Errorf("VerifyBackup of %s: no error", what)
+			}
+			if !full {
+				return
+			}
+			fs, err := restore(b)
+			if err == nil {
+				t.Errorf("Restore of %s: no error", what)
+			}
+			if names, err := fs.List("data"); err != nil || len(names) > 1 { // the lock file always exists
+				t.Errorf("Restore of %s left %v, %v", what, names, err)
+			}
 		}
-		if names, err := fs.List("data"); err != nil || len(names) > 1 { // the lock file always exists
-			t.Errorf("Restore of %s left %v, %v", what, names, err)
+		for at := 0; at < len(backup); at += 1 + at/8 {
+			flipped := slices.Clone(backup)
+			flipped[at] ^= 1 << (at % 8)
+			check(fmt.Sprintf("a backup with a bit flipped in byte %d of %d", at, len(backup)), flipped, at%3 == 0)
+			check(fmt.Sprintf("the first %d of %d bytes", at, len(backup)), backup[:at], at%3 == 0)
 		}
-	}
-	for at := 0; at < len(backup); at += 1 + at/8 {
-		flipped := slices.Clone(backup)
-		flipped[at] ^= 1 << (at % 8)
-		check(fmt.Sprintf("a backup with a bit flipped in byte %d of %d", at, len(backup)), flipped, at%3 == 0)
-		check(fmt.Sprintf("the first %d of %d bytes", at, len(backup)), backup[:at], at%3 == 0)
-	}
-	check("a backup with an additional byte", append(slices.Clone(backup), 0), true)
+		check("a backup with an additional byte", append(slices.Clone(backup), 0), true)
+	})
 }
 
 // TestRestoreRefuses checks that Restore validates its arguments and leaves existing files alone.
 func TestRestoreRefuses(t *testing.T) {
-	backup, _, _ := filled(t)
-	mem := disk.NewMem()
-	if err := mem.MkdirAll("data", 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := disk.WriteFile(mem, "data/mine", []byte("precious")); err != nil {
-		t.Fatal(err)
-	}
-	networked := replkv.Config{Dir: "data", ID: "a", Addr: "a:1", InsecurePeers: true}
-	joins := networked
-	joins.Join = []string{"b:1"}
-	for name, c := range map[string]struct {
-		cfg  replkv.Config
-		fs   *disk.Mem
-		want string
-	}{
-		"no members":       {networked, disk.NewMem(), "InitialCluster"},
-		"a joiner":         {joins, disk.NewMem(), "InitialCluster"},
-		"no directory":     {replkv.Config{}, disk.NewMem(), "Dir"},
-		"a directory used": {replkv.Config{Dir: "data"}, mem, `"mine"`},
-	} {
-		err := restoreTo(t.Context(), c.cfg, c.fs, backup)
-		if !errors.Is(err, replkv.ErrInvalidConfig) || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v", name, err)
+	synctest.Test(t, func(t *testing.T) {
+		backup, _, _ := filled(t)
+		mem := disk.NewMem()
+		if err := mem.MkdirAll("data", 0o755); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if b, err := disk.ReadFile(mem, "data/mine", 100); string(b) != "precious" {
-		t.Errorf("the existing file is now %q, %v", b, err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	fs := disk.NewMem()
-	if err := restoreTo(ctx, replkv.Config{Dir: "data"}, fs, backup); !errors.Is(err, context.Canceled) {
-		t.Errorf("with a canceled ctx: %v", err)
-	}
-	db := replkvtest.Open(t)
-	if err := restoreTo(t.Context(), replkv.Config{Dir: "data"}, fs, backup); err != nil {
-		t.Errorf("Restore after a canceled one: %v", err)
-	}
-	var failing failingWriter
-	if _, err := db.Backup(t.Context(), &failing); !errors.Is(err, errFull) {
-		t.Errorf("Backup to a writer that fails: %v", err)
-	}
-	if _, err := db.Backup(t.Context(), &failing, replkv.AtRevision(1)); !errors.Is(err, replkv.ErrInvalidArgument) {
-		t.Errorf("Backup of an earlier revision: %v", err)
-	}
-	if _, err := db.Backup(ctx, &failing); !errors.Is(err, context.Canceled) {
-		t.Errorf("Backup with a canceled ctx: %v", err)
-	}
+		if err := disk.WriteFile(mem, "data/mine", []byte("precious")); err != nil {
+			t.Fatal(err)
+		}
+		networked := replkv.Config{Dir: "data", ID: "a", Addr: "a:1", InsecurePeers: true}
+		joins := networked
+		joins.Join = []string{"b:1"}
+		for name, c := range map[string]struct {
+			cfg  replkv.Config
+			fs   *disk.Mem
+			want string
+		}{
+			"no members":       {networked, disk.NewMem(), "InitialCluster"},
+			"a joiner":         {joins, disk.NewMem(), "InitialCluster"},
+			"no directory":     {replkv.Config{}, disk.NewMem(), "Dir"},
+			"a directory used": {replkv.Config{Dir: "data"}, mem, `"mine"`},
+		} {
+			err := restoreTo(t.Context(), c.cfg, c.fs, backup)
+			if !errors.Is(err, replkv.ErrInvalidConfig) || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		if b, err := disk.ReadFile(mem, "data/mine", 100); string(b) != "precious" {
+			t.Errorf("the existing file is now %q, %v", b, err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		fs := disk.NewMem()
+		if err := restoreTo(ctx, replkv.Config{Dir: "data"}, fs, backup); !errors.Is(err, context.Canceled) {
+			t.Errorf("with a canceled ctx: %v", err)
+		}
+		db := replkvtest.Open(t)
+		if err := restoreTo(t.Context(), replkv.Config{Dir: "data"}, fs, backup); err != nil {
+			t.Errorf("Restore after a canceled one: %v", err)
+		}
+		var failing failingWriter
+		if _, err := db.Backup(t.Context(), &failing); !errors.Is(err, errFull) {
+			t.Errorf("Backup to a writer that fails: %v", err)
+		}
+		if _, err := db.Backup(t.Context(), &failing, replkv.AtRevision(1)); !errors.Is(err, replkv.ErrInvalidArgument) {
+			t.Errorf("Backup of an earlier revision: %v", err)
+		}
+		if _, err := db.Backup(ctx, &failing); !errors.Is(err, context.Canceled) {
+			t.Errorf("Backup with a canceled ctx: %v", err)
+		}
+	})
 }
 
 var errFull = errors.New("the writer is full")

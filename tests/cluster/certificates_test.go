@@ -199,7 +199,7 @@ func TestWarnsBeforeCertificateExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log lockedBuffer
 		certs := newCertificates(t, time.Hour)
-		c := NewCluster(t, 1, WithConfig(func(i int, cfg *replkv.Config) {
+		c := NewCluster(t, 1, patient(10*time.Second), WithConfig(func(i int, cfg *replkv.Config) {
 			certs.configure(i, cfg)
 			cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 		}))

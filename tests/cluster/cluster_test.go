@@ -22,86 +22,94 @@ func TestOpen(t *testing.T) {
 }
 
 func TestClusterReadyQuickly(t *testing.T) {
-	began := time.Now()
-	c := NewCluster(t, 3)
-	t.Logf("ready after %v", time.Since(began))
-	for i := range c.Len() {
-		if _, err := c.DB(i).Set(t.Context(), fmt.Sprint(i), []byte("v")); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for i := range c.Len() {
-		for j := range c.Len() {
-			if _, err := c.DB(i).Get(t.Context(), fmt.Sprint(j)); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		c := NewCluster(t, 3)
+		t.Logf("ready after %v", time.Since(began))
+		for i := range c.Len() {
+			if _, err := c.DB(i).Set(t.Context(), fmt.Sprint(i), []byte("v")); err != nil {
 				t.Fatal(err)
 			}
 		}
-	}
+		for i := range c.Len() {
+			for j := range c.Len() {
+				if _, err := c.DB(i).Get(t.Context(), fmt.Sprint(j)); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+	})
 }
 
 func TestPlantedDifferenceIsFound(t *testing.T) {
-	c := NewCluster(t, 3)
-	c.in.MayDiffer = true
-	if _, err := c.DB(0).Set(t.Context(), "k", []byte("v")); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.CheckEqual(); err != nil {
-		t.Fatal(err)
-	}
-	if err := hook.Inspect(c.DB(2)).Plant("k", "other"); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.CheckEqual(); err == nil || !strings.Contains(err.Error(), "different data") {
-		t.Fatalf("the planted difference was not found: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3)
+		c.in.MayDiffer = true
+		if _, err := c.DB(0).Set(t.Context(), "k", []byte("v")); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.CheckEqual(); err != nil {
+			t.Fatal(err)
+		}
+		if err := hook.Inspect(c.DB(2)).Plant("k", "other"); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.CheckEqual(); err == nil || !strings.Contains(err.Error(), "different data") {
+			t.Fatalf("the planted difference was not found: %v", err)
+		}
+	})
 }
 
 func TestCrashLeader(t *testing.T) {
-	c := NewCluster(t, 3)
-	ctx := t.Context()
-	for round := range 3 {
-		lead := c.Leader()
-		if _, err := c.DB(lead).Set(ctx, fmt.Sprintf("k%d", round), []byte("v")); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3)
+		ctx := t.Context()
+		for round := range 3 {
+			lead := c.Leader()
+			if _, err := c.DB(lead).Set(ctx, fmt.Sprintf("k%d", round), []byte("v")); err != nil {
+				t.Fatal(err)
+			}
+			c.Crash(lead)
+			other := (lead + 1) % 3
+			if _, err := c.DB(other).Get(ctx, fmt.Sprintf("k%d", round)); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := c.DB(other).Set(ctx, "x", []byte("v")); err != nil {
+				t.Fatal(err)
+			}
+			c.Restart(lead)
+			c.WaitReady()
 		}
-		c.Crash(lead)
-		other := (lead + 1) % 3
-		if _, err := c.DB(other).Get(ctx, fmt.Sprintf("k%d", round)); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := c.DB(other).Set(ctx, "x", []byte("v")); err != nil {
-			t.Fatal(err)
-		}
-		c.Restart(lead)
-		c.WaitReady()
-	}
+	})
 }
 
 func TestPartitionedLeaderServesNothing(t *testing.T) {
-	c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.RequestTimeout = 2 * time.Second }))
-	ctx := t.Context()
-	lead := c.Leader()
-	if _, err := c.DB(lead).Set(ctx, "k", []byte("1")); err != nil {
-		t.Fatal(err)
-	}
-	c.Partition([]int{lead}, []int{(lead + 1) % 3, (lead + 2) % 3})
-	if _, err := c.DB((lead+1)%3).Set(ctx, "k", []byte("2")); err != nil {
-		t.Fatal(err)
-	}
-	item, err := c.DB(lead).Get(ctx, "k")
-	if err == nil {
-		t.Fatalf("a cut-off member answered a linearizable read with %+v", item)
-	}
-	if !errors.Is(err, replkv.ErrNoLeader) {
-		t.Errorf("Get without a quorum: %v", err)
-	}
-	if item, err := c.DB(lead).Get(ctx, "k", replkv.Local()); err != nil || string(item.Value) != "1" {
-		t.Errorf("Local Get on the cut-off member: %+v, %v", item, err)
-	}
-	c.Heal()
-	if item, err := c.DB(lead).Get(ctx, "k"); err != nil || string(item.Value) != "2" {
-		t.Errorf("after Heal: %+v, %v", item, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.RequestTimeout = 2 * time.Second }))
+		ctx := t.Context()
+		lead := c.Leader()
+		if _, err := c.DB(lead).Set(ctx, "k", []byte("1")); err != nil {
+			t.Fatal(err)
+		}
+		c.Partition([]int{lead}, []int{(lead + 1) % 3, (lead + 2) % 3})
+		if _, err := c.DB((lead+1)%3).Set(ctx, "k", []byte("2")); err != nil {
+			t.Fatal(err)
+		}
+		item, err := c.DB(lead).Get(ctx, "k")
+		if err == nil {
+			t.Fatalf("a cut-off member answered a linearizable read with %+v", item)
+		}
+		if !errors.Is(err, replkv.ErrNoLeader) {
+			t.Errorf("Get without a quorum: %v", err)
+		}
+		if item, err := c.DB(lead).Get(ctx, "k", replkv.Local()); err != nil || string(item.Value) != "1" {
+			t.Errorf("Local Get on the cut-off member: %+v, %v", item, err)
+		}
+		c.Heal()
+		if item, err := c.DB(lead).Get(ctx, "k"); err != nil || string(item.Value) != "2" {
+			t.Errorf("after Heal: %+v, %v", item, err)
+		}
+	})
 }
 
 func TestInBubble(t *testing.T) {
@@ -162,7 +170,7 @@ func TestLeaderOutlastsPause(t *testing.T) {
 
 		c.Partition()
 		began := time.Now()
-		c.wait("the leader to step down", func() bool { return db.Status().Role != "leader" })
+		c.watch("the leader to step down", func() bool { return db.Status().Role != "leader" })
 		if took := time.Since(began); took > electionTimeout*5/4 {
 			t.Errorf("the leader stepped down after %v, want about %v", took, electionTimeout)
 		}

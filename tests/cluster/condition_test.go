@@ -193,7 +193,7 @@ func (d scarceDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 func TestFullDiskNeitherLeadsNorIsPromoted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var full [6]atomic.Bool
-		c := NewCluster(t, 5, func(c *Cluster) {
+		c := NewCluster(t, 5, patient(time.Second), func(c *Cluster) {
 			c.wrap = func(i int, fs disk.FS) disk.FS { return scarceDisk{fs, &full[i]} }
 		})
 		c.Lead(0)

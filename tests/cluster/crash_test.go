@@ -179,7 +179,7 @@ func TestCrashRestore(t *testing.T) {
 	const away, by = 2, 1
 	var disks []*disk.Mem // the disks of a cluster in which one member has missed the writes
 	var rev replkv.Revision
-	func() {
+	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, WithConfig(smallLogs))
 		c.Stop(away)
 		c.sets(by, "k", keys, 4<<10)
@@ -190,7 +190,7 @@ func TestCrashRestore(t *testing.T) {
 			}
 			disks = append(disks, disk.CrashHard(m.FS))
 		}
-	}()
+	})
 	crashPoints(t, stride(17, 47), func(t *testing.T, k int) (int, bool) {
 		c := assemble(t, 3, WithConfig(smallLogs))
 		for i, m := range c.in.Members {
@@ -257,9 +257,7 @@ func crashJoin(t *testing.T, leaderDies bool, k int) (int, bool) {
 	c.WaitReady()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	if err := c.DB(1).TransferLeadership(ctx, "m0"); err != nil {
-		t.Fatal(err)
-	}
+	c.Lead(0)
 	c.sets(1, "k", 3, 10)
 	j := c.in.Add()
 	d.base = d.fs.Count(faultfs.Any)

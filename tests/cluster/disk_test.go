@@ -37,12 +37,16 @@ func withFaults() (Option, func(i int) *faultfs.FS) {
 // that another member can become the leader. The process must survive, and the member must work
 // again once the disk does.
 func TestDiskHangs(t *testing.T) {
-	for _, what := range []string{"log", "everything"} {
-		t.Run(what, func(t *testing.T) { diskHangs(t, what) })
-	}
+	synctest.Test(t, func(t *testing.T) { diskHangs(t, "/log/") })
 }
 
-func diskHangs(t *testing.T, what string) {
+func TestWholeDiskHangs(t *testing.T) {
+	sweep.Alone(t, "limits real time, because Pebble holds a mutex while its disk hangs")
+	diskHangs(t, "")
+}
+
+// diskHangs blocks the changes to the files whose names contain part.
+func diskHangs(t *testing.T, part string) {
 	const deadline = time.Second
 	opt, disks := withFaults()
 	var mu sync.Mutex
@@ -57,10 +61,6 @@ func diskHangs(t *testing.T, what string) {
 	}))
 	leader := c.Leader()
 	c.writes(leader, "before")
-	part := ""
-	if what == "log" {
-		part = "/log/"
-	}
 	hang := faultfs.NewHang(faultfs.Of(faultfs.Mutating, part))
 	disks(leader).SetFault(hang.Fault)
 	began := time.Now()
@@ -109,7 +109,7 @@ func diskHangs(t *testing.T, what string) {
 
 // TestDiskFails checks that a member stops with EIO or ENOSPC if any operation on its files returns
 // that error. The other members must keep working, and the member must work again once its disk
-// does.
+// does. It runs in real time, because the goroutines of an engine that has failed never end.
 func TestDiskFails(t *testing.T) {
 	t.Parallel()
 	for _, cause := range []error{syscall.EIO, syscall.ENOSPC} {
@@ -122,8 +122,7 @@ func TestDiskFails(t *testing.T) {
 	}
 }
 
-// tinyLogs lets a few small writes trigger a snapshot, because slow machines cannot write more in
-// time.
+// tinyLogs lets a few small writes trigger a snapshot.
 func tinyLogs(_ int, cfg *replkv.Config) {
 	cfg.SnapshotLogBytes, cfg.TrailingLogBytes = 32<<10, 16<<10
 }
@@ -145,12 +144,10 @@ func diskFails(t *testing.T, cause error, part string) {
 		t.Error("the member has not stopped")
 	}
 	l.passes(100)
-	l.mu.Lock()
 	disks(victim).SetFault(nil)
 	c.DB(victim).Close()
 	c.in.Members[victim].FS, c.in.Members[victim].Down = disk.Crash(c.in.Members[victim].FS, 0), true
 	c.Restart(victim)
-	l.mu.Unlock()
 	c.WaitReady()
 	l.passes(100)
 	l.finish()
@@ -215,84 +212,89 @@ func crashHard(c *Cluster, i int) { c.in.CrashTo(i, disk.CrashHard) }
 
 // TestWatching checks that status, metrics, events and health reflect what is happening.
 func TestWatching(t *testing.T) {
-	events := make([]chan string, 4)
-	for i := range events {
-		events[i] = make(chan string, 1000)
-	}
-	c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
-		tinyLogs(i, cfg)
-		tell := func(format string, args ...any) { events[i] <- fmt.Sprintf(format, args...) }
-		cfg.Events = replkv.EventListener{
-			LeaderChanged:     func(e replkv.Election) { tell("leader %s", e.LeaderID) },
-			MembershipChanged: func(m replkv.Membership) { tell("members %d voters %d", len(m.Members), m.Voters()) },
-			SnapshotTaken:     func(e replkv.SnapshotEvent) { tell("taken %v", e.Err) },
-			SnapshotSent:      func(e replkv.SnapshotEvent) { tell("sent to %s %v", e.Peer, e.Err) },
-			SnapshotInstalled: func(e replkv.SnapshotEvent) { tell("installed %v", e.Bytes > 0) },
-			Stopped:           func(err error) { tell("stopped %v", err) },
+	synctest.Test(t, func(t *testing.T) {
+		events := make([]chan string, 4)
+		for i := range events {
+			events[i] = make(chan string, 1000)
 		}
-	}))
-	expect := func(i int, want string) {
-		t.Helper()
-		deadline := time.After(timeout)
-		for {
-			select {
-			case got := <-events[i]:
-				if got == want {
-					return
-				}
-			case <-deadline:
-				t.Fatalf("member %d did not report %q", i, want)
+		slowSyncs := func(c *Cluster) { // in virtual time, they would take no time at all
+			c.wrap = func(_ int, fs disk.FS) disk.FS {
+				slow := faultfs.New(fs)
+				slow.SetFault(faultfs.Slow(time.Microsecond, faultfs.Of(faultfs.Sync, "/log/")))
+				return slow
 			}
 		}
-	}
-	leader := c.Leader()
-	took := leader // the member that takes snapshots
-	c.reads(took)
-	for i := range 3 {
-		expect(i, "members 3 voters 3")
-	}
-	l := startLoad(c)
-	l.passes(2000)
-	expect(leader, "taken <nil>")
-	l.mu.Lock()
-	j := c.Join()
-	l.mu.Unlock()
-	expect(j, "members 4 voters 3")
-	c.wait("the member to be a voter", func() bool { return c.voter(leader, j) })
-	expect(leader, "members 4 voters 4")
-	l.finish()
-	if err := c.CheckEqual(); err != nil {
-		t.Fatal(err)
-	}
+		c := NewCluster(t, 3, slowSyncs, WithConfig(func(i int, cfg *replkv.Config) {
+			tinyLogs(i, cfg)
+			tell := func(format string, args ...any) { events[i] <- fmt.Sprintf(format, args...) }
+			cfg.Events = replkv.EventListener{
+				LeaderChanged:     func(e replkv.Election) { tell("leader %s", e.LeaderID) },
+				MembershipChanged: func(m replkv.Membership) { tell("members %d voters %d", len(m.Members), m.Voters()) },
+				SnapshotTaken:     func(e replkv.SnapshotEvent) { tell("taken %v", e.Err) },
+				SnapshotSent:      func(e replkv.SnapshotEvent) { tell("sent to %s %v", e.Peer, e.Err) },
+				SnapshotInstalled: func(e replkv.SnapshotEvent) { tell("installed %v", e.Bytes > 0) },
+				Stopped:           func(err error) { tell("stopped %v", err) },
+			}
+		}))
+		expect := func(i int, want string) {
+			t.Helper()
+			deadline := time.After(timeout)
+			for {
+				select {
+				case got := <-events[i]:
+					if got == want {
+						return
+					}
+				case <-deadline:
+					t.Fatalf("member %d did not report %q", i, want)
+				}
+			}
+		}
+		leader := c.Leader()
+		c.reads(leader)
+		for i := range 3 {
+			expect(i, "members 3 voters 3")
+		}
+		l := startLoad(c)
+		l.passes(1200)
+		expect(leader, "taken <nil>")
+		j := c.Join()
+		expect(j, "members 4 voters 3")
+		c.wait("the member to be a voter", func() bool { return c.voter(leader, j) })
+		expect(leader, "members 4 voters 4")
+		l.finish()
+		if err := c.CheckEqual(); err != nil {
+			t.Fatal(err)
+		}
 
-	leader = c.Leader() // on a slow machine, the leader may have changed by now
-	c.reads(leader)
-	c.wait("the leader to know where the others are", func() bool {
+		c.reads(leader)
+		c.wait("the leader to know where the others are", func() bool {
+			s := c.DB(leader).Status()
+			return !slices.ContainsFunc(s.Members, func(m replkv.MemberStatus) bool { return m.MatchIndex != s.LastLogIndex })
+		})
 		s := c.DB(leader).Status()
-		return !slices.ContainsFunc(s.Members, func(m replkv.MemberStatus) bool { return m.MatchIndex != s.LastLogIndex })
-	})
-	s := c.DB(leader).Status()
-	if s.Role != "leader" || s.Disk != "ok" || !s.MayVote || s.MembershipIndex == 0 || s.LogBytes == 0 || s.StateBytes == 0 ||
-		s.LastElection.LeaderID != s.ID || s.LastElection.Reason == "" || time.Since(s.LastContact) > time.Minute {
-		t.Errorf("%+v", s)
-	}
-	for _, m := range s.Members {
-		if m.Lag != 0 || m.MatchIndex != s.LastLogIndex || m.LastError != nil || time.Since(m.LastContact) > time.Minute {
+		if s.Role != "leader" || s.Disk != "ok" || !s.MayVote || s.MembershipIndex == 0 || s.LogBytes == 0 || s.StateBytes == 0 ||
+			s.LastElection.LeaderID != s.ID || s.LastElection.Reason == "" || time.Since(s.LastContact) > time.Minute {
+			t.Errorf("%+v", s)
+		}
+		for _, m := range s.Members {
+			if m.Lag != 0 || m.MatchIndex != s.LastLogIndex || m.LastError != nil || time.Since(m.LastContact) > time.Minute {
+				t.Errorf("%+v", m)
+			}
+		}
+		f := c.DB((leader + 1) % 4).Status()
+		if f.Role != "follower" || f.LeaderID != s.ID || f.LastContact.IsZero() {
+			t.Errorf("%+v", f)
+		}
+		m := c.DB(leader).Metrics()
+		if m.Writes < 200 || m.Entries == 0 || m.EntryBytes == 0 || m.Batches == 0 || m.Applied < 50 || m.AppliedBytes == 0 || m.ReadRounds == 0 ||
+			m.Reads == 0 || m.SnapshotsTaken == 0 || m.LeaderChanges == 0 || sum(m.WriteLatency.Counts) != m.Writes || sum(m.SyncLatency.Counts) == 0 || m.SyncLatency.Sum <= 0 {
 			t.Errorf("%+v", m)
 		}
-	}
-	f := c.DB((leader + 1) % 4).Status()
-	if f.Role != "follower" || f.LeaderID != s.ID || f.LastContact.IsZero() {
-		t.Errorf("%+v", f)
-	}
-	m := c.DB(took).Metrics()
-	if m.Writes < 200 || m.Entries == 0 || m.EntryBytes == 0 || m.Batches == 0 || m.Applied < 50 || m.AppliedBytes == 0 || m.ReadRounds == 0 ||
-		m.Reads == 0 || m.SnapshotsTaken == 0 || m.LeaderChanges == 0 || sum(m.WriteLatency.Counts) != m.Writes || sum(m.SyncLatency.Counts) == 0 || m.SyncLatency.Sum <= 0 {
-		t.Errorf("%+v", m)
-	}
-	c.Stop(j)
-	expect(j, "stopped <nil>")
-	c.Restart(j)
+		c.Stop(j)
+		expect(j, "stopped <nil>")
+		c.Restart(j)
+	})
 }
 
 // reads makes member i serve a read, so that it learns who the leader is.

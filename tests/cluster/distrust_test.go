@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
@@ -75,17 +76,32 @@ func newAiling(t *testing.T, members int) ailing {
 	c.Cluster = NewCluster(t, members, faults, WithConfig(func(i int, cfg *replkv.Config) {
 		cfg.ElectionTimeout, cfg.PeerDialOptions = time.Second, c.hole.options(i)
 	}))
-	time.Sleep(5 * time.Second) // until the members have finished starting
-	t.Cleanup(c.cure)
+	c.Quiesce()
+	t.Cleanup(func() {
+		c.lift()
+		// The final check begins once the requests that were lost have timed out.
+		_ = c.in.Await(timeout, func() bool {
+			return !slices.ContainsFunc(c.in.Up(), func(i int) bool { return c.DB(i).Status().Health.State == replkv.Unavailable })
+		})
+	})
 	return c
 }
 
+// cure ends all faults, and waits until the members have recovered.
 func (c ailing) cure() {
+	c.t.Helper()
+	c.lift()
+	c.Quiesce()
+	c.wait("all members to be healthy", func() bool {
+		return !slices.ContainsFunc(c.in.Up(), func(i int) bool { return c.DB(i).Status().Health.State != replkv.Healthy })
+	})
+}
+
+func (c ailing) lift() {
 	c.hole.rule.Store(nil)
 	for i := range c.Len() {
 		c.disks(i).SetFault(nil)
 	}
-	time.Sleep(30 * time.Second) // until the operations in progress have ended
 }
 
 func (c ailing) slowDisk(i int, sync time.Duration) {
@@ -227,7 +243,7 @@ func TestReplacedLeaderStaysElectable(t *testing.T) {
 		c.Crash(next)
 		c.Heal()
 		lost := time.Now()
-		c.wait("the replaced leader to win", func() bool { return c.DB(old).Status().Role == "leader" })
+		c.watch("the replaced leader to win", func() bool { return c.DB(old).Status().Role == "leader" })
 		if took := time.Since(lost); took < 3*time.Second {
 			t.Errorf("it won after only %v", took)
 		}
@@ -253,8 +269,8 @@ func TestSlowLinkCatchesUp(t *testing.T) {
 			})
 		}
 		writers.Wait()
-		time.Sleep(4 * time.Minute)
-		if has, want := c.DB(slow).Status().Revision, c.DB(leader).Status().Revision; has != want {
+		has, want := replkv.Revision(0), c.DB(leader).Status().Revision
+		if cluster.Poll(4*time.Minute, func() bool { has = c.DB(slow).Status().Revision; return has == want }) != nil {
 			t.Errorf("the follower has revision %d of %d", has, want)
 		}
 	})

@@ -63,16 +63,15 @@ func TestFailoverIsQuick(t *testing.T) {
 func TestSameLeaderAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3)
-		c.WaitReady()
+		c.Quiesce()
 		lead := c.Leader()
 		i := (lead + 1) % 3
-		time.Sleep(10 * time.Second) // until the follower has counted the first leader
 		db, before := c.DB(i), c.DB(i).Metrics().LeaderChanges
 		c.Partition([]int{i}, []int{lead, (lead + 2) % 3})
 		c.wait("the loss of the leader", func() bool { return db.Status().LeaderID == "" })
 		c.Heal()
 		c.wait("the leader", func() bool { return db.Status().LeaderID != "" })
-		time.Sleep(10 * time.Second)
+		c.Quiesce()
 		if st, n := db.Status(), db.Metrics().LeaderChanges-before; c.Leader() != lead || n != 0 || st.LastElection.Reason != "contact with the leader was restored" {
 			t.Errorf("%d changes of leader, and %+v", n, st.LastElection)
 		}

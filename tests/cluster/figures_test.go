@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
@@ -53,7 +54,7 @@ func TestStatusOfReopenedState(t *testing.T) {
 	refuses := func(t *testing.T, c *Cluster, i int) {
 		t.Helper()
 		db := c.DB(i)
-		for end := time.Now().Add(5 * time.Second); ; {
+		for end := time.Now().Add(5 * time.Second); ; time.Sleep(100 * time.Millisecond) {
 			if _, err := db.Set(t.Context(), "more", nil); errors.Is(err, replkv.ErrQuota) {
 				break
 			} else if time.Now().After(end) {
@@ -68,56 +69,62 @@ func TestStatusOfReopenedState(t *testing.T) {
 	limited := func(_ int, cfg *replkv.Config) { cfg.QuotaBytes = quota }
 
 	t.Run("restart", func(t *testing.T) {
-		c := NewCluster(t, 3)
-		want := fill(t, c.DB(c.Leader()))
-		c.WaitReady()
-		logBytes := c.DB(0).Status().LogBytes
-		for i := range 3 {
-			c.Stop(i)
-		}
-		c.config = limited
-		c.Restart(0)
-		s, m := c.DB(0).Status(), c.DB(0).Metrics()
-		figures(t, s, want)
-		if s.LogBytes < logBytes || s.LogBytes > logBytes+4096 || m.Applied != 0 || m.SnapshotsInstalled != 0 {
-			t.Errorf("LogBytes is %d, want about %d; the counters are %+v", s.LogBytes, logBytes, m)
-		}
-		c.Restart(1)
-		refuses(t, c, c.Leader())
+		synctest.Test(t, func(t *testing.T) {
+			c := NewCluster(t, 3)
+			want := fill(t, c.DB(c.Leader()))
+			c.Quiesce()
+			logBytes := c.DB(0).Status().LogBytes
+			for i := range 3 {
+				c.Stop(i)
+			}
+			c.config = limited
+			c.Restart(0)
+			s, m := c.DB(0).Status(), c.DB(0).Metrics()
+			figures(t, s, want)
+			if s.LogBytes < logBytes || s.LogBytes > logBytes+4096 || m.Applied != 0 || m.SnapshotsInstalled != 0 {
+				t.Errorf("LogBytes is %d, want about %d; the counters are %+v", s.LogBytes, logBytes, m)
+			}
+			c.Restart(1)
+			refuses(t, c, c.Leader())
+		})
 	})
 	t.Run("restore", func(t *testing.T) {
-		db := replkvtest.Open(t)
-		want := fill(t, db)
-		var backup bytes.Buffer
-		_, err := db.Backup(t.Context(), &backup)
-		check(t, err)
-		c := assemble(t, 1, WithConfig(limited))
-		check(t, c.in.Restore(0, &backup))
-		c.Restart(0)
-		figures(t, c.DB(0).Status(), want)
-		refuses(t, c, 0)
+		synctest.Test(t, func(t *testing.T) {
+			db := replkvtest.Open(t)
+			want := fill(t, db)
+			var backup bytes.Buffer
+			_, err := db.Backup(t.Context(), &backup)
+			check(t, err)
+			c := assemble(t, 1, WithConfig(limited))
+			check(t, c.in.Restore(0, &backup))
+			c.Restart(0)
+			figures(t, c.DB(0).Status(), want)
+			refuses(t, c, 0)
+		})
 	})
 	t.Run("snapshot", func(t *testing.T) {
-		c := assemble(t, 3, WithConfig(smallLogs))
-		c.in.Edges = func(_ int, e *hook.Edges) { e.TrailingLogs = 1 }
-		for i := range 3 {
-			c.Restart(i)
-		}
-		c.WaitReady()
-		c.Stop(2)
-		missed := c.DB(2).Status().LastLogIndex + 1
-		want := fill(t, c.DB(c.Leader()))
-		c.wait("the log to be truncated", func() bool { return hook.Inspect(c.DB(c.Leader())).FirstIndex() > missed })
-		c.config = limited
-		c.Restart(2)
-		c.wait("the snapshot", func() bool { return c.DB(2).Metrics().SnapshotsInstalled == 1 })
-		c.WaitReady()
-		s := c.DB(2).Status()
-		figures(t, s, want)
-		if s.LogBytes > valueBytes {
-			t.Errorf("LogBytes is %d, although the snapshot has replaced the log", s.LogBytes)
-		}
-		c.wait("the member to lead", func() bool { return c.DB(2).TransferLeadership(t.Context(), "m2") == nil })
-		refuses(t, c, 2)
+		synctest.Test(t, func(t *testing.T) {
+			c := assemble(t, 3, WithConfig(smallLogs))
+			c.in.Edges = func(_ int, e *hook.Edges) { e.TrailingLogs = 1 }
+			for i := range 3 {
+				c.Restart(i)
+			}
+			c.Quiesce()
+			c.Stop(2)
+			missed := c.DB(2).Status().LastLogIndex + 1
+			want := fill(t, c.DB(c.Leader()))
+			c.wait("the log to be truncated", func() bool { return hook.Inspect(c.DB(c.Leader())).FirstIndex() > missed })
+			c.config = limited
+			c.Restart(2)
+			c.wait("the snapshot", func() bool { return c.DB(2).Metrics().SnapshotsInstalled == 1 })
+			c.WaitReady()
+			s := c.DB(2).Status()
+			figures(t, s, want)
+			if s.LogBytes > valueBytes {
+				t.Errorf("LogBytes is %d, although the snapshot has replaced the log", s.LogBytes)
+			}
+			c.Lead(2)
+			refuses(t, c, 2)
+		})
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
@@ -89,55 +90,51 @@ func TestFileSystems(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := assemble(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
-				smallLogs(i, cfg)
-				cfg.Logger = slog.New(slog.NewTextHandler(stateErrors{t}, &slog.HandlerOptions{Level: slog.LevelError}))
-			}))
-			c.in.Edges = func(_ int, e *hook.Edges) { e.FS, e.TrailingLogs, e.SmallPieces = wrap(t, e.FS), 1, true }
-			for i := range 3 {
-				c.Restart(i)
-			}
-			for range 2 {
-				c.WaitReady()
-				// The leader keeps its log for a follower that has received a snapshot until it has caught up.
-				writeNoise(t, c.DB(0), 1)
-				c.wait("member 2 to catch up", func() bool {
-					s := c.DB(c.Leader()).Status()
-					return s.Role == "leader" && s.Members[2].Lag == 0
-				})
-				c.Stop(2)
-				missed := c.DB(2).Status().LastLogIndex + 1
-				c.wait("the logs to be truncated", func() bool {
-					writeNoise(t, c.DB(0), 10)
-					return min(hook.Inspect(c.DB(0)).FirstIndex(), hook.Inspect(c.DB(1)).FirstIndex()) > missed
-				})
-				c.Restart(2)
-				c.wait("the snapshot", func() bool { return c.DB(2).Metrics().SnapshotsInstalled > 0 })
-			}
-			noErrors(t, c.CheckEqual())
-			var backup bytes.Buffer
-			_, err := c.DB(2).Backup(t.Context(), &backup)
-			noErrors(t, err)
-			want, err := c.DB(2).Get(t.Context(), "9")
-			noErrors(t, err)
-			c.Stop(2)
-
-			edges := hook.Edges{FS: wrap(t, c.in.Members[2].FS)}
-			restored := hook.WithEdges(replkv.Config{Dir: "restored"}, edges)
-			recovered := hook.WithEdges(replkv.Config{Dir: "recovered"}, edges)
-			_, err = replkv.Restore(t.Context(), restored, &backup)
-			noErrors(t, err)
-			_, err = replkv.Recover(t.Context(), recovered, "data")
-			noErrors(t, err)
-			for _, cfg := range []replkv.Config{restored, recovered} {
-				db, err := replkv.Open(cfg)
-				noErrors(t, err)
-				got, err := db.Get(t.Context(), "9")
-				noErrors(t, err, db.Close())
-				if !bytes.Equal(got.Value, want.Value) {
-					t.Errorf("%s has a different value", cfg.Dir)
+			synctest.Test(t, func(t *testing.T) {
+				c := assemble(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
+					smallLogs(i, cfg)
+					cfg.Logger = slog.New(slog.NewTextHandler(stateErrors{t}, &slog.HandlerOptions{Level: slog.LevelError}))
+				}))
+				c.in.Edges = func(_ int, e *hook.Edges) { e.FS, e.TrailingLogs, e.SmallPieces = wrap(t, e.FS), 1, true }
+				for i := range 3 {
+					c.Restart(i)
 				}
-			}
+				for range 2 {
+					c.Quiesce() // the leader keeps its log for a follower that has received a snapshot until it has caught up
+					c.Stop(2)
+					missed := c.DB(2).Status().LastLogIndex + 1
+					c.wait("the logs to be truncated", func() bool {
+						writeNoise(t, c.DB(0), 10)
+						return min(hook.Inspect(c.DB(0)).FirstIndex(), hook.Inspect(c.DB(1)).FirstIndex()) > missed
+					})
+					c.Restart(2)
+					c.wait("the snapshot", func() bool { return c.DB(2).Metrics().SnapshotsInstalled > 0 })
+				}
+				noErrors(t, c.CheckEqual())
+				var backup bytes.Buffer
+				_, err := c.DB(2).Backup(t.Context(), &backup)
+				noErrors(t, err)
+				want, err := c.DB(2).Get(t.Context(), "9")
+				noErrors(t, err)
+				c.Stop(2)
+
+				edges := hook.Edges{FS: wrap(t, c.in.Members[2].FS)}
+				restored := hook.WithEdges(replkv.Config{Dir: "restored"}, edges)
+				recovered := hook.WithEdges(replkv.Config{Dir: "recovered"}, edges)
+				_, err = replkv.Restore(t.Context(), restored, &backup)
+				noErrors(t, err)
+				_, err = replkv.Recover(t.Context(), recovered, "data")
+				noErrors(t, err)
+				for _, cfg := range []replkv.Config{restored, recovered} {
+					db, err := replkv.Open(cfg)
+					noErrors(t, err)
+					got, err := db.Get(t.Context(), "9")
+					noErrors(t, err, db.Close())
+					if !bytes.Equal(got.Value, want.Value) {
+						t.Errorf("%s has a different value", cfg.Dir)
+					}
+				}
+			})
 		})
 	}
 }
@@ -215,24 +212,26 @@ func TestCopiedCheckpointLeavesRoom(t *testing.T) {
 // TestStatfsComesAndGoes checks that a member neither keeps an old measurement nor stops measuring.
 func TestStatfsComesAndGoes(t *testing.T) {
 	t.Parallel()
-	var works atomic.Bool
-	c := assemble(t, 1)
-	c.wrap = func(_ int, fs disk.FS) disk.FS {
-		return statFS{fs, func() (vfs.DiskUsage, error) {
-			if !works.Load() {
-				return vfs.DiskUsage{}, syscall.EIO
-			}
-			return vfs.DiskUsage{TotalBytes: 80 << 20, AvailBytes: 1 << 20}, nil
-		}}
-	}
-	c.Restart(0)
-	for _, full := range []bool{false, true, false} {
-		works.Store(full)
-		c.wait(fmt.Sprint("refusals to be ", full), func() bool {
-			_, err := c.DB(0).Set(t.Context(), "k", nil)
-			return errors.Is(err, replkv.ErrQuota) == full
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		var works atomic.Bool
+		c := assemble(t, 1)
+		c.wrap = func(_ int, fs disk.FS) disk.FS {
+			return statFS{fs, func() (vfs.DiskUsage, error) {
+				if !works.Load() {
+					return vfs.DiskUsage{}, syscall.EIO
+				}
+				return vfs.DiskUsage{TotalBytes: 80 << 20, AvailBytes: 1 << 20}, nil
+			}}
+		}
+		c.Restart(0)
+		for _, full := range []bool{false, true, false} {
+			works.Store(full)
+			c.wait(fmt.Sprint("refusals to be ", full), func() bool {
+				_, err := c.DB(0).Set(t.Context(), "k", nil)
+				return errors.Is(err, replkv.ErrQuota) == full
+			})
+		}
+	})
 }
 
 // TestBallastWithoutPreallocation checks that the ballast file takes up its space anyway.

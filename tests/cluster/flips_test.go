@@ -18,6 +18,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -62,12 +63,13 @@ func TestBitFlips(t *testing.T) {
 	}
 	for name, end := range map[string]func(*Cluster, int){"stopped": (*Cluster).Stop, "crashed": func(*Cluster, int) {}} {
 		t.Run(name, func(t *testing.T) {
-			f := restingCluster(t, end)
+			var f *flipped
+			synctest.Test(t, func(t *testing.T) { f = restingCluster(t, end) })
 			t.Run("flip", func(t *testing.T) {
 				for i := first; i < first+flips/2; i++ {
 					t.Run(strconv.Itoa(i), func(t *testing.T) {
 						t.Parallel()
-						f.try(t, i)
+						synctest.Test(t, func(t *testing.T) { f.try(t, i) })
 					})
 				}
 			})
@@ -85,12 +87,10 @@ func (f *flipped) print(t *testing.T) {
 	}
 }
 
-func fastElections(_ int, cfg *replkv.Config) { cfg.ElectionTimeout = 60 * time.Millisecond }
-
 // restingCluster writes to a new cluster and then stops it, using end for the last two members. It
 // keeps only what was synced.
 func restingCluster(t *testing.T, end func(*Cluster, int)) *flipped {
-	c := NewCluster(t, 3, WithConfig(fastElections))
+	c := NewCluster(t, 3)
 	f := &flipped{want: map[string][]byte{}, at: map[string]uint64{}, table: map[string]map[string]int{}}
 	set := func(n int) {
 		for range n {
@@ -157,7 +157,7 @@ func kindOf(name string) string {
 
 func (f *flipped) try(t *testing.T, i int) {
 	name := f.files[i%len(f.files)]
-	c := assemble(t, 3, WithConfig(fastElections))
+	c := assemble(t, 3)
 	for j, m := range c.in.Members {
 		m.FS = disk.CrashHard(f.disks[j])
 	}
@@ -234,8 +234,8 @@ func (f *flipped) lost(c *Cluster) bool {
 // They must serve correct data or none at all.
 func (f *flipped) alone(c *Cluster) {
 	v := c.DB(flipVictim)
-	for end := time.Now().Add(time.Second); time.Now().Before(end) && v.Err() == nil; {
-		ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
+	for end := time.Now().Add(16 * electionTimeout); time.Now().Before(end) && v.Err() == nil; {
+		ctx, cancel := context.WithTimeout(context.Background(), 3*electionTimeout)
 		err := c.DB(flipBehind).Ready(ctx)
 		if err == nil {
 			f.check(ctx, c.t, flipBehind, c.DB(flipBehind))

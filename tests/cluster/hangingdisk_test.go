@@ -72,7 +72,7 @@ func TestReadsOfHangingDisk(t *testing.T) {
 					if !errors.Is(err, want) || want == context.Canceled && db.Err() != nil {
 						t.Errorf("got %v, want %v; the store reports %v", err, want, db.Err())
 					}
-				case <-time.After(5 * time.Second):
+				case <-time.After(timeout):
 					t.Error("the call did not return")
 				}
 			})
@@ -121,7 +121,7 @@ func TestScanDuringStall(t *testing.T) {
 			if !errors.Is(err, want) {
 				t.Errorf("got %v, want %v", err, want)
 			}
-		case <-time.After(5 * time.Second):
+		case <-time.After(timeout):
 			t.Errorf("the scan did not return %v", want)
 		}
 	}

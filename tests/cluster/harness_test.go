@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
@@ -22,12 +23,20 @@ type Cluster struct {
 	in     *cluster.Cluster
 	wrap   func(i int, fs disk.FS) disk.FS // wraps a member's disk, to inject faults
 	config func(i int, cfg *replkv.Config)
+
+	electionTimeout time.Duration
 }
 
 type Option func(*Cluster)
 
 func WithConfig(change func(i int, cfg *replkv.Config)) Option {
 	return func(c *Cluster) { c.config = change }
+}
+
+// patient sets the election timeout. Heartbeats take most of the CPU time of an idle cluster, so a test that lets much
+// time pass is cheaper with a long one.
+func patient(electionTimeout time.Duration) Option {
+	return func(c *Cluster) { c.electionTimeout = electionTimeout }
 }
 
 // NewCluster is like replkvtest.NewCluster.
@@ -42,11 +51,12 @@ func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 
 // assemble creates a cluster whose members are all down.
 func assemble(t testing.TB, n int, opts ...Option) *Cluster {
-	c := &Cluster{t: t, in: cluster.New(n)}
+	c := &Cluster{t: t, in: cluster.New(n), electionTimeout: electionTimeout}
 	for _, o := range opts {
 		o(c)
 	}
 	c.in.Config = func(i int, cfg *replkv.Config) {
+		cfg.ElectionTimeout = c.electionTimeout
 		if c.config != nil {
 			c.config(i, cfg)
 		}
@@ -70,5 +80,15 @@ func (c *Cluster) wait(what string, ok func() bool) {
 				hook.Inspect(c.in.DB(i)).FirstIndex(), s.LastLogIndex, s.AppliedIndex, c.snapshotsInstalled(i))
 		}
 		c.t.Fatalf("waiting for %s: %v", what, err)
+	}
+}
+
+// watch is like wait, but checks every 5 ms. It is for states that pass quickly, and for measurements.
+func (c *Cluster) watch(what string, ok func() bool) {
+	c.t.Helper()
+	for end := time.Now().Add(c.in.Timeout()); !ok(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(end) {
+			c.t.Fatalf("waiting for %s: timed out", what)
+		}
 	}
 }

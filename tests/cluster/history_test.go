@@ -23,7 +23,7 @@ func TestHistoryAge(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		const age = 30 * time.Second
-		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.HistoryAge = age }))
+		c := NewCluster(t, 3, patient(2*time.Second), WithConfig(func(_ int, cfg *replkv.Config) { cfg.HistoryAge = age }))
 		ctx := context.Background()
 		at := map[replkv.Revision]time.Time{}
 		newest := replkv.Revision(0)
@@ -138,7 +138,7 @@ func TestHistoryAgeByWrongClocks(t *testing.T) {
 // most 10% more.
 func TestHistoryRevisions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.HistoryAge, cfg.HistoryRevisions = -1, 50 }))
+		c := NewCluster(t, 3, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) { cfg.HistoryAge, cfg.HistoryRevisions = -1, 50 }))
 		ctx := context.Background()
 		var rev replkv.Revision
 		for n := range 300 {
@@ -160,7 +160,7 @@ func TestHistoryRevisions(t *testing.T) {
 func TestNoHistoryPolicy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 1, WithConfig(func(_ int, cfg *replkv.Config) { cfg.HistoryAge = -1 }))
+		c := NewCluster(t, 1, patient(10*time.Second), WithConfig(func(_ int, cfg *replkv.Config) { cfg.HistoryAge = -1 }))
 		ctx := context.Background()
 		for range 3 {
 			if _, err := c.DB(0).Set(ctx, "k", nil); err != nil {
@@ -178,31 +178,33 @@ func TestNoHistoryPolicy(t *testing.T) {
 // any readable data on members that crash and restart. The data is compared at the end of the test,
 // when the cluster is closed.
 func TestCompactWhileWriting(t *testing.T) {
-	c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.HistoryAge = -1 }))
-	ctx := t.Context()
-	for round := range 6 {
-		var rev replkv.Revision
-		for n := range 200 {
-			var err error
-			if rev, err = c.DB(n%3).Set(ctx, fmt.Sprint("k", n%20), make([]byte, 2000)); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.HistoryAge = -1 }))
+		ctx := t.Context()
+		for round := range 6 {
+			var rev replkv.Revision
+			for n := range 200 {
+				var err error
+				if rev, err = c.DB(n%3).Set(ctx, fmt.Sprint("k", n%20), make([]byte, 2000)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if _, err := c.DB(round%3).Delete(ctx, "k3"); err != nil {
 				t.Fatal(err)
 			}
+			if err := c.DB(round%3).Compact(ctx, rev-10); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := c.DB((round+1)%3).Get(ctx, "k1", replkv.AtRevision(rev-11)); !errors.Is(err, replkv.ErrCompacted) {
+				t.Errorf("below the compacted revision: %v", err)
+			}
+			it, err := c.DB((round+1)%3).Get(ctx, "k1", replkv.AtRevision(rev-10))
+			if err != nil || it.Version != int64(10*(round+1)-1) && it.Version != int64(10*(round+1)) || it.CreateRevision != 3 {
+				t.Errorf("round %d: %d, %d, %v", round, it.Version, it.CreateRevision, err)
+			}
+			c.Crash(round % 3)
+			c.Restart(round % 3)
+			c.WaitReady()
 		}
-		if _, err := c.DB(round%3).Delete(ctx, "k3"); err != nil {
-			t.Fatal(err)
-		}
-		if err := c.DB(round%3).Compact(ctx, rev-10); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := c.DB((round+1)%3).Get(ctx, "k1", replkv.AtRevision(rev-11)); !errors.Is(err, replkv.ErrCompacted) {
-			t.Errorf("below the compacted revision: %v", err)
-		}
-		it, err := c.DB((round+1)%3).Get(ctx, "k1", replkv.AtRevision(rev-10))
-		if err != nil || it.Version != int64(10*(round+1)-1) && it.Version != int64(10*(round+1)) || it.CreateRevision != 3 {
-			t.Errorf("round %d: %d, %d, %v", round, it.Version, it.CreateRevision, err)
-		}
-		c.Crash(round % 3)
-		c.Restart(round % 3)
-		c.WaitReady()
-	}
+	})
 }

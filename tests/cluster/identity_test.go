@@ -61,23 +61,25 @@ func (c *Cluster) writes(by int, key string) {
 // it lacks what its predecessor had acknowledged. Once the old member has been removed, the new one
 // may join.
 func TestWipedMember(t *testing.T) {
-	c := NewCluster(t, 3)
-	c.writes(0, "before")
-	c.knows(0, 2) // until then, the others could not tell the old directory from a new one
-	c.knows(1, 2)
-	c.Crash(2)
-	c.in.Members[2].FS = disk.NewMem()
-	c.refuses(2, replkv.ErrStaleIdentity, "remove m2")
-	c.writes(0, "after")
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3)
+		c.writes(0, "before")
+		c.knows(0, 2) // until then, the others could not tell the old directory from a new one
+		c.knows(1, 2)
+		c.Crash(2)
+		c.in.Members[2].FS = disk.NewMem()
+		c.refuses(2, replkv.ErrStaleIdentity, "remove m2")
+		c.writes(0, "after")
 
-	// A joining member with the old ID is also refused until the old member is removed.
-	c.in.Founded = 2
-	c.in.Members[2].FS = disk.NewMem()
-	c.refuses(2, replkv.ErrStaleIdentity, "remove m2")
-	c.Remove(0, 2)
-	c.in.Members[2].FS, c.in.Members[2].Out = disk.NewMem(), false
-	c.Restart(2)
-	c.wait("the member to be a voter", func() bool { return c.voter(0, 2) })
+		// A joining member with the old ID is also refused until the old member is removed.
+		c.in.Founded = 2
+		c.in.Members[2].FS = disk.NewMem()
+		c.refuses(2, replkv.ErrStaleIdentity, "remove m2")
+		c.Remove(0, 2)
+		c.in.Members[2].FS, c.in.Members[2].Out = disk.NewMem(), false
+		c.Restart(2)
+		c.wait("the member to be a voter", func() bool { return c.voter(0, 2) })
+	})
 }
 
 // TestWipedVoterDoesNotElect covers a write that two of three members have acknowledged. One of
@@ -127,22 +129,24 @@ func wipedVoter(t *testing.T, end func(c *Cluster, i int)) {
 // TestCopiedDirectory starts two processes with copies of the same directory. The first to announce
 // itself is accepted as the member, and the other is refused.
 func TestCopiedDirectory(t *testing.T) {
-	c := NewCluster(t, 3)
-	c.writes(0, "k")
-	c.Stop(2)
-	copied := disk.Crash(c.in.Members[2].FS, 0) // everything has been synced
-	c.Restart(2)
-	c.WaitReady()
-	c.knows(0, 2)
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3)
+		c.writes(0, "k")
+		c.Stop(2)
+		copied := disk.Crash(c.in.Members[2].FS, 0) // everything has been synced
+		c.Restart(2)
+		c.WaitReady()
+		c.knows(0, 2)
 
-	// The copy runs on another host, at the same time as the original.
-	twin := c.in.Add()
-	c.in.Members[twin].ID, c.in.Members[twin].FS, c.in.Members[twin].Out = "m2", copied, true
-	c.refuses(twin, replkv.ErrStaleIdentity, "copy, or was restored from a backup")
-	if err := c.DB(2).Err(); err != nil {
-		t.Fatal(err)
-	}
-	c.writes(2, "after")
+		// The copy runs on another host, at the same time as the original.
+		twin := c.in.Add()
+		c.in.Members[twin].ID, c.in.Members[twin].FS, c.in.Members[twin].Out = "m2", copied, true
+		c.refuses(twin, replkv.ErrStaleIdentity, "copy, or was restored from a backup")
+		if err := c.DB(2).Err(); err != nil {
+			t.Fatal(err)
+		}
+		c.writes(2, "after")
+	})
 }
 
 // knows waits until one member (by) has applied the log entry in which another (i) announced its
@@ -156,63 +160,69 @@ func (c *Cluster) knows(by, i int) {
 // lacks what the member has acknowledged since. This must hold however often it is started before
 // another member sees it.
 func TestRolledBackDirectory(t *testing.T) {
-	c := NewCluster(t, 3)
-	c.writes(0, "old")
-	c.Stop(2)
-	backup := disk.Crash(c.in.Members[2].FS, 0)
-	c.Restart(2)
-	c.WaitReady()
-	c.knows(0, 2)
-	c.writes(2, "new")
-
-	c.Crash(2)
-	c.in.Members[2].FS = backup
-	c.Partition([]int{0, 1}, []int{2})
-	for range 5 {
-		c.Restart(2)
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3)
+		c.writes(0, "old")
 		c.Stop(2)
-	}
-	c.Heal()
-	c.refuses(2, replkv.ErrStaleIdentity, "restored from a backup")
-	c.writes(0, "after")
-	c.Remove(0, 2)
+		backup := disk.Crash(c.in.Members[2].FS, 0)
+		c.Restart(2)
+		c.WaitReady()
+		c.knows(0, 2)
+		c.writes(2, "new")
+
+		c.Crash(2)
+		c.in.Members[2].FS = backup
+		c.Partition([]int{0, 1}, []int{2})
+		for range 5 {
+			c.Restart(2)
+			c.Stop(2)
+		}
+		c.Heal()
+		c.refuses(2, replkv.ErrStaleIdentity, "restored from a backup")
+		c.writes(0, "after")
+		c.Remove(0, 2)
+	})
 }
 
 // TestSecondProcess checks that a second process cannot open the same directory.
 func TestSecondProcess(t *testing.T) {
-	c := NewCluster(t, 1)
-	_, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", ID: "m0", Addr: "other:1", InsecurePeers: true}, hook.Edges{FS: c.in.Members[0].FS}))
-	if !errors.Is(err, replkv.ErrDirLocked) {
-		t.Fatal(err)
-	}
-	c.writes(0, "k")
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 1)
+		_, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", ID: "m0", Addr: "other:1", InsecurePeers: true}, hook.Edges{FS: c.in.Members[0].FS}))
+		if !errors.Is(err, replkv.ErrDirLocked) {
+			t.Fatal(err)
+		}
+		c.writes(0, "k")
+	})
 }
 
 // TestOtherCluster covers a member that tries to found a second cluster with members of a running
 // one, and a joining member with the wrong token. Both must stop with an explanation, and must not
 // affect the running cluster.
 func TestOtherCluster(t *testing.T) {
-	c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
-		cfg.ClusterToken = "right"
-		if i >= 3 {
-			cfg.ClusterToken = "wrong"
-		}
-	}))
-	c.writes(0, "k")
-	// This is what happens if someone lists the running members in InitialCluster instead of Join.
-	i := c.in.Add()
-	c.in.Members[i].Out = true
-	c.in.Founded = 4
-	c.refuses(i, replkv.ErrWrongCluster, "join the existing cluster")
-	c.in.Founded = 3
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
+			cfg.ClusterToken = "right"
+			if i >= 3 {
+				cfg.ClusterToken = "wrong"
+			}
+		}))
+		c.writes(0, "k")
+		// This is what happens if someone lists the running members in InitialCluster instead of Join.
+		i := c.in.Add()
+		c.in.Members[i].Out = true
+		c.in.Founded = 4
+		c.refuses(i, replkv.ErrWrongCluster, "join the existing cluster")
+		c.in.Founded = 3
 
-	j := c.in.Add()
-	c.in.Members[j].Out = true
-	c.refuses(j, replkv.ErrWrongCluster, "ClusterToken")
-	c.writes(1, "after")
-	if m := c.tableBy(0); len(m.Members) != 3 {
-		t.Fatalf("%+v", m)
-	}
+		j := c.in.Add()
+		c.in.Members[j].Out = true
+		c.refuses(j, replkv.ErrWrongCluster, "ClusterToken")
+		c.writes(1, "after")
+		if m := c.tableBy(0); len(m.Members) != 3 {
+			t.Fatalf("%+v", m)
+		}
+	})
 }
 
 // TestFoundersMeetRunningCluster checks that founding members with empty disks do not found their
@@ -220,39 +230,43 @@ func TestOtherCluster(t *testing.T) {
 // happens when a cluster has been recovered on one machine and the other members return with their
 // old configuration.
 func TestFoundersMeetRunningCluster(t *testing.T) {
-	c := NewCluster(t, 1)
-	c.writes(0, "k")
-	i, j := c.in.Add(), c.in.Add()
-	c.in.Members[i].Out, c.in.Members[j].Out = true, true
-	c.in.Founded = 3
-	c.Partition([]int{0}, []int{i}, []int{j})
-	c.Restart(i)
-	c.Restart(j)
-	c.Heal()
-	c.refuses(i, replkv.ErrWrongCluster, "join the existing cluster")
-	c.refuses(j, replkv.ErrWrongCluster, "join the existing cluster")
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 1)
+		c.writes(0, "k")
+		i, j := c.in.Add(), c.in.Add()
+		c.in.Members[i].Out, c.in.Members[j].Out = true, true
+		c.in.Founded = 3
+		c.Partition([]int{0}, []int{i}, []int{j})
+		c.Restart(i)
+		c.Restart(j)
+		c.Heal()
+		c.refuses(i, replkv.ErrWrongCluster, "join the existing cluster")
+		c.refuses(j, replkv.ErrWrongCluster, "join the existing cluster")
+	})
 }
 
 // TestRemovedDirectory checks that the directory of a removed member is refused for good, even if
 // the member was down when it was removed, and even if its ID is in use again.
 func TestRemovedDirectory(t *testing.T) {
-	c := NewCluster(t, 3)
-	c.writes(0, "k")
-	c.knows(0, 2)
-	c.Crash(2)
-	old := c.in.Members[2].FS
-	c.Remove(0, 2)
-	c.refuses(2, replkv.ErrRemoved, "empty directory")
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3)
+		c.writes(0, "k")
+		c.knows(0, 2)
+		c.Crash(2)
+		old := c.in.Members[2].FS
+		c.Remove(0, 2)
+		c.refuses(2, replkv.ErrRemoved, "empty directory")
 
-	c.in.Founded = 2
-	c.in.Members[2].FS, c.in.Members[2].Out = disk.NewMem(), false
-	c.Restart(2)
-	c.wait("the replacement to be a voter", func() bool { return c.voter(0, 2) })
-	c.Stop(2)
-	fresh := c.in.Members[2].FS
-	c.in.Members[2].FS = old
-	if err := c.in.Open(2); !errors.Is(err, replkv.ErrRemoved) {
-		t.Fatal(err)
-	}
-	c.in.Members[2].FS = fresh
+		c.in.Founded = 2
+		c.in.Members[2].FS, c.in.Members[2].Out = disk.NewMem(), false
+		c.Restart(2)
+		c.wait("the replacement to be a voter", func() bool { return c.voter(0, 2) })
+		c.Stop(2)
+		fresh := c.in.Members[2].FS
+		c.in.Members[2].FS = old
+		if err := c.in.Open(2); !errors.Is(err, replkv.ErrRemoved) {
+			t.Fatal(err)
+		}
+		c.in.Members[2].FS = fresh
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -67,46 +68,48 @@ func (s *sentSnapshot) CloseSend() error {
 // TestLateSnapshot resends a snapshot when the follower's log already begins after it. The follower
 // must not lose anything.
 func TestLateSnapshot(t *testing.T) {
-	var sent sentSnapshots
-	c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
-		cfg.SnapshotLogBytes, cfg.TrailingLogBytes = 16<<10, 1
-		cfg.PeerDialOptions = append(cfg.PeerDialOptions, grpc.WithChainStreamInterceptor(sent.stream))
-	}))
-	lead := c.Leader()
-	away := (lead + 1) % 3
-	first := func() uint64 { return hook.Inspect(c.DB(away)).FirstIndex() }
-	write := func(from int, until func() bool) {
-		t.Helper()
-		for i := from; !until(); i++ {
-			if _, err := c.DB(lead).Set(t.Context(), fmt.Sprintf("k%d", i), []byte(strings.Repeat("v", 2000))); err != nil {
-				t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		var sent sentSnapshots
+		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
+			cfg.SnapshotLogBytes, cfg.TrailingLogBytes = 16<<10, 1
+			cfg.PeerDialOptions = append(cfg.PeerDialOptions, grpc.WithChainStreamInterceptor(sent.stream))
+		}))
+		lead := c.Leader()
+		away := (lead + 1) % 3
+		first := func() uint64 { return hook.Inspect(c.DB(away)).FirstIndex() }
+		write := func(from int, until func() bool) {
+			t.Helper()
+			for i := from; !until(); i++ {
+				if _, err := c.DB(lead).Set(t.Context(), fmt.Sprintf("k%d", i), []byte(strings.Repeat("v", 2000))); err != nil {
+					t.Fatal(err)
+				}
 			}
 		}
-	}
-	missed := c.DB(lead).Status().LastLogIndex + 1
-	c.Partition([]int{lead, (lead + 2) % 3})
-	write(0, func() bool { return hook.Inspect(c.DB(lead)).FirstIndex() > missed+200 })
-	c.Heal()
-	c.wait("the member to be sent a snapshot", func() bool { return c.snapshotsInstalled(away) > 0 })
-	term, at := c.DB(lead).Status().Term, c.DB(away).Status().AppliedIndex
-	write(1000, func() bool { return first() > at+200 })
+		missed := c.DB(lead).Status().LastLogIndex + 1
+		c.cutOff(away)
+		write(0, func() bool { return hook.Inspect(c.DB(lead)).FirstIndex() > missed+200 })
+		c.Heal()
+		c.wait("the member to be sent a snapshot", func() bool { return c.snapshotsInstalled(away) > 0 })
+		term, at := c.DB(lead).Status().Term, c.DB(away).Status().AppliedIndex
+		write(1000, func() bool { return first() > at+200 })
 
-	sent.mu.Lock()
-	again := sent.last
-	sent.mu.Unlock()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	err := again(ctx)
-	t.Logf("the second snapshot, with index %d at most, for a log that begins at %d: %v", at, first(), err)
-	if now := c.DB(lead).Status().Term; now != term {
-		t.Skipf("term %d instead of %d: the snapshot is no longer valid", now, term)
-	}
-	n := 0
-	write(2000, func() bool { n++; return n > 50 })
-	c.wait("the member to catch up", func() bool {
-		return c.DB(away).Err() != nil || c.DB(away).Status().AppliedIndex >= c.DB(lead).Status().AppliedIndex
+		sent.mu.Lock()
+		again := sent.last
+		sent.mu.Unlock()
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		err := again(ctx)
+		t.Logf("the second snapshot, with index %d at most, for a log that begins at %d: %v", at, first(), err)
+		if now := c.DB(lead).Status().Term; now != term {
+			t.Fatalf("term %d instead of %d: the snapshot is no longer valid", now, term)
+		}
+		n := 0
+		write(2000, func() bool { n++; return n > 50 })
+		c.wait("the member to catch up", func() bool {
+			return c.DB(away).Err() != nil || c.DB(away).Status().AppliedIndex >= c.DB(lead).Status().AppliedIndex
+		})
+		if err := c.DB(away).Err(); err != nil {
+			t.Error(err)
+		}
 	})
-	if err := c.DB(away).Err(); err != nil {
-		t.Error(err)
-	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -55,7 +56,7 @@ func (c *Cluster) ends(by int, key string) time.Time {
 // whichever member granted the lease.
 func TestLeaseExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, patient(time.Second))
 		for by := range 3 {
 			const ttl = 5 * time.Second
 			before := time.Now()
@@ -121,7 +122,7 @@ func TestRemainingSurvives(t *testing.T) {
 func TestKeepAliveIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const ttl = 20 * time.Second
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, patient(time.Second))
 		lead := c.Leader()
 		id := c.grant(lead, ttl)
 		c.leased(lead, "k", id)
@@ -238,7 +239,7 @@ func TestCutOffLeaderCannotKeepAlive(t *testing.T) {
 func TestKeepAliveRacesExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const ttl = time.Second
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, patient(time.Second))
 		for i := range 3 {
 			for j := range 3 {
 				if i != j {
@@ -285,7 +286,7 @@ func TestKeepAliveRacesExpiry(t *testing.T) {
 func TestManyLeasesExpire(t *testing.T) {
 	t.Parallel()
 	leases := 10_000
-	if testing.Short() || raceDetector {
+	if testing.Short() || sweep.Race {
 		leases = 1_000
 	}
 	synctest.Test(t, func(t *testing.T) {
@@ -359,48 +360,50 @@ func keys(t *testing.T, db *replkv.DB, prefix string) (out []string) {
 // member that received them in a snapshot, and that revoking a lease afterwards deletes its keys on
 // all members.
 func TestLeasesSurvive(t *testing.T) {
-	c := NewCluster(t, 3, WithConfig(smallLogs))
-	ctx := t.Context()
-	lead := c.Leader()
-	away := (lead + 1) % 3
-	missed := c.DB(lead).Status().LastLogIndex + 1
-	c.Partition([]int{lead, (lead + 2) % 3})
-	gone, stays := c.grant(lead, time.Hour), c.grant(lead, time.Hour)
-	for i := range 300 {
-		c.leased(lead, fmt.Sprintf("gone/%d", i), gone)
-		c.leased(lead, fmt.Sprintf("stays/%d", i), stays)
-		if _, err := c.DB(lead).Set(ctx, "fill", make([]byte, 4000)); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, WithConfig(smallLogs))
+		ctx := t.Context()
+		lead := c.Leader()
+		away := (lead + 1) % 3
+		missed := c.DB(lead).Status().LastLogIndex + 1
+		c.cutOff(away)
+		gone, stays := c.grant(lead, time.Hour), c.grant(lead, time.Hour)
+		for i := range 300 {
+			c.leased(lead, fmt.Sprintf("gone/%d", i), gone)
+			c.leased(lead, fmt.Sprintf("stays/%d", i), stays)
+			if _, err := c.DB(lead).Set(ctx, "fill", make([]byte, 4000)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.outrun(away, missed)
+		c.Heal()
+		c.wait("the snapshot", func() bool { return c.snapshotsInstalled(away) > 0 })
+		c.WaitReady()
+		for i := range 3 {
+			c.Crash(i)
+		}
+		for i := range 3 {
+			c.Restart(i)
+		}
+		c.WaitReady()
+		for i := range 3 {
+			info, err := c.DB(i).TimeToLive(ctx, gone, replkv.WithKeys())
+			if err != nil || len(info.Keys) != 300 || info.TTL != time.Hour || info.Remaining > time.Hour {
+				t.Fatalf("member %d: %d keys, %v of %v, %v", i, len(info.Keys), info.Remaining, info.TTL, err)
+			}
+		}
+		if err := c.DB(away).Revoke(ctx, gone); err != nil {
 			t.Fatal(err)
 		}
-	}
-	c.outrun(away, missed)
-	c.Heal()
-	c.wait("the snapshot", func() bool { return c.snapshotsInstalled(away) > 0 })
-	c.WaitReady()
-	for i := range 3 {
-		c.Crash(i)
-	}
-	for i := range 3 {
-		c.Restart(i)
-	}
-	c.WaitReady()
-	for i := range 3 {
-		info, err := c.DB(i).TimeToLive(ctx, gone, replkv.WithKeys())
-		if err != nil || len(info.Keys) != 300 || info.TTL != time.Hour || info.Remaining > time.Hour {
-			t.Fatalf("member %d: %d keys, %v of %v, %v", i, len(info.Keys), info.Remaining, info.TTL, err)
+		for i := range 3 {
+			if n := len(keys(t, c.DB(i), "gone/")); n > 0 {
+				t.Errorf("member %d: %d keys are left", i, n)
+			}
+			if n := len(keys(t, c.DB(i), "stays/")); n != 300 {
+				t.Errorf("member %d: %d keys still exist", i, n)
+			}
 		}
-	}
-	if err := c.DB(away).Revoke(ctx, gone); err != nil {
-		t.Fatal(err)
-	}
-	for i := range 3 {
-		if n := len(keys(t, c.DB(i), "gone/")); n > 0 {
-			t.Errorf("member %d: %d keys are left", i, n)
-		}
-		if n := len(keys(t, c.DB(i), "stays/")); n != 300 {
-			t.Errorf("member %d: %d keys still exist", i, n)
-		}
-	}
+	})
 }
 
 // TestLeasesDuringApplyStall delays an apply for longer than the TTL of a lease. The lease must

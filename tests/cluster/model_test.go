@@ -540,7 +540,7 @@ func list(script []*step) string {
 // the few steps that show it.
 func TestModelShrinks(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 3))
-	script := slices.DeleteFunc(randomScript(rng, 60), func(s *step) bool { // remove the steps that could delete the planted key
+	script := slices.DeleteFunc(randomScript(rng, sweep.Size(20, 60)), func(s *step) bool { // remove the steps that could delete the planted key
 		return strings.HasPrefix(s.says, "Delete") || strings.HasPrefix(s.says, "Txn")
 	})
 	planted := &step{by: 1, crash: -1, says: "Set, after which the model always expects version 1"}

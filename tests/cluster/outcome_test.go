@@ -1,8 +1,8 @@
 package cluster_test
 
 import (
-	"net"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -10,48 +10,43 @@ import (
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/replkvtest"
 )
 
 // TestRefusalKeepsUnknownOutcome covers a remote client's write that is forwarded and applied, but
 // whose response is lost. The member's later attempts find no leader, so they certainly have no
 // effect. The outcome of the write must nevertheless remain OutcomeUnknown.
 func TestRefusalKeepsUnknownOutcome(t *testing.T) {
-	c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.RequestTimeout = 3 * electionTimeout }))
-	lead := c.Leader()
-	deaf := (lead + 1) % 3
-	kv := rawClient(t, c.DB(deaf))
-	s, err := kv.OpenSession(t.Context(), &replkvv1.OpenSessionRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.in.Cut(lead, deaf)
-	_, err = kv.Write(t.Context(), &replkvv1.WriteRequest{Session: s.GetSession(), Seq: 1, Operations: []*replkvv1.WriteOperation{
-		{Operation: &replkvv1.WriteOperation_Set{Set: &replkvv1.SetRequest{Key: []byte("k"), Value: []byte("v")}}}}})
-	if item, err := c.DB(lead).Get(t.Context(), "k"); err != nil || string(item.Value) != "v" {
-		t.Errorf("%q, %v: the test proves nothing", item.Value, err)
-	}
-	if err = wireerr.FromStatus(err); replkv.OutcomeOf(err) != replkv.OutcomeUnknown {
-		t.Errorf("the outcome of the completed write: %v, %v", replkv.OutcomeOf(err), err)
-	}
-	c.Heal()
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.RequestTimeout = 3 * electionTimeout }))
+		lead := c.Leader()
+		deaf := (lead + 1) % 3
+		kv := rawClient(t, c.DB(deaf))
+		s, err := kv.OpenSession(t.Context(), &replkvv1.OpenSessionRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.in.Cut(lead, deaf)
+		_, err = kv.Write(t.Context(), &replkvv1.WriteRequest{Session: s.GetSession(), Seq: 1, Operations: []*replkvv1.WriteOperation{
+			{Operation: &replkvv1.WriteOperation_Set{Set: &replkvv1.SetRequest{Key: []byte("k"), Value: []byte("v")}}}}})
+		if item, err := c.DB(lead).Get(t.Context(), "k"); err != nil || string(item.Value) != "v" {
+			t.Errorf("%q, %v: the test proves nothing", item.Value, err)
+		}
+		if err = wireerr.FromStatus(err); replkv.OutcomeOf(err) != replkv.OutcomeUnknown {
+			t.Errorf("the outcome of the completed write: %v, %v", replkv.OutcomeOf(err), err)
+		}
+		c.Heal()
+	})
 }
 
 // rawClient returns a client that does not retry.
 func rawClient(t *testing.T, db *replkv.DB) replkvv1.KVClient {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	cfg := replkvtest.ClientConfig(db)
+	conn, err := grpc.NewClient(cfg.Endpoints[0], append(cfg.DialOptions, grpc.WithTransportCredentials(insecure.NewCredentials()))...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv, done := grpc.NewServer(), make(chan struct{})
-	if err := db.RegisterClient(srv); err != nil {
-		t.Fatal(err)
-	}
-	go func() { defer close(done); srv.Serve(l) }()
-	conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { conn.Close(); srv.Stop(); <-done })
+	t.Cleanup(func() { conn.Close() })
 	return replkvv1.NewKVClient(conn)
 }

@@ -45,9 +45,11 @@ func seasoned(t *testing.T, n int, opts ...Option) *Cluster {
 			t.Fatal(err)
 		}
 	}
+	c.Quiesce()
 	for i := range n {
 		c.flush(i)
 	}
+	c.Quiesce()
 	return c
 }
 
@@ -215,9 +217,7 @@ func TestCallsOutlastDamage(t *testing.T) {
 					c.Restart(victim)
 					c.WaitReady()
 					if offset == 0 {
-						if err := c.DB(victim).TransferLeadership(t.Context(), c.in.At(victim).ID); err != nil {
-							t.Fatal(err)
-						}
+						c.Lead(victim)
 					}
 					c.damage(victim, values)
 					if err := call(t.Context(), c.DB(victim)); err != nil {
@@ -363,13 +363,13 @@ func TestOneRepairAtATime(t *testing.T) {
 			wg.Go(func() { c.DB(i).Scrub(t.Context()) })
 		}
 		wg.Wait()
-		both := 0
-		c.wait("two repairs", func() bool {
+		var apart time.Time
+		c.watch("two repairs", func() bool {
 			a, b := c.DB(0).Status().Repair, c.DB(1).Status().Repair
-			if both++; !a.Running || !b.Running {
-				both = 0
+			if apart.IsZero() || !a.Running || !b.Running {
+				apart = time.Now()
 			}
-			if both > 10 { // polls; both may ask for the turn during one round trip
+			if time.Since(apart) > 50*time.Millisecond { // both may ask for the turn during one round trip
 				t.Fatal("two members are being repaired")
 			}
 			return a.Repairs > 0 && b.Repairs > 0

@@ -38,7 +38,7 @@ func TestMajorityRolledBack(t *testing.T) {
 					t.Fatal(err)
 				}
 				c.Lead(1)
-				time.Sleep(2 * time.Second)
+				c.Quiesce()
 				synctest.Wait()
 				old := []*disk.Mem{1: disk.CrashHard(c.in.At(1).FS), 2: disk.CrashHard(c.in.At(2).FS)}
 				if test.sameTerm {

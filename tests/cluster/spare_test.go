@@ -49,7 +49,7 @@ func (c *Cluster) wantRoles(after time.Duration, want string) {
 func TestSpareReplacesDeadVoter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.ReplaceAfter = replaceAfter }))
+		c := NewCluster(t, 3, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) { cfg.ReplaceAfter = replaceAfter }))
 		c.addNonvoter()
 		c.addNonvoter(replkv.AsSpare())
 		c.Crash(0)
@@ -68,7 +68,7 @@ func TestSpareReplacesDeadVoter(t *testing.T) {
 
 func TestSparesAreOffByDefault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, patient(time.Second))
 		c.addNonvoter(replkv.AsSpare())
 		c.Crash(0)
 		c.wantRoles(time.Minute, "m0 m1 m2 (m3 spare)")

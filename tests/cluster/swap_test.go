@@ -10,11 +10,17 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
+// racyMove is why addresses do not change under the race detector. raft v1.7.3 reads a follower's ID while it replaces
+// the follower's entry to change its address (updateLastAppended, without peerLock). The race is harmless, because both
+// entries have the same ID.
+const racyMove = "raft has a harmless data race when an address changes"
+
 func TestSwappedAddressesAreStored(t *testing.T) {
-	if raceDetector {
-		t.Skip("see raceDetector")
+	if sweep.Race {
+		t.Skip(racyMove)
 	}
 	for _, order := range [][]int{{1, 0, 2}, {1, 2, 0}} {
 		synctest.Test(t, func(t *testing.T) {

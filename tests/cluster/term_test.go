@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestAbsurdTerms sends the running members a message with an absurdly high term that claims to
@@ -36,8 +38,9 @@ func TestAbsurdTerms(t *testing.T) {
 			stream.CloseAndRecv()
 		},
 	}
+	terms := []uint64{math.MaxUint64, 1 << 63, 1 << 32, math.MaxUint64 - 1, 1 << 40}
 	for name, send := range messages {
-		for _, term := range []uint64{math.MaxUint64, math.MaxUint64 - 1, 1 << 63, 1 << 40, 1 << 32} {
+		for _, term := range sweep.Size(terms[:3], terms) {
 			t.Run(name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := NewCluster(t, 3)

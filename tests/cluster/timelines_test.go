@@ -181,7 +181,7 @@ func TestRestoreEmpty(t *testing.T) {
 func TestForkIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
-		c := NewCluster(t, 1, archivedTo(b))
+		c := NewCluster(t, 1, patient(2*time.Second), archivedTo(b))
 		old := c.archived().Timeline
 		good, bad := c.writeRound(1, 10), c.writeRound(2, 10)
 		c.archived()

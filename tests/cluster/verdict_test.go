@@ -116,7 +116,7 @@ func TestDeadMembers(t *testing.T) {
 			}
 		}
 		c.Crash(leader)
-		c.wait("an election", func() bool { return c.DB(last).Status().Health.Cause == replkv.CauseElection })
+		c.watch("an election", func() bool { return c.DB(last).Status().Health.Cause == replkv.CauseElection })
 		c.wait("the loss of the quorum", func() bool { return c.DB(last).Status().Health.Cause == replkv.CauseNoQuorum })
 		want := fmt.Sprintf("start members m%d and m%d again", min(old, leader), max(old, leader))
 		if h := c.DB(last).Status().Health; h.String() != "unavailable: 1 of 3 voters answer, and 2 are needed" || !strings.HasPrefix(h.Advice, want) {
@@ -129,7 +129,7 @@ func TestDeadMembers(t *testing.T) {
 func TestLastingFailureIsShown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		goOn := make(chan struct{})
-		c := NewCluster(t, 1, WithConfig(func(_ int, cfg *replkv.Config) {
+		c := NewCluster(t, 1, patient(5*time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
 			cfg.SnapshotLogBytes = 1 << 10
 			cfg.Events.SnapshotTaken = func(replkv.SnapshotEvent) { <-goOn }
 		}))

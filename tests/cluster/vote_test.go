@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -60,7 +59,7 @@ func askAtWinnersAddress(t *testing.T, asked string) {
 	old := c.Leader()
 	winner, voter := (old+1)%3, (old+2)%3
 	c.writes(old, "k")
-	time.Sleep(electionTimeout) // until all logs are equal
+	c.Quiesce()
 	elected := func(i int) uint64 {
 		c.wait("an election", func() bool { return c.DB(i).Status().Role == "leader" })
 		return c.DB(i).Status().Term
@@ -72,7 +71,7 @@ func askAtWinnersAddress(t *testing.T, asked string) {
 		lost[winner].drop("RequestVote")
 	}
 	before := c.DB(winner).Status().Term
-	c.wait("a campaign", func() bool { return c.DB(winner).Status().Term > before })
+	c.watch("a campaign", func() bool { return c.DB(winner).Status().Term > before })
 	if asked != "the winner" {
 		elected(winner)
 	}

@@ -21,49 +21,51 @@ import (
 func TestWatchAcrossSnapshot(t *testing.T) {
 	for _, compact := range []bool{false, true} {
 		t.Run(fmt.Sprintf("compact=%v", compact), func(t *testing.T) {
-			c := NewCluster(t, 3, WithConfig(smallLogs))
-			lead := c.Leader()
-			away := (lead + 1) % 3
-			first, err := c.DB(lead).Set(t.Context(), "k", []byte("v"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			ctx, cancel := context.WithTimeout(t.Context(), 2*timeout)
-			defer cancel()
-			next, stop := iter.Pull2(c.DB(away).Watch(ctx, replkv.All(), replkv.AfterRevision(first-1)))
-			defer stop()
-			if got, err, _ := next(); err != nil || got.Revision != first {
-				t.Fatalf("got %+v, %v", got, err)
-			}
-			missed := c.DB(lead).Status().LastLogIndex + 1
-			c.Partition([]int{lead, (lead + 2) % 3})
-			c.outrun(away, missed)
-			last := writeMany(t, c.DB(lead), 8, 150)
-			if compact {
-				if err := c.DB(lead).Compact(t.Context(), last-10); err != nil {
+			synctest.Test(t, func(t *testing.T) {
+				c := NewCluster(t, 3, WithConfig(smallLogs))
+				lead := c.Leader()
+				away := (lead + 1) % 3
+				first, err := c.DB(lead).Set(t.Context(), "k", []byte("v"))
+				if err != nil {
 					t.Fatal(err)
 				}
-			}
-			c.Heal()
-			c.wait("the snapshot", func() bool { return c.snapshotsInstalled(away) > 0 })
-			if compact {
-				// Events that were in transit when the network was cut may arrive first.
-				seen := first
-				got, err, _ := next()
-				for err == nil && got.Revision == seen+1 && seen < last-10 {
-					seen++
-					got, err, _ = next()
+				ctx, cancel := context.WithTimeout(t.Context(), 2*timeout)
+				defer cancel()
+				next, stop := iter.Pull2(c.DB(away).Watch(ctx, replkv.All(), replkv.AfterRevision(first-1)))
+				defer stop()
+				if got, err, _ := next(); err != nil || got.Revision != first {
+					t.Fatalf("got %+v, %v", got, err)
 				}
-				if gone, ok := errors.AsType[*replkv.CompactedError](err); !ok || gone.Compacted != last-10 || gone.Revision <= seen {
-					t.Fatalf("got %+v, %v; seen %d", got, err, seen)
+				missed := c.DB(lead).Status().LastLogIndex + 1
+				c.cutOff(away)
+				c.outrun(away, missed)
+				last := writeMany(t, c.DB(lead), 8, 150)
+				if compact {
+					if err := c.DB(lead).Compact(t.Context(), last-10); err != nil {
+						t.Fatal(err)
+					}
 				}
-				return
-			}
-			for want := first + 1; want <= last; want++ {
-				if got, err, _ := next(); err != nil || got.Revision != want {
-					t.Fatalf("got %+v, %v; want %d", got, err, want)
+				c.Heal()
+				c.wait("the snapshot", func() bool { return c.snapshotsInstalled(away) > 0 })
+				if compact {
+					// Events that were in transit when the network was cut may arrive first.
+					seen := first
+					got, err, _ := next()
+					for err == nil && got.Revision == seen+1 && seen < last-10 {
+						seen++
+						got, err, _ = next()
+					}
+					if gone, ok := errors.AsType[*replkv.CompactedError](err); !ok || gone.Compacted != last-10 || gone.Revision <= seen {
+						t.Fatalf("got %+v, %v; seen %d", got, err, seen)
+					}
+					return
 				}
-			}
+				for want := first + 1; want <= last; want++ {
+					if got, err, _ := next(); err != nil || got.Revision != want {
+						t.Fatalf("got %+v, %v; want %d", got, err, want)
+					}
+				}
+			})
 		})
 	}
 }
