@@ -4,17 +4,18 @@ import (
 	"bytes"
 	"errors"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/transport/memnet"
 )
 
 // smallDisk is a 50 MiB disk. free is its free space in MiB.
@@ -61,63 +62,57 @@ func TestBallastRecreated(t *testing.T) {
 // the disks has space again.
 func TestFollowersDisksAreFull(t *testing.T) {
 	t.Parallel()
-	var listeners []net.Listener
-	var table []Member
-	for _, id := range []string{"a", "b", "c"} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		network, table := memnet.New(), []Member{{ID: "a", Addr: "a:1"}, {ID: "b", Addr: "b:1"}, {ID: "c", Addr: "c:1"}}
+		var dbs []*DB
+		var free [3]atomic.Int64
+		for i, m := range table {
+			free[i].Store(40)
+			cfg := onNetwork(t, network, Config{Dir: "data", ID: m.ID, InitialCluster: table})
+			cfg.edges().FS = smallDisk{disk.NewMem(), &free[i]}
+			db, err := Open(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer db.Close()
+			dbs = append(dbs, db)
+		}
+		set := func(i int) error { _, err := dbs[i].Set(t.Context(), "k", nil); return err }
+		if err := set(0); err != nil {
 			t.Fatal(err)
 		}
-		listeners, table = append(listeners, l), append(table, Member{ID: id, Addr: l.Addr().String()})
-	}
-	var dbs []*DB
-	var free [3]atomic.Int64
-	for i, m := range table {
-		free[i].Store(40)
-		cfg := Config{Dir: t.TempDir(), ID: m.ID, Addr: m.Addr, Listener: listeners[i], InitialCluster: table, InsecurePeers: true}
-		cfg.edges().FS = smallDisk{disk.Default, &free[i]}
-		db, err := Open(cfg)
-		if err != nil {
-			t.Fatal(err)
+		lead := 0
+		for i, db := range dbs {
+			if _, _, leads := db.node.Leader(); leads {
+				lead = i
+			}
 		}
-		defer db.Close()
-		dbs = append(dbs, db)
-	}
-	set := func(i int) error { _, err := dbs[i].Set(t.Context(), "k", nil); return err }
-	if err := set(0); err != nil {
-		t.Fatal(err)
-	}
-	lead := 0
-	for i, db := range dbs {
-		if _, _, leads := db.node.Leader(); leads {
-			lead = i
+		b, c := (lead+1)%3, (lead+2)%3
+		free[b].Store(1)
+		until(t, "the leader did not learn of the full disk", func() bool {
+			return dbs[lead].quota.HasFullDisk(table[b].ID)
+		})
+		if err := set(lead); err != nil {
+			t.Errorf("one disk of three is full: %v", err)
 		}
-	}
-	b, c := (lead+1)%3, (lead+2)%3
-	free[b].Store(1)
-	until(t, "the leader did not learn of the full disk", func() bool {
-		return dbs[lead].quota.HasFullDisk(table[b].ID)
+		free[c].Store(1)
+		for i := range dbs {
+			until(t, "two disks of three are full, but writes still succeed", func() bool { return errors.Is(set(i), ErrQuota) })
+		}
+		if _, err := dbs[c].Delete(t.Context(), "k"); err != nil {
+			t.Errorf("Delete: %v", err)
+		}
+		free[c].Store(40)
+		for i := range dbs {
+			until(t, "a majority has room, but writes are refused", func() bool { return set(i) == nil })
+		}
 	})
-	if err := set(lead); err != nil {
-		t.Errorf("one disk of three is full: %v", err)
-	}
-	free[c].Store(1)
-	for i := range dbs {
-		until(t, "two disks of three are full, but writes still succeed", func() bool { return errors.Is(set(i), ErrQuota) })
-	}
-	if _, err := dbs[c].Delete(t.Context(), "k"); err != nil {
-		t.Errorf("Delete: %v", err)
-	}
-	free[c].Store(40)
-	for i := range dbs {
-		until(t, "a majority has room, but writes are refused", func() bool { return set(i) == nil })
-	}
 }
 
 // until waits until ok returns true. If that takes too long, the test fails with the given problem.
 func until(t *testing.T, problem string, ok func() bool) {
 	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
+	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	for end := time.Now().Add(30 * time.Second); !ok(); <-tick.C {
 		if time.Now().After(end) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -92,40 +93,42 @@ func TestBadArguments(t *testing.T) {
 // TestDeleteLimit checks that DeleteRange refuses a range with too many keys and deletes none of
 // them, and that ClearRange has no such limit.
 func TestDeleteLimit(t *testing.T) {
-	c := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxTxnOps = 10 }))
-	db, ctx := c.DB(0), t.Context()
-	for i := range 25 {
-		if _, err := db.Set(ctx, fmt.Sprintf("k%02d", i), []byte("v")); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		c := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxTxnOps = 10 }))
+		db, ctx := c.DB(0), t.Context()
+		for i := range 25 {
+			if _, err := db.Set(ctx, fmt.Sprintf("k%02d", i), []byte("v")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := db.DeleteRange(ctx, replkv.All()); !errors.Is(err, replkv.ErrTooLarge) || replkv.OutcomeOf(err) != replkv.OutcomeNotDone {
+			t.Fatalf("DeleteRange over the limit: %v", err)
+		}
+		if _, err := db.Get(ctx, "k00"); err != nil {
+			t.Fatalf("a refused DeleteRange deleted: %v", err)
+		}
+		res, err := db.DeleteRange(ctx, replkv.Between("k00", "k10"), replkv.ReturnPrev())
+		if err != nil || res.Deleted != 10 || len(res.Prev) != 10 || res.Prev[9].Key != "k09" {
+			t.Fatalf("DeleteRange: %+v, %v", res, err)
+		}
+		f := &front{}
+		f.start(t, db)
+		defer f.stop()
+		remote, err := client.Dial(through(f))
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	if _, err := db.DeleteRange(ctx, replkv.All()); !errors.Is(err, replkv.ErrTooLarge) || replkv.OutcomeOf(err) != replkv.OutcomeNotDone {
-		t.Fatalf("DeleteRange over the limit: %v", err)
-	}
-	if _, err := db.Get(ctx, "k00"); err != nil {
-		t.Fatalf("a refused DeleteRange deleted: %v", err)
-	}
-	res, err := db.DeleteRange(ctx, replkv.Between("k00", "k10"), replkv.ReturnPrev())
-	if err != nil || res.Deleted != 10 || len(res.Prev) != 10 || res.Prev[9].Key != "k09" {
-		t.Fatalf("DeleteRange: %+v, %v", res, err)
-	}
-	f := &front{}
-	f.start(t, db)
-	defer f.stop()
-	remote, err := client.Dial(client.Config{Endpoints: []string{f.addr}, Insecure: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer remote.Close()
-	if res, err = remote.ClearRange(ctx, replkv.Between("k10", "k22")); err != nil || res.Deleted != 12 {
-		t.Fatalf("ClearRange of a client: %+v, %v", res, err)
-	}
-	if res, err = db.ClearRange(ctx, replkv.Prefix("k")); err != nil || res.Deleted != 3 {
-		t.Fatalf("ClearRange: %+v, %v", res, err)
-	}
-	if res, err = db.Delete(ctx, "k00"); err != nil || res.Deleted != 0 {
-		t.Fatalf("Delete of nothing: %+v, %v", res, err)
-	}
+		defer remote.Close()
+		if res, err = remote.ClearRange(ctx, replkv.Between("k10", "k22")); err != nil || res.Deleted != 12 {
+			t.Fatalf("ClearRange of a client: %+v, %v", res, err)
+		}
+		if res, err = db.ClearRange(ctx, replkv.Prefix("k")); err != nil || res.Deleted != 3 {
+			t.Fatalf("ClearRange: %+v, %v", res, err)
+		}
+		if res, err = db.Delete(ctx, "k00"); err != nil || res.Deleted != 0 {
+			t.Fatalf("Delete of nothing: %+v, %v", res, err)
+		}
+	})
 }
 
 // TestClosed checks that after Close, every call returns ErrClosed immediately, and Close can be
@@ -165,40 +168,44 @@ func TestClosed(t *testing.T) {
 // names the unreachable members.
 func TestNoQuorum(t *testing.T) {
 	t.Parallel()
-	c := replkvtest.NewCluster(t, 3, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.RequestTimeout = 1500 * time.Millisecond }))
-	c.Crash(1)
-	c.Crash(2)
-	began := time.Now()
-	_, err := c.DB(0).Set(context.Background(), "k", nil)
-	if d := time.Since(began); d > 5*time.Second {
-		t.Errorf("Set without a quorum took %v", d)
-	}
-	if !errors.Is(err, replkv.ErrNoLeader) || !strings.Contains(err.Error(), "m1: ") || !strings.Contains(err.Error(), "m2: ") {
-		t.Errorf("Set without a quorum: %v", err)
-	}
-	if _, err := c.DB(0).Get(context.Background(), "k"); !errors.Is(err, replkv.ErrNoLeader) || replkv.OutcomeOf(err) != replkv.OutcomeNotDone {
-		t.Errorf("Get without a quorum: %v", err)
-	}
-	if _, err := c.DB(0).Get(context.Background(), "k", replkv.Local()); !errors.Is(err, replkv.ErrNotFound) {
-		t.Errorf("Local Get without a quorum: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := replkvtest.NewCluster(t, 3, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.RequestTimeout = 1500 * time.Millisecond }))
+		c.Crash(1)
+		c.Crash(2)
+		began := time.Now()
+		_, err := c.DB(0).Set(context.Background(), "k", nil)
+		if d := time.Since(began); d > 5*time.Second {
+			t.Errorf("Set without a quorum took %v", d)
+		}
+		if !errors.Is(err, replkv.ErrNoLeader) || !strings.Contains(err.Error(), "m1: ") || !strings.Contains(err.Error(), "m2: ") {
+			t.Errorf("Set without a quorum: %v", err)
+		}
+		if _, err := c.DB(0).Get(context.Background(), "k"); !errors.Is(err, replkv.ErrNoLeader) || replkv.OutcomeOf(err) != replkv.OutcomeNotDone {
+			t.Errorf("Get without a quorum: %v", err)
+		}
+		if _, err := c.DB(0).Get(context.Background(), "k", replkv.Local()); !errors.Is(err, replkv.ErrNotFound) {
+			t.Errorf("Local Get without a quorum: %v", err)
+		}
+	})
 }
 
 // TestExpiredWrite checks that if a write's ctx expires, the error matches ctx.Err(), and also
 // ErrOutcomeUnknown if the write was already part of a batch.
 func TestExpiredWrite(t *testing.T) {
-	c := replkvtest.NewCluster(t, 3)
-	lead := c.Leader()
-	c.Partition([]int{lead})
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	_, err := c.DB(lead).Set(ctx, "k", nil)
-	if !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("%v", err)
-	}
-	if replkv.OutcomeOf(err) != replkv.OutcomeUnknown || !errors.Is(err, replkv.ErrOutcomeUnknown) {
-		t.Errorf("outcome %v of %v", replkv.OutcomeOf(err), err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := replkvtest.NewCluster(t, 3)
+		lead := c.Leader()
+		c.Partition([]int{lead})
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		_, err := c.DB(lead).Set(ctx, "k", nil)
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("%v", err)
+		}
+		if replkv.OutcomeOf(err) != replkv.OutcomeUnknown || !errors.Is(err, replkv.ErrOutcomeUnknown) {
+			t.Errorf("outcome %v of %v", replkv.OutcomeOf(err), err)
+		}
+	})
 }
 
 func TestBadConfig(t *testing.T) {
@@ -379,26 +386,28 @@ func TestServers(t *testing.T) {
 // TestClearRangeLongKeys uses keys so long that a revision reaches the limit on deleted bytes
 // before it reaches MaxTxnOps.
 func TestClearRangeLongKeys(t *testing.T) {
-	db := replkvtest.Open(t)
-	long := strings.Repeat("k", 4000)
-	var wg sync.WaitGroup
-	const keys = 5000 // 20 MB; one revision may delete at most 16 MiB
-	for w := range 16 {
-		wg.Go(func() {
-			for i := w; i < keys; i += 16 {
-				if _, err := db.Set(t.Context(), fmt.Sprintf("%s%06d", long, i), nil); err != nil {
-					t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		long := strings.Repeat("k", 4000)
+		var wg sync.WaitGroup
+		const keys = 5000 // 20 MB; one revision may delete at most 16 MiB
+		for w := range 16 {
+			wg.Go(func() {
+				for i := w; i < keys; i += 16 {
+					if _, err := db.Set(t.Context(), fmt.Sprintf("%s%06d", long, i), nil); err != nil {
+						t.Error(err)
+					}
 				}
-			}
-		})
-	}
-	wg.Wait()
-	if _, err := db.DeleteRange(t.Context(), replkv.All()); !errors.Is(err, replkv.ErrTooLarge) {
-		t.Errorf("DeleteRange of too many bytes: %v", err)
-	}
-	if res, err := db.ClearRange(t.Context(), replkv.All()); err != nil || res.Deleted != keys {
-		t.Fatalf("ClearRange: %+v, %v", res, err)
-	}
+			})
+		}
+		wg.Wait()
+		if _, err := db.DeleteRange(t.Context(), replkv.All()); !errors.Is(err, replkv.ErrTooLarge) {
+			t.Errorf("DeleteRange of too many bytes: %v", err)
+		}
+		if res, err := db.ClearRange(t.Context(), replkv.All()); err != nil || res.Deleted != keys {
+			t.Fatalf("ClearRange: %+v, %v", res, err)
+		}
+	})
 }
 
 // spent is a context that is canceled as soon as over returns true.
@@ -417,21 +426,23 @@ func (s spent) Err() error {
 // TestClearRangeCanceled checks that a ClearRange that has deleted something never reports
 // OutcomeNotDone, even if that is the outcome of its last transaction.
 func TestClearRangeCanceled(t *testing.T) {
-	c := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxTxnOps = 1 }))
-	db, ctx := c.DB(0), t.Context()
-	for i := range 3 {
-		if _, err := db.Set(ctx, fmt.Sprint("k", i), nil); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		c := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxTxnOps = 1 }))
+		db, ctx := c.DB(0), t.Context()
+		for i := range 3 {
+			if _, err := db.Set(ctx, fmt.Sprint("k", i), nil); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	for deletions, want := range []replkv.Outcome{replkv.OutcomeNotDone, replkv.OutcomeUnknown} {
-		until := db.Status().Revision + replkv.Revision(deletions)
-		res, err := db.ClearRange(spent{context.Background(), func() bool { return db.Status().Revision >= until }}, replkv.All())
-		e, ok := errors.AsType[*replkv.Error](err)
-		if !ok || e.Op != "ClearRange" || e.Outcome != want || !errors.Is(err, context.Canceled) || res.Deleted != int64(deletions) {
-			t.Errorf("%+v, %v, outcome %v; want %d deleted and outcome %v", res, err, replkv.OutcomeOf(err), deletions, want)
+		for deletions, want := range []replkv.Outcome{replkv.OutcomeNotDone, replkv.OutcomeUnknown} {
+			until := db.Status().Revision + replkv.Revision(deletions)
+			res, err := db.ClearRange(spent{context.Background(), func() bool { return db.Status().Revision >= until }}, replkv.All())
+			e, ok := errors.AsType[*replkv.Error](err)
+			if !ok || e.Op != "ClearRange" || e.Outcome != want || !errors.Is(err, context.Canceled) || res.Deleted != int64(deletions) {
+				t.Errorf("%+v, %v, outcome %v; want %d deleted and outcome %v", res, err, replkv.OutcomeOf(err), deletions, want)
+			}
 		}
-	}
+	})
 }
 
 // TestFailedOpenClosesListener checks that Open closes Config.Listener whenever it fails.

@@ -6,10 +6,12 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/replkv/replkv/transport/memnet"
 )
 
 // openLonely opens one member of a three-member cluster. The other two are never started.
@@ -76,31 +78,27 @@ func TestAbandonedWritesFreeBudget(t *testing.T) {
 
 // TestCloseEndsWaits checks that Close ends a read that is waiting for a future revision.
 func TestCloseEndsWaits(t *testing.T) {
-	db := openSingle(t, t.TempDir())
-	if err := db.Ready(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan error, 1)
-	go func() {
-		_, err := db.Get(t.Context(), "k", AtLeast(1000))
-		done <- err
-	}()
-	waiting := func() bool {
-		buf := make([]byte, 1<<20)
-		return strings.Contains(string(buf[:runtime.Stack(buf, true)]), "(*waitList).wait(")
-	}
-	for !waiting() {
-		<-time.After(time.Millisecond)
-	}
-	db.Close()
-	select {
-	case err := <-done:
-		if !errors.Is(err, ErrClosed) {
-			t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		db := openSingle(t, t.TempDir())
+		if err := db.Ready(t.Context()); err != nil {
+			t.Fatal(err)
 		}
-	case <-time.After(5 * time.Second):
-		t.Error("the reader is still waiting")
-	}
+		done := make(chan error, 1)
+		go func() {
+			_, err := db.Get(t.Context(), "k", AtLeast(1000))
+			done <- err
+		}()
+		synctest.Wait()
+		db.Close()
+		select {
+		case err := <-done:
+			if !errors.Is(err, ErrClosed) {
+				t.Error(err)
+			}
+		case <-time.After(5 * time.Second):
+			t.Error("the reader is still waiting")
+		}
+	})
 }
 
 // TestOpenClusterMemberWithoutAddr checks that a cluster member's directory cannot be opened
@@ -160,28 +158,22 @@ func TestReopenAfterHalt(t *testing.T) {
 // tokens reject each other, and that the error explains why.
 func TestPeersWithDifferentTokens(t *testing.T) {
 	t.Parallel()
-	var listeners []net.Listener
-	var table []Member
-	for _, id := range []string{"a", "b"} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		network, table := memnet.New(), []Member{{ID: "a", Addr: "a:1"}, {ID: "b", Addr: "b:1"}}
+		var dbs []*DB
+		for i, token := range []string{"staging", "production"} {
+			db, err := Open(onNetwork(t, network, Config{Dir: t.TempDir(), ID: table[i].ID, InitialCluster: table,
+				ClusterToken: token, RequestTimeout: 2500 * time.Millisecond}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer db.Close()
+			dbs = append(dbs, db)
 		}
-		listeners, table = append(listeners, l), append(table, Member{ID: id, Addr: l.Addr().String()})
-	}
-	var dbs []*DB
-	for i, token := range []string{"staging", "production"} {
-		db, err := Open(Config{Dir: t.TempDir(), ID: table[i].ID, Addr: table[i].Addr, Listener: listeners[i], InitialCluster: table,
-			ClusterToken: token, InsecurePeers: true, RequestTimeout: 2500 * time.Millisecond})
-		if err != nil {
-			t.Fatal(err)
+		for _, db := range dbs {
+			if _, err := db.Set(context.Background(), "k", nil); !errors.Is(err, ErrNoLeader) || !errors.Is(err, ErrWrongCluster) {
+				t.Errorf("%s: %v", db.cfg.ID, err)
+			}
 		}
-		defer db.Close()
-		dbs = append(dbs, db)
-	}
-	for _, db := range dbs {
-		if _, err := db.Set(context.Background(), "k", nil); !errors.Is(err, ErrNoLeader) || !errors.Is(err, ErrWrongCluster) {
-			t.Errorf("%s: %v", db.cfg.ID, err)
-		}
-	}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
@@ -24,7 +25,6 @@ type quotas struct {
 	t       *testing.T
 	value   []byte // incompressible
 	n       int    // keys written
-	passed  int    // calls that should have been refused but succeeded, and were retried
 	changes atomic.Int64
 }
 
@@ -57,7 +57,7 @@ func (q *quotas) put(to kv.KV) error {
 // between two measurements.
 func (q *quotas) fill(to kv.KV) {
 	q.t.Helper()
-	for end := time.Now().Add(time.Minute); ; {
+	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		err := q.put(to)
 		if errors.Is(err, replkv.ErrQuota) {
 			break
@@ -87,16 +87,10 @@ func (q *quotas) until(what string, ok func() bool) {
 	}
 }
 
-// refused checks that a call is refused because of the quota. It retries a call that succeeds,
-// because on a very slow machine a follower may not hear from the leader for seconds.
+// refused checks that a call is refused because of the quota.
 func (q *quotas) refused(what string, call func() error) {
 	q.t.Helper()
 	err := call()
-	for tries := 0; err == nil && tries < 3; tries++ {
-		q.passed++
-		q.allExceeded(true)
-		err = call()
-	}
 	if !errors.Is(err, replkv.ErrQuota) || replkv.OutcomeOf(err) != replkv.OutcomeNotDone {
 		q.t.Errorf("%s: %v, outcome %v", what, err, replkv.OutcomeOf(err))
 	}
@@ -119,97 +113,99 @@ func (q *quotas) allExceeded(want bool) {
 // state grow, both its own and its clients', but nothing else. This must hold even after a change
 // of leader. It also checks that writes work again once enough has been deleted and compacted.
 func TestQuota(t *testing.T) {
-	ctx := t.Context()
-	q := newQuotas(t)
-	_, addrs := fronts(t, q.Cluster)
-	var stores []kv.KV
-	var lessors []kv.Lessor
-	for i := range q.Len() {
-		cl, err := client.Dial(client.Config{Endpoints: addrs[i : i+1], Insecure: true})
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		q := newQuotas(t)
+		servers := fronts(t, q.Cluster)
+		var stores []kv.KV
+		var lessors []kv.Lessor
+		for i := range q.Len() {
+			cl, err := client.Dial(through(servers[i]))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer cl.Close()
+			stores, lessors = append(stores, q.DB(i), cl), append(lessors, q.DB(i), cl)
+		}
+		lease, err := q.DB(0).Grant(ctx, time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer cl.Close()
-		stores, lessors = append(stores, q.DB(i), cl), append(lessors, q.DB(i), cl)
-	}
-	lease, err := q.DB(0).Grant(ctx, time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := range 8 {
-		if _, err := q.DB(0).Set(ctx, fmt.Sprintf("small/%d", i), nil); err != nil {
+		for i := range 8 {
+			if _, err := q.DB(0).Set(ctx, fmt.Sprintf("small/%d", i), nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		q.fill(stores[2*((q.Leader()+1)%3)]) // a follower
+		q.allExceeded(true)
+
+		before, err := q.DB(0).Revision(ctx)
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	q.fill(stores[2*((q.Leader()+1)%3)]) // a follower
-	q.allExceeded(true)
-
-	before, err := q.DB(0).Revision(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	grow := func() {
-		t.Helper()
+		grow := func() {
+			t.Helper()
+			for i, s := range stores {
+				q.refused(fmt.Sprintf("Set %d", i), func() error { return q.put(s) })
+				q.refused(fmt.Sprintf("Txn %d", i), func() error {
+					_, err := s.Txn(ctx, kv.Txn{If: []kv.Compare{kv.Exists("small/0")}, Then: []kv.Op{kv.DeleteOp(kv.Key("nothing"))},
+						Else: []kv.Op{kv.TxnOp(kv.Txn{Then: []kv.Op{kv.SetOp("x", nil)}})}})
+					return err
+				})
+				q.refused(fmt.Sprintf("Update %d", i), func() error {
+					_, err := s.Update(ctx, func(tx *kv.Tx) error { return tx.Set("x", nil) })
+					return err
+				})
+				q.refused(fmt.Sprintf("Grant %d", i), func() error {
+					_, err := lessors[i].Grant(ctx, time.Hour)
+					return err
+				})
+			}
+		}
+		grow()
+		if after, err := q.DB(0).Revision(ctx); err != nil || after != before {
+			t.Errorf("the revision is %d after refused writes, it was %d before, %v", after, before, err)
+		}
 		for i, s := range stores {
-			q.refused(fmt.Sprintf("Set %d", i), func() error { return q.put(s) })
-			q.refused(fmt.Sprintf("Txn %d", i), func() error {
-				_, err := s.Txn(ctx, kv.Txn{If: []kv.Compare{kv.Exists("small/0")}, Then: []kv.Op{kv.DeleteOp(kv.Key("nothing"))},
-					Else: []kv.Op{kv.TxnOp(kv.Txn{Then: []kv.Op{kv.SetOp("x", nil)}})}})
-				return err
-			})
-			q.refused(fmt.Sprintf("Update %d", i), func() error {
-				_, err := s.Update(ctx, func(tx *kv.Tx) error { return tx.Set("x", nil) })
-				return err
-			})
-			q.refused(fmt.Sprintf("Grant %d", i), func() error {
-				_, err := lessors[i].Grant(ctx, time.Hour)
-				return err
-			})
+			res, err := s.Txn(ctx, kv.Txn{If: []kv.Compare{kv.Exists(fmt.Sprintf("small/%d", i))}, Then: []kv.Op{kv.DeleteOp(kv.Key(fmt.Sprintf("small/%d", i)))}})
+			if err != nil || !res.Succeeded {
+				t.Errorf("a Txn that deletes, %d: %+v, %v", i, res, err)
+			}
+			if _, err := s.Update(ctx, func(tx *kv.Tx) error { return tx.Delete("small/7") }); err != nil {
+				t.Errorf("an Update that deletes, %d: %v", i, err)
+			}
+			if res, err := s.Delete(ctx, fmt.Sprintf("fill/%05d", i+1)); err != nil || res.Deleted != 1 {
+				t.Errorf("Delete %d: %+v, %v", i, res, err)
+			}
+			if _, err := lessors[i].KeepAliveOnce(ctx, lease); err != nil {
+				t.Errorf("KeepAliveOnce %d: %v", i, err)
+			}
+			if _, err := s.Get(ctx, "small/6"); err != nil {
+				t.Errorf("Get %d: %v", i, err)
+			}
 		}
-	}
-	grow()
-	if after, err := q.DB(0).Revision(ctx); err != nil || after != before && q.passed == 0 {
-		t.Errorf("the revision is %d after refused writes, it was %d before, %v", after, before, err)
-	}
-	for i, s := range stores {
-		res, err := s.Txn(ctx, kv.Txn{If: []kv.Compare{kv.Exists(fmt.Sprintf("small/%d", i))}, Then: []kv.Op{kv.DeleteOp(kv.Key(fmt.Sprintf("small/%d", i)))}})
-		if err != nil || !res.Succeeded {
-			t.Errorf("a Txn that deletes, %d: %+v, %v", i, res, err)
+		if err := lessors[1].Revoke(ctx, lease); err != nil {
+			t.Errorf("Revoke: %v", err)
 		}
-		if _, err := s.Update(ctx, func(tx *kv.Tx) error { return tx.Delete("small/7") }); err != nil {
-			t.Errorf("an Update that deletes, %d: %v", i, err)
-		}
-		if res, err := s.Delete(ctx, fmt.Sprintf("fill/%05d", i+1)); err != nil || res.Deleted != 1 {
-			t.Errorf("Delete %d: %+v, %v", i, res, err)
-		}
-		if _, err := lessors[i].KeepAliveOnce(ctx, lease); err != nil {
-			t.Errorf("KeepAliveOnce %d: %v", i, err)
-		}
-		if _, err := s.Get(ctx, "small/6"); err != nil {
-			t.Errorf("Get %d: %v", i, err)
-		}
-	}
-	if err := lessors[1].Revoke(ctx, lease); err != nil {
-		t.Errorf("Revoke: %v", err)
-	}
 
-	old := q.Leader()
-	if err := q.DB(old).TransferLeadership(ctx, ""); err != nil {
-		t.Fatal(err)
-	}
-	q.until("another leader", func() bool { return q.Leader() != old })
-	q.fill(stores[2*q.Leader()]) // the new leader's state may be smaller
-	q.allExceeded(true)
-	grow()
-
-	q.empty(stores[1])
-	q.allExceeded(false)
-	for i, s := range stores {
-		if err := q.put(s); err != nil {
-			t.Errorf("Set %d, when there is room again: %v", i, err)
+		old := q.Leader()
+		if err := q.DB(old).TransferLeadership(ctx, ""); err != nil {
+			t.Fatal(err)
 		}
-	}
-	q.until("three members to report that the quota is exceeded, and that it no longer is", func() bool { return q.changes.Load() >= 6 })
+		q.until("another leader", func() bool { return q.Leader() != old })
+		q.fill(stores[2*q.Leader()]) // the new leader's state may be smaller
+		q.allExceeded(true)
+		grow()
+
+		q.empty(stores[1])
+		q.allExceeded(false)
+		for i, s := range stores {
+			if err := q.put(s); err != nil {
+				t.Errorf("Set %d, when there is room again: %v", i, err)
+			}
+		}
+		q.until("three members to report that the quota is exceeded, and that it no longer is", func() bool { return q.changes.Load() >= 6 })
+	})
 }
 
 // empty deletes what fill has written, including its history.
@@ -228,19 +224,21 @@ func (q *quotas) empty(by kv.KV) {
 // because it no longer knows whether the quota is exceeded.
 func TestQuotaWithoutLeader(t *testing.T) {
 	t.Parallel()
-	q := newQuotas(t)
-	lead := q.Leader()
-	q.fill(q.DB(lead))
-	q.allExceeded(true)
-	cut := (q.Leader() + 1) % 3
-	q.Partition([]int{(cut + 1) % 3, (cut + 2) % 3})
-	q.until("the follower to forget that the quota is exceeded", func() bool { return !q.DB(cut).Status().QuotaExceeded })
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	_, err := q.DB(cut).Set(ctx, "k", nil)
-	if errors.Is(err, replkv.ErrQuota) || !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Set without a leader: %v", err)
-	}
-	q.Heal()
-	q.allExceeded(true)
+	synctest.Test(t, func(t *testing.T) {
+		q := newQuotas(t)
+		lead := q.Leader()
+		q.fill(q.DB(lead))
+		q.allExceeded(true)
+		cut := (q.Leader() + 1) % 3
+		q.Partition([]int{(cut + 1) % 3, (cut + 2) % 3})
+		q.until("the follower to forget that the quota is exceeded", func() bool { return !q.DB(cut).Status().QuotaExceeded })
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		_, err := q.DB(cut).Set(ctx, "k", nil)
+		if errors.Is(err, replkv.ErrQuota) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Set without a leader: %v", err)
+		}
+		q.Heal()
+		q.allExceeded(true)
+	})
 }

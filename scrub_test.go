@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -239,34 +240,34 @@ func TestScrubAfterClose(t *testing.T) {
 
 // TestSingleStoreServesWhatVerifies lets a write meet damage. The other keys must stay readable, also after a restart.
 func TestSingleStoreServesWhatVerifies(t *testing.T) {
-	s := newScrubbed(t)
-	s.cfg.RequestTimeout = 200 * time.Millisecond
-	s.Close()
-	s.flip(s.largest("state/db-*/*.blob"), 100_000)
-	s.open()
-	for i := 0; i < 100 && s.Status().Repair.Refusal == nil; i++ {
-		if _, err := s.Txn(t.Context(), Txn{If: []Compare{ValueIs(fmt.Sprint("key", i), nil)}, Then: []Op{SetOp("never", nil)}}); err != nil && OutcomeOf(err) != OutcomeUnknown {
-			t.Fatal(err)
-		}
-	}
-	patient, cancel := context.WithTimeout(t.Context(), time.Minute) // RequestTimeout is too short for a busy machine
-	defer cancel()
-	for range 2 {
-		until(t, "the store has not halted", func() bool { return s.Status().Health.Cause == CauseDamage && s.Status().Health.State == Unavailable })
-		if _, err := s.Set(patient, "k", nil); !errors.Is(err, ErrCorrupt) || OutcomeOf(err) != OutcomeNotDone {
-			t.Errorf("Set: %v", err)
-		}
-		read := 0
-		for i := range 100 {
-			if _, err := s.Get(patient, fmt.Sprint("key", i)); err == nil {
-				read++
-			} else if !errors.Is(err, ErrCorrupt) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScrubbed(t)
+		s.cfg.RequestTimeout = 200 * time.Millisecond
+		s.Close()
+		s.flip(s.largest("state/db-*/*.blob"), 100_000)
+		s.open()
+		for i := 0; i < 100 && s.Status().Repair.Refusal == nil; i++ {
+			if _, err := s.Txn(t.Context(), Txn{If: []Compare{ValueIs(fmt.Sprint("key", i), nil)}, Then: []Op{SetOp("never", nil)}}); err != nil && OutcomeOf(err) != OutcomeUnknown {
 				t.Fatal(err)
 			}
 		}
-		if read < 90 || read == 100 || s.Err() != nil {
-			t.Errorf("%d of 100 keys can be read; the store has stopped with %v", read, s.Err())
+		for range 2 {
+			until(t, "the store has not halted", func() bool { return s.Status().Health.Cause == CauseDamage && s.Status().Health.State == Unavailable })
+			if _, err := s.Set(t.Context(), "k", nil); !errors.Is(err, ErrCorrupt) || OutcomeOf(err) != OutcomeNotDone {
+				t.Errorf("Set: %v", err)
+			}
+			read := 0
+			for i := range 100 {
+				if _, err := s.Get(t.Context(), fmt.Sprint("key", i)); err == nil {
+					read++
+				} else if !errors.Is(err, ErrCorrupt) {
+					t.Fatal(err)
+				}
+			}
+			if read < 90 || read == 100 || s.Err() != nil {
+				t.Errorf("%d of 100 keys can be read; the store has stopped with %v", read, s.Err())
+			}
+			s.open()
 		}
-		s.open()
-	}
+	})
 }

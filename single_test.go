@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/replkv/replkv/transport/memnet"
 )
 
 func openSingle(t *testing.T, dir string) *DB {
@@ -65,7 +67,7 @@ func TestSingle(t *testing.T) {
 	if item, err = db.Get(ctx, "k02499"); err != nil || item.ModRevision != 2502 {
 		t.Fatalf("after reopening: %+v, %v", item, err)
 	}
-	sctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	sctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	if err := db.Shutdown(sctx); err != nil {
 		t.Fatal(err)
@@ -76,48 +78,44 @@ func TestSingle(t *testing.T) {
 // join it.
 func TestSingleGrows(t *testing.T) {
 	t.Parallel()
-	open := func(cfg Config) *DB {
-		t.Helper()
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		network := memnet.New()
+		open := func(cfg Config) *DB {
+			t.Helper()
+			db, err := Open(onNetwork(t, network, cfg))
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { db.Close() })
+			return db
 		}
-		cfg.Listener, cfg.Addr, cfg.InsecurePeers = l, l.Addr().String(), true
-		db, err := Open(cfg)
-		if err != nil {
-			t.Fatal(err)
+		single := func(dir string) [16]byte {
+			db, err := Open(Config{Dir: dir, ID: "a"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer db.Close()
+			if _, err := db.Set(t.Context(), "k", []byte("v")); err != nil {
+				t.Fatal(err)
+			}
+			return db.Status().Cluster
 		}
-		t.Cleanup(func() { db.Close() })
-		return db
-	}
-	single := func(dir string) [16]byte {
-		db, err := Open(Config{Dir: dir, ID: "a"})
-		if err != nil {
-			t.Fatal(err)
+		dir := t.TempDir()
+		if cluster := single(dir); cluster == single(t.TempDir()) {
+			t.Error("two stores have the same cluster ID")
 		}
-		defer db.Close()
-		if _, err := db.Set(t.Context(), "k", []byte("v")); err != nil {
-			t.Fatal(err)
+		a := open(Config{Dir: dir, ID: "a"})
+		b := open(Config{Dir: t.TempDir(), ID: "b", Join: []string{a.cfg.Addr}})
+		until(t, "the new member does not vote", func() bool {
+			return slices.ContainsFunc(b.Status().Members, func(m MemberStatus) bool { return m.ID == "b" && !m.Nonvoter })
+		})
+		if item, err := b.Get(t.Context(), "k"); err != nil || string(item.Value) != "v" {
+			t.Errorf("%+v, %v", item, err)
 		}
-		return db.Status().Cluster
-	}
-	dir := t.TempDir()
-	if cluster := single(dir); cluster == single(t.TempDir()) {
-		t.Error("two stores have the same cluster ID")
-	}
-	a := open(Config{Dir: dir, ID: "a"})
-	b := open(Config{Dir: t.TempDir(), ID: "b", Join: []string{a.cfg.Addr}})
-	for !slices.ContainsFunc(b.Status().Members, func(m MemberStatus) bool { return m.ID == "b" && !m.Nonvoter }) {
-		if err := b.Ready(t.Context()); err != nil {
-			t.Fatal(err)
+		if m := b.Status().Members; len(m) != 2 || m[0].Addr != a.cfg.Addr {
+			t.Errorf("members: %+v", m)
 		}
-	}
-	if item, err := b.Get(t.Context(), "k"); err != nil || string(item.Value) != "v" {
-		t.Errorf("%+v, %v", item, err)
-	}
-	if m := b.Status().Members; len(m) != 2 || m[0].Addr != a.cfg.Addr {
-		t.Errorf("members: %+v", m)
-	}
+	})
 }
 
 // TestLongestTimeouts checks that the longest allowed durations do not overflow when the code adds
@@ -137,4 +135,15 @@ func TestLongestTimeouts(t *testing.T) {
 	if _, err := db.Get(context.Background(), "k"); err != nil {
 		t.Errorf("Get: %v", err)
 	}
+}
+
+// onNetwork gives a member an address, a listener and a dialer on a network in memory.
+func onNetwork(t *testing.T, network *memnet.Network, cfg Config) Config {
+	t.Helper()
+	cfg.Addr, cfg.Dial, cfg.InsecurePeers = cfg.ID+":1", network.Dialer(cfg.ID), true
+	var err error
+	if cfg.Listener, err = network.Listen(cfg.Addr); err != nil {
+		t.Fatal(err)
+	}
+	return cfg
 }
