@@ -121,12 +121,13 @@ func (e *events) quota(x QuotaEvent) {
 
 // observer passes on what the consensus node sees.
 type observer struct {
-	group  *membership.Group
-	leases *lease.Leases
-	feeds  *feed.Feeds
-	events *events
-	counts *counts
-	log    *slog.Logger
+	group   *membership.Group
+	leases  *lease.Leases
+	feeds   *feed.Feeds
+	events  *events
+	counts  *counts
+	log     *slog.Logger
+	changed chan<- struct{} // see hook.Edges.Changed
 }
 
 func (o observer) Looked() {
@@ -141,6 +142,7 @@ func (o observer) Elected(e consensus.Election, again bool) {
 		o.log.Info("new leader", "leader", e.LeaderID, "term", e.Term, "why", e.Reason)
 	}
 	o.events.leader(Election(e))
+	wait.Wake(o.changed)
 }
 
 func (o observer) Matched(id string, matched, last uint64) {

@@ -212,6 +212,7 @@ func (f *fsm) published() {
 	f.leases.Update()
 	f.node.Applied(f.dir.State.State())
 	f.watches.Published()
+	wait.Wake(f.cfg.edges().Changed)
 }
 
 // configured puts a new membership into effect.

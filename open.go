@@ -105,7 +105,7 @@ func (db *DB) open() (err error) {
 		undo = append(undo, db.listener.Close)
 	}
 	db.parts()
-	if err = db.node.Start(db.fsm, db.group, observer{db.group, db.leases, &db.fsm.feeds, db.events, &db.counts, db.log}); err != nil {
+	if err = db.node.Start(db.fsm, db.group, observer{db.group, db.leases, &db.fsm.feeds, db.events, &db.counts, db.log, db.cfg.edges().Changed}); err != nil {
 		return err
 	}
 	db.countInsecure(1)

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
@@ -22,12 +23,20 @@ type Cluster struct {
 	in     *cluster.Cluster
 	wrap   func(i int, fs disk.FS) disk.FS // wraps a member's disk, to inject faults
 	config func(i int, cfg *replkv.Config)
+
+	electionTimeout time.Duration
 }
 
 type Option func(*Cluster)
 
 func WithConfig(change func(i int, cfg *replkv.Config)) Option {
 	return func(c *Cluster) { c.config = change }
+}
+
+// patient sets the election timeout. Heartbeats take most of the CPU time of an idle cluster, so a test that lets much
+// time pass is cheaper with a long one.
+func patient(electionTimeout time.Duration) Option {
+	return func(c *Cluster) { c.electionTimeout = electionTimeout }
 }
 
 // NewCluster is like replkvtest.NewCluster.
@@ -42,11 +51,12 @@ func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 
 // assemble creates a cluster whose members are all down.
 func assemble(t testing.TB, n int, opts ...Option) *Cluster {
-	c := &Cluster{t: t, in: cluster.New(n)}
+	c := &Cluster{t: t, in: cluster.New(n), electionTimeout: electionTimeout}
 	for _, o := range opts {
 		o(c)
 	}
 	c.in.Config = func(i int, cfg *replkv.Config) {
+		cfg.ElectionTimeout = c.electionTimeout
 		if c.config != nil {
 			c.config(i, cfg)
 		}
@@ -60,15 +70,25 @@ func assemble(t testing.TB, n int, opts ...Option) *Cluster {
 	return c
 }
 
-// wait polls until ok returns true. If it gives up, it says where each member stands.
+// wait waits until ok returns true. If it gives up, it says where each member stands.
 func (c *Cluster) wait(what string, ok func() bool) {
 	c.t.Helper()
-	if err := cluster.Poll(c.in.Timeout(), ok); err != nil {
+	if err := c.in.Await(c.in.Timeout(), ok); err != nil {
 		for _, i := range c.in.Up() {
 			s := c.in.DB(i).Status()
 			c.t.Logf("member %d: %s in term %d, log %d to %d, applied %d, %d snapshots installed", i, s.Role, s.Term,
 				hook.Inspect(c.in.DB(i)).FirstIndex(), s.LastLogIndex, s.AppliedIndex, c.snapshotsInstalled(i))
 		}
 		c.t.Fatalf("waiting for %s: %v", what, err)
+	}
+}
+
+// watch is like wait, but checks every 5 ms. It is for states that pass quickly, and for measurements.
+func (c *Cluster) watch(what string, ok func() bool) {
+	c.t.Helper()
+	for end := time.Now().Add(c.in.Timeout()); !ok(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(end) {
+			c.t.Fatalf("waiting for %s: timed out", what)
+		}
 	}
 }

@@ -23,8 +23,12 @@ type Edges struct {
 	// SmallPieces makes the state start a new segment after a few changes instead of 64,000, and the
 	// raft log start a new file after 16 KiB. This lets short tests cover all of the code.
 	SmallPieces bool
+	// SegmentBytes is the size at which the raft log starts a new file, unless SmallPieces is set. 0 means the default.
+	SegmentBytes int64
 	// Format1 makes the member appear to the others as a release of format 1, and found clusters as one.
 	Format1 bool
+	// Changed is signaled without blocking when the state has changed, and after each election.
+	Changed chan<- struct{}
 }
 
 // Slot holds the Edges in a replkv.Config, which embeds it.
@@ -69,6 +73,14 @@ type Insides struct {
 	Knows func(other bridge.DB) bool
 	// Founding reports whether the cluster is new and has yet to raise its format by itself.
 	Founding func() bool
+	// Promotes reports whether a member is a non-voter that is meant to become a voter.
+	Promotes func(id string) bool
+	// Pins reports whether this member keeps its log for a follower that has been sent a snapshot.
+	Pins func(id string) bool
+	// Busy describes background work that is in progress or has been asked for, or returns "" if there is none.
+	Busy func() string
+	// Snapshot makes a snapshot due. The next one is due after another Config.SnapshotLogBytes.
+	Snapshot func()
 	// Installed returns the number of snapshots installed since Open.
 	Installed func() int
 	// FirstIndex returns the index of the oldest entry in the log.

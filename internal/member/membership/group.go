@@ -10,10 +10,12 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
@@ -63,7 +65,7 @@ type Group struct {
 // New returns a Group and decides whether the member may vote from the start.
 func New(cfg Config) *Group {
 	g := &Group{cfg: cfg, peers: peerTable{log: cfg.Logger}}
-	g.eligibility = eligibility{g: g, dirty: make(chan struct{}, 1)}
+	g.eligibility = eligibility{g: g, flush: wait.NewChore()}
 	g.members = newMembers(g)
 	g.eligibility.begin()
 	return g
@@ -81,6 +83,14 @@ func (g *Group) Run() {
 
 // Table returns the members according to this member's applied state.
 func (g *Group) Table() (kv.Membership, error) {
+	// A leader asks several times per election timeout, and decoding is slow.
+	if known := g.table.Load(); known != nil && known.Index == g.cfg.Dir.State.State().ConfigIndex {
+		return kv.Membership{Index: known.Index, Members: slices.Clone(known.Members)}, nil
+	}
+	return g.decodeTable()
+}
+
+func (g *Group) decodeTable() (kv.Membership, error) {
 	data, index := g.cfg.Dir.State.Config()
 	out := kv.Membership{Index: index}
 	if index == 0 {
@@ -93,11 +103,11 @@ func (g *Group) Table() (kv.Membership, error) {
 
 // Configured must be called whenever the configuration has changed. It returns the members.
 func (g *Group) Configured() (kv.Membership, error) {
-	table, err := g.Table()
+	table, err := g.decodeTable()
 	if err != nil {
 		return table, err
 	}
-	old := g.table.Swap(&table)
+	old := g.table.Swap(&kv.Membership{Index: table.Index, Members: slices.Clone(table.Members)})
 	g.peers.keep(table.Members, func(id string) bool {
 		if old == nil {
 			return false
@@ -114,6 +124,9 @@ func (g *Group) Applied() { g.eligibility.applied() }
 
 // Changed is called when the table of members in the state machine has changed.
 func (g *Group) Changed() { g.eligibility.changed() }
+
+// Flushing reports whether a change of the members has yet to be made durable.
+func (g *Group) Flushing() bool { return g.eligibility.flush.Pending() }
 
 // MayVote returns an error if this member must not vote yet.
 func (g *Group) MayVote() error { return g.eligibility.mayVote() }

@@ -19,14 +19,14 @@ type Disk interface{ DiskFull() bool }
 type Log struct {
 	limit int64
 	disk  Disk
-	bytes atomic.Int64  // since the last snapshot
-	due   chan struct{} // capacity 1
+	bytes atomic.Int64 // since the last snapshot
+	due   *wait.Chore
 }
 
 // NewLog returns a Log with the limit replkv.Config.SnapshotLogBytes. It begins with the size of the entries that
 // exist, so that a member that restarts often still truncates its log.
 func NewLog(limit, existing int64, disk Disk) *Log {
-	l := &Log{limit: limit, disk: disk, due: make(chan struct{}, 1)}
+	l := &Log{limit: limit, disk: disk, due: wait.NewChore()}
 	l.bytes.Store(existing)
 	return l
 }
@@ -38,21 +38,22 @@ func (l *Log) Grown(bytes int) {
 		limit = min(limit, scarceLogBytes)
 	}
 	if l.bytes.Add(int64(bytes)) >= limit {
-		wait.Wake(l.due)
+		l.Ask()
 	}
 }
 
+// Ask makes a snapshot due.
+func (l *Log) Ask() { l.due.Ask() }
+
+// Busy reports whether a snapshot is due or being taken.
+func (l *Log) Busy() bool { return l.due.Pending() }
+
 // Run calls snapshot whenever one is due, until ctx is done. It repeats a call that fails.
 func (l *Log) Run(ctx context.Context, board *failing.Board, snapshot func() error) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-l.due:
-		}
+	l.due.Run(ctx, func() {
 		board.Retry(ctx, "snapshot failed", func() error {
 			l.bytes.Store(0)
 			return snapshot()
 		})
-	}
+	})
 }
