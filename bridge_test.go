@@ -17,6 +17,7 @@ import (
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -79,6 +80,7 @@ func wantSeed(t *testing.T, db *replkv.DB, leased bool) {
 
 // TestSeededCluster uses a cluster that was imported from etcd in all the ways that copy or rewrite its state.
 func TestSeededCluster(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		check := func(err error) {
 			t.Helper()

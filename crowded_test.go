@@ -9,6 +9,7 @@ import (
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -17,6 +18,7 @@ import (
 // on the leader, on a follower that forwards them, and through a remote client, and checks that
 // each is applied exactly once.
 func TestConcurrentLargeResults(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := replkvtest.NewCluster(t, 3)
@@ -63,6 +65,7 @@ func TestConcurrentLargeResults(t *testing.T) {
 // TestCrowdedBatches checks that clients do not affect each other when their batches share a log
 // entry.
 func TestCrowdedBatches(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.Open(t)
 		f := &front{}

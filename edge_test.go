@@ -17,6 +17,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -386,6 +387,7 @@ func TestServers(t *testing.T) {
 // TestClearRangeLongKeys uses keys so long that a revision reaches the limit on deleted bytes
 // before it reaches MaxTxnOps.
 func TestClearRangeLongKeys(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.Open(t)
 		long := strings.Repeat("k", 4000)

@@ -8,12 +8,14 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
 // TestTornGenesis checks that if a member crashes at any step of its first start, the next start
 // completes the remaining steps.
 func TestTornGenesis(t *testing.T) {
+	sweep.Heavy(t)
 	torn := errors.New("torn")
 	for _, point := range []string{"genesis-term", "genesis-entry", "genesis-done"} {
 		for seed := range uint64(8) {

@@ -20,6 +20,7 @@ import (
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -27,6 +28,7 @@ import (
 // ErrClosed to every remote caller, including those whose calls are in progress. It must not return
 // the disk error, because package client switches to another member only after ErrClosed.
 func TestHaltDuringRemoteCalls(t *testing.T) {
+	sweep.Heavy(t)
 	for _, who := range []string{"leader", "follower"} {
 		t.Run(who, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { stopsUnderRemoteCalls(t, who == "leader") })

@@ -12,6 +12,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -113,6 +114,7 @@ func (q *quotas) allExceeded(want bool) {
 // state grow, both its own and its clients', but nothing else. This must hold even after a change
 // of leader. It also checks that writes work again once enough has been deleted and compacted.
 func TestQuota(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		q := newQuotas(t)
@@ -223,6 +225,7 @@ func (q *quotas) empty(by kv.KV) {
 // TestQuotaWithoutLeader checks that a follower that has lost its leader stops returning ErrQuota,
 // because it no longer knows whether the quota is exceeded.
 func TestQuotaWithoutLeader(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		q := newQuotas(t)

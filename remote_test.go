@@ -21,6 +21,7 @@ import (
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/transport/memnet"
@@ -79,6 +80,7 @@ func through(fronts ...*front) client.Config {
 // TestRemoteWritesExactlyOnce stops leaders while a client is waiting for their responses, and
 // checks that every successful write was applied exactly once.
 func TestRemoteWritesExactlyOnce(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := replkvtest.NewCluster(t, 3)
 		for i := range 3 { // so that writes take time, and some are in progress at any moment
@@ -259,6 +261,7 @@ func TestSameBatchToAllMembers(t *testing.T) {
 // TestSessionFlood checks that when all sessions are in use, an additional client is refused, while
 // clients with active sessions can continue.
 func TestSessionFlood(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		if testing.Short() {
 			t.Skip("opens 10,000 sessions")

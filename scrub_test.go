@@ -16,6 +16,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // scrubbed is a single store with values that do not compress.
@@ -115,6 +117,7 @@ func (s *scrubbed) wantDamaged(name string) {
 
 // TestScrubFindsFlips changes seeded bytes in the first half of each kind of file, which consists of blocks.
 func TestScrubFindsFlips(t *testing.T) {
+	sweep.Heavy(t)
 	s, random := newScrubbed(t), rand.New(rand.NewPCG(1, 2))
 	for _, pattern := range []string{"state/db-*/*.blob", "state/db-*/*.sst"} {
 		name := s.largest(pattern)
@@ -210,6 +213,7 @@ func TestSingleStoreRepairsItself(t *testing.T) {
 
 // TestScrubDuringCompactions checks that files that are being written or deleted do not count as damage.
 func TestScrubDuringCompactions(t *testing.T) {
+	sweep.Heavy(t)
 	s := newScrubbed(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/transport/memnet"
 )
 
@@ -28,6 +29,7 @@ func openSingle(t *testing.T, dir string) *DB {
 }
 
 func TestSingle(t *testing.T) {
+	sweep.Heavy(t)
 	dir := t.TempDir()
 	ctx := context.Background()
 	db := openSingle(t, dir)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -97,6 +98,7 @@ func TestRunNoticesLostLease(t *testing.T) {
 // TestRunWhileMemberIsStopped checks that Run does not give up if a client's only member has stopped,
 // because it may start again.
 func TestRunWhileMemberIsStopped(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.Open(t)

@@ -23,12 +23,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/replkv/replkv/etcd"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
 // TestUsersLikeEtcd makes random changes to users and roles in both a real etcd and a store, and
 // reads and writes as these users. Both servers must return the same responses.
 func TestUsersLikeEtcd(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	theirs := newUserClient(t, startEtcd(t, t.TempDir()))
 	ours := newUserClient(t, serve(t, replkvtest.Open(t), etcd.Options{BcryptCost: bcrypt.MinCost}))

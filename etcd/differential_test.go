@@ -28,6 +28,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -51,6 +52,7 @@ func startEtcd(t testing.TB, dir string) string {
 // TestLikeEtcd sends the same random requests to a real etcd and to a store, and compares the
 // responses.
 func TestLikeEtcd(t *testing.T) {
+	sweep.Heavy(t)
 	t.Run("one member", func(t *testing.T) {
 		t.Parallel()
 		likeEtcd(t, replkvtest.Open(t), func() {}, 2500, 0, 1)

@@ -19,11 +19,13 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
 // TestLargeReadsLikeEtcd compares transactions that read more than a log entry may return.
 func TestLargeReadsLikeEtcd(t *testing.T) {
+	sweep.Heavy(t)
 	c, ctx := replkvtest.NewCluster(t, 2), within(t, 2*time.Minute)
 	theirs := connect(t, startEtcd(t, t.TempDir()))
 	ours := connect(t, serve(t, c.DB(1-c.Leader()), etcd.Options{}))

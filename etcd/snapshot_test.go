@@ -19,6 +19,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 var etcdutl = snapshot.NewV3(zap.NewNop())
@@ -37,6 +38,7 @@ func readAll(ctx context.Context, t *testing.T, c *clientv3.Client) *clientv3.Ge
 
 // TestMoveData moves data from etcd to a store, and from there to another etcd.
 func TestMoveData(t *testing.T) {
+	sweep.Heavy(t)
 	ctx := within(t, 30*time.Second)
 	old := connect(t, startEtcd(t, t.TempDir()))
 	lease := must[*clientv3.LeaseGrantResponse](t)(old.Grant(ctx, 500)).ID

@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -86,6 +87,7 @@ func TestQuiesceSaysWhatIsBusy(t *testing.T) {
 
 // TestCrashIsNoShutdown checks that a member does not get to close its files when its network goes away.
 func TestCrashIsNoShutdown(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 1)
 		c.in.CrashTo(0, func(fs *disk.Mem) *disk.Mem {

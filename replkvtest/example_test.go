@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -25,6 +26,22 @@ func ExampleNewCluster_synctest() {
 			}
 			c.Restart(leader)
 		})
+	}
+}
+
+// A test that looks at a member's local state first waits for the cluster to come to rest.
+func ExampleCluster_Quiesce() {
+	_ = func(t *testing.T) { // func TestFollower(t *testing.T)
+		c := replkvtest.NewCluster(t, 3)
+		c.Lead(0)
+		if _, err := c.DB(0).Set(t.Context(), "k", []byte("v")); err != nil {
+			t.Fatal(err)
+		}
+		c.Quiesce()
+		item, err := c.DB(2).Get(t.Context(), "k", replkv.Local()) // finds the key
+		if err != nil || string(item.Value) != "v" {
+			t.Fatal(item, err)
+		}
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -98,6 +99,7 @@ func TestQuietStoreFlushes(t *testing.T) {
 
 // TestDeletedKeysLeaveMemory passes many keys through a queue that is mostly empty.
 func TestDeletedKeysLeaveMemory(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := &life{loader: memLoader(t, Options{}), sizes: map[string]int{}}
@@ -144,6 +146,7 @@ func (l *life) wait(d time.Duration) {
 // TestGarbageLeavesTheDisk checks the size of the state after several kinds of writes. Each also runs without a
 // collector, followed by a restart, so that the store finds garbage that it has not seen arise.
 func TestGarbageLeavesTheDisk(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	const document = 128 << 10
 	for name, write := range map[string]func(l *life, round int){

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -185,6 +186,7 @@ func BenchmarkSweep(b *testing.B) {
 // TestHotKey checks that reading a key that was written a million times is as fast as reading a key
 // that was written once.
 func TestHotKey(t *testing.T) {
+	sweep.Heavy(t)
 	if testing.Short() {
 		t.Skip("a million writes")
 	}

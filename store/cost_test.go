@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/engine"
@@ -109,6 +110,7 @@ func costStays(t *testing.T, size int, measure func(t *testing.T, size int, reco
 
 // TestCostAfterDeletions uses ranges through which many keys have passed.
 func TestCostAfterDeletions(t *testing.T) {
+	sweep.Heavy(t)
 	patterns := map[string]func(i int) string{
 		"ascending":  func(i int) string { return fmt.Sprintf("q/%09d", i) },
 		"descending": func(i int) string { return fmt.Sprintf("q/%09d", 1e8-i) },
@@ -189,6 +191,7 @@ func useOldRange(t *testing.T, size int, key func(int) string, record func(strin
 
 // TestCostOfFirstScan checks that the janitor finds gaps before a reader has to.
 func TestCostOfFirstScan(t *testing.T) {
+	sweep.Heavy(t)
 	costStays(t, 5000, func(t *testing.T, size int, record func(string, int64)) {
 		l := memLoader(t, Options{})
 		l.each(0, size, func(i int) *command.Op { return setOp(string(benchKey(i)), "") })
@@ -234,6 +237,7 @@ func TestDeletedKeysCount(t *testing.T) {
 
 // TestCostOfNewKeys checks that new keys are rarely searched for on disk.
 func TestCostOfNewKeys(t *testing.T) {
+	sweep.Heavy(t)
 	costStays(t, 5000, func(t *testing.T, size int, record func(string, int64)) {
 		l := memLoader(t, Options{})
 		set := func(i int) *command.Op { return setOp(fmt.Sprintf("%016x", uint64(i)*0x9e3779b97f4a7c15), "") }
@@ -256,6 +260,7 @@ func TestCostOfNewKeys(t *testing.T) {
 
 // TestMemo checks that an intact memo spares Open the survey, and that any other is ignored.
 func TestMemo(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l, key := memLoader(t, Options{}), string(benchKey(50))
@@ -290,6 +295,7 @@ func TestMemo(t *testing.T) {
 
 // TestCostOfBusyKey reads a key that is changed after each read, as Update does.
 func TestCostOfBusyKey(t *testing.T) {
+	sweep.Heavy(t)
 	costStays(t, 300, func(t *testing.T, size int, record func(string, int64)) {
 		l := memLoader(t, Options{})
 		update := func(n int) {
@@ -316,6 +322,7 @@ func TestCostOfBusyKey(t *testing.T) {
 
 // TestCostOfCatchingUp lets many readers find their own changes behind unrelated ones.
 func TestCostOfCatchingUp(t *testing.T) {
+	sweep.Heavy(t)
 	costStays(t, 10, func(t *testing.T, readers int, record func(string, int64)) {
 		l := memLoader(t, Options{})
 		l.each(0, 10_000, func(i int) *command.Op { return setOp(fmt.Sprint("other/", i%1000), "") })
@@ -348,6 +355,7 @@ func changesOf(t *testing.T, s *Store, keys kv.Range, after kv.Revision, scanned
 
 // TestLargeValuesAreCached reads values of many sizes, while the memory keeps dropping others.
 func TestLargeValuesAreCached(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := memLoader(t, Options{CacheBytes: 32 << 20})
@@ -377,6 +385,7 @@ func TestLargeValuesAreCached(t *testing.T) {
 
 // TestQuietStoreShrinks deletes everything, and compacts once, not quite up to the newest revision.
 func TestQuietStoreShrinks(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	for _, restarts := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -410,6 +419,7 @@ func TestQuietStoreShrinks(t *testing.T) {
 
 // TestAscendingKeysCauseNoPressure writes tables that overlap only their neighbours.
 func TestAscendingKeysCauseNoPressure(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := memLoader(t, Options{})
@@ -431,6 +441,7 @@ func inboxKey(queue, item int) string {
 
 // TestCostOfManyQueues finds the head of each of many queues, with a small cache.
 func TestCostOfManyQueues(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const queues, passed = 600, 40

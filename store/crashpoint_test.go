@@ -288,10 +288,14 @@ func stride(n, most int) int {
 
 // TestCrashPoints checks that a crash after any disk operation leaves each store with a complete
 // state that includes everything that was durable. It also recovers each store from its files.
-func TestCrashPoints(t *testing.T) { pairs(t, nil, crashPoints()) }
+func TestCrashPoints(t *testing.T) {
+	sweep.Heavy(t)
+	pairs(t, nil, crashPoints())
+}
 
 // TestCrashPointsDetectSkippedSync checks that TestCrashPoints would notice a missing Sync.
 func TestCrashPointsDetectSkippedSync(t *testing.T) {
+	sweep.Heavy(t)
 	for name, lie := range map[string]func(faultfs.Op) bool{
 		"tables":    faultfs.Of(faultfs.Sync, ".sst"),
 		"manifest":  faultfs.Of(faultfs.Sync, "MANIFEST"),
@@ -310,6 +314,7 @@ func TestCrashPointsDetectSkippedSync(t *testing.T) {
 // operations. An exhaustive run tests every operation. OnFatal must be called at most once,
 // nothing may hang, and all data must still be there once the disk works again.
 func TestDiskErrorPoints(t *testing.T) {
+	sweep.Heavy(t)
 	h := newCrashHistory(t)
 	n := countPair(t, h)
 	by := stride(n, crashPoints()/2)

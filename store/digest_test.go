@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
 )
@@ -14,6 +15,7 @@ import (
 // TestCatchingUpBeyondTheCache lets readers take turns, as the watches of a loop do. They must read the
 // history once, although its digests do not fit into the cache.
 func TestCatchingUpBeyondTheCache(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	const keys, readers = 20_000, 40
 	key := func(i int) string { return fmt.Sprintf("%0100d", i) }

@@ -11,12 +11,14 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestSettleLeavesCPU checks that the janitor does not occupy a processor while it settles many
 // segments. All members do that at the same time, so writes would pause. A busy machine cannot make
 // this test fail, because the process then gets even less CPU time.
 func TestSettleLeavesCPU(t *testing.T) {
+	sweep.Heavy(t)
 	if testing.Short() {
 		t.Skip("writes 400,000 changes")
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -132,6 +133,7 @@ func TestOldRevisions(t *testing.T) {
 
 // TestReadsAreForgotten checks that memory stays bounded even if nothing is written.
 func TestReadsAreForgotten(t *testing.T) {
+	sweep.Heavy(t)
 	l := newLeaseLog(t)
 	const keys = 20_000
 	for i := 0; i < keys; {
@@ -160,6 +162,7 @@ func TestReadsAreForgotten(t *testing.T) {
 // TestRowsWait checks that the rows of changed keys are written after a delay, or once scans have spent
 // too long on them, and that a scan itself writes no rows outside its range.
 func TestRowsWait(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := memLoader(t, Options{})
 		x := l.s.eng.Load().index

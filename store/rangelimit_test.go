@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -43,6 +44,7 @@ func TestRoomForKeys(t *testing.T) {
 // TestRoomForResponses checks the limit on the responses in a batch. Operations for which there is
 // no room must succeed in later batches, with complete responses.
 func TestRoomForResponses(t *testing.T) {
+	sweep.Heavy(t)
 	l := newLeaseLog(t)
 	const keys, size = 12, 1 << 20
 	var ops []*command.Op

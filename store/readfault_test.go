@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -22,6 +23,7 @@ import (
 // return an error or have the same effects as without the failure. Otherwise, the member would
 // silently diverge from the others.
 func TestApplyReadFails(t *testing.T) {
+	sweep.Heavy(t)
 	mem := disk.NewMem()
 	l := newLeaseLogOn(t, mem)
 	const lease = 7

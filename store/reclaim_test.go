@@ -89,6 +89,7 @@ func reclaim(t *testing.T, s *Store, want int64) {
 // there are no further writes. It tests a store from which all keys were deleted, and one in which
 // every tenth key is left. The remaining keys must not change.
 func TestReclaim(t *testing.T) {
+	sweep.Heavy(t)
 	const keys, size = 160, 50_000
 	for name, c := range map[string]struct {
 		which func(k int) bool
@@ -120,6 +121,7 @@ func TestReclaim(t *testing.T) {
 // TestReclaimSkipsSmallGarbage checks that Reclaim does nothing if there is only a little garbage,
 // and that it returns an error if ctx is canceled or the store is closed.
 func TestReclaimSkipsSmallGarbage(t *testing.T) {
+	sweep.Heavy(t)
 	l := newLeaseLog(t)
 	fill(t, l, 100, 20_000)
 	remove(t, l, 100, func(k int) bool { return k < 4 })

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -70,6 +71,7 @@ func waitForPebble(t *testing.T, s *Store) {
 // TestResultsAreBounded simulates an attack that uses 60-byte requests. A client opens many
 // sessions, reads a large value repeatedly in each of them, and never acknowledges a result.
 func TestResultsAreBounded(t *testing.T) {
+	sweep.Heavy(t)
 	const sessions, reads = 300, 8 // 150 MB of results
 	const maxHeap, maxDisk = 16 << 20, sharedResultBytes + 8<<20
 	dir, o := t.TempDir(), Options{CacheBytes: 2 << 20, MemTableBytes: 1 << 20}

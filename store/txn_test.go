@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -165,6 +166,7 @@ func TestUnchangedIndependentOfBatches(t *testing.T) {
 // TestManyRangesInTxn checks that reading many ranges hardly takes longer if the same transaction has
 // changed many keys.
 func TestManyRangesInTxn(t *testing.T) {
+	sweep.Heavy(t)
 	s := openMem(t, vfs.NewMem())
 	const keys, ranges = 30_000, 5000
 	var set []*command.Op

@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestTasks carries out the tasks described in docs/membership.md and docs/backup.md, using only
 // the command, while another client is writing.
 func TestTasks(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	s := &script{t: t, dir: t.TempDir()}
 	one := s.serve("--addr 127.0.0.1:0")

@@ -10,12 +10,15 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 var update = flag.Bool("update", false, "write api.txt")
 
 // TestAPI compares the public API with api.txt, so that it cannot change unnoticed.
 func TestAPI(t *testing.T) {
+	sweep.Heavy(t)
 	paths, imports := compiled(t)
 	var b strings.Builder
 	for _, pkg := range paths {

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strconv"
 	"testing"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // free lists the packages that the rules in forbidden do not apply to. Programs own their process,
@@ -36,6 +38,7 @@ var forbidden = []struct {
 }
 
 func TestCalls(t *testing.T) {
+	sweep.Heavy(t)
 	for _, p := range repository(t) {
 		report(t, checkCalls(p))
 	}

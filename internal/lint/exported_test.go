@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // hidden matches packages that must not appear in the public API, so that we can replace them: the
@@ -30,6 +32,7 @@ func private(path string) bool {
 }
 
 func TestExported(t *testing.T) {
+	sweep.Heavy(t)
 	paths, imports := compiled(t)
 	for _, path := range paths {
 		p, err := imports.Import(path)

@@ -10,10 +10,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestUnreadValuesLeaveThePageCache checks that older blob files stay cached only if blob files are being read.
 func TestUnreadValuesLeaveThePageCache(t *testing.T) {
+	sweep.Heavy(t)
 	var fs unix.Statfs_t
 	if unix.Statfs(t.TempDir(), &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC && fs.Type != unix.XFS_SUPER_MAGIC {
 		t.Skip("this file system may keep its files in memory")

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/raftlog"
 	"github.com/replkv/replkv/store/raftlog/logtest"
 )
@@ -104,6 +105,7 @@ func (a *acked) lost(l *raftlog.Log, torn bool) error {
 
 // TestCrash checks that acknowledged data survives a crash after any operation.
 func TestCrash(t *testing.T) {
+	sweep.Heavy(t)
 	for seed := range uint64(6) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		fs, a := vfs.NewCrashableMem(), newAcked()
@@ -128,6 +130,7 @@ func TestCrash(t *testing.T) {
 
 // TestCrashChain checks that the store survives a series of crashes.
 func TestCrashChain(t *testing.T) {
+	sweep.Heavy(t)
 	rng := rand.New(rand.NewPCG(7, 0))
 	fs, a := vfs.NewCrashableMem(), newAcked()
 	for life := range uint64(30) {
@@ -149,6 +152,7 @@ func TestCrashChain(t *testing.T) {
 // and all later writes must return the error, OnFatal must be called once, and Close must return.
 // After a restart with a working disk, all acknowledged data must still be there.
 func TestEIO(t *testing.T) {
+	sweep.Heavy(t)
 	failures := 0
 	for at := int64(1); at < 120; at += 3 {
 		mem := vfs.NewCrashableMem()

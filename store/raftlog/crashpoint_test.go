@@ -176,11 +176,13 @@ func crashPoints() int {
 // TestCrashPoints checks that a crash after any disk operation neither loses acknowledged data nor
 // makes the floor raise a false alarm.
 func TestCrashPoints(t *testing.T) {
+	sweep.Heavy(t)
 	lives(t, nil, crashPoints())
 }
 
 // TestCrashPointsDetectSkippedSync checks that TestCrashPoints would notice a missing Sync.
 func TestCrashPointsDetectSkippedSync(t *testing.T) {
+	sweep.Heavy(t)
 	for name, lie := range map[string]func(faultfs.Op) bool{
 		"log":             faultfs.Of(faultfs.Sync, ".log"),
 		"log's directory": faultfs.Of(faultfs.SyncDir, "dir/log"),
@@ -198,6 +200,7 @@ func TestCrashPointsDetectSkippedSync(t *testing.T) {
 // must report the failure once, nothing may hang, and all data must still be there once the disk
 // works again.
 func TestDiskErrorPoints(t *testing.T) {
+	sweep.Heavy(t)
 	count := life{fs: faultfs.New(disk.NewMem())}
 	if err := count.run(); err != nil {
 		t.Fatal(err)

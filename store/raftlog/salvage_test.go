@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -53,6 +54,7 @@ func eventfulLog(t *testing.T) (map[string][]byte, *Floor) {
 // TestSalvage damages each byte of a log in turn. Salvage must succeed if the state has all entries. If it succeeds, the log must
 // have the right term and vote, and exactly the right entries after the state.
 func TestSalvage(t *testing.T) {
+	sweep.Heavy(t)
 	files, floor := eventfulLog(t)
 	saved, refused := 0, 0
 	for name, content := range files {

@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestAddOnceAcrossRetries adds through members and remote clients while leaders are cut off, in
 // turns from the requests and from the answers of the others. Each call must add exactly once.
 func TestAddOnceAcrossRetries(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3)

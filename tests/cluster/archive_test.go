@@ -16,6 +16,7 @@ import (
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -91,6 +92,7 @@ func wantRefused(t testing.TB, from archive.Source, want error, texts ...string)
 }
 
 func TestArchiveRestoresRevisionsAndTimes(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
 		c := NewCluster(t, 3, archivedTo(b))
@@ -175,6 +177,7 @@ func smallArchive(t *testing.T, n int, a archive.Config) *Cluster {
 }
 
 func TestArchiveOutage(t *testing.T) {
+	sweep.Heavy(t)
 	for name, o := range map[string]struct {
 		fault        membucket.Fault
 		rounds, gaps int

@@ -18,6 +18,7 @@ import (
 // however long it was down. By default, raft waits up to 10 s before it tries to contact an
 // unreachable member again.
 func TestRestartedMemberReadyQuickly(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	const limit = time.Second
 	aways := []time.Duration{300 * time.Millisecond, 10300 * time.Millisecond, 3 * time.Second, 12 * time.Second, time.Minute}
@@ -74,6 +75,7 @@ func TestRestartedMemberReadyQuickly(t *testing.T) {
 // TestCatchUpInFewAppends checks that a few large appends are enough to bring a follower up to
 // date. Many small ones would be slower, because the follower syncs its log for each of them.
 func TestCatchUpInFewAppends(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		const missed, limit = 1000, 10
 		c := NewCluster(t, 3)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -96,6 +97,7 @@ func (c *Cluster) holds(items []replkv.Item) {
 // backup must contain the same data and accept new writes. A revision that a client remembers from
 // the old cluster must not match any revision of the new one.
 func TestBackupRestore(t *testing.T) {
+	sweep.Heavy(t)
 	for _, n := range []int{1, 3} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -295,6 +297,7 @@ func TestRestoredAgain(t *testing.T) {
 // TestCrashRestoreBackup crashes the machine during Restore. Afterwards, either the restore must be
 // complete, or Open must reject the directory and Restore must be able to start over.
 func TestCrashRestoreBackup(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	var backup []byte
 	var items []replkv.Item
@@ -345,6 +348,7 @@ func TestCrashRestoreBackup(t *testing.T) {
 // all later ones, as on a full disk. Restore must return an error and leave nothing behind that
 // Open accepts.
 func TestRestoreDiskFails(t *testing.T) {
+	sweep.Heavy(t)
 	var backup []byte
 	var items []replkv.Item
 	synctest.Test(t, func(t *testing.T) { backup, items, _ = filled(t) })
@@ -500,6 +504,7 @@ func (failingWriter) Write([]byte) (int, error) { return 0, errFull }
 // TestUnreadBackupsLeaveRoom checks that a follower can still receive the state while several
 // backups are blocked by slow readers.
 func TestUnreadBackupsLeaveRoom(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) {
 			cfg.SnapshotLogBytes, cfg.TrailingLogBytes = 16<<10, 1<<10

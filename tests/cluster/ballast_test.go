@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
@@ -60,6 +61,7 @@ func (d *sharedDisk) used(name string) (n int64) {
 // killed. The store must open, delete everything and compact. Tiny keys need the most space for
 // their size, especially while all of them are only in the log.
 func TestBallastSuffices(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	for _, keys := range []int{1, 70_000} {
 		synctest.Test(t, func(t *testing.T) {
@@ -95,6 +97,7 @@ func TestBallastSuffices(t *testing.T) {
 }
 
 func TestBallastFollowsStore(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d, fs := newSharedDisk(disk.NewMem())

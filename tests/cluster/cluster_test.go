@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -180,6 +181,7 @@ func TestLeaderOutlastsPause(t *testing.T) {
 
 // TestLongElectionTimeout checks that this package waits long enough for elections.
 func TestLongElectionTimeout(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.ElectionTimeout = 30 * time.Second }))
 		c.Crash(c.Leader())

@@ -20,6 +20,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -34,6 +35,7 @@ func (c *Cluster) plant(i int, key string) {
 // TestScrubFindsChangedValue checks that a scrub on any member finds the wrong one, which serves the right
 // value or nothing from then on, and keeps its old state.
 func TestScrubFindsChangedValue(t *testing.T) {
+	sweep.Heavy(t)
 	for name, roles := range map[string][2]int{"leader": {0, 0}, "follower": {1, 1}, "leader, by a follower": {0, 1}, "follower, by the other": {1, 2}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -95,6 +97,7 @@ func (c *Cluster) wantKept(i int, key, value string) {
 
 // TestChainsAreCompared checks that an entry with different effects is found without a scrub.
 func TestChainsAreCompared(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
 		c.in.Planted = true
@@ -130,6 +133,7 @@ func TestChainsAreCompared(t *testing.T) {
 
 // TestLeasesAreCompared changes a lease on one member while others come and go.
 func TestLeasesAreCompared(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
 		c.in.Planted = true
@@ -166,6 +170,7 @@ func TestLeasesAreCompared(t *testing.T) {
 
 // TestNoMajorityChangesNothing checks the alarm while a third member is down, and the repair once it is back.
 func TestNoMajorityChangesNothing(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
 		c.in.Planted = true
@@ -211,6 +216,7 @@ func TestIncompleteComparisonIsUnknown(t *testing.T) {
 // TestRefusingMemberKeepsQuorum keeps a wrong member from being repaired. It must still count for the quorum,
 // also after a restart, and clients must move on from it.
 func TestRefusingMemberKeepsQuorum(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		var full fullForRepairs
 		c := seasoned(t, 3, func(c *Cluster) { c.wrap = full.wrap })

@@ -14,6 +14,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -59,6 +60,7 @@ func (c *Cluster) wantBalance(members ...int) {
 
 // TestDamagedMemberBreaksTie has one member with a wrong value, and one that cannot read another key of the same slice.
 func TestDamagedMemberBreaksTie(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
 		c.Lead(0)
@@ -72,6 +74,7 @@ func TestDamagedMemberBreaksTie(t *testing.T) {
 
 // TestOnlyRightCopyOutlastsDamage damages the only right member while the third is down. Nobody has scrubbed before.
 func TestOnlyRightCopyOutlastsDamage(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
 		c.Lead(0)
@@ -99,6 +102,7 @@ func TestOnlyRightCopyOutlastsDamage(t *testing.T) {
 // TestCopyHasNoVoteOfItsOwn has a wrong leader send its state as a snapshot. The copy must not outvote the right
 // member, also after a restart.
 func TestCopyHasNoVoteOfItsOwn(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
 		c.Lead(0)
@@ -191,6 +195,7 @@ func (d scarceDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 // TestFullDiskNeitherLeadsNorIsPromoted fills the disks of the leader, of one follower and of a non-voter.
 func TestFullDiskNeitherLeadsNorIsPromoted(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		var full [6]atomic.Bool
 		c := NewCluster(t, 5, patient(time.Second), func(c *Cluster) {

@@ -153,6 +153,7 @@ func (c *Cluster) has(name string, n int) {
 
 // TestCrashBootstrap crashes one of three members while they are founding the cluster.
 func TestCrashBootstrap(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	crashPoints(t, stride(17, 41), func(t *testing.T, k int) (int, bool) {
 		c := assemble(t, 3)
@@ -174,6 +175,7 @@ func TestCrashBootstrap(t *testing.T) {
 // TestCrashRestore starts a follower that has been down for too long to catch up from the log, and
 // crashes it while it is receiving and installing the state.
 func TestCrashRestore(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	const keys = 200 // more entries than the log keeps after any snapshot
 	const away, by = 2, 1
@@ -214,6 +216,7 @@ func TestCrashRestore(t *testing.T) {
 // TestCrashSnapshot crashes a leader while it takes a snapshot and truncates its log, with writes
 // in progress.
 func TestCrashSnapshot(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	crashPoints(t, stride(17, 47), func(t *testing.T, k int) (int, bool) {
 		c := assemble(t, 3, WithConfig(smallLogs))
@@ -239,6 +242,7 @@ func TestCrashSnapshot(t *testing.T) {
 // TestCrashJoin crashes a joining member, or the leader that admits it, at any point until the new
 // member is a voter.
 func TestCrashJoin(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	for _, who := range []string{"joiner", "leader"} {
 		t.Run(who, func(t *testing.T) {
@@ -287,6 +291,7 @@ func crashJoin(t *testing.T, leaderDies bool, k int) (int, bool) {
 // when the machine crashes. It also checks that the test would detect a lost write, by using a disk
 // that ignores syncs.
 func TestCrashSingle(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	crashPoints(t, stride(17, 29), func(t *testing.T, k int) (int, bool) {
 		n, err := crashSingle(k, nil)

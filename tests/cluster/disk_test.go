@@ -111,6 +111,7 @@ func diskHangs(t *testing.T, part string) {
 // that error. The other members must keep working, and the member must work again once its disk
 // does. It runs in real time, because the goroutines of an engine that has failed never end.
 func TestDiskFails(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	for _, cause := range []error{syscall.EIO, syscall.ENOSPC} {
 		for _, part := range []string{"/log/", "/state/", "floor"} {
@@ -156,6 +157,7 @@ func diskFails(t *testing.T, cause error, part string) {
 // TestBelowFloor checks that a member that has lost the end of its log, even though the disk had
 // reported it as synced, neither votes nor campaigns until it has caught up.
 func TestBelowFloor(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		opt, disks := withFaults()
 		c := NewCluster(t, 3, opt)
@@ -212,6 +214,7 @@ func crashHard(c *Cluster, i int) { c.in.CrashTo(i, disk.CrashHard) }
 
 // TestWatching checks that status, metrics, events and health reflect what is happening.
 func TestWatching(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		events := make([]chan string, 4)
 		for i := range events {

@@ -16,6 +16,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
@@ -23,6 +24,7 @@ import (
 // TestReadFails checks that a member stops when it fails to read its state, and that the error
 // makes a remote client switch to another member.
 func TestReadFails(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	opt, disks := withFaults()
 	c := NewCluster(t, 3, opt, WithConfig(func(_ int, cfg *replkv.Config) { cfg.CacheBytes, cfg.SnapshotLogBytes = 1<<20, 1<<20 }))
@@ -62,6 +64,7 @@ func TestReadFails(t *testing.T) {
 // TestCompactionReadFails checks that a failed read during a compaction stops the store instead of
 // being retried forever.
 func TestCompactionReadFails(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	fs := faultfs.New(disk.NewMem())
 	db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", SnapshotLogBytes: 64 << 10, CacheBytes: 1 << 20}, hook.Edges{FS: fs}))

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // spread puts a round trip between all members, and waits until they have measured it.
@@ -45,6 +46,7 @@ func arrivals(t *testing.T, set func(key string) error) []time.Duration {
 }
 
 func TestIndependentWritesDoNotWaitForEachOther(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const roundTrip = 20 * time.Millisecond
@@ -69,6 +71,7 @@ func TestIndependentWritesDoNotWaitForEachOther(t *testing.T) {
 // TestDistantLeaderFailsWithFullWindow loses the leader's large messages while many entries are in
 // flight. The followers must replace it, and each write must be applied once.
 func TestDistantLeaderFailsWithFullWindow(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newAiling(t, 3)

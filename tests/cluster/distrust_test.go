@@ -144,6 +144,7 @@ var leaderFaults = map[string]func(c ailing, leader int){
 }
 
 func TestFaultyLeaderIsReplaced(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	for name, fault := range leaderFaults {
 		for _, members := range sweep.Size([]int{3}, []int{3, 5}) {
@@ -166,6 +167,7 @@ func TestFaultyLeaderIsReplaced(t *testing.T) {
 }
 
 func TestEquallySlowMembersKeepTheirLeader(t *testing.T) {
+	sweep.Heavy(t)
 	for _, sync := range []time.Duration{400 * time.Millisecond, 4 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newAiling(t, 3)
@@ -178,6 +180,7 @@ func TestEquallySlowMembersKeepTheirLeader(t *testing.T) {
 }
 
 func TestEquallySlowLinksKeepTheirLeader(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newAiling(t, 3)
 		rate := func(bytes int) {
@@ -212,6 +215,7 @@ func TestEquallySlowLinksKeepTheirLeader(t *testing.T) {
 // TestMinorityCannotReplaceLeader checks that a follower that cannot reach the leader keeps
 // following it, even when the leader needs it for a majority.
 func TestMinorityCannotReplaceLeader(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newAiling(t, 3)
@@ -252,6 +256,7 @@ func TestReplacedLeaderStaysElectable(t *testing.T) {
 
 // TestSlowLinkCatchesUp sends a follower more than its link carries within the timeout of an append.
 func TestSlowLinkCatchesUp(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newAiling(t, 3)

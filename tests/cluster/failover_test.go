@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
@@ -16,6 +17,7 @@ import (
 // election timeouts, except in rare cases of split votes. This must also hold if one of the
 // remaining members lacks the last entry and therefore cannot be elected.
 func TestFailoverIsQuick(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3)
 		slow := 0
@@ -145,6 +147,7 @@ func TestDeafFollowerKeepsLeader(t *testing.T) {
 // TestShutdownWithQueuedTransfer shuts down raft while its main loop is waiting for a disk and a
 // leadership transfer is queued. No goroutine may wait for that transfer forever.
 func TestShutdownWithQueuedTransfer(t *testing.T) {
+	sweep.Heavy(t)
 	for range 8 { // several attempts, because raft may process the transfer first
 		synctest.Test(t, func(t *testing.T) {
 			opt, disks := withFaults()

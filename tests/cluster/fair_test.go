@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestUpdatesAreFair increments a single counter through all members. Callers on the leader see
 // each change first, but must not starve the others. Nor must a follower starve a more distant one.
 func TestUpdatesAreFair(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	for _, slowest := range []time.Duration{time.Millisecond, 2 * time.Millisecond} {
 		t.Run(slowest.String(), func(t *testing.T) {
@@ -43,6 +45,7 @@ func updatesAreFair(t *testing.T, slowest time.Duration) {
 
 // TestContendedKeyIsNotIdle has many callers on each member. The leader's commits take one round trip.
 func TestContendedKeyIsNotIdle(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const roundTrip, roundTrips = 2 * time.Millisecond, 500

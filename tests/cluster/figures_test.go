@@ -11,12 +11,14 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
 // TestStatusOfReopenedState checks the figures and the quota of a member that has not written its
 // files since it was opened.
 func TestStatusOfReopenedState(t *testing.T) {
+	sweep.Heavy(t)
 	const keys, valueBytes, quota = 100, 32 << 10, 2 << 20
 	check := func(t *testing.T, err error) {
 		t.Helper()

@@ -19,6 +19,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 	"github.com/replkv/replkv/store/raftlog"
@@ -71,6 +72,7 @@ func (w stateErrors) Write(p []byte) (int, error) {
 // TestFileSystems runs a cluster through everything that handles files: truncation of the log, two
 // snapshots, restarts, a backup, a restore and a recovery.
 func TestFileSystems(t *testing.T) {
+	sweep.Heavy(t)
 	usage := func(err error) func(*testing.T, disk.FS) disk.FS {
 		return func(_ *testing.T, fs disk.FS) disk.FS {
 			return statFS{fs, func() (vfs.DiskUsage, error) { return vfs.DiskUsage{}, err }}

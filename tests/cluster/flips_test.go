@@ -25,6 +25,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/raftlog"
 )
@@ -50,6 +51,7 @@ const flipVictim, flipBehind = 1, 2
 // newest writes are up. The only exception is writes that the floor file does not cover yet, as
 // after a crash within a second of the write. The table shows the outcome of each flip.
 func TestBitFlips(t *testing.T) {
+	sweep.Heavy(t)
 	flips := 24
 	if testing.Short() {
 		flips = 3

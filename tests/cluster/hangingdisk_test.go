@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -23,6 +24,7 @@ import (
 // TestReadsOfHangingDisk checks that calls that are waiting for the disk return when their context is
 // done or the store stops. The cause of a canceled context must not be taken for an error of the disk.
 func TestReadsOfHangingDisk(t *testing.T) {
+	sweep.Heavy(t)
 	for name, call := range map[string]func(context.Context, *replkv.DB) error{
 		"Get":     func(ctx context.Context, db *replkv.DB) error { _, err := db.Get(ctx, "1"); return err },
 		"GetMany": func(ctx context.Context, db *replkv.DB) error { _, err := db.GetMany(ctx, "1"); return err },
@@ -89,6 +91,7 @@ func onReadPath(name string) bool {
 // TestScanDuringStall checks that a scan returns at its deadline while writes are stalled, and returns
 // without one once the flush has failed.
 func TestScanDuringStall(t *testing.T) {
+	sweep.Heavy(t)
 	fs, fail, stalled := faultfs.New(disk.NewMem()), make(chan struct{}), make(chan struct{})
 	log := onLine{"writes are stalled", sync.OnceFunc(func() { close(stalled) })}
 	db := openAlone(t, fs, replkv.Config{Logger: slog.New(slog.NewTextHandler(log, nil)), SnapshotLogBytes: 1 << 30, WriteDeadline: time.Minute})

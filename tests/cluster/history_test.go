@@ -11,12 +11,14 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
 // TestHistoryAge checks that all members compact history older than HistoryAge and keep newer
 // history, even if the leader changes, and that an idle store writes nothing for this purpose.
 func TestHistoryAge(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("minutes of virtual time")
@@ -178,6 +180,7 @@ func TestNoHistoryPolicy(t *testing.T) {
 // any readable data on members that crash and restart. The data is compared at the end of the test,
 // when the cluster is closed.
 func TestCompactWhileWriting(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.HistoryAge = -1 }))
 		ctx := t.Context()

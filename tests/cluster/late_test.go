@@ -16,6 +16,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // sentSnapshots records the snapshots that members send, so that the test can resend them.
@@ -68,6 +69,7 @@ func (s *sentSnapshot) CloseSend() error {
 // TestLateSnapshot resends a snapshot when the follower's log already begins after it. The follower
 // must not lose anything.
 func TestLateSnapshot(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		var sent sentSnapshots
 		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {

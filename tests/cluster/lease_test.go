@@ -83,6 +83,7 @@ func TestLeaseExpires(t *testing.T) {
 // TestRemainingSurvives checks that a lease does not get its full TTL back when all members crash
 // or the leader shuts down. The lease may live at most 10 s longer than its TTL.
 func TestRemainingSurvives(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("minutes of virtual time")
@@ -144,6 +145,7 @@ func TestKeepAliveIsLogged(t *testing.T) {
 // TestKeepAliveAcrossLeaders checks that KeepAlive preserves a lease across changes of leader, as
 // long as a majority is up, and that the lease expires once ctx is canceled.
 func TestKeepAliveAcrossLeaders(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		const ttl = 3 * time.Second
 		c := NewCluster(t, 3)
@@ -237,6 +239,7 @@ func TestCutOffLeaderCannotKeepAlive(t *testing.T) {
 // TestKeepAliveRacesExpiry sends keep-alives very close to the end of a lease. If one succeeds, the
 // lease must live for another full TTL. If one fails, the lease must be gone.
 func TestKeepAliveRacesExpiry(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		const ttl = time.Second
 		c := NewCluster(t, 3, patient(time.Second))
@@ -284,6 +287,7 @@ func TestKeepAliveRacesExpiry(t *testing.T) {
 // TestManyLeasesExpire checks that writes continue while thousands of leases expire at the same
 // time.
 func TestManyLeasesExpire(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	leases := 10_000
 	if testing.Short() || sweep.Race {
@@ -360,6 +364,7 @@ func keys(t *testing.T, db *replkv.DB, prefix string) (out []string) {
 // member that received them in a snapshot, and that revoking a lease afterwards deletes its keys on
 // all members.
 func TestLeasesSurvive(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, WithConfig(smallLogs))
 		ctx := t.Context()

@@ -9,12 +9,14 @@ import (
 	"testing/synctest"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestMembersWithDifferentLimits raises the limits on one member. An operation that this member
 // accepts must succeed, even if it exceeds the leader's own limits, and so must the other
 // operations in its batch.
 func TestMembersWithDifferentLimits(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		const raised = 1
 		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {

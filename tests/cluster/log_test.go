@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // lines collects the log output of the members.
@@ -51,6 +52,7 @@ func logged(t *testing.T, members int) (*Cluster, *lines) {
 // TestLostQuorumIsLogged checks that while there is no leader, every running member logs errors
 // that name the missing members and say how many are needed.
 func TestLostQuorumIsLogged(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, l := logged(t, 3)
 		c.WaitReady()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -99,6 +100,7 @@ func TestLeaderSendsNoPlaceholder(t *testing.T) {
 
 // TestAppliedLogDamageKeepsVote damages entries that the state contains. The member must still make up the quorum.
 func TestAppliedLogDamageKeepsVote(t *testing.T) {
+	sweep.Heavy(t)
 	for _, key := range []string{"old", "newest"} {
 		for _, head := range []bool{true, false} {
 			for _, crash := range []bool{true, false} {
@@ -137,6 +139,7 @@ func TestAppliedLogDamageKeepsVote(t *testing.T) {
 
 // TestRecoverFromLogSetAside checks that Inspect and Recover use the entries before the damage, and mention the rest.
 func TestRecoverFromLogSetAside(t *testing.T) {
+	sweep.Heavy(t)
 	for _, head := range []bool{true, false} {
 		t.Run(fmt.Sprint("head=", head), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -117,6 +117,7 @@ func (c *Cluster) tableBy(by int) replkv.Membership {
 // member joins and is promoted, a founding member is removed, leadership is transferred, and all
 // members restart at the same time with new addresses. No acknowledged write may be lost.
 func TestMembershipUnderLoad(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		told := true // whether the members are configured with each other's addresses
 		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {

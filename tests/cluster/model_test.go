@@ -506,6 +506,7 @@ func shrink(t *testing.T, script []*step) ([]*step, string) {
 }
 
 func TestModel(t *testing.T) {
+	sweep.Heavy(t)
 	seeds, steps := sweep.Size(3, 50), 150
 	if testing.Short() {
 		seeds, steps = 2, 80
@@ -539,6 +540,7 @@ func list(script []*step) string {
 // TestModelShrinks introduces a difference, and checks that a script that finds it is reduced to
 // the few steps that show it.
 func TestModelShrinks(t *testing.T) {
+	sweep.Heavy(t)
 	rng := rand.New(rand.NewPCG(3, 3))
 	script := slices.DeleteFunc(randomScript(rng, sweep.Size(20, 60)), func(s *step) bool { // remove the steps that could delete the planted key
 		return strings.HasPrefix(s.says, "Delete") || strings.HasPrefix(s.says, "Txn")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestNotReadyWhileBehind has a member that hears the leader's heartbeats, but does not get its entries.
@@ -30,6 +31,7 @@ func TestNotReadyWhileBehind(t *testing.T) {
 }
 
 func TestReadyDuringTransfers(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newAiling(t, 3)
 		ctx, cancel := context.WithCancel(t.Context())

@@ -154,6 +154,7 @@ var damageKinds = map[string]string{"tables": tables, "values": values, "manifes
 
 // TestScrubRepairs checks that one scrub finds each kind of damage, and that the same DB is well afterwards.
 func TestScrubRepairs(t *testing.T) {
+	sweep.Heavy(t)
 	for kind, pattern := range damageKinds {
 		for role, offset := range map[string]int{"leader": 0, "follower": 1} {
 			t.Run(kind+"/"+role, func(t *testing.T) {
@@ -188,6 +189,7 @@ func TestScrubRepairs(t *testing.T) {
 
 // TestCallsOutlastDamage checks that a read or a write that meets damage succeeds, without a scrub.
 func TestCallsOutlastDamage(t *testing.T) {
+	sweep.Heavy(t)
 	for name, call := range map[string]func(context.Context, *replkv.DB) error{
 		"get": func(ctx context.Context, db *replkv.DB) error { _, err := db.Get(ctx, coldKey(0)); return err },
 		"scan": func(ctx context.Context, db *replkv.DB) error {
@@ -232,6 +234,7 @@ func TestCallsOutlastDamage(t *testing.T) {
 
 // TestOpenRepairs damages a stopped member. Unless it loses entries that its state lacks, it must make up the quorum.
 func TestOpenRepairs(t *testing.T) {
+	sweep.Heavy(t)
 	for kind, damage := range map[string]func(c *Cluster, victim int){
 		"tables":    func(c *Cluster, victim int) { c.damage(victim, tables) },
 		"manifest":  func(c *Cluster, victim int) { c.damage(victim, manifests) },
@@ -287,6 +290,7 @@ func TestOpenRepairs(t *testing.T) {
 // TestColdDamageKeepsQuorum replaces a dead member while the leader has damage that only the new member's
 // catching up reveals.
 func TestColdDamageKeepsQuorum(t *testing.T) {
+	sweep.Heavy(t)
 	for kind, pattern := range map[string]string{"values": values, "log": logs} {
 		t.Run(kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -310,6 +314,7 @@ func TestColdDamageKeepsQuorum(t *testing.T) {
 
 // TestNoIntactPeer checks that members whose peers are damaged too change nothing, and keep serving.
 func TestNoIntactPeer(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
 		var damaged [][]string
@@ -348,6 +353,7 @@ func TestNoIntactPeer(t *testing.T) {
 
 // TestOneRepairAtATime slows the sources down, so that two repairs would overlap.
 func TestOneRepairAtATime(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 5)
 		for i := range 5 {
@@ -379,6 +385,7 @@ func TestOneRepairAtATime(t *testing.T) {
 
 // TestCrashDuringRepair cuts the power at one point of a repair after another.
 func TestCrashDuringRepair(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		var c *Cluster
 		var mu sync.Mutex
@@ -454,6 +461,7 @@ func (f afterRenames) Unwrap() disk.FS { return f.FS }
 // TestSeededFlips flips one bit after another in the files of a member under load. Each flip must be harmless,
 // or be found by one scrub and repaired.
 func TestSeededFlips(t *testing.T) {
+	sweep.Heavy(t)
 	const perCluster = 8
 	flips := sweep.Size(perCluster, 200)
 	outcomes := map[string]int{}

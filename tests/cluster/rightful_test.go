@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/raftlog"
 )
@@ -55,6 +56,7 @@ func (c *Cluster) replace(i int) {
 // after further restarts. If it did, the cluster could lose a write that was stored only on this
 // member and on one that has crashed.
 func TestDataLossRemembered(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		opt, disks := withFaults()
 		c := NewCluster(t, 3, opt)
@@ -146,6 +148,7 @@ func editFloor(t *testing.T, fs disk.FS, change func(*raftlog.FloorState)) {
 // joined again with a new directory. The first member must accept the new directory, even if it now
 // belongs to the leader.
 func TestLaggardAcceptsNewDirectory(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 4)
 		c.writes(0, "k")
@@ -170,6 +173,7 @@ func TestLaggardAcceptsNewDirectory(t *testing.T) {
 // TestLaggardContact checks that a joining member finds another way into the cluster if the first
 // member it contacts is cut off from the leader.
 func TestLaggardContact(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 4)
 		c.writes(0, "k")
@@ -187,6 +191,7 @@ func TestLaggardContact(t *testing.T) {
 // TestContactRemoved checks that a new member can join even if the first member it contacts has
 // just been removed.
 func TestContactRemoved(t *testing.T) {
+	sweep.Heavy(t)
 	for range 4 {
 		synctest.Test(t, func(t *testing.T) {
 			contact := ""
@@ -213,6 +218,7 @@ func TestContactRemoved(t *testing.T) {
 // TestUnreachableJoiner checks that a joining member that cannot be reached does not start a
 // cluster of its own, and that it joins once its address has been corrected.
 func TestUnreachableJoiner(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		wrong := true
 		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {

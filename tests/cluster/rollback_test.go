@@ -10,12 +10,14 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
 // TestMajorityRolledBack rolls back the disks of two members, which then continue without the third. Once the third is
 // back, it must stop and keep its data.
 func TestMajorityRolledBack(t *testing.T) {
+	sweep.Heavy(t)
 	for name, test := range map[string]struct {
 		lost, since int  // writes that the two forget, and that they make afterwards
 		truncate    bool // the logs no longer reach back to the last common entry

@@ -19,6 +19,7 @@ import (
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -138,6 +139,7 @@ func TestPeersFoundOnlyWhenAllAnswer(t *testing.T) {
 }
 
 func TestPeersDoNotFoundOverLostDisks(t *testing.T) {
+	sweep.Heavy(t)
 	withListed(t, 3, func(t *testing.T, c *listed) {
 		c.start(0, 1, 2)
 		c.has(2, 3)
@@ -186,6 +188,7 @@ func TestPeersGrow(t *testing.T) {
 
 // With majorities of {0, 1, 2} and of all five, these members could run two clusters.
 func TestPeersWithDifferentListsDoNotFound(t *testing.T) {
+	sweep.Heavy(t)
 	withListed(t, 5, func(t *testing.T, c *listed) {
 		all := peers(4, 3, 2, 1, 0)
 		c.lists = map[int]string{2: all, 3: all, 4: all}
@@ -276,6 +279,7 @@ func TestPeersFoundOnASlowDisk(t *testing.T) {
 }
 
 func TestSecretAdmitsOnlyItsHolders(t *testing.T) {
+	sweep.Heavy(t)
 	withListed(t, 4, func(t *testing.T, c *listed) {
 		c.start(0, 1, 2)
 		holder := c.dial(c.secret, 1)
@@ -314,6 +318,7 @@ func TestSecretAdmitsOnlyItsHolders(t *testing.T) {
 }
 
 func TestSecretIsReplacedWhileTheClusterRuns(t *testing.T) {
+	sweep.Heavy(t)
 	withListed(t, 3, func(t *testing.T, c *listed) {
 		c.start(0, 1, 2)
 		old, next := c.secret, secret.Generate()
@@ -334,6 +339,7 @@ func TestSecretIsReplacedWhileTheClusterRuns(t *testing.T) {
 }
 
 func TestErrorsSayWhyThereIsNoLeader(t *testing.T) {
+	sweep.Heavy(t)
 	withListed(t, 3, func(t *testing.T, c *listed) {
 		c.start(0, 1, 2)
 		c.stop(1, 2)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // limitLinks limits the bandwidth of the links that slow selects, until the returned function is called.
@@ -44,6 +45,7 @@ func (c ailing) writeMegabyte(patience time.Duration, members ...int) {
 }
 
 func TestVerySlowLinksKeepTheirLeader(t *testing.T) {
+	sweep.Heavy(t)
 	for _, rate := range []int{30_000, 100_000} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newAiling(t, 3)
@@ -59,6 +61,7 @@ func TestVerySlowLinksKeepTheirLeader(t *testing.T) {
 }
 
 func TestLeaderWithTheOnlySlowLinkIsReplaced(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newAiling(t, 3)
 		leader := c.Leader()
@@ -91,6 +94,7 @@ func (c lateConn) Close() error {
 }
 
 func TestSlowConnections(t *testing.T) {
+	sweep.Heavy(t)
 	for _, slow := range []struct{ dial, handshake time.Duration }{{dial: 5 * time.Second}, {dial: 20 * time.Second}, {handshake: 5 * time.Second}} {
 		t.Run(fmt.Sprintf("%+v", slow), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

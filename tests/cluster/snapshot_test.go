@@ -13,6 +13,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/raftlog"
 )
 
@@ -51,6 +52,7 @@ func (c *Cluster) outrun(away int, missed uint64) {
 // TestCatchUpBySnapshot checks that a member that was away for too long to catch up from the log
 // receives a snapshot while writes continue.
 func TestCatchUpBySnapshot(t *testing.T) {
+	sweep.Heavy(t)
 	for _, crash := range []bool{false, true} {
 		t.Run(fmt.Sprintf("crash=%v", crash), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -103,6 +105,7 @@ func TestCatchUpBySnapshot(t *testing.T) {
 // TestFormerLeaderTruncatesLog checks that a member stops keeping its log for the receiver of a
 // snapshot when it loses the leadership.
 func TestFormerLeaderTruncatesLog(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
 			smallLogs(i, cfg)
@@ -136,6 +139,7 @@ func TestFormerLeaderTruncatesLog(t *testing.T) {
 // that member for a quorum. Until it has the state, removing the third member must be refused, and
 // Ready must not time out.
 func TestSnapshotForQuorum(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
@@ -182,6 +186,7 @@ func TestSnapshotForQuorum(t *testing.T) {
 // TestRestartAll repeatedly crashes all members at once, and checks that no acknowledged write is
 // lost.
 func TestRestartAll(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, WithConfig(smallLogs))
 		acked := map[string]bool{}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 const replaceAfter = 10 * time.Second
@@ -47,6 +48,7 @@ func (c *Cluster) wantRoles(after time.Duration, want string) {
 }
 
 func TestSpareReplacesDeadVoter(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) { cfg.ReplaceAfter = replaceAfter }))
@@ -77,6 +79,7 @@ func TestSparesAreOffByDefault(t *testing.T) {
 
 // TestNewLeaderFinishesReplacement restarts the leader after the promotion, before the removal.
 func TestNewLeaderFinishesReplacement(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.ReplaceAfter = replaceAfter }))
 		c.addNonvoter(replkv.AsSpare())

@@ -19,6 +19,7 @@ import (
 // come from a stopped member. Whatever its type and term, the message must not prevent later
 // elections. The stopped member must be able to return, and new members must be able to join.
 func TestAbsurdTerms(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	configuration := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "m0", Address: "m0:1"}}})
 	messages := map[string]func(ctx context.Context, c pb.RaftTransportClient, header *pb.RPCHeader, term uint64){

@@ -17,6 +17,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -232,6 +233,7 @@ func (k shifted) Decrypt(r io.Reader) (io.Reader, error) {
 }
 
 func TestDamagedArchive(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		fill := func(b *membucket.Bucket) (c *Cluster, revs []replkv.Revision) {
 			c = NewCluster(t, 1, WithConfig(func(_ int, cfg *replkv.Config) { cfg.Archive = archive.Config{Bucket: b, Cipher: shifted(1)} }))

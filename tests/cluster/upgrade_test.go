@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -63,6 +64,7 @@ func wantNotDone(t *testing.T, err, want error, text string) {
 }
 
 func TestRollingUpgrade(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
@@ -178,6 +180,7 @@ func TestAutoUpgrade(t *testing.T) {
 }
 
 func TestRestoreKeepsFormat(t *testing.T) {
+	sweep.Heavy(t)
 	for format, old := range map[replkv.Format][]int{1: {0}, 2: nil} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newMixed(t, old)
@@ -192,6 +195,7 @@ func TestRestoreKeepsFormat(t *testing.T) {
 }
 
 func TestOldMemberCannotJoin(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newMixed(t, []int{3})
 		c.wantFormat(2)

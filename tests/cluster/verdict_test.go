@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -127,6 +128,7 @@ func TestDeadMembers(t *testing.T) {
 
 // TestLastingFailureIsShown lets a listener block, so that the events of snapshots are dropped.
 func TestLastingFailureIsShown(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		goOn := make(chan struct{})
 		c := NewCluster(t, 1, patient(5*time.Second), WithConfig(func(_ int, cfg *replkv.Config) {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // losses drops those of a member's requests whose method contains a given text.
@@ -44,6 +45,7 @@ func (l *losses) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.Cli
 // TestOneLeaderPerTerm lets a member that has missed an election start at the winner's address. It
 // must get neither the voter's vote nor the winner's own vote of that term.
 func TestOneLeaderPerTerm(t *testing.T) {
+	sweep.Heavy(t)
 	for _, asked := range []string{"the voter", "the voter after a restart", "the winner"} {
 		t.Run(asked, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { askAtWinnersAddress(t, asked) })

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -19,6 +20,7 @@ import (
 // replaces the state under its watches. The watches must not miss any events. If what they need has
 // been compacted, they must return an error.
 func TestWatchAcrossSnapshot(t *testing.T) {
+	sweep.Heavy(t)
 	for _, compact := range []bool{false, true} {
 		t.Run(fmt.Sprintf("compact=%v", compact), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -66,6 +66,7 @@ func (d *data) afterFault(t *testing.T, mem *disk.Mem, before map[string]string)
 // TestCrashDuringConversion lets the power fail, and kills the process, before each operation that
 // changes the disk. Unless the run is exhaustive, it examines a sample of the results.
 func TestCrashDuringConversion(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	d := load(t, 0, "killed")
 	mem := d.inMemory(t)
@@ -99,6 +100,7 @@ func TestCrashDuringConversion(t *testing.T) {
 
 // TestErrorDuringConversion fills the disk at an operation that changes it. An exhaustive run tries each.
 func TestErrorDuringConversion(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	d := load(t, 0, "killed")
 	counted := faultfs.New(d.inMemory(t))
@@ -152,6 +154,7 @@ func TestRefusals(t *testing.T) {
 
 // TestDamagedTables flips bits in the tables of the old state and the old log.
 func TestDamagedTables(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	d, rng, refused := load(t, 0, "killed"), rand.New(rand.NewPCG(1, 2)), 0
 	for _, name := range slices.Sorted(maps.Keys(d.files)) {

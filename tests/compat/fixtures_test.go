@@ -11,6 +11,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/boltlog"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -72,6 +73,7 @@ func goOn(t *testing.T, db *replkv.DB) {
 }
 
 func TestSingleStores(t *testing.T) {
+	sweep.Heavy(t)
 	eachFixture(t, func(t *testing.T, d *data, format int, kind string) {
 		cfg := d.onDisk(t, "data", kind)
 		info, err := replkv.Inspect(cfg)
@@ -89,6 +91,7 @@ func TestSingleStores(t *testing.T) {
 }
 
 func TestClusters(t *testing.T) {
+	sweep.Heavy(t)
 	eachFixture(t, func(t *testing.T, d *data, format int, _ string) {
 		c := d.cluster(t)
 		start(t, c, 0, 1, 2)
@@ -104,6 +107,7 @@ func TestClusters(t *testing.T) {
 
 // TestBackups restores each backup on three founders, which must then form one cluster.
 func TestBackups(t *testing.T) {
+	sweep.Heavy(t)
 	eachFixture(t, func(t *testing.T, d *data, format int, _ string) {
 		backup := d.files["backup"]
 		for _, r := range []io.Reader{bytes.NewReader(backup), bytes.NewBuffer(backup)} { // only the first can seek
@@ -124,6 +128,7 @@ func TestBackups(t *testing.T) {
 }
 
 func TestArchives(t *testing.T) {
+	sweep.Heavy(t)
 	eachFixture(t, func(t *testing.T, d *data, format int, _ string) {
 		dir, cfg := t.TempDir(), config(disk.NewMem(), "data")
 		d.unpack(t, "archive", disk.Default, dir)
@@ -139,6 +144,7 @@ func TestArchives(t *testing.T) {
 }
 
 func TestRecover(t *testing.T) {
+	sweep.Heavy(t)
 	eachFixture(t, func(t *testing.T, d *data, format int, kind string) {
 		member := "data"
 		if kind == "cluster" || kind == "unflushed" {

@@ -6,12 +6,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
 // A store without peers has no leader or member to poll. Polls allocate, and unlike CPU time,
 // allocations can be counted exactly.
 func TestIdleStoreRarelyWakes(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		replkvtest.Open(t)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/testkit/process"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // childVariable is set in the process that runs a life.
@@ -47,6 +48,7 @@ func formOf(t *testing.T, l life) form {
 }
 
 func TestLives(t *testing.T) {
+	sweep.Heavy(t)
 	for _, l := range lives {
 		t.Run(l.name, func(t *testing.T) {
 			f := formOf(t, l)

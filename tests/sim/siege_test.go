@@ -50,6 +50,7 @@ func loseLarge(n *nemesis, i int, out bool) (cure func()) {
 // TestSickFollowerIsNotElected lets the leader and a follower lose large packets. If that follower were elected,
 // it would have to be replaced as well, and writes would pause for too long.
 func TestSickFollowerIsNotElected(t *testing.T) {
+	sweep.Heavy(t)
 	for seed := range sweep.Size[uint64](12, 60) {
 		onFive(t, seed, func(t *testing.T, n *nemesis) {
 			leader, _ := n.leader()
@@ -67,7 +68,8 @@ func TestSickFollowerIsNotElected(t *testing.T) {
 // TestNonvoterAdmitsOutage cuts the leader and a nonvoter off from the others. The leader steps down, but still answers
 // the nonvoter, which does not notice for up to three election timeouts. It must not report that it is healthy.
 func TestNonvoterAdmitsOutage(t *testing.T) {
-	for seed := range sweep.Size[uint64](6, 60) {
+	sweep.Heavy(t)
+	for seed := range sweep.Size[uint64](12, 60) {
 		onFive(t, seed, func(t *testing.T, n *nemesis) {
 			added := n.c.At(n.c.Add())
 			n.network()

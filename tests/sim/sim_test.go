@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestSim runs some fixed seeds and a random one. These environment variables change what it does:
@@ -21,6 +23,9 @@ import (
 //   - REPLKV_SIM_COVERAGE is a file for the event counts.
 //   - REPLKV_SIM_TRACE prints a hash of what happened.
 func TestSim(t *testing.T) {
+	if sweep.Race {
+		t.Skip("it moves members, which causes a harmless race in raft (docs/internals/dependencies.md)")
+	}
 	if !tracing() { // tracing turns garbage collection off, because the collector's workers would change the schedule
 		defer debug.SetGCPercent(debug.SetGCPercent(400)) // runs are short, and there is enough memory
 	}

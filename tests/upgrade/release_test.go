@@ -12,8 +12,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// previous is the commit of the release that the test begins with.
-const previous = "6bd86ab"
+// These are the commits of the releases that the tests begin with.
+const format1, format2 = "6bd86ab", "6b3ae34"
 
 // release contains the paths of a release's programs.
 type release struct{ replkv, load string }
@@ -40,11 +40,11 @@ func build(t *testing.T, root string) release {
 	return r
 }
 
-// checkOutPrevious returns a source tree of the previous release, with the versions of raft and
+// checkOut returns a source tree of an earlier release, with the versions of raft and
 // go-metrics that this one uses. It also gets the indirect dependencies of this one, which are in the build cache.
-func checkOutPrevious(t *testing.T) string {
+func checkOut(t *testing.T, commit string) string {
 	dir := t.TempDir()
-	mustRun(t, "../..", "git", "archive", "-o", filepath.Join(dir, "source.tar"), previous)
+	mustRun(t, "../..", "git", "archive", "-o", filepath.Join(dir, "source.tar"), commit)
 	mustRun(t, dir, "tar", "xf", "source.tar")
 	current, err := os.ReadFile("../../go.mod")
 	if err != nil {

@@ -1,7 +1,7 @@
 // Command compat checks that the checkout still has everything that earlier releases had: the Go API
 // of all public packages, the protocols, the flags and exit codes of the commands, and the metrics.
 //
-//	go -C tools run ./compat            # compare with the first stable commit and the newest tag
+//	go -C tools run ./compat            # compare with the first stable commits and the newest tag
 //	go -C tools run ./compat COMMIT...  # compare with these
 //
 // It needs the history of the repository.
@@ -18,8 +18,8 @@ import (
 	"github.com/replkv/replkv/tools/internal/repo"
 )
 
-// firstStable is the oldest release whose programs must work unchanged.
-const firstStable = "6bd86ab"
+// stable lists releases whose programs must work unchanged, by commit, because a clone may lack the tags.
+var stable = []string{"6bd86ab", "6b3ae34"}
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
@@ -39,7 +39,7 @@ func run(releases []string) error {
 			return err
 		}
 		newest := strings.Fields(tags)
-		releases = append([]string{firstStable}, newest[:min(1, len(newest))]...)
+		releases = slices.Concat(stable, newest[:min(1, len(newest))])
 	}
 	work, err := os.MkdirTemp("", "replkv-compat")
 	if err != nil {

@@ -32,7 +32,7 @@ func checkOut(root, release, work string) (tree, error) {
 	if err != nil {
 		return tree{}, err
 	}
-	t := tree{dir: dir, work: work, env: []string{"GOWORK=off", "GOFLAGS=-mod=mod -buildvcs=false " + repo.Unoptimized}}
+	t := tree{dir: dir, work: work, env: []string{"GOWORK=off", "GOFLAGS=" + os.Getenv("GOFLAGS") + " -mod=mod -buildvcs=false " + repo.Unoptimized}}
 	if err := repo.Extract(root, release, dir); err != nil {
 		return t, fmt.Errorf("the clone needs its full history (git fetch --unshallow): %w", err)
 	}

@@ -141,5 +141,5 @@ func publishCheckout(t *testing.T) (version string, env []string) {
 			}
 		}
 	})
-	return version, append(env, "GOFLAGS="+goFlags+" -ldflags=-w "+repo.Unoptimized)
+	return version, append(env, "GOFLAGS="+os.Getenv("GOFLAGS")+" "+goFlags+" -ldflags=-w "+repo.Unoptimized)
 }

@@ -31,6 +31,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/replkv/replkv/internal/testkit/process"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/internal/testkit/testcert"
 )
 
@@ -334,6 +335,7 @@ func TestCertificates(t *testing.T) {
 
 // TestLargeResponse requests more than replkv's own clients can receive at once.
 func TestLargeResponse(t *testing.T) {
+	sweep.Heavy(t)
 	p := ports(t, 2)
 	url, peer := fmt.Sprintf("http://127.0.0.1:%d", p[0]), fmt.Sprintf("http://127.0.0.1:%d", p[1])
 	start(t, "--data-dir", t.TempDir(), "--listen-client-urls", url, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer)

@@ -312,6 +312,7 @@ func build(kind []int) (members []member, ok bool) {
 // TestEveryClusterOfThree tries every combination. The members are alike, so that also covers every order in which
 // they act, and every leader.
 func TestEveryClusterOfThree(t *testing.T) {
+	sweep.Heavy(t)
 	k, rng := kinds(3), rand.New(rand.NewPCG(3, 3))
 	for i := range k * k * k {
 		if members, ok := build([]int{i % k, i / k % k, i / k / k}); ok {
@@ -325,6 +326,7 @@ func TestEveryClusterOfThree(t *testing.T) {
 }
 
 func TestSomeClustersOfFive(t *testing.T) {
+	sweep.Heavy(t)
 	rng := rand.New(rand.NewPCG(5, 5))
 	for range 10_000 {
 		kind := make([]int, 5)

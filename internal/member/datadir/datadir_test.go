@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -50,6 +51,7 @@ func life(fs *faultfs.FS) error {
 // TestCrashPoints checks that the directory can be opened after a crash at any disk operation. The
 // first log entry must exist, and every start must have a new number.
 func TestCrashPoints(t *testing.T) {
+	sweep.Heavy(t)
 	count := faultfs.New(disk.NewMem())
 	if err := life(count); err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -54,6 +55,7 @@ func isolated(t *testing.T, test func(t *testing.T, c *replkvtest.Cluster, away 
 // TestClientLeavesIsolatedMember checks that every kind of call succeeds even though the client's
 // member is cut off from the others, and that later calls do not wait for that member again.
 func TestClientLeavesIsolatedMember(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	isolated(t, func(t *testing.T, c *replkvtest.Cluster, away int, dial func() *client.Client) {
 		if _, err := dial().Set(t.Context(), "k", nil); err != nil {
@@ -108,6 +110,7 @@ func TestClientLeavesIsolatedMember(t *testing.T) {
 // TestClientKeepsLeaseAliveElsewhere checks that leases do not expire when the client's member is
 // cut off.
 func TestClientKeepsLeaseAliveElsewhere(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	isolated(t, func(t *testing.T, c *replkvtest.Cluster, away int, dial func() *client.Client) {
 		cl, ended := dial(), make(chan error, 2)
@@ -136,6 +139,7 @@ func TestClientKeepsLeaseAliveElsewhere(t *testing.T) {
 // though its member is cut off. An embedded watch on that member cannot do so, and must stop
 // reporting progress.
 func TestClientWatchLeavesIsolatedMember(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	isolated(t, func(t *testing.T, c *replkvtest.Cluster, away int, dial func() *client.Client) {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
@@ -96,6 +97,7 @@ func TestCount(t *testing.T) {
 // TestCrashAfter checks that the copy made by a crash contains the effects of the n-th operation,
 // but not those of later ones.
 func TestCrashAfter(t *testing.T) {
+	sweep.Heavy(t)
 	for n := range 6 {
 		mem := disk.NewMem()
 		fs := faultfs.New(mem)

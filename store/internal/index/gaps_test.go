@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -31,6 +32,7 @@ func queueGap(queue int) gap {
 // TestManyGaps visits queues in turn. With a cache of 128 MiB, which is the default, 60,000 gaps fit. If they do not fit, those that
 // do must still be of use.
 func TestManyGaps(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	const queues = 60_000
 	one, o := queueGap(0), Options{CacheBytes: 128 << 20}

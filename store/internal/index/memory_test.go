@@ -8,12 +8,14 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
 // TestMemory compares a memory with a map while keys are being written, deleted and dropped. The
 // values vary in size.
 func TestMemory(t *testing.T) {
+	sweep.Heavy(t)
 	const keys = 50
 	rng := rand.New(rand.NewPCG(1, 1))
 	m := newMemory(8 << 10)
@@ -96,6 +98,7 @@ func TestEqualHashes(t *testing.T) {
 // TestMemoryIsReturned checks that every block outside the Go heap is freed, even if the
 // generations differ in size.
 func TestMemoryIsReturned(t *testing.T) {
+	sweep.Heavy(t)
 	m := newMemory(16 * blockBytes)
 	defer m.allocated.free()
 	key := 0

@@ -1,0 +1,111 @@
+package upgrade
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/replkv/replkv/internal/testkit/cluster"
+)
+
+const healthy = "HEALTHY: all 3 voters"
+
+// operator runs commands against a cluster, which a client of each release keeps busy.
+type operator struct {
+	t         *testing.T
+	old, next release
+	members   []*member
+	endpoints []string
+	loads     []*load
+}
+
+// startRollout starts three members of an earlier release, and the clients.
+func startRollout(t *testing.T, commit string) *operator {
+	if os.Getenv("REPLKV_UPGRADE") == "" {
+		t.Skip("set REPLKV_UPGRADE=1 to build and run earlier releases")
+	}
+	o := &operator{t: t, old: build(t, checkOut(t, commit)), next: build(t, "../..")}
+	for i, id := range []string{"a", "b", "c"} {
+		// Each member has its own host, so that no other test takes its port while it restarts.
+		m := &member{t: t, id: id, addr: fmt.Sprintf("127.0.39.%d:0", i+1), dir: filepath.Join(t.TempDir(), id), join: strings.Join(o.endpoints, ",")}
+		m.start(o.old)
+		o.members, o.endpoints = append(o.members, m), append(o.endpoints, m.addr)
+	}
+	o.until(healthy, o.old, "check")
+	o.loads = []*load{startLoad(t, o.old, o.endpoints), startLoad(t, o.next, o.endpoints)}
+	return o
+}
+
+func (o *operator) try(r release, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(o.t.Context(), patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, r.replkv, args...)
+	cmd.Env = append(os.Environ(), "REPLKV_ENDPOINTS="+strings.Join(o.endpoints, ","))
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// until repeats a command until it succeeds and prints text.
+func (o *operator) until(text string, r release, args ...string) {
+	o.t.Helper()
+	var out string
+	var err error
+	if cluster.Poll(patience, func() bool { out, err = o.try(r, args...); return err == nil && strings.Contains(out, text) }) != nil {
+		o.t.Fatalf("replkv %q: %v, want %q in:\n%s", args, err, text, out)
+	}
+}
+
+// refused runs a command that must fail and print text.
+func (o *operator) refused(text string, r release, args ...string) {
+	o.t.Helper()
+	if out, err := o.try(r, args...); err == nil || !strings.Contains(out, text) {
+		o.t.Fatalf("replkv %q: %v, want a failure with %q in:\n%s", args, err, text, out)
+	}
+}
+
+// work waits until both clients have made progress.
+func (o *operator) work() {
+	o.t.Helper()
+	for _, l := range o.loads {
+		goal := l.count() + 500
+		if err := cluster.Poll(patience, func() bool { return l.count() >= goal }); err != nil {
+			o.t.Fatalf("a client makes no progress: %v", err)
+		}
+	}
+}
+
+func (o *operator) restart(m *member, r release) {
+	o.t.Helper()
+	m.stop()
+	m.start(r)
+	o.until(healthy, o.old, "check")
+	o.work()
+}
+
+func (o *operator) lead(m *member) {
+	o.t.Helper()
+	o.until("", o.next, "member", "lead", m.id)
+	o.work()
+}
+
+// checkLoads stops the clients, and checks what they have seen.
+func (o *operator) checkLoads() {
+	for _, l := range o.loads {
+		l.stop()
+	}
+	calls := slices.Concat(o.loads[0].calls, o.loads[1].calls)
+	if err := checkHistory(calls); err != nil {
+		o.t.Error(err)
+	}
+	longest := time.Duration(0)
+	for _, c := range calls {
+		longest = max(longest, time.Duration(c.Ended-c.Began))
+	}
+	o.t.Logf("%d calls of the old client and %d of the new one; the longest took %v", len(o.loads[0].calls), len(o.loads[1].calls), longest)
+}
