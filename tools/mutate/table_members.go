@@ -18,7 +18,7 @@ var ofMembers = []mutant{
 	},
 	{
 		name: "a membership change counts a non-voter towards the quorum",
-		file: "internal/member/membership/changes.go",
+		file: "internal/member/membership/rules.go",
 		old:  "if x.ID != removed && (!x.Nonvoter || x.ID == added) {",
 		new:  "if x.ID != removed {",
 		by:   trial{pkg: "tests/cluster", run: "^TestNonvotersDoNotCountForQuorum$", why: `Remove: `},

@@ -14,89 +14,11 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
-	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
 )
-
-// Ask asks the leader to make a change or to return the members. Changes are idempotent, so Ask
-// retries until ctx is done. A conditional change is only retried if no earlier attempt can have
-// had an effect.
-func (g *Group) Ask(ctx context.Context, req *peerpb.ChangeRequest) (table kv.Membership, err error) {
-	if err := g.check(req); err != nil {
-		return table, wrap(kv.OutcomeNotDone, err)
-	}
-	toAny := req.GetKind() == peerpb.ChangeKind_CHANGE_TRANSFER && req.GetId() == ""
-	asked := "" // the last leader that may have made the change
-	maybe, err := g.cfg.Node.AtLeader(ctx, func(ctx context.Context, l consensus.Leader) (err error) {
-		switch {
-		case toAny && asked != "" && asked != l.ID:
-			return nil // an earlier attempt succeeded; another would make the new leader transfer leadership too
-		case l.Self:
-			table, err = g.members.change(ctx, req)
-		default:
-			var resp *peerpb.ChangeResponse
-			resp, err = g.cfg.Peers.Change(ctx, l.ID, l.Addr, req)
-			table = TableOf(resp)
-		}
-		if asked != "" && req.GetKind() == peerpb.ChangeKind_CHANGE_REMOVE && errors.Is(err, kv.ErrMemberNotFound) {
-			req = &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_MEMBERS} // an earlier attempt has removed the member
-		}
-		if kv.OutcomeOf(err) != kv.OutcomeNotDone {
-			asked = l.ID
-		}
-		return err
-	}, func(err error) bool {
-		return asked != "" && req.GetConditional() || req.GetKind() != peerpb.ChangeKind_CHANGE_MEMBERS && !retriable(err)
-	})
-	if why := transport.RefusedAs(err); why != nil {
-		err = fmt.Errorf("%w accepts requests from %s: %v", kv.ErrNoLeader, g.cfg.ID, why)
-	}
-	switch {
-	case err == nil:
-		return table, nil
-	case maybe:
-		return table, wrap(kv.OutcomeUnknown, err)
-	}
-	return table, wrap(kv.OutcomeNotDone, err)
-}
-
-// retriable reports whether a retry may succeed, perhaps with another leader.
-func retriable(err error) bool {
-	if transport.RefusedAs(err) != nil {
-		return true // either the leader rejects this member's identity, or another member is using the leader's address
-	}
-	for _, final := range []error{kv.ErrInvalidArgument, kv.ErrConflict, kv.ErrMemberNotFound, kv.ErrUnsafeChange, kv.ErrRemoved, kv.ErrStaleIdentity, kv.ErrWrongCluster,
-		kv.ErrFormatTooNew, kv.ErrUpgradeNeeded} {
-		if errors.Is(err, final) {
-			return false
-		}
-	}
-	return true
-}
-
-// check validates a request. Joins are checked later.
-func (g *Group) check(req *peerpb.ChangeRequest) error {
-	switch kind := req.GetKind(); {
-	case req.Join != nil, kind == peerpb.ChangeKind_CHANGE_MEMBERS, kind == peerpb.ChangeKind_CHANGE_TRANSFER && req.GetId() == "":
-		return nil
-	case kind == peerpb.ChangeKind_CHANGE_UPGRADE:
-		return nil
-	case kind == peerpb.ChangeKind_CHANGE_ADD_NONVOTER, kind == peerpb.ChangeKind_CHANGE_ADD_VOTER:
-		if g.cfg.Addr == "" {
-			return fmt.Errorf("%w: this store has no Addr, so other members could not reach it", kv.ErrInvalidConfig)
-		}
-		if err := g.checkAddrOf(req.GetId(), req.GetAddr()); err != nil {
-			return err
-		}
-	}
-	if err := peerlist.CheckID(req.GetId()); err != nil {
-		return fmt.Errorf("%w: %w", kv.ErrInvalidArgument, err)
-	}
-	return nil
-}
 
 // members changes the cluster's members while this member is the leader, one change at a time.
 type members struct {
@@ -259,26 +181,12 @@ func (m *members) admit(ctx context.Context, id string, incarnation []byte, fres
 	return m.not(fmt.Errorf("%w: member %s was not admitted", kv.ErrInvalidArgument, id))
 }
 
-// maxMembers limits the number of members. Every member costs the leader connections, goroutines
-// and log entries, even if it was never started.
-const maxMembers = 100
-
 // add adds a non-voter, unless it is already a member.
 func (m *members) add(ctx context.Context, table kv.Membership, id, addr string, incarnation []byte, promote bool) (kv.Membership, error) {
-	for _, x := range table.Members {
-		switch {
-		case x.ID == id && x.Addr == addr && (promote || x.Nonvoter && !m.toBeVoter(id)):
-			return table, nil
-		case x.ID == id && x.Addr == addr:
-			return table, m.not(fmt.Errorf("%w: %s is already a voter, or will become one", kv.ErrConflict, id))
-		case x.ID == id:
-			return table, m.not(fmt.Errorf("%w: %s is already a member at %s; to change its address, restart it with the new one", kv.ErrConflict, id, x.Addr))
-		case x.Addr == addr:
-			return table, m.not(fmt.Errorf("%w: %s is already the address of %s", kv.ErrConflict, addr, x.ID))
-		}
-	}
-	if len(table.Members) >= maxMembers {
-		return table, m.not(fmt.Errorf("%w: the cluster has %d members, which is the limit", kv.ErrUnsafeChange, len(table.Members)))
+	if listed, err := checkAdd(table, kv.Member{ID: id, Addr: addr, Nonvoter: !promote}, m.toBeVoter(id)); err != nil {
+		return table, m.not(err)
+	} else if listed {
+		return table, nil
 	}
 	if err := m.admit(ctx, id, incarnation, true, promote); err != nil {
 		return table, err
@@ -396,25 +304,9 @@ func (m *members) promote(ctx context.Context, table kv.Membership, id string) (
 	})
 }
 
-// lacks returns why a member cannot become a voter yet, or "" if it can. A voter must be
-// responding, must have registered its directory, must have been up to date for a while, and must be fit.
+// lacks returns why a member cannot become a voter yet, or "" if it can.
 func (m *members) lacks(id string) string {
-	n, now, timeout := m.g.peers.get(id), time.Now(), m.g.cfg.ElectionTimeout
-	last := m.g.cfg.Node.Raft().LastIndex()
-	switch {
-	case n.contact.IsZero() || n.err != nil && now.Sub(n.contact) > timeout:
-		return fmt.Sprintf("it is unreachable: %v", n.err)
-	case !m.g.knownStart(id):
-		return "it has not registered yet"
-	case n.caughtUp.IsZero():
-		return fmt.Sprintf("it still lacks %d of %d log entries", last-min(n.matched, last), last)
-	case now.Sub(n.caughtUp) < 2*timeout:
-		return "it has only just caught up"
-	}
-	if err := unfit(n.condition, condition.Grade.MayBePromoted); err != nil {
-		return err.Error()
-	}
-	return ""
+	return m.g.peers.get(id).lacks(m.g.knownStart(id), m.g.cfg.Node.Raft().LastIndex(), time.Now(), m.g.cfg.ElectionTimeout)
 }
 
 // remove removes a member.
@@ -444,12 +336,7 @@ func (m *members) remove(ctx context.Context, table kv.Membership, id string) (k
 // keepsQuorum returns an error unless a majority of the voters that the cluster will have after the
 // change are responding and have caught up. A voter that the change adds must be among them.
 func (m *members) keepsQuorum(ctx context.Context, table kv.Membership, added, removed string) error {
-	var after []kv.Member
-	for _, x := range table.Members {
-		if x.ID != removed && (!x.Nonvoter || x.ID == added) {
-			after = append(after, x)
-		}
-	}
+	after := votersAfter(table, added, removed)
 	if len(after) == 0 {
 		return m.not(fmt.Errorf("%w: %s is the last voter", kv.ErrUnsafeChange, removed))
 	}
@@ -467,11 +354,8 @@ func (m *members) keepsQuorum(ctx context.Context, table kv.Membership, added, r
 			cancel() // the others make no difference
 		}
 	}
-	if err := down[added]; added != "" && err != nil {
-		return m.not(fmt.Errorf("%w: %s is unreachable: %v", kv.ErrUnsafeChange, added, err))
-	}
-	if up := len(after) - len(down); up <= len(after)/2 {
-		return m.not(fmt.Errorf("%w: the cluster would have %d voters, but only %d are up to date; errors from the others: %v", kv.ErrUnsafeChange, len(after), up, down))
+	if err := checkQuorum(len(after), down, added); err != nil {
+		return m.not(err)
 	}
 	return nil
 }
@@ -501,80 +385,4 @@ func (m *members) reach(ctx context.Context, x kv.Member) (first error) {
 			return first
 		}
 	}
-}
-
-// transfer makes another voter the leader. The transfer may still happen after an error, because
-// the other member may have received the request to start an election.
-func (m *members) transfer(ctx context.Context, table kv.Membership, to string) error {
-	if to == m.g.cfg.ID {
-		return nil
-	}
-	x, in := table.Find(to)
-	switch {
-	case to == "" && table.Voters() < 2:
-		return m.not(fmt.Errorf("%w: there is no other voter", kv.ErrUnsafeChange))
-	case to != "" && !in:
-		return m.not(fmt.Errorf("%w: %q", kv.ErrMemberNotFound, to))
-	case to != "" && x.Nonvoter:
-		return m.not(fmt.Errorf("%w: %s is not a voter", kv.ErrInvalidArgument, to))
-	}
-	// Do not transfer leadership to an unreachable member, because a failed transfer may block the
-	// next one in raft.
-	if m.g.peers.get(to).err != nil {
-		cctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
-		err := m.reach(cctx, x)
-		cancel()
-		if err != nil {
-			return m.not(fmt.Errorf("%w: %s is unreachable: %v", kv.ErrUnsafeChange, to, err))
-		}
-	}
-	if to == "" {
-		x = m.g.Successor()
-	} else if err := unfit(m.g.conditionOf(ctx, x).Condition, condition.Grade.MayLead); err != nil {
-		return m.not(fmt.Errorf("%w: %s cannot lead: %v", kv.ErrUnsafeChange, to, err))
-	}
-	select {
-	case err := <-m.g.cfg.Node.HandOver(x.ID, x.Addr):
-		switch {
-		case errors.Is(err, kv.ErrNoLeader):
-			return m.not(err) // there may soon be a new leader
-		case err != nil:
-			return wrap(kv.OutcomeUnknown, fmt.Errorf("%w: leadership transfer failed: %v", kv.ErrUnsafeChange, err))
-		}
-	case <-ctx.Done():
-		return wrap(kv.OutcomeUnknown, kv.Ended(ctx))
-	case <-m.g.cfg.Ctx.Done():
-		return wrap(kv.OutcomeUnknown, kv.ErrClosed)
-	}
-	return m.succeeded(ctx)
-}
-
-// succeeded waits until this member knows the new leader.
-func (m *members) succeeded(ctx context.Context) error {
-	for {
-		leadership := m.g.cfg.Node.Leadership()
-		if id, _, self := m.g.cfg.Node.Leader(); id != "" && !self {
-			return nil
-		}
-		select {
-		case <-leadership.Done():
-		case <-ctx.Done():
-			return wrap(kv.OutcomeUnknown, kv.Ended(ctx))
-		case <-m.g.cfg.Ctx.Done():
-			return wrap(kv.OutcomeUnknown, kv.ErrClosed)
-		}
-	}
-}
-
-// checkAddrOf is like CheckNewAddr, but accepts the address that the member already has.
-func (g *Group) checkAddrOf(id, addr string) error {
-	for _, m := range g.cfg.Node.Configuration().Servers {
-		if string(m.ID) == id && string(m.Address) == addr {
-			return nil
-		}
-	}
-	if err := peerlist.CheckNewAddr(addr, g.cfg.OwnDial); err != nil {
-		return fmt.Errorf("%w: %w", kv.ErrInvalidArgument, err)
-	}
-	return nil
 }

@@ -96,34 +96,12 @@ func (s *promoter) move(table kv.Membership, m kv.Member) bool {
 		s.fail(notMoved, m.ID, err)
 		return false
 	}
-	for _, x := range table.Members {
-		if x.Addr != addr {
-			continue
-		}
-		if s.swapped(table, m) { // raft lists no address twice, so one of them must make room
-			return s.store(table, x, placeholder(x.ID))
-		}
-		s.fail(notMoved, m.ID, fmt.Errorf("%s is already registered to member %s; peers can still reach both", addr, x.ID))
+	next, err := nextMove(table, m, s.g.reportedAddr)
+	if err != nil {
+		s.fail(notMoved, m.ID, err)
 		return false
 	}
-	return s.store(table, m, addr)
-}
-
-// swapped reports whether m is in a circle of members that have each moved to the listed address of
-// the next.
-func (s *promoter) swapped(table kv.Membership, m kv.Member) bool {
-	next := m
-	for range table.Members {
-		addr, _ := s.g.reportedAddr(next.ID)
-		i := slices.IndexFunc(table.Members, func(x kv.Member) bool { return x.Addr == addr })
-		if i < 0 {
-			return false
-		}
-		if next = table.Members[i]; next.ID == m.ID {
-			return true
-		}
-	}
-	return false
+	return s.store(table, next.member, next.to)
 }
 
 // reportedAddr returns the address that a member, which may be this one, has reported for itself.
@@ -133,10 +111,6 @@ func (g *Group) reportedAddr(id string) (addr string, known bool) {
 	}
 	return g.peers.resolve(id)
 }
-
-// placeholder returns the address under which a member is listed between giving up its old address
-// and getting its new one.
-func placeholder(id string) string { return id + ".moving.invalid:1" }
 
 // store lists a member under addr, and reports whether that has succeeded.
 func (s *promoter) store(table kv.Membership, m kv.Member, addr string) bool {

@@ -19,65 +19,45 @@ func (m *members) markSpare(ctx context.Context, id, replaces string) error {
 	return a.Err
 }
 
-// silent reports whether a voter has not answered this leader for ReplaceAfter.
-func (s *promoter) silent(m kv.Member) bool {
-	p, limit := s.g.peers.get(m.ID), s.g.cfg.ReplaceAfter
-	return limit > 0 && !m.Nonvoter && m.ID != s.g.cfg.ID && time.Since(p.contact) > limit && time.Since(p.followed) > limit
-}
-
 // replace takes the next step in replacing a dead voter with a spare: it records the plan, promotes
 // the spare, or removes the voter. The plan is in the state, because a new leader could not tell
 // otherwise whether a spare has already taken the voter's place.
 func (s *promoter) replace(table kv.Membership) {
 	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, s.g.cfg.RequestTimeout)
 	defer cancel()
-	step, spare, dead := s.nextStep(table)
-	if step == nil {
-		return
+	step := nextReplacement(s.standings(table))
+	var err error
+	switch step.action {
+	case recordPlan:
+		err = s.g.members.markSpare(ctx, step.spare, step.dead)
+	case dropPlan:
+		err = s.g.members.markSpare(ctx, step.spare, "")
+	case promoteSpare:
+		err = s.change(ctx, table, peerpb.ChangeKind_CHANGE_PROMOTE, step.spare, "promoted a spare to replace a silent voter")
+	case removeVoter:
+		err = s.change(ctx, table, peerpb.ChangeKind_CHANGE_REMOVE, step.dead, "removed a silent voter, which a spare has replaced")
 	}
-	if err := step(ctx); err != nil {
-		s.fail(notReplaced, dead, fmt.Errorf("spare %s: %w", spare, err))
+	if err != nil {
+		s.fail(notReplaced, step.dead, fmt.Errorf("spare %s: %w", step.spare, err))
 	}
 }
 
-// nextStep returns nil if there is nothing to do.
-func (s *promoter) nextStep(table kv.Membership) (step func(context.Context) error, spareID, deadID string) {
-	var ready, silent string
-	for _, m := range table.Members {
+func (s *promoter) standings(table kv.Membership) []standing {
+	out, now := make([]standing, len(table.Members)), time.Now()
+	for i, m := range table.Members {
 		row, _ := s.g.cfg.Dir.State.Member(m.ID)
-		switch dead, _ := table.Find(row.Replaces); {
-		case row.Replaces == "":
-		case !m.Nonvoter:
-			return s.changing(table, peerpb.ChangeKind_CHANGE_REMOVE, dead.ID, "removed a silent voter, which a spare has replaced"), m.ID, dead.ID
-		case s.silent(dead) && s.g.members.lacks(m.ID) == "":
-			return s.changing(table, peerpb.ChangeKind_CHANGE_PROMOTE, m.ID, "promoted a spare to replace a silent voter"), m.ID, dead.ID
-		default: // nothing has changed yet, and the plan no longer fits
-			return s.planning(m.ID, ""), m.ID, dead.ID
-		}
-		if row.Spare && m.Nonvoter && s.g.members.lacks(m.ID) == "" {
-			ready = m.ID
-		}
-		if s.silent(m) {
-			silent = m.ID
-		}
+		out[i] = standing{id: m.ID, voter: !m.Nonvoter, spare: row.Spare, replaces: row.Replaces,
+			ready:  m.Nonvoter && s.g.members.lacks(m.ID) == "",
+			silent: m.ID != s.g.cfg.ID && s.g.peers.get(m.ID).silent(now, s.g.cfg.ReplaceAfter)}
 	}
-	if ready == "" || silent == "" {
-		return nil, "", ""
-	}
-	return s.planning(ready, silent), ready, silent
+	return out
 }
 
-func (s *promoter) planning(spare, replaces string) func(context.Context) error {
-	return func(ctx context.Context) error { return s.g.members.markSpare(ctx, spare, replaces) }
-}
-
-// changing returns a change that is made only if the members are still those in table.
-func (s *promoter) changing(table kv.Membership, kind peerpb.ChangeKind, id, done string) func(context.Context) error {
-	return func(ctx context.Context) error {
-		_, err := s.g.members.step(ctx, &peerpb.ChangeRequest{Kind: kind, Id: id, IfIndex: table.Index}, true)
-		if err == nil {
-			s.g.cfg.Logger.Warn(done, "peer", id)
-		}
-		return err
+// change makes a change only if the members are still those in table.
+func (s *promoter) change(ctx context.Context, table kv.Membership, kind peerpb.ChangeKind, id, done string) error {
+	_, err := s.g.members.step(ctx, &peerpb.ChangeRequest{Kind: kind, Id: id, IfIndex: table.Index}, true)
+	if err == nil {
+		s.g.cfg.Logger.Warn(done, "peer", id)
 	}
+	return err
 }

@@ -70,20 +70,10 @@ func (m *members) upgrade(ctx context.Context, table kv.Membership, format kv.Fo
 			return m.not(err)
 		}
 	}
-	var old, silent []string
-	for _, a := range answers {
-		switch {
-		case a.err != nil:
-			silent = append(silent, fmt.Sprintf("%s: %v", a.id, a.err))
-		case newest(a.release) < format:
-			old = append(old, a.id)
-		}
-	}
-	switch {
-	case len(old) > 0:
-		return m.not(errTooOld(format, old))
-	case len(silent) > 0:
-		return notYet{fmt.Sprintf("every member must confirm format %d, so start or remove these: %s", format, strings.Join(silent, "; "))}
+	if err := checkConfirmed(answers, format); errors.Is(err, kv.ErrUnsafeChange) {
+		return m.not(err)
+	} else if err != nil {
+		return err
 	}
 	a := m.g.cfg.Node.Submit(ctx, command.Alone(&command.Op{Kind: command.Raise, Format: format, ConfigIndex: table.Index}))
 	if a.Err != nil {
@@ -96,12 +86,9 @@ func (m *members) upgrade(ctx context.Context, table kv.Membership, format kv.Fo
 	return nil
 }
 
-// checkFounding returns kv.ErrUpgradeNeeded unless the cluster is new. It is not if a release of
-// format 1 has ever run on the directory of a founder, because its users may want to go back.
+// checkFounding returns kv.ErrUpgradeNeeded unless the cluster is new.
 func (m *members) checkFounding(answers []confirmation) error {
-	oldFounder := slices.ContainsFunc(answers, func(a confirmation) bool { return a.err == nil && a.founder && !a.founding })
-	newFounder := slices.ContainsFunc(answers, func(a confirmation) bool { return a.founding })
-	if newFounder && !oldFounder {
+	if isNew(answers) {
 		return nil
 	}
 	if err := m.g.cfg.Dir.Identity.EndFounding(); err != nil {

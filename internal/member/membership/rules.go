@@ -1,0 +1,199 @@
+package membership
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/kv"
+)
+
+// This file has the leader's decisions about members, as pure functions.
+
+// maxMembers limits the number of members. Every member costs the leader connections, goroutines
+// and log entries, even if it was never started.
+const maxMembers = 100
+
+// checkAdd decides whether a member may be added. listed is true if the same change has been made before. toBeVoter says
+// whether a non-voter with that ID is about to be promoted.
+func checkAdd(table kv.Membership, m kv.Member, toBeVoter bool) (listed bool, err error) {
+	for _, x := range table.Members {
+		switch {
+		case x.ID == m.ID && x.Addr == m.Addr && (!m.Nonvoter || x.Nonvoter && !toBeVoter):
+			return true, nil
+		case x.ID == m.ID && x.Addr == m.Addr:
+			return false, fmt.Errorf("%w: %s is already a voter, or will become one", kv.ErrConflict, m.ID)
+		case x.ID == m.ID:
+			return false, fmt.Errorf("%w: %s is already a member at %s; to change its address, restart it with the new one", kv.ErrConflict, m.ID, x.Addr)
+		case x.Addr == m.Addr:
+			return false, fmt.Errorf("%w: %s is already the address of %s", kv.ErrConflict, m.Addr, x.ID)
+		}
+	}
+	if len(table.Members) >= maxMembers {
+		return false, fmt.Errorf("%w: the cluster has %d members, which is the limit", kv.ErrUnsafeChange, len(table.Members))
+	}
+	return false, nil
+}
+
+// lacks returns why a peer cannot become a voter yet, or "" if it can. A voter must be responding, must have registered
+// its directory, must have been up to date for two election timeouts, and must be fit. last is the leader's last index.
+func (p peerState) lacks(registered bool, last uint64, now time.Time, timeout time.Duration) string {
+	switch {
+	case p.contact.IsZero() || p.err != nil && now.Sub(p.contact) > timeout:
+		return fmt.Sprintf("it is unreachable: %v", p.err)
+	case !registered:
+		return "it has not registered yet"
+	case p.caughtUp.IsZero():
+		return fmt.Sprintf("it still lacks %d of %d log entries", last-min(p.matched, last), last)
+	case now.Sub(p.caughtUp) < 2*timeout:
+		return "it has only just caught up"
+	}
+	if err := unfit(p.condition, condition.Grade.MayBePromoted); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// silent reports whether a peer has not answered this leader for longer than limit. Without a limit, no peer is silent.
+func (p peerState) silent(now time.Time, limit time.Duration) bool {
+	return limit > 0 && now.Sub(p.contact) > limit && now.Sub(p.followed) > limit
+}
+
+// votersAfter returns the voters after a promotion or a removal.
+func votersAfter(table kv.Membership, added, removed string) (after []kv.Member) {
+	for _, x := range table.Members {
+		if x.ID != removed && (!x.Nonvoter || x.ID == added) {
+			after = append(after, x)
+		}
+	}
+	return after
+}
+
+// checkQuorum refuses a change after which half of the voters or more would be down, or that promotes a member that is down.
+func checkQuorum(voters int, down map[string]error, added string) error {
+	if err := down[added]; err != nil {
+		return fmt.Errorf("%w: %s is unreachable: %v", kv.ErrUnsafeChange, added, err)
+	}
+	if up := voters - len(down); up <= voters/2 {
+		return fmt.Errorf("%w: the cluster would have %d voters, but only %d are up to date; errors from the others: %v", kv.ErrUnsafeChange, voters, up, down)
+	}
+	return nil
+}
+
+// standing is what decides whether a member is replaced, or replaces another.
+type standing struct {
+	id       string
+	voter    bool
+	spare    bool
+	replaces string // the plan that the state records for a spare
+	ready    bool   // it is a non-voter that may be promoted
+	silent   bool
+}
+
+// replacement is a step in replacing a dead voter with a spare.
+type replacement struct {
+	action      action
+	spare, dead string
+}
+
+type action int
+
+const (
+	noAction action = iota
+	recordPlan
+	dropPlan
+	promoteSpare
+	removeVoter
+)
+
+// nextReplacement finishes or drops a recorded plan before it makes another.
+func nextReplacement(members []standing) replacement {
+	var next replacement
+	for _, m := range members {
+		isDead := func(x standing) bool { return x.id == m.replaces && x.voter && x.silent }
+		switch {
+		case m.replaces == "":
+		case m.voter:
+			return replacement{removeVoter, m.id, m.replaces}
+		case m.ready && slices.ContainsFunc(members, isDead):
+			return replacement{promoteSpare, m.id, m.replaces}
+		default: // nothing has changed yet, and the plan no longer fits
+			return replacement{dropPlan, m.id, m.replaces}
+		}
+		if m.spare && m.ready {
+			next.spare = m.id
+		}
+		if m.voter && m.silent {
+			next.dead = m.id
+		}
+	}
+	if next.spare == "" || next.dead == "" {
+		return replacement{}
+	}
+	next.action = recordPlan
+	return next
+}
+
+// move lists a member under another address.
+type move struct {
+	member kv.Member
+	to     string
+}
+
+// nextMove returns the next step towards listing m under the address that it has reported.
+func nextMove(table kv.Membership, m kv.Member, reported func(id string) (addr string, known bool)) (move, error) {
+	// holder returns the member that is listed under the address that x has reported.
+	holder := func(x kv.Member) (kv.Member, bool) {
+		addr, _ := reported(x.ID)
+		if i := slices.IndexFunc(table.Members, func(y kv.Member) bool { return y.Addr == addr }); i >= 0 {
+			return table.Members[i], true
+		}
+		return kv.Member{}, false
+	}
+	first, taken := holder(m)
+	if !taken {
+		addr, _ := reported(m.ID)
+		return move{m, addr}, nil
+	}
+	// raft lists no address twice. If members have each moved to the address of the next, one of them must make room.
+	for next, steps := first, 0; taken && steps < len(table.Members); steps++ {
+		if next.ID == m.ID {
+			return move{first, placeholder(first.ID)}, nil
+		}
+		next, taken = holder(next)
+	}
+	return move{}, fmt.Errorf("%s is already registered to member %s; peers can still reach both", first.Addr, first.ID)
+}
+
+// placeholder returns the address under which a member is listed between giving up its old address
+// and getting its new one.
+func placeholder(id string) string { return id + ".moving.invalid:1" }
+
+// checkConfirmed returns kv.ErrUnsafeChange if a member does not know a format, and notYet if one has not answered.
+func checkConfirmed(answers []confirmation, format kv.Format) error {
+	var old, silent []string
+	for _, a := range answers {
+		switch {
+		case a.err != nil:
+			silent = append(silent, fmt.Sprintf("%s: %v", a.id, a.err))
+		case newest(a.release) < format:
+			old = append(old, a.id)
+		}
+	}
+	switch {
+	case len(old) > 0:
+		return errTooOld(format, old)
+	case len(silent) > 0:
+		return notYet{fmt.Sprintf("every member must confirm format %d, so start or remove these: %s", format, strings.Join(silent, "; "))}
+	}
+	return nil
+}
+
+// isNew reports whether a cluster may raise its format without being asked. It may not if a release of format 1 has ever
+// run on the directory of a founder, because its users may want to go back.
+func isNew(answers []confirmation) bool {
+	oldFounder := slices.ContainsFunc(answers, func(a confirmation) bool { return a.err == nil && a.founder && !a.founding })
+	return !oldFounder && slices.ContainsFunc(answers, func(a confirmation) bool { return a.founding })
+}

@@ -1,0 +1,221 @@
+package membership
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport"
+)
+
+// tableOf returns members such as "a" and, as a non-voter, "(b)". The address of a is "a:1".
+func tableOf(members string) (table kv.Membership) {
+	for word := range strings.FieldsSeq(members) {
+		id := strings.Trim(word, "()")
+		table.Members = append(table.Members, kv.Member{ID: id, Addr: id + ":1", Nonvoter: id != word})
+	}
+	return table
+}
+
+func TestCheckAdd(t *testing.T) {
+	var full string
+	for i := range maxMembers {
+		full += fmt.Sprintf("m%d ", i)
+	}
+	for _, c := range []struct {
+		name, members     string
+		add               kv.Member
+		toBeVoter, listed bool
+		want              error
+	}{
+		{name: "new", members: "a", add: kv.Member{ID: "b", Addr: "b:1"}},
+		{name: "voter again", members: "a b", add: kv.Member{ID: "b", Addr: "b:1"}, listed: true},
+		{name: "non-voter again", members: "a (b)", add: kv.Member{ID: "b", Addr: "b:1", Nonvoter: true}, listed: true},
+		{name: "non-voter as voter", members: "a (b)", add: kv.Member{ID: "b", Addr: "b:1"}, listed: true},
+		{name: "voter as non-voter", members: "a b", add: kv.Member{ID: "b", Addr: "b:1", Nonvoter: true}, want: kv.ErrConflict},
+		{name: "future voter as non-voter", members: "a (b)", add: kv.Member{ID: "b", Addr: "b:1", Nonvoter: true}, toBeVoter: true, want: kv.ErrConflict},
+		{name: "other address", members: "a b", add: kv.Member{ID: "b", Addr: "b:2"}, want: kv.ErrConflict},
+		{name: "taken address", members: "a b", add: kv.Member{ID: "c", Addr: "b:1"}, want: kv.ErrConflict},
+		{name: "full", members: full, add: kv.Member{ID: "b", Addr: "b:1"}, want: kv.ErrUnsafeChange},
+		{name: "full, again", members: full, add: kv.Member{ID: "m7", Addr: "m7:1"}, listed: true},
+	} {
+		if listed, err := checkAdd(tableOf(c.members), c.add, c.toBeVoter); listed != c.listed || !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v and %v, want %v and %v", c.name, listed, err, c.listed, c.want)
+		}
+	}
+}
+
+var (
+	noon    = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
+	errDown = errors.New("down")
+)
+
+func ago(seconds time.Duration) time.Time { return noon.Add(-seconds * time.Second) }
+
+func TestLacks(t *testing.T) {
+	for _, c := range []struct {
+		peer         peerState
+		unregistered bool
+		want         string
+	}{
+		{peer: peerState{contact: noon, caughtUp: ago(2)}},
+		{peer: peerState{contact: ago(1), err: errDown, caughtUp: ago(2)}}, // one request may fail
+		{peer: peerState{contact: ago(2), err: errDown, caughtUp: ago(2)}, want: "it is unreachable: down"},
+		{peer: peerState{err: errDown}, want: "it is unreachable: down"},
+		{peer: peerState{contact: noon, caughtUp: ago(2)}, unregistered: true, want: "it has not registered yet"},
+		{peer: peerState{contact: noon, matched: 30}, want: "it still lacks 70 of 100 log entries"},
+		{peer: peerState{contact: noon, caughtUp: ago(1)}, want: "it has only just caught up"},
+		{peer: peerState{contact: noon, caughtUp: ago(2), condition: condition.Condition{Grade: condition.Damaged, Why: errDown}}, want: "it is damaged: down"},
+	} {
+		if got := c.peer.lacks(!c.unregistered, 100, noon, time.Second); got != c.want {
+			t.Errorf("%+v: got %q, want %q", c.peer, got, c.want)
+		}
+	}
+}
+
+func TestSilent(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		peer  peerState
+		limit time.Duration
+		want  bool
+	}{
+		{"dead", peerState{contact: ago(11), followed: ago(11)}, 10 * time.Second, true},
+		{"no limit is set", peerState{contact: ago(11), followed: ago(11)}, 0, false},
+		{"it answers", peerState{contact: ago(9), followed: ago(11)}, 10 * time.Second, false},
+		{"the leader is new", peerState{followed: ago(9)}, 10 * time.Second, false},
+	} {
+		if got := c.peer.silent(noon, c.limit); got != c.want {
+			t.Errorf("%s: got %v", c.name, got)
+		}
+	}
+}
+
+func TestChangesKeepQuorum(t *testing.T) {
+	for _, c := range []struct {
+		members, added, removed, down string
+		safe                          bool
+	}{
+		{"a b c", "", "c", "", true},
+		{"a b c", "", "c", "c", true},
+		{"a b c", "", "b", "c", false},
+		{"a b c (d) (e)", "", "b", "c", false},
+		{"a b c d e", "", "b", "c", true},
+		{"a b c d e", "", "b", "c d", false},
+		{"a (b)", "b", "", "", true},
+		{"a b c (d)", "d", "", "c", true},
+		{"a b c (d)", "d", "", "d", false},
+		{"a b c (d) (e)", "d", "", "c e", true},
+	} {
+		after, down := votersAfter(tableOf(c.members), c.added, c.removed), map[string]error{}
+		for _, m := range after {
+			if strings.Contains(c.down, m.ID) {
+				down[m.ID] = errDown
+			}
+		}
+		if err := checkQuorum(len(after), down, c.added); (err == nil) != c.safe || err != nil && !errors.Is(err, kv.ErrUnsafeChange) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestNextReplacement(t *testing.T) {
+	leader, well := standing{id: "a", voter: true}, standing{id: "b", voter: true}
+	dead := standing{id: "b", voter: true, silent: true}
+	spare := standing{id: "s", spare: true, ready: true}
+	for _, c := range []struct {
+		name    string
+		members []standing
+		want    replacement
+	}{
+		{"all are well", []standing{well, spare}, replacement{}},
+		{"no spare", []standing{dead, {id: "n", ready: true}}, replacement{}},
+		{"the spare lags", []standing{dead, {id: "s", spare: true}}, replacement{}},
+		{"a non-voter is dead", []standing{{id: "n", silent: true}, spare}, replacement{}},
+		{"a voter is dead", []standing{dead, spare}, replacement{recordPlan, "s", "b"}},
+		{"planned", []standing{dead, {id: "s", spare: true, ready: true, replaces: "b"}}, replacement{promoteSpare, "s", "b"}},
+		{"the voter is back", []standing{well, {id: "s", spare: true, ready: true, replaces: "b"}}, replacement{dropPlan, "s", "b"}},
+		{"the spare has died", []standing{dead, {id: "s", spare: true, replaces: "b"}}, replacement{dropPlan, "s", "b"}},
+		{"promoted", []standing{dead, {id: "s", voter: true, replaces: "b"}}, replacement{removeVoter, "s", "b"}},
+		{"promoted, and the voter is back", []standing{well, {id: "s", voter: true, replaces: "b"}}, replacement{removeVoter, "s", "b"}},
+		{"one spare for one voter", []standing{dead, spare, {id: "t", voter: true, replaces: "b"}}, replacement{removeVoter, "t", "b"}},
+	} {
+		if got := nextReplacement(append(c.members, leader)); got != c.want {
+			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
+		}
+	}
+}
+
+// TestMovesEnd lets four members take every choice of five addresses, and follows the steps.
+func TestMovesEnd(t *testing.T) {
+	addrs := []string{"a:1", "b:1", "c:1", "d:1", "free:1"}
+	for choice := range 5 * 5 * 5 * 5 {
+		table, at := tableOf("a b c d"), map[string]string{}
+		var chosen []string
+		for i, n := 0, choice; i < 4; i, n = i+1, n/5 {
+			at[table.Members[i].ID], chosen = addrs[n%5], append(chosen, addrs[n%5])
+		}
+		if slices.Sort(chosen); len(slices.Compact(chosen)) < 4 {
+			continue
+		}
+		reported := func(id string) (string, bool) { return at[id], true }
+		moved := func(m kv.Member) bool { return m.Addr != at[m.ID] }
+		for steps := 0; slices.ContainsFunc(table.Members, moved); steps++ {
+			var next move
+			found := slices.ContainsFunc(table.Members, func(m kv.Member) bool {
+				var err error
+				next, err = nextMove(table, m, reported)
+				return moved(m) && err == nil
+			})
+			if !found || steps > 6 || slices.ContainsFunc(table.Members, func(m kv.Member) bool { return m.Addr == next.to }) {
+				t.Fatalf("members at %v, listed as %v: step %d is %+v", at, table.Members, steps, next)
+			}
+			table.Members[slices.Index(table.Members, next.member)].Addr = next.to
+		}
+	}
+}
+
+func TestMoveWaitsForMemberThatIsDown(t *testing.T) {
+	table := tableOf("a b")
+	onlyA := func(id string) (string, bool) { return map[string]string{"a": "b:1"}[id], id == "a" }
+	if next, err := nextMove(table, table.Members[0], onlyA); err == nil {
+		t.Errorf("the step is %+v", next)
+	}
+}
+
+func TestFormatNeedsEveryMember(t *testing.T) {
+	current, old := confirmation{id: "a", release: transport.Release{Format: 2}}, confirmation{id: "b"}
+	down := confirmation{id: "c", err: errDown}
+	if err := checkConfirmed([]confirmation{current, current}, 2); err != nil {
+		t.Error(err)
+	}
+	if err := checkConfirmed([]confirmation{current, down, old}, 2); !errors.Is(err, kv.ErrUnsafeChange) || !strings.Contains(err.Error(), "unknown to b;") {
+		t.Errorf("with an old member: %v", err)
+	}
+	if wait, _ := errors.AsType[notYet](checkConfirmed([]confirmation{current, down}, 2)); !strings.HasSuffix(wait.why, "c: down") {
+		t.Errorf("with a member that is down: %q", wait.why)
+	}
+}
+
+func TestIsNew(t *testing.T) {
+	founding, old, joined := confirmation{founder: true, founding: true}, confirmation{founder: true}, confirmation{}
+	for _, c := range []struct {
+		name    string
+		answers []confirmation
+		want    bool
+	}{
+		{"new founders", []confirmation{founding, founding}, true},
+		{"a member has joined", []confirmation{founding, joined}, true},
+		{"an old founder", []confirmation{founding, old}, false},
+		{"the founders are gone", []confirmation{joined, joined}, false},
+	} {
+		if got := isNew(c.answers); got != c.want {
+			t.Errorf("%s: got %v", c.name, got)
+		}
+	}
+}
