@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
@@ -194,7 +195,9 @@ func TestVersions(t *testing.T) {
 }
 
 // The page, including the key browser, must respond immediately during an outage and after Close.
-func TestOutage(t *testing.T) {
+func TestOutage(t *testing.T) { synctest.Test(t, testOutage) }
+
+func testOutage(t *testing.T) {
 	events := make([]Recorder, 3)
 	c := replkvtest.NewCluster(t, 3, replkvtest.WithConfig(func(i int, cfg *replkv.Config) { cfg.Events = events[i].Listen(cfg.Events) }))
 	leader := c.Leader()
@@ -211,7 +214,7 @@ func TestOutage(t *testing.T) {
 	c.Crash(leader)
 	c.Crash((leader + 2) % 3)
 	began := time.Now()
-	for page := ""; !strings.Contains(page, "1 of 3 voters answer, and 2 are needed"); {
+	for page := ""; !strings.Contains(page, "1 of 3 voters answer, and 2 are needed"); time.Sleep(100 * time.Millisecond) {
 		asked := time.Now()
 		page = get(t, h, "/")
 		wants(t, get(t, h, "/keys"), "still here")

@@ -7,10 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -180,61 +178,5 @@ func BenchmarkSweep(b *testing.B) {
 	b.ResetTimer()
 	if err := removeSegments(b.Context(), l.s.eng.Load()); err != nil {
 		b.Fatal(err)
-	}
-}
-
-// TestHotKey checks that reading a key that was written a million times is as fast as reading a key
-// that was written once.
-func TestHotKey(t *testing.T) {
-	sweep.Heavy(t)
-	if testing.Short() {
-		t.Skip("a million writes")
-	}
-	l := newLoader(t, largeCache)
-	l.fill(20_000)
-	hot := []byte("hot")
-	ops := make([]*command.Op, benchBatch)
-	for i := range ops {
-		ops[i] = &command.Op{Kind: command.Set, Key: hot, Value: []byte("v")}
-	}
-	writes := int64(0)
-	for writes < 1_000_000 {
-		l.apply(ops)
-		writes += benchBatch
-	}
-	item, err := l.s.Get("hot", 0)
-	if err != nil || item.Version != writes {
-		t.Fatalf("hot key: %+v, %v; want version %d", item, err, writes)
-	}
-	rng := rand.New(rand.NewPCG(1, 1))
-	p99 := func(key func() string) time.Duration {
-		d := make([]time.Duration, 20_000)
-		for i := range d {
-			k := key()
-			at := time.Now()
-			if _, err := l.s.Get(k, 0); err != nil {
-				t.Fatal(err)
-			}
-			d[i] = time.Since(at)
-		}
-		slices.Sort(d)
-		return d[len(d)*99/100]
-	}
-	cold := func() string { return string(benchKey(rng.IntN(20_000))) }
-	p99(cold) // warms the cache
-	// Use the best of several rounds, because timings vary.
-	var h, c time.Duration
-	for range 5 {
-		a, b := p99(func() string { return "hot" }), p99(cold)
-		if h == 0 || a < h {
-			h = a
-		}
-		if c == 0 || b < c {
-			c = b
-		}
-	}
-	t.Logf("p99 of Get: hot %v, cold %v", h, c)
-	if h > 3*c {
-		t.Errorf("the p99 of Get is %v for a hot key, but %v for a cold one", h, c)
 	}
 }

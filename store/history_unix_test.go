@@ -15,13 +15,9 @@ import (
 )
 
 // TestSettleLeavesCPU checks that the janitor does not occupy a processor while it settles many
-// segments. All members do that at the same time, so writes would pause. A busy machine cannot make
-// this test fail, because the process then gets even less CPU time.
+// segments. All members do that at the same time, so writes would pause.
 func TestSettleLeavesCPU(t *testing.T) {
-	sweep.Heavy(t)
-	if testing.Short() {
-		t.Skip("writes 400,000 changes")
-	}
+	sweep.Alone(t, "compares CPU time with the wall clock")
 	l := unsweeping(t)
 	ops := make([]*command.Op, 1000)
 	for range 400 {

@@ -166,7 +166,7 @@ func TestUnchangedIndependentOfBatches(t *testing.T) {
 // TestManyRangesInTxn checks that reading many ranges hardly takes longer if the same transaction has
 // changed many keys.
 func TestManyRangesInTxn(t *testing.T) {
-	sweep.Heavy(t)
+	sweep.Alone(t, "compares durations")
 	s := openMem(t, vfs.NewMem())
 	const keys, ranges = 30_000, 5000
 	var set []*command.Op

@@ -7,11 +7,14 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestYieldToNetwork checks that messages are delivered quickly while a table is being written on
 // the only processor.
 func TestYieldToNetwork(t *testing.T) {
+	sweep.Alone(t, "limits real time")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	writing.Add(1)
 	defer writing.Add(-1)
