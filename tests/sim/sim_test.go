@@ -42,7 +42,10 @@ func TestSim(t *testing.T) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			// This timer uses real time, because nothing inside the bubble would notice if virtual time
 			// stopped.
-			hangs := time.AfterFunc(patience, func() { panic(fmt.Sprintf("seed %d hangs", seed)) })
+			hangs := time.AfterFunc(patience, func() {
+				debug.SetTraceback("all")
+				panic(fmt.Sprintf("seed %d hangs", seed))
+			})
 			defer hangs.Stop()
 			cfg.Seed = seed
 			all.Add(Run(t, cfg))
