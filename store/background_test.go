@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"sync/atomic"
@@ -103,6 +104,7 @@ func TestBackgroundRetries(t *testing.T) {
 		"statistics, EIO":    {engine.StatisticsFail, syscall.EIO},
 		"statistics, EACCES": {engine.StatisticsFail, syscall.EACCES},
 		"compaction":         {engine.CompactionFail, errors.New("no error number")},
+		"compaction, damage": {engine.CompactionFail, fmt.Errorf("%w: 1.sst", kv.ErrCorrupt)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -117,7 +119,11 @@ func TestBackgroundRetries(t *testing.T) {
 				if c.what == engine.StatisticsFail {
 					fs.err.Store(&c.cause)
 				}
-				e, err := openDatabase(dir, l.s.opts, false, func(_ *database, err error) { t.Error(err) })
+				e, err := openDatabase(dir, l.s.opts, false, func(_ *database, err error) {
+					if !errors.Is(c.cause, kv.ErrCorrupt) {
+						t.Error(err)
+					}
+				})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -142,6 +148,13 @@ func TestBackgroundRetries(t *testing.T) {
 					t.Errorf("%d attempts, and %d lines in the log", n, lines)
 				}
 				fs.err.Store(nil)
+				began := time.Now() // a read may hold the lock of apply, so only the retries may be delayed
+				it, err := e.DB.NewIter(nil)
+				for ok := err == nil && it.First(); ok; ok = it.Next() {
+				}
+				if err := errors.Join(err, it.Close()); err != nil || time.Since(began) > 0 {
+					t.Errorf("reading all rows took %v: %v", time.Since(began), err)
+				}
 				time.Sleep(5 * engine.RetryPause)
 				for _, f := range board.Lasting() {
 					if f.What == c.what {

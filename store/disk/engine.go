@@ -52,7 +52,7 @@ import (
 //
 //   - If a compaction finds damaged data, Pebble keeps retrying it forever, without a pause
 //     (compaction.go:2623). Once the damaged function has been called, each read from a table is
-//     delayed by 10 ms, which leaves CPU time for closing the engine.
+//     delayed by 10 ms. replkv does not call it, because it delays the retries instead.
 //
 // As a result, pebble.Open may never return, in which case the directory stays locked until the
 // process exits.

@@ -47,7 +47,7 @@ func (e *Engine) Open(dir string, o Options) error {
 	e.Dir, e.closed, e.files, e.scheduler = dir, make(chan struct{}), files, disk.NewScheduler()
 	e.manifestSums = &manifestSums{FS: files, dir: dir, files: map[string]written{}}
 	failed := &failure{report: o.OnError, ch: make(chan struct{})}
-	fs, opened, damaged, closing := disk.ForEngine(e.manifestSums, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
+	fs, opened, _, closing := disk.ForEngine(e.manifestSums, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
 	work := newBackground(e.scheduler, o.OnBackground)
 	e.failed, e.closing = failed, func() { closing(); work.close() }
 	opts := &pebble.Options{
@@ -113,7 +113,6 @@ func (e *Engine) Open(dir string, o Options) error {
 				return
 			}
 			if errors.Is(row.AsCorrupt(err), kv.ErrCorrupt) { // DataCorruption does not report every damaged block
-				damaged()
 				found(fmt.Errorf("state: %w", row.AsCorrupt(err)))
 			}
 			if calledBy("flush") { // nothing can delay the retry of a flush
