@@ -1,12 +1,12 @@
-// Command archive measures what an archive costs, and how fast data comes back. bench/README.md describes it.
-package main
+// Package archive measures what an archive costs, and how fast data comes back. bench/README.md describes it.
+package archive
 
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
-	"log"
 	"os"
 	"os/exec"
 	"slices"
@@ -20,22 +20,24 @@ import (
 	"github.com/replkv/replkv/bench/load"
 )
 
+var flags = flag.NewFlagSet("archive", flag.ExitOnError)
+
 const callers, valueBytes = 512, 256
 
 var (
-	dir      = flag.String("dir", "", "`directory` for the data (default the temporary one)")
-	sizes    = flag.String("keys", "100000,1000000", "`numbers` of keys")
-	rounds   = flag.Int("rounds", 3, "rounds of sets")
-	duration = flag.Duration("duration", 10*time.Second, "how long each round of sets lasts")
-	command  = flag.String("replkv", "replkv", "the `command` that load runs")
+	dir      = flags.String("dir", "", "`directory` for the data (default the temporary one)")
+	sizes    = flags.String("keys", "100000,1000000", "`numbers` of keys")
+	rounds   = flags.Int("rounds", 3, "rounds of sets")
+	duration = flags.Duration("duration", 10*time.Second, "how long each round of sets lasts")
+	command  = flags.String("replkv", "replkv", "the `command` that load runs")
 )
 
-func main() {
-	log.SetFlags(0)
-	flag.Parse()
-	run := map[string]func(context.Context, int) error{"sets": compareSets, "load": measureLoad, "plain": oneRound, "archived": oneRound}[flag.Arg(0)]
+// Main runs the group with its arguments.
+func Main(args []string) error {
+	flags.Parse(args)
+	run := map[string]func(context.Context, int) error{"sets": compareSets, "load": measureLoad, "plain": oneRound, "archived": oneRound}[flags.Arg(0)]
 	if run == nil {
-		log.Fatal("usage: go -C bench run ./archive [flags] sets|load")
+		return errors.New("usage: go -C bench run . archive [flags] sets|load")
 	}
 	for size := range strings.SplitSeq(*sizes, ",") {
 		keys, err := strconv.Atoi(size)
@@ -43,9 +45,10 @@ func main() {
 			err = run(context.Background(), keys)
 		}
 		if err != nil {
-			log.Fatal(err)
+			return err
 		}
 	}
+	return nil
 }
 
 // round is the result of one process.
@@ -59,7 +62,7 @@ func compareSets(ctx context.Context, keys int) error {
 	results, kinds := map[string][]round{}, []string{"plain", "archived"}
 	for range *rounds {
 		for _, kind := range kinds {
-			cmd := exec.CommandContext(ctx, os.Args[0], "-dir", *dir, "-keys", fmt.Sprint(keys), "-duration", duration.String(), kind)
+			cmd := exec.CommandContext(ctx, os.Args[0], flags.Name(), "-dir", *dir, "-keys", fmt.Sprint(keys), "-duration", duration.String(), kind)
 			cmd.Stderr = os.Stderr
 			out, err := cmd.Output()
 			var r round
@@ -98,7 +101,7 @@ func oneRound(ctx context.Context, keys int) error {
 	}
 	defer os.RemoveAll(work)
 	cfg := replkv.Config{Dir: work, CacheBytes: 128 << 20}
-	if flag.Arg(0) == "archived" {
+	if flags.Arg(0) == "archived" {
 		cfg.Archive.Bucket = archive.Dir(work + "/archive")
 	}
 	var r round

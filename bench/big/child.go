@@ -1,23 +1,21 @@
-package main
+package big
 
 import (
 	"bufio"
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/bench/child"
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// child runs a member in its own process. It executes the commands that it reads from standard
+// serve runs a member in its own process. It executes the commands that it reads from standard
 // input, and responds to each with one line:
 //
 //	role    print the role: leader, follower, ...
@@ -25,17 +23,9 @@ import (
 //	load    start setting random keys
 //	stop    stop setting keys
 //	close   close the store
-func child(o *options) error {
+func serve(o *options) error {
 	began := time.Now()
-	cfg := o.config()
-	cfg.Dir, cfg.ID = o.dir, o.id
-	for pair := range strings.SplitSeq(o.table, ",") {
-		id, addr, _ := strings.Cut(pair, "=")
-		cfg.InitialCluster = append(cfg.InitialCluster, replkv.Member{ID: id, Addr: addr})
-		if id == o.id {
-			cfg.Addr, cfg.Listen = addr, addr
-		}
-	}
+	cfg := o.member.Config(o.config())
 	var db atomic.Pointer[replkv.DB]
 	var cut atomic.Uint64 // Metrics.AppliedBytes at the last snapshot
 	cfg.Events.SnapshotTaken = func(replkv.SnapshotEvent) {
@@ -95,16 +85,8 @@ type ready struct {
 }
 
 func (p *subprocess) start() (r ready, err error) {
-	self, err := os.Executable()
-	if err != nil {
-		return r, err
-	}
-	cmd := exec.Command(self, "-role", "member", "-id", p.id, "-table", p.table, "-dir", filepath.Join(p.o.dir, "three", p.id),
-		"-size", p.o.size.String(), "-value", strconv.Itoa(p.o.value), "-callers", strconv.Itoa(p.o.callers), "-cache", p.o.cache.String(),
-		fmt.Sprintf("-logs=%v", p.o.logs))
-	cmd.Stderr = os.Stderr
 	began := time.Now()
-	if p.proc, err = process.Start(cmd); err != nil {
+	if p.proc, err = (child.Member{ID: p.id, Table: p.table, Dir: filepath.Join(p.o.dir, "three", p.id)}).Start(); err != nil {
 		return r, err
 	}
 	line, err := p.line()

@@ -1,11 +1,11 @@
-// Command big measures large stores: log truncation, sending the state to a new member, restarts,
+// Package big measures large stores: log truncation, sending the state to a new member, restarts,
 // memory usage, and the removal of history. The members use TCP on loopback and files in -dir, and
 // sync every write. Each result is printed on a line of its own.
 //
-//	go run ./big -run truncate,feed,restart -size 2GB
-//	go run ./big -run memory -size 10GB -members 1
-//	go run ./big -run history -size 100MB
-package main
+//	go -C bench run . big -run truncate,feed,restart -size 2GB
+//	go -C bench run . big -run memory -size 10GB -members 1
+//	go -C bench run . big -run history -size 100MB
+package big
 
 import (
 	"errors"
@@ -18,8 +18,11 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/bench/child"
 	"github.com/replkv/replkv/bench/load"
 )
+
+var flags = flag.NewFlagSet("big", flag.ExitOnError)
 
 // options contains the flags.
 type options struct {
@@ -37,42 +40,37 @@ type options struct {
 	logs    bool
 	data    *load.Data // the source of values
 
-	role, id, table string // for child processes
+	member child.Member // for child processes
 
 	three *cluster // the filled cluster that is shared by several scenarios
 }
 
 func (o *options) keys() int { return max(1, int(o.size)/o.value) }
 
-func main() {
+// Main runs the group with its arguments.
+func Main(args []string) error {
 	o := options{size: 2e9}
-	flag.StringVar(&o.run, "run", "truncate,feed,restart", "scenarios, separated by commas: truncate, feed, restart, memory, history")
-	flag.StringVar(&o.dir, "dir", "", "parent directory for the members' data, which is deleted at the end (default: the system's temporary directory)")
-	flag.Var(&o.size, "size", "total size of the values; k, M and G are powers of 1000")
-	flag.IntVar(&o.value, "value", 1000, "size of a value in bytes; values are random and do not compress")
-	flag.IntVar(&o.callers, "callers", 64, "number of concurrent callers")
-	flag.IntVar(&o.members, "members", 3, "number of members in the memory scenario")
-	flag.DurationVar(&o.window, "window", 30*time.Second, "duration of each measurement under load")
-	flag.IntVar(&o.kills, "kills", 5, "number of restarts of each kind")
-	flag.DurationVar(&o.down, "down", 0, "how long a member is down before it is started again")
-	flag.Var(&o.rate, "rate", "Config.SnapshotRateBytes for the limited feed; 0 means the default, -1 no limit")
-	flag.Var(&o.cache, "cache", "Config.CacheBytes; 0 means the default")
-	flag.BoolVar(&o.logs, "logs", false, "show the members' logs")
-	flag.StringVar(&o.role, "role", "", "internal: member")
-	flag.StringVar(&o.id, "id", "", "internal: the member's id")
-	flag.StringVar(&o.table, "table", "", "internal: id=addr of the first members")
-	flag.Parse()
+	flags.StringVar(&o.run, "run", "truncate,feed,restart", "scenarios, separated by commas: truncate, feed, restart, memory, history")
+	flags.StringVar(&o.dir, "dir", "", "parent directory for the members' data, which is deleted at the end (default: the system's temporary directory)")
+	flags.Var(&o.size, "size", "total size of the values; k, M and G are powers of 1000")
+	flags.IntVar(&o.value, "value", 1000, "size of a value in bytes; values are random and do not compress")
+	flags.IntVar(&o.callers, "callers", 64, "number of concurrent callers")
+	flags.IntVar(&o.members, "members", 3, "number of members in the memory scenario")
+	flags.DurationVar(&o.window, "window", 30*time.Second, "duration of each measurement under load")
+	flags.IntVar(&o.kills, "kills", 5, "number of restarts of each kind")
+	flags.DurationVar(&o.down, "down", 0, "how long a member is down before it is started again")
+	flags.Var(&o.rate, "rate", "Config.SnapshotRateBytes for the limited feed; 0 means the default, -1 no limit")
+	flags.Var(&o.cache, "cache", "Config.CacheBytes; 0 means the default")
+	flags.BoolVar(&o.logs, "logs", false, "show the members' logs")
+	o.member.Register(flags)
+	if flags.Parse(args); flags.NArg() > 0 {
+		return fmt.Errorf("unexpected argument %q", flags.Arg(0))
+	}
 	o.data = load.NewData(0, o.value)
-	err := error(nil)
-	if o.role == "member" {
-		err = child(&o)
-	} else {
-		err = measure(&o)
+	if o.member.ID != "" {
+		return serve(&o)
 	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "big:", err)
-		os.Exit(1)
-	}
+	return measure(&o)
 }
 
 var scenarios = map[string]func(*options) error{

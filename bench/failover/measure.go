@@ -1,4 +1,4 @@
-package main
+package failover
 
 import (
 	"errors"
@@ -17,7 +17,7 @@ const patience = 30 * time.Second
 
 type cluster struct {
 	o       *options
-	members []*child
+	members []*subprocess
 }
 
 func measure(o *options) (err error) {
@@ -50,7 +50,7 @@ func (c *cluster) start() error {
 		if err != nil {
 			return err
 		}
-		p := &child{o: c.o, id: fmt.Sprint("m", i), addr: addr, acked: map[string]uint64{}}
+		p := &subprocess{o: c.o, id: fmt.Sprint("m", i), addr: addr, acked: map[string]uint64{}}
 		c.members = append(c.members, p)
 		table = append(table, p.id+"="+addr)
 	}
@@ -76,7 +76,7 @@ func (c *cluster) kill() {
 // settled waits until all members are ready, agree on the leader, and have applied nearly the same
 // number of entries. Under load, these numbers are never exactly equal. It returns the leader and
 // the other members.
-func (c *cluster) settled() (lead *child, others []*child, err error) {
+func (c *cluster) settled() (lead *subprocess, others []*subprocess, err error) {
 	end := time.Now().Add(patience)
 	for _, p := range c.members {
 		select {
@@ -114,7 +114,7 @@ func (c *cluster) settled() (lead *child, others []*child, err error) {
 }
 
 // rounds stops the leader n times, and prints how this affected the callers.
-func (c *cluster) rounds(what string, n int, end func(lead *child, others []*child) (outage, error)) error {
+func (c *cluster) rounds(what string, n int, end func(lead *subprocess, others []*subprocess) (outage, error)) error {
 	var all []outage
 	for range n {
 		lead, others, err := c.settled()
@@ -147,7 +147,7 @@ type outage struct {
 	failed  map[string]int  // number of failed calls, by error
 }
 
-func (c *cluster) killLeader(lead *child, others []*child) (outage, error) {
+func (c *cluster) killLeader(lead *subprocess, others []*subprocess) (outage, error) {
 	at := time.Now()
 	if err := lead.proc.Signal(os.Kill); err != nil {
 		return outage{}, err
@@ -156,7 +156,7 @@ func (c *cluster) killLeader(lead *child, others []*child) (outage, error) {
 	return c.outage(others, at, at)
 }
 
-func (c *cluster) shutLeader(lead *child, others []*child) (outage, error) {
+func (c *cluster) shutLeader(lead *subprocess, others []*subprocess) (outage, error) {
 	at := time.Now()
 	answer, err := lead.ask("shutdown")
 	if err != nil {
@@ -175,7 +175,7 @@ func (c *cluster) shutLeader(lead *child, others []*child) (outage, error) {
 // outage measures how the other members were affected when the leader stopped at the given time. It
 // returns no earlier than until, and only once each of them has acknowledged a call that began
 // after the leader stopped.
-func (c *cluster) outage(others []*child, at, until time.Time) (outage, error) {
+func (c *cluster) outage(others []*subprocess, at, until time.Time) (outage, error) {
 	o := outage{failed: map[string]int{}}
 	for _, p := range others {
 		first := time.Time{}
@@ -211,7 +211,7 @@ func (c *cluster) outage(others []*child, at, until time.Time) (outage, error) {
 
 // longestGap returns the longest period between from and to in which no call was acknowledged, and
 // how long after from it began.
-func longestGap(p *child, from, to time.Time) (gap, at time.Duration) {
+func longestGap(p *subprocess, from, to time.Time) (gap, at time.Duration) {
 	ends := []time.Time{from, to}
 	for _, a := range p.since(from) {
 		if a.err == "" && a.ended.Before(to) {

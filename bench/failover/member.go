@@ -1,4 +1,4 @@
-package main
+package failover
 
 import (
 	"bufio"
@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
@@ -38,16 +37,9 @@ func (p *printer) line(format string, args ...any) {
 //	stop      ends the load
 //	dump      all items, by a linearizable scan: "item <key> <number>"
 func member(o *options) error {
-	cfg := replkv.Config{Dir: o.dir, ID: o.id, InsecurePeers: true, ElectionTimeout: o.election}
-	for pair := range strings.SplitSeq(o.table, ",") {
-		id, addr, _ := strings.Cut(pair, "=")
-		cfg.InitialCluster = append(cfg.InitialCluster, replkv.Member{ID: id, Addr: addr})
-		if id == o.id {
-			cfg.Addr, cfg.Listen = addr, addr
-		}
-	}
+	cfg := o.member.Config(replkv.Config{ElectionTimeout: o.election})
 	if o.logs {
-		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelInfo})).With("member", o.id)
+		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelInfo})).With("member", o.member.ID)
 	}
 	db, err := replkv.Open(cfg)
 	if err != nil {
@@ -99,7 +91,7 @@ func writer(db *replkv.DB, o *options, out *printer) func(context.Context, *load
 		value := make([]byte, max(8, o.value))
 		binary.BigEndian.PutUint64(value, number)
 		began := time.Now()
-		_, err := db.Set(ctx, key(o.id, c.Index, number), value)
+		_, err := db.Set(ctx, key(o.member.ID, c.Index, number), value)
 		ended, text := time.Now(), "ok"
 		if err != nil {
 			text = fmt.Sprintf("%v: %v", replkv.OutcomeOf(err), err)

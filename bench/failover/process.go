@@ -1,17 +1,16 @@
-package main
+package failover
 
 import (
 	"bufio"
 	"fmt"
 	"io"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/replkv/replkv/bench/child"
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
@@ -21,8 +20,8 @@ type call struct {
 	err          string // "" if the call was acknowledged
 }
 
-// child represents a member in the parent process. It is reused when the member is restarted.
-type child struct {
+// subprocess represents a member in the parent process. It is reused when the member is restarted.
+type subprocess struct {
 	o          *options
 	id, addr   string
 	table      string
@@ -38,17 +37,10 @@ type child struct {
 	items map[string]uint64 // from the dump in progress
 }
 
-func (p *child) start() error {
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
+func (p *subprocess) start() (err error) {
 	p.generation++
-	cmd := exec.Command(self, "-role", "member", "-id", p.id, "-table", p.table, "-dir", filepath.Join(p.o.dir, p.id),
-		"-callers", strconv.Itoa(p.o.callers), "-value", strconv.Itoa(p.o.value), "-election", p.o.election.String(),
-		"-generation", strconv.FormatUint(p.generation, 10), fmt.Sprintf("-logs=%v", p.o.logs))
-	cmd.Stderr = os.Stderr
-	if p.proc, err = process.Start(cmd); err != nil {
+	m := child.Member{ID: p.id, Table: p.table, Dir: filepath.Join(p.o.dir, p.id)}
+	if p.proc, err = m.Start("-generation", strconv.FormatUint(p.generation, 10)); err != nil {
 		return err
 	}
 	p.answers, p.ready, p.drained = make(chan string, 1), make(chan struct{}), make(chan struct{})
@@ -57,7 +49,7 @@ func (p *child) start() error {
 }
 
 // read reads a member's output until the member's process exits.
-func (p *child) read(out io.Reader) {
+func (p *subprocess) read(out io.Reader) {
 	defer close(p.drained)
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		kind, rest, _ := strings.Cut(lines.Text(), " ")
@@ -78,7 +70,7 @@ func (p *child) read(out io.Reader) {
 	}
 }
 
-func (p *child) note(line string) {
+func (p *subprocess) note(line string) {
 	f := strings.SplitN(line, " ", 5)
 	if len(f) != 5 {
 		return // the process was killed while it was printing this line
@@ -99,7 +91,7 @@ func (p *child) note(line string) {
 }
 
 // since returns the calls that ended at or after t.
-func (p *child) since(t time.Time) (out []call) {
+func (p *subprocess) since(t time.Time) (out []call) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range p.calls {
@@ -110,7 +102,7 @@ func (p *child) since(t time.Time) (out []call) {
 	return out
 }
 
-func (p *child) ask(command string) (string, error) {
+func (p *subprocess) ask(command string) (string, error) {
 	if _, err := fmt.Fprintln(p.proc.In, command); err != nil {
 		return "", err
 	}
@@ -124,7 +116,7 @@ func (p *child) ask(command string) (string, error) {
 }
 
 // status returns the status that the member reports.
-func (p *child) status() (role, leader string, applied uint64, err error) {
+func (p *subprocess) status() (role, leader string, applied uint64, err error) {
 	a, err := p.ask("status")
 	if err == nil {
 		_, err = fmt.Sscanf(a, "%s %s %d", &role, &leader, &applied)
@@ -133,7 +125,7 @@ func (p *child) status() (role, leader string, applied uint64, err error) {
 }
 
 // ended waits for the process to exit after it has been killed or asked to stop.
-func (p *child) ended() {
+func (p *subprocess) ended() {
 	<-p.drained
 	p.proc.Wait()
 }

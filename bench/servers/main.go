@@ -1,10 +1,10 @@
-// Command servers compares replkv-etcd with etcd. Both run as clusters of three processes with
+// Package servers compares replkv-etcd with etcd. Both run as clusters of three processes with
 // default durability, and etcd's client generates the load. The two clusters run side by side and
 // receive the load in short turns. It needs Linux.
 //
-//	go -C bench run ./servers
-//	go -C bench run ./servers -keys 3000000 -rows get
-package main
+//	go -C bench run . servers
+//	go -C bench run . servers -keys 3000000 -rows get
+package servers
 
 import (
 	"cmp"
@@ -20,12 +20,14 @@ import (
 	"time"
 )
 
+var flags = flag.NewFlagSet("servers", flag.ExitOnError)
+
 var (
-	rounds   = flag.Int("rounds", 3, "how many times to start new clusters; the results are medians")
-	duration = flag.Duration("duration", 3*time.Second, "how long each system is under load for a row in each round")
-	keys     = flag.Int("keys", 0, "number of keys to load before the measurements (default: depends on the row)")
-	only     = flag.String("rows", ".", "regular expression for the rows to measure")
-	dir      = flag.String("dir", "", "directory for the data (default: the system's temporary directory)")
+	rounds   = flags.Int("rounds", 3, "how many times to start new clusters; the results are medians")
+	duration = flags.Duration("duration", 3*time.Second, "how long each system is under load for a row in each round")
+	keys     = flags.Int("keys", 0, "number of keys to load before the measurements (default: depends on the row)")
+	only     = flags.String("rows", ".", "regular expression for the rows to measure")
+	dir      = flags.String("dir", "", "directory for the data (default: the system's temporary directory)")
 )
 
 // A pair has an element for etcd and one for replkv.
@@ -76,15 +78,9 @@ var rows = []row{
 	{"memory of a large store", " MB", 3_000_000, together(memory)},
 }
 
-func main() {
-	flag.Parse()
-	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, "servers:", err)
-		os.Exit(1)
-	}
-}
-
-func run() error {
+// Main runs the group with its arguments.
+func Main(args []string) error {
+	flags.Parse(args)
 	selected, err := regexp.Compile(*only)
 	if err != nil {
 		return err

@@ -1,10 +1,10 @@
-// Command shapes runs groups of shapes (see package shape) on replkv and on embedded etcd in turns,
-// each in a process of its own. Without a group, it runs all. Flags after "--" are passed to each
-// shape, and override those of the group.
+// Package shapes runs topics of shapes (see package shape) on replkv and on embedded etcd in turns,
+// each in a process of its own. Without a topic, it runs all. Flags after "--" are passed to each
+// shape, and override those of the topic.
 //
-//	go -C bench run ./shapes queue add
-//	go -C bench run ./shapes -systems replkv queue -- -keys 10000
-package main
+//	go -C bench run . shapes queue add
+//	go -C bench run . shapes -systems replkv queue -- -keys 10000
+package shapes
 
 import (
 	"cmp"
@@ -22,21 +22,21 @@ import (
 	"time"
 )
 
-func main() {
-	systems := flag.String("systems", "replkv,etcd", "systems to measure, separated by commas")
-	library := flag.String("library", "", "absolute `path` of another checkout of replkv, to measure in place of this one")
-	flag.Parse()
-	names, extra := flag.Args(), []string(nil)
-	if i := slices.Index(os.Args, "--"); i > 0 {
-		extra = os.Args[i+1:]
+var flags = flag.NewFlagSet("shapes", flag.ExitOnError)
+
+// Main runs the group with its arguments.
+func Main(args []string) error {
+	systems := flags.String("systems", "replkv,etcd", "systems to measure, separated by commas")
+	library := flags.String("library", "", "absolute `path` of another checkout of replkv, to measure in place of this one")
+	flags.Parse(args)
+	names, extra := flags.Args(), []string(nil)
+	if i := slices.Index(args, "--"); i >= 0 {
+		extra = args[i+1:]
 		names = slices.DeleteFunc(slices.Clone(names[:len(names)-len(extra)]), func(s string) bool { return s == "--" })
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, strings.Split(*systems, ","), *library, names, extra); err != nil {
-		fmt.Fprintln(os.Stderr, "shapes:", err)
-		os.Exit(1)
-	}
+	return run(ctx, strings.Split(*systems, ","), *library, names, extra)
 }
 
 func run(ctx context.Context, systems []string, library string, names, extra []string) error {
@@ -69,17 +69,17 @@ func run(ctx context.Context, systems []string, library string, names, extra []s
 	return errors.Join(append(failed, ctx.Err())...)
 }
 
-// runsOf returns the runs of the named groups, or of all groups if there is no name.
+// runsOf returns the runs of the named topics, or of all topics if there is no name.
 func runsOf(names []string) (runs []string, err error) {
 	var known []string
-	for _, g := range groups {
+	for _, g := range topics {
 		if known = append(known, g.name); len(names) == 0 || slices.Contains(names, g.name) {
 			runs = append(runs, g.runs...)
 		}
 	}
 	for _, name := range names {
 		if !slices.Contains(known, name) {
-			return nil, fmt.Errorf("unknown group %q; the groups are %s", name, strings.Join(known, ", "))
+			return nil, fmt.Errorf("unknown topic %q; the topics are %s", name, strings.Join(known, ", "))
 		}
 	}
 	return runs, nil

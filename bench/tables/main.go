@@ -1,14 +1,14 @@
-// Command tables measures bulk writes, tables with indexes and package queue on three members in one
+// Package tables measures bulk writes, tables with indexes and package queue on three members in one
 // process. It compares each with a simpler operation in interleaved rounds, and prints the medians.
 //
-//	go -C bench run ./tables [-rounds 3] [-n 20000] [bulk] [indexes] [queue] [growth]
-package main
+//	go -C bench run . tables [-rounds 3] [-n 20000] [bulk] [indexes] [queue] [growth]
+package tables
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
-	"log"
 	"slices"
 
 	"github.com/replkv/replkv"
@@ -16,10 +16,12 @@ import (
 	"github.com/replkv/replkv/bench/load"
 )
 
+var flags = flag.NewFlagSet("tables", flag.ExitOnError)
+
 var (
-	rounds = flag.Int("rounds", 3, "number of rounds")
-	size   = flag.Int("n", 20_000, "keys, records or jobs in each measurement")
-	dir    = flag.String("dir", "", "directory for the data (default: a temporary directory)")
+	rounds = flags.Int("rounds", 3, "number of rounds")
+	size   = flags.Int("n", 20_000, "keys, records or jobs in each measurement")
+	dir    = flags.String("dir", "", "directory for the data (default: a temporary directory)")
 )
 
 // A contender is one line of the output. run does a round, with keys that begin with prefix.
@@ -28,22 +30,24 @@ type contender struct {
 	run  func(prefix string) (load.Measure, error)
 }
 
-var groups = map[string]func(context.Context, *embedded.Cluster) error{"bulk": bulk, "indexes": indexes, "queue": jobs, "growth": growth}
+var topics = map[string]func(context.Context, *embedded.Cluster) error{"bulk": bulk, "indexes": indexes, "queue": jobs, "growth": growth}
 
-func main() {
-	flag.Parse()
-	names := flag.Args()
+// Main runs the group with its arguments.
+func Main(args []string) error {
+	flags.Parse(args)
+	names := flags.Args()
 	if len(names) == 0 {
 		names = []string{"bulk", "indexes", "queue", "growth"}
 	}
-	if *rounds < 1 || *size < 10 || slices.ContainsFunc(names, func(name string) bool { return groups[name] == nil }) {
-		log.Fatal("the groups are bulk, indexes, queue and growth; -rounds must be at least 1, and -n at least 10")
+	if *rounds < 1 || *size < 10 || slices.ContainsFunc(names, func(name string) bool { return topics[name] == nil }) {
+		return errors.New("the topics are bulk, indexes, queue and growth; -rounds must be at least 1, and -n at least 10")
 	}
 	for _, name := range names {
-		if err := embedded.Run(context.Background(), replkv.Config{Dir: *dir}, groups[name]); err != nil {
-			log.Fatal(err)
+		if err := embedded.Run(context.Background(), replkv.Config{Dir: *dir}, topics[name]); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
 // compare runs the contenders in turns, and compares them with the first.

@@ -1,13 +1,13 @@
-package main
+package shapes
 
-// A group answers one question. Each run is a shape with its flags. A run that begins with the name
+// A topic answers one question. Each run is a shape with its flags. A run that begins with the name
 // of a system and a colon is only for that system.
-type group struct {
+type topic struct {
 	name string
 	runs []string
 }
 
-var groups = []group{
+var topics = []topic{
 	{"queue", []string{"queue -members 1 -keys 1000000 -value 16 -duration 1s"}},
 	{"grow", []string{
 		"replkv: grow -members 1 -keys 3000000",

@@ -1,0 +1,50 @@
+// Package child runs members in processes of their own, by starting the benchmark's program again.
+package child
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/process"
+)
+
+// Member says which member a process runs. It is zero in the parent.
+type Member struct {
+	ID, Dir string
+	Table   string // id=addr of the founders, separated by commas
+}
+
+// Register defines the flags through which Start passes a Member to the child.
+func (m *Member) Register(flags *flag.FlagSet) {
+	flags.StringVar(&m.ID, "member", "", "internal: the ID of the member that this process runs")
+	flags.StringVar(&m.Dir, "member-dir", "", "internal: its directory")
+	flags.StringVar(&m.Table, "member-table", "", "internal: id=addr of the founders")
+}
+
+// Start runs the member. The child gets all arguments of this process, which must end with flags, and then extra.
+func (m Member) Start(extra ...string) (*process.Process, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command(self, slices.Concat(os.Args[1:], []string{"-member", m.ID, "-member-dir", m.Dir, "-member-table", m.Table}, extra)...)
+	cmd.Stderr = os.Stderr
+	return process.Start(cmd)
+}
+
+// Config completes cfg for the member.
+func (m Member) Config(cfg replkv.Config) replkv.Config {
+	cfg.ID, cfg.Dir, cfg.InsecurePeers = m.ID, m.Dir, true
+	for pair := range strings.SplitSeq(m.Table, ",") {
+		id, addr, _ := strings.Cut(pair, "=")
+		cfg.InitialCluster = append(cfg.InitialCluster, replkv.Member{ID: id, Addr: addr})
+		if id == m.ID {
+			cfg.Addr, cfg.Listen = addr, addr
+		}
+	}
+	return cfg
+}

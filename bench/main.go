@@ -1,0 +1,46 @@
+// Command bench runs one group of benchmarks. README.md describes them.
+//
+//	go -C bench run . GROUP [flags]
+package main
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/replkv/replkv/bench/archive"
+	"github.com/replkv/replkv/bench/big"
+	"github.com/replkv/replkv/bench/failover"
+	"github.com/replkv/replkv/bench/servers"
+	"github.com/replkv/replkv/bench/shapes"
+	"github.com/replkv/replkv/bench/tables"
+)
+
+var groups = []struct {
+	name, measures string
+	run            func(args []string) error
+}{
+	{"shapes", "queues, counters, watches and distant members, against embedded etcd", shapes.Main},
+	{"tables", "bulk writes, indexes and package queue", tables.Main},
+	{"archive", "what an archive costs, and how fast data comes back", archive.Main},
+	{"failover", "how long writes stop when the leader is killed or shut down", failover.Main},
+	{"big", "snapshots, new members and restarts with much data", big.Main},
+	{"servers", "replkv-etcd against etcd, each as three processes", servers.Main},
+}
+
+func main() {
+	for _, g := range groups {
+		if len(os.Args) < 2 || os.Args[1] != g.name {
+			continue
+		}
+		if err := g.run(os.Args[2:]); err != nil {
+			fmt.Fprintf(os.Stderr, "%s: %v\n", g.name, err)
+			os.Exit(1)
+		}
+		return
+	}
+	fmt.Fprintln(os.Stderr, "usage: go -C bench run . GROUP [flags]\n\nGROUP -h lists the flags. The groups measure:")
+	for _, g := range groups {
+		fmt.Fprintf(os.Stderr, "  %-9s %s\n", g.name, g.measures)
+	}
+	os.Exit(2)
+}
