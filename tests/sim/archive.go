@@ -47,7 +47,7 @@ const sampledPoints = 3
 
 // checkArchive restores the points that the archive offers, and compares them with what was committed.
 func (r *run) checkArchive(ctx context.Context) error {
-	if !r.archived() || r.past == nil {
+	if !r.archived() || r.load.Final() == 0 {
 		return nil
 	}
 	r.bucket.SetFaults(nil)
@@ -59,15 +59,15 @@ func (r *run) checkArchive(ctx context.Context) error {
 		return fmt.Errorf("the archive has %+v with the error %v and the changed objects %q, want one whole timeline", list, err, r.bucket.Changed())
 	}
 	spans := list[0].Spans
-	if newest := spans[len(spans)-1].To.Revision; newest < r.past.final {
-		return fmt.Errorf("the archive ends at revision %d, want %d", newest, r.past.final)
+	if newest := spans[len(spans)-1].To.Revision; newest < r.load.Final() {
+		return fmt.Errorf("the archive ends at revision %d, want %d", newest, r.load.Final())
 	}
 	r.cover.add(countArchiveGaps, len(spans)-1)
 	rng := rand.New(rand.NewPCG(r.cfg.Seed, 44))
 	for _, s := range spans {
-		for rev := s.From.Revision; rev <= min(s.To.Revision, r.past.final); rev++ {
-			end := rev == s.From.Revision || rev == s.To.Revision || rev == r.past.final
-			if end || rng.Int64N(int64(r.past.final)) < sampledPoints || os.Getenv("REPLKV_SIM_POINTS") == "all" {
+		for rev := s.From.Revision; rev <= min(s.To.Revision, r.load.Final()); rev++ {
+			end := rev == s.From.Revision || rev == s.To.Revision || rev == r.load.Final()
+			if end || rng.Int64N(int64(r.load.Final())) < sampledPoints || os.Getenv("REPLKV_SIM_POINTS") == "all" {
 				if err := r.checkPoint(ctx, rev); err != nil {
 					return fmt.Errorf("restore revision %d from the archive: %w", rev, err)
 				}
@@ -87,17 +87,7 @@ func (r *run) checkPoint(ctx context.Context, rev replkv.Revision) error {
 	if got.Revision != rev {
 		wrong = append(wrong, fmt.Sprint("it has reached revision ", got.Revision))
 	}
-	items := map[string]replkv.Item{}
-	for _, item := range got.Items {
-		if items[item.Key] = item; r.past.keys[item.Key] == nil && r.past.known(item.Key, rev) {
-			wrong = append(wrong, item.Key+" was never written")
-		}
-	}
-	for key := range r.past.keys {
-		if want := r.past.at(key, rev); r.past.known(key, rev) && !same(items[key], want) {
-			wrong = append(wrong, fmt.Sprintf("%s is %+v, want %+v", key, items[key], want))
-		}
-	}
+	wrong = append(wrong, r.load.Differences(rev, got.Items)...)
 	if len(wrong) > 0 {
 		return errors.New(strings.Join(wrong, "; "))
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/replkv/replkv/tests/sim/workload"
 )
 
 // Coverage counts the events in one or more runs.
@@ -22,18 +24,6 @@ const (
 	countStalls    = "disks stalled"
 	countLost      = "crashes that lost unsynced bytes"
 	countTorn      = "torn tails"
-	countOps       = "operations"
-	countDone      = "operations done"
-	countNotDone   = "operations not done"
-	countUnknown   = "operations of unknown outcome"
-	countUnknownIf = "conditional writes of unknown outcome"
-	countUnknownOn = "unknown writes that were done"
-	countConflicts = "conditions that did not hold"
-	countHistories = "histories"
-	countUndecided = "histories undecided"
-	countRevisions = "revisions"
-	countUnseen    = "revisions that no watch received"
-	countDropped   = "answers dropped"
 	countSeconds   = "cluster seconds"
 	countFlips     = "bits flipped"
 	countRefused   = "damaged members refused"
@@ -43,14 +33,8 @@ const (
 	countJoined    = "members joined"
 	countRemoved   = "members removed"
 	countPromoted  = "members promoted"
-	countCompacted = "watches that met a compaction"
-	countDemoted   = "watches demoted"
-	countLocks     = "locks held"
-	countSessions  = "sessions lost"
-	countExpired   = "leases expired"
-	countKept      = "leases kept alive"
 
-	countLeaseCalls    = "successful lease calls"
+	countDemoted       = "watches demoted"
 	countSwapped       = "addresses swapped"
 	countCrashInVote   = "crashes between writes to the stable store"
 	countRaised        = "formats raised during faults"
@@ -74,14 +58,14 @@ const (
 // sometimes lists events that must have happened in a long run with many seeds. If one has not,
 // something is not being tested.
 var sometimes = []string{
-	countElections, countSnapshots, countSent, countInstalled, countLost, countTorn, countUnknown, countUnknownIf, countUnknownOn,
-	countConflicts, countFlips, countRefused, countHarmless, countFailed, countReplaced, countJoined, countRemoved, countPromoted, countCompacted,
-	countLocks, countSessions, countExpired, countKept, countForced, countAgain, countSnapshotAgain, countDone, countDemoted, countStalls,
+	countElections, countSnapshots, countSent, countInstalled, countLost, countTorn, workload.CountUnknown, workload.CountUnknownIf, workload.CountUnknownOn,
+	workload.CountConflicts, countFlips, countRefused, countHarmless, countFailed, countReplaced, countJoined, countRemoved, countPromoted, workload.CountCompacted,
+	workload.CountLocks, workload.CountSessions, workload.CountExpired, workload.CountKept, countForced, countAgain, countSnapshotAgain, workload.CountDone, countDemoted, countStalls,
 	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack, countOutages, countRotted, countPlanted, countArchiveHangs,
 }
 
 // often lists events that must have happened after only a few seeds.
-var often = []string{countDone, countUnknown, countUnknownOn, countConflicts, countElections, countSnapshots, countLost, countAgain, countRevisions,
+var often = []string{workload.CountDone, workload.CountUnknown, workload.CountUnknownOn, workload.CountConflicts, countElections, countSnapshots, countLost, countAgain, workload.CountRevisions,
 	countSieges, countHealthy, countRotFound, countArchiveFaults, countArchivePoints}
 
 // All events in often must have happened after SomeSeeds seeds, and those in sometimes after
@@ -139,12 +123,6 @@ func (c *counters) add(name string, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.by[name] += n
-}
-
-func (c *counters) of(name string) int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.by[name]
 }
 
 func (r *run) count(name string) { r.cover.add(name, 1) }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/tests/sim/workload"
 )
 
 // plan contains a run's parameters, which are determined by the seed.
@@ -36,12 +37,11 @@ const (
 	streamPlan = iota
 	streamNemesis
 	streamNetwork
-	streamLeases
+	_ // package workload uses this one, and those from 1000 on
 	streamDuplicates
 	streamRollout
 	streamSiege
 	streamRot
-	streamClients = 1000
 )
 
 func newPlan(cfg Config) (plan, error) {
@@ -68,7 +68,7 @@ func newPlan(cfg Config) (plan, error) {
 		}
 	}
 	p.remote = rng.IntN(3) == 0
-	for _, name := range workloadNames() {
+	for _, name := range workload.Names() {
 		if rng.IntN(2) == 0 {
 			p.workloads = append(p.workloads, name)
 		}

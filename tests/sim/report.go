@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/anishathalye/porcupine"
 )
 
 // again returns two commands. The first runs the seed again, which usually reproduces the failure.
@@ -44,7 +42,7 @@ func (r *run) report(t *testing.T) {
 	}
 	head := b.String()
 	fmt.Fprintf(&b, "\nThe nemesis:\n%s\nWhat the members did:\n%s\nThe history:\n", r.log.all("nemesis"), r.log.all(""))
-	r.writeHistory(&b)
+	r.load.WriteHistory(&b)
 	name := filepath.Join(r.cfg.Out, fmt.Sprintf("replkv-sim-%d.txt", r.cfg.Seed))
 	if err := os.WriteFile(name, []byte(b.String()), 0o644); err != nil {
 		t.Logf("could not write the complete report: %v", err)
@@ -58,14 +56,4 @@ func (r *run) report(t *testing.T) {
 		timeline = timeline[:maxShown] + "... (cut here)\n"
 	}
 	t.Errorf("%s\nThe nemesis:\n%s\nWhat the members did:\n%s\nWith the history of all operations: %s", head, r.log.all("nemesis"), timeline, name)
-}
-
-// picture writes porcupine's visualization of a history to a file, and returns a message with the
-// file's name.
-func (r *run) picture(model porcupine.Model, info porcupine.LinearizationInfo) string {
-	name := filepath.Join(r.cfg.Out, fmt.Sprintf("replkv-sim-%d.html", r.cfg.Seed))
-	if err := porcupine.VisualizePath(model, info, name); err != nil {
-		return fmt.Sprintf("(no visualization: %v)", err)
-	}
-	return "the visualization is in " + name
 }

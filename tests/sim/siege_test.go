@@ -32,7 +32,7 @@ func onFive(t *testing.T, seed uint64, siege func(t *testing.T, n *nemesis)) {
 			if err := r.open(); err != nil {
 				t.Fatal(err)
 			}
-			r.lastWrites(t.Context())
+			r.load.WriteEverywhere(t.Context())
 			r.nemesis.rng = cfg.random(streamSiege)
 			siege(t, r.nemesis)
 		})
@@ -77,7 +77,7 @@ func TestNonvoterAdmitsOutage(t *testing.T) {
 				t.Fatal(err)
 			}
 			n.open(5)
-			n.r.lastWrites(t.Context())
+			n.r.load.WriteEverywhere(t.Context())
 			leader, _ := n.leader()
 			n.c.Partition([]int{leader, 5}, slices.Delete([]int{0, 1, 2, 3, 4}, leader, leader+1))
 			defer n.c.Net.Heal()

@@ -3,7 +3,6 @@ package sim
 import (
 	"crypto/sha256"
 	"fmt"
-	"io"
 	"os"
 	"testing"
 )
@@ -18,12 +17,6 @@ func (r *run) trace(t *testing.T) {
 	for _, l := range r.log.lines {
 		fmt.Fprintln(h, l.at, l)
 	}
-	r.writeHistory(h)
-	t.Logf("TRACE seed %d: %x, %d lines, %d operations", r.cfg.Seed, h.Sum(nil)[:16], len(r.log.lines), len(r.hist.ops))
-}
-
-func (r *run) writeHistory(w io.Writer) {
-	for _, o := range r.hist.ops {
-		fmt.Fprintf(w, "%9.3fs to %9.3fs %v\n", o.Began.Sub(r.log.began).Seconds(), o.Ended.Sub(r.log.began).Seconds(), o)
-	}
+	ops := r.load.WriteHistory(h)
+	t.Logf("TRACE seed %d: %x, %d lines, %d operations", r.cfg.Seed, h.Sum(nil)[:16], len(r.log.lines), ops)
 }

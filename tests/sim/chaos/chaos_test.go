@@ -8,15 +8,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/anishathalye/porcupine"
 
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/kv"
@@ -320,11 +317,4 @@ func (c *chaos) finish(t *testing.T) {
 	for _, v := range c.violations() {
 		t.Errorf("at the end, seed %d: %s", c.seed, v)
 	}
-}
-
-// picture draws a history that is not linearizable.
-func (l *lab) picture(key string, history []porcupine.Operation) {
-	_, info := porcupine.CheckOperationsVerbose(registerModel, history, 20*time.Second)
-	name := filepath.Join(os.TempDir(), "chaos-"+strings.ReplaceAll(key, "/", "-")+".html")
-	l.t.Logf("the visualization is in %s (%v)", name, porcupine.VisualizePath(registerModel, info, name))
 }

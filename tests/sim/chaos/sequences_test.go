@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync"
 
 	"github.com/replkv/replkv/kv"
@@ -28,11 +27,11 @@ const keepEvery = 50
 
 func (s *sequences) work(ctx context.Context, rng *rand.Rand, worker int) {
 	for n := 0; ctx.Err() == nil; n++ {
-		key := fmt.Sprintf("%sseq/%d/%06d", s.r.prefix, worker, n)
+		key := fmt.Sprintf("seq/%s%d/%06d", s.r.prefix, worker, n)
 		if n%keepEvery == 0 {
-			key = "keep/" + key
+			key = fmt.Sprintf("keep/%s%d/%06d", s.r.prefix, worker, n)
 		}
-		wctx, cancel := someTime(ctx, rng)
+		wctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), between(rng, 20*ms, 2500*ms))
 		// Some values are a few kB long, so that there is enough data for log files and snapshots.
 		_, err := s.r.anyKV(rng).Set(wctx, key, make([]byte, rng.IntN(2)*rng.IntN(8192)), kv.IfAbsent())
 		cancel()
@@ -40,35 +39,29 @@ func (s *sequences) work(ctx context.Context, rng *rand.Rand, worker int) {
 		s.mu.Lock()
 		s.fates[key] = kv.OutcomeOf(err)
 		s.mu.Unlock()
-		pause4(ctx, rng)
+		pauseFor(ctx, between(rng, 5*ms, 25*ms))
 	}
 }
 
-func (s *sequences) check(ctx context.Context, rec *record) {
+func (s *sequences) check(ctx context.Context) {
 	s.r.histories++
-	var keep []kv.Item
-	for item, err := range s.r.all.Scan(ctx, kv.Prefix("keep/"+s.r.prefix)) {
-		if err != nil {
-			s.r.l.violation("scan of keep/%s: %v", s.r.prefix, err)
-			return
+	var found []kv.Item
+	for _, prefix := range []string{"seq/", "keep/"} {
+		for item, err := range s.r.all.Scan(ctx, kv.Prefix(prefix+s.r.prefix), kv.KeysOnly()) {
+			if err != nil {
+				s.r.l.violation("scan of %s%s: %v", prefix, s.r.prefix, err)
+				return
+			}
+			found = append(found, item)
 		}
-		keep = append(keep, item)
 	}
-	s.judge(rec, keep)
+	s.judge(found)
 }
 
-// judge checks the record, as well as the keys kept after the round, which are not in the record.
-func (s *sequences) judge(rec *record, keep []kv.Item) {
+// judge compares the keys that exist with the outcomes of their writes.
+func (s *sequences) judge(found []kv.Item) {
 	there := map[string]bool{}
-	for _, c := range rec.changes {
-		for _, e := range c.Events {
-			if there[e.Item.Key] && strings.HasPrefix(e.Item.Key, s.r.prefix+"seq/") {
-				s.r.l.violation("%s was written twice", e.Item.Key)
-			}
-			there[e.Item.Key] = true
-		}
-	}
-	for _, item := range keep {
+	for _, item := range found {
 		if item.Version != 1 {
 			s.r.l.violation("%s was written twice: it has version %d", item.Key, item.Version)
 		}

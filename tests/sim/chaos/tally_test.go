@@ -3,7 +3,6 @@
 package chaos
 
 import (
-	"errors"
 	"sync"
 	"time"
 
@@ -19,16 +18,6 @@ type tally struct {
 }
 
 func (t *tally) begin() { t.lastWrite = time.Now() }
-
-func (t *tally) read(err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if err == nil || errors.Is(err, kv.ErrNotFound) {
-		t.acked++
-	} else {
-		t.failed++
-	}
-}
 
 func (t *tally) write(err error) {
 	t.mu.Lock()

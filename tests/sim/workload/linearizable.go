@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"errors"
@@ -99,7 +99,7 @@ func linearizable(ops []*Op) (out []porcupine.Operation) {
 }
 
 // check uses porcupine to check that the operations on each register are linearizable.
-func (registers) check(r *run) {
+func (registers) check(r *Load) {
 	ops := r.hist.of(kindGet, kindSet, kindSetIf, kindDelete, kindDelIf)
 	known := map[string]replkv.Revision{}
 	for _, o := range ops {
@@ -108,13 +108,23 @@ func (registers) check(r *run) {
 		}
 	}
 	h, model := linearizable(ops), registerModel(known)
-	r.cover.add(countHistories, registerKeys)
+	r.cfg.Count(CountHistories, registerKeys)
 	switch result := porcupine.CheckOperationsTimeout(model, h, checkerPatience); result {
 	case porcupine.Illegal:
 		_, info := porcupine.CheckOperationsVerbose(model, h, checkerPatience)
 		r.fail("the registers are not linearizable: %s", r.picture(model, info))
 	case porcupine.Unknown:
-		r.cover.add(countUndecided, registerKeys)
+		r.cfg.Count(CountUndecided, registerKeys)
 		r.fail("could not decide within %v whether the registers are linearizable", checkerPatience)
 	}
+}
+
+// picture writes porcupine's visualization of a history to a file, and returns a message with the
+// file's name.
+func (r *Load) picture(model porcupine.Model, info porcupine.LinearizationInfo) string {
+	name := r.cfg.Picture
+	if err := porcupine.VisualizePath(model, info, name); err != nil {
+		return fmt.Sprintf("(no visualization: %v)", err)
+	}
+	return "the visualization is in " + name
 }

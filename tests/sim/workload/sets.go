@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"context"
@@ -17,10 +17,10 @@ const (
 	setPrefix  = "set/"
 )
 
-func (sets) begin(context.Context, *run) error { return nil }
-func (sets) check(*run)                        {}
+func (sets) begin(context.Context, *Load) error { return nil }
+func (sets) check(*Load)                        {}
 
-func (sets) clients(r *run) (out []func(context.Context)) {
+func (sets) clients(r *Load) (out []func(context.Context)) {
 	for range setClients {
 		c := r.newCaller()
 		out = append(out, func(ctx context.Context) {
@@ -34,9 +34,9 @@ func (sets) clients(r *run) (out []func(context.Context)) {
 }
 
 // settle scans the remaining keys on every member.
-func (sets) settle(ctx context.Context, r *run) {
+func (sets) settle(ctx context.Context, r *Load) {
 	c := r.newCaller()
-	for i := range r.c.Len() {
+	for i := range r.cfg.Cluster.Len() {
 		c.member = i
 		c.scan(ctx)
 	}

@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"context"
@@ -51,10 +51,10 @@ func cutLast(s string) (before, last string) {
 	return s[:max(i, 0)], s[i+1:]
 }
 
-func (registers) begin(context.Context, *run) error { return nil }
-func (registers) settle(context.Context, *run)      {}
+func (registers) begin(context.Context, *Load) error { return nil }
+func (registers) settle(context.Context, *Load)      {}
 
-func (registers) clients(r *run) (out []func(context.Context)) {
+func (registers) clients(r *Load) (out []func(context.Context)) {
 	for range registerClients {
 		out = append(out, (&registerClient{client: r.newCaller(), seen: map[string]replkv.Revision{}}).run)
 	}
@@ -109,7 +109,7 @@ func (c *registerClient) set(ctx context.Context, op *Op, opts ...replkv.SetOpti
 	if err == nil {
 		c.seen[op.Key] = op.Revision
 	} else if errors.Is(err, replkv.ErrConflict) {
-		c.r.count(countConflicts)
+		c.r.count(CountConflicts)
 		c.get(ctx, &Op{Key: op.Key})
 	}
 }

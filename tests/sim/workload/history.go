@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"fmt"
@@ -142,7 +142,7 @@ func (h *history) end(op *Op, err error) {
 }
 
 // note records an operation that was not made by a client.
-func (r *run) note(op *Op, call func() error) error {
+func (r *Load) note(op *Op, call func() error) error {
 	r.hist.begin(op)
 	err := call()
 	r.hist.end(op, err)

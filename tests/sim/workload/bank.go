@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"context"
@@ -28,13 +28,13 @@ func number(it replkv.Item) int {
 	return n
 }
 
-func (b *bank) begin(ctx context.Context, r *run) error {
+func (b *bank) begin(ctx context.Context, r *Load) error {
 	op := &Op{Kind: kindUpdate, Puts: map[string]string{}}
 	for i := range accounts {
 		op.Puts[account(i)] = strconv.Itoa(money / accounts)
 	}
 	return r.note(op, func() (err error) {
-		op.Revision, err = r.c.DB(0).Update(ctx, func(tx *replkv.Tx) (err error) {
+		op.Revision, err = r.firstUp().Update(ctx, func(tx *replkv.Tx) (err error) {
 			for key, value := range op.Puts {
 				err = errors.Join(err, tx.Set(key, []byte(value)))
 			}
@@ -44,14 +44,14 @@ func (b *bank) begin(ctx context.Context, r *run) error {
 	})
 }
 
-func (b *bank) clients(r *run) (out []func(context.Context)) {
+func (b *bank) clients(r *Load) (out []func(context.Context)) {
 	for range bankClients {
 		out = append(out, (&teller{client: r.newCaller()}).run)
 	}
 	return out
 }
 
-func (b *bank) settle(ctx context.Context, r *run) {
+func (b *bank) settle(ctx context.Context, r *Load) {
 	w := &teller{client: r.newCaller()}
 	for range 3 {
 		w.look(ctx)
@@ -60,13 +60,13 @@ func (b *bank) settle(ctx context.Context, r *run) {
 
 // check adds up the money at every revision where all balances are known. After a revision that no
 // watch received, an account's balance is unknown until the account is written again.
-func (b *bank) check(r *run) {
+func (b *bank) check(r *Load) {
 	if r.past == nil {
 		return
 	}
 	held := map[string]int{}
-	for rev := replkv.Revision(2); rev <= r.past.final; rev++ {
-		if len(r.past.events[rev]) == 0 {
+	for rev := r.past.start + 1; rev <= r.past.final; rev++ {
+		if _, seen := r.past.events[rev]; !seen {
 			clear(held)
 		}
 		for _, e := range r.past.events[rev] {
@@ -173,7 +173,7 @@ func (w *teller) txn(ctx context.Context, from, to string, amount int) {
 		res, err := db.Txn(ctx, t)
 		op.Revision = res.Revision
 		if err == nil && !res.Succeeded {
-			w.r.count(countConflicts)
+			w.r.count(CountConflicts)
 			return &replkv.Error{Op: "transfer", Outcome: replkv.OutcomeNotDone, Err: replkv.ErrConflict}
 		}
 		return err

@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 )
 
@@ -24,7 +26,7 @@ type watches struct {
 	calm    context.CancelFunc
 }
 
-func (w *watches) begin(_ context.Context, r *run) error {
+func (w *watches) begin(_ context.Context, r *Load) error {
 	w.records = []*record{
 		{name: "all"}, {name: "all, slow, with previous", slow: true, previous: true},
 		{name: "one key", in: replkv.Key("register/1"), previous: true}, {name: "puts", in: replkv.Key("register/2"), puts: true},
@@ -39,7 +41,7 @@ func (w *watches) begin(_ context.Context, r *run) error {
 			rec.in = replkv.All()
 		}
 		c := r.newClient()
-		rng := r.cfg.random(streamClients*2 + uint64(i))
+		rng := r.random(streamClients*2 + uint64(i))
 		w.wg.Go(func() { rec.follow(watching, busy, r, rng, c.wander) })
 	}
 	w.mirror = &mirror{}
@@ -49,21 +51,21 @@ func (w *watches) begin(_ context.Context, r *run) error {
 }
 
 // wander picks the member to start or continue a watch on.
-func (c *client) wander() *replkv.DB {
+func (c *client) wander() concurrency.Store {
 	c.move()
 	db, _ := c.db()
-	if db.Err() != nil {
+	if stopped(db) {
 		return nil
 	}
 	return db
 }
 
-func (w *watches) clients(r *run) (out []func(context.Context)) {
+func (w *watches) clients(r *Load) (out []func(context.Context)) {
 	out = append(out, func(ctx context.Context) {
 		<-ctx.Done()
 		w.calm()
 	})
-	if r.plan.history >= 0 {
+	if r.cfg.Compacts {
 		c := r.newClient()
 		out = append(out, c.compact)
 	}
@@ -73,8 +75,9 @@ func (w *watches) clients(r *run) (out []func(context.Context)) {
 // compact occasionally compacts the history, but keeps up to 50 revisions.
 func (c *client) compact(ctx context.Context) {
 	for ctx.Err() == nil {
-		pause(ctx, time.Duration(c.rng.IntN(4000))*time.Millisecond)
-		db, _ := c.db()
+		wait.Pause(ctx, nil, time.Duration(c.rng.IntN(4000))*time.Millisecond)
+		member, _ := c.db()
+		db := member.(*replkv.DB)
 		if rev := db.Status().Revision - replkv.Revision(c.rng.IntN(50)); rev > 1 {
 			call, cancel := context.WithTimeout(ctx, c.patience())
 			db.Compact(call, rev)
@@ -85,12 +88,12 @@ func (c *client) compact(ctx context.Context) {
 
 // settle writes a final revision, and waits until all watches have reached it. A write with an
 // unknown outcome may still take effect before that revision.
-func (w *watches) settle(ctx context.Context, r *run) {
+func (w *watches) settle(ctx context.Context, r *Load) {
 	defer w.wg.Wait()
 	defer w.enough()
 	end := &Op{Kind: "end", Puts: map[string]string{"end": ""}}
 	if err := r.note(end, func() (err error) {
-		end.Revision, err = r.c.DB(r.c.Up()[0]).Set(ctx, "end", nil)
+		end.Revision, err = r.firstUp().Set(ctx, "end", nil)
 		return err
 	}); err != nil {
 		r.fail("the final write: %v", err)
@@ -110,9 +113,6 @@ func (w *watches) settle(ctx context.Context, r *run) {
 	w.enough()
 	w.wg.Wait()
 	w.mirror.check(ctx, r)
-	for _, i := range r.c.Up() {
-		r.cover.add(countDemoted, int(r.c.DB(i).Metrics().WatchDemotions))
-	}
 }
 
 // seen returns the events received by the watches on all keys. It is used if the history may have
@@ -134,12 +134,12 @@ func (w *watches) seen() map[replkv.Revision][]replkv.Event {
 	return events
 }
 
-func (w *watches) check(r *run) {
+func (w *watches) check(r *Load) {
 	if r.past == nil {
 		return
 	}
 	for _, rec := range w.records {
-		rec.check(r, reference{r.past.events, r.past.whole()}, w.final)
+		rec.check(r, reference{r.past.events, r.past.whole(), r.past.start}, w.final)
 	}
 }
 
@@ -156,8 +156,8 @@ func (m *mirror) reached() replkv.Revision {
 	return m.at
 }
 
-func (m *mirror) follow(ctx, busy context.Context, r *run, c *client) {
-	for ; ctx.Err() == nil; pause(ctx, 50*time.Millisecond) {
+func (m *mirror) follow(ctx, busy context.Context, r *Load, c *client) {
+	for ; ctx.Err() == nil; wait.Pause(ctx, nil, 50*time.Millisecond) {
 		db := c.wander()
 		if db == nil {
 			continue
@@ -165,13 +165,13 @@ func (m *mirror) follow(ctx, busy context.Context, r *run, c *client) {
 		m.mu.Lock()
 		m.state = map[string]replkv.Item{} // WatchSnapshot on the next member starts over with the whole state
 		m.mu.Unlock()
-		if err := m.loop(ctx, busy, db, c.rng); err != nil && db.Err() == nil && ctx.Err() == nil && !errors.Is(err, replkv.ErrNoLeader) && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, replkv.ErrCompacted) {
+		if err := m.loop(ctx, busy, db, c.rng); err != nil && !stopped(db) && !r.excused(err) && ctx.Err() == nil && !errors.Is(err, replkv.ErrNoLeader) && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, replkv.ErrCompacted) {
 			r.fail("WatchSnapshot: %v", err)
 		}
 	}
 }
 
-func (m *mirror) loop(ctx, busy context.Context, db *replkv.DB, rng *rand.Rand) error {
+func (m *mirror) loop(ctx, busy context.Context, db concurrency.Store, rng *rand.Rand) error {
 	for c, err := range replkv.WatchSnapshot(ctx, db, replkv.All(), replkv.WithProgress(200*time.Millisecond)) {
 		if err != nil {
 			return err
@@ -181,15 +181,15 @@ func (m *mirror) loop(ctx, busy context.Context, db *replkv.DB, rng *rand.Rand) 
 		m.at = c.Revision
 		m.mu.Unlock()
 		if rng.IntN(20) == 0 {
-			pause(busy, time.Duration(rng.IntN(500))*time.Millisecond)
+			wait.Pause(busy, nil, time.Duration(rng.IntN(500))*time.Millisecond)
 		}
 	}
 	return nil
 }
 
 // check compares the mirror with the store's state.
-func (m *mirror) check(ctx context.Context, r *run) {
-	state, err := stateAt(ctx, r.c.DB(r.c.Up()[0]), m.at)
+func (m *mirror) check(ctx context.Context, r *Load) {
+	state, err := stateAt(ctx, r.firstUp(), m.at)
 	if errors.Is(err, replkv.ErrCompacted) {
 		return
 	}
@@ -206,7 +206,7 @@ func (m *mirror) check(ctx context.Context, r *run) {
 	}
 }
 
-func stateAt(ctx context.Context, db *replkv.DB, rev replkv.Revision) (map[string]replkv.Item, error) {
+func stateAt(ctx context.Context, db concurrency.Store, rev replkv.Revision) (map[string]replkv.Item, error) {
 	state := map[string]replkv.Item{}
 	for item, err := range db.Scan(ctx, replkv.All(), replkv.AtRevision(rev)) {
 		if err != nil {

@@ -1,17 +1,11 @@
-package sim
+package workload
 
 import (
 	"fmt"
-	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/bridge/hook"
-	"github.com/replkv/replkv/internal/testkit/cluster"
-	"github.com/replkv/replkv/store/disk"
-	"github.com/replkv/replkv/store/raftlog"
 )
 
 // committed creates a past from a list of revisions, starting with revision 2. Each revision
@@ -40,7 +34,7 @@ func committed(t *testing.T, revisions ...[]string) *past {
 			events[rev] = append(events[rev], replkv.Event{Kind: replkv.EventPut, Item: it})
 		}
 	}
-	p, err := newPast(events, replkv.Revision(len(revisions)+1))
+	p, err := newPast(events, 1, replkv.Revision(len(revisions)+1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,12 +48,19 @@ var (
 	errDropped  = &replkv.Error{Op: "Set", Outcome: replkv.OutcomeDone, Err: replkv.ErrResultDropped}
 )
 
-// planted runs the judge on a history. The operations run one after another, unless they specify
-// their own times.
-func planted(t *testing.T, p *past, ops []Op) *run {
-	t.Helper()
-	r := newRun(Config{Length: DefaultLength}, plan{members: 3})
+// reporting returns a load without a cluster, which writes its failures to found.
+func reporting(found *strings.Builder, p *past) *Load {
+	r := New(Config{Count: func(string, int) {}, Fail: func(format string, args ...any) { fmt.Fprintf(found, format+"\n", args...) }})
 	r.past = p
+	return r
+}
+
+// planted runs the judge on a history, and returns the failures. The operations run one after another, unless they
+// specify their own times.
+func planted(p *past, ops []Op) string {
+	var found strings.Builder
+	r := reporting(&found, p)
+	r.acknowledged = leastLoad
 	for i := range ops {
 		o := ops[i]
 		o.Outcome = replkv.OutcomeOf(o.Err)
@@ -72,8 +73,8 @@ func planted(t *testing.T, p *past, ops []Op) *run {
 		o.Least = max(o.Least, o.After)
 		r.hist.ops = append(r.hist.ops, &o)
 	}
-	r.check()
-	return r
+	r.Check()
+	return found.String()
 }
 
 type texts = map[string]string
@@ -150,8 +151,7 @@ func TestPlantedHistories(t *testing.T) {
 		for _, events := range c.past {
 			revisions = append(revisions, strings.FieldsFunc(events, func(r rune) bool { return r == ',' }))
 		}
-		r := planted(t, committed(t, revisions...), c.ops)
-		found := strings.Join(r.failures, "\n")
+		found := planted(committed(t, revisions...), c.ops)
 		if c.says == "" && found != "" || !strings.Contains(found, c.says) {
 			t.Errorf("%s: want %q, got %q", name, c.says, found)
 		}
@@ -176,73 +176,30 @@ func TestPlantedSums(t *testing.T) {
 		"forgotten, behind a gap":  {[][]string{{"list/0= a"}, nil, {"list/0= a b c"}, {"list/0= a b d"}}, `writes " a b d"`},
 		"a version that was never": {[][]string{nil, {"list/0= a"}, {"list/0= a b"}}, ""},
 	} {
-		r := newRun(Config{Length: DefaultLength}, plan{})
-		r.past = committed(t, c.past...)
+		var failures strings.Builder
+		r := reporting(&failures, committed(t, c.past...))
 		(&bank{}).check(r)
 		appends{}.check(r)
 		r.past.checkVersions(r)
-		found := strings.Join(r.failures, "\n")
+		found := failures.String()
 		if c.says == "" && found != "" || !strings.Contains(found, c.says) {
 			t.Errorf("%s: want %q, got %q", name, c.says, found)
 		}
 	}
 }
 
-// TestPlantedUnknownHistory checks that a run fails if the committed history is unknown, because
-// such a run proves nothing.
+// TestPlantedUnknownHistory checks that a load fails if the committed history is unknown, because it proves nothing.
 func TestPlantedUnknownHistory(t *testing.T) {
-	r := planted(t, nil, nil)
-	if !strings.Contains(strings.Join(r.failures, "\n"), "nothing is known about what was committed") {
-		t.Errorf("got %q", r.failures)
-	}
-	for seed := range uint64(400) {
-		p, err := newPlan(Config{Seed: seed})
-		if err != nil || p.history >= 0 && !strings.Contains(strings.Join(p.workloads, " "), "watch") {
-			t.Errorf("seed %d, where nothing reports what was committed: %v, %v", seed, &p, err)
-		}
+	if found := planted(nil, nil); !strings.Contains(found, "nothing is known about what was committed") {
+		t.Errorf("got %q", found)
 	}
 }
 
-// TestPlantedIdleness checks that a run fails if no operation was acknowledged, because such a run
-// proves nothing.
+// TestPlantedIdleness checks that a load fails if no operation was acknowledged, because it proves nothing.
 func TestPlantedIdleness(t *testing.T) {
-	r := planted(t, committed(t), []Op{{Kind: kindGet, Key: "register/1", Err: errRefused}})
-	if r.checkLoad(); len(r.failures) != 1 {
-		t.Errorf("got %q", r.failures)
-	}
-	c := Coverage{}
-	if got := c.Missing(SomeSeeds - 1); len(got) != 0 {
-		t.Errorf("few seeds: %q", got)
-	}
-	for _, n := range []int{SomeSeeds, ManySeeds} {
-		if got := c.Missing(n); !slices.Contains(got, countDone) {
-			t.Errorf("%d seeds: %q", n, got)
-		}
-	}
-}
-
-// TestPlantedEnds checks which errors the simulation accepts as reasons for a member to stop,
-// depending on whether its disk is failing.
-func TestPlantedEnds(t *testing.T) {
-	for _, c := range []struct {
-		failing, ends error
-		fine          bool
-	}{
-		{syscall.EIO, fmt.Errorf("the log: %w", syscall.EIO), true},
-		{syscall.EIO, raftlog.ErrStalled, true},
-		{syscall.EIO, replkv.ErrRemoved, true},
-		{syscall.EIO, syscall.ENOSPC, false},
-		{syscall.EIO, replkv.ErrCorrupt, false},
-		{nil, syscall.EIO, false},
-	} {
-		r := newRun(Config{}, plan{members: 3})
-		r.log, r.c = &timeline{}, cluster.New(3)
-		r.nemesis = newNemesis(r)
-		r.nemesis.member(0).life = &life{}
-		r.nemesis.edges(0, &hook.Edges{FS: disk.NewMem()})
-		r.nemesis.members[0].failing = c.failing
-		if r.nemesis.ended(0, c.ends); (len(r.failures) == 0) != c.fine {
-			t.Errorf("a disk that fails with %v, and a member that stops with %v: %q", c.failing, c.ends, r.failures)
-		}
+	var found strings.Builder
+	r := reporting(&found, committed(t))
+	if r.Check(); !strings.Contains(found.String(), "0 calls were acknowledged") {
+		t.Errorf("got %q", &found)
 	}
 }

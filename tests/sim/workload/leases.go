@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // leases grants leases, and then keeps them alive, revokes them, or lets them expire. A lease and
@@ -20,12 +21,12 @@ const (
 	leasePrefix  = "lease/"
 )
 
-func (l *leases) begin(context.Context, *run) error { return nil }
-func (l *leases) check(*run)                        {}
+func (l *leases) begin(context.Context, *Load) error { return nil }
+func (l *leases) check(*Load)                        {}
 
-func (l *leases) clients(r *run) (out []func(context.Context)) {
+func (l *leases) clients(r *Load) (out []func(context.Context)) {
 	// The log only records the remaining time of leases with a TTL of more than 10 s.
-	l.longest = time.Second * pick[time.Duration](r.cfg.random(streamLeases), 8, 8, 25)
+	l.longest = time.Second * []time.Duration{8, 8, 25}[r.random(streamLeases).IntN(3)]
 	for range leaseClients {
 		h := &holder{client: r.newCaller()}
 		out = append(out, func(ctx context.Context) {
@@ -41,8 +42,8 @@ func (l *leases) clients(r *run) (out []func(context.Context)) {
 
 // settle waits until all leases have ended. That may take twice the TTL, because a new leader may
 // have restarted the timers.
-func (l *leases) settle(ctx context.Context, r *run) {
-	end := time.Now().Add(2*l.longest + 10*r.plan.election)
+func (l *leases) settle(ctx context.Context, r *Load) {
+	end := time.Now().Add(2*l.longest + 10*r.cfg.ElectionTimeout)
 	for {
 		left, err := keys(ctx, r, leasePrefix)
 		switch {
@@ -55,13 +56,13 @@ func (l *leases) settle(ctx context.Context, r *run) {
 			r.fail("keys of expired leases still exist: %v", left)
 			return
 		}
-		pause(ctx, 500*time.Millisecond)
+		wait.Pause(ctx, nil, 500*time.Millisecond)
 	}
 }
 
 // keys returns the keys with a prefix, as read from the first member that is up.
-func keys(ctx context.Context, r *run, prefix string) (out []string, err error) {
-	for it, err := range r.c.DB(r.c.Up()[0]).Scan(ctx, replkv.Prefix(prefix), replkv.KeysOnly()) {
+func keys(ctx context.Context, r *Load, prefix string) (out []string, err error) {
+	for it, err := range r.firstUp().Scan(ctx, replkv.Prefix(prefix), replkv.KeysOnly()) {
 		if err != nil {
 			return nil, err
 		}
@@ -104,7 +105,7 @@ func (h *holder) hold(ctx context.Context) {
 		return
 	}
 	for range h.rng.IntN(8) {
-		pause(ctx, time.Duration(h.rng.Int64N(int64(h.ttl*3/4))))
+		wait.Pause(ctx, nil, time.Duration(h.rng.Int64N(int64(h.ttl*3/4))))
 		if !h.look(ctx) || !h.renew(ctx) {
 			return
 		}
@@ -113,7 +114,7 @@ func (h *holder) hold(ctx context.Context) {
 		h.ask(ctx, func(ctx context.Context, db concurrency.Store) error { return db.Revoke(ctx, h.id) })
 		return
 	}
-	pause(ctx, time.Until(h.renewed.Add(h.ttl))-time.Duration(h.rng.IntN(400))*time.Millisecond)
+	wait.Pause(ctx, nil, time.Until(h.renewed.Add(h.ttl))-time.Duration(h.rng.IntN(400))*time.Millisecond)
 	h.look(ctx) // shortly before it expires
 }
 
@@ -125,7 +126,8 @@ func (h *holder) ask(ctx context.Context, call func(context.Context, concurrency
 	err := call(ctx, db)
 	h.named(ctx, "lease operation", err)
 	if err == nil {
-		h.r.count(countLeaseCalls)
+		h.r.count(CountLeaseCalls)
+		h.r.leaseCalls.Add(1)
 	} else if !told(err) {
 		h.move()
 	}
@@ -145,9 +147,9 @@ func (h *holder) lives(err error) bool {
 // over records that a lease or its key no longer exists. If that is too early, the run fails.
 func (h *holder) over(what string) {
 	if early := time.Until(h.renewed.Add(h.ttl)); early > 0 {
-		h.r.fail("%s of %s is gone %v before its time; it was last kept alive at %v", what, h.key, early, h.renewed.Sub(h.r.log.began))
+		h.r.fail("%s of %s is gone %v before its time; it was last kept alive at %v", what, h.key, early, h.renewed.Sub(h.r.began))
 	}
-	h.r.count(countExpired)
+	h.r.count(CountExpired)
 }
 
 func (h *holder) renew(ctx context.Context) bool {
@@ -158,7 +160,7 @@ func (h *holder) renew(ctx context.Context) bool {
 	})
 	if err == nil {
 		h.renewed = called
-		h.r.count(countKept)
+		h.r.count(CountKept)
 	}
 	return h.lives(err)
 }

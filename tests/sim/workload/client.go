@@ -1,36 +1,38 @@
-package sim
+package workload
 
 import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // client is a single caller. It uses the same member for a while, even if that member does not
 // respond, so some clients keep calling a deposed leader.
 type client struct {
-	r      *run
+	r      *Load
 	number int
 	rng    *rand.Rand
 	member int
-	remote concurrency.Store // nil if the client calls a member in this process
+	remote concurrency.Store // nil if the client calls a single member
 }
 
-func (r *run) newClient() *client {
+func (r *Load) newClient() *client {
 	r.clients++
-	return &client{r: r, number: r.clients, rng: r.cfg.random(streamClients + uint64(r.clients))}
+	return &client{r: r, number: r.clients, rng: r.random(streamClients + uint64(r.clients))}
 }
 
 // newCaller returns a client, which may be a remote one.
-func (r *run) newCaller() *client {
+func (r *Load) newCaller() *client {
 	c := r.newClient()
-	if r.plan.remote && c.rng.IntN(2) == 0 {
+	if r.cfg.Dial != nil && c.rng.IntN(2) == 0 {
 		var err error
-		if c.remote, err = r.remotes.dial(); err != nil {
+		if c.remote, err = r.cfg.Dial(); err != nil {
 			r.fail("dial: %v", err)
 		}
 	}
@@ -46,30 +48,36 @@ func (c *client) store() (s concurrency.Store, id string) {
 }
 
 // db returns the member that the client is currently using.
-func (c *client) db() (*replkv.DB, string) {
+func (c *client) db() (concurrency.Store, string) {
 	if c.rng.IntN(20) == 0 {
 		c.move()
 	}
-	for {
-		m := c.r.c.At(c.member % c.r.c.Len())
-		if db := m.DB(); db != nil {
-			return db, m.ID
+	for members := c.r.cfg.Cluster; ; c.move() {
+		if db, id := members.Member(c.member % members.Len()); db != nil {
+			return db, id
 		}
-		c.move()
 	}
 }
 
 // move selects another member, preferably the leader.
 func (c *client) move() {
-	n := c.r.c.Len()
-	c.member = c.rng.IntN(n)
+	c.member = c.rng.IntN(c.r.cfg.Cluster.Len())
 	if c.rng.IntN(3) == 0 {
-		for i := range n {
-			if db := c.r.c.DB(i); db != nil && db.Status().Role == "leader" {
-				c.member = i
-			}
+		if i, ok := c.r.cfg.Cluster.Leader(); ok {
+			c.member = i
 		}
 	}
+}
+
+// stopped reports whether a member in this process has stopped.
+func stopped(s concurrency.Store) bool {
+	db, ok := s.(*replkv.DB)
+	return ok && db.Err() != nil
+}
+
+// excused reports whether err is one that the faults explain. See Config.Excused.
+func (r *Load) excused(err error) bool {
+	return slices.ContainsFunc(r.cfg.Excused, func(e error) bool { return errors.Is(err, e) })
 }
 
 // do runs an operation and records it.
@@ -96,7 +104,7 @@ func (c *client) do(ctx context.Context, op *Op, call func(ctx context.Context, 
 // named checks that a remote client receives errors that it can act on. If a member has stopped,
 // the error must say so, but does not have to say why. A member in this process reports both.
 func (c *client) named(ctx context.Context, what string, err error) {
-	if err == nil || c.remote == nil || ctx.Err() != nil || err == errPoor {
+	if err == nil || c.remote == nil || ctx.Err() != nil || err == errPoor || c.r.excused(err) {
 		return
 	}
 	cause := err
@@ -127,21 +135,12 @@ func told(err error) bool {
 // patience returns how long the client waits for a response.
 func (c *client) patience() time.Duration {
 	if c.rng.IntN(4) == 0 {
-		return time.Duration(1+c.rng.Int64N(int64(4*c.r.plan.delay/time.Millisecond)+10)) * time.Millisecond // often too short
+		return time.Duration(1+c.rng.Int64N(int64(4*c.r.cfg.Delay/time.Millisecond)+10)) * time.Millisecond // often too short
 	}
 	return time.Duration(100+c.rng.IntN(8000)) * time.Millisecond
 }
 
 // rest pauses between operations. Without pauses, virtual time would not advance.
 func (c *client) rest(ctx context.Context) {
-	pause(ctx, time.Millisecond+time.Duration(c.rng.Int64N(int64(c.r.plan.pause))))
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	wait.Pause(ctx, nil, time.Millisecond+time.Duration(c.rng.Int64N(int64(c.r.cfg.Pause))))
 }

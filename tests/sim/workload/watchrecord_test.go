@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"testing"
@@ -22,7 +22,7 @@ func TestPreviousWithMissingRevisions(t *testing.T) {
 		return s
 	}
 	r := &record{in: replkv.All(), previous: true}
-	gap := reference{events: map[replkv.Revision][]replkv.Event{2: {put("a", 2, 1)}, 4: {third}}}
+	gap := reference{start: 1, events: map[replkv.Revision][]replkv.Event{2: {put("a", 2, 1)}, 4: {third}}}
 	if err := r.previousItems(told(put("a", 2, 1), second, third), gap); err != nil {
 		t.Error(err)
 	}

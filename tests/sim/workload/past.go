@@ -1,10 +1,13 @@
-package sim
+package workload
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/replkv/replkv"
 )
@@ -12,6 +15,7 @@ import (
 // past contains everything that was committed, as reported by watches.
 type past struct {
 	missing []replkv.Revision // revisions that no watch received, in order
+	start   replkv.Revision   // the revision before the first, at which no key existed
 	final   replkv.Revision
 	events  map[replkv.Revision][]replkv.Event
 	keys    map[string][]version       // the versions of each key, in order
@@ -24,10 +28,10 @@ type version struct {
 	item replkv.Item // the zero Item if the key was deleted
 }
 
-func newPast(events map[replkv.Revision][]replkv.Event, final replkv.Revision) (*past, error) {
-	p := &past{final: final, events: events, keys: map[string][]version{}, writes: map[string]replkv.Revision{}}
-	for rev := replkv.Revision(2); rev <= final; rev++ {
-		if len(events[rev]) == 0 {
+func newPast(events map[replkv.Revision][]replkv.Event, start, final replkv.Revision) (*past, error) {
+	p := &past{start: start, final: final, events: events, keys: map[string][]version{}, writes: map[string]replkv.Revision{}}
+	for rev := start + 1; rev <= final; rev++ {
+		if _, seen := events[rev]; !seen {
 			p.missing = append(p.missing, rev)
 			continue
 		}
@@ -68,7 +72,7 @@ func (p *past) last(key string, rev replkv.Revision) version {
 	case found:
 		return vs[i]
 	case i == 0:
-		return version{rev: 1}
+		return version{rev: p.start}
 	}
 	return vs[i-1]
 }
@@ -92,8 +96,8 @@ func (p *past) until(key string, rev replkv.Revision) replkv.Revision {
 }
 
 // checkVersions replays all events, and checks that their revisions and versions are consistent.
-func (p *past) checkVersions(r *run) {
-	for rev := replkv.Revision(2); rev <= p.final; rev++ {
+func (p *past) checkVersions(r *Load) {
+	for rev := p.start + 1; rev <= p.final; rev++ {
 		for _, e := range p.events[rev] {
 			if !p.known(e.Item.Key, rev-1) {
 				continue
@@ -114,4 +118,86 @@ func (p *past) checkVersions(r *run) {
 func same(a, b replkv.Item) bool {
 	return a.Key == b.Key && string(a.Value) == string(b.Value) && a.CreateRevision == b.CreateRevision &&
 		a.ModRevision == b.ModRevision && a.Version == b.Version && a.Lease == b.Lease
+}
+
+// ReadPast reads from each member what was committed, and checks that all report the same. If the history may have
+// been compacted, it relies on the events that the watches received. Call it after Settle.
+func (r *Load) ReadPast(ctx context.Context) (err error) {
+	if r.cfg.Compacts {
+		for _, w := range r.work {
+			if w, ok := w.(*watches); ok {
+				r.past, err = newPast(w.seen(), r.cfg.Start, w.final)
+			}
+		}
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	events := map[replkv.Revision][]replkv.Event{}
+	final, err := r.firstUp().Revision(ctx)
+	if err != nil {
+		return fmt.Errorf("read the final revision: %w", err)
+	}
+	for _, i := range r.cfg.Cluster.Up() {
+		if err := r.readMember(ctx, i, final, events); err != nil {
+			return err
+		}
+	}
+	for rev := r.cfg.Start + 1; r.cfg.Shared && rev <= final; rev++ {
+		if events[rev] == nil {
+			events[rev] = []replkv.Event{}
+		}
+	}
+	r.past, err = newPast(events, r.cfg.Start, final)
+	if err == nil && !r.past.whole() {
+		err = errors.New("revisions are missing from the history")
+	}
+	return err
+}
+
+func (r *Load) readMember(ctx context.Context, i int, final replkv.Revision, events map[replkv.Revision][]replkv.Event) error {
+	if final <= r.cfg.Start {
+		return nil
+	}
+	db, id := r.cfg.Cluster.Member(i)
+	for c, err := range db.Watch(ctx, replkv.All(), replkv.AfterRevision(r.cfg.Start), replkv.WithProgress(100*time.Millisecond)) {
+		if err != nil {
+			return fmt.Errorf("read the history of member %s: %w", id, err)
+		}
+		if !c.Progress {
+			known, ok := events[c.Revision]
+			if ok && !slices.EqualFunc(known, c.Events, func(a, b replkv.Event) bool { return a.Kind == b.Kind && same(a.Item, b.Item) }) {
+				return fmt.Errorf("member %s reports %v at revision %d, but another member reports %v", id, c.Events, c.Revision, known)
+			}
+			events[c.Revision] = c.Events
+		}
+		if c.Revision >= final {
+			break
+		}
+	}
+	return nil
+}
+
+// Final returns the last revision that ReadPast has found, or 0.
+func (r *Load) Final() replkv.Revision {
+	if r.past == nil {
+		return 0
+	}
+	return r.past.final
+}
+
+// Differences compares all items of a store with what was committed up to a revision.
+func (r *Load) Differences(rev replkv.Revision, all []replkv.Item) (wrong []string) {
+	items := map[string]replkv.Item{}
+	for _, item := range all {
+		if items[item.Key] = item; r.past.keys[item.Key] == nil && r.past.known(item.Key, rev) {
+			wrong = append(wrong, item.Key+" was never written")
+		}
+	}
+	for key := range r.past.keys {
+		if want := r.past.at(key, rev); r.past.known(key, rev) && !same(items[key], want) {
+			wrong = append(wrong, fmt.Sprintf("%s is %+v, want %+v", key, items[key], want))
+		}
+	}
+	return wrong
 }

@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // locks checks that no two clients hold a lock at the same time, as far as these clients can tell.
@@ -33,9 +34,9 @@ type holding struct {
 	begin, end time.Time
 }
 
-func (l *locks) begin(context.Context, *run) error { return nil }
+func (l *locks) begin(context.Context, *Load) error { return nil }
 
-func (l *locks) clients(r *run) (out []func(context.Context)) {
+func (l *locks) clients(r *Load) (out []func(context.Context)) {
 	for range lockClients {
 		out = append(out, (&locker{client: r.newCaller(), locks: l}).run)
 	}
@@ -44,8 +45,8 @@ func (l *locks) clients(r *run) (out []func(context.Context)) {
 
 // settle waits until the queue is empty. First, the leases of sessions that could not be closed
 // have to expire.
-func (l *locks) settle(ctx context.Context, r *run) {
-	end := time.Now().Add(2*lockTTL + 10*r.plan.election)
+func (l *locks) settle(ctx context.Context, r *Load) {
+	end := time.Now().Add(2*lockTTL + 10*r.cfg.ElectionTimeout)
 	for {
 		left, err := keys(ctx, r, lockName+"/")
 		if err == nil && len(left) == 0 {
@@ -55,20 +56,20 @@ func (l *locks) settle(ctx context.Context, r *run) {
 			r.fail("the queue of a lock is not empty: %v, %v", left, err)
 			return
 		}
-		pause(ctx, 500*time.Millisecond)
+		wait.Pause(ctx, nil, 500*time.Millisecond)
 	}
 }
 
-func (l *locks) check(r *run) {
+func (l *locks) check(r *Load) {
 	slices.SortFunc(l.held, func(a, b holding) int { return a.begin.Compare(b.begin) })
 	for i := 1; i < len(l.held); i++ {
 		a, b := l.held[i-1], l.held[i]
 		if a.end.After(b.begin) || b.token <= a.token {
-			since := func(t time.Time) time.Duration { return t.Sub(r.log.began) }
+			since := func(t time.Time) time.Duration { return t.Sub(r.began) }
 			r.fail("token %d from %v to %v, and token %d from %v", a.token, since(a.begin), since(a.end), b.token, since(b.begin))
 		}
 	}
-	r.cover.add(countLocks, len(l.held))
+	r.cfg.Count(CountLocks, len(l.held))
 	if r.past == nil {
 		return
 	}
@@ -106,7 +107,7 @@ func (w *locker) run(ctx context.Context) {
 			w.rest(ctx)
 		}
 		if s.Err() != nil {
-			w.r.count(countSessions)
+			w.r.count(CountSessions)
 		}
 		closing, cancel := context.WithTimeout(context.Background(), time.Second)
 		s.Close(closing) // if this fails, the session's lease expires on its own
@@ -118,11 +119,11 @@ func (w *locker) run(ctx context.Context) {
 
 // once acquires and releases the lock. It returns false if the session has been lost.
 func (w *locker) once(ctx context.Context, s *concurrency.Session, m *concurrency.Mutex, ended <-chan time.Time) bool {
-	wait, cancel := context.WithTimeout(ctx, time.Duration(w.rng.IntN(3000))*time.Millisecond)
+	waiting, cancel := context.WithTimeout(ctx, time.Duration(w.rng.IntN(3000))*time.Millisecond)
 	defer cancel()
-	token, err := m.Lock(wait)
+	token, err := m.Lock(waiting)
 	switch {
-	case errors.Is(err, concurrency.ErrSessionEnded), ctx.Err() != nil, w.stopped(), errors.Is(err, replkv.ErrClosed):
+	case errors.Is(err, concurrency.ErrSessionEnded), ctx.Err() != nil, stopped(w.with), errors.Is(err, replkv.ErrClosed), w.r.excused(err):
 		return false
 	case errors.Is(err, context.DeadlineExceeded):
 		return true
@@ -152,12 +153,6 @@ func (w *locker) once(ctx context.Context, s *concurrency.Session, m *concurrenc
 	unlocking, stop := context.WithTimeout(ctx, time.Second)
 	defer stop()
 	return m.Unlock(unlocking) == nil
-}
-
-// stopped reports whether the member that the session uses has stopped.
-func (w *locker) stopped() bool {
-	db, ok := w.with.(*replkv.DB)
-	return ok && db.Err() != nil
 }
 
 // write writes the protected data on condition that the token is still valid.

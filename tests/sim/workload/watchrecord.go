@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"context"
@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // record contains what one watch received from all the members that it ran on.
@@ -45,15 +47,15 @@ func (r *record) options(after replkv.Revision) []replkv.WatchOption {
 
 // follow watches until ctx is done. When a member stops, the watch resumes on another one after the
 // last change that it received. A slow watch is only slow until busy is done.
-func (r *record) follow(ctx, busy context.Context, run *run, rng *rand.Rand, pick func() *replkv.DB) {
-	r.begin(1)
+func (r *record) follow(ctx, busy context.Context, run *Load, rng *rand.Rand, pick func() concurrency.Store) {
+	r.begin(run.cfg.Start)
 	for ctx.Err() == nil {
 		db := pick()
 		if db == nil {
-			pause(ctx, 100*time.Millisecond)
+			wait.Pause(ctx, nil, 100*time.Millisecond)
 			continue
 		}
-		err := r.loop(ctx, busy, rng, db)
+		err := r.loop(ctx, busy, rng, db, run.cfg.Start)
 		gone, compacted := errors.AsType[*replkv.CompactedError](err)
 		switch {
 		case err == nil: // loop returned because the watch is moving to another member
@@ -62,20 +64,20 @@ func (r *record) follow(ctx, busy context.Context, run *run, rng *rand.Rand, pic
 				run.fail("%s: at the end of ctx: %v", r.name, err)
 			}
 		case compacted:
-			run.count(countCompacted)
+			run.count(CountCompacted)
 			r.lose(run, gone)
-		case db.Err() != nil || errors.Is(err, replkv.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded):
-			pause(ctx, 50*time.Millisecond)
+		case stopped(db) || run.excused(err) || errors.Is(err, replkv.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded):
+			wait.Pause(ctx, nil, 50*time.Millisecond)
 		default:
 			run.fail("%s: at %d: %v", r.name, r.at(), err)
-			pause(ctx, 50*time.Millisecond)
+			wait.Pause(ctx, nil, 50*time.Millisecond)
 		}
 	}
 }
 
 // lose ends a span because of a CompactedError. Every change before gone.Revision must have been
 // delivered. The next span begins where the history now begins.
-func (r *record) lose(run *run, gone *replkv.CompactedError) {
+func (r *record) lose(run *Load, gone *replkv.CompactedError) {
 	r.mu.Lock()
 	s := &r.spans[len(r.spans)-1]
 	if gone.Revision <= s.at || gone.Compacted < gone.Revision {
@@ -98,7 +100,7 @@ func (r *record) at() replkv.Revision {
 	return r.spans[len(r.spans)-1].at
 }
 
-func (r *record) loop(ctx, busy context.Context, rng *rand.Rand, db *replkv.DB) error {
+func (r *record) loop(ctx, busy context.Context, rng *rand.Rand, db concurrency.Store, start replkv.Revision) error {
 	for c, err := range db.Watch(ctx, r.in, r.options(r.at())...) {
 		if err != nil {
 			return err
@@ -109,12 +111,12 @@ func (r *record) loop(ctx, busy context.Context, rng *rand.Rand, db *replkv.DB) 
 		r.mu.Unlock()
 		switch {
 		case r.slow && rng.IntN(60) == 0: // the watch's queue overflows during this pause
-			pause(busy, time.Duration(5+rng.IntN(10))*time.Second)
+			wait.Pause(busy, nil, time.Duration(5+rng.IntN(10))*time.Second)
 		case r.slow:
-			pause(busy, time.Duration(rng.IntN(40))*time.Millisecond)
+			wait.Pause(busy, nil, time.Duration(rng.IntN(40))*time.Millisecond)
 		}
 		if r.wander && rng.IntN(100) == 0 {
-			r.begin(c.Revision - replkv.Revision(rng.IntN(int(min(c.Revision, 50)))))
+			r.begin(c.Revision - replkv.Revision(rng.IntN(int(min(c.Revision-start+1, 50)))))
 			return nil
 		}
 	}
@@ -126,6 +128,7 @@ func (r *record) loop(ctx, busy context.Context, rng *rand.Rand, db *replkv.DB) 
 type reference struct {
 	events map[replkv.Revision][]replkv.Event
 	whole  bool
+	start  replkv.Revision // see past
 }
 
 func describeEvent(e replkv.Event) string {
@@ -133,7 +136,7 @@ func describeEvent(e replkv.Event) string {
 }
 
 // check runs the validators on a record. They are named after those in etcd's robustness tests.
-func (r *record) check(run *run, ref reference, final replkv.Revision) {
+func (r *record) check(run *Load, ref reference, final replkv.Revision) {
 	for _, s := range r.spans {
 		for name, validate := range map[string]func(*span, reference) error{
 			"ordered": r.ordered, "unique": r.unique, "atomic": r.atomic, "reliable": r.reliable, "bookmarkable": r.bookmarkable,
@@ -281,7 +284,7 @@ func (r *record) previousItems(s *span, ref reference) error {
 			return nil
 		})
 	}
-	state, at := map[string]replkv.Item{}, replkv.Revision(1)
+	state, at := map[string]replkv.Item{}, ref.start
 	return s.events(func(c *replkv.Change) error {
 		for at++; at < c.Revision; at++ {
 			if _, known := ref.events[at]; !known {

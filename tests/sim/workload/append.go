@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"context"
@@ -25,10 +25,10 @@ const (
 
 func listKey(i int) string { return fmt.Sprintf("list/%d", i) }
 
-func (appends) begin(context.Context, *run) error { return nil }
-func (appends) settle(context.Context, *run)      {}
+func (appends) begin(context.Context, *Load) error { return nil }
+func (appends) settle(context.Context, *Load)      {}
 
-func (appends) clients(r *run) (out []func(context.Context)) {
+func (appends) clients(r *Load) (out []func(context.Context)) {
 	for range appendClients {
 		c := r.newCaller()
 		out = append(out, func(ctx context.Context) {
@@ -115,7 +115,7 @@ func readLists(tx reader, keys []int, byRange bool) (map[string]replkv.Item, err
 
 // check verifies that every committed change to a list appended an element to the list's previous
 // content.
-func (appends) check(r *run) {
+func (appends) check(r *Load) {
 	if r.past == nil {
 		return
 	}

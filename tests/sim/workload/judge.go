@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 // committed at a time when the operation could have been executed. Operations that were not
 // executed must not have had any effect, and reads must have returned data that existed.
 type judge struct {
-	*run
+	*Load
 	writer map[string]*Op          // by the key and the unique value that were written; see identity
 	done   map[*Op]replkv.Revision // all operations that had an effect, whatever result their clients received
 	by     map[replkv.Revision]*Op
@@ -29,8 +29,8 @@ type called struct {
 }
 
 // checkPast compares the recorded operations with what was committed.
-func (r *run) checkPast() {
-	j := &judge{run: r, writer: map[string]*Op{}, done: map[*Op]replkv.Revision{}, by: map[replkv.Revision]*Op{}}
+func (r *Load) checkPast() {
+	j := &judge{Load: r, writer: map[string]*Op{}, done: map[*Op]replkv.Revision{}, by: map[replkv.Revision]*Op{}}
 	for _, o := range r.hist.ops {
 		j.place(o)
 	}
@@ -48,8 +48,8 @@ func (r *run) checkPast() {
 			j.checkConflict(o)
 		}
 	}
-	r.cover.add(countRevisions, int(r.past.final))
-	r.cover.add(countUnseen, len(r.past.missing))
+	r.cfg.Count(CountRevisions, int(r.past.final-r.past.start))
+	r.cfg.Count(CountUnseen, len(r.past.missing))
 }
 
 // place finds a write's revision, either from its result or from the unique values that it wrote.
@@ -72,7 +72,7 @@ func (j *judge) place(o *Op) {
 	case seen > 0 && o.Outcome == replkv.OutcomeNotDone:
 		j.fail("reported as not done, but is at revision %d: %v", seen, o)
 	case seen > 0 && o.Outcome == replkv.OutcomeUnknown:
-		j.count(countUnknownOn)
+		j.count(CountUnknownOn)
 	case seen == 0 && len(o.Puts) > 0 && o.dropped() && !o.Conditional && len(o.When) == 0 && j.past.whole():
 		j.fail("reported as done, but had no effect: %v", o)
 	}
@@ -116,7 +116,7 @@ func (j *judge) authors() {
 			left = append(left, o)
 		}
 	}
-	for rev := replkv.Revision(2); rev <= j.past.final; rev++ {
+	for rev := j.past.start + 1; rev <= j.past.final; rev++ {
 		events := j.past.events[rev]
 		if j.by[rev] != nil || !slices.ContainsFunc(events, func(e replkv.Event) bool { return !j.foreign(e, rev) }) {
 			continue
@@ -127,7 +127,7 @@ func (j *judge) authors() {
 			continue
 		}
 		j.done[left[i]], j.by[rev] = rev, left[i]
-		j.count(countUnknownOn)
+		j.count(CountUnknownOn)
 		left = slices.Delete(left, i, i+1)
 	}
 	for _, o := range left {
