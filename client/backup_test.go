@@ -6,11 +6,13 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
 // TestBackup checks that the client receives everything that the member writes, in the right order.
 func TestBackup(t *testing.T) {
+	sweep.Heavy(t)
 	c, a, _, _ := two(t)
 	fill(t, a, 3)
 	var want, got bytes.Buffer
@@ -26,6 +28,7 @@ func TestBackup(t *testing.T) {
 // TestBackupFailover checks that Backup tries another endpoint only if the first byte has not been
 // sent yet, and that errors are returned unchanged.
 func TestBackupFailover(t *testing.T) {
+	sweep.Heavy(t)
 	c, a, b, _ := two(t)
 	fill(t, a, 4)
 	fill(t, b, 4)

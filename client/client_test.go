@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/testkit/kvtest"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
 // TestClientKV runs the same tests that the embedded DB has to pass.
 func TestClientKV(t *testing.T) {
+	sweep.Heavy(t)
 	kvtest.Run(t, func(t *testing.T) kv.KV {
 		c, _ := one(t, Config{})
 		return c
@@ -23,6 +25,7 @@ func TestClientKV(t *testing.T) {
 }
 
 func TestClientLessor(t *testing.T) {
+	sweep.Heavy(t)
 	kvtest.RunLessor(t, func(t *testing.T) kvtest.Leased {
 		c, _ := one(t, Config{})
 		return c

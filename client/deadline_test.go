@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -26,6 +27,7 @@ func wantExpired(t *testing.T, err, ctxErr error, write bool) {
 }
 
 func TestDeadline(t *testing.T) {
+	sweep.Heavy(t)
 	for name, test := range map[string]struct {
 		timeout time.Duration
 		ctx     func(context.Context) (context.Context, context.CancelFunc)

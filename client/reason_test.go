@@ -13,11 +13,13 @@ import (
 
 	"github.com/replkv/replkv/internal/serve/service"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestWhyUnreachable checks that the error returned by a call lists every endpoint and why it could
 // not be reached.
 func TestWhyUnreachable(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	cert, roots := selfSigned(t, "store.example")
 	serve := func(opts ...grpc.ServerOption) string {

@@ -14,6 +14,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -51,6 +52,7 @@ func TestNoEndpointReachable(t *testing.T) {
 }
 
 func TestUnreachableEndpointSkipped(t *testing.T) {
+	sweep.Heavy(t)
 	for _, first := range []string{"nobody", "hole"} {
 		w, f := newWorld(), kvtest.NewFake()
 		w.serve(t, "b", f)
@@ -220,6 +222,7 @@ func TestReconnectAfterRestart(t *testing.T) {
 // removed, while the others currently have no leader or no connection. The error must say that the
 // call can be retried.
 func TestStoppedMemberDoesNotHideNoLeader(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	removed := fmt.Errorf("%w: %w", kv.ErrClosed, kv.ErrRemoved)
 	again := func(name string, c *Client) {

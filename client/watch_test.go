@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv/internal/testkit/kvtest"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -52,6 +53,7 @@ func members(t *testing.T, cfg Config) (*Client, *kvtest.Fake, *atomic.Int64) {
 // even in the middle of a change that spans several messages. No change may be lost, repeated or
 // truncated.
 func TestWatchFailover(t *testing.T) {
+	sweep.Heavy(t)
 	for _, test := range []struct {
 		at    int64       // number of the lost message; the first message contains no change
 		after kv.Revision // chosen so that each stream delivers a complete change before it breaks; the deletion takes three messages
@@ -334,6 +336,7 @@ func TestWatchBreakEndsStream(t *testing.T) {
 // TestWatchSnapshotAfterMemberStops checks that WatchSnapshot continues at another member if the first
 // one stops or is removed while it sends the items.
 func TestWatchSnapshotAfterMemberStops(t *testing.T) {
+	sweep.Heavy(t)
 	for _, why := range []error{kv.ErrClosed, kv.ErrRemoved} {
 		c, a, b, _ := two(t)
 		fill(t, a, 4)
@@ -369,6 +372,7 @@ func TestWatchSnapshotAfterMemberStops(t *testing.T) {
 // TestWatchSnapshotConverges checks that WatchSnapshot arrives at the correct state even though
 // history is compacted repeatedly and streams break.
 func TestWatchSnapshotConverges(t *testing.T) {
+	sweep.Heavy(t)
 	c, f, breaks := members(t, Config{})
 	breaks.Store(5)
 	state := map[string]string{}

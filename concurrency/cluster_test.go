@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -33,6 +34,7 @@ func slowCluster(t *testing.T) *replkvtest.Cluster {
 // The holder must be notified before another session acquires the lock, and another session must
 // acquire it once the lease has ended.
 func TestHolderGone(t *testing.T) {
+	sweep.Heavy(t)
 	const ttl = 5 * time.Second
 	for _, leads := range []bool{false, true} {
 		for _, crash := range []bool{false, true} {
@@ -100,6 +102,7 @@ func TestHolderGone(t *testing.T) {
 // TestElectionFaults observes an election on a member that is disconnected from time to time. The
 // observer must see every leader, in the order of their tokens.
 func TestElectionFaults(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := slowCluster(t)
 		ctx, cancel := context.WithCancel(context.Background())

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -97,6 +98,7 @@ func campaign(t *testing.T, e *concurrency.Election, value string) {
 
 // TestObserve checks that an observer sees every leader and every value, in order and exactly once.
 func TestObserve(t *testing.T) {
+	sweep.Heavy(t)
 	everyStore(t, func(t *testing.T, store concurrency.Store) {
 		var elections []*concurrency.Election
 		for range 3 {

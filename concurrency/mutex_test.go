@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -253,6 +254,7 @@ func TestAcquireLostResponse(t *testing.T) {
 // TestMutexUnderContention protects a resource with fencing tokens. The resource must never refuse
 // a holder, and no update may be lost.
 func TestMutexUnderContention(t *testing.T) {
+	sweep.Heavy(t)
 	everyStore(t, func(t *testing.T, store concurrency.Store) {
 		var all sync.WaitGroup
 		var highest concurrency.Token // protected by the lock; the race detector checks this

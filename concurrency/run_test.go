@@ -14,6 +14,7 @@ import (
 )
 
 func TestRun(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	everyStore(t, func(t *testing.T, store concurrency.Store) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -68,6 +69,7 @@ func TestRun(t *testing.T) {
 // TestRunNoticesLostLease checks that Run continues if a call reports the loss of the lease before
 // the session has noticed it.
 func TestRunNoticesLostLease(t *testing.T) {
+	sweep.Heavy(t)
 	everyStore(t, func(t *testing.T, store concurrency.Store) {
 		ctx, calls := t.Context(), 0
 		other, err := store.Grant(ctx, time.Minute)

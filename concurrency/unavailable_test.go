@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -20,6 +21,7 @@ import (
 // TestUnavailable tests gRPC UNAVAILABLE errors without details, as returned for a broken
 // connection or by a proxy that has no backend. Lock and WatchSnapshot must keep trying.
 func TestUnavailable(t *testing.T) {
+	sweep.Heavy(t)
 	db := replkvtest.Open(t)
 	var fail atomic.Int64
 	gone := func() error {

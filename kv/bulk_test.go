@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -53,6 +54,7 @@ func (s intercepted) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) { 
 // TestBulkOrder repeats keys, while batches are delayed at random, refused as overload, and lose
 // their results.
 func TestBulkOrder(t *testing.T) {
+	sweep.Heavy(t)
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		var calls atomic.Int64
 		w := kv.NewBulkWriter(t.Context(), intercepted{s, func(ctx context.Context, txn kv.Txn) (kv.TxnResult, error) {
@@ -151,6 +153,7 @@ func checkReport(t *testing.T, s kv.KV, w *kv.BulkWriter, n int, err error) *kv.
 }
 
 func TestBulkRefusedWrite(t *testing.T) {
+	sweep.Heavy(t)
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		for name, c := range map[string]struct {
 			write func(w *kv.BulkWriter, key string) error
@@ -200,6 +203,7 @@ func TestBulkLowLimits(t *testing.T) {
 
 // TestBulkLostQuorum also shows that the writer holds only a few batches while the store hangs.
 func TestBulkLostQuorum(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := replkvtest.NewCluster(t, 3)
 		db := c.DB(c.Leader())

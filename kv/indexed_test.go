@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 	"github.com/replkv/replkv/tuple"
@@ -309,6 +310,7 @@ func TestPages(t *testing.T) {
 }
 
 func TestAddAndDropIndex(t *testing.T) {
+	sweep.Heavy(t)
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		ctx, old, current := t.Context(), users(s, byAge), users(s, byAge, byEmail)
 		notReady := refused[int64](t, kv.ErrIndexNotReady)
@@ -398,6 +400,7 @@ func TestRepair(t *testing.T) {
 }
 
 func TestIndexedWriter(t *testing.T) {
+	sweep.Heavy(t)
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		ctx, table := t.Context(), users(s, byEmail, byAge)
 		load(t, table, 100)

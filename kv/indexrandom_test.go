@@ -22,6 +22,7 @@ import (
 // TestIndexesUnderFailover writes at random through all members and a client, while leaders crash and
 // an index is added. In the end, each index must equal one that is built from a copy of the records.
 func TestIndexesUnderFailover(t *testing.T) {
+	sweep.Heavy(t)
 	for i := range sweep.Size(1, 30) {
 		seed := sweep.Seed() + uint64(i)
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { indexesUnderFailover(t, seed) }) })

@@ -21,6 +21,7 @@ import (
 // TestNoJobIsLost kills workers and leaders while jobs are added, fail and finish. Each job writes its
 // result in the transaction that finishes it, so each result must have been written exactly once.
 func TestNoJobIsLost(t *testing.T) {
+	sweep.Heavy(t)
 	for i := range sweep.Size(1, 30) {
 		seed := sweep.Seed() + uint64(i)
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { noJobIsLost(t, seed) }) })

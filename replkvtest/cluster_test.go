@@ -41,6 +41,7 @@ func TestLead(t *testing.T) {
 
 // TestQuiesce leaves each kind of work behind. It also runs in real time, where a pause does not let the work finish.
 func TestQuiesce(t *testing.T) {
+	sweep.Heavy(t)
 	test := func(t *testing.T) {
 		bucket := new(membucket.Bucket)
 		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) {

@@ -30,6 +30,7 @@ func allocated(fn func()) uint64 {
 // TestHeartbeatDoesNotAge writes one key every ten seconds and compacts the history, in a store whose memtable
 // never fills up.
 func TestHeartbeatDoesNotAge(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := memLoader(t, Options{})
 		l.fill(1000)
@@ -52,6 +53,7 @@ func TestHeartbeatDoesNotAge(t *testing.T) {
 // TestStartReadsLittleHistory checks how many changes a start has to read if the process is killed. A few keys
 // change often, in few revisions.
 func TestStartReadsLittleHistory(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mem := disk.NewMem()
@@ -224,6 +226,7 @@ func TestGarbageLeavesTheDisk(t *testing.T) {
 
 // TestSmallFilesAreMerged adds one record between each two flushes.
 func TestSmallFilesAreMerged(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := &life{loader: memLoader(t, Options{}), sizes: map[string]int{}}
@@ -244,6 +247,7 @@ func TestSmallFilesAreMerged(t *testing.T) {
 // TestGarbageOutlivesView checks that the space of garbage that a view has needed comes back after the view, and that
 // the store does not keep rewriting it meanwhile.
 func TestGarbageOutlivesView(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := &life{loader: memLoader(t, Options{}), sizes: map[string]int{}}
@@ -273,6 +277,7 @@ func TestGarbageOutlivesView(t *testing.T) {
 
 // TestDamageEndsCollection checks that the store does not keep copying a segment up to a value that it cannot read.
 func TestDamageEndsCollection(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := &life{loader: memLoader(t, Options{OnDamage: func() {}}), sizes: map[string]int{}}
@@ -304,6 +309,7 @@ func TestDamageEndsCollection(t *testing.T) {
 // TestManifestIsBounded checks that the manifest does not grow with each flush, and that a state whose manifest has been
 // replaced can be scrubbed and sent.
 func TestManifestIsBounded(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := &life{loader: memLoader(t, Options{}), sizes: map[string]int{}}

@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -36,6 +37,7 @@ func flushedStore(t *testing.T, o Options) *loader {
 
 // TestUnreadableFile checks that Open and Scrub name a file that cannot be opened, and do not take it for damage.
 func TestUnreadableFile(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	for _, suffix := range []string{".sst", ".blob"} {
 		for _, cause := range []syscall.Errno{syscall.EACCES, syscall.ESTALE, syscall.EAGAIN} {
@@ -96,6 +98,7 @@ func (f badFile) ReadAt(p []byte, at int64) (int, error) {
 
 // TestBackgroundRetries makes Pebble's own work fail for a minute.
 func TestBackgroundRetries(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		what  string

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -114,6 +115,7 @@ func checkChanges(t *testing.T, rng *rand.Rand, s *Store, m *model) {
 // also compact the store, remove history, reopen the store, crash it, or move its data to another
 // store through a checkpoint.
 func TestRandomHistory(t *testing.T) {
+	sweep.Heavy(t)
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
@@ -215,6 +217,7 @@ func item(key, value string, create, mod kv.Revision, version int64) kv.Item {
 // TestPreviousItemsAreBounded checks that the total size of the previous items at one revision is
 // limited. Items beyond the limit are omitted, but their events are not.
 func TestPreviousItemsAreBounded(t *testing.T) {
+	sweep.Heavy(t)
 	a := newApplying(t)
 	large := string(make([]byte, 1<<20))
 	for i := range 20 {

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -14,6 +15,7 @@ import (
 // TestCloseEndsCompactions checks that Close does not wait for an entire compaction, which may take
 // minutes, but only for its current write. Aborting the compaction must not lose any data.
 func TestCloseEndsCompactions(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		fs := faultfs.New(disk.NewMem())
 		s, err := Open("state", Options{FS: fs, MemTableBytes: 256 << 10})

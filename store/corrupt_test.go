@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -18,6 +19,7 @@ import (
 // store can then be closed. If the store kept running, the engine would keep the CPU busy by
 // compacting the same files forever.
 func TestCorruptTable(t *testing.T) {
+	sweep.Heavy(t)
 	t.Run("data", func(t *testing.T) { corruptTable(t, 0) })
 	t.Run("index", func(t *testing.T) { corruptTable(t, 1200) })
 	t.Run("properties", func(t *testing.T) { corruptTable(t, 500) })

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -15,6 +16,7 @@ import (
 // TestCallsReturnAfterFailure checks that a flush or compaction that has failed blocks no reader.
 // Readers need Pebble's locks to open a snapshot, and to close a snapshot or an iterator.
 func TestCallsReturnAfterFailure(t *testing.T) {
+	sweep.Heavy(t)
 	for name, c := range map[string]struct {
 		compaction bool
 		when       func(faultfs.Op) bool

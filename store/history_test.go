@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/row"
@@ -199,6 +200,7 @@ func TestSettleEndsOnStop(t *testing.T) {
 
 // TestLargeGarbage checks that large values are removed even if there are many more small ones.
 func TestLargeGarbage(t *testing.T) {
+	sweep.Heavy(t)
 	l := leaseLogOf(t, openWith(t, Options{FS: vfs.NewMem(), SmallPieces: true}))
 	small := 0
 	add := func(n int) {

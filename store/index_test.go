@@ -22,6 +22,7 @@ import (
 // TestReadsNeverGoBack checks that a read always sees everything that was applied before it
 // started, even while keys are being changed, caches dropped and history removed.
 func TestReadsNeverGoBack(t *testing.T) {
+	sweep.Heavy(t)
 	const keys = 100
 	writes := int64(5000)
 	if testing.Short() {

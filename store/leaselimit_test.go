@@ -11,6 +11,7 @@ import (
 // TestLeaseLimitsByFormat checks that a lease that is full in format 1 has room in format 2, up to what one
 // deletion may remove.
 func TestLeaseLimitsByFormat(t *testing.T) {
+	sweep.Heavy(t)
 	l := newLeaseLog(t)
 	l.want(command.OK, 1, grantOp(1))
 	l.want(command.OK, 1, grantOp(2))

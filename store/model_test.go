@@ -383,6 +383,7 @@ func randomScript(rng *rand.Rand, entries int) *script {
 // remove history, flush, reopen or crash the store, or move the data to another store via a
 // checkpoint. The results must match the model's.
 func TestMetamorphic(t *testing.T) {
+	sweep.Heavy(t)
 	seeds := sweep.Size(10, 100)
 	if testing.Short() {
 		seeds = 4

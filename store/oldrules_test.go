@@ -13,6 +13,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/format0"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -127,6 +128,7 @@ func TestOldRulesEvictSessions(t *testing.T) {
 }
 
 func TestOldRulesLimitTheKeysOfAnEntry(t *testing.T) {
+	sweep.Heavy(t)
 	const keys = 10_000
 	s, id := convertedStore(t), command.SessionID{1}
 	applyNext(t, s, false, opening(id))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -37,6 +38,7 @@ func TestOverlayOrder(t *testing.T) {
 // TestOverlayOfLargeDeletion checks that the changes of a large deletion do not move the sorted keys one by one,
 // and that later batches do not have to clear a large map.
 func TestOverlayOfLargeDeletion(t *testing.T) {
+	sweep.Heavy(t)
 	var o overlay
 	o.add(row.Change{Key: "z"})
 	o.inRange(nil, nil, true)

@@ -252,6 +252,7 @@ func TestForgotten(t *testing.T) {
 // TestRetriesAndGroups checks that a copy of a batch receives the same result, whether it is
 // applied in the same Pebble batch or in a later one.
 func TestRetriesAndGroups(t *testing.T) {
+	sweep.Heavy(t)
 	read := &command.Op{Kind: command.Txn, Txn: &kv.Txn{Then: []kv.Op{kv.GetOp(kv.Key("k"))}}}
 	batch := func(seq, low uint64, ops ...*command.Op) []byte { return encodeBatch(remoteID(1), seq, low, ops...) }
 	full := make([]*command.Op, 4096)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -89,6 +90,7 @@ func TestStalledCallsReturn(t *testing.T) {
 // TestCompactionExceedsDiskQuota checks that an exceeded quota counts as a full disk, which a
 // compaction survives.
 func TestCompactionExceedsDiskQuota(t *testing.T) {
+	sweep.Heavy(t)
 	fs := faultfs.New(disk.NewMem())
 	s := openMem(t, fs)
 	if _, err := s.Apply([]Entry{openSessionEntry(1)}); err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -29,6 +30,7 @@ func drainedQueues(t *testing.T) *loader {
 
 // TestSurveyJumpsOverGaps checks that a survey reads deleted keys only if that gives it a better filter.
 func TestSurveyJumpsOverGaps(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := drainedQueues(t)
 		x := l.s.eng.Load().index
@@ -54,6 +56,7 @@ func TestSurveyJumpsOverGaps(t *testing.T) {
 
 // TestGapReachesLowerBound checks that a scan for the head of a queue has nothing to read before the gap.
 func TestGapReachesLowerBound(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := drainedQueues(t)
 		queue := kv.Prefix("q007/")

@@ -8,12 +8,14 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/kvmodel"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestTightLimits applies random batches from a few clients, with limits that nearly every entry
 // reaches. It then applies them again in random groups, with restarts and moves to other disks in
 // between. The results and the final state must be the same.
 func TestTightLimits(t *testing.T) {
+	sweep.Heavy(t)
 	tight := formatLimits
 	tight.batch = work{keys: 5, bytes: 150}
 	tight.leases, tight.leaseKeys, tight.leaseKeys2, tight.sessions = 3, 3, 3, 3
@@ -86,6 +88,7 @@ func TestTightLimits(t *testing.T) {
 // TestReadTxn checks that a read-only transaction returns the same result as when it is applied
 // through the log.
 func TestReadTxn(t *testing.T) {
+	sweep.Heavy(t)
 	rng := rand.New(rand.NewPCG(3, 3))
 	sc := randomScript(rng, 200)
 	r := &remotes{t: t, s: openLimited(t, vfs.NewMem(), modelLimits())}

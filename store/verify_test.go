@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -131,6 +132,7 @@ func TestVerifyRefusesWhatRestoreRefuses(t *testing.T) {
 
 // TestVerifyLargePipe verifies a stream that can neither be read twice nor be kept in memory.
 func TestVerifyLargePipe(t *testing.T) {
+	sweep.Heavy(t)
 	u, temp := streamWith(t), t.TempDir()
 	t.Setenv("TMPDIR", temp)
 	padding := make([]byte, 65<<20)

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/transport/memnet"
 )
 
@@ -82,6 +83,7 @@ func leader(t *testing.T, nodes []node, not string) node {
 }
 
 func TestRaftCluster(t *testing.T) {
+	sweep.Heavy(t)
 	bubble(t, func(t *testing.T, n *memnet.Network) {
 		conf := raft.Configuration{}
 		for _, id := range []string{"a", "b", "c"} {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/transport/memnet"
 )
 
@@ -43,6 +44,7 @@ func readSnapshot(r io.Reader, w io.Writer, buf []byte) (total int64, err error)
 }
 
 func TestSnapshotIntact(t *testing.T) {
+	sweep.Heavy(t)
 	for _, size := range []int64{0, 1, snapshotChunkBytes, 50<<20 + 17} {
 		bubble(t, func(t *testing.T, n *memnet.Network) {
 			a, b := start(t, n, "a"), start(t, n, "b")

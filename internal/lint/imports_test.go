@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 const (
@@ -267,6 +269,7 @@ func TestImportsPlanted(t *testing.T) {
 // TestImportRulesApply checks that each rule still applies to at least one package, in case a
 // directory was renamed.
 func TestImportRulesApply(t *testing.T) {
+	sweep.Heavy(t)
 	pkgs := repository(t)
 	for _, rule := range importRules {
 		for _, d := range rule.in {

@@ -12,6 +12,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/boltlog"
 	"github.com/replkv/replkv/store/raftlog"
@@ -55,6 +56,7 @@ func flip(row []byte) []byte {
 
 // TestEveryBit checks that flipping a bit in a stored entry is either detected or harmless.
 func TestEveryBit(t *testing.T) {
+	sweep.Heavy(t)
 	dir := t.TempDir()
 	l := open(t, dir)
 	entry := &raft.Log{Index: 1, Term: 2, Data: []byte("data"), Extensions: []byte("e"), AppendedAt: time.Unix(5, 6)}

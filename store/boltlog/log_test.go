@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/boltlog"
 	"github.com/replkv/replkv/store/raftlog"
@@ -19,6 +20,7 @@ import (
 
 // TestConformance runs the same suite as raftlog does, with and without a Guard.
 func TestConformance(t *testing.T) {
+	sweep.Heavy(t)
 	modes := map[string]func(l *boltlog.Log) logtest.Store{
 		"alone": func(l *boltlog.Log) logtest.Store { return l },
 		"guarded": func(l *boltlog.Log) logtest.Store {
@@ -102,6 +104,7 @@ func TestWaitsForLock(t *testing.T) {
 // TestConcurrentCreation opens the log in a new directory from several goroutines. Each of them
 // must find the entries that the earlier ones stored.
 func TestConcurrentCreation(t *testing.T) {
+	sweep.Heavy(t)
 	const n = 8
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	var openers sync.WaitGroup

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/boltlog"
 	"github.com/replkv/replkv/store/raftlog"
 	"github.com/replkv/replkv/store/raftlog/logtest"
@@ -18,6 +19,7 @@ import (
 // TestRaft runs a raft node that uses the log through a Guard. It compacts the log and restarts the
 // node several times.
 func TestRaft(t *testing.T) {
+	sweep.Heavy(t)
 	const applies = 100
 	dir, snaps := t.TempDir(), raft.NewInmemSnapshotStore()
 	fsm := &raft.MockFSM{}

@@ -5,12 +5,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/raftlog"
 	"github.com/replkv/replkv/store/raftlog/logtest"
 )
 
 // TestConformance runs the suite on the log with various options, with and without a Guard.
 func TestConformance(t *testing.T) {
+	sweep.Heavy(t)
 	modes := map[string]struct {
 		fs      func() vfs.FS
 		options raftlog.Options

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 	"github.com/replkv/replkv/store/raftlog"
@@ -17,6 +18,7 @@ import (
 // TestFullDiskAtRotation checks that a log that cannot start a new file fails, but keeps what it
 // has acknowledged.
 func TestFullDiskAtRotation(t *testing.T) {
+	sweep.Heavy(t)
 	mem := disk.NewMem()
 	fs := faultfs.New(mem)
 	fatal := make(chan error, 10)

@@ -10,11 +10,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestSuspendedProcess checks that a write does not count as stalled merely because its process was
 // suspended for longer than the deadline.
 func TestSuspendedProcess(t *testing.T) {
+	sweep.Heavy(t)
 	const deadline = time.Second
 	if os.Getenv("REPLKV_SUSPENDED") != "" {
 		w := startWorker(newFailure(slog.New(slog.DiscardHandler), nil))

@@ -129,6 +129,7 @@ func (smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 // TestRefusals checks that a refusal changes nothing but the number of starts in the identity.
 func TestRefusals(t *testing.T) {
+	sweep.Heavy(t)
 	for _, c := range []struct {
 		name, kind, member string
 		change             func(cfg *replkv.Config)

@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
 )
 
 // TestJoinAfterConversion checks that a new member gets the state, and not the entries of format 0.
 func TestJoinAfterConversion(t *testing.T) {
+	sweep.Heavy(t)
 	for _, kind := range []string{"cluster", "unflushed"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
@@ -47,6 +49,7 @@ func TestStateLeavesTheFirstEntry(t *testing.T) {
 // TestMemberThatHasNotJoined checks that an empty directory of format 0 can join a cluster of any
 // format.
 func TestMemberThatHasNotJoined(t *testing.T) {
+	sweep.Heavy(t)
 	empty := load(t, 0, "unflushed")
 	eachFixture(t, func(t *testing.T, d *data, format int, _ string) {
 		c := d.cluster(t)
@@ -63,6 +66,7 @@ func TestMemberThatHasNotJoined(t *testing.T) {
 // TestLateConversion converts a member after the others have moved on. It has missed entries of format
 // 0, among them the removal of a member.
 func TestLateConversion(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	d := load(t, 0, "cluster")
 	c := d.cluster(t)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -97,6 +98,7 @@ func readLog(t *testing.T, rows []row) error {
 // TestDamagedRows shortens, extends and changes each key and value. A reader may only fail with
 // ErrCorrupt, and not by way of a panic that it has recovered from.
 func TestDamagedRows(t *testing.T) {
+	sweep.Heavy(t)
 	rng := rand.New(rand.NewPCG(1, 1))
 	damage := func(s string) (out []string) {
 		for i := range len(s) {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestStaleConfirmIgnored checks that a response counts only for rounds that began before the
@@ -43,6 +45,7 @@ func TestStaleConfirmIgnored(t *testing.T) {
 // TestRequestConfirms checks that a follower's request for a read index counts as its confirmation if
 // it has the leader's term and both are a quorum, and that the leader asks the other voters if not.
 func TestRequestConfirms(t *testing.T) {
+	sweep.Heavy(t)
 	for _, ids := range [][]string{{"a", "b", "c"}, {"a", "b", "c", "d"}} {
 		n := newNet(t, ids...)
 		if _, _, err := n.nodes["a"].Commit(t.Context(), epoch); err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -219,6 +220,7 @@ var epoch = command.Alone(&command.Op{Kind: command.Epoch, Member: []byte("a")})
 // TestCommitAnywhere checks that any node can commit, and that reads see everything committed
 // earlier, even after the leader has lost contact with the others.
 func TestCommitAnywhere(t *testing.T) {
+	sweep.Heavy(t)
 	n := newNet(t, "a", "b", "c")
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

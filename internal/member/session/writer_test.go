@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -132,6 +133,7 @@ func (u *unreliable) commit(ctx context.Context, batch []byte) (res *command.Bat
 // TestExactlyOnce checks the outcomes of operations. Successful operations must have been applied
 // exactly once, "not done" operations never, and those with an unknown outcome at most once.
 func TestExactlyOnce(t *testing.T) {
+	sweep.Heavy(t)
 	for seed := range uint64(40) {
 		synctest.Test(t, func(t *testing.T) {
 			u, w := newUnreliable(t, seed, true)

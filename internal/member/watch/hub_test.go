@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -295,6 +296,7 @@ func TestOneChangePerRevision(t *testing.T) {
 // that it covers. Both must therefore go through the same queue. (etcd has had bugs of this kind:
 // #15220, #17507.)
 func TestProgressDoesNotOvertakeEvents(t *testing.T) {
+	sweep.Heavy(t)
 	w := newWorld(t, Limits{QueueLen: 64})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -659,7 +661,7 @@ func runRandom(t *testing.T, seed uint64) {
 		o.OnlyPuts, o.OnlyDeletes = rng.IntN(4) == 0, false
 		o.OnlyDeletes = !o.OnlyPuts && rng.IntN(4) == 0
 		if rng.IntN(2) == 0 {
-			o.Progress = time.Microsecond
+			o.Progress = time.Millisecond
 		}
 		s := &seen{o: o}
 		mu.Lock()
@@ -722,17 +724,14 @@ func runRandom(t *testing.T, seed uint64) {
 	// The last change is delivered to all watchers.
 	w.apply(session, &command.Op{Kind: command.Set, Key: []byte("end"), Value: nil})
 	end := w.s.State().Revision
-	w.wait("all watchers to receive the last change", func() bool {
-		mu.Lock()
-		defer mu.Unlock()
-		for _, s := range ws {
-			want := w.history(s.o)
-			if countEvents(s.changes) < countEvents(want) {
-				return false
-			}
-		}
-		return true
-	})
+	for _, s := range ws {
+		want := countEvents(w.history(s.o)) // without the lock, which the watchers need
+		w.wait("all watchers to receive the last change", func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			return countEvents(s.changes) >= want
+		})
+	}
 	cancel()
 	wg.Wait()
 	for i, s := range ws {

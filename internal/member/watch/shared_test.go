@@ -9,12 +9,14 @@ import (
 	"testing"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
 // TestLargeRevision changes the keys of many watchers in one transaction. Each watcher must receive its
 // events in the order of the transaction, without looking at those of the others.
 func TestLargeRevision(t *testing.T) {
+	sweep.Heavy(t)
 	const groups = 300
 	w := newWorld(t, Limits{})
 	key := func(group, i int) string { return fmt.Sprintf("%04d/%04d", group, i) }

@@ -8,11 +8,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestAmplification checks that a request with too many empty messages is refused, even if they are
 // nested, and that a normal request of the same size still works.
 func TestAmplification(t *testing.T) {
+	sweep.Heavy(t)
 	var flat []byte
 	for range maxMessages + 1 {
 		flat = protowire.AppendBytes(protowire.AppendTag(flat, 2, protowire.BytesType), nil)

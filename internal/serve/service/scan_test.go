@@ -14,6 +14,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -21,6 +22,7 @@ var everything = &replkvv1.Range{Open: true}
 
 // TestScanPages checks the size of pages with large values and with many small items.
 func TestScanPages(t *testing.T) {
+	sweep.Heavy(t)
 	f := kvtest.NewFake()
 	c := replkvv1.NewKVClient(serve(t, f))
 	items := 0

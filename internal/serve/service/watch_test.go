@@ -12,12 +12,14 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
 // TestWatchMessages checks that every message stays below gRPC's default limit, using a change with
 // many large values, and a value of maximum size together with its previous value.
 func TestWatchMessages(t *testing.T) {
+	sweep.Heavy(t)
 	f := kvtest.NewFake()
 	c := replkvv1.NewKVClient(serve(t, f))
 	set := func(key string, size int) {

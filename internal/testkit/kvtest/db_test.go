@@ -12,6 +12,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -23,12 +24,14 @@ func TestDB(t *testing.T) {
 }
 
 func TestClientKV(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	kvtest.Run(t, func(t *testing.T) kv.KV { return replkvtest.Client(t, replkvtest.Open(t)) })
 }
 
 // TestSub runs the tests for kv.KV on a Sub. The Sub must not touch keys that lack its prefix.
 func TestSub(t *testing.T) {
+	sweep.Heavy(t)
 	const prefix = "p\xff"
 	kvtest.Run(t, func(t *testing.T) kv.KV {
 		whole := kvtest.NewFake()
@@ -72,6 +75,7 @@ func TestSubExcludesOtherKeys(t *testing.T) {
 
 // TestTable tests a table of Go values, both with single calls and in transactions.
 func TestTable(t *testing.T) {
+	sweep.Heavy(t)
 	type point struct{ X, Y int }
 	c := replkvtest.NewCluster(t, 3)
 	for name, s := range map[string]kv.KV{"leader": c.DB(c.Leader()), "follower": c.DB((c.Leader() + 1) % 3), "client": c.Client(0)} {
@@ -171,6 +175,7 @@ func checkTableWatches[T comparable](t *testing.T, table kv.Table[T], from kv.Re
 
 // TestCompact runs the tests for compaction.
 func TestCompact(t *testing.T) {
+	sweep.Heavy(t)
 	t.Run("db", func(t *testing.T) { kvtest.RunCompact(t, replkvtest.Open(t)) })
 	t.Run("client", func(t *testing.T) { kvtest.RunCompact(t, replkvtest.Client(t, replkvtest.Open(t))) })
 	t.Run("follower", func(t *testing.T) {
@@ -182,11 +187,13 @@ func TestCompact(t *testing.T) {
 
 // TestDBLeases runs the tests for leases.
 func TestDBLeases(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	kvtest.RunLessor(t, func(t *testing.T) kvtest.Leased { return replkvtest.Open(t) })
 }
 
 func TestFollowerLeases(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	kvtest.RunLessor(t, func(t *testing.T) kvtest.Leased {
 		c := replkvtest.NewCluster(t, 3)
@@ -195,16 +202,19 @@ func TestFollowerLeases(t *testing.T) {
 }
 
 func TestClientLeases(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	kvtest.RunLessor(t, func(t *testing.T) kvtest.Leased { return replkvtest.Client(t, replkvtest.Open(t)) })
 }
 
 // TestDBCluster runs the tests for membership changes.
 func TestDBCluster(t *testing.T) {
+	sweep.Heavy(t)
 	kvtest.RunCluster(t, func(t *testing.T) kv.Cluster { return replkvtest.NewCluster(t, 1).DB(0) })
 }
 
 func TestClientCluster(t *testing.T) {
+	sweep.Heavy(t)
 	kvtest.RunCluster(t, func(t *testing.T) kv.Cluster { return replkvtest.NewCluster(t, 1).Client() })
 }
 
@@ -219,6 +229,7 @@ func TestClientStatus(t *testing.T) {
 // TestClientBackup checks that a backup made by a client is identical to one made by the member,
 // and that it can be restored.
 func TestClientBackup(t *testing.T) {
+	sweep.Heavy(t)
 	db := replkvtest.Open(t)
 	c := replkvtest.Client(t, db)
 	for i := range 200 {

@@ -196,6 +196,7 @@ func TestClientWatchLeavesIsolatedMember(t *testing.T) {
 // their servers are still running. The watch must end with ErrNoLeader, because ErrClosed would
 // mean that the client itself was closed.
 func TestClientWatchStoppedMembers(t *testing.T) {
+	sweep.Heavy(t)
 	isolated(t, func(t *testing.T, c *replkvtest.Cluster, away int, dial func() *client.Client) {
 		cl, ended := dial(), make(chan error, 1)
 		go func() {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -53,6 +54,7 @@ func (s *servers) serve(t *testing.T, c *replkvtest.Cluster, i int) (stop func()
 // it crashes, is stopped, or only stops its gRPC server, even if that member is the leader. Every
 // revision must arrive exactly once.
 func TestClientWatchAcrossMembers(t *testing.T) {
+	sweep.Heavy(t)
 	c := replkvtest.NewCluster(t, 3)
 	s := &servers{at: map[string]*bufconn.Listener{}}
 	stop := map[int]func(){}

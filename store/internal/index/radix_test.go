@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // numbers returns n numbers. Each is the sum of least and a random number of the given bit length.
@@ -18,6 +20,7 @@ func numbers(n int, least uint64, bits int) []uint64 {
 }
 
 func TestRadixSort(t *testing.T) {
+	sweep.Heavy(t)
 	for _, n := range []int{0, 1, digits - 1, digits, 3 * digits} {
 		for bits := range 65 {
 			for _, least := range []uint64{0, 1<<33 - 5, math.MaxUint64 << bits} {
