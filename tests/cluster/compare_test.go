@@ -63,6 +63,8 @@ func TestScrubFindsChangedValue(t *testing.T) {
 					t.Errorf("after the verdict: %q, %v", item.Value, err)
 				}
 				c.wantRepaired(victim)
+				// The old state moves when its last reader has left, which may be after the repair.
+				c.wait("the old state to be kept", func() bool { return len(c.DB(victim).Status().Repair.Kept) > 0 })
 				for i := range 3 {
 					if s := c.DB(i).Status().Repair; len(s.Kept) != s.Repairs || (s.Repairs == 1) != (i == victim) {
 						t.Errorf("member %d: %+v", i, s)
