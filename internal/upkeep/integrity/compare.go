@@ -36,8 +36,9 @@ const (
 	chainEvery = 5
 	// disputeEvery is the pause before items or leases without a majority are compared again.
 	disputeEvery = 60
-	// dataEvery is the pause before a comparison of the data that has twice not passed is repeated.
-	dataEvery = 600
+	// A comparison of the data that is owed is repeated after firstDataRetry, and after twice as long each time that
+	// it does not pass.
+	firstDataRetry, longestDataRetry = 10, 600
 	// answerWithin is how long a member may take to apply an index and to hash it.
 	answerWithin = 3
 )
@@ -56,10 +57,25 @@ type comparer struct {
 	differences map[peerpb.Subject]*difference
 	// chainUnknown and dataUnknown say why the latest comparison was incomplete. They are "" if it was complete.
 	chainUnknown, dataUnknown string
-	repeated                  struct { // the latest comparison of the data that run has begun
-		at         time.Time
-		generation uint64
+	repeats                   repeats
+}
+
+// repeats spaces out the comparisons of the data that a member begins by itself, until one passes.
+type repeats struct {
+	generation uint64
+	attempts   backoff
+}
+
+// begin reports whether a comparison may begin, and counts it if so. Another state is compared at once.
+func (r *repeats) begin(generation uint64, electionTimeout time.Duration) bool {
+	if r.generation != generation {
+		*r = repeats{generation: generation}
 	}
+	if r.attempts.waits() {
+		return false
+	}
+	r.attempts.failed(firstDataRetry*electionTimeout, longestDataRetry*electionTimeout)
+	return true
 }
 
 // difference is a finding that lasts until the members in question agree, or have left.
@@ -139,12 +155,7 @@ func (c *comparer) owesData(chains *round) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	incomplete := c.dataUnknown != "" && chains.unknown == ""
-	tried := !c.repeated.at.IsZero() && c.repeated.generation == generation && time.Since(c.repeated.at) < c.cfg.timeouts(dataEvery)
-	if !needed && !incomplete || tried || len(c.busy) > 0 || chains.own.unknown != nil {
-		return false
-	}
-	c.repeated.at, c.repeated.generation = time.Now(), generation
-	return true
+	return (needed || incomplete) && len(c.busy) == 0 && chains.own.unknown == nil && c.repeats.begin(generation, c.cfg.ElectionTimeout)
 }
 
 func lacksVoter(all []answer, absent []string) bool {

@@ -76,7 +76,7 @@ func (c *comparer) data(ctx context.Context, forRepair bool) (answered []string,
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.dataUnknown = unknown; unknown == "" {
-		c.status.DataAgreed, c.repeated.at = time.Now(), time.Time{}
+		c.status.DataAgreed, c.repeats = time.Now(), repeats{}
 	} else {
 		c.cfg.Logger.Warn("could not compare the data of all members; their state is unknown", "why", unknown)
 	}
