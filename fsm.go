@@ -156,7 +156,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		return in.Discard()
 	}
 	leader, _, _ := f.node.Leader()
-	if err := f.dir.Replace(leader, func() error { return f.dir.State.Install(in) }); err != nil {
+	if err := f.dir.Replace(leader, in.Config, func() error { return f.dir.State.Install(in) }); err != nil {
 		// The state has not changed, unless the store has reported a failure.
 		return errors.Join(err, in.Discard())
 	}

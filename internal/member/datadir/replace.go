@@ -47,8 +47,9 @@ func (d *Dir) Replay(ctx context.Context, fresh *store.Store, last uint64) error
 }
 
 // Replace calls swap, which must replace the state with a copy of that of the member source, or of an unknown one if
-// source is "". It keeps the old state if that may be needed. Calls must not overlap.
-func (d *Dir) Replace(source string, swap func() error) (err error) {
+// source is "". config is the copy's raft configuration, because the old state's may be outdated. Replace keeps the
+// old state if that may be needed. Calls must not overlap.
+func (d *Dir) Replace(source string, config []byte, swap func() error) (err error) {
 	c := d.cfg
 	grade, _ := d.Grade()
 	before, sources := d.provenance.Load(), []string{source}
@@ -56,7 +57,8 @@ func (d *Dir) Replace(source string, swap func() error) (err error) {
 		sources = d.memberIDs()
 	}
 	var prepared []string
-	others := slices.DeleteFunc(membersOf(d.State), func(m kv.Member) bool { return m.Nonvoter || m.ID == c.ID })
+	table, _ := DecodeConfiguration(config) // an invalid one has no members, so more is kept
+	others := slices.DeleteFunc(Members(table), func(m kv.Member) bool { return m.Nonvoter || m.ID == c.ID })
 	old := condition.Replaced{Grade: grade, Disputed: before.Disputed, Copy: source != "" && source == before.copyOf, Others: len(others)}
 	switch old.Keeping() {
 	case condition.KeepForOperator:

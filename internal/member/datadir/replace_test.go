@@ -6,6 +6,9 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -21,10 +24,20 @@ func replaceFrom(t *testing.T, d *Dir, source string) {
 	t.Helper()
 	c, err := d.Checkpoint()
 	must(t, err)
+	replaceWith(t, d, c, source, "a", "b")
+}
+
+// replaceWith replaces the state with a checkpoint that counts as having these voters.
+func replaceWith(t *testing.T, d *Dir, c *store.Checkpoint, source string, voters ...raft.ServerID) {
+	t.Helper()
 	stream := c.Reader(d.Identity.Cluster())
 	fresh, err := d.Receive(stream)
 	must(t, errors.Join(err, stream.Close(), c.Close()))
-	must(t, d.Replace(source, func() error { return d.State.Replace(fresh) }))
+	var table raft.Configuration
+	for _, id := range voters {
+		table.Servers = append(table.Servers, raft.Server{ID: id, Address: raft.ServerAddress(id + ":1")})
+	}
+	must(t, d.Replace(source, raft.EncodeConfiguration(table), func() error { return d.State.Replace(fresh) }))
 	must(t, d.Discard(fresh))
 }
 
@@ -35,13 +48,13 @@ func TestDisputedStateIsKeptOnce(t *testing.T) {
 	for name, before := range map[string]func(*testing.T, *Dir, *disk.Mem) disk.FS{
 		"nothing": func(*testing.T, *Dir, *disk.Mem) disk.FS { return nil },
 		"a failed attempt": func(t *testing.T, d *Dir, _ *disk.Mem) disk.FS {
-			if d.Replace("b", func() error { return errors.New("no space") }) == nil {
+			if d.Replace("b", nil, func() error { return errors.New("no space") }) == nil {
 				t.Fatal("Replace has ignored the error")
 			}
 			return nil
 		},
 		"a crash before the swap": func(t *testing.T, d *Dir, mem *disk.Mem) (left disk.FS) {
-			must(t, d.Replace("b", func() error { left = disk.CrashHard(mem); return nil }))
+			must(t, d.Replace("b", nil, func() error { left = disk.CrashHard(mem); return nil }))
 			return left
 		},
 		"an unreadable record": func(t *testing.T, d *Dir, mem *disk.Mem) disk.FS {
@@ -68,5 +81,22 @@ func TestDisputedStateIsKeptOnce(t *testing.T) {
 				t.Errorf("kept %v (%v), want one state", kept, err)
 			}
 		})
+	}
+}
+
+// TestKeepingCountsTheCopysVoters has a state that knows of one other voter become unusable.
+func TestKeepingCountsTheCopysVoters(t *testing.T) {
+	for wantKept, voters := range [][]raft.ServerID{{"a", "b", "c"}, {"a", "b"}} {
+		d, err := Open(config(disk.NewMem()))
+		must(t, err)
+		must(t, d.Replay(t.Context(), d.State, 1))
+		c, err := d.Checkpoint()
+		must(t, err)
+		d.State.Refuse(errors.New("unusable"))
+		replaceWith(t, d, c, "b", voters...)
+		must(t, d.Close())
+		if kept, err := d.Kept(); err != nil || len(kept) != wantKept {
+			t.Errorf("with the voters %v: kept %v (%v) for an operator, want %d", voters, kept, err, wantKept)
+		}
 	}
 }

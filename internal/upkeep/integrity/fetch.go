@@ -86,8 +86,9 @@ func (k *Keeper) fetch(ctx context.Context, from condition.Peer, generation uint
 		if err := dir.Replay(ctx, fresh, max(fsm.Handed(), dir.State.State().Index)); err != nil {
 			return err
 		}
+		config, _ := fresh.Config()
 		//lint:ignore SA1019 replkv itself may use it
-		if err := dir.Replace(from.ID, func() error { return dir.State.Replace(fresh) }); err != nil {
+		if err := dir.Replace(from.ID, config, func() error { return dir.State.Replace(fresh) }); err != nil {
 			return err
 		}
 		k.cfg.hear([]condition.Peer{from})
