@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -125,24 +126,33 @@ func (s *standstill) since(index uint64, due bool) time.Duration {
 	return time.Since(s.began)
 }
 
-// commitLatency follows one of the leader's entries at a time until it is committed. The commit index
-// can rise often although each entry takes long, because several are in flight.
+// commitLatency notices entries of the leader that take long to commit. The commit index can rise often although each
+// entry takes long, because several are in flight.
 type commitLatency struct {
-	limit  time.Duration
-	entry  uint64
-	began  time.Time
-	slowAt time.Time // when an entry was last seen to exceed the limit
+	limit   time.Duration
+	waiting []appended // in order; only the first is older than the limit
+	slowAt  time.Time  // when an entry was last seen to exceed the limit
+}
+
+// appended says that the log has reached an index by a time.
+type appended struct {
+	index uint64
+	at    time.Time
 }
 
 // slow takes a sample, and reports whether an entry has recently exceeded the limit. It remembers
 // that until the next entry has had the time to exceed it, too.
 func (c *commitLatency) slow(leads bool, commit, last uint64) bool {
-	switch {
-	case !leads:
-		c.entry, c.slowAt = 0, time.Time{}
-	case commit >= c.entry:
-		c.entry, c.began = last, time.Now()
-	case time.Since(c.began) > c.limit:
+	if !leads {
+		c.waiting, c.slowAt = nil, time.Time{}
+		return false
+	}
+	c.waiting = slices.DeleteFunc(append(c.waiting, appended{last, time.Now()}), func(a appended) bool { return a.index <= commit })
+	late := func(i int) bool { return i < len(c.waiting) && time.Since(c.waiting[i].at) > c.limit }
+	for late(1) {
+		c.waiting = c.waiting[1:]
+	}
+	if late(0) {
 		c.slowAt = time.Now()
 	}
 	return time.Since(c.slowAt) < 2*c.limit
