@@ -21,7 +21,7 @@ const (
 	distrustAfter = 3
 	// trustAfter is how long a leader must work for that doubling to start over.
 	trustAfter = 10
-	// refuseFor is how long a leader's requests are refused if no election takes place.
+	// refuseFor is how long a leader's requests are refused if no election takes place, and its fault lasts.
 	refuseFor = 5
 	// A replaced leader gets pre-votes only after campaignDelay without a leader, for each time that it
 	// was replaced, up to longestCampaignDelay. It must stay electable, because it may later have the
@@ -75,8 +75,9 @@ type LeaderReport struct {
 
 // refusal says which leader's requests are refused, and for how long.
 type refusal struct {
-	term  uint64
-	until time.Time
+	leader, addr string
+	term         uint64
+	until        time.Time
 }
 
 // replacement records how often a member was replaced as the leader, and when that last happened.
@@ -115,7 +116,7 @@ func (d *distrust) run() {
 func (d *distrust) check() {
 	n := d.node
 	leader, term := leaderAndTerm(n.Raft())
-	if d.refuses(term) {
+	if d.refuses(term) && !d.relent() {
 		return // the others may still ask whether this member distrusts the leader
 	}
 	id, addr, self := n.Leader()
@@ -146,7 +147,7 @@ func (d *distrust) check() {
 	}
 	if d.quorumDistrusts(id, term) {
 		n.cfg.Logger.Warn("replacing the leader, because a majority agrees that it does not work properly", "leader", id, "fault", fault)
-		d.replace(id, term)
+		d.replace(id, addr, term)
 	}
 }
 
@@ -213,10 +214,10 @@ func (n *Node) otherFollowers(voters []raft.Server, leader string) []raft.Server
 	return slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return string(v.ID) == leader || string(v.ID) == n.cfg.ID })
 }
 
-func (d *distrust) replace(leader string, term uint64) {
+func (d *distrust) replace(leader, addr string, term uint64) {
 	afterTrust := d.doublings == 0
 	d.doublings = min(d.doublings+1, maxDoublings)
-	d.refusal.Store(&refusal{term, time.Now().Add(d.timeouts(refuseFor))})
+	d.refusal.Store(&refusal{leader, addr, term, time.Now().Add(d.timeouts(refuseFor))})
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for id, r := range d.replaced {
@@ -228,6 +229,17 @@ func (d *distrust) replace(leader string, term uint64) {
 		}
 	}
 	d.replaced[leader] = replacement{times: d.replaced[leader].times + 1, at: time.Now()}
+}
+
+// relent ends the refusal if the leader has no fault any more. The other followers then may never refuse it, and this
+// member would only cut itself off. A leader that has stepped down sends nothing in its term anyway.
+func (d *distrust) relent() bool {
+	s, r := d.refusal.Load(), &LeaderReport{}
+	if r.Condition, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, s.leader, s.addr); d.fault(r) != nil {
+		return false
+	}
+	d.refusal.Store(nil)
+	return true
 }
 
 func (d *distrust) refuses(term uint64) bool {

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -9,14 +10,39 @@ import (
 // has just failed, which would otherwise be elected again because it has the longest log.
 func TestFormerLeaderCampaignsFirst(t *testing.T) {
 	d := &distrust{node: &Node{cfg: Config{ElectionTimeout: time.Second}}, replaced: map[string]replacement{}}
-	d.replace("a", 1)
-	d.replace("b", 2)
+	d.replace("a", "a:1", 1)
+	d.replace("b", "b:1", 2)
 	if a, b := d.replaced["a"].delay(), d.replaced["b"].delay(); a != campaignDelay || b != campaignDelay {
 		t.Errorf("two leaders that failed in a row wait for %d and %d timeouts", a, b)
 	}
 	d.lasts(nil, time.Now().Add(-d.timeouts(trustAfter)))
-	d.replace("b", 4)
+	d.replace("b", "b:1", 4)
 	if a, b := d.replaced["a"].delay(), d.replaced["b"].delay(); a == 0 || a+2 > b {
 		t.Errorf("the former leader waits for %d timeouts, and the latest one for %d", a, b)
 	}
+}
+
+// TestRefusalEndsWithTheFault has one follower refuse a leader that the others trust again.
+func TestRefusalEndsWithTheFault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNet(t, "a", "b", "c")
+		if _, _, err := n.nodes["a"].Commit(t.Context(), epoch); err != nil {
+			t.Fatal(err)
+		}
+		id, addr, _ := n.nodes["a"].Leader()
+		leader, follower := n.nodes[id], n.nodes[map[string]string{"a": "b", "b": "c", "c": "a"}[id]]
+		term, timeout := leader.Raft().CurrentTerm(), leader.cfg.ElectionTimeout
+		follower.distrust.refusal.Store(&refusal{id, addr, term, time.Now().Add(refuseFor * timeout)})
+		for range 4 {
+			leader.delays.stored(timeout)
+			<-time.After(timeout / 2)
+		}
+		if follower.CheckLeader(term) == nil {
+			t.Fatal("the refusal has ended while the leader was slow")
+		}
+		<-time.After(2 * timeout)
+		if err := follower.CheckLeader(term); err != nil {
+			t.Errorf("after the fault: %v", err)
+		}
+	})
 }
