@@ -361,3 +361,26 @@ func TestChangesAskMemberThatIsComingBack(t *testing.T) {
 		})
 	}
 }
+
+// TestFormerLeaderJudgesNoChange has a damaged leader hand over while it checks whether a change is safe. Its
+// successor must decide.
+func TestFormerLeaderJudgesNoChange(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := seasoned(t, 3, patient(10*time.Second))
+		c.Lead(0)
+		c.Stop(2)
+		removed := make(chan error, 1)
+		go func() { removed <- c.in.Remove(0, 0) }()
+		c.damage(0, values)
+		if err := c.DB(0).Scrub(t.Context()); !errors.Is(err, replkv.ErrCorrupt) {
+			t.Fatalf("Scrub: %v, want ErrCorrupt", err)
+		}
+		c.wait("the handover", func() bool { return c.DB(1).Status().Role == "leader" })
+		c.Cut(0, 2)
+		c.Restart(2)
+		if err := <-removed; err != nil {
+			t.Error(err)
+		}
+	})
+}

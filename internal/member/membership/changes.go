@@ -342,6 +342,7 @@ func (m *members) keepsQuorum(ctx context.Context, table kv.Membership, added, r
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
 	defer cancel()
+	term := m.g.cfg.Node.Raft().CurrentTerm()
 	others := slices.DeleteFunc(slices.Clone(after), func(x kv.Member) bool { return x.ID == m.g.cfg.ID })
 	down, awaited := map[string]error{}, map[string]bool{}
 	for _, x := range others {
@@ -353,6 +354,9 @@ func (m *members) keepsQuorum(ctx context.Context, table kv.Membership, added, r
 		} else if delete(awaited, x.ID); len(after)-len(awaited) > len(after)/2 && !awaited[added] {
 			cancel() // the others make no difference
 		}
+	}
+	if !m.g.cfg.Node.Leads(term) { // only the leader knows who has caught up
+		return m.not(kv.ErrNoLeader)
 	}
 	if err := checkQuorum(len(after), down, added); err != nil {
 		return m.not(err)
