@@ -197,3 +197,24 @@ func isNew(answers []confirmation) bool {
 	oldFounder := slices.ContainsFunc(answers, func(a confirmation) bool { return a.err == nil && a.founder && !a.founding })
 	return !oldFounder && slices.ContainsFunc(answers, func(a confirmation) bool { return a.founding })
 }
+
+// directories decides the result of Group.Directories. recorded returns zero for a member that has not registered. An
+// archive knows its cluster by these IDs, so they must outlast the loss of a minority.
+func directories(self string, own [16]byte, table []kv.Member, recorded func(id string) [16]byte) [][16]byte {
+	ids, voters, known := [][16]byte{own}, 0, 0
+	for _, m := range table {
+		id := recorded(m.ID)
+		if id != ([16]byte{}) && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+		if !m.Nonvoter {
+			if voters++; id != ([16]byte{}) {
+				known++
+			}
+		}
+	}
+	if recorded(self) != own || known <= voters/2 {
+		return nil
+	}
+	return ids
+}

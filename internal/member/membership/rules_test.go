@@ -219,3 +219,21 @@ func TestIsNew(t *testing.T) {
 		}
 	}
 }
+
+func TestDirectories(t *testing.T) {
+	table := []kv.Member{{ID: "a"}, {ID: "b"}, {ID: "c"}, {ID: "spare", Nonvoter: true}}
+	for name, c := range map[string]struct {
+		recorded map[string][16]byte
+		want     [][16]byte
+	}{
+		"only its own":       {map[string][16]byte{"b": {2}}, nil},
+		"and a non-voter's":  {map[string][16]byte{"b": {2}, "spare": {4}}, nil},
+		"a majority":         {map[string][16]byte{"a": {1}, "b": {2}, "spare": {4}}, [][16]byte{{2}, {1}, {4}}},
+		"all but its own":    {map[string][16]byte{"a": {1}, "c": {3}}, nil},
+		"another one for it": {map[string][16]byte{"a": {1}, "b": {9}, "c": {3}}, nil},
+	} {
+		if got := directories("b", [16]byte{2}, table, func(id string) [16]byte { return c.recorded[id] }); !slices.Equal(got, c.want) {
+			t.Errorf("%s: %v, want %v", name, got, c.want)
+		}
+	}
+}

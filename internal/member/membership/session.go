@@ -4,10 +4,10 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"slices"
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -65,17 +65,10 @@ func openingError(id string, res *command.BatchResult) error {
 }
 
 // Directories returns the IDs of the members' directories, this member's first. It returns nil until the cluster has
-// recorded this one.
+// recorded this one, and those of a majority of the voters.
 func (g *Group) Directories() [][16]byte {
-	own := g.cfg.Dir.Identity.Claim().Incarnation
-	if m, _ := g.cfg.Dir.State.Member(g.cfg.ID); m.Incarnation != own {
-		return nil
-	}
-	ids := [][16]byte{own}
-	for _, s := range g.cfg.Node.Configuration().Servers {
-		if m, _ := g.cfg.Dir.State.Member(string(s.ID)); m.Incarnation != [16]byte{} && !slices.Contains(ids, m.Incarnation) {
-			ids = append(ids, m.Incarnation)
-		}
-	}
-	return ids
+	return directories(g.cfg.ID, g.cfg.Dir.Identity.Claim().Incarnation, datadir.Members(g.cfg.Node.Configuration()), func(id string) [16]byte {
+		m, _ := g.cfg.Dir.State.Member(id)
+		return m.Incarnation
+	})
 }

@@ -34,7 +34,7 @@ type Config struct {
 	// Origin is what Restore has left in the member's directory, or nil.
 	Origin []byte
 	// Directories returns the IDs of the members' directories, this member's first. It returns nil until the
-	// cluster knows this member's.
+	// cluster knows this member's, and those of a majority of the voters.
 	Directories func() [][16]byte
 	// Backup calls fn with a backup of this member's state.
 	Backup func(ctx context.Context, fn func(store.StreamInfo, func(io.Writer) error) error) error
