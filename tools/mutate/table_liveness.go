@@ -12,8 +12,8 @@ var ofLiveness = []mutant{
 	{
 		name: "a leader does not notice that its entries are slow to commit",
 		file: "internal/member/consensus/delay.go",
-		old:  "case time.Since(c.began) > c.limit:",
-		new:  "case time.Since(c.began) > 100*c.limit:",
+		old:  "time.Since(c.waiting[i].at) > c.limit",
+		new:  "time.Since(c.waiting[i].at) > 100*c.limit",
 		by:   trial{seed: 3, why: `reports that it is healthy`},
 	},
 }
