@@ -42,10 +42,6 @@ func (r *run) disturbArchive() {
 	})
 }
 
-// longestHang is how long the upload of a base may hang before it is given up (docs/internals/archive.md), plus the
-// longest pause before the next attempt.
-const longestHang = 8*80*time.Second + time.Minute
-
 // sampledPoints is how many revisions a run restores besides the ends of all spans, unless REPLKV_SIM_POINTS is "all".
 const sampledPoints = 3
 
@@ -55,12 +51,8 @@ func (r *run) checkArchive(ctx context.Context) error {
 		return nil
 	}
 	r.bucket.SetFaults(nil)
-	for healed := time.Now(); ; {
-		if _, err := r.c.AwaitArchive(); err == nil {
-			break
-		} else if time.Since(healed) > longestHang {
-			return err
-		}
+	if _, err := r.c.AwaitArchive(); err != nil {
+		return err
 	}
 	list, err := replkv.ListArchive(ctx, &r.bucket)
 	if err != nil || len(list) != 1 || len(list[0].Problems) > 0 || len(r.bucket.Changed()) > 0 {

@@ -32,10 +32,6 @@ func (n *nemesis) rot() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
-	// A state that came as a snapshot has no vote until it has been compared, which may still be due.
-	if err := errors.Join(wait.All(voters, func(i int) error { return n.c.DB(i).Scrub(ctx) })...); err != nil {
-		return fmt.Errorf("scrub before the damage: %w", err)
-	}
 	if n.rng.IntN(2) == 0 {
 		return n.rotTwo(ctx, voters)
 	}
