@@ -53,11 +53,14 @@ func (d *Dir) Replace(source string, config []byte, swap func() error) (err erro
 	c := d.cfg
 	grade, _ := d.Grade()
 	before, sources := d.provenance.Load(), []string{source}
+	table, _ := DecodeConfiguration(config) // an invalid one has no members, so more is kept
 	if source == "" {
 		sources = d.memberIDs()
+		for _, m := range Members(table) {
+			sources = append(sources, m.ID)
+		}
 	}
 	var prepared []string
-	table, _ := DecodeConfiguration(config) // an invalid one has no members, so more is kept
 	others := slices.DeleteFunc(Members(table), func(m kv.Member) bool { return m.Nonvoter || m.ID == c.ID })
 	old := condition.Replaced{Grade: grade, Disputed: before.Disputed, Copy: source != "" && source == before.copyOf, Others: len(others)}
 	switch old.Keeping() {

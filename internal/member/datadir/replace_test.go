@@ -4,6 +4,7 @@ package datadir
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -99,4 +100,18 @@ func TestKeepingCountsTheCopysVoters(t *testing.T) {
 			t.Errorf("with the voters %v: kept %v (%v) for an operator, want %d", voters, kept, err, wantKept)
 		}
 	}
+}
+
+// TestUnknownSourceMayBeANewMember has a copy come from a cluster with a member that the old state does not know.
+func TestUnknownSourceMayBeANewMember(t *testing.T) {
+	d, err := Open(config(disk.NewMem()))
+	must(t, err)
+	must(t, d.Replay(t.Context(), d.State, 1))
+	c, err := d.Checkpoint()
+	must(t, err)
+	replaceWith(t, d, c, "", "a", "c")
+	if got, want := d.Sources(), []string{"b", "c"}; !slices.Equal(got, want) {
+		t.Errorf("the sources are %v, want %v", got, want)
+	}
+	must(t, d.Close())
 }

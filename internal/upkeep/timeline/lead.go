@@ -142,6 +142,9 @@ func (l *leader) begin(ctx context.Context) error {
 		return err
 	}
 	dirHashes := l.dirHashes()
+	if len(dirHashes) == 0 { // no claim would match, so this would begin another timeline
+		return errors.New("the cluster has not recorded the directories of a majority of its voters yet")
+	}
 	own, tip := all.of(dirHashes), newContents("")
 	if own == nil {
 		own = &claim{Timeline: digest("timeline", dirHashes, l.term), Origin: l.origin}
