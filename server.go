@@ -46,7 +46,8 @@ func ServerOptions() []grpc.ServerOption { return netlimit.ServerOptions() }
 // requests exceed 64 MiB, it closes the connection with the most. If unread responses exceed 64
 // MiB, it closes the connection with the most among those that have stopped reading. Above 128 MiB,
 // it closes the connection with the most, even if that one is still reading. A single response above
-// 128 MiB is refused. Calls that the application passes to [grpc.Server.ServeHTTP] are not counted.
+// 128 MiB is refused. A connection that has no more than an equal share of 64 MiB stays open. Calls that
+// the application passes to [grpc.Server.ServeHTTP] are not counted.
 //
 // A limit of 0 means a quarter of the files that the process may open. The store itself applies
 // this limit to Config.Listen and Config.Listener.

@@ -102,7 +102,7 @@ func (c *conn) received(n int) {
 		return
 	}
 	if c.unfinished.add(int64(n), int64(n)) && c.owner.unfinished.Add(int64(n)) > maxUnfinished {
-		c.owner.relieve(func(c *conn) *backlog { return &c.unfinished }, func(_ *conn, total int64) bool { return total > maxUnfinished })
+		c.owner.relieve(maxUnfinished, func(c *conn) *backlog { return &c.unfinished }, func(_ *conn, total int64) bool { return total > maxUnfinished })
 	}
 }
 
@@ -149,7 +149,7 @@ func (c *conn) answer(m proto.Message) error {
 	}
 	if c.owner.unread.Add(memory) > maxUnread {
 		stalled := c.owner.now() - int64(stalledAfter)
-		c.owner.relieve(func(c *conn) *backlog { return &c.unread }, func(c *conn, total int64) bool {
+		c.owner.relieve(maxUnread, func(c *conn) *backlog { return &c.unread }, func(c *conn, total int64) bool {
 			return total > c.owner.MostUnread || total > maxUnread && c.moved.Load() <= stalled
 		})
 	}
@@ -226,14 +226,18 @@ func (b *backlog) end() int64 {
 // relieve closes the connection with the largest backlog among those for which may returns true. It
 // computes the total itself, because the listener's counters still include connections that are
 // being closed. If it relied on those counters, it could close an innocent connection.
-func (l *Listener) relieve(of func(*conn) *backlog, may func(c *conn, total int64) bool) {
+//
+// It spares connections that have no more than an equal share of limit. Closing one would not help, and every
+// connection looks stalled when the process has paused.
+func (l *Listener) relieve(limit int64, of func(*conn) *backlog, may func(c *conn, total int64) bool) {
 	now, last := l.now(), l.looked.Load()
 	if now-last < int64(relieveEvery) || !l.looked.CompareAndSwap(last, now) {
 		return
 	}
 	var worst *conn
-	var total, most int64
+	var total int64
 	l.mu.Lock()
+	most := limit / int64(max(1, len(l.conns)))
 	for c := range l.conns {
 		total += of(c).size()
 	}

@@ -113,6 +113,34 @@ func TestSmallConnectionsStayOpen(t *testing.T) {
 	}
 }
 
+// TestPauseSparesSmallConnections has the process pause while one client reads large responses, and another
+// one waits for a small one.
+func TestPauseSparesSmallConnections(t *testing.T) {
+	l := listen(t)
+	_, honest, _ := pair(t, l)
+	_, greedy, _ := pair(t, l)
+	small := wrapperspb.Bytes(make([]byte, 100))
+	honest.answer(small)
+	greedy.unread.add(maxUnread, maxUnread)
+	l.unread.Add(maxUnread)
+	closed := func(c *conn) bool {
+		_, err := c.Conn.Write([]byte("x"))
+		return err != nil
+	}
+	for _, greedyStalls := range []bool{false, true} {
+		honest.moved.Store(-int64(stalledAfter))
+		greedy.moved.Store(l.now() + int64(time.Hour))
+		if greedyStalls {
+			greedy.moved.Store(-int64(stalledAfter))
+		}
+		l.looked.Store(-int64(relieveEvery))
+		greedy.answer(small)
+		if closed(honest) || closed(greedy) != greedyStalls {
+			t.Fatalf("the large connection stalls: %v; closed are the small one: %v, and the large one: %v", greedyStalls, closed(honest), closed(greedy))
+		}
+	}
+}
+
 // TestMostUnread checks that a client can read a large response if the listener allows it, and that
 // a larger response is refused without closing the connection.
 func TestMostUnread(t *testing.T) {
