@@ -19,13 +19,14 @@ import (
 const (
 	firstPatience = 10 * time.Second
 	mostDoublings = 3
+	largeUpload   = 1 << 20
 )
 
 // bucket is an archive.Bucket whose calls do not hang, and whose errors name the object.
 type bucket struct {
 	inner  archive.Bucket
 	cipher archive.Cipher // may be nil
-	// slow is added to doublings. It is for bases, which have larger parts and are never urgent.
+	// slow is added to doublings for a large upload. It is for bases, which have larger parts than chunks.
 	slow      int32
 	doublings atomic.Int32
 }
@@ -37,9 +38,13 @@ type call struct {
 	stall  wait.Stall
 }
 
-func (b *bucket) begin(ctx context.Context) *call {
+// begin begins a call that uploads about size bytes.
+func (b *bucket) begin(ctx context.Context, size int64) *call {
 	doublings := b.doublings.Load()
-	c, patience := new(call), firstPatience<<(b.slow+doublings)
+	c, patience := new(call), firstPatience<<doublings
+	if size >= largeUpload {
+		patience <<= b.slow
+	}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	c.stall = wait.CancelOnStall(func(cause error) {
 		b.doublings.CompareAndSwap(doublings, min(doublings+1, mostDoublings))
@@ -77,7 +82,7 @@ var errUnfinished = errors.New("the upload has ended early")
 
 // put stores what write writes. size is an estimate.
 func (b *bucket) put(ctx context.Context, name string, size int64, write func(io.Writer) error) error {
-	c := b.begin(ctx)
+	c := b.begin(ctx, size)
 	r, w := io.Pipe()
 	written := make(chan error, 1)
 	go func() {
@@ -133,7 +138,7 @@ var errEnough = errors.New("enough")
 
 // list calls fn with each object until it returns an error. fn must not take long.
 func (b *bucket) list(ctx context.Context, prefix, after string, fn func(archive.Object) error) (err error) {
-	c := b.begin(ctx)
+	c := b.begin(ctx, 0)
 	for o, failed := range b.inner.List(c.ctx, prefix, after) {
 		if err = failed; err == nil {
 			err = fn(o)
@@ -153,7 +158,7 @@ func (b *bucket) list(ctx context.Context, prefix, after string, fn func(archive
 }
 
 func (b *bucket) delete(ctx context.Context, name string) error {
-	c := b.begin(ctx)
+	c := b.begin(ctx, 0)
 	return c.end("delete", name, b.inner.Delete(c.ctx, name))
 }
 
@@ -197,7 +202,7 @@ func (d *download) Read(p []byte) (int, error) {
 
 func (d *download) read(p []byte) (int, error) {
 	if d.call == nil {
-		d.call = d.b.begin(d.ctx)
+		d.call = d.b.begin(d.ctx, 0)
 		r, err := d.b.inner.Get(d.call.ctx, d.name)
 		if err != nil {
 			return 0, err

@@ -151,3 +151,17 @@ func TestPatienceReturns(t *testing.T) {
 		}
 	})
 }
+
+// After a gap, the archive gets no new point until a base has arrived.
+func TestOnlyLargeBasesGetMorePatience(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		inner := &membucket.Bucket{}
+		inner.SetFaults(func(string, string) membucket.Fault { return membucket.Hang })
+		for size, want := range map[int]time.Duration{largeUpload - 1: 10 * time.Second, largeUpload: 80 * time.Second} {
+			b, began := &bucket{inner: inner, slow: 3}, time.Now()
+			if err := b.putBytes(t.Context(), "a", make([]byte, size)); err == nil || time.Since(began) != want {
+				t.Errorf("an upload of %d bytes has returned %v after %v, want an error after %v", size, err, time.Since(began), want)
+			}
+		}
+	})
+}
