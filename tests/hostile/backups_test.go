@@ -13,7 +13,7 @@ import (
 // A client requests backups and never reads them, while a follower needs the whole state.
 func TestUnreadBackups(t *testing.T) {
 	c := start(t, shortLogEnv+"=yes")
-	c.kill(2)
+	c.Members[2].Kill()
 	c.fill(400, 100_000)
 	ask := func() {
 		for i := range 8 {
@@ -28,7 +28,7 @@ func TestUnreadBackups(t *testing.T) {
 	ask()
 	c.run(2)
 	c.healthy()
-	if logs := string(c.log(0)) + string(c.log(1)); !strings.Contains(logs, "sending snapshot") {
+	if logs := c.Members[0].Log.String() + c.Members[1].Log.String(); !strings.Contains(logs, "sending snapshot") {
 		t.Fatal("the follower did not need the state, so this proves nothing")
 	}
 	c.survives(bounds{memory: 200, files: 200, usual: time.Second}, ask)

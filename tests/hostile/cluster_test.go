@@ -3,7 +3,6 @@
 package hostile
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -12,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -30,12 +28,11 @@ const members = 3
 
 // cluster consists of three members, each in its own process.
 type cluster struct {
+	*process.Cluster
 	t     *testing.T
-	table string
 	env   []string
 	dir   string
 	addrs []string
-	procs [members]*process.Process
 	tls   *tls.Config             // for clients; nil if the cluster does not use certificates
 	kv    [members]*client.Client // a client for each member, created at the start
 }
@@ -84,16 +81,11 @@ func launch(t *testing.T, dir string, env []string) *cluster {
 	if slices.Contains(env, secureEnv+"=yes") {
 		c.tls = c.certify()
 	}
-	var rows []string
-	for i := range members {
-		addr, err := process.ReserveAddr()
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.addrs = append(c.addrs, addr)
-		rows = append(rows, fmt.Sprintf("m%d=%s", i, c.addrs[i]))
+	var err error
+	if c.Cluster, err = process.NewCluster(c.dir, "m0", "m1", "m2"); err != nil {
+		t.Fatal(err)
 	}
-	c.table = strings.Join(rows, ",")
+	c.addrs = c.Addrs()
 	for i := range members {
 		c.run(i)
 	}
@@ -104,62 +96,24 @@ func launch(t *testing.T, dir string, env []string) *cluster {
 func (c *cluster) serve(t *testing.T) {
 	t.Helper()
 	c.t = t
-	t.Cleanup(func() {
-		c.end()
-		for i := range members {
-			if t.Failed() {
-				t.Logf("m%d: %s", i, c.log(i))
-			}
-		}
-		os.RemoveAll(c.dir)
-	})
+	t.Cleanup(func() { os.RemoveAll(c.dir) })
+	c.EndWith(t)
 	for i := range members {
 		c.kv[i] = c.client(c.addrs[i])
 	}
 	c.healthy()
 }
 
-// end kills the members.
-func (c *cluster) end() {
-	for i := range members {
-		c.kill(i)
-	}
-}
-
 // run starts a member's process.
 func (c *cluster) run(i int) {
 	c.t.Helper()
-	log, err := os.OpenFile(c.memberDir(i)+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer log.Close()
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), memberEnv+"=m"+strconv.Itoa(i), tableEnv+"="+c.table, dirEnv+"="+filepath.Join(c.memberDir(i), "data"))
+	m, cmd := c.Members[i], exec.Command(os.Args[0])
+	cmd.Env = append(os.Environ(), memberEnv+"="+m.ID, tableEnv+"="+c.Table(nil), dirEnv+"="+filepath.Join(m.Dir, "data"))
 	cmd.Env = append(cmd.Env, c.env...)
-	cmd.Stdout, cmd.Stderr = log, log
-	if c.procs[i], err = process.Start(cmd); err != nil {
+	if err := m.Start(cmd); err != nil {
 		c.t.Fatal(err)
 	}
 }
-
-func (c *cluster) kill(i int) { c.procs[i].Kill() }
-
-// log returns a member's panic message, or the end of its log if it did not panic.
-func (c *cluster) log(i int) []byte {
-	const most = 8 << 10
-	b, _ := os.ReadFile(c.memberDir(i) + ".log")
-	for _, crash := range []string{"\npanic: ", "\nfatal error: "} {
-		if at := bytes.Index(b, []byte(crash)); at >= 0 {
-			b = b[max(0, at-most/2):]
-			return b[:min(len(b), most)]
-		}
-	}
-	return b[max(0, len(b)-most):]
-}
-
-// memberDir returns a member's directory. The member's log messages are in a file next to it.
-func (c *cluster) memberDir(i int) string { return filepath.Join(c.dir, "m"+strconv.Itoa(i)) }
 
 // dial returns a connection to a member.
 func (c *cluster) dial(member int, opts ...grpc.DialOption) *grpc.ClientConn {
@@ -271,7 +225,7 @@ func (c *cluster) survives(b bounds, attack func()) {
 }
 
 func (c *cluster) proc(i int, file string) string {
-	return fmt.Sprintf("/proc/%d/%s", c.procs[i].Pid(), file)
+	return fmt.Sprintf("/proc/%d/%s", c.Members[i].Pid(), file)
 }
 
 // peakMemory returns a member's peak resident memory in MiB.

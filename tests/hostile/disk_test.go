@@ -54,7 +54,7 @@ func TestFullDisks(t *testing.T) {
 
 	var fillers []string
 	for i := range members {
-		name := filepath.Join(c.memberDir(i), "filler")
+		name := filepath.Join(c.Members[i].Dir, "filler")
 		fillers = append(fillers, name)
 		f, err := os.Create(name)
 		if err != nil {
@@ -64,7 +64,7 @@ func TestFullDisks(t *testing.T) {
 			_, err = f.Write(value)
 		}
 		f.Close()
-		c.kill(i)
+		c.Members[i].Kill()
 		c.run(i)
 	}
 	// The disks are still full, but the members must be able to start, and to delete keys.

@@ -43,7 +43,7 @@ func TestMain(m *testing.M) {
 	}
 	status := m.Run()
 	if spare != nil {
-		spare.end()
+		spare.Kill()
 		os.RemoveAll(spare.dir)
 	}
 	os.Exit(status)

@@ -31,7 +31,7 @@ func TestUnacknowledgedResults(t *testing.T) {
 	})
 	// Members load the sessions when they start.
 	for i := range members {
-		c.kill(i)
+		c.Members[i].Kill()
 	}
 	for i := range members {
 		c.run(i)

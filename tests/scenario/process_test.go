@@ -2,11 +2,9 @@ package scenario
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -20,30 +18,33 @@ import (
 
 // cluster is a set of node processes on loopback.
 type cluster struct {
+	*process.Cluster
 	t     *testing.T
 	bin   string
-	dir   string
 	nodes []*node
 }
 
 type node struct {
-	id, addr string
-	proc     *process.Process // nil while the node is down
-	log      *process.Log
-	kv       *client.Client
-	status   replkvv1.ClusterClient
-	text     replkvv1.TextKVClient
+	*process.Member
+	kv     *client.Client
+	status replkvv1.ClusterClient
+	text   replkvv1.TextKVClient
 }
 
 func newCluster(t *testing.T) *cluster {
-	c := &cluster{t: t, dir: t.TempDir()}
-	c.bin = filepath.Join(c.dir, "node")
+	dir := t.TempDir()
+	procs, err := process.NewCluster(dir, "1", "2", "3")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &cluster{Cluster: procs, t: t, bin: filepath.Join(dir, "node")}
 	if out, err := exec.Command("go", "build", "-o", c.bin, "../../examples/node").CombinedOutput(); err != nil {
 		t.Fatalf("build examples/node: %v\n%s", err, out)
 	}
-	t.Cleanup(c.close)
-	for range 3 {
-		c.add()
+	c.EndWith(t)
+	t.Cleanup(c.stop)
+	for _, m := range c.Members {
+		c.nodes = append(c.nodes, c.connect(m))
 	}
 	for _, n := range c.nodes {
 		c.start(n)
@@ -51,73 +52,48 @@ func newCluster(t *testing.T) *cluster {
 	return c
 }
 
-// add adds a node that is not running yet, and connects to its address.
-func (c *cluster) add() {
+func (c *cluster) connect(m *process.Member) *node {
 	c.t.Helper()
-	addr, err := process.ReserveAddr()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	n := &node{id: fmt.Sprint(len(c.nodes) + 1), addr: addr}
-	c.nodes = append(c.nodes, n)
-	conn, err := grpc.NewClient(n.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(m.Addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	c.t.Cleanup(func() { conn.Close() })
-	n.status, n.text = replkvv1.NewClusterClient(conn), replkvv1.NewTextKVClient(conn)
-	if n.kv, err = client.Dial(client.Config{Endpoints: []string{n.addr}, Insecure: true}); err != nil {
+	n := &node{Member: m, status: replkvv1.NewClusterClient(conn), text: replkvv1.NewTextKVClient(conn)}
+	if n.kv, err = client.Dial(client.Config{Endpoints: []string{n.Addr}, Insecure: true}); err != nil {
 		c.t.Fatal(err)
 	}
 	c.t.Cleanup(func() { n.kv.Close() })
+	return n
 }
 
 func (c *cluster) start(n *node) {
 	c.t.Helper()
-	var peers []string
-	for _, p := range c.nodes {
-		if p != n {
-			peers = append(peers, p.id+"="+p.addr)
-		}
-	}
-	n.log = &process.Log{}
-	cmd := exec.Command(c.bin, "-v", "-addr", n.addr, "-dir", filepath.Join(c.dir, "data-"+n.id), n.id, strings.Join(peers, ","))
-	cmd.Stdout, cmd.Stderr = n.log, n.log
-	var err error
-	if n.proc, err = process.Start(cmd); err != nil {
+	if err := n.Start(exec.Command(c.bin, "-v", "-addr", n.Addr, "-dir", n.Dir, n.ID, c.Table(n.Member))); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-// kill kills nodes with SIGKILL.
-func (c *cluster) kill(nodes ...*node) {
-	c.t.Helper()
-	for _, n := range nodes {
-		if err := n.proc.Signal(os.Kill); err != nil {
-			c.t.Fatal(err)
-		}
+// stop checks that all nodes exit cleanly if they are interrupted at the same time.
+func (c *cluster) stop() {
+	if c.t.Failed() {
+		return
 	}
-	for _, n := range nodes {
-		n.proc.Wait()
-		n.proc = nil
+	for _, n := range c.nodes {
+		n.Signal(os.Interrupt)
+	}
+	for _, n := range c.nodes {
+		if err := n.Wait(); err != nil {
+			c.t.Errorf("node %s did not exit cleanly: %v", n.ID, err)
+		}
 	}
 }
 
-func (c *cluster) close() {
-	for _, n := range c.nodes {
-		if n.proc != nil {
-			n.proc.Signal(os.Interrupt)
-		}
-	}
-	for _, n := range c.nodes {
-		if n.proc != nil {
-			if err := n.proc.Wait(); err != nil && !c.t.Failed() {
-				c.t.Errorf("node %s did not exit cleanly: %v", n.id, err)
-			}
-		}
-		if c.t.Failed() {
-			c.t.Logf("node %s:\n%s", n.id, n.log)
-		}
+// awaitOutput waits until a node has written text.
+func (c *cluster) awaitOutput(n *node, text string, within time.Duration) {
+	c.t.Helper()
+	if err := n.Await(text, within); err != nil {
+		c.t.Fatal(err)
 	}
 }
 
@@ -147,7 +123,7 @@ func (c *cluster) leader() (lead *node, followers []*node) {
 	c.wait("a leader", 20*time.Second, func() bool {
 		lead, followers = nil, nil
 		for _, n := range c.nodes {
-			if n.proc == nil {
+			if !n.Up() {
 				continue
 			}
 			s, err := n.get(c.t.Context())
@@ -173,7 +149,7 @@ func (c *cluster) caughtUp(n *node, within time.Duration) time.Duration {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return c.wait("node "+n.id+" to catch up", within, func() bool {
+	return c.wait("node "+n.ID+" to catch up", within, func() bool {
 		s, err := n.get(c.t.Context())
 		return err == nil && s.AppliedIndex >= want.AppliedIndex
 	})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -41,18 +40,18 @@ func TestRollingRestart(t *testing.T) {
 		which := i % len(c.nodes)
 		n := c.nodes[which]
 		load[which].end()
-		if err := n.proc.Stop(); err != nil {
-			t.Errorf("node %s: %v", n.id, err)
+		if err := n.Stop(); err != nil {
+			t.Errorf("node %s: %v", n.ID, err)
 		}
 		time.Sleep(d) // how long the node is down
 		// This includes the time until the process calls Open, so it is stricter than what we promise.
 		began := time.Now()
 		c.start(n)
-		c.wait("node "+n.id+" is ready", 20*time.Second, func() bool { return strings.Contains(n.log.String(), "is ready at") })
+		c.awaitOutput(n, "is ready at", 20*time.Second)
 		took := time.Since(began)
-		t.Logf("node %s was away for %v and was ready %v after its process was started", n.id, d, took)
+		t.Logf("node %s was away for %v and was ready %v after its process was started", n.ID, d, took)
 		if took > limit {
-			t.Errorf("node %s took %v to become ready", n.id, took)
+			t.Errorf("node %s took %v to become ready", n.ID, took)
 		}
 		load[which] = n.call(t)
 	}
@@ -74,7 +73,7 @@ type callers struct {
 func (n *node) call(t *testing.T) *callers {
 	l := &callers{}
 	for i := range 8 {
-		key := fmt.Sprintf("%s-%d", n.id, i)
+		key := fmt.Sprintf("%s-%d", n.ID, i)
 		l.wg.Go(func() {
 			for j := 0; !l.stop.Load(); j++ {
 				want := fmt.Sprint(j)
@@ -89,7 +88,7 @@ func (n *node) call(t *testing.T) *callers {
 				}
 				cancel()
 				if err != nil {
-					t.Errorf("through node %s, which is up: %v", n.id, err)
+					t.Errorf("through node %s, which is up: %v", n.ID, err)
 					return
 				}
 				l.n.Add(1)

@@ -33,7 +33,7 @@ func TestProcesses(t *testing.T) {
 		t.Fatalf("Get through the other follower: %v, %v", got, err)
 	}
 
-	c.kill(lead)
+	lead.Kill()
 	took := c.wait("a write after the leader's death", 4*time.Second, func() bool {
 		wctx, cancel := context.WithTimeout(ctx, 4*time.Second)
 		defer cancel()
@@ -45,7 +45,7 @@ func TestProcesses(t *testing.T) {
 	c.caughtUp(lead, 20*time.Second)
 	c.equal()
 
-	c.kill(c.nodes...)
+	c.Kill()
 	for _, n := range c.nodes {
 		c.start(n)
 	}
@@ -64,7 +64,7 @@ func (c *cluster) away(n int) {
 	c.t.Helper()
 	_, followers := c.leader()
 	gone := followers[0]
-	c.kill(gone)
+	gone.Kill()
 	lead, _ := c.leader()
 	began := time.Now()
 	value := []byte(strings.Repeat("x", 8<<10))
@@ -85,7 +85,7 @@ func (c *cluster) away(n int) {
 	c.start(gone)
 	c.t.Logf("caught up in %v", c.caughtUp(gone, time.Minute))
 	// Make sure that there was a snapshot. Otherwise, the test would prove nothing.
-	c.wait("the log message about the snapshot", 5*time.Second, func() bool { return strings.Contains(gone.log.String(), "snapshot installed") })
+	c.awaitOutput(gone, "snapshot installed", 5*time.Second)
 	c.equal()
 }
 
@@ -103,7 +103,7 @@ func (c *cluster) equal() {
 		hash := sha256.New()
 		for item, err := range n.kv.Scan(c.t.Context(), kv.All(), kv.AtRevision(rev)) {
 			if err != nil {
-				c.t.Fatalf("scan of node %s: %v", n.id, err)
+				c.t.Fatalf("scan of node %s: %v", n.ID, err)
 			}
 			fmt.Fprintf(hash, "%d %s%d %s%d %d %d", len(item.Key), item.Key, len(item.Value), item.Value, item.CreateRevision, item.ModRevision, item.Version)
 			items++
@@ -111,7 +111,7 @@ func (c *cluster) equal() {
 		if sum := hash.Sum(nil); first == nil {
 			first = sum
 		} else if !bytes.Equal(sum, first) {
-			c.t.Errorf("node %s has different data from the nodes before it (%d items)", n.id, items)
+			c.t.Errorf("node %s has different data from the nodes before it (%d items)", n.ID, items)
 		}
 	}
 }

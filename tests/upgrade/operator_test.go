@@ -2,16 +2,15 @@ package upgrade
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/process"
 )
 
 const healthy = "HEALTHY: all 3 voters"
@@ -31,11 +30,15 @@ func startRollout(t *testing.T, commit string) *operator {
 		t.Skip("set REPLKV_UPGRADE=1 to build and run earlier releases")
 	}
 	o := &operator{t: t, old: build(t, checkOut(t, commit)), next: build(t, "../..")}
-	for i, id := range []string{"a", "b", "c"} {
-		// Each member has its own host, so that no other test takes its port while it restarts.
-		m := &member{t: t, id: id, addr: fmt.Sprintf("127.0.39.%d:0", i+1), dir: filepath.Join(t.TempDir(), id), join: strings.Join(o.endpoints, ",")}
+	c, err := process.NewCluster(t.TempDir(), "a", "b", "c")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.EndWith(t)
+	for _, p := range c.Members {
+		m := &member{Member: p, t: t, join: strings.Join(o.endpoints, ",")}
 		m.start(o.old)
-		o.members, o.endpoints = append(o.members, m), append(o.endpoints, m.addr)
+		o.members, o.endpoints = append(o.members, m), append(o.endpoints, m.Addr)
 	}
 	o.until(healthy, o.old, "check")
 	o.loads = []*load{startLoad(t, o.old, o.endpoints), startLoad(t, o.next, o.endpoints)}
@@ -90,7 +93,7 @@ func (o *operator) restart(m *member, r release) {
 
 func (o *operator) lead(m *member) {
 	o.t.Helper()
-	o.until("", o.next, "member", "lead", m.id)
+	o.until("", o.next, "member", "lead", m.ID)
 	o.work()
 }
 

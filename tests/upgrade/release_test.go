@@ -4,7 +4,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -77,44 +76,35 @@ func checkOut(t *testing.T, commit string) string {
 // patience limits each wait. Only a failing test reaches it.
 const patience = time.Minute
 
-// member is a directory and the process that serves it.
+// member is a member that each start may run with another release.
 type member struct {
-	t                   *testing.T
-	id, addr, dir, join string
-	process             *process.Process
+	*process.Member
+	t    *testing.T
+	join string
 }
 
 func (m *member) args() []string {
-	args := []string{"serve", "--id", m.id, "--addr", m.addr, "--dir", m.dir}
+	args := []string{"serve", "--id", m.ID, "--addr", m.Addr, "--dir", m.Dir}
 	if m.join != "" {
 		args = append(args, "--join", m.join)
 	}
 	return args
 }
 
-var ready = regexp.MustCompile(`is ready at (\S+),`)
-
 // start runs the member with a release, and waits until it has caught up.
 func (m *member) start(r release) {
 	m.t.Helper()
-	p, err := process.Start(exec.Command(r.replkv, m.args()...))
-	if err != nil {
+	if err := m.Start(exec.Command(r.replkv, m.args()...)); err != nil {
 		m.t.Fatal(err)
 	}
-	m.process = p
-	m.t.Cleanup(p.Kill)
-	line, err := p.Line(patience)
-	match := ready.FindStringSubmatch(line)
-	if match == nil {
-		p.Kill()
-		m.t.Fatalf("member %s did not start: %q, %v, %v\n%s", m.id, line, err, p.Wait(), &p.Log)
+	if err := m.Await("is ready at "+m.Addr, patience); err != nil {
+		m.t.Fatal(err)
 	}
-	m.addr = match[1]
 }
 
 func (m *member) stop() {
 	m.t.Helper()
-	if err := m.process.Stop(); err != nil {
-		m.t.Fatalf("member %s stopped with %v\n%s", m.id, err, &m.process.Log)
+	if err := m.Stop(); err != nil {
+		m.t.Fatalf("member %s stopped with %v", m.ID, err)
 	}
 }

@@ -18,14 +18,14 @@ func TestRollingUpgrade(t *testing.T) {
 	op.restart(a, next)
 	op.lead(a)                          // a new leader of old followers
 	for _, m := range []*member{a, b} { // a new member and an old one
-		op.refused("must be upgraded", next, "add", "counter", "1", "-e", m.addr)
-		op.refused("must be upgraded", next, "txn", "add counter 1", "-e", m.addr)
+		op.refused("must be upgraded", next, "add", "counter", "1", "-e", m.Addr)
+		op.refused("must be upgraded", next, "txn", "add counter 1", "-e", m.Addr)
 	}
 	op.restart(b, next)
 	op.lead(c) // an old leader of new followers, which vote for it
 	op.until("restart c with the new release", next, "status")
-	op.refused("unknown to c", next, "upgrade", "-e", a.addr)
-	if !hasVoted(t, b.dir) {
+	op.refused("unknown to c", next, "upgrade", "-e", a.Addr)
+	if !hasVoted(t, b.Dir) {
 		t.Fatal("b has not voted with the new release")
 	}
 	op.restart(b, old)

@@ -29,7 +29,15 @@ type Process struct {
 
 // Start starts cmd. The caller must end the process with Stop or Kill, or await it with Wait.
 func Start(cmd *exec.Cmd) (*Process, error) {
-	p := &Process{cmd: cmd, exited: make(chan struct{})}
+	p := &Process{}
+	if err := p.start(cmd); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+func (p *Process) start(cmd *exec.Cmd) error {
+	p.cmd, p.exited = cmd, make(chan struct{})
 	if cmd.Stderr == nil {
 		cmd.Stderr = &p.Log
 	}
@@ -37,7 +45,7 @@ func Start(cmd *exec.Cmd) (*Process, error) {
 		// The pipe of cmd.StdoutPipe would be closed at the exit, with the last lines still unread.
 		r, w, err := os.Pipe()
 		if err != nil {
-			return nil, err
+			return err
 		}
 		defer w.Close()
 		cmd.Stdout, p.Out = w, bufio.NewReader(r)
@@ -45,17 +53,17 @@ func Start(cmd *exec.Cmd) (*Process, error) {
 	if cmd.Stdin == nil {
 		var err error
 		if p.In, err = cmd.StdinPipe(); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if err := cmd.Start(); err != nil {
-		return nil, err
+		return err
 	}
 	go func() {
 		defer close(p.exited)
 		p.err = cmd.Wait()
 	}()
-	return p, nil
+	return nil
 }
 
 // Pid returns the ID of the process.
@@ -95,15 +103,30 @@ func (p *Process) Line(timeout time.Duration) (string, error) {
 
 // Log is a buffer that can be read while a process writes to it.
 type Log struct {
-	mu   sync.Mutex // protects text
+	mu   sync.Mutex // protects the fields below
 	text strings.Builder
+	next chan struct{} // closed by the next Write; may be nil
 }
 
 // Write appends b.
 func (l *Log) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.next != nil {
+		close(l.next)
+		l.next = nil
+	}
 	return l.text.Write(b)
+}
+
+// grown returns a channel that the next Write closes.
+func (l *Log) grown() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.next == nil {
+		l.next = make(chan struct{})
+	}
+	return l.next
 }
 
 // String returns everything that was written.

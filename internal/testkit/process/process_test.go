@@ -22,10 +22,14 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func startEcho(t *testing.T) *Process {
+func echo() *exec.Cmd {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), echoEnv+"=1")
-	p, err := Start(cmd)
+	return cmd
+}
+
+func startEcho(t *testing.T) *Process {
+	p, err := Start(echo())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,4 +66,34 @@ func TestReserveAddr(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.Close()
+}
+
+func TestMemberAwaitsItsLatestProcess(t *testing.T) {
+	c, err := NewCluster(t.TempDir(), "a", "b")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.EndWith(t)
+	a := c.Members[0]
+	if got, want := c.Table(a), "b="+c.Members[1].Addr; got != want {
+		t.Errorf("the table is %q, want %q", got, want)
+	}
+	if err := a.Start(echo()); err != nil {
+		t.Fatal(err)
+	}
+	fmt.Fprintln(a.In, "first")
+	if err := a.Await("first", time.Minute); err != nil {
+		t.Fatal(err)
+	}
+	if a.Start(echo()) == nil {
+		t.Error("the member runs twice")
+	}
+	c.Kill()
+	if err := a.Start(echo()); err != nil {
+		t.Fatal(err)
+	}
+	a.In.Close()
+	if err := a.Await("first", time.Hour); err == nil || a.Up() {
+		t.Errorf("after the exit, Await returns %v", err)
+	}
 }
