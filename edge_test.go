@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -391,18 +390,16 @@ func TestClearRangeLongKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.Open(t)
 		long := strings.Repeat("k", 4000)
-		var wg sync.WaitGroup
-		const keys = 5000 // 20 MB; one revision may delete at most 16 MiB
-		for w := range 16 {
-			wg.Go(func() {
-				for i := w; i < keys; i += 16 {
-					if _, err := db.Set(t.Context(), fmt.Sprintf("%s%06d", long, i), nil); err != nil {
-						t.Error(err)
-					}
-				}
-			})
+		const keys = 4500 // 18 MB; one revision may delete at most 16 MiB
+		for from := 0; from < keys; from += 250 {
+			var txn replkv.Txn
+			for i := range 250 {
+				txn.Then = append(txn.Then, replkv.SetOp(fmt.Sprintf("%06d%s", from+i, long), nil))
+			}
+			if _, err := db.Txn(t.Context(), txn); err != nil {
+				t.Fatal(err)
+			}
 		}
-		wg.Wait()
 		if _, err := db.DeleteRange(t.Context(), replkv.All()); !errors.Is(err, replkv.ErrTooLarge) {
 			t.Errorf("DeleteRange of too many bytes: %v", err)
 		}

@@ -227,7 +227,7 @@ func TestScrubDuringCompactions(t *testing.T) {
 			}
 		}
 	})
-	for i := range 40 { // enough flushes for several compactions
+	for i := range sweep.Size(16, 40) { // enough flushes for several compactions
 		if err := errors.Join(s.put(i), s.flush()); err != nil {
 			t.Fatal(err)
 		}

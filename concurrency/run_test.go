@@ -105,7 +105,7 @@ func TestRunWhileMemberIsStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.Open(t)
 		c := dial(t, db)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		ctx, cancel := context.WithTimeout(t.Context(), sweep.Size(3*time.Minute, time.Hour))
 		defer cancel()
 		err := concurrency.Run(ctx, c, 0, func(s *concurrency.Session) error {
 			if err := db.Close(); err != nil {

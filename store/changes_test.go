@@ -116,7 +116,7 @@ func checkChanges(t *testing.T, rng *rand.Rand, s *Store, m *model) {
 // store through a checkpoint.
 func TestRandomHistory(t *testing.T) {
 	sweep.Heavy(t)
-	for seed := range uint64(12) {
+	for seed := range sweep.Size[uint64](6, 12) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			rng := rand.New(rand.NewPCG(seed, 3))

@@ -119,7 +119,7 @@ func TestCostAfterDeletions(t *testing.T) {
 	}
 	for name, key := range patterns {
 		t.Run(name, func(t *testing.T) {
-			costStays(t, 2000, func(t *testing.T, size int, record func(string, int64)) { useOldRange(t, size, key, record) })
+			costStays(t, sweep.Size(1000, 2000), func(t *testing.T, size int, record func(string, int64)) { useOldRange(t, size, key, record) })
 		})
 	}
 }

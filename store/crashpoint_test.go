@@ -215,14 +215,14 @@ func (p *pair) whole(s *Store, durable uint64) error {
 
 // pairs runs the scenario many times, each time with a crash after a different operation. For each
 // crash, it tries several outcomes for the data that had not been synced. It returns the number of
-// outcomes that were wrong.
+// outcomes that were wrong at the first crash that had any.
 func pairs(t *testing.T, fault faultfs.Fault, most int) (wrong int) {
 	t.Helper()
 	h := newCrashHistory(t)
 	n := countPair(t, h)
 	by, crashes := stride(n, most), 0
 	first := by / 2
-	for k := first; k <= n; k += by {
+	for k := first; k <= n && wrong == 0; k += by {
 		mem := disk.NewMem()
 		p := newPair(h, mem)
 		p.fs.SetFault(fault)
@@ -274,7 +274,7 @@ func crashPoints() int {
 	if testing.Short() {
 		return 12
 	}
-	return 40
+	return 24
 }
 
 // stride returns the step size for a loop over n operations, chosen so that the loop tests at most

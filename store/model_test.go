@@ -384,7 +384,7 @@ func randomScript(rng *rand.Rand, entries int) *script {
 // checkpoint. The results must match the model's.
 func TestMetamorphic(t *testing.T) {
 	sweep.Heavy(t)
-	seeds := sweep.Size(10, 100)
+	seeds := sweep.Size(6, 100)
 	if testing.Short() {
 		seeds = 4
 	}

@@ -82,7 +82,7 @@ func (h *sparse) checkTxn(rng *rand.Rand, s *Store) error {
 // TestViewsOverGaps reads at recent revisions, while keys come and go and their history is removed.
 func TestViewsOverGaps(t *testing.T) {
 	sweep.Heavy(t)
-	for seed := range uint64(sweep.Size(4, 200)) {
+	for seed := range uint64(sweep.Size(2, 200)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			rng := rand.New(rand.NewPCG(seed, 2))

@@ -106,7 +106,7 @@ func (a *acked) lost(l *raftlog.Log, torn bool) error {
 // TestCrash checks that acknowledged data survives a crash after any operation.
 func TestCrash(t *testing.T) {
 	sweep.Heavy(t)
-	for seed := range uint64(6) {
+	for seed := range sweep.Size[uint64](2, 6) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		fs, a := vfs.NewCrashableMem(), newAcked()
 		small := int64(seed % 2 * 2000)

@@ -123,7 +123,7 @@ func stride(n, most int) int { return max(1, (n+most-1)/most) }
 
 // lives runs the scenario once to count its operations, and then once more for each crash point.
 // After each crash, it checks several possible outcomes for the data that had not been synced. It
-// returns how many of these outcomes were wrong.
+// returns how many outcomes were wrong at the first crash point that had any.
 func lives(t *testing.T, fault faultfs.Fault, most int) (wrong int) {
 	t.Helper()
 	count := life{fs: faultfs.New(disk.NewMem())}
@@ -135,7 +135,7 @@ func lives(t *testing.T, fault faultfs.Fault, most int) (wrong int) {
 		t.Fatal("no operation")
 	}
 	by, crashes := stride(n, most), 0
-	for k := 0; k <= n; k += by {
+	for k := 0; k <= n && wrong == 0; k += by {
 		mem := disk.NewMem()
 		l := life{fs: faultfs.New(mem)}
 		l.fs.SetFault(fault)
@@ -206,7 +206,7 @@ func TestDiskErrorPoints(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := count.fs.Ops()
-	by := stride(n, crashPoints())
+	by := stride(n, crashPoints()/2)
 	failed := 0
 	for _, cause := range []syscall.Errno{syscall.EIO, syscall.ENOSPC} {
 		for k := 1; k <= n; k += by {

@@ -22,7 +22,7 @@ func TestFullDiskAtRotation(t *testing.T) {
 	mem := disk.NewMem()
 	fs := faultfs.New(mem)
 	fatal := make(chan error, 10)
-	l := open(t, "log", raftlog.Options{FS: fs, OnFatal: func(err error) { fatal <- err }})
+	l := open(t, "log", raftlog.Options{FS: fs, SegmentBytes: 1 << 20, OnFatal: func(err error) { fatal <- err }})
 	full := faultfs.Of(faultfs.Create, ".log")
 	fs.SetFault(faultfs.Fail(syscall.ENOSPC, full))
 	var acked uint64

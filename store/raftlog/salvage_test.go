@@ -51,7 +51,7 @@ func eventfulLog(t *testing.T) (map[string][]byte, *Floor) {
 	return files, floor
 }
 
-// TestSalvage damages each byte of a log in turn. Salvage must succeed if the state has all entries. If it succeeds, the log must
+// TestSalvage damages the bytes of a log in turn. Salvage must succeed if the state has all entries. If it succeeds, the log must
 // have the right term and vote, and exactly the right entries after the state.
 func TestSalvage(t *testing.T) {
 	sweep.Heavy(t)
@@ -59,6 +59,9 @@ func TestSalvage(t *testing.T) {
 	saved, refused := 0, 0
 	for name, content := range files {
 		for at := range content {
+			if !sweep.Tries(at, 3) {
+				continue
+			}
 			for _, applied := range []uint64{6, salvageLast} {
 				o := Options{FS: disk.NewMem()}
 				err := disk.MkdirAll(o.FS, "log")

@@ -37,7 +37,7 @@ func TestAddOnceAcrossRetries(t *testing.T) {
 				}
 			})
 		}
-		for i := range 6 {
+		for i := range sweep.Size(2, 6) {
 			lead := c.Leader()
 			if i%2 == 0 {
 				c.Partition([]int{(lead + 1) % 3, (lead + 2) % 3})

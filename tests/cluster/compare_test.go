@@ -37,6 +37,9 @@ func (c *Cluster) plant(i int, key string) {
 func TestScrubFindsChangedValue(t *testing.T) {
 	sweep.Heavy(t)
 	for name, roles := range map[string][2]int{"leader": {0, 0}, "follower": {1, 1}, "leader, by a follower": {0, 1}, "follower, by the other": {1, 2}} {
+		if !sweep.Tries(roles[1], 2) { // the leader finds itself, and a follower finds the other
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := seasoned(t, 3)

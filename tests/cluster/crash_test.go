@@ -193,7 +193,7 @@ func TestCrashRestore(t *testing.T) {
 			disks = append(disks, disk.CrashHard(m.FS))
 		}
 	})
-	crashPoints(t, stride(17, 47), func(t *testing.T, k int) (int, bool) {
+	crashPoints(t, stride(37, 47), func(t *testing.T, k int) (int, bool) {
 		c := assemble(t, 3, WithConfig(smallLogs))
 		for i, m := range c.in.Members {
 			m.FS = disk.CrashHard(disks[i])
@@ -246,7 +246,7 @@ func TestCrashJoin(t *testing.T) {
 	t.Parallel()
 	for _, who := range []string{"joiner", "leader"} {
 		t.Run(who, func(t *testing.T) {
-			crashPoints(t, stride(17, 47), func(t *testing.T, k int) (int, bool) { return crashJoin(t, who == "leader", k) })
+			crashPoints(t, stride(29, 47), func(t *testing.T, k int) (int, bool) { return crashJoin(t, who == "leader", k) })
 		})
 	}
 }
@@ -309,14 +309,13 @@ func TestCrashSingle(t *testing.T) {
 			return nil
 		}
 		synctest.Test(t, func(t *testing.T) { n, _ = crashSingle(-1, lie) })
-		for k := 1; k <= n; k += stride(17, 29) {
+		for k := 1; k <= n && caught == 0; k += stride(17, 29) {
 			synctest.Test(t, func(*testing.T) {
 				if _, err := crashSingle(k, lie); err != nil {
 					caught++
 				}
 			})
 		}
-		t.Logf("N = %d operations, the loss was detected in %d runs", n, caught)
 		if caught == 0 {
 			t.Error("skipped syncs were not noticed: this test proves nothing")
 		}

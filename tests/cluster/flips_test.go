@@ -52,7 +52,7 @@ const flipVictim, flipBehind = 1, 2
 // after a crash within a second of the write. The table shows the outcome of each flip.
 func TestBitFlips(t *testing.T) {
 	sweep.Heavy(t)
-	flips := 24
+	flips := sweep.Size(12, 48)
 	if testing.Short() {
 		flips = 3
 	}

@@ -289,7 +289,7 @@ func TestKeepAliveRacesExpiry(t *testing.T) {
 func TestManyLeasesExpire(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
-	leases := 10_000
+	leases := sweep.Size(3000, 10_000)
 	if testing.Short() || sweep.Race {
 		leases = 1_000
 	}

@@ -507,7 +507,7 @@ func shrink(t *testing.T, script []*step) ([]*step, string) {
 
 func TestModel(t *testing.T) {
 	sweep.Heavy(t)
-	seeds, steps := sweep.Size(3, 50), 150
+	seeds, steps := sweep.Size(2, 50), 150
 	if testing.Short() {
 		seeds, steps = 2, 80
 	}

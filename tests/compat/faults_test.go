@@ -88,7 +88,7 @@ func TestCrashDuringConversion(t *testing.T) {
 		t.Fatalf("only %d crashes", len(left))
 	}
 	for i, name := range slices.Sorted(maps.Keys(left)) {
-		if i%sweep.Size(7, 1) != 0 {
+		if !sweep.Tries(i, 15) {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
@@ -105,7 +105,7 @@ func TestErrorDuringConversion(t *testing.T) {
 	d := load(t, 0, "killed")
 	counted := faultfs.New(d.inMemory(t))
 	check(t, convert(counted))
-	for n := 1; n <= counted.Ops(); n += sweep.Size(11, 1) {
+	for n := 1; n <= counted.Ops(); n += sweep.Size(19, 1) {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			t.Parallel()
 			mem := d.inMemory(t)

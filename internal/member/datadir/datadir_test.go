@@ -56,7 +56,7 @@ func TestCrashPoints(t *testing.T) {
 	if err := life(count); err != nil {
 		t.Fatal(err)
 	}
-	for k := range count.Ops() + 1 {
+	for k := 0; k <= count.Ops(); k += sweep.Size(3, 1) {
 		mem := disk.NewMem()
 		fs := faultfs.New(mem)
 		var left disk.FS

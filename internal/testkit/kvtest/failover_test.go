@@ -86,7 +86,7 @@ func TestClientLeavesIsolatedMember(t *testing.T) {
 				return err
 			},
 		} {
-			for _, timeout := range []time.Duration{20 * time.Millisecond, time.Second, 30 * time.Second, 0} {
+			for _, timeout := range sweep.Size([]time.Duration{20 * time.Millisecond, 0}, []time.Duration{20 * time.Millisecond, time.Second, 30 * time.Second, 0}) {
 				cl := dial()
 				ctx, cancel := t.Context(), func() {}
 				if timeout > 0 {
@@ -125,7 +125,7 @@ func TestClientKeepsLeaseAliveElsewhere(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		c.Partition([]int{away}, []int{(away + 1) % 3, (away + 2) % 3})
-		time.Sleep(time.Minute)
+		time.Sleep(sweep.Size(25*time.Second, time.Minute)) // more than twice the longer TTL
 		cancel()
 		for range ttls {
 			if err := <-ended; !errors.Is(err, context.Canceled) {
@@ -159,7 +159,7 @@ func TestClientWatchLeavesIsolatedMember(t *testing.T) {
 				heard.Store(time.Now().UnixNano())
 			}
 		}()
-		time.Sleep(time.Minute)
+		time.Sleep(sweep.Size(5*time.Second, time.Minute))
 		if d := time.Since(time.Unix(0, heard.Load())); d > 2*time.Second {
 			t.Errorf("no progress for %v before the partition", d)
 		}

@@ -18,5 +18,8 @@ func Size[T any](sample, all T) T {
 	return sample
 }
 
+// Tries reports whether to try case i of a sweep whose sample is every nth case.
+func Tries(i, n int) bool { return i%Size(n, 1) == 0 }
+
 // Seed returns a fresh seed in an exhaustive run, and 0 otherwise. The test must print it if it fails.
 func Seed() uint64 { return Size(0, rand.Uint64N(1<<32)) }

@@ -1,6 +1,7 @@
 package index
 
 import (
+	"reflect"
 	"bytes"
 	"fmt"
 	"math"
@@ -21,7 +22,7 @@ func TestMemory(t *testing.T) {
 	m := newMemory(8 << 10)
 	want := map[string]row.Change{}
 	used := map[string]int{} // the rotation in which each key was last used
-	for rev := uint64(1); rev < 20_000; rev++ {
+	for rev := uint64(1); rev < sweep.Size[uint64](5000, 20_000); rev++ {
 		key := fmt.Sprint("k", rng.IntN(keys))
 		before := want[key]
 		c := row.Change{Key: key, Version: before.Next(rev, 0), Value: bytes.Repeat([]byte{byte(rev)}, rng.IntN(40))}
@@ -66,7 +67,7 @@ func TestMemory(t *testing.T) {
 				t.Fatalf("revision %d: %s has marks %v, want %v", rev, key, v.Marks, c.Marks)
 			}
 			v.Marks, c.Marks = nil, nil
-			if fmt.Sprint(v) != fmt.Sprint(c.Version) || r.value() != nil && !bytes.Equal(r.value(), c.Value) {
+			if !reflect.DeepEqual(v, c.Version) || r.value() != nil && !bytes.Equal(r.value(), c.Value) {
 				t.Fatalf("revision %d: %s is %+v with %x, want %+v with %x", rev, key, v, r.value(), c.Version, c.Value)
 			}
 		}
