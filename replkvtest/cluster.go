@@ -64,6 +64,8 @@ func (c *Cluster) Join() int {
 // it was already down, it stays down.
 func (c *Cluster) Remove(by, i int) {
 	c.t.Helper()
+	c.member("Remove", by)
+	c.member("Remove", i)
 	if err := c.in.Remove(by, i); err != nil {
 		c.t.Fatalf("replkvtest: Remove of member %d: %v", i, err)
 	}
@@ -72,10 +74,19 @@ func (c *Cluster) Remove(by, i int) {
 // Move gives member i a new address, which it uses when it is restarted. The member must be down.
 func (c *Cluster) Move(i int, addr string) {
 	c.t.Helper()
-	if !c.in.Members[i].Down {
+	if !c.member("Move", i).Down {
 		c.t.Fatalf("replkvtest: Move: member %d is up", i)
 	}
 	c.in.Members[i].Addr = addr
+}
+
+// member returns member i, and fails the test if there is none.
+func (c *Cluster) member(verb string, i int) *cluster.Member {
+	c.t.Helper()
+	if i < 0 || i >= c.Len() {
+		c.t.Fatalf("replkvtest: %s: there is no member %d; the members are 0 to %d", verb, i, c.Len()-1)
+	}
+	return c.in.At(i)
 }
 
 func (c *Cluster) open(i int) {
@@ -110,10 +121,11 @@ func (c *Cluster) Leader() int {
 	return leader
 }
 
-// Lead makes member i the leader, and waits until every member that is up follows it. The member must be a voter, and
-// the members that are up must be able to reach each other.
+// Lead makes member i the leader, and waits until every member that is up follows it. The member must be a voter, or
+// have joined as one. The members that are up must be able to reach each other.
 func (c *Cluster) Lead(i int) {
 	c.t.Helper()
+	c.member("Lead", i)
 	if err := c.in.Lead(i); err != nil {
 		c.t.Fatalf("replkvtest: Lead: %v", err)
 	}
@@ -124,8 +136,8 @@ func (c *Cluster) Lead(i int) {
 // changes, and no snapshot, repair, flush or compaction is in progress or waiting.
 //
 // It does not wait for work that only the passing of time causes, such as the expiry of a lease. The members that are
-// up must be a majority and able to reach each other, and nobody may keep writing. Otherwise the test fails, with a
-// message that says what is still busy.
+// up must be a majority and able to reach each other. Otherwise the test fails, with a message that says what is still
+// busy. Stop your writers first: beside them, Quiesce fails, or returns in a pause between two writes.
 func (c *Cluster) Quiesce() {
 	c.t.Helper()
 	if err := c.in.Quiesce(); err != nil {
@@ -157,7 +169,7 @@ func (c *Cluster) Heal() { c.in.Net.Heal() }
 // Crash stops member i as if its power had failed. Data that has not been synced may be lost.
 func (c *Cluster) Crash(i int) {
 	c.t.Helper()
-	if c.in.Members[i].Down {
+	if c.member("Crash", i).Down {
 		c.t.Fatalf("replkvtest: Crash: member %d is down already", i)
 	}
 	c.in.Crash(i)
@@ -166,6 +178,7 @@ func (c *Cluster) Crash(i int) {
 // Stop shuts down member i.
 func (c *Cluster) Stop(i int) {
 	c.t.Helper()
+	c.member("Stop", i)
 	if err := c.in.Stop(i); err != nil {
 		c.t.Errorf("replkvtest: Shutdown of member %d: %v", i, err)
 	}
@@ -174,7 +187,7 @@ func (c *Cluster) Stop(i int) {
 // Restart reopens member i with the data on its disk. It does not wait until the member is ready.
 func (c *Cluster) Restart(i int) {
 	c.t.Helper()
-	if !c.in.Members[i].Down {
+	if !c.member("Restart", i).Down {
 		c.t.Fatalf("replkvtest: Restart: member %d is up", i)
 	}
 	c.open(i)

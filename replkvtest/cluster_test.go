@@ -4,6 +4,7 @@ package replkvtest
 
 import (
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -98,5 +99,39 @@ func TestCrashIsNoShutdown(t *testing.T) {
 			}
 			return disk.CrashHard(fs)
 		})
+	})
+}
+
+func TestLeadWaitsForPromotion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3)
+		joiner := c.Join()
+		if c.Lead(joiner); c.Leader() != joiner {
+			t.Errorf("member %d leads, want %d", c.Leader(), joiner)
+		}
+	})
+}
+
+// fatal keeps the message of Fatalf, and ends the goroutine.
+type fatal struct {
+	testing.TB
+	message chan string
+}
+
+func (f fatal) Fatalf(format string, args ...any) {
+	f.message <- fmt.Sprintf(format, args...)
+	runtime.Goexit()
+}
+
+func TestUnknownMemberFailsTheTest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := fatal{t, make(chan string)}
+		c := NewCluster(f, 1)
+		for _, call := range []func(int){c.Lead, c.Crash, c.Stop, c.Restart, func(i int) { c.Move(i, "x:1") }, func(i int) { c.Remove(0, i) }} {
+			go call(1)
+			if got := <-f.message; !strings.Contains(got, "there is no member 1") {
+				t.Errorf("the test fails with %q", got)
+			}
+		}
 	})
 }

@@ -141,7 +141,9 @@ func (h *sparse) read(t *testing.T, s *Store, rng *rand.Rand, turns <-chan struc
 
 // TestChangesOfKeys checks that a query for some keys returns what a query for all keys has for them.
 func TestChangesOfKeys(t *testing.T) {
-	rng := rand.New(rand.NewPCG(sweep.Seed(), 4))
+	seed := sweep.Seed()
+	t.Log("seed", seed)
+	rng := rand.New(rand.NewPCG(seed, 4))
 	h, l := newSparse(rng, 200), memLoader(t, Options{SmallPieces: true})
 	for _, ops := range h.entries {
 		l.apply(ops)

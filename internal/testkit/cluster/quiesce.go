@@ -80,17 +80,27 @@ func memberBusy(db *replkv.DB, lead *replkv.Status, leader hook.Insides) string 
 
 // Lead makes member i the leader, and waits until all members that are up follow it.
 func (c *Cluster) Lead(i int) error {
-	if m := c.Members[i]; m.Down || m.Out {
+	m := c.At(i)
+	switch {
+	case m.Out:
+		return fmt.Errorf("member %d was removed", i)
+	case m.Down:
 		return fmt.Errorf("member %d is not up", i)
 	}
 	if err := c.Ready(); err != nil {
 		return err
 	}
+	if err := c.Await(c.Timeout(), func() bool {
+		leader, ok := c.LeaderNow()
+		return ok && !hook.Inspect(c.DB(leader)).Promotes(m.ID)
+	}); err != nil {
+		return fmt.Errorf("member %d has not been promoted: %w", i, err)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout())
 	defer cancel()
 	// raft gives up on a transfer after an election timeout, and another member may win the election.
 	for ctx.Err() == nil {
-		if err := c.DB(i).TransferLeadership(ctx, c.Members[i].ID); err != nil && replkv.OutcomeOf(err) != replkv.OutcomeUnknown {
+		if err := c.DB(i).TransferLeadership(ctx, m.ID); err != nil && replkv.OutcomeOf(err) != replkv.OutcomeUnknown {
 			return err
 		}
 		if err := c.Ready(); err != nil {

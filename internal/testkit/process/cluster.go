@@ -17,7 +17,7 @@ type Cluster struct {
 // Member has an ID, an address and a directory, which stay the same across its processes.
 type Member struct {
 	ID, Addr, Dir string
-	// Process is the latest one, and nil before the first start. Its Log has both of its outputs.
+	// Process is the latest one, and nil before the first start. Its Log has both of its outputs, so Out is nil.
 	*Process
 
 	earlier strings.Builder // the outputs of earlier processes
@@ -92,7 +92,7 @@ func (c *Cluster) EndWith(t Test) {
 func excerpt(output string) string {
 	const most = 8 << 10
 	for _, crash := range []string{"\npanic: ", "\nfatal error: "} {
-		if at := strings.Index(output, crash); at >= 0 {
+		if at := strings.Index("\n"+output, crash); at >= 0 {
 			output = output[max(0, at-most/2):]
 			return output[:min(len(output), most)]
 		}
@@ -111,7 +111,7 @@ func (m *Member) Start(cmd *exec.Cmd) error {
 		return fmt.Errorf("start member %s: %w", m.ID, err)
 	}
 	if m.Process != nil {
-		m.earlier.WriteString(m.Log.String())
+		m.earlier.WriteString(m.Log.String() + "--- started again\n")
 	}
 	m.Process = p
 	return nil
@@ -130,7 +130,7 @@ func (m *Member) Up() bool {
 	}
 }
 
-// Await waits until the latest process has written text. It fails early if the process exits.
+// Await waits until the latest process, which must exist, has written text. It fails early if the process exits.
 func (m *Member) Await(text string, timeout time.Duration) error {
 	late := time.After(timeout)
 	for {
