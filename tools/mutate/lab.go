@@ -158,7 +158,8 @@ func (l *lab) control(a attempt) (failed string, err error) {
 // build builds a package's test binary. If file is set, its content is replaced with text.
 func (l *lab) build(pkg, file, text string) (binary string, err error) {
 	binary = filepath.Join(l.dir, strings.ReplaceAll(pkg, "/", "-")+".test")
-	args := []string{"test", "-c", "-ldflags=-w", "-o", binary}
+	// Each mutant is compiled and runs once, so optimizing replkv's own packages costs more than it saves.
+	args := []string{"test", "-c", "-vet=off", "-gcflags=github.com/replkv/...=-N -l", "-ldflags=-w -s"}
 	if file != "" {
 		binary = filepath.Join(l.dir, "mutant.test")
 		overlay, patched := filepath.Join(l.dir, "overlay.json"), filepath.Join(l.dir, "patched.go")
@@ -170,9 +171,9 @@ func (l *lab) build(pkg, file, text string) (binary string, err error) {
 		if err != nil {
 			return "", err
 		}
-		args = []string{"test", "-c", "-ldflags=-w", "-overlay", overlay, "-o", binary}
+		args = append(args, "-overlay", overlay)
 	}
-	cmd := exec.Command("go", append(args, ".")...)
+	cmd := exec.Command("go", append(args, "-o", binary, ".")...)
 	cmd.Dir = filepath.Join(l.root, pkg) // may be in a nested module
 	printed, err := cmd.CombinedOutput()
 	l.count(cmd)
