@@ -176,6 +176,31 @@ func smallArchive(t *testing.T, n int, a archive.Config) *Cluster {
 	return c
 }
 
+// TestBaseDoesNotOvertakeChunks has a base become due while only the chunks fail. A new leader would go on from
+// that base, and leave a gap before it.
+func TestBaseDoesNotOvertakeChunks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := smallArchive(t, 3, archive.Config{Bucket: b, Retention: time.Minute})
+		c.writeRound(1, 10)
+		c.archived()
+		b.SetFaults(func(verb, name string) membucket.Fault {
+			if verb == "put" && strings.Contains(name, "/log/") {
+				return membucket.Fail
+			}
+			return membucket.None
+		})
+		during := c.writeRound(1, 10)
+		c.writeRound(1, 10)
+		time.Sleep(40 * time.Second) // a base is due after half the retention
+		c.Crash(c.Leader())
+		b.SetFaults(nil)
+		c.WaitReady()
+		c.archived()
+		c.wantRestored(archive.Source{Bucket: b, Revision: during}, during)
+	})
+}
+
 func TestArchiveOutage(t *testing.T) {
 	sweep.Heavy(t)
 	for name, o := range map[string]struct {

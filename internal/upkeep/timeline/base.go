@@ -41,8 +41,9 @@ func (l *leader) startBase(ctx context.Context) {
 	}
 	done, timeline := make(chan *object, 1), l.claim.Timeline
 	l.basing = done
+	l.stepHead.Store(l.head)
 	l.jobs.Go(func() {
-		o, err := l.uploadBase(ctx, timeline)
+		o, err := l.uploadBase(ctx, timeline, l.awaitChunks)
 		if l.report(ctx, baseTask, err) {
 			l.cfg.Logger.Info("base added to the archive", "timeline", timeline, "revision", o.revision, "bytes", o.size)
 			done <- o
@@ -53,9 +54,27 @@ func (l *leader) startBase(ctx context.Context) {
 	})
 }
 
-// uploadBase uploads a backup, reads it back, and then stores its checksum. The backup verifies each of the
-// state's files before it writes it.
-func (u *Uploader) uploadBase(ctx context.Context, timeline string) (o *object, err error) {
+// awaitChunks waits until the chunks have reached a base, or cannot go on. Whoever reads the archive continues it
+// from the newest base that has a checksum, so a base that overtook the chunks would leave a gap.
+func (l *leader) awaitChunks(ctx context.Context, o *object) error {
+	for poked := false; ; poked = true {
+		if head := l.stepHead.Load(); head == nil || head.revision >= o.revision {
+			return nil
+		}
+		if !poked {
+			l.poke()
+		}
+		select {
+		case <-l.stepped:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// uploadBase uploads a backup, reads it back, and stores its checksum once ready has returned. The backup verifies
+// each of the state's files before it writes it.
+func (u *Uploader) uploadBase(ctx context.Context, timeline string, ready func(context.Context, *object) error) (o *object, err error) {
 	sent := sha256.New()
 	err = u.cfg.Backup(ctx, func(info store.StreamInfo, write func(io.Writer) error) error {
 		var entry raft.Log
@@ -79,6 +98,9 @@ func (u *Uploader) uploadBase(ctx context.Context, timeline string) (o *object, 
 		return nil, err
 	}
 	o.modified = time.Now()
+	if err := ready(ctx, o); err != nil {
+		return nil, err
+	}
 	return o, u.baseBucket.putBytes(ctx, o.name+checksumSuffix, fmt.Appendf(nil, "%x  %s\n", sent.Sum(nil), path.Base(o.name)))
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -16,7 +17,7 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// leader is an Uploader's work during one term. Only one goroutine uses its fields. Bases and pruning run
+// leader is an Uploader's work during one term. Only one goroutine changes its fields. Bases and pruning run
 // beside it, so that they do not delay the chunks.
 type leader struct {
 	*Uploader
@@ -32,6 +33,9 @@ type leader struct {
 	// doubtful is true if the state at head was not the same on this member, so a restore may fail there.
 	doubtful bool
 
+	stepHead atomic.Pointer[object] // head after the latest step, for the base in progress
+	stepped  chan struct{}          // receives a value after each step
+
 	basing  chan *object // receives the outcome of the base in progress, nil for a failure; nil if there is none
 	pruning chan struct{}
 	pruneAt time.Time
@@ -40,7 +44,7 @@ type leader struct {
 
 // lead uploads until ctx is done.
 func (u *Uploader) lead(ctx context.Context, term uint64) {
-	l := &leader{Uploader: u, term: term, generation: u.cfg.Generation()}
+	l := &leader{Uploader: u, term: term, generation: u.cfg.Generation(), stepped: make(chan struct{}, 1)}
 	ctx, cancel := context.WithCancel(ctx)
 	u.update(func(s *archive.Status) { s.Uploading, u.done = true, stop{at: time.Now()} })
 	u.report(ctx, followTask, nil)
@@ -56,6 +60,11 @@ func (u *Uploader) lead(ctx context.Context, term uint64) {
 	for ctx.Err() == nil && u.cfg.Node.Leads(term) {
 		began := time.Now()
 		more, err := l.step(ctx)
+		l.stepHead.Store(l.head)
+		select {
+		case l.stepped <- struct{}{}:
+		default:
+		}
 		if !u.report(ctx, uploadTask, err) || !more {
 			wait.Pause(ctx, u.wake, u.interval-time.Since(began))
 		}
