@@ -1,11 +1,11 @@
 package index
 
 import (
-	"reflect"
 	"bytes"
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"testing"
 
