@@ -393,11 +393,11 @@ func TestCrashDuringRepair(t *testing.T) {
 		victim := -1
 		c = seasoned(t, 3, func(c *Cluster) {
 			c.wrap = func(i int, fs disk.FS) disk.FS {
-				return afterRenames{fs, func() {
+				return afterRenames{fs, func(old, name string) {
 					mu.Lock()
 					defer mu.Unlock()
 					if i == victim {
-						disks = append(disks, disk.Crash(fs.(*disk.Mem), uint64(len(disks))))
+						disks = append(disks, crashInRename(t, fs.(*disk.Mem), uint64(len(disks)), old, name))
 					}
 				}}
 			}
@@ -448,15 +448,27 @@ func TestCrashDuringRepair(t *testing.T) {
 // afterRenames calls a function after each rename.
 type afterRenames struct {
 	disk.FS
-	call func()
+	call func(old, name string)
 }
 
 func (f afterRenames) Rename(old, name string) error {
-	defer f.call()
+	defer f.call(old, name)
 	return f.FS.Rename(old, name)
 }
 
 func (f afterRenames) Unwrap() disk.FS { return f.FS }
+
+// crashInRename is disk.Crash right after a rename. The disk in memory may then have a directory under both names,
+// but file systems rename atomically.
+func crashInRename(t *testing.T, fs *disk.Mem, seed uint64, old, name string) *disk.Mem {
+	left := disk.Crash(fs, seed)
+	if info, err := left.Stat(name); err == nil && info.IsDir() && fs.PathDir(old) == fs.PathDir(name) {
+		if err := left.RemoveAll(old); err != nil {
+			t.Error(err)
+		}
+	}
+	return left
+}
 
 // TestSeededFlips flips one bit after another in the files of a member under load. Each flip must be harmless,
 // or be found by one scrub and repaired.
