@@ -77,10 +77,10 @@ var ofTransactions = []mutant{
 		by:   trial{why: stale},
 	},
 	{
-		name: "a conditional Set ignores its condition if the value is cached",
+		name: "a conditional Set ignores its condition if the key has been overwritten",
 		file: "store/write.go",
 		old:  "if op.Conditional && !conditionHolds(&before, op.IfRevision) {\n\t\tres.Status = command.Conflict\n\t\treturn res, nil\n\t}\n\tlease, ttl :=",
-		new:  "if op.Conditional && a.index.value(op.Key, before.mod) == nil && !conditionHolds(&before, op.IfRevision) {\n\t\tres.Status = command.Conflict\n\t\treturn res, nil\n\t}\n\tlease, ttl :=",
+		new:  "if op.Conditional && before.Number < 2 && !conditionHolds(&before, op.IfRevision) {\n\t\tres.Status = command.Conflict\n\t\treturn res, nil\n\t}\n\tlease, ttl :=",
 		by:   trial{why: `the condition did not hold|not linearizable`},
 	},
 	{
