@@ -392,7 +392,8 @@ func TestQuietStoreShrinks(t *testing.T) {
 			l := memLoader(t, Options{})
 			value := make([]byte, 8<<10)
 			rand.NewChaCha8([32]byte{}).Read(value)
-			l.each(0, 1000, func(i int) *command.Op { return &command.Op{Kind: command.Set, Key: benchKey(i), Value: value} })
+			// A tenth of the state must exceed the 4 MiB of garbage that are not worth a collection.
+			l.each(0, 6000, func(i int) *command.Op { return &command.Op{Kind: command.Set, Key: benchKey(i), Value: value} })
 			l.restart()
 			full, _ := l.s.Size()
 			l.one(&command.Op{Kind: command.DeleteRange, Key: []byte("k"), Open: true})
