@@ -309,13 +309,13 @@ func build(kind []int) (members []member, ok bool) {
 	return members, true
 }
 
-// TestEveryClusterOfThree tries every combination in an exhaustive run. The members are alike, so that also covers every
-// order in which they act, and every leader.
+// TestEveryClusterOfThree tries every combination. The members are alike, so that also covers every order in which
+// they act, and every leader.
 func TestEveryClusterOfThree(t *testing.T) {
 	sweep.Heavy(t)
 	k, rng := kinds(3), rand.New(rand.NewPCG(3, 3))
 	for i := range k * k * k {
-		if members, ok := build([]int{i % k, i / k % k, i / k / k}); ok && sweep.Tries(rng.Int(), 6) {
+		if members, ok := build([]int{i % k, i / k % k, i / k / k}); ok {
 			scrubFirst := rng.IntN(2) == 0
 			if check(t, members, []int{0, 1, 2}, scrubFirst); sweep.Exhaustive() {
 				check(t, members, []int{0, 1, 2}, !scrubFirst)
@@ -328,7 +328,7 @@ func TestEveryClusterOfThree(t *testing.T) {
 func TestSomeClustersOfFive(t *testing.T) {
 	sweep.Heavy(t)
 	rng := rand.New(rand.NewPCG(5, 5))
-	for range sweep.Size(4000, 10_000) {
+	for range 10_000 {
 		kind := make([]int, 5)
 		for i := range kind {
 			if kind[i] = rng.IntN(kinds(5)); rng.IntN(2) == 0 { // otherwise, few clusters would have a right majority
