@@ -76,7 +76,7 @@ func (b bridged) Insides() hook.Insides {
 			m, _ := db.state.Member(o.cfg.ID)
 			return m.Start == o.dir.Identity.Present
 		},
-		Founding: db.group.Founding,
+		Founding: db.group.Unfinished,
 		Promotes: func(id string) bool {
 			m, _ := db.state.Member(id)
 			return m.Promote && !db.node.IsVoter(id)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -19,9 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/base/peerlist"
-	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/internal/upkeep/certificate"
@@ -36,7 +33,7 @@ type Config struct {
 	// of one cluster. Never replace it with a copy. Required.
 	Dir string
 	// ID identifies the member within its cluster: 1 to 63 characters of [a-z0-9.-]. Required with
-	// Addr, unless Peers is set.
+	// Addr, unless Peers or Voters is set.
 	ID string
 	// ClusterToken distinguishes clusters that have the same InitialCluster, such as staging and
 	// production. All members need the same token, and it must never change.
@@ -54,6 +51,25 @@ type Config struct {
 	// If Dir is empty and a listed member has data, this member asks to join it. A new cluster is founded
 	// only once every listed member answers that it is empty and has the same list.
 	Peers string
+	// Voters makes the cluster manage its own members, and keep this many voters. Set it on all members, together
+	// with Secret or InsecurePeers, and with either Peers or a name in Join that stands for all replicas:
+	//
+	//	replkv.Config{Dir: dir, Join: []string{"app.internal:7000"}, Voters: 3, Secret: secret}
+	//
+	// Without an ID, the member keeps that of its directory, or takes the host name. Without an Addr, it uses the
+	// IP address in Listen. If there is none, it listens on all interfaces, and waits until the name stands
+	// for one of the machine's addresses.
+	// Replicas found a cluster once the name stands for at least Voters of them, which must be 3 or more,
+	// and all answer that they are empty.
+	//
+	// Further members become spares, which serve reads and writes. A spare takes the vote of a member
+	// that calls Shutdown, or is silent for ReplaceAfter. A member whose directory is empty or outdated
+	// joins again by itself. An existing cluster needs format 3. See docs/membership.md.
+	// Default 0: an operator manages the members.
+	Voters int
+	// AvoidLeading makes this member pass the leadership on to a voter without this setting. It leads
+	// only while no such voter is up to date. Set it on a small third machine that serves two large ones.
+	AvoidLeading bool
 	// Secret secures the cluster in place of PeerTLS. Generate it with the command "replkv secret". It must
 	// be random, and at least 32 characters long. The members derive a certificate authority from it, and
 	// use mutual TLS 1.3.
@@ -202,6 +218,9 @@ type Config struct {
 	// promotes a spare (AsSpare) that has caught up, and then removes the voter permanently. Choose a
 	// time that is longer than any restart, and set it on all members that can become the leader.
 	// Default 0: never. Minimum three election timeouts.
+	//
+	// With Voters, the default is 30 s, silent spares are removed after the same time, and no such removal
+	// is permanent.
 	ReplaceAfter time.Duration
 
 	// AutoUpgrade raises the cluster's format as soon as all members run a release that knows a newer
@@ -244,7 +263,13 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Dir == "" {
 		return bad("Dir is empty")
 	}
+	if c.edges().FS == nil {
+		c.edges().FS = disk.Default
+	}
 	if err := c.usePeers(); err != nil {
+		return Config{}, err
+	}
+	if err := c.useVoters(); err != nil {
 		return Config{}, err
 	}
 	if err := c.useSecret(); err != nil {
@@ -406,9 +431,6 @@ func (c Config) limits() (Config, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	if c.edges().FS == nil {
-		c.edges().FS = disk.Default
-	}
 	if c.LogStore == nil {
 		c.LogStore = func(dir string) (LogStore, error) {
 			o := raftlog.Options{FS: c.edges().FS, Logger: c.Logger, WriteDeadline: c.WriteDeadline, SegmentBytes: c.edges().SegmentBytes}
@@ -451,70 +473,4 @@ func (c *Config) failpoint(name string) error {
 		return nil
 	}
 	return c.edges().Failpoint(name)
-}
-
-// usePeers fills in the fields that follow from Peers. The list becomes InitialCluster, but a new
-// directory waits for the other members before it founds a cluster (see datadir.Config.Wait).
-func (c *Config) usePeers() error {
-	if c.Peers == "" {
-		return nil
-	}
-	if len(c.InitialCluster) > 0 || len(c.Join) > 0 {
-		return fmt.Errorf("%w: Peers replaces InitialCluster and Join, so leave those empty", ErrInvalidConfig)
-	}
-	if c.InsecurePeers && c.PeerTLS == nil && input.HasTLSScheme(c.Peers) {
-		return fmt.Errorf("%w: an address in Peers asks for TLS, but InsecurePeers is set", ErrInvalidConfig)
-	}
-	list, err := peerlist.Parse(c.Peers)
-	for _, m := range list {
-		err = errors.Join(err, peerlist.CheckID(m.ID))
-	}
-	if err != nil {
-		return fmt.Errorf("%w: Peers: %w", ErrInvalidConfig, err)
-	}
-	self, err := peerlist.Self(list, c.ID, c.Addr)
-	if errors.Is(err, peerlist.ErrWhich) {
-		err = fmt.Errorf("%w; set ID", err)
-	}
-	if err != nil {
-		return fmt.Errorf("%w: Peers: %w", ErrInvalidConfig, err)
-	}
-	listens := c.Addr == "" // otherwise the application may mount the peer service
-	c.ID, c.Addr, c.InitialCluster = self.ID, self.Addr, list
-	if listens {
-		c.listenByDefault()
-	}
-	return nil
-}
-
-// waits reports whether an empty directory must hear from other members before it belongs to a cluster.
-func (c *Config) waits() bool { return c.Peers != "" && len(c.InitialCluster) > 1 }
-
-// useSecret fills in the fields that follow from Secret.
-func (c *Config) useSecret() error {
-	switch {
-	case c.Secret == "":
-		return nil
-	case c.Addr == "":
-		return fmt.Errorf("%w: Secret is set, but Peers and Addr are empty, so the store would not use the network", ErrInvalidConfig)
-	case c.PeerTLS != nil || c.PeerCAs != nil || c.PeerID != nil || c.InsecurePeers:
-		return fmt.Errorf("%w: Secret cannot be combined with PeerTLS, PeerCAs, PeerID or InsecurePeers", ErrInvalidConfig)
-	}
-	authorities, err := secret.Parse(c.Secret)
-	if err != nil {
-		return fmt.Errorf("%w: Secret: %w", ErrInvalidConfig, err)
-	}
-	c.PeerTLS, c.PeerCAs = authorities.Member(c.ID), authorities.Pool
-	c.listenByDefault() // the application's server has no certificate from the secret
-	return nil
-}
-
-func (c *Config) listenByDefault() {
-	switch {
-	case c.Listen != "" || c.Listener != nil:
-	case c.InsecurePeers: // never open more interfaces than the application has named
-		c.Listen = c.Addr
-	default:
-		c.Listen = peerlist.ListenAddr(c.Addr)
-	}
 }

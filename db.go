@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/base/wait"
@@ -70,6 +71,7 @@ type DB struct {
 	began       time.Time // when Open was called
 
 	listener net.Listener // the DB's own; nil if the application mounts the peer service
+	late     *dial.Late   // beneath listener, if the machine did not have the address at first
 	server   *grpc.Server
 	admins   service.Admins // the application's servers that have the Cluster service
 
@@ -152,6 +154,9 @@ func (e *stopError) Is(target error) bool { return target == ErrClosed }
 func (db *DB) Ready(ctx context.Context) error {
 	for {
 		err := db.await(ctx, "Ready", &kv.ReadOptions{})
+		if err == nil && db.group.AwaitVoters(ctx) != nil {
+			return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("%v: %w", db.group.Pending(), db.node.Ended(ctx, ctx)))
+		}
 		if id, _, _ := db.node.Leader(); id == "" && db.ctx.Err() == nil && errors.Is(err, context.Canceled) && !errors.Is(err, ErrNoLeader) {
 			return db.calls.Wrap("Ready", OutcomeNotDone, fmt.Errorf("%w (%w)", db.calls.NoLeader(), kv.Ended(ctx)))
 		}
@@ -197,13 +202,19 @@ func (db *DB) Close() error {
 // Shutdown waits for writes in progress and briefly for the archive, transfers leadership, and closes the store. If ctx is done
 // first, it closes the store immediately and returns ctx's error. Call it before the gRPC server's
 // GracefulStop.
+//
+// With Config.Voters, it also hands this member's vote to a spare, if there is one. It waits for a
+// spare that is catching up until shortly before ctx's deadline. Allow 25 s, because several voters may
+// stop at once.
 func (db *DB) Shutdown(ctx context.Context) error {
+	db.group.Stop()
 	db.session.Close()
 	err := db.session.Drain(ctx, db.ctx)
 	if err == nil {
 		if db.uploader != nil && db.ctx.Err() == nil {
 			db.uploader.Finish(ctx)
 		}
+		db.group.Leave(ctx)
 		err = db.group.Resign(ctx)
 	}
 	if err != nil {

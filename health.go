@@ -53,6 +53,7 @@ type HealthCause string
 const (
 	CauseStopped     HealthCause = "stopped"     // see Status.Err
 	CauseNotJoined   HealthCause = "not joined"  // this member belongs to no cluster yet
+	CauseAddress     HealthCause = "address"     // this member cannot listen, or does not know its own address
 	CauseElection    HealthCause = "election"    // the leader is changing
 	CauseNoQuorum    HealthCause = "no quorum"   // too few voters answer
 	CauseNoLeader    HealthCause = "no leader"   // enough voters answer, but they elect no leader
@@ -180,7 +181,7 @@ func (j judged) Leader() (string, <-chan struct{}) {
 // facts gathers what the verdict depends on. s is complete except for the verdict.
 func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 	f := &health.Facts{Now: time.Now(), ElectionTimeout: db.cfg.ElectionTimeout, ID: s.ID, Addr: s.Addr, Stopped: s.Err,
-		Members: members, JoinsByItself: db.cfg.Secret != "" || db.cfg.waits(), Leaderless: min(time.Since(s.LastContact), time.Since(db.began)),
+		Members: members, JoinsByItself: db.cfg.Secret != "" || db.cfg.waits() || db.cfg.Voters > 0, Leaderless: min(time.Since(s.LastContact), time.Since(db.began)),
 		MayVote: s.MayVote, Committed: db.state.State().CommandTerm >= s.Term, Unapplied: s.CommitIndex - s.AppliedIndex, ReadWait: db.node.ReadWait(),
 		Damage: s.Scrub.Damage, Difference: s.Comparison.Difference, Others: s.Comparison.Others, RepairErr: s.Repair.Err, Kept: s.Repair.Kept,
 		QuotaExceeded: s.QuotaExceeded, Disk: s.Disk, Lacks: db.quota.Lacks(),
@@ -194,6 +195,10 @@ func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 	f.Leader = health.Leader{ID: s.LeaderID, Err: report.Err, Grade: condition.Grade(report.Grade), Delay: report.Delay, Problem: report.Problem, Down: report.Down}
 	if len(members) == 0 {
 		f.NotJoined, f.Refused = db.calls.NoLeader(), db.group.Refused()
+	}
+	f.Pending, f.Unlocated = db.group.Pending(), db.group.Unlocated()
+	if db.late != nil {
+		f.Unbound = db.late.Err()
 	}
 	if e := s.LastElection; e.Planned && e.LeaderID == "" {
 		f.Transfer = e.At
@@ -227,7 +232,8 @@ func (db *DB) condition() transport.Condition {
 		return c
 	}
 	l := health.Leading{Now: time.Now(), ElectionTimeout: db.cfg.ElectionTimeout, ID: db.cfg.ID, Members: db.peerFacts(db.node.Configuration().Servers),
-		LastIndex: db.node.Raft().LastIndex(), Damaged: db.scrubStatus().Damage != nil, Sending: c.Sending > 0, SlowCommits: db.node.SlowCommits()}
+		LastIndex: db.node.Raft().LastIndex(), Damaged: db.scrubStatus().Damage != nil, Sending: c.Sending > 0, SlowCommits: db.node.SlowCommits(),
+		Wanted: db.group.Wanted()}
 	grade, _ := db.dir.Grade()
 	c.Problem, c.Down = l.Report()
 	c.Grade = uint8(grade)
@@ -246,6 +252,9 @@ type leaders struct {
 func (l leaders) NoLeader() error {
 	if !l.alone && !l.trans.Registered() {
 		return fmt.Errorf("%w: the other members cannot reach this one: set Config.Listen, or call RegisterPeer", ErrNoLeader)
+	}
+	if err := l.group.Unlocated(); err != nil {
+		return fmt.Errorf("%w: this member does not know its own address: %v", ErrNoLeader, err)
 	}
 	if why := l.certificate.Fault(); why != "" {
 		return fmt.Errorf("%w; the other members refuse this one: %s", l.group.NoLeader(), why)

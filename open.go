@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/member/call"
@@ -86,6 +87,7 @@ func (db *DB) open() (err error) {
 			}
 		}
 	}()
+	used := !db.cfg.dataDir().IsNew()
 	if db.dir, err = datadir.Open(db.dataDir()); err != nil {
 		return err
 	}
@@ -98,7 +100,7 @@ func (db *DB) open() (err error) {
 		return err
 	}
 	undo = append(undo, db.trans.Close)
-	if err = db.listen(); err != nil {
+	if err = db.listen(used || db.cfg.Voters > 0); err != nil {
 		return err
 	}
 	if db.listener != nil {
@@ -111,7 +113,7 @@ func (db *DB) open() (err error) {
 	db.countInsecure(1)
 	db.run()
 	db.log.Info("store opened", "version", version(), "cluster", fmt.Sprintf("%x", db.group.Cluster()), "revision", db.state.State().Revision,
-		"format", db.group.Format(), "addr", db.cfg.Addr, "dir", db.cfg.Dir)
+		"format", db.group.Format(), "addr", db.group.Addr(), "dir", db.cfg.Dir)
 	return nil
 }
 
@@ -139,7 +141,7 @@ func (c *Config) dataDir() datadir.Config {
 	if c.Addr == "" {
 		first = []Member{{ID: c.ID, Addr: datadir.LocalAddr}}
 	}
-	return datadir.Config{FS: c.edges().FS, Dir: c.Dir, ID: c.ID, Addr: c.Addr, Token: c.ClusterToken, First: first, Join: c.Join, Wait: c.waits(),
+	return datadir.Config{FS: c.edges().FS, Dir: c.Dir, ID: c.ID, Addr: c.Addr, Token: c.ClusterToken, First: first, Join: c.Join, Wait: c.waits(), Managed: c.Voters > 0,
 		Logger: c.Logger, Founding: !c.edges().Format1, Failpoint: c.edges().Failpoint,
 		LogStore: func(dir string) (raftlog.Store, error) { return c.LogStore(dir) },
 		State:    store.Options{CacheBytes: c.CacheBytes, SmallPieces: c.edges().SmallPieces},
@@ -178,7 +180,9 @@ func (db *DB) openTransport() (err error) {
 }
 
 func (db *DB) serveCompare(ctx context.Context, _ transport.Identity, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error) {
-	return db.keeper.Serve(ctx, req), nil
+	resp := db.keeper.Serve(ctx, req)
+	db.group.Annotate(resp)
+	return resp, nil
 }
 
 func (db *DB) sendState(ctx context.Context, to transport.Identity, index uint64, w io.Writer) error {
@@ -247,13 +251,27 @@ func (db *DB) newGroup() *membership.Group {
 		AdmitAll: db.cfg.InsecurePeers || db.cfg.Secret != "", OwnDial: db.cfg.Dial != nil,
 		ElectionTimeout: db.cfg.ElectionTimeout, RequestTimeout: db.cfg.RequestTimeout, Release: db.cfg.release(), AutoUpgrade: db.cfg.AutoUpgrade, ReplaceAfter: db.cfg.ReplaceAfter,
 		Dir: db.dir, Peers: db.trans, Node: db.node, Logger: db.log, Failing: db.failing,
-		Ctx: db.ctx, Go: db.background, Fatal: db.fatal})
+		Voters: db.cfg.Voters, AvoidLeading: db.cfg.AvoidLeading, Names: db.names(), FindAddr: peerlist.IsUnknown(db.cfg.Addr),
+		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, Reopen: func() { db.session.Reopen() }})
+}
+
+// names returns nil unless the member finds the other replicas by the names in Join.
+func (db *DB) names() membership.Names {
+	switch c := &db.cfg; {
+	case c.Voters == 0 || len(c.Join) == 0:
+		return nil
+	case c.edges().Names != nil:
+		return c.edges().Names
+	case c.Dial != nil:
+		return membership.PlainNames{}
+	}
+	return membership.SystemNames(db.ctx, db.cfg.Addr)
 }
 
 // run starts all goroutines of the DB. teardown waits for them.
 func (db *DB) run() {
 	db.node.Run()
-	if db.cfg.PeerTLS != nil {
+	if db.cfg.PeerTLS != nil && db.cfg.Secret == "" { // the certificates from a secret never expire
 		db.certificate.Check(db.cfg.peerTLS().Current())
 		db.background(func() { db.certificate.Run(db.ctx) })
 	}

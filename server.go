@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/serve/netlimit"
@@ -53,14 +54,20 @@ func ServerOptions() []grpc.ServerOption { return netlimit.ServerOptions() }
 // this limit to Config.Listen and Config.Listener.
 func LimitListener(l net.Listener, limit int) net.Listener { return netlimit.New(l, limit) }
 
-func (db *DB) listen() (err error) {
+// listen opens the store's own listener, if it has one. If patient is set, the machine may get the address later.
+func (db *DB) listen(patient bool) (err error) {
 	db.listener = db.cfg.Listener
 	if db.cfg.Listen != "" {
 		db.listener, err = net.Listen("tcp", db.cfg.Listen)
-		if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		switch {
+		case patient && dial.MayComeLate(err):
+			db.log.Warn("cannot listen yet; trying again", "error", err)
+			db.listener, err = dial.ListenLate(db.cfg.Listen, err), nil
+		case errors.Is(err, syscall.EADDRNOTAVAIL):
 			err = fmt.Errorf("%w: this machine does not have that address; check that it is member %s, or set the address to listen on", err, db.cfg.ID)
 		}
 	}
+	db.late, _ = db.listener.(*dial.Late)
 	if db.listener != nil && err == nil {
 		db.listener = LimitListener(db.listener, 0)
 	}
@@ -228,6 +235,9 @@ func (b serviceBackend) Status(ctx context.Context) (*replkvv1.StatusResponse, e
 	s, facts := b.status()
 	out, cluster := s.toProto(facts), b.group.Cluster()
 	out.Ready, out.Cluster = ready, cluster[:]
+	if s.Lineage != [16]byte{} {
+		out.Lineage = s.Lineage[:]
+	}
 	return out, nil
 }
 

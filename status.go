@@ -15,10 +15,13 @@ import (
 
 // Status describes a member and what it knows about its cluster.
 type Status struct {
-	ID, Addr   string
-	Cluster    [16]byte // ID of the cluster; zero until this member has joined one
-	Role       string   // "leader", "follower", "candidate" or "stopped"
-	LeaderID   string   // "" if no leader is known
+	ID, Addr string
+	Cluster  [16]byte // ID of the cluster; zero until this member has joined one
+	// Lineage names the history of this member's data. A cluster that is founded again has the same ID, but
+	// another lineage. It is zero below format 3.
+	Lineage    [16]byte
+	Role       string // "leader", "follower", "candidate" or "stopped"
+	LeaderID   string // "" if no leader is known
 	LeaderAddr string
 	Term       uint64
 
@@ -57,7 +60,7 @@ type Status struct {
 	// MayVote is false until this member is certain that its directory is complete.
 	MayVote bool
 	// CertificateExpires is when the certificate that this member presents to its peers expires. It is
-	// zero if there is no certificate.
+	// zero if there is no certificate, and with Config.Secret.
 	CertificateExpires time.Time
 
 	// Failing lists the background work, such as snapshots, that has kept failing for 10 s or more.
@@ -119,12 +122,15 @@ func (db *DB) Status() Status {
 // status also returns the facts behind the verdict.
 func (db *DB) status() (Status, *health.Facts) {
 	st, now := db.state.State(), time.Now()
-	s := Status{ID: db.cfg.ID, Addr: db.cfg.Addr, Cluster: db.dir.Identity.Cluster(), Role: "stopped", AppliedIndex: st.Index, Term: db.node.Raft().CurrentTerm(),
+	s := Status{ID: db.cfg.ID, Addr: db.group.Addr(), Cluster: db.dir.Identity.Cluster(), Role: "stopped", AppliedIndex: st.Index, Term: db.node.Raft().CurrentTerm(),
 		Revision: st.Revision, CompactedRevision: st.Compacted, SweptRevision: db.state.Swept(), Err: db.Err(), MembershipIndex: st.ConfigIndex,
 		CommitIndex: db.node.Raft().CommitIndex(), LastLogIndex: db.node.Raft().LastIndex(), LastContact: db.node.Raft().LastContact(),
 		LastElection: Election(db.node.LastElection()), MayVote: db.group.MayVote() == nil, Disk: db.disk(), Leases: db.state.LeaseCount(), Watchers: db.watches.Watchers()}
 	// raft's commit index starts at 0, and does not include an installed snapshot.
 	s.CommitIndex = max(s.CommitIndex, s.AppliedIndex)
+	if s.Cluster != [16]byte{} {
+		s.Lineage = db.group.Lineage()
+	}
 	leads := false
 	s.QuotaBytes, s.MaxWatches = db.cfg.QuotaBytes, db.cfg.MaxWatches
 	own := db.group.Peer(db.cfg.ID).Release
@@ -133,6 +139,9 @@ func (db *DB) status() (Status, *health.Facts) {
 		s.QuotaExceeded = db.quota.Refusal() != nil
 		s.Role = role(db.node.Raft().State())
 		s.LeaderID, s.LeaderAddr, leads = db.node.Leader()
+		if leads && s.Addr != "" {
+			s.LeaderAddr = s.Addr
+		}
 		s.StateBytes, _ = db.state.Size()
 		s.LogBytes = db.dir.Log.BytesFrom(0)
 	}

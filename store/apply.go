@@ -331,6 +331,7 @@ func (a *applier) command(e *Entry) ([]*command.BatchResult, error) {
 		return nil, err
 	}
 	a.st.TimeMillis = max(a.st.TimeMillis, env.TimeMillis)
+	known := a.st.named() && a.st.CommandTerm == e.Term
 	a.st.CommandTerm = e.Term
 	if err := a.expireSessions(); err != nil {
 		return nil, err
@@ -347,6 +348,9 @@ func (a *applier) command(e *Entry) ([]*command.BatchResult, error) {
 	}
 	if a.st.oldRules {
 		return out, a.noteOldEntry(a.over.changes[staged:])
+	}
+	if a.st.named() && !known {
+		return out, a.noteTerm(e)
 	}
 	return out, nil
 }
@@ -425,7 +429,7 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 		if !inSession && op.Term == 0 {
 			return res, badEntry{fmt.Errorf("%w: %w: %v", kv.ErrCorrupt, errNeedsSession, op.Kind)}
 		}
-	case command.OpenSession, command.Admit, command.Raise, command.Spare:
+	case command.OpenSession, command.Admit, command.Raise, command.Spare, command.Name, command.Bar:
 		if inSession { // the operation could end the session that its own batch uses
 			res.Status = command.Invalid
 			return res, nil
@@ -465,6 +469,10 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 		res.Status, err = a.spare(op)
 	case command.Raise:
 		res.Status, err = a.raise(op)
+	case command.Name:
+		res.Status = a.name(op)
+	case command.Bar:
+		res.Status, err = a.bar(op)
 	default:
 		err = fmt.Errorf("%w: unknown operation %v", kv.ErrFormatTooNew, op.Kind)
 	}

@@ -177,7 +177,7 @@ func (a *applier) admit(op *command.Op) (command.OpStatus, error) {
 	if op.Incarnation != none {
 		m.Incarnation = op.Incarnation
 	}
-	m.Promote = m.Promote || op.Promote
+	m.Promote, m.Spare = m.Promote || op.Promote, m.Spare || op.AsSpare
 	return command.OK, a.setMember(id, m)
 }
 

@@ -118,7 +118,7 @@ const foundingGap = 1_000_000_000_000
 
 // Found turns the state into that of a new cluster with the given configuration and members.
 // Founding counts as the entry after the last one applied, in a new term. It ends all sessions but
-// keeps all leases. The revision rises by a trillion and all history is compacted, so that clients
+// keeps all leases. It clears the lineage. The revision rises by a trillion and all history is compacted, so that clients
 // of the old cluster receive ErrCompacted instead of wrong data.
 //
 // Members whose states were equal before still have equal states afterwards. Found is durable when
@@ -148,7 +148,7 @@ func checkFounding(st State) error {
 // found applies a founding entry.
 func (a *applier) found(e *Entry) error {
 	clear(a.members)
-	if err := errors.Join(a.dropOldRules(), a.dropSessions(), a.dropSpace(row.SpaceMember)); err != nil {
+	if err := errors.Join(a.dropOldRules(), a.dropSessions(), a.dropSpace(row.SpaceMember), a.dropLineage()); err != nil {
 		return err
 	}
 	a.st.Revision += foundingGap

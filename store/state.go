@@ -34,6 +34,7 @@ type State struct {
 
 	raised   kv.Format // 0 in format 1; see Format
 	oldRules bool      // see Format0Rules
+	lineage  [16]byte  // see Lineage
 }
 
 // A state of format 1 has a row of version 1. Releases of that format refuse version 2, and with it
@@ -43,6 +44,7 @@ const (
 	stateVersionRaised = 2
 
 	stateOldRules = 1
+	stateLineage  = 2 // the lineage follows
 )
 
 func (s *State) append(dst []byte) []byte {
@@ -59,8 +61,11 @@ func (s *State) append(dst []byte) []byte {
 	if version == stateVersionRaised {
 		dst = binary.AppendUvarint(dst, uint64(s.raised))
 	}
-	if s.oldRules {
+	switch { // a state under the old rules gets no lineage
+	case s.oldRules:
 		dst = append(dst, stateOldRules)
+	case s.lineage != [16]byte{}:
+		dst = append(append(dst, stateLineage), s.lineage[:]...)
 	}
 	return dst
 }
@@ -86,7 +91,9 @@ func decodeState(b []byte) (State, error) {
 			return State{}, errFormatTooNew(format)
 		}
 		s.raised = kv.Format(format)
-		if len(r.Rest) == 1 && r.Rest[0] != 0 {
+		if len(r.Rest) == 1+len(s.lineage) && r.Rest[0] == stateLineage && s.raised >= command.Format3 {
+			s.lineage, r.Rest = [16]byte(r.Rest[1:]), nil
+		} else if len(r.Rest) == 1 && r.Rest[0] != 0 {
 			if flags := r.Byte(); flags != stateOldRules {
 				return State{}, fmt.Errorf("%w: state row has unknown flags %#x", kv.ErrFormatTooNew, flags)
 			}

@@ -197,6 +197,9 @@ type Identity struct {
 	Since       uint64   // index of a configuration that included this directory
 	Starts      []Start  // each time From's directory was opened, oldest first; the last is the current one
 	Release     Release  // what From runs
+	// Lineage names the history that From belongs to. It is zero if that has no name, and is sent only with a Release.
+	// Members whose lineages differ refuse each other.
+	Lineage [16]byte
 }
 
 // Start describes one opening of a member's directory.

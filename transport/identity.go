@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
@@ -36,13 +37,16 @@ const maxStarts = 64
 // SetCluster changes the cluster ID and the index of the configuration that added this member. A
 // new member learns both from the response to its Join.
 func (t *Transport) SetCluster(id [16]byte, since uint64) {
-	t.setSelf(func(s *Identity) { s.Cluster, s.Since = id, since })
+	t.UpdateIdentity(func(s *Identity) { s.Cluster, s.Since = id, since })
 }
 
 // SetStarts sets Identity.Starts in the identity that this member sends.
-func (t *Transport) SetStarts(starts []Start) { t.setSelf(func(s *Identity) { s.Starts = starts }) }
+func (t *Transport) SetStarts(starts []Start) {
+	t.UpdateIdentity(func(s *Identity) { s.Starts = starts })
+}
 
-func (t *Transport) setSelf(change func(*Identity)) {
+// UpdateIdentity changes the identity that this member sends. change must not block, and must leave From as it is.
+func (t *Transport) UpdateIdentity(change func(*Identity)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := *t.self.Load()
@@ -75,7 +79,7 @@ func newSelf(id Identity) *self {
 		hex.EncodeToString(id.Incarnation[:]),
 		strconv.FormatUint(id.Since, 10),
 		strings.Join(starts, ","),
-	}, ";"), id.Release.encode()}
+	}, ";"), id.Release.encode(id.Lineage)}
 }
 
 // ValidAddr reports whether an address can be part of the identity that is sent to peers. gRPC
@@ -186,13 +190,16 @@ func (t *Transport) judgeAnswer(to string, header metadata.MD) error {
 }
 
 func (t *Transport) checkIdentity(id Identity) error {
-	switch cluster := t.self.Load().Cluster; {
+	own := t.self.Load()
+	switch cluster := own.Cluster; {
 	case id.Cluster != cluster && cluster == [16]byte{}:
 		return refuse(fmt.Errorf("%w: %s has not joined yet", kv.ErrNoLeader, t.cfg.ID))
 	case id.Cluster != cluster && id.Cluster == [16]byte{}:
 		return refuse(fmt.Errorf("%w: %s has not joined yet", kv.ErrNoLeader, id.From))
 	case id.Cluster != cluster:
 		return refuse(fmt.Errorf("%w: %s belongs to cluster %x, but %s belongs to cluster %x", kv.ErrWrongCluster, id.From, id.Cluster, t.cfg.ID, cluster))
+	case id.Lineage != own.Lineage && id.Lineage != [16]byte{} && own.Lineage != [16]byte{}:
+		return refuse(fmt.Errorf("%w: %s: %s has %x, but %s has %x", kv.ErrWrongCluster, dial.LineagesDiffer, id.From, id.Lineage, t.cfg.ID, own.Lineage))
 	case id.Group != t.cfg.Group:
 		return refuse(fmt.Errorf("%w: %s belongs to raft group %d, but %s belongs to group %d", kv.ErrWrongCluster, id.From, id.Group, t.cfg.ID, t.cfg.Group))
 	case id.To != t.cfg.ID:
@@ -257,7 +264,7 @@ func (t *Transport) parseIdentity(md metadata.MD) (id Identity, present bool, er
 		t.parsed.put(value[0], id)
 	}
 	id.To = to[0]
-	if id.Release, err = parseRelease(md); err != nil {
+	if id.Release, id.Lineage, err = parseRelease(md); err != nil {
 		return Identity{}, true, err
 	}
 	return id, true, nil

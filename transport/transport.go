@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"sync"
@@ -70,8 +71,13 @@ func (t *Transport) Consumer() <-chan raft.RPC { return t.rpcs }
 // LocalAddr returns Config.Addr.
 func (t *Transport) LocalAddr() raft.ServerAddress { return raft.ServerAddress(t.cfg.Addr) }
 
-// EncodePeer returns addr, as Jille's transport does.
-func (t *Transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte { return []byte(addr) }
+// EncodePeer returns addr, as Jille's transport does. In place of Config.Addr, it returns the address from UpdateIdentity.
+func (t *Transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte {
+	if addr == t.LocalAddr() {
+		return []byte(cmp.Or(t.self.Load().Addr, t.cfg.Addr))
+	}
+	return []byte(addr)
+}
 
 // DecodePeer is the inverse of EncodePeer.
 func (t *Transport) DecodePeer(b []byte) raft.ServerAddress { return raft.ServerAddress(b) }

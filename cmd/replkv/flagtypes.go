@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"math"
 	"strings"
 	"time"
 
@@ -21,6 +22,24 @@ func sizeVar(flags *pflag.FlagSet, p *int64, name string, value int64, usage str
 	*p = value
 	flags.Var((*input.SizeFlag)(p), name, usage)
 }
+
+// intSizeVar is like sizeVar, for an int.
+func intSizeVar(flags *pflag.FlagSet, p *int, name string, value int, usage string) {
+	*p = value
+	flags.Var((*intSize)(p), name, usage)
+}
+
+type intSize int
+
+func (f *intSize) Set(text string) error {
+	var size input.SizeFlag
+	err := size.Set(text)
+	*f = intSize(min(int64(size), math.MaxInt32))
+	return err
+}
+
+func (f *intSize) String() string { return new(input.SizeFlag(*f)).String() }
+func (f *intSize) Type() string   { return new(input.SizeFlag).Type() }
 
 // listFlag is a list whose entries contain no spaces. The flag may be repeated.
 type listFlag struct {

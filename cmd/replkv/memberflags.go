@@ -16,7 +16,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/tlsfiles"
 )
 
@@ -27,6 +31,7 @@ type member struct {
 	peers, join, operators       []string
 	cert, key, ca, clientCA, crl string
 	secret                       func() (sharedSecret, error)
+	voters                       int
 	insecure                     bool
 	https                        bool // an address asks for TLS
 
@@ -40,7 +45,7 @@ func isMember(cmd *cobra.Command) *member {
 	flags := cmd.Flags()
 	m := &member{addr: defaultAddr, flags: flags, secret: secretFlag(flags)}
 	flags.String("config", "", "`file` with flags of serve, one \"name = value\" per line; the command line and the environment override it")
-	flags.StringVar(&m.id, "id", "", "`name` of the member in its cluster: 1 to 63 of a-z, 0-9, dot and hyphen (default 1)")
+	flags.StringVar(&m.id, "id", "", "`name` of the member in its cluster: 1 to 63 of a-z, 0-9, dot and hyphen (default 1; with --voters, the host name)")
 	flags.Var(addrFlag{&m.addr, &m.https}, "addr", "`host:port` at which members and clients reach this member")
 	flags.StringVar(&m.dir, "dir", "", "data `directory` (default replkv-data/ID)")
 	flags.StringVar(&m.token, "cluster-token", "", "`text` that distinguishes clusters with the same members, such as staging and production")
@@ -57,7 +62,10 @@ func (m *member) hasPeers(cmd *cobra.Command) {
 }
 
 // config checks the flags and returns the corresponding Config.
-func (m *member) config() (replkv.Config, error) {
+func (m *member) config() (replkv.Config, error) { return m.configFrom(replkv.Config{}) }
+
+// configFrom is like config, and takes all other settings from cfg.
+func (m *member) configFrom(cfg replkv.Config) (replkv.Config, error) {
 	m.id = strings.ToLower(strings.TrimSpace(m.id))
 	if len(m.peers) > 0 && len(m.join) > 0 {
 		return replkv.Config{}, badUsage("give either --peers or --join, not both")
@@ -66,11 +74,17 @@ func (m *member) config() (replkv.Config, error) {
 	if err != nil {
 		return replkv.Config{}, err
 	}
+	if m.voters != 0 && len(m.join) > 0 {
+		if err := m.beReplica(); err != nil {
+			return replkv.Config{}, err
+		}
+	}
 	if m.id == "" && len(m.join) > 0 {
 		return replkv.Config{}, badUsage("--join needs --id: a name that no other member has")
 	}
 	id := cmp.Or(m.id, "1")
-	cfg := replkv.Config{ID: id, Addr: m.addr, Dir: cmp.Or(m.dir, filepath.Join("replkv-data", id)), ClusterToken: m.token, Peers: complete, Join: m.join, Logger: m.log}
+	cfg.ID, cfg.Addr, cfg.Dir, cfg.ClusterToken = id, m.addr, cmp.Or(m.dir, filepath.Join("replkv-data", id)), m.token
+	cfg.Peers, cfg.Join, cfg.Voters, cfg.Logger = complete, m.join, m.voters, m.log
 	if len(m.join) == 0 && complete == "" {
 		cfg.InitialCluster = append([]replkv.Member{{ID: id, Addr: m.addr}}, others...)
 	}
@@ -96,6 +110,8 @@ func (m *member) secure(cfg *replkv.Config) (err error) {
 	case s.text != "":
 		cfg.Secret = s.text
 		return nil
+	case given && m.voters != 0:
+		return badUsage("--voters needs %s, or --insecure: with certificates, only an operator may add members", giveSecret)
 	case slices.Contains(m.operators, ""):
 		return badUsage("--operators contains an empty name")
 	case given && (m.ca == "" || m.cert == "" || m.key == "" || m.insecure):
@@ -108,9 +124,9 @@ func (m *member) secure(cfg *replkv.Config) (err error) {
 		return m.checkClientCA()
 	case m.https:
 		return badUsage("the scheme of an address asks for TLS: give %s, or --ca, --cert and --key", giveSecret)
-	case !m.insecure && !loopback(hostOf(cfg.Addr)), !m.insecure && m.listen != "" && !loopback(hostOf(m.listen)):
+	case !m.insecure && !loopback(hostOf(cfg.Addr)), !m.insecure && !loopback(hostOf(m.listenAddr(true))):
 		return badUsage("%s can be reached from other hosts: give %s, or --ca, --cert and --key, or --insecure to give everyone who can reach it full access",
-			cmp.Or(m.listen, cfg.Addr), giveSecret)
+			m.listenAddr(true), giveSecret)
 	}
 	cfg.InsecurePeers = true
 	return nil
@@ -140,13 +156,24 @@ func (m *member) checkClientCA() error {
 	return badUsage("--client-ca %s contains no authority that is independent of --ca, so its clients would have full access: use a separate authority", line(m.clientCA))
 }
 
-// bind opens the member's port before the member starts serving. Port 0 means any free port.
+func (m *member) listenAddr(insecure bool) string {
+	return cmp.Or(m.listen, peerlist.ListenAddr(m.addr, insecure))
+}
+
+// bind opens the member's port before the member starts serving. Port 0 means any free port. Like the library, it waits for
+// the address of a member that has run before, or has --voters.
 func (m *member) bind(cfg *replkv.Config) (net.Listener, error) {
-	l, err := net.Listen("tcp", cmp.Or(m.listen, m.addr))
-	if err != nil {
+	addr := m.listenAddr(cfg.InsecurePeers)
+	host, port, _ := net.SplitHostPort(m.addr)
+	l, err := net.Listen("tcp", addr)
+	switch {
+	case dial.MayComeLate(err) && port != "0" && (m.voters > 0 || datadir.OwnerID(disk.Default, cfg.Dir) != ""):
+		m.log.Warn("cannot listen yet; trying again", "error", err)
+		return dial.ListenLate(addr, err), nil
+	case err != nil:
 		return nil, err
 	}
-	if host, port, _ := net.SplitHostPort(m.addr); port == "0" {
+	if port == "0" {
 		cfg.Addr = net.JoinHostPort(host, strconv.Itoa(l.Addr().(*net.TCPAddr).Port))
 		if len(cfg.InitialCluster) > 0 {
 			cfg.InitialCluster[0].Addr = cfg.Addr

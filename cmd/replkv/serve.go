@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +29,8 @@ import (
 )
 
 // stopTime limits how long a member that is shutting down waits for writes and for clients.
-const stopTime = 5 * time.Second
+// With --voters, it waits for a successor too. Kubernetes kills it after 30 s by default.
+const stopTime, leaveTime = 5 * time.Second, 25 * time.Second
 
 func (a *app) serveCommand() *cobra.Command {
 	var o serveOptions
@@ -38,16 +40,17 @@ func (a *app) serveCommand() *cobra.Command {
 		Short: "Run a member until it is interrupted",
 		Long: `Run a member until it is interrupted. Other members and clients use the same port.
 
-Without --peers and --join, it is a store with one member. Others can join it with --join. With
-certificates, an operator must first add each of them: replkv member add.
+Without --peers and --join, it is a store with one member.
 
-If --peers lists all members, the same flags work on every machine and can stay. The member finds
-itself in the list by --id, by its host name or by its addresses. With an empty directory, it joins
-the others if one of them has data. Otherwise it waits until all have started, and founds a cluster.
+With --voters, the cluster manages its own members. Give every replica the same flags: --join with a
+name that stands for all replicas, or --peers with a list of them. A member finds its ID and its
+address by itself. Replicas found a cluster once all answer that they are empty. Further ones become
+spares, which take over from voters that stop or fall silent. A member that has lost its disk joins
+again by itself.
 
---join, and --peers without this member, only matter while the directory is empty. Once others have
-joined the first member, start it with --join as well. If it loses its disk, it then contacts the
-others instead of starting an empty store.
+Without --voters, an operator manages the members with "replkv member". --join then names members of
+a running cluster, and only matters while the directory is empty. With certificates, an operator must
+first add each new member.
 
 With a secret, every holder of it is a member and an operator, and the port serves no other caller.
 
@@ -57,24 +60,19 @@ those with a certificate from --client-ca, can read and write keys, but cannot a
 
 The flags can also be in a file for --config, which restore and recover read as well:
 
-  # member a
-  id = a
-  addr = 10.0.0.1:7000
-  join = 10.0.0.2:7000,10.0.0.3:7000
-  ca = /etc/replkv/ca.crt
-  cert = /etc/replkv/a.crt
-  key = /etc/replkv/a.key`,
+  join = app.internal:7000
+  voters = 3
+  secret-file = /etc/replkv/cluster.secret`,
 		Example: `  replkv serve
 
-  # two more members join the first:
-  replkv serve --id 2 --addr 127.0.0.1:50052 --join 127.0.0.1:50051
-  replkv serve --id 3 --addr 127.0.0.1:50053 --join 127.0.0.1:50051
+  # replicas behind one name, the same on each:
+  replkv serve --join app.internal:7000 --voters 3 --secret-file cluster.secret
 
-  # three machines with a secret, the same on each:
-  replkv serve --peers a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000 --secret-file cluster.secret
+  # three machines, the same on each:
+  replkv serve --peers a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000 --voters 3 --secret-file cluster.secret
 
   # three machines with certificates, here the one called a:
-  replkv serve --id a --addr 10.0.0.1:7000 --peers b=10.0.0.2:7000,c=10.0.0.3:7000 \
+  replkv serve --peers a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000 \
     --ca ca.crt --cert a.crt --key a.key
 
   replkv serve --config /etc/replkv/member.conf`,
@@ -83,22 +81,16 @@ The flags can also be in a file for --config, which restore and recover read as 
 	m.hasPeers(cmd)
 	flags := cmd.Flags()
 	flags.Var(addrFlag{&m.listen, &m.https}, "listen", "`host:port` to listen on, such as :7000 (default that of --addr)")
-	flags.Var(&listFlag{entries: &m.join, clean: input.Addr, tls: &m.https}, "join", "`addresses` of members of a running cluster to join, separated by commas")
+	flags.Var(&listFlag{entries: &m.join, clean: input.Addr, tls: &m.https}, "join", "`addresses` of members to join, separated by commas; with --voters, a name that stands for all replicas")
 	flags.StringVar(&m.clientCA, "client-ca", "", "`file` of another authority, for clients that must not administer the cluster")
 	flags.StringSliceVar(&m.operators, "operators", nil, "only certificates from --ca with one of these common or DNS `names` may administer the cluster")
 	flags.StringVar(&m.crl, "crl", "", "`file` with revocation lists for members and clients; reloaded when it changes")
-	durationVar(flags, &o.replaceAfter, "replace-after", 0, "replace a voter that has been silent for this long with a spare (member add --spare); 0: never")
-	durationVar(flags, &o.scrub, "scrub-interval", 24*time.Hour, "how often to search the files for damage; negative: never")
 	flags.BoolVar(&o.longLeases, "long-leases", false, "let clients use leases of more than 30 days")
-	flags.BoolVar(&o.autoUpgrade, "auto-upgrade", false, "raise the format once all members know a newer one; there is then no way back")
 	flags.Var(addrFlag{addr: &o.metrics}, "metrics", "`host:port` to serve /metrics on for Prometheus, and /livez and /readyz for probes")
 	flags.Var(addrFlag{addr: &o.page}, "status-page", "`host:port` for a web page that shows the state of the cluster, such as 127.0.0.1:8080")
 	flags.BoolVar(&o.keys, "status-keys", false, "show all keys and values on the status page, to everyone who can open it")
-	sizeVar(flags, &o.cache, "cache", 0, "`size` of the memory for caches, such as 2GiB; 0: an eighth of the machine's, from 128MiB to 4GiB")
-	sizeVar(flags, &o.trailingLog, "trailing-log", 0, "`size` of the log that is kept for members that are behind; 0: 16MiB")
-	sizeVar(flags, &o.quota, "quota", 0, "refuse writes when the state has reached this `size` on disk, such as 8GiB; 0: no limit")
-	durationVar(flags, &o.history, "history", 10*time.Minute, "how long old values can be read, and watches resumed; the same on all members")
-	durationVar(flags, &o.election, "election-timeout", time.Second, "how long followers wait for the leader; at least 1.5 times any pause of a process or the network")
+	flags.IntVar(&m.voters, "voters", 0, "let the cluster manage its own members, and keep this `number` of voters; 0: an operator manages them")
+	addTuning(flags, &o.tuning)
 	o.archive.addFlags(cmd)
 	flags.StringVar(&level, "log-level", "info", "`level` of the log on stderr: debug, info, warn or error")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -114,12 +106,10 @@ The flags can also be in a file for --config, which restore and recover read as 
 
 // serveOptions contains the flags that are specific to serve.
 type serveOptions struct {
-	metrics, page                 string // addresses; "" if disabled
-	keys, longLeases, autoUpgrade bool
-	quota, cache, trailingLog     int64
+	metrics, page    string // addresses; "" if disabled
+	keys, longLeases bool
 
-	history, election, replaceAfter, scrub time.Duration
-
+	tuning  replkv.Config // see addTuning
 	archive archiving
 }
 
@@ -130,7 +120,7 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 		return badUsage("--status-page: other hosts may reach %s, and the page has no login: use an address such as 127.0.0.1:8080", o.page)
 	}
 	signal.Ignore(syscall.SIGHUP) // operators send it to reload certificates, which happens by itself
-	cfg, err := m.config()
+	cfg, err := m.configFrom(o.tuning)
 	if err != nil {
 		return err
 	}
@@ -142,9 +132,6 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 		return err
 	}
 	defer l.Close()
-	cfg.CacheBytes, cfg.TrailingLogBytes = o.cache, o.trailingLog
-	cfg.QuotaBytes, cfg.HistoryAge, cfg.ElectionTimeout, cfg.AutoUpgrade = o.quota, o.history, o.election, o.autoUpgrade
-	cfg.ReplaceAfter, cfg.ScrubInterval = o.replaceAfter, o.scrub
 	var events statuspage.Recorder
 	cfg.Events = events.Listen(cfg.Events)
 	opts := replkv.ServerOptions()
@@ -197,7 +184,7 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	}
 	notifySystemd(m.log, "STOPPING=1")
 	status.Shutdown()
-	if err = stop(db, srv); errors.Is(err, context.DeadlineExceeded) {
+	if err = stop(db, srv, cfg.Voters > 0); errors.Is(err, context.DeadlineExceeded) {
 		m.log.Warn("stopped before all calls had finished")
 		return nil
 	}
@@ -227,12 +214,16 @@ func (a *app) announce(db *replkv.DB, cfg replkv.Config) {
 		return // the store has stopped
 	}
 	notifySystemd(cfg.Logger, "READY=1")
-	fmt.Fprintf(a.out, "member %s is ready at %s, data in %s\n", cfg.ID, cell(cfg.Addr), line(cfg.Dir))
+	fmt.Fprintf(a.out, "member %s is ready at %s, data in %s\n", cfg.ID, cell(cmp.Or(db.Status().Addr, "an address that it does not know yet")), line(cfg.Dir))
 }
 
 // stop closes the store first, because this ends the streams that GracefulStop waits for.
-func stop(db *replkv.DB, srv *grpc.Server) error {
-	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
+func stop(db *replkv.DB, srv *grpc.Server, leaves bool) error {
+	patience := stopTime
+	if leaves {
+		patience = leaveTime
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	err := db.Shutdown(ctx)
 	t := time.AfterFunc(stopTime, srv.Stop)

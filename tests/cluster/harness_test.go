@@ -23,6 +23,7 @@ type Cluster struct {
 	in     *cluster.Cluster
 	wrap   func(i int, fs disk.FS) disk.FS // wraps a member's disk, to inject faults
 	config func(i int, cfg *replkv.Config)
+	edges  func(i int, e *hook.Edges)
 
 	electionTimeout time.Duration
 }
@@ -64,6 +65,9 @@ func assemble(t testing.TB, n int, opts ...Option) *Cluster {
 	c.in.Edges = func(i int, e *hook.Edges) {
 		if c.wrap != nil {
 			e.FS = c.wrap(i, e.FS)
+		}
+		if c.edges != nil {
+			c.edges(i, e)
 		}
 	}
 	c.Cluster = cluster.Manage(t, c.in).(*replkvtest.Cluster)

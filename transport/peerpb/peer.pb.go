@@ -36,6 +36,7 @@ const (
 	ChangeKind_CHANGE_TRANSFER     ChangeKind = 5 // transfers leadership to id, or to any voter if id is ""
 	ChangeKind_CHANGE_MEMBERS      ChangeKind = 6 // changes nothing; only returns the members
 	ChangeKind_CHANGE_UPGRADE      ChangeKind = 7 // raises the format
+	ChangeKind_CHANGE_LEAVE        ChangeKind = 8 // id is stopping; returns once it is no voter, or no spare can take its vote
 )
 
 // Enum value maps for ChangeKind.
@@ -49,6 +50,7 @@ var (
 		5: "CHANGE_TRANSFER",
 		6: "CHANGE_MEMBERS",
 		7: "CHANGE_UPGRADE",
+		8: "CHANGE_LEAVE",
 	}
 	ChangeKind_value = map[string]int32{
 		"CHANGE_UNKNOWN":      0,
@@ -59,6 +61,7 @@ var (
 		"CHANGE_TRANSFER":     5,
 		"CHANGE_MEMBERS":      6,
 		"CHANGE_UPGRADE":      7,
+		"CHANGE_LEAVE":        8,
 	}
 )
 
@@ -553,9 +556,10 @@ type HelloResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LeaderId      string                 `protobuf:"bytes,1,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"` // "" if none is known
 	LeaderAddr    string                 `protobuf:"bytes,2,opt,name=leader_addr,json=leaderAddr,proto3" json:"leader_addr,omitempty"`
-	Running       bool                   `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`   // this member has, or once had, more than the first entry of its cluster's log
-	Members       []*Member              `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`    // the members and addresses that this member knows
-	Founding      bool                   `protobuf:"varint,5,opt,name=founding,proto3" json:"founding,omitempty"` // this member has founded an empty cluster that has yet to raise its format
+	Running       bool                   `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`    // this member has, or once had, more than the first entry of its cluster's log
+	Members       []*Member              `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`     // the members and addresses that this member knows
+	Founding      bool                   `protobuf:"varint,5,opt,name=founding,proto3" json:"founding,omitempty"`  // this member has founded an empty cluster that has yet to raise its format
+	Readiness     *Readiness             `protobuf:"bytes,6,opt,name=readiness,proto3" json:"readiness,omitempty"` // only from an empty member that would found a cluster with the replicas of a name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -625,6 +629,75 @@ func (x *HelloResponse) GetFounding() bool {
 	return false
 }
 
+func (x *HelloResponse) GetReadiness() *Readiness {
+	if x != nil {
+		return x.Readiness
+	}
+	return nil
+}
+
+// Readiness is what an empty member says about founding a cluster. The lineage
+// in its identity is the founding that it has promised itself to.
+type Readiness struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Voters        uint32                 `protobuf:"varint,1,opt,name=voters,proto3" json:"voters,omitempty"`
+	Token         []byte                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // hash of the cluster token
+	Sees          []byte                 `protobuf:"bytes,3,opt,name=sees,proto3" json:"sees,omitempty"`   // the lineage of the founding that it would take part in; empty if there is none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Readiness) Reset() {
+	*x = Readiness{}
+	mi := &file_transport_peerpb_peer_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Readiness) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Readiness) ProtoMessage() {}
+
+func (x *Readiness) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_peerpb_peer_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Readiness.ProtoReflect.Descriptor instead.
+func (*Readiness) Descriptor() ([]byte, []int) {
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Readiness) GetVoters() uint32 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
+}
+
+func (x *Readiness) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *Readiness) GetSees() []byte {
+	if x != nil {
+		return x.Sees
+	}
+	return nil
+}
+
 type Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -636,7 +709,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[8]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +721,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[8]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +734,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Member) GetId() string {
@@ -690,17 +763,19 @@ type JoinRequest struct {
 	Token []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"` // hash of the cluster token
 	// The fields below describe the caller. Members that are not the leader forward
 	// the request.
-	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	Addr          string `protobuf:"bytes,3,opt,name=addr,proto3" json:"addr,omitempty"`
-	Incarnation   []byte `protobuf:"bytes,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Format        uint32 `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"` // the newest format that it knows; 0 means format 1
+	Id            string  `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Addr          string  `protobuf:"bytes,3,opt,name=addr,proto3" json:"addr,omitempty"`
+	Incarnation   []byte  `protobuf:"bytes,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Format        uint32  `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"`   // the newest format that it knows; 0 means format 1
+	Managed       bool    `protobuf:"varint,6,opt,name=managed,proto3" json:"managed,omitempty"` // it has Config.Voters, so it may take its ID from a silent holder
+	Return        *Return `protobuf:"bytes,7,opt,name=return,proto3" json:"return,omitempty"`    // set if its directory has been a member before
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[9]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -712,7 +787,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[9]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -725,7 +800,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *JoinRequest) GetToken() []byte {
@@ -763,6 +838,81 @@ func (x *JoinRequest) GetFormat() uint32 {
 	return 0
 }
 
+func (x *JoinRequest) GetManaged() bool {
+	if x != nil {
+		return x.Managed
+	}
+	return false
+}
+
+func (x *JoinRequest) GetReturn() *Return {
+	if x != nil {
+		return x.Return
+	}
+	return nil
+}
+
+// Return describes a directory that the cluster refuses, because it is outdated or was removed.
+type Return struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lineage       []byte                 `protobuf:"bytes,1,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Since         uint64                 `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`      // index of a configuration that included it
+	Landmark      []byte                 `protobuf:"bytes,3,opt,name=landmark,proto3" json:"landmark,omitempty"` // see store.Store.Landmark; empty if it has nothing to lose
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Return) Reset() {
+	*x = Return{}
+	mi := &file_transport_peerpb_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Return) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Return) ProtoMessage() {}
+
+func (x *Return) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_peerpb_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Return.ProtoReflect.Descriptor instead.
+func (*Return) Descriptor() ([]byte, []int) {
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Return) GetLineage() []byte {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
+func (x *Return) GetSince() uint64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *Return) GetLandmark() []byte {
+	if x != nil {
+		return x.Landmark
+	}
+	return nil
+}
+
 type JoinResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       []byte                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"` // the cluster ID
@@ -774,7 +924,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[10]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -786,7 +936,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[10]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -799,7 +949,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *JoinResponse) GetCluster() []byte {
@@ -842,7 +992,7 @@ type ChangeRequest struct {
 
 func (x *ChangeRequest) Reset() {
 	*x = ChangeRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[11]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -854,7 +1004,7 @@ func (x *ChangeRequest) String() string {
 func (*ChangeRequest) ProtoMessage() {}
 
 func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[11]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -867,7 +1017,7 @@ func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ChangeRequest) GetKind() ChangeKind {
@@ -943,7 +1093,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[12]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -955,7 +1105,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[12]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -968,7 +1118,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChangeResponse) GetIndex() uint64 {
@@ -995,7 +1145,7 @@ type LeasesRequest struct {
 
 func (x *LeasesRequest) Reset() {
 	*x = LeasesRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[13]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1007,7 +1157,7 @@ func (x *LeasesRequest) String() string {
 func (*LeasesRequest) ProtoMessage() {}
 
 func (x *LeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[13]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1020,7 +1170,7 @@ func (x *LeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasesRequest.ProtoReflect.Descriptor instead.
 func (*LeasesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LeasesRequest) GetIds() []int64 {
@@ -1046,7 +1196,7 @@ type LeasesResponse struct {
 
 func (x *LeasesResponse) Reset() {
 	*x = LeasesResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[14]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1058,7 +1208,7 @@ func (x *LeasesResponse) String() string {
 func (*LeasesResponse) ProtoMessage() {}
 
 func (x *LeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[14]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1071,7 +1221,7 @@ func (x *LeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasesResponse.ProtoReflect.Descriptor instead.
 func (*LeasesResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LeasesResponse) GetLeases() []*LeaseState {
@@ -1092,7 +1242,7 @@ type LeaseState struct {
 
 func (x *LeaseState) Reset() {
 	*x = LeaseState{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[15]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1254,7 @@ func (x *LeaseState) String() string {
 func (*LeaseState) ProtoMessage() {}
 
 func (x *LeaseState) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[15]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1267,7 @@ func (x *LeaseState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseState.ProtoReflect.Descriptor instead.
 func (*LeaseState) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LeaseState) GetTtlMs() int64 {
@@ -1155,7 +1305,7 @@ type CompareRequest struct {
 
 func (x *CompareRequest) Reset() {
 	*x = CompareRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1167,7 +1317,7 @@ func (x *CompareRequest) String() string {
 func (*CompareRequest) ProtoMessage() {}
 
 func (x *CompareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1180,7 +1330,7 @@ func (x *CompareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareRequest.ProtoReflect.Descriptor instead.
 func (*CompareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{16}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CompareRequest) GetSubject() Subject {
@@ -1241,13 +1391,15 @@ type CompareResponse struct {
 	// its items, if there are several.
 	Next          []byte `protobuf:"bytes,10,opt,name=next,proto3" json:"next,omitempty"`
 	Last          bool   `protobuf:"varint,11,opt,name=last,proto3" json:"last,omitempty"`
+	Stopping      bool   `protobuf:"varint,12,opt,name=stopping,proto3" json:"stopping,omitempty"`                                // the receiver is shutting down
+	AvoidsLeading bool   `protobuf:"varint,13,opt,name=avoids_leading,json=avoidsLeading,proto3" json:"avoids_leading,omitempty"` // the receiver has Config.AvoidLeading
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CompareResponse) Reset() {
 	*x = CompareResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1259,7 +1411,7 @@ func (x *CompareResponse) String() string {
 func (*CompareResponse) ProtoMessage() {}
 
 func (x *CompareResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1272,7 +1424,7 @@ func (x *CompareResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareResponse.ProtoReflect.Descriptor instead.
 func (*CompareResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{17}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CompareResponse) GetHash() []byte {
@@ -1352,6 +1504,20 @@ func (x *CompareResponse) GetLast() bool {
 	return false
 }
 
+func (x *CompareResponse) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
+func (x *CompareResponse) GetAvoidsLeading() bool {
+	if x != nil {
+		return x.AvoidsLeading
+	}
+	return false
+}
+
 type FetchStateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // the state must have applied at least this index
@@ -1361,7 +1527,7 @@ type FetchStateRequest struct {
 
 func (x *FetchStateRequest) Reset() {
 	*x = FetchStateRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1539,7 @@ func (x *FetchStateRequest) String() string {
 func (*FetchStateRequest) ProtoMessage() {}
 
 func (x *FetchStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1552,7 @@ func (x *FetchStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchStateRequest.ProtoReflect.Descriptor instead.
 func (*FetchStateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{18}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FetchStateRequest) GetIndex() uint64 {
@@ -1405,7 +1571,7 @@ type FetchStateResponse struct {
 
 func (x *FetchStateResponse) Reset() {
 	*x = FetchStateResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1417,7 +1583,7 @@ func (x *FetchStateResponse) String() string {
 func (*FetchStateResponse) ProtoMessage() {}
 
 func (x *FetchStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1430,7 +1596,7 @@ func (x *FetchStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchStateResponse.ProtoReflect.Descriptor instead.
 func (*FetchStateResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{19}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FetchStateResponse) GetData() []byte {
@@ -1472,24 +1638,35 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
 	"over_quota\x18\x03 \x01(\bR\toverQuota\"\x0e\n" +
-	"\fHelloRequest\"\xb5\x01\n" +
+	"\fHelloRequest\"\xee\x01\n" +
 	"\rHelloResponse\x12\x1b\n" +
 	"\tleader_id\x18\x01 \x01(\tR\bleaderId\x12\x1f\n" +
 	"\vleader_addr\x18\x02 \x01(\tR\n" +
 	"leaderAddr\x12\x18\n" +
 	"\arunning\x18\x03 \x01(\bR\arunning\x120\n" +
 	"\amembers\x18\x04 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\x12\x1a\n" +
-	"\bfounding\x18\x05 \x01(\bR\bfounding\"H\n" +
+	"\bfounding\x18\x05 \x01(\bR\bfounding\x127\n" +
+	"\treadiness\x18\x06 \x01(\v2\x19.replkv.peer.v1.ReadinessR\treadiness\"M\n" +
+	"\tReadiness\x12\x16\n" +
+	"\x06voters\x18\x01 \x01(\rR\x06voters\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\fR\x05token\x12\x12\n" +
+	"\x04sees\x18\x03 \x01(\fR\x04sees\"H\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x1a\n" +
-	"\bnonvoter\x18\x03 \x01(\bR\bnonvoter\"\x81\x01\n" +
+	"\bnonvoter\x18\x03 \x01(\bR\bnonvoter\"\xcb\x01\n" +
 	"\vJoinRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\fR\x05token\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
 	"\x04addr\x18\x03 \x01(\tR\x04addr\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\fR\vincarnation\x12\x16\n" +
-	"\x06format\x18\x05 \x01(\rR\x06format\"p\n" +
+	"\x06format\x18\x05 \x01(\rR\x06format\x12\x18\n" +
+	"\amanaged\x18\x06 \x01(\bR\amanaged\x12.\n" +
+	"\x06return\x18\a \x01(\v2\x16.replkv.peer.v1.ReturnR\x06return\"T\n" +
+	"\x06Return\x12\x18\n" +
+	"\alineage\x18\x01 \x01(\fR\alineage\x12\x14\n" +
+	"\x05since\x18\x02 \x01(\x04R\x05since\x12\x1a\n" +
+	"\blandmark\x18\x03 \x01(\fR\blandmark\"p\n" +
 	"\fJoinResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x120\n" +
@@ -1524,7 +1701,7 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x12\n" +
 	"\x04from\x18\x04 \x01(\fR\x04from\x12\x14\n" +
 	"\x05judge\x18\x05 \x01(\bR\x05judge\x12\x0e\n" +
-	"\x02to\x18\x06 \x01(\fR\x02to\"\x91\x02\n" +
+	"\x02to\x18\x06 \x01(\fR\x02to\"\xd4\x02\n" +
 	"\x0fCompareResponse\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x18\n" +
@@ -1537,11 +1714,13 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\adispute\x18\t \x01(\tR\adispute\x12\x12\n" +
 	"\x04next\x18\n" +
 	" \x01(\fR\x04next\x12\x12\n" +
-	"\x04last\x18\v \x01(\bR\x04last\")\n" +
+	"\x04last\x18\v \x01(\bR\x04last\x12\x1a\n" +
+	"\bstopping\x18\f \x01(\bR\bstopping\x12%\n" +
+	"\x0eavoids_leading\x18\r \x01(\bR\ravoidsLeading\")\n" +
 	"\x11FetchStateRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"(\n" +
 	"\x12FetchStateResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data*\xb3\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data*\xc5\x01\n" +
 	"\n" +
 	"ChangeKind\x12\x12\n" +
 	"\x0eCHANGE_UNKNOWN\x10\x00\x12\x17\n" +
@@ -1551,7 +1730,8 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\rCHANGE_REMOVE\x10\x04\x12\x13\n" +
 	"\x0fCHANGE_TRANSFER\x10\x05\x12\x12\n" +
 	"\x0eCHANGE_MEMBERS\x10\x06\x12\x12\n" +
-	"\x0eCHANGE_UPGRADE\x10\a*h\n" +
+	"\x0eCHANGE_UPGRADE\x10\a\x12\x10\n" +
+	"\fCHANGE_LEAVE\x10\b*h\n" +
 	"\aSubject\x12\x10\n" +
 	"\fSUBJECT_NONE\x10\x00\x12\x11\n" +
 	"\rSUBJECT_CHAIN\x10\x01\x12\x11\n" +
@@ -1583,7 +1763,7 @@ func file_transport_peerpb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_transport_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_transport_peerpb_peer_proto_goTypes = []any{
 	(ChangeKind)(0),            // 0: replkv.peer.v1.ChangeKind
 	(Subject)(0),               // 1: replkv.peer.v1.Subject
@@ -1595,50 +1775,54 @@ var file_transport_peerpb_peer_proto_goTypes = []any{
 	(*ForwardResponse)(nil),    // 7: replkv.peer.v1.ForwardResponse
 	(*HelloRequest)(nil),       // 8: replkv.peer.v1.HelloRequest
 	(*HelloResponse)(nil),      // 9: replkv.peer.v1.HelloResponse
-	(*Member)(nil),             // 10: replkv.peer.v1.Member
-	(*JoinRequest)(nil),        // 11: replkv.peer.v1.JoinRequest
-	(*JoinResponse)(nil),       // 12: replkv.peer.v1.JoinResponse
-	(*ChangeRequest)(nil),      // 13: replkv.peer.v1.ChangeRequest
-	(*ChangeResponse)(nil),     // 14: replkv.peer.v1.ChangeResponse
-	(*LeasesRequest)(nil),      // 15: replkv.peer.v1.LeasesRequest
-	(*LeasesResponse)(nil),     // 16: replkv.peer.v1.LeasesResponse
-	(*LeaseState)(nil),         // 17: replkv.peer.v1.LeaseState
-	(*CompareRequest)(nil),     // 18: replkv.peer.v1.CompareRequest
-	(*CompareResponse)(nil),    // 19: replkv.peer.v1.CompareResponse
-	(*FetchStateRequest)(nil),  // 20: replkv.peer.v1.FetchStateRequest
-	(*FetchStateResponse)(nil), // 21: replkv.peer.v1.FetchStateResponse
+	(*Readiness)(nil),          // 10: replkv.peer.v1.Readiness
+	(*Member)(nil),             // 11: replkv.peer.v1.Member
+	(*JoinRequest)(nil),        // 12: replkv.peer.v1.JoinRequest
+	(*Return)(nil),             // 13: replkv.peer.v1.Return
+	(*JoinResponse)(nil),       // 14: replkv.peer.v1.JoinResponse
+	(*ChangeRequest)(nil),      // 15: replkv.peer.v1.ChangeRequest
+	(*ChangeResponse)(nil),     // 16: replkv.peer.v1.ChangeResponse
+	(*LeasesRequest)(nil),      // 17: replkv.peer.v1.LeasesRequest
+	(*LeasesResponse)(nil),     // 18: replkv.peer.v1.LeasesResponse
+	(*LeaseState)(nil),         // 19: replkv.peer.v1.LeaseState
+	(*CompareRequest)(nil),     // 20: replkv.peer.v1.CompareRequest
+	(*CompareResponse)(nil),    // 21: replkv.peer.v1.CompareResponse
+	(*FetchStateRequest)(nil),  // 22: replkv.peer.v1.FetchStateRequest
+	(*FetchStateResponse)(nil), // 23: replkv.peer.v1.FetchStateResponse
 }
 var file_transport_peerpb_peer_proto_depIdxs = []int32{
-	10, // 0: replkv.peer.v1.HelloResponse.members:type_name -> replkv.peer.v1.Member
-	10, // 1: replkv.peer.v1.JoinResponse.members:type_name -> replkv.peer.v1.Member
-	0,  // 2: replkv.peer.v1.ChangeRequest.kind:type_name -> replkv.peer.v1.ChangeKind
-	11, // 3: replkv.peer.v1.ChangeRequest.join:type_name -> replkv.peer.v1.JoinRequest
-	10, // 4: replkv.peer.v1.ChangeResponse.members:type_name -> replkv.peer.v1.Member
-	17, // 5: replkv.peer.v1.LeasesResponse.leases:type_name -> replkv.peer.v1.LeaseState
-	1,  // 6: replkv.peer.v1.CompareRequest.subject:type_name -> replkv.peer.v1.Subject
-	2,  // 7: replkv.peer.v1.Peer.Confirm:input_type -> replkv.peer.v1.ConfirmRequest
-	4,  // 8: replkv.peer.v1.Peer.ReadIndex:input_type -> replkv.peer.v1.ReadIndexRequest
-	6,  // 9: replkv.peer.v1.Peer.Forward:input_type -> replkv.peer.v1.ForwardRequest
-	8,  // 10: replkv.peer.v1.Peer.Hello:input_type -> replkv.peer.v1.HelloRequest
-	11, // 11: replkv.peer.v1.Peer.Join:input_type -> replkv.peer.v1.JoinRequest
-	13, // 12: replkv.peer.v1.Peer.Change:input_type -> replkv.peer.v1.ChangeRequest
-	15, // 13: replkv.peer.v1.Peer.Leases:input_type -> replkv.peer.v1.LeasesRequest
-	18, // 14: replkv.peer.v1.Peer.Compare:input_type -> replkv.peer.v1.CompareRequest
-	20, // 15: replkv.peer.v1.Peer.FetchState:input_type -> replkv.peer.v1.FetchStateRequest
-	3,  // 16: replkv.peer.v1.Peer.Confirm:output_type -> replkv.peer.v1.ConfirmResponse
-	5,  // 17: replkv.peer.v1.Peer.ReadIndex:output_type -> replkv.peer.v1.ReadIndexResponse
-	7,  // 18: replkv.peer.v1.Peer.Forward:output_type -> replkv.peer.v1.ForwardResponse
-	9,  // 19: replkv.peer.v1.Peer.Hello:output_type -> replkv.peer.v1.HelloResponse
-	12, // 20: replkv.peer.v1.Peer.Join:output_type -> replkv.peer.v1.JoinResponse
-	14, // 21: replkv.peer.v1.Peer.Change:output_type -> replkv.peer.v1.ChangeResponse
-	16, // 22: replkv.peer.v1.Peer.Leases:output_type -> replkv.peer.v1.LeasesResponse
-	19, // 23: replkv.peer.v1.Peer.Compare:output_type -> replkv.peer.v1.CompareResponse
-	21, // 24: replkv.peer.v1.Peer.FetchState:output_type -> replkv.peer.v1.FetchStateResponse
-	16, // [16:25] is the sub-list for method output_type
-	7,  // [7:16] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	11, // 0: replkv.peer.v1.HelloResponse.members:type_name -> replkv.peer.v1.Member
+	10, // 1: replkv.peer.v1.HelloResponse.readiness:type_name -> replkv.peer.v1.Readiness
+	13, // 2: replkv.peer.v1.JoinRequest.return:type_name -> replkv.peer.v1.Return
+	11, // 3: replkv.peer.v1.JoinResponse.members:type_name -> replkv.peer.v1.Member
+	0,  // 4: replkv.peer.v1.ChangeRequest.kind:type_name -> replkv.peer.v1.ChangeKind
+	12, // 5: replkv.peer.v1.ChangeRequest.join:type_name -> replkv.peer.v1.JoinRequest
+	11, // 6: replkv.peer.v1.ChangeResponse.members:type_name -> replkv.peer.v1.Member
+	19, // 7: replkv.peer.v1.LeasesResponse.leases:type_name -> replkv.peer.v1.LeaseState
+	1,  // 8: replkv.peer.v1.CompareRequest.subject:type_name -> replkv.peer.v1.Subject
+	2,  // 9: replkv.peer.v1.Peer.Confirm:input_type -> replkv.peer.v1.ConfirmRequest
+	4,  // 10: replkv.peer.v1.Peer.ReadIndex:input_type -> replkv.peer.v1.ReadIndexRequest
+	6,  // 11: replkv.peer.v1.Peer.Forward:input_type -> replkv.peer.v1.ForwardRequest
+	8,  // 12: replkv.peer.v1.Peer.Hello:input_type -> replkv.peer.v1.HelloRequest
+	12, // 13: replkv.peer.v1.Peer.Join:input_type -> replkv.peer.v1.JoinRequest
+	15, // 14: replkv.peer.v1.Peer.Change:input_type -> replkv.peer.v1.ChangeRequest
+	17, // 15: replkv.peer.v1.Peer.Leases:input_type -> replkv.peer.v1.LeasesRequest
+	20, // 16: replkv.peer.v1.Peer.Compare:input_type -> replkv.peer.v1.CompareRequest
+	22, // 17: replkv.peer.v1.Peer.FetchState:input_type -> replkv.peer.v1.FetchStateRequest
+	3,  // 18: replkv.peer.v1.Peer.Confirm:output_type -> replkv.peer.v1.ConfirmResponse
+	5,  // 19: replkv.peer.v1.Peer.ReadIndex:output_type -> replkv.peer.v1.ReadIndexResponse
+	7,  // 20: replkv.peer.v1.Peer.Forward:output_type -> replkv.peer.v1.ForwardResponse
+	9,  // 21: replkv.peer.v1.Peer.Hello:output_type -> replkv.peer.v1.HelloResponse
+	14, // 22: replkv.peer.v1.Peer.Join:output_type -> replkv.peer.v1.JoinResponse
+	16, // 23: replkv.peer.v1.Peer.Change:output_type -> replkv.peer.v1.ChangeResponse
+	18, // 24: replkv.peer.v1.Peer.Leases:output_type -> replkv.peer.v1.LeasesResponse
+	21, // 25: replkv.peer.v1.Peer.Compare:output_type -> replkv.peer.v1.CompareResponse
+	23, // 26: replkv.peer.v1.Peer.FetchState:output_type -> replkv.peer.v1.FetchStateResponse
+	18, // [18:27] is the sub-list for method output_type
+	9,  // [9:18] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_transport_peerpb_peer_proto_init() }
@@ -1652,7 +1836,7 @@ func file_transport_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_peerpb_peer_proto_rawDesc), len(file_transport_peerpb_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

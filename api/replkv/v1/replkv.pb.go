@@ -3514,7 +3514,10 @@ type StatusResponse struct {
 	Corrupt      bool   `protobuf:"varint,52,opt,name=corrupt,proto3" json:"corrupt,omitempty"`                      // the member's data is damaged, or differs from that of others
 	AwaitsAdd    bool   `protobuf:"varint,53,opt,name=awaits_add,json=awaitsAdd,proto3" json:"awaits_add,omitempty"` // the member belongs to no cluster, and waits for an operator to add it
 	// What a full disk has too little of: "bytes", "inodes", "quota bytes" or "quota inodes".
-	DiskLacks     string `protobuf:"bytes,54,opt,name=disk_lacks,json=diskLacks,proto3" json:"disk_lacks,omitempty"`
+	DiskLacks string `protobuf:"bytes,54,opt,name=disk_lacks,json=diskLacks,proto3" json:"disk_lacks,omitempty"`
+	// The name of the member's history. Clusters with the same ID differ in it if
+	// one was founded again. Empty below format 3.
+	Lineage       []byte `protobuf:"bytes,55,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3820,6 +3823,13 @@ func (x *StatusResponse) GetDiskLacks() string {
 		return x.DiskLacks
 	}
 	return ""
+}
+
+func (x *StatusResponse) GetLineage() []byte {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
 }
 
 type Member struct {
@@ -5564,7 +5574,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\rLeasesRequest\">\n" +
 	"\x0eLeasesResponse\x12,\n" +
 	"\x06leases\x18\x01 \x03(\v2\x14.replkv.v1.LeaseInfoR\x06leases\"\x0f\n" +
-	"\rStatusRequest\"\xbb\n" +
+	"\rStatusRequest\"\xd5\n" +
 	"\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
@@ -5610,7 +5620,8 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\n" +
 	"awaits_add\x185 \x01(\bR\tawaitsAdd\x12\x1d\n" +
 	"\n" +
-	"disk_lacks\x186 \x01(\tR\tdiskLacks\"r\n" +
+	"disk_lacks\x186 \x01(\tR\tdiskLacks\x12\x18\n" +
+	"\alineage\x187 \x01(\fR\alineage\"r\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +

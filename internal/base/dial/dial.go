@@ -1,6 +1,6 @@
 // Package dial opens TCP connections to members, whose names may resolve slowly, to stale addresses,
 // or to several addresses of which only one is right. reason.go finds out why a connection has failed,
-// mount.go checks the servers that accept connections, and systemd.go sends to the service manager.
+// listen.go waits for a machine's own address, mount.go checks the servers that accept connections, and systemd.go sends to the service manager.
 package dial
 
 import (
@@ -40,6 +40,19 @@ func (d *Dialer) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
 	return connectAny(ctx, ips, port)
+}
+
+// LookUp returns the addresses that host:port stands for, in no particular order.
+func (d *Dialer) LookUp(ctx context.Context, addr string) (addrs []string, err error) {
+	host, port, _ := net.SplitHostPort(addr)
+	if _, notIP := netip.ParseAddr(host); notIP == nil {
+		return []string{addr}, nil
+	}
+	ips, err := d.names.resolve(ctx, host, port)
+	for _, ip := range ips {
+		addrs = append(addrs, net.JoinHostPort(ip.String(), port))
+	}
+	return addrs, err
 }
 
 func connect(ctx context.Context, addr string) (net.Conn, error) {

@@ -24,7 +24,11 @@ const (
 	BadCertificate          // the caller does not accept the server's certificate
 	RefusedCertificate      // the server does not accept the caller's certificate
 	UnknownService          // the server answers, but lacks the service of replkv that was called
+	OtherLineage            // the server belongs to another history of the cluster
 )
+
+// LineagesDiffer is part of the error with which members of different lineages refuse each other.
+const LineagesDiffer = "the lineages differ"
 
 // Reason is why a call has failed.
 type Reason struct {
@@ -64,6 +68,8 @@ func ParseReason(text string) Reason {
 		return Reason{OtherSecret, text}
 	case has(secret.ErrNoSecret.Error()):
 		return Reason{NoSecret, text}
+	case has(LineagesDiffer):
+		return Reason{OtherLineage, text}
 	case has(x509):
 		return Reason{BadCertificate, text[strings.Index(text, x509)+len(x509):]}
 	case has(alert):

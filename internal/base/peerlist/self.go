@@ -20,6 +20,9 @@ import (
 // give an ID.
 var ErrWhich = errors.New("cannot tell which member this is")
 
+// ErrNone is an ErrWhich for a machine that matches no entry. It may get its address later.
+var ErrNone = fmt.Errorf("%w", ErrWhich)
+
 // Self returns this member's entry: the one with the given ID and address, either of which may be "".
 // If both are, it is the entry that the machine's host name or addresses match.
 func Self(list []kv.Member, id, addr string) (kv.Member, error) {
@@ -83,7 +86,7 @@ func (m machine) find(list []kv.Member) (kv.Member, error) {
 	case len(found) > 1:
 		return kv.Member{}, fmt.Errorf("%w: the host name %q or the addresses %v match several entries, %s", ErrWhich, m.name, m.addrs, Format(found...))
 	}
-	err := fmt.Errorf("%w: neither the host name %q nor the addresses %v match an entry of %s", ErrWhich, m.name, m.addrs, Format(list...))
+	err := fmt.Errorf("%w: neither the host name %q nor the addresses %v match an entry of %s", ErrNone, m.name, m.addrs, Format(list...))
 	if unresolved != nil {
 		err = fmt.Errorf("%w (%v)", err, unresolved)
 	}
@@ -138,10 +141,10 @@ func filter(list []kv.Member, keep func(kv.Member) bool) []kv.Member {
 
 // ListenAddr returns where a member listens by default. For an IP address or localhost, that is the
 // member's address. Another name may stand for a different address on the machine itself than elsewhere,
-// so the member then listens on all interfaces.
-func ListenAddr(addr string) string {
+// so the member then listens on all interfaces. One that accepts any caller opens only what it has been given.
+func ListenAddr(addr string, insecure bool) string {
 	host, port, _ := net.SplitHostPort(addr)
-	if _, notIP := netip.ParseAddr(host); notIP == nil || input.Loopback(host) {
+	if _, notIP := netip.ParseAddr(host); host != unknownHost && (notIP == nil || input.Loopback(host) || insecure) {
 		return addr
 	}
 	return ":" + port

@@ -46,7 +46,7 @@ func TestFind(t *testing.T) {
 
 func TestListenAddr(t *testing.T) {
 	for addr, want := range map[string]string{"10.0.0.1:1": "10.0.0.1:1", "localhost:1": "localhost:1", "web-1:1": ":1"} {
-		if got := ListenAddr(addr); got != want {
+		if got := ListenAddr(addr, false); got != want {
 			t.Errorf("%s: got %s, want %s", addr, got, want)
 		}
 	}

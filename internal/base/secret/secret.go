@@ -87,8 +87,8 @@ func split(text string) ([]string, error) {
 	return secrets, nil
 }
 
-// always is the start of every certificate's validity, so that a clock that lags does no harm.
-var always = time.Unix(0, 0)
+// Every certificate is valid from always to forever, so that a wrong clock does no harm.
+var always, forever = time.Unix(0, 0), time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 
 // derive returns the authority of a secret. Members of different releases must get the same key and
 // the same subject, so neither may ever change.
@@ -99,7 +99,7 @@ func derive(secret string) (*x509.Certificate, ed25519.PrivateKey, error) {
 	}
 	key := ed25519.NewKeyFromSeed(seed)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "replkv secret"},
-		NotBefore: always, NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
+		NotBefore: always, NotAfter: forever,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign}
 	cert, err := sign(template, template, key, key)
 	return cert, key, err

@@ -76,13 +76,13 @@ func TestHandshakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := parse(t, one)
 		member, operator := a.Member("a"), a.Operator()
-		for range 3 { // each certificate is renewed
+		for range 3 { // no certificate expires
 			for _, server := range []*tls.Config{member, a.Member("1"), a.Member("-..")} {
 				if err := errors.Join(shake(t, operator, server)); err != nil {
 					t.Fatal(err)
 				}
 			}
-			time.Sleep(lifetime - time.Hour)
+			time.Sleep(50 * 365 * 24 * time.Hour)
 		}
 		if err, _ := shake(t, parse(t, two).Operator(), member); !errors.Is(err, ErrOtherSecret) {
 			t.Errorf("client with another secret: %v", err)

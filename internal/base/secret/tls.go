@@ -7,12 +7,7 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"sync"
-	"time"
 )
-
-// lifetime is how long a certificate is valid. Its owner can issue another at any time, so a short
-// lifetime would protect nothing, and would make members depend on each other's clocks.
-const lifetime = 365 * 24 * time.Hour
 
 // The errors of a handshake with a server whose certificate is not from these authorities.
 var (
@@ -23,7 +18,7 @@ var (
 // Member returns the configuration of a member, both as a server and as a client. As a server, it
 // completes a handshake only with holders of a secret.
 func (a *Authorities) Member(id string) *tls.Config {
-	own := &renewing{by: a, template: x509.Certificate{Subject: pkix.Name{CommonName: id}, DNSNames: []string{id},
+	own := &issued{by: a, template: x509.Certificate{Subject: pkix.Name{CommonName: id}, DNSNames: []string{id},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}}
 	cfg := a.client(own)
 	cfg.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return own.get() }
@@ -33,11 +28,11 @@ func (a *Authorities) Member(id string) *tls.Config {
 
 // Operator returns the configuration of a client that is not a member. It accepts any member as its server.
 func (a *Authorities) Operator() *tls.Config {
-	return a.client(&renewing{by: a, template: x509.Certificate{Subject: pkix.Name{CommonName: "operator"},
+	return a.client(&issued{by: a, template: x509.Certificate{Subject: pkix.Name{CommonName: "operator"},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}})
 }
 
-func (a *Authorities) client(own *renewing) *tls.Config {
+func (a *Authorities) client(own *issued) *tls.Config {
 	return &tls.Config{
 		MinVersion:           tls.VersionTLS13,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own.get() },
@@ -69,8 +64,9 @@ func (a *Authorities) verifyServer(raw [][]byte, verified [][]*x509.Certificate)
 	return ErrNoSecret
 }
 
-// renewing is a certificate that is replaced when half of its lifetime has passed.
-type renewing struct {
+// issued is a certificate that is made when it is first needed. It never expires: its owner could issue another at any
+// time, so an end would protect nothing, and would make members depend on each other's clocks.
+type issued struct {
 	by       *Authorities
 	template x509.Certificate
 
@@ -78,10 +74,10 @@ type renewing struct {
 	cert *tls.Certificate
 }
 
-func (r *renewing) get() (*tls.Certificate, error) {
+func (r *issued) get() (*tls.Certificate, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.cert != nil && time.Until(r.cert.Leaf.NotAfter) > lifetime/2 {
+	if r.cert != nil {
 		return r.cert, nil
 	}
 	_, key, err := ed25519.GenerateKey(nil)
@@ -89,7 +85,7 @@ func (r *renewing) get() (*tls.Certificate, error) {
 		return nil, err
 	}
 	template := r.template
-	template.NotBefore, template.NotAfter, template.KeyUsage = always, time.Now().Add(lifetime), x509.KeyUsageDigitalSignature
+	template.NotBefore, template.NotAfter, template.KeyUsage = always, forever, x509.KeyUsageDigitalSignature
 	leaf, err := sign(&template, r.by.issuer, key, r.by.key)
 	if err != nil {
 		return nil, err

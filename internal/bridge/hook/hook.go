@@ -2,6 +2,7 @@
 package hook
 
 import (
+	"context"
 	"time"
 
 	"github.com/replkv/replkv/internal/bridge"
@@ -27,8 +28,16 @@ type Edges struct {
 	SegmentBytes int64
 	// Format1 makes the member appear to the others as a release of format 1, and found clusters as one.
 	Format1 bool
+	// Names replaces the look-up of Config.Join, and of the machine's addresses.
+	Names Names
 	// Changed is signaled without blocking when the state has changed, and after each election.
 	Changed chan<- struct{}
+}
+
+// Names is described by membership.Names.
+type Names interface {
+	LookUp(ctx context.Context, addr string) ([]string, error)
+	Own(addrs []string) (addr string, ok bool)
 }
 
 // Slot holds the Edges in a replkv.Config, which embeds it.
@@ -71,7 +80,7 @@ type Insides struct {
 	// Knows reports whether this member has applied the log entry in which another member announced
 	// its latest start.
 	Knows func(other bridge.DB) bool
-	// Founding reports whether the cluster is new and has yet to raise its format by itself.
+	// Founding reports whether the cluster is new and has yet to raise its format by itself, or to name its history.
 	Founding func() bool
 	// Promotes reports whether a member is a non-voter that is meant to become a voter.
 	Promotes func(id string) bool

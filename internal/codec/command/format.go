@@ -13,8 +13,10 @@ const (
 	Format1 kv.Format = 1
 	// Format2 has adds, long leases and spares, and remembers the IDs of removed members.
 	Format2 kv.Format = 2
+	// Format3 names each history, and tells removals by an operator from those for silence.
+	Format3 kv.Format = 3
 
-	NewestFormat = Format2
+	NewestFormat = Format3
 )
 
 // The number and total size of the keys that a lease may have in format 2. One deletion has the same limits.
@@ -27,6 +29,8 @@ const (
 // and apply refuses it there.
 func (op *Op) Needs() kv.Format {
 	switch {
+	case op.Kind == Name, op.Kind == Bar, op.Kind == Admit && op.AsSpare:
+		return Format3
 	case op.Kind == Spare, op.Kind == Add,
 		(op.Kind == Set || op.Kind == Grant) && op.TTL > MaxLeaseTTL,
 		op.Kind == Txn && (LongestTTL(op.Txn) > kv.MaxLeaseTTL || adds(op.Txn)):

@@ -26,10 +26,13 @@ const (
 	Raise       Kind = 13 // raises the format; proposed only after all members have confirmed that they know it
 	Spare       Kind = 14 // marks a non-voter as a spare, and records which voter it is about to replace
 	Add         Kind = 15
+	Name        Kind = 16 // gives the history its lineage, unless it has one
+	Bar         Kind = 17 // keeps a member's present and earlier directories out once it is removed
 )
 
 var kindNames = [...]string{Set: "Set", Delete: "Delete", DeleteRange: "DeleteRange", Epoch: "Epoch", OpenSession: "OpenSession",
-	Compact: "Compact", Admit: "Admit", Txn: "Txn", Grant: "Grant", Revoke: "Revoke", Renew: "Renew", Raise: "Raise", Spare: "Spare", Add: "Add"}
+	Compact: "Compact", Admit: "Admit", Txn: "Txn", Grant: "Grant", Revoke: "Revoke", Renew: "Renew", Raise: "Raise", Spare: "Spare", Add: "Add",
+	Name: "Name", Bar: "Bar"}
 
 // known reports whether this version of the code supports k.
 func (k Kind) known() bool { return int(k) < len(kindNames) && kindNames[k] != "" }
@@ -62,7 +65,7 @@ type Op struct {
 	MaxKeys     uint64 // DeleteRange: the caller's limit; 0 means none
 
 	Ordinal  uint64    // OpenSession: increases with each session that the member has opened since it was started
-	Member   []byte    // Epoch, OpenSession, Admit, Spare: the member's ID; empty for remote clients
+	Member   []byte    // Epoch, OpenSession, Admit, Spare, Bar: the member's ID; empty for remote clients
 	Session  SessionID // OpenSession
 	Revision uint64    // Compact
 
@@ -71,6 +74,7 @@ type Op struct {
 	Since       uint64   // OpenSession by a member: index of a configuration that included its directory
 	Promote     bool     // Admit: the member becomes a voter once it has caught up
 	Fresh       bool     // Admit: the ID is not in the configuration, so discard what was known about it
+	AsSpare     bool     // Admit: the member is a spare
 
 	Txn *kv.Txn // Txn; its values alias the entry
 	TTL uint64  // in milliseconds: Set and Add (see kv.TTL), Grant, Renew (remaining time)
@@ -82,6 +86,7 @@ type Op struct {
 	Format      kv.Format // Raise
 	ConfigIndex uint64    // Raise: the configuration whose members have confirmed the format
 	Replaces    []byte    // Spare: the ID of a voter; may be empty
+	Lineage     [16]byte  // Name
 }
 
 // Start records that a member's directory was opened.
@@ -166,8 +171,10 @@ func (op *Op) appendBody(dst []byte) []byte {
 		}
 	case Add:
 		dst = op.appendAdd(dst)
-	case Epoch:
+	case Epoch, Bar:
 		dst = appendBytes(dst, op.Member)
+	case Name:
+		dst = append(dst, op.Lineage[:]...)
 	case OpenSession:
 		dst = append(dst, op.Session[:]...)
 		dst = binary.AppendUvarint(dst, op.Ordinal)
@@ -215,8 +222,9 @@ func (op *Op) startsLen() int {
 const (
 	admitPromote = 1 << iota
 	admitFresh
+	admitSpare
 
-	admitKnown = admitPromote | admitFresh
+	admitKnown = admitPromote | admitFresh | admitSpare
 )
 
 func (op *Op) admitFlags() (f byte) {
@@ -225,6 +233,9 @@ func (op *Op) admitFlags() (f byte) {
 	}
 	if op.Fresh {
 		f |= admitFresh
+	}
+	if op.AsSpare {
+		f |= admitSpare
 	}
 	return f
 }
@@ -251,7 +262,9 @@ func (op *Op) bodyLen() int {
 		}
 	case Add:
 		n = op.addLen()
-	case Epoch:
+	case Name:
+		n = len(op.Lineage)
+	case Epoch, Bar:
 		n = uvarintLen(uint64(len(op.Member))) + len(op.Member)
 	case OpenSession:
 		n = len(op.Session) + uvarintLen(op.Ordinal) + uvarintLen(uint64(len(op.Member))) + len(op.Member)
@@ -302,8 +315,10 @@ func (op *Op) decodeBody(d *decoder) {
 		op.decodeData(d)
 	case Add:
 		op.decodeAdd(d)
-	case Epoch:
+	case Epoch, Bar:
 		op.Member = d.bytes()
+	case Name:
+		copy(op.Lineage[:], d.take(len(op.Lineage)))
 	case OpenSession:
 		copy(op.Session[:], d.take(len(op.Session)))
 		op.Ordinal = d.uvarint()
@@ -319,7 +334,7 @@ func (op *Op) decodeBody(d *decoder) {
 			d.fail(fmt.Errorf("flags %#x", flags))
 			return
 		}
-		op.Promote, op.Fresh = flags&admitPromote != 0, flags&admitFresh != 0
+		op.Promote, op.Fresh, op.AsSpare = flags&admitPromote != 0, flags&admitFresh != 0, flags&admitSpare != 0
 		copy(op.Incarnation[:], d.take(len(op.Incarnation)))
 		op.Member = d.bytes()
 	case Txn:

@@ -70,6 +70,8 @@ type Condition struct {
 	Dispute error
 	// Fetching is true while the member fetches a state, or asks whether another one does.
 	Fetching bool
+	// Stopping is true once the member has begun to shut down. AvoidsLeading is its setting of that name.
+	Stopping, AvoidsLeading bool
 }
 
 // Facts are what a member knows about its own directory. Each error is nil unless it applies.

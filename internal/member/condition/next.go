@@ -82,8 +82,25 @@ func Next(s *Situation) Step {
 // another member would hold up writes until it has failed.
 func Successors(peers []Peer) []Peer {
 	peers = slices.DeleteFunc(slices.Clone(peers), func(p Peer) bool { return p.Err != nil || p.Nonvoter || !p.Ready })
-	slices.SortStableFunc(peers, func(a, b Peer) int { return cmp.Compare(max(a.Grade, Well), max(b.Grade, Well)) })
+	slices.SortStableFunc(peers, func(a, b Peer) int { return cmp.Compare(a.reluctance(), b.reluctance()) })
 	return peers
+}
+
+// Willing reports whether a member would keep the leadership.
+func (c *Condition) Willing() bool { return c.Grade.MayLead() && !c.Stopping && !c.AvoidsLeading }
+
+// reluctance orders the members that could lead. One that avoids it is still better than one that stops, or is unfit.
+func (c *Condition) reluctance() int {
+	n := int(max(c.Grade, Well))
+	switch {
+	case !c.Grade.MayLead():
+		n += 3 * int(Flawed)
+	case c.Stopping:
+		n += 2 * int(Flawed)
+	case c.AvoidsLeading:
+		n += int(Flawed)
+	}
+	return n
 }
 
 // replaceDamaged decides for a state that can still be read. It is an independent copy, and perhaps the only right

@@ -165,9 +165,10 @@ func (n *Node) replay() error {
 // Run starts the node's goroutines.
 func (n *Node) Run() {
 	n.cfg.Go(n.leader.run)
-	if n.cfg.Alone {
+	if voters := n.Voters(); len(voters) == 1 && string(voters[0].ID) == n.cfg.ID {
 		n.cfg.Go(n.electSelf)
-	} else {
+	}
+	if !n.cfg.Alone {
 		n.cfg.Go(n.leader.watchSilence)
 		n.cfg.Go(n.delays.run)
 		n.cfg.Go(n.distrust.run)

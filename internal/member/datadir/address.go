@@ -6,12 +6,21 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/store/disk"
 )
 
 // IsNew reports whether the directory does not belong to a member yet.
 func (c Config) IsNew() bool {
 	_, err := c.FS.Stat(c.path(identityName))
 	return errors.Is(err, iofs.ErrNotExist)
+}
+
+// OwnerID returns the ID of the member that a directory belongs to, or "" if it cannot tell.
+func OwnerID(fs disk.FS, dir string) string {
+	b, _ := disk.ReadFile(fs, fs.PathJoin(dir, identityName), maxIdentityBytes)
+	d, _ := decodeRecord(b) // Open reports what is wrong
+	return d.id
 }
 
 // Moves reports whether the applied configuration or a later one lists this member, but none of them

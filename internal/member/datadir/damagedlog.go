@@ -78,7 +78,7 @@ func (d *Dir) openUsableLog(floor *raftlog.Floor) (raftlog.Store, error) {
 	name := fmt.Sprintf("%s%d", damagedLogPrefix, d.Identity.Present.Boot)
 	c.Logger.Error("the log is damaged; this member fetches its entries again, and does not vote until it has them", "error", err, "moved to", c.path(name))
 	// The floor may not cover the newest entries, so the identity must record the loss first.
-	if err := d.Identity.lose(); err != nil {
+	if err := d.Identity.Lose(); err != nil {
 		return nil, err
 	}
 	if moveErr := errors.Join(c.FS.Rename(c.path(logName), c.path(name)), disk.SyncDir(c.FS, c.Dir)); moveErr != nil {

@@ -38,6 +38,8 @@ type Config struct {
 	// Wait keeps an empty directory from founding the cluster of First when it is opened. The member
 	// later either calls Dir.Found or joins a cluster.
 	Wait bool
+	// Managed is true if the cluster manages its members by itself.
+	Managed bool
 	// Founding makes an empty cluster that this directory founds raise its format by itself.
 	Founding bool
 	// Repairs makes the member survive damage in its state, because it will repair it. See Dir.Damaged.
@@ -69,11 +71,12 @@ const (
 	logName      = "log"
 	// floorName is the file that records what the member has promised to others. It is separate from
 	// the log and the state because it is used to check them.
-	floorName   = "floor"
-	ballastName = "ballast"
-	scrubName   = "scrub"
-	summaryName = "outline" // see placeholder.go
-	originName  = "origin"  // see Dir.Origin
+	floorName    = "floor"
+	ballastName  = "ballast"
+	scrubName    = "scrub"
+	summaryName  = "outline"  // see placeholder.go
+	originName   = "origin"   // see Dir.Origin
+	foundersName = "founders" // see Dir.FoundPromised
 	// differsName is a file that exists while the state is known to differ from that of the other members.
 	differsName    = "differs"
 	provenanceName = "uncompared" // see provenance.go
@@ -301,7 +304,7 @@ func (d *Dir) checkFloor() error {
 	switch {
 	case !d.onlyVoter():
 		d.Lost = lost
-		if err := d.Identity.lose(); err != nil {
+		if err := d.Identity.Lose(); err != nil {
 			return err
 		}
 	case d.floorFound:
@@ -413,7 +416,10 @@ func (d *Dir) empty() error {
 // genesis writes the first log entry, which is the configuration. All founders write the same
 // entry, and rewrite it after a crash.
 func (d *Dir) genesis() error {
-	c := firstConfiguration(d.cfg.First)
+	c, err := d.founders()
+	if err != nil {
+		return err
+	}
 	if err := errors.Join(d.cfg.failpoint("genesis-term"), d.Log.SetUint64([]byte("CurrentTerm"), 1), d.cfg.failpoint("genesis-entry")); err != nil {
 		return err
 	}

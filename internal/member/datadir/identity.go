@@ -66,6 +66,9 @@ type record struct {
 	// last one is the current start. A directory that was copied or restored from a backup is
 	// recognized because it lacks a start that the cluster knows.
 	starts []command.Start
+	// lineage names the history that the directory belongs to. It is zero if that has no name yet. Before the member has
+	// a cluster, it is the founding that the member has promised itself to.
+	lineage [16]byte
 }
 
 // Refusal is the reason why a cluster has refused a directory.
@@ -76,11 +79,13 @@ const (
 	notRefused Refusal = iota
 	Removed
 	Stale
+	abandoned // see Dir.Abandon
 )
 
 const (
 	identityMagic    = "replkvI1"
 	identityVersion  = 1
+	identityNamed    = 2 // the version of a record with a lineage
 	maxIdentityBytes = 4096
 
 	identityBegun     = 1
@@ -94,12 +99,13 @@ const (
 // append encodes the record:
 //
 //	magic (8) | version | flags | refused | cluster (16) | token (16) | incarnation (16) | since (8) |
-//	n | {number (8) | boot (8)} n | id length | id | CRC-32C (4)
+//	n | {number (8) | boot (8)} n | id length | id | [lineage (16)] | CRC-32C (4)
 func (d *record) append(b []byte) []byte {
 	flags := bit(d.begun, identityBegun) | bit(d.settled, identitySettled) | bit(d.lost, identityLost) | bit(d.announced, identityAnnounced) | bit(d.founded, identityFounded) |
 		bit(d.founding, identityFounding)
 	b = append(b, identityMagic...)
-	b = append(b, identityVersion, flags, byte(d.refused))
+	named := d.lineage != [16]byte{}
+	b = append(b, max(identityVersion, bit(named, identityNamed)), flags, byte(d.refused))
 	b = append(b, d.cluster[:]...)
 	b = append(b, d.token[:]...)
 	b = append(b, d.incarnation[:]...)
@@ -111,6 +117,9 @@ func (d *record) append(b []byte) []byte {
 	}
 	b = append(b, byte(len(d.id)))
 	b = append(b, d.id...)
+	if named {
+		b = append(b, d.lineage[:]...)
+	}
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
 }
 
@@ -130,8 +139,8 @@ func decodeRecord(b []byte) (d record, err error) {
 	if crc32.Checksum(b[:len(b)-4], crc32.MakeTable(crc32.Castagnoli)) != sum {
 		return d, fmt.Errorf("%w: the identity file's checksum does not match", kv.ErrCorrupt)
 	}
-	if b[8] != identityVersion {
-		return d, fmt.Errorf("%w: the identity file has version %d, but this release supports %d", kv.ErrFormatTooNew, b[8], identityVersion)
+	if b[8] != identityVersion && b[8] != identityNamed {
+		return d, fmt.Errorf("%w: the identity file has version %d, but this release supports %d", kv.ErrFormatTooNew, b[8], identityNamed)
 	}
 	d = record{begun: b[9]&identityBegun != 0, settled: b[9]&identitySettled != 0, refused: Refusal(b[10]),
 		lost: b[9]&identityLost != 0, announced: b[9]&identityAnnounced != 0,
@@ -140,14 +149,17 @@ func decodeRecord(b []byte) (d record, err error) {
 	copy(d.token[:], b[27:])
 	copy(d.incarnation[:], b[43:])
 	d.since = binary.LittleEndian.Uint64(b[59:])
-	n := int(b[fixed-1])
-	if len(b) < fixed+16*n+1+4 || len(b) != fixed+16*n+1+int(b[fixed+16*n])+4 {
+	n, end := int(b[fixed-1]), len(b)-4
+	if b[8] == identityNamed {
+		end -= copy(d.lineage[:], b[end-len(d.lineage):])
+	}
+	if end < fixed+16*n+1 || end != fixed+16*n+1+int(b[fixed+16*n]) || b[8] == identityNamed && d.lineage == [16]byte{} {
 		return d, fmt.Errorf("%w: the identity file has the wrong length", kv.ErrCorrupt)
 	}
 	for i := range n {
 		d.starts = append(d.starts, command.Start{Number: binary.LittleEndian.Uint64(b[fixed+16*i:]), Boot: binary.LittleEndian.Uint64(b[fixed+16*i+8:])})
 	}
-	d.id = string(b[fixed+16*n+1 : len(b)-4])
+	d.id = string(b[fixed+16*n+1 : end])
 	return d, nil
 }
 
@@ -251,6 +263,12 @@ func openIdentity(cfg *Config) (*Identity, error) {
 		if d, err = decodeRecord(b); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
+		if d.refused == abandoned {
+			if err := cfg.clearAbandoned(); err != nil {
+				return nil, err
+			}
+			return openIdentity(cfg)
+		}
 		if err := d.check(cfg); err != nil {
 			return nil, err
 		}
@@ -259,7 +277,7 @@ func openIdentity(cfg *Config) (*Identity, error) {
 				return nil, err
 			}
 		}
-		if d.begun && cfg.Addr != "" && (len(cfg.First) > 0 || len(cfg.Join) > 0) && !cfg.Wait {
+		if d.begun && cfg.Addr != "" && (len(cfg.First) > 0 || len(cfg.Join) > 0) && !cfg.Wait && !cfg.Managed {
 			cfg.Logger.Info("the directory already belongs to a cluster; InitialCluster and Join are only used to find its members", "dir", cfg.Dir)
 		}
 	}
@@ -324,7 +342,7 @@ func (d *record) check(cfg *Config) error {
 	case Stale:
 		return fmt.Errorf("%w: directory %s: if the member's real directory is lost, remove the member, empty this directory, and let it join again", kv.ErrStaleIdentity, cfg.Dir)
 	}
-	if d.begun {
+	if d.begun || d.lineage != [16]byte{} { // see Dir.FoundPromised
 		return nil
 	}
 	if interrupted := cfg.Wait && d.cluster == foundersID(cfg); d.cluster != d.newCluster(cfg) && !interrupted { // see Dir.Found
@@ -401,13 +419,33 @@ func (i *Identity) EndFounding() error {
 
 // Join records the cluster that the member has joined, and the index of the configuration that
 // added it. If that is the first one, a member that has waited is a founder that came late.
-func (i *Identity) Join(cluster [16]byte, since uint64) error {
+func (i *Identity) Join(cluster, lineage [16]byte, since uint64) error {
 	founding := i.cfg.Wait && i.cfg.Founding && since == 1
-	return i.change(func(d *record) { d.cluster, d.begun, d.since, d.founding = cluster, true, since, founding })
+	return i.change(func(d *record) {
+		d.cluster, d.lineage, d.begun, d.since, d.founding = cluster, lineage, true, since, founding
+	})
 }
 
-// lose records that this directory has lost acknowledged data.
-func (i *Identity) lose() error { return i.change(func(d *record) { d.lost = true }) }
+// Rejoin records that the cluster has added this directory again, under a new incarnation. Like a new directory, it may
+// vote once the cluster knows its start.
+func (i *Identity) Rejoin(incarnation [16]byte, since uint64) error {
+	return i.change(func(d *record) {
+		d.incarnation, d.since, d.starts = incarnation, since, []command.Start{i.Present}
+		d.settled, d.founded, d.founding = false, false, false
+	})
+}
+
+// Lineage returns the name of the directory's history, or zero. Before the member has a cluster, it is the founding that
+// the member has promised itself to.
+func (i *Identity) Lineage() [16]byte { return i.get().lineage }
+
+// SetLineage changes the result of Lineage.
+func (i *Identity) SetLineage(lineage [16]byte) error {
+	return i.change(func(d *record) { d.lineage = lineage })
+}
+
+// Lose records that this directory may lack what its member has acknowledged.
+func (i *Identity) Lose() error { return i.change(func(d *record) { d.lost = true }) }
 
 // Settle records that this directory may vote.
 func (i *Identity) Settle() error { return i.change(func(d *record) { d.settled = true }) }

@@ -1,6 +1,13 @@
 package datadir
 
-import "github.com/hashicorp/raft"
+import (
+	"errors"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
+)
 
 // Foundable returns the ID that the cluster gets if the members in Config.First found it.
 func (i *Identity) Foundable() [16]byte { return foundersID(i.cfg) }
@@ -9,20 +16,69 @@ func (i *Identity) Foundable() [16]byte { return foundersID(i.cfg) }
 // must have it write the first log entry. If Found is interrupted after it has recorded the cluster's ID,
 // the next Open completes it.
 func (d *Dir) Found(bootstrap func(raft.Configuration) error) error {
+	return d.foundAs(foundersID(d.cfg), firstConfiguration(d.cfg.First), bootstrap)
+}
+
+// FoundPromised is like Found, for the founding that the member has promised itself to. The next Open could not work out
+// its voters, so they are stored first.
+func (d *Dir) FoundPromised(voters []kv.Member, bootstrap func(raft.Configuration) error) error {
+	c, first, lineage := d.cfg, firstConfiguration(voters), d.Identity.Lineage()
+	if err := disk.WriteFile(c.FS, c.path(foundersName), raft.EncodeConfiguration(first)); err != nil {
+		return err
+	}
+	return d.foundAs(clusterHash("replkv promised cluster id v1", c.Token, voters, string(lineage[:])), first, bootstrap)
+}
+
+func (d *Dir) foundAs(cluster [16]byte, first raft.Configuration, bootstrap func(raft.Configuration) error) error {
 	c := d.cfg
-	if err := d.Identity.intend(foundersID(c)); err != nil {
+	if err := d.Identity.intend(cluster); err != nil {
 		return err
 	}
 	if err := c.failpoint("found-entry"); err != nil {
 		return err
 	}
-	if err := bootstrap(firstConfiguration(c.First)); err != nil {
+	if err := bootstrap(first); err != nil {
 		return err
 	}
 	if err := c.failpoint("found-done"); err != nil {
 		return err
 	}
-	return d.Identity.change(func(r *record) { r.cluster, r.begun, r.since, r.founding = foundersID(c), true, 1, c.Founding })
+	return d.Identity.change(func(r *record) { r.cluster, r.begun, r.since, r.founding = cluster, true, 1, c.Founding })
+}
+
+// maxFoundersBytes is far more than the largest cluster needs.
+const maxFoundersBytes = 1 << 20
+
+// founders returns the first configuration of the cluster that this directory founds.
+func (d *Dir) founders() (raft.Configuration, error) {
+	if d.Identity.Lineage() == [16]byte{} {
+		return firstConfiguration(d.cfg.First), nil
+	}
+	b, err := disk.ReadFile(d.cfg.FS, d.cfg.path(foundersName), maxFoundersBytes)
+	if err != nil {
+		return raft.Configuration{}, err
+	}
+	return DecodeConfiguration(b)
+}
+
+// Abandon makes the next Open begin with an empty directory. The member must stop, and must have nothing but the first
+// log entry.
+func (d *Dir) Abandon() error {
+	_, err := d.Identity.Refuse(abandoned)
+	return err
+}
+
+// clearAbandoned deletes the files of an abandoned founding. The identity goes last, so that Open continues after a crash.
+func (c *Config) clearAbandoned() error {
+	c.Logger.Warn("starting empty, because the founding of this directory was abandoned", "dir", c.Dir)
+	var err error
+	for _, name := range []string{logName, stateName, floorName, foundersName, summaryName, scrubName, provenanceName} {
+		err = errors.Join(err, c.FS.RemoveAll(c.path(name)), c.FS.RemoveAll(c.path(name+".tmp")))
+	}
+	if err = errors.Join(err, disk.SyncDir(c.FS, c.Dir)); err != nil {
+		return err
+	}
+	return c.remove(identityName)
 }
 
 // intend writes the cluster's ID to the file, but not to memory. The running member must not act as a

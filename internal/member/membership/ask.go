@@ -60,7 +60,7 @@ func retriable(err error) bool {
 		return true // either the leader rejects this member's identity, or another member is using the leader's address
 	}
 	for _, final := range []error{kv.ErrInvalidArgument, kv.ErrConflict, kv.ErrMemberNotFound, kv.ErrUnsafeChange, kv.ErrRemoved, kv.ErrStaleIdentity, kv.ErrWrongCluster,
-		kv.ErrFormatTooNew, kv.ErrUpgradeNeeded} {
+		kv.ErrFormatTooNew, kv.ErrUpgradeNeeded, kv.ErrFutureRevision, kv.ErrCompacted} {
 		if errors.Is(err, final) {
 			return false
 		}

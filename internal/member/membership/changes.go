@@ -10,13 +10,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/kv"
-	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
@@ -43,7 +41,7 @@ func (m *members) change(ctx context.Context, req *peerpb.ChangeRequest) (kv.Mem
 		patience = t.C
 	}
 	retry := 10 * time.Millisecond
-	if req.GetKind() == peerpb.ChangeKind_CHANGE_UPGRADE { // each attempt asks all members
+	if kind := req.GetKind(); kind == peerpb.ChangeKind_CHANGE_UPGRADE || kind == peerpb.ChangeKind_CHANGE_LEAVE { // each attempt asks other members
 		retry = m.g.cfg.ElectionTimeout / 8
 	}
 	tick := time.NewTicker(retry)
@@ -102,7 +100,7 @@ func (m *members) step(ctx context.Context, req *peerpb.ChangeRequest, condition
 		if req.GetSpare() && m.g.Format() < command.Format2 { // releases of format 1 must not see the command
 			return table, m.not(kv.ErrUpgradeNeeded)
 		}
-		if table, err = m.add(ctx, table, req.GetId(), req.GetAddr(), nil, false); err != nil || !req.GetSpare() {
+		if table, err = m.add(ctx, table, req.GetId(), req.GetAddr(), nil, asNonvoter); err != nil || !req.GetSpare() {
 			return table, err
 		}
 		return table, m.since(true, m.markSpare(ctx, req.GetId(), ""))
@@ -111,13 +109,28 @@ func (m *members) step(ctx context.Context, req *peerpb.ChangeRequest, condition
 	case peerpb.ChangeKind_CHANGE_PROMOTE:
 		return m.promote(ctx, table, req.GetId())
 	case peerpb.ChangeKind_CHANGE_REMOVE:
-		return m.remove(ctx, table, req.GetId())
+		return m.remove(ctx, table, req.GetId(), true)
+	case peerpb.ChangeKind_CHANGE_LEAVE:
+		return table, m.leave(table, req.GetId())
 	case peerpb.ChangeKind_CHANGE_TRANSFER:
 		return table, m.transfer(ctx, table, req.GetId())
 	case peerpb.ChangeKind_CHANGE_UPGRADE:
 		return table, m.upgrade(ctx, table, kv.Format(req.GetFormat()), req.GetAutomatic())
 	}
 	return table, m.not(fmt.Errorf("%w: unknown kind of change %v", kv.ErrInvalidArgument, req.GetKind()))
+}
+
+// exclusively calls change with the committed members, while no other change is in progress.
+func (m *members) exclusively(ctx context.Context, change func(table kv.Membership) error) error {
+	if err := m.lock(ctx); err != nil {
+		return err
+	}
+	defer m.unlock()
+	table, err := m.table(ctx)
+	if err != nil {
+		return m.not(err)
+	}
+	return change(table)
 }
 
 // lock waits until no other change is in progress.
@@ -161,10 +174,19 @@ func (m *members) propose(ctx context.Context, change func(r *raft.Raft) raft.In
 	return m.g.Table()
 }
 
+// role is what a new member is meant to become.
+type role int
+
+const (
+	asNonvoter role = iota
+	asVoter
+	asSpare
+)
+
 // admit makes the state machine accept a directory for a member ID. If incarnation is nil, it
 // accepts the first directory that uses the ID.
-func (m *members) admit(ctx context.Context, id string, incarnation []byte, fresh, promote bool) error {
-	op := &command.Op{Kind: command.Admit, Member: []byte(id), Promote: promote, Fresh: fresh}
+func (m *members) admit(ctx context.Context, id string, incarnation []byte, fresh bool, as role) error {
+	op := &command.Op{Kind: command.Admit, Member: []byte(id), Promote: as == asVoter, AsSpare: as == asSpare, Fresh: fresh}
 	if incarnation != nil && copy(op.Incarnation[:], incarnation) != len(op.Incarnation) {
 		return m.not(fmt.Errorf("%w: the incarnation ID must be 16 bytes long, not %d", kv.ErrInvalidArgument, len(incarnation)))
 	}
@@ -182,13 +204,13 @@ func (m *members) admit(ctx context.Context, id string, incarnation []byte, fres
 }
 
 // add adds a non-voter, unless it is already a member.
-func (m *members) add(ctx context.Context, table kv.Membership, id, addr string, incarnation []byte, promote bool) (kv.Membership, error) {
-	if listed, err := checkAdd(table, kv.Member{ID: id, Addr: addr, Nonvoter: !promote}, m.toBeVoter(id)); err != nil {
+func (m *members) add(ctx context.Context, table kv.Membership, id, addr string, incarnation []byte, as role) (kv.Membership, error) {
+	if listed, err := checkAdd(table, kv.Member{ID: id, Addr: addr, Nonvoter: as != asVoter}, m.toBeVoter(id)); err != nil {
 		return table, m.not(err)
 	} else if listed {
 		return table, nil
 	}
-	if err := m.admit(ctx, id, incarnation, true, promote); err != nil {
+	if err := m.admit(ctx, id, incarnation, true, as); err != nil {
 		return table, err
 	}
 	return m.propose(ctx, func(r *raft.Raft) raft.IndexFuture {
@@ -221,19 +243,19 @@ func (m *members) addVoter(ctx context.Context, table kv.Membership, id, addr st
 			return table, m.not(fmt.Errorf("%w: %s is unreachable at %s: %v", kv.ErrUnsafeChange, id, addr, err))
 		case who.From != id:
 			return table, m.not(fmt.Errorf("%w: the member at %s has ID %q, not %q", kv.ErrUnsafeChange, addr, who.From, id))
-		case who.Cluster != [16]byte{} && who.Cluster != m.g.Cluster():
+		case who.Cluster != [16]byte{} && !m.g.related(who):
 			return table, m.not(fmt.Errorf("%w: %s at %s belongs to another cluster", kv.ErrWrongCluster, id, addr))
 		}
 		if err := m.g.checkRelease(id, who.Release); err != nil {
 			return table, m.not(err)
 		}
-		if table, err = m.add(ctx, table, id, addr, who.Incarnation[:], true); err != nil {
+		if table, err = m.add(ctx, table, id, addr, who.Incarnation[:], asVoter); err != nil {
 			return table, err
 		}
 	} else if x.Addr != addr {
-		return m.add(ctx, table, id, addr, nil, true) // returns the reason for the conflict
+		return m.add(ctx, table, id, addr, nil, asVoter) // returns the reason for the conflict
 	} else if !m.toBeVoter(id) {
-		if err := m.admit(ctx, id, nil, false, true); err != nil {
+		if err := m.admit(ctx, id, nil, false, asVoter); err != nil {
 			return table, err
 		}
 	}
@@ -242,41 +264,6 @@ func (m *members) addVoter(ctx context.Context, table kv.Membership, id, addr st
 		return table, err
 	}
 	return table, m.since(true, err) // the member will still become a voter later
-}
-
-// join admits a directory that asks to join, provided that an operator has added its ID. With
-// Config.AdmitAll, any directory may join, because its owner could also call AddVoter.
-func (m *members) join(ctx context.Context, req *peerpb.JoinRequest) (kv.Membership, error) {
-	if peerlist.CheckID(req.GetId()) != nil || peerlist.CheckAddr(req.GetAddr()) != nil || len(req.GetIncarnation()) != 16 {
-		return kv.Membership{}, m.not(fmt.Errorf("%w: malformed join request from %q at %q", kv.ErrInvalidArgument, req.GetId(), req.GetAddr()))
-	}
-	if err := m.lock(ctx); err != nil {
-		return kv.Membership{}, err
-	}
-	defer m.unlock()
-	table, err := m.table(ctx)
-	if err != nil {
-		return table, m.not(err)
-	}
-	if err := m.g.checkRelease(req.GetId(), transport.Release{Format: kv.Format(req.GetFormat())}); err != nil {
-		return table, m.not(err)
-	}
-	if err := m.g.checkAddrOf(req.GetId(), req.GetAddr()); err != nil {
-		return table, m.not(err)
-	}
-	if _, in := table.Find(req.GetId()); !in {
-		if !m.g.cfg.AdmitAll {
-			// A certificate proves who the caller is, but not that it may vote in this cluster.
-			return table, m.not(fmt.Errorf("%w: %s at %s: an operator must add it first, with AddVoter or AddNonvoter", kv.ErrMemberNotFound, req.GetId(), req.GetAddr()))
-		}
-		return m.add(ctx, table, req.GetId(), req.GetAddr(), req.GetIncarnation(), true)
-	}
-	// An operator or an earlier attempt has already added the member.
-	if err := m.admit(ctx, req.GetId(), req.GetIncarnation(), false, false); err != nil {
-		return table, err
-	}
-	m.g.peers.foundAt(req.GetId(), req.GetAddr())
-	return table, nil
 }
 
 // promote turns a non-voter into a voter once it has caught up.
@@ -309,8 +296,8 @@ func (m *members) lacks(id string) string {
 	return m.g.peers.get(id).lacks(m.g.knownStart(id), m.g.cfg.Node.Raft().LastIndex(), time.Now(), m.g.cfg.ElectionTimeout)
 }
 
-// remove removes a member.
-func (m *members) remove(ctx context.Context, table kv.Membership, id string) (kv.Membership, error) {
+// remove removes a member. If it is not barred, its directory may join again.
+func (m *members) remove(ctx context.Context, table kv.Membership, id string, barred bool) (kv.Membership, error) {
 	x, in := table.Find(id)
 	if !in {
 		return table, m.not(fmt.Errorf("%w: %q", kv.ErrMemberNotFound, id))
@@ -327,6 +314,11 @@ func (m *members) remove(ctx context.Context, table kv.Membership, id string) (k
 			return table, m.not(err) // the outcome of the removal, not of the transfer
 		}
 		return table, m.not(kv.ErrNoLeader)
+	}
+	if barred && m.g.Format() >= command.Format3 {
+		if a := m.g.cfg.Node.Submit(ctx, command.Alone(&command.Op{Kind: command.Bar, Member: []byte(id)})); a.Err != nil {
+			return table, a.Err
+		}
 	}
 	return m.propose(ctx, func(r *raft.Raft) raft.IndexFuture {
 		return r.RemoveServer(raft.ServerID(id), table.Index, consensus.EnqueueTimeout)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
@@ -55,11 +56,12 @@ func (g *Group) Successor() kv.Member {
 	var peers []condition.Peer
 	for _, m := range g.Members() {
 		if x := g.peers.get(m.ID); m.ID != g.cfg.ID {
+			x.condition.Stopping = x.leaves(time.Now(), g.cfg.ElectionTimeout)
 			peers = append(peers, condition.Peer{Member: m, Condition: x.condition, Err: x.err, Ready: !x.caughtUp.IsZero()})
 		}
 	}
-	// raft chooses the longest log, which is better as long as all voters are fit.
-	if fit := condition.Successors(peers); len(fit) > 0 && slices.ContainsFunc(peers, func(p condition.Peer) bool { return !p.Nonvoter && !p.Grade.MayLead() }) {
+	// raft chooses the longest log, which is better as long as all voters are willing.
+	if fit := condition.Successors(peers); len(fit) > 0 && slices.ContainsFunc(peers, func(p condition.Peer) bool { return !p.Nonvoter && !p.Willing() }) {
 		return fit[0].Member
 	}
 	return kv.Member{}

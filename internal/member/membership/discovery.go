@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -23,6 +22,13 @@ type discovery struct {
 	g       *Group
 	lost    time.Time // when contact with the leader was lost; zero if there is a leader
 	greeted bool      // whether the other members have been told that this member is running
+	heard   time.Time // when the latest hearing ended
+	ruled   ruling    // by that hearing
+
+	gathering   gathering // see gather
+	alone       time.Time // see abandon
+	scanned     time.Time // see scan
+	incarnation [16]byte  // see rejoin
 }
 
 // run calls look four times per election timeout.
@@ -53,22 +59,32 @@ func (s *discovery) look() {
 	if !s.lost.IsZero() {
 		lost = time.Since(s.lost)
 	}
-	switch {
+	own, adrift := &s.g.eligibility, lost > 3*timeout
+	accused := (own.accused.Load() || own.doubt.Load() != nil) && (s.ruled != stay || time.Since(s.heard) > timeout)
+	switch located := s.locate(); {
+	case !located && (!s.g.Joined() || own.out.Load() != nil):
+	case !s.g.Joined() && s.g.cfg.Names != nil:
+		s.gather()
 	case !s.g.Joined() && s.g.cfg.Wait:
 		s.choose()
 	case !s.g.Joined():
 		s.join(s.g.cfg.Join)
-		return
-	case !s.g.eligibility.whole.Load():
+	case own.out.Load() != nil:
+		s.rejoin()
+	case accused || adrift || !own.whole.Load():
 		greetings := s.hello()
-		s.birth(greetings)
-		if lost > 3*timeout {
-			s.inquire(greetings)
+		if !own.whole.Load() {
+			s.birth(greetings)
 		}
-	case lost > 3*timeout:
-		s.inquire(s.hello())
+		s.abandon(greetings)
+		if accused || adrift {
+			s.hear(greetings, adrift)
+			s.heard = time.Now()
+		}
 	case lost > timeout || !s.greeted:
 		s.hello()
+	default:
+		s.scan()
 	}
 }
 
@@ -81,14 +97,18 @@ func (g *Group) Joined() bool {
 func (s *discovery) addresses() []string {
 	var out []string
 	add := func(addr string) {
-		if addr != "" && addr != s.g.cfg.Addr && !slices.Contains(out, addr) {
+		if addr != "" && addr != s.g.Addr() && !slices.Contains(out, addr) {
 			out = append(out, addr)
 		}
 	}
 	for _, m := range s.g.cfg.First {
 		add(m.Addr)
 	}
-	for _, a := range s.g.cfg.Join {
+	join := s.g.cfg.Join
+	if s.g.cfg.Names != nil {
+		join, _ = s.lookUp()
+	}
+	for _, a := range join {
 		add(a)
 	}
 	for _, m := range s.g.cfg.Node.Configuration().Servers {
@@ -110,6 +130,22 @@ type greeting struct {
 // also prompts a leader that could not reach this member to retry immediately.
 func (s *discovery) hello() []greeting {
 	s.greeted = true
+	out := s.others(s.greet(s.addresses()))
+	for _, g := range out {
+		if s.g.Joined() {
+			s.met(g)
+		}
+	}
+	return out
+}
+
+// others drops the greetings from members with this one's ID.
+func (s *discovery) others(greetings []greeting) []greeting {
+	return slices.DeleteFunc(greetings, func(x greeting) bool { return x.id.From == s.g.cfg.ID })
+}
+
+// greet returns the greetings from those addresses that answer a Hello.
+func (s *discovery) greet(addrs []string) (out []greeting) {
 	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, s.g.cfg.ElectionTimeout)
 	defer cancel()
 	greet := func(addr string) *greeting {
@@ -121,15 +157,9 @@ func (s *discovery) hello() []greeting {
 		s.g.peers.forget(addr)
 		return &greeting{addr, id, resp}
 	}
-	var out []greeting
-	for _, g := range wait.Each(s.addresses(), greet) {
-		if g != nil && g.id.From != s.g.cfg.ID {
+	for _, g := range wait.All(addrs, greet) {
+		if g != nil {
 			out = append(out, *g)
-		}
-	}
-	for _, g := range out {
-		if s.g.Joined() {
-			s.met(g)
 		}
 	}
 	return out
@@ -152,8 +182,14 @@ func (s *discovery) unanswered(addr string, err error) {
 // met records the addresses found in a greeting.
 func (s *discovery) met(g greeting) {
 	if g.id.Cluster != s.g.Cluster() {
-		if g.id.Cluster != [16]byte{} {
+		if g.id.Cluster != [16]byte{} && (s.g.cfg.Names == nil || s.g.isMember(g.id.From)) {
 			s.g.peers.note(g.id.From, fmt.Errorf("%w: %s at %s belongs to another cluster", kv.ErrWrongCluster, g.id.From, g.addr))
+		}
+		return
+	}
+	if !s.g.related(g.id) {
+		if s.g.isMember(g.id.From) {
+			s.g.ask(g.id.From, g.addr) // its refusal explains this
 		}
 		return
 	}
@@ -178,6 +214,11 @@ func (s *discovery) configured(id, addr string) bool {
 	return false
 }
 
+// isMember reports whether raft's latest configuration lists an ID.
+func (g *Group) isMember(id string) bool {
+	return slices.ContainsFunc(g.cfg.Node.Configuration().Servers, func(m raft.Server) bool { return string(m.ID) == id })
+}
+
 // Cluster returns the ID of the cluster, or zero if this member has not joined one yet.
 func (g *Group) Cluster() [16]byte { return g.cfg.Dir.Identity.Cluster() }
 
@@ -198,11 +239,12 @@ func (s *discovery) birth(greetings []greeting) {
 	for _, g := range greetings {
 		switch {
 		case g.id.Cluster == [16]byte{}: // that member has not joined a cluster yet
+		case g.id.Cluster != s.g.Cluster() && s.g.Lineage() != [16]byte{}: // the founders have promised, so it is none of them
 		case g.id.Cluster != s.g.Cluster():
 			wrong[g.id.From] = true
 			elsewhere = elsewhere || g.resp.GetRunning()
 		case g.resp.GetRunning():
-			// ask finds out whether that member accepts this directory.
+			// If that member refuses this directory, a hearing follows.
 			s.g.ask(g.id.From, g.addr)
 		case g.id.From != s.g.cfg.ID && isFirst(g.id.From):
 			fresh[g.id.From] = true
@@ -218,99 +260,6 @@ func (s *discovery) birth(greetings []greeting) {
 		s.g.cfg.Fatal(fmt.Errorf("%w: the members at %v belong to a cluster that does not match the InitialCluster and ClusterToken of %s: correct those settings, or join the existing cluster",
 			kv.ErrWrongCluster, s.addresses(), s.g.cfg.ID))
 	}
-}
-
-// inquire asks the other members whether this one still belongs to the cluster. If it has been
-// removed, they refuse it, or it is missing from the leader's list of members.
-func (s *discovery) inquire(greetings []greeting) {
-	for _, m := range s.g.cfg.Node.Configuration().Servers {
-		if string(m.ID) != s.g.cfg.ID {
-			s.g.ask(string(m.ID), string(m.Address))
-		}
-	}
-	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, s.g.cfg.ElectionTimeout)
-	defer cancel()
-	for _, g := range greetings {
-		if s.g.cfg.Ctx.Err() != nil || g.resp.GetLeaderId() == "" || g.id.Cluster != s.g.Cluster() {
-			continue
-		}
-		table, err := s.g.cfg.Peers.Change(ctx, g.resp.GetLeaderId(), g.resp.GetLeaderAddr(), &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_MEMBERS})
-		if err != nil {
-			continue
-		}
-		if _, in := TableOf(table).Find(s.g.cfg.ID); !in {
-			s.g.RefuseIf(fmt.Errorf("%w: %s is not a member of the cluster", kv.ErrRemoved, s.g.cfg.ID))
-		}
-		return
-	}
-}
-
-// join asks the members at these addresses to add this member.
-func (s *discovery) join(addrs []string) {
-	token, incarnation := s.g.cfg.Dir.Identity.Token(), s.g.cfg.Dir.Identity.Claim().Incarnation
-	m := &peerpb.JoinRequest{Token: token[:], Id: s.g.cfg.ID, Addr: s.g.cfg.Addr, Incarnation: incarnation[:], Format: uint32(s.g.cfg.Release.Format)}
-	const notJoined = "could not join the cluster"
-	var failed error
-	for _, addr := range addrs {
-		if addr == s.g.cfg.Addr {
-			continue
-		}
-		// Use a short timeout, because the next member may respond sooner.
-		ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, max(4*s.g.cfg.ElectionTimeout, 2*time.Second))
-		id, resp, err := s.g.cfg.Peers.Join(ctx, addr, m)
-		cancel()
-		if err == nil {
-			err = s.g.adopt(id, resp)
-		}
-		switch {
-		case err == nil:
-			s.g.cfg.Failing.Report(notJoined, nil)
-			return
-		case s.g.cfg.Ctx.Err() != nil:
-			return
-		case errors.Is(err, kv.ErrStaleIdentity) && s.g.cfg.Wait:
-			// The member has lost its disk and was started as usual. It joins once an operator has removed it.
-			// Each attempt costs the cluster a log entry.
-			s.g.cfg.Failing.Report(notJoined, err)
-			s.g.notAdmitted(err)
-			wait.Pause(s.g.cfg.Ctx, nil, 2*s.g.cfg.ElectionTimeout)
-			return
-		case errors.Is(err, kv.ErrStaleIdentity):
-			s.g.RefuseIf(err)
-			return
-		case errors.Is(err, kv.ErrWrongCluster), errors.Is(err, kv.ErrInvalidArgument), errors.Is(err, kv.ErrConflict), errors.Is(err, kv.ErrFormatTooNew):
-			s.g.cfg.Fatal(fmt.Errorf("join %s: %w", addr, err))
-			return
-		}
-		if s.g.cfg.Wait { // the peer's entry is for the outcome of Hello
-			s.g.notAdmitted(err)
-		} else {
-			s.g.peers.note(addr, err)
-		}
-		failed = errors.Join(failed, fmt.Errorf("%s: %w", addr, err))
-	}
-	s.g.cfg.Failing.Report(notJoined, failed)
-}
-
-// adopt records that this member has joined a cluster.
-func (g *Group) adopt(from transport.Identity, resp *peerpb.JoinResponse) error {
-	var cluster [16]byte
-	if len(resp.GetCluster()) != len(cluster) {
-		return fmt.Errorf("the cluster ID in the response must be 16 bytes long, not %d", len(resp.GetCluster()))
-	}
-	copy(cluster[:], resp.GetCluster())
-	if err := g.cfg.Dir.Identity.Join(cluster, resp.GetIndex()); err != nil {
-		g.cfg.Fatal(err)
-		return err
-	}
-	g.cfg.Peers.SetCluster(cluster, resp.GetIndex())
-	for _, m := range resp.GetMembers() {
-		if m.GetId() != g.cfg.ID {
-			g.peers.foundAt(m.GetId(), m.GetAddr())
-		}
-	}
-	g.cfg.Logger.Info("joined the cluster", "through", from.From, "members", len(resp.GetMembers()))
-	return nil
 }
 
 // knownStart reports whether the state machine has recorded a start of the member's directory.

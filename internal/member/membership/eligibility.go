@@ -1,17 +1,14 @@
 package membership
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/codec/wireerr"
-	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/transport"
@@ -31,12 +28,16 @@ import (
 // majority of the founders, including itself, have never had more data than the cluster began with.
 // See guarantees.md for the remaining risk.
 type eligibility struct {
-	g     *Group
-	whole atomic.Bool
-	done  atomic.Bool // the cluster knows this member's current start
-	flush *wait.Chore // makes the table of members in the state durable
+	g        *Group
+	whole    atomic.Bool
+	done     atomic.Bool // the cluster knows this member's current start
+	deciding sync.Mutex  // held while whole and done change after Open
+	flush    *wait.Chore // makes the table of members in the state durable
 
-	doubts sync.Map // member id -> when it first refused this member; deleted once it accepts this member again
+	// See hearing.go.
+	accused atomic.Bool           // a peer has refused this member since the last hearing
+	doubt   atomic.Pointer[error] // a refusal that keeps it from voting
+	out     atomic.Pointer[error] // why it is no member, while it asks to join again
 
 	why atomic.Pointer[string] // why the member is not whole
 }
@@ -70,25 +71,28 @@ func (p *eligibility) run() {
 	p.flush.Run(p.g.cfg.Ctx, func() {
 		p.g.cfg.Failing.Retry(p.g.cfg.Ctx, "could not write the list of members to disk", func() error {
 			_, err := p.g.cfg.Dir.Flush()
-			return err
+			return errors.Join(err, p.g.recordLineage())
 		})
 	})
 }
 
 // mayVote returns an error if this member must not vote yet.
 func (p *eligibility) mayVote() error {
-	if p.whole.Load() {
-		return nil
+	if why := p.reason(); why != "" {
+		return errors.New(why)
 	}
-	return errors.New(p.reason())
+	return nil
 }
 
 // reason returns why this member must not vote, or "" if it may.
 func (p *eligibility) reason() string {
-	if p.whole.Load() {
+	why := *p.why.Load()
+	if refusal := cmp.Or(p.out.Load(), p.doubt.Load()); refusal != nil {
+		why = "another member refuses it: " + (*refusal).Error()
+	} else if p.whole.Load() {
 		return ""
 	}
-	return "no vote from " + p.g.cfg.ID + ": " + *p.why.Load()
+	return "no vote from " + p.g.cfg.ID + ": " + why
 }
 
 // born lets this member vote. It is called when a majority of the founders have never had more data
@@ -111,8 +115,10 @@ func (p *eligibility) applied() {
 	if p.done.Load() {
 		return
 	}
+	p.deciding.Lock()
+	defer p.deciding.Unlock()
 	id := p.g.cfg.Dir.Identity
-	if m, ok := p.g.cfg.Dir.State.Member(p.g.cfg.ID); !ok || m.Incarnation != id.Claim().Incarnation || m.Start != id.Present {
+	if m, ok := p.g.cfg.Dir.State.Member(p.g.cfg.ID); !ok || m.Incarnation != id.Claim().Incarnation || m.Start != id.Present || p.out.Load() != nil {
 		return
 	}
 	p.done.Store(true)
@@ -133,7 +139,18 @@ func (p *eligibility) known() {
 		p.g.cfg.Fatal(err)
 		return
 	}
-	p.g.cfg.Peers.SetStarts(Starts(id.Claim().Starts))
+	p.g.introduce()
+}
+
+// setOut records why the member is out of the cluster, or nil once it is in again. Either way, it must become whole anew.
+func (p *eligibility) setOut(why *error) {
+	p.deciding.Lock()
+	defer p.deciding.Unlock()
+	p.why.Store(new("it has joined again, and has not caught up yet"))
+	p.whole.Store(false)
+	p.done.Store(false)
+	p.out.Store(why)
+	p.doubt.Store(nil)
 }
 
 // Starts converts a directory's starts for the transport.
@@ -175,67 +192,4 @@ func (g *Group) CheckVote(lastLogIndex uint64) error {
 		g.cfg.Node.Asked() // this request is a TimeoutNow
 	}
 	return g.eligibility.mayVote()
-}
-
-// Reached records the outcome of a request to a member. If that member refuses this one's identity
-// twice, some time apart, this member stops. A single refusal is not enough, because stopping
-// cannot be undone.
-func (g *Group) Reached(id string, err error) {
-	why := transport.RefusedAs(err)
-	if wireerr.Answered(err) && why == nil && !errors.Is(err, kv.ErrClosed) {
-		g.peers.note(id, nil)
-	} else {
-		g.peers.note(id, err)
-	}
-	switch {
-	case err == nil:
-		g.eligibility.doubts.Delete(id)
-	case errors.Is(why, kv.ErrRemoved), errors.Is(why, kv.ErrStaleIdentity):
-		if first, doubted := g.eligibility.doubts.LoadOrStore(id, time.Now()); !doubted {
-			g.cfg.Go(func() { g.askAgain(id) })
-		} else if time.Since(first.(time.Time)) >= g.cfg.ElectionTimeout/4 {
-			g.RefuseIf(why)
-		}
-	}
-}
-
-// askAgain waits for a while, and then sends another request to a member that has refused this one.
-func (g *Group) askAgain(id string) {
-	wait.Pause(g.cfg.Ctx, nil, g.cfg.ElectionTimeout/2)
-	for _, m := range g.cfg.Node.Configuration().Servers {
-		if string(m.ID) == id && g.cfg.Ctx.Err() == nil {
-			g.ask(id, string(m.Address))
-		}
-	}
-}
-
-// ask sends a member a request, to find out whether that member accepts this one.
-func (g *Group) ask(id, addr string) {
-	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.cfg.ElectionTimeout)
-	defer cancel()
-	_, _, err := g.cfg.Peers.Confirm(ctx, id, addr, g.cfg.Node.Raft().CurrentTerm())
-	g.Reached(id, err)
-}
-
-// RefuseIf stops this member if err means that the cluster has refused its directory.
-func (g *Group) RefuseIf(err error) {
-	var why datadir.Refusal
-	switch {
-	case errors.Is(err, kv.ErrRemoved):
-		why = datadir.Removed
-	case errors.Is(err, kv.ErrStaleIdentity):
-		why = datadir.Stale
-	default:
-		return
-	}
-	first, saveErr := g.cfg.Dir.Identity.Refuse(why)
-	if saveErr != nil {
-		g.cfg.Logger.Error("could not record that the cluster has refused this directory", "error", saveErr)
-	}
-	if first {
-		if e, ok := errors.AsType[*kv.Error](err); ok {
-			err = e.Err
-		}
-		g.cfg.Fatal(err)
-	}
 }

@@ -27,7 +27,7 @@ func (s *discovery) choose() {
 	} else if missing := s.missingFounders(greetings); len(missing) > 0 {
 		g.waitFor(errors.New("a new cluster is founded once every listed member answers that it is empty: " + strings.Join(missing, ", ")))
 	} else if g.cfg.Ctx.Err() == nil {
-		g.found()
+		g.found(g.cfg.First, func() error { return g.cfg.Dir.Found(g.cfg.Node.Bootstrap) })
 	}
 }
 
@@ -60,15 +60,36 @@ func byID(members []kv.Member) []kv.Member {
 
 var errNotAdmitted = errors.New("the cluster exists already, and has not admitted this member yet")
 
+// sameHistory returns the members that an empty one may ask to join. If they belong to several histories, and only one of
+// those has a leader, it returns the members of that one.
+func sameHistory(running []greeting, byLeader bool) ([]greeting, error) {
+	differs := func(a, b greeting) bool {
+		return a.id.Cluster != b.id.Cluster || a.id.Lineage != b.id.Lineage && a.id.Lineage != [16]byte{} && b.id.Lineage != [16]byte{}
+	}
+	for _, x := range running {
+		i := slices.IndexFunc(running, func(y greeting) bool { return differs(x, y) })
+		if i < 0 {
+			continue
+		}
+		led := slices.DeleteFunc(slices.Clone(running), func(y greeting) bool { return y.resp.GetLeaderId() == "" })
+		if y := running[i]; len(led) == 0 || len(led) == len(running) || !byLeader && x.id.Cluster != y.id.Cluster {
+			return nil, fmt.Errorf("%s and %s belong to different clusters: stop the members of the wrong one, or take them off the list",
+				min(x.id.From, y.id.From), max(x.id.From, y.id.From))
+		}
+		return sameHistory(led, byLeader)
+	}
+	return running, nil
+}
+
 // joinRunning asks members that have data to add this one.
 func (s *discovery) joinRunning(running []greeting) {
+	running, err := sameHistory(running, s.g.cfg.Voters > 0)
+	if err != nil {
+		s.g.waitFor(err)
+		return
+	}
 	var addrs []string
 	for _, x := range running {
-		if first := running[0]; x.id.Cluster != first.id.Cluster {
-			s.g.waitFor(fmt.Errorf("%s and %s belong to different clusters: stop the members of the wrong one, or take them off the list",
-				min(first.id.From, x.id.From), max(first.id.From, x.id.From)))
-			return
-		}
 		addrs = append(addrs, x.addr)
 	}
 	slices.Sort(addrs)
@@ -86,20 +107,20 @@ func (g *Group) notAdmitted(err error) {
 	g.refused.Store(&err)
 }
 
-// Refused returns why the latest attempt to join has failed, for a member with Config.Wait.
+// Refused returns why the latest attempt to join has failed.
 func (g *Group) Refused() error { return *cmp.Or(g.refused.Load(), new(error)) }
 
 // found makes this member a founder. It may vote once birth has found that the cluster is new.
-func (g *Group) found() {
-	if err := g.cfg.Dir.Found(g.cfg.Node.Bootstrap); err != nil {
+func (g *Group) found(voters []kv.Member, write func() error) {
+	if err := write(); err != nil {
 		if g.cfg.Ctx.Err() == nil {
 			g.cfg.Fatal(fmt.Errorf("found the cluster: %w", err))
 		}
 		return
 	}
-	g.cfg.Peers.SetCluster(g.Cluster(), g.cfg.Dir.Identity.Claim().Since)
+	g.introduce()
 	g.waitFor(nil)
-	g.cfg.Logger.Info("founded a new cluster, because all listed members are empty", "members", peerlist.Format(g.cfg.First...))
+	g.cfg.Logger.Info("founded a new cluster, because all listed members are empty", "members", peerlist.Format(voters...))
 }
 
 // waitFor records why this member belongs to no cluster yet, or nil once it does.

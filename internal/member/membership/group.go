@@ -3,10 +3,11 @@
 // On every member, it discovers the other members, joins the cluster, and decides whether this
 // member may vote. A member may not vote if its directory has lost acknowledged data, or if the
 // cluster has refused that directory. On the leader, the package adds, promotes, moves and removes
-// members, one change at a time, and raises the format.
+// members, one change at a time, raises the format, and names the history.
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -35,6 +36,12 @@ type Config struct {
 	Release                         transport.Release // what this member runs
 	ReplaceAfter                    time.Duration
 	AutoUpgrade                     bool
+	Voters                          int // how many the cluster keeps by itself; 0 if an operator manages it
+	AvoidLeading                    bool
+	// Names looks up the entries of Join. It is nil unless the member finds the other replicas that way.
+	Names Names
+	// FindAddr is true if Addr is only a placeholder, and the member's address is one of those from Names.
+	FindAddr bool
 
 	Dir     *datadir.Dir
 	Peers   *transport.Transport
@@ -48,6 +55,8 @@ type Config struct {
 	Go func(fn func())
 	// Fatal stops the member.
 	Fatal func(error)
+	// Reopen makes the member call OpenSession again.
+	Reopen func()
 }
 
 // Group is this member's view of the cluster.
@@ -59,22 +68,49 @@ type Group struct {
 	table       atomic.Pointer[kv.Membership] // the latest result of Configured
 	waiting     atomic.Pointer[error]         // why a member with Config.Wait belongs to no cluster yet
 	refused     atomic.Pointer[error]         // see Refused
-	sessions    atomic.Uint64                 // how many sessions OpenSession has proposed
+	addr        atomic.Pointer[string]        // see Addr
+	unlocated   atomic.Pointer[error]         // see Unlocated
+	sees        atomic.Pointer[[16]byte]      // see gather
+	complete    atomic.Bool                   // see lacksVoters
+	stopping    atomic.Bool
+	named       atomic.Bool   // the identity has the state's lineage, or is about to
+	stir        chan struct{} // wakes the promoter
+	sessions    atomic.Uint64 // how many sessions OpenSession has proposed
 }
 
 // New returns a Group and decides whether the member may vote from the start.
 func New(cfg Config) *Group {
-	g := &Group{cfg: cfg, peers: peerTable{log: cfg.Logger}}
+	g := &Group{cfg: cfg, peers: peerTable{log: cfg.Logger}, stir: make(chan struct{}, 1)}
+	if !cfg.FindAddr {
+		g.addr.Store(&cfg.Addr)
+	}
 	g.eligibility = eligibility{g: g, flush: wait.NewChore()}
 	g.members = newMembers(g)
 	g.eligibility.begin()
+	g.introduce()
 	return g
+}
+
+// Addr returns this member's address. It is "" while the member has yet to find it, and without a network.
+func (g *Group) Addr() string { return *cmp.Or(g.addr.Load(), new(string)) }
+
+// introduce makes the transport send the member's present identity.
+func (g *Group) introduce() {
+	g.cfg.Peers.UpdateIdentity(func(id *transport.Identity) {
+		own, claim := g.cfg.Dir.Identity, g.cfg.Dir.Identity.Claim()
+		id.Cluster, id.Lineage = own.Cluster(), g.Lineage()
+		id.Incarnation, id.Since, id.Starts = claim.Incarnation, claim.Since, Starts(claim.Starts)
+		if g.cfg.FindAddr {
+			id.Addr = g.Addr()
+		}
+	})
 }
 
 // Run starts the group's goroutines.
 func (g *Group) Run() {
 	g.cfg.Go(g.eligibility.run)
 	g.cfg.Go(g.upgradeByItself)
+	g.cfg.Go(g.nameByItself)
 	if g.cfg.Addr != "" {
 		g.cfg.Go((&discovery{g: g}).run)
 		g.cfg.Go((&promoter{g: g, failed: map[string]error{}}).run)
@@ -120,7 +156,13 @@ func (g *Group) Configured() (kv.Membership, error) {
 }
 
 // Applied is called after each apply.
-func (g *Group) Applied() { g.eligibility.applied() }
+func (g *Group) Applied() {
+	g.eligibility.applied()
+	if !g.named.Load() && g.hasLineage() && !g.named.Swap(true) {
+		g.introduce()
+		g.eligibility.changed()
+	}
+}
 
 // Changed is called when the table of members in the state machine has changed.
 func (g *Group) Changed() { g.eligibility.changed() }
@@ -165,10 +207,14 @@ func (g *Group) Peer(id string) Peer {
 
 // wrap returns err with the given outcome, which replaces any outcome that err already has.
 func wrap(outcome kv.Outcome, err error) error {
+	return &kv.Error{Outcome: outcome, Err: withoutOutcome(err)}
+}
+
+func withoutOutcome(err error) error {
 	if e, ok := errors.AsType[*kv.Error](err); ok {
-		err = e.Err
+		return e.Err
 	}
-	return &kv.Error{Outcome: outcome, Err: err}
+	return err
 }
 
 // TableOf returns the members in m, which may be nil.

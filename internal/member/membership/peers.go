@@ -39,6 +39,8 @@ type peerState struct {
 	matched  uint64
 	caughtUp time.Time
 	followed time.Time // when the peer last accepted an append, or this member began to lead
+	listed   time.Time // when this member first saw it in the table of members
+	stopping time.Time // when it last said that it is stopping
 	warned   bool      // the log says that it is unreachable
 	warnedAt time.Time
 }
@@ -162,7 +164,17 @@ func (n *peerTable) runs(id string, r transport.Release) {
 func (n *peerTable) reports(id string, c condition.Condition) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.of(id).condition = c
+	x := n.of(id)
+	if x.condition = c; c.Stopping {
+		x.stopping = time.Now()
+	}
+}
+
+// stops records that a member is stopping.
+func (n *peerTable) stops(id string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.of(id).stopping = time.Now()
 }
 
 // keep forgets all peers that are not in members. If a member's configured address has changed,
@@ -176,6 +188,11 @@ func (n *peerTable) keep(members []kv.Member, moved func(id string) bool) {
 			delete(n.by, id)
 		} else if moved(id) {
 			x.addr = ""
+		}
+	}
+	for _, m := range members {
+		if x := n.of(m.ID); x.listed.IsZero() {
+			x.listed = time.Now()
 		}
 	}
 }
@@ -215,6 +232,8 @@ func (g *Group) NoLeader() error {
 	why := g.eligibility.reason()
 	if waiting := g.waiting.Load(); waiting != nil && *waiting != nil && !g.Joined() {
 		why = (*waiting).Error()
+	} else if err := g.Pending(); err != nil {
+		why = err.Error()
 	}
 	if why != "" {
 		text = strings.TrimPrefix(text+"; "+why, "; ")

@@ -20,6 +20,8 @@ import (
 type promoter struct {
 	g      *Group
 	failed map[string]error // in the current round, by the kind of work
+	passed time.Time        // when this member last passed on a leadership that it avoids
+	warned bool             // that Config.Voters has no effect yet
 }
 
 // The promoter's kinds of work, for Config.Failing.
@@ -27,6 +29,7 @@ const (
 	notPromoted = "member has caught up but cannot become a voter yet"
 	notMoved    = "cannot store a member's new address"
 	notReplaced = "cannot replace a silent voter yet"
+	notSeated   = "cannot keep the number of voters"
 )
 
 func (s *promoter) run() {
@@ -37,12 +40,13 @@ func (s *promoter) run() {
 		case <-s.g.cfg.Ctx.Done():
 			return
 		case <-tick.C:
+		case <-s.g.stir:
 		}
 		clear(s.failed)
 		if s.round(); s.g.cfg.Ctx.Err() != nil {
 			return
 		}
-		for _, what := range []string{notPromoted, notMoved, notReplaced} {
+		for _, what := range []string{notPromoted, notMoved, notReplaced, notSeated} {
 			s.g.cfg.Failing.Report(what, s.failed[what])
 		}
 	}
@@ -57,9 +61,11 @@ func (s *promoter) round() {
 	if err != nil {
 		return
 	}
-	if changed := slices.ContainsFunc(table.Members, func(m kv.Member) bool { return s.move(table, m) || s.promote(m) }); !changed {
-		s.replace(table)
+	if slices.ContainsFunc(table.Members, func(m kv.Member) bool { return s.move(table, m) || s.promote(m) }) || s.seat(table) {
+		return
 	}
+	s.replace(table)
+	s.avoidLeading(table)
 }
 
 // fail records why some work for a member has failed, unless the next leader will do it.
@@ -96,6 +102,11 @@ func (s *promoter) move(table kv.Membership, m kv.Member) bool {
 		s.fail(notMoved, m.ID, err)
 		return false
 	}
+	if i := slices.IndexFunc(table.Members, func(x kv.Member) bool { return x.Addr == addr }); i >= 0 && s.g.manages() && s.g.isGone(table.Members[i].ID) {
+		return s.carryOut(table, notMoved, m.ID, func(ctx context.Context) (kv.Membership, error) {
+			return s.g.members.vacate(ctx, table, table.Members[i])
+		})
+	}
 	next, err := nextMove(table, m, s.g.reportedAddr)
 	if err != nil {
 		s.fail(notMoved, m.ID, err)
@@ -107,7 +118,7 @@ func (s *promoter) move(table kv.Membership, m kv.Member) bool {
 // reportedAddr returns the address that a member, which may be this one, has reported for itself.
 func (g *Group) reportedAddr(id string) (addr string, known bool) {
 	if id == g.cfg.ID {
-		return g.cfg.Addr, g.cfg.Addr != ""
+		return g.Addr(), g.Addr() != ""
 	}
 	return g.peers.resolve(id)
 }
@@ -140,12 +151,17 @@ func (m *members) moved(ctx context.Context, table kv.Membership, x kv.Member, a
 			return err
 		}
 	}
-	_, err := m.propose(ctx, func(r *raft.Raft) raft.IndexFuture {
+	_, err := m.list(ctx, table, x, addr)
+	return err
+}
+
+// list stores another address for a member.
+func (m *members) list(ctx context.Context, table kv.Membership, x kv.Member, addr string) (kv.Membership, error) {
+	return m.propose(ctx, func(r *raft.Raft) raft.IndexFuture {
 		id, to := raft.ServerID(x.ID), raft.ServerAddress(addr)
 		if x.Nonvoter {
 			return r.AddNonvoter(id, to, table.Index, consensus.EnqueueTimeout)
 		}
 		return r.AddVoter(id, to, table.Index, consensus.EnqueueTimeout)
 	})
-	return err
 }

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -12,9 +13,9 @@ import (
 
 // This file has the leader's decisions about members, as pure functions.
 
-// maxMembers limits the number of members. Every member costs the leader connections, goroutines
+// MaxMembers limits the number of members. Every member costs the leader connections, goroutines
 // and log entries, even if it was never started.
-const maxMembers = 100
+const MaxMembers = 100
 
 // checkAdd decides whether a member may be added. listed is true if the same change has been made before. toBeVoter says
 // whether a non-voter with that ID is about to be promoted.
@@ -31,7 +32,7 @@ func checkAdd(table kv.Membership, m kv.Member, toBeVoter bool) (listed bool, er
 			return false, fmt.Errorf("%w: %s is already the address of %s", kv.ErrConflict, m.Addr, x.ID)
 		}
 	}
-	if len(table.Members) >= maxMembers {
+	if len(table.Members) >= MaxMembers {
 		return false, fmt.Errorf("%w: the cluster has %d members, which is the limit", kv.ErrUnsafeChange, len(table.Members))
 	}
 	return false, nil
@@ -43,6 +44,8 @@ func (p peerState) lacks(registered bool, last uint64, now time.Time, timeout ti
 	switch {
 	case p.contact.IsZero() || p.err != nil && now.Sub(p.contact) > timeout:
 		return fmt.Sprintf("it is unreachable: %v", p.err)
+	case p.leaves(now, timeout):
+		return "it is stopping"
 	case !registered:
 		return "it has not registered yet"
 	case p.caughtUp.IsZero():
@@ -58,8 +61,16 @@ func (p peerState) lacks(registered bool, last uint64, now time.Time, timeout ti
 
 // silent reports whether a peer has not answered this leader for longer than limit. Without a limit, no peer is silent.
 func (p peerState) silent(now time.Time, limit time.Duration) bool {
-	return limit > 0 && now.Sub(p.contact) > limit && now.Sub(p.followed) > limit
+	return limit > 0 && now.Sub(p.contact) > limit && now.Sub(p.followed) > limit && now.Sub(p.listed) > limit
 }
+
+// leaves reports whether a peer has just said that it is stopping.
+func (p peerState) leaves(now time.Time, timeout time.Duration) bool {
+	return !p.stopping.IsZero() && now.Sub(p.stopping) <= gone*timeout
+}
+
+// gone is after how many election timeouts without an answer a member counts as not running.
+const gone = 3
 
 // votersAfter returns the voters after a promotion or a removal.
 func votersAfter(table kv.Membership, added, removed string) (after []kv.Member) {
@@ -189,6 +200,18 @@ func checkConfirmed(answers []confirmation, format kv.Format) error {
 		return notYet{fmt.Sprintf("every member must confirm format %d, so start or remove these: %s", format, strings.Join(silent, "; "))}
 	}
 	return nil
+}
+
+// commonFormat returns the newest format that all members have confirmed, or 0 if one has not answered.
+func commonFormat(answers []confirmation) kv.Format {
+	format := kv.Format(math.MaxUint32)
+	for _, a := range answers {
+		if a.err != nil {
+			return 0
+		}
+		format = min(format, newest(a.release))
+	}
+	return format
 }
 
 // isNew reports whether a cluster may raise its format without being asked. It may not if a release of format 1 has ever

@@ -24,7 +24,7 @@ func tableOf(members string) (table kv.Membership) {
 
 func TestCheckAdd(t *testing.T) {
 	var full string
-	for i := range maxMembers {
+	for i := range MaxMembers {
 		full += fmt.Sprintf("m%d ", i)
 	}
 	for _, c := range []struct {

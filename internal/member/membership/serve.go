@@ -4,9 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"slices"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
@@ -28,9 +25,15 @@ func (g *Group) Hello(context.Context) (*peerpb.HelloResponse, error) {
 	if g.cfg.Wait && !g.Joined() {
 		table.Members = g.cfg.First // see discovery.choose
 	}
+	if len(table.Members) == 0 && g.Lineage() != [16]byte{} {
+		table.Members = g.Members() // see replica.founded
+	}
 	out := &peerpb.HelloResponse{Running: g.Running(), Founding: g.Founding(), Members: message(table)}
+	if g.cfg.Names != nil && !g.Joined() {
+		out.Readiness = g.readiness()
+	}
 	out.LeaderId, out.LeaderAddr, _ = g.cfg.Node.Leader()
-	if addr, ok := g.Resolve(out.LeaderId); ok {
+	if addr, ok := g.reportedAddr(out.LeaderId); ok {
 		out.LeaderAddr = addr
 	}
 	return out, nil
@@ -68,8 +71,7 @@ func (g *Group) Change(ctx context.Context, from transport.Identity, req *peerpb
 	if err := g.check(req); err != nil {
 		return nil, wrap(kv.OutcomeNotDone, err)
 	}
-	isFrom := func(m raft.Server) bool { return string(m.ID) == from.From }
-	if req.GetKind() != peerpb.ChangeKind_CHANGE_MEMBERS && !slices.ContainsFunc(g.cfg.Node.Configuration().Servers, isFrom) {
+	if req.GetKind() != peerpb.ChangeKind_CHANGE_MEMBERS && !g.isMember(from.From) {
 		return nil, wrap(kv.OutcomeNotDone, fmt.Errorf("%w: %s", kv.ErrMemberNotFound, from.From))
 	}
 	table, err := g.members.change(ctx, req)

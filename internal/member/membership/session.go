@@ -19,12 +19,13 @@ import (
 // older than the newest one.
 func (g *Group) OpenSession(ctx context.Context) (id command.SessionID, err error) {
 	for ; ctx.Err() == nil; wait.Retry(ctx, nil) {
-		if !g.Joined() {
+		if !g.Joined() || g.eligibility.out.Load() != nil {
+			wait.Pause(ctx, nil, g.cfg.ElectionTimeout/20)
 			continue
 		}
-		// A new single store raises its format first, so that no entry follows its first write by chance.
-		// If that fails, the write does not need it.
-		if g.cfg.Addr == "" && g.Founding() {
+		// A new single store raises its format and names its history first, so that no entry follows its first write by
+		// chance. If that fails, the write does not need it.
+		if g.cfg.Addr == "" && g.Unfinished() {
 			g.Upgrade(ctx, true)
 		}
 		c, err := g.cfg.Dir.Identity.Announce()
@@ -40,9 +41,11 @@ func (g *Group) OpenSession(ctx context.Context) (id command.SessionID, err erro
 		}
 		err = openingError(g.cfg.ID, res)
 		if g.cfg.Failing.Report("could not open a session for writes", err); err == nil {
-			return id, nil
+			return id, g.AwaitVoters(ctx)
 		}
-		g.RefuseIf(err)
+		if refusesDirectory(err) {
+			g.expel(c.Incarnation, err)
+		}
 		wait.Pause(ctx, nil, g.cfg.ElectionTimeout)
 	}
 	return id, context.Cause(ctx)

@@ -48,7 +48,7 @@ func (s *promoter) standings(table kv.Membership) []standing {
 		row, _ := s.g.cfg.Dir.State.Member(m.ID)
 		out[i] = standing{id: m.ID, voter: !m.Nonvoter, spare: row.Spare, replaces: row.Replaces,
 			ready:  m.Nonvoter && s.g.members.lacks(m.ID) == "",
-			silent: m.ID != s.g.cfg.ID && s.g.peers.get(m.ID).silent(now, s.g.cfg.ReplaceAfter)}
+			silent: m.ID != s.g.cfg.ID && !s.g.manages() && s.g.peers.get(m.ID).silent(now, s.g.cfg.ReplaceAfter)}
 	}
 	return out
 }

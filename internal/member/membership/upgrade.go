@@ -35,7 +35,11 @@ func (g *Group) checkRelease(id string, r transport.Release) error {
 // does so only if the cluster would also do that by itself, and otherwise returns
 // kv.ErrUpgradeNeeded. When it returns nil, this member has applied the new format.
 func (g *Group) Upgrade(ctx context.Context, automatic bool) error {
-	format := newest(g.cfg.Release)
+	return g.UpgradeTo(ctx, newest(g.cfg.Release), automatic)
+}
+
+// UpgradeTo is like Upgrade, for a given format.
+func (g *Group) UpgradeTo(ctx context.Context, format kv.Format, automatic bool) error {
 	_, err := g.Ask(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_UPGRADE, Format: uint32(format), Automatic: automatic})
 	if errors.Is(err, kv.ErrInvalidArgument) { // the leader does not know this kind of change
 		leader, _, _ := g.cfg.Node.Leader()
@@ -61,8 +65,8 @@ func (g *Group) Founding() bool {
 
 // upgrade raises the format once every member has confirmed that it knows the new one.
 func (m *members) upgrade(ctx context.Context, table kv.Membership, format kv.Format, automatic bool) error {
-	if m.g.Format() >= format {
-		return nil
+	if err := m.name(ctx, table); err != nil || m.g.Format() >= format {
+		return err
 	}
 	answers := m.askAll(ctx, table)
 	if automatic && !m.g.cfg.AutoUpgrade {
@@ -70,10 +74,24 @@ func (m *members) upgrade(ctx context.Context, table kv.Membership, format kv.Fo
 			return m.not(err)
 		}
 	}
+	if known := min(commonFormat(answers), newest(m.g.cfg.Release)); automatic && known > m.g.Format() {
+		format = known // members of the previous release must not keep a new cluster at format 1
+	}
 	if err := checkConfirmed(answers, format); errors.Is(err, kv.ErrUnsafeChange) {
 		return m.not(err)
 	} else if err != nil {
 		return err
+	}
+	if err := m.raise(ctx, table, format); err != nil {
+		return err
+	}
+	return m.since(true, m.name(ctx, table))
+}
+
+// raise commits a format that all members in table know.
+func (m *members) raise(ctx context.Context, table kv.Membership, format kv.Format) error {
+	if m.g.Format() >= format {
+		return nil
 	}
 	a := m.g.cfg.Node.Submit(ctx, command.Alone(&command.Op{Kind: command.Raise, Format: format, ConfigIndex: table.Index}))
 	if a.Err != nil {
@@ -126,7 +144,7 @@ func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
 	switch {
 	case err != nil:
 		c.err = err
-	case who.From != x.ID || who.Cluster != g.Cluster():
+	case who.From != x.ID || !g.related(who):
 		c.err = fmt.Errorf("it has not joined, or another member answers at %s", x.Addr)
 	default:
 		c.err = g.CheckPeer(who)
@@ -162,7 +180,7 @@ func (g *Group) upgradeByItself() {
 func (g *Group) mayConfirm() bool {
 	_, _, self := g.cfg.Node.Leader()
 	return self && !g.anyPeer(func(p peerState) bool {
-		return p.err != nil || p.release.Format != 0 && p.release.Format < newest(g.cfg.Release)
+		return p.err != nil || p.release.Format != 0 && p.release.Format <= g.Format()
 	})
 }
 

@@ -302,6 +302,14 @@ func Settle(count func() int) {
 	}
 }
 
+// Reopen makes the writer open a new session, even if nothing is written.
+func (w *Writer) Reopen() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.session = command.NoSession
+	w.signalLocked()
+}
+
 // ready opens a session if there is none. It returns false if the writer must stop.
 func (w *Writer) ready(ctx context.Context) bool {
 	w.mu.Lock()

@@ -29,6 +29,9 @@ func (w *Writer) OpenSession(ctx context.Context) (id session.RemoteID, err erro
 	}
 	ctx, cancel := w.cfg.Calls.Deadline(ctx)
 	defer cancel()
+	if w.cfg.Group.AwaitVoters(ctx) != nil {
+		return id, w.cfg.Calls.Failed(ctx, "OpenSession", kv.OutcomeNotDone, w.cfg.Node.Ended(ctx, ctx))
+	}
 	var res *command.BatchResult
 	_, err = w.cfg.Node.AtLeader(ctx, func(ctx context.Context, l consensus.Leader) (err error) {
 		rand.Read(id[:])

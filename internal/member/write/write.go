@@ -35,10 +35,11 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-// A Group knows the cluster's format. *membership.Group implements it.
+// A Group knows the cluster's format, and whether it accepts writes yet. *membership.Group implements it.
 type Group interface {
 	Format() kv.Format
-	Upgrade(ctx context.Context, automatic bool) error
+	UpgradeTo(ctx context.Context, format kv.Format, automatic bool) error
+	AwaitVoters(ctx context.Context) error
 }
 
 // A Quota refuses operations for which there is no room. *quota.Quota implements it.
@@ -108,7 +109,7 @@ func (w *Writer) NeedFormat(ctx context.Context, format kv.Format) error {
 	}
 	ctx, cancel := w.cfg.Calls.Deadline(ctx)
 	defer cancel()
-	err := w.cfg.Group.Upgrade(ctx, true)
+	err := w.cfg.Group.UpgradeTo(ctx, format, true)
 	if w.cfg.Group.Format() >= format {
 		return nil
 	}

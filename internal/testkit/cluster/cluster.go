@@ -36,6 +36,8 @@ const SegmentBytes = 96 << 10
 type Cluster struct {
 	Net     *memnet.Network
 	Founded int // the first Founded members are in InitialCluster
+	// With a Registry, all members have the same configuration: they join Name, and have Config.Voters = Founded.
+	Registry *Registry
 
 	// Config and Edges, if set, can change a member's configuration each time the member is opened.
 	Config func(i int, cfg *replkv.Config)
@@ -163,7 +165,10 @@ func (c *Cluster) config(i int) (replkv.Config, hook.Edges) {
 	m := c.Members[i]
 	cfg := replkv.Config{Dir: "data", ID: m.ID, Addr: m.Addr, Dial: c.Net.Dialer(m.Host()),
 		InsecurePeers: true, ElectionTimeout: ElectionTimeout}
-	if i < c.Founded {
+	edges := hook.Edges{FS: m.FS, SegmentBytes: SegmentBytes, Changed: c.changed}
+	if c.Registry != nil {
+		cfg.Addr, cfg.Join, cfg.Voters, edges.Names = "", []string{Name}, c.Founded, resolver{c.Registry, m.Addr}
+	} else if i < c.Founded {
 		for _, first := range c.Members[:c.Founded] {
 			cfg.InitialCluster = append(cfg.InitialCluster, replkv.Member{ID: first.ID, Addr: first.Addr})
 		}
@@ -178,7 +183,6 @@ func (c *Cluster) config(i int) (replkv.Config, hook.Edges) {
 		c.Config(i, &cfg)
 	}
 	c.election = max(c.election, cfg.ElectionTimeout)
-	edges := hook.Edges{FS: m.FS, SegmentBytes: SegmentBytes, Changed: c.changed}
 	if c.Edges != nil {
 		c.Edges(i, &edges)
 	}

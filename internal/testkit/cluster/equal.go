@@ -43,6 +43,9 @@ func (c *Cluster) CheckEqual() error {
 // Equal compares the members of a cluster, and checks the size that each of them reports. There must
 // not be any concurrent writes.
 func Equal(dbs []*replkv.DB) error {
+	if len(dbs) == 0 {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	defer cancel()
 	for i, db := range dbs {

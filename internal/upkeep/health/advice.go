@@ -18,6 +18,8 @@ func advice(cause Cause, f *Facts) string {
 		return afterStop(f.Stopped)
 	case CauseNotJoined:
 		return toJoin(f)
+	case CauseAddress:
+		return fmt.Sprintf("wait for the network and the name server, or correct the address of member %s; it keeps trying", f.ID)
 	case CauseElection:
 		return "wait, because an election takes a few seconds"
 	case CauseNoQuorum:
@@ -81,6 +83,8 @@ func afterStop(err error) string {
 
 func toJoin(f *Facts) string {
 	switch {
+	case f.Pending != nil:
+		return "wait; if this lasts, check that enough replicas run, and that no two have the same ID"
 	case errors.Is(f.Refused, kv.ErrStaleIdentity):
 		return fmt.Sprintf("give member %s its own directory back; if that is lost, replace the member", f.ID)
 	case f.JoinsByItself:
@@ -135,7 +139,10 @@ func forOthers(f *Facts) string {
 			return cmp.Or(p.Fault(f.Now, f.ElectionTimeout).advice(p.ID, p.Addr), "start member "+p.ID+" again")
 		}
 	}
-	return ""
+	if !strings.HasPrefix(f.Leader.Problem, fewVoters) {
+		return ""
+	}
+	return "wait for a member that is catching up, or start more replicas"
 }
 
 // makeRoom says what to do about a member's full disk.

@@ -32,6 +32,8 @@ type Facts struct {
 	// Refused is the cluster's answer to its request.
 	JoinsByItself      bool
 	NotJoined, Refused error
+	Pending            error // why it serves no writes yet, although it belongs to a cluster
+	Unbound, Unlocated error // why it does not listen, and why it does not know its address
 
 	Leader     Leader
 	Leaderless time.Duration // since the last contact with a leader, or since Open

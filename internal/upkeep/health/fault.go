@@ -20,6 +20,7 @@ const (
 	FaultCertificate  Fault = "certificate"
 	FaultEmpty        Fault = "empty" // its directory belongs to no cluster
 	FaultOtherCluster Fault = "other cluster"
+	FaultOtherLineage Fault = "other lineage"
 	FaultAddress      Fault = "address" // it calls others, but does not answer at its own address
 	FaultOldRelease   Fault = "old release"
 )
@@ -33,6 +34,8 @@ func (p *Peer) Fault(now time.Time, timeout time.Duration) Fault {
 	switch fault := faultOf(dial.ReasonOf(p.Err).Kind); {
 	case p.Err == nil:
 		return ""
+	case fault == FaultOtherLineage:
+		return fault
 	case errors.Is(p.Refusal, kv.ErrWrongCluster):
 		return FaultOtherCluster
 	case errors.Is(p.Refusal, kv.ErrNoLeader): // the refusal of a member that has not joined
@@ -52,6 +55,8 @@ func faultOf(kind dial.Kind) Fault {
 		return FaultCredentials
 	case dial.BadCertificate, dial.RefusedCertificate:
 		return FaultCertificate
+	case dial.OtherLineage:
+		return FaultOtherLineage
 	}
 	return "" // a connection is also Closed when the server dies
 }
@@ -64,6 +69,7 @@ func (f Fault) text() string {
 		FaultCertificate:  "a certificate is refused",
 		FaultEmpty:        "it has not joined yet",
 		FaultOtherCluster: "another member or cluster answers at its address",
+		FaultOtherLineage: "its data has another lineage, because the cluster was founded more than once",
 		FaultAddress:      "it is running, but does not answer at its address",
 		FaultOldRelease:   "its release does not know the cluster's format",
 	}[f]
@@ -82,6 +88,8 @@ func (f Fault) advice(id, addr string) string {
 		return fmt.Sprintf("%s is running with an empty directory. Unless it has just been added, give it its own directory back", id)
 	case FaultOtherCluster:
 		return fmt.Sprintf("check which member listens at %s, and that %s runs there with its own directory", addr, id)
+	case FaultOtherLineage:
+		return fmt.Sprintf("the data of %s has another lineage: decide which is right, then stop the members with the other one, and move their directories away", id)
 	case FaultAddress:
 		return fmt.Sprintf("%s is running: check that it listens at %s, and that no firewall blocks that address", id, addr)
 	case FaultOldRelease:

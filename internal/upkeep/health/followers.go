@@ -21,13 +21,20 @@ type Leading struct {
 	Damaged     bool
 	Sending     bool // large entries on their way hold up its commits
 	SlowCommits bool
+	Wanted      int // how many voters it keeps by itself, or 0
 }
+
+// fewVoters begins the problem of a cluster that has fewer voters than it wants.
+const fewVoters = "too few members vote"
 
 // Report returns the worst problem that the leader tells its followers, and the members that do not answer it.
 func (l *Leading) Report() (problem string, down []string) {
-	timeout, lagging := l.ElectionTimeout, ""
+	timeout, lagging, voters := l.ElectionTimeout, "", 0
 	for i := range l.Members {
 		p := &l.Members[i]
+		if p.Voter {
+			voters++
+		}
 		// A new leader gives its followers time, except those that have already failed, such as its predecessor.
 		failed := p.Matched == 0 && p.Err != nil && !p.Contact.IsZero() && l.Now.Sub(p.Contact) > timeout
 		switch {
@@ -44,6 +51,9 @@ func (l *Leading) Report() (problem string, down []string) {
 		case p.Matched > 0 && p.Matched+maxLag < l.LastIndex:
 			lagging = fmt.Sprintf("member %s is catching up", p.ID)
 		}
+	}
+	if voters < l.Wanted {
+		problem = cmp.Or(problem, fmt.Sprintf("%s: %d of %d", fewVoters, voters, l.Wanted))
 	}
 	switch problem = cmp.Or(problem, lagging); {
 	case l.Damaged:

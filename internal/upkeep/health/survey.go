@@ -1,6 +1,7 @@
 package health
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/hex"
 	"fmt"
@@ -85,10 +86,12 @@ func (s *Survey) clusterOf(table *replkvv1.StatusResponse) *cluster {
 	c := &cluster{Survey: *s, strangers: map[string]Fault{}}
 	c.Answers = maps.Clone(s.Answers)
 	for _, res := range s.sorted() {
-		id := ClusterText(res.GetCluster())
+		id, a, b := ClusterText(res.GetCluster()), res.GetLineage(), table.GetLineage()
 		switch {
-		case id == ClusterText(table.GetCluster()):
+		case id == ClusterText(table.GetCluster()) && (a == nil || b == nil || bytes.Equal(a, b)):
 			continue
+		case id == ClusterText(table.GetCluster()):
+			c.strangers[res.GetAddress()] = FaultOtherLineage
 		case id != "":
 			c.strangers[res.GetAddress()] = FaultOtherCluster
 		case max(res.GetNewestFormat(), 1) < table.GetFormat():

@@ -28,6 +28,7 @@ type Cause string
 const (
 	CauseStopped     Cause = "stopped"
 	CauseNotJoined   Cause = "not joined"
+	CauseAddress     Cause = "address"
 	CauseElection    Cause = "election"
 	CauseNoQuorum    Cause = "no quorum"
 	CauseNoLeader    Cause = "no leader"
@@ -111,6 +112,12 @@ func worst(f *Facts) Verdict {
 		return unavailable(CauseDamage, "member %s cannot use its state until it has been repaired: %v", f.ID, f.GradeCause)
 	case !f.Grade.MayApply():
 		return unavailable(CauseDamage, "member %s cannot apply writes: %v", f.ID, f.GradeCause)
+	case f.Unbound != nil:
+		return unavailable(CauseAddress, "member %s cannot listen yet: %v", f.ID, f.Unbound)
+	case f.Unlocated != nil && leader.ID == "":
+		return unavailable(CauseAddress, "member %s does not know its own address yet: %v", f.ID, f.Unlocated)
+	case f.Pending != nil && (leader.ID != "" || !f.MayVote) && len(f.Members) > 0:
+		return unavailable(CauseNotJoined, "%v", f.Pending)
 	case leader.ID == "":
 		return leaderless(f)
 	case leader.Err != nil:

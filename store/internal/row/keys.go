@@ -23,6 +23,7 @@ const (
 	SpaceList     = 0x0a          // first revision of a segment (8) + revision (8) -> part of its list
 	SpaceOldRules = format0.Space // 0x0b: what the rules of format 0 need, for as long as they apply
 	SpaceRemoved  = 0x0c          // member id -> when it was removed; from format 2 on
+	SpaceTerm     = 0x0d          // term modulo a limit (2) -> how that term began; from format 3 on
 	SpaceKey      = 0x10          // user key -> its newest version, without the value
 	SpaceChange   = 0x20          // revision (8) + user key -> version and value
 )

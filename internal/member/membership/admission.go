@@ -1,0 +1,113 @@
+package membership
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// This file is the leader's answer to a member that asks to join.
+
+// join admits a directory that asks to join, provided that an operator has added its ID. With
+// Config.AdmitAll, any directory may join, because its owner could also call AddVoter.
+func (m *members) join(ctx context.Context, req *peerpb.JoinRequest) (after kv.Membership, err error) {
+	if peerlist.CheckID(req.GetId()) != nil || peerlist.CheckAddr(req.GetAddr()) != nil || len(req.GetIncarnation()) != 16 {
+		return after, m.not(fmt.Errorf("%w: malformed join request from %q at %q", kv.ErrInvalidArgument, req.GetId(), req.GetAddr()))
+	}
+	err = m.exclusively(ctx, func(table kv.Membership) error {
+		if err := m.name(ctx, table); err != nil { // first, because the format decides who may join, and as what
+			return err
+		}
+		if err := m.checkJoin(req); err != nil {
+			return m.not(err)
+		}
+		if m.g.manages() && req.GetManaged() {
+			if table, err = m.makeRoom(ctx, table, req); err != nil {
+				return err
+			}
+		}
+		after, err = m.enter(ctx, table, req)
+		return err
+	})
+	return after, err
+}
+
+func (m *members) checkJoin(req *peerpb.JoinRequest) error {
+	g, back := m.g, req.GetReturn()
+	if err := g.checkRelease(req.GetId(), transport.Release{Format: kv.Format(req.GetFormat())}); err != nil {
+		return err
+	}
+	if err := g.checkAddrOf(req.GetId(), req.GetAddr()); err != nil || back == nil {
+		return err
+	}
+	if lineage := g.cfg.Dir.State.State().Lineage(); !bytes.Equal(back.GetLineage(), lineage[:]) {
+		return fmt.Errorf("%w: %s has another lineage", kv.ErrWrongCluster, req.GetId())
+	}
+	switch barred, err := g.cfg.Dir.State.RemovedAt(req.GetId()); {
+	case err != nil:
+		return fmt.Errorf("%w: the leader cannot read its state: %v", kv.ErrUnsafeChange, err)
+	case barred >= back.GetSince():
+		return fmt.Errorf("%w: an operator has removed %s; to add it again, start it with an empty directory", kv.ErrRemoved, req.GetId())
+	case !g.manages():
+		return fmt.Errorf("%w: the leader %s does not have Config.Voters", kv.ErrUnsafeChange, g.cfg.ID)
+	case len(back.GetLandmark()) > 0:
+		return g.cfg.Dir.State.Contains(back.GetLandmark())
+	}
+	return nil
+}
+
+// makeRoom frees the ID and the address of a member that asks to join, if their holders are silent.
+func (m *members) makeRoom(ctx context.Context, table kv.Membership, req *peerpb.JoinRequest) (_ kv.Membership, err error) {
+	g, id := m.g, req.GetId()
+	if row, _ := g.cfg.Dir.State.Member(id); row.Added > 0 && row.Incarnation != [16]byte{} && row.Incarnation != [16]byte(req.GetIncarnation()) {
+		if !g.isGone(id) {
+			return table, m.not(fmt.Errorf("%w: another process has just answered as %s; this one joins once that is silent", kv.ErrUnsafeChange, id))
+		}
+		if table, err = m.remove(ctx, table, id, false); err != nil {
+			return table, err
+		}
+		g.cfg.Logger.Warn("removed a silent member, because it has come back with another directory", "peer", id)
+	}
+	i := slices.IndexFunc(table.Members, func(x kv.Member) bool { return x.Addr == req.GetAddr() && x.ID != id })
+	if i < 0 || !g.isGone(table.Members[i].ID) {
+		return table, nil
+	}
+	return m.vacate(ctx, table, table.Members[i])
+}
+
+// isGone reports whether a member has not answered this leader for a while.
+func (g *Group) isGone(id string) bool {
+	return id != g.cfg.ID && g.peers.get(id).silent(time.Now(), gone*g.cfg.ElectionTimeout)
+}
+
+// vacate takes its address from a silent member, because an orchestrator has given it to another replica.
+func (m *members) vacate(ctx context.Context, table kv.Membership, x kv.Member) (kv.Membership, error) {
+	m.g.peers.foundAt(x.ID, "")
+	return m.list(ctx, table, x, placeholder(x.ID))
+}
+
+// enter adds the member, unless an operator or an earlier attempt has done so.
+func (m *members) enter(ctx context.Context, table kv.Membership, req *peerpb.JoinRequest) (kv.Membership, error) {
+	id, as := req.GetId(), asVoter
+	if m.g.manages() {
+		as = asSpare
+	}
+	switch _, in := table.Find(id); {
+	case !in && !m.g.cfg.AdmitAll: // a certificate proves who the caller is, but not that it may vote in this cluster
+		return table, m.not(fmt.Errorf("%w: %s at %s: an operator must add it first, with AddVoter or AddNonvoter", kv.ErrMemberNotFound, id, req.GetAddr()))
+	case !in:
+		return m.add(ctx, table, id, req.GetAddr(), req.GetIncarnation(), as)
+	}
+	if err := m.admit(ctx, id, req.GetIncarnation(), false, asNonvoter); err != nil {
+		return table, err
+	}
+	m.g.peers.foundAt(id, req.GetAddr())
+	return table, nil
+}

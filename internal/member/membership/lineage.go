@@ -1,0 +1,71 @@
+package membership
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/kv"
+)
+
+// This file gives each history its own name, the lineage. The cluster's ID cannot serve, because a cluster that is
+// founded again has the same one.
+
+// Lineage returns the name of this member's history, or zero if it has none.
+func (g *Group) Lineage() [16]byte {
+	return cmp.Or(g.cfg.Dir.Identity.Lineage(), g.cfg.Dir.State.State().Lineage())
+}
+
+// hasLineage reports whether the applied state has a lineage.
+func (g *Group) hasLineage() bool { return g.cfg.Dir.State.State().Lineage() != [16]byte{} }
+
+// lacksLineage reports whether the leader has yet to commit one. The founders of a promise (see gather) know it before
+// the format has been raised.
+func (g *Group) lacksLineage() bool {
+	return !g.hasLineage() && (g.Format() >= command.Format3 || g.Lineage() != [16]byte{})
+}
+
+// recordLineage copies the state's lineage to the identity, which outlasts a damaged state.
+func (g *Group) recordLineage() error {
+	if id := g.cfg.Dir.Identity; id.Lineage() != g.Lineage() {
+		return id.SetLineage(g.Lineage())
+	}
+	return nil
+}
+
+// nameByItself commits a lineage whenever this member leads a cluster that lacks one.
+func (g *Group) nameByItself() {
+	for !g.hasLineage() && g.cfg.Ctx.Err() == nil {
+		leadership := g.cfg.Node.Leadership()
+		if _, _, self := g.cfg.Node.Leader(); self && g.members.nameAsLeader(g.cfg.Ctx) != nil {
+			wait.Pause(g.cfg.Ctx, leadership.Done(), g.cfg.ElectionTimeout/4)
+			continue
+		}
+		<-leadership.Done() // whoever raises the format also names the history
+	}
+}
+
+func (m *members) nameAsLeader(ctx context.Context) error {
+	return m.exclusively(ctx, func(table kv.Membership) error { return m.name(ctx, table) })
+}
+
+// name commits a lineage if one is due.
+func (m *members) name(ctx context.Context, table kv.Membership) error {
+	if !m.g.lacksLineage() {
+		return nil
+	}
+	// Only founders of a promise have a lineage below format 3. Their releases all know it, and nobody else has joined.
+	if err := m.raise(ctx, table, command.Format3); err != nil {
+		return err
+	}
+	op := &command.Op{Kind: command.Name, Lineage: m.g.Lineage()}
+	if op.Lineage == [16]byte{} {
+		rand.Read(op.Lineage[:])
+	}
+	return m.g.cfg.Node.Submit(ctx, command.Alone(op)).Err
+}
+
+// Unfinished reports whether a new cluster has yet to raise its format, or to name its history.
+func (g *Group) Unfinished() bool { return g.Founding() || g.lacksLineage() }

@@ -1,0 +1,57 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"sync"
+)
+
+// Name stands for the members that a Registry lists.
+const Name = "app:1"
+
+// Registry is the name server of a cluster whose members have Config.Voters. It is safe for concurrent use.
+type Registry struct {
+	mu     sync.Mutex // protects the fields below
+	addrs  []string
+	answer func(asker string, listed []string) []string
+}
+
+// List makes Name stand for an address, or no longer.
+func (r *Registry) List(addr string, listed bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.addrs = slices.DeleteFunc(r.addrs, func(a string) bool { return a == addr }); listed {
+		r.addrs = append(r.addrs, addr)
+	}
+}
+
+// Listed returns the addresses that Name stands for.
+func (r *Registry) Listed() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.addrs)
+}
+
+// Distort makes answer decide what each member is told. nil restores the true answers. answer must not call r.
+func (r *Registry) Distort(answer func(asker string, listed []string) []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.answer = answer
+}
+
+// resolver implements hook.Names for the member at addr.
+type resolver struct {
+	*Registry
+	addr string
+}
+
+func (r resolver) LookUp(context.Context, string) ([]string, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.answer != nil {
+		return r.answer(r.addr, slices.Clone(r.addrs)), nil
+	}
+	return slices.Clone(r.addrs), nil
+}
+
+func (r resolver) Own(addrs []string) (string, bool) { return r.addr, slices.Contains(addrs, r.addr) }

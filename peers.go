@@ -1,0 +1,122 @@
+package replkv
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/membership"
+)
+
+// This file works out who a member is, and where it listens, from the settings that are the same on all machines.
+
+// usePeers fills in the fields that follow from Peers. The list becomes InitialCluster, but a new
+// directory waits for the other members before it founds a cluster (see datadir.Config.Wait).
+func (c *Config) usePeers() error {
+	if c.Peers == "" {
+		return nil
+	}
+	if len(c.InitialCluster) > 0 || len(c.Join) > 0 {
+		return fmt.Errorf("%w: Peers replaces InitialCluster and Join, so leave those empty", ErrInvalidConfig)
+	}
+	if c.InsecurePeers && c.PeerTLS == nil && input.HasTLSScheme(c.Peers) {
+		return fmt.Errorf("%w: an address in Peers asks for TLS, but InsecurePeers is set", ErrInvalidConfig)
+	}
+	list, err := peerlist.Parse(c.Peers)
+	for _, m := range list {
+		err = errors.Join(err, peerlist.CheckID(m.ID))
+	}
+	if err != nil {
+		return fmt.Errorf("%w: Peers: %w", ErrInvalidConfig, err)
+	}
+	self, err := peerlist.Self(list, c.ID, c.Addr)
+	if id := datadir.OwnerID(c.edges().FS, c.Dir); errors.Is(err, peerlist.ErrNone) && id != "" { // the address may come late
+		self, err = peerlist.Self(list, id, "")
+	}
+	if errors.Is(err, peerlist.ErrWhich) {
+		err = fmt.Errorf("%w; set ID", err)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: Peers: %w", ErrInvalidConfig, err)
+	}
+	listens := c.Addr == "" // otherwise the application may mount the peer service
+	c.ID, c.Addr, c.InitialCluster = self.ID, self.Addr, list
+	if listens {
+		c.listenByDefault()
+	}
+	return nil
+}
+
+// useVoters fills in the fields that follow from Voters.
+func (c *Config) useVoters() (err error) {
+	bad := func(text string, args ...any) error {
+		return fmt.Errorf("%w: "+text, append([]any{ErrInvalidConfig}, args...)...)
+	}
+	switch {
+	case c.Voters == 0:
+		return nil
+	case c.Voters < 0 || c.Voters > membership.MaxMembers:
+		return bad("Voters %d is not between 0 and %d", c.Voters, membership.MaxMembers)
+	case c.Secret == "" && !c.InsecurePeers:
+		return bad("Voters needs Secret or InsecurePeers: with certificates, only an operator may add members")
+	case c.Addr == "" && len(c.Join) == 0:
+		return bad("Voters needs Peers, or a name in Join that stands for all replicas")
+	case c.Addr == "" && c.Dial != nil && c.edges().Names == nil:
+		return bad("with Dial, the store looks up no names, so Voters needs an Addr")
+	}
+	if c.ID == "" {
+		if c.ID = datadir.OwnerID(c.edges().FS, c.Dir); c.ID == "" {
+			if c.ID, err = peerlist.HostID(); err != nil {
+				return bad("%w; set ID", err)
+			}
+		}
+	}
+	if c.Addr != "" {
+		return nil
+	}
+	for _, addr := range c.Join {
+		if err := peerlist.CheckAddr(addr); err != nil {
+			return fmt.Errorf("field Join: %w", err)
+		}
+	}
+	listen := c.Listen
+	if c.Listener != nil {
+		listen = c.Listener.Addr().String()
+	}
+	if c.Addr, err = peerlist.ReplicaAddr(c.Join, listen); err != nil {
+		return bad("%w; set Addr or Listen", err)
+	}
+	c.listenByDefault()
+	return nil
+}
+
+// waits reports whether an empty directory must hear from other members before it belongs to a cluster.
+func (c *Config) waits() bool { return c.Peers != "" && len(c.InitialCluster) > 1 }
+
+// useSecret fills in the fields that follow from Secret.
+func (c *Config) useSecret() error {
+	switch {
+	case c.Secret == "":
+		return nil
+	case c.Addr == "":
+		return fmt.Errorf("%w: Secret is set, but Peers and Addr are empty, so the store would not use the network", ErrInvalidConfig)
+	case c.PeerTLS != nil || c.PeerCAs != nil || c.PeerID != nil || c.InsecurePeers:
+		return fmt.Errorf("%w: Secret cannot be combined with PeerTLS, PeerCAs, PeerID or InsecurePeers", ErrInvalidConfig)
+	}
+	authorities, err := secret.Parse(c.Secret)
+	if err != nil {
+		return fmt.Errorf("%w: Secret: %w", ErrInvalidConfig, err)
+	}
+	c.PeerTLS, c.PeerCAs = authorities.Member(c.ID), authorities.Pool
+	c.listenByDefault() // the application's server has no certificate from the secret
+	return nil
+}
+
+func (c *Config) listenByDefault() {
+	if c.Listen == "" && c.Listener == nil {
+		c.Listen = peerlist.ListenAddr(c.Addr, c.InsecurePeers)
+	}
+}
