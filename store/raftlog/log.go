@@ -97,7 +97,7 @@ func (l *Log) load() error {
 		if b, err = s.readFile(b); err != nil {
 			return err
 		}
-		s.size = int64(len(b))
+		s.size, s.reused = int64(len(b)), true
 		c, used, err := s.load(b)
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.name(), err)

@@ -52,3 +52,52 @@ func TestFullDiskAtRotation(t *testing.T) {
 		t.Errorf("the log ends at %d, acknowledged %d", last, acked)
 	}
 }
+
+// TestTornHeadOverOldFrame tears each write right after the head of its frame. A reused file has the content of an old
+// frame there, which must not come back.
+func TestTornHeadOverOldFrame(t *testing.T) {
+	mem := disk.NewMem()
+	fs := faultfs.New(mem)
+	l := open(t, "log", raftlog.Options{FS: fs, SegmentBytes: 4096})
+	var acked uint64
+	fs.SetFault(func(o faultfs.Op) error {
+		if !o.Is(faultfs.Sync, ".log") {
+			return nil
+		}
+		left := disk.CrashHard(mem)
+		written, _ := disk.ReadFile(mem, o.Path, 1<<20)
+		synced, err := disk.ReadFile(left, o.Path, 1<<20)
+		at := 0
+		for at < len(synced) && synced[at] == written[at] {
+			at++
+		}
+		const head = 33
+		if err != nil || at+head > len(synced) {
+			return nil
+		}
+		copy(synced[at:at+head], written[at:])
+		if err := disk.WriteFile(left, o.Path, synced); err != nil {
+			return err
+		}
+		after, err := raftlog.Open("log", raftlog.Options{FS: left})
+		if err != nil {
+			return err
+		}
+		var entry raft.Log
+		if term, _ := after.GetUint64([]byte("term")); term < acked {
+			t.Errorf("the term is %d, but was %d", term, acked)
+		}
+		if after.GetLog(1, &entry) == nil && entry.Term < acked {
+			t.Errorf("the deleted entry of term %d is back in term %d", entry.Term, acked)
+		}
+		return after.Close()
+	})
+	for term := uint64(1); term < 8; term++ {
+		err := errors.Join(l.DeleteRange(1, 1), l.SetUint64([]byte("term"), term))
+		acked = term
+		if err = errors.Join(err, l.StoreLog(&raft.Log{Index: 1, Term: term})); err != nil {
+			t.Fatal(err)
+		}
+	}
+	fs.SetFault(nil)
+}

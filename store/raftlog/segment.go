@@ -23,6 +23,7 @@ type segment struct {
 	salt   uint64 // salt of its frames, which distinguishes them from old ones if the file was reused
 	file   vfs.File
 	size   int64 // of the file; used only by writers
+	reused bool  // the file may have frames of an earlier segment
 
 	// Log.mu protects the fields below.
 	first   uint64   // the index of the first entry
@@ -200,6 +201,7 @@ func (l *Log) begin(first, next uint64) (*segment, error) {
 	fs, name, spare := l.opts.FS, l.path(s.name()), len(l.spares) > 0
 	var err error
 	if spare {
+		s.reused = true
 		last := len(l.spares) - 1
 		old := l.path(l.spares[last])
 		l.spares = l.spares[:last]
@@ -248,6 +250,9 @@ func (l *Log) writeState(s *segment, first, next uint64, stable map[string][]byt
 func (l *Log) writeFrame(s *segment, f frame, b []byte) error {
 	f.length = uint32(len(b) - frameHeadBytes)
 	f.writeHead(b, s.salt, s.end)
+	if err := s.erase(&f); err != nil {
+		return l.fail(err)
+	}
 	if err := s.grow(len(b)); err != nil {
 		return l.fail(err)
 	}
@@ -261,6 +266,37 @@ func (l *Log) writeFrame(s *segment, f frame, b []byte) error {
 	defer l.mu.Unlock()
 	s.end += int64(len(b))
 	return nil
+}
+
+// erase spoils the old content of a reused file where f is about to be written, if that would pass as the content of f. Only
+// the head of a frame has the salt, so a write that is torn after the head would bring the old content back. The checksum
+// of an entry covers its index, so entries are checked only at the beginning of a file, where the same index can recur.
+func (s *segment) erase(f *frame) error {
+	at := s.end + frameHeadBytes
+	if !s.reused || at+int64(f.length) > s.size || f.kind == frameEntries && len(s.rows) > 0 {
+		return nil
+	}
+	old := make([]byte, f.length)
+	if n, err := s.file.ReadAt(old, at); n < len(old) {
+		return err
+	}
+	if !isContent(f, old) {
+		return nil
+	}
+	if _, err := s.file.WriteAt([]byte{^old[len(old)-1]}, at+int64(len(old))-1); err != nil {
+		return err
+	}
+	return s.file.SyncData()
+}
+
+// isContent reports whether b would pass as the content of f.
+func isContent(f *frame, b []byte) bool {
+	if f.kind == frameState {
+		_, err := decodeState(b)
+		return err == nil
+	}
+	rows, err := splitRows(b)
+	return err == nil && len(rows) > 0 && checkEntry(f.next+uint64(len(rows))-1, rows[len(rows)-1]) == nil
 }
 
 // zeros is what grow writes.
