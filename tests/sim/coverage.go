@@ -53,6 +53,11 @@ const (
 	countArchiveHangs  = "requests to the archive that hung"
 	countArchiveGaps   = "gaps in archives"
 	countArchivePoints = "points restored from archives"
+
+	countFoundings = "foundings by replicas"
+	countRejoined  = "outdated directories that joined again"
+	countHandedOn  = "voters made spares"
+	countDropped   = "silent members dropped"
 )
 
 // sometimes lists events that must have happened in a long run with many seeds. If one has not,
@@ -62,6 +67,7 @@ var sometimes = []string{
 	workload.CountConflicts, countFlips, countRefused, countHarmless, countFailed, countReplaced, countJoined, countRemoved, countPromoted, workload.CountCompacted,
 	workload.CountLocks, workload.CountSessions, workload.CountExpired, workload.CountKept, countForced, countAgain, countSnapshotAgain, workload.CountDone, countDemoted, countStalls,
 	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack, countOutages, countRotted, countPlanted, countArchiveHangs,
+	countFoundings, countRejoined, countHandedOn, countDropped,
 }
 
 // often lists events that must have happened after only a few seeds.

@@ -9,8 +9,8 @@ import (
 	"github.com/replkv/replkv/tests/sim/workload"
 )
 
-func (r *run) newLoad() *workload.Load {
-	cfg := workload.Config{Cluster: callable{r.c}, Names: r.plan.workloads, Seed: r.cfg.Seed, Start: 1, Compacts: r.plan.history >= 0,
+func (r *run) newLoad(c workload.Cluster) *workload.Load {
+	cfg := workload.Config{Cluster: c, Names: r.plan.workloads, Seed: r.cfg.Seed, Start: 1, Compacts: r.plan.history >= 0,
 		ElectionTimeout: r.plan.election, Delay: r.plan.delay, Pause: r.plan.pause, Fail: r.fail, Count: r.cover.add,
 		Picture: filepath.Join(r.cfg.Out, fmt.Sprintf("replkv-sim-%d.html", r.cfg.Seed))}
 	if r.plan.remote {

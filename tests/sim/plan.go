@@ -42,6 +42,8 @@ const (
 	streamRollout
 	streamSiege
 	streamRot
+	streamOperator
+	streamLookUps
 )
 
 func newPlan(cfg Config) (plan, error) {
@@ -61,7 +63,9 @@ func newPlan(cfg Config) (plan, error) {
 		p.history = time.Duration(1+rng.IntN(10)) * time.Second
 	}
 	p.profile = profiles[rng.IntN(len(profiles))]
-	if cfg.Profile != "" {
+	if cfg.Profile == ProfileReplicas {
+		p.profile = profile{name: ProfileReplicas}
+	} else if cfg.Profile != "" {
 		var ok bool
 		if p.profile, ok = profileOf(cfg.Profile); !ok {
 			return p, fmt.Errorf("sim: there is no profile %q", cfg.Profile)
@@ -75,6 +79,9 @@ func newPlan(cfg Config) (plan, error) {
 	}
 	if len(p.workloads) < 2 {
 		p.workloads = []string{"register", "watch"}
+	}
+	if !slices.ContainsFunc(p.workloads, func(name string) bool { return name != "lock" && name != "watch" }) {
+		p.workloads = append(p.workloads, "register") // those two make too few calls that count towards the least load
 	}
 	if p.history >= 0 && !slices.Contains(p.workloads, "watch") {
 		p.workloads = append(p.workloads, "watch") // once history is compacted, only watches know what was committed

@@ -42,7 +42,9 @@ func (r *run) report(t *testing.T) {
 	}
 	head := b.String()
 	fmt.Fprintf(&b, "\nThe nemesis:\n%s\nWhat the members did:\n%s\nThe history:\n", r.log.all("nemesis"), r.log.all(""))
-	r.load.WriteHistory(&b)
+	if r.load != nil {
+		r.load.WriteHistory(&b)
+	}
 	name := filepath.Join(r.cfg.Out, fmt.Sprintf("replkv-sim-%d.txt", r.cfg.Seed))
 	if err := os.WriteFile(name, []byte(b.String()), 0o644); err != nil {
 		t.Logf("could not write the complete report: %v", err)

@@ -68,7 +68,9 @@ func Run(t *testing.T, cfg Config) Coverage {
 	if tracing() {
 		r.trace(t)
 	}
-	r.load.Check()
+	if r.load != nil {
+		r.load.Check()
+	}
 	r.checkElections()
 	r.report(t)
 	return r.cover.by
@@ -94,7 +96,11 @@ func (r *run) bubble(t *testing.T) {
 	}()
 	synctest.Test(t, func(t *testing.T) {
 		r.log = &timeline{began: time.Now()}
-		if err := r.inside(); err != nil {
+		inside := r.inside
+		if r.cfg.Profile == ProfileReplicas {
+			inside = newOperator(r).inside
+		}
+		if err := inside(); err != nil {
 			r.fail("%v", err)
 		}
 	})
@@ -169,7 +175,7 @@ func (r *run) open() error {
 	r.nemesis = newNemesis(r)
 	r.c.Config, r.c.Edges = r.configure, r.nemesis.edges
 	r.remotes = &remotes{r: r, servers: map[int]*grpc.Server{}}
-	r.load = r.newLoad()
+	r.load = r.newLoad(callable{r.c})
 	r.nemesis.network()
 	for i := range r.plan.members {
 		if err := r.nemesis.start(i); err != nil {

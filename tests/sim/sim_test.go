@@ -47,7 +47,10 @@ func TestSim(t *testing.T) {
 				panic(fmt.Sprintf("seed %d hangs", seed))
 			})
 			defer hangs.Stop()
-			cfg.Seed = seed
+			cfg := cfg
+			if cfg.Seed = seed; cfg.Profile == "" && len(seeds) >= ManySeeds && seed%4 == 0 {
+				cfg.Profile = ProfileReplicas
+			}
 			all.Add(Run(t, cfg))
 		})
 	}

@@ -98,11 +98,12 @@ func run() (ok bool, err error) {
 
 // seed runs one seed to the end, even if the soak's time is up before then.
 func (s *soak) seed(seed uint64) {
+	chosen := profileOf(seed)
 	counts := filepath.Join(s.dir, fmt.Sprintf("%d.json", seed))
 	defer os.Remove(counts)
 	cmd := exec.Command(s.binary, "-test.run=^TestSim$", "-test.v", fmt.Sprintf("-test.timeout=%v", *patient))
 	cmd.Env = append(os.Environ(), fmt.Sprintf("REPLKV_SIM_SEED=%d", seed), fmt.Sprintf("REPLKV_SIM_LENGTH=%v", *each),
-		"REPLKV_SIM_PROFILE="+*profile, "REPLKV_SIM_OUT="+s.dir, "REPLKV_SIM_COVERAGE="+counts,
+		"REPLKV_SIM_PROFILE="+chosen, "REPLKV_SIM_OUT="+s.dir, "REPLKV_SIM_COVERAGE="+counts,
 		fmt.Sprintf("GOMEMLIMIT=%dMiB", *limit), "GOMAXPROCS=1", "GOGC=400")
 	var printed bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &printed, &printed
@@ -126,6 +127,14 @@ func (s *soak) seed(seed uint64) {
 	if err := os.WriteFile(name, printed.Bytes(), 0o644); err != nil {
 		fmt.Fprintln(os.Stderr, "soak:", err)
 	}
+}
+
+// profileOf gives every fourth seed to the operator of replicas, which no seed chooses by itself.
+func profileOf(seed uint64) string {
+	if *profile == "" && seed%4 == 0 {
+		return sim.ProfileReplicas
+	}
+	return *profile
 }
 
 // firstLines returns the first lines that report failures.
@@ -171,7 +180,7 @@ func (s *soak) end() (ok bool) {
 	fmt.Println(s.sum)
 	ok = len(s.failed) == 0
 	for _, seed := range s.failed {
-		fmt.Printf("failed: seed %d; again: REPLKV_SIM_SEED=%d REPLKV_SIM_LENGTH=%v REPLKV_SIM_PROFILE=%q go test -run '^TestSim$' ./tests/sim\n", seed, seed, *each, *profile)
+		fmt.Printf("failed: seed %d; again: REPLKV_SIM_SEED=%d REPLKV_SIM_LENGTH=%v REPLKV_SIM_PROFILE=%q go test -run '^TestSim$' ./tests/sim\n", seed, seed, *each, profileOf(seed))
 	}
 	if missing := s.sum.Missing(s.seeds); *profile == "" && len(missing) > 0 {
 		fmt.Printf("these events never happened in %d seeds: %s\n", s.seeds, strings.Join(missing, ", "))
