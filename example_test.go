@@ -216,24 +216,27 @@ func Example_threeMembers() {
 	// Output: username=admin
 }
 
-// Each member runs on its own machine, with its own certificate. All of them run the same code,
-// each with its own ID.
-func Example_machines() {
-	id := os.Getenv("MEMBER") // a, b or c
-	addrs := map[string]string{"a": "10.0.0.1:7000", "b": "10.0.0.2:7000", "c": "10.0.0.3:7000"}
-	var members []replkv.Member
-	for id, addr := range addrs {
-		members = append(members, replkv.Member{ID: id, Addr: addr})
-	}
-	files, err := tlsfiles.Load(slog.Default(), "member.crt", "member.key", "authorities.crt")
-	check(err)
+// All replicas of an application run the same code. The name stands for the addresses of all of them.
+func Example_replicas() {
 	db, err := replkv.Open(replkv.Config{
-		Dir: "data", ID: id, Addr: addrs[id], Listen: ":7000", InitialCluster: members,
-		PeerTLS: files.TLS(), PeerCAs: files.CAs, // the certificate's DNS names must include the ID
+		Dir: "data", Join: []string{"app.internal:7000"}, Voters: 3, Secret: os.Getenv("REPLKV_SECRET"),
 	})
 	check(err)
 	defer db.Close()
 	check(db.Ready(context.Background())) // waits until there is a leader and this member has caught up
+}
+
+// Each member runs on its own machine, with its own certificate. An operator manages the members.
+func Example_machines() {
+	files, err := tlsfiles.Load(slog.Default(), "member.crt", "member.key", "authorities.crt")
+	check(err)
+	db, err := replkv.Open(replkv.Config{
+		Dir: "data", Peers: "a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000",
+		PeerTLS: files.TLS(), PeerCAs: files.CAs, // the certificate's DNS names must include the ID
+	})
+	check(err)
+	defer db.Close()
+	check(db.Ready(context.Background()))
 }
 
 // guard admits clients that know the secret. It lets the members' own calls pass, because members

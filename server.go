@@ -234,7 +234,7 @@ func (b serviceBackend) Status(ctx context.Context) (*replkvv1.StatusResponse, e
 	ready := b.Ready(ctx) == nil
 	s, facts := b.status()
 	out, cluster := s.toProto(facts), b.group.Cluster()
-	out.Ready, out.Cluster = ready, cluster[:]
+	out.Ready, out.Cluster, out.WantedVoters = ready, cluster[:], uint32(b.group.Wanted())
 	if s.Lineage != [16]byte{} {
 		out.Lineage = s.Lineage[:]
 	}

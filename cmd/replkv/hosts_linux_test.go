@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/replkv/replkv/internal/testkit/process"
@@ -25,14 +24,18 @@ func TestReadmeOnThreeHosts(t *testing.T) {
 		inOwnNetwork(t)
 		return
 	}
-	ip(t, "link set lo up", "link add switch type bridge", "addr add 10.0.0.254/24 dev switch", "link set switch up")
+	network := process.NewNetwork(t)
+	onHost := func(n int, program *exec.Cmd) *running {
+		program.Dir = t.TempDir()
+		return &running{Process: network.Start(fmt.Sprint("host", n), n, program), t: t}
+	}
 	s := &script{t: t, dir: t.TempDir(), endpoints: "10.0.0.2:7000"}
 	right, wrong := strings.TrimSpace(s.run(0, "secret")), strings.TrimSpace(s.run(0, "secret"))
 	t.Setenv(secretVariable, right)
 
-	members := []*running{onHost(t, 1, exec.Command(example)), onHost(t, 2, exec.Command(example))}
+	members := []*running{onHost(1, exec.Command(example)), onHost(2, exec.Command(example))}
 	s.until("status", "belongs to no cluster yet.* c does not answer at 10.0.0.3:7000")
-	members = append(members, onHost(t, 3, exec.Command(example)))
+	members = append(members, onHost(3, exec.Command(example)))
 	for i, m := range members {
 		if id := m.says(`^member (\S+) is ready: start [123] `); id != "abc"[i:i+1] {
 			t.Fatalf("host %d runs member %s", i+1, id)
@@ -61,7 +64,7 @@ func TestReadmeOnThreeHosts(t *testing.T) {
 	s.run(0, "get greeting", "hello")
 
 	grown := "a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000,d=10.0.0.4:7000"
-	members = append(members, onHost(t, 4, command(context.Background(), "serve", "--peers", grown)))
+	members = append(members, onHost(4, command(context.Background(), "serve", "--peers", grown)))
 	members[3].says(`^member (d) is ready at 10.0.0.4:7000`)
 	s.run(0, "get greeting -e 10.0.0.4:7000", "hello")
 	for _, m := range members {
@@ -76,60 +79,11 @@ func inOwnNetwork(t *testing.T) {
 	if os.Getenv(withHosts) == "" {
 		t.Skipf("set %s=1 to run this test", withHosts)
 	}
-	t.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin:/sbin")
-	attr := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	var out []byte
-	probe := func() (err error) {
-		cmd := exec.Command("sh", "-c", "ip link add switch type bridge && ip link add left type veth peer name right")
-		cmd.SysProcAttr = attr
-		out, err = cmd.CombinedOutput()
-		return err
-	}
-	if probe() != nil {
-		attr.Cloneflags |= syscall.CLONE_NEWUSER
-		attr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
-		attr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
-		if err := probe(); err != nil {
-			t.Skipf("this test needs the command ip, and either root or unprivileged user namespaces: %v %s", err, out)
+	process.RunInOwnNetwork(t, func() []string {
+		example := filepath.Join(t.TempDir(), "three")
+		if out, err := exec.Command("go", "-C", "../..", "build", "-ldflags=-s -w", "-o", example, "./examples/three").CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
 		}
-	}
-	example := filepath.Join(t.TempDir(), "three")
-	if out, err := exec.Command("go", "-C", "../..", "build", "-ldflags=-s -w", "-o", example, "./examples/three").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=3m")
-	cmd.Env, cmd.SysProcAttr = append(os.Environ(), theExample+"="+example), attr
-	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS") {
-		t.Fatalf("%v\n%s", err, out)
-	}
-}
-
-func ip(t *testing.T, lines ...string) {
-	t.Helper()
-	for _, line := range lines {
-		if out, err := exec.Command("ip", strings.Fields(line)...).CombinedOutput(); err != nil {
-			t.Fatalf("ip %s: %v\n%s", line, err, out)
-		}
-	}
-}
-
-// onHost starts a program in an empty directory, on a new host with the address 10.0.0.n.
-func onHost(t *testing.T, n int, program *exec.Cmd) *running {
-	t.Helper()
-	setUp := fmt.Sprintf(`read plugged && ip link set lo up && ip addr add 10.0.0.%d/24 dev eth0 && ip link set eth0 up && exec "$@"`, n)
-	cmd := exec.Command("sh", append([]string{"-c", setUp, "sh"}, program.Args...)...)
-	cmd.Dir, cmd.Env = t.TempDir(), program.Env
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	p, err := process.Start(cmd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if p.Kill(); t.Failed() {
-			t.Logf("host %d:\n%s", n, &p.Log)
-		}
+		return []string{theExample + "=" + example}
 	})
-	ip(t, fmt.Sprintf("link add port%d type veth peer name eth0 netns %d", n, p.Pid()), fmt.Sprintf("link set port%d master switch up", n))
-	fmt.Fprintln(p.In)
-	return &running{Process: p, t: t}
 }

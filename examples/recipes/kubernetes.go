@@ -1,38 +1,31 @@
 package recipes
 
 import (
-	"fmt"
+	"context"
+	"errors"
+	"net"
 	"net/http"
-	"slices"
+	"time"
 
 	"github.com/replkv/replkv"
 )
 
-// InPod returns the configuration for a member in a StatefulSet called app with three replicas. Set
-// join once the cluster exists, so that a pod with an empty disk joins it.
-func InPod(pod string, join bool) replkv.Config {
-	var members []replkv.Member
-	for i := range 3 {
-		id := fmt.Sprintf("app-%d", i)
-		members = append(members, replkv.Member{ID: id, Addr: id + ".app:7000"}) // app is the headless service
-	}
-	cfg := replkv.Config{Dir: "/data/replkv", ID: pod, Addr: pod + ".app:7000", Listen: ":7000"}
-	if !join {
-		cfg.InitialCluster = members
-		return cfg
-	}
-	for _, m := range slices.DeleteFunc(members, func(m replkv.Member) bool { return m.ID == pod }) {
-		cfg.Join = append(cfg.Join, m.Addr)
-	}
-	return cfg
+// InPod returns the configuration of every pod in kubernetes.yaml.
+func InPod(secret string) replkv.Config {
+	return replkv.Config{Dir: "/data/replkv", Join: []string{"app-members:7000"}, Voters: 3, Secret: secret}
 }
 
-// Ready handles the readiness probe. A pod is ready while its member knows the leader and has
-// caught up.
-func Ready(db *replkv.DB) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if err := db.Ready(r.Context()); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		}
+// RunPod answers the probes until ctx is done, or the store stops. End ctx on SIGTERM.
+func RunPod(ctx context.Context, db *replkv.DB, probes net.Listener) error {
+	server := &http.Server{Handler: db.HealthHandler(), ReadHeaderTimeout: 5 * time.Second}
+	go server.Serve(probes)
+	defer server.Close()
+	select {
+	case <-db.Done():
+		return errors.Join(db.Err(), db.Close()) // exit, so that Kubernetes starts the pod again
+	case <-ctx.Done():
 	}
+	leave, cancel := context.WithTimeout(context.Background(), 25*time.Second)
+	defer cancel()
+	return db.Shutdown(leave)
 }

@@ -1,16 +1,16 @@
-# Three members of an application with an embedded store. Replace the image. cert-manager
-# must be installed, with an Issuer called members that only issues certificates for members.
+# Three replicas of an application with an embedded store. Replace the image, and create the secret once:
+#
+#   replkv secret cluster.secret && kubectl create secret generic app --from-file=secret=cluster.secret
 apiVersion: v1
 kind: Service
 metadata:
-  name: app
+  name: app-members
 spec:
-  clusterIP: None # headless: each pod gets the name POD.app
-  publishNotReadyAddresses: true # the members must find each other before they are ready
+  clusterIP: None # headless: the name stands for the addresses of all pods
+  publishNotReadyAddresses: true # otherwise it could hide every member that has data
   selector: {app: app}
   ports:
     - {name: members, port: 7000}
-    - {name: http, port: 8080}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -21,24 +21,15 @@ spec:
   selector:
     matchLabels: {app: app}
 ---
-apiVersion: cert-manager.io/v1
-kind: Certificate
-metadata:
-  name: members
-spec:
-  secretName: members
-  issuerRef: {name: members}
-  dnsNames: [app-0, app-1, app-2] # the IDs of the members
-  usages: [digital signature, key encipherment, server auth, client auth]
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: app
 spec:
-  serviceName: app
+  serviceName: app-members
   replicas: 3
   podManagementPolicy: Parallel # a single member never becomes ready
+  minReadySeconds: 10 # a pod with a new disk votes a few seconds after it is ready
   selector:
     matchLabels: {app: app}
   template:
@@ -46,6 +37,9 @@ spec:
       labels: {app: app}
     spec:
       terminationGracePeriodSeconds: 30 # for db.Shutdown
+      securityContext:
+        fsGroup: 65532 # lets an unprivileged user write to the volume
+        fsGroupChangePolicy: OnRootMismatch
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -55,23 +49,24 @@ spec:
       containers:
         - name: app
           image: registry.example.com/app:1
+          # Without Go code of your own, use the image of the Dockerfile, with:
+          # args: [serve, --join, "app-members:7000", --voters, "3", --dir, /data/replkv, --metrics, ":8080"]
           env:
-            - name: POD
+            - name: REPLKV_SECRET
               valueFrom:
-                fieldRef: {fieldPath: metadata.name}
-            - {name: JOIN, value: "false"} # set it to "true" once the cluster exists
+                secretKeyRef: {name: app, key: secret}
           ports:
             - {name: members, containerPort: 7000}
-            - {name: http, containerPort: 8080}
+            - {name: probes, containerPort: 8080}
           readinessProbe:
-            httpGet: {path: /ready, port: http}
+            httpGet: {path: /readyz, port: probes}
             timeoutSeconds: 5
+          livenessProbe:
+            httpGet: {path: /livez, port: probes}
+            timeoutSeconds: 5
+            failureThreshold: 6
           volumeMounts:
             - {name: data, mountPath: /data}
-            - {name: certificates, mountPath: /certificates, readOnly: true}
-      volumes:
-        - name: certificates
-          secret: {secretName: members}
   volumeClaimTemplates:
     - metadata:
         name: data

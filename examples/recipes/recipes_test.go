@@ -5,15 +5,17 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"path/filepath"
-	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/replkvtest"
+	"github.com/replkv/replkv/transport/memnet"
 )
 
 // TestExpiry checks the time-dependent recipes with a fake clock.
@@ -127,75 +129,63 @@ func TestOldRequests(t *testing.T) {
 	})
 }
 
-// TestPods runs the members of the StatefulSet in a single process.
+// TestPods runs the members of the StatefulSet in a single process. A list takes the place of the service's name.
 func TestPods(t *testing.T) {
-	pods := []string{"app-0", "app-1", "app-2"}
-	disks, ports := map[string]string{}, map[string]string{}
-	for _, pod := range pods {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		network, shared, pods := memnet.New(), secret.Generate(), []string{"app-0:7000", "app-1:7000", "app-2:7000"}
+		listen := func(addr string) net.Listener {
+			l, err := network.Listen(addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return l
+		}
+		start := func(i int) (db *replkv.DB, stop func()) {
+			cfg := InPod(shared)
+			cfg.ID, _, _ = strings.Cut(pods[i], ":")
+			cfg.Dir, cfg.Addr, cfg.Join, cfg.Listener, cfg.Dial = t.TempDir(), pods[i], pods, listen(pods[i]), network.Dialer(cfg.ID)
+			db, err := replkv.Open(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			done := make(chan error)
+			go func() { done <- RunPod(ctx, db, listen(cfg.ID+":8080")) }()
+			stop = sync.OnceFunc(func() {
+				cancel()
+				if err := <-done; err != nil {
+					t.Error(err)
+				}
+			})
+			t.Cleanup(stop)
+			return db, stop
+		}
+		probe := func(want int) {
+			t.Helper()
+			dial := network.Dialer("kubelet")
+			kubelet := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
+				DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return dial(ctx, addr) }}}
+			synctest.Wait()
+			resp, err := kubelet.Get("http://app-2:8080/readyz")
+			if err != nil || resp.Body.Close() != nil || resp.StatusCode != want {
+				t.Fatalf("got %v, %v, want status %d", resp, err, want)
+			}
+		}
+		_, stop := start(2)
+		probe(http.StatusServiceUnavailable)
+		start(1)
+		db, _ := start(0)
+		if _, err := db.Set(t.Context(), "k", nil); err != nil {
 			t.Fatal(err)
 		}
-		disks[pod], ports[pod+".app:7000"] = t.TempDir(), l.Addr().String()
-		if err := l.Close(); err != nil {
+		stop()
+		again, _ := start(2) // with an empty disk
+		if err := again.Ready(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-	}
-	start := func(pod string, join bool) *replkv.DB {
-		t.Helper()
-		cfg := InPod(pod, join)
-		cfg.Dir, cfg.Listen, cfg.InsecurePeers = disks[pod], ports[cfg.Addr], true
-		cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", ports[addr])
+		probe(http.StatusOK)
+		if _, err := again.Get(t.Context(), "k"); err != nil {
+			t.Error(err)
 		}
-		db, err := replkv.Open(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { db.Close() })
-		return db
-	}
-	var dbs []*replkv.DB
-	for _, pod := range pods {
-		dbs = append(dbs, start(pod, false))
-	}
-	w := httptest.NewRecorder()
-	if Ready(dbs[0])(w, httptest.NewRequest("GET", "/ready", nil)); w.Code != http.StatusOK {
-		t.Errorf("status %d: %s", w.Code, w.Body)
-	}
-	if _, err := dbs[0].Set(t.Context(), "k", nil); err != nil {
-		t.Fatal(err)
-	}
-
-	// A pod that still has its disk carries on, even if join is set.
-	if err := dbs[1].Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := start("app-1", true).Ready(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-
-	// Replace the disk of the last pod.
-	if _, err := dbs[0].Remove(t.Context(), "app-2"); err != nil {
-		t.Fatal(err)
-	}
-	if err := dbs[2].Close(); err != nil {
-		t.Fatal(err)
-	}
-	disks["app-2"] = t.TempDir()
-	again := start("app-2", true)
-	m, err := dbs[0].AddVoter(t.Context(), "app-2", "app-2.app:7000")
-	if err != nil || !slices.ContainsFunc(m.Members, func(m replkv.Member) bool { return m.ID == "app-2" && !m.Nonvoter }) {
-		t.Errorf("%+v, %v", m, err)
-	}
-	if _, err := again.Get(t.Context(), "k"); err != nil {
-		t.Error(err)
-	}
-	w = httptest.NewRecorder()
-	if err := again.Close(); err != nil {
-		t.Error(err)
-	}
-	if Ready(again)(w, httptest.NewRequest("GET", "/ready", nil)); w.Code != http.StatusServiceUnavailable {
-		t.Errorf("a closed member is ready: %d", w.Code)
-	}
+	})
 }

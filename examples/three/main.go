@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/replkv/replkv"
 )
@@ -18,6 +19,7 @@ func main() {
 	db, err := replkv.Open(replkv.Config{
 		Dir:    "data",
 		Peers:  "a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000",
+		Voters: 3,
 		Secret: os.Getenv("REPLKV_SECRET"),
 		Logger: slog.Default(),
 	})
@@ -39,6 +41,11 @@ func main() {
 
 	select {
 	case <-ctx.Done():
+		leave, cancel := context.WithTimeout(context.Background(), 25*time.Second)
+		defer cancel()
+		if err := db.Shutdown(leave); err != nil { // hands its vote to a spare, if there is one
+			log.Print(err)
+		}
 	case <-db.Done():
 		log.Fatal(db.Err())
 	}

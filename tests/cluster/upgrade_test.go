@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -77,7 +78,7 @@ func TestRollingUpgrade(t *testing.T) {
 		c.upgrade(2)
 		c.wantFormat(1)
 		for _, m := range c.DB(0).Status().Members {
-			if m.NewestFormat != 2 || m.Version == "" {
+			if m.NewestFormat != command.NewestFormat || m.Version == "" {
 				t.Errorf("%s is reported with format %d and version %q", m.ID, m.NewestFormat, m.Version)
 			}
 		}
@@ -105,7 +106,7 @@ func TestRollingUpgrade(t *testing.T) {
 		if err := errors.Join(c.Client((c.Leader()+1)%3).Upgrade(ctx), c.DB(0).Upgrade(ctx)); err != nil {
 			t.Fatal(err)
 		}
-		c.wantFormat(2)
+		c.wantFormat(command.NewestFormat)
 		id, err := c.DB(1).Grant(ctx, replkv.MaxLongLeaseTTL)
 		if err != nil {
 			t.Fatal(err)
@@ -141,7 +142,7 @@ func TestNewClusterRaisesItself(t *testing.T) {
 		if err := <-granted; err != nil {
 			t.Errorf("a call that waited for the last founder: %v", err)
 		}
-		c.wantFormat(2)
+		c.wantFormat(command.NewestFormat)
 	})
 }
 
@@ -175,7 +176,7 @@ func TestAutoUpgrade(t *testing.T) {
 		c.upgrade(0, 1)
 		c.wantFormat(1)
 		c.upgrade(2)
-		c.wantFormat(2)
+		c.wantFormat(command.NewestFormat)
 	})
 }
 
@@ -198,7 +199,7 @@ func TestOldMemberCannotJoin(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newMixed(t, []int{3})
-		c.wantFormat(2)
+		c.wantFormat(command.NewestFormat)
 		i := c.in.Add()
 		c.in.Members[i].Out = true
 		err := c.in.Open(i) // the refusal may arrive before Open returns

@@ -176,7 +176,7 @@ func (o *operator) work() error {
 		return err
 	}
 	defer r.load.Abandon()
-	ctx, cancel := context.WithTimeout(whole, r.cfg.Length*r.plan.election/time.Second)
+	ctx, cancel := context.WithTimeout(whole, r.cfg.Length/time.Second*r.plan.election)
 	defer cancel()
 	end, _ := ctx.Deadline()
 	deeds := []func() string{o.crash, o.cutOff, o.restart, o.loseDisk, o.loseDisk, o.earlierDisk, o.earlierDisk, o.foreignDisk}

@@ -35,7 +35,7 @@ func TestRollingUpgrade(t *testing.T) {
 	c.start(next)
 	op.restart(b, next)
 	op.until("run: replkv upgrade", next, "status")
-	op.until("the cluster has format 2", next, "upgrade")
+	op.until("the cluster has format 3", next, "upgrade")
 	op.work()
 	op.lead(b)
 
@@ -54,6 +54,7 @@ func TestRollingUpgrade(t *testing.T) {
 }
 
 // TestBesideFormat2 runs members of v0.1.0 beside those of this release. Each kind leads, and compares all members' data.
+// Then it raises the format.
 func TestBesideFormat2(t *testing.T) {
 	op := startRollout(t, format2)
 	a, b, c := op.members[0], op.members[1], op.members[2]
@@ -65,7 +66,17 @@ func TestBesideFormat2(t *testing.T) {
 	op.until("member c: passed", op.old, "scrub", "c")
 	op.restart(a, op.old)
 	op.until(healthy, op.next, "check")
+	op.restart(a, op.next)
+	op.refused("unknown to c", op.next, "upgrade", "-e", a.Addr)
+	op.restart(c, op.next)
+	op.until("the cluster has format 3", op.next, "upgrade")
+	op.work()
 	op.checkLoads()
+
+	c.stop()
+	op.refused("format is newer than this version can read", op.old, c.args()...)
+	c.start(op.next)
+	op.until(healthy, op.next, "check")
 }
 
 // hasVoted reports whether a member's log contains the record of a vote that the release of format 1

@@ -3517,7 +3517,9 @@ type StatusResponse struct {
 	DiskLacks string `protobuf:"bytes,54,opt,name=disk_lacks,json=diskLacks,proto3" json:"disk_lacks,omitempty"`
 	// The name of the member's history. Clusters with the same ID differ in it if
 	// one was founded again. Empty below format 3.
-	Lineage       []byte `protobuf:"bytes,55,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Lineage []byte `protobuf:"bytes,55,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	// How many voters the cluster keeps by itself. 0 if an operator manages it.
+	WantedVoters  uint32 `protobuf:"varint,56,opt,name=wanted_voters,json=wantedVoters,proto3" json:"wanted_voters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3830,6 +3832,13 @@ func (x *StatusResponse) GetLineage() []byte {
 		return x.Lineage
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetWantedVoters() uint32 {
+	if x != nil {
+		return x.WantedVoters
+	}
+	return 0
 }
 
 type Member struct {
@@ -5574,7 +5583,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\rLeasesRequest\">\n" +
 	"\x0eLeasesResponse\x12,\n" +
 	"\x06leases\x18\x01 \x03(\v2\x14.replkv.v1.LeaseInfoR\x06leases\"\x0f\n" +
-	"\rStatusRequest\"\xd5\n" +
+	"\rStatusRequest\"\xfa\n" +
 	"\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
@@ -5621,7 +5630,8 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"awaits_add\x185 \x01(\bR\tawaitsAdd\x12\x1d\n" +
 	"\n" +
 	"disk_lacks\x186 \x01(\tR\tdiskLacks\x12\x18\n" +
-	"\alineage\x187 \x01(\fR\alineage\"r\n" +
+	"\alineage\x187 \x01(\fR\alineage\x12#\n" +
+	"\rwanted_voters\x188 \x01(\rR\fwantedVoters\"r\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
