@@ -230,6 +230,22 @@ func TestLostAndOutdatedDisks(t *testing.T) {
 	})
 }
 
+// TestLostDiskWithInitialCluster covers a member that has founded the cluster anew before it hears from the others.
+func TestLostDiskWithInitialCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.Voters = 3 }))
+		c.writes(2, "k")
+		c.knows(0, 2)
+		c.knows(1, 2)
+		c.Crash(2)
+		c.in.At(2).FS = disk.NewMem()
+		c.Restart(2)
+		c.settles(2, "m0 m1 m2")
+		c.writes(2, "again")
+	})
+}
+
 // TestTwinWaitsForSilence starts a copy of a member's directory beside the original.
 func TestTwinWaitsForSilence(t *testing.T) {
 	replicas(t, 3, func(t *testing.T, c *Cluster) {

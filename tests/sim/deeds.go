@@ -119,12 +119,11 @@ func (o *operator) deploy() int {
 	i := o.c.Add()
 	m := o.c.At(i)
 	for _, gone := range o.c.Members {
-		taken := slices.ContainsFunc(o.c.Members, func(x *cluster.Member) bool { return !x.Out && x.Addr == gone.Addr })
-		if !taken && o.rng.IntN(3) == 0 {
+		if !o.inUse(gone.Addr) && o.rng.IntN(3) == 0 {
 			m.Addr = gone.Addr
 		}
 	}
-	o.later(o.r.plan.election, func() { o.names.List(m.Addr, !m.Out) })
+	o.relist(m.Addr, o.r.plan.election)
 	o.start(i)
 	return i
 }
@@ -133,11 +132,16 @@ func (o *operator) deploy() int {
 func (o *operator) destroy(i int) {
 	m := o.c.At(i)
 	m.Out = true
-	o.later(2*o.r.plan.election, func() {
-		if !slices.ContainsFunc(o.c.Members, func(x *cluster.Member) bool { return !x.Out && x.Addr == m.Addr }) {
-			o.names.List(m.Addr, false)
-		}
-	})
+	o.relist(m.Addr, 2*o.r.plan.election)
+}
+
+func (o *operator) inUse(addr string) bool {
+	return slices.ContainsFunc(o.c.Members, func(m *cluster.Member) bool { return !m.Out && m.Addr == addr })
+}
+
+// relist brings the name up to date for an address, within d.
+func (o *operator) relist(addr string, d time.Duration) {
+	o.later(d, func() { o.names.List(addr, o.inUse(addr)) })
 }
 
 // scaleUp starts too few replicas for a cluster of their own, which wrong answers to look-ups could otherwise cause.

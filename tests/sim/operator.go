@@ -132,7 +132,7 @@ func (o *operator) found() error {
 		if o.c.At(i).Out {
 			continue
 		}
-		o.later(2*o.r.plan.election, func() { o.names.List(o.c.At(i).Addr, true) })
+		o.relist(o.c.At(i).Addr, 2*o.r.plan.election)
 		o.later(2*o.r.plan.election, func() { o.start(i) })
 	}
 	deeds := []func() string{o.distort, o.distort, o.crash, o.cutOff}
@@ -163,13 +163,13 @@ func (o *operator) foundAgain() error {
 		m.Down, o.foreign[i] = true, m.FS
 		o.swapDisk(i, disk.NewMem())
 	}
-	clear(o.earlier)
 	return o.found()
 }
 
 // work runs the load while the operator acts, and checks the result.
 func (o *operator) work() error {
 	r, whole := o.r, context.Background()
+	clear(o.earlier) // they may have no lineage yet
 	o.publish()
 	r.load = r.newLoad(o)
 	if err := r.load.Begin(whole); err != nil {

@@ -113,7 +113,9 @@ func (s *discovery) hear(greetings []greeting, adrift bool) {
 			h.against = append(h.against, t)
 		}
 	}
-	h.works = (len(h.against) > 0 || own.doubt.Load() != nil) && g.works()
+	leader, _, _ := g.cfg.Node.Leader()
+	byLeader := slices.ContainsFunc(h.against, func(t testimony) bool { return t.by == leader })
+	h.works = !byLeader && (len(h.against) > 0 || own.doubt.Load() != nil) && g.works()
 	ruling, t := h.rule()
 	confirmed := ruling == s.ruled
 	s.ruled = ruling
@@ -185,7 +187,7 @@ func (g *Group) related(id transport.Identity) bool {
 func (g *Group) expel(incarnation [16]byte, why error) {
 	switch id := g.cfg.Dir.Identity; {
 	case incarnation != id.Claim().Incarnation || g.eligibility.out.Load() != nil: // old news
-	case g.cfg.Voters == 0 || g.Lineage() == [16]byte{}:
+	case g.cfg.Voters == 0 || g.Lineage() == [16]byte{} && !g.blank():
 		g.refuse(why)
 	default:
 		why = withoutOutcome(why)
@@ -195,6 +197,11 @@ func (g *Group) expel(incarnation [16]byte, why error) {
 		}
 		g.cfg.Logger.Warn("the cluster does not accept this directory; asking to join again")
 	}
+}
+
+// blank reports whether this directory has at most the first entry, which all histories of a cluster share.
+func (g *Group) blank() bool {
+	return max(g.cfg.Node.Raft().LastIndex(), g.cfg.Dir.FloorIndex, g.cfg.Dir.State.State().Index) <= 1
 }
 
 // refuse stops this member for good. err must satisfy refusesDirectory.

@@ -109,8 +109,8 @@ func (g *Group) joined(from transport.Identity, resp *peerpb.JoinResponse) {
 // first checks that its own history contains all of it, and the member then catches up like any other that was away.
 func (s *discovery) rejoin() {
 	g := s.g
-	if g.works() {
-		s.rejoined()
+	if g.Lineage() == [16]byte{} && !g.blank() {
+		g.refuse(*g.eligibility.out.Load())
 		return
 	}
 	req, err := s.returnRequest()
@@ -123,6 +123,10 @@ func (s *discovery) rejoin() {
 	})
 	err = errors.New("no leader answers")
 	for _, x := range kin {
+		if g.ask(x.id.From, x.addr) == nil && g.works() { // the refusal was a mistake
+			s.rejoined()
+			return
+		}
 		var from transport.Identity
 		var resp *peerpb.JoinResponse
 		if from, resp, err = g.askToJoin(x.addr, req); g.cfg.Ctx.Err() != nil {
@@ -158,6 +162,9 @@ func (s *discovery) returnRequest() (*peerpb.JoinRequest, error) {
 		rand.Read(s.incarnation[:])
 	}
 	req, lineage := g.joinRequest(s.incarnation), g.Lineage()
+	if lineage == [16]byte{} {
+		return req, nil // like an empty directory
+	}
 	req.Return = &peerpb.Return{Lineage: lineage[:], Since: g.cfg.Dir.Identity.Claim().Since}
 	landmark, err := g.cfg.Dir.State.Landmark()
 	if grade, _ := g.cfg.Dir.Grade(); !grade.MayApply() || err != nil && !grade.MaySend() {

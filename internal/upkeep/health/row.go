@@ -86,6 +86,9 @@ func (c *cluster) failure(addr string) string {
 	return cmp.Or(c.strangers[addr].text(), c.Failures[addr].Text)
 }
 
+// managed reports whether the cluster changes its members by itself.
+func (c *cluster) managed() bool { return c.Table().GetWantedVoters() > 0 }
+
 // replace returns the commands that replace a member with an empty one.
 func (c *cluster) replace(row *Row) string {
 	if !row.Voter {
@@ -104,6 +107,8 @@ func (c *cluster) stopped(row *Row, own *replkvv1.StatusResponse) {
 		}
 	}
 	switch {
+	case c.managed() && (voters.HasQuorum() || !row.Voter):
+		row.problem(own.GetError(), "restart %s. If it does not start, move its directory aside; it then joins again by itself", row.ID)
 	case !own.GetCorrupt() && own.GetDamage() == "":
 		row.problem(own.GetError(), "restart %s. If its disk has failed, stop it and run: %s", row.ID, c.replace(row))
 	case row.Voter && !voters.HasQuorum():
@@ -123,6 +128,12 @@ func (c *cluster) down(row *Row, peer *replkvv1.PeerState) {
 	}
 	row.Up, row.Role, row.runs = false, "down", fault != ""
 	switch {
+	case c.managed() && c.serves() && fault == "":
+		row.problem(text, "start %s again, or another replica. If it is gone for good, the cluster drops it once it has enough others", row.ID)
+	case c.managed() && c.serves() && fault == FaultEmpty:
+		row.problem(text, "wait until %s has joined again by itself", row.ID)
+	case c.managed() && fault == "":
+		row.problem(text, "start %s again, with its directory", row.ID)
 	case fault == "":
 		row.problem(text, "start %s again. If its disk is lost, run: %s", row.ID, c.replace(row))
 	case own == FaultCertificate:
