@@ -13,7 +13,7 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// TestTasks carries out the tasks described in docs/membership.md and docs/backup.md, using only
+// TestTasks carries out the tasks described in docs/manual-membership.md and docs/backup.md, using only
 // the command, while another client is writing.
 func TestTasks(t *testing.T) {
 	sweep.Heavy(t)

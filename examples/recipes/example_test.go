@@ -163,7 +163,7 @@ func ExampleOnePort() {
 	calls := grpc.NewServer(replkv.ServerOptions()...)
 	check(db.RegisterClient(calls))
 	pages := http.NewServeMux()
-	pages.HandleFunc("GET /ready", Ready(db))
+	pages.Handle("GET /readyz", db.HealthHandler())
 	pages.HandleFunc("GET /", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "welcome") })
 
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -16,7 +16,7 @@ import (
 var compiledExamples = []string{"example_test.go", "concurrency/example_test.go", "kv/example_test.go", "queue/example_test.go", "offsite/example_test.go", "examples/embed/main.go", "examples/three/main.go", "examples/recipes/*.go", "replkvtest/example_test.go"}
 
 // withCode lists the documents whose Go code must be compiled.
-var withCode = []string{"README.md", "docs/usage.md", "docs/replkvtest.md", "docs/server.md", "docs/recipes.md", "docs/backup.md", "docs/indexes.md", "docs/queue.md"}
+var withCode = []string{"README.md", "docs/usage.md", "docs/manual-membership.md", "docs/replkvtest.md", "docs/server.md", "docs/recipes.md", "docs/backup.md", "docs/indexes.md", "docs/queue.md"}
 
 // documents lists the pages whose links and names of files are checked.
 var documents = []string{"README.md", "CONTRIBUTING.md", "CHANGELOG.md", "docs/*.md", "docs/internals/*.md"}

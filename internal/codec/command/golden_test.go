@@ -89,6 +89,9 @@ func goldenOps() []Op {
 		{Kind: Add, Key: key, Delta: math.MinInt64, TTL: 60_000},
 		{Kind: Txn, Txn: &kv.Txn{Then: []kv.Op{{Kind: kv.OpAdd, Range: kv.Key("k"), Delta: -300, TTL: time.Minute, ReturnPrev: true}},
 			Else: []kv.Op{{Kind: kv.OpAdd, Range: kv.Key("k"), Delta: 1, Lease: 9}}}},
+		{Kind: Name, Lineage: goldenSession},
+		{Kind: Bar, Member: []byte("n1")},
+		{Kind: Admit, Member: []byte("n1"), Incarnation: goldenSession, Fresh: true, AsSpare: true},
 	}
 }
 

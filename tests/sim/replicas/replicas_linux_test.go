@@ -167,7 +167,7 @@ func (a *app) scaleUp(n int) {
 		a.started++
 		r := &replica{number: a.started, dir: a.t.TempDir()}
 		var err error
-		r.client, err = client.Dial(client.Config{Endpoints: []string{r.ip() + ":7000"}, Secret: os.Getenv("REPLKV_SECRET")})
+		r.client, err = client.Dial(client.Config{Endpoints: []string{r.ip() + ":7000", name + ":7000"}, Secret: os.Getenv("REPLKV_SECRET")})
 		a.check(err)
 		a.t.Cleanup(func() { r.client.Close() })
 		a.start(r)
