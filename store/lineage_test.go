@@ -39,7 +39,7 @@ func TestLineageLastsUntilFounding(t *testing.T) {
 	if err := s.Found([]byte("c"), []Ref{{"a", true}}); err != nil {
 		t.Fatal(err)
 	}
-	if mark, err := s.Landmark(); s.State().named() || s.State().Format() != command.Format3 || mark != nil || err != nil {
+	if mark, err := s.Landmark(); s.State().Lineage() != [16]byte{} || s.State().Format() != command.Format3 || mark != nil || err != nil {
 		t.Errorf("%+v, %x, %v", s.State(), mark, err)
 	}
 }

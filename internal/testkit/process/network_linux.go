@@ -1,20 +1,32 @@
 package process
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"strings"
 	"syscall"
-	"testing"
 )
 
 // Gateway is the address of a test in its own network. Hosts have the addresses 10.0.0.1 to 10.0.0.253.
 const Gateway = "10.0.0.254"
 
+// A NetworkTest is the part of testing.T that this file needs.
+type NetworkTest interface {
+	Test
+	Context() context.Context
+	Name() string
+	Helper()
+	Setenv(key, value string)
+	Fatal(args ...any)
+	Fatalf(format string, args ...any)
+	Skipf(format string, args ...any)
+}
+
 // RunInOwnNetwork runs the calling test again, in new network and mount namespaces, with the variables that prepare
 // returns. The test must recognize that run by one of them. It is skipped if the system does not allow this.
-func RunInOwnNetwork(t *testing.T, prepare func() (env []string)) {
+func RunInOwnNetwork(t NetworkTest, prepare func() (env []string)) {
 	t.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin:/sbin")
 	attr := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
 	var out []byte
@@ -43,12 +55,12 @@ func RunInOwnNetwork(t *testing.T, prepare func() (env []string)) {
 
 // Network connects hosts, each of which is a process in its own namespaces.
 type Network struct {
-	t     *testing.T
+	t     NetworkTest
 	ports int
 }
 
 // NewNetwork must be called within RunInOwnNetwork.
-func NewNetwork(t *testing.T) *Network {
+func NewNetwork(t NetworkTest) *Network {
 	n := &Network{t: t}
 	n.ip("link set lo up", "link add switch type bridge", "addr add "+Gateway+"/24 dev switch", "link set switch up")
 	return n
