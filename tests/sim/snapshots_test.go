@@ -50,6 +50,12 @@ func TestFirstEntryAfterSnapshot(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
+		// The answer to the first entry is lost, so the leader sends it again.
+		pause(context.Background(), 500*time.Millisecond)
+		r.c.Cut(away, lead)
+		set(0)
+		r.c.Net.Reset(r.c.At(away).Host(), r.c.At(lead).Host())
+		r.c.Net.Heal()
 		for i := range 5 {
 			pause(context.Background(), 500*time.Millisecond) // gives the follower time to learn what has been committed
 			set(i)

@@ -226,6 +226,8 @@ func (r *result) says(t trial, why *regexp.Regexp) (line string, found bool) {
 	for s := range strings.Lines(r.printed) {
 		s = strings.TrimSpace(s)
 		switch {
+		case strings.HasPrefix(s, "panic: runtime error: ") && !t.sim() && why.MatchString(s): // the trial expects this crash
+			return short(s), true
 		case strings.HasPrefix(s, "panic: "), strings.HasPrefix(s, "fatal error: "):
 			return short(s), false // a hang or a crash rather than a checker's report
 		case t.sim() && !strings.HasPrefix(s, "FAILED: "), s == "", strings.HasPrefix(s, "=== "), strings.HasPrefix(s, "--- "):

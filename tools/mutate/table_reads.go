@@ -7,7 +7,7 @@ var ofReads = []mutant{
 		file: "internal/member/consensus/reads.go",
 		old:  "st.CommandTerm != term {",
 		new:  "st.CommandTerm > term {",
-		by:   trial{seed: 1, why: stale},
+		by:   trial{pkg: "internal/member/consensus", run: "^TestNoReadIndexBeforeEpoch$", why: `the leader has answered`},
 	},
 	{
 		name: "reads are served without confirmation by a quorum",

@@ -1,9 +1,11 @@
 package consensus
 
 import (
+	"context"
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -93,4 +95,27 @@ func TestRemovedVoterReleased(t *testing.T) {
 			t.Errorf("%d peers are tracked, with %d voters", len(c.peers), n)
 		}
 	}
+}
+
+// TestNoReadIndexBeforeEpoch checks that a leader answers no read until it has applied a command of its own term. Its
+// commit index may be too low until then.
+func TestNoReadIndexBeforeEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNet(t, "a", "b", "c")
+		if _, _, err := n.nodes["a"].Commit(t.Context(), epoch); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second) // until every entry has been applied
+		id, _, _ := n.nodes["a"].Leader()
+		leader := n.nodes[id]
+		machine := leader.cfg.State.(*counter)
+		st := machine.State()
+		st.CommandTerm--
+		machine.state.Store(&st)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if index, _, err := leader.ReadIndexFor(ctx, "other", 0); err == nil {
+			t.Errorf("the leader has answered with index %d", index)
+		}
+	})
 }
