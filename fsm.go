@@ -157,6 +157,9 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	leader, _, _ := f.node.Leader()
 	if err := f.dir.Replace(leader, in.Config, func() error { return f.dir.State.Install(in) }); err != nil {
+		if errors.Is(err, ErrFutureRevision) {
+			err = f.node.Diverged(err)
+		}
 		// The state has not changed, unless the store has reported a failure.
 		return errors.Join(err, in.Discard())
 	}

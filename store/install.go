@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
@@ -96,18 +98,18 @@ var errOldSnapshot = fmt.Errorf("%w: the snapshot has format 0; run this release
 // Install makes the received snapshot the live state. All steps that can fail take place before the
 // swap. Readers of the old state are not interrupted. A snapshot at or below the applied index has
 // no effect, because the live state already includes it. The snapshot cannot be used again, even if
-// Install fails.
+// Install fails. From format 3 on, Install returns kv.ErrFutureRevision if the snapshot lacks writes of the live state.
 func (s *Store) Install(in *Incoming) error {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	if s.eng.Load() != nil && s.state.Load().Index >= in.State.Index {
 		return in.Discard()
 	}
-	return s.swap(in)
+	return s.swap(in, s.checkSuccessor)
 }
 
-// swap makes in the live state. The caller must hold s.apply.
-func (s *Store) swap(in *Incoming) error {
+// swap makes in the live state, unless check refuses it. The caller must hold s.apply.
+func (s *Store) swap(in *Incoming, check func(pebble.Reader, State) error) error {
 	old := s.eng.Load()
 	if old == nil {
 		return errors.Join(kv.ErrClosed, in.Discard())
@@ -125,7 +127,7 @@ func (s *Store) swap(in *Incoming) error {
 	var c contents
 	if err == nil {
 		if c, err = s.load(eng); err == nil {
-			err = in.check(c.state, c.config)
+			err = cmp.Or(in.check(c.state, c.config), check(eng.DB, c.state))
 		}
 		if err != nil {
 			err = errors.Join(err, eng.End())

@@ -3,7 +3,10 @@ package store
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
@@ -75,17 +78,12 @@ func (a *applier) noteTerm(e *Entry) error {
 	return a.batch.Set(binary.BigEndian.AppendUint16([]byte{row.SpaceTerm}, uint16(e.Term%keptTerms)), b, nil)
 }
 
-// termSpan returns how a term began, or zero if the state has no row for it, and the newest revision of that term.
-func (s *Store) termSpan(term uint64) (began termMark, last kv.Revision, err error) {
-	last = s.State().Revision // read first, so that the rows are at least as new
-	e, err := s.acquire()
-	if err != nil {
-		return began, 0, err
-	}
-	defer e.Release()
-	defer s.notice(e, &err)
+// termSpan returns how a term began, or zero if db has no row for it, and the newest revision of that term. The rows must
+// be at least as new as st.
+func termSpan(db pebble.Reader, st State, term uint64) (began termMark, last kv.Revision, err error) {
+	last = st.Revision
 	lower, upper := row.SpaceBounds(row.SpaceTerm)
-	for _, b := range row.All(e.DB, lower, upper, &err) {
+	for _, b := range row.All(db, lower, upper, &err) {
 		switch m, err := decodeTermMark(b); {
 		case err != nil:
 			return began, 0, err
@@ -98,15 +96,51 @@ func (s *Store) termSpan(term uint64) (began termMark, last kv.Revision, err err
 	return began, last, err
 }
 
-// Landmark describes how far the state has come, for Contains. It is nil if the state has no lineage.
-func (s *Store) Landmark() ([]byte, error) {
-	st := s.State()
-	if !st.named() {
-		return nil, nil
-	}
-	m, _, err := s.termSpan(st.CommandTerm)
+// landmark returns how far a named state has come.
+func landmark(db pebble.Reader, st State) (termMark, error) {
+	m, _, err := termSpan(db, st, st.CommandTerm)
 	m.revision = st.Revision
-	return m.append(nil), err
+	return m, err
+}
+
+// within implements Contains.
+func (m termMark) within(db pebble.Reader, st State) error {
+	switch began, last, err := termSpan(db, st, m.term); {
+	case err != nil:
+		return err
+	case st.CommandTerm >= m.term+keptTerms:
+		return fmt.Errorf("%w: term %d was more than %d elections ago", kv.ErrCompacted, m.term, keptTerms)
+	case began.term != m.term || began.first != m.first:
+		return fmt.Errorf("%w: the other history lacks the leader of term %d", kv.ErrFutureRevision, m.term)
+	case last < m.revision:
+		return fmt.Errorf("%w: term %d has reached revision %d in the other history, not %d", kv.ErrFutureRevision, m.term, last, m.revision)
+	}
+	return nil
+}
+
+// readTerms calls read with a state, and rows that are at least as new.
+func (s *Store) readTerms(read func(db pebble.Reader, st State) error) (err error) {
+	st := s.State()
+	e, err := s.acquire()
+	if err != nil {
+		return err
+	}
+	defer e.Release()
+	defer s.notice(e, &err)
+	return read(e.DB, st)
+}
+
+// Landmark describes how far the state has come, for Contains. It is nil if the state has no lineage.
+func (s *Store) Landmark() (b []byte, err error) {
+	err = s.readTerms(func(db pebble.Reader, st State) error {
+		if !st.named() {
+			return nil
+		}
+		m, err := landmark(db, st)
+		b = m.append(nil)
+		return err
+	})
+	return b, err
 }
 
 // Contains returns nil if this state has all writes of the state of the same lineage that the landmark is from. It
@@ -116,16 +150,22 @@ func (s *Store) Contains(landmark []byte) error {
 	if err != nil {
 		return fmt.Errorf("%w: malformed landmark: %v", kv.ErrInvalidArgument, err)
 	}
-	began, last, err := s.termSpan(m.term)
-	switch {
-	case err != nil:
+	return s.readTerms(m.within)
+}
+
+// checkSuccessor returns kv.ErrFutureRevision if it is certain that another state lacks writes of the live one. A state
+// that is refused or unreadable proves nothing.
+func (s *Store) checkSuccessor(db pebble.Reader, next State) error {
+	live, st := s.eng.Load(), s.State()
+	if !st.named() || live.refusal.Load() != nil {
+		return nil
+	}
+	m, err := landmark(live.DB, st)
+	if err != nil {
+		return nil
+	}
+	if err := m.within(db, next); errors.Is(err, kv.ErrFutureRevision) {
 		return err
-	case s.State().CommandTerm >= m.term+keptTerms:
-		return fmt.Errorf("%w: term %d was more than %d elections ago", kv.ErrCompacted, m.term, keptTerms)
-	case began.term != m.term || began.first != m.first:
-		return fmt.Errorf("%w: this history lacks the leader of term %d", kv.ErrFutureRevision, m.term)
-	case last < m.revision:
-		return fmt.Errorf("%w: term %d has reached revision %d in this history, not %d", kv.ErrFutureRevision, m.term, last, m.revision)
 	}
 	return nil
 }

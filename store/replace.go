@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -25,7 +27,7 @@ func (s *Store) Replace(fresh *Store) error {
 	if applied := s.State().Index; in.State.Index < applied {
 		return fmt.Errorf("%w: the new state ends at index %d, before the applied index %d", kv.ErrInvalidArgument, in.State.Index, applied)
 	}
-	return s.swap(in)
+	return s.swap(in, func(pebble.Reader, State) error { return nil }) // the live state may be wrong
 }
 
 // CopyTo creates a store with the same state in dir, which must not exist. It works on a refused state, too.

@@ -141,7 +141,7 @@ func TestRolloutWithNewNames(t *testing.T) {
 			i := c.deploy(c.in.Add())
 			c.WaitReady()
 			c.retire(old)
-			if seats := c.seats(i); !strings.Contains(seats, fmt.Sprintf("(m%d)", old)) && c.in.Await(electionTimeout, func() bool { return c.seats(i) != seats }) != nil {
+			if seats := c.seats(c.Leader()); !strings.Contains(seats, fmt.Sprintf("(m%d)", old)) {
 				t.Fatalf("m%d has stopped, and the members are %s", old, seats)
 			}
 			c.writes(i, fmt.Sprint("after ", old))
@@ -161,6 +161,18 @@ func TestAllVotersLeaveAtOnce(t *testing.T) {
 		if c.retire(4, 5, 6); time.Since(began) > 8*electionTimeout {
 			t.Errorf("without spares, stopping took %v", time.Since(began))
 		}
+	})
+}
+
+// TestLeavingOutlastsTheLeader stops a voter just after the leader has died. The cluster survives only if it waits.
+func TestLeavingOutlastsTheLeader(t *testing.T) {
+	replicas(t, 5, func(t *testing.T, c *Cluster) {
+		c.settles(0, "m0 m1 m2 (m3) (m4)")
+		c.Lead(0)
+		c.Crash(0)
+		c.in.At(0).Out = true
+		c.retire(1)
+		c.settles(2, "m2 m3 m4")
 	})
 }
 
@@ -385,9 +397,7 @@ func oldDiskReturns(t *testing.T, how string) {
 		switch how {
 		case "list":
 			c.says(0, "another lineage")
-			if h := c.DB(2).Status().Health; !strings.Contains(h.Advice, "another lineage") {
-				t.Errorf("the old member is %+v", h)
-			}
+			c.says(2, "another lineage")
 		case "name":
 			c.says(0, "m2 does not follow")
 		default:

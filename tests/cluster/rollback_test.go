@@ -23,10 +23,11 @@ func TestMajorityRolledBack(t *testing.T) {
 		truncate    bool // the logs no longer reach back to the last common entry
 		sameTerm    bool // the lost writes have the term that the two use next
 	}{
-		"shorter log": {lost: 40},
-		"longer log":  {lost: 3, since: 40},
-		"same term":   {lost: 3, since: 40, sameTerm: true},
-		"snapshot":    {lost: 200, since: 100, truncate: true},
+		"shorter log":    {lost: 40},
+		"longer log":     {lost: 3, since: 40},
+		"same term":      {lost: 3, since: 40, sameTerm: true},
+		"snapshot":       {lost: 200, since: 100, truncate: true},
+		"later snapshot": {lost: 3, since: 200, truncate: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -54,7 +54,7 @@ func TestFirstEntryAfterSnapshot(t *testing.T) {
 		pause(context.Background(), 500*time.Millisecond)
 		r.c.Cut(away, lead)
 		set(0)
-		r.c.Net.Reset(r.c.At(away).Host(), r.c.At(lead).Host())
+		r.c.Net.Drop(r.c.At(away).Host(), r.c.At(lead).Host())
 		r.c.Net.Heal()
 		for i := range 5 {
 			pause(context.Background(), 500*time.Millisecond) // gives the follower time to learn what has been committed

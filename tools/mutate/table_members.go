@@ -66,6 +66,13 @@ var ofMembers = []mutant{
 		by:   trial{pkg: "tests/cluster", run: "^TestNewerDataIsKept$", why: `is not refused`},
 	},
 	{
+		name: "a snapshot replaces writes that it lacks",
+		file: "store/lineage.go",
+		old:  "if !st.named() || live.refusal.Load() != nil {",
+		new:  "if st.named() || live.refusal.Load() != nil {",
+		by:   trial{pkg: "tests/cluster", run: "^TestMajorityRolledBack$/^later_snapshot$", why: `a linearizable read returns`},
+	},
+	{
 		name: "a copy takes the ID of a member that answers",
 		file: "internal/member/membership/admission.go",
 		old:  "if !g.isGone(id) {",

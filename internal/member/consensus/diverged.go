@@ -26,6 +26,9 @@ func (n *Node) diverged(format string, args ...any) error {
 	return n.divergedErr
 }
 
+// Diverged stops the member because of evidence from elsewhere, and returns the reason.
+func (n *Node) Diverged(evidence error) error { return n.diverged("%v", evidence) }
+
 // CheckAppend returns an error, and stops the member, if an append contradicts a committed entry.
 func (n *Node) CheckAppend(ctx context.Context, req *raft.AppendEntriesRequest) error {
 	return n.checkLeaderLog(ctx, req.Term, req.PrevLogEntry, req.PrevLogTerm, req.Entries)

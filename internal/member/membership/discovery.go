@@ -25,10 +25,11 @@ type discovery struct {
 	heard   time.Time // when the latest hearing ended
 	ruled   ruling    // by that hearing
 
-	gathering   gathering // see gather
-	alone       time.Time // see abandon
-	scanned     time.Time // see scan
-	incarnation [16]byte  // see rejoin
+	silent      map[string]error // the addresses that have not answered the latest greet
+	gathering   gathering        // see gather
+	alone       time.Time        // see abandon
+	scanned     time.Time        // see scan
+	incarnation [16]byte         // see rejoin
 }
 
 // run calls look four times per election timeout.
@@ -148,19 +149,23 @@ func (s *discovery) others(greetings []greeting) []greeting {
 func (s *discovery) greet(addrs []string) (out []greeting) {
 	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, s.g.cfg.ElectionTimeout)
 	defer cancel()
-	greet := func(addr string) *greeting {
-		id, resp, err := s.g.cfg.Peers.Hello(ctx, addr)
-		if err != nil {
-			s.unanswered(addr, err)
-			return nil
-		}
-		s.g.peers.forget(addr)
-		return &greeting{addr, id, resp}
+	type answer struct {
+		greeting
+		err error
 	}
-	for _, g := range wait.All(addrs, greet) {
-		if g != nil {
-			out = append(out, *g)
+	greet := func(addr string) answer {
+		id, resp, err := s.g.cfg.Peers.Hello(ctx, addr)
+		return answer{greeting{addr, id, resp}, err}
+	}
+	s.silent = map[string]error{}
+	for i, a := range wait.All(addrs, greet) {
+		if a.err != nil {
+			s.silent[addrs[i]] = a.err
+			s.unanswered(addrs[i], a.err)
+			continue
 		}
+		s.g.peers.forget(addrs[i])
+		out = append(out, a.greeting)
 	}
 	return out
 }
@@ -173,6 +178,9 @@ func (s *discovery) unanswered(addr string, err error) {
 		if string(m.Address) == addr {
 			name = string(m.ID)
 		}
+	}
+	if name == addr && s.g.cfg.Names != nil {
+		return // replicas come and go
 	}
 	if s.g.cfg.Ctx.Err() == nil && s.g.peers.get(name).contact.IsZero() { // otherwise, the error from raft's own RPCs has already been recorded
 		s.g.peers.note(name, err)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
@@ -216,8 +217,8 @@ func (s *discovery) survey() (v survey, running []greeting) {
 	v.listed = slices.Contains(named, g.Addr())
 	greetings := s.greet(slices.DeleteFunc(addrs, func(a string) bool { return a == g.Addr() }))
 	for _, addr := range named {
-		if addr != g.Addr() && !slices.ContainsFunc(greetings, func(x greeting) bool { return x.addr == addr }) {
-			v.missing = append(v.missing, addr+" does not answer")
+		if err := s.silent[addr]; err != nil {
+			v.missing = append(v.missing, addr+" does not answer: "+dial.ReasonOf(err).Text)
 		}
 	}
 	for _, x := range greetings {

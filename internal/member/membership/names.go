@@ -119,11 +119,8 @@ func (s *discovery) scan() {
 		}
 		for _, x := range s.greet(addrs) {
 			if x.id.Cluster != [16]byte{} && x.resp.GetRunning() && !g.related(x.id) {
-				err = fmt.Errorf("%s at %s has the data of another founding; stop the replicas of the wrong one, and empty their directories", x.id.From, x.addr)
+				err = fmt.Errorf("%s at %s has the data of another founding, with another lineage; stop the replicas of the wrong one, and empty their directories", x.id.From, x.addr)
 			}
-		}
-		for _, addr := range addrs {
-			g.peers.forget(addr) // replicas come and go
 		}
 	}
 	g.cfg.Failing.Report(what, err)

@@ -217,18 +217,33 @@ func (g *Group) Leave(ctx context.Context) {
 		ctx, cancel = context.WithDeadline(ctx, end.Add(-min(2*g.cfg.ElectionTimeout, time.Until(end)/2)))
 		defer cancel()
 	}
-	for ctx.Err() == nil && g.cfg.Ctx.Err() == nil {
+	for leaderless := 0; ctx.Err() == nil && g.cfg.Ctx.Err() == nil; {
 		attempt, cancel := context.WithTimeout(ctx, gone*g.cfg.ElectionTimeout)
 		_, err := g.Ask(attempt, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_LEAVE, Id: g.cfg.ID})
 		cancel()
 		if err == nil {
 			return
 		}
-		if ctx.Err() != nil || !errors.Is(err, kv.ErrUnsafeChange) && !g.works() {
+		if errors.Is(err, kv.ErrUnsafeChange) || g.works() {
+			leaderless = 0
+		} else {
+			leaderless++
+		}
+		if ctx.Err() != nil || leaderless > awaitElections || leaderless > 0 && !g.mayElect() {
 			g.cfg.Logger.Warn("stopping without a successor", "error", err)
 			return
 		}
 	}
+}
+
+// awaitElections is how many of its attempts a stopping member spends on waiting for a leader.
+const awaitElections = 3
+
+// mayElect reports whether a majority of the voters may be running.
+func (g *Group) mayElect() bool {
+	voters := g.cfg.Node.Voters()
+	up := slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return g.peers.get(string(v.ID)).err != nil })
+	return len(up) > len(voters)/2
 }
 
 // passOnEvery is the least number of election timeouts between two times that a member passes on a leadership that it

@@ -174,6 +174,8 @@ func leaderless(f *Facts) Verdict {
 		return degraded(CauseElection, "leadership is being transferred")
 	case f.Leaderless < f.timeouts(longElection):
 		return unavailable(CauseElection, "member %s knows no leader at the moment", f.ID)
+	case !v.HasQuorum() && slices.ContainsFunc(f.Members, func(p Peer) bool { return p.Fault(f.Now, f.ElectionTimeout) == FaultOtherLineage }):
+		return unavailable(CauseNoQuorum, "%v, and %d are needed; the data of other members has another lineage", v, v.Quorum())
 	case !v.HasQuorum():
 		return unavailable(CauseNoQuorum, "%v, and %d are needed", v, v.Quorum())
 	default:
