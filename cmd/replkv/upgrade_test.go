@@ -30,11 +30,11 @@ func TestStatusDuringUpgrade(t *testing.T) {
 	}
 	want("next: nothing")
 	s.Answers["2"].Format, s.Answers["2"].NewestFormat = 1, 2
-	want("   format 1\n", "v1.2.3 (knows format 3)", "next: restart 1 and 3 with the new release")
+	want("   format 1\n", "v1.2.3 (knows format 2)", "next: restart 1 and 3 with the new release")
 	for _, res := range s.Answers {
 		res.Format, res.NewestFormat = 1, 2
 	}
 	want("run: replkv upgrade")
 	s.Answers["2"].Format = 2
-	want("   format 3\n", "next: nothing")
+	want("   format 2\n", "next: nothing")
 }

@@ -343,6 +343,9 @@ func TestNewerDataIsKept(t *testing.T) {
 			c.writes(0, fmt.Sprint(i))
 		}
 		c.refuses(2, replkv.ErrWrongCluster, "lost committed writes")
+		if got := c.seats(0); got != "m0 m1 m3" {
+			t.Errorf("the members are %s", got)
+		}
 	})
 }
 

@@ -63,7 +63,7 @@ var ofMembers = []mutant{
 		file: "internal/member/membership/admission.go",
 		old:  "case len(back.GetLandmark()) > 0:",
 		new:  "case false:",
-		by:   trial{pkg: "tests/cluster", run: "^TestNewerDataIsKept$", why: `is not refused`},
+		by:   trial{pkg: "tests/cluster", run: "^TestNewerDataIsKept$", why: `the members are`},
 	},
 	{
 		name: "a snapshot replaces writes that it lacks",
