@@ -131,4 +131,10 @@ func (c *counters) add(name string, n int) {
 	c.by[name] += n
 }
 
+func (c *counters) of(name string) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.by[name]
+}
+
 func (r *run) count(name string) { r.cover.add(name, 1) }

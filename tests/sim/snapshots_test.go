@@ -45,15 +45,15 @@ func TestFirstEntryAfterSnapshot(t *testing.T) {
 			set(i)
 		}
 		r.c.Net.Heal()
-		if err := cluster.Poll(cluster.Timeout, func() bool {
-			return r.c.DB(away).Status().AppliedIndex == r.c.DB(lead).Status().AppliedIndex
-		}); err != nil {
-			t.Fatal(err)
+		for end := time.Now().Add(cluster.Timeout); r.cover.of(countSent) == 0; pause(context.Background(), time.Millisecond) {
+			if time.Now().After(end) {
+				t.Fatal("no snapshot was sent")
+			}
 		}
 		// The answer to the first entry is lost, so the leader sends it again.
-		pause(context.Background(), 500*time.Millisecond)
 		r.c.Cut(away, lead)
 		set(0)
+		pause(context.Background(), 200*time.Millisecond)
 		r.c.Net.Drop(r.c.At(away).Host(), r.c.At(lead).Host())
 		r.c.Net.Heal()
 		for i := range 5 {
