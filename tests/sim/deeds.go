@@ -162,6 +162,10 @@ func (o *operator) scaleDown() string {
 	}
 	up := o.c.Up()
 	o.rng.Shuffle(len(up), func(a, b int) { up[a], up[b] = up[b], up[a] })
+	if o.rng.IntN(2) == 0 {
+		slices.Sort(up)
+		slices.Reverse(up) // the oldest go, and they are the voters
+	}
 	o.shutDown(up[o.voters:]...)
 	for _, i := range up[o.voters:] {
 		o.destroy(i)

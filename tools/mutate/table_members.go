@@ -84,6 +84,6 @@ var ofMembers = []mutant{
 		file: "db.go",
 		old:  "db.group.Leave(ctx)",
 		new:  "",
-		by:   trial{profile: "replicas", seed: 2, why: `has not recovered`},
+		by:   trial{pkg: "tests/cluster", run: "^TestAllVotersLeaveAtOnce$", why: `no leader`},
 	},
 }
