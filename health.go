@@ -217,7 +217,8 @@ func (db *DB) peerFacts(members []raft.Server) []health.Peer {
 	out := make([]health.Peer, len(members))
 	for i, m := range members {
 		p := db.group.Peer(string(m.ID))
-		out[i] = health.Peer{ID: string(m.ID), Addr: string(m.Address), Voter: m.Suffrage == raft.Voter,
+		row, _ := db.state.Member(string(m.ID))
+		out[i] = health.Peer{ID: string(m.ID), Addr: string(m.Address), Voter: m.Suffrage == raft.Voter, Spare: m.Suffrage != raft.Voter && row.Spare,
 			Err: p.Err, Refusal: transport.RefusedAs(p.Err), Contact: p.Contact, Called: p.Called, Matched: p.Matched, Followed: p.Followed}
 	}
 	return out

@@ -199,7 +199,11 @@ func (a *app) showFounded(cfg replkv.Config, got restored) error {
 	if cfg.Secret != "" {
 		next = secretServeLine(cfg.ID, cfg.Addr, more)
 	}
-	_, err := fmt.Fprintf(a.out, "%s has the data as of %s. If you use a configuration file, set dir in it\nnext: %s\n", line(cfg.Dir), got.asOf(), next)
+	notes := "If your members have --voters, start all of them with their usual flags instead of the next line\n"
+	if len(cfg.InitialCluster) > 1 || strings.Contains(cfg.Peers, ",") {
+		notes += "The new cluster has all members of --peers, so restore each of them from the same data\n"
+	}
+	_, err := fmt.Fprintf(a.out, "%s has the data as of %s. If you use a configuration file, set dir in it\n%snext: %s\n", line(cfg.Dir), got.asOf(), notes, next)
 	return err
 }
 

@@ -45,7 +45,7 @@ func isMember(cmd *cobra.Command) *member {
 	flags := cmd.Flags()
 	m := &member{addr: defaultAddr, flags: flags, secret: secretFlag(flags)}
 	flags.String("config", "", "`file` with flags of serve, one \"name = value\" per line; the command line and the environment override it")
-	flags.StringVar(&m.id, "id", "", "`name` of the member in its cluster: 1 to 63 of a-z, 0-9, dot and hyphen (default 1; with --voters, the host name)")
+	flags.StringVar(&m.id, "id", "", "`name` of the member in its cluster: 1 to 63 of a-z, 0-9, dot and hyphen (default 1; with --voters and --join, the host name)")
 	flags.Var(addrFlag{&m.addr, &m.https}, "addr", "`host:port` at which members and clients reach this member")
 	flags.StringVar(&m.dir, "dir", "", "data `directory` (default replkv-data/ID)")
 	flags.StringVar(&m.token, "cluster-token", "", "`text` that distinguishes clusters with the same members, such as staging and production")

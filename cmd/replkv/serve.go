@@ -89,7 +89,7 @@ The flags can also be in a file for --config, which restore and recover read as 
 	flags.Var(addrFlag{addr: &o.metrics}, "metrics", "`host:port` to serve /metrics on for Prometheus, and /livez and /readyz for probes")
 	flags.Var(addrFlag{addr: &o.page}, "status-page", "`host:port` for a web page that shows the state of the cluster, such as 127.0.0.1:8080")
 	flags.BoolVar(&o.keys, "status-keys", false, "show all keys and values on the status page, to everyone who can open it")
-	flags.IntVar(&m.voters, "voters", 0, "let the cluster manage its own members, and keep this `number` of voters; 0: an operator manages them")
+	flags.IntVar(&m.voters, "voters", 0, "let the cluster manage its own members, and keep this `number` of voters, at least 3 to found it from a name; 0: an operator manages them")
 	addTuning(flags, &o.tuning)
 	o.archive.addFlags(cmd)
 	flags.StringVar(&level, "log-level", "info", "`level` of the log on stderr: debug, info, warn or error")

@@ -144,6 +144,10 @@ func TestRolloutWithNewNames(t *testing.T) {
 			if seats := c.seats(c.Leader()); !strings.Contains(seats, fmt.Sprintf("(m%d)", old)) {
 				t.Fatalf("m%d has stopped, and the members are %s", old, seats)
 			}
+			time.Sleep(silence / 2)
+			if h := c.DB(i).Status().Health; h.State != replkv.Healthy {
+				t.Errorf("beside a retired spare: %v", h)
+			}
 			c.writes(i, fmt.Sprint("after ", old))
 		}
 		c.settles(5, "m3 m4 m5")
@@ -260,18 +264,40 @@ func TestLostDiskWithInitialCluster(t *testing.T) {
 
 // TestTwinWaitsForSilence starts a copy of a member's directory beside the original.
 func TestTwinWaitsForSilence(t *testing.T) {
+	for name, how := range map[string]struct {
+		running bool // the copy is made while the member runs
+		leader  int
+	}{"of a stopped member": {false, 0}, "of a running follower": {true, 0}, "of a running leader": {true, 2}} {
+		t.Run(name, func(t *testing.T) { twinWaits(t, how.running, how.leader) })
+	}
+}
+
+func twinWaits(t *testing.T, running bool, leader int) {
 	replicas(t, 3, func(t *testing.T, c *Cluster) {
-		c.Stop(2)
-		twin := c.in.Add()
-		c.in.At(twin).ID, c.in.At(twin).FS, c.in.At(twin).Out = "m2", disk.Crash(c.in.At(2).FS, 0), true
-		c.Restart(2)
+		c.writes(2, "before the copy")
+		if !running {
+			c.Stop(2)
+		}
+		copied := disk.Crash(c.in.At(2).FS, 0)
+		if !running {
+			c.Restart(2)
+		}
+		c.Lead(leader)
 		c.writes(2, "second")
 		c.knows(0, 2)
 		c.knows(1, 2)
+		twin := c.in.Add()
+		c.in.At(twin).ID, c.in.At(twin).FS, c.in.At(twin).Out = "m2", copied, true
 		c.deploy(twin)
+		for end := time.Now().Add(2 * silence); time.Now().Before(end); time.Sleep(electionTimeout / 2) {
+			for i := range 3 {
+				began := time.Now()
+				if c.writes(i, "third"); time.Since(began) > electionTimeout/2 {
+					t.Fatalf("a write through member %d took %v", i, time.Since(began))
+				}
+			}
+		}
 		c.says(twin, "another process has just answered as m2")
-		time.Sleep(2 * silence)
-		c.writes(2, "third")
 		c.Crash(2)
 		c.in.At(2).Out, c.in.At(twin).Out = true, false
 		c.settles(twin, "m0 m1 m2")
@@ -403,6 +429,7 @@ func oldDiskReturns(t *testing.T, how string) {
 			c.says(2, "another lineage")
 		case "name":
 			c.says(0, "m2 does not follow")
+			c.says(2, "another cluster or lineage")
 		default:
 			if err := c.DB(2).Err(); !errors.Is(err, replkv.ErrStaleIdentity) {
 				t.Errorf("the old member: %v", err)

@@ -77,7 +77,14 @@ var ofMembers = []mutant{
 		file: "internal/member/membership/admission.go",
 		old:  "if !g.isGone(id) {",
 		new:  "if false {",
-		by:   trial{pkg: "tests/cluster", run: "^TestTwinWaitsForSilence$", why: `another process has just answered`},
+		by:   trial{pkg: "tests/cluster", run: "^TestTwinWaitsForSilence$", why: `another process has just answered|a write through|replkv: Set`},
+	},
+	{
+		name: "a copy of a running directory takes the member's place",
+		file: "internal/member/membership/twin.go",
+		old:  "if start == known || ",
+		new:  "if true || ",
+		by:   trial{pkg: "tests/cluster", run: "^TestTwinWaitsForSilence$/running", why: `a write through|replkv: Set`},
 	},
 	{
 		name: "a voter stops without waiting for its successor",

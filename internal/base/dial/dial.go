@@ -5,8 +5,10 @@ package dial
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
@@ -19,6 +21,8 @@ const (
 	// headStart is how long an address has to itself before the next one is tried too.
 	headStart = 300 * time.Millisecond
 )
+
+var errNoAddress = errors.New("it has no address at the moment; another member may have taken it")
 
 // Dialer opens connections. It is safe for concurrent use.
 type Dialer struct{ names names }
@@ -34,6 +38,9 @@ func (d *Dialer) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if _, notIP := netip.ParseAddr(host); err != nil || host == "" || notIP == nil {
 		return connect(ctx, addr)
+	}
+	if strings.HasSuffix(host, ".invalid") { // a placeholder, which no name server must see
+		return nil, errNoAddress
 	}
 	ips, err := d.names.resolve(ctx, host, port)
 	if err != nil {

@@ -3,6 +3,7 @@ package membership
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -105,7 +106,10 @@ func (m *members) enter(ctx context.Context, table kv.Membership, req *peerpb.Jo
 	case !in:
 		return m.add(ctx, table, id, req.GetAddr(), req.GetIncarnation(), as)
 	}
-	if err := m.admit(ctx, id, req.GetIncarnation(), false, asNonvoter); err != nil {
+	err := m.admit(ctx, id, req.GetIncarnation(), false, asNonvoter)
+	if errors.Is(err, kv.ErrStaleIdentity) && req.GetManaged() {
+		return table, m.not(fmt.Errorf("%w; it would join by itself if the leader %s had Config.Voters, at format 3", withoutOutcome(err), m.g.cfg.ID))
+	} else if err != nil {
 		return table, err
 	}
 	m.g.peers.foundAt(id, req.GetAddr())

@@ -151,6 +151,7 @@ func (p *eligibility) setOut(why *error) {
 	p.done.Store(false)
 	p.out.Store(why)
 	p.doubt.Store(nil)
+	p.g.introduce()
 }
 
 // Starts converts a directory's starts for the transport.
@@ -173,6 +174,9 @@ func (g *Group) CheckPeer(id transport.Identity) error {
 		claim.Starts[i] = command.Start(s)
 	}
 	if err := g.cfg.Dir.State.Judge(id.From, claim); err != nil {
+		return err
+	}
+	if err := g.checkTwin(id); err != nil {
 		return err
 	}
 	g.peers.runs(id.From, id.Release)

@@ -100,7 +100,9 @@ func (g *Group) introduce() {
 		own, claim := g.cfg.Dir.Identity, g.cfg.Dir.Identity.Claim()
 		id.Cluster, id.Lineage = own.Cluster(), g.Lineage()
 		id.Incarnation, id.Since, id.Starts = claim.Incarnation, claim.Since, Starts(claim.Starts)
-		if g.cfg.FindAddr {
+		if g.eligibility.out.Load() != nil {
+			id.Addr = "" // the others must not take it for the address of the ID's holder
+		} else if g.cfg.Addr != "" {
 			id.Addr = g.Addr()
 		}
 	})

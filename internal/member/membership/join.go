@@ -118,12 +118,10 @@ func (s *discovery) rejoin() {
 		g.notRejoined(err)
 		return
 	}
-	kin := slices.DeleteFunc(s.withLeaders(s.hello()), func(x greeting) bool {
-		return !g.related(x.id) || x.resp.GetLeaderId() != x.id.From
-	})
+	kin := slices.DeleteFunc(s.withLeaders(s.hello()), func(x greeting) bool { return !g.related(x.id) || x.resp.GetLeaderId() == "" })
 	err = errors.New("no leader answers")
 	for _, x := range kin {
-		if g.ask(x.id.From, x.addr) == nil && g.works() { // the refusal was a mistake
+		if x.resp.GetLeaderId() == x.id.From && g.ask(x.id.From, x.addr) == nil && g.works() { // the refusal was a mistake
 			s.rejoined()
 			return
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
@@ -39,10 +40,13 @@ type peerState struct {
 	matched  uint64
 	caughtUp time.Time
 	followed time.Time // when the peer last accepted an append, or this member began to lead
-	listed   time.Time // when this member first saw it in the table of members
-	stopping time.Time // when it last said that it is stopping
-	warned   bool      // the log says that it is unreachable
-	warnedAt time.Time
+	// start is that of the latest process that was accepted. twin is one that was refused beside it, since twinSince.
+	start, twin command.Start
+	twinSince   time.Time
+	listed      time.Time // when this member first saw it in the table of members
+	stopping    time.Time // when it last said that it is stopping
+	warned      bool      // the log says that it is unreachable
+	warnedAt    time.Time
 }
 
 // warnEvery is the least time between two warnings about a peer whose requests fail now and then.

@@ -247,13 +247,14 @@ func (g *Group) mayElect() bool {
 }
 
 // passOnEvery is the least number of election timeouts between two times that a member passes on a leadership that it
-// avoids. The followers may have had a reason to replace the other member.
+// avoids, and was elected to. The followers may have had a reason to replace the other member.
 const passOnEvery = 30
 
 // avoidLeading implements Config.AvoidLeading.
 func (s *promoter) avoidLeading(table kv.Membership) {
 	g := s.g
-	if !g.cfg.AvoidLeading || !s.passed.IsZero() && time.Since(s.passed) < passOnEvery*g.cfg.ElectionTimeout {
+	if !g.cfg.AvoidLeading || !g.cfg.Node.LastElection().Planned && time.Since(s.passed) < passOnEvery*g.cfg.ElectionTimeout ||
+		time.Since(s.passed) < 2*g.cfg.ElectionTimeout {
 		return
 	}
 	for _, m := range table.Members {

@@ -77,6 +77,7 @@ type Leader struct {
 type Peer struct {
 	ID, Addr string
 	Voter    bool
+	Spare    bool
 	Err      error     // of the latest request to it
 	Refusal  error     // set if that error is a refusal of this member's identity
 	Contact  time.Time // when it last responded

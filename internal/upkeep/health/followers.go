@@ -41,11 +41,14 @@ func (l *Leading) Report() (problem string, down []string) {
 		case p.ID == l.ID:
 		case failed, l.Now.Sub(p.Followed) > silentFollower*timeout:
 			text := fmt.Sprintf("member %s does not follow the leader", p.ID)
-			if why := p.Fault(l.Now, timeout).text(); why != "" {
+			why, silent := p.Fault(l.Now, timeout).text(), failed || l.Now.Sub(p.Contact) > silentFollower*timeout
+			if why != "" {
 				text += ": " + why
 			}
-			problem = cmp.Or(problem, text)
-			if failed || l.Now.Sub(p.Contact) > silentFollower*timeout {
+			if retired := l.Wanted > 0 && p.Spare && silent && why == ""; !retired { // every rollout leaves such spares for a while
+				problem = cmp.Or(problem, text)
+			}
+			if silent {
 				down = append(down, p.ID)
 			}
 		case p.Matched > 0 && p.Matched+maxLag < l.LastIndex:

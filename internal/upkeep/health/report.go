@@ -113,7 +113,7 @@ func (c *cluster) report(r *Report, table *replkvv1.StatusResponse) {
 	}
 	slices.SortFunc(r.Members, func(a, b *Row) int { return cmp.Compare(a.ID, b.ID) })
 	if c.serves() {
-		r.serving(voters)
+		r.serving(voters, c.managed())
 	} else {
 		r.notServing(voters)
 	}
@@ -166,7 +166,7 @@ func (r *Report) notServing(v Voters) {
 }
 
 // serving concludes for a cluster that has a quorum.
-func (r *Report) serving(v Voters) {
+func (r *Report) serving(v Voters, managed bool) {
 	var worst *Row // the member to deal with first
 	for _, m := range r.Members {
 		if m.advice != "" && (worst == nil || worst.Up && !m.Up) {
@@ -198,6 +198,8 @@ func (r *Report) serving(v Voters) {
 		r.Next = r.Kept()
 	case r.upgradeAdvice() != "":
 		r.Next = r.upgradeAdvice()
+	case v.All < 3 && managed:
+		r.Next = "nothing. To survive the loss of a machine, run three replicas with --voters 3"
 	case v.All < 3 && len(r.Members) > v.All:
 		r.Next = "wait until the new members vote, which they do once they have caught up. For others, run: replkv member promote ID"
 	case v.All < 3:

@@ -128,8 +128,10 @@ func (c *cluster) down(row *Row, peer *replkvv1.PeerState) {
 	}
 	row.Up, row.Role, row.runs = false, "down", fault != ""
 	switch {
+	case c.managed() && peer.GetSpare() && fault == "":
+		row.Problem = "it will be removed unless it returns: " + text
 	case c.managed() && c.serves() && fault == "":
-		row.problem(text, "start %s again, or another replica. If it is gone for good, the cluster drops it once it has enough others", row.ID)
+		row.problem(text, "start %s again, or wait until a spare or a new replica has taken its place", row.ID)
 	case c.managed() && c.serves() && fault == FaultEmpty:
 		row.problem(text, "wait until %s has joined again by itself", row.ID)
 	case c.managed() && fault == "":

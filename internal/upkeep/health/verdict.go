@@ -174,13 +174,24 @@ func leaderless(f *Facts) Verdict {
 		return degraded(CauseElection, "leadership is being transferred")
 	case f.Leaderless < f.timeouts(longElection):
 		return unavailable(CauseElection, "member %s knows no leader at the moment", f.ID)
-	case !v.HasQuorum() && slices.ContainsFunc(f.Members, func(p Peer) bool { return p.Fault(f.Now, f.ElectionTimeout) == FaultOtherLineage }):
-		return unavailable(CauseNoQuorum, "%v, and %d are needed; the data of other members has another lineage", v, v.Quorum())
 	case !v.HasQuorum():
-		return unavailable(CauseNoQuorum, "%v, and %d are needed", v, v.Quorum())
+		return unavailable(CauseNoQuorum, "%v, and %d are needed%s", v, v.Quorum(), f.otherHistory())
 	default:
 		return unavailable(CauseNoLeader, "%v, but none was elected", v)
 	}
+}
+
+// otherHistory completes the reason of a member that meets members of another history, or returns "".
+func (f *Facts) otherHistory() string {
+	for i := range f.Members {
+		switch p := &f.Members[i]; p.Fault(f.Now, f.ElectionTimeout) {
+		case FaultOtherLineage:
+			return "; the data of " + p.ID + " has another lineage"
+		case FaultOtherCluster:
+			return "; a member of another cluster or lineage, or another member, answers in place of " + p.ID
+		}
+	}
+	return ""
 }
 
 // Corruption returns the damage or the difference in the member's own data, or nil. A verdict names it too,
