@@ -182,7 +182,7 @@ func TestAutoUpgrade(t *testing.T) {
 
 func TestRestoreKeepsFormat(t *testing.T) {
 	sweep.Heavy(t)
-	for format, old := range map[replkv.Format][]int{1: {0}, 2: nil} {
+	for format, old := range map[replkv.Format][]int{1: {0}, command.NewestFormat: nil} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newMixed(t, old)
 			c.wantFormat(format)
