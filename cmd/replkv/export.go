@@ -3,8 +3,10 @@ package main
 import (
 	"bufio"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +18,9 @@ import (
 type exported struct {
 	itemReport
 	TTL int64 `json:"ttl,omitempty"` // seconds that are left
+	// LeaseText repeats the lease, because many tools round large JSON numbers. Cluster is the one that has granted it.
+	LeaseText string `json:"leaseText,omitempty"`
+	Cluster   string `json:"cluster,omitempty"`
 }
 
 // wholeTTL rounds the rest of a lease up to what can be granted.
@@ -28,14 +33,15 @@ func (a *app) exportCommand() *cobra.Command {
 	cmd := withClient(patience, &cobra.Command{Use: "export [PREFIX]", Args: cobra.MaximumNArgs(1),
 		Short: "Print keys and values as JSON, for import",
 		Long: `Print keys and values as of one revision, one JSON object per line, as ls --values -o json does.
-Keys with a lease also have "ttl", the seconds that are left. The export must end before the cluster
-compacts that revision (serve --history).`,
+Keys with a lease also have "ttl", the seconds that are left, "leaseText" and "cluster". The export must
+end before the cluster compacts that revision (serve --history).`,
 		Example: "  replkv export > data.jsonl\n  replkv export jobs/ --revision 1200"},
 		func(ctx context.Context, db *cluster, args []string) error {
 			buffered := bufio.NewWriterSize(a.out, 256<<10)
 			out, shown := &app{out: buffered}, a.progress("export", 0)
 			defer shown.done()
 			var left map[kv.LeaseID]time.Duration
+			origin := db.origin(ctx)
 			n, expired := 0, 0
 			for item, err := range db.Scan(ctx, kv.Prefix(append(args, "")[0]), kv.AtRevision(kv.Revision(revision))) {
 				if err == nil && item.Lease != 0 && left == nil {
@@ -46,7 +52,7 @@ compacts that revision (serve --history).`,
 				}
 				row := exported{itemReport: itemJSON(withValue(item))}
 				if ttl, alive := left[item.Lease]; alive {
-					row.TTL = int64(wholeTTL(ttl) / time.Second)
+					row.TTL, row.LeaseText, row.Cluster = int64(wholeTTL(ttl)/time.Second), strconv.FormatInt(int64(item.Lease), 10), origin
 				} else if item.Lease != 0 {
 					expired++
 					continue
@@ -65,6 +71,15 @@ compacts that revision (serve --history).`,
 		})
 	cmd.Flags().Int64Var(&revision, "revision", 0, "export the keys that existed at this `revision`")
 	return cmd
+}
+
+// origin identifies the cluster whose leases an export refers to. It is "" for a caller that may not read the status.
+func (c *cluster) origin(ctx context.Context) string {
+	s, _ := c.Status(ctx)
+	if lineage := s.GetLineage(); lineage != nil {
+		return hex.EncodeToString(lineage)
+	}
+	return hex.EncodeToString(s.GetCluster())
 }
 
 func remainingTimes(ctx context.Context, db kv.Lessor) (map[kv.LeaseID]time.Duration, error) {

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -11,6 +12,7 @@ import (
 	"io"
 	"iter"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -31,7 +33,8 @@ func (a *app) importCommand() *cobra.Command {
 		Short: "Write the keys from an export",
 		Long: `Write the keys from an export, which is read from FILE or stdin. Each line is a JSON object with "key"
 or "keyBase64", "value" or "valueBase64", and optionally "ttl" in seconds. Keys with the same "lease"
-share a lease with that ID. The keys get new revisions, and appear in batches.
+share a lease with that ID, or with a new one if an unrelated lease has the ID. The keys get new
+revisions, and appear in batches.
 
 At a bad line, import stops and names it. Everything before that line is written.`,
 		Example: "  replkv import < data.jsonl\n  replkv import data.jsonl --if-absent"},
@@ -45,7 +48,7 @@ At a bad line, import stops and names it. Everything before that line is written
 				defer f.Close()
 				in = f
 			}
-			l.db = db
+			l.db, l.cluster = db, db.origin(ctx)
 			return a.load(ctx, "import", &l, readRecords(in))
 		})
 	cmd.Flags().BoolVar(&l.ifAbsent, "if-absent", false, ifAbsentHelp)
@@ -93,13 +96,17 @@ func parseRecord(text []byte) (r record, err error) {
 	case !utf8.Valid(text):
 		return r, errors.New("it is not UTF-8; other bytes belong in keyBase64 or valueBase64")
 	}
-	var row exported
+	var row struct {
+		exported
+		Lease json.Number `json:"lease"` // a tool may have rounded it
+	}
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	err = d.Decode(&row)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return r, fmt.Errorf("%s cannot be a JSON %s", wrong.Field[strings.LastIndex(wrong.Field, ".")+1:], wrong.Value)
 	}
+	lease, notLease := strconv.ParseInt(cmp.Or(row.LeaseText, row.Lease.String(), "0"), 10, 64)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return r, errors.New("the object does not end on this line")
@@ -113,10 +120,10 @@ func parseRecord(text []byte) (r record, err error) {
 		return r, errors.New("it needs either key or keyBase64")
 	case (row.Value == nil) == (row.ValueBase64 == ""):
 		return r, errors.New("it needs either value or valueBase64")
-	case row.TTL < 0 || row.TTL > int64(kv.MaxLongLeaseTTL/time.Second) || row.Lease < 0:
+	case row.TTL < 0 || row.TTL > int64(kv.MaxLongLeaseTTL/time.Second) || lease < 0 || notLease != nil:
 		return r, errors.New("its ttl or lease is out of range")
 	}
-	r = record{key: row.Key, lease: row.Lease, ttl: time.Duration(row.TTL) * time.Second}
+	r = record{key: row.Key, lease: kv.LeaseID(lease), origin: row.Cluster, ttl: time.Duration(row.TTL) * time.Second}
 	if row.Value != nil {
 		r.value = []byte(*row.Value)
 	}

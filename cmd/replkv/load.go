@@ -16,11 +16,12 @@ import (
 
 // record is a key that copy or import writes.
 type record struct {
-	key   string
-	value []byte
-	lease kv.LeaseID
-	ttl   time.Duration // what is left of it; 0 if that is not known
-	line  int64         // of the input; 0 if it has no lines
+	key    string
+	value  []byte
+	lease  kv.LeaseID
+	origin string        // the cluster that has granted the lease; "" if that is not known
+	ttl    time.Duration // what is left of it; 0 if that is not known
+	line   int64         // of the input; 0 if it has no lines
 }
 
 func (r record) String() string {
@@ -54,8 +55,10 @@ type loader struct {
 		kv.KV
 		kv.Lessor
 	}
+	cluster  string // see record.origin
 	ifAbsent bool
 	counts   loadCounts
+	leases   map[kv.LeaseID]kv.LeaseID // those of the input that have been prepared, and their IDs in the cluster
 }
 
 // A page of records is written while the next one is read.
@@ -164,7 +167,7 @@ func (l *loader) send(ctx context.Context, records []record) (passed int, err er
 			opts = append(opts, kv.IfAbsent())
 		}
 		if r.lease != 0 {
-			opts = append(opts, kv.WithLease(r.lease))
+			opts = append(opts, kv.WithLease(cmp.Or(l.leases[r.lease], r.lease)))
 		} else if r.ttl != 0 {
 			opts = append(opts, kv.TTL(r.ttl))
 		}
@@ -195,6 +198,12 @@ const leaseCallers = 128
 func (l *loader) prepareLeases(ctx context.Context, records []record) (ended map[kv.LeaseID]bool, usable int, failed error) {
 	ended, usable = map[kv.LeaseID]bool{}, len(records)
 	seen, slots := map[kv.LeaseID]bool{0: true}, make(chan struct{}, leaseCallers)
+	if l.leases == nil {
+		l.leases = map[kv.LeaseID]kv.LeaseID{}
+	}
+	for _, r := range records {
+		seen[r.lease] = seen[r.lease] || l.leases[r.lease] != 0
+	}
 	var stopped atomic.Bool
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -206,21 +215,18 @@ func (l *loader) prepareLeases(ctx context.Context, records []record) (ended map
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			var err error
-			if r.ttl > 0 {
-				_, err = l.db.Grant(ctx, r.ttl, kv.WithLeaseID(r.lease))
-			} else {
-				_, err = l.db.TimeToLive(ctx, r.lease)
-			}
+			id, err := l.leaseFor(ctx, r)
 			mu.Lock()
 			defer mu.Unlock()
 			switch gone := errors.Is(err, kv.ErrLeaseNotFound); {
+			case err == nil:
+				l.leases[r.lease] = id
 			case gone && r.line > 0:
 				err = errors.New("its lease does not exist, and it has no ttl; replkv export writes one")
 			case gone:
 				ended[r.lease], err = true, nil
 			}
-			if err != nil && !errors.Is(err, kv.ErrConflict) && i < usable {
+			if err != nil && i < usable {
 				usable, failed = i, fmt.Errorf("%v: %w; everything before that is done", r, err)
 				stopped.Store(true)
 			}
@@ -228,4 +234,24 @@ func (l *loader) prepareLeases(ctx context.Context, records []record) (ended map
 	}
 	wg.Wait()
 	return ended, usable, failed
+}
+
+// leaseFor returns the lease that a record's key gets. Clusters choose their IDs independently, so an imported key shares an
+// existing lease only if it is from this cluster, or has that lease already.
+func (l *loader) leaseFor(ctx context.Context, r record) (kv.LeaseID, error) {
+	if r.ttl == 0 {
+		_, err := l.db.TimeToLive(ctx, r.lease)
+		return r.lease, err
+	}
+	_, err := l.db.Grant(ctx, r.ttl, kv.WithLeaseID(r.lease))
+	switch {
+	case !errors.Is(err, kv.ErrConflict):
+		return r.lease, err
+	case r.line == 0, r.origin != "" && r.origin == l.cluster:
+		return r.lease, nil
+	}
+	if item, err := l.db.Get(ctx, r.key); err == nil && item.Lease == r.lease {
+		return r.lease, nil
+	}
+	return l.db.Grant(ctx, r.ttl)
 }

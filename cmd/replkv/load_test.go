@@ -101,3 +101,21 @@ func TestLoad(t *testing.T) {
 		}
 	})
 }
+
+func TestImportAvoidsUnrelatedLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const id = 1<<62 + 1
+		db := replkvtest.Open(t)
+		if _, err := db.Grant(t.Context(), time.Minute, kv.WithLeaseID(id)); err != nil {
+			t.Fatal(err)
+		}
+		for key, origin := range map[string]string{"own": "here", "foreign": "elsewhere", "unknown": ""} {
+			text := fmt.Sprintf(`{"key":%q,"value":"","lease":4.611686018427388e+18,"leaseText":"%d","ttl":3600,"cluster":%q}`, key, id, origin)
+			err := (&app{out: io.Discard, err: io.Discard}).load(t.Context(), "import", &loader{db: db, cluster: "here"}, readRecords(strings.NewReader(text)))
+			item, getErr := db.Get(t.Context(), key)
+			if err := errors.Join(err, getErr); err != nil || item.Lease == 0 || (item.Lease == id) != (key == "own") {
+				t.Errorf("%s has lease %d: %v", key, item.Lease, err)
+			}
+		}
+	})
+}
