@@ -14,17 +14,24 @@ import (
 // different content under one name.
 type Bucket interface {
 	// Put stores everything that r returns, durably. If r fails, the object must not appear. size is an
-	// estimate, which may be a little too low.
+	// estimate, which may be a little too low. See also [Upload].
 	Put(ctx context.Context, name string, r io.Reader, size int64) error
 	// Get opens an object. If it does not exist, the error of Get or of the first Read matches fs.ErrNotExist.
+	// If the reader is an io.Seeker, a download that broke off continues with Seek before the first Read.
 	Get(ctx context.Context, name string) (io.ReadCloser, error)
-	// List returns the objects whose names begin with prefix and are greater than after, in the order of
-	// their names. It is enough to sort each directory, because no directory's name is the beginning of a
-	// neighbour's. prefix is empty or ends with a slash. The error matches fs.ErrNotExist only if
+	// List returns the objects whose names begin with prefix and are greater than after. Any order works, but
+	// that of the names makes deleting cheaper. prefix is empty or ends with a slash. The error matches fs.ErrNotExist only if
 	// the whole bucket is missing and Put would create it.
 	List(ctx context.Context, prefix, after string) iter.Seq2[Object, error]
 	// Delete removes an object. It succeeds if there is none.
 	Delete(ctx context.Context, name string) error
+}
+
+// Upload is the reader that the store passes to Put. The store gives up a Put that does not read for a while, so a
+// Bucket that buffers the content should call Progress whenever it has sent a part of it.
+type Upload interface {
+	io.Reader
+	Progress()
 }
 
 // Object describes an object in a Bucket.

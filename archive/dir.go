@@ -143,17 +143,25 @@ func (d dir) walk(ctx context.Context, prefix, after string, yield func(Object, 
 	}
 	for _, e := range entries {
 		name := prefix + e.Name()
-		if e.IsDir() {
+		stat, isDir := e.Info, e.IsDir()
+		if e.Type()&fs.ModeSymlink != 0 { // Put and Get follow links
+			target, err := os.Stat(filepath.Join(string(d), filepath.FromSlash(name)))
+			if err != nil {
+				return fail(fmt.Errorf("follow the link %s: %v", name, err)) // must not match fs.ErrNotExist
+			}
+			stat, isDir = func() (fs.FileInfo, error) { return target, nil }, target.IsDir()
+		}
+		if isDir {
 			name += "/"
 		}
 		switch {
-		case name == partialDir+"/", name == "lost+found/", name <= after && !(e.IsDir() && strings.HasPrefix(after, name)):
-		case e.IsDir():
+		case name == partialDir+"/", name == "lost+found/", name <= after && !(isDir && strings.HasPrefix(after, name)):
+		case isDir:
 			if !d.walk(ctx, name, after, yield) {
 				return false
 			}
 		default:
-			info, err := e.Info()
+			info, err := stat()
 			if errors.Is(err, fs.ErrNotExist) { // deleted in the meantime
 				continue
 			}
@@ -177,7 +185,8 @@ func (d dir) Delete(_ context.Context, name string) error {
 		return err
 	}
 	for name = path.Dir(name); name != "."; name = path.Dir(name) {
-		if os.Remove(filepath.Join(string(d), filepath.FromSlash(name))) != nil { // not empty
+		parent := filepath.Join(string(d), filepath.FromSlash(name))
+		if info, err := os.Lstat(parent); err != nil || !info.IsDir() || os.Remove(parent) != nil { // a link, or not empty
 			break
 		}
 	}

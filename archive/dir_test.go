@@ -49,3 +49,16 @@ func TestDirRemovesAbandonedFiles(t *testing.T) {
 		t.Errorf("%v and the error %v are left, want only the file that another member may be writing", left, err)
 	}
 }
+
+func TestDirFollowsLinks(t *testing.T) {
+	root, elsewhere := t.TempDir(), t.TempDir()
+	if err := os.Symlink(elsewhere, filepath.Join(root, "a")); err != nil {
+		t.Skip(err)
+	}
+	if err := membucket.Check(t.Context(), archive.Dir(root), 100); err != nil {
+		t.Error(err)
+	}
+	if _, err := os.Readlink(filepath.Join(root, "a")); err != nil {
+		t.Error(err)
+	}
+}

@@ -69,8 +69,14 @@ func (o S3Options) client() (*minio.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	transport := o.Transport
+	if transport == nil {
+		if transport, err = minio.DefaultTransport(endpoint.Scheme == "https"); err != nil {
+			return nil, err
+		}
+	}
 	// The store retries as well, and reports the error meanwhile. A few attempts here save the parts of a long upload.
-	return minio.New(endpoint.Host, &minio.Options{Creds: creds, Secure: endpoint.Scheme == "https", Transport: o.Transport, MaxRetries: 4,
+	return minio.New(endpoint.Host, &minio.Options{Creds: creds, Secure: endpoint.Scheme == "https", Transport: strictListings{transport}, MaxRetries: 4,
 		Region: cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))})
 }
 
@@ -107,6 +113,9 @@ const (
 func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64) error {
 	// With a checksum, a server refuses bytes that have changed on the way. Buckets with Object Lock demand one.
 	opts := minio.PutObjectOptions{PartSize: uint64(max(leastPartBytes, size/plannedParts)), SendContentMd5: true, DisableContentSha256: true}
+	if u, ok := r.(archive.Upload); ok {
+		opts.Progress = progress{u}
+	}
 	length := int64(-1)
 	if size < leastPartBytes {
 		head := bytes.NewBuffer(make([]byte, 0, max(size, 0)+size/64+4*bytes.MinRead))
@@ -122,9 +131,19 @@ func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64
 	}
 	if length < 0 {
 		r = strictReader{r}
+		// minio sends such an object to Google in one request, and cannot know its checksum beforehand. The store reads it back.
+		opts.SendContentMd5 = !s3utils.IsGoogleEndpoint(*b.client.EndpointURL())
 	}
 	_, err := b.client.PutObject(ctx, b.bucket, b.prefix+name, r, length, opts)
 	return b.explain(err)
+}
+
+// progress is read by minio whenever it has sent some bytes.
+type progress struct{ archive.Upload }
+
+func (p progress) Read(sent []byte) (int, error) {
+	p.Progress()
+	return len(sent), nil
 }
 
 // strictReader wraps errors, because minio takes io.ErrUnexpectedEOF for the end of an object.
@@ -139,11 +158,60 @@ func (s strictReader) Read(p []byte) (int, error) {
 }
 
 func (b *s3Bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
-	r, _, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.bucket, b.prefix+name, minio.GetObjectOptions{})
-	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
-		return nil, fs.ErrNotExist
+	return &download{open: func(offset int64) (io.ReadCloser, error) { return b.getFrom(ctx, name, offset) }}, nil
+}
+
+func (b *s3Bucket) getFrom(ctx context.Context, name string, offset int64) (io.ReadCloser, error) {
+	var opts minio.GetObjectOptions
+	if offset > 0 {
+		opts.Set("Range", fmt.Sprintf("bytes=%d-", offset-1)) // a range must not begin at the end
 	}
-	return r, b.explain(err)
+	r, _, header, err := minio.Core{Client: b.client}.GetObject(ctx, b.bucket, b.prefix+name, opts)
+	switch {
+	case minio.ToErrorResponse(err).Code == minio.NoSuchKey:
+		return nil, fs.ErrNotExist
+	case err != nil:
+		return nil, b.explain(err)
+	case strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset-1)):
+		offset = 1
+	case header.Get("Content-Range") != "":
+		return nil, errors.Join(fmt.Errorf("the server has sent %q instead of the bytes from %d on", header.Get("Content-Range"), offset-1), r.Close())
+	}
+	if _, err := io.CopyN(io.Discard, r, offset); err != nil { // a server may ignore the range
+		return nil, errors.Join(fmt.Errorf("skip to byte %d: %w", offset, err), r.Close())
+	}
+	return r, nil
+}
+
+// download sends its request at the first Read, so that a Seek before that costs nothing.
+type download struct {
+	open   func(offset int64) (io.ReadCloser, error)
+	offset int64
+	body   io.ReadCloser
+}
+
+func (d *download) Read(p []byte) (n int, err error) {
+	if d.body == nil {
+		if d.body, err = d.open(d.offset); err != nil {
+			return 0, err
+		}
+	}
+	return d.body.Read(p)
+}
+
+func (d *download) Seek(offset int64, whence int) (int64, error) {
+	if d.body != nil || whence != io.SeekStart {
+		return 0, errors.ErrUnsupported
+	}
+	d.offset = offset
+	return offset, nil
+}
+
+func (d *download) Close() error {
+	if d.body == nil {
+		return nil
+	}
+	return d.body.Close()
 }
 
 func (b *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[archive.Object, error] {

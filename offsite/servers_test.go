@@ -1,0 +1,87 @@
+package offsite
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/replkv/replkv/archive"
+)
+
+// handled is a transport that answers every request in this process, whatever its host.
+type handled http.HandlerFunc
+
+func (h handled) RoundTrip(req *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	h(w, req)
+	return w.Result(), nil
+}
+
+func mocked(t *testing.T, endpoint string, h handled) archive.Bucket {
+	b, err := S3(S3Options{Bucket: "bucket", Endpoint: endpoint, Region: "r", AccessKeyID: "id", SecretAccessKey: "secret", Transport: h})
+	must(t, err)
+	return b
+}
+
+func TestOnlyListingsAreEmpty(t *testing.T) {
+	for page, isListing := range map[string]bool{
+		`<?xml version="1.0"?><ListBucketResult xmlns="x"></ListBucketResult>`: true,
+		"<html>Down for maintenance</html>":                                    false,
+		"<Error><Code>InternalError</Code></Error>":                            false,
+	} {
+		var failed error
+		for _, failed = range mocked(t, "http://s3.test", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, page) }).List(t.Context(), "", "") {
+		}
+		if (failed == nil) != isListing {
+			t.Errorf("%s: %v", page, failed)
+		}
+	}
+}
+
+func TestDownloadBeginsAnywhere(t *testing.T) {
+	const content = "0123456789"
+	for _, ranges := range []bool{true, false} {
+		b := mocked(t, "http://s3.test", func(w http.ResponseWriter, r *http.Request) {
+			if !ranges {
+				r.Header.Del("Range")
+			}
+			http.ServeContent(w, r, "", time.Now(), strings.NewReader(content))
+		})
+		for _, offset := range []int64{0, 1, 4, 10} {
+			r, err := b.Get(t.Context(), "name")
+			must(t, err)
+			_, err = r.(io.Seeker).Seek(offset, io.SeekStart)
+			must(t, err)
+			if got, err := io.ReadAll(r); err != nil || string(got) != content[offset:] {
+				t.Errorf("from %d, with ranges %v: got %q, %v", offset, ranges, got, err)
+			}
+			must(t, r.Close())
+		}
+	}
+}
+
+type countedUpload struct {
+	io.Reader
+	progress atomic.Int64
+}
+
+func (u *countedUpload) Progress() { u.progress.Add(1) }
+
+// TestUploadToGoogle covers the one provider for which minio does not split large objects.
+func TestUploadToGoogle(t *testing.T) {
+	for _, size := range []int64{1 << 20, leastPartBytes + 1} {
+		var got int64
+		b := mocked(t, "https://storage.googleapis.com", func(_ http.ResponseWriter, r *http.Request) { got, _ = io.Copy(io.Discard, r.Body) })
+		u := &countedUpload{Reader: bytes.NewReader(make([]byte, size))}
+		must(t, b.Put(t.Context(), "name", u, size))
+		if got != size || u.progress.Load() < 2 {
+			t.Errorf("%d of %d bytes have arrived, with %d signs of progress", got, size, u.progress.Load())
+		}
+	}
+}
