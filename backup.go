@@ -337,6 +337,7 @@ func (db *DB) newUploader() *timeline.Uploader {
 		return nil
 	}
 	return timeline.New(timeline.Config{Archive: db.cfg.Archive, State: db.state, Log: db.dir.Log, Node: db.node, Origin: db.dir.Origin(),
-		Directories: db.group.Directories, Backup: db.withBackup, Generation: func() uint64 { return db.generation.Load().number }, DiskFull: db.quota.DiskFull,
+		Directories: db.group.Directories, Backup: db.withBackup, Generation: func() uint64 { return db.generation.Load().number },
+		Room: db.quota.Room, Truncate: func() { db.fsm.log.Ask() },
 		LookBytes: db.cfg.SnapshotLogBytes / 4, SmallPieces: db.cfg.edges().SmallPieces, Logger: db.log, Failing: db.failing})
 }

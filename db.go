@@ -199,9 +199,12 @@ func (db *DB) Close() error {
 	return db.closed
 }
 
-// Shutdown waits for writes in progress and briefly for the archive, transfers leadership, and closes the store. If ctx is done
+// Shutdown waits for writes in progress and for the archive, transfers leadership, and closes the store. If ctx is done
 // first, it closes the store immediately and returns ctx's error. Call it before the gRPC server's
 // GracefulStop.
+//
+// It waits for the archive until shortly before ctx's deadline, or for 10 s if there is none. It returns
+// an error if the archive then lacks writes, and no other member takes over as the leader.
 //
 // With Config.Voters, it also hands this member's vote to a spare, if there is one. It waits for a
 // spare that is catching up until shortly before ctx's deadline. Allow 25 s, because several voters may
@@ -210,15 +213,19 @@ func (db *DB) Shutdown(ctx context.Context) error {
 	db.group.Stop()
 	db.session.Close()
 	err := db.session.Drain(ctx, db.ctx)
+	var unarchived error
 	if err == nil {
 		if db.uploader != nil && db.ctx.Err() == nil {
-			db.uploader.Finish(ctx)
+			unarchived = db.uploader.Finish(ctx, db.group.TimeToLeave())
 		}
 		db.group.Leave(ctx)
 		err = db.group.Resign(ctx)
 	}
 	if err != nil {
 		err = call.WithCtx(ctx, err)
+	}
+	if unarchived != nil && !db.group.Succeeded(ctx) {
+		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: no other member takes over, and %w", unarchived))
 	}
 	return errors.Join(err, db.Close())
 }

@@ -151,6 +151,13 @@ func (b countedBucket) Get(ctx context.Context, name string) (io.ReadCloser, err
 	if err != nil {
 		return nil, err
 	}
+	if s, ok := r.(io.Seeker); ok {
+		return struct {
+			io.Reader
+			io.Closer
+			io.Seeker
+		}{io.TeeReader(r, b.p), r, s}, nil
+	}
 	return struct {
 		io.Reader
 		io.Closer

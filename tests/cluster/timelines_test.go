@@ -88,7 +88,9 @@ func TestDiskThatWasSetBackStopsArchive(t *testing.T) {
 			for range 10 {
 				c.writeRound(1, 10)
 			}
-			c.Stop(0)
+			if err := c.in.Stop(0); err == nil || !strings.Contains(err.Error(), "the archive lacks") {
+				t.Errorf("Shutdown: %v, want an error that names the archive", err)
+			}
 		}
 		if c.Restart(0); b.Puts() != puts {
 			t.Errorf("it has uploaded %d objects", b.Puts()-puts)

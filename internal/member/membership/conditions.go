@@ -94,3 +94,29 @@ func unfit(c condition.Condition, may func(condition.Grade) bool) error {
 	}
 	return fmt.Errorf("it is %v: %v", c.Grade, c.Why)
 }
+
+// TimeToLeave returns how long this member may need to hand over its leadership and its vote.
+func (g *Group) TimeToLeave() time.Duration {
+	switch {
+	case len(g.Members()) < 2:
+		return g.cfg.ElectionTimeout / 4
+	case g.manages():
+		return 12 * g.cfg.ElectionTimeout
+	}
+	return 3 * g.cfg.ElectionTimeout
+}
+
+// Succeeded reports whether another member leads that is not stopping. It waits briefly for an election.
+func (g *Group) Succeeded(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, 2*g.cfg.ElectionTimeout)
+	defer cancel()
+	for ; ctx.Err() == nil; wait.Retry(ctx, nil) {
+		if id, addr, self := g.cfg.Node.Leader(); self {
+			return false
+		} else if id != "" {
+			p := g.conditionOf(ctx, kv.Member{ID: id, Addr: addr})
+			return p.Err == nil && !p.Stopping
+		}
+	}
+	return false
+}

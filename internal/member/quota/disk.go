@@ -2,6 +2,7 @@ package quota
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/store/disk"
@@ -44,6 +45,11 @@ func (q *Quota) measureDisk() bool {
 			short = &shortage{s}
 		}
 	}
+	room := int64(math.MaxInt64)
+	if known {
+		room = r.Free - r.Reserve
+	}
+	q.room.Store(room)
 	before := q.short.Swap(short)
 	if short != nil {
 		if before == nil { // followers log this too, because they stop when their disks are full
@@ -62,4 +68,12 @@ func (q *Quota) measureDisk() bool {
 		q.cfg.Failing.Report(noBallast, q.cfg.Dir.FitBallast(r))
 	}
 	return false
+}
+
+// Room returns by how many bytes the member's files can grow before the disk is nearly full.
+func (q *Quota) Room() int64 {
+	if q.DiskFull() {
+		return 0
+	}
+	return q.room.Load()
 }

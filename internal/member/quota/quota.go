@@ -52,6 +52,7 @@ type Quota struct {
 	reclaiming wait.Lock
 
 	size atomic.Int64 // size of this member's state at the last measurement
+	room atomic.Int64 // see Room
 	told atomic.Int64 // when the leader's latest report that the quota is exceeded expires, or 0 if there is none
 
 	short atomic.Pointer[shortage] // nil if the disk has enough room for the store to grow

@@ -4,9 +4,11 @@ package membucket
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"iter"
@@ -32,6 +34,8 @@ const (
 	Repeat           // a Put or a Delete succeeds, and takes effect once more after Late
 	Delay            // a Put or a Delete fails, but takes effect after Late
 	Garble           // a Put succeeds, but stores other bytes
+	Vanish           // a Put succeeds, but stores nothing
+	Shuffle          // a List has another order than that of the names
 )
 
 // Late is how long a request may take to arrive.
@@ -101,6 +105,9 @@ func (b *Bucket) Put(ctx context.Context, name string, r io.Reader, _ int64) err
 	if err != nil {
 		return err
 	}
+	if f == Vanish {
+		return nil
+	}
 	if f == Garble {
 		content[len(content)/2] ^= 1
 	}
@@ -141,6 +148,11 @@ func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[archi
 			}
 		}
 		b.mu.Unlock()
+		if f == Shuffle {
+			slices.SortFunc(list, func(a, b archive.Object) int {
+				return cmp.Compare(crc32.ChecksumIEEE([]byte(a.Name)), crc32.ChecksumIEEE([]byte(b.Name)))
+			})
+		}
 		if f == LoseAnswer {
 			list, err = list[:len(list)/2], ErrFault
 		}

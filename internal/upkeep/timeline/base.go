@@ -104,25 +104,36 @@ func (u *Uploader) uploadBase(ctx context.Context, timeline string, ready func(c
 	return o, u.baseBucket.putBytes(ctx, o.name+checksumSuffix, fmt.Appendf(nil, "%x  %s\n", sent.Sum(nil), path.Base(o.name)))
 }
 
-// checkInterval is how soon the leader notices that the archive has been emptied or unmounted.
+// checkInterval is how soon the leader notices that the archive has lost something, for example because it was unmounted.
 const checkInterval = 15 * time.Second
 
-// checkBase makes the leader read the archive again if the newest base is gone.
-func (l *leader) checkBase(ctx context.Context) error {
+// checkArchive makes the leader read the archive again if a listing lacks the newest base, or a chunk that was sent since
+// the last check.
+func (l *leader) checkArchive(ctx context.Context) error {
 	if l.claim == nil || l.head == nil || l.basing != nil || time.Now().Before(l.checkAt) {
 		return nil
 	}
 	found := newContents(l.claim.Timeline)
 	err := l.bucket.list(ctx, found.name+basesDir, l.base.name[:len(l.base.name)-1], found.add)
+	if l.listed = max(l.listed, l.base.index); err == nil && l.listed < l.head.index {
+		err = l.bucket.list(ctx, found.name+chunksDir, chunksFrom(found.name, l.listed+1), found.add)
+	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if l.checkAt = time.Now().Add(checkInterval); len(found.usableBases()) == 0 {
+	found.sort()
+	l.checkAt, l.listed = time.Now().Add(checkInterval), found.reach(l.listed)
+	switch {
+	case len(found.usableBases()) == 0:
 		l.cfg.Logger.Warn("the newest base has disappeared from the archive", "name", l.base.name)
-		l.claim, l.head, l.base = nil, nil, nil
-		l.update(func(s *archive.Status) {
-			s.Newest, s.Base, l.done = archive.Point{}, archive.Point{}, stop{at: l.done.at}
-		})
+	case l.listed < l.head.index:
+		l.cfg.Logger.Warn("the archive lacks a chunk that it has accepted", "entry", l.listed+1)
+	default:
+		return nil
 	}
+	l.claim, l.head, l.base = nil, nil, nil
+	l.update(func(s *archive.Status) {
+		s.Newest, s.Base, l.done = archive.Point{}, archive.Point{}, stop{at: l.done.at}
+	})
 	return nil
 }

@@ -78,6 +78,14 @@ func (w progressWriter) Write(p []byte) (int, error) {
 	return w.Writer.Write(p)
 }
 
+// upload implements archive.Upload.
+type upload struct {
+	io.Reader
+	call *call
+}
+
+func (u upload) Progress() { u.call.stall.Progress() }
+
 var errUnfinished = errors.New("the upload has ended early")
 
 // put stores what write writes. size is an estimate.
@@ -100,7 +108,7 @@ func (b *bucket) put(ctx context.Context, name string, size int64, write func(io
 		err = buffered.Flush()
 	}()
 	began := time.Now()
-	err := b.inner.Put(c.ctx, name, r, size)
+	err := b.inner.Put(c.ctx, name, upload{r, c}, size)
 	if err == nil && time.Since(began) < firstPatience/2 {
 		b.doublings.Store(0)
 	}
@@ -208,7 +216,14 @@ func (d *download) read(p []byte) (int, error) {
 			return 0, err
 		}
 		d.r = r
-		for left := d.at; left > 0; left -= bufferBytes {
+		left := d.at
+		if s, ok := r.(io.Seeker); ok && left > 0 {
+			if _, err := s.Seek(left, io.SeekStart); err != nil {
+				return 0, fmt.Errorf("seek to byte %d: %w", d.at, err)
+			}
+			left = 0
+		}
+		for ; left > 0; left -= bufferBytes {
 			d.call.stall.Progress()
 			if _, err := io.CopyN(io.Discard, r, min(left, bufferBytes)); err != nil {
 				return 0, fmt.Errorf("skip to byte %d: %w", d.at, err)

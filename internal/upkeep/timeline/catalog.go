@@ -31,6 +31,7 @@ func readCatalog(ctx context.Context, b *bucket) (*catalog, error) {
 		return found[name].add(o)
 	})
 	for _, c := range found {
+		c.sort()
 		if len(c.checksums) == 0 { // a base that nobody has read back is better than none, and a restore verifies it
 			for _, o := range c.bases {
 				c.checksums[o.name] = o

@@ -43,12 +43,21 @@ func (c *contents) add(listed archive.Object) error {
 	return nil
 }
 
+// sort must follow the listing, because some servers do not list in the order of names.
+func (c *contents) sort() {
+	for _, list := range [][]*object{c.bases, c.chunks} {
+		slices.SortFunc(list, func(a, b *object) int { return cmp.Compare(a.name, b.name) })
+	}
+}
+
 // readTip lists all bases of a timeline, and the chunks that follow the newest one.
 func readTip(ctx context.Context, b *bucket, timeline string) (*contents, error) {
 	c := newContents(timeline)
 	if err := b.list(ctx, timeline+basesDir, "", c.add); err != nil {
 		return nil, err
 	}
+	c.sort()
+	defer c.sort()
 	after := ""
 	if newest := last(c.usableBases()); newest != nil {
 		after = chunksFrom(timeline, newest.index+1)
@@ -115,6 +124,16 @@ func (c *contents) stretches() (out []*stretch) {
 		out = append(out, s)
 	}
 	return out
+}
+
+// reach returns the index up to which the chunks continue from index without a hole.
+func (c *contents) reach(index uint64) uint64 {
+	for _, o := range slices.SortedFunc(slices.Values(c.chunks), func(a, b *object) int { return cmp.Compare(a.first, b.first) }) {
+		if o.first <= index+1 {
+			index = max(index, o.index)
+		}
+	}
+	return index
 }
 
 // missing describes the objects that the listing shows to be missing at the end, or returns "" if there are none.

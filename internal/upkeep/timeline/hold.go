@@ -10,10 +10,11 @@ import (
 )
 
 // hold keeps the entries that the archive lacks from being deleted. It gives up when they exceed a limit or
-// the disk is nearly full, because the archive must never stop the store.
+// take a third of the room on the disk, because the archive must never stop the store.
 type hold struct {
 	log      *raftlog.Guard
-	diskFull func() bool
+	room     func() int64
+	truncate func()
 	applied  func() int64 // bytes since Open
 	limit    int64
 
@@ -38,10 +39,11 @@ func (h *hold) from(index uint64) {
 	if index > h.index {
 		h.index, h.since = index, h.applied()
 	}
-	switch {
-	case h.diskFull() || h.applied()-h.since > h.limit+h.extra:
-		if h.pin != nil {
+	switch held := h.applied() - h.since; {
+	case held >= h.room()/2 || held > h.limit+h.extra:
+		if h.pin != nil && h.pin.Held() {
 			h.pin.Release()
+			h.truncate() // if writes are refused already, nothing else would
 		}
 		return
 	case h.pin == nil || !h.pin.Held():

@@ -39,7 +39,8 @@ type leader struct {
 	basing  chan *object // receives the outcome of the base in progress, nil for a failure; nil if there is none
 	pruning chan struct{}
 	pruneAt time.Time
-	checkAt time.Time // see checkBase
+	checkAt time.Time // see checkArchive
+	listed  uint64    // the index up to which a listing has shown all entries
 }
 
 // lead uploads until ctx is done.
@@ -78,7 +79,7 @@ func (l *leader) step(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	l.collect()
-	if err := l.checkBase(ctx); err != nil {
+	if err := l.checkArchive(ctx); err != nil {
 		return false, err
 	}
 	if l.claim == nil {
@@ -113,7 +114,7 @@ func (l *leader) collect() {
 		if l.basing = nil; o != nil {
 			l.base, l.cost, l.doubtful = o, 0, false
 			if l.head == nil {
-				l.head = o
+				l.head, l.listed = o, o.index
 			}
 			l.advanced(stop{})
 		}
@@ -124,6 +125,9 @@ func (l *leader) collect() {
 		case <-l.pruning:
 			// Reading the archive again shows if somebody has deleted objects.
 			l.pruning, l.claim = nil, nil
+			if l.failed(pruneTask) { // an error counts as lasting only if it repeats within minutes
+				l.pruneAt = time.Now().Add(min(time.Until(l.pruneAt), pruneRetry))
+			}
 		default:
 		}
 	}
@@ -175,6 +179,7 @@ func (l *leader) begin(ctx context.Context) error {
 		l.cfg.Logger.Warn("the archive has lost an object; adding a new base", "problem", tip.missing(stretches))
 	} else {
 		l.head = last(stretches).end()
+		l.listed = l.head.index
 		for _, o := range last(stretches).chunks {
 			l.cost += max(o.size, l.limits.leastCost)
 		}

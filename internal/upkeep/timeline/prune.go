@@ -11,9 +11,11 @@ import (
 
 const (
 	longestPruneInterval = time.Hour
+	pruneRetry           = 5 * time.Minute
 	// unverifiedAge is how long a base without a checksum is left alone, because it may still be read back.
 	unverifiedAge = 24 * time.Hour
-	prunePage     = 1000
+	// orderProof is after how many names in order a listing is taken to be sorted.
+	orderProof = 100
 )
 
 func (l *leader) startPruning(ctx context.Context) {
@@ -118,25 +120,37 @@ func deleteBefore(ctx context.Context, b *bucket, t *contents, index uint64) err
 			names = append(names, o.name)
 		}
 	}
-	for after := ""; ; {
-		for _, name := range names {
-			if err := b.delete(ctx, name); err != nil {
-				return err
-			}
-		}
-		names = nil
-		err := b.list(ctx, t.name+chunksDir, after, func(listed archive.Object) error {
-			o := parseObject(listed)
-			if len(names) == prunePage || o != nil && o.index > index {
-				return errEnough
-			}
-			if after = listed.Name; o != nil {
-				names = append(names, o.name)
-			}
-			return nil
-		})
-		if err != nil || len(names) == 0 {
+	chunks, err := chunksUpTo(ctx, b, t.name, index)
+	if err != nil {
+		return err
+	}
+	for _, name := range append(names, chunks...) {
+		if err := b.delete(ctx, name); err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+// chunksUpTo returns the names of the chunks that end at or before index, oldest first. It ends the listing early once the
+// server has shown that it lists in order.
+func chunksUpTo(ctx context.Context, b *bucket, timeline string, index uint64) (names []string, err error) {
+	before, later := "", 0
+	err = b.list(ctx, timeline+chunksDir, "", func(listed archive.Object) error {
+		if listed.Name < before {
+			later = math.MinInt
+		}
+		before = listed.Name
+		switch o := parseObject(listed); {
+		case o != nil && o.index <= index:
+			names = append(names, o.name)
+		case later == orderProof:
+			return errEnough
+		default:
+			later++
+		}
+		return nil
+	})
+	slices.Sort(names)
+	return names, err
 }

@@ -111,7 +111,10 @@ func (r *replay) chunk(ctx context.Context, b *bucket, in *opened) error {
 	// To find the time of a revision, the entries of the last chunk are applied one by one.
 	stepwise := p.revision != 0 && o.revision >= p.revision
 	begin := func(c *chunkReader) error {
-		if o.first == r.index+1 && c.previous != r.seal {
+		switch {
+		case o.first > r.index+1:
+			return fmt.Errorf("%w: the log entries %d to %d before it are missing", kv.ErrCorrupt, r.index+1, o.first-1)
+		case o.first == r.index+1 && c.previous != r.seal:
 			return errForeign
 		}
 		return nil
@@ -120,6 +123,8 @@ func (r *replay) chunk(ctx context.Context, b *bucket, in *opened) error {
 		switch {
 		case l.Index == r.index && sealOf(l) != r.seal:
 			return errForeign
+		case l.Index == o.index && sealOf(l) != o.seal:
+			return fmt.Errorf("%w: it ends with another entry than its name says", kv.ErrCorrupt)
 		case l.Index <= r.index || l.Index > p.index || stepwise && r.state.State().Revision >= p.revision:
 			return nil
 		}

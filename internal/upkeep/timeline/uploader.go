@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -40,7 +41,10 @@ type Config struct {
 	Backup func(ctx context.Context, fn func(store.StreamInfo, func(io.Writer) error) error) error
 	// Generation changes when the state is replaced.
 	Generation func() uint64
-	DiskFull   func() bool
+	// Room returns by how many bytes the member's files can grow before the disk is nearly full.
+	Room func() int64
+	// Truncate asks for a snapshot, which deletes the part of the log that nobody holds.
+	Truncate func()
 	// LookBytes is after how many bytes of log a follower looks how far the archive has got.
 	LookBytes int64
 	// SmallPieces is for tests. It lowers the limits for chunks, bases and the log that is kept.
@@ -101,7 +105,7 @@ func New(cfg Config) *Uploader {
 		u.limits = limits{chunk: 4 << 10, hold: 64 << 10, leastCost: 4 << 10, leastReplay: 64 << 10}
 	}
 	u.stops.every, u.stops.most = u.limits.chunk, int(4*u.limits.hold/u.limits.chunk)
-	u.hold = hold{log: cfg.Log, diskFull: cfg.DiskFull, applied: func() int64 { return u.stops.newest().bytes }, limit: u.limits.hold}
+	u.hold = hold{log: cfg.Log, room: cfg.Room, truncate: cfg.Truncate, applied: func() int64 { return u.stops.newest().bytes }, limit: u.limits.hold}
 	if cfg.Origin != nil && json.Unmarshal(cfg.Origin, &u.origin) != nil {
 		cfg.Logger.Warn("the record of this member's restore is damaged, so the archive may show a fork")
 		u.origin = origin{}
@@ -192,6 +196,13 @@ func (u *Uploader) report(ctx context.Context, t task, err error) bool {
 	return err == nil
 }
 
+// failed reports whether the latest attempt at a task has failed.
+func (u *Uploader) failed(t task) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.errs[t] != nil
+}
+
 func (u *Uploader) update(fn func(*archive.Status)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -217,32 +228,37 @@ func (u *Uploader) Status() archive.Status {
 	return s
 }
 
-// flushPatience is how long Shutdown waits for the archive.
-const flushPatience = 2 * time.Second
+// flushPatience is how long Shutdown waits for the archive if it has no deadline.
+const flushPatience = 10 * time.Second
 
-// Finish uploads the last writes before the member stops. It leaves half of the caller's time to the rest of Shutdown.
-func (u *Uploader) Finish(ctx context.Context) {
+// Finish uploads the last writes before the member stops. It ends in time to leave reserve to the rest of Shutdown, or
+// half of the caller's time if that is less. The error says what the archive lacks.
+func (u *Uploader) Finish(ctx context.Context, reserve time.Duration) error {
 	patience := flushPatience
 	if end, ok := ctx.Deadline(); ok {
-		patience = min(patience, time.Until(end)/2)
+		patience = max(time.Until(end)-reserve, time.Until(end)/2)
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if !u.flush(ctx) {
-		s := u.Status()
-		u.cfg.Logger.Warn("stopping although the archive lacks the newest writes", "lag", s.Lag, "error", s.Err)
+	if u.flush(ctx) {
+		return nil
 	}
+	s := u.Status()
+	u.cfg.Logger.Warn("stopping although the archive lacks the newest writes", "lag", s.Lag, "error", s.Err)
+	return fmt.Errorf("the archive lacks the writes of the last %v: %v", s.Lag.Round(time.Millisecond), cmp.Or(s.Err, errors.New("the upload has not finished")))
 }
 
 // flush waits until the archive has all changes, if this member is the leader. It returns false if ctx is
 // done first.
 func (u *Uploader) flush(ctx context.Context) bool {
-	for ; ctx.Err() == nil; wait.Pause(ctx, nil, 20*time.Millisecond) {
+	for pause := 20 * time.Millisecond; ctx.Err() == nil; wait.Pause(ctx, nil, pause) {
 		s := u.Status()
 		if s.Uploading && s.Lag == 0 || !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) {
 			return true
 		}
-		u.poke()
+		if u.poke(); s.Err != nil {
+			pause = min(2*pause, time.Second)
+		}
 	}
 	return false
 }

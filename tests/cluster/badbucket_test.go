@@ -1,0 +1,114 @@
+package cluster_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/testkit/membucket"
+)
+
+// always gives every call with this verb a fault.
+func always(verb string, fault membucket.Fault) func(string, string) membucket.Fault {
+	return func(v, _ string) membucket.Fault {
+		if v != verb && verb != "" {
+			return membucket.None
+		}
+		return fault
+	}
+}
+
+// shortRetention runs a single member whose archive keeps a minute.
+func shortRetention(t *testing.T, b archive.Bucket) *Cluster {
+	return NewCluster(t, 1, patient(10*time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
+		cfg.Archive.Bucket, cfg.Archive.Retention, cfg.HistoryAge = b, time.Minute, -1
+	}))
+}
+
+func TestArchiveListedInAnyOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		b.SetFaults(always("list", membucket.Shuffle))
+		c := shortRetention(t, b)
+		for range 40 {
+			c.writeRound(2, 10)
+			time.Sleep(5 * time.Second)
+		}
+		newest := c.archived().Newest.Revision
+		spans := timelines(t, b, 1)[0].Spans
+		if chunks := len(b.Names(".chunk")); len(spans) != 1 || chunks > 25 {
+			t.Fatalf("the archive has %v in %d chunks", spans, chunks)
+		}
+		for rev := spans[0].From.Revision; rev <= newest; rev += 7 {
+			c.wantRestored(archive.Source{Bucket: b, Revision: rev}, rev)
+		}
+		c.wantRestored(archive.Source{Bucket: b}, newest)
+	})
+}
+
+func TestArchiveReplacesVanishedChunk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := NewCluster(t, 1, patient(10*time.Second), archivedTo(b))
+		c.archived()
+		var rev replkv.Revision
+		for _, fault := range []membucket.Fault{membucket.Vanish, membucket.None} {
+			b.SetFaults(always("put", fault))
+			rev = c.writeRound(1, 10)
+			time.Sleep(3 * time.Second)
+		}
+		time.Sleep(30 * time.Second)
+		c.wantRestored(archive.Source{Bucket: b}, rev)
+	})
+}
+
+func TestRefusedDeletesLast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		b.SetFaults(always("delete", membucket.Fail))
+		c := NewCluster(t, 1, patient(time.Minute), WithConfig(func(_ int, cfg *replkv.Config) {
+			cfg.Archive = archive.Config{Bucket: b, Retention: 80 * time.Minute, MaxLoss: time.Minute}
+		}))
+		for i := 0; c.DB(0).Status().Health.Cause != replkv.CauseFailing; i++ {
+			if i == 24 {
+				t.Fatalf("%v, with the error %v", c.DB(0).Status().Health, c.DB(0).Status().Archive.Err)
+			}
+			c.writeRound(1, 10)
+			time.Sleep(10 * time.Minute)
+		}
+	})
+}
+
+func TestShutdownWaitsForArchive(t *testing.T) {
+	for name, test := range map[string]struct {
+		members int
+		outage  time.Duration
+		fails   bool
+	}{"short outage": {1, 15 * time.Second, false}, "long outage": {1, time.Hour, true}, "a successor": {3, time.Hour, false}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := &membucket.Bucket{}
+				c := NewCluster(t, test.members, patient(2*time.Second), archivedTo(b))
+				c.archived()
+				b.SetFaults(always("", membucket.Fail))
+				defer time.AfterFunc(test.outage, func() { b.SetFaults(nil) }).Stop()
+				rev, leader := c.writeRound(1, 10), c.Leader()
+				ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
+				defer cancel()
+				err := c.DB(leader).Shutdown(ctx)
+				c.in.At(leader).Down = true
+				if (err != nil) != test.fails || test.fails && !strings.Contains(err.Error(), "the archive lacks") || ctx.Err() != nil {
+					t.Fatalf("got %v; the context has %v", err, ctx.Err())
+				}
+				b.SetFaults(nil)
+				if test.outage < time.Hour && timelines(t, b, 1)[0].Spans[0].To.Revision != rev {
+					t.Errorf("the archive lacks revision %d", rev)
+				}
+			})
+		})
+	}
+}
