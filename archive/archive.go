@@ -22,11 +22,14 @@ type Config struct {
 	Bucket Bucket
 	// Cipher, if set, encrypts all data. The names of objects, which contain times and revisions, stay readable.
 	Cipher Cipher
+	// Unencrypted lets a member without a Cipher go on with an archive that is encrypted. Otherwise it uploads
+	// nothing there, and is degraded while it leads.
+	Unencrypted bool
 	// MaxLoss is how many seconds of acknowledged writes may be lost with the whole cluster, as long as the
 	// Bucket keeps up. The leader begins an upload after two fifths of it. Default 5 s, minimum 100 ms.
 	MaxLoss time.Duration
 	// Retention is how far back the archive can restore. A negative value keeps everything. Default 7 days,
-	// minimum 1 minute.
+	// minimum 1 minute. Timelines that the cluster continues keep their own retention if it is longer.
 	Retention time.Duration
 	// RestoreEmpty makes Open restore the newest data from the archive if the member's directory is empty. It
 	// is for a single member on a disk that may be lost. Open starts an empty store only if it can list the

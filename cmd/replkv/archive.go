@@ -34,6 +34,7 @@ func (o *archiving) addFlags(cmd *cobra.Command) {
 	durationVar(flags, &o.cfg.Retention, "archive-retention", 7*24*time.Hour, "how far back the archive can restore; negative: keep everything")
 	durationVar(flags, &o.cfg.MaxLoss, "archive-max-loss", 5*time.Second, "how many seconds of writes may be lost with the whole cluster")
 	flags.BoolVar(&o.cfg.RestoreEmpty, "archive-restore", false, "for a single member: restore from --archive if the directory is empty")
+	flags.BoolVar(&o.cfg.Unencrypted, "archive-unencrypted", false, "go on without encryption in an archive that is encrypted")
 	o.keys.encrypts(cmd)
 	o.keys.decrypts(cmd)
 }
@@ -45,6 +46,8 @@ func (o *archiving) config() (cfg archive.Config, err error) {
 		return cfg, badUsage("--archive-restore and --encrypt-to need --archive")
 	case o.location == "":
 		return cfg, nil
+	case cfg.Unencrypted && encrypts:
+		return cfg, badUsage("--archive-unencrypted contradicts --encrypt-to")
 	case cfg.Retention == 0:
 		return cfg, badUsage("--archive-retention must be at least 1m, or negative to keep everything")
 	case o.keys.identity != "" && !encrypts:

@@ -80,7 +80,7 @@ func TestArchive(t *testing.T) {
 	if out := s.run(0, "export brief --revision "+brief); out != "1 keys left out because their lease has ended\n" {
 		t.Errorf("the export of a key without a lease is %q", out)
 	}
-	s.run(0, "restore archive --dir next --identity key0", "--archive archive --encrypt-to")
+	s.run(0, "restore archive --dir next --identity key0", "gone for good, continue its archive: add --archive archive --encrypt-to")
 	s.run(3, "copy jobs/", "give --from")
 	s.run(3, "copy jobs/ --from all.age --at -1h", "need an archive")
 	s.run(1, "restore archive --dir new --identity key1", ".base.enc", "cannot be decrypted")

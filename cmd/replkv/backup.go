@@ -194,7 +194,6 @@ func (a *app) showFounded(cfg replkv.Config, got restored) error {
 	if cfg.ClusterToken != "" {
 		more += flagWords("cluster-token", cfg.ClusterToken)
 	}
-	more += got.archiveFlags
 	next := serveLine(cfg.ID, cfg.Addr, !cfg.InsecurePeers, more)
 	if cfg.Secret != "" {
 		next = secretServeLine(cfg.ID, cfg.Addr, more)
@@ -202,6 +201,9 @@ func (a *app) showFounded(cfg replkv.Config, got restored) error {
 	notes := "If your members have --voters, start all of them with their usual flags instead of the next line\n"
 	if len(cfg.InitialCluster) > 1 || strings.Contains(cfg.Peers, ",") {
 		notes += "The new cluster has all members of --peers, so restore each of them from the same data\n"
+	}
+	if got.archiveFlags != "" {
+		notes += "Only if the old cluster is gone for good, continue its archive: add" + got.archiveFlags + ". Never do that in a drill\n"
 	}
 	_, err := fmt.Fprintf(a.out, "%s has the data as of %s. If you use a configuration file, set dir in it\n%snext: %s\n", line(cfg.Dir), got.asOf(), notes, next)
 	return err

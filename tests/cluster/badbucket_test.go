@@ -9,6 +9,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 )
 
@@ -111,4 +112,50 @@ func TestShutdownWaitsForArchive(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRestoredClusterKeepsLongerRetention(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		_, rev := disposable(t, archive.Config{Bucket: b, Retention: time.Hour}, "production", time.Minute)
+		disposable(t, archive.Config{Bucket: b, Retention: time.Minute}, "drill", 5*time.Minute)
+		disposable(t, archive.Config{Bucket: b, Retention: time.Minute}, "again", 5*time.Minute)
+		if _, err := cluster.RestoreArchive(t.Context(), archive.Source{Bucket: b, Revision: rev}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestNoPlainTextAfterEncryptedData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		a := archive.Config{Bucket: b, Cipher: shifted(1)}
+		withArchive := WithConfig(func(_ int, cfg *replkv.Config) { cfg.Archive = a })
+		c := NewCluster(t, 1, withArchive)
+		c.archived()
+		c.Stop(0)
+		puts := b.Puts()
+		a.Cipher = nil
+		c.Restart(0)
+		stranger := NewCluster(t, 1, withArchive)
+		for _, c := range []*Cluster{c, stranger} {
+			c.wait("the alarm", func() bool {
+				h := c.DB(0).Status().Health
+				return h.State == replkv.Degraded && strings.Contains(h.Reason, "is encrypted")
+			})
+			c.Crash(0)
+		}
+		if b.Puts() != puts {
+			t.Fatalf("%d objects were uploaded", b.Puts()-puts)
+		}
+		for _, a.Unencrypted = range []bool{true, false} { // the second start continues plain text
+			c.Restart(0)
+			rev := c.writeRound(1, 10)
+			time.Sleep(5 * time.Second)
+			c.archived()
+			c.wantRestored(archive.Source{Bucket: b}, rev)
+			c.Stop(0)
+		}
+		c.Restart(0)
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/kv"
@@ -31,6 +32,8 @@ type claim struct {
 	// one cluster for life, whereas a cluster that is founded again has the same ID as before.
 	DirHashes []string `json:"witnesses"`
 	Origin    origin   `json:"origin,omitzero"`
+	// Retention is the leader's setting. It is negative if everything is kept, and zero if it is not recorded.
+	Retention time.Duration `json:"retentionNanoseconds,omitzero"`
 
 	name string
 }
@@ -122,6 +125,14 @@ func (all claims) originOf(timeline string) origin {
 		return c.Origin
 	}
 	return origin{}
+}
+
+// retentionOf returns the retention that was last recorded for a timeline, or zero.
+func (all claims) retentionOf(timeline string) time.Duration {
+	if c := all.newest(func(c *claim) bool { return c.Timeline == timeline && c.Retention != 0 }); c != nil {
+		return c.Retention
+	}
+	return 0
 }
 
 // names reports whether the claim has all of these hashes of directories.

@@ -95,7 +95,7 @@ func (l *leader) step(ctx context.Context) (more bool, err error) {
 			l.hold.allow(0)
 		}
 	}
-	if dirHashes := l.dirHashes(); err == nil && (!l.claim.names(dirHashes) || l.claim.Origin.Timeline == "" && l.origin.Timeline != "") {
+	if dirHashes := l.dirHashes(); err == nil && l.claimOutdated(dirHashes) {
 		err = l.putClaim(ctx, *l.claim, dirHashes)
 	}
 	if l.basing == nil && l.needsBase() && l.cfg.Failing.Pause(string(baseTask)) == 0 {
@@ -105,6 +105,11 @@ func (l *leader) step(ctx context.Context) (more bool, err error) {
 		l.startPruning(ctx)
 	}
 	return more, err
+}
+
+// claimOutdated reports whether the claim lacks something that this leader knows.
+func (l *leader) claimOutdated(dirHashes []string) bool {
+	return !l.claim.names(dirHashes) || l.claim.Origin.Timeline == "" && l.origin.Timeline != "" || l.claim.Retention != l.cfg.Archive.Retention
 }
 
 // collect takes over the results of the jobs that have ended.
@@ -164,6 +169,11 @@ func (l *leader) begin(ctx context.Context) error {
 	} else if tip, err = readTip(ctx, l.bucket, own.Timeline); err != nil {
 		return err
 	}
+	if l.key == noKey && !l.cfg.Archive.Unencrypted {
+		if err := checkPlain(ctx, l.bucket, all, tip, own.Origin); err != nil {
+			return err
+		}
+	}
 	l.head, l.base, l.cost = nil, last(tip.usableBases()), 0
 	if tip.furthest() == nil {
 		l.conflict = ""
@@ -193,6 +203,7 @@ func (l *leader) begin(ctx context.Context) error {
 // leader finds this claim, and none of a higher term names another timeline.
 func (l *leader) putClaim(ctx context.Context, c claim, dirHashes []string) error {
 	c.Term, c.DirHashes, c.Origin = l.term, dirHashes, cmp.Or(c.Origin, l.origin) // only members that were restored know the origin
+	c.Retention = l.cfg.Archive.Retention
 	if err := c.put(ctx, l.bucket); err != nil {
 		return err
 	}

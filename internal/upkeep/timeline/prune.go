@@ -34,7 +34,7 @@ func (l *leader) startPruning(ctx context.Context) {
 }
 
 // prune keeps the newest verified base that is older than the retention, and deletes what lies before it. That
-// includes the timelines that this one continues. It never touches another branch, which may be the only
+// includes the timelines that this one continues, but they keep the longest retention that any of them has recorded. It never touches another branch, which may be the only
 // copy of another cluster's data.
 func prune(ctx context.Context, b *bucket, timeline string, retention time.Duration) error {
 	all, err := readClaims(ctx, b)
@@ -64,7 +64,28 @@ func prune(ctx context.Context, b *bucket, timeline string, retention time.Durat
 	if err := deleteUnverified(ctx, b, tip, now.Add(-unverifiedAge)); err != nil {
 		return err
 	}
-	cutoff := now.Add(-retention)
+	longest := retention
+	for _, t := range lineage[1:] {
+		if recorded := all.retentionOf(t.name); longest > 0 && (recorded < 0 || recorded > longest) {
+			longest = recorded
+		}
+	}
+	if longest == retention {
+		return deleteOld(ctx, b, lineage, all, now.Add(-retention))
+	}
+	if longest > 0 {
+		if err := deleteOld(ctx, b, lineage, all, now.Add(-longest)); err != nil {
+			return err
+		}
+		if tip, err = readTip(ctx, b, timeline); err != nil {
+			return err
+		}
+	}
+	return deleteOld(ctx, b, []*contents{tip}, all, now.Add(-retention))
+}
+
+// deleteOld deletes what lies before the newest base that is older than cutoff. The lineage begins with the newest timeline.
+func deleteOld(ctx context.Context, b *bucket, lineage []*contents, all claims, cutoff time.Time) error {
 	for i, t := range lineage {
 		old := slices.DeleteFunc(t.usableBases(), func(o *object) bool { return o.modified.After(cutoff) || o.at.time().After(cutoff) })
 		if len(old) == 0 {

@@ -26,6 +26,7 @@ func TestPrune(t *testing.T) {
 		name, old, recent string
 		parent            string      // the objects of the timeline from which this one was restored
 		from              kv.Revision // the revision of that restore
+		parentKeeps       time.Duration
 		wait              time.Duration
 		want              string
 	}{
@@ -37,6 +38,10 @@ func TestPrune(t *testing.T) {
 		{name: "the member's clock is far ahead", old: "1 2-4", recent: "5-99 99", wait: 1000 * time.Hour, want: "t: 1 99 2-4 5-99"},
 		{name: "a continued timeline goes", parent: "1 2-4", from: 4, old: "8", recent: "9-99", want: "t: 8 9-99"},
 		{name: "it stays within the retention", parent: "1 2-3 3 4-4", from: 4, recent: "90 91-99", want: "parent: 3 4-4, t: 90 91-99"},
+		{name: "a longer retention of the parent holds", parent: "1 2-3 3 4-4", from: 4, parentKeeps: 95 * time.Hour, old: "6 7-8 8", recent: "9-99", want: "parent: 1 3 2-3 4-4, t: 8 9-99"},
+		{name: "a parent that keeps everything stays", parent: "1 2-4", from: 4, parentKeeps: -1, old: "6 7-8 8", recent: "9-99", want: "parent: 1 2-4, t: 8 9-99"},
+		{name: "a longer retention ends too", parent: "1 2-4", from: 4, parentKeeps: 80 * time.Hour, old: "8", recent: "9-99", want: "t: 8 9-99"},
+		{name: "a shorter retention of the parent does not count", parent: "1 2-3 3 4-4", from: 4, parentKeeps: time.Hour, recent: "90 91-99", want: "parent: 3 4-4, t: 90 91-99"},
 		{name: "another branch stays", parent: "1 2-3 3 4-4", from: 3, old: "8", recent: "9-99", want: "parent: 1 3 2-3 4-4, t: 8 9-99"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -44,7 +49,9 @@ func TestPrune(t *testing.T) {
 			time.Sleep(10 * time.Hour)
 			if c.parent != "" {
 				put(t, b, "parent", began, c.parent)
-				putOrigin(t, b, "parent", "", 0)
+				if err := (&claim{Timeline: "parent", Term: 1, Retention: c.parentKeeps}).put(t.Context(), &bucket{inner: b}); err != nil {
+					t.Fatal(err)
+				}
 				putOrigin(t, b, "t", "parent", c.from)
 			}
 			put(t, b, "t", began, c.old)
