@@ -15,7 +15,7 @@ import (
 //
 //	s3://bucket/prefix?endpoint=https://s3.example.com&region=eu-west-1&instance-role=true
 //
-// The prefix and the parameters are optional; see S3Options.
+// The prefix and the parameters, which include credentials-file, are optional; see S3Options.
 func Open(location string) (archive.Bucket, error) {
 	scheme, _, isURL := strings.Cut(location, "://")
 	switch {
@@ -59,12 +59,16 @@ func parseS3(location string) (o S3Options, err error) {
 			o.Endpoint = value
 		case name == "region":
 			o.Region = value
+		case name == "credentials-file":
+			if o.CredentialsFile = value; value == "" {
+				return o, errors.New("has an empty credentials-file")
+			}
 		case name == "instance-role":
 			if o.InstanceRole, err = strconv.ParseBool(value); err != nil {
 				return o, errors.New("must have instance-role=true or instance-role=false")
 			}
 		default:
-			return o, fmt.Errorf("has the parameter %q, but only endpoint, region and instance-role exist", name)
+			return o, fmt.Errorf("has the parameter %q, but only endpoint, region, credentials-file and instance-role exist", name)
 		}
 	}
 	return o, nil

@@ -15,7 +15,6 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/replkv/replkv/archive"
@@ -32,6 +31,9 @@ type S3Options struct {
 	Region string
 	// The credentials default to $AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY and $AWS_SESSION_TOKEN.
 	AccessKeyID, SecretAccessKey, SessionToken string
+	// CredentialsFile takes them from a file in the format of ~/.aws/credentials instead. A change of the file
+	// applies to the next request.
+	CredentialsFile string
 	// InstanceRole takes the credentials from the role of the machine, the container or the pod instead.
 	// Without it, no metadata service is ever contacted.
 	InstanceRole bool
@@ -78,22 +80,6 @@ func (o S3Options) client() (*minio.Client, error) {
 	// The store retries as well, and reports the error meanwhile. A few attempts here save the parts of a long upload.
 	return minio.New(endpoint.Host, &minio.Options{Creds: creds, Secure: endpoint.Scheme == "https", Transport: strictListings{transport}, MaxRetries: 4,
 		Region: cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))})
-}
-
-func (o S3Options) credentials() (*credentials.Credentials, error) {
-	id, secret, token := o.AccessKeyID, o.SecretAccessKey, o.SessionToken
-	switch given := id+secret+token != ""; {
-	case o.InstanceRole && given:
-		return nil, errors.New("give either credentials or InstanceRole")
-	case o.InstanceRole:
-		return credentials.NewIAM(""), nil
-	case !given:
-		id, secret, token = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SESSION_TOKEN")
-	}
-	if id, secret = strings.TrimSpace(id), strings.TrimSpace(secret); id == "" || secret == "" {
-		return nil, errors.New("no credentials: set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or ask for the instance's role")
-	}
-	return credentials.NewStaticV4(id, secret, strings.TrimSpace(token)), nil
 }
 
 type s3Bucket struct {

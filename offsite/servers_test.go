@@ -6,6 +6,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -82,6 +84,37 @@ func TestUploadToGoogle(t *testing.T) {
 		must(t, b.Put(t.Context(), "name", u, size))
 		if got != size || u.progress.Load() < 2 {
 			t.Errorf("%d of %d bytes have arrived, with %d signs of progress", got, size, u.progress.Load())
+		}
+	}
+}
+
+func TestCredentialsFollowTheirFile(t *testing.T) {
+	t.Setenv("AWS_PROFILE", "")
+	o, err := parseS3("s3://bucket?endpoint=http://s3.test&region=r&credentials-file=" + filepath.ToSlash(filepath.Join(t.TempDir(), "keys")))
+	must(t, err)
+	if _, err := S3(o); err == nil {
+		t.Error("a missing file was accepted")
+	}
+	var signed string
+	o.Transport = handled(func(w http.ResponseWriter, r *http.Request) {
+		signed = r.Header.Get("Authorization")
+		w.WriteHeader(http.StatusNoContent)
+	})
+	must(t, os.WriteFile(o.CredentialsFile, nil, 0o600))
+	b, err := S3(o)
+	must(t, err)
+	for _, c := range []struct{ content, id string }{
+		{"[default]\naws_access_key_id = one\naws_secret_access_key = hunter2\n", "one"},
+		{"\ufeff[default]\r\naws_access_key_id=two\r\naws_secret_access_key=hunter2", "two"},
+		{"[default]\n", ""},
+		{"hunter2\n", ""},
+		{"[default]\naws_access_key_id = three\naws_secret_access_key = hunter2\n", "three"},
+	} {
+		must(t, os.WriteFile(o.CredentialsFile, []byte(c.content), 0o600))
+		signed = ""
+		err := b.Delete(t.Context(), "name")
+		if c.id != "" && (err != nil || !strings.Contains(signed, "Credential="+c.id+"/")) || c.id == "" && (err == nil || strings.Contains(err.Error(), "hunter2")) {
+			t.Errorf("%q: signed with %q, error %v", c.content, signed, err)
 		}
 	}
 }
