@@ -1,20 +1,16 @@
 package replkv
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"time"
 
-	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/datadir"
-	"github.com/replkv/replkv/internal/upkeep/timeline"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -251,93 +247,4 @@ func Recover(ctx context.Context, cfg Config, from string) (BackupInfo, error) {
 		return BackupInfo{}, fmt.Errorf("replkv: Recover %s: %w", cfg.Dir, err)
 	}
 	return backupInfo(source)
-}
-
-// ListArchive returns what an archive can restore. The timeline with the newest data is last. ListArchive reads
-// only the names of objects, so it needs no key and does not find damage.
-func ListArchive(ctx context.Context, b archive.Bucket) ([]archive.Timeline, error) {
-	if b == nil {
-		return nil, fmt.Errorf("replkv: ListArchive: %w: the bucket is nil", ErrInvalidArgument)
-	}
-	list, err := timeline.List(ctx, b)
-	if err != nil {
-		return nil, fmt.Errorf("replkv: ListArchive: %w", err)
-	}
-	return list, nil
-}
-
-// RestoreArchive is like Restore, but takes the data from an archive. It returns the point that it has reached.
-// To restore several members, give each of them the same from.Revision.
-//
-// It never stops before the requested point. If an object is missing, damaged or cannot be decrypted, it
-// tries an older base. If there is no other way, the error matches archive.ErrNoPoint, and names the object and the
-// newest point that can be restored. It returns archive.ErrFork if from.Timeline must name a branch.
-func RestoreArchive(ctx context.Context, cfg Config, from archive.Source) (archive.Restored, error) {
-	cfg, err := cfg.withDefaults()
-	switch {
-	case err != nil:
-	case from.Bucket == nil:
-		err = fmt.Errorf("%w: the bucket is nil", ErrInvalidArgument)
-	case from.Revision < 0 || from.Revision > 0 && !from.Time.IsZero():
-		err = fmt.Errorf("%w: give either a positive revision or a time", ErrInvalidArgument)
-	}
-	if err != nil {
-		return archive.Restored{}, fmt.Errorf("replkv: RestoreArchive: %w", err)
-	}
-	reached, err := timeline.Restore(ctx, cfg.dataDir(), from)
-	if err != nil {
-		return archive.Restored{}, fmt.Errorf("replkv: RestoreArchive %s: %w", cfg.Dir, err)
-	}
-	return reached, nil
-}
-
-// archiveDefaults validates c.Archive and fills in its defaults.
-func (c *Config) archiveDefaults() error {
-	a, problem := &c.Archive, ""
-	if a.Bucket == nil && (a.Cipher != nil || a.RestoreEmpty) {
-		problem = "Cipher and RestoreEmpty need a Bucket"
-	}
-	a.MaxLoss, a.Retention = min(cmp.Or(a.MaxLoss, 5*time.Second), maxTimeout), cmp.Or(a.Retention, 7*24*time.Hour)
-	switch {
-	case a.MaxLoss < 100*time.Millisecond:
-		problem = fmt.Sprintf("MaxLoss %v is below the minimum of 100ms", a.MaxLoss)
-	case a.Retention > 0 && a.Retention < time.Minute:
-		problem = fmt.Sprintf("Retention %v is below the minimum of 1m", a.Retention)
-	case a.RestoreEmpty && (len(c.Join) > 0 || len(c.InitialCluster) > 1):
-		problem = "RestoreEmpty is only for a cluster with one member; in a larger one, an empty member gets the data from the others"
-	}
-	if problem != "" {
-		return fmt.Errorf("%w: Archive: %s", ErrInvalidConfig, problem)
-	}
-	return nil
-}
-
-// restoreEmpty implements archive.Config.RestoreEmpty.
-func (c *Config) restoreEmpty() error {
-	if !c.Archive.RestoreEmpty || !c.dataDir().IsNew() {
-		return nil
-	}
-	reached, err := timeline.Restore(context.Background(), c.dataDir(), archive.Source{Bucket: c.Archive.Bucket, Cipher: c.Archive.Cipher})
-	switch {
-	case err == nil:
-		c.Logger.Info("restored from the archive", "timeline", reached.Timeline, "revision", reached.Revision, "time", reached.Time)
-	case timeline.IsEmpty(err):
-		c.Logger.Info("the archive has no data, so the store starts empty")
-	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("restore from the archive: %w; create the archive's directory if this is a new store", err)
-	default:
-		return fmt.Errorf("restore from the archive: %w", err)
-	}
-	return nil
-}
-
-// newUploader returns nil if the member has no archive.
-func (db *DB) newUploader() *timeline.Uploader {
-	if db.cfg.Archive.Bucket == nil {
-		return nil
-	}
-	return timeline.New(timeline.Config{Archive: db.cfg.Archive, State: db.state, Log: db.dir.Log, Node: db.node, Origin: db.dir.Origin(),
-		Directories: db.group.Directories, Backup: db.withBackup, Generation: func() uint64 { return db.generation.Load().number },
-		Room: db.quota.Room, Truncate: func() { db.fsm.log.Ask() },
-		LookBytes: db.cfg.SnapshotLogBytes / 4, SmallPieces: db.cfg.edges().SmallPieces, Logger: db.log, Failing: db.failing})
 }

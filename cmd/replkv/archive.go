@@ -18,8 +18,8 @@ import (
 )
 
 const locationHelp = `An archive is a directory, or a URL such as s3://bucket/prod?endpoint=https://host&region=eu-west-1.
-Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or with instance-role=true from the
-machine's role.`
+Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, from the file in the parameter
+credentials-file, or with instance-role=true from the machine's role.`
 
 // archiving contains the flags of serve for the archive.
 type archiving struct {
@@ -91,6 +91,28 @@ func hasSource(cmd *cobra.Command) *source {
 	return s
 }
 
+func (s *source) check() error {
+	if s.given("at") && s.at == "" || s.given("revision") && s.revision <= 0 { // a variable that is not set must not select the newest data
+		return badUsage("--at must be a time, and --revision must be positive; leave them out for the newest data")
+	}
+	return nil
+}
+
+// in returns the point that the flags select in the archive at a location.
+func (s *source) in(location string) (src archive.Source, err error) {
+	src = archive.Source{Timeline: s.timeline, Revision: replkv.Revision(s.revision)}
+	if s.at != "" {
+		if src.Time, err = input.Time(s.at, time.Now()); err != nil {
+			return src, badUsage("--at: %v", err)
+		}
+	}
+	if src.Cipher, err = s.keys.cipher(); err != nil {
+		return src, err
+	}
+	src.Bucket, err = openBucket(location)
+	return src, err
+}
+
 // restored describes what restore has created.
 type restored struct {
 	replkv.BackupInfo                   // of a backup file
@@ -100,8 +122,8 @@ type restored struct {
 
 // restore fills cfg.Dir from an archive or a backup file.
 func (a *app) restore(ctx context.Context, cfg replkv.Config, from string, s *source) (out restored, err error) {
-	if s.given("at") && s.at == "" || s.given("revision") && s.revision <= 0 { // a variable that is not set must not select the newest data
-		return out, badUsage("--at must be a time, and --revision must be positive; leave them out for the newest data")
+	if err := s.check(); err != nil {
+		return out, err
 	}
 	if !isArchive(from) {
 		if _, err := os.Stat(from); err == nil && (s.at != "" || s.revision != 0 || s.timeline != "") {
@@ -114,21 +136,12 @@ func (a *app) restore(ctx context.Context, cfg replkv.Config, from string, s *so
 		out.BackupInfo, err = replkv.Restore(ctx, cfg, f)
 		return out, errors.Join(err, f.Close())
 	}
-	src := archive.Source{Timeline: s.timeline, Revision: replkv.Revision(s.revision)}
-	if s.at != "" {
-		if src.Time, err = input.Time(s.at, time.Now()); err != nil {
-			return out, badUsage("--at: %v", err)
-		}
-	}
-	if src.Cipher, err = s.keys.cipher(); err != nil {
-		return out, err
-	}
-	b, err := openBucket(from)
+	src, err := s.in(from)
 	if err != nil {
 		return out, err
 	}
 	p := a.progress("restore", 0)
-	src.Bucket = countedBucket{b, p}
+	src.Bucket = countedBucket{src.Bucket, p}
 	reached, err := replkv.RestoreArchive(ctx, cfg, src)
 	if p.done(); err != nil {
 		return out, err
@@ -191,7 +204,36 @@ func (a *app) archiveCommand() *cobra.Command {
 				return fmt.Errorf("%s has no data", line(args[0]))
 			}
 			return a.showTimelines(list)
-		}})
+		}}, a.verifyArchiveCommand())
+	return cmd
+}
+
+func (a *app) verifyArchiveCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "verify ARCHIVE", Args: cobra.ExactArgs(1), Short: "Prove that a restore works, without writing to the archive",
+		Long: "Restore the newest data, or the given point, into $TMPDIR, compare its hash chain, and delete it again. That needs room for the\n" +
+			"whole store, unencrypted. Exit code 1 if the restore fails, or meets an object that is damaged or missing.\n\n" + locationHelp,
+		Example: "  replkv archive verify s3://bucket/prod --identity key.txt"}
+	s := hasSource(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := s.check(); err != nil {
+			return err
+		}
+		src, err := s.in(args[0])
+		if err != nil {
+			return err
+		}
+		p := a.progress("verify", 0)
+		src.Bucket = countedBucket{src.Bucket, p}
+		reached, err := replkv.VerifyArchive(cmd.Context(), src, "")
+		if p.done(); err != nil {
+			return err
+		}
+		if a.json {
+			return a.printJSON(reached)
+		}
+		_, err = fmt.Fprintf(a.out, "good: timeline %s restores %v\n", cell(reached.Timeline), reached.Point)
+		return err
+	}
 	return cmd
 }
 

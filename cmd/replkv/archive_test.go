@@ -21,12 +21,12 @@ const unusual = `{"key":"jobs/\n-x *","value":"two\nlines\n"}
 `
 
 var changingFields = regexp.MustCompile(`,"revision":\d+,"version":\d+`)
-var ttlField = regexp.MustCompile(`"ttl":3[0-9]{3}`)
+var leaseFields = regexp.MustCompile(`"ttl":3[0-9]{3},"leaseText":"77","cluster":"[0-9a-f]+"`)
 
 // wantUnusual checks that the keys under jobs/ are those of unusual.
 func (s *script) wantUnusual() {
 	s.t.Helper()
-	if got := ttlField.ReplaceAllString(changingFields.ReplaceAllString(s.run(0, "export jobs/"), ""), `"ttl":3600`); got != unusual {
+	if got := leaseFields.ReplaceAllString(changingFields.ReplaceAllString(s.run(0, "export jobs/"), ""), `"ttl":3600!`); got != strings.ReplaceAll(unusual, "3600", "3600!") {
 		s.t.Fatalf("the keys are\n%swant\n%s", got, unusual)
 	}
 }
@@ -61,6 +61,8 @@ func TestArchive(t *testing.T) {
 	s.run(0, "verify all.age --identity key0", "good")
 
 	s.until("archive ls archive", `to +revision `+good+` `)
+	s.run(0, "archive verify archive --identity key0", "good: timeline", "revision "+good)
+	s.run(1, "archive verify archive --identity key1", "cannot be decrypted")
 	var reached struct{ Time string }
 	if err := json.Unmarshal([]byte(s.run(0, "restore archive --identity key0 --dir good -o json --revision "+good, `"revision":`+good)), &reached); err != nil {
 		t.Fatal(err)

@@ -2,6 +2,8 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -157,5 +159,41 @@ func TestNoPlainTextAfterEncryptedData(t *testing.T) {
 			c.Stop(0)
 		}
 		c.Restart(0)
+	})
+}
+
+func TestVerifyArchive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, dir := &membucket.Bucket{}, t.TempDir()
+		a := archive.Config{Bucket: b}
+		c := NewCluster(t, 1, WithConfig(func(_ int, cfg *replkv.Config) { cfg.Archive = a }))
+		c.archived()
+		c.writeRound(1, 10)
+		c.Stop(0)
+		a.Cipher = shifted(1) // for a second base
+		c.Restart(0)
+		time.Sleep(5 * time.Second)
+		rev := c.writeRound(1, 10)
+		c.archived()
+		b.SetFaults(func(verb, name string) membucket.Fault {
+			if verb == "put" || verb == "delete" {
+				t.Errorf("%s %s", verb, name)
+			}
+			return membucket.None
+		})
+		from := archive.Source{Bucket: b, Cipher: a.Cipher}
+		if got, err := replkv.VerifyArchive(t.Context(), from, dir); err != nil || got.Revision != rev {
+			t.Errorf("got %v, %v, want revision %d", got, err, rev)
+		}
+		newest := b.Names(".base.enc")[0]
+		b.Write(newest, []byte("damaged"))
+		c.wantRestored(from, rev)
+		if _, err := replkv.VerifyArchive(t.Context(), from, dir); !errors.Is(err, replkv.ErrCorrupt) || !strings.Contains(err.Error(), newest) {
+			t.Errorf("with a damaged base: %v", err)
+		}
+		if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+			t.Errorf("left are %v, %v", left, err)
+		}
+		b.SetFaults(nil)
 	})
 }

@@ -19,6 +19,20 @@ import (
 // Restore creates the directory for a member of a new cluster from an archive. If an object turns out to be
 // unusable, it looks for another way to the same point.
 func Restore(ctx context.Context, cfg datadir.Config, src archive.Source) (archive.Restored, error) {
+	return restore(ctx, cfg, src, func(e *unusableError) { cfg.Logger.Warn("an object of the archive is unusable", "error", e) })
+}
+
+// Verify is like Restore, but also fails if it has had to avoid an object.
+func Verify(ctx context.Context, cfg datadir.Config, src archive.Source) (archive.Restored, error) {
+	var avoided *unusableError
+	reached, err := restore(ctx, cfg, src, func(e *unusableError) { avoided = cmp.Or(avoided, e) })
+	if err == nil && avoided != nil {
+		err = fmt.Errorf("%w: %v can be restored, but only by avoiding %v", kv.ErrCorrupt, reached.Point, avoided)
+	}
+	return reached, err
+}
+
+func restore(ctx context.Context, cfg datadir.Config, src archive.Source, avoid func(*unusableError)) (archive.Restored, error) {
 	b := &bucket{inner: src.Bucket, cipher: src.Cipher}
 	c, err := readCatalog(ctx, b)
 	if err != nil {
@@ -43,7 +57,7 @@ func Restore(ctx context.Context, cfg datadir.Config, src archive.Source) (archi
 		if !ok {
 			return reached, err
 		}
-		cfg.Logger.Warn("an object of the archive is unusable", "error", unusable)
+		avoid(unusable)
 		c.find(unusable.object.timeline).unusable[unusable.object] = true
 		if errors.Is(unusable, errNoKey) {
 			dropUndecryptable(ctx, b, lineage)
