@@ -228,6 +228,7 @@ func TestLostAndOutdatedDisks(t *testing.T) {
 	replicas(t, 3, func(t *testing.T, c *Cluster) {
 		m := c.in.At(2)
 		c.Stop(2)
+		//lint:ignore SA1019 replkv itself may use it
 		old := disk.Crash(m.FS, 0)
 		c.Restart(2)
 		c.writes(2, "second")
@@ -278,6 +279,7 @@ func twinWaits(t *testing.T, running bool, leader int) {
 		if !running {
 			c.Stop(2)
 		}
+		//lint:ignore SA1019 replkv itself may use it
 		copied := disk.Crash(c.in.At(2).FS, 0)
 		if !running {
 			c.Restart(2)
@@ -353,6 +355,7 @@ func TestNewerDataIsKept(t *testing.T) {
 		c.in.MayDiffer = true
 		c.finds(1, "first")
 		c.finds(2, "first")
+		//lint:ignore SA1019 replkv itself may use it
 		earlier := []*disk.Mem{disk.Crash(c.in.At(0).FS, 0), disk.Crash(c.in.At(1).FS, 0)}
 		c.writes(2, "lost")
 		c.finds(2, "lost")
@@ -547,6 +550,19 @@ func TestInterruptedFounding(t *testing.T) {
 			c := begin(t, "found-entry", 2)
 			c.in.At(2).Out = true
 			c.settles(c.deploy(c.in.Add()), "m0 m1 m3")
+			c.writes(0, "k")
+		})
+	})
+	t.Run("one founder is gone when another one returns", func(t *testing.T) {
+		t.Parallel()
+		synctest.Test(t, func(t *testing.T) {
+			c := begin(t, "found-entry", 2)
+			c.says(0, "accepts writes once 3 members vote")
+			c.says(1, "accepts writes once 3 members vote")
+			c.Crash(1)
+			c.in.At(1).Out = true
+			c.Restart(2)
+			c.settles(c.deploy(c.in.Add()), "m0 m2 m3")
 			c.writes(0, "k")
 		})
 	})

@@ -437,7 +437,8 @@ func (d *Dir) genesis() error {
 	if err := d.cfg.failpoint("genesis-done"); err != nil {
 		return err
 	}
-	return d.Identity.begin(len(c.Servers) == 1) // if there is only one member, no other directory can have voted
+	// No other directory can have voted if there is only one member, or if this one has promised itself (see FoundPromised).
+	return d.Identity.begin(len(c.Servers) == 1 || d.Identity.Lineage() != [16]byte{})
 }
 
 // checkAddr returns an error if Addr is empty but this member has previously been opened with an

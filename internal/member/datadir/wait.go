@@ -16,20 +16,22 @@ func (i *Identity) Foundable() [16]byte { return foundersID(i.cfg) }
 // must have it write the first log entry. If Found is interrupted after it has recorded the cluster's ID,
 // the next Open completes it.
 func (d *Dir) Found(bootstrap func(raft.Configuration) error) error {
-	return d.foundAs(foundersID(d.cfg), firstConfiguration(d.cfg.First), bootstrap)
+	return d.foundAs(foundersID(d.cfg), firstConfiguration(d.cfg.First), false, bootstrap)
 }
 
 // FoundPromised is like Found, for the founding that the member has promised itself to. The next Open could not work out
 // its voters, so they are stored first.
+//
+// The member may vote at once. The founding is named after its directory, so no other directory can have voted in its place.
 func (d *Dir) FoundPromised(voters []kv.Member, bootstrap func(raft.Configuration) error) error {
 	c, first, lineage := d.cfg, firstConfiguration(voters), d.Identity.Lineage()
 	if err := disk.WriteFile(c.FS, c.path(foundersName), raft.EncodeConfiguration(first)); err != nil {
 		return err
 	}
-	return d.foundAs(clusterHash("replkv promised cluster id v1", c.Token, voters, string(lineage[:])), first, bootstrap)
+	return d.foundAs(clusterHash("replkv promised cluster id v1", c.Token, voters, string(lineage[:])), first, true, bootstrap)
 }
 
-func (d *Dir) foundAs(cluster [16]byte, first raft.Configuration, bootstrap func(raft.Configuration) error) error {
+func (d *Dir) foundAs(cluster [16]byte, first raft.Configuration, settled bool, bootstrap func(raft.Configuration) error) error {
 	c := d.cfg
 	if err := d.Identity.intend(cluster); err != nil {
 		return err
@@ -43,7 +45,9 @@ func (d *Dir) foundAs(cluster [16]byte, first raft.Configuration, bootstrap func
 	if err := c.failpoint("found-done"); err != nil {
 		return err
 	}
-	return d.Identity.change(func(r *record) { r.cluster, r.begun, r.since, r.founding = cluster, true, 1, c.Founding })
+	return d.Identity.change(func(r *record) {
+		r.cluster, r.begun, r.since, r.founding, r.settled = cluster, true, 1, c.Founding, r.settled || settled
+	})
 }
 
 // maxFoundersBytes is far more than the largest cluster needs.

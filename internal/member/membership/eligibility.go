@@ -26,7 +26,7 @@ import (
 //
 // A new cluster does not have such a leader yet. There, a founder also becomes whole when a
 // majority of the founders, including itself, have never had more data than the cluster began with.
-// See guarantees.md for the remaining risk.
+// A founder from a name is whole at once (see datadir.Dir.FoundPromised). See guarantees.md for the remaining risk.
 type eligibility struct {
 	g        *Group
 	whole    atomic.Bool

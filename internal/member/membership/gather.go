@@ -183,7 +183,11 @@ func (s *discovery) gather() {
 	case len(running) > 0:
 		s.joinRunning(running)
 	case slices.ContainsFunc(f.voters, func(m kv.Member) bool { return m.ID == g.cfg.ID }):
-		g.found(f.voters, func() error { return g.cfg.Dir.FoundPromised(f.voters, g.cfg.Node.Bootstrap) })
+		g.found(f.voters, func() error {
+			err := g.cfg.Dir.FoundPromised(f.voters, g.cfg.Node.Bootstrap)
+			g.eligibility.whole.Store(err == nil)
+			return err
+		})
 	case f.voters != nil:
 		g.waitFor(fmt.Errorf("%s are founding the cluster", peerlist.Format(f.voters...)))
 	case !blocked.IsZero() && (v.self.promise == [16]byte{} || time.Since(blocked) > keepPromise*g.cfg.ElectionTimeout):
