@@ -1,6 +1,7 @@
 package replkvtest
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -155,13 +156,29 @@ func (c *Cluster) wait(what string, ok func() bool) {
 
 // Partition splits the network into groups. Members can reach only the other members of their
 // group. A member that is in no group cannot reach any other member.
-func (c *Cluster) Partition(groups ...[]int) { c.in.Partition(groups...) }
+func (c *Cluster) Partition(groups ...[]int) {
+	c.t.Helper()
+	for _, i := range slices.Concat(groups...) {
+		c.member("Partition", i)
+	}
+	c.in.Partition(groups...)
+}
 
 // Cut blocks all traffic from one member to another. The other direction still works.
-func (c *Cluster) Cut(from, to int) { c.in.Cut(from, to) }
+func (c *Cluster) Cut(from, to int) {
+	c.t.Helper()
+	c.member("Cut", from)
+	c.member("Cut", to)
+	c.in.Cut(from, to)
+}
 
 // Delay delays all traffic from one member to another by d.
-func (c *Cluster) Delay(from, to int, d time.Duration) { c.in.Delay(from, to, d) }
+func (c *Cluster) Delay(from, to int, d time.Duration) {
+	c.t.Helper()
+	c.member("Delay", from)
+	c.member("Delay", to)
+	c.in.Delay(from, to, d)
+}
 
 // Heal removes all partitions and cuts. Delays remain.
 func (c *Cluster) Heal() { c.in.Net.Heal() }

@@ -127,7 +127,8 @@ func TestUnknownMemberFailsTheTest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := fatal{t, make(chan string)}
 		c := NewCluster(f, 1)
-		for _, call := range []func(int){c.Lead, c.Crash, c.Stop, c.Restart, func(i int) { c.Move(i, "x:1") }, func(i int) { c.Remove(0, i) }} {
+		for _, call := range []func(int){c.Lead, c.Crash, c.Stop, c.Restart, func(i int) { c.Move(i, "x:1") }, func(i int) { c.Remove(0, i) },
+			func(i int) { c.Partition([]int{0}, []int{i}) }, func(i int) { c.Cut(0, i) }, func(i int) { c.Delay(i, 0, 0) }} {
 			go call(1)
 			if got := <-f.message; !strings.Contains(got, "there is no member 1") {
 				t.Errorf("the test fails with %q", got)
