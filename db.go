@@ -225,7 +225,7 @@ func (db *DB) Shutdown(ctx context.Context) error {
 		err = call.WithCtx(ctx, err)
 	}
 	if unarchived != nil && !db.group.Succeeded(ctx) {
-		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: no other member takes over, and %w", unarchived))
+		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: keep the directory, because no other member takes over, and %w", unarchived))
 	}
 	return errors.Join(err, db.Close())
 }

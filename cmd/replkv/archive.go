@@ -211,7 +211,7 @@ func (a *app) archiveCommand() *cobra.Command {
 func (a *app) verifyArchiveCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "verify ARCHIVE", Args: cobra.ExactArgs(1), Short: "Prove that a restore works, without writing to the archive",
 		Long: "Restore the newest data, or the given point, into $TMPDIR, compare its hash chain, and delete it again. That needs room for the\n" +
-			"whole store, unencrypted. Exit code 1 if the restore fails, or meets an object that is damaged or missing.\n\n" + locationHelp,
+			"whole store, unencrypted. Exit code 1 if the restore fails, or meets a base or chunk that is damaged or missing.\n\n" + locationHelp,
 		Example: "  replkv archive verify s3://bucket/prod --identity key.txt"}
 	s := hasSource(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -116,6 +116,27 @@ func TestShutdownWaitsForArchive(t *testing.T) {
 	}
 }
 
+func TestShutdownSeesThatArchiveIsGone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := NewCluster(t, 1, archivedTo(b))
+		c.archived()
+		time.Sleep(5 * time.Second)
+		for _, name := range b.Names("") {
+			b.Write(name, nil)
+		}
+		rev, err := c.DB(0).Set(t.Context(), "last", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Stop(0)
+		if _, err := cluster.RestoreArchive(t.Context(), archive.Source{Bucket: b, Revision: rev}); err != nil {
+			t.Error(err)
+		}
+		c.Restart(0)
+	})
+}
+
 func TestRestoredClusterKeepsLongerRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}

@@ -108,9 +108,9 @@ func (u *Uploader) uploadBase(ctx context.Context, timeline string, ready func(c
 const checkInterval = 15 * time.Second
 
 // checkArchive makes the leader read the archive again if a listing lacks the newest base, or a chunk that was sent since
-// the last check.
+// the last check. While the member stops, it checks at every step.
 func (l *leader) checkArchive(ctx context.Context) error {
-	if l.claim == nil || l.head == nil || l.basing != nil || time.Now().Before(l.checkAt) {
+	if l.claim == nil || l.head == nil || !l.stopping.Load() && (l.basing != nil || time.Now().Before(l.checkAt)) {
 		return nil
 	}
 	found := newContents(l.claim.Timeline)
@@ -123,8 +123,16 @@ func (l *leader) checkArchive(ctx context.Context) error {
 	}
 	found.sort()
 	l.checkAt, l.listed = time.Now().Add(checkInterval), found.reach(l.listed)
+	hasBase := len(found.usableBases()) > 0
+	l.update(func(*archive.Status) {
+		if l.shown = (stop{}); hasBase && l.listed >= l.head.index {
+			l.shown = l.done
+		}
+	})
 	switch {
-	case len(found.usableBases()) == 0:
+	case l.basing != nil: // the base in progress relies on the head
+		return nil
+	case !hasBase:
 		l.cfg.Logger.Warn("the newest base has disappeared from the archive", "name", l.base.name)
 	case l.listed < l.head.index:
 		l.cfg.Logger.Warn("the archive lacks a chunk that it has accepted", "entry", l.listed+1)

@@ -47,7 +47,7 @@ type leader struct {
 func (u *Uploader) lead(ctx context.Context, term uint64) {
 	l := &leader{Uploader: u, term: term, generation: u.cfg.Generation(), stepped: make(chan struct{}, 1)}
 	ctx, cancel := context.WithCancel(ctx)
-	u.update(func(s *archive.Status) { s.Uploading, u.done = true, stop{at: time.Now()} })
+	u.update(func(s *archive.Status) { s.Uploading, u.done, u.shown = true, stop{at: time.Now()}, stop{} })
 	u.report(ctx, followTask, nil)
 	defer func() {
 		cancel()

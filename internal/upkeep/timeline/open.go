@@ -54,7 +54,7 @@ func (b *bucket) read(o *opened, fn func(io.Reader) error) (err error) {
 	switch {
 	case o.object.key == noKey:
 	case b.cipher == nil:
-		err = fmt.Errorf("%w: no key was given", errNoKey)
+		err = fmt.Errorf("%w: no key was given (--identity, or Source.Cipher)", errNoKey)
 	default:
 		if o.plain, err = b.cipher.Decrypt(o.plain); err != nil {
 			err = fmt.Errorf("%w: %w", errNoKey, err)

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/archive"
@@ -76,13 +77,16 @@ type Uploader struct {
 	stops      stops
 	hold       hold
 	wake       chan struct{}
-	conflict   string // the timeline that this member's log is known not to continue
+	stopping   atomic.Bool // set by Finish
+	conflict   string      // the timeline that this member's log is known not to continue
 
 	mu     sync.Mutex // protects the fields below
 	status archive.Status
 	// done is the newest stop of which the archive has all changes. Its time is when that last held for the whole state.
 	done stop
-	errs map[task]error
+	// shown is like done, but a listing has shown it.
+	shown stop
+	errs  map[task]error
 }
 
 // task is a kind of work, named by what a failure of it means.
@@ -240,7 +244,7 @@ func (u *Uploader) Finish(ctx context.Context, reserve time.Duration) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if u.flush(ctx) {
+	if u.stopping.Store(true); u.flush(ctx) {
 		return nil
 	}
 	s := u.Status()
@@ -248,12 +252,15 @@ func (u *Uploader) Finish(ctx context.Context, reserve time.Duration) error {
 	return fmt.Errorf("the archive lacks the writes of the last %v: %v", s.Lag.Round(time.Millisecond), cmp.Or(s.Err, errors.New("the upload has not finished")))
 }
 
-// flush waits until the archive has all changes, if this member is the leader. It returns false if ctx is
+// flush waits until a listing of the archive shows all changes, if this member is the leader. It returns false if ctx is
 // done first.
 func (u *Uploader) flush(ctx context.Context) bool {
 	for pause := 20 * time.Millisecond; ctx.Err() == nil; wait.Pause(ctx, nil, pause) {
 		s := u.Status()
-		if s.Uploading && s.Lag == 0 || !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) {
+		u.mu.Lock()
+		complete := u.shown.hasChangesOf(u.stops.newest())
+		u.mu.Unlock()
+		if s.Uploading && complete || !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) {
 			return true
 		}
 		if u.poke(); s.Err != nil {
