@@ -54,6 +54,7 @@ type ahead struct {
 	bytes       int
 	commit      uint64      // the leader's commit index
 	news        bool        // commit has changed since the last request
+	owed        bool        // commit has changed while index was 0
 	late        *time.Timer // sends commit; runs while news is true
 	committedAt time.Time   // when commit last changed
 	steady      bool        // whether the last entries arrived within commitDelay after a commit
@@ -129,7 +130,11 @@ func (p *peer) sendLate() {
 func (a *ahead) committed(index, term uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.term != term || a.index == 0 || a.index > index || time.Since(a.askedAt) > a.fresh {
+	if a.term == term && a.index == 0 { // see ended
+		a.commit, a.owed = max(a.commit, index), true
+		return
+	}
+	if a.term != term || a.index > index || time.Since(a.askedAt) > a.fresh {
 		return
 	}
 	if !a.news {

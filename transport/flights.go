@@ -98,12 +98,13 @@ func (a *ahead) withdraw(f *appendFlight) {
 }
 
 // ended records the result of an append. If start is true, the caller must start a goroutine that sends
-// the queue.
+// the queue or the commit index.
 func (a *ahead) ended(f *appendFlight, resp *raft.AppendEntriesResponse, err error) (start bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	accepted := err == nil && resp.Success && resp.Term == f.req.Term
 	a.land(f, accepted)
+	tell := false // whether only the commit index is to be sent
 	switch {
 	case f.epoch != a.epoch:
 	case !accepted:
@@ -114,8 +115,12 @@ func (a *ahead) ended(f *appendFlight, resp *raft.AppendEntriesResponse, err err
 		}
 		a.answered = time.Now()
 		a.dropUpTo(a.index)
+		if a.owed && a.index >= a.commit {
+			a.owed, tell = false, f.req.LeaderCommitIndex < a.commit
+			a.news = a.news || tell
+		}
 	}
-	if a.running || len(a.queue) == 0 || a.queue[0].Index != a.index+1 {
+	if a.running || !tell && (len(a.queue) == 0 || a.queue[0].Index != a.index+1) {
 		return false
 	}
 	a.running = true

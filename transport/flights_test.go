@@ -230,3 +230,19 @@ func TestAppendsInFlightOutliveStream(t *testing.T) {
 		}
 	})
 }
+
+// TestCommitOutlastsNewStream commits an entry while nothing is known about the follower. raft has read the commit
+// index before that, and would not send the new one until its CommitTimeout.
+func TestCommitOutlastsNewStream(t *testing.T) {
+	a := newAhead(time.Hour, new(link))
+	a.late = time.AfterFunc(time.Hour, func() {})
+	defer a.late.Stop()
+	_, f := a.begin(&raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 19, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 20, Term: 2}}, LeaderCommitIndex: 19})
+	a.committed(20, 2)
+	if !a.ended(f, &raft.AppendEntriesResponse{Term: 2, Success: true}, nil) {
+		t.Fatal("nothing is sent after the follower's answer")
+	}
+	if f = a.next(); f == nil || f.req.PrevLogEntry != 20 || f.req.LeaderCommitIndex != 20 {
+		t.Fatalf("the next append is %+v", f)
+	}
+}
