@@ -5,12 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"time"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/internal/upkeep/timeline"
+	"github.com/replkv/replkv/store"
 )
 
 // ListArchive returns what an archive can restore. The timeline with the newest data is last. ListArchive reads
@@ -71,6 +72,28 @@ func VerifyArchive(ctx context.Context, from archive.Source, tempDir string) (re
 	return reached, nil
 }
 
+// RetireTimelines records that timelines have been given up, for example those of a drill or of a copied disk. A restore
+// then takes them only if it names them, their rivals are healthy again, and a cluster that still writes one stops
+// archiving. Nothing is deleted. It returns ErrInvalidArgument if a name is unknown, or if no branch would be left.
+func RetireTimelines(ctx context.Context, b archive.Bucket, names ...string) error {
+	return changeTimelines(ctx, "RetireTimelines", timeline.Retire, b, names)
+}
+
+// ReinstateTimelines undoes RetireTimelines.
+func ReinstateTimelines(ctx context.Context, b archive.Bucket, names ...string) error {
+	return changeTimelines(ctx, "ReinstateTimelines", timeline.Reinstate, b, names)
+}
+
+func changeTimelines(ctx context.Context, op string, change func(context.Context, archive.Bucket, []string) error, b archive.Bucket, names []string) error {
+	if b == nil {
+		return fmt.Errorf("replkv: %s: %w: the bucket is nil", op, ErrInvalidArgument)
+	}
+	if err := change(ctx, b, names); err != nil {
+		return fmt.Errorf("replkv: %s: %w", op, err)
+	}
+	return nil
+}
+
 func checkSource(from archive.Source) error {
 	switch {
 	case from.Bucket == nil:
@@ -93,8 +116,10 @@ func (c *Config) archiveDefaults() error {
 		problem = fmt.Sprintf("MaxLoss %v is below the minimum of 100ms", a.MaxLoss)
 	case a.Retention > 0 && a.Retention < time.Minute:
 		problem = fmt.Sprintf("Retention %v is below the minimum of 1m", a.Retention)
-	case a.RestoreEmpty && (len(c.Join) > 0 || len(c.InitialCluster) > 1):
-		problem = "RestoreEmpty is only for a cluster with one member; in a larger one, an empty member gets the data from the others"
+	case a.RestoreEmpty && !c.foundsAlone() && (c.Voters == 0 || len(c.Join) == 0 && !c.waits()):
+		problem = "RestoreEmpty needs a cluster with one member, or Voters together with Join or Peers"
+	case a.Timeline != "" && !a.RestoreEmpty:
+		problem = "Timeline only says what RestoreEmpty restores"
 	}
 	if problem != "" {
 		return fmt.Errorf("%w: Archive: %s", ErrInvalidConfig, problem)
@@ -102,23 +127,36 @@ func (c *Config) archiveDefaults() error {
 	return nil
 }
 
-// restoreEmpty implements archive.Config.RestoreEmpty.
+// foundsAlone reports whether an empty directory becomes a cluster without asking any other member.
+func (c *Config) foundsAlone() bool { return len(c.Join) == 0 && len(c.InitialCluster) <= 1 }
+
+// restoreEmpty implements archive.Config.RestoreEmpty for a single member.
 func (c *Config) restoreEmpty() error {
-	if !c.Archive.RestoreEmpty || !c.dataDir().IsNew() {
+	if !c.Archive.RestoreEmpty || !c.foundsAlone() || !c.dataDir().IsNew() {
 		return nil
 	}
-	reached, err := timeline.Restore(context.Background(), c.dataDir(), archive.Source{Bucket: c.Archive.Bucket, Cipher: c.Archive.Cipher})
+	reached, err := timeline.Restore(context.Background(), c.dataDir(), timeline.SourceOf(c.Archive))
 	switch {
 	case err == nil:
 		c.Logger.Info("restored from the archive", "timeline", reached.Timeline, "revision", reached.Revision, "time", reached.Time)
 	case timeline.IsEmpty(err):
 		c.Logger.Info("the archive has no data, so the store starts empty")
-	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("restore from the archive: %w; create the archive's directory if this is a new store", err)
 	default:
-		return fmt.Errorf("restore from the archive: %w", err)
+		return timeline.Unrestored(err)
 	}
 	return nil
+}
+
+// revives reports whether founders restore from the archive while they run.
+func (c *Config) revives() bool { return c.Archive.RestoreEmpty && !c.foundsAlone() }
+
+// newRevival implements archive.Config.RestoreEmpty for several founders. It returns nil without that.
+func (db *DB) newRevival() *membership.Revival {
+	if !db.cfg.revives() {
+		return nil
+	}
+	r := &timeline.Reviver{Archive: db.cfg.Archive, Directory: db.dir.Identity.Claim().Incarnation, Prepare: db.dir.Prepare, Discard: db.dir.Discard, Logger: db.log}
+	return &membership.Revival{Restore: r.Revive, Install: func(s *store.Store) error { return db.fsm.installRestored(db.trans, s) }}
 }
 
 // newUploader returns nil if the member has no archive.
@@ -126,7 +164,7 @@ func (db *DB) newUploader() *timeline.Uploader {
 	if db.cfg.Archive.Bucket == nil {
 		return nil
 	}
-	return timeline.New(timeline.Config{Archive: db.cfg.Archive, State: db.state, Log: db.dir.Log, Node: db.node, Origin: db.dir.Origin(),
+	return timeline.New(timeline.Config{Archive: db.cfg.Archive, State: db.state, Log: db.dir.Log, Node: db.node, Dir: db.dir, Signs: db.cfg.Archive.RestoreEmpty && db.cfg.Voters > 0,
 		Directories: db.group.Directories, Backup: db.withBackup, Generation: func() uint64 { return db.generation.Load().number },
 		Room: db.quota.Room, Truncate: func() { db.fsm.log.Ask() },
 		LookBytes: db.cfg.SnapshotLogBytes / 4, SmallPieces: db.cfg.edges().SmallPieces, Logger: db.log, Failing: db.failing})

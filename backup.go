@@ -11,6 +11,7 @@ import (
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/upkeep/timeline"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -43,7 +44,8 @@ const maxBackups = 2
 // contains this member's own state and needs no quorum.
 //
 // Restore creates a new cluster from a backup, and VerifyBackup checks one. Backups have checksums
-// but are neither encrypted nor compressed. Wrap w if you need encryption or compression.
+// but are neither encrypted nor compressed. Wrap w if you need encryption or compression. Restore and
+// VerifyBackup undo zstd by themselves, because the bases of an archive use it.
 //
 // Backup reads at most Config.SnapshotRateBytes per second. Until it returns, files that would
 // otherwise be deleted stay on disk. It stops early only if ctx is done, w returns an error, or the
@@ -148,9 +150,13 @@ func (db *DB) copyBackup(ctx context.Context, w io.Writer, r io.ReadCloser) erro
 // place. From another reader, it copies a backup of more than 64 MiB to a file in os.TempDir, which it
 // removes again.
 func VerifyBackup(r io.Reader) (BackupInfo, error) {
-	//lint:ignore SA1019 replkv itself may use it
-	s, err := store.VerifyStream(r)
+	var s store.StreamInfo
 	var info BackupInfo
+	r, err := timeline.Decompress(r)
+	if err == nil {
+		//lint:ignore SA1019 replkv itself may use it
+		s, err = store.VerifyStream(r)
+	}
 	if err == nil {
 		info, err = backupInfo(s)
 	}
@@ -185,7 +191,7 @@ func Restore(ctx context.Context, cfg Config, r io.Reader) (BackupInfo, error) {
 	var source store.StreamInfo
 	if seed, ok := r.(bridge.SeedReader); ok {
 		source, err = datadir.Import(ctx, cfg.dataDir(), seed.Seed)
-	} else {
+	} else if r, err = timeline.Decompress(r); err == nil {
 		source, err = datadir.Restore(ctx, cfg.dataDir(), r)
 	}
 	if err != nil {

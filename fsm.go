@@ -57,7 +57,8 @@ type fsm struct {
 
 	mu       sync.Mutex // protects the fields below
 	incoming *store.Incoming
-	received int64 // size of incoming so far
+	received int64        // size of incoming so far
+	restored *store.Store // takes the place of incoming; see installRestored
 	serial   int
 }
 
@@ -140,9 +141,12 @@ func (f *fsm) fail(err error) {
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	f.mu.Lock()
-	in, bytes := f.incoming, f.received
-	f.incoming = nil
+	in, bytes, restored := f.incoming, f.received, f.restored
+	f.incoming, f.restored = nil, nil
 	f.mu.Unlock()
+	if restored != nil {
+		return f.adopt(restored)
+	}
 	if in == nil {
 		return errNoIncoming
 	}
@@ -167,6 +171,18 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	st := f.dir.State.State()
 	f.cfg.Logger.Info("snapshot installed", "index", st.Index)
 	f.events.snapshot(f.cfg.Events.SnapshotInstalled, SnapshotEvent{Index: st.Index, Bytes: bytes, Duration: time.Since(began)})
+	f.Replaced()
+	return nil
+}
+
+// adopt replaces the empty state with one from the archive.
+func (f *fsm) adopt(restored *store.Store) error {
+	f.applying.Lock()
+	defer f.applying.Unlock()
+	//lint:ignore SA1019 replkv itself may use it
+	if err := f.dir.State.Replace(restored); err != nil {
+		return err
+	}
 	f.Replaced()
 	return nil
 }

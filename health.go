@@ -186,6 +186,10 @@ func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 		Damage: s.Scrub.Damage, Difference: s.Comparison.Difference, Others: s.Comparison.Others, RepairErr: s.Repair.Err, Kept: s.Repair.Kept,
 		QuotaExceeded: s.QuotaExceeded, Disk: s.Disk, Lacks: db.quota.Lacks(),
 		Archive: health.Archive{Lag: s.Archive.Lag, MaxLoss: db.cfg.Archive.MaxLoss, Err: s.Archive.Err}}
+	if db.uploader != nil {
+		alarm := db.uploader.Alarm()
+		f.Archive.Alarm, f.Archive.Advice = alarm.Err, alarm.Advice
+	}
 	f.Grade, f.GradeCause = db.dir.Grade()
 	f.Certificate.Expires, f.Certificate.Warning = db.certificate.Expiry()
 	report := db.node.LeaderReport()

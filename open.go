@@ -38,7 +38,7 @@ import (
 )
 
 // Open opens the store in cfg.Dir, creating it if necessary. It uses only the local disk, unless
-// Archive.RestoreEmpty is set, and never waits for peers; use Ready for that. It returns ErrInvalidConfig, ErrDirLocked, ErrWrongCluster,
+// a single member has Archive.RestoreEmpty, and never waits for peers; use Ready for that. It returns ErrInvalidConfig, ErrDirLocked, ErrWrongCluster,
 // ErrRemoved, ErrStaleIdentity, ErrFormatTooNew, ErrCorrupt, or an error from the disk. If Open
 // fails, it closes cfg.Listener.
 func Open(cfg Config) (*DB, error) {
@@ -251,7 +251,7 @@ func (db *DB) newGroup() *membership.Group {
 		AdmitAll: db.cfg.InsecurePeers || db.cfg.Secret != "", OwnDial: db.cfg.Dial != nil,
 		ElectionTimeout: db.cfg.ElectionTimeout, RequestTimeout: db.cfg.RequestTimeout, Release: db.cfg.release(), AutoUpgrade: db.cfg.AutoUpgrade, ReplaceAfter: db.cfg.ReplaceAfter,
 		Dir: db.dir, Peers: db.trans, Node: db.node, Logger: db.log, Failing: db.failing,
-		Voters: db.cfg.Voters, AvoidLeading: db.cfg.AvoidLeading, Names: db.names(), FindAddr: peerlist.IsUnknown(db.cfg.Addr),
+		Voters: db.cfg.Voters, AvoidLeading: db.cfg.AvoidLeading, Names: db.names(), FindAddr: peerlist.IsUnknown(db.cfg.Addr), Revival: db.newRevival(),
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, Reopen: func() { db.session.Reopen() }})
 }
 

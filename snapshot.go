@@ -128,16 +128,36 @@ func (f *fsm) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 
 func (f *fsm) openIncoming(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	f.mu.Lock()
-	in := f.incoming
+	in, restored := f.incoming, f.restored
 	f.mu.Unlock()
-	if in == nil {
-		return nil, nil, errNoIncoming
+	m, err := (*raft.SnapshotMeta)(nil), errNoIncoming
+	if restored != nil {
+		m, err = metaOf(id, restored)
+	} else if in != nil {
+		m, err = snapshotMeta(id, in.State, in.Config, in.State.ConfigIndex, 0)
 	}
-	m, err := snapshotMeta(id, in.State, in.Config, in.State.ConfigIndex, 0)
 	if err != nil {
 		return nil, nil, err
 	}
 	return m, io.NopCloser(bytes.NewReader(nil)), nil
+}
+
+func metaOf(id string, s *store.Store) (*raft.SnapshotMeta, error) {
+	config, index := s.Config()
+	return snapshotMeta(id, s.State(), config, index, 0)
+}
+
+// installRestored makes raft begin with a state from the archive. A running raft accepts a state only as a snapshot.
+func (f *fsm) installRestored(t *transport.Transport, restored *store.Store) error {
+	m, err := metaOf("", restored)
+	if err != nil {
+		return err
+	}
+	f.mu.Lock()
+	f.restored = restored
+	f.mu.Unlock()
+	//lint:ignore SA1019 replkv itself may use it
+	return t.InstallLocal(f.ctx, m)
 }
 
 // Create returns a sink. Persist writes nothing to it. When a leader sends a snapshot, the sink

@@ -31,10 +31,13 @@ type Config struct {
 	// Retention is how far back the archive can restore. A negative value keeps everything. Default 7 days,
 	// minimum 1 minute. Timelines that the cluster continues keep their own retention if it is longer.
 	Retention time.Duration
-	// RestoreEmpty makes Open restore the newest data from the archive if the member's directory is empty. It
-	// is for a single member on a disk that may be lost. Open starts an empty store only if it can list the
-	// archive and finds no data. The Cipher must be able to decrypt.
+	// RestoreEmpty restores the newest data from the archive instead of founding an empty cluster. It is for disks
+	// that may be lost. A single member does so in Open. A larger cluster needs replkv.Config.Voters: once all founders
+	// are empty, and no leader has left a sign of life in the archive for 30 s, one of them restores and the others
+	// join it. An empty store begins only if the archive can be listed and has no data. The Cipher must be able to decrypt.
 	RestoreEmpty bool
+	// Timeline makes RestoreEmpty take this timeline or its newest continuation, and ignore all other branches.
+	Timeline string
 }
 
 // Source selects what to restore. Without Revision and Time, that is the newest data.
@@ -43,6 +46,8 @@ type Source struct {
 	Cipher Cipher // needed if the archive is encrypted
 	// Timeline names the branch to follow. It is needed if the archive has several; see ErrFork.
 	Timeline string
+	// Continuations extends Timeline to the timelines that continue it, so that the name stays valid after a restore.
+	Continuations bool
 	// Revision selects the data as of exactly this revision.
 	Revision kv.Revision
 	// Time selects the data as of this time, by the clock of the member that was the leader then.
@@ -89,8 +94,12 @@ type Timeline struct {
 	// been deleted. Both are zero for a cluster that was founded in another way.
 	Parent string `json:"parent,omitempty"`
 	Origin Point  `json:"origin,omitzero"`
-	// Continued is true if another timeline goes on from the end of this one. All others are branches.
+	// Continued is true if another timeline goes on from the end of this one. Retired is true if it has been given up;
+	// see replkv.RetireTimelines. All others are branches.
 	Continued bool `json:"continued"`
+	Retired   bool `json:"retired,omitempty"`
+	// Rivals names the timelines that were written at the same time as this one, and have not been retired.
+	Rivals []string `json:"rivals,omitempty"`
 	// Spans lists what can be restored, oldest first. Between two spans is a gap.
 	Spans      []Span      `json:"spans"`
 	Base       Point       `json:"base,omitzero"` // the newest full backup
@@ -104,10 +113,12 @@ type Timeline struct {
 type Restored struct {
 	Point
 	Timeline   string      `json:"timeline"`
+	Cluster    [16]byte    `json:"-"`                    // the ID of the cluster that has written it
 	ClockJumps []ClockJump `json:"clockJumps,omitempty"` // of the timeline
 }
 
-// Status describes a member's work on its archive. The fields after Uploading are set only on the leader.
+// Status describes a member's work on its archive. Lag, Newest and Base are set only on the leader, and
+// count only what a listing of the archive has shown.
 type Status struct {
 	Enabled   bool
 	Uploading bool // this member is the leader
@@ -120,6 +131,7 @@ type Status struct {
 	Newest, Base Point
 	// Gaps counts how often, since Open, the log has no longer had the entries that the archive needed.
 	Gaps int
-	// Err is why the latest attempt to upload or to delete has failed, or nil. The member keeps trying.
+	// Err is why the latest attempt to upload or to delete has failed, or why a restore would not give this cluster's
+	// data, or nil. It matches ErrFork if another cluster writes into the archive. The member keeps trying.
 	Err error
 }

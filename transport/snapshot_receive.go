@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -71,6 +72,22 @@ func (s raftServer) InstallSnapshot(rpc pb.RaftTransport_InstallSnapshotServer) 
 		return err
 	}
 	return rpc.SendAndClose(encodeSnapshotResponse(resp))
+}
+
+// InstallLocal makes raft install a snapshot that its snapshot store has already, although no leader has sent it.
+//
+// Deprecated: only replkv itself needs it.
+func (t *Transport) InstallLocal(ctx context.Context, meta *raft.SnapshotMeta) error {
+	ctx, cancel := t.bound(ctx)
+	defer cancel(context.Canceled)
+	resp, err := submit[*raft.InstallSnapshotResponse](ctx, t, &raft.InstallSnapshotRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, SnapshotVersion: meta.Version, Term: meta.Term,
+		LastLogIndex: meta.Index, LastLogTerm: meta.Term,
+		Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex}, bytes.NewReader(nil))
+	if err == nil && !resp.Success {
+		err = fmt.Errorf("raft is in term %d, after the snapshot's term %d", resp.Term, meta.Term)
+	}
+	return err
 }
 
 // installation is a snapshot that raft is reading or installing. Meanwhile, raft's main goroutine

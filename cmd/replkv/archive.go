@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
@@ -33,7 +34,8 @@ func (o *archiving) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&o.location, "archive", "", "copy every change to this `location`: s3://bucket/prefix, or a directory that all members share")
 	durationVar(flags, &o.cfg.Retention, "archive-retention", 7*24*time.Hour, "how far back the archive can restore; negative: keep everything")
 	durationVar(flags, &o.cfg.MaxLoss, "archive-max-loss", 5*time.Second, "how many seconds of writes may be lost with the whole cluster")
-	flags.BoolVar(&o.cfg.RestoreEmpty, "archive-restore", false, "for a single member: restore from --archive if the directory is empty")
+	flags.BoolVar(&o.cfg.RestoreEmpty, "archive-restore", false, "restore from --archive instead of founding an empty cluster; for a single member, or with --voters")
+	flags.StringVar(&o.cfg.Timeline, "timeline", "", "for --archive-restore: `name` of the timeline to restore, together with its continuations")
 	flags.BoolVar(&o.cfg.Unencrypted, "archive-unencrypted", false, "go on without encryption in an archive that is encrypted")
 	o.keys.encrypts(cmd)
 	o.keys.decrypts(cmd)
@@ -44,6 +46,8 @@ func (o *archiving) config() (cfg archive.Config, err error) {
 	switch encrypts := len(o.keys.recipients) > 0; {
 	case o.location == "" && (cfg.RestoreEmpty || encrypts):
 		return cfg, badUsage("--archive-restore and --encrypt-to need --archive")
+	case cfg.Timeline != "" && !cfg.RestoreEmpty:
+		return cfg, badUsage("--timeline needs --archive-restore")
 	case o.location == "":
 		return cfg, nil
 	case cfg.Unencrypted && encrypts:
@@ -78,12 +82,12 @@ type source struct {
 	at, timeline string
 	revision     int64
 	keys         ageKeys
-	given        func(flag string) bool
+	flags        *pflag.FlagSet
 }
 
 func hasSource(cmd *cobra.Command) *source {
 	flags := cmd.Flags()
-	s := &source{given: flags.Changed}
+	s := &source{flags: flags}
 	flags.StringVar(&s.at, "at", "", "the data as of this `time`, such as '2026-03-01 14:05:00' or -2h; local unless it has a zone")
 	flags.Int64Var(&s.revision, "revision", 0, "the data as of this `revision`")
 	flags.StringVar(&s.timeline, "timeline", "", "`name` of the branch, if the archive has several")
@@ -92,7 +96,7 @@ func hasSource(cmd *cobra.Command) *source {
 }
 
 func (s *source) check() error {
-	if s.given("at") && s.at == "" || s.given("revision") && s.revision <= 0 { // a variable that is not set must not select the newest data
+	if s.flags.Changed("at") && s.at == "" || s.flags.Changed("revision") && s.revision <= 0 { // a variable that is not set must not select the newest data
 		return badUsage("--at must be a time, and --revision must be positive; leave them out for the newest data")
 	}
 	return nil
@@ -101,6 +105,7 @@ func (s *source) check() error {
 // in returns the point that the flags select in the archive at a location.
 func (s *source) in(location string) (src archive.Source, err error) {
 	src = archive.Source{Timeline: s.timeline, Revision: replkv.Revision(s.revision)}
+	src.Continuations = isFromFile(s.flags.Lookup("timeline")) // there it has the meaning that serve gives it
 	if s.at != "" {
 		if src.Time, err = input.Time(s.at, time.Now()); err != nil {
 			return src, badUsage("--at: %v", err)
@@ -185,7 +190,7 @@ func jumpText(j archive.ClockJump) string {
 }
 
 func (a *app) archiveCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "archive", Short: "Look into a continuous backup", Long: locationHelp, Example: "  replkv archive ls s3://bucket/prod"}
+	cmd := &cobra.Command{Use: "archive", Short: "Look after a continuous backup", Long: locationHelp, Example: "  replkv archive ls s3://bucket/prod"}
 	cmd.AddCommand(&cobra.Command{Use: "ls ARCHIVE", Args: cobra.ExactArgs(1),
 		Short: "List the times and revisions that can be restored, and any gaps",
 		Long: "List the times and revisions that can be restored, and any gaps. It reads only names, so it needs no key.\n" +
@@ -204,7 +209,34 @@ func (a *app) archiveCommand() *cobra.Command {
 				return fmt.Errorf("%s has no data", line(args[0]))
 			}
 			return a.showTimelines(list)
-		}}, a.verifyArchiveCommand())
+		}}, a.verifyArchiveCommand(), a.retireCommand())
+	return cmd
+}
+
+func (a *app) retireCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "retire ARCHIVE TIMELINE...", Args: cobra.MinimumNArgs(2), Short: "Give up a branch, such as that of a drill or a copied disk",
+		Long: "Give up timelines, so that restores ignore them and the remaining cluster is healthy again. A cluster that still writes\n" +
+			"one of them stops archiving. Nothing is deleted, and --timeline can still name them.\n\n" + locationHelp,
+		Example: "  replkv archive retire s3://bucket/prod 5f3a9c0e1b7d2a46"}
+	undo := cmd.Flags().Bool("undo", false, "make retired timelines count again")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		b, err := openBucket(args[0])
+		if err != nil {
+			return err
+		}
+		change, done, names := replkv.RetireTimelines, "retired", args[1:]
+		if *undo {
+			change, done = replkv.ReinstateTimelines, "reinstated"
+		}
+		if err := change(cmd.Context(), b, names...); err != nil {
+			return err
+		}
+		if a.json {
+			return a.printJSON(map[string][]string{done: names})
+		}
+		_, err = fmt.Fprintln(a.out, done, escaped(strings.Join(names, ", ")))
+		return err
+	}
 	return cmd
 }
 
@@ -241,12 +273,15 @@ func (a *app) showTimelines(list []archive.Timeline) (err error) {
 	var out strings.Builder
 	branches, broken := 0, false
 	for _, t := range list {
-		if !t.Continued {
+		if !t.Continued && !t.Retired {
 			branches, broken = branches+1, broken || len(t.Problems) > 0
 		}
 		fmt.Fprintf(&out, "timeline %s: %s", cell(t.Name), input.FormatBytes(t.Bytes))
 		if t.Encrypted {
 			out.WriteString(", encrypted")
+		}
+		if t.Retired {
+			out.WriteString(", retired")
 		}
 		if t.Parent != "" {
 			fmt.Fprintf(&out, ", restored from revision %d of %s", t.Origin.Revision, cell(t.Parent))
@@ -264,12 +299,15 @@ func (a *app) showTimelines(list []archive.Timeline) (err error) {
 		for _, jump := range t.ClockJumps {
 			fmt.Fprintf(&out, "  warning: %s\n", jumpText(jump))
 		}
+		if len(t.Rivals) > 0 && !t.Retired {
+			fmt.Fprintf(&out, "  warning: it was written at the same time as %s\n", escaped(strings.Join(t.Rivals, ", ")))
+		}
 		for _, problem := range t.Problems {
 			fmt.Fprintf(&out, "  PROBLEM: %s\n", escaped(problem))
 		}
 	}
 	if branches > 1 {
-		fmt.Fprintf(&out, "there are %d branches, so a restore needs --timeline\n", branches)
+		fmt.Fprintf(&out, "there are %d branches, so a restore needs --timeline, or replkv archive retire for the wrong ones\n", branches)
 	}
 	if a.json {
 		err = a.printJSON(struct {

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -177,6 +178,14 @@ func (r restored) asOf() string {
 		return r.point.Point.String()
 	}
 	return fmt.Sprint("revision ", r.Revision)
+}
+
+// cluster returns the ID of the cluster that has written the data, in hex.
+func (r restored) cluster() string {
+	if r.point != nil {
+		return hex.EncodeToString(r.point.Cluster[:])
+	}
+	return hex.EncodeToString(r.Cluster[:])
 }
 
 // showFounded prints information about a directory that was created by restore or recover.

@@ -76,7 +76,7 @@ func fromFile(cmd *cobra.Command) error {
 		case s.Alone:
 			err = cmd.Flags().Set(key, known.NoOptDefVal)
 		default:
-			err = setFlag(cmd.Flags(), own, s.Value, s.Literal)
+			err = errors.Join(setFlag(cmd.Flags(), own, s.Value, s.Literal), cmd.Flags().SetAnnotation(key, setByFile, []string{}))
 		}
 		if err != nil {
 			return fmt.Errorf("%s:%d: %w", file.Value, i+1, err)
@@ -85,6 +85,11 @@ func fromFile(cmd *cobra.Command) error {
 	}
 	return nil
 }
+
+// setByFile is the annotation of a flag whose value comes from --config.
+const setByFile = "file"
+
+func isFromFile(f *pflag.Flag) bool { return f.Annotations[setByFile] != nil }
 
 // literalToken is the annotation of --cluster-token that has its literal text, if that differs.
 const literalToken = "literal"

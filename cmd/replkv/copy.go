@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"iter"
 	"os"
@@ -32,7 +33,8 @@ func (a *app) copyCommand() *cobra.Command {
 cluster. The keys get new revisions, and appear in batches. No key is deleted.
 
 With --from, the data is first restored into $TMPDIR, unencrypted, and removed at the end. A key returns
-to its lease if that still exists. Otherwise the lease is granted again with the time that it had left.
+to its lease if that still exists. Otherwise, or if the data is from another cluster and the ID is taken, the
+lease is granted again with the time that it had left.
 The cluster's own history does not know that time, so such keys are left out and counted.
 
 ` + locationHelp,
@@ -48,7 +50,8 @@ The cluster's own history does not know that time, so such keys are left out and
 				}
 				return a.load(ctx, "copy", &l, historyRecords(ctx, db, keys, kv.Revision(s.revision)))
 			}
-			if _, err := db.Revision(ctx); err != nil { // before a restore that may take long
+			reached, err := db.Revision(ctx) // before a restore that may take long
+			if err != nil {
 				return err
 			}
 			defer debug.SetGCPercent(debug.SetGCPercent(copyGCPercent))
@@ -67,7 +70,10 @@ The cluster's own history does not know that time, so such keys are left out and
 				return err
 			}
 			defer state.Close()
-			return a.load(ctx, "copy", &l, stateRecords(state, keys))
+			// Founding has raised the revision of the temporary store, as it does in every restored cluster.
+			status, unknown := db.Status(ctx)
+			l.cluster, l.related = hex.EncodeToString(status.GetCluster()), unknown != nil || reached >= state.State().Revision
+			return a.load(ctx, "copy", &l, stateRecords(state, keys, got.cluster()))
 		})
 	s = hasSource(cmd)
 	cmd.Flags().StringVar(&from, "from", "", "`location` of an archive, or a backup file")
@@ -86,7 +92,7 @@ func historyRecords(ctx context.Context, db kv.KV, keys kv.Range, rev kv.Revisio
 }
 
 // stateRecords reads a state that no member runs, so none of its leases expires meanwhile.
-func stateRecords(state *store.Store, keys kv.Range) iter.Seq2[record, error] {
+func stateRecords(state *store.Store, keys kv.Range, origin string) iter.Seq2[record, error] {
 	return func(yield func(record, error) bool) {
 		for more := true; more; {
 			items, _, rest, err := state.Scan(keys, store.Page{Limit: 5000, MaxBytes: 1 << 20})
@@ -99,7 +105,7 @@ func stateRecords(state *store.Store, keys kv.Range) iter.Seq2[record, error] {
 				if item.Lease != 0 {
 					state.WithLeases(func(all map[kv.LeaseID]store.Lease) { ttl = wholeTTL(all[item.Lease].Remaining) })
 				}
-				if !yield(record{key: item.Key, value: item.Value, lease: item.Lease, ttl: ttl}, nil) {
+				if !yield(record{key: item.Key, value: item.Value, lease: item.Lease, origin: origin, ttl: ttl}, nil) {
 					return
 				}
 			}

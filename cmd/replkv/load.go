@@ -56,6 +56,7 @@ type loader struct {
 		kv.Lessor
 	}
 	cluster  string // see record.origin
+	related  bool   // the input may be from an ancestor of the cluster, whose leases it has inherited
 	ifAbsent bool
 	counts   loadCounts
 	leases   map[kv.LeaseID]kv.LeaseID // those of the input that have been prepared, and their IDs in the cluster
@@ -236,7 +237,7 @@ func (l *loader) prepareLeases(ctx context.Context, records []record) (ended map
 	return ended, usable, failed
 }
 
-// leaseFor returns the lease that a record's key gets. Clusters choose their IDs independently, so an imported key shares an
+// leaseFor returns the lease that a record's key gets. Clusters choose their IDs independently, so a key shares an
 // existing lease only if it is from this cluster, or has that lease already.
 func (l *loader) leaseFor(ctx context.Context, r record) (kv.LeaseID, error) {
 	if r.ttl == 0 {
@@ -247,7 +248,7 @@ func (l *loader) leaseFor(ctx context.Context, r record) (kv.LeaseID, error) {
 	switch {
 	case !errors.Is(err, kv.ErrConflict):
 		return r.lease, err
-	case r.line == 0, r.origin != "" && r.origin == l.cluster:
+	case l.related, r.origin != "" && r.origin == l.cluster:
 		return r.lease, nil
 	}
 	if item, err := l.db.Get(ctx, r.key); err == nil && item.Lease == r.lease {

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -148,16 +149,18 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	if cfg.Secret != "" {
 		cfg.Listener = l // the store serves all holders of the secret itself
 	}
-	db, err := replkv.Open(cfg)
-	if err != nil {
-		return err
-	}
-	defer db.Close()
-	stopMetrics, err := a.serveHTTP("metrics", o.metrics, func() http.Handler { return metricsHandler(db) })
+	var probes probes
+	stopMetrics, err := a.serveHTTP("metrics", o.metrics, func() http.Handler { return &probes })
 	if err != nil {
 		return err
 	}
 	defer stopMetrics()
+	db, err := open(ctx, cfg)
+	if db == nil {
+		return err
+	}
+	defer db.Close()
+	probes.opened.Store(new(metricsHandler(db)))
 	stopPage, err := a.serveHTTP("status page", o.page, func() http.Handler {
 		return localOnly(statuspage.New(db, statuspage.Options{Events: &events, Keys: o.keys}))
 	})
@@ -245,6 +248,49 @@ func (a *app) serveHTTP(what, addr string, handler func() http.Handler) (stop fu
 	srv := &http.Server{Handler: handler(), ReadHeaderTimeout: 5 * time.Second}
 	go srv.Serve(l)
 	return func() { srv.Close(); l.Close() }, nil
+}
+
+// open returns no store and no error if ctx is done first. A single member may restore itself in Open, which takes long, and
+// which the next start repeats if the process exits meanwhile.
+func open(ctx context.Context, cfg replkv.Config) (*replkv.DB, error) {
+	if !cfg.Archive.RestoreEmpty {
+		return replkv.Open(cfg)
+	}
+	type result struct {
+		db  *replkv.DB
+		err error
+	}
+	opened := make(chan result)
+	go func() {
+		db, err := replkv.Open(cfg)
+		select {
+		case opened <- result{db, err}:
+		case <-ctx.Done():
+			if err == nil {
+				db.Close()
+			}
+		}
+	}()
+	select {
+	case r := <-opened:
+		return r.db, r.err
+	case <-ctx.Done():
+		return nil, nil
+	}
+}
+
+// probes serves --metrics. Until the store is open, the member is alive and not ready.
+type probes struct{ opened atomic.Pointer[http.Handler] }
+
+func (p *probes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	switch h := p.opened.Load(); {
+	case h != nil:
+		(*h).ServeHTTP(w, r)
+	case r.URL.Path == "/livez":
+		fmt.Fprintln(w, "the store is being opened")
+	default:
+		http.Error(w, "the store is being opened", http.StatusServiceUnavailable)
+	}
 }
 
 func metricsHandler(db *replkv.DB) http.Handler {

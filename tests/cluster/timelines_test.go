@@ -1,7 +1,5 @@
 package cluster_test
 
-//lint:file-ignore SA1019 replkv itself may use these names
-
 import (
 	"errors"
 	"io"
@@ -18,7 +16,6 @@ import (
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/testkit/sweep"
-	"github.com/replkv/replkv/store/disk"
 )
 
 // The second cluster has the same ID, members, indexes and terms as the first.
@@ -62,50 +59,6 @@ func TestArchiveOutlivesItsMembers(t *testing.T) {
 		c.archived()
 		timelines(t, b, 1)
 		c.wantRestored(archive.Source{Bucket: b}, rev)
-	})
-}
-
-func TestDiskThatWasSetBackStopsArchive(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := &membucket.Bucket{}
-		c := NewCluster(t, 1, archivedTo(b))
-		c.archived()
-		c.Stop(0)
-		old := disk.CrashHard(c.in.At(0).FS)
-		c.Restart(0)
-		for range 5 {
-			c.writeRound(1, 10)
-		}
-		c.Stop(0)
-		puts := b.Puts()
-		c.in.At(0).FS = old
-		for range 2 { // first its log is shorter than the archive, and then it differs
-			c.Restart(0)
-			c.wait("the alarm", func() bool {
-				s := c.DB(0).Status()
-				return s.Health.State == replkv.Degraded && strings.Contains(s.Health.Reason, "does not continue")
-			})
-			for range 10 {
-				c.writeRound(1, 10)
-			}
-			if err := c.in.Stop(0); err == nil || !strings.Contains(err.Error(), "the archive lacks") {
-				t.Errorf("Shutdown: %v, want an error that names the archive", err)
-			}
-		}
-		if c.Restart(0); b.Puts() != puts {
-			t.Errorf("it has uploaded %d objects", b.Puts()-puts)
-		}
-		time.Sleep(5 * time.Second)
-		for _, name := range b.Names("") {
-			if !strings.HasSuffix(name, ".json") { // as the alarm advises
-				b.Write(name, nil)
-			}
-		}
-		for range 2 {
-			rev := c.writeRound(1, 10)
-			c.archived()
-			c.wantRestored(archive.Source{Bucket: b}, rev)
-		}
 	})
 }
 

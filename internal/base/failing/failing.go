@@ -68,6 +68,9 @@ func (b *Board) Report(what string, err error) {
 	}
 }
 
+// Drop forgets a failure of work that has passed to another member.
+func (b *Board) Drop(what string) { b.record(what, nil) }
+
 // record also reports whether the outcome is worth logging.
 func (b *Board) record(what string, err error) (_ Failure, news bool) {
 	b.mu.Lock()

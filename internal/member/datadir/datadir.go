@@ -76,6 +76,7 @@ const (
 	scrubName    = "scrub"
 	summaryName  = "outline"  // see placeholder.go
 	originName   = "origin"   // see Dir.Origin
+	memoName     = "archived" // see Dir.ArchiveMemo
 	foundersName = "founders" // see Dir.FoundPromised
 	// differsName is a file that exists while the state is known to differ from that of the other members.
 	differsName    = "differs"

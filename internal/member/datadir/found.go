@@ -71,13 +71,16 @@ type Rebuilt struct {
 	Origin []byte           // see Dir.Origin
 }
 
-// Rebuild is like Restore, but build creates the state in dir. Rebuild closes it, also if build fails.
-func Rebuild(cfg Config, build func(dir string, o store.Options) (Rebuilt, error)) error {
-	_, err := cfg.found(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
+// Build creates a state in dir. The caller closes it, also after an error.
+type Build func(dir string, o store.Options) (Rebuilt, error)
+
+// Rebuild is like Restore, but build creates the state.
+func (c *Config) Rebuild(build Build) error {
+	_, err := c.found(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
 		r, err := build(dir, o)
 		if err == nil {
 			r.Source.State = r.State.State()
-			err = disk.WriteFile(cfg.FS, cfg.path(originName), r.Origin)
+			err = disk.WriteFile(c.FS, c.path(originName), r.Origin)
 		}
 		if err != nil && r.State != nil {
 			r.State.Close() // the directory is discarded
@@ -88,8 +91,18 @@ func Rebuild(cfg Config, build func(dir string, o store.Options) (Rebuilt, error
 }
 
 // Origin returns the description of the point in an archive from which the directory was restored, or nil.
-func (d *Dir) Origin() []byte {
-	b, err := disk.ReadFile(d.cfg.FS, d.cfg.path(originName), maxIdentityBytes)
+func (d *Dir) Origin() []byte { return d.readSmall(originName) }
+
+// ArchiveMemo returns what SetArchiveMemo has stored, or nil.
+func (d *Dir) ArchiveMemo() []byte { return d.readSmall(memoName) }
+
+// SetArchiveMemo stores what the member remembers of its archive.
+func (d *Dir) SetArchiveMemo(b []byte) error {
+	return disk.WriteFile(d.cfg.FS, d.cfg.path(memoName), b)
+}
+
+func (d *Dir) readSmall(name string) []byte {
+	b, err := disk.ReadFile(d.cfg.FS, d.cfg.path(name), maxIdentityBytes)
 	if err != nil {
 		return nil
 	}

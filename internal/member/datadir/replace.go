@@ -24,8 +24,7 @@ func (d *Dir) Receive(r io.Reader) (*store.Store, error) {
 	if err := c.FS.RemoveAll(c.path(freshName)); err != nil {
 		return nil, err
 	}
-	o := store.Options{FS: c.FS, Logger: c.Logger, CacheBytes: min(c.State.CacheBytes, freshCacheBytes), SmallPieces: c.State.SmallPieces}
-	fresh, info, err := store.Restore(c.path(freshName), o, r)
+	fresh, info, err := store.Restore(c.path(freshName), c.freshOptions(), r)
 	if err != nil {
 		return nil, errors.Join(err, c.FS.RemoveAll(c.path(freshName)))
 	}
@@ -35,7 +34,11 @@ func (d *Dir) Receive(r io.Reader) (*store.Store, error) {
 	return fresh, nil
 }
 
-// Discard closes the result of Receive and deletes what is left of it. It may follow Replace.
+func (c *Config) freshOptions() store.Options {
+	return store.Options{FS: c.FS, Logger: c.Logger, CacheBytes: min(c.State.CacheBytes, freshCacheBytes), SmallPieces: c.State.SmallPieces}
+}
+
+// Discard closes the result of Receive or Prepare and deletes what is left of it. It may follow Replace.
 func (d *Dir) Discard(fresh *store.Store) error {
 	return errors.Join(fresh.Close(), d.cfg.FS.RemoveAll(d.cfg.path(freshName)))
 }

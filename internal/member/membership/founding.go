@@ -22,11 +22,18 @@ func (s *discovery) choose() {
 	running := slices.DeleteFunc(slices.Clone(greetings), func(x greeting) bool {
 		return x.id.Cluster == [16]byte{} || x.id.Cluster == g.cfg.Dir.Identity.Foundable() && !x.resp.GetRunning()
 	})
-	if len(running) > 0 {
+	missing, founders := s.missingFounders(greetings), byID(g.cfg.First)
+	if len(missing) > 0 {
+		founders = nil
+	}
+	begun := slices.ContainsFunc(greetings, func(x greeting) bool { return x.id.Cluster != [16]byte{} && x.id.From == byID(g.cfg.First)[0].ID })
+	switch {
+	case len(running) > 0:
 		s.joinRunning(running)
-	} else if missing := s.missingFounders(greetings); len(missing) > 0 {
+	case s.turnsToArchive(founders, begun):
+	case len(missing) > 0:
 		g.waitFor(errors.New("a new cluster is founded once every listed member answers that it is empty: " + strings.Join(missing, ", ")))
-	} else if g.cfg.Ctx.Err() == nil {
+	case g.cfg.Ctx.Err() == nil:
 		g.found(g.cfg.First, func() error { return g.cfg.Dir.Found(g.cfg.Node.Bootstrap) })
 	}
 }
@@ -44,9 +51,11 @@ func (s *discovery) missingFounders(greetings []greeting) (out []string) {
 		}
 		x := greetings[i]
 		theirs := TableOf(&peerpb.ChangeResponse{Members: x.resp.GetMembers()}).Members
-		switch {
+		switch unready := replicaOf(x.id, x.resp).unready(s.g.cfg.Revival != nil); {
 		case x.id.From != m.ID:
 			out = append(out, fmt.Sprintf("%s answers at %s instead of %s", x.id.From, m.Addr, m.ID))
+		case x.id.Cluster == [16]byte{} && unready != "":
+			out = append(out, unready)
 		case x.id.Cluster == [16]byte{} && !slices.Equal(byID(theirs), byID(s.g.cfg.First)):
 			out = append(out, fmt.Sprintf("%s has a different list, %q", m.ID, peerlist.Format(theirs...)))
 		}
@@ -83,6 +92,7 @@ func sameHistory(running []greeting, byLeader bool) ([]greeting, error) {
 
 // joinRunning asks members that have data to add this one.
 func (s *discovery) joinRunning(running []greeting) {
+	s.endRestore()
 	running, err := sameHistory(running, s.g.cfg.Voters > 0)
 	if err != nil {
 		s.g.waitFor(err)

@@ -43,11 +43,14 @@ type replica struct {
 	token         []byte
 	sees, promise [16]byte
 	founded       []kv.Member // the first voters, once it has written the first entry
+	restores      bool        // it has Config.Revival
+	restoring     bool
 }
 
 func replicaOf(id transport.Identity, resp *peerpb.HelloResponse) replica {
 	r := replica{Member: kv.Member{ID: id.From, Addr: id.Addr}, process: fmt.Sprint(id.Incarnation, id.Starts),
-		voters: int(resp.GetReadiness().GetVoters()), token: resp.GetReadiness().GetToken(), promise: id.Lineage}
+		voters: int(resp.GetReadiness().GetVoters()), token: resp.GetReadiness().GetToken(), promise: id.Lineage,
+		restores: resp.GetReadiness().GetRestores(), restoring: resp.GetReadiness().GetRestoring()}
 	copy(r.sees[:], resp.GetReadiness().GetSees())
 	if id.Cluster != [16]byte{} {
 		r.founded = TableOf(&peerpb.ChangeResponse{Members: resp.GetMembers()}).Members
@@ -70,6 +73,7 @@ type founding struct {
 	replicas []replica   // of that founding
 	agreed   bool        // all of them see it
 	voters   []kv.Member // set once the founding that this replica has promised itself to is certain
+	begun    bool        // another replica has written the first entry
 	waits    string      // for what
 }
 
@@ -77,10 +81,11 @@ func (v *survey) founding() (f founding) {
 	promised := v.self.promise != [16]byte{}
 	for _, r := range v.others {
 		if promised && r.promise == v.self.promise && r.founded != nil {
-			return founding{voters: r.founded}
+			return founding{voters: r.founded, begun: true}
 		}
 	}
-	if promised && v.founders != nil && v.allPromised(v.founders) {
+	// With an archive, the promises settle nothing for the others until the first founder has looked at it.
+	if promised && v.founders != nil && v.allPromised(v.founders) && (!v.self.restores || v.founders[0].ID == v.self.ID) {
 		return founding{voters: firstVoters(v.founders, v.self.voters)}
 	}
 	if f.waits = v.obstacle(); f.waits != "" {
@@ -110,6 +115,8 @@ func (v *survey) obstacle() string {
 			return "two replicas have the ID " + r.ID
 		case r.founded != nil:
 			return r.ID + " is founding a cluster with other replicas"
+		case r.unready(v.self.restores) != "":
+			return r.unready(v.self.restores)
 		case r.voters != v.self.voters:
 			return fmt.Sprintf("%s wants %d voters, and this replica %d", r.ID, r.voters, v.self.voters)
 		case !bytes.Equal(r.token, v.self.token):
@@ -161,7 +168,8 @@ func lineageOf(sorted []replica) [16]byte {
 // readiness returns this member's part of a Hello, while it is empty.
 func (g *Group) readiness() *peerpb.Readiness {
 	token := g.cfg.Dir.Identity.Token()
-	return &peerpb.Readiness{Voters: uint32(g.cfg.Voters), Token: token[:], Sees: cmp.Or(g.sees.Load(), new([16]byte))[:]}
+	return &peerpb.Readiness{Voters: uint32(g.cfg.Voters), Token: token[:], Sees: cmp.Or(g.sees.Load(), new([16]byte))[:],
+		Restores: g.cfg.Revival != nil, Restoring: g.restoring.Load()}
 }
 
 // gather decides what an empty member with Config.Names does.
@@ -182,6 +190,7 @@ func (s *discovery) gather() {
 	case g.cfg.Ctx.Err() != nil:
 	case len(running) > 0:
 		s.joinRunning(running)
+	case s.turnsToArchive(f.voters, f.begun):
 	case slices.ContainsFunc(f.voters, func(m kv.Member) bool { return m.ID == g.cfg.ID }):
 		g.found(f.voters, func() error {
 			err := g.cfg.Dir.FoundPromised(f.voters, g.cfg.Node.Bootstrap)
@@ -266,15 +275,20 @@ func (s *discovery) abandon(greetings []greeting) {
 	}
 }
 
-// lacksVoters returns an error while a cluster from a name has never been written to, and has too few voters.
+// lacksVoters returns an error while a cluster from a name or from an archive has never been written to, and has too few voters.
 func (g *Group) lacksVoters() error {
-	if g.cfg.Names == nil || !g.Joined() || g.Lineage() == [16]byte{} || g.cfg.Dir.State.State().Revision > 1 || g.complete.Load() {
+	unused := g.revived.Load() || g.cfg.Names != nil && g.cfg.Dir.State.State().Revision <= 1
+	if !unused || !g.Joined() || g.Lineage() == [16]byte{} || g.complete.Load() {
 		return nil
+	}
+	wanted := g.cfg.Voters
+	if g.cfg.Names == nil {
+		wanted = min(wanted, len(g.cfg.First))
 	}
 	table, _ := g.Table()
 	voting := len(slices.DeleteFunc(table.Members, func(m kv.Member) bool { return m.Nonvoter || !g.knownStart(m.ID) }))
-	if voting < g.cfg.Voters || !g.hasLineage() {
-		return fmt.Errorf("the new cluster accepts writes once %d members vote, and %d do", g.cfg.Voters, voting)
+	if voting < wanted || !g.hasLineage() {
+		return fmt.Errorf("the new cluster accepts writes once %d members vote, and %d do", wanted, voting)
 	}
 	g.complete.Store(true)
 	return nil

@@ -42,6 +42,8 @@ type Config struct {
 	Names Names
 	// FindAddr is true if Addr is only a placeholder, and the member's address is one of those from Names.
 	FindAddr bool
+	// Revival is nil unless founders begin with the data in an archive.
+	Revival *Revival
 
 	Dir     *datadir.Dir
 	Peers   *transport.Transport
@@ -72,6 +74,8 @@ type Group struct {
 	unlocated   atomic.Pointer[error]         // see Unlocated
 	sees        atomic.Pointer[[16]byte]      // see gather
 	complete    atomic.Bool                   // see lacksVoters
+	restoring   atomic.Bool                   // see revive.go
+	revived     atomic.Bool                   // this start has founded the cluster with restored data
 	stopping    atomic.Bool
 	named       atomic.Bool   // the identity has the state's lineage, or is about to
 	stir        chan struct{} // wakes the promoter

@@ -22,14 +22,14 @@ func (g *Group) Hello(context.Context) (*peerpb.HelloResponse, error) {
 			table.Members[i].Addr = addr
 		}
 	}
-	if g.cfg.Wait && !g.Joined() {
+	if g.cfg.Wait && !g.Joined() && !g.restoring.Load() {
 		table.Members = g.cfg.First // see discovery.choose
 	}
 	if len(table.Members) == 0 && g.Lineage() != [16]byte{} {
 		table.Members = g.Members() // see replica.founded
 	}
 	out := &peerpb.HelloResponse{Running: g.Running(), Founding: g.Founding(), Members: message(table)}
-	if g.cfg.Names != nil && !g.Joined() {
+	if (g.cfg.Names != nil || g.cfg.Wait) && !g.Joined() {
 		out.Readiness = g.readiness()
 	}
 	out.LeaderId, out.LeaderAddr, _ = g.cfg.Node.Leader()

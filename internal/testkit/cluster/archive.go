@@ -44,6 +44,12 @@ func RestoreArchive(ctx context.Context, from archive.Source) (r Restored, err e
 	return r, err
 }
 
+// RestoreArchive writes a point of an archive to member i's disk. The member must be new and down.
+func (c *Cluster) RestoreArchive(i int, from archive.Source) error {
+	_, err := replkv.RestoreArchive(context.Background(), hook.WithEdges(c.config(i)), from)
+	return err
+}
+
 // AwaitArchive waits until the archive has everything that the leader has applied.
 func (c *Cluster) AwaitArchive() (s archive.Status, err error) {
 	err = c.Await(4*c.Timeout(), func() bool {

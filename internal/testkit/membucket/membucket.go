@@ -36,6 +36,7 @@ const (
 	Garble           // a Put succeeds, but stores other bytes
 	Vanish           // a Put succeeds, but stores nothing
 	Shuffle          // a List has another order than that of the names
+	Stale            // a List leaves out what was stored less than Late ago
 )
 
 // Late is how long a request may take to arrive.
@@ -142,12 +143,13 @@ func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[archi
 		f, err := b.begin(ctx, "list", prefix)
 		b.mu.Lock()
 		var list []archive.Object
-		for _, name := range slices.Sorted(maps.Keys(b.objects)) {
-			if o := b.objects[name]; err == nil && strings.HasPrefix(name, prefix) && name > after {
+		for name, o := range b.objects {
+			if err == nil && strings.HasPrefix(name, prefix) && name > after && (f != Stale || time.Since(o.modified) >= Late) {
 				list = append(list, archive.Object{Name: name, Size: int64(len(o.content)), Modified: o.modified})
 			}
 		}
 		b.mu.Unlock()
+		slices.SortFunc(list, func(a, b archive.Object) int { return cmp.Compare(a.Name, b.Name) })
 		if f == Shuffle {
 			slices.SortFunc(list, func(a, b archive.Object) int {
 				return cmp.Compare(crc32.ChecksumIEEE([]byte(a.Name)), crc32.ChecksumIEEE([]byte(b.Name)))

@@ -54,6 +54,9 @@ func advice(cause Cause, f *Facts) string {
 	case CauseFailing:
 		return fmt.Sprintf("read the log of member %s, and remove the cause; the member keeps trying", f.ID)
 	case CauseArchive:
+		if f.Archive.Alarm != nil {
+			return f.Archive.Advice
+		}
 		if f.Archive.Err == nil {
 			return "wait if a large base is being uploaded; otherwise check the speed of the link to the archive"
 		}

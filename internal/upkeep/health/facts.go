@@ -92,6 +92,9 @@ type Peer struct {
 type Archive struct {
 	Lag, MaxLoss time.Duration
 	Err          error
+	// Alarm is why a restore would not give this cluster's data, and Advice says what to do about that.
+	Alarm  error
+	Advice string
 }
 
 // Failure is background work that keeps failing.

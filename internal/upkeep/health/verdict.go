@@ -151,6 +151,8 @@ func worst(f *Facts) Verdict {
 		return degraded(CauseCatchingUp, "member %s is catching up", f.ID)
 	case !f.Committed:
 		return degraded(CauseElection, "member %s has not seen the leader %s commit a write yet", f.ID, leader.ID)
+	case archive.Alarm != nil:
+		return degraded(CauseArchive, "on member %s: %v", f.ID, archive.Alarm)
 	case archive.Lag > archive.MaxLoss+archiveGrace && archive.Err != nil:
 		return degraded(CauseArchive, "the archive lacks the last %v: %v", archive.Lag.Round(time.Second), archive.Err)
 	case archive.Lag > archive.MaxLoss+archiveGrace:

@@ -2,18 +2,18 @@ package timeline
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/store"
 )
 
@@ -39,17 +39,21 @@ func (l *leader) startBase(ctx context.Context) {
 		l.hold.allow(size)
 		l.hold.from(l.stops.newest().state.Index)
 	}
-	done, timeline := make(chan *object, 1), l.claim.Timeline
-	l.basing = done
+	done, own := make(chan *object, 1), l.claim
+	ctx, cancel := context.WithCancel(ctx)
+	l.basing, l.cancelBase = done, cancel
 	l.stepHead.Store(l.head)
 	l.jobs.Go(func() {
-		o, err := l.uploadBase(ctx, timeline, l.awaitChunks)
-		if l.report(ctx, baseTask, err) {
-			l.cfg.Logger.Info("base added to the archive", "timeline", timeline, "revision", o.revision, "bytes", o.size)
-			done <- o
-			l.poke()
-		} else {
-			done <- nil
+		var added *object
+		defer func() { // a log that has failed ends the goroutine
+			cancel()
+			if done <- added; added != nil {
+				l.poke()
+			}
+		}()
+		if o, err := l.uploadBase(ctx, own, l.awaitChunks); l.report(ctx, baseTask, err) {
+			l.cfg.Logger.Info("base added to the archive", "timeline", own.Timeline, "revision", o.revision, "bytes", o.size)
+			added = o
 		}
 	})
 }
@@ -74,16 +78,21 @@ func (l *leader) awaitChunks(ctx context.Context, o *object) error {
 
 // uploadBase uploads a backup, reads it back, and stores its checksum once ready has returned. The backup verifies
 // each of the state's files before it writes it.
-func (u *Uploader) uploadBase(ctx context.Context, timeline string, ready func(context.Context, *object) error) (o *object, err error) {
+func (u *Uploader) uploadBase(ctx context.Context, own *claim, ready func(context.Context, *object) error) (o *object, err error) {
 	sent := sha256.New()
 	err = u.cfg.Backup(ctx, func(info store.StreamInfo, write func(io.Writer) error) error {
 		var entry raft.Log
 		if err := u.cfg.Log.GetLog(info.State.Index, &entry); err != nil {
 			return fmt.Errorf("read the newest entry of the base: %w", err)
 		}
-		o = newObject(timeline, base, u.key, info.State, &entry)
+		o = newObject(own.Timeline, base, u.key, info.State, &entry)
 		o.name, o.size = o.makeName(), info.Bytes
-		return u.baseBucket.put(ctx, o.name, o.size, func(w io.Writer) error { return u.baseBucket.encrypt(io.MultiWriter(sent, w), write) })
+		if err := u.raiseLayout(ctx, own, o); err != nil {
+			return err
+		}
+		return u.baseBucket.put(ctx, o.name, o.size, func(w io.Writer) error {
+			return u.baseBucket.encrypt(io.MultiWriter(sent, w), func(w io.Writer) error { return new(encoder).compress(w, o, write) })
+		})
 	})
 	if err != nil {
 		return nil, err
@@ -101,47 +110,22 @@ func (u *Uploader) uploadBase(ctx context.Context, timeline string, ready func(c
 	if err := ready(ctx, o); err != nil {
 		return nil, err
 	}
-	return o, u.baseBucket.putBytes(ctx, o.name+checksumSuffix, fmt.Appendf(nil, "%x  %s\n", sent.Sum(nil), path.Base(o.name)))
+	if err := u.baseBucket.putBytes(ctx, o.name+checksumSuffix, fmt.Appendf(nil, "%x  %s\n", sent.Sum(nil), path.Base(o.name))); err != nil {
+		return nil, err
+	}
+	return o, u.awaitListing(ctx, o)
 }
 
-// checkInterval is how soon the leader notices that the archive has lost something, for example because it was unmounted.
-const checkInterval = 15 * time.Second
-
-// checkArchive makes the leader read the archive again if a listing lacks the newest base, or a chunk that was sent since
-// the last check. While the member stops, it checks at every step.
-func (l *leader) checkArchive(ctx context.Context) error {
-	if l.claim == nil || l.head == nil || !l.stopping.Load() && (l.basing != nil || time.Now().Before(l.checkAt)) {
-		return nil
-	}
-	found := newContents(l.claim.Timeline)
-	err := l.bucket.list(ctx, found.name+basesDir, l.base.name[:len(l.base.name)-1], found.add)
-	if l.listed = max(l.listed, l.base.index); err == nil && l.listed < l.head.index {
-		err = l.bucket.list(ctx, found.name+chunksDir, chunksFrom(found.name, l.listed+1), found.add)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	found.sort()
-	l.checkAt, l.listed = time.Now().Add(checkInterval), found.reach(l.listed)
-	hasBase := len(found.usableBases()) > 0
-	l.update(func(*archive.Status) {
-		if l.shown = (stop{}); hasBase && l.listed >= l.head.index {
-			l.shown = l.done
+// awaitListing waits until a listing shows a base and its checksum.
+func (u *Uploader) awaitListing(ctx context.Context, o *object) error {
+	for began, pause := time.Now(), 100*time.Millisecond; ; pause = min(2*pause, time.Second) {
+		found := claims{}.contents(o.timeline)
+		err := u.baseBucket.list(ctx, o.timeline+basesDir, o.name[:len(o.name)-1], found.add)
+		if slices.ContainsFunc(found.usableBases(), func(listed *object) bool { return listed.name == o.name }) {
+			return nil
 		}
-	})
-	switch {
-	case l.basing != nil: // the base in progress relies on the head
-		return nil
-	case !hasBase:
-		l.cfg.Logger.Warn("the newest base has disappeared from the archive", "name", l.base.name)
-	case l.listed < l.head.index:
-		l.cfg.Logger.Warn("the archive lacks a chunk that it has accepted", "entry", l.listed+1)
-	default:
-		return nil
+		if time.Since(began) > checkInterval || wait.Pause(ctx, nil, pause) != nil {
+			return cmp.Or(err, fmt.Errorf("%s was stored, but is not listed", o.name))
+		}
 	}
-	l.claim, l.head, l.base = nil, nil, nil
-	l.update(func(s *archive.Status) {
-		s.Newest, s.Base, l.done = archive.Point{}, archive.Point{}, stop{at: l.done.at}
-	})
-	return nil
 }

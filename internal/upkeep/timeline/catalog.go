@@ -3,7 +3,6 @@ package timeline
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -18,7 +17,7 @@ type catalog struct {
 }
 
 func readCatalog(ctx context.Context, b *bucket) (*catalog, error) {
-	all, err := readClaims(ctx, b)
+	all, err := readClaims(ctx, b, claims{})
 	if err != nil {
 		return nil, err
 	}
@@ -26,7 +25,7 @@ func readCatalog(ctx context.Context, b *bucket) (*catalog, error) {
 	err = b.list(ctx, "", "", func(o archive.Object) error {
 		name, _, _ := strings.Cut(o.Name, "/")
 		if found[name] == nil {
-			found[name] = newContents(name)
+			found[name] = all.contents(name)
 		}
 		return found[name].add(o)
 	})
@@ -38,11 +37,15 @@ func readCatalog(ctx context.Context, b *bucket) (*catalog, error) {
 			}
 		}
 	}
+	return catalogWith(all, found), err
+}
+
+func catalogWith(all claims, found map[string]*contents) *catalog {
 	timelines := slices.DeleteFunc(slices.Collect(maps.Values(found)), func(c *contents) bool { return c.furthest() == nil })
 	slices.SortFunc(timelines, func(a, b *contents) int {
 		return cmp.Or(cmp.Compare(a.furthest().at, b.furthest().at), cmp.Compare(a.name, b.name))
 	})
-	return &catalog{all, timelines}, err
+	return &catalog{all, timelines}
 }
 
 func (c *catalog) find(name string) *contents {
@@ -51,43 +54,6 @@ func (c *catalog) find(name string) *contents {
 	}
 	return nil
 }
-
-// continues reports whether a timeline with this origin has all changes of t.
-func (o origin) continues(t *contents) bool {
-	furthest := t.furthest()
-	return o.Timeline == t.name && (furthest == nil || furthest.revision <= o.Revision)
-}
-
-func (c *catalog) continued(t *contents) bool {
-	return slices.ContainsFunc(c.timelines, func(child *contents) bool { return c.claims.originOf(child.name).continues(t) })
-}
-
-// branch returns the timeline with this name, or the only one that is not continued.
-func (c *catalog) branch(name string) (*contents, error) {
-	var tips []*contents
-	var texts []string
-	for _, t := range c.timelines {
-		if !c.continued(t) {
-			tips, texts = append(tips, t), append(texts, fmt.Sprintf("%s ends with %v", t.name, t.furthest().point()))
-		}
-	}
-	switch {
-	case len(tips) == 0:
-		return nil, errNoData
-	case name != "" && c.find(name) == nil:
-		return nil, fmt.Errorf("%w: it has no timeline %q; %s", archive.ErrNoPoint, name, strings.Join(texts, "; "))
-	case name != "":
-		return c.find(name), nil
-	case len(tips) == 1:
-		return tips[0], nil
-	}
-	for _, damaged := range c.claims.damaged {
-		texts = append(texts, damaged+" is damaged, and may have connected them")
-	}
-	return nil, fmt.Errorf("%w, so name the timeline to restore: %s", archive.ErrFork, strings.Join(texts, "; "))
-}
-
-var errNoData = fmt.Errorf("%w: it has no data", archive.ErrNoPoint)
 
 // ancestor is a timeline of which a branch contains the part up to limit. limit is zero for the branch itself.
 type ancestor struct {
@@ -112,9 +78,11 @@ func List(ctx context.Context, from archive.Bucket) ([]archive.Timeline, error) 
 		return nil, err
 	}
 	var out []archive.Timeline
+	continued := c.continued()
 	for _, t := range c.timelines {
 		o, stretches := c.claims.originOf(t.name), t.stretches()
-		d := archive.Timeline{Name: t.name, Parent: o.Timeline, Origin: o.Point, Continued: c.continued(t), Spans: []archive.Span{},
+		d := archive.Timeline{Name: t.name, Parent: o.Timeline, Origin: o.Point, Continued: continued[t], Spans: []archive.Span{},
+			Retired: c.claims.retired[t.name], Rivals: c.claims.rivalsOf(t.name),
 			Base: last(t.usableBases()).point(), ClockJumps: t.clockJumps(), Bytes: t.bytes, Encrypted: cmp.Or(last(t.usableBases()), t.furthest()).key != noKey}
 		for _, s := range stretches {
 			d.Spans = append(d.Spans, s.span())

@@ -89,7 +89,7 @@ type chunkReader struct {
 }
 
 func readChunk(r io.Reader, o *object) (*chunkReader, error) {
-	c := &chunkReader{o: o, r: bufio.NewReaderSize(r, int(min(o.size, bufferBytes))), next: o.first}
+	c := &chunkReader{o: o, r: bufio.NewReaderSize(r, int(min(4*o.size, bufferBytes))), next: o.first}
 	head, err := c.read(len(chunkMagic) + 2)
 	if err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/kv"
 )
 
 // contents is what a listing has shown of one timeline.
@@ -17,11 +18,8 @@ type contents struct {
 	bases, chunks []*object          // ordered by index, like their names
 	checksums     map[string]*object // the bases that have been verified, whether they still exist or not, by name
 	unusable      map[*object]bool
+	taken         map[uint64]bool // the seals of objects that belong to another timeline; see claim.Took
 	bytes         int64
-}
-
-func newContents(name string) *contents {
-	return &contents{name: name, checksums: map[string]*object{}, unusable: map[*object]bool{}}
 }
 
 // add records a listed object. It ignores names that it does not know.
@@ -30,7 +28,7 @@ func (c *contents) add(listed archive.Object) error {
 	listed.Name = name
 	o := parseObject(listed)
 	switch {
-	case o == nil:
+	case o == nil || c.taken[o.seal]:
 		return nil
 	case isChecksum:
 		c.checksums[name] = o
@@ -50,19 +48,18 @@ func (c *contents) sort() {
 	}
 }
 
-// readTip lists all bases of a timeline, and the chunks that follow the newest one.
-func readTip(ctx context.Context, b *bucket, timeline string) (*contents, error) {
-	c := newContents(timeline)
+// readTip lists all bases of a timeline, and the chunks that follow the newest one and end at from or later.
+func (all claims) readTip(ctx context.Context, b *bucket, timeline string, from uint64) (*contents, error) {
+	c := all.contents(timeline)
 	if err := b.list(ctx, timeline+basesDir, "", c.add); err != nil {
 		return nil, err
 	}
 	c.sort()
 	defer c.sort()
-	after := ""
 	if newest := last(c.usableBases()); newest != nil {
-		after = chunksFrom(timeline, newest.index+1)
+		from = max(from, newest.index+1)
 	}
-	return c, b.list(ctx, timeline+chunksDir, after, c.add)
+	return c, b.list(ctx, timeline+chunksDir, chunksFrom(timeline, from), c.add)
 }
 
 func last[T any](list []*T) *T {
@@ -126,15 +123,8 @@ func (c *contents) stretches() (out []*stretch) {
 	return out
 }
 
-// reach returns the index up to which the chunks continue from index without a hole.
-func (c *contents) reach(index uint64) uint64 {
-	for _, o := range slices.SortedFunc(slices.Values(c.chunks), func(a, b *object) int { return cmp.Compare(a.first, b.first) }) {
-		if o.first <= index+1 {
-			index = max(index, o.index)
-		}
-	}
-	return index
-}
+// revision returns that of the furthest object, or 0.
+func (c *contents) revision() kv.Revision { return c.furthest().point().Revision }
 
 // missing describes the objects that the listing shows to be missing at the end, or returns "" if there are none.
 // A gap in the middle is no sign of that, because it also arises when the log outruns the archive.

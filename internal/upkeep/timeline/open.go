@@ -61,6 +61,10 @@ func (b *bucket) read(o *opened, fn func(io.Reader) error) (err error) {
 		}
 	}
 	if err == nil {
+		o.plain, err = Decompress(o.plain)
+		o.err = err
+	}
+	if err == nil {
 		err = fn(o)
 	}
 	switch failed := o.download.err; {

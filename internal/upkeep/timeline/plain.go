@@ -20,7 +20,7 @@ func checkPlain(ctx context.Context, b *bucket, all claims, tip *contents, from 
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(others)) {
-		other, err := readTip(ctx, b, name)
+		other, err := all.readTip(ctx, b, name, 0)
 		if err != nil {
 			return err
 		}

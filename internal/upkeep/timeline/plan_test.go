@@ -41,7 +41,7 @@ func put(t *testing.T, b *membucket.Bucket, timeline string, began time.Time, ob
 
 // putOrigin claims a timeline that was restored from a revision of parent, if that is not "".
 func putOrigin(t *testing.T, b *membucket.Bucket, timeline, parent string, rev kv.Revision) {
-	c := &claim{Timeline: timeline, Term: 1, Origin: origin{parent, archive.Point{Revision: rev}}}
+	c := &claim{Timeline: timeline, Term: 1, Origin: origin{Timeline: parent, Point: archive.Point{Revision: rev}}}
 	if err := c.put(t.Context(), &bucket{inner: b}); err != nil {
 		t.Fatal(err)
 	}
@@ -70,8 +70,8 @@ func catalogOf(t *testing.T, b *membucket.Bucket) *catalog {
 
 // planned returns the timeline and the objects that a restore would read, or why it cannot. Revision 0 is the newest point.
 func planned(t *testing.T, b *membucket.Bucket, timeline string, rev kv.Revision) (string, error) {
-	c, src := catalogOf(t, b), archive.Source{Revision: rev}
-	tip, err := c.branch(timeline)
+	c, src := catalogOf(t, b), archive.Source{Timeline: timeline, Revision: rev}
+	tip, err := c.branch(src)
 	if err != nil {
 		return "", err
 	}

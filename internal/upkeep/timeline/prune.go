@@ -18,43 +18,60 @@ const (
 	orderProof = 100
 )
 
+// settleTime is how long a member must have led before it shortens the retention. If it runs on a copy of a disk, the original
+// has noticed that by then.
+const settleTime = 5 * time.Minute
+
+// retention returns the retention that applies to the leader's timeline, given the one that is recorded.
+func (l *leader) retention(recorded time.Duration) time.Duration {
+	own := l.cfg.Archive.Retention
+	if own > 0 && (recorded < 0 || recorded > own) && time.Since(l.began) < settleTime {
+		return recorded
+	}
+	return own
+}
+
 func (l *leader) startPruning(ctx context.Context) {
-	interval, retention := longestPruneInterval, l.cfg.Archive.Retention
-	if retention > 0 {
+	interval, own := longestPruneInterval, l.claim
+	if retention := l.cfg.Archive.Retention; retention > 0 {
 		interval = min(interval, retention/4)
 	}
-	done, timeline := make(chan struct{}), l.claim.Timeline
+	done, retention := make(chan struct{}), l.retention(own.Retention)
 	l.pruning, l.pruneAt = done, time.Now().Add(interval)
 	l.jobs.Go(func() {
 		defer close(done)
 		if retention > 0 {
-			l.report(ctx, pruneTask, prune(ctx, l.bucket, timeline, retention))
+			l.report(ctx, pruneTask, prune(ctx, l.bucket, own, retention))
 		}
 	})
 }
 
 // prune keeps the newest verified base that is older than the retention, and deletes what lies before it. That
-// includes the timelines that this one continues, but they keep the longest retention that any of them has recorded. It never touches another branch, which may be the only
-// copy of another cluster's data.
-func prune(ctx context.Context, b *bucket, timeline string, retention time.Duration) error {
-	all, err := readClaims(ctx, b)
-	if err != nil {
+// includes the timelines that this one continues, but they keep the longest retention that any of them has recorded. It
+// never touches another branch, which may be the only copy of another cluster's data.
+func prune(ctx context.Context, b *bucket, own *claim, retention time.Duration) error {
+	timeline := own.Timeline
+	all, err := readClaims(ctx, b, claims{})
+	if err != nil || all.retired[timeline] || all.contested(timeline) {
 		return err
 	}
-	tip, err := readTip(ctx, b, timeline)
+	tip, err := all.readTip(ctx, b, timeline, 0)
 	if err != nil || tip.furthest() == nil {
 		return err
 	}
 	lineage := []*contents{tip}
-	for o := all.originOf(timeline); o.Timeline != "" && len(lineage) < len(all.list); o = all.originOf(o.Timeline) {
-		parent, err := readTip(ctx, b, o.Timeline)
+	for _, o := range all.ancestry(timeline) {
+		parent, err := all.readTip(ctx, b, o.Timeline, 0)
 		if err != nil {
 			return err
 		}
-		if !o.continues(parent) {
+		if !all.continues(last(lineage).name, parent) || all.retentionOf(parent.name) <= 0 || all.contested(parent.name) {
 			break
 		}
 		lineage = append(lineage, parent)
+	}
+	if err := deleteClaims(ctx, b, all, func(c *claim) bool { return c.Timeline == timeline && c.Term < own.Term }); err != nil {
+		return err
 	}
 	// The member's clock and the bucket's must agree that a base is old. One that is far ahead deletes nothing.
 	now := time.Now()
@@ -66,22 +83,20 @@ func prune(ctx context.Context, b *bucket, timeline string, retention time.Durat
 	}
 	longest := retention
 	for _, t := range lineage[1:] {
-		if recorded := all.retentionOf(t.name); longest > 0 && (recorded < 0 || recorded > longest) {
-			longest = recorded
-		}
+		longest = max(longest, all.retentionOf(t.name))
 	}
-	if longest == retention {
-		return deleteOld(ctx, b, lineage, all, now.Add(-retention))
+	if err := deleteOld(ctx, b, lineage, all, now.Add(-longest)); err != nil || longest == retention {
+		return err
 	}
-	if longest > 0 {
-		if err := deleteOld(ctx, b, lineage, all, now.Add(-longest)); err != nil {
-			return err
-		}
-		if tip, err = readTip(ctx, b, timeline); err != nil {
-			return err
-		}
+	if tip, err = all.readTip(ctx, b, timeline, 0); err != nil {
+		return err
 	}
 	return deleteOld(ctx, b, []*contents{tip}, all, now.Add(-retention))
+}
+
+// contested reports whether a rival comes from a timeline, so that the history is also the rival's.
+func (all claims) contested(timeline string) bool {
+	return slices.ContainsFunc(all.rivalsOf(timeline), func(rival string) bool { return all.descends(rival, timeline) })
 }
 
 // deleteOld deletes what lies before the newest base that is older than cutoff. The lineage begins with the newest timeline.
@@ -91,6 +106,11 @@ func deleteOld(ctx context.Context, b *bucket, lineage []*contents, all claims, 
 		if len(old) == 0 {
 			continue
 		}
+		if i+1 < len(lineage) {
+			if err := retireParent(ctx, b, all, last(lineage).name); err != nil {
+				return err
+			}
+		}
 		for _, older := range slices.Backward(lineage[i+1:]) {
 			if err := deleteTimeline(ctx, b, older, all); err != nil {
 				return err
@@ -99,6 +119,20 @@ func deleteOld(ctx context.Context, b *bucket, lineage []*contents, all claims, 
 		return deleteBefore(ctx, b, t, last(old).index)
 	}
 	return nil
+}
+
+// retireParent prepares the deletion of a timeline. If that continues one which stays, for example because its retention
+// is not known, that one would become a branch again.
+func retireParent(ctx context.Context, b *bucket, all claims, timeline string) error {
+	name := all.originOf(timeline).Timeline
+	if name == "" || all.retired[name] {
+		return nil
+	}
+	parent, err := all.readTip(ctx, b, name, 0)
+	if err != nil || parent.furthest() == nil || !all.continues(timeline, parent) {
+		return err
+	}
+	return b.putBytes(ctx, retiredName(name), mark)
 }
 
 func deleteUnverified(ctx context.Context, b *bucket, t *contents, before time.Time) error {
@@ -116,8 +150,12 @@ func deleteTimeline(ctx context.Context, b *bucket, t *contents, all claims) err
 	if err := deleteBefore(ctx, b, t, math.MaxUint64); err != nil {
 		return err
 	}
+	return deleteClaims(ctx, b, all, func(c *claim) bool { return c.Timeline == t.name })
+}
+
+func deleteClaims(ctx context.Context, b *bucket, all claims, old func(*claim) bool) error {
 	for _, c := range all.list {
-		if c.Timeline == t.name {
+		if old(c) {
 			if err := b.delete(ctx, c.name); err != nil {
 				return err
 			}

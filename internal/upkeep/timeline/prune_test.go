@@ -36,13 +36,14 @@ func TestPrune(t *testing.T) {
 		{name: "a lost base replaces nothing", old: "1 2-4 4!", recent: "5-99", want: "t: 1 2-4 5-99"},
 		{name: "a base that was uploaded late is not old", old: "1 2-4", recent: "4 5-99", want: "t: 1 4 2-4 5-99"},
 		{name: "the member's clock is far ahead", old: "1 2-4", recent: "5-99 99", wait: 1000 * time.Hour, want: "t: 1 99 2-4 5-99"},
-		{name: "a continued timeline goes", parent: "1 2-4", from: 4, old: "8", recent: "9-99", want: "t: 8 9-99"},
-		{name: "it stays within the retention", parent: "1 2-3 3 4-4", from: 4, recent: "90 91-99", want: "parent: 3 4-4, t: 90 91-99"},
+		{name: "a continued timeline goes", parent: "1 2-4", from: 4, parentKeeps: 50 * time.Hour, old: "8", recent: "9-99", want: "t: 8 9-99"},
+		{name: "it stays within the retention", parent: "1 2-3 3 4-4", from: 4, parentKeeps: 50 * time.Hour, recent: "90 91-99", want: "parent: 3 4-4, t: 90 91-99"},
 		{name: "a longer retention of the parent holds", parent: "1 2-3 3 4-4", from: 4, parentKeeps: 95 * time.Hour, old: "6 7-8 8", recent: "9-99", want: "parent: 1 3 2-3 4-4, t: 8 9-99"},
 		{name: "a parent that keeps everything stays", parent: "1 2-4", from: 4, parentKeeps: -1, old: "6 7-8 8", recent: "9-99", want: "parent: 1 2-4, t: 8 9-99"},
+		{name: "a parent without a recorded retention stays", parent: "1 2-4", from: 4, old: "6 7-8 8", recent: "9-99", want: "parent: 1 2-4, t: 8 9-99"},
 		{name: "a longer retention ends too", parent: "1 2-4", from: 4, parentKeeps: 80 * time.Hour, old: "8", recent: "9-99", want: "t: 8 9-99"},
 		{name: "a shorter retention of the parent does not count", parent: "1 2-3 3 4-4", from: 4, parentKeeps: time.Hour, recent: "90 91-99", want: "parent: 3 4-4, t: 90 91-99"},
-		{name: "another branch stays", parent: "1 2-3 3 4-4", from: 3, old: "8", recent: "9-99", want: "parent: 1 3 2-3 4-4, t: 8 9-99"},
+		{name: "another branch stays", parent: "1 2-3 3 4-4", from: 3, parentKeeps: 50 * time.Hour, old: "8", recent: "9-99", want: "parent: 1 3 2-3 4-4, t: 8 9-99"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			b, began := &membucket.Bucket{}, time.Now()
@@ -58,7 +59,7 @@ func TestPrune(t *testing.T) {
 			time.Sleep(90 * time.Hour)
 			put(t, b, "t", began, c.recent)
 			time.Sleep(c.wait)
-			if err := prune(t.Context(), &bucket{inner: b}, "t", 50*time.Hour); err != nil || left(t, b) != c.want {
+			if err := prune(t.Context(), &bucket{inner: b}, &claim{Timeline: "t", Term: 1}, 50*time.Hour); err != nil || left(t, b) != c.want {
 				t.Errorf("%s: %v; left are %q, want %q", c.name, err, left(t, b), c.want)
 			}
 		})
@@ -83,7 +84,7 @@ func TestInterruptedPrune(t *testing.T) {
 				}
 				return membucket.None
 			})
-			finished = prune(t.Context(), &bucket{inner: b}, "t", 50*time.Hour) == nil
+			finished = prune(t.Context(), &bucket{inner: b}, &claim{Timeline: "t", Term: 1}, 50*time.Hour) == nil
 			if s := catalogOf(t, b).find("t").stretches(); len(s) != 1 || s[0].end().index != 99 || finished && left(t, b) != "t: 7 8-99" || allowed > 10 {
 				t.Fatalf("after %d deletions, left are %q", allowed, left(t, b))
 			}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 
 	"github.com/hashicorp/raft"
 
@@ -19,26 +20,33 @@ import (
 // Restore creates the directory for a member of a new cluster from an archive. If an object turns out to be
 // unusable, it looks for another way to the same point.
 func Restore(ctx context.Context, cfg datadir.Config, src archive.Source) (archive.Restored, error) {
-	return restore(ctx, cfg, src, func(e *unusableError) { cfg.Logger.Warn("an object of the archive is unusable", "error", e) })
+	return restore(ctx, src, warnOfUnusable(cfg.Logger), cfg.Rebuild)
+}
+
+func warnOfUnusable(log *slog.Logger) func(*unusableError) {
+	return func(e *unusableError) { log.Warn("an object of the archive is unusable", "error", e) }
 }
 
 // Verify is like Restore, but also fails if it has had to avoid an object.
 func Verify(ctx context.Context, cfg datadir.Config, src archive.Source) (archive.Restored, error) {
 	var avoided *unusableError
-	reached, err := restore(ctx, cfg, src, func(e *unusableError) { avoided = cmp.Or(avoided, e) })
+	reached, err := restore(ctx, src, func(e *unusableError) { avoided = cmp.Or(avoided, e) }, cfg.Rebuild)
 	if err == nil && avoided != nil {
 		err = fmt.Errorf("%w: %v can be restored, but only by avoiding %v", kv.ErrCorrupt, reached.Point, avoided)
 	}
 	return reached, err
 }
 
-func restore(ctx context.Context, cfg datadir.Config, src archive.Source, avoid func(*unusableError)) (archive.Restored, error) {
+// target is the place that a restore fills.
+type target func(datadir.Build) error
+
+func restore(ctx context.Context, src archive.Source, avoid func(*unusableError), into target) (archive.Restored, error) {
 	b := &bucket{inner: src.Bucket, cipher: src.Cipher}
 	c, err := readCatalog(ctx, b)
 	if err != nil {
 		return archive.Restored{}, err
 	}
-	tip, err := c.branch(src.Timeline)
+	tip, err := c.branch(src)
 	if err != nil {
 		return archive.Restored{}, err
 	}
@@ -51,7 +59,7 @@ func restore(ctx context.Context, cfg datadir.Config, src archive.Source, avoid 
 			return reached, noPoint(lineage, src, first)
 		}
 		if err == nil {
-			reached, err = p.restore(ctx, b, cfg)
+			reached, err = p.restore(ctx, b, src, into)
 		}
 		unusable, ok := errors.AsType[*unusableError](err)
 		if !ok {
@@ -82,8 +90,17 @@ func dropUndecryptable(ctx context.Context, b *bucket, lineage []ancestor) {
 	}
 }
 
-func (p *plan) restore(ctx context.Context, b *bucket, cfg datadir.Config) (reached archive.Restored, err error) {
-	err = datadir.Rebuild(cfg, func(dir string, o store.Options) (out datadir.Rebuilt, err error) {
+// originOf returns the origin of a cluster that is restored from src.
+func originOf(reached archive.Restored, src archive.Source) origin {
+	o := origin{Timeline: reached.Timeline, Point: reached.Point}
+	if src.Continuations && src.Revision == 0 && src.Time.IsZero() {
+		o.Line = src.Timeline
+	}
+	return o
+}
+
+func (p *plan) restore(ctx context.Context, b *bucket, src archive.Source, into target) (reached archive.Restored, err error) {
+	err = into(func(dir string, o store.Options) (out datadir.Rebuilt, err error) {
 		err = b.read(b.open(ctx, p.base), func(r io.Reader) error {
 			if out.State, out.Source, err = store.Restore(dir, o, r); err == nil && !p.base.ends(out.Source.State) {
 				return fmt.Errorf("%w: it contains another state than its name says: revision %d", kv.ErrCorrupt, out.Source.State.Revision)
@@ -93,15 +110,25 @@ func (p *plan) restore(ctx context.Context, b *bucket, cfg datadir.Config) (reac
 		if err != nil {
 			return out, err
 		}
-		r := &replay{plan: p, state: out.State, entries: datadir.NewReplay(out.State, p.revision), index: p.base.index, seal: p.base.seal, at: p.base.at}
-		for o := range b.openAhead(ctx, p.chunks) {
-			if err := r.chunk(ctx, b, o); err != nil {
+		r := &replay{plan: p, state: out.State, entries: datadir.NewReplay(out.State, p.revision), index: p.base.index, seal: p.base.seal, at: p.base.at, ends: map[uint64][]*object{}}
+		for _, end := range p.timeline.objects() {
+			r.ends[end.index] = append(r.ends[end.index], end)
+		}
+		for in := range b.openAhead(ctx, p.chunks) {
+			if c := in.object; c.index > p.index || p.revision != 0 && c.revision >= p.revision {
+				err = r.try(ctx, b, c, o.FS.PathJoin(dir, "trial"), o)
+			}
+			if err != nil {
+				in.download.close()
+				return out, err
+			}
+			if err := r.chunk(ctx, b, in); err != nil {
 				return out, err
 			}
 		}
-		reached = archive.Restored{Timeline: p.timeline.name, ClockJumps: p.timeline.clockJumps(),
+		reached = archive.Restored{Timeline: p.timeline.name, Cluster: out.Source.Cluster, ClockJumps: p.timeline.clockJumps(),
 			Point: archive.Point{Revision: out.State.State().Revision, Time: r.at.time()}}
-		out.Origin, err = json.Marshal(origin{reached.Timeline, reached.Point})
+		out.Origin, err = json.Marshal(originOf(reached, src))
 		return out, err
 	})
 	return reached, err
@@ -115,6 +142,34 @@ type replay struct {
 	// index is the end of the latest object, and seal identifies that entry.
 	index, seal uint64
 	at          unixNanos // of the newest entry that has been applied
+	// ends has all objects of the timeline by their last entries, even those that the plan does not need.
+	ends map[uint64][]*object
+}
+
+// try applies a whole chunk to a copy of the state in dir, because the hash chain is known only at the chunk's end.
+func (r *replay) try(ctx context.Context, b *bucket, o *object, dir string, opts store.Options) (err error) {
+	defer func() { err = errors.Join(err, opts.FS.RemoveAll(dir)) }()
+	//lint:ignore SA1019 replkv itself may use it
+	if err := r.state.CopyTo(dir); err != nil {
+		return err
+	}
+	trial := *r
+	if trial.state, err = store.Open(dir, opts); err != nil {
+		return err
+	}
+	trial.plan, trial.entries = &plan{index: o.index}, datadir.NewReplay(trial.state, 0)
+	return errors.Join(trial.chunk(ctx, b, b.open(ctx, o)), trial.state.Close())
+}
+
+// checkWriter returns an error if an object of another log ends where the entry l of o is. The two writers have then
+// stopped before either has noticed the other.
+func (r *replay) checkWriter(o *object, l *raft.Log) error {
+	for _, other := range r.ends[l.Index] {
+		if other.seal != sealOf(l) {
+			return fmt.Errorf("%w: %s and %s are from two copies of one cluster; move the objects of the wrong one out of the archive", archive.ErrFork, o.name, other.name)
+		}
+	}
+	return nil
 }
 
 var errForeign = fmt.Errorf("%w: it does not continue the log before it, so another cluster has written it", kv.ErrCorrupt)
@@ -139,8 +194,9 @@ func (r *replay) chunk(ctx context.Context, b *bucket, in *opened) error {
 			return errForeign
 		case l.Index == o.index && sealOf(l) != o.seal:
 			return fmt.Errorf("%w: it ends with another entry than its name says", kv.ErrCorrupt)
-		case l.Index <= r.index || l.Index > p.index || stepwise && r.state.State().Revision >= p.revision:
-			return nil
+		}
+		if err := r.checkWriter(o, l); err != nil || l.Index <= r.index || l.Index > p.index || stepwise && r.state.State().Revision >= p.revision {
+			return err
 		}
 		r.at = timeOf(l)
 		if err := r.entries.Add(ctx, l); err != nil || !stepwise {

@@ -55,7 +55,7 @@ func stored(t *testing.T, log raft.LogStore) (*membucket.Bucket, *contents) {
 		b.Write(o.name, content.Bytes())
 		head = o
 	}
-	c, err := readTip(t.Context(), &bucket{inner: b}, "t")
+	c, err := claims{}.readTip(t.Context(), &bucket{inner: b}, "t", 0)
 	if err != nil {
 		t.Fatal(err)
 	}

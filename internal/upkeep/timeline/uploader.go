@@ -33,8 +33,9 @@ type Config struct {
 	State   *store.Store
 	Log     *raftlog.Guard
 	Node    Node
-	// Origin is what Restore has left in the member's directory, or nil.
-	Origin []byte
+	Dir     Dir
+	// Signs makes the leader leave signs of life.
+	Signs bool
 	// Directories returns the IDs of the members' directories, this member's first. It returns nil until the
 	// cluster knows this member's, and those of a majority of the voters.
 	Directories func() [][16]byte
@@ -78,15 +79,17 @@ type Uploader struct {
 	hold       hold
 	wake       chan struct{}
 	stopping   atomic.Bool // set by Finish
-	conflict   string      // the timeline that this member's log is known not to continue
 
 	mu     sync.Mutex // protects the fields below
 	status archive.Status
-	// done is the newest stop of which the archive has all changes. Its time is when that last held for the whole state.
+	// done is the newest stop of which listings have shown all changes. Its time is when that last held for the whole state.
 	done stop
-	// shown is like done, but a listing has shown it.
-	shown stop
-	errs  map[task]error
+	// checked is like done, but a single listing has shown them all.
+	checked stop
+	errs    map[task]error
+	alarm   Alarm
+	memo    memo
+	known   claims // from the latest listing
 }
 
 // task is a kind of work, named by what a failure of it means.
@@ -97,6 +100,9 @@ const (
 	baseTask   task = "could not add a base to the archive"
 	pruneTask  task = "could not delete old objects from the archive"
 	followTask task = "could not read the archive"
+	rivalTask  task = "could not look for other writers in the archive"
+	signTask   task = "could not leave a sign of life in the archive"
+	proofTask  task = "could not prove that the archive can be restored"
 )
 
 // New returns an Uploader. Call Applied once before Run.
@@ -110,7 +116,10 @@ func New(cfg Config) *Uploader {
 	}
 	u.stops.every, u.stops.most = u.limits.chunk, int(4*u.limits.hold/u.limits.chunk)
 	u.hold = hold{log: cfg.Log, room: cfg.Room, truncate: cfg.Truncate, applied: func() int64 { return u.stops.newest().bytes }, limit: u.limits.hold}
-	if cfg.Origin != nil && json.Unmarshal(cfg.Origin, &u.origin) != nil {
+	if json.Unmarshal(cfg.Dir.ArchiveMemo(), &u.memo) != nil {
+		u.memo = memo{}
+	}
+	if recorded := cfg.Dir.Origin(); recorded != nil && json.Unmarshal(recorded, &u.origin) != nil {
 		cfg.Logger.Warn("the record of this member's restore is damaged, so the archive may show a fork")
 		u.origin = origin{}
 	}
@@ -133,16 +142,22 @@ func (u *Uploader) Run(ctx context.Context) {
 		u.hold.from(max(first, 1))
 	}
 	wg.Go(func() { u.hold.run(ctx) })
-	for looked := -u.cfg.LookBytes; ctx.Err() == nil; {
+	saved := u.memo
+	wg.Go(func() { u.remember(ctx, saved) })
+	if u.cfg.Archive.RestoreEmpty {
+		wg.Go(func() { u.prove(ctx) })
+	}
+	for f := (follower{Uploader: u, bytes: -u.cfg.LookBytes}); ctx.Err() == nil; {
 		leadership := u.cfg.Node.Leadership()
 		during, end := context.WithCancel(ctx)
 		detach := context.AfterFunc(leadership, end)
-		if term := u.cfg.State.State().CommandTerm; u.cfg.Node.Leads(term) && u.cfg.Directories() != nil {
+		switch term := u.cfg.State.State().CommandTerm; {
+		case u.cfg.Directories() == nil:
+		case u.cfg.Node.Leads(term):
 			u.lead(during, term)
-		} else if bytes := u.stops.newest().bytes; bytes-looked >= u.cfg.LookBytes && u.cfg.Directories() != nil && u.cfg.Failing.Pause(string(followTask)) == 0 {
-			if u.report(during, followTask, u.follow(during)) {
-				looked = bytes
-			}
+			f = follower{Uploader: u, bytes: f.bytes}
+		default:
+			f.step(during)
 		}
 		wait.Pause(during, u.wake, u.interval/8)
 		detach()
@@ -153,42 +168,27 @@ func (u *Uploader) Run(ctx context.Context) {
 // dirHashes returns what a claim records about the current members.
 func (u *Uploader) dirHashes() (out []string) {
 	for _, id := range u.cfg.Directories() {
-		out = append(out, digest("witness", id)) // the word is part of the archive's format
+		out = append(out, dirHash(id))
 	}
 	return out
 }
 
+func dirHash(id [16]byte) string { return digest("witness", id) } // the word is part of the archive's format
+
 // claims is like readClaims, but accepts a bucket that has not been created yet.
 func (u *Uploader) claims(ctx context.Context) (claims, error) {
-	all, err := readClaims(ctx, u.bucket)
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
+	all, err := readClaims(ctx, u.bucket, u.knownClaims())
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return all, err
 	}
-	return all, err
+	u.update(func(*archive.Status) { u.known = all })
+	return all, nil
 }
 
-// follow releases the part of the log that the archive has.
-func (u *Uploader) follow(ctx context.Context) error {
-	timeline := u.Status().Timeline
-	if timeline == "" {
-		all, err := u.claims(ctx)
-		own := all.of(u.dirHashes())
-		if err != nil || own == nil {
-			return err
-		}
-		timeline = own.Timeline
-	}
-	tip, err := readTip(ctx, u.bucket, timeline)
-	if err != nil {
-		return err
-	}
-	if o := tip.furthest(); o != nil {
-		u.hold.from(o.index)
-	} else {
-		timeline = "" // its claim may still be overruled
-	}
-	u.update(func(s *archive.Status) { s.Timeline = timeline })
-	return nil
+func (u *Uploader) knownClaims() claims {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.known
 }
 
 // report records the outcome of a task, unless ctx has cut it short. It returns true if the task has succeeded.
@@ -213,23 +213,34 @@ func (u *Uploader) update(fn func(*archive.Status)) {
 	fn(&u.status)
 }
 
-func (u *Uploader) poke() {
-	select {
-	case u.wake <- struct{}{}:
-	default:
-	}
-}
+func (u *Uploader) poke() { wait.Wake(u.wake) }
 
 // Status does not block.
 func (u *Uploader) Status() archive.Status {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	s := u.status
-	s.Enabled, s.Err = true, cmp.Or(u.errs[uploadTask], u.errs[baseTask], u.errs[pruneTask])
-	if s.Uploading && !u.done.hasChangesOf(u.stops.newest()) {
-		s.Lag = max(time.Since(u.done.at), time.Nanosecond)
-	}
+	s.Enabled, s.Lag = true, u.lag()
+	s.Err = cmp.Or(u.errs[uploadTask], u.errs[baseTask], u.alarm.Err, keyAlarm(u.errs[proofTask]).Err, u.errs[pruneTask])
 	return s
+}
+
+// lag must be called with u.mu held.
+func (u *Uploader) lag() time.Duration {
+	if !u.status.Uploading || u.done.hasChangesOf(u.stops.newest()) {
+		return 0
+	}
+	return max(time.Since(u.done.at), time.Nanosecond)
+}
+
+// Alarm does not block.
+func (u *Uploader) Alarm() Alarm {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.alarm.Err != nil {
+		return u.alarm
+	}
+	return keyAlarm(u.errs[proofTask])
 }
 
 // flushPatience is how long Shutdown waits for the archive if it has no deadline.
@@ -245,6 +256,7 @@ func (u *Uploader) Finish(ctx context.Context, reserve time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	if u.stopping.Store(true); u.flush(ctx) {
+		u.markSuccessors(ctx)
 		return nil
 	}
 	s := u.Status()
@@ -258,7 +270,7 @@ func (u *Uploader) flush(ctx context.Context) bool {
 	for pause := 20 * time.Millisecond; ctx.Err() == nil; wait.Pause(ctx, nil, pause) {
 		s := u.Status()
 		u.mu.Lock()
-		complete := u.shown.hasChangesOf(u.stops.newest())
+		complete := u.checked.hasChangesOf(u.stops.newest())
 		u.mu.Unlock()
 		if s.Uploading && complete || !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) {
 			return true

@@ -1,0 +1,56 @@
+package datadir
+
+import (
+	"crypto/rand"
+	"errors"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
+)
+
+// This file lets a running member with an empty directory found a cluster with a state from an archive.
+
+// Prepare is like Receive, but build creates the state.
+func (d *Dir) Prepare(build Build) (*store.Store, error) {
+	c := d.cfg
+	if err := c.FS.RemoveAll(c.path(freshName)); err != nil {
+		return nil, err
+	}
+	r, err := build(c.path(freshName), c.freshOptions())
+	if err == nil {
+		return r.State, nil
+	}
+	if r.State != nil {
+		r.State.Close() // it is discarded
+	}
+	return nil, errors.Join(err, c.FS.RemoveAll(c.path(freshName)))
+}
+
+// FoundRestored makes self the only member of a new cluster with the result of Prepare. install must have raft replace the
+// empty state with that. If FoundRestored fails or is interrupted, the next Open begins with an empty directory.
+func (d *Dir) FoundRestored(self kv.Member, fresh *store.Store, install func(*store.Store) error) error {
+	first := firstConfiguration([]kv.Member{self})
+	if err := fresh.Found(raft.EncodeConfiguration(first), refs(first)); err != nil {
+		return err
+	}
+	since := fresh.State().Index
+	err := d.Identity.change(func(r *record) {
+		if r.lineage == [16]byte{} { // founders from a name have promised themselves to one
+			rand.Read(r.lineage[:])
+		}
+		r.cluster = clusterHash("replkv revived cluster id v1", d.cfg.Token, []kv.Member{self}, string(r.lineage[:]))
+		r.begun, r.founded, r.settled, r.since, r.refused = true, true, true, since, abandoned
+	})
+	if err != nil {
+		return err
+	}
+	if err := install(fresh); err != nil {
+		return err
+	}
+	if err := d.cfg.failpoint("restored-installed"); err != nil {
+		return err
+	}
+	return d.Identity.change(func(r *record) { r.refused = notRefused })
+}

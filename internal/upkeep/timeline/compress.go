@@ -1,0 +1,78 @@
+package timeline
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"io"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/kv"
+)
+
+// window limits the memory for compression.
+const window = 1 << 20
+
+// layoutFor returns the version of the claim that must be stored before an object of this format.
+func layoutFor(format kv.Format) int {
+	if format >= command.Format3 {
+		return compressedLayout
+	}
+	return plainLayout
+}
+
+// encoder compresses one object at a time. Its zero value is ready for use.
+type encoder struct{ zstd *zstd.Encoder }
+
+// compress calls write with a writer that compresses to w, if the layout of o allows that.
+func (e *encoder) compress(w io.Writer, o *object, write func(io.Writer) error) (err error) {
+	if layoutFor(o.format) < compressedLayout {
+		return write(w)
+	}
+	if e.zstd == nil {
+		e.zstd, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(window))
+		if err != nil {
+			return err
+		}
+	}
+	e.zstd.Reset(w)
+	if err := write(struct{ io.Writer }{e.zstd}); err != nil { // its ReadFrom ends the frame
+		return err
+	}
+	return e.zstd.Close()
+}
+
+var zstdMagic = []byte{0x28, 0xb5, 0x2f, 0xfd}
+
+// Decompress returns the content of r, which may or may not be compressed. If it is not, and r can seek, the result is r.
+func Decompress(r io.Reader) (io.Reader, error) {
+	magic := make([]byte, len(zstdMagic))
+	n, err := io.ReadFull(r, magic)
+	if err != nil && err != io.EOF && err != io.ErrUnexpectedEOF {
+		return nil, err
+	}
+	whole := io.MultiReader(bytes.NewReader(magic[:n]), r)
+	if bytes.Equal(magic, zstdMagic) {
+		// With this concurrency, the decoder has no goroutines, and need not be closed.
+		d, err := zstd.NewReader(bufio.NewReader(whole), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8*window))
+		return struct{ io.Reader }{d}, err
+	}
+	if s, ok := r.(io.Seeker); ok {
+		if _, err := s.Seek(int64(-n), io.SeekCurrent); err == nil {
+			return r, nil
+		}
+	}
+	return whole, nil
+}
+
+// raiseLayout stores own with a higher version if o needs one. The leader's next step does so too, but the format may
+// have been raised since its last one.
+func (u *Uploader) raiseLayout(ctx context.Context, own *claim, o *object) error {
+	raised := *own
+	if raised.Version = layoutFor(o.format); raised.Version <= own.Version {
+		return nil
+	}
+	return raised.put(ctx, u.bucket)
+}

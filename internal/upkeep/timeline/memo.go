@@ -1,0 +1,54 @@
+package timeline
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
+)
+
+// memo is what a member remembers of its archive across restarts. Its loss does no harm to any data.
+type memo struct {
+	Timeline string `json:"timeline,omitempty"`
+	// Behind is since when the archive lacks changes. It is zero unless that has taken longer than MaxLoss.
+	Behind time.Time `json:"behind,omitzero"`
+}
+
+// Dir keeps a member's memo. *datadir.Dir implements it.
+type Dir interface {
+	// Origin returns what Restore has left in the directory, or nil.
+	Origin() []byte
+	ArchiveMemo() []byte
+	SetArchiveMemo([]byte) error
+}
+
+func (u *Uploader) remembered() string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.memo.Timeline
+}
+
+// remember stores the memo whenever it has changed. saved is the one on disk.
+func (u *Uploader) remember(ctx context.Context, saved memo) {
+	for pause := time.Second; wait.Pause(ctx, nil, pause) == nil; {
+		u.mu.Lock()
+		if u.status.Uploading {
+			if u.memo.Behind = (time.Time{}); u.lag() > u.cfg.Archive.MaxLoss {
+				u.memo.Behind = u.done.at
+			}
+		}
+		m := u.memo
+		u.mu.Unlock()
+		if m == saved {
+			continue
+		}
+		content, err := json.Marshal(m)
+		if err == nil {
+			err = u.cfg.Dir.SetArchiveMemo(content)
+		}
+		if pause = time.Minute; err == nil { // other parts report a disk that is full or broken
+			saved, pause = m, time.Second
+		}
+	}
+}

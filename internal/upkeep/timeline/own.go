@@ -1,0 +1,136 @@
+package timeline
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// This file finds a cluster's own timeline. Copies of its disks have the same directories and the same lineage, but each
+// start of a member appends an entry that no other start has. So seals tell the writers apart.
+
+// kinship is what a member's log says about an entry in the archive.
+type kinship int
+
+const (
+	unknown kinship = iota // the log does not have that index
+	ours
+	foreign
+)
+
+// history is a member's committed log.
+type history struct {
+	log     logReader
+	applied uint64
+	// complete is true if the member had applied everything that was committed when the archive was listed.
+	complete bool
+}
+
+func (h history) of(index, seal uint64) kinship {
+	var entry raft.Log
+	switch {
+	case index > h.applied && h.complete:
+		return foreign
+	case index == 0 || index > h.applied || h.log.GetLog(index, &entry) != nil:
+		return unknown
+	case sealOf(&entry) == seal:
+		return ours
+	}
+	return foreign
+}
+
+// candidate is a timeline that has been claimed for a member's directories.
+type candidate struct {
+	claim   *claim
+	tip     *contents
+	is      kinship
+	proven  uint64  // the newest entry that is known to be in both
+	foreign *object // the one that begins earliest, or nil
+}
+
+// objects returns those of a timeline that a restore may use.
+func (c *contents) objects() []*object { return slices.Concat(c.usableBases(), c.chunks) }
+
+// examine compares a candidate with the log.
+func (h history) examine(x *candidate) {
+	c, tip := x.claim, x.tip
+	if tip.furthest() == nil {
+		x.is, x.proven = h.of(c.Index, c.Seal), c.Index
+	}
+	for _, o := range tip.objects() {
+		switch is := h.of(o.index, o.seal); {
+		case is == foreign && (x.foreign == nil || o.first < x.foreign.first):
+			x.is, x.foreign = foreign, o
+		case is == ours:
+			x.is, x.proven = max(x.is, ours), max(x.proven, o.index)
+		}
+	}
+}
+
+// choose returns the timeline that the cluster has written last, or nil. all has the newest claim first, and remembered
+// is the member's previous result. The cluster must leave that timeline unless ok is true.
+func choose(all []*candidate, remembered string) (x *candidate, ok bool) {
+	// A leader follows the newest claim, so an older one without data has been overruled.
+	all = slices.DeleteFunc(slices.Clone(all), func(x *candidate) bool { return x.tip.furthest() == nil && x.is != ours && x != all[0] })
+	for _, y := range all {
+		if y.is == ours && (x == nil || y.proven > x.proven) {
+			x = y
+		}
+	}
+	if x != nil || len(all) == 0 {
+		return x, true
+	}
+	i := slices.IndexFunc(all, func(x *candidate) bool { return x.claim.Timeline == remembered })
+	x = all[max(i, 0)]
+	return x, x.is == unknown && (i >= 0 || len(all) == 1)
+}
+
+// maxTaken keeps a claim below maxClaimBytes.
+const maxTaken = 10_000
+
+// split returns the claim of a timeline that branches off before the first foreign object of x.
+func (h history) split(x *candidate, dirHashes []string, term uint64) *claim {
+	c := &claim{Split: true, Origin: origin{Timeline: x.claim.Timeline, Line: x.claim.Origin.Line}, Retention: x.claim.Retention}
+	other := cmp.Or(x.foreign, &object{})
+	for _, o := range x.tip.objects() {
+		switch {
+		case h.of(o.index, o.seal) != ours:
+		case o.index >= other.first && len(c.Took) < maxTaken:
+			c.Took = append(c.Took, o.seal)
+		case o.index < other.first && o.revision > c.Origin.Revision:
+			c.Origin.Point = o.point()
+		}
+	}
+	c.Timeline = digest("timeline", dirHashes, term, x.claim.Timeline, other.name) // a retry gets the same name, but the copy does not
+	return c
+}
+
+// candidates lists the timelines that have been claimed for these directories. Of the one that the member remembers, it leaves
+// out the chunks that end before from.
+func (u *Uploader) candidates(ctx context.Context, all claims, dirHashes []string, from uint64) (out []*candidate, err error) {
+	own, remembered := all.of(dirHashes), u.remembered()
+	unclaimed := remembered != "" && !slices.Contains(all.timelines(), remembered) // the archive has lost the claims
+	if unclaimed {
+		own = append(own, &claim{Timeline: remembered})
+	}
+	for _, c := range own {
+		x, after := &candidate{claim: c}, from
+		if c.Timeline != remembered {
+			after = 0
+		}
+		if x.tip, err = all.readTip(ctx, u.bucket, c.Timeline, after); err != nil {
+			return nil, err
+		}
+		if c.name != "" || x.tip.furthest() != nil {
+			out = append(out, x)
+		}
+	}
+	return out, nil
+}
+
+// history returns this member's committed log.
+func (u *Uploader) history(complete bool) history {
+	return history{log: u.cfg.Log, applied: u.cfg.State.State().Index, complete: complete}
+}
