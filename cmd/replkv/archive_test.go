@@ -3,6 +3,8 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -10,6 +12,8 @@ import (
 	"testing"
 
 	"filippo.io/age"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // unusual has keys and values that a loop in a shell would spoil, in the form of export.
@@ -107,4 +111,74 @@ func TestArchive(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.run(1, "archive ls archive", "PROBLEM", "is missing")
+}
+
+// TestBranches chooses between two clusters that have written into one archive.
+func TestBranches(t *testing.T) {
+	t.Parallel()
+	s := &script{t: t, dir: t.TempDir()}
+	const serve = "--addr 127.0.0.1:0 --archive archive --archive-max-loss 100ms --dir "
+	var names []string
+	for _, name := range []string{"first", "second"} {
+		p := s.serve(serve + name)
+		s.endpoints = p.addr
+		s.write("leased.jsonl", fmt.Sprintf(`{"key":%q,"value":"","lease":77,"ttl":3600}`, name))
+		s.run(0, "import leased.jsonl")
+		s.run(0, "set from "+name)
+		var report struct{ Archive struct{ Timeline string } }
+		if err := json.Unmarshal([]byte(s.until("status -o json", `"timeline":`)), &report); err != nil {
+			t.Fatal(err)
+		}
+		if names = append(names, report.Archive.Timeline); name == "second" {
+			s.run(0, "copy first --from archive --timeline "+names[0], "1 keys written")
+			if out := s.run(0, "export first", `"lease":`); strings.Contains(out, `"lease":77,`) {
+				t.Errorf("the key has joined another cluster's lease: %s", out)
+			}
+		}
+		p.stop()
+	}
+	s.run(3, "serve "+serve+"x --timeline "+names[0], "needs --archive-restore")
+	s.run(3, "serve "+serve+"x --archive-restore", "several branches")
+	for _, dir := range []string{"third", "fourth"} { // the name stays valid
+		p := s.serve(serve + dir + " --archive-restore --timeline " + names[0])
+		s.endpoints = p.addr
+		s.run(0, "get from", map[string]string{"third": "first", "fourth": "third"}[dir])
+		s.run(0, "set from "+dir)
+		p.stop()
+	}
+	s.write("member.conf", "timeline = "+names[0])
+	newest := regexp.MustCompile(`revision \d+`).FindString(s.run(0, "restore archive --config member.conf --dir by-file"))
+	s.run(3, "archive retire archive "+names[1]+" typo", `no timeline "typo"`)
+	s.run(0, "archive ls archive", "there are 2 branches")
+	s.run(0, "archive retire archive "+names[1], "retired "+names[1])
+	s.run(0, "archive ls archive", ", retired")
+	s.run(0, "archive verify archive", newest+" ")
+	s.run(0, "archive retire --undo archive "+names[1])
+	s.run(3, "archive verify archive", "several branches")
+}
+
+// TestProbesDuringRestore uses a server that never answers.
+func TestProbesDuringRestore(t *testing.T) {
+	t.Parallel()
+	asked := make(chan struct{}, 1)
+	bucket := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		wait.Wake(asked)
+		<-r.Context().Done()
+	}))
+	defer bucket.Close()
+	s := &script{t: t, dir: t.TempDir()}
+	s.write("keys", "[default]\naws_access_key_id = id\naws_secret_access_key = secret\n")
+	p := s.start("serve --addr 127.0.0.1:0 --metrics 127.0.0.1:0 --archive-restore --archive s3://bucket/x?region=r&credentials-file=keys&endpoint=" + bucket.URL)
+	url := p.says(`metrics at (\S+)`)
+	<-asked
+	for path, want := range map[string]int{"/livez": http.StatusOK, "/readyz": http.StatusServiceUnavailable} {
+		res, err := http.Get(url + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if res.Body.Close(); res.StatusCode != want {
+			t.Errorf("%s: %s", path, res.Status)
+		}
+	}
+	p.stop()
 }
