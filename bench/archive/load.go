@@ -17,9 +17,9 @@ import (
 )
 
 // fill sets each key once.
-func fill(ctx context.Context, db kv.KV, data *load.Data) error {
-	return load.Each(ctx, callers, len(data.Keys), func(ctx context.Context, i int, rng *rand.Rand) error {
-		_, err := db.Set(ctx, data.Keys[i], data.Value(rng))
+func fill(ctx context.Context, db kv.KV, keys []string, value func(*rand.Rand) []byte) error {
+	return load.Each(ctx, callers, len(keys), func(ctx context.Context, i int, rng *rand.Rand) error {
+		_, err := db.Set(ctx, keys[i], value(rng))
 		return err
 	})
 }
@@ -63,7 +63,7 @@ func measureLoad(ctx context.Context, keys int) error {
 		run func(context.Context, *embedded.Cluster) error
 	}{
 		{plain, func(ctx context.Context, c *embedded.Cluster) (err error) {
-			sets = load.Timed(keys, func() { err = fill(ctx, c.Client, data) }).OpsPerSecond
+			sets = load.Timed(keys, func() { err = fill(ctx, c.Client, data.Keys, data.Value) }).OpsPerSecond
 			if fmt.Printf("keys=%d sets   keys/s=%.0f\n", keys, sets); err != nil {
 				return err
 			}

@@ -29,6 +29,7 @@ var (
 	sizes    = flags.String("keys", "100000,1000000", "`numbers` of keys")
 	rounds   = flags.Int("rounds", 3, "rounds of sets")
 	duration = flags.Duration("duration", 10*time.Second, "how long each round of sets lasts")
+	records  = flags.Bool("json", false, "for sets: write JSON records instead of random bytes")
 	command  = flags.String("replkv", "replkv", "the `command` that load runs")
 )
 
@@ -55,6 +56,7 @@ func Main(args []string) error {
 type round struct {
 	Sets     load.Measure
 	Replayed float64 // revisions per second
+	Stored   float64 // size of the archive's bases and chunks, relative to their content
 }
 
 // compareSets gives each round its own process, so that its peak of memory is its own.
@@ -62,7 +64,7 @@ func compareSets(ctx context.Context, keys int) error {
 	results, kinds := map[string][]round{}, []string{"plain", "archived"}
 	for range *rounds {
 		for _, kind := range kinds {
-			cmd := exec.CommandContext(ctx, os.Args[0], flags.Name(), "-dir", *dir, "-keys", fmt.Sprint(keys), "-duration", duration.String(), kind)
+			cmd := exec.CommandContext(ctx, os.Args[0], flags.Name(), "-dir", *dir, "-keys", fmt.Sprint(keys), "-duration", duration.String(), fmt.Sprint("-json=", *records), kind)
 			cmd.Stderr = os.Stderr
 			out, err := cmd.Output()
 			var r round
@@ -85,10 +87,10 @@ func compareSets(ctx context.Context, keys int) error {
 			slices.Sort(all)
 			return fmt.Sprintf("%.1f (%.1f to %.1f)", all[len(all)/2], all[0], all[len(all)-1])
 		}
-		fmt.Printf("keys=%d %-8s ksets/s=%s cpu_us/set=%s rss_mb=%s others=%s replayed_k/s=%s\n", keys, kind,
+		fmt.Printf("keys=%d %-8s ksets/s=%s cpu_us/set=%s rss_mb=%s others=%s replayed_k/s=%s stored_percent=%s\n", keys, kind,
 			spread(func(r round) float64 { return r.Sets.OpsPerSecond / 1000 }), spread(func(r round) float64 { return r.Sets.CPUSecondsPerKop * 1000 }),
 			spread(func(r round) float64 { return r.Sets.PeakRSSMB }), spread(func(r round) float64 { return r.Sets.OthersCPU }),
-			spread(func(r round) float64 { return r.Replayed / 1000 }))
+			spread(func(r round) float64 { return r.Replayed / 1000 }), spread(func(r round) float64 { return r.Stored * 100 }))
 	}
 	return nil
 }
@@ -106,12 +108,16 @@ func oneRound(ctx context.Context, keys int) error {
 	}
 	var r round
 	data := load.NewData(keys, valueBytes)
+	value := data.Value
+	if *records {
+		value = jsonRecords()
+	}
 	err = embedded.Run(ctx, cfg, func(ctx context.Context, c *embedded.Cluster) error {
-		if err := fill(ctx, c.Leader, data); err != nil {
+		if err := fill(ctx, c.Leader, data.Keys, value); err != nil {
 			return err
 		}
 		r.Sets = load.Run(load.Spec{Callers: callers, Warmup: time.Second, Duration: *duration, Op: func(ctx context.Context, caller *load.Caller) error {
-			_, err := c.Leader.Set(ctx, data.Key(caller.Rand), data.Value(caller.Rand))
+			_, err := c.Leader.Set(ctx, data.Key(caller.Rand), value(caller.Rand))
 			return err
 		}})
 		if r.Sets.Errors > 0 {
@@ -120,7 +126,9 @@ func oneRound(ctx context.Context, keys int) error {
 		return awaitArchive(c.Leader)
 	})
 	if err == nil && cfg.Archive.Bucket != nil {
-		r.Replayed, err = replayRate(ctx, cfg.Archive.Bucket, work+"/restored")
+		if r.Stored, err = storedShare(ctx, cfg.Archive.Bucket); err == nil {
+			r.Replayed, err = replayRate(ctx, cfg.Archive.Bucket, work+"/restored")
+		}
 	}
 	if err != nil {
 		return err

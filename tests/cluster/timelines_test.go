@@ -1,7 +1,10 @@
 package cluster_test
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"path/filepath"
@@ -16,6 +19,7 @@ import (
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/testkit/sweep"
+	"github.com/replkv/replkv/internal/upkeep/timeline"
 )
 
 // The second cluster has the same ID, members, indexes and terms as the first.
@@ -303,5 +307,42 @@ func TestNewKeyGetsBase(t *testing.T) {
 				t.Error("the newest base is not encrypted")
 			}
 		}
+	})
+}
+
+// TestRestoreChecksWholeChunk gives a chunk the name of another hash chain, as if its writer's state had differed.
+func TestRestoreChecksWholeChunk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := NewCluster(t, 1, archivedTo(b))
+		c.archived()
+		time.Sleep(5 * time.Second)
+		inside := c.writeRound(1, 10)
+		c.writeRound(1, 10)
+		c.archived()
+		c.wantRestored(archive.Source{Bucket: b, Revision: inside}, inside)
+
+		name := slices.Max(b.Names(".chunk"))
+		fields := strings.Split(name, "_")
+		fields[8] = strings.Repeat("1", 16)
+		forged := strings.Join(fields, "_")
+		r, err := timeline.Decompress(bytes.NewReader(b.Read(name)))
+		content, readErr := io.ReadAll(r)
+		if err != nil || readErr != nil {
+			t.Fatal(err, readErr)
+		}
+		content = bytes.Replace(content, []byte(name), []byte(forged), 1)
+		sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
+		for rest, n := content, 8+2+len(name)+8; ; n = 21 + int(binary.BigEndian.Uint32(rest[17:])) { // see docs/internals/archive.md
+			sum.Write(rest[:n])
+			sum.Sum(rest[n:n])
+			if rest = rest[n+4:]; len(rest) == 0 {
+				break
+			}
+		}
+		b = b.Clone()
+		b.Write(name, nil)
+		b.Write(forged, content)
+		wantRefused(t, archive.Source{Bucket: b, Revision: inside}, archive.ErrNoPoint, "another hash chain")
 	})
 }

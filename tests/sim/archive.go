@@ -19,7 +19,7 @@ import (
 // an archive makes the members keep more of their logs.
 func (r *run) archived() bool { return r.cfg.Seed%3 == 1 }
 
-// disturbArchive makes the bucket fail, hang and repeat requests, and now and then fail for seconds.
+// disturbArchive makes the bucket fail, hang, repeat requests, list unsorted and late, and now and then fail for seconds.
 func (r *run) disturbArchive() {
 	rng := rand.New(rand.NewPCG(r.cfg.Seed, 43))
 	var outageEnds time.Time
@@ -31,6 +31,8 @@ func (r *run) disturbArchive() {
 		switch {
 		case time.Now().Before(outageEnds):
 			return membucket.Fail
+		case n >= 80:
+			return []membucket.Fault{membucket.Shuffle, membucket.Stale}[n%2]
 		case n >= 20:
 			return membucket.None
 		case n == 1:

@@ -54,6 +54,11 @@ const (
 	countArchiveGaps   = "gaps in archives"
 	countArchivePoints = "points restored from archives"
 
+	countArchiveRivals  = "second writers of an archive"
+	countArchiveLosses  = "objects that an archive has lost"
+	countArchiveAlarms  = "harmed archives that were not healthy"
+	countArchiveTrusted = "harmed archives that were healthy, and were restored"
+
 	countFoundings = "foundings by replicas"
 	countRejoined  = "outdated directories that joined again"
 	countHandedOn  = "voters made spares"
@@ -67,7 +72,7 @@ var sometimes = []string{
 	workload.CountConflicts, countFlips, countRefused, countHarmless, countFailed, countReplaced, countJoined, countRemoved, countPromoted, workload.CountCompacted,
 	workload.CountLocks, workload.CountSessions, workload.CountExpired, workload.CountKept, countForced, countAgain, countSnapshotAgain, workload.CountDone, countDemoted, countStalls,
 	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack, countOutages, countRotted, countPlanted, countArchiveHangs,
-	countFoundings, countRejoined, countHandedOn, countDropped,
+	countFoundings, countRejoined, countHandedOn, countDropped, countArchiveRivals, countArchiveLosses, countArchiveAlarms, countArchiveTrusted,
 }
 
 // often lists events that must have happened after only a few seeds.

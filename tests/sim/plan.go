@@ -44,6 +44,7 @@ const (
 	streamRot
 	streamOperator
 	streamLookUps
+	streamOrdeal
 )
 
 func newPlan(cfg Config) (plan, error) {

@@ -151,6 +151,9 @@ func (r *run) inside() (err error) {
 	if err := r.checkArchive(whole); err != nil {
 		return err
 	}
+	if err := r.ordeal(whole); err != nil {
+		return fmt.Errorf("the archive's ordeal: %w", err)
+	}
 	r.nemesis.besiege()
 	if err := r.c.CheckEqual(); err != nil { // before a repair can hide a difference
 		return err

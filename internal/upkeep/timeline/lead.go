@@ -154,8 +154,8 @@ func (l *leader) collect() {
 		select {
 		case <-l.pruning:
 			l.pruning = nil
-			if l.failed(pruneTask) { // an error counts as lasting only if it repeats within minutes
-				l.pruneAt = time.Now().Add(min(time.Until(l.pruneAt), pruneRetry))
+			if l.failed(pruneTask) {
+				l.pruneAt = time.Now().Add(l.cfg.Failing.Pause(string(pruneTask)))
 			}
 		default:
 		}

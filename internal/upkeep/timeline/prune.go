@@ -11,7 +11,6 @@ import (
 
 const (
 	longestPruneInterval = time.Hour
-	pruneRetry           = 5 * time.Minute
 	// unverifiedAge is how long a base without a checksum is left alone, because it may still be read back.
 	unverifiedAge = 24 * time.Hour
 	// orderProof is after how many names in order a listing is taken to be sorted.

@@ -1,0 +1,113 @@
+package timeline
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/kv"
+)
+
+func TestChoose(t *testing.T) {
+	// A word is a timeline's name and what the log says about it. The newest claim comes first, and "-" has no data.
+	for _, c := range []struct{ candidates, remembered, want string }{
+		{"", "", "none"},
+		{"a:ours", "", "a"},
+		{"a:foreign", "a", "leave a"},
+		{"a:unknown", "", "a"},
+		{"a:foreign b:ours", "a", "b"},
+		{"a:ours b:ours+", "a", "b"},
+		{"a:unknown b:unknown", "b", "b"},
+		{"a:unknown b:unknown", "", "leave a"},
+		{"a:unknown b:foreign", "b", "leave b"},
+		{"a:unknown- b:unknown-", "b", "a"},
+		{"a:foreign- b:ours-", "", "b"},
+	} {
+		var all []*candidate
+		for word := range strings.FieldsSeq(c.candidates) {
+			name, is, _ := strings.Cut(word, ":")
+			x := &candidate{claim: &claim{Timeline: name}, tip: &contents{chunks: []*object{{}}}, proven: uint64(strings.Count(is, "+")),
+				is: map[string]kinship{"ours": ours, "foreign": foreign}[strings.TrimRight(is, "+-")]}
+			if strings.HasSuffix(is, "-") {
+				x.tip.chunks = nil
+			}
+			all = append(all, x)
+		}
+		got := "none"
+		if x, ok := choose(all, c.remembered); x != nil {
+			got = map[bool]string{false: "leave "}[ok] + x.claim.Timeline
+		}
+		if got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+// TestSplit has two copies that agree up to entry 4, and have both written into one timeline since.
+func TestSplit(t *testing.T) {
+	own, other := logAt(t, 0, 1, 2, 3, 4, 5, 6), logAt(t, 0, 1, 2, 3, 14, 15)
+	_, tip := stored(t, own)
+	_, copied := stored(t, other)
+	tip.chunks = append(tip.chunks, last(copied.chunks))
+	tip.sort()
+	x := &candidate{claim: &claim{Timeline: "t"}, tip: tip}
+	h := history{log: own, applied: 7, complete: true}
+	if h.examine(x); x.is != foreign || x.foreign.index != 6 {
+		t.Fatalf("%+v", x)
+	}
+	c := h.split(x, []string{"d"}, 2)
+	if c.Origin.Revision != 4 || !slices.Equal(c.Took, []uint64{last(tip.chunks).seal}) || c.Timeline == "t" {
+		t.Errorf("%+v", c)
+	}
+	for name, h := range map[string]history{"lags": {log: own, applied: 4}, "has truncated its log": {log: raft.NewInmemStore(), applied: 7, complete: true}} {
+		if is := h.of(x.foreign.index, x.foreign.seal); is != unknown {
+			t.Errorf("a member that %s finds %v", name, is)
+		}
+	}
+}
+
+// TestBranches has the timeline a, which b continues, which c continues. d comes from the middle of a.
+func TestBranches(t *testing.T) {
+	for _, c := range []struct {
+		marks, line, want string
+		err               error
+	}{
+		{err: archive.ErrFork},
+		{marks: "d.retired", want: "c"},
+		{marks: "c.retired b.retired a.retired", want: "d"},
+		{marks: "c.retired d.retired", want: "b"},
+		{marks: "b.retired d.retired", want: "c"},
+		{marks: "d.retired b_c.rivals", err: archive.ErrFork},
+		{marks: "d.retired b_c.rivals b.retired", want: "c"},
+		{marks: "d.retired c_new.rivals", err: archive.ErrFork},
+		{marks: "a.retired b.retired c.retired d.retired", err: archive.ErrNoPoint},
+		{line: "a", want: "c"},
+		{line: "d", want: "d"},
+		{line: "a", marks: "b_c.rivals", want: "b"},
+		{line: "d", marks: "d.retired", err: archive.ErrNoPoint},
+		{line: "typo", err: archive.ErrNoPoint},
+	} {
+		b := &membucket.Bucket{}
+		for name, objects := range map[string]string{"a": "1 2-4 5-7", "b": "10 11-12", "c": "20", "d": "30"} {
+			put(t, b, name, noon, objects)
+		}
+		for child, o := range map[string]struct {
+			parent string
+			rev    kv.Revision
+		}{"b": {"a", 7}, "c": {"b", 12}, "d": {"a", 4}} {
+			putOrigin(t, b, child, o.parent, o.rev)
+		}
+		for name := range strings.FieldsSeq(c.marks) {
+			b.Write(claimsDir+name, mark)
+		}
+		got, err := catalogOf(t, b).branch(archive.Source{Timeline: c.line, Continuations: true})
+		if !errors.Is(err, c.err) || IsEmpty(err) || err == nil && got.name != c.want {
+			t.Errorf("%+v: got %+v and %v", c, got, err)
+		}
+	}
+}
