@@ -156,7 +156,7 @@ func (db *DB) newRevival() *membership.Revival {
 		return nil
 	}
 	r := &timeline.Reviver{Archive: db.cfg.Archive, Directory: db.dir.Identity.Claim().Incarnation, Prepare: db.dir.Prepare, Discard: db.dir.Discard, Logger: db.log}
-	return &membership.Revival{Restore: r.Revive, Install: func(s *store.Store) error { return db.fsm.installRestored(db.trans, s) }}
+	return &membership.Revival{Used: r.Used, Restore: r.Revive, Install: func(s *store.Store) error { return db.fsm.installRestored(db.trans, s) }}
 }
 
 // newUploader returns nil if the member has no archive.

@@ -185,7 +185,7 @@ func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 		MayVote: s.MayVote, Committed: db.state.State().CommandTerm >= s.Term, Unapplied: s.CommitIndex - s.AppliedIndex, ReadWait: db.node.ReadWait(),
 		Damage: s.Scrub.Damage, Difference: s.Comparison.Difference, Others: s.Comparison.Others, RepairErr: s.Repair.Err, Kept: s.Repair.Kept,
 		QuotaExceeded: s.QuotaExceeded, Disk: s.Disk, Lacks: db.quota.Lacks(),
-		Archive: health.Archive{Lag: s.Archive.Lag, MaxLoss: db.cfg.Archive.MaxLoss, Err: s.Archive.Err}}
+		Archive: health.Archive{Lag: s.Archive.Lag, MaxLoss: db.cfg.Archive.MaxLoss, Err: s.Archive.Err, Restores: db.cfg.revives()}}
 	if db.uploader != nil {
 		alarm := db.uploader.Alarm()
 		f.Archive.Alarm, f.Archive.Advice = alarm.Err, alarm.Advice

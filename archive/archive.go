@@ -129,7 +129,7 @@ type Status struct {
 	// Newest is the newest point that can be restored, and Base is the newest full backup that has been
 	// read back and verified. Both are zero if there is none.
 	Newest, Base Point
-	// Gaps counts how often, since Open, the log has no longer had the entries that the archive needed.
+	// Gaps counts how often, since Open, the archive has lost data, or the log has no longer had the entries that it needed.
 	Gaps int
 	// Err is why the latest attempt to upload or to delete has failed, or why a restore would not give this cluster's
 	// data, or nil. It matches ErrFork if another cluster writes into the archive. The member keeps trying.

@@ -300,7 +300,7 @@ func (a *app) showTimelines(list []archive.Timeline) (err error) {
 			fmt.Fprintf(&out, "  warning: %s\n", jumpText(jump))
 		}
 		if len(t.Rivals) > 0 && !t.Retired {
-			fmt.Fprintf(&out, "  warning: it was written at the same time as %s\n", escaped(strings.Join(t.Rivals, ", ")))
+			fmt.Fprintf(&out, "  warning: it is a rival of %s, because two clusters or two copies of a disk have written\n", escaped(strings.Join(t.Rivals, ", ")))
 		}
 		for _, problem := range t.Problems {
 			fmt.Fprintf(&out, "  PROBLEM: %s\n", escaped(problem))

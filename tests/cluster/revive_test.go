@@ -45,13 +45,13 @@ func diskless(t *testing.T, byName bool, test func(t *testing.T, c *Cluster, b *
 	})
 }
 
-// loseDisks starts the members 0 to 2 again with empty directories.
-func (c *Cluster) loseDisks() {
-	for i := range 3 {
+// loseDisks starts members again with empty directories.
+func (c *Cluster) loseDisks(members ...int) {
+	for _, i := range members {
 		c.Crash(i)
 		c.in.At(i).FS = disk.NewMem()
 	}
-	for i := range 3 {
+	for _, i := range members {
 		c.Restart(i)
 	}
 }
@@ -63,7 +63,7 @@ func TestAllDisksAreLost(t *testing.T) {
 				keys := []string{"first"}
 				for round := range 2 {
 					lineage, began := c.DB(0).Status().Lineage, time.Now()
-					c.loseDisks()
+					c.loseDisks(0, 1, 2)
 					c.says(0, "no sign of life")
 					c.says(2, "m0 is turning to the archive")
 					c.within(2, replkv.Healthy, "")
@@ -108,7 +108,7 @@ func TestNoRestoreBesideHiddenCluster(t *testing.T) {
 func TestFoundersWaitForUsableArchive(t *testing.T) {
 	diskless(t, true, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
 		b.SetFaults(func(string, string) membucket.Fault { return membucket.Fail })
-		c.loseDisks()
+		c.loseDisks(0, 1, 2)
 		c.says(0, membucket.ErrFault.Error())
 		b.SetFaults(func(verb, name string) membucket.Fault {
 			return map[bool]membucket.Fault{true: membucket.Hang}[verb == "get" && strings.HasSuffix(name, ".base")]
@@ -126,6 +126,11 @@ func TestFoundersWaitForUsableArchive(t *testing.T) {
 		c.Restart(0)
 		c.within(0, replkv.Unavailable, "has stopped")
 		c.Crash(0)
+		for _, name := range []string{"ballast", "ballast-inodes"} { // a real disk has these
+			if err := disk.WriteFile(c.in.At(0).FS, "data/"+name, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
 		c.edges = nil
 		c.Restart(0)
 		time.Sleep(30 * time.Second)
@@ -134,5 +139,36 @@ func TestFoundersWaitForUsableArchive(t *testing.T) {
 		c.archived()
 		time.Sleep(20 * time.Second)
 		c.settles(c.Leader(), "m0 m1 m2")
+	})
+}
+
+func TestFoundersNeedTheSameArchive(t *testing.T) {
+	diskless(t, false, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
+		right := c.config
+		c.config = func(i int, cfg *replkv.Config) {
+			if right(i, cfg); i == 0 {
+				cfg.Archive.Bucket = &membucket.Bucket{}
+			}
+		}
+		c.loseDisks(0, 1, 2)
+		time.Sleep(10 * time.Second)
+		c.says(0, "m1 would restore from an archive that has been used, but this member would restore from an archive that is empty")
+		c.config = right
+		c.Crash(0)
+		c.Restart(0)
+		c.within(0, replkv.Healthy, "")
+		c.finds(0, "first")
+	})
+}
+
+// TestRestoreAfterLostMajority loses the last disk after the others have tried to join that member.
+func TestRestoreAfterLostMajority(t *testing.T) {
+	diskless(t, false, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
+		c.loseDisks(0, 1)
+		time.Sleep(40 * time.Second)
+		c.says(0, "has not admitted")
+		c.loseDisks(2)
+		c.within(0, replkv.Healthy, "")
+		c.finds(0, "first")
 	})
 }

@@ -272,3 +272,35 @@ func TestRequestsPerHour(t *testing.T) {
 		}
 	})
 }
+
+func TestLateListingHidesNoTimeline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := NewCluster(t, 3, archivedTo(b))
+		c.wait("the first base", func() bool { return len(b.Names(".sha256")) > 0 })
+		b.SetFaults(func(string, string) membucket.Fault { return membucket.Stale })
+		c.Lead((c.Leader() + 1) % 3)
+		rev := c.writeRound(1, 10)
+		time.Sleep(15 * time.Second)
+		c.wantRestored(archive.Source{Bucket: b}, rev)
+	})
+}
+
+func TestEmptiedObjectsAreReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := NewCluster(t, 1, slow, archivedTo(b))
+		c.archived()
+		for i, suffix := range []string{".chunk", ".base"} {
+			rev := c.writeRound(1, 10)
+			c.archived()
+			if b.Write(slices.Max(b.Names(suffix)), []byte{}); len(timelines(t, b, 1)[0].Problems) == 0 {
+				t.Errorf("an empty %s is no problem", suffix)
+			}
+			time.Sleep(20 * time.Second)
+			if c.wantRestored(archive.Source{Bucket: b}, rev); c.archived().Gaps != i+1 {
+				t.Errorf("after an empty %s: %+v", suffix, c.archived())
+			}
+		}
+	})
+}

@@ -30,4 +30,25 @@ var ofBackups = []mutant{
 		new:  "r.state.ApplyUntil(nil, r.until)",
 		by:   trial{pkg: "tests/cluster", run: "^TestRecover$", why: `not found`},
 	},
+	{
+		name: "a writer does not compare the archive with its log",
+		file: "internal/upkeep/timeline/own.go",
+		old:  "case sealOf(&entry) == seal:",
+		new:  "case true:",
+		by:   trial{pkg: "tests/cluster", run: "^TestDiskThatWasSetBackBranches$", why: `want degraded`},
+	},
+	{
+		name: "the status counts chunks that no listing has shown",
+		file: "internal/upkeep/timeline/check.go",
+		old:  " && found.expected[l.chunks[l.shown].name]; l.shown++",
+		new:  "; l.shown++",
+		by:   trial{pkg: "tests/cluster", run: "^TestLagComesFromListingsAndSurvivesRestart$", why: `want degraded|after a restart`},
+	},
+	{
+		name: "founders restore beside a living cluster",
+		file: "internal/upkeep/timeline/alive.go",
+		old:  "s.known[name], err = true, errAlive",
+		new:  "s.known[name] = true",
+		by:   trial{pkg: "tests/cluster", run: "^TestNoRestoreBesideHiddenCluster$", why: `has left a sign of life`},
+	},
 }

@@ -643,7 +643,7 @@ type Readiness struct {
 	Voters        uint32                 `protobuf:"varint,1,opt,name=voters,proto3" json:"voters,omitempty"`
 	Token         []byte                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`          // hash of the cluster token
 	Sees          []byte                 `protobuf:"bytes,3,opt,name=sees,proto3" json:"sees,omitempty"`            // the lineage of the founding that it would take part in; empty if there is none
-	Restores      bool                   `protobuf:"varint,4,opt,name=restores,proto3" json:"restores,omitempty"`   // it founds an empty cluster only if the archive has no data
+	Archive       uint32                 `protobuf:"varint,4,opt,name=archive,proto3" json:"archive,omitempty"`     // what it would restore from: 0 nothing, 1 an archive that it cannot list, 2 an unused one, 3 a used one
 	Restoring     bool                   `protobuf:"varint,5,opt,name=restoring,proto3" json:"restoring,omitempty"` // it is waiting for the archive, or reading it, so it does not count as empty
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -700,11 +700,11 @@ func (x *Readiness) GetSees() []byte {
 	return nil
 }
 
-func (x *Readiness) GetRestores() bool {
+func (x *Readiness) GetArchive() uint32 {
 	if x != nil {
-		return x.Restores
+		return x.Archive
 	}
-	return false
+	return 0
 }
 
 func (x *Readiness) GetRestoring() bool {
@@ -1662,12 +1662,12 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\arunning\x18\x03 \x01(\bR\arunning\x120\n" +
 	"\amembers\x18\x04 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\x12\x1a\n" +
 	"\bfounding\x18\x05 \x01(\bR\bfounding\x127\n" +
-	"\treadiness\x18\x06 \x01(\v2\x19.replkv.peer.v1.ReadinessR\treadiness\"\x87\x01\n" +
+	"\treadiness\x18\x06 \x01(\v2\x19.replkv.peer.v1.ReadinessR\treadiness\"\x85\x01\n" +
 	"\tReadiness\x12\x16\n" +
 	"\x06voters\x18\x01 \x01(\rR\x06voters\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\fR\x05token\x12\x12\n" +
-	"\x04sees\x18\x03 \x01(\fR\x04sees\x12\x1a\n" +
-	"\brestores\x18\x04 \x01(\bR\brestores\x12\x1c\n" +
+	"\x04sees\x18\x03 \x01(\fR\x04sees\x12\x18\n" +
+	"\aarchive\x18\x04 \x01(\rR\aarchive\x12\x1c\n" +
 	"\trestoring\x18\x05 \x01(\bR\trestoring\"H\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +

@@ -28,9 +28,11 @@ type discovery struct {
 	silent      map[string]error // the addresses that have not answered the latest greet
 	gathering   gathering        // see gather
 	restore     *restore         // in progress; see revive.go
-	alone       time.Time        // see abandon
-	scanned     time.Time        // see scan
-	incarnation [16]byte         // see rejoin
+	viewed      time.Time        // see viewArchive
+	unlisted    error
+	alone       time.Time // see abandon
+	scanned     time.Time // see scan
+	incarnation [16]byte  // see rejoin
 }
 
 // run calls look four times per election timeout.

@@ -22,6 +22,9 @@ func (s *discovery) choose() {
 	running := slices.DeleteFunc(slices.Clone(greetings), func(x greeting) bool {
 		return x.id.Cluster == [16]byte{} || x.id.Cluster == g.cfg.Dir.Identity.Foundable() && !x.resp.GetRunning()
 	})
+	if len(running) == 0 {
+		s.viewArchive()
+	}
 	missing, founders := s.missingFounders(greetings), byID(g.cfg.First)
 	if len(missing) > 0 {
 		founders = nil
@@ -51,7 +54,7 @@ func (s *discovery) missingFounders(greetings []greeting) (out []string) {
 		}
 		x := greetings[i]
 		theirs := TableOf(&peerpb.ChangeResponse{Members: x.resp.GetMembers()}).Members
-		switch unready := replicaOf(x.id, x.resp).unready(s.g.cfg.Revival != nil); {
+		switch unready := replicaOf(x.id, x.resp).unready(s.g.archiveView()); {
 		case x.id.From != m.ID:
 			out = append(out, fmt.Sprintf("%s answers at %s instead of %s", x.id.From, m.Addr, m.ID))
 		case x.id.Cluster == [16]byte{} && unready != "":
@@ -128,9 +131,15 @@ func (g *Group) found(voters []kv.Member, write func() error) {
 		}
 		return
 	}
+	g.founded()
+	g.cfg.Logger.Info("founded a new cluster, because all listed members are empty", "members", peerlist.Format(voters...))
+}
+
+// founded ends what has been failing while this member had no cluster.
+func (g *Group) founded() {
 	g.introduce()
 	g.waitFor(nil)
-	g.cfg.Logger.Info("founded a new cluster, because all listed members are empty", "members", peerlist.Format(voters...))
+	g.cfg.Failing.Report(notJoined, nil)
 }
 
 // waitFor records why this member belongs to no cluster yet, or nil once it does.

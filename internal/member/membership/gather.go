@@ -43,14 +43,14 @@ type replica struct {
 	token         []byte
 	sees, promise [16]byte
 	founded       []kv.Member // the first voters, once it has written the first entry
-	restores      bool        // it has Config.Revival
+	archive       archiveView
 	restoring     bool
 }
 
 func replicaOf(id transport.Identity, resp *peerpb.HelloResponse) replica {
 	r := replica{Member: kv.Member{ID: id.From, Addr: id.Addr}, process: fmt.Sprint(id.Incarnation, id.Starts),
 		voters: int(resp.GetReadiness().GetVoters()), token: resp.GetReadiness().GetToken(), promise: id.Lineage,
-		restores: resp.GetReadiness().GetRestores(), restoring: resp.GetReadiness().GetRestoring()}
+		archive: archiveView(resp.GetReadiness().GetArchive()), restoring: resp.GetReadiness().GetRestoring()}
 	copy(r.sees[:], resp.GetReadiness().GetSees())
 	if id.Cluster != [16]byte{} {
 		r.founded = TableOf(&peerpb.ChangeResponse{Members: resp.GetMembers()}).Members
@@ -85,7 +85,7 @@ func (v *survey) founding() (f founding) {
 		}
 	}
 	// With an archive, the promises settle nothing for the others until the first founder has looked at it.
-	if promised && v.founders != nil && v.allPromised(v.founders) && (!v.self.restores || v.founders[0].ID == v.self.ID) {
+	if promised && v.founders != nil && v.allPromised(v.founders) && (v.self.archive == noArchive || v.founders[0].ID == v.self.ID) {
 		return founding{voters: firstVoters(v.founders, v.self.voters)}
 	}
 	if f.waits = v.obstacle(); f.waits != "" {
@@ -115,8 +115,8 @@ func (v *survey) obstacle() string {
 			return "two replicas have the ID " + r.ID
 		case r.founded != nil:
 			return r.ID + " is founding a cluster with other replicas"
-		case r.unready(v.self.restores) != "":
-			return r.unready(v.self.restores)
+		case r.unready(v.self.archive) != "":
+			return r.unready(v.self.archive)
 		case r.voters != v.self.voters:
 			return fmt.Sprintf("%s wants %d voters, and this replica %d", r.ID, r.voters, v.self.voters)
 		case !bytes.Equal(r.token, v.self.token):
@@ -169,7 +169,7 @@ func lineageOf(sorted []replica) [16]byte {
 func (g *Group) readiness() *peerpb.Readiness {
 	token := g.cfg.Dir.Identity.Token()
 	return &peerpb.Readiness{Voters: uint32(g.cfg.Voters), Token: token[:], Sees: cmp.Or(g.sees.Load(), new([16]byte))[:],
-		Restores: g.cfg.Revival != nil, Restoring: g.restoring.Load()}
+		Archive: uint32(g.archiveView()), Restoring: g.restoring.Load()}
 }
 
 // gather decides what an empty member with Config.Names does.
@@ -178,6 +178,8 @@ func (s *discovery) gather() {
 	v, running := s.survey()
 	var f founding
 	if len(running) == 0 {
+		s.viewArchive()
+		v.self.archive = g.archiveView()
 		f = v.founding()
 	}
 	g.sees.Store(&f.sees)

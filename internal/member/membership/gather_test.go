@@ -40,8 +40,8 @@ func TestFounding(t *testing.T) {
 		"a single voter":          {func(v *survey) { v.self.voters, v.others = 1, nil }, false, "", "at least 3 voters"},
 		"another founding":        {func(v *survey) { v.others[0].founded, v.others[0].promise = []kv.Member{{}}, other }, false, "", "b is founding"},
 		"one is restoring":        {func(v *survey) { v.others[0].restoring = true }, false, "", "b is turning to the archive"},
-		"only one would restore":  {func(v *survey) { v.others[0].restores = true }, false, "", "and this member does not"},
-		"only this one would":     {func(v *survey) { v.self.restores = true }, false, "", "b does not restore"},
+		"only one would restore":  {func(v *survey) { v.others[0].archive = usedArchive }, false, "", "but this member does not"},
+		"only this one would":     {func(v *survey) { v.self.archive = usedArchive }, false, "", "b does not restore"},
 		"the name has grown since the promise": {func(v *survey) {
 			promise(v)
 			v.founders, v.others = all, append(v.others, empty("0"))

@@ -75,6 +75,7 @@ type Group struct {
 	sees        atomic.Pointer[[16]byte]      // see gather
 	complete    atomic.Bool                   // see lacksVoters
 	restoring   atomic.Bool                   // see revive.go
+	archive     atomic.Uint32                 // see archiveView
 	revived     atomic.Bool                   // this start has founded the cluster with restored data
 	stopping    atomic.Bool
 	named       atomic.Bool   // the identity has the state's lineage, or is about to

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -14,6 +15,8 @@ import (
 
 // Revival is how a founder gets the data in an archive.
 type Revival struct {
+	// Used reports whether any cluster has written to the archive.
+	Used func(context.Context) (bool, error)
 	// Restore returns the result of datadir.Dir.Prepare, or nil if the archive has no data. It fails only if ctx is done,
 	// and tells why it takes long.
 	Restore func(ctx context.Context, waits func(error)) (*store.Store, error)
@@ -28,15 +31,57 @@ type restore struct {
 	ended  chan struct{}
 }
 
-// unready returns why an empty replica keeps another one from founding a cluster, or "".
-func (r replica) unready(restores bool) string {
+// archiveView is what an empty member knows about the archive that it would restore from. The numbers are sent to peers.
+type archiveView uint32
+
+const (
+	noArchive archiveView = iota
+	unlistedArchive
+	unusedArchive
+	usedArchive
+)
+
+func (v archiveView) String() string {
+	return map[archiveView]string{noArchive: "does not restore from an archive (RestoreEmpty, --archive-restore)", unlistedArchive: "cannot list its archive",
+		unusedArchive: "would restore from an archive that is empty", usedArchive: "would restore from an archive that has been used"}[v]
+}
+
+func (g *Group) archiveView() archiveView {
+	if g.cfg.Revival == nil {
+		return noArchive
+	}
+	return max(archiveView(g.archive.Load()), unlistedArchive)
+}
+
+// viewEvery is how often an empty member lists its archive, and viewPatience is how long that may hold up discovery.
+const viewEvery, viewPatience = 3 * time.Second, 10 * time.Second
+
+// viewArchive updates the result of archiveView, if that is due.
+func (s *discovery) viewArchive() {
+	if s.g.cfg.Revival == nil || s.restore != nil || time.Since(s.viewed) < viewEvery {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, viewPatience)
+	defer cancel()
+	used, err := s.g.cfg.Revival.Used(ctx)
+	view := unusedArchive
+	if err != nil {
+		view = unlistedArchive
+	} else if used {
+		view = usedArchive
+	}
+	s.viewed, s.unlisted = time.Now(), err
+	s.g.archive.Store(uint32(view))
+}
+
+// unready returns why an empty replica keeps another one from founding a cluster, or "". One founder with the wrong
+// archive must not begin an empty cluster.
+func (r replica) unready(own archiveView) string {
 	switch {
 	case r.restoring:
 		return r.ID + " is turning to the archive"
-	case r.restores && !restores:
-		return r.ID + " restores from an archive (RestoreEmpty, --archive-restore), and this member does not"
-	case restores && !r.restores:
-		return r.ID + " does not restore from an archive (RestoreEmpty, --archive-restore), and this member does"
+	case r.archive != own:
+		return fmt.Sprintf("%s %v, but this member %v", r.ID, r.archive, own)
 	}
 	return ""
 }
@@ -48,6 +93,8 @@ func (s *discovery) turnsToArchive(founders []kv.Member, begun bool) bool {
 	switch {
 	case s.restore != nil:
 		return !s.collectRestore()
+	case s.unlisted != nil && !begun:
+		g.waitFor(s.unlisted)
 	case g.cfg.Revival == nil || founders == nil || begun:
 		return false
 	case founders[0].ID == g.cfg.ID:
@@ -98,8 +145,7 @@ func (s *discovery) collectRestore() (empty bool) {
 			return false
 		}
 		g.eligibility.whole.Store(true)
-		g.introduce()
-		g.waitFor(nil)
+		g.founded()
 		g.cfg.Logger.Info("founded a new cluster with the data in the archive; the others join it")
 	default:
 	}

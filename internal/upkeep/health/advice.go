@@ -90,6 +90,8 @@ func toJoin(f *Facts) string {
 		return "wait; if this lasts, check that enough replicas run, and that no two have the same ID"
 	case errors.Is(f.Refused, kv.ErrStaleIdentity):
 		return fmt.Sprintf("give member %s its own directory back; if that is lost, replace the member", f.ID)
+	case f.Archive.Restores && f.Refused == nil:
+		return "wait if the archive is being restored; otherwise start all members with the same list, credentials and archive, and correct what the reason names"
 	case f.JoinsByItself:
 		return "start all members with the same list and credentials, and correct what keeps this one from founding or joining their cluster"
 	}

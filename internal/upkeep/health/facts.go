@@ -95,6 +95,8 @@ type Archive struct {
 	// Alarm is why a restore would not give this cluster's data, and Advice says what to do about that.
 	Alarm  error
 	Advice string
+	// Restores is true if founders begin with its data.
+	Restores bool
 }
 
 // Failure is background work that keeps failing.

@@ -80,6 +80,7 @@ func List(ctx context.Context, from archive.Bucket) ([]archive.Timeline, error) 
 	var out []archive.Timeline
 	continued := c.continued()
 	for _, t := range c.timelines {
+		t.dropEmpty()
 		o, stretches := c.claims.originOf(t.name), t.stretches()
 		d := archive.Timeline{Name: t.name, Parent: o.Timeline, Origin: o.Point, Continued: continued[t], Spans: []archive.Span{},
 			Retired: c.claims.retired[t.name], Rivals: c.claims.rivalsOf(t.name),

@@ -30,12 +30,14 @@ type sent struct {
 // listing is what a check has found.
 type listing struct {
 	expected map[string]bool // true for those that were listed
+	sizes    map[string]int64
 	others   *contents
 }
 
 func (f listing) add(o archive.Object) error {
 	if _, ok := f.expected[o.Name]; ok {
 		f.expected[o.Name] = true
+		f.sizes[o.Name] = o.Size
 		return nil
 	}
 	return f.others.add(o)
@@ -65,6 +67,7 @@ func (l *leader) check(ctx context.Context) error {
 	}
 	if lost := l.lost(found); lost != "" {
 		l.cfg.Logger.Warn("the archive lacks an object that it has accepted", "name", lost)
+		l.missed = true
 		l.reset()
 		return nil
 	}
@@ -81,7 +84,7 @@ func (l *leader) check(ctx context.Context) error {
 // list looks for chunks, and for the newest base if withBase is true.
 func (l *leader) list(ctx context.Context, chunks []sent, withBase bool) (found listing, err error) {
 	timeline, from := l.claim.Timeline, l.head.index+1
-	found = listing{map[string]bool{}, l.knownClaims().contents(timeline)}
+	found = listing{map[string]bool{}, map[string]int64{}, l.knownClaims().contents(timeline)}
 	for _, c := range chunks {
 		found.expected[c.name], from = false, min(from, c.index)
 	}
@@ -103,7 +106,7 @@ func (l *leader) list(ctx context.Context, chunks []sent, withBase bool) (found 
 func (l *leader) lost(found listing) string {
 	absent := func(name string) bool {
 		listed, expected := found.expected[name]
-		return expected && !listed
+		return expected && (!listed || found.sizes[name] == 0 && found.sizes[l.base.name+checksumSuffix] > 0) // see dropEmpty
 	}
 	if absent(l.base.name) || absent(l.base.name+checksumSuffix) {
 		return l.base.name

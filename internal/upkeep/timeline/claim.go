@@ -71,7 +71,8 @@ func (c *claim) put(ctx context.Context, b *bucket) error {
 	if err != nil {
 		return err
 	}
-	return b.putBytes(ctx, c.nameFor(content), content)
+	c.name = c.nameFor(content)
+	return b.putBytes(ctx, c.name, content)
 }
 
 func (c *claim) nameFor(content []byte) string {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -48,6 +49,18 @@ func (c *contents) sort() {
 	}
 }
 
+// dropEmpty marks the objects that have lost their content as unusable, provided that the bucket lists sizes at all.
+func (c *contents) dropEmpty() {
+	if !slices.ContainsFunc(slices.Collect(maps.Values(c.checksums)), func(o *object) bool { return o.size > 0 }) {
+		return
+	}
+	for _, o := range slices.Concat(c.bases, c.chunks) {
+		if o.size == 0 {
+			c.unusable[o] = true
+		}
+	}
+}
+
 // readTip lists all bases of a timeline, and the chunks that follow the newest one and end at from or later.
 func (all claims) readTip(ctx context.Context, b *bucket, timeline string, from uint64) (*contents, error) {
 	c := all.contents(timeline)
@@ -55,7 +68,9 @@ func (all claims) readTip(ctx context.Context, b *bucket, timeline string, from 
 		return nil, err
 	}
 	c.sort()
+	c.dropEmpty()
 	defer c.sort()
+	defer c.dropEmpty()
 	if newest := last(c.usableBases()); newest != nil {
 		from = max(from, newest.index+1)
 	}
@@ -140,6 +155,9 @@ func (c *contents) missing(stretches []*stretch) string {
 	}
 	end := newest.end()
 	next := c.chunks[slices.IndexFunc(c.chunks, func(o *object) bool { return o.index > end.index })]
+	if c.unusable[next] && next.size == 0 {
+		return next.name + " is empty"
+	}
 	return fmt.Sprintf("the object after %s is missing, which had the log entries %d to %d", end.name, end.index+1, next.first-1)
 }
 

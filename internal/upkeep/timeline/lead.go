@@ -41,6 +41,8 @@ type leader struct {
 	uploaded stop
 	// doubtful is true if the state at head was not the same on this member, so a restore may fail there.
 	doubtful bool
+	// missed is true from a listing that has lacked an object until the leader has looked again.
+	missed bool
 
 	stepHead atomic.Pointer[object] // head after the latest step, for the base in progress
 	stepped  chan struct{}          // receives a value after each step
@@ -98,8 +100,8 @@ func (l *leader) step(ctx context.Context) (more bool, err error) {
 		l.reset()
 	}
 	if l.claim == nil {
-		if err := l.begin(ctx); err != nil {
-			return false, err
+		if err := l.begin(ctx); err != nil || l.claim == nil {
+			return err == nil, err
 		}
 	}
 	if g := l.cfg.Generation(); g != l.generation {
@@ -119,7 +121,11 @@ func (l *leader) step(ctx context.Context) (more bool, err error) {
 	if dirHashes := l.dirHashes(); err == nil && l.claimOutdated(dirHashes) {
 		err = l.putClaim(ctx, *l.claim, dirHashes)
 	}
-	if l.basing == nil && l.needsBase() && l.cfg.Failing.Pause(string(baseTask)) == 0 {
+	switch {
+	case l.basing != nil:
+	case !l.needsBase():
+		l.report(ctx, baseTask, nil) // one that has failed may have turned out to be unnecessary
+	case l.cfg.Failing.Pause(string(baseTask)) == 0:
 		l.startBase(ctx)
 	}
 	if l.pruning == nil && l.head != nil && err == nil && !time.Now().Before(l.pruneAt) {
@@ -198,12 +204,19 @@ func (l *leader) begin(ctx context.Context) error {
 			return err
 		}
 	}
+	if l.missed && (tip.furthest() == nil || tip.missing(tip.stretches()) != "") {
+		l.update(func(s *archive.Status) { s.Gaps++ })
+	}
+	l.missed = false
 	l.base, l.cost, l.checkAt = last(tip.usableBases()), 0, time.Now().Add(checkInterval)
 	if tip.furthest() == nil {
 		if len(all.list) > 0 && own.name == "" && own.Origin.Timeline == "" {
 			l.cfg.Logger.Warn("the archive contains another cluster; a restore will have to name the timeline", "timeline", own.Timeline)
 		}
-		return l.putClaim(ctx, *own, dirHashes)
+		if err := l.putClaim(ctx, *own, dirHashes); err != nil || len(all.of(dirHashes)) > 0 {
+			return err
+		}
+		return l.checkFirstClaim(ctx, dirHashes)
 	}
 	//lint:ignore SA1019 replkv itself may use it
 	if sum, err := l.cfg.State.ChainAt(tip.furthest().index); err == nil && chainOf(sum[:]) != tip.furthest().chain {

@@ -3,9 +3,13 @@ package timeline
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // This file finds a cluster's own timeline. Copies of its disks have the same directories and the same lineage, but each
@@ -75,7 +79,7 @@ func choose(all []*candidate, remembered string) (x *candidate, ok bool) {
 	// A leader follows the newest claim, so an older one without data has been overruled.
 	all = slices.DeleteFunc(slices.Clone(all), func(x *candidate) bool { return x.tip.furthest() == nil && x.is != ours && x != all[0] })
 	for _, y := range all {
-		if y.is == ours && (x == nil || y.proven > x.proven) {
+		if y.is == ours && (x == nil || x.unused() && !y.unused() || x.unused() == y.unused() && y.proven > x.proven) {
 			x = y
 		}
 	}
@@ -85,6 +89,30 @@ func choose(all []*candidate, remembered string) (x *candidate, ok bool) {
 	i := slices.IndexFunc(all, func(x *candidate) bool { return x.claim.Timeline == remembered })
 	x = all[max(i, 0)]
 	return x, x.is == unknown && (i >= 0 || len(all) == 1)
+}
+
+// unused reports whether nothing speaks for a timeline but its claim.
+func (x *candidate) unused() bool { return x.tip.furthest() == nil && !x.claim.Split }
+
+// checkFirstClaim withdraws the claim of a new timeline if a late listing has hidden that of an earlier leader. A listing that
+// shows this leader's claim shows that one, too.
+func (l *leader) checkFirstClaim(ctx context.Context, dirHashes []string) error {
+	own := l.claim
+	l.claim = nil
+	for began, pause := time.Now(), 100*time.Millisecond; ; pause = min(2*pause, time.Second) {
+		all, err := l.claims(ctx)
+		switch found := all.of(dirHashes); {
+		case !slices.Contains(all.names, own.name):
+		case len(found) > 1:
+			return l.bucket.delete(ctx, own.name)
+		default:
+			l.claim = own
+			return nil
+		}
+		if time.Since(began) > checkInterval || wait.Pause(ctx, nil, pause) != nil {
+			return cmp.Or(err, fmt.Errorf("%s was stored, but is not listed", own.name))
+		}
+	}
 }
 
 // maxTaken keeps a claim below maxClaimBytes.

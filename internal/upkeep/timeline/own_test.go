@@ -22,6 +22,7 @@ func TestChoose(t *testing.T) {
 		{"a:unknown", "", "a"},
 		{"a:foreign b:ours", "a", "b"},
 		{"a:ours b:ours+", "a", "b"},
+		{"a:ours+- b:ours", "a", "b"},
 		{"a:unknown b:unknown", "b", "b"},
 		{"a:unknown b:unknown", "", "leave a"},
 		{"a:unknown b:foreign", "b", "leave b"},

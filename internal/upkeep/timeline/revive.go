@@ -33,19 +33,40 @@ const longestRevivePause = time.Minute
 // trying until ctx is done, and tells why it waits.
 func (r *Reviver) Revive(ctx context.Context, waits func(error)) (*store.Store, error) {
 	s := &listener{bucket: &bucket{inner: r.Archive.Bucket}, known: map[string]bool{}}
+	var failed error
+	tell := func(why error) {
+		if failed != nil {
+			why = fmt.Errorf("%w; the previous attempt has failed: %w", why, failed)
+		}
+		waits(why)
+	}
 	for pause, silence := time.Second, Silence; ; pause = min(2*pause, longestRevivePause) {
-		state, err := r.attempt(ctx, s, silence, waits)
+		state, err := r.attempt(ctx, s, silence, tell)
 		if err == nil || ctx.Err() != nil {
 			return state, err
 		}
 		if errors.Is(err, errAlive) { // two groups of founders must not keep meeting
 			silence = Silence + rand.N(Silence)
 		}
-		waits(Unrestored(err))
+		failed = Unrestored(err)
+		r.Logger.Warn("could not restore from the archive", "error", err)
+		waits(failed)
 		if err := wait.Pause(ctx, nil, pause); err != nil {
 			return nil, err
 		}
 	}
+}
+
+// Used reports whether any cluster has claimed a timeline. Founders that differ in this do not have the same archive.
+func (r *Reviver) Used(ctx context.Context) (used bool, err error) {
+	err = (&bucket{inner: r.Archive.Bucket}).list(ctx, claimsDir, "", func(archive.Object) error {
+		used = true
+		return errEnough
+	})
+	if err != nil {
+		return false, Unrestored(err)
+	}
+	return used, nil
 }
 
 // Unrestored explains why a member with RestoreEmpty cannot start.

@@ -156,7 +156,7 @@ func (c *catalog) alarm(own string, cfg archive.Config) Alarm {
 	}
 	if rivals := strings.Join(c.claims.rivalsOf(own), " "); rivals != "" {
 		return Alarm{fmt.Errorf("%w: this cluster writes %s, and another cluster or a copy of its disks has written %s", archive.ErrFork, own, rivals),
-			"stop the cluster that must not write there; if this is the one to keep, run: replkv archive retire ARCHIVE " + rivals}
+			"compare the branches with replkv archive ls, and stop the other cluster if it runs; if this is the one to keep, run: replkv archive retire ARCHIVE " + rivals}
 	}
 	if !cfg.RestoreEmpty || c.find(own) == nil {
 		return Alarm{}
