@@ -123,6 +123,9 @@ type (
 	// Table stores values of a single Go type under keys with a common prefix.
 	// See [kv.Table].
 	Table[T any] = kv.Table[T]
+	// Mirror is a copy of a Table in memory.
+	// See [kv.Mirror].
+	Mirror[T any] = kv.Mirror[T]
 	// TableTx is a Table inside an Update.
 	// See [kv.TableTx].
 	TableTx[T any] = kv.TableTx[T]
@@ -268,6 +271,7 @@ var (
 	ErrUnknownIndex      = kv.ErrUnknownIndex
 	ErrIndexNotReady     = kv.ErrIndexNotReady
 	ErrInvalidCursor     = kv.ErrInvalidCursor
+	ErrUndecodable       = kv.ErrUndecodable
 )
 
 // OutcomeOf returns the outcome of a write that returned err. It returns OutcomeUnknown for errors
@@ -354,6 +358,12 @@ func WatchSnapshot(ctx context.Context, s KV, r Range, opts ...WatchOption) iter
 
 // Sub returns a view of s that is limited to the keys beginning with prefix. See kv.Sub.
 func Sub(s KV, prefix string) KV { return kv.Sub(s, prefix) }
+
+// SubStore is like Sub, but the view also has leases, so it can be the Store of a queue. See kv.SubStore.
+func SubStore(s kv.Store, prefix string) kv.Store { return kv.SubStore(s, prefix) }
+
+// HTTPStatus returns the status with which a web service should answer after err. See kv.HTTPStatus.
+func HTTPStatus(err error) int { return kv.HTTPStatus(err) }
 
 // Add adds delta to the number stored under key in s, and returns the sum. It is DB.Add for any KV,
 // such as the result of Sub. See kv.Adder.

@@ -71,7 +71,16 @@ func (db *DB) snapshots(op string, o kv.ReadOptions) verbs.Store {
 			view.Close() // this closes only files that were being read, so an error does not matter
 		}, nil
 	}
-	return verbs.Store{Begin: begin, Txn: db.Txn}
+	return verbs.Store{Begin: begin, Txn: db.Txn, Owner: db}
+}
+
+func init() {
+	verbs.AsDB = func(s KV) (cluster [16]byte, ok bool) {
+		if db, _ := s.(*DB); db != nil {
+			return db.group.Cluster(), true
+		}
+		return cluster, false
+	}
 }
 
 // snapshot reads from a view of the state. The view is closed if the transaction takes too long or

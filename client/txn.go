@@ -125,7 +125,7 @@ const maxTxnSize = 100_000
 // snapshots returns a Store whose snapshots have the revision that a read with the same options
 // would see. Any member can serve reads at that revision.
 func (c *Client) snapshots(opts []kv.ReadOption) verbs.Store {
-	return verbs.Store{Txn: c.Txn, Begin: func(ctx context.Context, after kv.Revision) (kv.Snapshot, func(), error) {
+	return verbs.Store{Owner: c, Txn: c.Txn, Begin: func(ctx context.Context, after kv.Revision) (kv.Snapshot, func(), error) {
 		rev, err := after, error(nil)
 		if after == 0 {
 			rev, err = c.Revision(ctx, opts...)
@@ -156,4 +156,11 @@ func (s *snapshot) Scan(ctx context.Context, r kv.Range, o kv.ScanOptions) iter.
 		opts = append(opts, kv.KeysOnly())
 	}
 	return s.c.Scan(ctx, r, opts...)
+}
+
+func init() {
+	verbs.IsClient = func(s kv.KV) bool {
+		c, _ := s.(*Client)
+		return c != nil
+	}
 }

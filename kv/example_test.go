@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/queue"
 	"github.com/replkv/replkv/tuple"
 )
 
@@ -92,4 +94,124 @@ func ExampleIndexedTable() {
 	// ann Ann@example.com
 	// cat cat@example.com
 	// dan dan@example.com
+}
+
+func ExampleIndex_dormant() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		email := replkv.Index[string]{Name: "email", Unique: true, Values: strings.Fields, Dormant: true}
+		first := replkv.IndexedTable[string]{Store: db, Prefix: "users/", Indexes: []replkv.Index[string]{email}}
+		check(first.Build(ctx)) // does not add the index
+
+		second := first // the next release
+		email.Dormant = false
+		second.Indexes = []replkv.Index[string]{email}
+		check(second.Build(ctx))
+		_, err := first.Set(ctx, "ann", "ann@example.com") // a replica that has not been replaced yet
+		check(err)
+		ann, err := second.Lookup(ctx, "email", "ann@example.com")
+		fmt.Println(ann.Key, err)
+	})
+	// Output: ann <nil>
+}
+
+func ExampleIndexedTable_Watch() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		users := replkv.IndexedTable[string]{Store: db, Prefix: "users/"}
+		rev, err := users.Set(ctx, "ann", "ann@example.com")
+		check(err)
+		for c, err := range users.Watch(ctx, replkv.All(), replkv.FromRevision(rev)) {
+			check(err)
+			fmt.Println(c.Events[0].Entry.Value)
+			break
+		}
+	})
+	// Output: ann@example.com
+}
+
+func ExampleTable_Page() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		for key, value := range map[string]string{"a": "1", "b": "1.5", "c": "3"} {
+			_, err := db.Set(ctx, "ages/"+key, []byte(value))
+			check(err)
+		}
+		ages := replkv.Table[int]{Store: db, Prefix: "ages/"}
+		for cursor := ""; ; {
+			page, next, err := ages.Page(ctx, replkv.All(), cursor, 2)
+			if !errors.Is(err, replkv.ErrUndecodable) { // such records are left out
+				check(err)
+			}
+			fmt.Println(page[0].Key, len(page))
+			if cursor = next; cursor == "" {
+				break
+			}
+		}
+		fmt.Println(ages.Count(ctx, replkv.All()))
+	})
+	// Output:
+	// a 1
+	// c 1
+	// 3 <nil>
+}
+
+func ExampleTable_Mirror() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		prices := replkv.Table[int]{Store: db, Prefix: "prices/"}
+		mirror, err := prices.Mirror(ctx) // follows the table until ctx is done
+		check(err)
+		rev, err := prices.Set(ctx, "tea", 3)
+		check(err)
+		check(mirror.Await(ctx, rev)) // to read your own write
+		tea, err := mirror.Get("tea")
+		fmt.Println(tea.Value, err)
+	})
+	// Output: 3 <nil>
+}
+
+func ExampleSubStore() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		tenant := replkv.SubStore(db, "tenants/a/")
+		mails := queue.Queue[string]{Store: tenant, Prefix: "mails/"}
+		_, err := tenant.Update(ctx, func(tx *replkv.Tx) error {
+			_, err := mails.EnqueueIn(tx, "welcome")
+			return errors.Join(err, tx.Set("users/ann", nil))
+		})
+		check(err)
+		fmt.Println(mails.Counts(ctx))
+	})
+	// Output: {1 0 0 0} <nil>
+}
+
+func ExampleTx_For() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		tenant := replkv.Sub(db, "tenants/a/")
+		_, err := db.Update(ctx, func(tx *replkv.Tx) error {
+			return errors.Join(tx.Set("names/a", nil), tx.For(tenant).Set("plan", []byte("free")))
+		})
+		check(err)
+		plan, err := tenant.Get(ctx, "plan")
+		fmt.Println(string(plan.Value), err)
+	})
+	// Output: free <nil>
+}
+
+func ExampleTx_Require() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		session, err := concurrency.NewSession(ctx, db, 0)
+		check(err)
+		defer session.Close(ctx)
+		election := concurrency.NewElection(session, "billing")
+		_, err = db.Update(ctx, func(tx *replkv.Tx) error {
+			return errors.Join(tx.Require(election.IsOwner()), tx.Set("billed", nil))
+		})
+		fmt.Println(errors.Is(err, replkv.ErrConflict)) // because it has not campaigned
+	})
+	// Output: true
+}
+
+func ExampleHTTPStatus() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		_, err := db.Get(ctx, "missing")
+		fmt.Println(replkv.HTTPStatus(err))
+	})
+	// Output: 404
 }

@@ -3,18 +3,19 @@ package kv
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 )
 
 // Build adds the declared indexes that the table does not have yet, and fills them from its records.
-// The table can be read and written meanwhile. From the moment that Build begins, programs that do not
-// declare these indexes cannot write to the table (ErrUnknownIndex).
+// The table can be read and written meanwhile, also by programs that do not declare these indexes. Only a
+// unique index refuses their writes (ErrUnknownIndex), from shortly before Build returns; see Index.Dormant.
 //
 // Build returns immediately if all indexes are ready, so you can call it whenever your program starts,
-// on any number of members. If it fails, call it again. It returns a *UniqueError if two records have the
-// same value in a new unique index, and an error if a record cannot be decoded. The index is not ready
-// until you have changed these records, which Verify lists.
+// on any number of members. If it fails, call it again. If two records have the same value in a new unique index,
+// it drops that index again, and returns a *UniqueError. If a record cannot be decoded, no new index becomes
+// ready. Verify lists all these records.
 func (t IndexedTable[T]) Build(ctx context.Context) error { return t.build(ctx, false) }
 
 // Rebuild is like Build, but also repairs the indexes that are ready. It writes only the rows that
@@ -22,112 +23,175 @@ func (t IndexedTable[T]) Build(ctx context.Context) error { return t.build(ctx, 
 // index, or records that cannot be decoded. It returns the first of these after it has repaired the rest.
 func (t IndexedTable[T]) Rebuild(ctx context.Context) error { return t.build(ctx, true) }
 
+// enlisted is a declared index that is in the list.
+type enlisted[T any] struct {
+	boundIndex[T]
+	indexState
+}
+
 func (t IndexedTable[T]) build(ctx context.Context, all bool) error {
-	todo, err := t.enlist(ctx)
-	if !all {
-		todo = slices.DeleteFunc(todo, func(x listedIndex) bool { return x.Ready })
-	}
-	if err != nil || len(todo) == 0 {
-		return err
-	}
-	var first error
-	broken := map[string]bool{}
-	err = t.check(ctx, todo, true, func(p IndexProblem) bool {
-		if p.unrepaired {
-			first, broken[p.Index] = cmp.Or(first, p.Err), true
-		}
-		return true
-	})
+	indexes, err := t.enlist(ctx)
 	if err != nil {
 		return err
 	}
-	_, err = t.Store.Update(ctx, func(tx *Tx) error {
-		l, err := t.stillListed(tx, todo)
-		if err != nil {
-			return err
+	unchecked := slices.DeleteFunc(slices.Clone(indexes), func(x enlisted[T]) bool { return x.Built && !all })
+	var first error
+	broken := map[string]error{}
+	err = t.check(ctx, unchecked, true, func(p IndexProblem) bool {
+		if p.unrepaired {
+			first, broken[p.Index] = cmp.Or(first, p.Err), p.Err
 		}
-		changed := false
-		for _, x := range todo {
-			if x := l.find(x.Name); !x.Ready && !broken[x.Name] && !broken[""] {
-				x.Ready, changed = true, true
-			}
-		}
-		if !changed {
-			return nil
-		}
-		return t.writeList(tx, l)
+		return true
 	})
-	return cmp.Or(err, first)
+	for _, x := range indexes {
+		if err != nil || !x.lags {
+			continue
+		}
+		problem := cmp.Or(broken[x.Name], broken[""])
+		if problem == nil || x.Built {
+			problem, err = t.complete(ctx, x)
+		}
+		if first = cmp.Or(first, problem); problem != nil && x.Unique && !x.Built && err == nil {
+			err = t.drop(ctx, x.Name, func(listed listedIndex) bool { return !listed.Ready })
+		}
+	}
+	return cmp.Or(first, err)
 }
 
-// enlist adds the declared indexes to the list, and returns its entries.
-func (t IndexedTable[T]) enlist(ctx context.Context) (entries []listedIndex, err error) {
+// complete deals with the marks of an index whose other records have their rows. problem is what keeps it from being read.
+func (t IndexedTable[T]) complete(ctx context.Context, x enlisted[T]) (problem, err error) {
+	problem, err = t.catchUpAll(ctx, x.boundIndex, x.First)
+	if x.Unique && problem == nil && err == nil { // busy writers would never leave a moment without marks
+		_, err = t.Store.Update(ctx, func(tx *Tx) error {
+			_, state, err := t.stillListed(tx, x.Name, x.First)
+			state.Enforced = true
+			return cmp.Or(err, t.writeState(tx, x.Name, state))
+		})
+		if err == nil {
+			problem, err = t.catchUpAll(ctx, x.boundIndex, x.First)
+		}
+	}
+	if err != nil || problem != nil && !x.Built {
+		return problem, err
+	}
+	return nil, t.finish(ctx, x.boundIndex, x.First)
+}
+
+// finish records that an index has been built. It becomes Ready if it has no marks.
+func (t IndexedTable[T]) finish(ctx context.Context, x boundIndex[T], first Revision) error {
+	_, err := t.Store.Update(ctx, func(tx *Tx) error {
+		l, state, err := t.stillListed(tx, x.Name, first)
+		if err != nil || l.find(x.Name).Ready {
+			return err
+		}
+		// This view notes no reads, or each new mark would make the transaction run again.
+		if marked, err := t.hasMarks(&tx.ReadTx, x); err != nil || marked {
+			if err == nil && x.Unique {
+				err = notDone("Build", fmt.Errorf("%w: index %q still has marks", ErrConflict, x.Name))
+			}
+			if err != nil || state.Built {
+				return err
+			}
+			state.Built = true
+			return t.writeState(tx, x.Name, state)
+		}
+		_, err = t.hasMarks(tx, x)
+		l.find(x.Name).Ready = true
+		return errors.Join(err, t.writeList(tx, l), tx.Delete(t.tripwire(x.Name)))
+	})
+	return err
+}
+
+func (t IndexedTable[T]) hasMarks(tx txReader, x boundIndex[T]) (bool, error) {
+	for _, prefix := range []string{t.markPrefix(x.Name), t.stalePrefix(x.Name)} {
+		for _, err := range tx.Scan(Prefix(prefix), Limit(1), KeysOnly()) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// enlist adds the declared indexes to the list, and returns those that are in it.
+func (t IndexedTable[T]) enlist(ctx context.Context) (indexes []enlisted[T], err error) {
 	_, err = t.Store.Update(ctx, func(tx *Tx) error {
 		l, err := t.readList(tx)
 		if err != nil {
-			return err
-		}
-		if _, err := t.listed(l); err != nil {
 			return err
 		}
 		changed := l.fresh
 		for _, x := range t.Indexes {
-			if l.find(x.Name) == nil {
+			switch listed := l.find(x.Name); {
+			case x.Dormant:
+			case listed == nil:
 				l.Indexes, changed = append(l.Indexes, listedIndex{Name: x.Name, Unique: x.Unique, Added: tx.Revision()}), true
+			case listed.Unique != x.Unique:
+				return t.errUnknown(*listed)
 			}
 		}
-		if entries = l.Indexes; !changed {
-			return nil
+		if indexes, err = t.enlistedIn(tx, l); err != nil || !changed {
+			return err
 		}
 		return t.writeList(tx, l)
 	})
-	return entries, err
+	return slices.DeleteFunc(indexes, func(x enlisted[T]) bool { return x.Dormant && !x.Built }), err
 }
 
-// stillListed returns the list, or an error if one of the indexes has been dropped. Writers may have
-// ignored that index for a while, even if it was added again.
-func (t IndexedTable[T]) stillListed(tx *Tx, indexes []listedIndex) (*indexList, error) {
-	l, err := t.readList(tx)
-	if err != nil {
-		return nil, err
-	}
-	for _, x := range indexes {
-		if now := l.find(x.Name); now == nil || now.Added != x.Added {
-			return nil, notDone("", fmt.Errorf("%w: index %q of table %q has been dropped", ErrIndexNotReady, x.Name, t.Prefix))
+func (t IndexedTable[T]) enlistedIn(tx txReader, l *indexList) (indexes []enlisted[T], err error) {
+	for _, listed := range l.Indexes {
+		if x, ok := t.declared(listed); ok {
+			state, err := t.storedState(tx, listed)
+			if err != nil {
+				return nil, err
+			}
+			indexes = append(indexes, enlisted[T]{x, state})
 		}
 	}
-	return l, nil
+	return indexes, nil
 }
 
 // DropIndex removes an index and its rows. The program does not have to declare the index. Programs
-// that still do can write to the table, but their Build would add the index again. It is not an error if
-// the index does not exist, so you can repeat a call that has failed.
+// that still do can write to the table, but their Build would add the index again, unless it is Dormant.
+// It is not an error if the index does not exist, so you can repeat a call that has failed.
 func (t IndexedTable[T]) DropIndex(ctx context.Context, name string) error {
 	if err := validateIndexName(name); err != nil {
 		return err
 	}
+	return t.drop(ctx, name, func(listedIndex) bool { return true })
+}
+
+// drop removes an index, unless it is listed and may does not accept it.
+func (t IndexedTable[T]) drop(ctx context.Context, name string, may func(listedIndex) bool) error {
+	stays := false
 	_, err := t.Store.Update(ctx, func(tx *Tx) error {
 		l, err := t.readList(tx)
-		if err != nil || l.find(name) == nil {
+		if stays = false; err != nil || l.find(name) == nil {
 			return err
+		}
+		if stays = !may(*l.find(name)); stays {
+			return nil
 		}
 		l.Indexes = slices.DeleteFunc(l.Indexes, func(x listedIndex) bool { return x.Name == name })
 		return t.writeList(tx, l)
 	})
-	if err != nil {
-		return err
+	for _, r := range []Range{Prefix(t.rowPrefix(name)), Prefix(t.markPrefix(name)), Prefix(t.stalePrefix(name)), Key(t.stateKey(name))} {
+		if err != nil || stays {
+			break
+		}
+		err = inBatches(ctx, t.Store, r, func(keys []string) error { return t.deleteDropped(ctx, name, keys) })
 	}
-	return inBatches(ctx, t.Store, Prefix(t.rowPrefix(name)), func(keys []string) error {
-		_, err := t.Store.Update(ctx, func(tx *Tx) error {
-			l, err := t.readList(tx)
-			if err == nil && !l.fresh && l.find(name) != nil {
-				err = notDone("DropIndex", fmt.Errorf("%w: index %q has been added again", ErrConflict, name))
-			}
-			for i := 0; i < len(keys) && err == nil; i++ {
-				err = tx.Delete(keys[i])
-			}
-			return err
-		})
+	return err
+}
+
+func (t IndexedTable[T]) deleteDropped(ctx context.Context, name string, keys []string) error {
+	_, err := t.Store.Update(ctx, func(tx *Tx) error {
+		l, err := t.readList(tx)
+		if err == nil && !l.fresh && l.find(name) != nil {
+			err = notDone("DropIndex", fmt.Errorf("%w: index %q has been added again", ErrConflict, name))
+		}
+		for i := 0; i < len(keys) && err == nil; i++ {
+			err = tx.Delete(keys[i])
+		}
 		return err
 	})
+	return err
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 )
 
 // IndexProblem is a difference between a table and one of its indexes.
@@ -19,22 +20,38 @@ type IndexProblem struct {
 
 // Verify compares the table with its indexes, and yields each difference. A declared index that is not
 // ready is a problem, too. Verify changes nothing. The table can be written meanwhile, which causes no
-// false reports. If an error occurs, it is yielded in the last pair.
+// false reports. Verify also finds the duplicates that a unique index would have, if it is declared but not built. That
+// keeps all of its values in memory. If an error occurs, it is yielded in the last pair.
 func (t IndexedTable[T]) Verify(ctx context.Context) iter.Seq2[IndexProblem, error] {
 	return func(yield func(IndexProblem, error) bool) {
-		var l *indexList
-		err := t.Store.View(ctx, func(tx *ReadTx) (err error) {
-			l, err = t.readList(tx)
+		var listed []enlisted[T]
+		var unready []IndexProblem
+		err := t.Store.View(ctx, func(tx *ReadTx) error {
+			l, err := t.readList(tx)
+			if err != nil || l.fresh {
+				return err
+			}
+			for _, x := range t.Indexes {
+				if _, problem := t.readable(tx, l, x.Name); errors.Is(problem, ErrIndexNotReady) && !x.Dormant || errors.Is(problem, ErrUnknownIndex) {
+					unready = append(unready, IndexProblem{Index: x.Name, Err: problem})
+				}
+			}
+			listed, err = t.enlistedIn(tx, l)
 			return err
 		})
-		for i := 0; i < len(t.Indexes) && err == nil; i++ {
-			name := t.Indexes[i].Name
-			if _, problem := t.readable(l, name); errors.Is(problem, ErrIndexNotReady) && !yield(IndexProblem{Index: name, Err: problem}, nil) {
+		report := func(p IndexProblem) bool { return yield(p, nil) }
+		for _, p := range unready {
+			if err == nil && !report(p) {
 				return
 			}
 		}
-		if err == nil && !l.fresh {
-			err = t.check(ctx, l.Indexes, false, func(p IndexProblem) bool { return yield(p, nil) })
+		if err == nil {
+			err = t.check(ctx, listed, false, report)
+		}
+		for _, x := range t.Indexes {
+			if err == nil && x.Unique && !slices.ContainsFunc(listed, func(y enlisted[T]) bool { return y.Name == x.Name }) {
+				err = t.findDuplicates(ctx, t.bind(x), report)
+			}
 		}
 		if err != nil && err != errLeft {
 			yield(IndexProblem{}, err)
@@ -42,19 +59,54 @@ func (t IndexedTable[T]) Verify(ctx context.Context) iter.Seq2[IndexProblem, err
 	}
 }
 
+// findDuplicates reports the duplicates of a unique index that has no rows.
+func (t IndexedTable[T]) findDuplicates(ctx context.Context, x boundIndex[T], report func(IndexProblem) bool) error {
+	holders := map[string]string{}
+	return inBatches(ctx, t.Store, All().under(t.Prefix), func(keys []string) error {
+		items, err := t.Store.GetMany(ctx, keys...)
+		for i := 0; i < len(keys) && err == nil; i++ {
+			record := keys[i][len(t.Prefix):]
+			for _, value := range t.storedValues(x, items[keys[i]]) {
+				var duplicate error
+				if holder := holders[value]; holder != "" && err == nil {
+					err = t.Store.View(ctx, func(tx *ReadTx) error { // either may have changed since it was read
+						has, err := t.has(tx, x, record, value)
+						if has {
+							err = t.checkUnique(tx, x, value, record, Item{Value: []byte(holder)})
+						}
+						if isDuplicate(err) {
+							duplicate, err = err, nil
+						}
+						return err
+					})
+				}
+				if duplicate == nil {
+					holders[value] = record
+				} else if !report(IndexProblem{Index: x.Name, Key: record, Err: duplicate}) {
+					return errLeft
+				}
+			}
+		}
+		return err
+	})
+}
+
 // check compares each row with its record, and then each record with its rows. Each comparison
 // happens within one transaction. It returns errLeft if report returns false.
-func (t IndexedTable[T]) check(ctx context.Context, listed []listedIndex, repair bool, report func(IndexProblem) bool) error {
-	indexes, err := t.listed(&indexList{Indexes: listed})
-	if err != nil {
-		return err
+func (t IndexedTable[T]) check(ctx context.Context, indexes []enlisted[T], repair bool, report func(IndexProblem) bool) error {
+	if len(indexes) == 0 {
+		return nil
+	}
+	likely := []string{t.listKey()}
+	for _, x := range indexes {
+		likely = append(likely, t.stateKey(x.Name))
 	}
 	each := func(r Range, visit func(*indexCheck[T], Item) error) error {
 		return inBatches(ctx, t.Store, r, func(keys []string) error {
 			var c *indexCheck[T]
-			err := updateMany(ctx, t.Store, len(keys), append([]string{t.listKey()}, keys...), func(tx *Tx) error {
+			err := updateMany(ctx, t.Store, len(keys), slices.Concat(likely, keys), func(tx *Tx) error {
 				c = &indexCheck[T]{table: t, tx: tx, repair: repair}
-				_, err := t.stillListed(tx, listed)
+				err := c.begin(indexes)
 				for i := 0; i < len(keys) && err == nil; i++ {
 					var item Item
 					if item, err = optional(tx.Get(keys[i])); err == nil && item.Key != "" {
@@ -71,12 +123,12 @@ func (t IndexedTable[T]) check(ctx context.Context, listed []listedIndex, repair
 			return err
 		})
 	}
-	for _, x := range indexes {
-		if err := each(Prefix(x.prefix), func(c *indexCheck[T], row Item) error { return c.row(x, row) }); err != nil {
+	for i, x := range indexes {
+		if err := each(Prefix(x.prefix), func(c *indexCheck[T], row Item) error { return c.row(c.indexes[i], row) }); err != nil {
 			return err
 		}
 	}
-	return each(All().under(t.Prefix), func(c *indexCheck[T], record Item) error { return c.record(indexes, record) })
+	return each(All().under(t.Prefix), (*indexCheck[T]).record)
 }
 
 // checkKeys is the size of the batches of inBatches.
@@ -119,16 +171,43 @@ type indexCheck[T any] struct {
 	table    IndexedTable[T]
 	tx       *Tx
 	repair   bool
+	indexes  []boundIndex[T]
 	problems []IndexProblem
 }
 
+func (c *indexCheck[T]) begin(indexes []enlisted[T]) error {
+	for _, x := range indexes {
+		l, _, err := c.table.stillListed(c.tx, x.Name, x.First)
+		if err != nil {
+			return err
+		}
+		x.lags = !l.find(x.Name).Ready
+		c.indexes = append(c.indexes, x.boundIndex)
+	}
+	return nil
+}
+
+// skips reports whether a record's rows are left to catchUp.
+func (c *indexCheck[T]) skips(x boundIndex[T], record string) (bool, error) {
+	if !x.lags {
+		return false, nil
+	}
+	return c.table.noted(c.tx, x, record)
+}
+
 func (c *indexCheck[T]) row(x boundIndex[T], row Item) error {
+	if row.Key == c.table.tripwire(x.Name) {
+		return nil
+	}
 	value, record := x.parse(row)
 	var problem error
 	if record == "" {
 		problem = fmt.Errorf("index %q has the damaged row %q", x.Name, row.Key)
 	} else {
 		if has, err := c.table.has(c.tx, x, record, value); has || err != nil {
+			return err
+		}
+		if skips, err := c.skips(x, record); skips && !c.repair || err != nil {
 			return err
 		}
 		problem = fmt.Errorf("index %q has the value %q for record %q, which does not have it", x.Name, value, record)
@@ -140,14 +219,19 @@ func (c *indexCheck[T]) row(x boundIndex[T], row Item) error {
 	return c.tx.Delete(row.Key)
 }
 
-func (c *indexCheck[T]) record(indexes []boundIndex[T], item Item) error {
+func (c *indexCheck[T]) record(item Item) error {
 	item.Key = item.Key[len(c.table.Prefix):]
 	e, err := c.table.records().Decode(item, nil)
 	if err != nil {
 		c.problems = append(c.problems, IndexProblem{Key: item.Key, Err: err, unrepaired: true})
 		return nil
 	}
-	for _, x := range indexes {
+	for _, x := range c.indexes {
+		if skips, err := c.skips(x, item.Key); err != nil {
+			return err
+		} else if skips {
+			continue
+		}
 		for _, value := range x.values(e.Value) {
 			if err := c.value(x, item, value); err != nil {
 				return rowError(x.Name, item.Key, err)

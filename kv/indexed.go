@@ -21,10 +21,10 @@ import (
 //
 // Each write changes the record and its index rows in one transaction. The store has a list of the
 // table's indexes, which the first write to an empty table creates. An index that you declare later
-// has no effect until you call Build.
+// has no effect until you call Build. Releases of a program with different indexes can use the table at
+// the same time; see docs/indexes.md.
 //
-// The records are stored as in a Table with the same Prefix and Codec, so you can use one to watch
-// them. Writes that do not go through the IndexedTable bypass the indexes. A lookup then misses
+// The records are stored as in a Table with the same Prefix and Codec. Writes that do not go through the IndexedTable bypass the indexes. A lookup then misses
 // records, but never returns one that does not match. Verify and Rebuild find and repair this.
 type IndexedTable[T any] struct {
 	Store   KV
@@ -45,12 +45,15 @@ type Index[T any] struct {
 	// sort by their bytes: use package tuple for integers, times, and values with several parts. Values
 	// must depend only on the record, and must be safe for concurrent use.
 	Values func(T) []string
+	// Dormant keeps this program from adding the index. It maintains the index once another program has. Release
+	// a unique index like this first, because it refuses the writes of programs that do not declare it.
+	Dormant bool
 }
 
 // Errors of an IndexedTable. Test for them with errors.Is.
 var (
-	// ErrUnknownIndex means that the store lists an index that the program does not declare, or
-	// declares differently. The program cannot write to the table, because it would damage that index.
+	// ErrUnknownIndex means that the store enforces a unique index that the program does not declare, so the
+	// program cannot write to the table. It also means that the program reads or builds an index with another Unique.
 	ErrUnknownIndex = newResult("unknown index")
 	// ErrIndexNotReady means that an index cannot be read, because Build has not completed it.
 	ErrIndexNotReady = newResult("index is not ready")
@@ -76,6 +79,11 @@ func (t IndexedTable[T]) Get(ctx context.Context, key string, opts ...GetOption)
 // Scan yields the entries in r in key order, like Table.Scan.
 func (t IndexedTable[T]) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Entry[T], error] {
 	return t.records().Scan(ctx, r, opts...)
+}
+
+// Watch yields changes to the records in r, like Table.Watch.
+func (t IndexedTable[T]) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.Seq2[TableChange[T], error] {
+	return t.records().Watch(ctx, r, opts...)
 }
 
 func (t IndexedTable[T]) records() Table[T] { return Table[T]{t.Store, t.Prefix, t.Codec} }
@@ -121,6 +129,7 @@ func (t IndexedTable[T]) position(name string) int {
 //	rows/NAME/VALUE + KEY       a row of an index; its value is empty
 //	rows/NAME/VALUE             a row of a unique index; its value is KEY
 //	leases/...                  see ownLeases
+//	state/, marks/, stale/      see indexmarks.go
 //
 // VALUE is encoded with tuple.String, and KEY is the key of the record without Prefix.
 func (t IndexedTable[T]) indexPrefix() string { return cmp.Or(t.IndexPrefix, "_index/"+t.Prefix) }
@@ -133,9 +142,12 @@ func (t IndexedTable[T]) rowPrefix(name string) string { return t.indexPrefix() 
 type boundIndex[T any] struct {
 	Index[T]
 	prefix string
+	lags   bool // it may have marks
 }
 
-func (t IndexedTable[T]) bind(x Index[T]) boundIndex[T] { return boundIndex[T]{x, t.rowPrefix(x.Name)} }
+func (t IndexedTable[T]) bind(x Index[T]) boundIndex[T] {
+	return boundIndex[T]{Index: x, prefix: t.rowPrefix(x.Name)}
+}
 
 // row returns the key and the content of the row that leads from value to a record.
 func (x boundIndex[T]) row(value, record string) (key string, content []byte) {

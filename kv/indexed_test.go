@@ -326,15 +326,18 @@ func TestAddAndDropIndex(t *testing.T) {
 		wantDuplicate(t, current.Build(ctx), kv.UniqueError{Index: "email", Value: "7@", Key: "plain", Holder: "7"})
 		notReady(current.Count(ctx, "email", kv.All()))
 		wantProblems(t, current, "email:", "email:plain")
+		_, err := old.Delete(ctx, "plain")
+		must(t, err)
+		wantProblems(t, current, "email:")
+		must(t, current.Build(ctx))
 		refused[kv.Revision](t, kv.ErrUnknownIndex)(old.Set(ctx, "x", user{}))
 		refused[kv.DeleteResult](t, kv.ErrUnknownIndex)(old.Delete(ctx, "old"))
 		refused[kv.Revision](t, kv.ErrUnknownIndex)(users(s, byAge, kv.Index[user]{Name: "email", Values: byEmail.Values}).Set(ctx, "x", user{}))
 		wantKeys(t, old.Find(ctx, "age", kv.Key(tuple.Int(7))), "7")
 
-		_, err := current.Delete(ctx, "plain") // must leave the row of the other record alone
+		put(t, kv.Table[user]{Store: s, Prefix: "users/"}, "plain", user{Email: "7@"})
+		_, err = current.Delete(ctx, "plain") // must leave the row of the other record alone
 		must(t, err)
-		wantProblems(t, current, "email:")
-		must(t, current.Build(ctx))
 		if n, err := current.Count(ctx, "email", kv.All()); n != 302 || err != nil {
 			t.Errorf("%d rows, %v", n, err)
 		}

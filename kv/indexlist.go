@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -10,7 +11,7 @@ import (
 )
 
 // indexList is the stored list of a table's indexes, in JSON. Every write reads it in its
-// transaction. So once an index is in the list, no write can commit without maintaining it.
+// transaction. So once an index is in the list, no write can commit without maintaining it or marking its record.
 type indexList struct {
 	Indexes   []listedIndex `json:"indexes"`
 	CursorKey []byte        `json:"cursorKey"` // encrypts the cursors of Page
@@ -21,7 +22,7 @@ type indexList struct {
 type listedIndex struct {
 	Name   string `json:"name"`
 	Unique bool   `json:"unique"`
-	Ready  bool   `json:"ready"` // false while older records may lack their rows
+	Ready  bool   `json:"ready"` // false while records may lack their rows
 	// Added distinguishes the index from one with the same name that was dropped.
 	Added Revision `json:"added"`
 }
@@ -64,7 +65,9 @@ func (t IndexedTable[T]) readList(tx txReader) (*indexList, error) {
 	}
 	l.fresh = true
 	for _, x := range t.Indexes {
-		l.Indexes = append(l.Indexes, listedIndex{x.Name, x.Unique, true, tx.Revision()})
+		if !x.Dormant {
+			l.Indexes = append(l.Indexes, listedIndex{x.Name, x.Unique, true, tx.Revision()})
+		}
 	}
 	return l, nil
 }
@@ -77,48 +80,68 @@ func (t IndexedTable[T]) writeList(tx *Tx, l *indexList) error {
 	return tx.Set(t.listKey(), raw)
 }
 
-// declared returns the declaration of a listed index.
-func (t IndexedTable[T]) declared(listed listedIndex) (boundIndex[T], error) {
+// declared returns the declaration of a listed index, if the program has one.
+func (t IndexedTable[T]) declared(listed listedIndex) (x boundIndex[T], ok bool) {
 	i := t.position(listed.Name)
 	if i < 0 || t.Indexes[i].Unique != listed.Unique {
-		return boundIndex[T]{}, notDone("", fmt.Errorf("%w: table %q has the index %q with Unique: %v; declare it that way, or remove it with DropIndex",
-			ErrUnknownIndex, t.Prefix, listed.Name, listed.Unique))
+		return x, false
 	}
-	return t.bind(t.Indexes[i]), nil
+	x = t.bind(t.Indexes[i])
+	x.lags = !listed.Ready
+	return x, true
 }
 
-// listed returns the declarations of all indexes in l.
-func (t IndexedTable[T]) listed(l *indexList) ([]boundIndex[T], error) {
-	out := make([]boundIndex[T], len(l.Indexes))
-	for i, listed := range l.Indexes {
-		var err error
-		if out[i], err = t.declared(listed); err != nil {
-			return nil, err
-		}
-	}
-	return out, nil
+func (t IndexedTable[T]) errUnknown(listed listedIndex) error {
+	return notDone("", fmt.Errorf("%w: table %q has the index %q with Unique: %v; declare it that way, or remove it with DropIndex",
+		ErrUnknownIndex, t.Prefix, listed.Name, listed.Unique))
 }
 
-// maintained returns the indexes that the writes in tx must maintain.
-func (t IndexedTable[T]) maintained(tx *Tx) ([]boundIndex[T], error) {
-	l, err := t.readList(tx)
-	if err == nil && l.fresh {
-		err = t.writeList(tx, l)
+// upkeep is what the writes in a transaction must do for the indexes.
+type upkeep[T any] struct {
+	list     *indexList
+	declared []boundIndex[T]
+	unknown  []*listedIndex // these get marks
+}
+
+// maintained returns the indexes that the writes in tx must look after.
+func (t IndexedTable[T]) maintained(tx *Tx) (u upkeep[T], err error) {
+	if u.list, err = t.readList(tx); err == nil && u.list.fresh {
+		err = t.writeList(tx, u.list)
 	}
 	if err != nil {
-		return nil, err
+		return u, err
 	}
-	return t.listed(l)
+	for i, listed := range u.list.Indexes {
+		if x, ok := t.declared(listed); ok {
+			u.declared = append(u.declared, x)
+			continue
+		}
+		if listed.Unique {
+			if state, err := t.readState(tx, listed); err != nil || state.Enforced {
+				return u, cmp.Or(err, t.errUnknown(listed))
+			}
+		}
+		u.unknown = append(u.unknown, &u.list.Indexes[i])
+	}
+	return u, nil
 }
 
-// readable returns an index that is complete.
-func (t IndexedTable[T]) readable(l *indexList, name string) (boundIndex[T], error) {
-	switch listed := l.find(name); {
-	case t.position(name) < 0:
-		return boundIndex[T]{}, invalid("table %q declares no index %q", t.Prefix, name)
-	case listed == nil || !listed.Ready:
-		return boundIndex[T]{}, notDone("", fmt.Errorf("%w: Build has not completed index %q of table %q", ErrIndexNotReady, name, t.Prefix))
-	default:
-		return t.declared(*listed)
+// readable returns an index whose rows and marks are complete.
+func (t IndexedTable[T]) readable(tx txReader, l *indexList, name string) (x boundIndex[T], err error) {
+	listed := l.find(name)
+	if t.position(name) < 0 {
+		return x, invalid("table %q declares no index %q", t.Prefix, name)
 	}
+	var state indexState
+	if listed != nil {
+		state, err = t.readState(tx, *listed)
+	}
+	if err != nil || !state.Built {
+		return x, cmp.Or(err, notDone("", fmt.Errorf("%w: Build has not completed index %q of table %q", ErrIndexNotReady, name, t.Prefix)))
+	}
+	x, ok := t.declared(*listed)
+	if !ok {
+		return x, t.errUnknown(*listed)
+	}
+	return x, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"strings"
 )
 
 // Lookup returns the record that has this value in an index, or ErrNotFound. If several records have
@@ -25,12 +26,12 @@ func firstEntry[T any](entries iter.Seq2[Entry[T], error]) (Entry[T], error) {
 
 // Find yields the records whose values in an index are in r, ordered by value and then by key. A
 // record appears once for each of its values in r. Find reads at one revision, like Scan, and accepts
-// the same options except KeysOnly.
+// the same options except KeysOnly. A record that cannot be decoded comes with ErrUndecodable, and the loop may go on.
 func (t IndexedTable[T]) Find(ctx context.Context, index string, r Range, opts ...ScanOption) iter.Seq2[Entry[T], error] {
 	return func(yield func(Entry[T], error) bool) {
 		s, err := t.search(ctx, index, r, opts)
 		if err == nil {
-			err = s.run(func(e Entry[T], _ string) bool { return yield(e, nil) })
+			err = s.run(func(e Entry[T], _ string, err error) bool { return yield(e, err) })
 		}
 		if err != nil {
 			yield(Entry[T]{}, err)
@@ -49,11 +50,17 @@ func (t IndexedTable[T]) Count(ctx context.Context, index string, r Range, opts 
 	if err != nil {
 		return 0, err
 	}
+	if s.index.lags { // the rows alone do not tell
+		var n int64
+		err := s.run(func(Entry[T], string, error) bool { n++; return true })
+		return n, err
+	}
 	return t.Store.Count(ctx, s.rows, AtLeast(s.tx.Revision()), AtRevision(s.tx.Revision()))
 }
 
-// At returns the table for use in a View of t.Store.
+// At returns the table for use in a View of a store that contains it.
 func (t IndexedTable[T]) At(tx *ReadTx) IndexedView[T] {
+	tx = tx.For(t.Store)
 	return IndexedView[T]{t.records().At(tx), t, tx}
 }
 
@@ -70,16 +77,20 @@ func (t IndexedView[T]) Lookup(index, value string) (Entry[T], error) {
 }
 
 // Find yields the records whose values in an index are in r, like IndexedTable.Find. It accepts Limit
-// and Reverse. In an Update, the loop may also find records that its body has written.
+// and Reverse. In an Update, the loop does not find what its body has added to the index.
 func (t IndexedView[T]) Find(index string, r Range, opts ...ScanOption) iter.Seq2[Entry[T], error] {
 	return func(yield func(Entry[T], error) bool) {
 		o, err := txScanOptions(r, opts)
 		var s *indexSearch[T]
-		if err == nil {
-			s, err = t.indexed.searchIn(t.root, index, r, o)
+		tx := t.root
+		if writing, ok := tx.(*Tx); ok {
+			tx = writing.freeze()
 		}
 		if err == nil {
-			err = s.run(func(e Entry[T], _ string) bool { return yield(e, nil) })
+			s, err = t.indexed.searchIn(tx, index, r, o, nil)
+		}
+		if err == nil {
+			err = s.run(func(e Entry[T], _ string, err error) bool { return yield(e, err) })
 		}
 		if err != nil {
 			yield(Entry[T]{}, err)
@@ -93,7 +104,9 @@ type indexSearch[T any] struct {
 	tx      txReader
 	list    *indexList
 	index   boundIndex[T]
-	rows    Range // the rows that are left
+	rows    Range  // the rows that are left
+	marked  []Item // the rows that marked records lack, in the order of the search
+	marks   int
 	limit   int
 	reverse bool
 	// prefetch, if it is not nil, makes the next Gets of these keys cheap.
@@ -117,17 +130,22 @@ func (t IndexedTable[T]) search(ctx context.Context, index string, r Range, opts
 		*o.ReadAt = rev
 	}
 	from := &pinned{s: t.Store, rev: rev}
-	s, err := t.searchIn(NewReadTx(ctx, from), index, r, o)
-	if err == nil && o.ReadOptions == (ReadOptions{}) { // GetMany needs a quorum
-		s.prefetch = func(keys []string) (err error) {
+	var prefetch func([]string) error
+	linearizable := o.ReadOptions == ReadOptions{}
+	if linearizable { // GetMany needs a quorum
+		prefetch = func(keys []string) (err error) {
 			from.fetched, err = t.Store.GetMany(ctx, keys...)
 			return err
 		}
 	}
+	s, err := t.searchIn(NewReadTx(ctx, from), index, r, o, prefetch)
+	if err == nil && s.index.lags && linearizable {
+		t.tidy(ctx, s.index, *s.list.find(index), s.marks, rev)
+	}
 	return s, err
 }
 
-func (t IndexedTable[T]) searchIn(tx txReader, index string, r Range, o ScanOptions) (*indexSearch[T], error) {
+func (t IndexedTable[T]) searchIn(tx txReader, index string, r Range, o ScanOptions, prefetch func([]string) error) (*indexSearch[T], error) {
 	if o.KeysOnly {
 		return nil, invalid("an index does not support KeysOnly, because each record has to be checked")
 	}
@@ -135,27 +153,38 @@ func (t IndexedTable[T]) searchIn(tx txReader, index string, r Range, o ScanOpti
 	if err != nil {
 		return nil, err
 	}
-	x, err := t.readable(l, index)
+	x, err := t.readable(tx, l, index)
 	if err != nil {
 		return nil, err
 	}
-	return &indexSearch[T]{table: t, tx: tx, list: l, index: x, rows: x.rows(r), limit: o.Limit, reverse: o.Reverse}, nil
+	s := &indexSearch[T]{table: t, tx: tx, list: l, index: x, rows: x.rows(r), limit: o.Limit, reverse: o.Reverse, prefetch: prefetch}
+	if x.lags {
+		s.marked, s.marks, err = s.markedRows()
+	}
+	return s, err
 }
 
 // pass removes a row, and all that come before it, from the search.
 func (s *indexSearch[T]) pass(row string) {
-	if s.reverse {
-		s.rows = s.rows.Before(row)
-	} else {
-		s.rows = s.rows.After(row)
+	s.rows = s.rows.beyond(row, s.reverse)
+	for len(s.marked) > 0 && !s.rows.Contains(s.marked[0].Key) {
+		s.marked = s.marked[1:]
+	}
+}
+
+// sort puts rows into the order of the search.
+func (s *indexSearch[T]) sort(rows []Item) {
+	if slices.SortFunc(rows, func(a, b Item) int { return strings.Compare(a.Key, b.Key) }); s.reverse {
+		slices.Reverse(rows)
 	}
 }
 
 // searchRows is how many rows a search reads at a time.
 const searchRows = 64
 
-// run calls found for each record, with the key of its row, until found returns false.
-func (s *indexSearch[T]) run(found func(e Entry[T], row string) bool) error {
+// run calls found for each record, with the key of its row, until found returns false. The error that found gets is
+// nil, or matches ErrUndecodable.
+func (s *indexSearch[T]) run(found func(e Entry[T], row string, undecodable error) bool) error {
 	size := searchRows
 	if s.limit > 0 {
 		size = min(size, s.limit)
@@ -167,13 +196,13 @@ func (s *indexSearch[T]) run(found func(e Entry[T], row string) bool) error {
 		}
 		for _, row := range rows {
 			e, ok, err := s.record(row)
-			if err != nil {
+			if err != nil && !ok {
 				return err
 			}
 			if s.pass(row.Key); !ok {
 				continue
 			}
-			if n++; !found(e, row.Key) || n == s.limit {
+			if n++; !found(e, row.Key, err) || n == s.limit {
 				return nil
 			}
 		}
@@ -184,23 +213,35 @@ func (s *indexSearch[T]) run(found func(e Entry[T], row string) bool) error {
 }
 
 func (s *indexSearch[T]) next(size int) (rows []Item, err error) {
-	var keys []string
 	for row, err := range s.tx.Scan(s.rows, scanOption(func(o *ScanOptions) { o.Limit, o.Reverse = size, s.reverse })) {
 		if err != nil {
 			return nil, err
 		}
 		rows = append(rows, row)
+	}
+	if len(s.marked) > 0 {
+		rows = append(rows, s.marked[:min(size, len(s.marked))]...)
+		s.sort(rows)
+		rows = slices.CompactFunc(rows, func(a, b Item) bool { return a.Key == b.Key })
+		rows = rows[:min(size, len(rows))]
+	}
+	var keys []string
+	for _, row := range rows {
 		if _, record := s.index.parse(row); record != "" {
 			keys = append(keys, s.table.Prefix+record)
 		}
 	}
-	if s.prefetch != nil && len(keys) > 1 {
-		err = s.prefetch(keys)
-	}
-	return rows, err
+	return rows, s.fetch(keys)
 }
 
-// record returns the record that a row leads to. ok is false if the row is stale.
+func (s *indexSearch[T]) fetch(keys []string) error {
+	if s.prefetch == nil || len(keys) < 2 {
+		return nil
+	}
+	return s.prefetch(keys)
+}
+
+// record returns the record that a row leads to. ok is false if the row is stale. It is true if the record cannot be decoded.
 func (s *indexSearch[T]) record(row Item) (e Entry[T], ok bool, err error) {
 	value, key := s.index.parse(row)
 	if key == "" {
@@ -212,5 +253,5 @@ func (s *indexSearch[T]) record(row Item) (e Entry[T], ok bool, err error) {
 	}
 	item.Key = key
 	e, err = s.table.records().Decode(item, nil)
-	return e, err == nil && slices.Contains(s.index.Values(e.Value), value), err
+	return e, err != nil || slices.Contains(s.index.Values(e.Value), value), err
 }

@@ -28,7 +28,7 @@ func (t IndexedTable[T]) Set(ctx context.Context, key string, value T, opts ...S
 	return rev, err
 }
 
-// Delete deletes key and its index rows.
+// Delete deletes key and its index rows. If these cannot be worked out, or are too many for a transaction, it leaves them to Rebuild.
 func (t IndexedTable[T]) Delete(ctx context.Context, key string, opts ...DeleteOption) (DeleteResult, error) {
 	var o DeleteOptions
 	for _, opt := range opts {
@@ -39,6 +39,10 @@ func (t IndexedTable[T]) Delete(ctx context.Context, key string, opts ...DeleteO
 		return DeleteResult{}, err
 	}
 	rev, old, err := t.writeOne(ctx, "Delete", w)
+	if errors.Is(err, ErrTooLarge) && OutcomeOf(err) == OutcomeNotDone {
+		w.leaveRows = true
+		rev, old, err = t.writeOne(ctx, "Delete", w)
+	}
 	res := DeleteResult{Revision: rev}
 	if err == nil && old.Key != "" {
 		if res.Deleted = 1; o.ReturnPrev {
@@ -71,8 +75,9 @@ func (t IndexedTable[T]) writeIn(tx *Tx, op string, w *recordWrite[T]) (old Item
 	return old, err
 }
 
-// In returns the table for use in an Update of t.Store.
+// In returns the table for use in an Update of a store that contains it; see Tx.For.
 func (t IndexedTable[T]) In(tx *Tx) IndexedTx[T] {
+	tx = tx.For(t.Store)
 	return IndexedTx[T]{IndexedView[T]{t.records().In(tx).TableView, t, tx}, tx}
 }
 
@@ -116,6 +121,8 @@ type recordWrite[T any] struct {
 	delete bool
 	raw    []byte
 	value  T
+
+	leaveRows bool // of the old record
 }
 
 func (w *recordWrite[T]) validate() error {
@@ -147,7 +154,7 @@ func (t IndexedTable[T]) newWrite(key string, value T, opts []SetOption) (w *rec
 
 // apply writes a record and its rows, unless the write's condition does not hold. old is the zero
 // Item if the record did not exist.
-func (t IndexedTable[T]) apply(tx *Tx, indexes []boundIndex[T], w *recordWrite[T]) (old Item, skipped bool, err error) {
+func (t IndexedTable[T]) apply(tx *Tx, indexes upkeep[T], w *recordWrite[T]) (old Item, skipped bool, err error) {
 	records := tx.Sub(t.Prefix)
 	if old, err = optional(records.Get(w.key)); err != nil {
 		return old, false, err
@@ -157,34 +164,57 @@ func (t IndexedTable[T]) apply(tx *Tx, indexes []boundIndex[T], w *recordWrite[T
 	}
 	var wanted []indexRow
 	if !w.delete {
-		if wanted, err = t.claimRows(tx, indexes, w); err != nil {
+		if wanted, err = t.claimRows(tx, indexes.declared, w.key, w.value); err != nil {
 			return old, false, err
 		}
 	}
-	obsolete, err := t.obsoleteRows(tx, indexes, old, wanted)
-	if err != nil {
-		return old, false, err
+	var obsolete []string
+	if !w.leaveRows {
+		obsolete, err = t.obsoleteRows(tx, indexes.declared, old, wanted)
+	}
+	for _, x := range indexes.declared {
+		if x.lags && err == nil && !w.leaveRows {
+			var notes []string
+			notes, err = t.unmark(tx, x, w.key, wanted)
+			obsolete = append(obsolete, notes...)
+		}
 	}
 	lease := WithLease(w.Lease)
 	if w.KeepLease && old.Key != "" {
 		lease = WithLease(old.Lease)
 	}
-	// Rows that have not changed are written, too, because the old record may have bypassed the indexes.
-	// In this order, a caller that ignores an error leaves extra rows, but no record without its rows.
-	for _, row := range wanted {
-		if err := tx.Set(row.key, row.content, lease); err != nil {
-			return old, false, rowError(row.index, w.key, err)
+	for _, x := range indexes.unknown {
+		if err == nil && !w.leaveRows && (old.Key != "" || !w.delete) {
+			err = t.mark(tx, indexes.list, x, w, old, lease)
 		}
 	}
-	if w.delete {
-		err = records.Delete(w.key)
-	} else {
-		err = records.Set(w.key, w.raw, lease)
+	if err != nil {
+		return old, false, err
+	}
+	return old, false, changeRows(tx, w.key, wanted, lease, obsolete, func() error {
+		if w.delete {
+			return records.Delete(w.key)
+		}
+		return records.Set(w.key, w.raw, lease)
+	})
+}
+
+// changeRows writes the rows that are wanted, calls write unless it is nil, and deletes the obsolete keys. In this order, a caller
+// that ignores an error leaves extra rows, but no record without its rows. Rows that have not changed are written, too,
+// because the old record may have bypassed the indexes.
+func changeRows(tx *Tx, record string, wanted []indexRow, lease SetOption, obsolete []string, write func() error) (err error) {
+	for _, row := range wanted {
+		if err := tx.Set(row.key, row.content, lease); err != nil {
+			return rowError(row.index, record, err)
+		}
+	}
+	if write != nil {
+		err = write()
 	}
 	for i := 0; i < len(obsolete) && err == nil; i++ {
 		err = tx.Delete(obsolete[i])
 	}
-	return old, false, err
+	return err
 }
 
 func rowError(index, record string, err error) error {
@@ -207,20 +237,20 @@ type indexRow struct {
 	content    []byte
 }
 
-// claimRows returns the rows that w needs, or a *UniqueError.
-func (t IndexedTable[T]) claimRows(tx *Tx, indexes []boundIndex[T], w *recordWrite[T]) (rows []indexRow, err error) {
+// claimRows returns the rows that a record needs, or a *UniqueError.
+func (t IndexedTable[T]) claimRows(tx *Tx, indexes []boundIndex[T], record string, content T) (rows []indexRow, err error) {
 	for _, x := range indexes {
-		for _, value := range x.values(w.value) {
-			key, content := x.row(value, w.key)
-			rows = append(rows, indexRow{x.Name, key, content})
+		for _, value := range x.values(content) {
+			key, holder := x.row(value, record)
+			rows = append(rows, indexRow{x.Name, key, holder})
 			if !x.Unique {
 				continue
 			}
 			row, err := optional(tx.Get(key))
 			if err != nil {
-				return nil, rowError(x.Name, w.key, err)
+				return nil, rowError(x.Name, record, err)
 			}
-			if err := t.checkUnique(tx, x, value, w.key, row); err != nil {
+			if err := t.checkUnique(tx, x, value, record, row); err != nil {
 				return nil, err
 			}
 		}
@@ -242,14 +272,34 @@ func (t IndexedTable[T]) checkUnique(tx txReader, x boundIndex[T], value, record
 	return err
 }
 
-// has reports whether a record exists and has this value. A record that cannot be decoded has no values.
+// has reports whether a record exists and has this value. A record that cannot be decoded keeps the values of its rows.
 func (t IndexedTable[T]) has(tx txReader, x boundIndex[T], record, value string) (bool, error) {
 	item, err := optional(tx.Get(t.Prefix + record))
 	if err != nil || item.Key == "" {
 		return false, err
 	}
 	e, err := t.records().Decode(item, nil)
-	return err == nil && slices.Contains(x.Values(e.Value), value), nil
+	return err != nil || slices.Contains(x.Values(e.Value), value), nil
+}
+
+// storedValues returns the values of a stored record. It has none if it is the zero Item, or cannot be decoded.
+func (t IndexedTable[T]) storedValues(x boundIndex[T], record Item) []string {
+	if e, err := t.records().Decode(record, nil); err == nil && record.Key != "" {
+		return x.values(e.Value)
+	}
+	return nil
+}
+
+// oldValues returns the values of a record that is being replaced, for each index. That must be possible whatever it
+// contains, so it has none if it cannot be decoded, or makes the program's functions panic.
+func (t IndexedTable[T]) oldValues(indexes []boundIndex[T], old Item) (values [][]string) {
+	defer func() { _ = recover() }()
+	if e, err := t.records().Decode(old, nil); err == nil {
+		for _, x := range indexes {
+			values = append(values, x.values(e.Value))
+		}
+	}
+	return values
 }
 
 // obsoleteRows returns the keys of the rows of old that are not wanted.
@@ -257,18 +307,15 @@ func (t IndexedTable[T]) obsoleteRows(tx *Tx, indexes []boundIndex[T], old Item,
 	if old.Key == "" {
 		return nil, nil
 	}
-	e, err := t.records().Decode(old, nil)
-	if err != nil { // it must be possible to replace such a record
-		return nil, nil
-	}
 	keep := make(map[string]bool, len(wanted))
 	for _, row := range wanted {
 		keep[row.key] = true
 	}
-	for _, x := range indexes {
-		for _, value := range x.values(e.Value) {
+	for i, values := range t.oldValues(indexes, old) {
+		x := indexes[i]
+		for _, value := range values {
 			key, _ := x.row(value, old.Key)
-			if keep[key] {
+			if limit := tx.limits.KeyBytes; keep[key] || limit > 0 && len(tx.prefix)+len(key) > limit {
 				continue
 			}
 			if x.Unique { // the row belongs to another record if old is a duplicate that bypassed the index

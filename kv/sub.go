@@ -13,6 +13,29 @@ import (
 // an Adder: pass it to the function Add.
 func Sub(s KV, prefix string) KV { return &sub{s, prefix} }
 
+// SubStore is like Sub, but the view also has the leases of s. So it can be the Store of a queue or of a session. Leases
+// belong to the whole store, and TimeToLive returns their keys with the prefix.
+func SubStore(s Store, prefix string) Store { return subStore{&sub{s, prefix}, s} }
+
+// Store is a KV with leases. *replkv.DB and *client.Client implement it.
+type Store interface {
+	KV
+	Lessor
+}
+
+type subStore struct {
+	*sub
+	Lessor
+}
+
+// Done lets a session notice that the store has been closed.
+func (s subStore) Done() <-chan struct{} {
+	if closer, ok := s.Lessor.(interface{ Done() <-chan struct{} }); ok {
+		return closer.Done()
+	}
+	return nil
+}
+
 type sub struct {
 	s      KV
 	prefix string

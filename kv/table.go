@@ -45,6 +45,14 @@ func (t Table[T]) codec() Codec {
 	return t.Codec
 }
 
+// ErrUndecodable means that a Codec has refused a stored value, for example one from another release of the program.
+var ErrUndecodable = newResult("the value cannot be decoded")
+
+// undecodable makes a codec's error match ErrUndecodable.
+type undecodable struct{ error }
+
+func (e undecodable) Unwrap() []error { return []error{e.error, ErrUndecodable} }
+
 // Decode decodes an item's value. If err is not nil, Decode returns err, so you can pass the
 // results of a Get directly to Decode.
 func (t Table[T]) Decode(item Item, err error) (Entry[T], error) {
@@ -53,7 +61,7 @@ func (t Table[T]) Decode(item Item, err error) (Entry[T], error) {
 		return e, err
 	}
 	if err := t.codec().Unmarshal(item.Value, &e.Value); err != nil {
-		return e, &Error{Op: "Decode", Outcome: OutcomeNotDone, Err: fmt.Errorf("value of key %q: %w", item.Key, err)}
+		return e, &Error{Op: "Decode", Outcome: OutcomeNotDone, Err: fmt.Errorf("value of key %q: %w", item.Key, undecodable{err})}
 	}
 	return e, nil
 }
@@ -69,7 +77,7 @@ func (t Table[T]) encode(key string, value T) ([]byte, error) {
 func (t Table[T]) decodeAll(items iter.Seq2[Item, error]) iter.Seq2[Entry[T], error] {
 	return func(yield func(Entry[T], error) bool) {
 		for item, err := range items {
-			if e, err := t.Decode(item, err); !yield(e, err) || err != nil {
+			if !yield(t.Decode(item, err)) {
 				return
 			}
 		}
@@ -105,8 +113,13 @@ func (t Table[T]) Delete(ctx context.Context, key string, opts ...DeleteOption) 
 	return Sub(t.Store, t.Prefix).Delete(ctx, key, opts...)
 }
 
-// Scan yields the entries in r in key order. It stops at the first value that cannot be decoded. It
-// does not support KeysOnly.
+// Count returns the number of keys in r.
+func (t Table[T]) Count(ctx context.Context, r Range, opts ...ReadOption) (int64, error) {
+	return Sub(t.Store, t.Prefix).Count(ctx, r, opts...)
+}
+
+// Scan yields the entries in r in key order. An entry that cannot be decoded comes with ErrUndecodable, and the loop
+// may go on after it. Any other error is in the last pair. Scan does not support KeysOnly.
 func (t Table[T]) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Entry[T], error] {
 	return t.decodeAll(Sub(t.Store, t.Prefix).Scan(ctx, r, opts...))
 }
@@ -163,12 +176,13 @@ func (t Table[T]) decodeEvent(e Event) TableEvent[T] {
 	return out
 }
 
-// At returns the table for use in a View of t.Store.
-func (t Table[T]) At(tx *ReadTx) TableView[T] { return TableView[T]{t, tx.Sub(t.Prefix)} }
+// At returns the table for use in a View of a store that contains it.
+func (t Table[T]) At(tx *ReadTx) TableView[T] { return TableView[T]{t, tx.For(t.Store).Sub(t.Prefix)} }
 
-// In returns the table for use in an Update of t.Store. A single Update can change several tables.
+// In returns the table for use in an Update of a store that contains it; see Tx.For. A single Update can change several
+// tables.
 func (t Table[T]) In(tx *Tx) TableTx[T] {
-	tx = tx.Sub(t.Prefix)
+	tx = tx.For(t.Store).Sub(t.Prefix)
 	return TableTx[T]{TableView[T]{t, tx}, tx}
 }
 

@@ -15,6 +15,8 @@ import (
 
 // Snapshot reads a store at one revision. Implementations of KV pass one to NewReadTx and NewTx.
 // The returned items belong to the caller.
+//
+// A Snapshot may also have the method Serves(s KV) (yes, known bool), which tells Tx.For whether s has the same keys.
 type Snapshot interface {
 	Revision() Revision
 	Get(ctx context.Context, key string) (Item, error)
@@ -27,6 +29,9 @@ type Snapshot interface {
 type ReadTx struct {
 	*txState
 	prefix string // added to all keys; see Sub
+	// These are set by For. All keys must begin with inside. If misplaced is not nil, each call returns it.
+	inside    string
+	misplaced error
 }
 
 // txState is the state shared by a transaction and the views that its Sub method returns. Its keys
@@ -52,7 +57,11 @@ func NewReadTx(ctx context.Context, from Snapshot) *ReadTx {
 
 // Sub returns a view of the transaction that is limited to the keys beginning with prefix. See the
 // function Sub.
-func (t *ReadTx) Sub(prefix string) *ReadTx { return &ReadTx{t.txState, t.prefix + prefix} }
+func (t *ReadTx) Sub(prefix string) *ReadTx {
+	view := *t
+	view.prefix += prefix
+	return &view
+}
 
 // End makes any later use of the transaction fail. It is exported for implementations of KV.
 func (t *ReadTx) End() { t.over = true }
@@ -69,7 +78,7 @@ func (t *ReadTx) check() error {
 	if t.over {
 		err = errTxOver
 	}
-	return txError(err)
+	return txError(cmp.Or(err, t.misplaced))
 }
 
 // txError wraps the error of a failed operation of a ReadTx or Tx. The outcome is OutcomeNotDone,
@@ -83,7 +92,7 @@ func txError(err error) error {
 
 // Get returns the item stored under key, or ErrNotFound. The item belongs to the caller.
 func (t *ReadTx) Get(key string) (Item, error) {
-	if err := t.check(); err != nil {
+	if err := t.checkKey(key); err != nil {
 		return Item{}, err
 	}
 	if key == "" {
@@ -102,7 +111,7 @@ func (t *ReadTx) Scan(r Range, opts ...ScanOption) iter.Seq2[Item, error] {
 	o, err := txScanOptions(r, opts)
 	return func(yield func(Item, error) bool) {
 		if err == nil {
-			err = t.check()
+			err = t.checkRange(r)
 		}
 		if err != nil {
 			yield(Item{}, err)
@@ -164,7 +173,7 @@ func (t *Tx) Sub(prefix string) *Tx { return &Tx{*t.ReadTx.Sub(prefix)} }
 // Get returns the item stored under key as the transaction sees it, or ErrNotFound. If the
 // transaction wrote the item itself, the item's revisions are 0. The item belongs to the caller.
 func (t *Tx) Get(key string) (Item, error) {
-	if err := t.check(); err != nil {
+	if err := t.checkKey(key); err != nil {
 		return Item{}, err
 	}
 	if w, ok := t.writes[t.prefix+key]; ok {
@@ -224,7 +233,7 @@ func (t *Tx) Set(key string, value []byte, opts ...SetOption) error {
 func (t *Tx) Delete(key string) error { return t.write(key, txWrite{delete: true}) }
 
 func (t *Tx) write(key string, w txWrite) error {
-	if err := t.check(); err != nil {
+	if err := t.checkKey(key); err != nil {
 		return err
 	}
 	if key == "" {
@@ -269,10 +278,23 @@ func (t *Tx) DeleteRange(r Range) (int, error) {
 // part of r that the loop has covered counts as read: if any key in it is written or deleted before
 // the transaction commits, the transaction runs again. See ReadTx.Scan.
 func (t *Tx) Scan(r Range, opts ...ScanOption) iter.Seq2[Item, error] {
+	return frozenTx{t, t.writes}.Scan(r, opts...)
+}
+
+// frozenTx is a Tx whose scans see only some of its writes.
+type frozenTx struct {
+	*Tx
+	seen map[string]txWrite
+}
+
+// freeze returns a view whose scans do not see later writes.
+func (t *Tx) freeze() frozenTx { return frozenTx{t, maps.Clone(t.writes)} }
+
+func (t frozenTx) Scan(r Range, opts ...ScanOption) iter.Seq2[Item, error] {
 	o, err := txScanOptions(r, opts)
 	return func(yield func(Item, error) bool) {
 		if err == nil {
-			err = t.check()
+			err = t.checkRange(r)
 		}
 		if err != nil {
 			yield(Item{}, err)
@@ -282,7 +304,7 @@ func (t *Tx) Scan(r Range, opts ...ScanOption) iter.Seq2[Item, error] {
 	}
 }
 
-func (t *Tx) scan(r Range, o ScanOptions, yield func(Item, error) bool) {
+func (t frozenTx) scan(r Range, o ScanOptions, yield func(Item, error) bool) {
 	limit := o.Limit
 	mine, gone := t.written(r, &o)
 	if limit > 0 {
@@ -332,10 +354,10 @@ func (t *Tx) scan(r Range, o ScanOptions, yield func(Item, error) bool) {
 
 // written returns the items that the transaction has put into r, in scan order, and the keys in r
 // that it has deleted.
-func (t *Tx) written(r Range, o *ScanOptions) (out []Item, gone map[string]bool) {
+func (t frozenTx) written(r Range, o *ScanOptions) (out []Item, gone map[string]bool) {
 	gone = map[string]bool{}
-	for _, key := range slices.Sorted(maps.Keys(t.writes)) {
-		if w := t.writes[key]; !r.Contains(key) {
+	for _, key := range slices.Sorted(maps.Keys(t.seen)) {
+		if w := t.seen[key]; !r.Contains(key) {
 			continue
 		} else if w.delete {
 			gone[key] = true
@@ -371,6 +393,36 @@ func (t *Tx) addRange(r Range, last string, whole, reverse bool) {
 	if !slices.Contains(t.ranges, r) {
 		t.ranges = append(t.ranges, r)
 	}
+}
+
+// Require returns ErrConflict unless a comparison holds. Return that error from the Update's function. The transaction
+// then commits only while the comparison holds, for example while the caller leads an election:
+//
+//	if err := tx.Require(election.IsOwner()); err != nil {
+//		return err
+//	}
+//
+// As in a Txn, the comparison does not see the transaction's own writes. Require does not support TargetUnchanged.
+func (t *Tx) Require(c Compare) error {
+	if c.Target == TargetUnchanged {
+		return invalid("Require does not support Unchanged; what an Update reads is unchanged when it commits")
+	}
+	if err := (&Txn{If: []Compare{c}}).Validate(); err != nil {
+		return txError(err)
+	}
+	found := false
+	for item, err := range (frozenTx{Tx: t}).Scan(c.Range) {
+		if err != nil {
+			return err
+		}
+		if found = true; !c.Holds(&item) {
+			return txError(ErrConflict)
+		}
+	}
+	if !found && (c.Target == TargetValue || !c.Holds(&Item{})) {
+		return txError(ErrConflict)
+	}
+	return nil
 }
 
 // Changes reports whether there is anything to commit. It is exported for implementations of KV.

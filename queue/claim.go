@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -23,7 +24,7 @@ const (
 func (w *worker[T]) dispatch() error {
 	n := min(w.free(), w.batch)
 	var due []position
-	err := w.retry(w.ctx, func(ctx context.Context) error {
+	err := w.retry(w.intake, func(ctx context.Context) error {
 		var rev kv.Revision
 		var idle time.Duration
 		var err error
@@ -79,15 +80,27 @@ func choose(due []position, n int) (out []position) {
 
 // claim moves the jobs that are still waiting to this worker, and starts them.
 func (w *worker[T]) claim(jobs []position) error {
-	txn := kv.Txn{If: []kv.Compare{w.unfenced()}}
-	for i := range jobs {
-		waiting, p := jobs[i], &jobs[i]
-		p.key, p.Attempts = runningKeys+w.name+"/"+p.id, p.Attempts+1
-		txn.Then = append(txn.Then, kv.TxnOp(waiting.leave(p.setOp(p.key))))
-	}
-	ctx, cancel := w.withGrace()
+	ctx, cancel := endsAfter(w.intake, graceTime)
 	defer cancel()
-	res, err := w.keys.Txn(ctx, txn)
+	waiting := slices.Clone(jobs)
+	try := func(keep func(history) history) (kv.TxnResult, error) {
+		var txn kv.Txn
+		if w.lease != 0 {
+			txn.If = []kv.Compare{w.unfenced()}
+		}
+		for i := range jobs {
+			p := &jobs[i]
+			if p.key, p.Attempts = runningKeys+w.name+"/"+p.id, waiting[i].Attempts+1; w.lease == 0 {
+				p.key = waitingKey(p.id, leaselessClaim)
+			}
+			txn.Then = append(txn.Then, kv.TxnOp(waiting[i].leave(keep(p.history).setOp(p.key))))
+		}
+		return w.keys.Txn(ctx, txn)
+	}
+	res, err := try(func(h history) history { return h })
+	if errors.Is(err, kv.ErrQuota) || errors.Is(err, kv.ErrTooLarge) && len(jobs) == 1 {
+		res, err = try(history.shortened)
+	}
 	if err != nil || !res.Succeeded || len(res.Results) != len(jobs) {
 		return w.claimFailed(len(jobs), err)
 	}
@@ -116,8 +129,8 @@ func (w *worker[T]) claimFailed(n int, err error) error {
 		w.batch = n / 2
 		return nil
 	}
-	if err := w.pause(w.ctx, err); err != nil {
-		return err
+	if paused := w.pause(w.intake, err); paused != nil || w.lease == 0 || errors.Is(err, kv.ErrQuota) {
+		return paused
 	}
 	if err := w.fence(); err != nil {
 		return err
@@ -146,8 +159,12 @@ func (w *worker[T]) fence() error {
 	set := kv.SetOp(workerKeys+w.name, nil)
 	set.Lease = w.lease
 	txn := kv.Txn{If: []kv.Compare{w.unfenced()}, Then: []kv.Op{set}}
-	return w.retry(w.ctx, func(ctx context.Context) error {
-		if err := w.commit(ctx, txn); err != nil {
+	var refused error
+	err := w.retry(w.ctx, func(ctx context.Context) error {
+		if err := w.commit(ctx, txn); errors.Is(err, kv.ErrQuota) { // the next worker goes without a lease
+			refused = err
+			return w.pause(w.intake, err)
+		} else if err != nil {
 			return err
 		}
 		item, err := w.keys.Get(ctx, workerKeys+w.name)
@@ -159,4 +176,5 @@ func (w *worker[T]) fence() error {
 		}
 		return err
 	})
+	return cmp.Or(err, refused)
 }

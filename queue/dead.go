@@ -2,7 +2,6 @@ package queue
 
 import (
 	"context"
-	"errors"
 	"iter"
 
 	"github.com/replkv/replkv/kv"
@@ -21,34 +20,12 @@ type DeadLetter[T any] struct {
 // and Discard. If an error occurs, it is yielded in the last pair.
 func (q Queue[T]) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter[T], error] {
 	return func(yield func(DeadLetter[T], error) bool) {
-		if err := q.validate(); err != nil {
-			yield(DeadLetter[T]{}, err)
-			return
-		}
-		var rev kv.Revision
-		for item, err := range q.keys().Scan(ctx, kv.Prefix(deadKeys), kv.ReadAt(&rev)) {
-			var d DeadLetter[T]
-			if err == nil {
-				d, err = q.deadLetter(ctx, item, rev)
-			}
-			if !yield(d, err) || err != nil {
+		for j, err := range q.Jobs(ctx, Dead) {
+			if !yield(DeadLetter[T]{j.ID, j.Value, j.Attempts, j.LastError, j.Err}, err) {
 				return
 			}
 		}
 	}
-}
-
-func (q Queue[T]) deadLetter(ctx context.Context, item kv.Item, rev kv.Revision) (DeadLetter[T], error) {
-	p, err := q.parse(item)
-	if err != nil {
-		return DeadLetter[T]{}, err
-	}
-	raw, err := q.keys().Get(ctx, valueKeys+p.id, kv.AtLeast(rev), kv.AtRevision(rev))
-	if err != nil && !errors.Is(err, kv.ErrNotFound) {
-		return DeadLetter[T]{}, err
-	}
-	e, err := q.values().Decode(raw, err)
-	return DeadLetter[T]{p.id, e.Value, p.Attempts, p.Error, err}, nil
 }
 
 // Retry puts a dead letter back into the queue, with all its attempts. It returns kv.ErrNotFound if no

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"sync/atomic"
 
 	"github.com/replkv/replkv/kv"
@@ -25,13 +24,14 @@ type Job[T any] struct {
 	Attempt   int    // 1 for the first attempt
 	LastError string // why the previous attempt failed
 
+	store     kv.KV
 	prefix    string
 	at        position
 	finishing *atomic.Bool // set by Finish, whether or not its transaction commits
 }
 
-// Finish removes the job from the queue when tx commits. tx must belong to an Update of the queue's
-// Store. Finish returns ErrLost if the attempt no longer has the job. Return that error from the Update's
+// Finish removes the job from the queue when tx commits. tx must belong to an Update of a store that
+// contains the queue. Finish returns ErrLost if the attempt no longer has the job. Return that error from the Update's
 // function: its other writes then take effect exactly once for each job.
 //
 // Once the transaction has committed, it does not matter what the job's function returns.
@@ -40,7 +40,7 @@ func (j *Job[T]) Finish(tx *kv.Tx) error {
 		return invalid("the job does not come from Work")
 	}
 	j.finishing.Store(true)
-	tx = tx.Sub(j.prefix)
+	tx = tx.For(j.store).Sub(j.prefix)
 	item, err := tx.Get(j.at.key)
 	if err != nil && !errors.Is(err, kv.ErrNotFound) {
 		return err
@@ -54,12 +54,10 @@ func (j *Job[T]) Finish(tx *kv.Tx) error {
 // run makes one attempt at a job that the worker has claimed, and stores the result.
 func (w *worker[T]) run(p position) {
 	defer w.release(p)
-	job := &Job[T]{ID: p.id, Attempt: p.Attempts, LastError: p.Error, prefix: w.q.Prefix, at: p, finishing: new(atomic.Bool)}
+	job := &Job[T]{ID: p.id, Attempt: p.Attempts, LastError: p.Error, store: w.q.Store, prefix: w.q.Prefix, at: p, finishing: new(atomic.Bool)}
 	err := errors.New("the job's goroutine has exited")
 	defer func() {
-		if v := recover(); v != nil {
-			err = fmt.Errorf("panic: %v\n%s", v, debug.Stack())
-		}
+		interrupted := w.ctx.Err() != nil
 		ctx, cancel := w.withGrace()
 		defer cancel()
 		if job.finishing.Load() { // a local read is cheaper than a write that has no effect
@@ -67,11 +65,15 @@ func (w *worker[T]) run(p position) {
 				return
 			}
 		}
-		txn := w.conclude(p, err)
 		// If this fails, the worker is stopping, and another one rescues the job.
-		w.retry(ctx, func(ctx context.Context) error { return w.commit(ctx, txn) })
+		w.retry(ctx, func(ctx context.Context) error {
+			if err != nil {
+				return w.fail(ctx, p, err, interrupted)
+			}
+			return w.commit(ctx, p.leave(kv.DeleteOp(kv.Key(valueKeys+p.id))))
+		})
 	}()
-	err = w.attempt(job)
+	err = guard(func() error { return w.attempt(job) })
 }
 
 func (w *worker[T]) attempt(job *Job[T]) error {
@@ -92,16 +94,4 @@ func (w *worker[T]) attempt(job *Job[T]) error {
 	}
 	job.Value = e.Value
 	return w.do(w.ctx, job)
-}
-
-// conclude returns the transaction that ends an attempt. It has no effect after Job.Finish.
-func (w *worker[T]) conclude(p position, err error) kv.Txn {
-	switch permanent := errors.Is(err, ErrPermanent); {
-	case err == nil:
-		return p.leave(kv.DeleteOp(kv.Key(valueKeys + p.id)))
-	case w.ctx.Err() != nil && !permanent: // the worker is stopping, which is not the job's fault
-		return p.leave(history{p.Attempts - 1, p.Error}.setOp(waitingKey(p.id, 0)))
-	default:
-		return w.q.fail(p, err.Error(), permanent)
-	}
 }

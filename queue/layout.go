@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -23,6 +22,7 @@ const (
 	deadKeys    = "dead/"                  // + ID
 	workerKeys  = "workers/"               // + worker; attached to the worker's lease
 	seenKeys    = "seen/"                  // + the key of Dedup; holds the ID, and has a TTL
+	everyKeys   = "every/"                 // + the name that Every was given; holds when the latest period began
 )
 
 func (q Queue[T]) keys() kv.KV { return kv.Sub(q.Store, q.Prefix) }
@@ -91,22 +91,6 @@ func (q Queue[T]) parse(item kv.Item) (p position, err error) {
 // is safe to repeat.
 func (p position) leave(op kv.Op) kv.Txn {
 	return kv.Txn{If: []kv.Compare{kv.RevisionIs(p.key, p.rev)}, Then: []kv.Op{kv.DeleteOp(kv.Key(p.key)), op}}
-}
-
-// maxErrorBytes limits the text of an error that a job keeps.
-const maxErrorBytes = 2048
-
-// fail returns the transaction that ends a failed attempt.
-func (q Queue[T]) fail(p position, reason string, permanent bool) kv.Txn {
-	h := history{p.Attempts, reason[:min(len(reason), maxErrorBytes)]}
-	if permanent || p.Attempts >= cmp.Or(q.MaxAttempts, 10) {
-		return p.leave(h.setOp(deadKeys + p.id))
-	}
-	backoff := q.Backoff
-	if backoff == nil {
-		backoff = defaultBackoff
-	}
-	return p.leave(h.setOp(waitingKey(p.id, backoff(p.Attempts))))
 }
 
 // defaultBackoff varies, so that jobs that have failed together do not all return together.

@@ -36,7 +36,7 @@ import (
 // Queue is a queue of jobs of type T. It has no state of its own, so you can copy it. All processes
 // that use the same Prefix share the queue.
 type Queue[T any] struct {
-	Store  concurrency.Store // a *replkv.DB or a *client.Client
+	Store  concurrency.Store // a *replkv.DB, a *client.Client, or a kv.SubStore of one
 	Prefix string            // begins all keys of the queue; must not be empty, and nothing else may use it
 	Codec  kv.Codec          // defaults to JSON
 
@@ -49,6 +49,19 @@ type Queue[T any] struct {
 	// LeaseTTL is how long the jobs of a worker that has died stay claimed. It does not limit how long a
 	// job may run. The default is concurrency.DefaultTTL.
 	LeaseTTL time.Duration
+	// Drain is how long running jobs may go on after the context of Work is done. Their own contexts end then.
+	Drain time.Duration
+	// OnFailure, if set, is called after each attempt that has failed, by the worker that has recorded that. It is for
+	// logs and metrics, and must be safe for concurrent use.
+	OnFailure func(Failure)
+}
+
+// Failure describes an attempt that has failed.
+type Failure struct {
+	ID      string
+	Attempt int
+	Err     error
+	Dead    bool // the job has become a dead letter
 }
 
 // Option is an option for Enqueue and EnqueueIn.
@@ -84,7 +97,7 @@ func (q Queue[T]) Enqueue(ctx context.Context, value T, opts ...Option) (id stri
 	return id, nil
 }
 
-// EnqueueIn adds a job when tx commits. tx must belong to an Update of q.Store. Each run of the
+// EnqueueIn adds a job when tx commits. tx must belong to an Update of a store that contains the queue; see kv.Tx.For. Each run of the
 // Update's function gets another ID.
 func (q Queue[T]) EnqueueIn(tx *kv.Tx, value T, opts ...Option) (id string, err error) {
 	var o options
@@ -94,7 +107,7 @@ func (q Queue[T]) EnqueueIn(tx *kv.Tx, value T, opts ...Option) (id string, err 
 	if err := q.validate(); err != nil {
 		return "", err
 	}
-	own := tx.Sub(q.Prefix)
+	own := tx.For(q.Store).Sub(q.Prefix)
 	if o.dedup {
 		if o.key == "" || kv.ValidateLeaseTTL(o.window) != nil {
 			return "", invalid("Dedup needs a key, and a window of at least %v; it has %q and %v", kv.MinLeaseTTL, o.key, o.window)
@@ -154,8 +167,8 @@ func (q Queue[T]) validate() error {
 	switch {
 	case q.Prefix == "":
 		return invalid("the queue has no Prefix")
-	case q.MaxAttempts < 0:
-		return invalid("MaxAttempts %d is negative", q.MaxAttempts)
+	case q.MaxAttempts < 0 || q.Drain < 0:
+		return invalid("MaxAttempts %d or Drain %v is negative", q.MaxAttempts, q.Drain)
 	case kv.ValidateLeaseTTL(cmp.Or(q.LeaseTTL, concurrency.DefaultTTL)) != nil:
 		return invalid("LeaseTTL %v is not between %v and %v", q.LeaseTTL, kv.MinLeaseTTL, kv.MaxLongLeaseTTL)
 	}

@@ -2,10 +2,13 @@ package queue
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/replkv/replkv/kv"
 )
+
+var errOrphan = errors.New("the worker died or lost its lease")
 
 // rescue ends the attempts of workers whose leases have ended, and then waits until another lease ends.
 // All workers do this, so that it does not depend on any one of them.
@@ -23,7 +26,7 @@ func (w *worker[T]) rescue(ctx context.Context) error {
 		alive[item.Key[len(workerKeys):]] = true
 	}
 	for _, p := range slices.DeleteFunc(running, func(p position) bool { return alive[p.worker] }) {
-		if err := w.commit(ctx, w.q.fail(p, "the worker died or lost its lease", false)); err != nil {
+		if err := w.fail(ctx, p, errOrphan, false); err != nil {
 			return err
 		}
 	}

@@ -18,9 +18,9 @@ import (
 // If do returns nil, the job is finished. If it returns an error or panics, the attempt has failed, and
 // Work goes on. A value that cannot be decoded fails in the same way.
 //
-// do must return soon after its context is done. That happens when ctx is done, and when the worker's
-// lease may have ended, so that another worker may get the job. If do then returns an error, Work puts the
-// job back without counting the attempt.
+// When ctx is done, Work takes no more jobs. The contexts of those that are running end after Queue.Drain. They stay claimed
+// until do has returned. A job's context also ends when the worker's lease may have ended, so that another worker may get the job.
+// If do returns an error after its context has ended, Work puts the job back without counting the attempt.
 //
 // Work keeps trying while the cluster is unavailable. It returns when ctx is done, or after an error that
 // does not pass, such as kv.ErrClosed or kv.ErrPermissionDenied. It waits for all calls of do first, and
@@ -32,39 +32,73 @@ func (q Queue[T]) Work(ctx context.Context, n int, do func(ctx context.Context, 
 	if n < 1 || do == nil {
 		return invalid("Work needs a function, and at least one goroutine; n is %d", n)
 	}
-	err := concurrency.Run(ctx, q.Store, q.LeaseTTL, func(s *concurrency.Session) error {
-		w := &worker[T]{q: q, keys: q.keys(), do: do, lease: s.Lease(), name: fmt.Sprintf("%016x", s.Lease()),
-			slots: n, batch: maxClaims, running: map[attemptID]bool{}, freed: make(chan struct{}, 1)}
-		return w.work(s.Context())
-	})
+	c := &crew[T]{q: q, keys: q.keys(), do: do, slots: n, running: map[attemptID]bool{}, freed: make(chan struct{}, 1)}
+	var quit context.CancelCauseFunc
+	var interrupt func()
+	c.taking, quit = context.WithCancelCause(ctx)
+	c.jobsCtx, interrupt = endsAfter(c.taking, q.Drain)
+	c.quit = func(err error) { quit(err); interrupt() }
+	for c.taking.Err() == nil {
+		c.shift()
+	}
+	c.workers.Wait()
+	defer c.quit(nil)
 	if ctx.Err() != nil {
 		return kv.Ended(ctx)
 	}
-	return err
+	return context.Cause(c.taking)
 }
 
-// worker is a call of Work during one session.
-type worker[T any] struct {
+// endsAfter returns a context that ends d after parent, or after the call if that is later.
+func endsAfter(parent context.Context, d time.Duration) (context.Context, func()) {
+	if d == 0 {
+		return context.WithCancel(parent)
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
+	unhook := context.AfterFunc(parent, func() {
+		select {
+		case <-time.After(d):
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	return ctx, func() { unhook(); cancel() }
+}
+
+// crew is a call of Work. It has one worker after another, whose jobs share its slots.
+type crew[T any] struct {
 	q     Queue[T]
 	keys  kv.KV
 	do    func(context.Context, *Job[T]) error
-	lease kv.LeaseID
-	name  string
 	slots int
 
-	ctx  context.Context // ends with the session, or after an error that does not pass
-	stop context.CancelCauseFunc
-	jobs sync.WaitGroup
+	taking  context.Context // ends when no more jobs may begin
+	jobsCtx context.Context // ends when the running ones must stop
+	quit    func(error)     // ends both, after an error that does not pass
+	workers sync.WaitGroup
+
+	freed   chan struct{} // signals that running has shrunk
+	mu      sync.Mutex    // protects running
+	running map[attemptID]bool
+}
+
+// worker takes jobs under one lease, or without any while the quota refuses that.
+type worker[T any] struct {
+	*crew[T]
+	lease kv.LeaseID
+	name  string
+
+	ctx    context.Context // of its jobs; also ends with the lease
+	intake context.Context // ends when it must take no more jobs
+	retire func()          // ends intake
+	lose   func()          // ends both
+	jobs   sync.WaitGroup
 
 	// Used only by dispatch:
 	version int64       // of the worker's key; see fence
 	seen    kv.Revision // of the latest claim or fence
 	spread  int         // see choose
 	batch   int         // most jobs in one claim
-
-	freed   chan struct{} // signals that running has shrunk
-	mu      sync.Mutex    // protects running
-	running map[attemptID]bool
 }
 
 type attemptID struct {
@@ -75,27 +109,74 @@ type attemptID struct {
 const (
 	graceTime  = 3 * time.Second
 	retryPause = 100 * time.Millisecond
+	// A worker without a lease claims a job by delaying it by leaselessClaim. After leaselessShift, it asks for a lease again.
+	leaselessClaim, leaselessShift = 10 * time.Minute, 5 * time.Second
 )
 
-func (w *worker[T]) work(session context.Context) error {
-	w.ctx, w.stop = context.WithCancelCause(session)
-	defer w.stop(nil)
-	var rescue sync.WaitGroup
-	rescue.Go(func() {
-		for w.retry(w.ctx, w.rescue) == nil {
+// shift runs one worker until it takes no more jobs. Its jobs may go on, and keep its lease alive.
+func (c *crew[T]) shift() {
+	w := &worker[T]{crew: c, batch: maxClaims}
+	w.ctx, w.lose = context.WithCancel(c.jobsCtx)
+	w.intake, w.retire = context.WithCancel(w.ctx)
+	defer context.AfterFunc(c.taking, w.retire)()
+	alive, abandon := context.WithCancel(context.WithoutCancel(c.taking))
+	unhook := context.AfterFunc(w.intake, abandon) // a Grant that waits must not delay stopping
+	session, err := concurrency.NewSession(alive, c.q.Store, c.q.LeaseTTL)
+	switch unhook(); {
+	case err == nil:
+		w.lease, w.name = session.Lease(), fmt.Sprintf("%016x", session.Lease())
+		context.AfterFunc(session.Context(), w.lose)
+		w.work(w.fence())
+	case errors.Is(err, kv.ErrQuota):
+		defer time.AfterFunc(leaselessShift, w.retire).Stop()
+		w.work(nil)
+	default:
+		w.pause(w.intake, err)
+	}
+	c.workers.Go(func() {
+		defer abandon()
+		defer w.lose()
+		if w.jobs.Wait(); session != nil {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(alive), graceTime)
+			defer cancel()
+			session.Close(ctx) // if this fails, the lease expires by itself
 		}
 	})
-	for err := w.fence(); err == nil; {
+	if session != nil && session.Err() != nil { // the next worker would count the attempts that are about to be put back
+		w.awaitJobs(graceTime)
+	}
+}
+
+// work dispatches jobs, unless or until there is an error.
+func (w *worker[T]) work(err error) {
+	var rescue sync.WaitGroup
+	rescue.Go(func() {
+		for w.retry(w.intake, w.rescue) == nil {
+		}
+	})
+	for err == nil {
 		err = w.dispatch()
 	}
+	w.retire()
 	rescue.Wait()
-	w.jobs.Wait()
-	return context.Cause(w.ctx)
+}
+
+func (w *worker[T]) awaitJobs(patience time.Duration) {
+	ended := make(chan struct{})
+	w.workers.Go(func() { w.jobs.Wait(); close(ended) })
+	select {
+	case <-ended:
+	case <-time.After(patience):
+	}
 }
 
 // lasting lists the errors after which trying again does not help.
 var lasting = []error{kv.ErrClosed, kv.ErrRemoved, kv.ErrPermissionDenied, kv.ErrInvalidArgument, kv.ErrTooLarge, kv.ErrCorrupt,
-	kv.ErrWrongCluster, kv.ErrLeaseNotFound}
+	kv.ErrWrongCluster}
+
+func isLasting(err error) bool {
+	return slices.ContainsFunc(lasting, func(e error) bool { return errors.Is(err, e) })
+}
 
 // retry calls fn until it succeeds. It returns an error only if the worker is stopping.
 func (w *worker[T]) retry(ctx context.Context, fn func(context.Context) error) error {
@@ -113,8 +194,12 @@ func (w *worker[T]) retry(ctx context.Context, fn func(context.Context) error) e
 
 // pause waits before a failed call is repeated. If that would not help, it stops the worker and returns err.
 func (w *worker[T]) pause(ctx context.Context, err error) error {
-	if slices.ContainsFunc(lasting, func(e error) bool { return errors.Is(err, e) }) {
-		w.stop(err)
+	if isLasting(err) {
+		w.quit(err)
+		return err
+	}
+	if errors.Is(err, kv.ErrLeaseNotFound) {
+		w.lose()
 		return err
 	}
 	select {
@@ -126,17 +211,7 @@ func (w *worker[T]) pause(ctx context.Context, err error) error {
 
 // withGrace returns a context for a write. It ends graceTime after the worker has begun to stop, or after
 // the call if that is later. Stopping therefore does not usually leave the outcome of a write unknown.
-func (w *worker[T]) withGrace() (context.Context, func()) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(w.ctx))
-	unhook := context.AfterFunc(w.ctx, func() {
-		select {
-		case <-time.After(graceTime):
-			cancel()
-		case <-ctx.Done():
-		}
-	})
-	return ctx, func() { unhook(); cancel() }
-}
+func (w *worker[T]) withGrace() (context.Context, func()) { return endsAfter(w.ctx, graceTime) }
 
 // commit runs a transaction whose result does not matter.
 func (w *worker[T]) commit(ctx context.Context, t kv.Txn) error {
@@ -166,7 +241,7 @@ func (w *worker[T]) release(p position) {
 // free waits until the worker has room for jobs, and returns how many. It returns 0 if the worker is
 // stopping.
 func (w *worker[T]) free() int {
-	for w.ctx.Err() == nil {
+	for w.intake.Err() == nil {
 		w.mu.Lock()
 		n := w.slots - len(w.running)
 		w.mu.Unlock()
@@ -175,7 +250,7 @@ func (w *worker[T]) free() int {
 		}
 		select {
 		case <-w.freed:
-		case <-w.ctx.Done():
+		case <-w.intake.Done():
 		}
 	}
 	return 0

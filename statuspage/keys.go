@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -51,7 +52,7 @@ func (b *browser) limited(answer http.HandlerFunc) http.Handler {
 	return http.TimeoutHandler(http.HandlerFunc(h), keysTimeout, "The member did not read the keys in time. Check its disk.")
 }
 
-// keysPage contains the data for both of the key browser's pages.
+// keysPage contains the data for all of the key browser's pages.
 type keysPage struct {
 	Member   string
 	Prefix   string // as entered by the user
@@ -60,6 +61,9 @@ type keysPage struct {
 
 	Items []replkv.Item
 	More  string // the next page begins after this key
+
+	Queues  []inventory.Queue
+	Indexes []inventory.Index
 
 	Key      string
 	Versions []replkv.Item // newest first

@@ -17,7 +17,7 @@ import (
 type Options struct {
 	// Events contains the events to show. Without it, the page shows only the last election.
 	Events *Recorder
-	// Keys enables the key browser, which shows all keys and values to anyone who can open the page.
+	// Keys enables the key browser, which shows all keys, values, queues and indexes to anyone who can open the page.
 	Keys bool
 	// MemberURL returns the address of another member's status page, or "" if it has none. The page
 	// links to that address.
@@ -48,6 +48,7 @@ func New(db *replkv.DB, o Options) http.Handler {
 	if o.Keys {
 		b := newBrowser(db)
 		mux.Handle("GET /keys", b.limited(b.list))
+		mux.Handle("GET /layers", b.limited(b.layers))
 		mux.Handle("GET /key", b.limited(b.show))
 	}
 	return secure(mux)

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
+	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -51,6 +53,22 @@ func withValue(i kv.Item) kv.Item {
 
 func noSuchKey(key string) error { return fmt.Errorf("%s: %w", line(key), kv.ErrNotFound) }
 
+// takesQuotedKey adds a flag with which the first argument of a command is read as ls prints it.
+func takesQuotedKey(cmd *cobra.Command) {
+	quoted := cmd.Flags().Bool("quoted", false, "KEY is as ls prints it: if it begins with a quote, it is quoted as in Go")
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if *quoted && strings.HasPrefix(args[0], `"`) {
+			key, err := strconv.Unquote(args[0])
+			if err != nil {
+				return badUsage("--quoted: %s is not a complete string of Go", escaped(args[0]))
+			}
+			args = []string{key}
+		}
+		return run(cmd, args)
+	}
+}
+
 func (a *app) getCommand() *cobra.Command {
 	var at int64
 	cmd := withClient(patience, &cobra.Command{Use: "get KEY", Short: "Print the value of a key", Args: cobra.ExactArgs(1),
@@ -77,6 +95,7 @@ func (a *app) getCommand() *cobra.Command {
 			return err
 		})
 	cmd.Flags().Int64Var(&at, "revision", 0, "read the value that the key had at this `revision`")
+	takesQuotedKey(cmd)
 	return cmd
 }
 
@@ -143,6 +162,13 @@ func (a *app) delCommand() *cobra.Command {
 			default:
 				res, err = db.Delete(ctx, args[0])
 			}
+			if res.Deleted > 0 {
+				var touched inventory.Touches
+				if touched.Add(args[0]); prefix {
+					touched.AddPrefix(args[0])
+				}
+				a.warnOfIndexes(ctx, db, &touched)
+			}
 			if err != nil {
 				return err
 			}
@@ -152,6 +178,7 @@ func (a *app) delCommand() *cobra.Command {
 			return a.changed(int64(res.Deleted), res.Revision)
 		})
 	cmd.Flags().BoolVar(&prefix, "prefix", false, "delete all keys that begin with KEY, in several steps if there are more than 10,000")
+	takesQuotedKey(cmd)
 	return cmd
 }
 

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -59,6 +60,7 @@ type loader struct {
 	related  bool   // the input may be from an ancestor of the cluster, whose leases it has inherited
 	ifAbsent bool
 	counts   loadCounts
+	touched  inventory.Touches
 	leases   map[kv.LeaseID]kv.LeaseID // those of the input that have been prepared, and their IDs in the cluster
 }
 
@@ -116,7 +118,9 @@ func (a *app) load(ctx context.Context, what string, l *loader, records iter.Seq
 		}
 		shown.show(l.counts.String)
 	}
-	shown.done()
+	if shown.done(); l.counts.Written > 0 {
+		a.warnOfIndexes(ctx, l.db, &l.touched)
+	}
 	switch err = cmp.Or(err, context.Cause(ctx)); {
 	case err != nil && (l.counts.Written > 0 || errors.Is(err, kv.ErrOutcomeUnknown)):
 		return partial{fmt.Errorf("%w (%v)", err, l.counts)}
@@ -164,6 +168,7 @@ func (l *loader) send(ctx context.Context, records []record) (passed int, err er
 	var opts []kv.SetOption
 	for i, r := range records {
 		opts = opts[:0]
+		l.touched.Add(r.key)
 		if l.ifAbsent {
 			opts = append(opts, kv.IfAbsent())
 		}

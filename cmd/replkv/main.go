@@ -92,7 +92,7 @@ does not hold; 6 the change may have been made, completely or in part.`,
 		{"backup", "Back up, and recover from the loss of a majority:", []*cobra.Command{a.backupCommand(), a.verifyCommand(), a.restoreCommand(),
 			a.archiveCommand(), a.copyCommand(), a.inspectCommand(), a.recoverCommand()}},
 		{"data", "Keys:", []*cobra.Command{a.getCommand(), a.setCommand(), a.addCommand(), a.delCommand(), a.lsCommand(), a.txnCommand(),
-			a.watchCommand(), a.lockCommand(), a.exportCommand(), a.importCommand()}},
+			a.watchCommand(), a.lockCommand(), a.exportCommand(), a.importCommand(), a.queueCommand(), a.indexCommand()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: group.id, Title: group.title})
 		for _, cmd := range group.commands {

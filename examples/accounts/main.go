@@ -1,5 +1,5 @@
-// Command accounts is a web service with a unique index, a paged listing, a queue and a bulk import.
-// It has no authentication, and listens only on loopback.
+// Command accounts is a web service with a unique index, a paged listing, a queue, a periodic job and a bulk import. It
+// survives a rolling deploy that adds an index. It has no authentication, and listens only on loopback.
 //
 //	go run ./examples/accounts
 //	curl localhost:8080/accounts -d '{"email": "ann@example.com", "name": "Ann"}'
@@ -16,8 +16,13 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
+	"os"
+	"os/signal"
 	"strings"
+	"sync"
+	"syscall"
 	"time"
 
 	"github.com/replkv/replkv"
@@ -32,33 +37,78 @@ type account struct {
 }
 
 type service struct {
+	db       *replkv.DB
 	accounts replkv.IndexedTable[account]
 	welcome  queue.Queue[account]
+	reports  queue.Queue[struct{}]
+	greet    func(context.Context, *queue.Job[account]) error
+	report   func(accounts int64)
 }
 
+// newService declares the service's data. A later release may declare more indexes.
 func newService(db *replkv.DB) *service {
-	return &service{
+	failed := func(f queue.Failure) { log.Printf("attempt %d of job %s has failed: %v", f.Attempt, f.ID, f.Err) }
+	return &service{db: db, greet: greet, report: func(n int64) { log.Printf("there are %d accounts", n) },
 		accounts: replkv.IndexedTable[account]{Store: db, Prefix: "accounts/", Indexes: []replkv.Index[account]{
 			{Name: "email", Unique: true, Values: func(a account) []string { return []string{strings.ToLower(a.Email)} }},
 			{Name: "created", Values: func(a account) []string { return []string{tuple.Time(a.Created)} }},
 		}},
-		welcome: queue.Queue[account]{Store: db, Prefix: "welcome/"},
+		welcome: queue.Queue[account]{Store: db, Prefix: "welcome/", Drain: stopTime, OnFailure: failed},
+		reports: queue.Queue[struct{}]{Store: db, Prefix: "reports/", Drain: stopTime, OnFailure: failed},
 	}
 }
 
+// stopTime is how long requests and jobs may go on after a signal.
+const stopTime = 10 * time.Second
+
 func main() {
-	db, err := replkv.Open(replkv.Config{Dir: "data"}) // the rest is the same in a cluster
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	l, err := net.Listen("tcp", "localhost:8080")
 	if err != nil {
-		log.Fatal(err)
-	}
-	defer db.Close()
-	s, ctx := newService(db), context.Background()
-	if err := s.accounts.Build(ctx); err != nil {
 		log.Panic(err)
 	}
-	go func() { log.Print(s.welcome.Work(ctx, 8, greet)) }()
-	srv := http.Server{Addr: "localhost:8080", Handler: s.routes(), ReadHeaderTimeout: 10 * time.Second}
-	log.Panic(srv.ListenAndServe())
+	db, err := replkv.Open(replkv.Config{Dir: "data"}) // the rest is the same in a cluster
+	if err != nil {
+		log.Panic(err)
+	}
+	if err := newService(db).run(ctx, l); err != nil {
+		log.Panic(err)
+	}
+}
+
+// run serves until ctx is done or a part fails. Then it finishes requests and jobs, and only after that stops the store.
+func (s *service) run(ctx context.Context, l net.Listener) error {
+	if err := errors.Join(s.db.Ready(ctx), s.accounts.Build(ctx)); err != nil {
+		return errors.Join(err, l.Close(), s.db.Close())
+	}
+	srv := &http.Server{Handler: s.routes(), ReadHeaderTimeout: 10 * time.Second}
+	running, fail := context.WithCancelCause(ctx)
+	var parts sync.WaitGroup
+	parts.Go(func() { fail(srv.Serve(l)) })
+	parts.Go(func() { fail(s.welcome.Work(running, 8, s.greet)) })
+	parts.Go(func() { fail(s.reports.Work(running, 1, s.count)) })
+	parts.Go(func() { fail(s.reports.Every(running, "count", time.Minute, struct{}{})) })
+	<-running.Done()
+
+	var failure error
+	if ctx.Err() == nil {
+		failure = context.Cause(running)
+	}
+	stopping, cancel := context.WithTimeout(context.Background(), 2*stopTime)
+	defer cancel()
+	err := srv.Shutdown(stopping)
+	parts.Wait()
+	return errors.Join(failure, err, s.db.Shutdown(stopping))
+}
+
+// count runs once a minute, on one of the replicas.
+func (s *service) count(ctx context.Context, _ *queue.Job[struct{}]) error {
+	n, err := s.accounts.Count(ctx, "email", replkv.All())
+	if err == nil {
+		s.report(n)
+	}
+	return err
 }
 
 // greet is where a real service would send a mail. If it returned an error, the job would run again.
@@ -144,12 +194,8 @@ func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch taken, ok := errors.AsType[*replkv.UniqueError](err); {
 	case ok:
 		http.Error(w, taken.Value+" already has an account", http.StatusConflict)
-	case errors.Is(err, replkv.ErrNotFound):
-		http.NotFound(w, r)
-	case errors.Is(err, replkv.ErrInvalidArgument), errors.Is(err, replkv.ErrTooLarge):
-		http.Error(w, err.Error(), http.StatusBadRequest)
 	case err != nil:
-		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		http.Error(w, err.Error(), replkv.HTTPStatus(err))
 	default:
 		w.Header().Set("Content-Type", "application/json")
 		json.NewEncoder(w).Encode(result)

@@ -102,8 +102,8 @@ func TestSettingsClaims(t *testing.T) {
 		write := func(value string) {
 			var txn replkv.Txn
 			for i := range 1500 { // more than one Change of the first listing
-				want[fmt.Sprint("config/", i)] = value
-				txn.Then = append(txn.Then, replkv.SetOp(fmt.Sprint("config/", i), []byte(value)))
+				want[fmt.Sprint(i)] = value
+				txn.Then = append(txn.Then, replkv.SetOp(fmt.Sprint("config/", i), []byte(`"`+value+`"`)))
 			}
 			_, err := db.Txn(ctx, txn)
 			must(t, err)

@@ -79,7 +79,7 @@ func TestSettingsWithoutCluster(t *testing.T) {
 		follow := func(wants ...string) { // the successive values of "config/a"; "" if it does not exist
 			ctx, cancel := context.WithCancel(t.Context())
 			err := Follow(ctx, c.DB(0), file, func(settings map[string]string) {
-				if settings["config/a"] != wants[0] {
+				if settings["a"] != wants[0] {
 					t.Errorf("%v, want %q", settings, wants[0])
 				}
 				if wants = wants[1:]; len(wants) == 1 {
@@ -92,7 +92,7 @@ func TestSettingsWithoutCluster(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if _, err := c.DB(0).Set(t.Context(), "config/a", []byte("1")); err != nil {
+		if _, err := c.DB(0).Set(t.Context(), "config/a", []byte(`"1"`)); err != nil {
 			t.Fatal(err)
 		}
 		follow("1")

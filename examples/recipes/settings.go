@@ -6,14 +6,13 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"os"
 
 	"github.com/replkv/replkv"
 )
 
 // Follow calls use with all settings, and again after each change, until ctx is done. The settings
-// are the keys below "config/", and their values are text. Follow saves a copy in file and starts
+// are the values of a table, in JSON. Follow saves a copy in file and starts
 // with that copy, so that a process has its settings even if the cluster is unreachable.
 func Follow(ctx context.Context, db replkv.KV, file string, use func(settings map[string]string)) error {
 	if saved, err := load(file); err != nil {
@@ -21,26 +20,21 @@ func Follow(ctx context.Context, db replkv.KV, file string, use func(settings ma
 	} else if saved != nil {
 		use(saved)
 	}
-	settings, complete := map[string]string{}, false
-	for c, err := range replkv.WatchSnapshot(ctx, db, replkv.Prefix("config/")) {
-		if err != nil {
-			return err
-		}
-		for _, e := range c.Events {
-			if e.Kind == replkv.EventPut {
-				settings[e.Item.Key] = string(e.Item.Value)
-			} else {
-				delete(settings, e.Item.Key)
-			}
-		}
-		if complete = complete || c.Progress; complete {
-			use(maps.Clone(settings))
-			if err := save(file, settings); err != nil {
-				slog.Warn("cannot save the settings", "err", err)
-			}
-		}
+	mirror, err := replkv.Table[string]{Store: db, Prefix: "config/"}.Mirror(ctx)
+	if err != nil {
+		return err
 	}
-	return nil
+	for {
+		settings, changed, stopped := mirror.All()
+		if stopped != nil {
+			return stopped
+		}
+		if err := save(file, settings); err != nil {
+			slog.Warn("cannot save the settings", "err", err)
+		}
+		use(settings)
+		<-changed
+	}
 }
 
 // load returns nil if the file does not exist yet.

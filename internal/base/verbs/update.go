@@ -26,6 +26,8 @@ type Store struct {
 	Begin func(ctx context.Context, after kv.Revision) (s kv.Snapshot, end func(), err error)
 	// Txn commits an Update. View does not need it.
 	Txn func(ctx context.Context, t kv.Txn) (kv.TxnResult, error)
+	// Owner is the DB or the client that the call was made on.
+	Owner kv.KV
 }
 
 // Turns makes conflicting Updates run one at a time if they begin by reading the same key. Without
@@ -206,7 +208,7 @@ func attempt(ctx context.Context, s Store, limits kv.TxLimits, after kv.Revision
 	}
 	defer end()
 	noted := &noting{Snapshot: snap}
-	tx := kv.NewTx(ctx, noted, limits)
+	tx := kv.NewTx(ctx, owned{noted, s.Owner}, limits)
 	defer tx.End() // also runs if fn panics
 	if err := fn(tx); err != nil {
 		if noted.gone && errors.Is(err, kv.ErrCompacted) {
@@ -231,7 +233,7 @@ func View(ctx context.Context, s Store, fn func(*kv.ReadTx) error) error {
 		return err
 	}
 	defer end()
-	tx := kv.NewReadTx(ctx, snap)
+	tx := kv.NewReadTx(ctx, owned{snap, s.Owner})
 	defer tx.End()
 	return fn(tx)
 }

@@ -110,7 +110,7 @@ func TestNestedUpdate(t *testing.T) {
 		}
 		update := func(within func(run int)) int {
 			runs := 0
-			if _, err := Update(t.Context(), Store{s.Begin, s.Txn}, &turns, kv.TxLimits{}, func(tx *kv.Tx) error {
+			if _, err := Update(t.Context(), Store{Begin: s.Begin, Txn: s.Txn}, &turns, kv.TxLimits{}, func(tx *kv.Tx) error {
 				tx.Get("k")
 				runs++
 				within(runs)
@@ -145,7 +145,7 @@ func TestEndlessConflicts(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		conflicts := 0
-		_, err := Update(ctx, Store{s.Begin, s.Txn}, new(Turns), kv.TxLimits{}, func(tx *kv.Tx) error {
+		_, err := Update(ctx, Store{Begin: s.Begin, Txn: s.Txn}, new(Turns), kv.TxLimits{}, func(tx *kv.Tx) error {
 			tx.Get("k")
 			s.Txn(ctx, kv.Txn{Then: []kv.Op{kv.SetOp("k", nil)}})
 			return tx.Set("mine", nil)
@@ -165,7 +165,7 @@ func TestDroppedAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &dropping{modelStore{m: kvmodel.New()}}
 		runs := 0
-		rev, err := Update(t.Context(), Store{s.Begin, s.Txn}, new(Turns), kv.TxLimits{}, func(tx *kv.Tx) error {
+		rev, err := Update(t.Context(), Store{Begin: s.Begin, Txn: s.Txn}, new(Turns), kv.TxLimits{}, func(tx *kv.Tx) error {
 			tx.Get("k")
 			if runs++; runs == 1 {
 				s.modelStore.Txn(t.Context(), kv.Txn{Then: []kv.Op{kv.SetOp("k", nil)}})
@@ -193,7 +193,7 @@ func TestCompactedRetry(t *testing.T) {
 		t.Fatal(err)
 	}
 	runs := 0
-	if _, err := Update(t.Context(), Store{s.Begin, s.Txn}, new(Turns), kv.TxLimits{}, func(tx *kv.Tx) error {
+	if _, err := Update(t.Context(), Store{Begin: s.Begin, Txn: s.Txn}, new(Turns), kv.TxLimits{}, func(tx *kv.Tx) error {
 		s.gone = runs == 0
 		runs++
 		_, err := tx.Get("k")
@@ -202,7 +202,7 @@ func TestCompactedRetry(t *testing.T) {
 		t.Errorf("after the snapshot's revision was compacted: %d runs, %v", runs, err)
 	}
 	runs = 0
-	if _, err := Update(t.Context(), Store{s.Begin, s.Txn}, new(Turns), kv.TxLimits{}, func(*kv.Tx) error { runs++; return kv.ErrCompacted }, func() {}); err != kv.ErrCompacted || runs != 1 {
+	if _, err := Update(t.Context(), Store{Begin: s.Begin, Txn: s.Txn}, new(Turns), kv.TxLimits{}, func(*kv.Tx) error { runs++; return kv.ErrCompacted }, func() {}); err != kv.ErrCompacted || runs != 1 {
 		t.Errorf("fn's own error: %d runs, %v", runs, err)
 	}
 }

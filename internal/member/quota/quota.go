@@ -123,6 +123,9 @@ func (q *Quota) Admit(op *command.Op) error {
 	if !q.Exceeded.Load() && q.told.Load() == 0 || !grows(op) {
 		return nil
 	}
+	if op.Kind == command.Txn && q.short.Load() == nil && moves(op.Txn) {
+		return nil
+	}
 	return q.Refusal()
 }
 

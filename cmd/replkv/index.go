@@ -1,0 +1,75 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/replkv/replkv/internal/upkeep/inventory"
+	"github.com/replkv/replkv/kv"
+)
+
+func (a *app) indexCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "index", Short: "List and drop the indexes of tables", Example: "  replkv index ls"}
+	cmd.AddCommand(withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List indexes", Args: cobra.MaximumNArgs(1),
+		Long: "List indexes. It reads all other keys below PREFIX to find them. An index is incomplete until Build has finished. It is lagging\n" +
+			"after writes of a program that does not declare it, and lookups then also read its marks.", Example: "  replkv index ls users/"}, a.listIndexes),
+		withClient(patience, &cobra.Command{Use: "drop TABLE NAME", Short: "Delete an index and its rows", Args: cobra.ExactArgs(2),
+			Long: "Delete an index and its rows. TABLE is as in replkv index ls. The records stay. The next Build that declares the index adds it\n" +
+				"again, and lookups in it fail until then. Exit code 4 if there is no such index.", Example: "  replkv index drop users/ team"}, a.dropIndex))
+	return cmd
+}
+
+func (a *app) listIndexes(ctx context.Context, db *cluster, args []string) error {
+	indexes, err := inventory.Indexes(ctx, db, append(args, "")[0])
+	if err != nil {
+		return err
+	}
+	if a.json {
+		return a.printJSON(map[string]any{"indexes": append([]inventory.Index{}, indexes...)})
+	}
+	t := newTable(a.out, "TABLE", "INDEX", "UNIQUE", "STATE", "MARKS")
+	for _, x := range indexes {
+		t.row(cell(cmp.Or(x.Table, x.IndexPrefix)), cell(x.Name), map[bool]string{true: "yes", false: "no"}[x.Unique], x.State, fmt.Sprint(x.Marks))
+	}
+	return t.print()
+}
+
+func (a *app) dropIndex(ctx context.Context, db *cluster, args []string) error {
+	table, name := args[0], args[1]
+	for _, indexPrefix := range append(inventory.IndexPrefixes(table), table) {
+		indexes, err := inventory.Listed(ctx, db, indexPrefix)
+		if err != nil {
+			return err
+		}
+		interrupted := false // an earlier drop has left rows
+		for _, err := range db.Scan(ctx, kv.Prefix(indexPrefix+"rows/"+name+"/"), kv.Limit(1), kv.KeysOnly()) {
+			interrupted = err == nil && indexPrefix != table
+		}
+		if !interrupted && !slices.ContainsFunc(indexes, func(x inventory.Index) bool { return x.Name == name }) {
+			continue
+		}
+		// DropIndex does not touch the records, so any Prefix outside the index will do.
+		elsewhere := string([]byte{indexPrefix[0] + 1})
+		if err := (kv.IndexedTable[struct{}]{Store: db.Client, Prefix: elsewhere, IndexPrefix: indexPrefix}).DropIndex(ctx, name); err != nil {
+			return err
+		}
+		if a.json {
+			return a.printJSON(map[string]string{"table": table, "dropped": name})
+		}
+		_, err = fmt.Fprintf(a.out, "dropped index %s of %s\n", line(name), line(table))
+		return err
+	}
+	return fmt.Errorf("table %s has no index %s: %w", line(table), line(name), kv.ErrNotFound)
+}
+
+// warnOfIndexes names the tables whose indexes a command has bypassed. It says nothing if it may not read their lists.
+func (a *app) warnOfIndexes(ctx context.Context, db kv.KV, touched *inventory.Touches) {
+	tables, _ := touched.Tables(ctx, db)
+	for _, table := range tables {
+		fmt.Fprintf(a.err, "warning: table %s has indexes, which this command does not maintain: call Rebuild in the application\n", line(table))
+	}
+}

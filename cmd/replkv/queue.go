@@ -1,0 +1,117 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/replkv/replkv/internal/upkeep/inventory"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/queue"
+)
+
+// rawCodec reads values as they are stored.
+type rawCodec struct{}
+
+func (rawCodec) Marshal(v any) ([]byte, error) { return v.([]byte), nil }
+
+func (rawCodec) Unmarshal(data []byte, v any) error {
+	*v.(*[]byte) = data
+	return nil
+}
+
+type rawQueue = queue.Queue[[]byte]
+
+func queueAt(db *cluster, prefix string) rawQueue {
+	return rawQueue{Store: db.Client, Prefix: prefix, Codec: rawCodec{}}
+}
+
+func (a *app) queueCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "queue", Short: "List job queues, and deal with dead letters", Example: "  replkv queue ls"}
+	cmd.AddCommand(withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List the queues that have jobs or workers", Args: cobra.MaximumNArgs(1),
+		Long: "List the queues that have jobs or workers. It reads all other keys below PREFIX to find them.", Example: "  replkv queue ls tenants/a/"}, a.listQueues),
+		withClient(patience, &cobra.Command{Use: "dead QUEUE", Short: "List the dead letters of a queue", Args: cobra.ExactArgs(1),
+			Example: "  replkv queue dead mails/"}, a.listDead),
+		a.deadCommand("retry", "Put dead letters back into their queue", rawQueue.Retry),
+		a.deadCommand("discard", "Delete dead letters", rawQueue.Discard))
+	return cmd
+}
+
+func (a *app) listQueues(ctx context.Context, db *cluster, args []string) error {
+	queues, err := inventory.Queues(ctx, db.Client, append(args, "")[0])
+	if err != nil {
+		return err
+	}
+	if a.json {
+		return a.printJSON(map[string]any{"queues": append([]inventory.Queue{}, queues...)})
+	}
+	t := newTable(a.out, "QUEUE", "READY", "DELAYED", "RUNNING", "DEAD")
+	for _, q := range queues {
+		t.row(cell(q.Prefix), fmt.Sprint(q.Ready), fmt.Sprint(q.Delayed), fmt.Sprint(q.Running), fmt.Sprint(q.Dead))
+	}
+	return t.print()
+}
+
+func (a *app) listDead(ctx context.Context, db *cluster, args []string) error {
+	for d, err := range queueAt(db, args[0]).DeadLetters(ctx) {
+		switch item := itemJSON(kv.Item{Value: d.Value}); {
+		case err != nil:
+		case a.json:
+			err = a.printJSON(struct {
+				ID          string  `json:"id"`
+				Attempts    int     `json:"attempts"`
+				Error       string  `json:"error"`
+				Value       *string `json:"value,omitempty"`
+				ValueBase64 string  `json:"valueBase64,omitempty"`
+			}{d.ID, d.Attempts, d.LastError, item.Value, item.ValueBase64})
+		default:
+			_, err = fmt.Fprintf(a.out, "%s\t%d attempts\t%s\t%s\n", line(d.ID), d.Attempts, line(d.LastError), line(string(d.Value)))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *app) deadCommand(verb, short string, do func(rawQueue, context.Context, string) error) *cobra.Command {
+	var all bool
+	cmd := withClient(patience, &cobra.Command{Use: verb + " QUEUE [ID...]", Short: short, Args: cobra.MinimumNArgs(1),
+		Long: short + ". Exit code 4 if there is no such dead letter.", Example: "  replkv queue " + verb + " mails/ --all"},
+		func(ctx context.Context, db *cluster, args []string) error {
+			q, ids := queueAt(db, args[0]), args[1:]
+			if all == (len(ids) > 0) {
+				return badUsage("give either IDs or --all")
+			}
+			if all {
+				keys := kv.Sub(db.Client, args[0]+"dead/")
+				for item, err := range keys.Scan(ctx, kv.All(), kv.KeysOnly()) {
+					if err != nil {
+						return err
+					}
+					ids = append(ids, item.Key)
+				}
+			}
+			done := 0
+			for _, id := range ids {
+				switch err := do(q, ctx, id); {
+				case err == nil:
+					done++
+				case !all || !errors.Is(err, kv.ErrNotFound):
+					return fmt.Errorf("dead letter %s of queue %s: %w; %d before it are done", line(id), line(args[0]), err, done)
+				}
+			}
+			if done == 0 {
+				return fmt.Errorf("queue %s has no dead letters: %w", line(args[0]), kv.ErrNotFound)
+			}
+			if a.json {
+				return a.printJSON(map[string]int{"jobs": done})
+			}
+			_, err := fmt.Fprintf(a.out, "%s: %d dead letters\n", verb, done)
+			return err
+		})
+	cmd.Flags().BoolVar(&all, "all", false, verb+" all dead letters of the queue")
+	return cmd
+}

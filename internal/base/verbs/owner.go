@@ -1,0 +1,26 @@
+package verbs
+
+import "github.com/replkv/replkv/kv"
+
+// These recognize the two kinds of store. Their packages set them, because neither imports the other.
+var (
+	// AsDB returns the ID of a member's cluster, which is zero if it has none yet.
+	AsDB     = func(kv.KV) (cluster [16]byte, ok bool) { return cluster, false }
+	IsClient = func(kv.KV) bool { return false }
+)
+
+// owned is a snapshot that knows its store.
+type owned struct {
+	kv.Snapshot
+	owner kv.KV
+}
+
+// Serves is described at kv.Snapshot. A client does not know its cluster, so it is taken to have the right one.
+func (o owned) Serves(s kv.KV) (yes, known bool) {
+	if s == o.owner {
+		return true, s != nil
+	}
+	own, _ := AsDB(o.owner)
+	other, isDB := AsDB(s)
+	return own == other || own == [16]byte{} || other == [16]byte{}, isDB || IsClient(s)
+}

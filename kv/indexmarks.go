@@ -1,0 +1,260 @@
+package kv
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// This file lets a program write to a table although it does not declare one of the listed indexes. It leaves notes
+// for the programs that do, in the transaction of the write. These keys are below IndexPrefix:
+//
+//	marks/NAME/KEY    the record may lack its rows; has the record's lease
+//	stale/NAME/KEY    the record as it was when it got its rows; has the lease of those
+//	state/NAME        the indexState
+//	rows/NAME/\x00    the tripwire
+//
+// Invariant: an index whose marks matter is not Ready. The library of v0.1.0 ignores marks, and relies on that. Its Build
+// would make the index Ready although it has passed a record before that was marked. But it begins by deleting the tripwire,
+// which is no valid row. A writer that misses the tripwire changes Added, and that makes such a Build fail.
+
+// indexState is what is known about an index besides its entry in the list, because v0.1.0 drops unknown fields there.
+type indexState struct {
+	Added Revision `json:"added"` // as in the list; otherwise the state is that of an index that was dropped
+	First Revision `json:"first"` // what Added was when the index was added
+	// Built is true if all records without a mark have their rows. Enforced is true if marks are refused.
+	Built    bool `json:"built"`
+	Enforced bool `json:"enforced"`
+}
+
+func (t IndexedTable[T]) stateKey(name string) string { return t.indexPrefix() + "state/" + name }
+func (t IndexedTable[T]) markPrefix(name string) string {
+	return t.indexPrefix() + "marks/" + name + "/"
+}
+func (t IndexedTable[T]) stalePrefix(name string) string {
+	return t.indexPrefix() + "stale/" + name + "/"
+}
+func (t IndexedTable[T]) tripwire(name string) string { return t.rowPrefix(name) + "\x00" }
+
+// readState leaves First unset for an index that is Ready, which saves a read.
+func (t IndexedTable[T]) readState(tx txReader, x listedIndex) (indexState, error) {
+	if x.Ready {
+		return indexState{Built: true, Enforced: x.Unique}, nil
+	}
+	return t.storedState(tx, x)
+}
+
+func (t IndexedTable[T]) storedState(tx txReader, x listedIndex) (s indexState, err error) {
+	item, err := optional(tx.Get(t.stateKey(x.Name)))
+	if json.Unmarshal(item.Value, &s) != nil || s.Added != x.Added {
+		s = indexState{Added: x.Added, First: x.Added}
+	}
+	s.Built = s.Built || x.Ready
+	return s, err
+}
+
+func (t IndexedTable[T]) writeState(tx *Tx, name string, s indexState) error {
+	raw, _ := json.Marshal(s) // cannot fail for numbers
+	return tx.Set(t.stateKey(name), raw)
+}
+
+// mark notes for the index x of the list l that a write replaces old, which may be the zero Item.
+func (t IndexedTable[T]) mark(tx *Tx, l *indexList, x *listedIndex, w *recordWrite[T], old Item, lease SetOption) error {
+	if err := t.lag(tx, l, x); err != nil {
+		return err
+	}
+	key := t.markPrefix(x.Name) + w.key
+	marked, err := optional(tx.Get(key))
+	if err == nil && old.Key != "" && marked.Key == "" {
+		err = tx.Set(t.stalePrefix(x.Name)+w.key, old.Value, WithLease(old.Lease))
+	}
+	switch {
+	case err != nil:
+		return err
+	case w.delete:
+		return tx.Delete(key)
+	}
+	return tx.Set(key, nil, lease)
+}
+
+// lag prepares an index for marks.
+func (t IndexedTable[T]) lag(tx *Tx, l *indexList, x *listedIndex) error {
+	wire, err := optional(tx.Get(t.tripwire(x.Name)))
+	if err != nil || wire.Key != "" && !x.Ready {
+		return err
+	}
+	state, err := t.storedState(tx, *x)
+	if err != nil {
+		return err
+	}
+	x.Ready, x.Added, state.Added = false, tx.Revision(), tx.Revision()
+	return errors.Join(t.writeList(tx, l), t.writeState(tx, x.Name, state), tx.Set(t.tripwire(x.Name), nil))
+}
+
+// noted reports whether a record has a mark or a stale copy.
+func (t IndexedTable[T]) noted(tx txReader, x boundIndex[T], record string) (bool, error) {
+	for _, prefix := range []string{t.markPrefix(x.Name), t.stalePrefix(x.Name)} {
+		if item, err := optional(tx.Get(prefix + record)); err != nil || item.Key != "" {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// unmark returns the keys that are obsolete once a record has the rows that are wanted.
+func (t IndexedTable[T]) unmark(tx *Tx, x boundIndex[T], record string, wanted []indexRow) (obsolete []string, err error) {
+	stale, err := optional(tx.Get(t.stalePrefix(x.Name) + record))
+	if err == nil && stale.Key != "" {
+		obsolete, err = t.obsoleteRows(tx, []boundIndex[T]{x}, Item{Key: record, Value: stale.Value}, wanted)
+		obsolete = append(obsolete, stale.Key)
+	}
+	return append(obsolete, t.markPrefix(x.Name)+record), err
+}
+
+// catchUp gives a marked record its rows. It reports a problem, and leaves the mark, if that is impossible.
+func (t IndexedTable[T]) catchUp(tx *Tx, x boundIndex[T], record string) (problem, err error) {
+	item, err := optional(tx.Sub(t.Prefix).Get(record))
+	if err != nil {
+		return nil, err
+	}
+	var wanted []indexRow
+	if item.Key != "" {
+		e, problem := t.records().Decode(item, nil)
+		if problem != nil {
+			return problem, nil
+		}
+		wanted, err = t.claimRows(tx, []boundIndex[T]{x}, record, e.Value)
+	}
+	if _, duplicate := errors.AsType[*UniqueError](err); duplicate {
+		return err, nil
+	}
+	var obsolete []string
+	if err == nil {
+		obsolete, err = t.unmark(tx, x, record, wanted)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return nil, changeRows(tx, record, wanted, WithLease(item.Lease), obsolete, nil)
+}
+
+// catchUpKeys catches up with the records that have these marks or stale copies.
+func (t IndexedTable[T]) catchUpKeys(ctx context.Context, x boundIndex[T], first Revision, prefix string, keys []string) (problems []error, err error) {
+	err = updateMany(ctx, t.Store, len(keys), []string{t.listKey(), t.stateKey(x.Name)}, func(tx *Tx) error {
+		problems = nil
+		_, _, err := t.stillListed(tx, x.Name, first)
+		for i := 0; i < len(keys) && err == nil; i++ {
+			var problem error
+			if problem, err = t.catchUp(tx, x, keys[i][len(prefix):]); problem != nil {
+				problems = append(problems, problem)
+			}
+		}
+		return err
+	})
+	return problems, err
+}
+
+// catchUpAll visits each mark once. It returns the first problem that it has met; duplicates come first.
+func (t IndexedTable[T]) catchUpAll(ctx context.Context, x boundIndex[T], first Revision) (problem, err error) {
+	for _, prefix := range []string{t.markPrefix(x.Name), t.stalePrefix(x.Name)} {
+		err := inBatches(ctx, t.Store, Prefix(prefix), func(keys []string) error {
+			problems, err := t.catchUpKeys(ctx, x, first, prefix, keys)
+			for i := 0; i < len(problems) && err == nil; i++ {
+				problem = worse(problem, problems[i])
+			}
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return problem, nil
+}
+
+// worse returns the problem that Build reports.
+func worse(earlier, later error) error {
+	if earlier == nil || !isDuplicate(earlier) && isDuplicate(later) {
+		return later
+	}
+	return earlier
+}
+
+func isDuplicate(err error) bool { return errors.As(err, new(*UniqueError)) }
+
+// markedRows returns the rows within r that the marked records lack, sorted, and how many marks there are.
+func (s *indexSearch[T]) markedRows() (rows []Item, marks int, err error) {
+	prefix := s.table.markPrefix(s.index.Name)
+	var records []string
+	for mark, err := range s.tx.Scan(Prefix(prefix), KeysOnly()) {
+		if err != nil {
+			return nil, 0, err
+		}
+		records = append(records, s.table.Prefix+mark.Key[len(prefix):])
+	}
+	for keys := range slices.Chunk(records, searchRows) {
+		if err := s.fetch(keys); err != nil {
+			return nil, 0, err
+		}
+		for _, key := range keys {
+			item, err := optional(s.tx.Get(key))
+			if err != nil {
+				return nil, 0, err
+			}
+			for _, value := range s.table.storedValues(s.index, item) {
+				if row, content := s.index.row(value, key[len(s.table.Prefix):]); s.rows.Contains(row) {
+					rows = append(rows, Item{Key: row, Value: content})
+				}
+			}
+		}
+	}
+	s.sort(rows)
+	return rows, len(records), nil
+}
+
+// Calls outside a transaction catch up once an index has tidyMarks marks. They also try to make it Ready once in about
+// tidyRevisions revisions. Doing that more often would disturb the writers, which all read the list.
+const (
+	tidyMarks     = 32
+	tidyRevisions = 1000
+	tidyTime      = 250 * time.Millisecond // by how much that may delay the call
+)
+
+// tidy catches up with an index that has been built, if that is due. Nothing depends on its success.
+func (t IndexedTable[T]) tidy(ctx context.Context, x boundIndex[T], listed listedIndex, marks int, now Revision) {
+	settle := now-listed.Added >= tidyRevisions
+	if marks < tidyMarks && !settle {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, tidyTime)
+	defer cancel()
+	var state indexState
+	err := t.Store.View(ctx, func(tx *ReadTx) (err error) {
+		state, err = t.storedState(tx, listed)
+		return err
+	})
+	if err != nil || !state.Built {
+		return
+	}
+	if problem, err := t.catchUpAll(ctx, x, state.First); problem == nil && err == nil && settle {
+		t.finish(ctx, x, state.First)
+	}
+}
+
+// stillListed returns the list and the state of an index, or an error if the index has been dropped. Writers may have
+// ignored it for a while, even if it was added again. first is its indexState.First.
+func (t IndexedTable[T]) stillListed(tx *Tx, name string, first Revision) (l *indexList, state indexState, err error) {
+	if l, err = t.readList(tx); err != nil {
+		return nil, state, err
+	}
+	x := l.find(name)
+	if x != nil {
+		state, err = t.storedState(tx, *x)
+	}
+	if err == nil && (x == nil || state.First != first) {
+		err = notDone("", fmt.Errorf("%w: index %q of table %q has been dropped", ErrIndexNotReady, name, t.Prefix))
+	}
+	return l, state, err
+}

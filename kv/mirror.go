@@ -1,0 +1,111 @@
+package kv
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// Mirror is a copy of a Table in memory, which a watch keeps current. Reading it costs no call of the store. It always
+// shows the table as of one revision, which falls behind while the cluster cannot be reached. It is safe for concurrent
+// use. All callers get the same values, so they must not change them.
+type Mirror[T any] struct {
+	mu      sync.RWMutex // protects the fields below
+	entries map[string]mirrored[T]
+	rev     Revision // 0 until the copy is complete
+	err     error    // why it has stopped
+	// These are closed when the entries change, and when rev does.
+	changed, advanced chan struct{}
+}
+
+const mirrorProgress = 250 * time.Millisecond
+
+type mirrored[T any] struct {
+	Entry[T]
+	err error
+}
+
+// Mirror returns a copy of the table once that is complete. The copy follows the table until ctx is done, or the store is closed.
+func (t Table[T]) Mirror(ctx context.Context) (*Mirror[T], error) {
+	m := &Mirror[T]{entries: map[string]mirrored[T]{}, changed: make(chan struct{}), advanced: make(chan struct{})}
+	go func() {
+		for c, err := range t.WatchSnapshot(ctx, All(), WithProgress(mirrorProgress)) {
+			m.apply(c, err)
+		}
+	}()
+	if err := m.Await(ctx, 1); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+func (m *Mirror[T]) apply(c TableChange[T], err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, e := range c.Events {
+		if e.Kind == EventDelete {
+			delete(m.entries, e.Entry.Key)
+		} else {
+			m.entries[e.Entry.Key] = mirrored[T]{e.Entry, e.Err}
+		}
+	}
+	if m.err = err; err != nil {
+		close(m.changed)
+		close(m.advanced)
+		return
+	}
+	if len(c.Events) > 0 {
+		close(m.changed)
+		m.changed = make(chan struct{})
+	}
+	if c.Revision > m.rev && (m.rev > 0 || c.Progress) {
+		close(m.advanced)
+		m.rev, m.advanced = c.Revision, make(chan struct{})
+	}
+}
+
+// Get returns the entry stored under key, ErrNotFound or ErrUndecodable.
+func (m *Mirror[T]) Get(key string) (Entry[T], error) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	e, ok := m.entries[key]
+	if !ok {
+		return e.Entry, notDone("Get", ErrNotFound)
+	}
+	return e.Entry, e.err
+}
+
+// All returns a new map with all values that can be decoded, and a channel that is closed after the next change, or when the
+// Mirror has stopped. The error says why it has stopped. The map then has the last values.
+func (m *Mirror[T]) All() (values map[string]T, changed <-chan struct{}, stopped error) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	values = make(map[string]T, len(m.entries))
+	for key, e := range m.entries {
+		if e.err == nil {
+			values[key] = e.Value
+		}
+	}
+	return values, m.changed, m.err
+}
+
+// Await waits until the copy includes a revision, such as that of the caller's own write. If that revision has not changed
+// the table, this takes up to a quarter of a second.
+func (m *Mirror[T]) Await(ctx context.Context, rev Revision) error {
+	for {
+		m.mu.RLock()
+		at, advanced, err := m.rev, m.advanced, m.err
+		m.mu.RUnlock()
+		if at >= rev {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		select {
+		case <-advanced:
+		case <-ctx.Done():
+			return notDone("Await", Ended(ctx))
+		}
+	}
+}

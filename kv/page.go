@@ -1,0 +1,156 @@
+package kv
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/aes"
+	"crypto/cipher"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math"
+	"slices"
+)
+
+// ErrInvalidCursor means that a cursor was changed, or comes from another table, index or direction.
+// It matches ErrInvalidArgument.
+var ErrInvalidCursor = fmt.Errorf("%w: the cursor is not valid for this listing", ErrInvalidArgument)
+
+const cursorKeyBytes = 32
+
+// Page returns the next size records that Find would yield. Pass an empty cursor for the first page,
+// and next for the following one. next is empty after the last page. Page accepts the options of Find,
+// except Limit.
+//
+// Each page is read at its own revision, so a cursor does not expire, and works on every member. A
+// record whose value stays the same is neither skipped nor repeated, whatever else changes.
+//
+// If index is "", Page lists the records by their keys, like Table.Page. That also describes undecodable records.
+//
+// You can hand a cursor to a browser. It needs no escaping in a URL, and is encrypted, so it reveals
+// only the length of the last value and key. No cursor leads to a record outside r.
+func (t IndexedTable[T]) Page(ctx context.Context, index string, r Range, cursor string, size int, opts ...ScanOption) (entries []Entry[T], next string, err error) {
+	if index == "" {
+		return t.records().Page(ctx, r, cursor, size, opts...)
+	}
+	p, err := newPage[T](size, opts)
+	if err != nil {
+		return nil, "", err
+	}
+	s, err := t.search(ctx, index, r, opts)
+	if err != nil {
+		return nil, "", err
+	}
+	block, err := aes.NewCipher(s.list.CursorKey)
+	if err != nil {
+		return nil, "", notDone("Page", err)
+	}
+	box, err := cipher.NewGCMWithRandomNonce(block)
+	if err != nil {
+		return nil, "", notDone("Page", err)
+	}
+	listing := fmt.Appendf(nil, "%s/%t", index, s.reverse)
+	if cursor != "" {
+		position, err := base64.RawURLEncoding.DecodeString(cursor)
+		if err == nil {
+			position, err = box.Open(nil, nil, position, listing)
+		}
+		if err != nil {
+			return nil, "", notDone("Page", ErrInvalidCursor)
+		}
+		s.pass(s.index.prefix + string(position))
+	}
+	s.limit = p.limit()
+	if err := s.run(func(e Entry[T], row string, err error) bool { return p.add(e, row[len(s.index.prefix):], err) }); err != nil {
+		return nil, "", err
+	}
+	return p.result(func(last string) []byte { return box.Seal(nil, nil, []byte(last), listing) })
+}
+
+// Page returns the next size entries that Scan would yield. Pass an empty cursor for the first page, and next for the
+// following one. next is empty after the last page. Page accepts the options of Scan, except Limit. Each page is read at its own
+// revision. A cursor needs no escaping in a URL, and never leads outside r. It is not encrypted, so it reveals the last key.
+//
+// Entries that cannot be decoded are left out. The error then matches ErrUndecodable, and the other results are valid.
+func (t Table[T]) Page(ctx context.Context, r Range, cursor string, size int, opts ...ScanOption) (entries []Entry[T], next string, err error) {
+	p, err := newPage[T](size, opts)
+	if err = cmp.Or(err, txError(r.Validate())); err != nil {
+		return nil, "", err
+	}
+	listing := fmt.Sprintf("%s/%t", t.Prefix, p.reverse)
+	seal := func(key string) []byte {
+		return binary.BigEndian.AppendUint32([]byte(key), crc32.ChecksumIEEE([]byte(listing+key)))
+	}
+	if cursor != "" {
+		sealed, err := base64.RawURLEncoding.DecodeString(cursor)
+		last := string(sealed[:max(0, len(sealed)-crc32.Size)])
+		if err != nil || !bytes.Equal(sealed, seal(last)) {
+			return nil, "", notDone("Page", ErrInvalidCursor)
+		}
+		r = r.beyond(last, p.reverse)
+	}
+	for e, err := range t.Scan(ctx, r, append(slices.Clone(opts), Limit(p.limit()))...) {
+		if err != nil && !errors.Is(err, ErrUndecodable) {
+			return nil, "", err
+		}
+		p.add(e, e.Key, err)
+	}
+	return p.result(seal)
+}
+
+// beyond returns the part of r that a scan reaches after key.
+func (r Range) beyond(key string, reverse bool) Range {
+	if reverse {
+		return r.Before(key)
+	}
+	return r.After(key)
+}
+
+// page collects the result of Page.
+type page[T any] struct {
+	room        int
+	reverse     bool
+	entries     []Entry[T]
+	last        string // position of the last entry
+	more        bool
+	undecodable error
+}
+
+func newPage[T any](size int, opts []ScanOption) (*page[T], error) {
+	var o ScanOptions
+	for _, opt := range opts {
+		opt.ApplyScan(&o)
+	}
+	switch {
+	case size <= 0:
+		return nil, invalid("the page size %d is not positive", size)
+	case o.Limit != 0 || o.KeysOnly:
+		return nil, invalid("Page supports neither Limit nor KeysOnly")
+	}
+	return &page[T]{room: size, reverse: o.Reverse}, nil
+}
+
+// limit returns how many entries to read. One more than fit shows whether there is another page.
+func (p *page[T]) limit() int { return min(p.room, math.MaxInt-1) + 1 }
+
+// add returns false if the page was full already.
+func (p *page[T]) add(e Entry[T], position string, undecodable error) bool {
+	if p.more = p.room == 0; p.more {
+		return false
+	}
+	if undecodable == nil {
+		p.entries = append(p.entries, e)
+	}
+	p.room, p.last, p.undecodable = p.room-1, position, cmp.Or(p.undecodable, undecodable)
+	return true
+}
+
+func (p *page[T]) result(seal func(position string) []byte) (entries []Entry[T], next string, err error) {
+	if p.more {
+		next = base64.RawURLEncoding.EncodeToString(seal(p.last))
+	}
+	return p.entries, next, p.undecodable
+}
