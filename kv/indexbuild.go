@@ -29,7 +29,19 @@ type enlisted[T any] struct {
 	indexState
 }
 
-func (t IndexedTable[T]) build(ctx context.Context, all bool) error {
+// buildAttempts allows for other replicas that drop an index meanwhile, for example because they have found duplicates first.
+const buildAttempts = 5
+
+func (t IndexedTable[T]) build(ctx context.Context, all bool) (err error) {
+	for range buildAttempts {
+		if err = t.buildOnce(ctx, all); !errors.Is(err, errDropped) {
+			break
+		}
+	}
+	return err
+}
+
+func (t IndexedTable[T]) buildOnce(ctx context.Context, all bool) error {
 	indexes, err := t.enlist(ctx)
 	if err != nil {
 		return err
@@ -49,7 +61,9 @@ func (t IndexedTable[T]) build(ctx context.Context, all bool) error {
 		}
 		problem := cmp.Or(broken[x.Name], broken[""])
 		if problem == nil || x.Built {
-			problem, err = t.complete(ctx, x)
+			if problem, err = t.complete(ctx, x); x.Built && !all && errors.Is(err, ErrQuota) {
+				err = nil // it can be read, and the program must be able to start in order to delete data
+			}
 		}
 		if first = cmp.Or(first, problem); problem != nil && x.Unique && !x.Built && err == nil {
 			err = t.drop(ctx, x.Name, func(listed listedIndex) bool { return !listed.Ready })
@@ -74,7 +88,23 @@ func (t IndexedTable[T]) complete(ctx context.Context, x enlisted[T]) (problem, 
 	if err != nil || problem != nil && !x.Built {
 		return problem, err
 	}
+	if err := t.sweep(ctx, x); err != nil {
+		return nil, err
+	}
 	return nil, t.finish(ctx, x.boundIndex, x.First)
+}
+
+// sweep removes the rows of records that were too large for a stale copy, if there have been any.
+func (t IndexedTable[T]) sweep(ctx context.Context, x enlisted[T]) error {
+	flag, err := optional(t.Store.Get(ctx, t.stalePrefix(x.Name)))
+	if err != nil || flag.Key == "" {
+		return err
+	}
+	if err := t.check(ctx, []enlisted[T]{x}, true, func(IndexProblem) bool { return true }); err != nil {
+		return err
+	}
+	_, err = commitTxn(ctx, t.Store, Txn{If: []Compare{RevisionIs(flag.Key, flag.ModRevision)}, Then: []Op{DeleteOp(Key(flag.Key))}})
+	return err
 }
 
 // finish records that an index has been built. It becomes Ready if it has no marks.

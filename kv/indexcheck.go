@@ -207,8 +207,10 @@ func (c *indexCheck[T]) row(x boundIndex[T], row Item) error {
 		if has, err := c.table.has(c.tx, x, record, value); has || err != nil {
 			return err
 		}
-		if skips, err := c.skips(x, record); skips && !c.repair || err != nil {
-			return err
+		for _, noted := range []string{record, ""} { // see staleBytes
+			if skips, err := c.skips(x, noted); skips && !c.repair || err != nil {
+				return err
+			}
 		}
 		problem = fmt.Errorf("index %q has the value %q for record %q, which does not have it", x.Name, value, record)
 	}

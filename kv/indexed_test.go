@@ -369,7 +369,7 @@ func TestDropDuringBuild(t *testing.T) {
 			}
 			return db.Txn(ctx, txn)
 		}}, byAge).Build(ctx)
-		refused[int](t, kv.ErrIndexNotReady)(0, err)
+		must(t, err)
 		wantProblems(t, users(db, byAge))
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 )
@@ -14,6 +15,7 @@ import (
 //
 //	marks/NAME/KEY    the record may lack its rows; has the record's lease
 //	stale/NAME/KEY    the record as it was when it got its rows; has the lease of those
+//	stale/NAME/       exists if such a copy would have been too large, so that Build must look at all rows
 //	state/NAME        the indexState
 //	rows/NAME/\x00    the tripwire
 //
@@ -61,6 +63,9 @@ func (t IndexedTable[T]) writeState(tx *Tx, name string, s indexState) error {
 	return tx.Set(t.stateKey(name), raw)
 }
 
+// staleBytes keeps stale copies from making a write too large.
+const staleBytes = 64 << 10
+
 // mark notes for the index x of the list l that a write replaces old, which may be the zero Item.
 func (t IndexedTable[T]) mark(tx *Tx, l *indexList, x *listedIndex, w *recordWrite[T], old Item, lease SetOption) error {
 	if err := t.lag(tx, l, x); err != nil {
@@ -68,7 +73,11 @@ func (t IndexedTable[T]) mark(tx *Tx, l *indexList, x *listedIndex, w *recordWri
 	}
 	key := t.markPrefix(x.Name) + w.key
 	marked, err := optional(tx.Get(key))
-	if err == nil && old.Key != "" && marked.Key == "" {
+	switch {
+	case err != nil || old.Key == "" || marked.Key != "":
+	case len(old.Value)+len(w.raw) > staleBytes:
+		err = tx.Set(t.stalePrefix(x.Name), nil)
+	default:
 		err = tx.Set(t.stalePrefix(x.Name)+w.key, old.Value, WithLease(old.Lease))
 	}
 	switch {
@@ -148,12 +157,18 @@ func (t IndexedTable[T]) catchUpKeys(ctx context.Context, x boundIndex[T], first
 		_, _, err := t.stillListed(tx, x.Name, first)
 		for i := 0; i < len(keys) && err == nil; i++ {
 			var problem error
+			if keys[i] == prefix {
+				continue
+			}
 			if problem, err = t.catchUp(tx, x, keys[i][len(prefix):]); problem != nil {
 				problems = append(problems, problem)
 			}
 		}
 		return err
 	})
+	if len(keys) == 1 && errors.Is(err, ErrTooLarge) { // the record has values that do not fit into the index
+		return []error{err}, nil
+	}
 	return problems, err
 }
 
@@ -199,7 +214,7 @@ func (s *indexSearch[T]) markedRows() (rows []Item, marks int, err error) {
 			return nil, 0, err
 		}
 		for _, key := range keys {
-			item, err := optional(s.tx.Get(key))
+			item, err := optional(peek(s.tx, key))
 			if err != nil {
 				return nil, 0, err
 			}
@@ -214,6 +229,16 @@ func (s *indexSearch[T]) markedRows() (rows []Item, marks int, err error) {
 	return rows, len(records), nil
 }
 
+// peek reads a marked record without making an Update depend on it. Its dependence on the marks and rows is enough.
+func peek(tx txReader, key string) (Item, error) {
+	if writing, ok := tx.(frozenTx); ok {
+		if _, own := writing.writes[writing.prefix+key]; !own {
+			return writing.ReadTx.Get(key)
+		}
+	}
+	return tx.Get(key)
+}
+
 // Calls outside a transaction catch up once an index has tidyMarks marks. They also try to make it Ready once in about
 // tidyRevisions revisions. Doing that more often would disturb the writers, which all read the list.
 const (
@@ -224,7 +249,7 @@ const (
 
 // tidy catches up with an index that has been built, if that is due. Nothing depends on its success.
 func (t IndexedTable[T]) tidy(ctx context.Context, x boundIndex[T], listed listedIndex, marks int, now Revision) {
-	settle := now-listed.Added >= tidyRevisions
+	settle := now-listed.Added >= tidyRevisions && rand.IntN(16) == 0 // a mark may be stuck
 	if marks < tidyMarks && !settle {
 		return
 	}
@@ -243,6 +268,8 @@ func (t IndexedTable[T]) tidy(ctx context.Context, x boundIndex[T], listed liste
 	}
 }
 
+var errDropped = errors.New("has been dropped")
+
 // stillListed returns the list and the state of an index, or an error if the index has been dropped. Writers may have
 // ignored it for a while, even if it was added again. first is its indexState.First.
 func (t IndexedTable[T]) stillListed(tx *Tx, name string, first Revision) (l *indexList, state indexState, err error) {
@@ -254,7 +281,7 @@ func (t IndexedTable[T]) stillListed(tx *Tx, name string, first Revision) (l *in
 		state, err = t.storedState(tx, *x)
 	}
 	if err == nil && (x == nil || state.First != first) {
-		err = notDone("", fmt.Errorf("%w: index %q of table %q has been dropped", ErrIndexNotReady, name, t.Prefix))
+		err = notDone("", fmt.Errorf("%w: index %q of table %q %w", ErrIndexNotReady, name, t.Prefix, errDropped))
 	}
 	return l, state, err
 }

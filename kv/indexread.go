@@ -252,6 +252,10 @@ func (s *indexSearch[T]) record(row Item) (e Entry[T], ok bool, err error) {
 		return e, false, err
 	}
 	item.Key = key
-	e, err = s.table.records().Decode(item, nil)
+	if e, err = s.table.records().Decode(item, nil); err != nil && s.index.lags {
+		if mark, err := optional(s.tx.Get(s.table.markPrefix(s.index.Name) + key)); err != nil || mark.Key != "" {
+			return e, false, err // the row is that of an earlier value
+		}
+	}
 	return e, err != nil || slices.Contains(s.index.Values(e.Value), value), err
 }

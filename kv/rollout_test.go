@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
@@ -248,6 +249,43 @@ func TestFindDoesNotSeeItsLoop(t *testing.T) {
 			if visits != 101 {
 				t.Errorf("%d visits", visits)
 			}
+			return nil
+		})
+		must(t, err)
+	})
+}
+
+// TestAwkwardRecordsFromOtherRelease has a program without the index write what the index cannot take as it is.
+func TestAwkwardRecordsFromOtherRelease(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		ctx, old, current := t.Context(), users(s), users(s, byTag)
+		large := strings.Repeat("x", 600<<10)
+		put(t, current, "large", user{Email: large, Tags: []string{"before"}})
+		put(t, old, "large", user{Email: large, Tags: []string{"after"}})
+		put(t, old, "long", user{Tags: []string{large[:20_000]}})
+		must(t, current.Build(ctx))
+		must(t, checkIndex(ctx, t, current, byTag, false))
+		_, err := old.Delete(ctx, "long")
+		must(t, errors.Join(err, current.Build(ctx)))
+		if n, err := s.Count(ctx, kv.Prefix("_index/users/")); n != 3 || err != nil { // the list, the state and one row
+			t.Errorf("%d keys, %v", n, err)
+		}
+
+		put(t, current, "later", user{Tags: []string{"after"}})
+		_, err = kv.IndexedTable[int]{Store: s, Prefix: "users/"}.Set(ctx, "large", 7)
+		must(t, errors.Join(err, current.Build(ctx)))
+		wantKeys(t, current.Find(ctx, "tag", kv.All()), "later")
+	})
+}
+
+func TestLookupInUpdateAmongManyMarks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, c *replkv.Config) { c.MaxTxnOps = 50 })).DB(0)
+		must(t, users(db, byAge).Build(t.Context()))
+		load(t, users(db), 60)
+		_, err := db.Update(t.Context(), func(tx *kv.Tx) error {
+			must(t, users(db).In(tx).Set("8", user{Age: 7}))
+			wantKeys(t, users(db, byAge).In(tx).Find("age", kv.Key(tuple.Int(7))), "7 8")
 			return nil
 		})
 		must(t, err)

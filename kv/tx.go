@@ -402,7 +402,8 @@ func (t *Tx) addRange(r Range, last string, whole, reverse bool) {
 //		return err
 //	}
 //
-// As in a Txn, the comparison does not see the transaction's own writes. Require does not support TargetUnchanged.
+// As in a Txn, the comparison has the keys of the transaction's store, and does not see its writes. For a session of another Sub,
+// use For first. Require does not support TargetUnchanged.
 func (t *Tx) Require(c Compare) error {
 	if c.Target == TargetUnchanged {
 		return invalid("Require does not support Unchanged; what an Update reads is unchanged when it commits")

@@ -90,7 +90,7 @@ func (w *worker[T]) claim(jobs []position) error {
 		}
 		for i := range jobs {
 			p := &jobs[i]
-			if p.key, p.Attempts = runningKeys+w.name+"/"+p.id, waiting[i].Attempts+1; w.lease == 0 {
+			if p.key, p.Attempts, p.Claimed = runningKeys+w.name+"/"+p.id, waiting[i].Attempts+1, w.lease == 0; p.Claimed {
 				p.key = waitingKey(p.id, leaselessClaim)
 			}
 			txn.Then = append(txn.Then, kv.TxnOp(waiting[i].leave(keep(p.history).setOp(p.key))))

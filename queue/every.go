@@ -20,6 +20,10 @@ func (q Queue[T]) Every(ctx context.Context, name string, period time.Duration, 
 	if name == "" || period < time.Second {
 		return invalid("Every needs a name, and a period of at least a second; it has %q and %v", name, period)
 	}
+	var closed <-chan struct{}
+	if s, ok := q.Store.(interface{ Done() <-chan struct{} }); ok {
+		closed = s.Done()
+	}
 	for done := (time.Time{}); ctx.Err() == nil; {
 		begin, pause := time.Now().Truncate(period), retryPause
 		var err error
@@ -34,6 +38,8 @@ func (q Queue[T]) Every(ctx context.Context, name string, period time.Duration, 
 		}
 		select {
 		case <-time.After(pause):
+		case <-closed:
+			return notDone(kv.ErrClosed)
 		case <-ctx.Done():
 		}
 	}

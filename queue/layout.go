@@ -53,6 +53,8 @@ func delays() (over, pending kv.Range) {
 type history struct {
 	Attempts int    `json:"attempts"`        // includes the one that is running
 	Error    string `json:"error,omitempty"` // of the latest attempt that failed
+	// Claimed is true if a worker without a lease has delayed the job in order to run it.
+	Claimed bool `json:"claimed,omitempty"`
 }
 
 func (h history) setOp(key string) kv.Op {

@@ -124,8 +124,12 @@ func (q Queue[T]) findWaiting(ctx context.Context, id string) (position, error) 
 		if err != nil {
 			return position{}, err
 		}
-		if item.Key[strings.LastIndex(item.Key, "/")+1:] == id {
-			return q.parse(item)
+		if item.Key[strings.LastIndex(item.Key, "/")+1:] != id {
+			continue
+		}
+		if p, err := q.parse(item); err != nil || !p.Claimed || time.Until(p.due) <= 0 {
+			p.Claimed = false
+			return p, err
 		}
 	}
 	return position{}, notDone(kv.ErrNotFound)

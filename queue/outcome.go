@@ -49,7 +49,7 @@ const maxErrorBytes, shortErrorBytes = 2048, 32
 
 // setback judges the error of an attempt. It calls the program's code, so it needs a guard.
 func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
-	permanent, uncounted := errors.Is(err, ErrPermanent), history{p.Attempts - 1, p.Error}
+	permanent, uncounted := errors.Is(err, ErrPermanent), history{Attempts: p.Attempts - 1, Error: p.Error}
 	switch {
 	case permanent:
 	case interrupted:
@@ -71,7 +71,7 @@ func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
 
 // counted returns the default setback for an attempt that counts.
 func (q Queue[T]) counted(p position, reason string) setback {
-	return setback{history: history{p.Attempts, reason[:min(len(reason), maxErrorBytes)]}, pause: defaultBackoff(p.Attempts),
+	return setback{history: history{Attempts: p.Attempts, Error: reason[:min(len(reason), maxErrorBytes)]}, pause: defaultBackoff(p.Attempts),
 		dead: p.Attempts >= cmp.Or(q.MaxAttempts, 10), counted: true}
 }
 
@@ -104,5 +104,5 @@ func (w *worker[T]) fail(ctx context.Context, p position, cause error, interrupt
 }
 
 func (h history) shortened() history {
-	return history{h.Attempts, h.Error[:min(len(h.Error), shortErrorBytes)]}
+	return history{h.Attempts, h.Error[:min(len(h.Error), shortErrorBytes)], h.Claimed}
 }

@@ -143,6 +143,9 @@ func TestWorkOffFullQuota(t *testing.T) {
 		q := jobs{Store: c.Client(), Prefix: "q/", MaxAttempts: 2}
 		var done atomic.Int32
 		do := func(ctx context.Context, j *job) (err error) {
+			if err := q.Reschedule(ctx, j.ID, 0); ctx.Err() == nil && !errors.Is(err, kv.ErrNotFound) {
+				t.Errorf("rescheduling a job that runs: %v", err)
+			}
 			if time.Sleep(20 * time.Second); j.Value == "writes" {
 				_, err = q.Store.Set(ctx, "result", nil)
 			} else if j.Value == "fails once" && j.Attempt == 1 {
@@ -214,5 +217,15 @@ func TestEvery(t *testing.T) {
 		_, err := q.Store.Set(t.Context(), "q/every/tick", []byte("20990101T000000.000000000")) // by a clock that was wrong
 		must(t, err)
 		run(time.Second, 5)
+	})
+}
+
+func TestEveryEndsWithItsStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, began := replkvtest.Open(t), time.Now()
+		time.AfterFunc(time.Second, func() { db.Close() })
+		if err := (jobs{Store: db, Prefix: "q/"}).Every(t.Context(), "a", time.Hour, ""); !errors.Is(err, kv.ErrClosed) || time.Since(began) > 2*time.Second {
+			t.Errorf("%v after %v", err, time.Since(began))
+		}
 	})
 }

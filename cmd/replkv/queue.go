@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -55,7 +56,9 @@ func (a *app) listQueues(ctx context.Context, db *cluster, args []string) error 
 }
 
 func (a *app) listDead(ctx context.Context, db *cluster, args []string) error {
+	none := true
 	for d, err := range queueAt(db, args[0]).DeadLetters(ctx) {
+		none = false
 		switch item := itemJSON(kv.Item{Value: d.Value}); {
 		case err != nil:
 		case a.json:
@@ -72,6 +75,9 @@ func (a *app) listDead(ctx context.Context, db *cluster, args []string) error {
 		if err != nil {
 			return err
 		}
+	}
+	if none {
+		fmt.Fprintf(a.err, "no dead letters begin with %s; replkv queue ls shows the queues\n", line(args[0]))
 	}
 	return nil
 }
@@ -91,7 +97,9 @@ func (a *app) deadCommand(verb, short string, do func(rawQueue, context.Context,
 					if err != nil {
 						return err
 					}
-					ids = append(ids, item.Key)
+					if inventory.OfQueue("dead/"+item.Key) && !strings.Contains(item.Key, "/") {
+						ids = append(ids, item.Key)
+					}
 				}
 			}
 			done := 0

@@ -37,6 +37,9 @@ const indexRoot, listName = "_index/", "list"
 
 var queueKey = regexp.MustCompile(`(?:(?:dead|values|running/[0-9a-f]{16}|waiting/(?:ready|delayed)/[0-9T.]{25})/[0-9A-Z]{26}|workers/[0-9a-f]{16})$`)
 
+// OfQueue reports whether a key has the form of one that a queue writes for a job or a worker.
+func OfQueue(key string) bool { return queueKey.MatchString(key) }
+
 // walk calls visit for the keys in r. If that returns a prefix, walk skips the other keys with it.
 func walk(ctx context.Context, s kv.KV, r kv.Range, visit func(key string) (skip string, err error)) error {
 	for more := true; more; {
@@ -219,8 +222,10 @@ func (t *Touches) Tables(ctx context.Context, s kv.KV) (tables []string, err err
 		}
 	}
 	for _, prefix := range t.below {
-		if err := note(indexesBelow(ctx, s, indexRoot+prefix)); err != nil {
-			return nil, err
+		for _, indexPrefix := range IndexPrefixes(prefix) {
+			if err := note(indexesBelow(ctx, s, indexPrefix)); err != nil {
+				return nil, err
+			}
 		}
 	}
 	slices.Sort(tables)
