@@ -253,7 +253,14 @@ func (r *run) endOrdeal(ctx context.Context, writers []*writer) error {
 		return err
 	}
 	for i, rival := range writers[1:] {
-		if err := errors.Join(rival.Close(), replkv.RetireTimelines(ctx, &r.bucket, own[i+1])); err != nil {
+		list, err := replkv.ListArchive(ctx, &r.bucket)
+		names := []string{own[i+1]}
+		for _, t := range list {
+			if t.Name == own[0] { // as the verdict advises: both copies may have left the timeline that they shared
+				names = append(names, t.Rivals...)
+			}
+		}
+		if err := errors.Join(err, rival.Close(), replkv.RetireTimelines(ctx, &r.bucket, names...)); err != nil {
 			return err
 		}
 	}
