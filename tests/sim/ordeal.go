@@ -256,8 +256,8 @@ func (r *run) endOrdeal(ctx context.Context, writers []*writer) error {
 		list, err := replkv.ListArchive(ctx, &r.bucket)
 		names := []string{own[i+1]}
 		for _, t := range list {
-			if t.Name == own[0] { // as the verdict advises: both copies may have left the timeline that they shared
-				names = append(names, t.Rivals...)
+			if t.Name != own[0] { // both copies may have left the timeline that they shared, and a lost claim may have added one
+				names = append(names, t.Name)
 			}
 		}
 		if err := errors.Join(err, rival.Close(), replkv.RetireTimelines(ctx, &r.bucket, names...)); err != nil {
