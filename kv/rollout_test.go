@@ -157,9 +157,9 @@ func TestMarksAreCaughtUpWithoutBuild(t *testing.T) {
 		ctx, current := t.Context(), users(s, byAge)
 		must(t, current.Build(ctx))
 		load(t, users(s), 100)
-		page, next, err := current.Page(ctx, "age", kv.From(tuple.Int(90)), "", 4, kv.Local())
+		_, next, err := current.Page(ctx, "age", kv.From(tuple.Int(90)), "", 4, kv.Local())
 		must(t, err)
-		if page, _, err = current.Page(ctx, "age", kv.All(), next, 70, kv.Local()); err != nil || len(page) != 6 || page[0].Key != "94" {
+		if page, _, err := current.Page(ctx, "age", kv.All(), next, 70, kv.Local()); err != nil || len(page) != 6 || page[0].Key != "94" {
 			t.Errorf("among marks: %v, %v", page, err)
 		}
 		wantProblems(t, current)
