@@ -72,8 +72,11 @@ func (l *Log) append(index uint64, b []byte, rows [][]byte) error {
 	damaged := s.damage != nil
 	l.mu.Unlock()
 	if s.end >= l.opts.SegmentBytes || damaged {
-		var err error
-		if s, err = l.begin(first, next); err != nil {
+		err := l.dropMisleadingSpares()
+		if err == nil {
+			s, err = l.begin(first, next)
+		}
+		if err != nil {
 			return err
 		}
 		l.mu.Lock()

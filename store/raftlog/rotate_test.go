@@ -101,3 +101,36 @@ func TestTornHeadOverOldFrame(t *testing.T) {
 	}
 	fs.SetFault(nil)
 }
+
+// TestWriteNeedsAtMostTwoSyncs matters on a slow disk, where WriteDeadline limits a whole write.
+func TestWriteNeedsAtMostTwoSyncs(t *testing.T) {
+	fs := faultfs.New(disk.NewMem())
+	l := open(t, "log", raftlog.Options{FS: fs, SegmentBytes: 4096})
+	syncs, renames := 0, 0
+	fs.SetFault(func(o faultfs.Op) error {
+		if o.Is(faultfs.Sync, ".log") {
+			syncs++
+		} else if o.Is(faultfs.Rename, ".log") {
+			renames++
+		}
+		return nil
+	})
+	defer fs.SetFault(nil)
+	for index := uint64(1); index < 100; index++ {
+		var err error
+		if index%40 == 1 {
+			err = l.SetUint64([]byte("term"), index)
+		}
+		if index%10 == 0 {
+			first, _ := l.FirstIndex()
+			err = l.DeleteRange(first, index-3)
+		}
+		syncs = 0
+		if err = errors.Join(err, l.StoreLog(&raft.Log{Index: index, Data: make([]byte, 1000)})); err != nil || syncs > 2 {
+			t.Fatalf("entry %d: %d syncs, %v", index, syncs, err)
+		}
+	}
+	if renames < 5 {
+		t.Errorf("only %d files were reused", renames)
+	}
+}

@@ -250,7 +250,7 @@ func (l *Log) writeState(s *segment, first, next uint64, stable map[string][]byt
 func (l *Log) writeFrame(s *segment, f frame, b []byte) error {
 	f.length = uint32(len(b) - frameHeadBytes)
 	f.writeHead(b, s.salt, s.end)
-	if err := s.erase(&f); err != nil {
+	if err := s.erase(&f, b[frameHeadBytes:]); err != nil {
 		return l.fail(err)
 	}
 	if err := s.grow(len(b)); err != nil {
@@ -271,7 +271,7 @@ func (l *Log) writeFrame(s *segment, f frame, b []byte) error {
 // erase spoils the old content of a reused file where f is about to be written, if that would pass as the content of f. Only
 // the head of a frame has the salt, so a write that is torn after the head would bring the old content back. The checksum
 // of an entry covers its index, so entries are checked only at the beginning of a file, where the same index can recur.
-func (s *segment) erase(f *frame) error {
+func (s *segment) erase(f *frame, content []byte) error {
 	at := s.end + frameHeadBytes
 	if !s.reused || at+int64(f.length) > s.size || f.kind == frameEntries && len(s.rows) > 0 {
 		return nil
@@ -280,7 +280,7 @@ func (s *segment) erase(f *frame) error {
 	if n, err := s.file.ReadAt(old, at); n < len(old) {
 		return err
 	}
-	if !isContent(f, old) {
+	if !misleads(f, old, content) {
 		return nil
 	}
 	if _, err := s.file.WriteAt([]byte{^old[len(old)-1]}, at+int64(len(old))-1); err != nil {
@@ -289,8 +289,34 @@ func (s *segment) erase(f *frame) error {
 	return s.file.SyncData()
 }
 
-// isContent reports whether b would pass as the content of f.
-func isContent(f *frame, b []byte) bool {
+// dropMisleadingSpares deletes spare files until the next one can be begun without erase. Otherwise a write that begins a file
+// would need a third sync.
+func (l *Log) dropMisleadingSpares() error {
+	content := appendState(nil, l.stable())
+	for ; len(l.spares) > 0; l.spares = l.spares[:len(l.spares)-1] {
+		name := l.path(l.spares[len(l.spares)-1])
+		file, err := l.opts.FS.Open(name)
+		if err != nil {
+			return l.fail(err)
+		}
+		old := make([]byte, len(content))
+		n, _ := file.ReadAt(old, frameHeadBytes) // erase reports a file that cannot be read
+		file.Close()
+		if !misleads(&frame{kind: frameState}, old[:n], content) {
+			return nil
+		}
+		if err := l.opts.FS.Remove(name); err != nil {
+			return l.fail(err)
+		}
+	}
+	return nil
+}
+
+// misleads reports whether b would pass as the content of f, although it differs from that.
+func misleads(f *frame, b, content []byte) bool {
+	if bytes.Equal(b, content) {
+		return false
+	}
 	if f.kind == frameState {
 		_, err := decodeState(b)
 		return err == nil

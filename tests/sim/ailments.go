@@ -91,12 +91,10 @@ func (n *nemesis) holdSyncs(i int, delay func() time.Duration) (cure func()) {
 	}
 }
 
-// A crawling disk must not stop its member. A write that begins a reused file of the log needs three syncs.
-const longestSync, writeDeadline = 4500 * time.Millisecond, 3*longestSync + time.Second
-
 // crawl makes a member's syncs take longer than a normal write may.
 func (n *nemesis) crawl(i int) (string, func()) {
-	d := min(time.Duration(3+n.rng.IntN(4))*n.r.plan.election, longestSync)
+	const longest = 4500 * time.Millisecond // a write may need two syncs, and stops its member after 10 s
+	d := min(time.Duration(3+n.rng.IntN(4))*n.r.plan.election, longest)
 	return fmt.Sprintf("%v for a sync", d), n.holdSyncs(i, func() time.Duration { return d })
 }
 

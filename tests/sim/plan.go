@@ -107,5 +107,5 @@ func (p *plan) String() string {
 func (p *plan) configure(cfg *replkv.Config) {
 	cfg.ElectionTimeout, cfg.RequestTimeout, cfg.HistoryAge = p.election, p.request, p.history
 	cfg.SnapshotLogBytes, cfg.TrailingLogBytes = p.snapshot, p.trailing
-	cfg.CacheBytes, cfg.WriteDeadline = 4<<20, writeDeadline
+	cfg.CacheBytes = 4 << 20
 }
