@@ -356,20 +356,27 @@ func TestAddAndDropIndex(t *testing.T) {
 	})
 }
 
-// TestDropDuringBuild drops an index and adds it again while a Build is running.
+// TestDropDuringBuild drops an index after a Build has passed a record, changes that record, and adds the index again without
+// filling it. Build must not take its earlier work for that of the new index.
 func TestDropDuringBuild(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, db := t.Context(), replkvtest.Open(t)
 		load(t, users(db), 10)
 		dropped := false
-		err := users(intercepted{db, func(ctx context.Context, txn kv.Txn) (kv.TxnResult, error) {
+		must(t, users(intercepted{db, func(ctx context.Context, txn kv.Txn) (kv.TxnResult, error) {
+			res, err := db.Txn(ctx, txn)
 			if !dropped {
 				dropped = true
-				must(t, errors.Join(users(db).DropIndex(ctx, "age"), users(db, byAge).Build(ctx)))
+				must(t, users(db).DropIndex(ctx, "age"))
+				put(t, users(db), "0", user{Age: 99})
+				cut := intercepted{db, func(context.Context, kv.Txn) (kv.TxnResult, error) { return kv.TxnResult{}, kv.ErrClosed }}
+				if err := users(cut, byAge).Build(ctx); !errors.Is(err, kv.ErrClosed) {
+					t.Fatal(err)
+				}
 			}
-			return db.Txn(ctx, txn)
-		}}, byAge).Build(ctx)
-		must(t, err)
+			return res, err
+		}}, byAge).Build(ctx))
+		wantKeys(t, users(db, byAge).Find(ctx, "age", kv.From(tuple.Int(9))), "9 0")
 		wantProblems(t, users(db, byAge))
 	})
 }

@@ -23,9 +23,14 @@ import (
 // an index is added. In the end, each index must equal one that is built from a copy of the records.
 func TestIndexesUnderFailover(t *testing.T) {
 	sweep.Heavy(t)
-	for i := range sweep.Size(1, 30) {
+	forSeeds(t, 30, indexesUnderFailover)
+}
+
+// forSeeds runs a test in virtual time with one seed, or with n in an exhaustive run.
+func forSeeds(t *testing.T, n int, test func(*testing.T, uint64)) {
+	for i := range sweep.Size(1, n) {
 		seed := sweep.Seed() + uint64(i)
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { indexesUnderFailover(t, seed) }) })
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, seed) }) })
 	}
 }
 

@@ -65,10 +65,7 @@ func checkIndex(ctx context.Context, t *testing.T, table kv.IndexedTable[user], 
 // TestReleasesSideBySide rolls three replicas forward and back through releases with different indexes, while leaders crash.
 func TestReleasesSideBySide(t *testing.T) {
 	sweep.Heavy(t)
-	for i := range sweep.Size(1, 40) {
-		seed := sweep.Seed() + uint64(i)
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { releasesSideBySide(t, seed) }) })
-	}
+	forSeeds(t, 40, releasesSideBySide)
 }
 
 func releasesSideBySide(t *testing.T, seed uint64) {

@@ -142,11 +142,11 @@ func (s *sub) stripResult(res *TxnResult) {
 }
 
 func (s *sub) View(ctx context.Context, fn func(*ReadTx) error, opts ...ReadOption) error {
-	return s.s.View(ctx, func(tx *ReadTx) error { return fn(tx.Sub(s.prefix)) }, opts...)
+	return s.s.View(ctx, func(tx *ReadTx) error { return fn(tx.within(s.prefix)) }, opts...)
 }
 
 func (s *sub) Update(ctx context.Context, fn func(*Tx) error) (Revision, error) {
-	return s.s.Update(ctx, func(tx *Tx) error { return fn(tx.Sub(s.prefix)) })
+	return s.s.Update(ctx, func(tx *Tx) error { return fn(&Tx{*tx.within(s.prefix)}) })
 }
 
 func (s *sub) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Item, error] {

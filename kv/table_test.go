@@ -48,6 +48,19 @@ func TestTableInTransactionOfAnotherStore(t *testing.T) {
 	})
 }
 
+// TestTableInSubOfTransaction has one table serve several tenants, and a tenant's table in a transaction of the whole store.
+func TestTableInSubOfTransaction(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		_, err := s.Update(t.Context(), func(tx *kv.Tx) error {
+			return errors.Join(users(s, byAge).In(tx.Sub("a/")).Set("k", user{}), users(kv.Sub(s, "b/"), byAge).In(tx.Sub("b/")).Set("k", user{}))
+		})
+		must(t, err)
+		for _, tenant := range []string{"a/", "b/"} {
+			wantKeys(t, users(kv.Sub(s, tenant), byAge).Find(t.Context(), "age", kv.All()), "k")
+		}
+	})
+}
+
 func TestRequire(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		ctx := t.Context()

@@ -29,6 +29,7 @@ type Snapshot interface {
 type ReadTx struct {
 	*txState
 	prefix string // added to all keys; see Sub
+	store  string // the part of prefix that belongs to the transaction's store
 	// These are set by For. All keys must begin with inside. If misplaced is not nil, each call returns it.
 	inside    string
 	misplaced error

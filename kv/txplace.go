@@ -12,6 +12,7 @@ import (
 // that has begun the transaction, and if s belongs to another cluster.
 //
 // s is a *replkv.DB, a *client.Client, or a Sub of one. For any other KV, such as nil or a wrapper, the result is t.
+// So it is for the store that has begun the transaction, even if t comes from Tx.Sub.
 func (t *Tx) For(s KV) *Tx { return &Tx{*t.ReadTx.For(s)} }
 
 // For is like Tx.For.
@@ -22,17 +23,24 @@ func (t *ReadTx) For(s KV) *ReadTx {
 	}
 	root, prefix := unwrap(s)
 	serves, known := from.Serves(root)
-	if !known {
+	if !known || serves && prefix == t.store {
 		return t
 	}
 	view := *t
-	if view.prefix = prefix; strings.HasPrefix(t.prefix, t.inside) {
+	if view.prefix, view.store = prefix, prefix; strings.HasPrefix(t.prefix, t.inside) {
 		view.inside = t.prefix
 	}
 	if !serves {
 		view.misplaced = fmt.Errorf("%w: the transaction belongs to another cluster than the table or queue", ErrInvalidArgument)
 	}
 	return &view
+}
+
+// within returns the transaction as a Sub of its store begins it.
+func (t *ReadTx) within(prefix string) *ReadTx {
+	view := t.Sub(prefix)
+	view.store = view.prefix
+	return view
 }
 
 // unwrap returns the store that s is a Sub of, and the prefix. If s is no Sub, that is s itself.

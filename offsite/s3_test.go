@@ -15,7 +15,6 @@ import (
 
 // TestS3 runs everything that needs a server, because the server takes seconds to start.
 func TestS3(t *testing.T) {
-	t.Parallel()
 	s := newServer(t)
 	t.Run("bucket", func(t *testing.T) {
 		must(t, s.bucket("check-other").Put(t.Context(), "a", strings.NewReader("not in the prefix check"), 1))

@@ -42,7 +42,9 @@ func (o *archiving) addFlags(cmd *cobra.Command) {
 }
 
 func (o *archiving) config() (cfg archive.Config, err error) {
-	cfg = o.cfg
+	if cfg = o.cfg; !cfg.RestoreEmpty && os.Getenv("REPLKV_TIMELINE") != "" { // it is meant for restore
+		cfg.Timeline = ""
+	}
 	switch encrypts := len(o.keys.recipients) > 0; {
 	case o.location == "" && (cfg.RestoreEmpty || encrypts):
 		return cfg, badUsage("--archive-restore and --encrypt-to need --archive")

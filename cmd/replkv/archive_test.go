@@ -13,6 +13,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
@@ -181,4 +182,11 @@ func TestProbesDuringRestore(t *testing.T) {
 		}
 	}
 	p.stop()
+}
+
+func TestServeIgnoresTimelineOfRestore(t *testing.T) {
+	t.Setenv("REPLKV_TIMELINE", "a")
+	if cfg, err := (&archiving{cfg: archive.Config{Timeline: "a"}}).config(); err != nil || cfg.Timeline != "" {
+		t.Errorf("%+v, %v", cfg, err)
+	}
 }
