@@ -47,7 +47,7 @@ const maxBackups = 2
 // but are neither encrypted nor compressed. Wrap w if you need encryption or compression. Restore and
 // VerifyBackup undo zstd by themselves, because the bases of an archive use it.
 //
-// Backup reads at most Config.SnapshotRateBytes per second. Until it returns, files that would
+// Backup reads as fast as Config.SnapshotRateBytes allows. Until it returns, files that would
 // otherwise be deleted stay on disk. It stops early only if ctx is done, w returns an error, or the
 // store stops. Errors from w are wrapped. Backup returns ErrOverloaded if two other backups are
 // already running; a base for Config.Archive counts as one. If it fails, discard whatever was written.

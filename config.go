@@ -183,9 +183,10 @@ type Config struct {
 	// TrailingLogBytes is how much of the log is kept after a snapshot, so that a follower that was
 	// away only briefly does not need a snapshot. Default 16 MiB.
 	TrailingLogBytes int64
-	// SnapshotRateBytes limits how many bytes per second this member sends in total to followers that
-	// need a snapshot. A negative value means no limit, but then sending a snapshot slows down writes.
-	// Default 32 MiB/s, minimum 1 MiB/s.
+	// SnapshotRateBytes limits how many bytes per second this member reads in total for backups, and for
+	// members that need its state. A negative value means no limit, but then sending a snapshot slows down
+	// writes. By default, the limit is 32 MiB/s while the member has callers, and there is none while it is
+	// idle. Minimum 1 MiB/s.
 	SnapshotRateBytes int64
 
 	// HistoryAge is how long earlier revisions remain readable. It must be the same on all members
@@ -393,7 +394,6 @@ func (c Config) limits() (Config, error) {
 	setDefault(&c.CacheBytes, defaultCacheBytes())
 	setDefault(&c.SnapshotLogBytes, 64<<20)
 	setDefault(&c.TrailingLogBytes, 16<<20)
-	setDefault(&c.SnapshotRateBytes, 32<<20)
 	setDefault(&c.HistoryAge, 10*time.Minute)
 	setDefault(&c.ScrubInterval, 24*time.Hour)
 	var wrong []string

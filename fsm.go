@@ -49,7 +49,7 @@ type fsm struct {
 	log      *compactor.Log
 
 	feeds feed.Feeds // followers that are receiving the state
-	rate  feed.Rate  // shared by all feeds
+	rate  *feed.Rate // shared by all feeds
 
 	applying   wait.Lock // held while entries are applied or the state is replaced
 	handed     atomic.Uint64

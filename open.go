@@ -217,20 +217,21 @@ func (db *DB) parts() {
 	db.watches = watch.NewHub(history{db.dir, db.diskFailed}, watch.Limits{Watchers: db.cfg.MaxWatches})
 	db.generation.Store(&generation{ended: make(chan struct{})})
 	db.uploader = db.newUploader()
-	db.fsm = db.newFSM()
+	demand := &feed.Demand{Calls: func() uint64 { return db.counts.applied.Load() + db.counts.reads.Load() + db.node.Counts.ReadIndexes.Load() }}
+	db.fsm = db.newFSM(feed.NewSendRate(db.cfg.SnapshotRateBytes, demand))
 	db.keeper = integrity.New(integrity.Config{ID: db.cfg.ID, ElectionTimeout: db.cfg.ElectionTimeout, ScrubInterval: db.cfg.ScrubInterval,
-		Dir: db.dir, Node: db.node, Peers: db.group, States: db.trans, FSM: db.fsm, SendRate: &db.fsm.rate, Failing: db.failing, Logger: db.log})
+		Dir: db.dir, Node: db.node, Peers: db.group, States: db.trans, FSM: db.fsm, SendRate: db.fsm.rate, Demand: demand, Failing: db.failing, Logger: db.log})
 	db.fsm.published()
 }
 
-func (db *DB) newFSM() *fsm {
+func (db *DB) newFSM(rate *feed.Rate) *fsm {
 	var existing int64
 	if first, err := db.dir.Log.FirstIndex(); err == nil {
 		existing = db.dir.Log.BytesFrom(first)
 	}
 	return &fsm{ctx: db.ctx, cfg: &db.cfg, dir: db.dir, node: db.node, events: db.events, counts: &db.counts,
 		group: db.group, leases: db.leases, watches: db.watches, uploader: db.uploader, log: compactor.NewLog(db.cfg.SnapshotLogBytes, existing, db.quota),
-		feeds: feed.Feeds{Commit: func() uint64 { return db.node.Raft().CommitIndex() }}, rate: feed.Rate{PerSecond: db.cfg.SnapshotRateBytes},
+		feeds: feed.Feeds{Commit: func() uint64 { return db.node.Raft().CommitIndex() }}, rate: rate,
 		applying: wait.NewLock(), generation: &db.generation}
 }
 

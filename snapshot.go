@@ -120,9 +120,8 @@ func (f *fsm) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	// send, and the more is written in the meantime. This lets the follower catch up, provided that
 	// the log grows more slowly than the state is sent.
 	pin.Allow(m.Size)
-	f.cfg.Logger.Info("sending snapshot", "index", m.Index, "bytes", m.Size)
 	term := f.node.Raft().CurrentTerm()
-	return m, &feed.Reader{ReadCloser: c.Reader(f.dir.Identity.Cluster()), Checkpoint: c, Pin: pin, Rate: &f.rate, Ctx: f.ctx,
+	return m, &feed.Reader{ReadCloser: c.Reader(f.dir.Identity.Cluster()), Checkpoint: c, Pin: pin, Rate: f.rate, Ctx: f.ctx,
 		Leads: func() bool { return f.node.Leads(term) }}, nil
 }
 
@@ -238,14 +237,21 @@ func (k *snapshotSink) Cancel() error {
 	return k.sink.Cancel()
 }
 
-// Sending implements consensus.Machine. It keeps the log entries after the snapshot for the follower.
-func (f *fsm) Sending(to string, req *raft.InstallSnapshotRequest, data io.Reader) (ended func(error)) {
+// Sending implements consensus.Machine. It leaves out the files that the follower has from an earlier attempt, and keeps
+// the log entries after the snapshot for it.
+func (f *fsm) Sending(to string, req *raft.InstallSnapshotRequest, data io.Reader) (ended func(error), err error) {
 	if r, ok := data.(*feed.Reader); ok {
 		f.feeds.Begin(to, r)
+		received, err := f.group.Received(f.ctx, to)
+		if err != nil {
+			return nil, fmt.Errorf("ask %s what it has received: %w", to, err)
+		}
+		req.Size = r.Resume(f.dir.Identity.Cluster(), received)
 	}
+	f.cfg.Logger.Info("sending snapshot", "to", to, "index", req.LastLogIndex, "bytes", req.Size)
 	began := time.Now()
 	f.counts.snapshotsSent.Add(1)
 	return func(err error) {
 		f.events.snapshot(f.cfg.Events.SnapshotSent, SnapshotEvent{Index: req.LastLogIndex, Bytes: req.Size, Duration: time.Since(began), Peer: to, Err: err})
-	}
+	}, nil
 }

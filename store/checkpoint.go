@@ -30,6 +30,8 @@ type Checkpoint struct {
 	e      *database // the origin of the files, which may have been closed since; nil if stopped is true
 	dir    string
 	files  []fileInfo
+	from   origin // set by Resume
+	memos  int64  // e.memos before the files were linked
 	// stopped is true if the files belong to a store that is not open, in which case Close leaves them
 	// alone.
 	stopped bool
@@ -37,8 +39,9 @@ type Checkpoint struct {
 }
 
 type fileInfo struct {
-	name string
-	size int64
+	name    string
+	size    int64
+	omitted bool // the receiver has the file, so the stream leaves it out
 }
 
 // Checkpoint flushes the store and returns a checkpoint of it. It fails while Damage is known.
@@ -59,7 +62,7 @@ func (s *Store) Checkpoint() (*Checkpoint, error) {
 	s.mu.checkpoints++
 	s.mu.serial++
 	fs := s.opts.FS
-	c := &Checkpoint{s: s, e: e, dir: fs.PathJoin(s.dir, checkpointsDir, fmt.Sprintf("%06d-%s", s.mu.serial, s.nonce))}
+	c := &Checkpoint{s: s, e: e, memos: e.memos.Load(), dir: fs.PathJoin(s.dir, checkpointsDir, fmt.Sprintf("%06d-%s", s.mu.serial, s.nonce))}
 	s.mu.Unlock()
 	if err = fs.MkdirAll(fs.PathDir(c.dir), 0o700); err == nil {
 		err = c.link(e)
@@ -158,7 +161,7 @@ func (c *Checkpoint) list(needed func(name string) bool) error {
 			return fmt.Errorf("state: %w", err)
 		}
 		if !st.IsDir() && needed(n) {
-			c.files = append(c.files, fileInfo{n, st.Size()})
+			c.files = append(c.files, fileInfo{name: n, size: st.Size()})
 		}
 	}
 	return nil
@@ -206,7 +209,9 @@ func (r checkpointReader) Close() error {
 func (c *Checkpoint) write(w io.Writer, cluster [16]byte) error {
 	_, err := w.Write(c.header(cluster).append(nil))
 	for i := 0; i < len(c.files) && err == nil; i++ {
-		err = c.writeFile(w, c.files[i])
+		if !c.files[i].omitted {
+			err = c.writeFile(w, c.files[i])
+		}
 	}
 	if err == nil {
 		_, err = io.WriteString(w, streamTrailer)

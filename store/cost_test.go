@@ -45,9 +45,8 @@ func (l *loader) restart() { l.restartWith(func([]byte) []byte { return nil }) }
 
 // restartWith opens the store again with the memo that change returns.
 func (l *loader) restartWith(change func(memo []byte) []byte) {
+	fs, path := l.s.opts.FS, l.s.memoPath(l.s.eng.Load())
 	err := l.s.Close()
-	fs := l.s.opts.FS
-	path := fs.PathJoin(l.s.dir, memoName)
 	memo, _ := disk.ReadFile(fs, path, 1<<30) // a small store has none
 	if err := cmp.Or(err, disk.WriteFile(fs, path, change(memo))); err != nil {
 		l.tb.Fatal(err)
@@ -258,7 +257,7 @@ func TestCostOfNewKeys(t *testing.T) {
 	})
 }
 
-// TestMemo checks that an intact memo spares Open the survey, and that any other is ignored.
+// TestMemo checks that an intact memo spares Open the survey, and that a damaged one is ignored.
 func TestMemo(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

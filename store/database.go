@@ -11,7 +11,9 @@ import (
 // Replace swap it as a whole.
 type database struct {
 	engine.Engine
-	index *index.Index
+	index  *index.Index
+	origin origin
+	memos  atomic.Int64 // how often the memo has been saved
 	// state is the state as of the newest committed batch. The index's lock guards it: it changes only in the
 	// callback of Publish, and views read it in the callback of Admit.
 	state State
@@ -24,7 +26,7 @@ type database struct {
 
 // openDatabase opens the engine in dir, without an index. It calls report if the engine fails or finds damaged data.
 func openDatabase(dir string, o Options, readOnly bool, report func(*database, error)) (*database, error) {
-	e := new(database)
+	e := &database{origin: newOrigin()}
 	err := e.Open(dir, engine.Options{FS: o.FS, Logger: o.Logger, CacheBytes: o.CacheBytes, MemTableBytes: o.MemTableBytes,
 		ReadOnly: readOnly, OnBackground: o.OnBackground, OnError: func(err error) { report(e, err) }})
 	if err != nil {

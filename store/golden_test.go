@@ -135,7 +135,7 @@ func TestGoldenRows(t *testing.T) {
 
 func goldenHeader() *streamHeader {
 	h := &streamHeader{StreamInfo: StreamInfo{State: goldenState(), Config: []byte("configuration")}, format: uint64(engine.FormatVersion),
-		files: []fileInfo{{"000004.sst", 1 << 20}, {"MANIFEST-000001", 300}, {"empty", 0}}}
+		files: []fileInfo{{name: "000004.sst", size: 1 << 20}, {name: "MANIFEST-000001", size: 300}, {name: "empty"}}}
 	copy(h.Cluster[:], "cluster-0123456789")
 	return h
 }
@@ -219,7 +219,9 @@ func TestNewerVersions(t *testing.T) {
 	_, errs["state"] = decodeState(newer(st.append(nil)))
 	_, errs["session"] = decodeSession(newer((&session{}).append(nil)))
 	_, errs["lease"] = decodeLease(newer((&Lease{Own: true}).append(nil)))
-	_, errs["stream"] = decodeStreamHeader(newer(body(goldenHeader().append(nil))))
+	newest := goldenHeader()
+	newest.from = newOrigin()
+	_, errs["stream"] = decodeStreamHeader(newer(body(newest.append(nil))))
 	_, errs["engine"] = decodeStreamHeader(body(h.append(nil)))
 	for name, err := range errs {
 		if !errors.Is(err, kv.ErrFormatTooNew) {

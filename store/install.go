@@ -25,13 +25,10 @@ type Incoming struct {
 }
 
 // Receive reads a checkpoint's stream into a temporary directory and verifies it. The live state
-// does not change.
+// does not change. If a stream of Checkpoint.Resume breaks off, the complete files stay for the next attempt.
 func (s *Store) Receive(r io.Reader) (*Incoming, error) {
 	h, err := readStreamHeader(r)
 	if err != nil {
-		return nil, err
-	}
-	if err := s.checkSpace(h); err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
@@ -51,22 +48,31 @@ func (s *Store) Receive(r io.Reader) (*Incoming, error) {
 func (s *Store) checkSpace(h *streamHeader) error {
 	var need int64
 	for _, f := range h.files {
-		need += f.size
+		if !f.omitted {
+			need += f.size
+		}
 	}
 	du, err := s.opts.FS.GetDiskUsage(s.dir)
 	if err == nil && du.TotalBytes > 0 && uint64(need) > du.AvailBytes {
-		return fmt.Errorf("receive snapshot: %d bytes are needed, but only %d are free in %s", need, du.AvailBytes, s.dir)
+		return fmt.Errorf("%d bytes are needed, but only %d are free in %s", need, du.AvailBytes, s.dir)
 	}
 	return nil
 }
 
 func (in *Incoming) receive(r io.Reader, h *streamHeader) error {
+	claimed, err := in.s.claimPartial(h.from)
+	if claimed {
+		return in.receivePartial(r, h)
+	}
+	if err = cmp.Or(err, h.checkWhole(), in.s.checkSpace(h)); err != nil {
+		return err
+	}
 	fs := in.s.opts.FS
 	if err := fs.MkdirAll(in.dir, 0o700); err != nil {
 		return err
 	}
-	err := readFiles(r, h, func(name string, read func(io.Writer) error) error {
-		return receiveFile(fs, fs.PathJoin(in.dir, name), read)
+	err = readFiles(r, h, func(name string, read func(io.Writer) error) error {
+		return writeGently(fs, fs.PathJoin(in.dir, name), read)
 	})
 	if err != nil {
 		return err
@@ -74,7 +80,8 @@ func (in *Incoming) receive(r io.Reader, h *streamHeader) error {
 	return disk.SyncDir(fs, in.dir)
 }
 
-func receiveFile(fs vfs.FS, path string, read func(io.Writer) error) error {
+// writeGently creates a durable file with what write writes.
+func writeGently(fs vfs.FS, path string, write func(io.Writer) error) error {
 	file, err := fs.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
@@ -82,7 +89,7 @@ func receiveFile(fs vfs.FS, path string, read func(io.Writer) error) error {
 	// Make the kernel start writing early. Otherwise, the sync at the end would take a long time and
 	// delay syncs of the raft log. The step bounds that delay, whatever the size of the file.
 	file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: 1 << 20, NoSyncOnClose: true})
-	if err = read(file); err == nil {
+	if err = write(file); err == nil {
 		err = file.Sync()
 	}
 	return errors.Join(err, file.Close())
@@ -136,6 +143,7 @@ func (s *Store) swap(in *Incoming, check func(pebble.Reader, State) error) error
 	if err != nil {
 		return errors.Join(fmt.Errorf("install snapshot: %w", err), fs.RemoveAll(dir))
 	}
+	s.loadMemo(eng)
 	if old.refusal.Load() != nil && !old.placeholder {
 		_ = old.flushAll() // for an owner that keeps the files, and that cannot call Flush
 	}

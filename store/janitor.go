@@ -137,6 +137,7 @@ func (j *janitor) keepHistory() {
 			j.report(j.with(j.ctx, removeSegments))
 			j.look() // more may have been compacted meanwhile
 		case <-tick.C:
+			j.s.expirePartial()
 			j.report(j.with(j.ctx, j.round))
 		case work := <-j.asked:
 			work()
@@ -244,9 +245,9 @@ func (j *janitor) tidy(due bool) error {
 	return e.index.Write()
 }
 
-// survey starts a survey if one is due and none is in progress.
+// survey saves the memo or starts a survey, if that is due and neither is in progress.
 func (j *janitor) survey() {
-	if e := j.s.eng.Load(); e == nil || !e.index.SurveyDue() || j.surveying.Load() {
+	if e := j.s.eng.Load(); e == nil || j.surveying.Load() || !e.index.SurveyDue() && !e.index.MemoDue() {
 		return
 	}
 	e, err := j.s.acquire()
@@ -258,6 +259,10 @@ func (j *janitor) survey() {
 		defer j.look() // the next one may be due
 		defer j.surveying.Store(false)
 		defer e.Release()
+		if e.index.MemoDue() { // first, because a store may always have a survey due
+			j.s.saveMemo(e, nil)
+			return
+		}
 		err := e.index.Survey(j.ctx, func() error {
 			if j.s.eng.Load() != e {
 				return kv.ErrClosed

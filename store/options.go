@@ -17,13 +17,12 @@ type Options struct {
 	FS     vfs.FS       // default: the operating system's file system
 	Logger *slog.Logger // default: no logging
 	// CacheBytes limits the memory used for caches. Up to a quarter goes to Pebble, for memtables and
-	// blocks of its files, but at most 32 MiB or an eighth of CacheBytes, whichever is larger. The rest is
-	// for recently used keys and values, a filter of all keys, and a list of the ranges whose keys have all
-	// been deleted. The default is 128 MiB.
+	// blocks of its files. The rest is for recently used keys and values, a filter of all keys, and a list
+	// of the ranges whose keys have all been deleted. The default is 128 MiB.
 	CacheBytes int64
 	// MemTableBytes is the size of a memtable. Up to 8 memtables can exist, but there are usually 2.
-	// The default is 8 MiB, whatever CacheBytes is. Larger memtables would not make flushes more efficient, because changes
-	// are written in order, but they would make the flush before a snapshot take longer.
+	// Each becomes a table and a file of values, so it sets the number of files in a large state. The default is
+	// a 32nd of CacheBytes, but from 8 to 32 MiB. Larger ones would make the flush before a snapshot take longer.
 	MemTableBytes int64
 	// OnFatal is called once, with the first error that makes the state unreliable or unwritable. It
 	// must not call the store.
@@ -64,7 +63,7 @@ func (o Options) withDefaults() Options {
 		o.OnBackground = failing.NewBoard(o.Logger).Report
 	}
 	o.CacheBytes = cmp.Or(o.CacheBytes, 128<<20)
-	o.MemTableBytes = cmp.Or(o.MemTableBytes, 8<<20)
+	o.MemTableBytes = cmp.Or(o.MemTableBytes, min(max(o.CacheBytes/32, 8<<20), 32<<20))
 	o.limits = cmp.Or(o.limits, formatLimits)
 	return o
 }

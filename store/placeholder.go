@@ -58,6 +58,9 @@ func OpenStandIn(dir string, o Options, summary []byte, why error) (*Store, erro
 	if err != nil {
 		return nil, fmt.Errorf("state: %w", err)
 	}
+	for _, name := range names {
+		s.adoptPartial(name)
+	}
 	// The engine is in memory, but has the newest name on disk, so that its successor overwrites nothing.
 	names = slices.DeleteFunc(names, func(n string) bool { return !strings.HasPrefix(n, enginePrefix) })
 	name := slices.Max(append(names, enginePrefix+"000001"))

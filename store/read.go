@@ -9,7 +9,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/kv"
-	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -78,40 +77,6 @@ func (s *Store) Scan(r kv.Range, p Page) (items []kv.Item, rev kv.Revision, more
 	defer func() { err = errors.Join(err, v.Close()) }()
 	items, more, err = v.Scan(r, p)
 	return items, v.rev, more, err
-}
-
-// scanPage reads a page of r.
-func scanPage(src index.Source, r kv.Range, p Page) (items []kv.Item, more bool, err error) {
-	changes := row.ChangeReader{From: src.Reader()}
-	defer func() { err = errors.Join(err, changes.Close()) }()
-	size := 0
-	for key, newest := range src.Versions(index.Course{Span: row.SpanOf(r.Bounds()), Reverse: p.Reverse, After: uint64(p.Revision)}, &err) {
-		v, value, err := row.VersionAt(changes.From, key, *newest, uint64(p.Revision))
-		if err != nil {
-			return nil, false, err
-		}
-		if !v.Live() {
-			continue
-		}
-		if p.Limit > 0 && len(items) == p.Limit || p.MaxBytes > 0 && size >= p.MaxBytes {
-			return items, true, nil
-		}
-		item := v.Item(string(key))
-		if !p.KeysOnly {
-			if value == nil {
-				value = src.Value(key, v.Mod)
-			}
-			if value == nil {
-				if value, err = changes.Value(v.Mod, key); err != nil {
-					return nil, false, err
-				}
-			}
-			item.Value = value
-		}
-		size += len(item.Key) + len(item.Value)
-		items = append(items, item)
-	}
-	return items, false, err
 }
 
 // HashAt returns a hash of all items at revision rev, and the number of items. Members with

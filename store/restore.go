@@ -23,7 +23,7 @@ type StreamInfo struct {
 // ReadStream reads a checkpoint's stream to its end and verifies it. If the stream is corrupt or
 // too new, the error wraps kv.ErrCorrupt or kv.ErrFormatTooNew.
 func ReadStream(r io.Reader) (StreamInfo, error) {
-	h, err := readStreamHeader(r)
+	h, err := readWholeHeader(r)
 	if err != nil {
 		return StreamInfo{}, err
 	}
@@ -61,29 +61,44 @@ func Restore(dir string, o Options, r io.Reader) (*Store, StreamInfo, error) {
 	if err := atEnd(r); err != nil {
 		return nil, StreamInfo{}, err
 	}
-	name := enginePrefix + "000001"
+	if s, err = in.Open(dir, o); err != nil {
+		return nil, StreamInfo{}, err
+	}
+	return s, in.StreamInfo, nil
+}
+
+// Open moves the received files to a new store in dir, and opens that. dir must be on the same file system. If Open
+// fails, the contents of dir are unusable, and the caller must call Discard.
+//
+// Deprecated: only replkv itself needs it.
+func (in *Incoming) Open(dir string, o Options) (*Store, error) {
+	o = o.withDefaults()
+	s, name := &Store{dir: dir, opts: o}, enginePrefix+"000001"
+	if err := disk.MkdirAll(o.FS, dir); err != nil {
+		return nil, fmt.Errorf("state: %w", err)
+	}
 	if err := errors.Join(o.FS.Rename(in.dir, o.FS.PathJoin(dir, name)), disk.SyncDir(o.FS, dir)); err != nil {
-		return nil, StreamInfo{}, fmt.Errorf("state: %w", err)
+		return nil, fmt.Errorf("state: %w", err)
 	}
 	if err := s.writeCurrent(name); err != nil {
-		return nil, StreamInfo{}, err
+		return nil, err
 	}
 	old, err := format0.IsState(o.FS, o.FS.PathJoin(dir, name))
 	if err != nil {
-		return nil, StreamInfo{}, fmt.Errorf("state: %w", err)
+		return nil, fmt.Errorf("state: %w", err)
 	}
 	check := in.check
 	if old {
 		check = in.checkConverted
 	}
 	if s, err = Open(dir, o); err != nil {
-		return nil, StreamInfo{}, err
+		return nil, err
 	}
 	config, _ := s.Config()
 	if err := check(s.State(), config); err != nil {
-		return nil, StreamInfo{}, errors.Join(err, s.Close())
+		return nil, errors.Join(err, s.Close())
 	}
-	return s, in.StreamInfo, nil
+	return s, nil
 }
 
 // Stopped returns a checkpoint of the state in a directory that no store has open. It writes

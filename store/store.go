@@ -44,6 +44,7 @@ type Store struct {
 	members atomic.Pointer[members] // members as of the last committed batch; the map is never modified
 	leases  leaseTable
 	janitor *janitor
+	partial partial
 
 	mu struct {
 		sync.Mutex
@@ -178,9 +179,10 @@ func (s *Store) removeLeftovers(current string) error {
 	}
 	slices.Sort(names)
 	for _, n := range names {
-		stale := n == checkpointsDir || n == currentName+".tmp" || n == memoName+".tmp" || strings.HasPrefix(n, tempPrefix) ||
+		stale := n == checkpointsDir || n == currentName+".tmp" || strings.HasPrefix(n, tempPrefix) ||
+			strings.HasPrefix(n, memoName) || // v0.1.0 keeps it here
 			strings.HasPrefix(n, enginePrefix) && n != current
-		if !stale {
+		if !stale || s.adoptPartial(n) {
 			continue
 		}
 		if err := fs.RemoveAll(fs.PathJoin(s.dir, n)); err != nil {
@@ -371,7 +373,7 @@ func (s *Store) Close() error {
 	}
 	if fatal == nil {
 		if err = e.flushAll(); err == nil { // Pebble's Close does not flush
-			s.saveMemo(e)
+			s.saveMemo(e, e.state.append(nil))
 		}
 	}
 	return errors.Join(err, e.End())

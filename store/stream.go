@@ -18,7 +18,7 @@ import (
 // The stream of a checkpoint, used by InstallSnapshot and Backup:
 //
 //	magic (8) | header length (4) | header | CRC-32C of everything so far (4)
-//	{ file bytes | CRC-32C (4) } for each file in the header
+//	{ file bytes | CRC-32C (4) } for each file in the header that is not omitted
 //	trailer (8)
 //
 // The length of a stream can be computed from its header, without reading the files.
@@ -26,6 +26,8 @@ const (
 	streamMagic   = "replkvS1"
 	streamTrailer = "replkvE1"
 	streamVersion = 1
+	// resumableVersion has an origin, and may omit files. Only a member that has answered with Store.Received gets it.
+	resumableVersion = 2
 
 	maxStreamHeader = 16 << 20 // bounds what a damaged header can allocate; enough for about 500,000 files
 	maxFileName     = 255      // longer names cannot be created
@@ -38,10 +40,11 @@ type streamHeader struct {
 	StreamInfo
 	format uint64 // Pebble's format version
 	files  []fileInfo
+	from   origin // "" unless the transfer can be resumed
 }
 
 func (c *Checkpoint) header(cluster [16]byte) *streamHeader {
-	h := &streamHeader{StreamInfo{Cluster: cluster, State: c.State, Config: c.Config}, uint64(engine.FormatVersion), c.files}
+	h := &streamHeader{StreamInfo{Cluster: cluster, State: c.State, Config: c.Config}, uint64(engine.FormatVersion), c.files, c.from}
 	h.Bytes = h.size()
 	return h
 }
@@ -50,7 +53,9 @@ func (c *Checkpoint) header(cluster [16]byte) *streamHeader {
 func (h *streamHeader) size() int64 {
 	n := int64(len(h.append(nil)) + len(streamTrailer))
 	for _, f := range h.files {
-		n += f.size + 4
+		if !f.omitted {
+			n += f.size + 4
+		}
 	}
 	return n
 }
@@ -65,6 +70,15 @@ func (h *streamHeader) append(dst []byte) []byte {
 	for _, f := range h.files {
 		body = row.AppendBytes(body, []byte(f.name))
 		body = binary.AppendUvarint(body, uint64(f.size))
+	}
+	if h.from != "" {
+		body[0] = resumableVersion
+		body = row.AppendBytes(body, []byte(h.from))
+		for _, f := range h.files {
+			if body = append(body, 0); f.omitted {
+				body[len(body)-1] = 1
+			}
+		}
 	}
 	start := len(dst)
 	dst = append(dst, streamMagic...)
@@ -107,7 +121,7 @@ func decodeStreamHeader(b []byte) (*streamHeader, error) {
 	if len(b) < 17 {
 		return nil, short
 	}
-	if b[0] != streamVersion {
+	if b[0] != streamVersion && b[0] != resumableVersion {
 		return nil, fmt.Errorf("%w: snapshot stream has unknown version %d", kv.ErrFormatTooNew, b[0])
 	}
 	h := &streamHeader{}
@@ -137,6 +151,15 @@ func decodeStreamHeader(b []byte) (*streamHeader, error) {
 		}
 		h.files = append(h.files, f)
 	}
+	if b[0] == resumableVersion {
+		h.from = origin(r.Bytes())
+		for i := range h.files {
+			h.files[i].omitted = r.Byte() != 0
+		}
+		if r.Short || !h.from.valid() {
+			return nil, fmt.Errorf("%w: snapshot stream header has no valid origin", kv.ErrCorrupt)
+		}
+	}
 	if len(r.Rest) > 0 {
 		return nil, fmt.Errorf("%w: snapshot stream header has %d trailing bytes", kv.ErrCorrupt, len(r.Rest))
 	}
@@ -144,10 +167,31 @@ func decodeStreamHeader(b []byte) (*streamHeader, error) {
 	return h, nil
 }
 
-// readFiles reads everything after the header. It calls keep for each file. keep must call read, which
+// readWholeHeader is like readStreamHeader, for a reader that has no files from an earlier attempt.
+func readWholeHeader(r io.Reader) (*streamHeader, error) {
+	h, err := readStreamHeader(r)
+	if err != nil {
+		return nil, err
+	}
+	return h, h.checkWhole()
+}
+
+func (h *streamHeader) checkWhole() error {
+	for _, f := range h.files {
+		if f.omitted {
+			return omittedError(f.name)
+		}
+	}
+	return nil
+}
+
+// readFiles reads everything after the header. It calls keep for each file that is not omitted. keep must call read, which
 // writes the file to w and verifies its checksum.
 func readFiles(r io.Reader, h *streamHeader, keep func(name string, read func(w io.Writer) error) error) error {
 	for _, f := range h.files {
+		if f.omitted {
+			continue
+		}
 		err := keep(f.name, func(w io.Writer) error {
 			sum, err := copySummed(w, r, f.size)
 			want := make([]byte, len(sum))

@@ -18,7 +18,7 @@ import (
 //
 // Deprecated: only replkv itself needs it.
 func VerifyStream(r io.Reader) (_ StreamInfo, err error) {
-	h, err := readStreamHeader(r)
+	h, err := readWholeHeader(r)
 	if err != nil {
 		return StreamInfo{}, err
 	}

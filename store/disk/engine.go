@@ -170,6 +170,9 @@ func (e *forEngine) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 func (e *forEngine) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := e.FS.Open(name, opts...)
 	if err == nil && isTable(name) {
+		if slices.Contains(opts, vfs.RandomReadsOption) && f.Fd() != vfs.InvalidFd { // a real file that Pebble keeps open
+			f = readers.adopt(f, func() (vfs.File, error) { return e.reopen(name) })
+		}
 		f = &readFile{File: f, fs: e, name: name, values: isValues(name)}
 	}
 	if !isValues(name) {
@@ -187,6 +190,15 @@ func (e *forEngine) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) 
 		return nil, named("open", name, err)
 	}
 	return f, nil
+}
+
+// reopen opens a file again that the engine is using.
+func (e *forEngine) reopen(name string) (vfs.File, error) {
+	f, err := e.FS.Open(name, vfs.RandomReadsOption)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = fmt.Errorf("%w: %s has vanished", kv.ErrCorrupt, name)
+	}
+	return f, err
 }
 
 // named adds a file's name to an error that lacks it.

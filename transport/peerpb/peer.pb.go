@@ -96,11 +96,12 @@ func (ChangeKind) EnumDescriptor() ([]byte, []int) {
 type Subject int32
 
 const (
-	Subject_SUBJECT_NONE   Subject = 0 // only the condition
-	Subject_SUBJECT_CHAIN  Subject = 1 // the hash chain at index
-	Subject_SUBJECT_ITEMS  Subject = 2 // the slice of items that begins with from, at revision
-	Subject_SUBJECT_LEASES Subject = 3 // the leases after the entry at index, which must ask for this hash
-	Subject_SUBJECT_RANGE  Subject = 4 // the items from from up to to, at revision, if there are few
+	Subject_SUBJECT_NONE     Subject = 0 // only the condition
+	Subject_SUBJECT_CHAIN    Subject = 1 // the hash chain at index
+	Subject_SUBJECT_ITEMS    Subject = 2 // the slice of items that begins with from, at revision
+	Subject_SUBJECT_LEASES   Subject = 3 // the leases after the entry at index, which must ask for this hash
+	Subject_SUBJECT_RANGE    Subject = 4 // the items from from up to to, at revision, if there are few
+	Subject_SUBJECT_RECEIVED Subject = 5 // no hash, but the files that the receiver has from an unfinished transfer of a state
 )
 
 // Enum value maps for Subject.
@@ -111,13 +112,15 @@ var (
 		2: "SUBJECT_ITEMS",
 		3: "SUBJECT_LEASES",
 		4: "SUBJECT_RANGE",
+		5: "SUBJECT_RECEIVED",
 	}
 	Subject_value = map[string]int32{
-		"SUBJECT_NONE":   0,
-		"SUBJECT_CHAIN":  1,
-		"SUBJECT_ITEMS":  2,
-		"SUBJECT_LEASES": 3,
-		"SUBJECT_RANGE":  4,
+		"SUBJECT_NONE":     0,
+		"SUBJECT_CHAIN":    1,
+		"SUBJECT_ITEMS":    2,
+		"SUBJECT_LEASES":   3,
+		"SUBJECT_RANGE":    4,
+		"SUBJECT_RECEIVED": 5,
 	}
 )
 
@@ -1409,6 +1412,8 @@ type CompareResponse struct {
 	Last          bool   `protobuf:"varint,11,opt,name=last,proto3" json:"last,omitempty"`
 	Stopping      bool   `protobuf:"varint,12,opt,name=stopping,proto3" json:"stopping,omitempty"`                                // the receiver is shutting down
 	AvoidsLeading bool   `protobuf:"varint,13,opt,name=avoids_leading,json=avoidsLeading,proto3" json:"avoids_leading,omitempty"` // the receiver has Config.AvoidLeading
+	Idle          bool   `protobuf:"varint,14,opt,name=idle,proto3" json:"idle,omitempty"`                                        // the receiver has no callers at present
+	Received      []byte `protobuf:"bytes,15,opt,name=received,proto3" json:"received,omitempty"`                                 // for SUBJECT_RECEIVED; see store.Store.Received
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1532,6 +1537,20 @@ func (x *CompareResponse) GetAvoidsLeading() bool {
 		return x.AvoidsLeading
 	}
 	return false
+}
+
+func (x *CompareResponse) GetIdle() bool {
+	if x != nil {
+		return x.Idle
+	}
+	return false
+}
+
+func (x *CompareResponse) GetReceived() []byte {
+	if x != nil {
+		return x.Received
+	}
+	return nil
 }
 
 type FetchStateRequest struct {
@@ -1719,7 +1738,7 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x12\n" +
 	"\x04from\x18\x04 \x01(\fR\x04from\x12\x14\n" +
 	"\x05judge\x18\x05 \x01(\bR\x05judge\x12\x0e\n" +
-	"\x02to\x18\x06 \x01(\fR\x02to\"\xd4\x02\n" +
+	"\x02to\x18\x06 \x01(\fR\x02to\"\x84\x03\n" +
 	"\x0fCompareResponse\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x18\n" +
@@ -1734,7 +1753,9 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	" \x01(\fR\x04next\x12\x12\n" +
 	"\x04last\x18\v \x01(\bR\x04last\x12\x1a\n" +
 	"\bstopping\x18\f \x01(\bR\bstopping\x12%\n" +
-	"\x0eavoids_leading\x18\r \x01(\bR\ravoidsLeading\")\n" +
+	"\x0eavoids_leading\x18\r \x01(\bR\ravoidsLeading\x12\x12\n" +
+	"\x04idle\x18\x0e \x01(\bR\x04idle\x12\x1a\n" +
+	"\breceived\x18\x0f \x01(\fR\breceived\")\n" +
 	"\x11FetchStateRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"(\n" +
 	"\x12FetchStateResponse\x12\x12\n" +
@@ -1749,13 +1770,14 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x0fCHANGE_TRANSFER\x10\x05\x12\x12\n" +
 	"\x0eCHANGE_MEMBERS\x10\x06\x12\x12\n" +
 	"\x0eCHANGE_UPGRADE\x10\a\x12\x10\n" +
-	"\fCHANGE_LEAVE\x10\b*h\n" +
+	"\fCHANGE_LEAVE\x10\b*~\n" +
 	"\aSubject\x12\x10\n" +
 	"\fSUBJECT_NONE\x10\x00\x12\x11\n" +
 	"\rSUBJECT_CHAIN\x10\x01\x12\x11\n" +
 	"\rSUBJECT_ITEMS\x10\x02\x12\x12\n" +
 	"\x0eSUBJECT_LEASES\x10\x03\x12\x11\n" +
-	"\rSUBJECT_RANGE\x10\x042\xae\x05\n" +
+	"\rSUBJECT_RANGE\x10\x04\x12\x14\n" +
+	"\x10SUBJECT_RECEIVED\x10\x052\xae\x05\n" +
 	"\x04Peer\x12J\n" +
 	"\aConfirm\x12\x1e.replkv.peer.v1.ConfirmRequest\x1a\x1f.replkv.peer.v1.ConfirmResponse\x12P\n" +
 	"\tReadIndex\x12 .replkv.peer.v1.ReadIndexRequest\x1a!.replkv.peer.v1.ReadIndexResponse\x12J\n" +

@@ -48,6 +48,7 @@ type Config struct {
 type Counts struct {
 	Entries, EntryBytes atomic.Uint64 // proposed by this member as the leader
 	ReadRounds          atomic.Uint64 // rounds of messages to determine a read index
+	ReadIndexes         atomic.Uint64 // requested by other members
 	Overloaded          atomic.Uint64 // batches refused because the queue was full
 }
 

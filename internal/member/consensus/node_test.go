@@ -180,8 +180,8 @@ type counter struct {
 
 func (c *counter) State() store.State               { return *c.state.Load() }
 func (c *counter) Pace(time.Duration) time.Duration { return 0 }
-func (c *counter) Sending(string, *raft.InstallSnapshotRequest, io.Reader) func(error) {
-	return func(error) {}
+func (c *counter) Sending(string, *raft.InstallSnapshotRequest, io.Reader) (func(error), error) {
+	return func(error) {}, nil
 }
 
 func (c *counter) Apply(l *raft.Log) any { return c.ApplyBatch([]*raft.Log{l})[0] }

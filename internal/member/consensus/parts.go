@@ -49,8 +49,9 @@ type Dir interface {
 type Machine interface {
 	raft.BatchingFSM
 	raft.SnapshotStore
-	// Sending is called before a snapshot from Open is sent to a follower. ended gets the outcome.
-	Sending(to string, req *raft.InstallSnapshotRequest, data io.Reader) (ended func(error))
+	// Sending is called before a snapshot from Open is sent to a follower. It may shorten data, and change req.Size
+	// to match. Unless it fails, ended gets the outcome.
+	Sending(to string, req *raft.InstallSnapshotRequest, data io.Reader) (ended func(error), err error)
 }
 
 // A Voter decides whether this member takes part in elections. *membership.Group implements it.

@@ -154,6 +154,7 @@ func (n *Node) Confirm() (term uint64, voter bool) {
 // voter, and 0 otherwise. In a cluster of up to three voters, such a member and the leader are a
 // quorum, so the leader does not ask the others.
 func (n *Node) ReadIndexFor(ctx context.Context, id string, confirmed uint64) (index, term uint64, err error) {
+	n.Counts.ReadIndexes.Add(1)
 	voters, index, term, err := n.reads.conf.unconfirmed()
 	if err == nil && term == confirmed && len(voters) <= 3 && contains(voters, id) {
 		return index, term, nil

@@ -140,9 +140,11 @@ func (t *watchedTransport) wanted(id raft.ServerID, to raft.ServerAddress, term 
 }
 
 func (t *watchedTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	ended := t.node.machine.Sending(string(id), req, data)
-	err := t.Peers.InstallSnapshot(id, to, req, resp, data)
-	ended(err)
+	ended, err := t.node.machine.Sending(string(id), req, data)
+	if err == nil {
+		err = t.Peers.InstallSnapshot(id, to, req, resp, data)
+		ended(err)
+	}
 	t.note(id, err)
 	return err
 }

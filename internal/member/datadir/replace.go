@@ -24,12 +24,17 @@ func (d *Dir) Receive(r io.Reader) (*store.Store, error) {
 	if err := c.FS.RemoveAll(c.path(freshName)); err != nil {
 		return nil, err
 	}
-	fresh, info, err := store.Restore(c.path(freshName), c.freshOptions(), r)
+	in, err := d.State.Receive(r)
 	if err != nil {
-		return nil, errors.Join(err, c.FS.RemoveAll(c.path(freshName)))
+		return nil, err
 	}
-	if info.Cluster != d.Identity.Cluster() {
-		return nil, errors.Join(fmt.Errorf("%w: the state is from another cluster", kv.ErrWrongCluster), d.Discard(fresh))
+	if in.Cluster != d.Identity.Cluster() {
+		return nil, errors.Join(fmt.Errorf("%w: the state is from another cluster", kv.ErrWrongCluster), in.Discard())
+	}
+	//lint:ignore SA1019 replkv itself may use it
+	fresh, err := in.Open(c.path(freshName), c.freshOptions())
+	if err != nil {
+		return nil, errors.Join(err, in.Discard(), c.FS.RemoveAll(c.path(freshName)))
 	}
 	return fresh, nil
 }

@@ -13,10 +13,22 @@ import (
 // Rate is a token bucket for bytes. Callers reserve their bytes in the order of their calls, and
 // then wait without holding a lock.
 type Rate struct {
-	PerSecond int64 // no limit if zero or negative
+	PerSecond int64   // no limit if zero or negative
+	Demand    *Demand // if set, there is no limit while the member is idle
 
 	mu   sync.Mutex // protects free
 	free time.Time  // when all bytes reserved so far will have been sent
+}
+
+// busyPerSecond is the default rate at which a member sends its state while it has callers.
+const busyPerSecond = 32 << 20
+
+// NewSendRate returns the rate for a Config.SnapshotRateBytes.
+func NewSendRate(configured int64, d *Demand) *Rate {
+	if configured != 0 {
+		return &Rate{PerSecond: configured}
+	}
+	return &Rate{PerSecond: busyPerSecond, Demand: d}
 }
 
 // rateSlack limits how much lost time a late or idle sender may make up for. Timers fire a
@@ -26,21 +38,41 @@ const rateSlack = 20 * time.Millisecond
 
 // Wait returns nil once n more bytes may be sent. If ctx is done first, it returns the cause.
 func (r *Rate) Wait(ctx context.Context, n int) error {
-	if r.PerSecond <= 0 {
+	if r.PerSecond <= 0 || r.lifted() {
 		return nil
 	}
-	now := time.Now()
+	end := r.reserve(n)
+	for d := time.Until(end); d > 0 && !r.lifted(); d = time.Until(end) {
+		if r.Demand != nil {
+			d = min(d, quietTime/2)
+		}
+		if err := wait.Pause(ctx, nil, d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reserve returns when n more bytes will have been sent.
+func (r *Rate) reserve(n int) time.Time {
 	r.mu.Lock()
-	if oldest := now.Add(-rateSlack); r.free.Before(oldest) {
+	defer r.mu.Unlock()
+	if oldest := time.Now().Add(-rateSlack); r.free.Before(oldest) {
 		r.free = oldest
 	}
 	r.free = r.free.Add(time.Duration(float64(n) / float64(r.PerSecond) * float64(time.Second)))
-	d := r.free.Sub(now)
-	r.mu.Unlock()
-	if d <= 0 {
-		return nil
+	return r.free
+}
+
+// lifted reports whether the member is idle, and then forgets all reservations.
+func (r *Rate) lifted() bool {
+	if r.Demand == nil || !r.Demand.Idle() {
+		return false
 	}
-	return wait.Pause(ctx, nil, d)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.free = time.Time{}
+	return true
 }
 
 // Reader limits the rate at which from is read. Reads fail once ctx is done.

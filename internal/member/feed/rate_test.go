@@ -93,3 +93,33 @@ func TestFeedEnds(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestRateFollowsDemand checks that the default rate applies only while there are calls, and that an explicit one always does.
+func TestRateFollowsDemand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var busyUntil time.Time
+		demand := &Demand{Calls: func() uint64 { // 50 per second
+			return uint64(min(time.Now().UnixMilli(), busyUntil.UnixMilli()) / 20)
+		}}
+		send := func(r *Rate, busy time.Duration) time.Duration {
+			began := time.Now()
+			busyUntil = began.Add(busy)
+			for range 10 {
+				if err := r.Wait(t.Context(), busyPerSecond); err != nil {
+					t.Fatal(err)
+				}
+			}
+			return time.Since(began)
+		}
+		r := NewSendRate(0, demand)
+		if took := send(r, time.Hour); took != 10*time.Second-rateSlack {
+			t.Errorf("beside callers, the bytes of 10 s took %v", took)
+		}
+		if took := send(r, 2500*time.Millisecond); took < 2500*time.Millisecond || took > 2500*time.Millisecond+2*quietTime {
+			t.Errorf("with callers for 2.5 s, they took %v", took)
+		}
+		if took := send(NewSendRate(busyPerSecond, demand), 0); took != 10*time.Second-rateSlack {
+			t.Errorf("at an explicit rate, they took %v", took)
+		}
+	})
+}

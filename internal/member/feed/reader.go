@@ -41,6 +41,15 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// Resume leaves out the files that the follower has received, and returns the size of the rest. It must precede Read.
+func (r *Reader) Resume(cluster [16]byte, received []byte) int64 {
+	r.ReadCloser.Close() // never fails
+	//lint:ignore SA1019 replkv itself may use it
+	r.Checkpoint.Resume(received)
+	r.ReadCloser = r.Checkpoint.Reader(cluster)
+	return r.Checkpoint.Info(cluster).Bytes
+}
+
 // Close releases the checkpoint's files, but keeps the pin, because the follower still has to read
 // the log after the snapshot (see Feeds).
 func (r *Reader) Close() (err error) {

@@ -31,6 +31,27 @@ func (g *Group) Compare(ctx context.Context, m kv.Member, req *peerpb.CompareReq
 	return resp, err
 }
 
+// Received asks a member which files it has from an unfinished transfer of a state. The result is empty if its release
+// keeps none.
+func (g *Group) Received(ctx context.Context, id string) ([]byte, error) {
+	for _, m := range g.Members() {
+		if m.ID != id {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, receivedWithin)
+		defer cancel()
+		resp, err := g.Compare(ctx, m, &peerpb.CompareRequest{Subject: peerpb.Subject_SUBJECT_RECEIVED})
+		if errors.Is(err, errors.ErrUnsupported) {
+			return nil, nil
+		}
+		return resp.GetReceived(), err
+	}
+	return nil, nil
+}
+
+// receivedWithin is how long a member may take to list these files.
+const receivedWithin = 10 * time.Second
+
 // Conditions asks all other members for their conditions, and returns the table.
 func (g *Group) Conditions(ctx context.Context) []condition.Peer {
 	others := slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID })

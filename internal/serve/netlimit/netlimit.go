@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/rlimit"
 )
 
 // Listener accepts every connection, and closes another one if there are too many. That is the one that
@@ -42,7 +44,7 @@ func New(l net.Listener, limit int) *Listener {
 
 // DefaultLimit returns a quarter of the number of files that the process may open, but at least 16
 // and at most 10,000. The rest is left for the store's own files and for outgoing connections.
-func DefaultLimit() int { return max(16, min(maxFiles()/4, 10_000)) }
+func DefaultLimit() int { return max(16, min(rlimit.OpenFiles()/4, 10_000)) }
 
 // Accept implements net.Listener.
 func (l *Listener) Accept() (net.Conn, error) {

@@ -270,12 +270,15 @@ func (c *comparer) serve(ctx context.Context, req *peerpb.CompareRequest) *peerp
 		if r := c.ask(ctx, sameSubject(req), nil); r.outvoted() {
 			c.acceptMajority(generation, r)
 		}
+	case req.GetSubject() == peerpb.Subject_SUBJECT_RECEIVED:
+		//lint:ignore SA1019 replkv itself may use it
+		return &peerpb.CompareResponse{Received: c.cfg.Dir.State.Received()}
 	case req.GetSubject() != peerpb.Subject_SUBJECT_NONE:
 		h, err := c.hash(ctx, req)
 		if err != nil {
 			return &peerpb.CompareResponse{Unknown: condition.Text(err)}
 		}
-		return &peerpb.CompareResponse{Hash: []byte(h.sum), Next: []byte(h.next), Last: h.last}
+		return &peerpb.CompareResponse{Hash: []byte(h.sum), Next: []byte(h.next), Last: h.last, Idle: c.cfg.Demand.Idle()}
 	}
 	return &peerpb.CompareResponse{}
 }

@@ -140,8 +140,11 @@ func (c *comparer) compareItems(ctx context.Context, w *itemWalk) *round {
 	}
 }
 
-// rest pauses after a slice.
+// rest pauses after a slice, unless all members are idle.
 func (c *comparer) rest(ctx context.Context, w *itemWalk, slice *round, busy bool) {
+	if slice.idle() {
+		return
+	}
 	if w.urgent {
 		_ = c.rate.Wait(ctx, slice.own.bytes) // fails only if ctx is done
 		wait.Pause(ctx, nil, slice.took)

@@ -142,10 +142,16 @@ func (k *Keeper) SendState(ctx context.Context, to string, index uint64, w io.Wr
 	if k.cfg.Node.WaitApplied(limit, limit, index) != nil {
 		return fmt.Errorf("it has not applied entry %d yet", index)
 	}
+	received, err := k.cfg.Peers.Received(ctx, to)
+	if err != nil {
+		return err
+	}
 	c, err := k.cfg.Dir.Checkpoint()
 	if err != nil {
 		return err
 	}
+	//lint:ignore SA1019 replkv itself may use it
+	c.Resume(received)
 	k.cfg.Logger.Info("sending the state to repair a member", "to", to, "index", c.State.Index)
 	stream := c.Reader(k.cfg.Dir.Identity.Cluster())
 	_, err = io.CopyBuffer(w, k.cfg.SendRate.Reader(ctx, stream), make([]byte, 256<<10))

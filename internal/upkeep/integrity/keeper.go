@@ -35,6 +35,7 @@ type Config struct {
 	States          States
 	FSM             FSM
 	SendRate        *feed.Rate
+	Demand          *feed.Demand
 	Failing         *failing.Board
 	Logger          *slog.Logger
 }
@@ -55,6 +56,7 @@ type Peers interface {
 	Members() []kv.Member // including this one
 	Conditions(ctx context.Context) []condition.Peer
 	Compare(ctx context.Context, m kv.Member, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error)
+	Received(ctx context.Context, id string) ([]byte, error)
 }
 
 // States fetches the states of other members. *transport.Transport implements it.
@@ -98,9 +100,8 @@ type Keeper struct {
 // New returns a Keeper. It answers other members at once, but does nothing by itself until Run is called.
 func New(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, wake: make(chan struct{}, 1), sending: wait.NewLock()}
-	rate := &feed.Rate{PerSecond: scrubBytesPerSecond}
-	k.compares = newComparer(&k.cfg, rate, k.wake)
-	k.scrubs = newScrubber(&k.cfg, rate, k.compares, k.wake)
+	k.compares = newComparer(&k.cfg, &feed.Rate{PerSecond: scrubBytesPerSecond}, k.wake)
+	k.scrubs = newScrubber(&k.cfg, &feed.Rate{PerSecond: scrubBytesPerSecond, Demand: cfg.Demand}, k.compares, k.wake)
 	return k
 }
 

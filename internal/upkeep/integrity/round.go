@@ -23,6 +23,7 @@ type answer struct {
 	hashed
 	unknown error  // why it has no hash
 	problem string // what it reports about itself
+	idle    bool   // it had no callers when it answered
 }
 
 // damaged reports whether the member has no hash although it takes part in comparisons.
@@ -46,6 +47,11 @@ type round struct {
 }
 
 func (r *round) agreed() bool { return r.unknown == "" && r.difference == nil }
+
+// idle reports whether none of the members that have hashed something has callers.
+func (r *round) idle() bool {
+	return !slices.ContainsFunc(r.answers, func(a answer) bool { return a.unknown == nil && !a.idle })
+}
 
 // ownDamage returns the damage or the refusal that has kept this member from taking part, or nil.
 func (r *round) ownDamage() error {
@@ -92,7 +98,7 @@ func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []s
 			a.Sources = c.cfg.Dir.Sources()
 			a.hashed, a.unknown = c.hash(ctx, req)
 			a.Grade, _ = c.cfg.Dir.Grade()
-			took = time.Since(began)
+			took, a.idle = time.Since(began), c.cfg.Demand.Idle()
 		default:
 			a.hear(c.cfg.Peers.Compare(ctx, m, req))
 		}
@@ -107,7 +113,7 @@ func (a *answer) hear(resp *peerpb.CompareResponse, err error) {
 	if a.Err, a.unknown = err, err; err != nil {
 		return
 	}
-	a.Condition, a.problem = condition.Decode(resp), resp.GetProblem()
+	a.Condition, a.problem, a.idle = condition.Decode(resp), resp.GetProblem(), resp.GetIdle()
 	if resp.GetUnknown() != "" || len(resp.GetHash()) == 0 {
 		a.unknown = errors.New(cmp.Or(resp.GetUnknown(), "it has sent no hash"))
 		return

@@ -21,7 +21,7 @@ type ScrubStatus struct {
 }
 
 const (
-	// scrubBytesPerSecond limits how fast a scrub reads.
+	// scrubBytesPerSecond limits how fast a scrub reads while there are callers.
 	scrubBytesPerSecond = 16 << 20
 	// startDelay is the time after a start in which a member scrubs only after damage, because it may need
 	// its disk to catch up.

@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	iofs "io/fs"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -21,6 +22,9 @@ type meter struct {
 	sizes map[string]int64 // by path; guarded by mu
 }
 
+// MemoName begins the names of the files that the engine's owner keeps in its directory. They do not count for its size.
+const MemoName = "memo"
+
 // newMeter returns a meter that starts with the files that are already in dir.
 func newMeter(fs vfs.FS, dir string) (*meter, error) {
 	m := &meter{FS: fs, dir: dir, sizes: map[string]int64{}}
@@ -29,6 +33,9 @@ func newMeter(fs vfs.FS, dir string) (*meter, error) {
 		return nil, err
 	}
 	for _, n := range names {
+		if strings.HasPrefix(n, MemoName) {
+			continue
+		}
 		name := fs.PathJoin(dir, n)
 		info, err := fs.Stat(name)
 		if err != nil {

@@ -55,8 +55,11 @@ func (e *Engine) Open(dir string, o Options) error {
 		FormatMajorVersion: FormatVersion,
 		DisableWAL:         true, // the raft log serves as the write-ahead log
 		ReadOnly:           o.ReadOnly,
-		CacheSize:          min(o.CacheBytes/4, max(32<<20, o.CacheBytes/8)),
-		MemTableSize:       uint64(o.MemTableBytes),
+		// Pebble takes the memory of its memtables from this cache. There are usually two.
+		CacheSize:    min(o.CacheBytes/4, max(16<<20, o.CacheBytes/8)+2*o.MemTableBytes),
+		MemTableSize: uint64(o.MemTableBytes),
+		// This limits the readers, which take about 1 KiB each. Package disk limits their descriptors.
+		MaxOpenFiles: int(min(max(1000, o.CacheBytes>>14), 1<<20)),
 		// Each flush and compaction adds to the manifest, and Open reads all of it. Pebble lets it grow beyond
 		// this size if it lists many files.
 		MaxManifestFileSize:         1 << 20,
@@ -83,6 +86,7 @@ func (e *Engine) Open(dir string, o Options) error {
 		// the key does not exist. Compared to 16 KiB blocks, this increased conditional writes from 43k/s
 		// to 63k/s.
 		opts.Levels[i].BlockSize = 4 << 10
+		opts.Levels[i].IndexBlockSize = 64 << 10 // so that most tables have one level of index, and a read needs one block less
 		opts.Levels[i].FilterPolicy = disk.Yielding(bloom.FilterPolicy(10))
 		opts.Levels[i].FilterType = pebble.TableFilter
 	}

@@ -158,6 +158,7 @@ func (x *Index) changeLocked(c *row.Change) {
 	x.mu.segments.count(&c.Version, len(c.Key)+len(c.Value))
 	x.mu.replay += int64(replayOfChange + len(c.Key) + len(c.Value))
 	x.mu.change(c)
+	x.mu.census.unsaved++
 	switch {
 	case c.First():
 		x.mu.gaps.divide(c.Key)
@@ -181,6 +182,10 @@ func (x *Index) read(key string, v *row.Version, value []byte, rotations int) {
 		x.full()
 		return
 	}
+	x.readLocked(key, v, value, rotations)
+}
+
+func (x *Index) readLocked(key string, v *row.Version, value []byte, rotations int) {
 	if !x.mu.keeps(value) {
 		value = nil
 	}

@@ -2,43 +2,99 @@ package index
 
 import (
 	"encoding/binary"
+	"errors"
+	"slices"
 	"sync/atomic"
 
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// AppendMemo appends the filter and the gaps to b. ok is false if there is no filter.
-func (x *Index) AppendMemo(b []byte) (_ []byte, ok bool) {
+// memoLag returns how many changes may follow a memo of so many keys. Reading them takes a start about as long as reading
+// the memo, and the memos cost each change a few bytes.
+func (z *sizes) memoLag(keys int) int { return max(8*z.most, keys/8) }
+
+// MemoDue reports whether the memo should be saved. With few keys, a survey is quick enough.
+func (x *Index) MemoDue() bool {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	if x.mu.census.filter == nil {
+	c := &x.mu.census
+	keys := c.rows + c.created
+	return c.filter != nil && max(keys, c.saved) >= x.sizes.most && (c.renewed || c.unsaved >= x.sizes.memoLag(keys))
+}
+
+// AppendMemo appends the filter to b, and the gaps if asked to. ok is false if there is no filter. It must not overlap with Survey.
+func (x *Index) AppendMemo(b []byte, gaps bool) (_ []byte, ok bool) {
+	x.mu.Lock()
+	c, rev := &x.mu.census, x.mu.state.Revision
+	c.saved, c.unsaved, c.renewed = c.rows+c.created, 0, false
+	saved := *c
+	x.mu.Unlock()
+	if saved.filter == nil {
 		return b, false
 	}
-	return x.mu.gaps.append(x.mu.census.append(b)), true
+	b = saved.append(binary.AppendUvarint(b, uint64(rev))) // keys that are added meanwhile do no harm
+	if gaps {
+		x.mu.RLock()
+		defer x.mu.RUnlock()
+		b = x.mu.gaps.append(b)
+	}
+	return b, true
 }
 
 // MaxMemoBytes returns about how much AppendMemo appends at most.
 func (x *Index) MaxMemoBytes() int { return x.sizes.filter + x.sizes.gaps }
 
-// LoadMemo restores what AppendMemo has saved for the same state. It ignores a body that is invalid or too large.
-func (x *Index) LoadMemo(body []byte) {
+// LoadMemo restores what AppendMemo has saved for this state or an earlier one, and the gaps if asked to. It must precede
+// all other use of the index. It returns false for a body that is invalid, too large, too old or ahead of the state.
+func (x *Index) LoadMemo(body []byte, gaps bool) bool {
 	r := row.Reader{Rest: body}
-	c, found := readCensus(&r), readGaps(&r)
-	if r.Short || c.filter.size() > x.sizes.filter+8 {
-		return
+	rev, c, found := r.Uvarint(), readCensus(&r), readGaps(&r)
+	c.saved = c.rows + c.created
+	if r.Short || c.filter.size() > x.sizes.filter+8 || rev > uint64(x.mu.state.Revision) || x.catchUp(&c, rev) != nil {
+		return false
 	}
 	x.changeCensus(func(to *census) {
-		*to = c
-		for _, g := range found {
-			x.mu.gaps.insert(g)
+		if *to = c; gaps {
+			for _, g := range found {
+				x.mu.gaps.insert(g)
+			}
 		}
 	})
+	return true
+}
+
+var errMemoTooOld = errors.New("too many changes follow the memo")
+
+// catchUp adds the keys that have changed after revision rev to c. A key with a row has its newest change, or is listed
+// as deleted. catchUp reads no values.
+func (x *Index) catchUp(c *census, rev uint64) (err error) {
+	most := 4 * x.sizes.memoLag(c.saved) // there is no memo while a survey runs
+	for _, space := range [...]byte{row.SpaceChange, row.SpaceDeleted} {
+		for k := range row.Keys(x.db, row.NumberKey(space, rev+1), []byte{space + 1}, &err) {
+			if hash := filterHash(k[min(len(k), row.NumberKeyLen):]); c.filter.lacks(hash) {
+				c.create(hash)
+			}
+			if space == row.SpaceDeleted {
+				c.deleted++
+			} else {
+				c.unsaved++
+			}
+			if c.unsaved > most {
+				return errMemoTooOld
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (c *census) append(b []byte) []byte {
 	for _, n := range [...]int{c.rows, c.created, c.deleted, c.filter.keys, c.filter.size()} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
+	b = slices.Grow(b, c.filter.size()+4)
 	for i := range c.filter.words {
 		b = binary.LittleEndian.AppendUint64(b, c.filter.words[i].Load())
 	}

@@ -91,6 +91,9 @@ func newMemory(limit int) memory {
 
 func (m *memory) full() bool { return m.young.bytes >= m.limit }
 
+// roomy reports whether there is plenty of room: nothing has been dropped recently, or young is less than half full.
+func (m *memory) roomy() bool { return m.old.places == nil && !m.full() || m.young.bytes < m.limit/2 }
+
 // keeps reports whether a value is small enough to be cached.
 func (m *memory) keeps(value []byte) bool { return len(value) <= max(4<<10, m.limit/8) }
 
@@ -140,13 +143,12 @@ func (m *memory) preload(n int, hash func(i int) uint64) {
 }
 
 // change records a change. It caches the value if the previous value was cached, or if there is
-// plenty of room: nothing has been dropped recently, or young is less than half full. While the index
-// is loaded, nothing can be dropped.
+// plenty of room. While the index is loaded, nothing can be dropped.
 func (m *memory) change(c *row.Change) {
 	key := []byte(c.Key)
 	s := m.spot(key)
 	var value []byte
-	if c.Live() && m.keeps(c.Value) && (m.old.places == nil && !m.full() || m.young.bytes < m.limit/2 || s.record.value() != nil && m.young.bytes < m.limit*5/4) {
+	if c.Live() && m.keeps(c.Value) && (m.roomy() || s.record.value() != nil && m.young.bytes < m.limit*5/4) {
 		value = c.Value
 		if value == nil {
 			value = []byte{}

@@ -47,3 +47,34 @@ func (s Source) Get(key string, rev uint64) (kv.Item, error) {
 	}
 	return row.ItemAt(s.snap, key, newest, rev)
 }
+
+// A Filler caches the values that a walk has read, as long as there is plenty of room. So a walk over a large range does not
+// push out the keys that are in use.
+type Filler struct {
+	x         *Index // nil for a snapshot
+	rotations int
+}
+
+// Filler returns a filler for the walks that begin afterwards.
+func (s Source) Filler() Filler {
+	if s.snap != nil {
+		return Filler{}
+	}
+	s.x.mu.RLock()
+	defer s.x.mu.RUnlock()
+	return Filler{s.x, s.x.mu.rotations}
+}
+
+// Offer offers the value of a version that the walk has returned.
+func (f Filler) Offer(key string, v *row.Version, value []byte) {
+	if f.x == nil || !f.x.mu.TryLock() {
+		return
+	}
+	defer f.x.mu.Unlock()
+	if f.x.mu.roomy() {
+		f.x.readLocked(key, v, value, f.rotations)
+	}
+	if f.x.mu.full() {
+		f.x.full()
+	}
+}

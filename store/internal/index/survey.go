@@ -73,6 +73,10 @@ type census struct {
 	rows, created, deleted int
 	// exact is true if no row has been removed since the last survey began. A new filter would have the same keys.
 	exact bool
+
+	// These compare the census with the memo: the keys in that, the changes since, and whether the filter is another.
+	saved, unsaved int
+	renewed        bool
 }
 
 func (c *census) create(hash uint64) {
@@ -139,7 +143,7 @@ func (x *Index) survey(rest func() error) error {
 	x.changeCensus(func(c *census) {
 		switch c.next = nil; {
 		case err == nil:
-			c.filter, c.rows = f, rows
+			c.filter, c.rows, c.renewed = f, rows, true
 		case errors.Is(err, kv.ErrClosed): // the survey is still due, also after a restart
 			c.created, c.deleted, c.exact = c.created+before.created, c.deleted+before.deleted, false
 		default:

@@ -28,16 +28,26 @@ func ItemAt(r pebble.Reader, key string, v Version, rev uint64) (item kv.Item, e
 // Clone returns a copy of b. It never returns nil.
 func Clone(b []byte) []byte { return append([]byte{}, b...) }
 
-// ChangeReader reads the values of many changes. It uses a single iterator, because adjacent keys
-// were often written one after another, so that their changes are close together.
+// ChangeReader reads the values of many changes. Keys that were written one after another have changes that are close
+// together, and one iterator finds those quickly. It looks up the others by themselves, because
+// an iterator would read a block in each level, and not only in the one that has the change.
 type ChangeReader struct {
 	From pebble.Reader
-	it   *pebble.Iterator // nil before the first call to value
+	it   *pebble.Iterator // nil until it is needed
 	key  []byte           // buffer
+	rev  uint64           // of the previous call to Value
 }
+
+// nearRevisions is about how many changes fit into a block.
+const nearRevisions = 128
 
 // Value returns the value that key was set to at revision rev. The caller owns it.
 func (c *ChangeReader) Value(rev uint64, key []byte) (value []byte, err error) {
+	distance := max(rev, c.rev) - min(rev, c.rev)
+	if c.rev = rev; distance > nearRevisions {
+		_, value, err = ReadChange(c.From, rev, key)
+		return value, err
+	}
 	b, err := c.Row(rev, key)
 	if err != nil {
 		return nil, err

@@ -1,14 +1,14 @@
 //go:build unix
 
-package netlimit
+package rlimit
 
 import (
 	"math"
 	"syscall"
 )
 
-// maxFiles returns how many files the process may open.
-func maxFiles() int {
+// OpenFiles returns how many files the process may open.
+func OpenFiles() int {
 	var r syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &r); err != nil {
 		return 1024

@@ -1,0 +1,2 @@
+// Package rlimit reads the limits of the process.
+package rlimit
