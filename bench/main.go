@@ -10,6 +10,7 @@ import (
 	"github.com/replkv/replkv/bench/archive"
 	"github.com/replkv/replkv/bench/big"
 	"github.com/replkv/replkv/bench/failover"
+	"github.com/replkv/replkv/bench/large"
 	"github.com/replkv/replkv/bench/servers"
 	"github.com/replkv/replkv/bench/shapes"
 	"github.com/replkv/replkv/bench/tables"
@@ -24,6 +25,7 @@ var groups = []struct {
 	{"archive", "what an archive costs, and how fast data comes back", archive.Main},
 	{"failover", "how long writes stop when the leader is killed or shut down", failover.Main},
 	{"big", "snapshots, new members and restarts with much data", big.Main},
+	{"large", "one member with 20 GB, against a plain Pebble", large.Main},
 	{"servers", "replkv-etcd against etcd, each as three processes", servers.Main},
 }
 

@@ -34,6 +34,7 @@ var Workloads = []Workload{
 	{Name: "set64", Callers: 64, Does: sets},
 	{Name: "set512", Callers: 512, Does: sets},
 	{Name: "steady", Callers: 512, Does: sets, Steady: true},
+	{Name: "get1", Callers: 1, Does: gets},
 	{Name: "get64", Callers: 64, Does: gets},
 	{Name: "get512", Callers: 512, Does: gets},
 	{Name: "getall512", Callers: 512, Does: spread},

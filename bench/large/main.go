@@ -1,0 +1,114 @@
+// Package large measures one member whose state is much larger than its cache, and then a plain Pebble with the same
+// data and memory. Each step has its own process, and the first one ends like a crash.
+//
+//	go -C bench run . large
+//	go -C bench run . large -keys 2000000 -value 100 -cache 134217728
+package large
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"github.com/replkv/replkv/bench/load"
+)
+
+// options contains the flags.
+type options struct {
+	dir, step   string
+	keys, value int
+	cache       int64
+	duration    time.Duration
+	data        *load.Data
+}
+
+var steps = []struct {
+	name string
+	run  func(*options) error
+}{{"load", loadMember}, {"use", useMember}, {"pebble", usePebble}}
+
+// Main runs the group with its arguments.
+func Main(args []string) (err error) {
+	var o options
+	flags := flag.NewFlagSet("large", flag.ExitOnError)
+	flags.StringVar(&o.dir, "dir", "", "parent directory for the data, which needs room for it twice (default: the system's temporary directory)")
+	flags.IntVar(&o.keys, "keys", 20_000_000, "number of keys")
+	flags.IntVar(&o.value, "value", 1000, "size of a value in bytes; values are random and do not compress")
+	flags.Int64Var(&o.cache, "cache", 1<<30, "Config.CacheBytes, and Pebble's cache")
+	flags.DurationVar(&o.duration, "duration", 8*time.Second, "duration of each measurement")
+	flags.StringVar(&o.step, "step", "", "run only this step, in -dir itself, and keep its files: load, use or pebble")
+	if flags.Parse(args); flags.NArg() > 0 || o.keys < 1 || o.value < 1 {
+		return errors.New("-keys and -value must be positive, and there are no other arguments")
+	}
+	if o.step != "" {
+		return o.runStep()
+	}
+	if o.dir, err = os.MkdirTemp(o.dir, "replkv-large-"); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(o.dir)) }()
+	for _, s := range steps {
+		if s.name == "pebble" {
+			err = os.RemoveAll(filepath.Join(o.dir, "replkv"))
+		}
+		cmd := exec.Command(os.Args[0], append(append([]string{"large"}, args...), "-dir", o.dir, "-step", s.name)...)
+		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+		if err = errors.Join(err, cmd.Run()); err != nil {
+			return fmt.Errorf("%s: %w", s.name, err)
+		}
+	}
+	return nil
+}
+
+func (o *options) runStep() error {
+	o.data = load.NewData(0, o.value)
+	for _, s := range steps {
+		if s.name == o.step && o.dir != "" {
+			return s.run(o)
+		}
+	}
+	return fmt.Errorf("-step must be load, use or pebble, and needs -dir")
+}
+
+// scatter spreads consecutive numbers over all of uint64, and gather undoes that.
+const scatter, gather = 0x9e3779b97f4a7c15, 0xf1de83e19937733d
+
+func key(i int) string { return fmt.Sprintf("k/%016x", uint64(i)*scatter) }
+
+// valueOf returns the value of key number i. The caller must not modify it.
+func (o *options) valueOf(i int) []byte { return o.data.Value(rand.New(rand.NewPCG(uint64(i), 0))) }
+
+// The callers of each measurement, and the keys of a scan.
+const writers, readers, scanners, scanKeys = 512, 64, 8, 100
+
+// measure runs op with several callers, and prints a line.
+func (o *options) measure(name string, callers int, op func(*rand.Rand) error) error {
+	m := load.Run(load.Spec{Callers: callers, Duration: o.duration, Op: func(_ context.Context, c *load.Caller) error { return op(c.Rand) }})
+	fmt.Printf("%-34s %8.0f/s, CPU %8.1f us, p99 %6.1f ms, memory %5.0f MB\n", name, m.OpsPerSecond, m.CPUSecondsPerKop*1000, m.P99Micros/1000, m.PeakRSSMB)
+	if m.Errors > 0 {
+		return fmt.Errorf("%s: %d errors, the first: %s", name, m.Errors, m.FirstError)
+	}
+	return nil
+}
+
+// measureReads measures a store. get returns the value of a key, and scan reads scanKeys items from a key on.
+func (o *options) measureReads(store string, get func(key string) ([]byte, error), scan func(from string) error) error {
+	err := o.measure(store+": random Get", readers, func(rng *rand.Rand) error {
+		i := rng.IntN(o.keys)
+		value, err := get(key(i))
+		if err == nil && !bytes.Equal(value, o.valueOf(i)) {
+			err = fmt.Errorf("%s has a wrong value", key(i))
+		}
+		return err
+	})
+	return errors.Join(err, o.measure(fmt.Sprintf("%s: Scan of %d keys", store, scanKeys), scanners, func(rng *rand.Rand) error {
+		return scan(key(int(rng.Uint32()))) // mostly not one of the keys that the Gets have cached
+	}))
+}

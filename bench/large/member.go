@@ -1,0 +1,145 @@
+package large
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/bench/load"
+	"github.com/replkv/replkv/internal/testkit/process"
+)
+
+// patience replaces RequestTimeout for the steps that move all data.
+const patience = 2 * time.Hour
+
+// open opens a member, and waits until it is ready. It founds a cluster unless join is set.
+func (o *options) open(ctx context.Context, id, addr string, join ...string) (*replkv.DB, error) {
+	cfg := replkv.Config{Dir: filepath.Join(o.dir, "replkv", id), ID: id, Addr: addr, Listen: addr, InsecurePeers: true, CacheBytes: o.cache, Join: join}
+	if join == nil {
+		cfg.InitialCluster = []replkv.Member{{ID: id, Addr: addr}}
+	}
+	db, err := replkv.Open(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := db.Ready(ctx); err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	return db, nil
+}
+
+// firstAddr returns the address of the first member, which must be the same in each step.
+func (o *options) firstAddr() (string, error) {
+	path := filepath.Join(o.dir, "addr")
+	if b, err := os.ReadFile(path); !errors.Is(err, fs.ErrNotExist) {
+		return string(b), err
+	}
+	addr, err := process.ReserveAddr()
+	return addr, errors.Join(err, os.MkdirAll(o.dir, 0o700), os.WriteFile(path, []byte(addr), 0o600))
+}
+
+// measureNewKeys sets the keys from number first on.
+func (o *options) measureNewKeys(ctx context.Context, db *replkv.DB, name string, first int) error {
+	var n atomic.Int64
+	return o.measure(name, writers, func(*rand.Rand) error {
+		i := first + int(n.Add(1))
+		_, err := db.Set(ctx, key(i), o.valueOf(i))
+		return err
+	})
+}
+
+// loadMember fills a member, and does not close it.
+func loadMember(o *options) error {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	addr, err := o.firstAddr()
+	if err != nil {
+		return err
+	}
+	db, err := o.open(ctx, "a", addr)
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	err = load.Each(ctx, writers, o.keys, func(ctx context.Context, i int, _ *rand.Rand) error {
+		_, err := db.Set(ctx, key(i), o.valueOf(i))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	fmt.Printf("%-34s %8.0f/s\n", "replkv: load", float64(o.keys)/time.Since(began).Seconds())
+	return o.measureNewKeys(ctx, db, "replkv: new keys before a crash", 1<<40)
+}
+
+// useMember opens the member after its crash.
+func useMember(o *options) (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	addr, err := o.firstAddr()
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	db, err := o.open(ctx, "a", addr)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	fmt.Printf("%-34s %8.1f s\n", "replkv: start after the crash", time.Since(began).Seconds())
+	if err := o.measureNewKeys(ctx, db, "replkv: new keys after the crash", int(time.Now().UnixNano())); err != nil {
+		return err
+	}
+	err = o.measureReads("replkv", func(key string) ([]byte, error) {
+		item, err := db.Get(ctx, key)
+		return item.Value, err
+	}, func(from string) error {
+		for _, err := range db.Scan(ctx, replkv.From(from), replkv.Limit(scanKeys)) {
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	files, _ := filepath.Glob(filepath.Join(o.dir, "replkv", "a", "state", "db-*", "*"))
+	descriptors, _ := os.ReadDir("/proc/self/fd")
+	fmt.Printf("%-34s %8d, and %d descriptors\n", "replkv: files", len(files), len(descriptors))
+	return o.measureTransfers(ctx, db, addr)
+}
+
+// measureTransfers measures how fast an idle member gives away its state.
+func (o *options) measureTransfers(ctx context.Context, db *replkv.DB, addr string) error {
+	began := time.Now()
+	info, err := db.Backup(ctx, io.Discard)
+	if err != nil {
+		return err
+	}
+	report := func(name string) {
+		took := time.Since(began).Seconds()
+		fmt.Printf("%-34s %8.0f MiB/s, %.1f GB in %.0f s\n", name, float64(info.Bytes)/(1<<20)/took, float64(info.Bytes)/1e9, took)
+	}
+	report("replkv: backup")
+	own, err := process.ReserveAddr()
+	if err != nil {
+		return err
+	}
+	began = time.Now()
+	second, err := o.open(ctx, "b", own, addr)
+	if err != nil {
+		return err
+	}
+	report("replkv: new member, until ready")
+	_, err = db.Remove(ctx, "b")
+	return errors.Join(err, second.Close(), os.RemoveAll(filepath.Join(o.dir, "replkv", "b")))
+}
