@@ -3,7 +3,6 @@ package replkv
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"runtime"
 	"sync"
@@ -24,7 +23,6 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/integrity"
 	"github.com/replkv/replkv/internal/upkeep/timeline"
 	"github.com/replkv/replkv/store"
-	"github.com/replkv/replkv/store/raftlog"
 )
 
 // fsm implements raft's state machine and, in snapshot.go, its snapshot store. raft applies
@@ -51,7 +49,8 @@ type fsm struct {
 	feeds feed.Feeds // followers that are receiving the state
 	rate  *feed.Rate // shared by all feeds
 
-	applying   wait.Lock // held while entries are applied or the state is replaced
+	applying   wait.Lock             // held while entries are applied or the state is replaced
+	watch      *consensus.ApplyWatch // guarded by applying
 	handed     atomic.Uint64
 	generation *atomic.Pointer[generation]
 
@@ -94,10 +93,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	f.applying.Lock()
 	defer f.applying.Unlock()
 	f.handed.Store(max(f.handed.Load(), logs[len(logs)-1].Index))
-	watch := consensus.WatchApply(f.cfg.WriteDeadline, f.dir.State.Progress, func() {
-		f.dir.Log.Fail(fmt.Errorf("%w: applying %d entries took longer than %v", raftlog.ErrStalled, len(entries), f.cfg.WriteDeadline))
-	})
-	defer watch.Stop()
+	f.watch.Start(f.cfg.WriteDeadline)
+	defer f.watch.Stop()
 	began := time.Now()
 	err := f.cfg.failpoint("apply")
 	var results []store.Result

@@ -217,7 +217,9 @@ func (db *DB) parts() {
 	db.watches = watch.NewHub(history{db.dir, db.diskFailed}, watch.Limits{Watchers: db.cfg.MaxWatches})
 	db.generation.Store(&generation{ended: make(chan struct{})})
 	db.uploader = db.newUploader()
-	demand := &feed.Demand{Calls: func() uint64 { return db.counts.applied.Load() + db.counts.reads.Load() + db.node.Counts.ReadIndexes.Load() }}
+	demand := &feed.Demand{Calls: func() uint64 {
+		return db.counts.applied.Load() + db.counts.reads.Load() + db.node.Counts.ReadIndexes.Load()
+	}}
 	db.fsm = db.newFSM(feed.NewSendRate(db.cfg.SnapshotRateBytes, demand))
 	db.keeper = integrity.New(integrity.Config{ID: db.cfg.ID, ElectionTimeout: db.cfg.ElectionTimeout, ScrubInterval: db.cfg.ScrubInterval,
 		Dir: db.dir, Node: db.node, Peers: db.group, States: db.trans, FSM: db.fsm, SendRate: db.fsm.rate, Demand: demand, Failing: db.failing, Logger: db.log})
@@ -232,7 +234,9 @@ func (db *DB) newFSM(rate *feed.Rate) *fsm {
 	return &fsm{ctx: db.ctx, cfg: &db.cfg, dir: db.dir, node: db.node, events: db.events, counts: &db.counts,
 		group: db.group, leases: db.leases, watches: db.watches, uploader: db.uploader, log: compactor.NewLog(db.cfg.SnapshotLogBytes, existing, db.quota),
 		feeds: feed.Feeds{Commit: func() uint64 { return db.node.Raft().CommitIndex() }}, rate: rate,
-		applying: wait.NewLock(), generation: &db.generation}
+		applying: wait.NewLock(), generation: &db.generation, watch: consensus.NewApplyWatch(db.state.Progress, func() {
+			db.dir.Log.Fail(fmt.Errorf("%w: applying entries took longer than %v", raftlog.ErrStalled, db.cfg.WriteDeadline))
+		})}
 }
 
 // newNode creates this member's consensus node.

@@ -10,12 +10,20 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Set stores value under key and returns the new revision. See KV.
-func (db *DB) Set(ctx context.Context, key string, value []byte, opts ...SetOption) (Revision, error) {
+func setOptions(opts []SetOption) kv.SetOptions {
+	if len(opts) == 0 {
+		return kv.SetOptions{} // avoids an allocation
+	}
 	var o kv.SetOptions
 	for _, opt := range opts {
 		opt.ApplySet(&o)
 	}
+	return o
+}
+
+// Set stores value under key and returns the new revision. See KV.
+func (db *DB) Set(ctx context.Context, key string, value []byte, opts ...SetOption) (Revision, error) {
+	o := setOptions(opts)
 	op, err := db.cfg.writeLimits().Set(key, value, &o)
 	if err != nil {
 		return 0, db.calls.Wrap("Set", OutcomeNotDone, err)
@@ -64,10 +72,7 @@ var _ Adder = (*DB)(nil)
 // Add adds delta to the number stored under key, and returns the sum. A key that does not exist
 // counts as 0. The options TTL and WithLease apply only if Add creates the key. See [kv.Adder].
 func (db *DB) Add(ctx context.Context, key string, delta int64, opts ...SetOption) (int64, error) {
-	var o kv.SetOptions
-	for _, opt := range opts {
-		opt.ApplySet(&o)
-	}
+	o := setOptions(opts)
 	op, err := db.cfg.writeLimits().Add(key, delta, &o)
 	if err != nil {
 		return 0, db.calls.Wrap("Add", OutcomeNotDone, err)

@@ -76,7 +76,7 @@ func (t *Transport) SendAhead(commit uint64, entries []*raft.Log) {
 	defer t.mu.Unlock()
 	for _, p := range t.mu.peers {
 		if p.ahead.add(commit, entries, size) {
-			go p.sendAhead()
+			t.senders.Go(p.sendAhead)
 		}
 	}
 }
@@ -230,7 +230,7 @@ func (p *peer) sendAhead() {
 // ended records the result of an append, and sends the queue if it has been waiting for that append.
 func (p *peer) ended(f *appendFlight, resp *raft.AppendEntriesResponse, err error) {
 	if p.ahead.ended(f, resp, err) {
-		go p.sendAhead()
+		p.t.senders.Go(p.sendAhead)
 	}
 }
 

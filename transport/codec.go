@@ -22,13 +22,13 @@ func (Codec) Marshal(v any) (mem.BufferSlice, error) {
 	if !ok {
 		return nil, fmt.Errorf("cannot encode a %T", v)
 	}
-	size := proto.Size(m)
+	size, encoder := proto.Size(m), proto.MarshalOptions{UseCachedSize: true}
 	if mem.IsBelowBufferPoolingThreshold(size) {
-		b, err := proto.Marshal(m)
+		b, err := encoder.MarshalAppend(make([]byte, 0, size), m)
 		return mem.BufferSlice{mem.SliceBuffer(b)}, err
 	}
 	b := buffers.Get(size)
-	_, err := proto.MarshalOptions{}.MarshalAppend((*b)[:0], m)
+	_, err := encoder.MarshalAppend((*b)[:0], m)
 	return mem.BufferSlice{mem.NewBuffer(b, buffers)}, err
 }
 
@@ -40,5 +40,5 @@ func (Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	b := data.MaterializeToBuffer(buffers)
 	defer b.Free()
-	return proto.Unmarshal(b.ReadOnlyData(), m)
+	return proto.UnmarshalOptions{DiscardUnknown: padded(m)}.Unmarshal(b.ReadOnlyData(), m)
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	pb "github.com/Jille/raft-grpc-transport/proto"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -28,4 +29,13 @@ func prompt[M proto.Message](m M) M {
 		m.ProtoReflect().SetUnknown(padding)
 	}
 	return m
+}
+
+// padded reports whether messages of this type pass through prompt.
+func padded(m proto.Message) bool {
+	switch m.(type) {
+	case *pb.AppendEntriesRequest, *pb.AppendEntriesResponse:
+		return true
+	}
+	return false
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // Transport implements raft.Transport over gRPC. Create it with New, register it on a gRPC server,
@@ -35,6 +36,8 @@ type Transport struct {
 	ctx  context.Context
 	stop context.CancelCauseFunc
 
+	senders *wait.Pool // for sendAhead
+
 	mu struct {
 		sync.Mutex                  // never held across an RPC
 		closed     bool             // no more peers can be added
@@ -56,6 +59,7 @@ func New(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{cfg: cfg, rpcs: make(chan raft.RPC)}
 	t.ctx, t.stop = context.WithCancelCause(context.Background())
+	t.senders = wait.NewPool(t.ctx)
 	if cfg.Dial == nil {
 		t.cfg.Dial = dial.New(t.ctx).Dial
 	}

@@ -65,6 +65,21 @@ func cause(ctx, limit context.Context) error {
 	return context.Cause(limit)
 }
 
+// Go runs job on an idle worker, or on a new one. It never waits.
+func (p *Pool) Go(job func()) {
+	select {
+	case p.jobs <- job:
+		return
+	default:
+	}
+	select {
+	case p.workers <- struct{}{}:
+		go p.work(job)
+	default:
+		go job()
+	}
+}
+
 // start passes job to a worker. It returns false if a context is done before a worker is available.
 func (p *Pool) start(ctx, limit context.Context, job func()) bool {
 	if p == nil {

@@ -21,14 +21,17 @@ type ApplyWatch struct {
 	looks, tables int64
 }
 
-// WatchApply starts watching an apply. progress returns how many rows the apply has read, whether
+// NewApplyWatch returns a watch for one apply after another. progress returns how many rows the apply has read, whether
 // it is waiting for compactions, and how many tables the compactions have finished. It must not
 // block. fail is called if the deadline is exceeded.
-func WatchApply(deadline time.Duration, progress func() (looks int64, stalled bool, tables int64), fail func()) *ApplyWatch {
-	w := &ApplyWatch{progress: progress, fail: fail}
-	w.looks, _, w.tables = progress()
+func NewApplyWatch(progress func() (looks int64, stalled bool, tables int64), fail func()) *ApplyWatch {
+	return &ApplyWatch{progress: progress, fail: fail}
+}
+
+// Start starts watching an apply.
+func (w *ApplyWatch) Start(deadline time.Duration) {
+	w.looks, _, w.tables = w.progress()
 	w.watchdog.Start(w, deadline)
-	return w
 }
 
 // Progressed implements wait.Watched.

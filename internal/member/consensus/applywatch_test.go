@@ -16,7 +16,8 @@ func TestApplyWatch(t *testing.T) {
 		var looks, tables atomic.Int64
 		begin := func() (*ApplyWatch, func() int) {
 			var fails atomic.Int64
-			w := WatchApply(deadline, func() (int64, bool, int64) { return looks.Load(), stalled.Load(), tables.Load() }, func() { fails.Add(1) })
+			w := NewApplyWatch(func() (int64, bool, int64) { return looks.Load(), stalled.Load(), tables.Load() }, func() { fails.Add(1) })
+			w.Start(deadline)
 			return w, func() int { return int(fails.Load()) }
 		}
 		pass := func(d time.Duration) { synctest.Wait(); time.Sleep(d); synctest.Wait() }

@@ -292,7 +292,7 @@ func (w *Writer) settle() {
 
 // Settle yields the processor until count stops increasing.
 func Settle(count func() int) {
-	for before := -1; ; {
+	for before := count(); ; {
 		runtime.Gosched()
 		n := count()
 		if n <= before {

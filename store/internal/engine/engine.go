@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -34,6 +35,8 @@ type Engine struct {
 	flattened    pebble.TableNum // the table that flatten chose last; guarded by measuring
 	tables       atomic.Int64    // number of tables created by flushes and compactions since the engine was opened
 	failed       *failure
+	workers      *wait.Pool // for WhileWell
+	endWorkers   func()
 	files        *meter
 	manifestSums *manifestSums
 	scheduler    *disk.Scheduler
@@ -127,6 +130,7 @@ func (e *Engine) Release() {
 			return e.DB.Close()
 		})
 	}
+	e.endWorkers()
 	if e.OnClose != nil {
 		e.OnClose()
 	}

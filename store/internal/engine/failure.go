@@ -44,7 +44,7 @@ func IsErrno(err error) bool {
 // goroutine may hold the lock of Pebble's manifest forever.
 func (e *Engine) WhileWell(fn func() error) error {
 	done := make(chan error, 1)
-	go func() { done <- fn() }()
+	e.workers.Go(func() { done <- fn() })
 	select {
 	case err := <-done:
 		return err

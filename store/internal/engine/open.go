@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/oserr"
@@ -46,7 +48,9 @@ func (e *Engine) Open(dir string, o Options) error {
 	}
 	e.Dir, e.closed, e.files, e.scheduler = dir, make(chan struct{}), files, disk.NewScheduler()
 	e.manifestSums = &manifestSums{FS: files, dir: dir, files: map[string]written{}}
-	failed := &failure{report: o.OnError, ch: make(chan struct{})}
+	running, stop := context.WithCancel(context.Background())
+	e.workers, e.endWorkers = wait.NewPool(running), stop
+	failed := &failure{report: func(err error) { stop(); o.OnError(err) }, ch: make(chan struct{})}
 	fs, opened, _, closing := disk.ForEngine(e.manifestSums, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
 	work := newBackground(e.scheduler, o.OnBackground)
 	e.failed, e.closing = failed, func() { closing(); work.close() }
@@ -166,6 +170,7 @@ func (e *Engine) Open(dir string, o Options) error {
 	var db *pebble.DB
 	if err := e.WhileWell(func() (err error) { db, err = pebble.Open(dir, opts); return err }); err != nil {
 		work.close()
+		stop()
 		return fmt.Errorf("open state: %w", disk.OpenError(err))
 	}
 	opened()
