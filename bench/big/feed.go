@@ -13,10 +13,10 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// feed measures how fast an idle cluster sends its state to a new member without a rate limit, and
-// how much a rate-limited transfer slows down writers.
+// feed measures how fast an idle cluster sends its state to a new member, and
+// how much a transfer slows down writers.
 func feed(o *options) error {
-	c, err := o.filled(unlimited)
+	c, err := o.filled(nil)
 	if err != nil {
 		return err
 	}
@@ -25,7 +25,7 @@ func feed(o *options) error {
 		return err
 	}
 	e := f.event
-	result("feed", "idle, unlimited: %.2f GB, %.0f MB/s from the first to the last byte, %.0f MB/s until installed",
+	result("feed", "idle: %.2f GB, %.0f MB/s from the first to the last byte, %.0f MB/s until installed",
 		float64(e.Bytes)/1e9, f.wire.rate(), float64(e.Bytes)/1e6/e.Duration.Seconds())
 	if err := f.leave(c); err != nil {
 		return err
@@ -58,8 +58,6 @@ func feed(o *options) error {
 		float64(quantile(during, 99))/float64(quantile(before, 99)), ms(quantile(after, 99)))
 	return f.leave(c)
 }
-
-func unlimited(cfg *replkv.Config) { cfg.SnapshotRateBytes = -1 }
 
 // fed is a member that has joined and received the state.
 type fed struct {
