@@ -43,12 +43,11 @@ func ServerOptions() []grpc.ServerOption { return netlimit.ServerOptions() }
 // has been silent the longest. If more than an eighth have not completed their handshake, it replaces
 // one of those.
 //
-// Together with [ServerOptions], it also limits how much memory clients can occupy. If incomplete
-// requests exceed 64 MiB, it closes the connection with the most. If unread responses exceed 64
-// MiB, it closes the connection with the most among those that have stopped reading. Above 128 MiB,
-// it closes the connection with the most, even if that one is still reading. A single response above
-// 128 MiB is refused. A connection that has no more than an equal share of 64 MiB stays open. Calls that
-// the application passes to [grpc.Server.ServeHTTP] are not counted.
+// Together with [ServerOptions], it also limits how much memory clients can occupy. Above 64 MiB of incomplete
+// requests, connections with many of them take turns. Above 64 MiB of unread responses, further large ones
+// wait. A connection is closed if it holds much and makes no progress, or if its own incomplete requests exceed 256 MiB.
+// A single response above 128 MiB is refused. Other protocols, and calls that the application passes to
+// [grpc.Server.ServeHTTP], are not counted. See docs/limits.md.
 //
 // A limit of 0 means a quarter of the files that the process may open. The store itself applies
 // this limit to Config.Listen and Config.Listener.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
@@ -176,3 +177,6 @@ func TestAcknowledgementsNotCounted(t *testing.T) {
 		t.Errorf("%d bytes of requests are counted", n)
 	}
 }
+
+// answer counts a response without waiting for room.
+func (c *conn) answer(m proto.Message) error { return c.count(int64(proto.Size(m))) }

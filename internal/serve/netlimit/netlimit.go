@@ -5,6 +5,7 @@ package netlimit
 
 import (
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,15 +23,24 @@ type Listener struct {
 	// share is closed even if its client is still reading. A single larger response is refused. Change
 	// it before the first call of Accept.
 	MostUnread int64
-	limit      int
-	born       time.Time // all times are durations since this time
+	// Burst limits the incomplete requests of one connection, and the responses of all that wait for room. Change it
+	// before the first call of Accept.
+	Burst int64
+	limit int
+	born  time.Time // all times are durations since this time
 
 	counts     atomic.Bool  // whether the server uses the interceptors
 	unfinished atomic.Int64 // total size for all connections
 	unread     atomic.Int64 // total size for all connections
+	waiting    atomic.Int64 // total size of the responses that wait for room
 	looked     atomic.Int64 // when relieve last ran
-	mu         sync.Mutex   // protects conns
-	conns      map[*conn]struct{}
+	judged     atomic.Int64 // when a reader last called judge
+
+	mu      sync.Mutex // protects the fields below
+	conns   map[*conn]struct{}
+	again   *time.Timer // calls judge
+	crowded bool        // see load.crowded
+	roomy   int64       // when the listener became crowded
 }
 
 // New returns a Listener that accepts connections from l and keeps at most limit of them open. If
@@ -39,7 +49,7 @@ func New(l net.Listener, limit int) *Listener {
 	if limit <= 0 {
 		limit = DefaultLimit()
 	}
-	return &Listener{Listener: l, MostUnread: mostUnread, limit: limit, born: time.Now(), conns: make(map[*conn]struct{})}
+	return &Listener{Listener: l, MostUnread: mostUnread, Burst: mostBurst, limit: limit, born: time.Now(), conns: make(map[*conn]struct{})}
 }
 
 // DefaultLimit returns a quarter of the number of files that the process may open, but at least 16
@@ -52,7 +62,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: raw, owner: l}
+	c := &conn{Conn: raw, owner: l, turn: make(chan struct{}, 1)}
 	c.heard.Store(l.now())
 	byAddr.Store(raw.RemoteAddr(), c)
 	l.mu.Lock()
@@ -70,6 +80,12 @@ func (l *Listener) Accept() (net.Conn, error) {
 }
 
 func (l *Listener) now() int64 { return int64(time.Since(l.born)) }
+
+// due reports whether relieveEvery has passed since the time in last, and then sets that.
+func (l *Listener) due(last *atomic.Int64) bool {
+	now, was := l.now(), last.Load()
+	return now-was >= int64(relieveEvery) && last.CompareAndSwap(was, now)
+}
 
 // quietestLocked returns the connection to close. A few handshakes count like any other connection, because
 // clients that connect at the same time would otherwise close each other's.
@@ -90,12 +106,20 @@ func (l *Listener) quietestLocked() *conn {
 
 type conn struct {
 	net.Conn
-	owner      *Listener
-	ready      atomic.Bool  // whether the handshake is complete
-	heard      atomic.Int64 // when something was last read
-	unfinished backlog      // incomplete requests
-	unread     backlog      // responses that have not been written yet
-	moved      atomic.Int64 // when the client last read part of the responses
+	owner   *Listener
+	ready   atomic.Bool  // whether the handshake is complete
+	heard   atomic.Int64 // when something was last read
+	begun   atomic.Bool  // whether the first byte has been read
+	foreign atomic.Bool  // whether the first bytes belong to neither HTTP/2 nor TLS
+	counted atomic.Bool  // whether a server that reports complete requests has taken the connection
+
+	unfinished backlog                       // incomplete requests
+	grew       atomic.Int64                  // when the client last sent part of them
+	resumed    atomic.Pointer[chan struct{}] // closed when Read may go on; nil unless it must wait
+
+	unread backlog       // responses that have not been written yet
+	moved  atomic.Int64  // when the client last read part of them
+	turn   chan struct{} // held by the oldest response that waits for room
 }
 
 // quieter returns the connection that has been silent for longer. other may be nil.
@@ -106,22 +130,43 @@ func (c *conn) quieter(other *conn) *conn {
 	return other
 }
 
-// SetDeadline notices when the handshake is complete: gRPC sets a deadline for the handshake, and
+// SetDeadline notices when gRPC's handshake is complete: it sets a deadline for the handshake, and
 // removes it afterwards.
 func (c *conn) SetDeadline(t time.Time) error {
 	if t.IsZero() {
 		c.ready.Store(true)
+		c.counted.Store(true)
 	}
 	return c.Conn.SetDeadline(t)
 }
 
+// SetReadDeadline notices the same for net/http, and for code that passes connections on by their protocol.
+func (c *conn) SetReadDeadline(t time.Time) error {
+	if t.IsZero() {
+		c.ready.Store(true)
+	}
+	return c.Conn.SetReadDeadline(t)
+}
+
 func (c *conn) Read(b []byte) (int, error) {
+	if resumed := c.resumed.Load(); resumed != nil {
+		<-*resumed
+	}
 	n, err := c.Conn.Read(b)
 	if n > 0 {
+		if !c.begun.Load() && !c.begun.Swap(true) && !c.counted.Load() {
+			c.foreign.Store(!mayBeGRPC(b[:n]))
+		}
 		c.heard.Store(c.owner.now())
 		c.received(n)
 	}
 	return n, err
+}
+
+// mayBeGRPC reports whether a connection begins like TLS or like HTTP/2.
+func mayBeGRPC(begin []byte) bool {
+	const tlsHandshake, preface = 22, "PRI"
+	return begin[0] == tlsHandshake || strings.HasPrefix(preface, string(begin[:min(len(begin), len(preface))]))
 }
 
 func (c *conn) Write(b []byte) (int, error) {
@@ -133,6 +178,7 @@ func (c *conn) Write(b []byte) (int, error) {
 func (c *conn) Close() error {
 	c.owner.mu.Lock()
 	delete(c.owner.conns, c)
+	c.pauseLocked(false)
 	c.owner.mu.Unlock()
 	byAddr.CompareAndDelete(c.Conn.RemoteAddr(), c)
 	c.owner.unread.Add(-c.unread.end())

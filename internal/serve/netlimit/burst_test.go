@@ -1,0 +1,210 @@
+package netlimit
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+)
+
+// pipes is a listener for virtual time.
+type pipes struct {
+	net.Listener
+	next net.Conn
+}
+
+func (p *pipes) Accept() (net.Conn, error) { return p.next, nil }
+
+type pipeEnd struct {
+	net.Conn
+	addr *net.TCPAddr
+}
+
+func (p pipeEnd) RemoteAddr() net.Addr { return p.addr }
+
+// connectPipe is like pair, for a listener on pipes.
+func connectPipe(t *testing.T, l *Listener) (client net.Conn, server *conn, ctx context.Context) {
+	client, end := net.Pipe()
+	l.Listener.(*pipes).next = pipeEnd{end, &net.TCPAddr{}}
+	raw, _ := l.Accept()
+	t.Cleanup(func() { raw.Close() })
+	raw.SetDeadline(time.Time{})
+	l.counts.Store(true)
+	return client, raw.(*conn), peer.NewContext(t.Context(), &peer.Peer{Addr: raw.RemoteAddr()})
+}
+
+var mebibyte = wrapperspb.Bytes(make([]byte, 1<<20))
+
+// sendBurst sends n MiB at 100 MiB/s, and only then completes the requests. It reports the listener's total to seen.
+func sendBurst(t *testing.T, l *Listener, n int, seen func(int64)) func() error {
+	client, server, _ := connectPipe(t, l)
+	go func() {
+		for range n {
+			time.Sleep(10 * time.Millisecond)
+			client.Write(mebibyte.Value)
+		}
+	}()
+	return func() error {
+		buf := make([]byte, 1<<20)
+		for range n {
+			if _, err := io.ReadFull(server, buf); err != nil {
+				return err
+			}
+			seen(l.unfinished.Load())
+		}
+		for range n {
+			server.request(mebibyte)
+		}
+		return nil
+	}
+}
+
+func TestBurstsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New(&pipes{}, 10)
+		var wg sync.WaitGroup
+		for range 3 {
+			read := sendBurst(t, l, 200, func(total int64) {
+				if total > maxUnfinished+mostBurst {
+					t.Errorf("%d MiB are incomplete", total>>20)
+				}
+			})
+			wg.Go(func() {
+				if err := read(); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+	})
+}
+
+// A connection that holds much and goes silent delays only large bursts, and only until it is closed.
+func TestSilentBurstIsClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New(&pipes{}, 10)
+		client, silent, _ := connectPipe(t, l)
+		time.Sleep(time.Minute)
+		silent.received(200 << 20)
+		began := time.Now()
+		if err := sendBurst(t, l, ordinary>>20, func(int64) {})(); err != nil || time.Since(began) > time.Second/5 {
+			t.Errorf("an ordinary connection took %v: %v", time.Since(began), err)
+		}
+		if err := sendBurst(t, l, 100, func(int64) {})(); err != nil || time.Since(began) < silentAfter {
+			t.Errorf("a burst took %v: %v", time.Since(began), err)
+		}
+		if _, err := client.Write([]byte("x")); err == nil {
+			t.Error("the silent connection is open")
+		}
+	})
+}
+
+// Many connections that never finish their requests cannot keep an ordinary one waiting.
+func TestCrowdIsThinned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New(&pipes{}, 100)
+		time.Sleep(time.Minute)
+		for range 50 {
+			_, c, _ := connectPipe(t, l)
+			c.received(ordinary)
+		}
+		began := time.Now()
+		if err := sendBurst(t, l, 4, func(int64) {})(); err != nil || time.Since(began) > 2*crowdedFor {
+			t.Errorf("an ordinary connection took %v: %v", time.Since(began), err)
+		}
+	})
+}
+
+func TestResponsesWaitForSlowReader(t *testing.T) {
+	for _, calls := range []int{200, 400} {
+		synctest.Test(t, func(t *testing.T) {
+			l := New(&pipes{}, 10)
+			_, server, ctx := connectPipe(t, l)
+			results := make(chan error, calls)
+			for range calls {
+				go func() {
+					_, err := Unary(ctx, wrapperspb.Bytes(nil), nil, func(context.Context, any) (any, error) { return mebibyte, nil })
+					results <- err
+				}()
+				synctest.Wait()
+			}
+			if err := server.send(ctx, wrapperspb.Bytes(nil)); err != nil {
+				t.Errorf("a small response: %v", err)
+			}
+			for len(results) < calls {
+				if time.Sleep(stalledAfter / 2); l.unread.Load() > maxUnread+1 {
+					t.Fatalf("%d MiB are unread", l.unread.Load()>>20)
+				}
+				server.wrote(1 << 20)
+			}
+			dropped := 0
+			for range calls {
+				if err := <-results; err == errUnread && status.Code(err) == codes.Unavailable {
+					dropped++
+				} else if err != nil {
+					t.Fatal(err)
+				}
+			}
+			if fit := (maxUnread + mostBurst) >> 20; dropped > max(0, calls-fit+2) || dropped < calls-fit {
+				t.Errorf("%d of %d responses were dropped", dropped, calls)
+			}
+		})
+	}
+}
+
+// The requests of HTTP/1 on the same port count only until they are answered, or not at all.
+func TestOtherProtocols(t *testing.T) {
+	for _, state := range []func(net.Conn, http.ConnState){nil, HTTPState} {
+		l := listen(t)
+		l.counts.Store(true)
+		during := make(chan int64, 1)
+		web := &http.Server{ConnState: state, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			io.Copy(io.Discard, r.Body)
+			during <- l.unfinished.Load()
+		})}
+		go web.Serve(splitter{l})
+		defer web.Close()
+		for range 3 {
+			resp, err := http.Post("http://"+l.Addr().String(), "", bytes.NewReader(mebibyte.Value))
+			if err != nil {
+				t.Fatal(err)
+			}
+			resp.Body.Close()
+			if n := <-during; state == nil && n != 0 || state != nil && (n < 1<<20 || n > 3<<19) {
+				t.Errorf("%d bytes are counted; the server reports its requests: %v", n, state != nil)
+			}
+		}
+	}
+}
+
+// splitter reads the first bytes of a connection within a deadline, as code does that serves several protocols.
+type splitter struct{ net.Listener }
+
+func (s splitter) Accept() (net.Conn, error) {
+	c, err := s.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	begin := make([]byte, 3)
+	c.SetDeadline(time.Now().Add(time.Minute))
+	_, err = io.ReadFull(c, begin)
+	c.SetDeadline(time.Time{})
+	return replayed{c, io.MultiReader(bytes.NewReader(begin), c)}, err
+}
+
+type replayed struct {
+	net.Conn
+	r io.Reader
+}
+
+func (r replayed) Read(b []byte) (int, error) { return r.r.Read(b) }

@@ -1,0 +1,127 @@
+package netlimit
+
+import (
+	"math"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+)
+
+// This file limits incomplete requests. A gRPC client sends its concurrent requests in turns, a frame at a time, so
+// none of them is complete until nearly all are. To stop reading from every connection would therefore free
+// nothing. Instead, the connection with the most goes on, and the others wait for it.
+
+const (
+	// maxUnfinished is the total size of a listener's incomplete requests above which connections take turns.
+	maxUnfinished = 64 << 20
+	// ordinary is what a connection may have before it takes turns. Members stay below it.
+	ordinary = 2 * peerWindow
+	// silentAfter is how long a connection may send nothing while there is too much.
+	silentAfter = 5 * time.Second
+	// crowdedFor is how long ordinary connections wait before the one whose turn it is gets closed.
+	crowdedFor = time.Second
+)
+
+// received counts bytes that have arrived. It assumes that they belong to incomplete requests.
+func (c *conn) received(n int) {
+	l := c.owner
+	if !c.counted.Load() || c.foreign.Load() || !l.counts.Load() {
+		return
+	}
+	if n >= progressBytes {
+		c.grew.Store(l.now())
+	}
+	if !c.unfinished.add(int64(n), int64(n)) || l.unfinished.Add(int64(n)) <= maxUnfinished {
+		return
+	}
+	if c.unfinished.size() > l.Burst {
+		c.Close()
+	} else if l.due(&l.judged) {
+		l.judge()
+	}
+}
+
+// request subtracts a request that has arrived in full. The size of its frames and headers is
+// unknown, so request makes a generous estimate.
+func (c *conn) request(m any) {
+	if c == nil {
+		return
+	}
+	if !c.owner.counts.Load() {
+		c.owner.counts.Store(true)
+	}
+	n := int64(math.MaxInt64) // the size of other message types is unknown, so subtract everything
+	if m, ok := m.(proto.Message); ok {
+		size := int64(proto.Size(m))
+		n = size + size/64 + 1<<10
+	}
+	c.owner.unfinished.Add(-c.unfinished.take(n))
+}
+
+// load is the state of a listener's incomplete requests.
+type load struct {
+	total, burst int64
+	conns        int
+}
+
+// crowded reports whether even ordinary connections must wait.
+func (l load) crowded() bool { return l.total > maxUnfinished+l.burst }
+
+// exceeds reports whether a connection that has own bytes is a reason why there is too much.
+func (l load) exceeds(own int64) bool {
+	return l.total > maxUnfinished && own > maxUnfinished/int64(l.conns)
+}
+
+// waits reports whether such a connection must wait for its turn.
+func (l load) waits(own int64) bool { return l.exceeds(own) && (own > ordinary || l.crowded()) }
+
+// judge decides which connections wait, and closes one that holds the others up for nothing.
+// It repeats itself while there is too much. It computes the total itself, because the listener's counter still
+// includes connections that are being closed.
+func (l *Listener) judge() {
+	l.mu.Lock()
+	now, all := l.now(), load{burst: l.Burst, conns: len(l.conns)}
+	var first *conn
+	var most int64
+	for c := range l.conns {
+		own := c.unfinished.size()
+		if all.total += own; own > most {
+			first, most = c, own
+		}
+	}
+	var stuck *conn
+	for c := range l.conns {
+		own := c.unfinished.size()
+		waits := c != first && all.waits(own)
+		if c.pauseLocked(waits); !waits && all.exceeds(own) && now-c.grew.Load() > int64(silentAfter) {
+			stuck = c
+		}
+	}
+	if !all.crowded() || !l.crowded {
+		l.roomy = now
+	}
+	if l.crowded = all.crowded(); stuck == nil && now-l.roomy > int64(crowdedFor) {
+		stuck = first
+	}
+	if all.total > maxUnfinished && l.again == nil {
+		l.again = time.AfterFunc(relieveEvery, l.judge)
+	} else if all.total > maxUnfinished {
+		l.again.Reset(relieveEvery)
+	}
+	l.mu.Unlock()
+	if stuck != nil {
+		stuck.Close()
+	}
+}
+
+// pauseLocked makes Read wait, or lets it go on.
+func (c *conn) pauseLocked(pause bool) {
+	switch resumed := c.resumed.Load(); {
+	case pause && resumed == nil:
+		c.resumed.Store(new(make(chan struct{})))
+	case !pause && resumed != nil:
+		c.grew.Store(c.owner.now())
+		c.resumed.Store(nil)
+		close(*resumed)
+	}
+}

@@ -1,0 +1,150 @@
+package netlimit
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+)
+
+// This file limits the responses that clients have not read.
+
+const (
+	// maxUnread is the total size of a listener's unread responses above which large responses wait, and connections
+	// whose clients have stalled are closed.
+	maxUnread = 64 << 20
+	// mostUnread is the default of Listener.MostUnread.
+	mostUnread = 128 << 20
+	// stalledAfter is how long a client can go without reading anything before it is considered
+	// stalled. Even on a slow network, a client reads something in every round trip.
+	stalledAfter = 500 * time.Millisecond
+	// roomPatience is how long a response waits for the clients of other connections.
+	roomPatience = 2 * time.Second
+	// smallResponse is the largest response that does not wait behind large ones.
+	smallResponse = 32 << 10
+)
+
+var (
+	errClosed = status.Error(codes.Unavailable, "the connection is closed")
+	errUnread = status.Error(codes.Unavailable, "the response was dropped, because too many others wait to be read: request less at a time")
+)
+
+// send waits until there is room for a response, and counts it.
+func (c *conn) send(ctx context.Context, m proto.Message) error {
+	if c == nil {
+		return nil
+	}
+	l, n := c.owner, int64(proto.Size(m))
+	if n > l.MostUnread || c.hasRoom(n) {
+		return c.count(n)
+	}
+	waiting := l.waiting.Add(n)
+	defer l.waiting.Add(-n)
+	if waiting > max(l.Burst, n) {
+		return errUnread
+	}
+	select {
+	case c.turn <- struct{}{}:
+		defer func() { <-c.turn }()
+	case <-ctx.Done():
+		return status.FromContextError(ctx.Err()).Err()
+	}
+	for began := time.Now(); !c.hasRoom(n); {
+		if c.unread.size() == 0 && (l.unread.Load()+n <= l.MostUnread || time.Since(began) > roomPatience) {
+			break
+		}
+		l.relieve()
+		select {
+		case <-time.After(relieveEvery):
+		case <-ctx.Done():
+			return status.FromContextError(ctx.Err()).Err()
+		}
+	}
+	return c.count(n)
+}
+
+// hasRoom reports whether a response of n bytes may be sent without regard to the others.
+func (c *conn) hasRoom(n int64) bool {
+	l, memory := c.owner, bufferBytes(n)
+	if total := l.unread.Load() + memory; total <= maxUnread || n <= smallResponse && total <= l.MostUnread {
+		return true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return c.unread.size()+memory <= l.shareOfUnreadLocked()
+}
+
+func (l *Listener) shareOfUnreadLocked() int64 { return maxUnread / int64(max(1, len(l.conns))) }
+
+// count counts a message of n bytes that is about to be sent. It returns an error if the connection is closed
+// or the message is too large.
+func (c *conn) count(n int64) error {
+	if n > c.owner.MostUnread {
+		return status.Errorf(codes.ResourceExhausted, "the response has %d bytes, but the server sends at most %d: request less at a time", n, c.owner.MostUnread)
+	}
+	// The client also sends acknowledgements and pings. Subtract these bytes, because they do not
+	// belong to requests.
+	c.owner.unfinished.Add(-c.unfinished.take(128 + n/64))
+	if c.unread.size() == 0 {
+		// The client had nothing to read until now. gRPC first encodes the response, which takes up to 10
+		// ns for each byte.
+		c.moved.Store(c.owner.now() + 10*n)
+	}
+	memory := bufferBytes(n)
+	if !c.unread.add(n, memory) {
+		return errClosed
+	}
+	if c.owner.unread.Add(memory) > maxUnread {
+		c.owner.relieve()
+	}
+	return nil
+}
+
+// bufferBytes returns how much memory gRPC's buffer pool uses for a message of n bytes. The pool
+// has no buffers with sizes between 32 KiB and 1 MiB.
+func bufferBytes(n int64) int64 {
+	if n > smallResponse {
+		return max(n, 1<<20)
+	}
+	return n
+}
+
+// wrote reduces the size of the unread responses by n bytes, which have just been written. These
+// bytes include framing, so wrote subtracts slightly more than was counted.
+func (c *conn) wrote(n int) {
+	if n >= progressBytes {
+		c.moved.Store(c.owner.now())
+	}
+	c.owner.unread.Add(-c.unread.take(int64(n)))
+}
+
+// relieve closes the connection with the most unread responses among those that have stalled, or among all if the
+// total exceeds MostUnread. It computes the total itself, because the listener's counter still includes connections
+// that are being closed.
+//
+// It spares connections that have no more than an equal share. Closing one would not help, and every
+// connection looks stalled when the process has paused.
+func (l *Listener) relieve() {
+	if !l.due(&l.looked) {
+		return
+	}
+	var worst *conn
+	var total int64
+	stalled := l.now() - int64(stalledAfter)
+	l.mu.Lock()
+	most := l.shareOfUnreadLocked()
+	for c := range l.conns {
+		total += c.unread.size()
+	}
+	for c := range l.conns {
+		if n := c.unread.size(); n > most && (total > l.MostUnread || total > maxUnread && c.moved.Load() <= stalled) {
+			worst, most = c, n
+		}
+	}
+	l.mu.Unlock()
+	if worst != nil {
+		worst.Close()
+	}
+}
