@@ -5,11 +5,14 @@ package replkv
 import (
 	"context"
 	"errors"
+	"iter"
 	"log/slog"
+	"time"
 
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/upkeep/health"
+	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
 
@@ -57,6 +60,71 @@ func (b bridged) Ready(ctx context.Context) error {
 }
 
 func (b bridged) Corruption() error { return health.Corruption(judged(b).Facts()) }
+
+func (b bridged) ElectionTimeout() time.Duration { return b.db.cfg.ElectionTimeout }
+
+func (b bridged) History() (compacted, newest Revision) {
+	st := b.db.state.State()
+	return st.Compacted, st.Revision
+}
+
+func (b bridged) Filled() bool {
+	m, _ := b.db.state.Member(b.db.cfg.ID)
+	return m.Added > 0 && m.Incarnation == b.db.dir.Identity.Claim().Incarnation
+}
+
+func (b bridged) KeepAgedEvents() { b.db.keepsAgedEvents.Store(true) }
+
+func (b bridged) RequireAdd() { b.db.group.RequireAdd() }
+
+func (b bridged) Freeze(ctx context.Context) (bridge.Frozen, error) {
+	if err := b.db.await(ctx, "Freeze", &kv.ReadOptions{Local: true}); err != nil {
+		return nil, err
+	}
+	view, err := fromState(ctx, b.db, "Freeze", func() (*store.View, error) { return b.db.state.View(0) }, func(v *store.View) { v.Close() })
+	if err != nil {
+		return nil, err
+	}
+	f := &frozen{db: b.db, view: view}
+	for _, l := range b.db.state.Leases() {
+		f.leases = append(f.leases, LeaseInfo{ID: l.ID, TTL: l.TTL, Remaining: l.Remaining})
+	}
+	return f, nil
+}
+
+// frozen implements bridge.Frozen.
+type frozen struct {
+	db     *DB
+	view   *store.View
+	leases []LeaseInfo
+}
+
+func (f *frozen) Revision() Revision  { return f.view.Revision() }
+func (f *frozen) Leases() []LeaseInfo { return f.leases }
+func (f *frozen) Close()              { f.view.Close() }
+
+func (f *frozen) Items(ctx context.Context) iter.Seq2[Item, error] {
+	return func(yield func(Item, error) bool) {
+		for rest := All(); ; {
+			p, err := fromDisk(ctx, f.db, "Scan", func() (p page, err error) {
+				p.items, p.more, err = f.view.Scan(rest, store.Page{Limit: 1000, MaxBytes: 1 << 20})
+				return p, err
+			}, nil)
+			if err != nil {
+				yield(Item{}, err)
+				return
+			}
+			for _, item := range p.items {
+				if rest = All().After(item.Key); !yield(item, nil) {
+					return
+				}
+			}
+			if !p.more {
+				return
+			}
+		}
+	}
+}
 
 // Insides implements hook.Inspector.
 func (b bridged) Insides() hook.Insides {

@@ -75,6 +75,8 @@ type DB struct {
 	server   *grpc.Server
 	admins   service.Admins // the application's servers that have the Cluster service
 
+	keepsAgedEvents atomic.Bool // see bridge.Store.KeepAgedEvents
+
 	// ctx is canceled when the store stops for any reason. Its cause is the error that calls return
 	// from then on.
 	ctx    context.Context

@@ -287,7 +287,7 @@ func (db *DB) run() {
 	db.leases.Run(db.background)
 	db.background(func() {
 		compactor.Run(db.ctx, compactor.Config{Age: db.cfg.HistoryAge, Revisions: db.cfg.HistoryRevisions, Interval: db.cfg.CompactionInterval,
-			Now: db.cfg.edges().Now, State: db.state, Node: db.node, Failing: db.failing})
+			KeepsEvents: db.keepsAgedEvents.Load, Now: db.cfg.edges().Now, State: db.state, Node: db.node, Failing: db.failing})
 	})
 	db.background(func() { db.watches.Run(db.ctx) })
 	db.background(db.quota.Run)

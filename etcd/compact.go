@@ -2,11 +2,12 @@ package etcd
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/bridge"
 )
 
 // Compact deletes the history before r.Revision. Unlike replkv, etcd also keeps the events at that
@@ -37,6 +38,29 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.Co
 	return &pb.CompactionResponse{Header: s.header(newest)}, nil
 }
 
+// makeWatchable lets a client watch from the revision that its read is about to return. etcd's watch includes the
+// events of that revision, which are gone after a restore and in the case of holdsSpace. To skip them would hide
+// deletions from a client that resumes a watch. So makeWatchable moves on to a revision that has no visible events.
+//
+// If that fails, the read must still succeed, and the next one tries again.
+func (s *server) makeWatchable(ctx context.Context) {
+	if compacted, newest := s.store.History(); newest > compacted || !s.now().led {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, briefly)
+	defer cancel()
+	item, err := s.db.Get(ctx, usersKey, replkv.Local())
+	if errors.Is(err, replkv.ErrNotFound) {
+		item.Value, err = json.Marshal(newUserTable())
+	}
+	if err == nil {
+		_, err = s.db.Set(ctx, usersKey, item.Value, replkv.IfRevision(item.ModRevision))
+	}
+	if err == nil || errors.Is(err, replkv.ErrConflict) {
+		s.db.Revision(ctx) // a follower may not have applied the write yet
+	}
+}
+
 // keptBytes is how much data the extra revision of Compact may hold, apart from a single value.
 const keptBytes = 1 << 20
 
@@ -47,7 +71,7 @@ func (s *server) holdsSpace(ctx context.Context, rev replkv.Revision) bool {
 	if s.db.Status().QuotaExceeded {
 		return true
 	}
-	events, err := bridge.Of(s.db).Events(ctx, rev)
+	events, err := s.store.Events(ctx, rev)
 	if err != nil { // the compaction fails for the same reason, or keeps the events
 		return false
 	}
@@ -68,7 +92,7 @@ func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 	}
 	_, err := s.db.Revision(ctx) // another member may have accepted the compaction
 	if err == nil {
-		err = bridge.Of(s.db).Reclaim(ctx)
+		err = s.store.Reclaim(ctx)
 	}
 	if err != nil {
 		return nil, grpcError(ctx, err)

@@ -5,14 +5,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
-	"os"
 	"slices"
 	"time"
 
@@ -34,7 +31,8 @@ const (
 )
 
 // Import creates a new cluster from an etcd snapshot, which is a file written by "etcdctl snapshot
-// save". Like replkv.Restore, it fills cfg.Dir. InitialCluster must contain only this member, and
+// save". It also accepts the data directory of a stopped etcd, or its file member/snap/db, and then logs a warning if etcd's
+// log has or may have later writes. Like replkv.Restore, it fills cfg.Dir. InitialCluster must contain only this member, and
 // other members can join later.
 //
 // The keys keep their revisions, versions and leases, and the leases keep their IDs and TTLs. The
@@ -47,54 +45,22 @@ func Import(ctx context.Context, cfg replkv.Config, snapshot string) (replkv.Bac
 	fail := func(err error) (replkv.BackupInfo, error) {
 		return replkv.BackupInfo{}, fmt.Errorf("%s: %w", snapshot, err)
 	}
-	if err := checkSum(snapshot); err != nil {
-		return fail(err)
-	}
-	from, err := bolt.Open(snapshot, 0, &bolt.Options{ReadOnly: true})
+	src, err := openSource(snapshot)
 	if err != nil {
 		return fail(err)
 	}
-	defer from.Close()
-	tx, err := from.Begin(false)
-	if err != nil {
-		return fail(err)
-	}
-	defer tx.Rollback()
+	defer src.close()
 	live, err := newSorter()
 	if err != nil {
 		return fail(err)
 	}
 	defer live.Close()
-	im := &importer{tx: tx, live: live, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))}
-	if err := im.survey(ctx); err != nil {
+	im := &importer{tx: src.tx, live: live, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))}
+	if err := readingBolt(func() error { return im.survey(ctx) }); err != nil {
 		return fail(err)
 	}
+	src.reportLog(im.log)
 	return replkv.Restore(ctx, cfg, bridge.SeedReader{Seed: im.seed})
-}
-
-func checkSum(snapshot string) error {
-	f, err := os.Open(snapshot)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	sum, want := sha256.New(), make([]byte, sha256.Size)
-	if info.Size() > sha256.Size {
-		if _, err := io.CopyN(sum, f, info.Size()-sha256.Size); err != nil {
-			return err
-		}
-		if _, err := io.ReadFull(f, want); err != nil {
-			return err
-		}
-	}
-	if !bytes.Equal(sum.Sum(nil), want) {
-		return fmt.Errorf(`%w: not a complete file of "etcdctl snapshot save": the checksum does not match`, replkv.ErrCorrupt)
-	}
-	return nil
 }
 
 // importer turns a snapshot into a seed.
@@ -117,7 +83,8 @@ func (im *importer) survey(ctx context.Context) (err error) {
 	if im.changes == nil || im.tx.Bucket(leaseBucket) == nil {
 		return fmt.Errorf("%w: not an etcd snapshot", replkv.ErrCorrupt)
 	}
-	im.seed.Items, im.seed.Revision = im.items, 1
+	im.seed.Revision = 1
+	im.seed.Items = func(fn func(replkv.Item) error) error { return readingBolt(func() error { return im.items(fn) }) }
 	if meta := im.tx.Bucket(metaBucket); meta != nil { // a compaction may have removed the newest change
 		im.noteRevision(meta.Get(compactedKey))
 		im.noteRevision(meta.Get(compactingKey))

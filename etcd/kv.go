@@ -33,16 +33,11 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 	if err := s.may(ctx, replkv.AccessRead, "Range", keys); err != nil {
 		return nil, err
 	}
-	var rev replkv.Revision
-	if r.Serializable {
-		rev, err = s.revision(ctx)
-	} else {
-		rev, err = s.db.Revision(ctx)
-	}
+	rev, err := s.readable(ctx, r.Serializable, r.Revision <= 0)
 	if err != nil {
 		return nil, grpcError(ctx, err)
 	}
-	// Revision has waited until this member's own state is recent enough, so the read can be local.
+	// readable has waited until this member's own state is recent enough, so the read can be local.
 	if resp = s.get(ctx, r, rev); resp == nil {
 		err = s.db.View(ctx, func(tx *replkv.ReadTx) error {
 			resp, err = s.read(ctx, tx, r)
@@ -73,11 +68,23 @@ func (s *kvServer) get(ctx context.Context, r *pb.RangeRequest, rev replkv.Revis
 	return rangeResponse(r, int64(max(rev, item.ModRevision)), []replkv.Item{item}, 1)
 }
 
-func (s *server) view(ctx context.Context, serializable bool, fn func(*replkv.ReadTx) error) error {
-	if !serializable {
-		return s.db.View(ctx, fn)
+// readable waits until this member's state is recent enough for a read, and returns its revision. newest is whether the
+// read asks for no particular revision.
+func (s *server) readable(ctx context.Context, serializable, newest bool) (rev replkv.Revision, err error) {
+	if serializable {
+		rev, err = s.revision(ctx)
+	} else {
+		rev, err = s.db.Revision(ctx)
 	}
-	if _, err := s.revision(ctx); err != nil {
+	if compacted, _ := s.store.History(); err != nil || !newest || rev > compacted {
+		return rev, err
+	}
+	s.makeWatchable(ctx)
+	return s.db.Revision(ctx, replkv.Local())
+}
+
+func (s *server) view(ctx context.Context, serializable, newest bool, fn func(*replkv.ReadTx) error) error {
+	if _, err := s.readable(ctx, serializable, newest); err != nil {
 		return err
 	}
 	return s.db.View(ctx, fn, replkv.Local())
@@ -262,7 +269,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 	// This does not use a single View, because the stream may take longer than 10 s, after which a
 	// View's snapshot expires.
 	var newest int64
-	err := s.view(ctx, r.Serializable, func(tx *replkv.ReadTx) error {
+	err := s.view(ctx, r.Serializable, r.Revision <= 0, func(tx *replkv.ReadTx) error {
 		newest = int64(tx.Revision())
 		_, err := s.at(ctx, tx, r.Revision)
 		return err

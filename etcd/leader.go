@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -10,13 +11,25 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-const (
-	// leaderWait is how long a call that requires a leader waits for one. The member may have just
-	// started, or the leader may be stopping.
-	leaderWait = time.Second
-	// noLeaderTime is how long a stream continues without a leader if its client requires one.
-	noLeaderTime = 3 * time.Second
-)
+// briefly is how long a call that must work without a quorum tries to reach one.
+const briefly = time.Second
+
+// timing contains what etcd derives from its election timeout.
+type timing struct {
+	// leader is how long a call that requires a leader waits for one. The member may have just started, or the leader
+	// may be stopping.
+	leader time.Duration
+	// noLeader is how long a stream continues without a leader if its client requires one.
+	noLeader time.Duration
+	// request is how long a serializable read waits for a member that lags behind. After that, the client can try
+	// another member.
+	request time.Duration
+	minTTL  int64 // in seconds
+}
+
+func timingOf(election time.Duration) timing {
+	return timing{leader: max(election, time.Second), noLeader: 3 * election, request: 5*time.Second + 2*election, minTTL: int64(math.Ceil(1.5 * election.Seconds()))}
+}
 
 // limited hides the deadline of a call, so that the store applies its RequestTimeout. The client can
 // then try another member before its own deadline.
@@ -103,16 +116,16 @@ func (s *server) awaitLeader(ctx context.Context) error {
 	if s.now().led {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, leaderWait, rpctypes.ErrGRPCNoLeader)
+	ctx, cancel := context.WithTimeoutCause(ctx, s.timing.leader, rpctypes.ErrGRPCNoLeader)
 	defer cancel()
 	return grpcError(ctx, s.db.Ready(ctx))
 }
 
-// cancelWithoutLeader cancels ctx once there has been no leader for noLeaderTime.
+// cancelWithoutLeader cancels ctx once there has been no leader for timing.noLeader.
 func (s *server) cancelWithoutLeader(ctx context.Context, cancel context.CancelCauseFunc) {
-	tick := time.NewTicker(noLeaderTime / 3)
+	tick := time.NewTicker(s.timing.noLeader / 3)
 	defer tick.Stop()
-	for seen := time.Now(); time.Since(seen) < noLeaderTime; {
+	for seen := time.Now(); time.Since(seen) < s.timing.noLeader; {
 		select {
 		case <-ctx.Done():
 			return

@@ -13,10 +13,7 @@ import (
 	"github.com/replkv/replkv"
 )
 
-const (
-	minTTL = 2             // in seconds; etcd's minimum with its default election timeout
-	maxTTL = 9_000_000_000 // etcd's maximum; see Options.LongLeases
-)
+const maxTTL = 9_000_000_000 // etcd's maximum, in seconds; see Options.LongLeases
 
 type leaseServer struct {
 	*server
@@ -30,7 +27,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	if r.TTL > maxTTL {
 		return nil, rpctypes.ErrGRPCLeaseTTLTooLarge
 	}
-	ttl := max(r.TTL, minTTL)
+	ttl := max(r.TTL, s.timing.minTTL)
 	if !s.LongLeases {
 		ttl = min(ttl, int64(replkv.MaxLeaseTTL/time.Second))
 	}

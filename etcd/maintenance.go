@@ -13,7 +13,6 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/bridge"
 )
 
 type maintenanceServer struct {
@@ -54,7 +53,7 @@ func (s *maintenanceServer) alarms(st *replkv.Status) (out []*pb.AlarmMember) {
 	if st.QuotaExceeded {
 		out = append(out, &pb.AlarmMember{MemberID: memberID(cmp.Or(st.LeaderID, st.ID)), Alarm: pb.AlarmType_NOSPACE})
 	}
-	if bridge.Of(s.db).Corruption() != nil {
+	if s.store.Corruption() != nil {
 		out = append(out, &pb.AlarmMember{MemberID: memberID(st.ID), Alarm: pb.AlarmType_CORRUPT})
 	}
 	return out

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/bridge"
 )
 
 // Options contains settings that correspond to etcd's flags. Zero fields select etcd's defaults.
@@ -36,6 +37,9 @@ type Options struct {
 	// LongLeases grants TTLs above 30 days, like replkv.LongLeases. By default, they are lowered to 30
 	// days.
 	LongLeases bool
+	// Operators also mounts the part of replkv's admin service that "replkv status", "check", "scrub", "backup" and
+	// "upgrade" need. With users enabled, callers need the role root. Do not call RegisterAdmin on the same server.
+	Operators bool
 	// TokenTTL is how long a member accepts a token that has not been used there, like etcd's
 	// --auth-token-ttl. It takes effect at format 2, and the members' clocks must differ by less than it.
 	// By default, tokens do not expire.
@@ -64,9 +68,7 @@ type Options struct {
 // grpc.KeepaliveEnforcementPolicy whose MinTime is 5 s, because etcd's clients send pings every 10
 // s.
 func Register(db *replkv.DB, s grpc.ServiceRegistrar, o Options) error {
-	if server, ok := s.(interface {
-		GetServiceInfo() map[string]grpc.ServiceInfo
-	}); ok {
+	if server, ok := s.(serviceLister); ok {
 		if _, twice := server.GetServiceInfo()[pb.KV_ServiceDesc.ServiceName]; twice {
 			return fmt.Errorf("%w: %s", replkv.ErrAlreadyRegistered, pb.KV_ServiceDesc.ServiceName)
 		}
@@ -88,9 +90,16 @@ func Register(db *replkv.DB, s grpc.ServiceRegistrar, o Options) error {
 			return m.ID, nil, nil
 		}
 	}
-	srv := &server{db: db, Options: o, guard: &guard{db: db, certificates: o.ClientCertAuth}}
+	store := bridge.Of(db)
+	store.KeepAgedEvents() // etcd keeps the events of the compacted revision
+	srv := &server{db: db, store: store, timing: timingOf(store.ElectionTimeout()), Options: o, guard: &guard{db: db, certificates: o.ClientCertAuth}}
 	srv.guard.expiry = &expiry{ttl: o.TokenTTL, format: func() replkv.Format { return srv.now().format }, used: map[[sha256.Size]byte]time.Time{}}
 	counts := &watchCounts{most: cmp.Or(o.MaxConnectionWatches, 100_000), of: map[any]int{}}
+	if o.Operators {
+		if err := registerOperators(srv, s); err != nil {
+			return err
+		}
+	}
 	_, encodes := s.(*grpc.Server)
 	s = registrar{s, srv}
 	pb.RegisterKVServer(s, &kvServer{server: srv})
@@ -103,15 +112,24 @@ func Register(db *replkv.DB, s grpc.ServiceRegistrar, o Options) error {
 	return nil
 }
 
+// serviceLister is implemented by *grpc.Server.
+type serviceLister interface {
+	GetServiceInfo() map[string]grpc.ServiceInfo
+}
+
 type server struct {
 	Options
-	db    *replkv.DB
-	guard *guard
+	db     *replkv.DB
+	store  bridge.Store
+	timing timing
+	guard  *guard
 	// told is the newest revision that this member has returned to a client. A write through a
 	// follower returns before the follower has applied it, but etcd's clients expect to be able to
 	// read it from the same member.
 	told atomic.Int64
 	term atomic.Pointer[term]
+	// filled is set once awaitData has succeeded.
+	filled atomic.Bool
 
 	limitLogged sync.Map // method -> time.Time; see logLimit
 }
@@ -146,15 +164,14 @@ func (s *server) header(rev replkv.Revision) *pb.ResponseHeader {
 	return &pb.ResponseHeader{ClusterId: t.cluster, MemberId: t.member, Revision: int64(rev), RaftTerm: t.raft}
 }
 
-// catchUpTime is how long a serializable read waits for a member that lags behind. After that, the
-// client can try another member.
-const catchUpTime = 7 * time.Second
-
 // revision returns the revision that this member has applied. It waits until that includes every
 // revision that the member has returned to a client, unless the member has lost its leader: like
 // etcd, it then serves what it has.
 func (s *server) revision(ctx context.Context) (replkv.Revision, error) {
-	for began := time.Now(); time.Since(began) < catchUpTime; {
+	if err := s.awaitData(ctx); err != nil {
+		return 0, err
+	}
+	for began := time.Now(); time.Since(began) < s.timing.request; {
 		told := replkv.Revision(s.told.Load())
 		if rev, err := s.db.Revision(ctx, replkv.AtLeast(1)); err != nil || rev >= told || !s.now().led {
 			return rev, err
@@ -166,10 +183,25 @@ func (s *server) revision(ctx context.Context) (replkv.Revision, error) {
 	return 0, rpctypes.ErrGRPCTimeout
 }
 
+// awaitData waits until a new member has received the cluster's data. Before that, its state has no keys and no
+// users.
+func (s *server) awaitData(ctx context.Context) error {
+	if s.filled.Load() {
+		return nil
+	}
+	if !s.store.Filled() {
+		if _, err := s.db.Revision(ctx); err != nil {
+			return err
+		}
+	}
+	s.filled.Store(true)
+	return nil
+}
+
 // compacted returns the oldest revision that etcd's clients can read (see Compact), or 0 if nothing
 // has been compacted.
 func (s *server) compacted() int64 {
-	if c := s.db.Status().CompactedRevision; c > 0 {
+	if c, _ := s.store.History(); c > 0 {
 		return int64(c) + 1
 	}
 	return 0

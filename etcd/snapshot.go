@@ -36,10 +36,15 @@ var (
 
 	compactedKey      = []byte("finishedCompactRev")
 	compactingKey     = []byte("scheduledCompactRev")
+	appliedKey        = []byte("consistent_index")
 	storageVersionKey = []byte("storageVersion")
 	authEnabledKey    = []byte("authEnabled")
 	authRevisionKey   = []byte("authRevision")
 )
+
+// snapshotVersion is the storage version of snapshots. They contain nothing newer. etcd refuses a version above its own,
+// and raises a lower one by itself. Releases before 3.6 do not look at it.
+const snapshotVersion = "3.5.0"
 
 // changeKey returns the key for a change. number distinguishes between changes in the same
 // revision. etcd appends a "t" if the change is a deletion.
@@ -55,11 +60,11 @@ const sortBytes = 16 << 20
 
 func newSorter() (bridge.Sorter, error) { return bridge.NewSorter("replkv-etcd-sort-", sortBytes) }
 
-// Snapshot sends the current state as an etcd snapshot. The history is not included, so etcd
-// considers it compacted.
+// Snapshot sends this member's state as an etcd snapshot. The history is not included, so etcd considers it compacted.
+// As in etcd, it needs no quorum.
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotResponse]) error {
 	ctx := stream.Context()
-	if err := s.may(ctx, replkv.AccessAdmin, "Snapshot"); err != nil {
+	if err := s.mayOperate(ctx, "Snapshot"); err != nil {
 		return err
 	}
 	return grpcError(ctx, s.snapshot(ctx, stream.Send))
@@ -80,7 +85,7 @@ func (s *server) snapshot(ctx context.Context, send func(*pb.SnapshotResponse) e
 	if err := s.export(ctx, db); err != nil {
 		return err
 	}
-	if err := s.guard.may(ctx, replkv.Access{Kind: replkv.AccessAdmin}); err != nil { // export may have waited for a leader
+	if err := s.guard.isRoot(ctx); err != nil { // the data may be newer than the users at the first check
 		return err
 	}
 	return db.View(func(tx *bolt.Tx) error {
@@ -100,7 +105,7 @@ type snapshotWriter struct {
 
 func (w *snapshotWriter) Write(b []byte) (int, error) {
 	w.left -= int64(len(b))
-	return len(b), w.send(&pb.SnapshotResponse{RemainingBytes: uint64(w.left), Blob: b, Version: storageVersion()})
+	return len(b), w.send(&pb.SnapshotResponse{RemainingBytes: uint64(w.left), Blob: b, Version: snapshotVersion})
 }
 
 func (s *server) export(ctx context.Context, db *bolt.DB) error {
@@ -115,16 +120,13 @@ func (s *server) export(ctx context.Context, db *bolt.DB) error {
 			return err
 		}
 	}
-	rev, err := s.db.Revision(ctx)
+	state, err := s.store.Freeze(ctx)
 	if err != nil {
 		return err
 	}
-	all, err := s.db.Leases(ctx)
-	if err != nil {
-		return err
-	}
+	defer state.Close()
 	leases := map[replkv.LeaseID]time.Duration{}
-	for _, l := range all {
+	for _, l := range state.Leases() {
 		leases[l.ID] = l.TTL
 	}
 	// bbolt keeps each page that a transaction changes in memory, so the changes must be written in its order.
@@ -134,7 +136,7 @@ func (s *server) export(ctx context.Context, db *bolt.DB) error {
 	}
 	defer sorted.Close()
 	number := 0
-	for item, err := range s.past(ctx, int64(rev))(replkv.All()) {
+	for item, err := range state.Items(ctx) {
 		if err != nil {
 			return err
 		}
@@ -144,8 +146,8 @@ func (s *server) export(ctx context.Context, db *bolt.DB) error {
 			}
 			continue
 		}
-		if item.Lease != 0 && leases[item.Lease] == 0 { // the lease has ended since rev, so grant a short TTL
-			leases[item.Lease] = minTTL * time.Second
+		if item.Lease != 0 && leases[item.Lease] == 0 { // the lease has ended since, so grant a short TTL
+			leases[item.Lease] = time.Duration(s.timing.minTTL) * time.Second
 		}
 		value, err := proto.Marshal(keyValue(item))
 		if err == nil {
@@ -156,6 +158,8 @@ func (s *server) export(ctx context.Context, db *bolt.DB) error {
 		}
 		number++
 	}
+	rev := state.Revision()
+	state.Close()
 	if err := sorted.Each(func(key, value []byte) error { return cmp.Or(context.Cause(ctx), w.put(keyBucket, key, value)) }); err != nil {
 		return err
 	}
@@ -165,7 +169,7 @@ func (s *server) export(ctx context.Context, db *bolt.DB) error {
 			return err
 		}
 	}
-	if err := errors.Join(w.put(metaBucket, compactedKey, changeKey(rev, 0)), w.put(metaBucket, storageVersionKey, []byte(storageVersion()))); err != nil {
+	if err := errors.Join(w.put(metaBucket, compactedKey, changeKey(rev, 0)), w.put(metaBucket, storageVersionKey, []byte(snapshotVersion))); err != nil {
 		return err
 	}
 	return w.tx.Commit()

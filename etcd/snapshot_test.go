@@ -107,7 +107,7 @@ func TestMoveData(t *testing.T) {
 	must[*clientv3.DeleteResponse](t)(ours.Delete(ctx, "7/7"))
 	file = save(ctx, t, ours)
 	want = readAll(ctx, t, ours)
-	if st, err := etcdutl.Status(file); err != nil || int64(st.TotalKey) != want.Count || st.Version != "3.7.0" {
+	if st, err := etcdutl.Status(file); err != nil || int64(st.TotalKey) != want.Count || st.Version != "3.5.0" {
 		t.Errorf("status: %+v, %v", st, err)
 	}
 	dir := filepath.Join(t.TempDir(), "etcd")

@@ -3,7 +3,6 @@ package etcd
 import (
 	"cmp"
 	"context"
-	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -53,12 +52,13 @@ type txn struct {
 
 // readTxn serves a read-only transaction. The total size of its results is not limited.
 func (s *server) readTxn(ctx context.Context, r *pb.TxnRequest, a touched) (t *txn, err error) {
-	serializable := true
+	serializable, newest := true, true
 	for _, op := range append(r.Success[:len(r.Success):len(r.Success)], r.Failure...) {
 		serializable = serializable && op.GetRequestRange().Serializable
+		newest = newest && op.GetRequestRange().Revision <= 0
 	}
-	err = s.view(ctx, serializable, func(tx *replkv.ReadTx) error {
-		held, err := holds(tx, r.Compare)
+	err = s.view(ctx, serializable, newest, func(tx *replkv.ReadTx) error {
+		held, _, err := holds(tx, r.Compare)
 		if err != nil {
 			return err
 		}
@@ -113,112 +113,6 @@ func (s *server) plainTxn(ctx context.Context, r *pb.TxnRequest, a touched) (*tx
 		out.ops = t.Else
 	}
 	return out, nil
-}
-
-// resolvedTxn serves all other transactions. Like etcd, it evaluates all comparisons at the same
-// revision. It then executes the operations, but starts over if anything that it read has changed.
-func (s *server) resolvedTxn(ctx context.Context, r *pb.TxnRequest, a touched) (t *txn, err error) {
-	for {
-		var guards []replkv.Compare
-		err := s.db.View(ctx, func(tx *replkv.ReadTx) error {
-			t = &txn{reads: map[*pb.RangeRequest]*pb.RangeResponse{}}
-			guards = nil
-			return s.resolve(ctx, tx, r, t, &guards)
-		})
-		if err := s.still(ctx, "Txn", a.reads...); err != nil { // first, because an error reveals which branch was taken
-			return nil, err
-		}
-		if err != nil && t != nil && s.leaseMissing(ctx, t.ops) { // etcd returns the first error that occurs
-			err = replkv.ErrLeaseNotFound
-		}
-		if err != nil {
-			return nil, err
-		}
-		res, err := s.execute(ctx, replkv.Txn{If: guards, Then: t.ops}, a)
-		if err != nil {
-			return nil, err
-		}
-		if res.Succeeded {
-			t.rev, t.results = res.Revision, res.Results
-			return t, nil
-		}
-	}
-}
-
-func (s *server) leaseMissing(ctx context.Context, ops []replkv.Op) bool {
-	for _, op := range ops {
-		if op.Lease > 0 {
-			if _, err := s.db.TimeToLive(ctx, op.Lease); errors.Is(err, replkv.ErrLeaseNotFound) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-func (s *server) resolve(ctx context.Context, tx *replkv.ReadTx, r *pb.TxnRequest, t *txn, guards *[]replkv.Compare) error {
-	guard := func(r replkv.Range) { *guards = append(*guards, replkv.Unchanged(r, tx.Revision())) }
-	for _, c := range r.Compare {
-		guard(keyRange(c.Key, c.RangeEnd))
-	}
-	held, err := holds(tx, r.Compare)
-	if err != nil {
-		return err
-	}
-	t.branches = append(t.branches, held)
-	for _, op := range branch(r, held) {
-		read, put, nested := op.GetRequestRange(), op.GetRequestPut(), op.GetRequestTxn()
-		switch {
-		case nested != nil:
-			if err := s.resolve(ctx, tx, nested, t, guards); err != nil {
-				return err
-			}
-		case read != nil && read.Revision != 0:
-			if t.reads[read], err = s.read(ctx, tx, read); err != nil {
-				return err
-			}
-		case put != nil && (put.IgnoreValue || put.IgnoreLease):
-			guard(replkv.Key(string(put.Key)))
-			t.ops = append(t.ops, convertOp(op)...)
-			item, err := tx.Get(string(put.Key))
-			if errors.Is(err, replkv.ErrNotFound) {
-				return rpctypes.ErrGRPCKeyNotFound
-			}
-			if err != nil {
-				return err
-			}
-			set := &t.ops[len(t.ops)-1]
-			if put.IgnoreValue {
-				set.Value = item.Value
-			}
-			if put.IgnoreLease {
-				set.Lease = item.Lease
-			}
-		case put != nil && put.Lease < 0:
-			return replkv.ErrLeaseNotFound
-		default:
-			t.ops = append(t.ops, convertOp(op)...)
-		}
-	}
-	return nil
-}
-
-func holds(tx *replkv.ReadTx, compares []*pb.Compare) (bool, error) {
-	for _, c := range compares {
-		want, any := compare(c), false
-		for item, err := range tx.Scan(want.Range) {
-			if err != nil {
-				return false, err
-			}
-			if any = true; !want.Holds(&item) {
-				return false, nil
-			}
-		}
-		if !any && (want.Target == replkv.TargetValue || !want.Holds(&replkv.Item{})) {
-			return false, nil
-		}
-	}
-	return true, nil
 }
 
 func branch(r *pb.TxnRequest, held bool) []*pb.RequestOp {

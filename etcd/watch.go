@@ -23,6 +23,9 @@ import (
 const (
 	noWatch   = -1       // the watch ID in responses that do not belong to a single watch
 	maxShared = 16 << 10 // see sendShared
+	// mostRounds limits how often events may overtake a progress request. It is then dropped, as etcd drops one while a
+	// watch is behind.
+	mostRounds = 100
 )
 
 type watchServer struct {
@@ -85,6 +88,8 @@ type watchStream struct {
 	watches map[int64]*watch
 	nextID  int64
 	asked   replkv.Revision // the revision at which the client last requested progress; 0 if that request has been answered
+	rounds  int             // how often asked has been raised since then
+	sent    replkv.Revision // the newest revision that the client has been told of
 	behind  int             // number of watches that have not delivered everything up to asked
 	// shared is the newest change that sendShared has sent.
 	shared struct {
@@ -135,13 +140,19 @@ func (w *watchStream) handle(r *pb.WatchRequest) error {
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.asked, w.behind = rev, 0
-		for _, one := range w.watches {
-			one.holdAnswer()
-		}
+		w.rounds = 0
+		w.ask(rev)
 		return w.answerProgress()
 	}
 	return nil
+}
+
+// ask makes all watches report when they have reached rev.
+func (w *watchStream) ask(rev replkv.Revision) {
+	w.asked, w.behind = rev, 0
+	for _, one := range w.watches {
+		one.holdAnswer()
+	}
 }
 
 // holdAnswer holds back the response to a progress request until this watch has caught up.
@@ -164,14 +175,21 @@ func (one *watch) advance(rev replkv.Revision) {
 	}
 }
 
-// answerProgress responds to a progress request once all watches have reached its revision.
+// answerProgress responds to a progress request once all watches have reached its revision. The client resumes all of
+// them after the revision of the answer, so that must not be lower than an event that it has received meanwhile.
 func (w *watchStream) answerProgress() error {
+	if w.asked != 0 && w.behind == 0 && w.sent > w.asked {
+		if w.rounds++; w.rounds > mostRounds {
+			w.asked = 0
+			return nil
+		}
+		w.ask(w.sent)
+	}
 	if w.asked == 0 || w.behind > 0 {
 		return nil
 	}
-	rev := w.asked
-	w.asked = 0
-	return w.send(&pb.WatchResponse{Header: w.header(rev), WatchId: noWatch})
+	w.sent, w.asked = w.asked, 0
+	return w.send(&pb.WatchResponse{Header: w.header(w.sent), WatchId: noWatch})
 }
 
 func (one *watch) remove() {
@@ -226,7 +244,7 @@ func (w *watchStream) create(r *pb.WatchCreateRequest) error {
 		previous: r.PrevKv, progress: r.ProgressNotify, fragment: r.Fragment,
 		noPut:    slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT),
 		noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE)}
-	after := rev
+	after, applied := rev, rev
 	if one.from > 0 && one.from <= int64(rev) {
 		after, one.oldest = replkv.Revision(one.from-1), w.compacted()
 	}
@@ -275,6 +293,7 @@ func (w *watchStream) create(r *pb.WatchCreateRequest) error {
 	if refusal != "" {
 		return w.send(&pb.WatchResponse{Header: w.header(rev), WatchId: noWatch, Created: true, Canceled: true, CancelReason: refusal})
 	}
+	w.sent = max(w.sent, applied)
 	return w.send(&pb.WatchResponse{Header: w.header(rev), WatchId: one.id, Created: true})
 }
 
@@ -313,7 +332,7 @@ func (one *watch) deliver(c replkv.Change, err error) error {
 	if unwanted || next < one.from {
 		return one.answerProgress()
 	}
-	one.notified = time.Now()
+	one.notified, one.sent = time.Now(), max(one.sent, c.Revision)
 	if one.encodes && len(one.watches) > 1 && !one.fragment && int64(c.Revision) != one.oldest {
 		err = one.sendShared(c)
 	} else {

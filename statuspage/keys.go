@@ -31,10 +31,11 @@ type browser struct {
 	db    *replkv.DB
 	id    string        // ID of the member
 	slots chan struct{} // holds an element for each request in progress
+	hide  func(key string) bool
 }
 
 func newBrowser(db *replkv.DB) *browser {
-	return &browser{db, db.Status().ID, make(chan struct{}, keysAtOnce)}
+	return &browser{db, db.Status().ID, make(chan struct{}, keysAtOnce), func(string) bool { return false }}
 }
 
 // limited makes a request return after keysTimeout, even if the disk hangs. Requests that hang keep
@@ -99,17 +100,18 @@ func (b *browser) scan(r *http.Request, p *keysPage, rev replkv.Revision) error 
 	if after := r.FormValue("after"); after != "" {
 		keys = keys.After(after)
 	}
-	size := 0
+	size, read, last := 0, 0, ""
 	for item, err := range b.db.Scan(r.Context(), keys, replkv.Local(), replkv.AtRevision(rev), replkv.Limit(keysOnPage+1)) {
 		if err != nil {
 			return err
 		}
-		if len(p.Items) == keysOnPage || size > readBytes {
-			p.More = p.Items[len(p.Items)-1].Key
+		if read == keysOnPage || size > readBytes {
+			p.More = last
 			break
 		}
-		size += len(item.Value)
-		p.Items = append(p.Items, item)
+		if size, read, last = size+len(item.Value), read+1, item.Key; !b.hide(item.Key) {
+			p.Items = append(p.Items, item)
+		}
 	}
 	return nil
 }
@@ -126,6 +128,9 @@ func (b *browser) show(w http.ResponseWriter, r *http.Request) {
 // versions reads the newest version first. It finds each earlier version by reading at the revision
 // just before the later version was written.
 func (b *browser) versions(r *http.Request, p *keysPage, rev replkv.Revision) error {
+	if b.hide(p.Key) {
+		return replkv.ErrNotFound
+	}
 	for size := 0; len(p.Versions) < versionsShown && size <= readBytes; {
 		item, err := b.db.Get(r.Context(), p.Key, replkv.Local(), replkv.AtRevision(rev))
 		if errors.Is(err, replkv.ErrCompacted) && len(p.Versions) > 0 {

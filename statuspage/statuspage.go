@@ -19,6 +19,8 @@ type Options struct {
 	Events *Recorder
 	// Keys enables the key browser, which shows all keys, values, queues and indexes to anyone who can open the page.
 	Keys bool
+	// Hide reports whether the key browser must leave a key out of its lists, and must not show its value. It may be nil.
+	Hide func(key string) bool
 	// MemberURL returns the address of another member's status page, or "" if it has none. The page
 	// links to that address.
 	MemberURL func(replkv.Member) string
@@ -47,6 +49,9 @@ func New(db *replkv.DB, o Options) http.Handler {
 	mux.Handle("GET /static/", http.FileServerFS(static))
 	if o.Keys {
 		b := newBrowser(db)
+		if o.Hide != nil {
+			b.hide = o.Hide
+		}
 		mux.Handle("GET /keys", b.limited(b.list))
 		mux.Handle("GET /layers", b.limited(b.layers))
 		mux.Handle("GET /key", b.limited(b.show))

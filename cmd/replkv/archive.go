@@ -2,12 +2,9 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -15,6 +12,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/cli"
 	"github.com/replkv/replkv/offsite"
 )
 
@@ -22,102 +20,27 @@ const locationHelp = `An archive is a directory, or a URL such as s3://bucket/pr
 Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, from the file in the parameter
 credentials-file, or with instance-role=true from the machine's role.`
 
-// archiving contains the flags of serve for the archive.
-type archiving struct {
-	location string
-	keys     ageKeys
-	cfg      archive.Config
-}
-
-func (o *archiving) addFlags(cmd *cobra.Command) {
-	flags := cmd.Flags()
-	flags.StringVar(&o.location, "archive", "", "copy every change to this `location`: s3://bucket/prefix, or a directory that all members share")
-	durationVar(flags, &o.cfg.Retention, "archive-retention", 7*24*time.Hour, "how far back the archive can restore; negative: keep everything")
-	durationVar(flags, &o.cfg.MaxLoss, "archive-max-loss", 5*time.Second, "how many seconds of writes may be lost with the whole cluster")
-	flags.BoolVar(&o.cfg.RestoreEmpty, "archive-restore", false, "restore from --archive instead of founding an empty cluster; for a single member, or with --voters")
-	flags.StringVar(&o.cfg.Timeline, "timeline", "", "for --archive-restore: `name` of the timeline to restore, together with its continuations")
-	flags.BoolVar(&o.cfg.Unencrypted, "archive-unencrypted", false, "go on without encryption in an archive that is encrypted")
-	o.keys.encrypts(cmd)
-	o.keys.decrypts(cmd)
-}
-
-func (o *archiving) config() (cfg archive.Config, err error) {
-	if cfg = o.cfg; !cfg.RestoreEmpty && os.Getenv("REPLKV_TIMELINE") != "" { // it is meant for restore
-		cfg.Timeline = ""
-	}
-	switch encrypts := len(o.keys.recipients) > 0; {
-	case o.location == "" && (cfg.RestoreEmpty || encrypts):
-		return cfg, badUsage("--archive-restore and --encrypt-to need --archive")
-	case cfg.Timeline != "" && !cfg.RestoreEmpty:
-		return cfg, badUsage("--timeline needs --archive-restore")
-	case o.location == "":
-		return cfg, nil
-	case cfg.Unencrypted && encrypts:
-		return cfg, badUsage("--archive-unencrypted contradicts --encrypt-to")
-	case cfg.Retention == 0:
-		return cfg, badUsage("--archive-retention must be at least 1m, or negative to keep everything")
-	case o.keys.identity != "" && !encrypts:
-		return cfg, badUsage("--identity only decrypts: add --encrypt-to, or the archive would not be encrypted")
-	case cfg.RestoreEmpty && encrypts && o.keys.identity == "":
-		return cfg, badUsage("--archive-restore needs --identity to read an encrypted archive")
-	}
-	if cfg.Cipher, err = o.keys.cipher(); err != nil {
-		return cfg, err
-	}
-	cfg.Bucket, err = openBucket(o.location)
-	return cfg, err
-}
-
-func openBucket(location string) (archive.Bucket, error) {
-	return offsite.Open(input.File(input.Bare(location)))
-}
-
-// isArchive tells an archive from a backup file.
-func isArchive(location string) bool {
-	location = input.Bare(location)
-	info, err := os.Stat(input.File(location))
-	return err == nil && info.IsDir() || err != nil && (strings.Contains(location, "://") || strings.HasPrefix(strings.ToLower(location), "s3:"))
-}
+// remote gives package cli the parts of package offsite.
+var remote = cli.Offsite{Open: offsite.Open, ParseAge: func(texts ...string) (archive.Cipher, error) { return offsite.ParseAge(texts...) }}
 
 // source contains the flags that say how to read an archive or a backup file.
 type source struct {
-	at, timeline string
-	revision     int64
-	keys         ageKeys
-	flags        *pflag.FlagSet
+	cli.Point
+	flags *pflag.FlagSet
 }
 
 func hasSource(cmd *cobra.Command) *source {
-	flags := cmd.Flags()
-	s := &source{flags: flags}
-	flags.StringVar(&s.at, "at", "", "the data as of this `time`, such as '2026-03-01 14:05:00' or -2h; local unless it has a zone")
-	flags.Int64Var(&s.revision, "revision", 0, "the data as of this `revision`")
-	flags.StringVar(&s.timeline, "timeline", "", "`name` of the branch, if the archive has several")
-	s.keys.decrypts(cmd)
+	s := &source{flags: cmd.Flags()}
+	s.Define(sharedFlags{s.flags})
+	s.flags.StringVar(&s.Timeline, "timeline", "", "`name` of the branch, if the archive has several")
+	s.Keys.Decrypts(sharedFlags{s.flags})
 	return s
 }
 
+// check completes s once the flags are parsed.
 func (s *source) check() error {
-	if s.flags.Changed("at") && s.at == "" || s.flags.Changed("revision") && s.revision <= 0 { // a variable that is not set must not select the newest data
-		return badUsage("--at must be a time, and --revision must be positive; leave them out for the newest data")
-	}
-	return nil
-}
-
-// in returns the point that the flags select in the archive at a location.
-func (s *source) in(location string) (src archive.Source, err error) {
-	src = archive.Source{Timeline: s.timeline, Revision: replkv.Revision(s.revision)}
-	src.Continuations = isFromFile(s.flags.Lookup("timeline")) // there it has the meaning that serve gives it
-	if s.at != "" {
-		if src.Time, err = input.Time(s.at, time.Now()); err != nil {
-			return src, badUsage("--at: %v", err)
-		}
-	}
-	if src.Cipher, err = s.keys.cipher(); err != nil {
-		return src, err
-	}
-	src.Bucket, err = openBucket(location)
-	return src, err
+	s.Continuations = isFromFile(s.flags.Lookup("timeline")) // there it has the meaning that serve gives it
+	return s.Check(s.flags.Changed)
 }
 
 // restored describes what restore has created.
@@ -132,18 +55,11 @@ func (a *app) restore(ctx context.Context, cfg replkv.Config, from string, s *so
 	if err := s.check(); err != nil {
 		return out, err
 	}
-	if !isArchive(from) {
-		if _, err := os.Stat(from); err == nil && (s.at != "" || s.revision != 0 || s.timeline != "") {
-			return out, badUsage("%s is a backup of one revision: --at, --revision and --timeline need an archive", line(from))
-		}
-		f, err := a.openBackup(from, "restore", &s.keys)
-		if err != nil {
-			return out, err
-		}
-		out.BackupInfo, err = replkv.Restore(ctx, cfg, f)
-		return out, errors.Join(err, f.Close())
+	if !cli.IsArchive(from) {
+		out.BackupInfo, err = s.RestoreFile(ctx, cfg, from, func() (io.ReadCloser, error) { return a.openBackup(from, "restore", &s.Keys) })
+		return out, err
 	}
-	src, err := s.in(from)
+	src, err := s.In(remote, from)
 	if err != nil {
 		return out, err
 	}
@@ -154,7 +70,7 @@ func (a *app) restore(ctx context.Context, cfg replkv.Config, from string, s *so
 		return out, err
 	}
 	for _, jump := range reached.ClockJumps {
-		fmt.Fprintf(a.err, "warning: %s, so times may be ambiguous; --revision is exact\n", jumpText(jump))
+		fmt.Fprintf(a.err, "warning: %s, so times may be ambiguous; --revision is exact\n", cli.JumpText(jump))
 	}
 	out = restored{point: &reached, archiveFlags: flagWords("archive", from)}
 	if src.Cipher != nil {
@@ -187,10 +103,6 @@ func (b countedBucket) Get(ctx context.Context, name string) (io.ReadCloser, err
 	}{io.TeeReader(r, b.p), r}, nil
 }
 
-func jumpText(j archive.ClockJump) string {
-	return fmt.Sprintf("the clock went back by %s shortly before revision %d", input.FormatShort(j.Back), j.Before)
-}
-
 func (a *app) archiveCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "archive", Short: "Look after a continuous backup", Long: locationHelp, Example: "  replkv archive ls s3://bucket/prod"}
 	cmd.AddCommand(&cobra.Command{Use: "ls ARCHIVE", Args: cobra.ExactArgs(1),
@@ -199,7 +111,7 @@ func (a *app) archiveCommand() *cobra.Command {
 			"Exit code 1 if the archive has no data, or lacks an object that a restore of its newest data needs.\n\n" + locationHelp,
 		Example: "  replkv archive ls s3://bucket/prod\n  replkv archive ls /mnt/backup -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			b, err := openBucket(args[0])
+			b, err := remote.Bucket(args[0])
 			if err != nil {
 				return err
 			}
@@ -222,7 +134,7 @@ func (a *app) retireCommand() *cobra.Command {
 		Example: "  replkv archive retire s3://bucket/prod 5f3a9c0e1b7d2a46"}
 	undo := cmd.Flags().Bool("undo", false, "make retired timelines count again")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		b, err := openBucket(args[0])
+		b, err := remote.Bucket(args[0])
 		if err != nil {
 			return err
 		}
@@ -252,7 +164,7 @@ func (a *app) verifyArchiveCommand() *cobra.Command {
 		if err := s.check(); err != nil {
 			return err
 		}
-		src, err := s.in(args[0])
+		src, err := s.In(remote, args[0])
 		if err != nil {
 			return err
 		}
@@ -299,7 +211,7 @@ func (a *app) showTimelines(list []archive.Timeline) (err error) {
 			fmt.Fprintf(&out, "  newest base: %v\n", t.Base)
 		}
 		for _, jump := range t.ClockJumps {
-			fmt.Fprintf(&out, "  warning: %s\n", jumpText(jump))
+			fmt.Fprintf(&out, "  warning: %s\n", cli.JumpText(jump))
 		}
 		if len(t.Rivals) > 0 && !t.Retired {
 			fmt.Fprintf(&out, "  warning: it is a rival of %s, because two clusters or two copies of a disk have written\n", escaped(strings.Join(t.Rivals, ", ")))

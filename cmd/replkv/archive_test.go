@@ -15,6 +15,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/cli"
 )
 
 // unusual has keys and values that a loop in a shell would spoil, in the form of export.
@@ -186,7 +187,7 @@ func TestProbesDuringRestore(t *testing.T) {
 
 func TestServeIgnoresTimelineOfRestore(t *testing.T) {
 	t.Setenv("REPLKV_TIMELINE", "a")
-	if cfg, err := (&archiving{cfg: archive.Config{Timeline: "a"}}).config(); err != nil || cfg.Timeline != "" {
+	if cfg, err := (&serveOptions{archive: cli.Archiving{Settings: archive.Config{Timeline: "a"}}}).archiveConfig(); err != nil || cfg.Timeline != "" {
 		t.Errorf("%+v, %v", cfg, err)
 	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -17,13 +16,14 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/cli"
 	"github.com/replkv/replkv/internal/upkeep/health"
 	"github.com/replkv/replkv/kv"
 )
 
 func (a *app) backupCommand() *cobra.Command {
 	var local bool
-	var keys ageKeys
+	var keys cli.Keys
 	cmd := withClient(patience, &cobra.Command{
 		Use: "backup FILE", Args: cobra.ExactArgs(1),
 		Short: "Write all data to a file without stopping the cluster",
@@ -38,7 +38,7 @@ With --encrypt-to, only the checksums are verified, because no plain text may re
 		if local {
 			opts = append(opts, kv.Local())
 		}
-		cipher, err := keys.cipher()
+		cipher, err := keys.Cipher(remote)
 		if err != nil {
 			return err
 		}
@@ -79,7 +79,7 @@ With --encrypt-to, only the checksums are verified, because no plain text may re
 		return a.showBackup(args[0], info)
 	})
 	cmd.Flags().BoolVar(&local, "local", false, "back up the state of one member, which may be out of date; works without a quorum")
-	keys.encrypts(cmd)
+	keys.Encrypts(sharedFlags{cmd.Flags()})
 	return cmd
 }
 
@@ -111,7 +111,7 @@ func saveBackup(name string, write func(io.Writer) error, verify func(io.Reader)
 }
 
 func (a *app) verifyCommand() *cobra.Command {
-	var keys ageKeys
+	var keys cli.Keys
 	cmd := &cobra.Command{
 		Use: "verify FILE", Args: cobra.ExactArgs(1),
 		Short:   "Check that a backup can be restored, and show what it contains",
@@ -128,7 +128,7 @@ func (a *app) verifyCommand() *cobra.Command {
 			return a.showBackup(args[0], info)
 		},
 	}
-	keys.decrypts(cmd)
+	keys.Decrypts(sharedFlags{cmd.Flags()})
 	return cmd
 }
 
@@ -258,7 +258,7 @@ func membersText(members []replkv.Member) string {
 
 // openBackup opens a file, or stdin if the name is "-". The returned reader decrypts it if
 // necessary, and displays its progress.
-func (a *app) openBackup(name, what string, keys *ageKeys) (io.ReadCloser, error) {
+func (a *app) openBackup(name, what string, keys *cli.Keys) (io.ReadCloser, error) {
 	in, total := io.NopCloser(a.in), int64(0)
 	if name != "-" {
 		f, err := os.Open(name)
@@ -271,15 +271,12 @@ func (a *app) openBackup(name, what string, keys *ageKeys) (io.ReadCloser, error
 		in = f
 	}
 	p := a.progress(what, total)
-	head := make([]byte, len(ageMagic))
-	n, _ := io.ReadFull(in, head) // the next Read meets the same error
-	counted := &countedFile{io.TeeReader(io.MultiReader(bytes.NewReader(head[:n]), in), p), in, p}
-	if string(head) == ageMagic {
-		plain, err := keys.decrypt(name, counted.Reader)
-		if counted.Reader = plain; err != nil {
-			return nil, errors.Join(err, counted.Close())
-		}
-	} else if f, ok := in.(*os.File); ok {
+	plain, encrypted, err := keys.Plain(remote, name, io.TeeReader(in, p))
+	counted := &countedFile{plain, in, p}
+	if err != nil {
+		return nil, errors.Join(err, counted.Close())
+	}
+	if f, ok := in.(*os.File); ok && !encrypted {
 		if _, err := f.Seek(0, io.SeekStart); err == nil {
 			counted.Reader = io.TeeReader(f, p)
 			return &seekableFile{counted, f, f}, nil

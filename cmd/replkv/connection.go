@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/base64"
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"slices"
 	"time"
 
@@ -33,6 +35,7 @@ const (
 type connection struct {
 	endpoints, names []string
 	cert, key, ca    string
+	etcdUser         string
 	secret           func() (sharedSecret, error)
 	insecure         bool
 	https            bool // an endpoint asks for TLS
@@ -49,6 +52,7 @@ func connects(cmd *cobra.Command, timeout time.Duration) *connection {
 	flags.StringVar(&c.cert, "cert", "", "your certificate `file`")
 	flags.StringVar(&c.key, "key", "", "key `file` of --cert")
 	flags.Var(&listFlag{entries: &c.names}, "server-name", "`names` to accept in members' certificates instead of the endpoint's host")
+	flags.StringVar(&c.etcdUser, "etcd-user", "", "for replkv-etcd: `name` of a user with the role root, whose password is in $"+passwordVariable)
 	flags.BoolVar(&c.insecure, "insecure", false, "allow plain text to other hosts")
 	durationVar(flags, &c.timeout, "timeout", timeout, "how long to wait for a response")
 	return c
@@ -73,7 +77,7 @@ func withClient(timeout time.Duration, cmd *cobra.Command, do func(context.Conte
 		if err != nil {
 			return err
 		}
-		db, err := client.Dial(client.Config{Endpoints: c.endpoints, TLS: t, Insecure: t == nil, RequestTimeout: c.timeout})
+		db, err := client.Dial(client.Config{Endpoints: c.endpoints, TLS: t, Insecure: t == nil, RequestTimeout: c.timeout, DialOptions: c.login()})
 		if err != nil {
 			return err
 		}
@@ -90,6 +94,8 @@ func (c *connection) tls(names ...string) (*tls.Config, error) {
 	switch s, err := c.secret(); {
 	case err != nil:
 		return nil, err
+	case c.etcdUser != "" && os.Getenv(passwordVariable) == "":
+		return nil, badUsage("--etcd-user takes only the name, and needs the password in the variable %s", passwordVariable)
 	case s.text != "" && (c.ca != "" || c.cert != "" || c.key != "" || c.insecure):
 		return nil, badUsage("%s cannot be combined with --ca, --cert, --key or --insecure", s.source)
 	case s.text != "":
@@ -109,10 +115,7 @@ func (c *connection) tls(names ...string) (*tls.Config, error) {
 		}
 		return nil, nil
 	}
-	if c.insecure || c.cert == "" || c.key == "" {
-		return nil, badUsage("--ca needs --cert and --key, and cannot be combined with --insecure")
-	}
-	files, err := tlsfiles.Load(slog.New(slog.DiscardHandler), c.cert, c.key, c.ca)
+	out, roots, err := c.tlsFiles()
 	if err != nil {
 		return nil, err
 	}
@@ -122,11 +125,50 @@ func (c *connection) tls(names ...string) (*tls.Config, error) {
 	}
 	// crypto/tls would check only the host, but a member's certificate may contain only its ID,
 	// because that is all the other members need.
-	out := files.TLS()
 	out.InsecureSkipVerify = true
-	out.VerifyConnection = func(s tls.ConnectionState) error { return verify(s, files.CAs(), names) }
+	out.VerifyConnection = func(s tls.ConnectionState) error { return verify(s, roots(), names) }
 	return out, nil
 }
+
+// tlsFiles reads --ca, --cert and --key.
+func (c *connection) tlsFiles() (*tls.Config, func() *x509.CertPool, error) {
+	if c.etcdUser != "" && !c.insecure && c.cert == "" && c.key == "" {
+		pem, err := input.ReadFile(c.ca)
+		roots := x509.NewCertPool()
+		if err == nil && !roots.AppendCertsFromPEM([]byte(pem)) {
+			err = badUsage("--ca: %s contains no certificate", line(c.ca))
+		}
+		return &tls.Config{}, func() *x509.CertPool { return roots }, err
+	}
+	if c.insecure || c.cert == "" || c.key == "" {
+		return nil, nil, badUsage("--ca needs --cert and --key, and cannot be combined with --insecure")
+	}
+	files, err := tlsfiles.Load(slog.New(slog.DiscardHandler), c.cert, c.key, c.ca)
+	if err != nil {
+		return nil, nil, err
+	}
+	return files.TLS(), files.CAs, nil
+}
+
+// passwordVariable has no flag, because every user of a machine can see the arguments of a process.
+const passwordVariable = "REPLKV_ETCD_PASSWORD"
+
+// login returns the options that send --etcd-user and the password with each call.
+func (c *connection) login() []grpc.DialOption {
+	if c.etcdUser == "" {
+		return nil
+	}
+	return []grpc.DialOption{grpc.WithPerRPCCredentials(basicAuth(c.etcdUser + ":" + os.Getenv(passwordVariable)))}
+}
+
+type basicAuth string
+
+func (b basicAuth) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{"authorization": "Basic " + base64.StdEncoding.EncodeToString([]byte(b))}, nil
+}
+
+// RequireTransportSecurity leaves the decision to connection.tls.
+func (basicAuth) RequireTransportSecurity() bool { return false }
 
 // verify checks a server's certificate as crypto/tls would, but accepts any of several names.
 func verify(s tls.ConnectionState, roots *x509.CertPool, names []string) error {
@@ -173,7 +215,7 @@ func (c *connection) dial(addr, id string) (*grpc.ClientConn, error) {
 	if t != nil {
 		creds = credentials.NewTLS(t)
 	}
-	return grpc.NewClient(dial.Target(addr), grpc.WithTransportCredentials(creds))
+	return grpc.NewClient(dial.Target(addr), append(c.login(), grpc.WithTransportCredentials(creds))...)
 }
 
 // ask returns the status of a single member.

@@ -45,10 +45,10 @@ The cluster's own history does not know that time, so such keys are left out and
 			keys := kv.Prefix(append(args, "")[0])
 			l.db = db
 			if from == "" {
-				if s.revision <= 0 || s.at != "" || s.timeline != "" {
+				if s.Revision <= 0 || s.At != "" || s.Timeline != "" {
 					return badUsage("give --from with an archive or a backup, or only --revision to read the cluster's own history")
 				}
-				return a.load(ctx, "copy", &l, historyRecords(ctx, db, keys, kv.Revision(s.revision)))
+				return a.load(ctx, "copy", &l, historyRecords(ctx, db, keys, kv.Revision(s.Revision)))
 			}
 			reached, err := db.Revision(ctx) // before a restore that may take long
 			if err != nil {

@@ -17,6 +17,15 @@ func durationVar(flags *pflag.FlagSet, p *time.Duration, name string, value time
 	flags.Var((*input.DurationFlag)(p), name, usage)
 }
 
+// sharedFlags implements cli.Flags.
+type sharedFlags struct{ *pflag.FlagSet }
+
+func (f sharedFlags) DurationVar(p *time.Duration, name string, value time.Duration, usage string) {
+	durationVar(f.FlagSet, p, name, value, usage)
+}
+
+func (f sharedFlags) ListVar(p *[]string, name, usage string) { f.StringSliceVar(p, name, nil, usage) }
+
 // sizeVar adds a flag for a number of bytes, which accepts values such as 8GiB.
 func sizeVar(flags *pflag.FlagSet, p *int64, name string, value int64, usage string) {
 	*p = value

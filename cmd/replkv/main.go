@@ -21,6 +21,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/cli"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -176,10 +177,7 @@ type exitCode int
 
 func (c exitCode) Error() string { return fmt.Sprintf("exit status %d", int(c)) }
 
-// usageError is a mistake in the flags that is detected only when the command runs.
-type usageError string
-
-func (e usageError) Error() string { return string(e) }
+type usageError = cli.UsageError
 
 // unfinished wraps an error that interrupted a change after some of its steps. The command can be
 // repeated.
@@ -192,7 +190,7 @@ type partial struct{ error }
 
 func (p partial) Unwrap() error { return p.error }
 
-func badUsage(format string, args ...any) error { return usageError(fmt.Sprintf(format, args...)) }
+func badUsage(format string, args ...any) error { return cli.BadUsage(format, args...) }
 
 // errorText formats an error as a single line. It removes the prefix "replkv: ", because run prints
 // that itself.

@@ -20,6 +20,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/cli"
 )
 
 // TestStatusPage opens the status page in a real browser while the cluster serves writes and then
@@ -95,7 +96,7 @@ func TestStatusPage(t *testing.T) {
 func TestLocalOnly(t *testing.T) {
 	s := &script{t: t, dir: t.TempDir()}
 	s.run(3, "serve --status-page :8080", "no login")
-	h := localOnly(http.NotFoundHandler())
+	h := cli.LocalOnly(http.NotFoundHandler())
 	for host, want := range map[string]int{"127.0.0.1:8080": 404, "localhost:8080": 404, "[::1]:8080": 404, "evil.example:8080": 403, "evil.example": 403, "": 403} {
 		r := httptest.NewRequest("GET", "/", nil)
 		r.Host = host

@@ -2,27 +2,22 @@ package main
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/replkv/replkv/internal/base/quote"
 )
 
 // Keys, values, addresses and file names come from other people. The functions in this file keep
 // a terminal and a shell from interpreting them.
 
-func unprintable(r rune) bool { return r == utf8.RuneError || !strconv.IsPrint(r) }
-
-// line returns s, quoted as in Go if it contains unprintable characters or could be taken for a quoted
-// text.
-func line(s string) string {
-	if strings.HasPrefix(s, `"`) || strings.ContainsFunc(s, unprintable) {
-		return strconv.Quote(s)
-	}
-	return s
-}
+func line(s string) string                { return quote.Line(s) }
+func shellWord(s string) string           { return quote.ShellWord(s) }
+func flagWords(name, value string) string { return quote.Flag(name, value) }
+func unprintable(r rune) bool             { return quote.Unprintable(r) }
 
 // lines is like line, but leaves newlines and tabs alone if nothing else needs quotes.
 func lines(s string) string {
@@ -71,28 +66,6 @@ func escapedJSON(s string) string {
 	return out.String()
 }
 
-var plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:,@+-]+$`)
-
-// shellWord quotes s so that a POSIX shell reads it as one word, and expands nothing.
-func shellWord(s string) string {
-	switch {
-	case plainWord.MatchString(s):
-		return s
-	case !strings.ContainsFunc(s, unprintable):
-		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-	}
-	// Quotes are written in octal as well, so that even a shell without $'...' runs nothing.
-	var out strings.Builder
-	for _, b := range []byte(s) {
-		if b < ' ' || b > '~' || b == '\'' || b == '\\' {
-			fmt.Fprintf(&out, `\%03o`, b)
-		} else {
-			out.WriteByte(b)
-		}
-	}
-	return "$'" + out.String() + "'"
-}
-
 // suggest returns a command line for the operator to paste. command contains the subcommand and its
 // flags, and must already be quoted.
 func suggest(command string, args ...string) string {
@@ -104,12 +77,4 @@ func suggest(command string, args ...string) string {
 		words = append(words, shellWord(arg))
 	}
 	return strings.Join(words, " ")
-}
-
-// flagWords returns a flag with its value for a suggested command, beginning with a space.
-func flagWords(name, value string) string {
-	if strings.HasPrefix(value, "-") {
-		return " --" + name + "=" + shellWord(value)
-	}
-	return " --" + name + " " + shellWord(value)
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"os/signal"
@@ -24,9 +23,10 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/cli"
 	"github.com/replkv/replkv/metrics"
-	"github.com/replkv/replkv/statuspage"
 )
 
 // stopTime limits how long a member that is shutting down waits for writes and for clients.
@@ -88,11 +88,10 @@ The flags can also be in a file for --config, which restore and recover read as 
 	flags.StringVar(&m.crl, "crl", "", "`file` with revocation lists for members and clients; reloaded when it changes")
 	flags.BoolVar(&o.longLeases, "long-leases", false, "let clients use leases of more than 30 days")
 	flags.Var(addrFlag{addr: &o.metrics}, "metrics", "`host:port` to serve /metrics on for Prometheus, and /livez and /readyz for probes")
-	flags.Var(addrFlag{addr: &o.page}, "status-page", "`host:port` for a web page that shows the state of the cluster, such as 127.0.0.1:8080")
-	flags.BoolVar(&o.keys, "status-keys", false, "show all keys and values on the status page, to everyone who can open it")
+	o.page.Define(sharedFlags{flags})
 	flags.IntVar(&m.voters, "voters", 0, "let the cluster manage its own members, and keep this `number` of voters, at least 3 to found it from a name; 0: an operator manages them")
 	addTuning(flags, &o.tuning)
-	o.archive.addFlags(cmd)
+	o.archive.Define(sharedFlags{flags})
 	flags.StringVar(&level, "log-level", "info", "`level` of the log on stderr: debug, info, warn or error")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var l slog.Level
@@ -107,25 +106,33 @@ The flags can also be in a file for --config, which restore and recover read as 
 
 // serveOptions contains the flags that are specific to serve.
 type serveOptions struct {
-	metrics, page    string // addresses; "" if disabled
-	keys, longLeases bool
+	metrics    string // an address; "" if disabled
+	longLeases bool
 
 	tuning  replkv.Config // see addTuning
-	archive archiving
+	archive cli.Archiving
+	page    cli.Page
+}
+
+func (o *serveOptions) archiveConfig() (archive.Config, error) {
+	if !o.archive.Settings.RestoreEmpty && os.Getenv("REPLKV_TIMELINE") != "" { // it is meant for restore
+		o.archive.Settings.Timeline = ""
+	}
+	return o.archive.Config(remote)
 }
 
 // serve runs a member. It returns nil if it stopped because ctx is done. It binds the port before
 // it opens the directory, so that a second process started by mistake does not touch the data.
 func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
-	if o.page != "" && !loopback(hostOf(o.page)) {
-		return badUsage("--status-page: other hosts may reach %s, and the page has no login: use an address such as 127.0.0.1:8080", o.page)
+	if err := o.page.Check(); err != nil {
+		return err
 	}
 	signal.Ignore(syscall.SIGHUP) // operators send it to reload certificates, which happens by itself
 	cfg, err := m.configFrom(o.tuning)
 	if err != nil {
 		return err
 	}
-	if cfg.Archive, err = o.archive.config(); err != nil {
+	if cfg.Archive, err = o.archiveConfig(); err != nil {
 		return err
 	}
 	l, err := m.bind(&cfg)
@@ -133,8 +140,7 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 		return err
 	}
 	defer l.Close()
-	var events statuspage.Recorder
-	cfg.Events = events.Listen(cfg.Events)
+	o.page.Record(&cfg)
 	opts := replkv.ServerOptions()
 	if m.peerTLS != nil {
 		creds, err := m.serverCredentials()
@@ -150,20 +156,18 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 		cfg.Listener = l // the store serves all holders of the secret itself
 	}
 	var probes probes
-	stopMetrics, err := a.serveHTTP("metrics", o.metrics, func() http.Handler { return &probes })
+	stopMetrics, err := cli.ServeHTTP("metrics", o.metrics, &probes, a.serving)
 	if err != nil {
 		return err
 	}
 	defer stopMetrics()
-	db, err := open(ctx, cfg)
+	db, err := cli.Open(ctx, cfg)
 	if db == nil {
 		return err
 	}
 	defer db.Close()
 	probes.opened.Store(new(metricsHandler(db)))
-	stopPage, err := a.serveHTTP("status page", o.page, func() http.Handler {
-		return localOnly(statuspage.New(db, statuspage.Options{Events: &events, Keys: o.keys}))
-	})
+	stopPage, err := o.page.Serve(db, a.serving)
 	if err != nil {
 		return err
 	}
@@ -235,49 +239,7 @@ func stop(db *replkv.DB, srv *grpc.Server, leaves bool) error {
 	return err
 }
 
-// serveHTTP serves the handler until stop is called. If addr is "", it does nothing.
-func (a *app) serveHTTP(what, addr string, handler func() http.Handler) (stop func(), err error) {
-	if addr == "" {
-		return func() {}, nil
-	}
-	l, err := net.Listen("tcp", addr)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", what, err)
-	}
-	fmt.Fprintf(a.out, "%s at http://%s\n", what, l.Addr())
-	srv := &http.Server{Handler: handler(), ReadHeaderTimeout: 5 * time.Second}
-	go srv.Serve(l)
-	return func() { srv.Close(); l.Close() }, nil
-}
-
-// open returns no store and no error if ctx is done first. A single member may restore itself in Open, which takes long, and
-// which the next start repeats if the process exits meanwhile.
-func open(ctx context.Context, cfg replkv.Config) (*replkv.DB, error) {
-	if !cfg.Archive.RestoreEmpty {
-		return replkv.Open(cfg)
-	}
-	type result struct {
-		db  *replkv.DB
-		err error
-	}
-	opened := make(chan result)
-	go func() {
-		db, err := replkv.Open(cfg)
-		select {
-		case opened <- result{db, err}:
-		case <-ctx.Done():
-			if err == nil {
-				db.Close()
-			}
-		}
-	}()
-	select {
-	case r := <-opened:
-		return r.db, r.err
-	case <-ctx.Done():
-		return nil, nil
-	}
-}
+func (a *app) serving(what, url string) { fmt.Fprintf(a.out, "%s at %s\n", what, url) }
 
 // probes serves --metrics. Until the store is open, the member is alive and not ready.
 type probes struct{ opened atomic.Pointer[http.Handler] }
@@ -300,16 +262,4 @@ func metricsHandler(db *replkv.DB) http.Handler {
 	mux.Handle("/", db.HealthHandler())
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	return mux
-}
-
-// localOnly rejects requests for host names other than localhost. Otherwise, a website could make
-// its own name resolve to this host and read the page through a visitor's browser.
-func localOnly(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !loopback(hostOf(r.Host)) {
-			http.Error(w, "open this page as http://localhost", http.StatusForbidden)
-			return
-		}
-		next.ServeHTTP(w, r)
-	})
 }

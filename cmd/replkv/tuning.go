@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/cli"
 )
 
 // addTuning adds the flags of serve that stand for one field of the Config each.
@@ -13,7 +14,7 @@ func addTuning(flags *pflag.FlagSet, c *replkv.Config) {
 	flags.BoolVar(&c.AvoidLeading, "avoid-leading", false, "pass the leadership on to another voter; for a small machine beside large ones")
 	durationVar(flags, &c.ReplaceAfter, "replace-after", 0, "replace a voter that has been silent for this long with a spare; 0: 30s with --voters, otherwise never")
 	flags.BoolVar(&c.AutoUpgrade, "auto-upgrade", false, "raise the format once all members know a newer one; there is then no way back")
-	durationVar(flags, &c.ScrubInterval, "scrub-interval", 24*time.Hour, "how often to search the files for damage; negative: never")
+	cli.DefineScrubInterval(sharedFlags{flags}, &c.ScrubInterval)
 
 	durationVar(flags, &c.ElectionTimeout, "election-timeout", time.Second, "how long followers wait for the leader; at least 1.5 times any pause of a process or the network")
 	durationVar(flags, &c.WriteDeadline, "write-deadline", 10*time.Second, "how long the disk may stall before the member stops")

@@ -5,7 +5,9 @@ package bridge
 import (
 	"context"
 	"errors"
+	"iter"
 	"log/slog"
+	"time"
 
 	"github.com/replkv/replkv/kv"
 )
@@ -42,6 +44,28 @@ type Store interface {
 	Ready(ctx context.Context) error
 	// Corruption returns the damage or the difference in this member's data, or nil.
 	Corruption() error
+	// ElectionTimeout returns Config.ElectionTimeout, or its default.
+	ElectionTimeout() time.Duration
+	// History returns the compacted and the newest revision of this member's state. It is much faster than DB.Status.
+	History() (compacted, newest kv.Revision)
+	// Filled reports whether this member's state has come as far as its admission to the cluster.
+	Filled() bool
+	// KeepAgedEvents makes compactions by age keep one more revision, so that they never remove the newest events.
+	KeepAgedEvents()
+	// RequireAdd makes this member, while it leads, admit only members that an operator has added.
+	RequireAdd()
+	// Freeze returns this member's current state. It needs no quorum.
+	Freeze(ctx context.Context) (Frozen, error)
+}
+
+// Frozen is a state that neither writes nor compactions change. It keeps old files on disk until Close.
+type Frozen interface {
+	Revision() kv.Revision
+	// Items returns all items in the order of their keys.
+	Items(ctx context.Context) iter.Seq2[kv.Item, error]
+	// Leases returns the leases without their keys. They may be slightly newer than the items.
+	Leases() []kv.LeaseInfo
+	Close()
 }
 
 // SeedReader makes replkv.Restore take the data from a Seed instead of a backup.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/base/quote"
 	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
@@ -30,6 +31,9 @@ func TokenHash(token string) [16]byte { return secret.TokenHash(token) }
 
 // TokenFor is secret.TokenFor.
 func TokenFor(hash [16]byte, guess string) string { return secret.TokenFor(hash, guess) }
+
+// ShellWord is quote.ShellWord.
+func ShellWord(s string) string { return quote.ShellWord(s) }
 
 // FirstConn is wait.First for connections.
 func FirstConn(ctx context.Context, n int, headStart time.Duration, dial func(ctx context.Context, i int) (net.Conn, error)) (net.Conn, error) {

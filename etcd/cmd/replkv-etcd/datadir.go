@@ -8,8 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/replkv/replkv/etcd/internal/endpoint"
+	"github.com/replkv/replkv/internal/base/quote"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -17,29 +19,36 @@ import (
 // subdirectory is where the store is if --data-dir contained other files at the first start.
 const subdirectory = "replkv"
 
-// storeDir returns the store's directory for --data-dir. etcd keeps its data in a subdirectory, so
-// deployments put files of their own beside it. The store needs a directory to itself. shared is true if this
-// process will create other files in dir.
-func storeDir(dir string, shared bool, log *slog.Logger) (string, error) {
+// chooseDir replaces o.dir with the store's directory. etcd keeps its data in a subdirectory of --data-dir, so
+// deployments put files of their own beside it. The store needs a directory to itself. fills is true for the commands that
+// put data into it.
+func (o *options) chooseDir(fills bool, log *slog.Logger) error {
+	dir := o.dir
 	member, foreign, err := classify(dir)
-	if err != nil {
-		return "", fmt.Errorf("--data-dir: %w", err)
-	}
-	chosen := dir
-	if sub := filepath.Join(dir, subdirectory); !member && (foreign || shared) || !hasIdentity(dir) && hasIdentity(sub) {
-		chosen = sub
-		if member, _, err = classify(chosen); err != nil {
-			return "", fmt.Errorf("--data-dir: %w", err)
-		}
+	if sub := filepath.Join(dir, subdirectory); err == nil && (!member && (foreign || o.hasSocketInDir()) || !hasIdentity(dir) && hasIdentity(sub)) {
+		o.dir = sub
+		member, _, err = classify(sub)
 	}
 	switch etcds := hasDataOfEtcd(dir); {
+	case err != nil:
+		return fmt.Errorf("--data-dir: %w", err)
 	case etcds && member:
 		log.Warn("the data directory also contains data of etcd, which is not used", "dir", filepath.Join(dir, "member"))
-	case etcds:
-		return "", fmt.Errorf("--data-dir %s contains the data of etcd, which replkv-etcd cannot open. While etcd runs, save it with "+
-			"\"etcdctl snapshot save snapshot.db\". Then move the directory aside, and run \"replkv-etcd import --data-dir %[1]s snapshot.db\" with this member's other flags", dir)
+	case etcds && !fills:
+		return fmt.Errorf("--data-dir %s contains the data of etcd, which replkv-etcd must import first. Stop all members of etcd, and import on only one "+
+			"of them; the others then join with empty directories. This leaves etcd's files as they are: replkv-etcd import%s -- %s",
+			quote.Line(dir), o.founderFlags(dir), quote.ShellWord(dir))
 	}
-	return chosen, nil
+	return nil
+}
+
+// founderFlags returns the flags that decide who this member is, for a suggested command. It begins with a space.
+func (o *options) founderFlags(dir string) string {
+	out := quote.Flag("data-dir", dir) + quote.Flag("name", o.name) + quote.Flag("initial-cluster-token", o.token)
+	if o.advertisePeer.given {
+		out += quote.Flag("initial-advertise-peer-urls", strings.Join(o.advertisePeer.Texts(), ","))
+	}
+	return out
 }
 
 // hasIdentity also returns true if the identity is damaged.

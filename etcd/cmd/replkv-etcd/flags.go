@@ -5,11 +5,13 @@ import (
 	"io"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/replkv/replkv/etcd"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/cli"
 )
 
 // options contains the flags, which have etcd's names and defaults.
@@ -34,7 +36,14 @@ type options struct {
 	log                                                      logFlags
 	version                                                  bool
 
-	clientURLs []string // of advertiseClient; they are only passed on to clients
+	archive       cli.Archiving
+	point         cli.Point // only for restore
+	page          cli.Page
+	scrubInterval time.Duration
+	requireAdd    bool
+
+	given      map[string]bool // the flags on the command line
+	clientURLs []string        // of advertiseClient; they are only passed on to clients
 
 	ignored   []string // the settings that have no effect here
 	overruled []string // the flags and variables that the configuration file replaces
@@ -65,7 +74,7 @@ func (f *urlsFlag) Set(text string) error {
 // listFlag is a list of words.
 type listFlag []string
 
-func (f *listFlag) String() string { return "" }
+func (f *listFlag) String() string { return strings.Join(*f, ",") }
 
 func (f *listFlag) Set(text string) (err error) {
 	*f, err = input.List(text)
@@ -75,7 +84,12 @@ func (f *listFlag) Set(text string) (err error) {
 const defaultTokenTTL = 5 * time.Minute
 
 // ownFlags are the flags that etcd does not have. They also apply beside a configuration file.
-var ownFlags = []string{"auto-upgrade", "long-leases", "max-watches", "max-watches-per-connection"}
+var ownFlags = strings.Fields(`auto-upgrade long-leases max-watches max-watches-per-connection require-member-add
+	archive archive-retention archive-max-loss archive-restore archive-unencrypted timeline encrypt-to identity at revision
+	status-page status-keys scrub-interval`)
+
+// withoutVariable are the flags that no variable sets. Images put their version into ETCD_VERSION.
+var withoutVariable = []string{"version", "at", "revision"}
 
 func (o *options) flags(stderr io.Writer) *flag.FlagSet {
 	f := flag.NewFlagSet("replkv-etcd", flag.ContinueOnError)
@@ -90,6 +104,10 @@ func (o *options) flags(stderr io.Writer) *flag.FlagSet {
 	o.tls.define(f)
 	o.web.define(f)
 	o.log.define(f)
+	o.archive.Define(sharedFlags{f})
+	o.point.Define(sharedFlags{f})
+	o.page.Define(sharedFlags{f})
+	cli.DefineScrubInterval(sharedFlags{f}, &o.scrubInterval)
 	o.otherFlags(f)
 	return f
 }
@@ -110,6 +128,7 @@ func (o *options) memberFlags(f *flag.FlagSet) {
 	f.StringVar(&o.srvDomain, "discovery-srv", "", "`domain` whose SRV records list the members, instead of --initial-cluster")
 	f.StringVar(&o.srvName, "discovery-srv-name", "", "suffix of the service in those records")
 	f.BoolVar(&o.forceNew, "force-new-cluster", false, "stops the start if the cluster has other members; use replkv recover instead")
+	f.BoolVar(&o.requireAdd, "require-member-add", false, "as in etcd, admit only members that etcdctl member add has announced; set it on all members")
 	f.IntVar(&o.maxLearners, "max-learners", 0, "maximum number of learners; 0 means no limit")
 }
 
@@ -156,4 +175,23 @@ func (g *grpcFlags) define(f *flag.FlagSet) {
 func durationVar(f *flag.FlagSet, d *time.Duration, name string, value time.Duration, usage string) {
 	*d = value
 	f.Var((*input.DurationFlag)(d), name, usage)
+}
+
+// sharedFlags implements cli.Flags.
+type sharedFlags struct{ *flag.FlagSet }
+
+func (f sharedFlags) DurationVar(p *time.Duration, name string, value time.Duration, usage string) {
+	durationVar(f.FlagSet, p, name, value, usage)
+}
+
+func (f sharedFlags) ListVar(p *[]string, name, usage string) { f.Var((*repeatedFlag)(p), name, usage) }
+
+// repeatedFlag is a list that each use of the flag adds to. Only commas separate its entries, which may be file names.
+type repeatedFlag []string
+
+func (f *repeatedFlag) String() string { return strings.Join(*f, ",") }
+
+func (f *repeatedFlag) Set(text string) error {
+	*f = append(*f, strings.FieldsFunc(text, func(r rune) bool { return r == ',' })...)
+	return nil
 }

@@ -274,8 +274,10 @@ func TestStoreDir(t *testing.T) {
 		for name := range strings.FieldsSeq(files) {
 			writeFile(t, filepath.Join(dir, name), "")
 		}
-		got, err := storeDir(dir, false, quiet)
-		if want == "" && (err == nil || !strings.Contains(err.Error(), "replkv-etcd import --data-dir "+dir)) || want != "" && got != filepath.Join(dir, want) {
+		o := &options{dir: dir}
+		err := o.chooseDir(false, quiet)
+		got := o.dir
+		if want == "" && (err == nil || !strings.Contains(err.Error(), "replkv-etcd import --data-dir "+dir)) || want != "" && (err != nil || got != filepath.Join(dir, want)) {
 			t.Errorf("%q: got %s, %v", files, got, err)
 		}
 	}

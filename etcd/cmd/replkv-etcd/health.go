@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,8 +20,8 @@ type check struct {
 	run  func(context.Context) error
 }
 
-// handleHealth serves etcd's health checks.
-func handleHealth(mux *http.ServeMux, db *replkv.DB) {
+// handleHealth serves etcd's health checks. votes fails while the member waits for its first vote.
+func handleHealth(mux *http.ServeMux, db *replkv.DB, votes func() error) {
 	local := func(ctx context.Context) error {
 		_, err := db.Revision(ctx, replkv.Local())
 		return err
@@ -31,14 +32,14 @@ func handleHealth(mux *http.ServeMux, db *replkv.DB) {
 		if slices.ContainsFunc(st.Members, func(m replkv.MemberStatus) bool { return m.ID == st.ID && m.Nonvoter }) {
 			return errors.New("this member is a learner")
 		}
-		return nil
+		return votes()
 	}
 	intact := func(context.Context) error { return member.Corruption() }
 	handleChecks(mux, "/livez", check{"serializable_read", local})
 	handleChecks(mux, "/readyz", check{"data_corruption", intact}, check{"serializable_read", local}, check{"linearizable_read", member.Ready}, check{"non_learner", voter})
 
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, r *http.Request) {
-		query, read := r.URL.Query(), member.Ready
+		query, read := r.URL.Query(), func(ctx context.Context) error { return cmp.Or(votes(), member.Ready(ctx)) }
 		if query.Get("serializable") == "true" {
 			read = local
 		}

@@ -22,7 +22,7 @@ func TestHealth(t *testing.T) {
 		}))
 		member := (c.Leader() + 1) % 3
 		mux := http.NewServeMux()
-		handleHealth(mux, c.DB(member))
+		handleHealth(mux, c.DB(member), func() error { return nil })
 		expect := func(want int, paths ...string) {
 			t.Helper()
 			for _, path := range paths {
@@ -63,7 +63,7 @@ func TestCorruptionFailsProbes(t *testing.T) {
 		leader := c.Leader()
 		wrong, away := (leader+1)%3, (leader+2)%3
 		mux := http.NewServeMux()
-		handleHealth(mux, c.DB(wrong))
+		handleHealth(mux, c.DB(wrong), func() error { return nil })
 		answers := func(want int) bool {
 			return !slices.ContainsFunc([]string{"/readyz/data_corruption", "/readyz", "/health"}, func(path string) bool {
 				w := httptest.NewRecorder()

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"path/filepath"
 	"slices"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
 	"github.com/replkv/replkv/etcd/internal/roster"
 	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/base/quote"
 	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/store/disk"
@@ -72,7 +74,7 @@ func (o *options) restart(ctx context.Context, known *roster.Roster, owner datad
 	if err != nil {
 		return cfg, err
 	}
-	if err := o.checkForceNew(known); err != nil {
+	if err := o.checkForceNew(known, secret.TokenFor(owner.TokenHash, o.token)); err != nil {
 		return cfg, err
 	}
 	for _, name := range o.discovery {
@@ -124,7 +126,7 @@ func (o *options) ownURLs(known *roster.Roster, owner datadir.Owner, listed []me
 }
 
 // checkForceNew accepts --force-new-cluster only where it has nothing to do.
-func (o *options) checkForceNew(known *roster.Roster) error {
+func (o *options) checkForceNew(known *roster.Roster, token string) error {
 	if !o.forceNew {
 		return nil
 	}
@@ -137,8 +139,10 @@ func (o *options) checkForceNew(known *roster.Roster) error {
 		members = len(info.Members)
 	}
 	if members != 1 {
-		return fmt.Errorf("--force-new-cluster is not supported for a cluster with other members, whose writes it could lose: "+
-			"run \"replkv recover --dir NEW %s\" and start with --data-dir NEW, or remove the flag", o.dir)
+		recovered := filepath.Clean(o.dir) + ".recovered"
+		return fmt.Errorf("--force-new-cluster is not supported for a cluster with other members, whose writes it could lose. Remove the flag, or "+
+			"start with%s after you have run: replkv recover --insecure%s%s -- %s",
+			quote.Flag("data-dir", recovered), quote.Flag("cluster-token", token), quote.Flag("dir", recovered), quote.ShellWord(o.dir))
 	}
 	return nil
 }

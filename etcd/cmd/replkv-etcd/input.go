@@ -26,7 +26,7 @@ func parse(args []string, env func(string) string, stderr io.Writer) (o *options
 	variables := map[string]string{}
 	var names []string // of the flags that are set in either way
 	f.VisitAll(func(one *flag.Flag) {
-		if v := env(envName(one.Name)); v != "" && !given[one.Name] && one.Name != "version" { // images put their version into ETCD_VERSION
+		if v := env(envName(one.Name)); v != "" && !given[one.Name] && !slices.Contains(withoutVariable, one.Name) {
 			variables[one.Name] = v
 		}
 		if given[one.Name] || variables[one.Name] != "" {
@@ -58,6 +58,7 @@ func parse(args []string, env func(string) string, stderr io.Writer) (o *options
 			}
 		}
 	}
+	o.given = given
 	return o, rest, nil
 }
 

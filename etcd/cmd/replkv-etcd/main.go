@@ -2,9 +2,11 @@
 // flags, environment variables and configuration file.
 //
 //	replkv-etcd [flags]
-//	replkv-etcd import [flags] FILE
+//	replkv-etcd import [flags] FILE|DIR
+//	replkv-etcd restore [flags] [--at TIME] ARCHIVE|FILE
 //
-// With import, it creates the data directory of the first member from an etcd snapshot.
+// With import, it creates the data directory of the first member from an etcd snapshot, or from the directory of a
+// stopped etcd. With restore, it creates that of a member from an archive, or from a file of replkv backup.
 package main
 
 import (
@@ -13,12 +15,9 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"os/signal"
 	"syscall"
-
-	"github.com/replkv/replkv/etcd"
 )
 
 func main() {
@@ -35,18 +34,22 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, env func(string) string, stdout, stderr io.Writer) error {
-	importing := len(args) > 0 && args[0] == "import"
-	if importing {
-		args = args[1:]
+	command := ""
+	if len(args) > 0 && (args[0] == "import" || args[0] == "restore") {
+		command, args = args[0], args[1:]
 	}
 	o, rest, err := parse(args, env, stderr)
 	switch {
 	case err != nil:
 		return err
-	case importing && len(rest) != 1:
-		return errors.New("import needs one argument: a file written by etcdctl snapshot save")
-	case !importing && len(rest) > 0:
+	case command == "import" && len(rest) != 1:
+		return errors.New("import needs one argument, after the flags: a file written by etcdctl snapshot save, or the directory of a stopped etcd")
+	case command == "restore" && len(rest) != 1:
+		return errors.New("restore needs one argument, after the flags: an archive, or a file written by replkv backup")
+	case command == "" && len(rest) > 0:
 		return fmt.Errorf("unexpected argument %q", rest[0])
+	case command != "restore" && (o.given["at"] || o.given["revision"]):
+		return errors.New("--at and --revision are only for replkv-etcd restore")
 	case o.version:
 		printVersion(stdout)
 		return nil
@@ -60,28 +63,14 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 	}
 	defer closeLog()
 	o.reportIgnored(log)
-	if o.dir, err = storeDir(o.dir, o.hasSocketInDir(), log); err != nil {
+	if err := o.chooseDir(command != "", log); err != nil {
 		return err
 	}
-	if importing {
+	switch command {
+	case "import":
 		return o.importSnapshot(ctx, rest[0], log)
+	case "restore":
+		return o.restore(ctx, rest[0], log, stdout)
 	}
 	return o.serve(ctx, log, env("NOTIFY_SOCKET"))
-}
-
-func (o *options) importSnapshot(ctx context.Context, file string, log *slog.Logger) error {
-	o.state = "new" // the server's flags may say existing
-	members, err := o.members()
-	if err != nil {
-		return err
-	}
-	if len(members) > 1 {
-		return errors.New("import creates a cluster with one member: omit --initial-cluster, and start the other members later with --initial-cluster-state=existing")
-	}
-	cfg, err := o.config(members, log)
-	if err != nil {
-		return err
-	}
-	_, err = etcd.Import(ctx, cfg, file)
-	return err
 }

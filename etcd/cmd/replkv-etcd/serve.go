@@ -25,7 +25,10 @@ import (
 	"github.com/replkv/replkv/etcd/internal/endpoint"
 	"github.com/replkv/replkv/etcd/internal/roster"
 	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/cli"
 	"github.com/replkv/replkv/internal/serve/netlimit"
+	"github.com/replkv/replkv/internal/upkeep/certificate"
 )
 
 const (
@@ -37,6 +40,8 @@ const (
 	peerPatience = time.Minute
 	// mostScrapers limits the connections to --listen-metrics-urls.
 	mostScrapers = 128
+	// usersKey is where package etcd keeps the hashes of passwords, and the secret that signs tokens.
+	usersKey = "\x00"
 )
 
 // node is a running member.
@@ -48,7 +53,9 @@ type node struct {
 	db                      *replkv.DB
 	monitor                 *monitor
 	roster                  *roster.Roster
-	served                  chan error // receives the result of each server
+	certificates            []*certificate.Watch
+	voting                  chan struct{} // closed unless the member waits for its first vote
+	served                  chan error    // receives the result of each server
 
 	peerServer, server *grpc.Server
 	clientWeb          *http.Server
@@ -57,7 +64,8 @@ type node struct {
 
 // serve runs a member until ctx is done. notifySocket is the value of NOTIFY_SOCKET.
 func (o *options) serve(ctx context.Context, log *slog.Logger, notifySocket string) error {
-	n := &node{options: o, log: log, peers: newListeners(), clients: newListeners(), scrapes: newListeners(), served: make(chan error, 5)}
+	n := &node{options: o, log: log, peers: newListeners(), clients: newListeners(), scrapes: newListeners(), served: make(chan error, 5),
+		voting: make(chan struct{})}
 	defer n.close()
 	life, end := context.WithCancel(context.Background()) // the store still dials while it shuts down
 	n.onClose(end)
@@ -71,23 +79,33 @@ func (o *options) serve(ctx context.Context, log *slog.Logger, notifySocket stri
 	if err := n.bind(); err != nil {
 		return err
 	}
-	if n.db, err = replkv.Open(cfg); err != nil {
+	if n.db, err = cli.Open(ctx, cfg); n.db == nil {
 		return err
 	}
 	n.onClose(func() { n.db.Close() })
+	if o.requireAdd {
+		bridge.Of(n.db).RequireAdd()
+	}
+	stopPage, err := o.page.Serve(n.db, func(what, url string) { log.Info("serving the "+what, "url", url) })
+	if err != nil {
+		return err
+	}
+	n.onClose(stopPage)
 	n.roster.Attach(n.db, roster.Self{ID: cfg.ID, Name: o.name, Token: cfg.ClusterToken, ClientURLs: o.clientURLs})
+	running, stop := context.WithCancel(ctx)
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	defer stop()
+	n.watchCertificates(running, &tasks, cfg.ID)
+	n.watchVote(running, &tasks)
 	if err := n.servePeers(); err != nil {
 		return err
 	}
 	if err := n.serveClients(ctx); err != nil {
 		return err
 	}
-	running, stop := context.WithCancel(ctx)
-	var tasks sync.WaitGroup
 	tasks.Go(func() { n.roster.Run(running) })
 	tasks.Go(func() { n.announce(running, notifySocket) })
-	defer tasks.Wait()
-	defer stop()
 	select {
 	case <-ctx.Done():
 		return n.shutdown()
@@ -114,19 +132,34 @@ func (n *node) configure(ctx, life context.Context) (cfg replkv.Config, err erro
 	if n.clientTLS, err = n.clientConfig(n.log); err != nil {
 		return cfg, err
 	}
+	if err := n.page.Check(); err != nil {
+		return cfg, err
+	}
+	archiving, err := n.archive.Config(remote)
+	if err != nil {
+		return cfg, err
+	}
 	var dialTLS *tls.Config
 	if n.peerTLS, dialTLS, err = n.peerConfigs(n.log); err != nil {
 		return cfg, err
 	}
 	n.roster, err = roster.Load(roster.Config{Dir: n.dir, Log: n.log, Listen: n.listenPeer.List[0], Dial: n.dialer(life, dialTLS),
-		Check: func(u endpoint.URL) error { return n.checkPeerSchemes(u) }, MaxLearners: n.maxLearners})
+		Check: func(u endpoint.URL) error { return n.checkPeerSchemes(u) }, MaxLearners: n.maxLearners, Name: n.name, RequireAdd: n.requireAdd})
 	if err != nil {
 		return cfg, err
 	}
-	cfg, err = n.identify(ctx, n.roster, n.log)
+	if cfg, err = n.identify(ctx, n.roster, n.log); err != nil {
+		return cfg, err
+	}
+	if archiving.RestoreEmpty && len(cfg.InitialCluster) > 1 {
+		return cfg, errors.New("--archive-restore is for a cluster with one member: for several, run replkv-etcd restore on each")
+	}
+	cfg.Archive, cfg.ScrubInterval = archiving, n.scrubInterval
+	n.page.Options.Hide = func(key string) bool { return key == usersKey }
+	n.page.Record(&cfg)
 	n.monitor = newMonitor(strings.EqualFold(n.web.metrics, "extensive"))
 	cfg.Dial, cfg.PeerDialOptions = n.roster.Dial, []grpc.DialOption{n.monitor.peerDialOption()}
-	return cfg, err
+	return cfg, nil
 }
 
 func (n *node) bind() error {
@@ -159,14 +192,14 @@ func (n *node) servePeers() error {
 func (n *node) serveClients(ctx context.Context) error {
 	n.server = grpc.NewServer(n.serverOptions(ctx)...)
 	n.onClose(n.server.Stop)
-	n.etcd.ClientCertAuth = n.client.auth
+	n.etcd.ClientCertAuth, n.etcd.Operators = n.client.auth, true
 	if err := etcd.Register(n.db, n.server, n.etcd); err != nil {
 		return err
 	}
 	health := grpchealth.NewServer()
 	grpc_health_v1.RegisterHealthServer(n.server, health)
 	n.db.ServeHealth(health, "")
-	monitoring := monitoringHandler(n.db, n.monitor.handler(n.db, n.server))
+	monitoring := monitoringHandler(n.db, n.checkVote, n.monitor.handler(n.db, n.server))
 	gw, closeGateway, err := gateway(n.server)
 	if err != nil {
 		return err
@@ -174,7 +207,7 @@ func (n *node) serveClients(ctx context.Context) error {
 	n.onClose(func() { closeGateway() })
 
 	limited := netlimit.New(n.clients.start(), 0)
-	limited.MostUnread = max(limited.MostUnread, memory()/4) // etcd has no limit
+	limited.MostUnread, limited.Burst = max(limited.MostUnread, memory()/4), max(limited.Burst, memory()/8) // etcd has no limits
 	grpcSide, webSide := split(limited, n.clientTLS, stopTime)
 	go func() { n.served <- n.server.Serve(grpcSide) }()
 	n.clientWeb = n.serveWeb(webSide, n.web.handler(monitoring, gw))
@@ -190,7 +223,7 @@ func (n *node) serverOptions(ctx context.Context) []grpc.ServerOption {
 	}
 	out := append(n.monitor.clientServerOptions(), replkv.ServerOptions()...) // the monitor is first, so that it sees the final status of calls
 	out = append(out, grpc.KeepaliveParams(pings), grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: n.grpc.minPing}),
-		grpc.ChainStreamInterceptor(endStreams(ctx)), grpc.ChainUnaryInterceptor(n.passRoster))
+		grpc.ChainStreamInterceptor(endStreams(ctx)), grpc.ChainUnaryInterceptor(n.passRoster, n.awaitVote, n.describeForOperators))
 	if n.grpc.maxStreams > 0 {
 		out = append(out, grpc.MaxConcurrentStreams(uint32(min(n.grpc.maxStreams, math.MaxUint32))))
 	}
@@ -209,7 +242,7 @@ func (n *node) passRoster(ctx context.Context, request any, info *grpc.UnaryServ
 }
 
 func (n *node) serveWeb(l *side, h http.Handler) *http.Server {
-	web := &http.Server{Handler: h, ReadHeaderTimeout: stopTime, ConnContext: markTLS}
+	web := &http.Server{Handler: h, ReadHeaderTimeout: stopTime, ConnContext: markTLS, ConnState: netlimit.HTTPState}
 	n.onClose(func() { web.Close() })
 	go func() { n.served <- web.Serve(l) }()
 	return web
@@ -217,6 +250,10 @@ func (n *node) serveWeb(l *side, h http.Handler) *http.Server {
 
 // announce reports when the member can serve clients.
 func (n *node) announce(ctx context.Context, notifySocket string) {
+	select {
+	case <-n.voting:
+	case <-ctx.Done():
+	}
 	for n.db.Err() == nil && ctx.Err() == nil {
 		if n.db.Ready(ctx) != nil {
 			continue

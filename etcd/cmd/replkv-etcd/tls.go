@@ -27,6 +27,7 @@ type tlsFlags struct {
 	auth, auto         bool
 	commonNames        string // separated only by commas, because names may contain spaces
 	hosts              listFlag
+	loaded             map[string]*tlsfiles.Files // by the name of the certificate's file
 }
 
 func (t *tlsFlags) define(f *flag.FlagSet, prefix, callers string) {
@@ -120,11 +121,17 @@ func (t *tlsFlags) server(log *slog.Logger, policy *tlsPolicy, listenFlag string
 	}}, nil
 }
 
-func (t *tlsFlags) load(log *slog.Logger, cert, key string) (*tlsfiles.Files, error) {
+func (t *tlsFlags) load(log *slog.Logger, cert, key string) (files *tlsfiles.Files, err error) {
 	if t.ca == "" {
-		return tlsfiles.Load(log, cert, key)
+		files, err = tlsfiles.Load(log, cert, key)
+	} else {
+		files, err = tlsfiles.LoadWithRevocations(log, t.crl, cert, key, t.ca)
 	}
-	return tlsfiles.LoadWithRevocations(log, t.crl, cert, key, t.ca)
+	if t.loaded == nil {
+		t.loaded = map[string]*tlsfiles.Files{}
+	}
+	t.loaded[cert] = files
+	return files, err
 }
 
 // verifier returns the checks of a certificate that follow those of its chain.

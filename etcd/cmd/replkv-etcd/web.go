@@ -35,10 +35,10 @@ func (w *webFlags) define(f *flag.FlagSet) {
 }
 
 // monitoringHandler serves the paths of --listen-metrics-urls.
-func monitoringHandler(db *replkv.DB, metrics http.Handler) http.Handler {
+func monitoringHandler(db *replkv.DB, votes func() error, metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", metrics)
-	handleHealth(mux, db)
+	handleHealth(mux, db, votes)
 	return mux
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/replkv/replkv"
@@ -25,17 +26,38 @@ func (r *Roster) Join(ctx context.Context, others []replkv.Member, urls endpoint
 	defer r.mu.Unlock()
 	r.Entries.merge(response.Entries)
 	id = response.Entries.at(response.Members, urls)
+	etcdctl := "etcdctl" + response.endpoints(id)
+	add := fmt.Sprintf("%s member add --peer-urls %s -- %s", etcdctl, bridge.ShellWord(strings.Join(urls.Texts(), ",")), bridge.ShellWord(r.cfg.Name))
 	switch refused := len(response.Members) > 0 && response.TokenHash == [16]byte{}; { // a release without a roster sends neither
+	case id == "" && (response.RequireAdd || r.cfg.RequireAdd):
+		return "", "", fmt.Errorf("the cluster has no member at %s, and --require-member-add is set. Run: %s", urls, add)
 	case refused && id != "":
-		return "", "", fmt.Errorf("the cluster already has member %s at %s, and another --initial-cluster-token: check --initial-cluster, or run etcdctl member remove and member add", id, urls)
+		return "", "", fmt.Errorf("the cluster already has member %s at %s, and another --initial-cluster-token: check --initial-cluster, "+
+			"or run: %s member remove %x && %s", id, urls, etcdctl, Number(id), add)
 	case refused: // before the directory records the token
-		return "", "", fmt.Errorf("the cluster has no member at %s and another --initial-cluster-token: run etcdctl member add first, or set that token", urls)
+		return "", "", fmt.Errorf("the cluster has no member at %s and another --initial-cluster-token: set that token, or run: %s", urls, add)
 	case id != "":
 		return id, bridge.TokenFor(response.TokenHash, token), nil
 	}
 	id = freeID(response.Members, urls, token)
-	r.moveLocked(id, urls) // a former member with this ID may have had other URLs
+	e := r.Entries[id] // a former member with this ID may have had other URLs
+	e.Peer = peerPart{Version: r.Entries.next(), URLs: urls.Texts(), Voter: true}
+	r.Entries[id] = e
 	return id, token, nil
+}
+
+// endpoints returns etcdctl's flag for the members in a response, except one. It begins with a space.
+func (m *message) endpoints(except string) string {
+	var urls []string
+	for _, member := range m.Members {
+		if member.ID != except && !member.Nonvoter {
+			urls = append(urls, m.Entries[member.ID].About.ClientURLs...)
+		}
+	}
+	if len(urls) == 0 {
+		return ""
+	}
+	return " --endpoints " + bridge.ShellWord(strings.Join(urls, ","))
 }
 
 // welcome answers a member that wants to join. The token's hash admits any number of members, so the response
@@ -44,7 +66,7 @@ func (r *Roster) welcome(ctx context.Context, request message) (message, error) 
 	if err := r.current(ctx); err != nil { // the caller must find itself if it has just been added
 		return message{}, err
 	}
-	response := message{From: r.self.ID, Entries: r.copy(), Members: r.members()}
+	response := message{From: r.self.ID, Entries: r.copy(), Members: r.members(), RequireAdd: r.cfg.RequireAdd}
 	urls, _ := endpoint.ParseList(request.URLs) // invalid URLs belong to no member
 	if hash := bridge.TokenHash(r.self.Token); request.TokenHash == hash || response.Entries[response.Entries.at(response.Members, urls)].awaited() {
 		response.TokenHash = hash

@@ -53,7 +53,25 @@ func (r *Roster) describe(m replkv.Member) *pb.Member {
 	if len(e.Peer.URLs) == 0 {
 		e.Peer.URLs = []string{r.cfg.Listen.At(m.Addr).Text}
 	}
+	if m.Nonvoter && e.Peer.Voter { // operators count started members towards the quorum
+		e.About = aboutPart{}
+	}
 	return &pb.Member{ID: Number(m.ID), Name: e.About.Name, PeerURLs: e.Peer.URLs, ClientURLs: e.About.ClientURLs, IsLearner: m.Nonvoter && !e.Peer.Voter}
+}
+
+// ClientURLs returns the client URLs of a member, or nil if they are unknown.
+func (r *Roster) ClientURLs(id string) []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.Entries[id].About.ClientURLs
+}
+
+// AwaitsVote reports whether this member has joined as a voter, and does not count for the quorum yet.
+func (r *Roster) AwaitsVote() bool {
+	votes := slices.ContainsFunc(r.members(), func(m replkv.Member) bool { return m.ID == r.self.ID && !m.Nonvoter })
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.Entries[r.self.ID].Peer.Voter && !votes
 }
 
 // parse checks the URLs of a request. etcdctl prints them in lines that operators paste into a shell, so
@@ -164,10 +182,14 @@ func (r *Roster) Run(ctx context.Context) {
 		r.Share(ctx)
 		r.save() // records changes of the members; if it fails, the next round tries again
 		r.promote(ctx)
+		pause := time.Second
+		if r.AwaitsVote() {
+			pause /= 10
+		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(time.Second):
+		case <-time.After(pause):
 		}
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"context"
 	"crypto/sha1"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -42,7 +41,9 @@ type Config struct {
 	Dial func(context.Context, endpoint.URL) (net.Conn, error)
 	// Check returns an error if this member could not connect to a URL.
 	Check       func(endpoint.URL) error
-	MaxLearners int // 0: no limit
+	MaxLearners int    // 0: no limit
+	Name        string // of this member
+	RequireAdd  bool   // only members that an operator has added may join
 }
 
 // Self describes this member.
@@ -50,14 +51,6 @@ type Self struct {
 	ID, Name   string
 	Token      string // the store's ClusterToken
 	ClientURLs []string
-}
-
-// stored is the content of the file.
-type stored struct {
-	Entries table
-	Members []replkv.Member // the store's members, for use before it is open
-	// Advertised is the last value of --initial-advertise-peer-urls. A different one means that the member has moved.
-	Advertised []string
 }
 
 // Roster is a member's copy of the roster. It is safe for concurrent use after Attach.
@@ -86,10 +79,7 @@ func Load(cfg Config) (*Roster, error) {
 		return nil, err
 	}
 	if err == nil {
-		if err = json.Unmarshal(b, &r.stored); err == nil {
-			err = r.Entries.check()
-		}
-		if err != nil {
+		if err := r.stored.decode(b); err != nil {
 			cfg.Log.Warn("ignoring the damaged list of names and URLs", "file", r.path(), "error", err)
 			r.stored = stored{}
 		}
@@ -213,7 +203,7 @@ func (r *Roster) save() error {
 	members := r.members()
 	r.mu.Lock()
 	r.Entries.prune(members)
-	b, err := json.Marshal(r.stored)
+	b, err := r.stored.encode()
 	r.mu.Unlock()
 	if err != nil || bytes.Equal(b, r.saved) {
 		return err

@@ -1,7 +1,9 @@
 package roster
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -78,4 +80,24 @@ func TestDialTriesAllURLs(t *testing.T) {
 			t.Error("connected to another member")
 		}
 	})
+}
+
+// Whichever bit of the file flips, it is refused or has the same content.
+func TestFlippedBits(t *testing.T) {
+	want := stored{Entries: table{"a": {Peer: peerPart{Version: 1, URLs: []string{"http://a:2380"}}, About: aboutPart{Version: 2, Name: `a,"Sum":`}}},
+		Members: []replkv.Member{{ID: "a", Addr: "a:2380"}}}
+	file, _ := want.encode()
+	withoutSum, _ := json.Marshal(want)
+	for _, b := range [][]byte{file, withoutSum} {
+		if got := new(stored); got.decode(b) != nil || !reflect.DeepEqual(*got, want) {
+			t.Errorf("%s: got %v", b, got)
+		}
+	}
+	for bit := range 8 * len(file) {
+		b := bytes.Clone(file)
+		b[bit/8] ^= 1 << (bit % 8)
+		if got := new(stored); got.decode(b) == nil && !reflect.DeepEqual(*got, want) {
+			t.Errorf("%s is accepted", b)
+		}
+	}
 }

@@ -40,6 +40,9 @@ func (m *members) join(ctx context.Context, req *peerpb.JoinRequest) (after kv.M
 	return after, err
 }
 
+// RequireAdd cancels Config.AdmitAll.
+func (g *Group) RequireAdd() { g.requiresAdd.Store(true) }
+
 func (m *members) checkJoin(req *peerpb.JoinRequest) error {
 	g, back := m.g, req.GetReturn()
 	if err := g.checkRelease(req.GetId(), transport.Release{Format: kv.Format(req.GetFormat())}); err != nil {
@@ -101,7 +104,7 @@ func (m *members) enter(ctx context.Context, table kv.Membership, req *peerpb.Jo
 		as = asSpare
 	}
 	switch _, in := table.Find(id); {
-	case !in && !m.g.cfg.AdmitAll: // a certificate proves who the caller is, but not that it may vote in this cluster
+	case !in && (!m.g.cfg.AdmitAll || m.g.requiresAdd.Load()): // a certificate proves who the caller is, but not that it may vote in this cluster
 		return table, m.not(fmt.Errorf("%w: %s at %s: an operator must add it first, with AddVoter or AddNonvoter", kv.ErrMemberNotFound, id, req.GetAddr()))
 	case !in:
 		return m.add(ctx, table, id, req.GetAddr(), req.GetIncarnation(), as)

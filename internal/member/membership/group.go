@@ -67,6 +67,7 @@ type Group struct {
 	peers       peerTable
 	eligibility eligibility
 	members     *members
+	requiresAdd atomic.Bool
 	table       atomic.Pointer[kv.Membership] // the latest result of Configured
 	waiting     atomic.Pointer[error]         // why a member with Config.Wait belongs to no cluster yet
 	refused     atomic.Pointer[error]         // see Refused

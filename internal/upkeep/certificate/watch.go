@@ -67,12 +67,17 @@ func (w *Watch) Check(own *tls.Certificate) {
 }
 
 // Run checks the current certificate until ctx is done.
-func (w *Watch) Run(ctx context.Context) {
+func (w *Watch) Run(ctx context.Context) { w.run(ctx, "the peer certificate", "the other members") }
+
+// RunFor is like Run, for another certificate of this member. what names it in the log.
+func (w *Watch) RunFor(ctx context.Context, what string) { w.run(ctx, what, "callers") }
+
+func (w *Watch) run(ctx context.Context, what, others string) {
 	var warned time.Time
 	for ctx.Err() == nil {
 		next := time.Minute
 		own, err := w.settings.load()
-		w.failing.Report("could not load the peer certificate", err)
+		w.failing.Report("could not load "+what, err)
 		if cert := transport.Leaf(own); cert != nil {
 			w.Check(own)
 			expires := w.settings.expiry(cert)
@@ -85,10 +90,10 @@ func (w *Watch) Run(ctx context.Context) {
 			case time.Since(warned) < min(max(left/4, time.Minute), 24*time.Hour):
 			case left > 0:
 				warned = time.Now()
-				w.log.Warn("the peer certificate or its authority expires soon; renew it", "id", w.id, "expires", expires)
+				w.log.Warn(what+" or its authority expires soon; renew it", "id", w.id, "expires", expires)
 			default:
 				warned = time.Now()
-				w.log.Error("the peer certificate or its authority has expired, so the other members reject it; renew it", "id", w.id, "expired", expires)
+				w.log.Error(what+" or its authority has expired, so "+others+" reject it; renew it", "id", w.id, "expired", expires)
 			}
 			next = min(max(left/16, time.Second), next)
 		}

@@ -22,6 +22,8 @@ type Config struct {
 	Age       time.Duration
 	Revisions int64
 	Interval  time.Duration
+	// KeepsEvents reports whether the events of the newest aged revision must stay. It may be nil.
+	KeepsEvents func() bool
 
 	Now     func() time.Time // the clock for log entries
 	State   State
@@ -126,6 +128,9 @@ func (h *compactor) look(ctx context.Context) error {
 		var err error
 		if target, err = h.aged(now); err != nil {
 			return err
+		}
+		if h.cfg.KeepsEvents != nil && h.cfg.KeepsEvents() {
+			target--
 		}
 	}
 	if n := kv.Revision(h.cfg.Revisions); n > 0 && st.Revision-n >= st.Compacted+max(1, n/10) {

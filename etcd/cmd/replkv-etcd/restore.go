@@ -1,0 +1,107 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/etcd"
+	"github.com/replkv/replkv/internal/base/quote"
+	"github.com/replkv/replkv/internal/cli"
+	"github.com/replkv/replkv/offsite"
+)
+
+// This file creates a member's directory from other data.
+
+// remote gives package cli the parts of package offsite.
+var remote = cli.Offsite{Open: offsite.Open, ParseAge: func(texts ...string) (archive.Cipher, error) { return offsite.ParseAge(texts...) }}
+
+func (o *options) importSnapshot(ctx context.Context, file string, log *slog.Logger) error {
+	o.state = "new" // the server's flags may say existing
+	members, err := o.members()
+	if err != nil {
+		return err
+	}
+	if len(members) > 1 {
+		return errors.New("import creates a cluster with one member: omit --initial-cluster, and start the other members later with --initial-cluster-state=existing")
+	}
+	cfg, err := o.config(members, log)
+	if err != nil {
+		return err
+	}
+	_, err = etcd.Import(ctx, cfg, file)
+	return err
+}
+
+// restore creates the directory of one member of --initial-cluster. As with etcdutl, the flags give the members their
+// names and IDs.
+func (o *options) restore(ctx context.Context, from string, log *slog.Logger, stdout io.Writer) error {
+	point := o.point
+	point.Keys.Identity, point.Timeline, point.Continuations = o.archive.Keys.Identity, o.archive.Settings.Timeline, o.archive.Settings.RestoreEmpty
+	if err := point.Check(func(name string) bool { return o.given[name] }); err != nil {
+		return err
+	}
+	o.state = "new" // the server's flags may say existing
+	members, err := o.members()
+	if err != nil {
+		return err
+	}
+	cfg, err := o.config(members, log)
+	if err != nil {
+		return err
+	}
+	var asOf, same string
+	if cli.IsArchive(from) {
+		reached, err := restoreArchive(ctx, cfg, &point, from)
+		if err != nil {
+			return err
+		}
+		asOf, same = reached.Point.String(), fmt.Sprintf("with --revision %d --timeline %s", reached.Point.Revision, quote.ShellWord(reached.Timeline))
+	} else {
+		info, err := point.RestoreFile(ctx, cfg, from, func() (io.ReadCloser, error) { return openBackup(from, &point.Keys) })
+		if err != nil {
+			return err
+		}
+		asOf, same = fmt.Sprint("revision ", info.Revision), "from the same file"
+	}
+	fmt.Fprintf(stdout, "%s has the data as of %s\n", quote.Line(o.dir), asOf)
+	if len(members) > 1 {
+		fmt.Fprintf(stdout, "Restore each member of --initial-cluster %s\n", same)
+	}
+	_, err = fmt.Fprintln(stdout, "Start it with its usual flags. Give it the same --archive only if the old cluster is gone for good, and never in a drill")
+	return err
+}
+
+func restoreArchive(ctx context.Context, cfg replkv.Config, point *cli.Point, from string) (reached archive.Restored, err error) {
+	src, err := point.In(remote, from)
+	if err == nil {
+		reached, err = replkv.RestoreArchive(ctx, cfg, src)
+	}
+	if errors.Is(err, archive.ErrFork) || errors.Is(err, archive.ErrNoPoint) {
+		err = fmt.Errorf("%w. To see what can be restored, run: replkv archive ls -- %s", err, quote.ShellWord(from))
+	}
+	for _, jump := range reached.ClockJumps {
+		cfg.Logger.Warn(cli.JumpText(jump) + ", so times may be ambiguous; --revision is exact")
+	}
+	return reached, err
+}
+
+func openBackup(name string, keys *cli.Keys) (io.ReadCloser, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	plain, _, err := keys.Plain(remote, name, f)
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{plain, f}, nil
+}

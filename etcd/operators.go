@@ -1,0 +1,136 @@
+package etcd
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/server/v3/auth"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/replkv/replkv"
+)
+
+// This file serves the calls that operators need most when the cluster has lost its quorum.
+
+// mayOperate is like may for an administrator. If there is no quorum, it decides by the users that this member has.
+func (s *server) mayOperate(ctx context.Context, op string) error {
+	if err := s.ask(ctx, replkv.Access{Kind: replkv.AccessAdmin, Op: op}); err != nil {
+		return err
+	}
+	if err := s.awaitData(ctx); err != nil {
+		return grpcError(ctx, err)
+	}
+	if s.now().led {
+		brief, cancel := context.WithTimeout(ctx, briefly)
+		defer cancel()
+		s.db.Revision(brief) // catches up if it can
+	}
+	return grpcError(ctx, s.guard.isRoot(ctx))
+}
+
+// isRoot returns an error unless the caller is an administrator, according to this member's state. Besides a token or a
+// certificate, it accepts a password as in HTTP's basic authentication, because getting a token needs a quorum.
+func (g *guard) isRoot(ctx context.Context) error {
+	u, err := g.users(ctx, replkv.Local())
+	if err != nil {
+		return err
+	}
+	name, password, given := basicAuth(ctx)
+	if !given || !u.IsAuthEnabled() {
+		return u.may(ctx, replkv.Access{Kind: replkv.AccessAdmin})
+	}
+	if _, err := u.CheckPassword(name, password); err != nil {
+		return auth.ErrAuthFailed
+	}
+	return u.IsAdminPermitted(&auth.AuthInfo{Username: name, Revision: u.Revision()})
+}
+
+func basicAuth(ctx context.Context) (name, password string, given bool) {
+	for _, value := range metadata.ValueFromIncomingContext(ctx, "authorization") {
+		if encoded, ok := strings.CutPrefix(value, "Basic "); ok {
+			pair, _ := base64.StdEncoding.DecodeString(encoded)
+			name, password, _ = strings.Cut(string(pair), ":")
+			return name, password, true
+		}
+	}
+	return "", "", false
+}
+
+// These are the calls of replkv's admin service that Options.Operators allows. The others would bypass what etcd's API
+// records about members and compactions.
+var (
+	inspections = []string{"Status", "Members", "Scrub", "Backup"}
+	alterations = []string{"Upgrade", "Remove", "Promote", "TransferLeadership"}
+)
+
+func registerOperators(srv *server, s grpc.ServiceRegistrar) error {
+	return srv.db.RegisterAdmin(operatorRegistrar{s, srv.guard}, replkv.Authorize(srv.authorizeOperator))
+}
+
+func (s *server) authorizeOperator(ctx context.Context, a replkv.Access) (err error) {
+	alters := slices.Contains(alterations, a.Op)
+	if alters { // it would wait for a quorum, and meanwhile the caller could lose the role
+		_, err = s.db.Revision(ctx)
+	}
+	if err = grpcError(ctx, err); err == nil {
+		err = s.mayOperate(s.guard.expiry.beginCall(ctx), a.Op)
+	}
+	switch why := status.Convert(err); {
+	case why.Code() == codes.Unavailable:
+		return fmt.Errorf("cannot check the caller's role: %s", why.Message())
+	case err != nil:
+		return fmt.Errorf("%s; this call needs etcd's role root, by a certificate or with --etcd-user", why.Message())
+	case !alters && !slices.Contains(inspections, a.Op):
+		return errors.New("this server adds members and compacts only through etcd's API: use etcdctl")
+	}
+	return nil
+}
+
+// operatorRegistrar makes streams check the caller again before they send anything. A backup may have waited for data
+// that is newer than the users at the first check.
+type operatorRegistrar struct {
+	grpc.ServiceRegistrar
+	guard *guard
+}
+
+// GetServiceInfo lets RegisterAdmin notice that the server has its service already.
+func (r operatorRegistrar) GetServiceInfo() map[string]grpc.ServiceInfo {
+	if server, ok := r.ServiceRegistrar.(serviceLister); ok {
+		return server.GetServiceInfo()
+	}
+	return nil
+}
+
+func (r operatorRegistrar) RegisterService(d *grpc.ServiceDesc, service any) {
+	desc := *d
+	desc.Streams = slices.Clone(d.Streams)
+	for i, s := range d.Streams {
+		desc.Streams[i].Handler = func(service any, stream grpc.ServerStream) error {
+			return s.Handler(service, &recheckedStream{ServerStream: stream, guard: r.guard})
+		}
+	}
+	r.ServiceRegistrar.RegisterService(&desc, service)
+}
+
+type recheckedStream struct {
+	grpc.ServerStream
+	guard   *guard
+	checked bool
+}
+
+func (s *recheckedStream) SendMsg(m any) error {
+	if !s.checked {
+		if err := s.guard.isRoot(s.guard.expiry.beginCall(s.Context())); err != nil {
+			return fmt.Errorf("%w: %w", replkv.ErrPermissionDenied, err)
+		}
+		s.checked = true
+	}
+	return s.ServerStream.SendMsg(m)
+}

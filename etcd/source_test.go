@@ -1,0 +1,77 @@
+package etcd_test
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/etcd"
+	"github.com/replkv/replkv/internal/testkit/sweep"
+)
+
+func TestImportDirectoryOfEtcd(t *testing.T) {
+	sweep.Heavy(t)
+	dir, ctx := t.TempDir(), within(t, time.Minute)
+	file := filepath.Join(dir, "member", "snap", "db")
+	importFrom := func(t *testing.T, path string) (keys int64, log string, err error) {
+		var out strings.Builder
+		cfg := replkv.Config{Dir: filepath.Join(t.TempDir(), "data"), Logger: slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+		if _, err := etcd.Import(ctx, cfg, path); err != nil {
+			return 0, "", err
+		}
+		log, cfg.Logger = out.String(), nil
+		db := must[*replkv.DB](t)(replkv.Open(cfg))
+		defer db.Close()
+		return must[int64](t)(db.Count(ctx, replkv.All())), log, nil
+	}
+	var outdated []byte
+	for _, round := range []string{"first", "second"} {
+		outdated, _ = os.ReadFile(file)
+		t.Run(round, func(t *testing.T) {
+			c := connect(t, startEtcd(t, dir))
+			for i := range 3 {
+				must[*clientv3.PutResponse](t)(c.Put(ctx, fmt.Sprint(round, i), strings.Repeat(rand.Text(), 1000)))
+			}
+			if round == "first" {
+				if _, _, err := importFrom(t, dir); err == nil || !strings.Contains(err.Error(), "stop it first") {
+					t.Errorf("while etcd runs: %v", err)
+				}
+			}
+		})
+	}
+	for _, path := range []string{dir, filepath.Join(dir, "member"), file} {
+		if keys, log, err := importFrom(t, path); keys != 6 || log != "" || err != nil {
+			t.Errorf("%s: %d keys, %v, %s", path, keys, err, log)
+		}
+	}
+	write := func(name string, b []byte) string {
+		if err := os.WriteFile(name, b, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return name
+	}
+	if keys, log, err := importFrom(t, write(file, outdated)); keys != 3 || !strings.Contains(log, "holds entries that are not imported") || err != nil {
+		t.Errorf("with a longer log: %d keys, %v, %s", keys, err, log)
+	}
+	alone := filepath.Join(t.TempDir(), "db")
+	if keys, log, err := importFrom(t, write(alone, outdated)); keys != 3 || !strings.Contains(log, "may hold acknowledged writes") || err != nil {
+		t.Errorf("without the log: %d keys, %v, %s", keys, err, log)
+	}
+	const metaPages = 2 * 4096
+	for name, damaged := range map[string][]byte{"cut": outdated[:2*metaPages], "zeros": make([]byte, 2*metaPages),
+		"overwritten": append(bytes.Clone(outdated[:metaPages]), bytes.Repeat([]byte{0xff}, len(outdated)-metaPages)...)} {
+		if _, _, err := importFrom(t, write(alone, damaged)); !errors.Is(err, replkv.ErrCorrupt) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
