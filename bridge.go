@@ -4,6 +4,8 @@ package replkv
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"iter"
 	"log/slog"
@@ -76,6 +78,10 @@ func (b bridged) Filled() bool {
 func (b bridged) KeepAgedEvents() { b.db.keepsAgedEvents.Store(true) }
 
 func (b bridged) RequireAdd() { b.db.group.RequireAdd() }
+
+func (b bridged) WatchCertificate(ctx context.Context, file string, cfg *tls.Config, cas func() *x509.CertPool) {
+	b.db.certificate.RunOther(ctx, file, cfg, cas)
+}
 
 func (b bridged) Freeze(ctx context.Context) (bridge.Frozen, error) {
 	if err := b.db.await(ctx, "Freeze", &kv.ReadOptions{Local: true}); err != nil {

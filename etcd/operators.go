@@ -63,20 +63,16 @@ func basicAuth(ctx context.Context) (name, password string, given bool) {
 	return "", "", false
 }
 
-// These are the calls of replkv's admin service that Options.Operators allows. The others would bypass what etcd's API
-// records about members and compactions.
-var (
-	inspections = []string{"Status", "Members", "Scrub", "Backup"}
-	alterations = []string{"Upgrade", "Remove", "Promote", "TransferLeadership"}
-)
+// operations are the calls of replkv's admin service that Options.Operators allows. etcd's API has its own for the others,
+// which also record the members' URLs and keep the events of a compacted revision.
+var operations = []string{"Status", "Members", "Scrub", "Backup", "Upgrade"}
 
 func registerOperators(srv *server, s grpc.ServiceRegistrar) error {
 	return srv.db.RegisterAdmin(operatorRegistrar{s, srv.guard}, replkv.Authorize(srv.authorizeOperator))
 }
 
 func (s *server) authorizeOperator(ctx context.Context, a replkv.Access) (err error) {
-	alters := slices.Contains(alterations, a.Op)
-	if alters { // it would wait for a quorum, and meanwhile the caller could lose the role
+	if a.Op == "Upgrade" { // it would wait for a quorum, and meanwhile the caller could lose the role
 		_, err = s.db.Revision(ctx)
 	}
 	if err = grpcError(ctx, err); err == nil {
@@ -87,8 +83,8 @@ func (s *server) authorizeOperator(ctx context.Context, a replkv.Access) (err er
 		return fmt.Errorf("cannot check the caller's role: %s", why.Message())
 	case err != nil:
 		return fmt.Errorf("%s; this call needs etcd's role root, by a certificate or with --etcd-user", why.Message())
-	case !alters && !slices.Contains(inspections, a.Op):
-		return errors.New("this server adds members and compacts only through etcd's API: use etcdctl")
+	case !slices.Contains(operations, a.Op):
+		return errors.New("this server changes members and compacts only through etcd's API: use etcdctl")
 	}
 	return nil
 }

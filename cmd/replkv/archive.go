@@ -48,6 +48,7 @@ type restored struct {
 	replkv.BackupInfo                   // of a backup file
 	point             *archive.Restored // of an archive
 	archiveFlags      string            // for serve, to continue that archive
+	etcd              bool              // replkv-etcd must serve it, because replkv serve would ignore its users
 }
 
 // restore fills cfg.Dir from an archive or a backup file.

@@ -199,6 +199,10 @@ func (a *app) showFounded(cfg replkv.Config, got restored) error {
 	if a.json {
 		return a.printJSON(backupReport(cfg.Dir, got.BackupInfo))
 	}
+	if got.etcd {
+		_, err := fmt.Fprintf(a.out, "%s has the data as of %s\nnext: start replkv-etcd with the usual flags of member %s, and%s\n", line(cfg.Dir), got.asOf(), cfg.ID, flagWords("data-dir", cfg.Dir))
+		return err
+	}
 	more := flagWords("dir", cfg.Dir) + flagWords("join", cfg.Addr) // with --join, it cannot start an empty cluster if it loses this directory
 	if cfg.ClusterToken != "" {
 		more += flagWords("cluster-token", cfg.ClusterToken)

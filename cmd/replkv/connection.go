@@ -132,7 +132,7 @@ func (c *connection) tls(names ...string) (*tls.Config, error) {
 
 // tlsFiles reads --ca, --cert and --key.
 func (c *connection) tlsFiles() (*tls.Config, func() *x509.CertPool, error) {
-	if c.etcdUser != "" && !c.insecure && c.cert == "" && c.key == "" {
+	if !c.insecure && c.cert == "" && c.key == "" { // replkv-etcd may ask for no certificate
 		pem, err := input.ReadFile(c.ca)
 		roots := x509.NewCertPool()
 		if err == nil && !roots.AppendCertsFromPEM([]byte(pem)) {
@@ -141,7 +141,7 @@ func (c *connection) tlsFiles() (*tls.Config, func() *x509.CertPool, error) {
 		return &tls.Config{}, func() *x509.CertPool { return roots }, err
 	}
 	if c.insecure || c.cert == "" || c.key == "" {
-		return nil, nil, badUsage("--ca needs --cert and --key, and cannot be combined with --insecure")
+		return nil, nil, badUsage("--cert and --key belong together, and --ca cannot be combined with --insecure")
 	}
 	files, err := tlsfiles.Load(slog.New(slog.DiscardHandler), c.cert, c.key, c.ca)
 	if err != nil {

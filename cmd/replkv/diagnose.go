@@ -20,7 +20,7 @@ type unserved struct {
 	data bool // it serves keys
 }
 
-const mountServices = "set Config.Secret in the application, so that this port also serves commands, or use the port on which it calls RegisterClient and RegisterAdmin"
+const mountServices = "set Config.Secret in the application, so that this port also serves commands, or use the port on which it calls RegisterClient and RegisterAdmin. For replkv-etcd, use the client port"
 
 func (e unserved) Error() string {
 	if e.data {
@@ -60,6 +60,8 @@ func (c *connection) diagnose(ctx context.Context, err error) error {
 	switch {
 	case !timedOut && errors.As(why, new(unserved)):
 		return why
+	case !timedOut && why == nil && s.Table().GetRunsEtcd():
+		return errors.New("replkv-etcd serves keys only through etcd's API: use etcdctl")
 	case !timedOut || why != nil || s.Outage() == nil:
 		return err
 	}

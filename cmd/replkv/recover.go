@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -155,9 +157,15 @@ no data. Otherwise:
 		if err != nil {
 			return err
 		}
-		return a.showFounded(cfg, restored{BackupInfo: info})
+		return a.showFounded(cfg, restored{BackupInfo: info, etcd: isOfEtcd(best.Dir)})
 	}
 	return cmd
+}
+
+// isOfEtcd reports whether replkv-etcd has run on a directory.
+func isOfEtcd(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "roster.json"))
+	return err == nil
 }
 
 // recoverable returns an error if a different choice of directories might lose less data.

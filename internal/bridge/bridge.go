@@ -4,6 +4,8 @@ package bridge
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"iter"
 	"log/slog"
@@ -54,6 +56,8 @@ type Store interface {
 	KeepAgedEvents()
 	// RequireAdd makes this member, while it leads, admit only members that an operator has added.
 	RequireAdd()
+	// WatchCertificate treats the expiry of another certificate like that of Config.PeerTLS, until ctx is done.
+	WatchCertificate(ctx context.Context, file string, cfg *tls.Config, cas func() *x509.CertPool)
 	// Freeze returns this member's current state. It needs no quorum.
 	Freeze(ctx context.Context) (Frozen, error)
 }

@@ -3519,7 +3519,10 @@ type StatusResponse struct {
 	// one was founded again. Empty below format 3.
 	Lineage []byte `protobuf:"bytes,55,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	// How many voters the cluster keeps by itself. 0 if an operator manages it.
-	WantedVoters  uint32 `protobuf:"varint,56,opt,name=wanted_voters,json=wantedVoters,proto3" json:"wanted_voters,omitempty"`
+	WantedVoters uint32 `protobuf:"varint,56,opt,name=wanted_voters,json=wantedVoters,proto3" json:"wanted_voters,omitempty"`
+	// The member runs replkv-etcd. Operators manage it with etcdctl, and the addresses
+	// are those for clients.
+	RunsEtcd      bool `protobuf:"varint,57,opt,name=runs_etcd,json=runsEtcd,proto3" json:"runs_etcd,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3839,6 +3842,13 @@ func (x *StatusResponse) GetWantedVoters() uint32 {
 		return x.WantedVoters
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetRunsEtcd() bool {
+	if x != nil {
+		return x.RunsEtcd
+	}
+	return false
 }
 
 type Member struct {
@@ -5583,8 +5593,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\rLeasesRequest\">\n" +
 	"\x0eLeasesResponse\x12,\n" +
 	"\x06leases\x18\x01 \x03(\v2\x14.replkv.v1.LeaseInfoR\x06leases\"\x0f\n" +
-	"\rStatusRequest\"\xfa\n" +
-	"\n" +
+	"\rStatusRequest\"\x97\v\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
@@ -5631,7 +5640,8 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\n" +
 	"disk_lacks\x186 \x01(\tR\tdiskLacks\x12\x18\n" +
 	"\alineage\x187 \x01(\fR\alineage\x12#\n" +
-	"\rwanted_voters\x188 \x01(\rR\fwantedVoters\"r\n" +
+	"\rwanted_voters\x188 \x01(\rR\fwantedVoters\x12\x1b\n" +
+	"\truns_etcd\x189 \x01(\bR\brunsEtcd\"r\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +

@@ -91,9 +91,21 @@ var ownFlags = strings.Fields(`auto-upgrade long-leases max-watches max-watches-
 // withoutVariable are the flags that no variable sets. Images put their version into ETCD_VERSION.
 var withoutVariable = []string{"version", "at", "revision"}
 
+const usage = `Usage:
+  replkv-etcd [flags]                                   run a member
+  replkv-etcd import [flags] FILE|DIR                   fill --data-dir from etcd's snapshot, or from the directory of a stopped etcd
+  replkv-etcd restore [flags] [--at TIME] ARCHIVE|FILE  fill --data-dir from an archive, or from a file of replkv backup
+
+Flags:
+`
+
 func (o *options) flags(stderr io.Writer) *flag.FlagSet {
 	f := flag.NewFlagSet("replkv-etcd", flag.ContinueOnError)
 	f.SetOutput(stderr)
+	f.Usage = func() {
+		io.WriteString(stderr, usage)
+		f.PrintDefaults()
+	}
 	f.StringVar(&o.configFile, "config-file", "", "YAML `file` with settings; as in etcd, it replaces etcd's other flags and variables")
 	f.BoolVar(&o.version, "version", false, "print the versions of etcd's API and of replkv")
 	o.memberFlags(f)

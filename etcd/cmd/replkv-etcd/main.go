@@ -68,7 +68,7 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 	}
 	switch command {
 	case "import":
-		return o.importSnapshot(ctx, rest[0], log)
+		return o.importSnapshot(ctx, rest[0], log, stdout)
 	case "restore":
 		return o.restore(ctx, rest[0], log, stdout)
 	}

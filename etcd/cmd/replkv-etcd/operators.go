@@ -2,24 +2,19 @@ package main
 
 import (
 	"context"
-	"maps"
 	"net"
-	"sync"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/input"
-	"github.com/replkv/replkv/internal/upkeep/certificate"
 )
 
 // This file adds what the store does not know to its answers to the command replkv.
 
 // describeForOperators replaces the members' addresses with those for clients, because the command asks each member in
-// turn, and the peer ports do not serve it. It also reports the certificate that expires first.
+// turn, and the peer ports do not serve it.
 func (n *node) describeForOperators(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	response, err := next(ctx, request)
 	st, ok := response.(*replkvv1.StatusResponse)
@@ -30,11 +25,7 @@ func (n *node) describeForOperators(ctx context.Context, request any, _ *grpc.Un
 	for _, m := range st.Members {
 		m.Address = n.clientAddr(m.Id, m.Address)
 	}
-	for _, c := range n.certificates {
-		if at, _ := c.Expiry(); !at.IsZero() && (st.CertificateExpires == nil || at.Before(st.CertificateExpires.AsTime())) {
-			st.CertificateExpires = timestamppb.New(at)
-		}
-	}
+	st.RunsEtcd = true
 	return st, nil
 }
 
@@ -64,15 +55,4 @@ func onHostOf(addr, other string) string {
 func isLoopback(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr)
 	return input.Loopback(host)
-}
-
-// watchCertificates warns before a certificate expires.
-func (n *node) watchCertificates(ctx context.Context, tasks *sync.WaitGroup, id string) {
-	files := maps.Collect(maps.All(n.client.loaded))
-	maps.Copy(files, n.peer.loaded)
-	for name, f := range files {
-		w := certificate.NewWatch(id, certificate.Settings{TLS: f.TLS(), CAs: f.CAs, Insecure: true}, n.log.With("file", name), failing.NewBoard(n.log))
-		n.certificates = append(n.certificates, w)
-		tasks.Go(func() { w.RunFor(ctx, "a certificate") })
-	}
 }

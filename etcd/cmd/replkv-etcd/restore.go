@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,7 @@ import (
 // remote gives package cli the parts of package offsite.
 var remote = cli.Offsite{Open: offsite.Open, ParseAge: func(texts ...string) (archive.Cipher, error) { return offsite.ParseAge(texts...) }}
 
-func (o *options) importSnapshot(ctx context.Context, file string, log *slog.Logger) error {
+func (o *options) importSnapshot(ctx context.Context, file string, log *slog.Logger, stdout io.Writer) error {
 	o.state = "new" // the server's flags may say existing
 	members, err := o.members()
 	if err != nil {
@@ -34,8 +35,31 @@ func (o *options) importSnapshot(ctx context.Context, file string, log *slog.Log
 	if err != nil {
 		return err
 	}
-	_, err = etcd.Import(ctx, cfg, file)
+	if head := beginning(file); bytes.HasPrefix(head, []byte("replkv")) || bytes.HasPrefix(head, []byte("age-")) {
+		return fmt.Errorf("%s is a backup of replkv: use restore instead of import", quote.Line(file))
+	}
+	info, err := etcd.Import(ctx, cfg, file)
+	if err == nil {
+		_, err = fmt.Fprintf(stdout, "%s has the data as of etcd's revision %d\n", quote.Line(o.dir), info.Revision)
+	}
 	return err
+}
+
+// boltMagic follows the header of the first page in etcd's snapshots and databases.
+const boltMagic = "\xed\xda\x0c\xed"
+
+// beginning returns as much of a regular file as is needed to tell its kind.
+func beginning(name string) []byte {
+	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() { // a pipe can be read only once
+		return nil
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	head, _ := io.ReadAll(io.LimitReader(f, 16+int64(len(boltMagic))))
+	return head
 }
 
 // restore creates the directory of one member of --initial-cluster. As with etcdutl, the flags give the members their
@@ -55,6 +79,9 @@ func (o *options) restore(ctx context.Context, from string, log *slog.Logger, st
 	if err != nil {
 		return err
 	}
+	if bytes.HasSuffix(beginning(from), []byte(boltMagic)) || hasDataOfEtcd(from) {
+		return fmt.Errorf("%s has the data of etcd: use import instead of restore", quote.Line(from))
+	}
 	var asOf, same string
 	if cli.IsArchive(from) {
 		reached, err := restoreArchive(ctx, cfg, &point, from)
@@ -65,7 +92,7 @@ func (o *options) restore(ctx context.Context, from string, log *slog.Logger, st
 	} else {
 		info, err := point.RestoreFile(ctx, cfg, from, func() (io.ReadCloser, error) { return openBackup(from, &point.Keys) })
 		if err != nil {
-			return err
+			return fmt.Errorf("from %s: %w", quote.Line(from), err)
 		}
 		asOf, same = fmt.Sprint("revision ", info.Revision), "from the same file"
 	}

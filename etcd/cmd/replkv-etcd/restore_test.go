@@ -82,3 +82,13 @@ func TestSuggestedImport(t *testing.T) {
 		t.Errorf("got %v, %v", got, err)
 	}
 }
+
+func TestFileForTheOtherCommand(t *testing.T) {
+	for command, content := range map[string]string{"import": "replkvS1", "restore": strings.Repeat("\x00", 16) + boltMagic + "more"} {
+		file := filepath.Join(t.TempDir(), "file")
+		writeFile(t, file, content)
+		if err := run(t.Context(), []string{command, "--data-dir", t.TempDir(), file}, noEnv, io.Discard, io.Discard); err == nil || !strings.HasSuffix(err.Error(), "instead of "+command) {
+			t.Errorf("%s: %v", command, err)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"log/slog"
+	"maps"
 	"math"
 	"net/http"
 	"slices"
@@ -28,7 +29,6 @@ import (
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/cli"
 	"github.com/replkv/replkv/internal/serve/netlimit"
-	"github.com/replkv/replkv/internal/upkeep/certificate"
 )
 
 const (
@@ -53,7 +53,6 @@ type node struct {
 	db                      *replkv.DB
 	monitor                 *monitor
 	roster                  *roster.Roster
-	certificates            []*certificate.Watch
 	voting                  chan struct{} // closed unless the member waits for its first vote
 	served                  chan error    // receives the result of each server
 
@@ -96,7 +95,7 @@ func (o *options) serve(ctx context.Context, log *slog.Logger, notifySocket stri
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	defer stop()
-	n.watchCertificates(running, &tasks, cfg.ID)
+	n.watchCertificates(running, &tasks)
 	n.watchVote(running, &tasks)
 	if err := n.servePeers(); err != nil {
 		return err
@@ -246,6 +245,15 @@ func (n *node) serveWeb(l *side, h http.Handler) *http.Server {
 	n.onClose(func() { web.Close() })
 	go func() { n.served <- web.Serve(l) }()
 	return web
+}
+
+// watchCertificates makes the log, the status and the metrics warn before a certificate expires.
+func (n *node) watchCertificates(ctx context.Context, tasks *sync.WaitGroup) {
+	files := maps.Collect(maps.All(n.client.loaded))
+	maps.Copy(files, n.peer.loaded)
+	for name, f := range files {
+		tasks.Go(func() { bridge.Of(n.db).WatchCertificate(ctx, name, f.TLS(), f.CAs) })
+	}
 }
 
 // announce reports when the member can serve clients.

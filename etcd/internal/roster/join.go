@@ -30,12 +30,12 @@ func (r *Roster) Join(ctx context.Context, others []replkv.Member, urls endpoint
 	add := fmt.Sprintf("%s member add --peer-urls %s -- %s", etcdctl, bridge.ShellWord(strings.Join(urls.Texts(), ",")), bridge.ShellWord(r.cfg.Name))
 	switch refused := len(response.Members) > 0 && response.TokenHash == [16]byte{}; { // a release without a roster sends neither
 	case id == "" && (response.RequireAdd || r.cfg.RequireAdd):
-		return "", "", fmt.Errorf("the cluster has no member at %s, and --require-member-add is set. Run: %s", urls, add)
+		return "", "", fmt.Errorf("the cluster has no member at %s, and --require-member-add is set. With your credentials for etcdctl, run: %s", urls, add)
 	case refused && id != "":
 		return "", "", fmt.Errorf("the cluster already has member %s at %s, and another --initial-cluster-token: check --initial-cluster, "+
-			"or run: %s member remove %x && %s", id, urls, etcdctl, Number(id), add)
+			"or run, with your credentials for etcdctl: %s member remove %x && %s", id, urls, etcdctl, Number(id), add)
 	case refused: // before the directory records the token
-		return "", "", fmt.Errorf("the cluster has no member at %s and another --initial-cluster-token: set that token, or run: %s", urls, add)
+		return "", "", fmt.Errorf("the cluster has no member at %s and another --initial-cluster-token: set that token, or run, with your credentials for etcdctl: %s", urls, add)
 	case id != "":
 		return id, bridge.TokenFor(response.TokenHash, token), nil
 	}

@@ -268,7 +268,7 @@ func (s *discovery) birth(greetings []greeting) {
 			s.g.cfg.Fatal(err)
 		}
 	case elsewhere || len(wrong) > len(first)/2:
-		s.g.cfg.Fatal(fmt.Errorf("%w: the members at %v belong to a cluster that does not match the InitialCluster and ClusterToken of %s: correct those settings, or join the existing cluster",
+		s.g.cfg.Fatal(fmt.Errorf("%w: the members at %v belong to a cluster that does not match the InitialCluster and ClusterToken of %s: correct those settings, or join the existing cluster; after a restore, all members must have the same revision",
 			kv.ErrWrongCluster, s.addresses(), s.g.cfg.ID))
 	}
 }

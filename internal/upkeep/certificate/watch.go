@@ -27,6 +27,7 @@ type Watch struct {
 	expires time.Time
 	warning time.Duration
 	fault   string
+	others  []*Watch
 }
 
 // NewWatch returns a Watch that knows nothing yet.
@@ -34,12 +35,18 @@ func NewWatch(id string, s Settings, log *slog.Logger, board *failing.Board) *Wa
 	return &Watch{id: id, settings: s, log: log, failing: board}
 }
 
-// Expiry returns when the certificate expires, and how long before that the warnings begin. Both are zero
+// Expiry returns when the first certificate expires, and how long before that the warnings begin. Both are zero
 // if there is none.
 func (w *Watch) Expiry() (at time.Time, warning time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.expires, w.warning
+	at, warning = w.expires, w.warning
+	for _, other := range w.others {
+		if a, b := other.Expiry(); !a.IsZero() && (at.IsZero() || a.Before(at)) {
+			at, warning = a, b
+		}
+	}
+	return at, warning
 }
 
 // Fault returns why the other members will refuse the certificate, or "".
@@ -69,8 +76,14 @@ func (w *Watch) Check(own *tls.Certificate) {
 // Run checks the current certificate until ctx is done.
 func (w *Watch) Run(ctx context.Context) { w.run(ctx, "the peer certificate", "the other members") }
 
-// RunFor is like Run, for another certificate of this member. what names it in the log.
-func (w *Watch) RunFor(ctx context.Context, what string) { w.run(ctx, what, "callers") }
+// RunOther is like Run, for a certificate that the application presents. Expiry includes it.
+func (w *Watch) RunOther(ctx context.Context, file string, cfg *tls.Config, cas func() *x509.CertPool) {
+	other := NewWatch(w.id, Settings{TLS: cfg, CAs: cas, Insecure: true}, w.log.With("file", file), w.failing)
+	w.mu.Lock()
+	w.others = append(w.others, other)
+	w.mu.Unlock()
+	other.run(ctx, "a certificate", "callers")
+}
 
 func (w *Watch) run(ctx context.Context, what, others string) {
 	var warned time.Time

@@ -62,7 +62,7 @@ func (s *Survey) Report() *Report {
 		r.Summary, r.Next = table.GetHealthReason(), table.GetHealthAdvice()
 	default:
 		r.Summary = fmt.Sprintf("member %s has not joined a cluster yet", table.GetId())
-		r.Next = "on a member of the cluster, run: " + s.Suggest("member add", table.GetId(), table.GetAddress())
+		r.Next = "on a member of the cluster, run: " + s.either(s.Suggest("member add", table.GetId(), table.GetAddress()), "etcdctl member add NAME --peer-urls URL")
 	}
 	return r
 }
@@ -113,7 +113,7 @@ func (c *cluster) report(r *Report, table *replkvv1.StatusResponse) {
 	}
 	slices.SortFunc(r.Members, func(a, b *Row) int { return cmp.Compare(a.ID, b.ID) })
 	if c.serves() {
-		r.serving(voters, c.managed())
+		r.serving(voters, c.managed(), c.either)
 	} else {
 		r.notServing(voters)
 	}
@@ -166,7 +166,7 @@ func (r *Report) notServing(v Voters) {
 }
 
 // serving concludes for a cluster that has a quorum.
-func (r *Report) serving(v Voters, managed bool) {
+func (r *Report) serving(v Voters, managed bool, either func(replkv, etcd string) string) {
 	var worst *Row // the member to deal with first
 	for _, m := range r.Members {
 		if m.advice != "" && (worst == nil || worst.Up && !m.Up) {
@@ -201,9 +201,9 @@ func (r *Report) serving(v Voters, managed bool) {
 	case v.All < 3 && managed:
 		r.Next = "nothing. To survive the loss of a machine, run three replicas with --voters 3"
 	case v.All < 3 && len(r.Members) > v.All:
-		r.Next = "wait until the new members vote, which they do once they have caught up. For others, run: replkv member promote ID"
+		r.Next = "wait until the new members vote, which they do once they have caught up. For others, run: " + either("replkv", "etcdctl") + " member promote ID"
 	case v.All < 3:
-		r.Next = "nothing. To survive the loss of a machine, run three members: replkv serve --help"
+		r.Next = "nothing. To survive the loss of a machine, run three members: " + either("replkv serve --help", "etcdctl member add --help")
 	default:
 		r.Next = "nothing"
 	}

@@ -49,7 +49,9 @@ func TestReport(t *testing.T) {
 		summary, next string
 		running       bool // the advice must not be to start a member
 	}{
-		"down":           {func(s *Survey) { s.lose("c", errRefused) }, ClusterDegraded, "2 of 3", "start c again", false},
+		"down": {func(s *Survey) { s.lose("c", errRefused) }, ClusterDegraded, "2 of 3", "start c again", false},
+		"down in replkv-etcd": {func(s *Survey) { s.lose("c", errRefused); s.Answers["a"].RunsEtcd = true },
+			ClusterDegraded, "2 of 3", "run: etcdctl member remove c.", false},
 		"another secret": {func(s *Survey) { s.lose("c", errOtherSecret) }, ClusterDegraded, "2 of 3", "the same secret", true},
 		"only the leader sees the secret": {func(s *Survey) { s.lose("c", errRefused).LastError = errOtherSecret.Error() },
 			ClusterDegraded, "2 of 3", "the same secret", true},

@@ -9,6 +9,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/base/quote"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -91,6 +92,9 @@ func (c *cluster) managed() bool { return c.Table().GetWantedVoters() > 0 }
 
 // replace returns the commands that replace a member with an empty one.
 func (c *cluster) replace(row *Row) string {
+	if c.Table().GetRunsEtcd() {
+		return "etcdctl member remove " + quote.ShellWord(row.ID) + ". Then add it again with etcdctl member add, and start it with an empty directory"
+	}
 	if !row.Voter {
 		return c.Suggest("member rm", row.ID) + " && " + c.Suggest("member add --nonvoter", row.ID, row.Address)
 	}
@@ -112,7 +116,7 @@ func (c *cluster) stopped(row *Row, own *replkvv1.StatusResponse) {
 	case !own.GetCorrupt() && own.GetDamage() == "":
 		row.problem(own.GetError(), "restart %s. If its disk has failed, stop it and run: %s", row.ID, c.replace(row))
 	case row.Voter && !voters.HasQuorum():
-		row.problem(own.GetError(), "the files of %s are damaged. If it does not start again, keep its directory, and see: replkv restore --help", row.ID)
+		row.problem(own.GetError(), "the files of %s are damaged. If it does not start again, keep its directory, and see: %s restore --help", row.ID, c.either("replkv", "replkv-etcd"))
 	default:
 		row.problem(own.GetError(), "the files of %s are damaged. Restart it, so that the others repair it. If it does not start, move its directory aside, and run: %s",
 			row.ID, c.replace(row))
@@ -149,7 +153,7 @@ func (c *cluster) down(row *Row, peer *replkvv1.PeerState) {
 
 // running describes a member that answers.
 func (c *cluster) running(row *Row, own *replkvv1.StatusResponse, peer *replkvv1.PeerState, r *Report) {
-	const lead = ". If it is the leader, run: replkv member lead"
+	lead := ". If it is the leader, run: " + c.either("replkv member lead", "etcdctl move-leader ID")
 	v, fullDisk := verdictOf(own), c.full()
 	row.refuses = v.Cause == CauseQuota
 	switch lacks := disk.Resource(own.GetDiskLacks()); {
@@ -157,13 +161,13 @@ func (c *cluster) running(row *Row, own *replkvv1.StatusResponse, peer *replkvv1
 		row.problem(v.Reason, "%s", v.Advice)
 	case v.Cause == CauseQuota && fullDisk != nil:
 		id, lacks := fullDisk.GetId(), disk.Resource(fullDisk.GetDiskLacks())
-		row.problem("writes are refused: the disk of "+id+" is "+full(lacks), "%s"+lead, makeRoom(lacks, id))
+		row.problem("writes are refused: the disk of "+id+" is "+full(lacks), "%s%s", makeRoom(lacks, id), lead)
 	case v.Cause == CauseQuota:
-		row.problem("writes are refused: the quota is exceeded", "delete keys, then run: replkv compact")
+		row.problem("writes are refused: the quota is exceeded", "delete keys, then run: %s", c.either("replkv compact", "etcdctl compact REVISION"))
 	case v.Cause == CauseDisk && lacks != "":
-		row.problem("its disk is "+diskText(own.GetDisk(), lacks), "%s"+lead, makeRoom(lacks, row.ID))
+		row.problem("its disk is "+diskText(own.GetDisk(), lacks), "%s%s", makeRoom(lacks, row.ID), lead)
 	case v.Cause == CauseDisk:
-		row.problem("its disk is "+own.GetDisk(), "check for a full or slow disk on %s"+lead, row.ID)
+		row.problem("its disk is "+own.GetDisk(), "check for a full or slow disk on %s%s", row.ID, lead)
 	case r.Leader != "" && isOwn(v):
 		row.problem(v.Reason, "%s", v.Advice)
 	case r.Leader != "" && !own.GetReady(), isBehind(c.leader(), peer):

@@ -25,6 +25,14 @@ type Survey struct {
 	GiveSecret string
 }
 
+// either returns the advice that works for this cluster. replkv-etcd leaves members and keys to etcdctl.
+func (s *Survey) either(replkv, etcd string) string {
+	if s.Table().GetRunsEtcd() {
+		return etcd
+	}
+	return replkv
+}
+
 // Of the responses that ok accepts, newest returns the one with the newest list of members. If two
 // clusters have never changed their members, the one with fewer members is probably the empty one.
 func (s *Survey) newest(ok func(*replkvv1.StatusResponse) bool) (newest *replkvv1.StatusResponse) {
