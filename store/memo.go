@@ -11,7 +11,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/store/disk"
-	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -19,7 +18,7 @@ import (
 // state moves on, because the later changes name the keys that it lacks. Close also saves the gaps, which are only good
 // for exactly the same state.
 const (
-	memoName  = engine.MemoName
+	memoName  = "memo"
 	memoMagic = "replkvM2"
 )
 
@@ -35,6 +34,7 @@ func (s *Store) saveMemo(e *database, final []byte) {
 	}
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	fs, path := s.opts.FS, s.memoPath(e)
+	defer s.countMemo(e)
 	err := writeGently(fs, path+unfinishedSuffix, func(w io.Writer) error {
 		_, err := io.Copy(w, struct{ io.Reader }{bytes.NewReader(b)}) // in pieces
 		return err
@@ -64,6 +64,18 @@ func (s *Store) loadMemo(e *database) {
 		}
 	}
 	_ = fs.Remove(path)
+	s.countMemo(e)
+}
+
+// countMemo includes the memo's files in the size of the state.
+func (s *Store) countMemo(e *database) {
+	for _, path := range []string{s.memoPath(e), s.memoPath(e) + unfinishedSuffix} {
+		if info, err := s.opts.FS.Stat(path); err == nil {
+			e.SetFileSize(path, info.Size())
+		} else if errors.Is(err, iofs.ErrNotExist) {
+			e.SetFileSize(path, 0)
+		}
+	}
 }
 
 // addMemo adds the engine's memo to a checkpoint, unless it may be newer. Without it, the receiver makes a survey.

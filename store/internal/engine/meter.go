@@ -3,7 +3,6 @@ package engine
 import (
 	"errors"
 	iofs "io/fs"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -22,8 +21,12 @@ type meter struct {
 	sizes map[string]int64 // by path; guarded by mu
 }
 
-// MemoName begins the names of the files that the engine's owner keeps in its directory. They do not count for its size.
-const MemoName = "memo"
+// SetFileSize records the size of a file that the engine's owner keeps in its directory. It is 0 if there is no such file.
+func (e *Engine) SetFileSize(path string, size int64) {
+	if e.files.drop(path); size > 0 {
+		e.files.add(path, size)
+	}
+}
 
 // newMeter returns a meter that starts with the files that are already in dir.
 func newMeter(fs vfs.FS, dir string) (*meter, error) {
@@ -33,9 +36,6 @@ func newMeter(fs vfs.FS, dir string) (*meter, error) {
 		return nil, err
 	}
 	for _, n := range names {
-		if strings.HasPrefix(n, MemoName) {
-			continue
-		}
 		name := fs.PathJoin(dir, n)
 		info, err := fs.Stat(name)
 		if err != nil {
