@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -18,6 +19,18 @@ func must(t *testing.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// keptInTheEnd returns the kept states once the replaced engines have ended, which may be after Close.
+func keptInTheEnd(d *Dir) ([]string, error) {
+	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		if prepared, err := d.cfg.named(keepingPrefix); err != nil {
+			return nil, err
+		} else if len(prepared) == 0 {
+			return d.Kept()
+		}
+	}
+	return nil, errors.New("a replaced engine has not ended")
 }
 
 // replaceFrom replaces the state with a copy that counts as that of member source.
@@ -78,7 +91,7 @@ func TestDisputedStateIsKeptOnce(t *testing.T) {
 			replaceFrom(t, d, "b")
 			replaceFrom(t, d, "b")
 			must(t, d.Close())
-			if kept, err := d.Kept(); err != nil || len(kept) != 1 {
+			if kept, err := keptInTheEnd(d); err != nil || len(kept) != 1 {
 				t.Errorf("kept %v (%v), want one state", kept, err)
 			}
 		})
@@ -96,7 +109,7 @@ func TestKeepingCountsTheCopysVoters(t *testing.T) {
 		d.State.Refuse(errors.New("unusable"))
 		replaceWith(t, d, c, "b", voters...)
 		must(t, d.Close())
-		if kept, err := d.Kept(); err != nil || len(kept) != wantKept {
+		if kept, err := keptInTheEnd(d); err != nil || len(kept) != wantKept {
 			t.Errorf("with the voters %v: kept %v (%v) for an operator, want %d", voters, kept, err, wantKept)
 		}
 	}
