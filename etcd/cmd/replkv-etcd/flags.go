@@ -91,12 +91,12 @@ var ownFlags = strings.Fields(`auto-upgrade long-leases max-watches max-watches-
 // withoutVariable are the flags that no variable sets. Images put their version into ETCD_VERSION.
 var withoutVariable = []string{"version", "at", "revision"}
 
-const usage = `Usage:
+const usage = `Commands:
   replkv-etcd [flags]                                   run a member
   replkv-etcd import [flags] FILE|DIR                   fill --data-dir from etcd's snapshot, or from the directory of a stopped etcd
   replkv-etcd restore [flags] [--at TIME] ARCHIVE|FILE  fill --data-dir from an archive, or from a file of replkv backup
 
-Flags:
+Usage of replkv-etcd:
 `
 
 func (o *options) flags(stderr io.Writer) *flag.FlagSet {
