@@ -222,7 +222,7 @@ func (n *node) serverOptions(ctx context.Context) []grpc.ServerOption {
 	}
 	out := append(n.monitor.clientServerOptions(), replkv.ServerOptions()...) // the monitor is first, so that it sees the final status of calls
 	out = append(out, grpc.KeepaliveParams(pings), grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: n.grpc.minPing}),
-		grpc.ChainStreamInterceptor(endStreams(ctx)), grpc.ChainUnaryInterceptor(n.passRoster, n.awaitVote, n.describeForOperators))
+		grpc.ChainStreamInterceptor(endStreams(ctx)), grpc.ChainUnaryInterceptor(n.intercept))
 	if n.grpc.maxStreams > 0 {
 		out = append(out, grpc.MaxConcurrentStreams(uint32(min(n.grpc.maxStreams, math.MaxUint32))))
 	}
@@ -232,10 +232,15 @@ func (n *node) serverOptions(ctx context.Context) []grpc.ServerOption {
 	return out
 }
 
-// passRoster gives the roster to the calls about members.
-func (n *node) passRoster(ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	if strings.HasPrefix(info.FullMethod, "/etcdserverpb.Cluster/") {
+// intercept adds what only this command knows to some calls.
+func (n *node) intercept(ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	switch {
+	case strings.HasPrefix(info.FullMethod, "/etcdserverpb.Cluster/"):
 		ctx = roster.With(ctx, n.roster)
+	case strings.HasPrefix(info.FullMethod, "/replkv."):
+		return n.describeForOperators(ctx, request, info, next)
+	case n.checkVote() != nil:
+		return n.awaitVote(ctx, request, info, next)
 	}
 	return next(ctx, request)
 }

@@ -46,7 +46,7 @@ func (n *node) checkVote() error {
 
 // awaitVote delays the calls about keys, because etcdctl endpoint health reads one.
 func (n *node) awaitVote(ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	if n.checkVote() != nil && strings.HasPrefix(info.FullMethod, "/etcdserverpb.KV/") {
+	if strings.HasPrefix(info.FullMethod, "/etcdserverpb.KV/") {
 		select {
 		case <-n.voting:
 		case <-ctx.Done():
