@@ -35,13 +35,14 @@ func (p *Page) Check() (err error) {
 	if p.addr, err = input.Addr(p.addr); err != nil {
 		return BadUsage("--status-page: %v", err)
 	}
-	if !isLocal(p.addr) {
+	if !IsLocal(p.addr) {
 		return BadUsage("--status-page: other hosts may reach %s, and the page has no login: use an address such as 127.0.0.1:8080", p.addr)
 	}
 	return nil
 }
 
-func isLocal(addr string) bool {
+// IsLocal reports whether only this host can reach an address, which may lack its port.
+func IsLocal(addr string) bool {
 	if host, _, err := net.SplitHostPort(addr); err == nil {
 		addr = host
 	}
@@ -81,7 +82,7 @@ func ServeHTTP(what, addr string, h http.Handler, serving func(what, url string)
 // its own name resolve to this host and read the page through a visitor's browser.
 func LocalOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !isLocal(r.Host) {
+		if !IsLocal(r.Host) {
 			http.Error(w, "open this page as http://localhost", http.StatusForbidden)
 			return
 		}

@@ -8,7 +8,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/cli"
 )
 
 // This file adds what the store does not know to its answers to the command replkv.
@@ -36,7 +36,7 @@ func (n *node) clientAddr(id, fallback string) string {
 		case err != nil || u.Unix:
 		case u.Wildcard():
 			fallback = onHostOf(fallback, u.Target)
-		case isLoopback(u.Target):
+		case cli.IsLocal(u.Target):
 			fallback = u.Target
 		default:
 			return u.Target
@@ -50,9 +50,4 @@ func onHostOf(addr, other string) string {
 	host, _, _ := net.SplitHostPort(addr)
 	_, port, _ := net.SplitHostPort(other)
 	return net.JoinHostPort(host, port)
-}
-
-func isLoopback(addr string) bool {
-	host, _, _ := net.SplitHostPort(addr)
-	return input.Loopback(host)
 }

@@ -97,7 +97,7 @@ func TestSilentBurstIsClosed(t *testing.T) {
 		time.Sleep(time.Minute)
 		silent.received(200 << 20)
 		began := time.Now()
-		if err := sendBurst(t, l, ordinary>>20, func(int64) {})(); err != nil || time.Since(began) > time.Second/5 {
+		if err := sendBurst(t, l, ordinary>>20, func(int64) {})(); err != nil || time.Since(began) > time.Second/10 {
 			t.Errorf("an ordinary connection took %v: %v", time.Since(began), err)
 		}
 		if err := sendBurst(t, l, 100, func(int64) {})(); err != nil || time.Since(began) < silentAfter {
