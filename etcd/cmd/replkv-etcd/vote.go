@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
@@ -27,12 +29,24 @@ func (n *node) watchVote(ctx context.Context, tasks *sync.WaitGroup) {
 	}
 	tasks.Go(func() {
 		for ; ctx.Err() == nil; wait.Pause(ctx, nil, 20*time.Millisecond) {
-			if !n.roster.AwaitsVote() && n.db.Status().MayVote && n.db.Ready(ctx) == nil {
+			if !n.roster.AwaitsVote() && countsForQuorum(ctx, n.db) {
 				close(n.voting)
 				return
 			}
 		}
 	})
+}
+
+// countsForQuorum reports whether this member's vote is committed. Its own list of members does not prove that,
+// because a follower uses a change as soon as it receives it, which can be before the leader has stored it.
+func countsForQuorum(ctx context.Context, db *replkv.DB) bool {
+	st := db.Status()
+	if !st.MayVote {
+		return false
+	}
+	votes := func(m replkv.Member) bool { return m.ID == st.ID && !m.Nonvoter }
+	committed, err := db.Members(ctx)
+	return err == nil && slices.ContainsFunc(committed.Members, votes) && db.Ready(ctx) == nil
 }
 
 func (n *node) checkVote() error {

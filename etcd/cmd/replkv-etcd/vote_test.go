@@ -7,12 +7,50 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/store/disk/faultfs"
 )
+
+// TestVoteCountsOnceCommitted slows the leader's disk, so that the new member learns of its vote first.
+func TestVoteCountsOnceCommitted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := cluster.New(1)
+		slow := faultfs.New(c.At(0).FS)
+		slow.SetFault(faultfs.Slow(20*time.Millisecond, faultfs.Of(faultfs.Sync, "log")))
+		c.Edges = func(i int, e *hook.Edges) {
+			if i == 0 {
+				e.FS = slow
+			}
+		}
+		defer func() { must(t)(nil, c.Close()) }()
+		must(t)(nil, c.Start())
+		must(t)(nil, c.Open(c.Add()))
+		leader, added := c.DB(0), c.DB(1)
+		votesOn := func(db *replkv.DB) bool {
+			return slices.ContainsFunc(db.Status().Members, func(m replkv.MemberStatus) bool { return m.ID == added.Status().ID && !m.Nonvoter })
+		}
+		for !votesOn(added) {
+			time.Sleep(time.Millisecond)
+		}
+		if votesOn(leader) {
+			t.Fatal("the leader's disk is not slow enough for this test")
+		}
+		for !countsForQuorum(t.Context(), added) {
+			time.Sleep(time.Millisecond)
+		}
+		if !votesOn(leader) {
+			t.Error("the member counts its vote, and the leader does not")
+		}
+	})
+}
 
 // TestAddedMemberVotesOnceHealthy also checks that --require-member-add refuses a member that was not added.
 func TestAddedMemberVotesOnceHealthy(t *testing.T) {
