@@ -13,7 +13,7 @@ import (
 
 // resolvedTxn serves all other transactions. Like etcd, it evaluates all comparisons at the same
 // revision. It then executes the operations, but starts over if a comparison would have another result, or if a
-// value or lease that a put keeps has changed. Other writes to the same keys do not disturb it.
+// value that a put keeps has changed. Other writes to the same keys do not disturb it.
 func (s *server) resolvedTxn(ctx context.Context, r *pb.TxnRequest, a touched) (t *txn, err error) {
 	for {
 		var guards []replkv.Compare
@@ -97,10 +97,7 @@ const mostComparedBytes = 64 << 10
 func keep(put *pb.PutRequest, item *replkv.Item, set *replkv.Op) []replkv.Compare {
 	key := replkv.Key(item.Key)
 	proof := []replkv.Compare{replkv.Exists(item.Key)}
-	if put.IgnoreLease {
-		set.Lease = item.Lease
-		proof = append(proof, replkv.Compare{Range: key, Target: replkv.TargetLease, Is: replkv.Equal, Number: int64(item.Lease)})
-	}
+	set.KeepLease = put.IgnoreLease
 	if put.IgnoreValue {
 		set.Value = item.Value
 		if len(item.Value) > mostComparedBytes {

@@ -44,3 +44,33 @@ func TestBusyKeyNeedsNoRetries(t *testing.T) {
 		}
 	})
 }
+
+func TestIgnoreLeaseNeedsNoRetriesWhileTheLeaseChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := replkvtest.NewCluster(t, 3)
+		db := c.DB(c.Leader())
+		conn := inMemory(t, db)
+		put(t, conn, "hot", nil)
+		var puts []*pb.PutRequest
+		for range 10 {
+			lease := must[*pb.LeaseGrantResponse](t)(pb.NewLeaseClient(conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 60}))
+			puts = append(puts, &pb.PutRequest{Key: []byte("hot"), IgnoreLease: true}, &pb.PutRequest{Key: []byte("hot"), Lease: lease.ID})
+		}
+		before := db.Metrics().Writes
+		var wg sync.WaitGroup
+		for _, r := range puts {
+			wg.Go(func() {
+				if _, err := pb.NewKVClient(conn).Put(t.Context(), r); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		if n := db.Metrics().Writes - before; int(n) != len(puts) {
+			t.Errorf("%d writes took %d attempts", len(puts), n)
+		}
+		if item, err := db.Get(t.Context(), "hot"); err != nil || item.Lease == 0 {
+			t.Errorf("the key has lost its lease: %+v, %v", item, err)
+		}
+	})
+}
