@@ -99,6 +99,7 @@ func TestTasks(t *testing.T) {
 	s.run(2, "check")
 	s.run(0, "status", "next: start 2 and 5 again")
 	s.run(2, "set a b --timeout 1s", "next: replkv status")
+	s.run(2, "backup last.backup --timeout 1s", "--local backs up one member")
 	s.run(0, "backup --local last.backup", "good")
 	s.run(0, "debug bundle report.tar.gz --metrics "+one.addr, "status.txt", "member-1.json", "metrics-1.txt")
 	s.run(1, "inspect replkv-data/1", "in use: stop the member first")
