@@ -6,10 +6,10 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -72,8 +72,9 @@ func withPassword(ctx context.Context, pair string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(pair)))
 }
 
-// firstResponse calls any method with an empty request.
-func firstResponse(ctx context.Context, conn *grpc.ClientConn, method string) error {
+// callEmpty calls any method with an empty request. It reads all responses, because a backup that is abandoned counts
+// towards the limit on backups for a while.
+func callEmpty(ctx context.Context, conn *grpc.ClientConn, method string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, grpc.WaitForReady(true))
@@ -85,7 +86,16 @@ func firstResponse(ctx context.Context, conn *grpc.ClientConn, method string) er
 	} else {
 		stream.SendMsg(&emptypb.Empty{})
 	}
-	return stream.RecvMsg(&emptypb.Empty{})
+	if err := stream.RecvMsg(&emptypb.Empty{}); err != nil {
+		return err
+	}
+	for err == nil {
+		err = stream.RecvMsg(&emptypb.Empty{})
+	}
+	if err == io.EOF {
+		return nil
+	}
+	return err
 }
 
 // TestOnlyRootOperates calls every method of replkv's services, and the routes of the status page, on both ports.
@@ -105,30 +115,28 @@ func TestOnlyRootOperates(t *testing.T) {
 	strangers := map[string]context.Context{"nobody": ctx, "ann's token": token("ann"), "ann's password": withPassword(ctx, "ann:ann"),
 		"a wrong password": withPassword(ctx, "root:ann"), "no password": withPassword(ctx, "root"), "a false token": metadata.AppendToOutgoingContext(ctx, "token", "root")}
 
-	var answered []string
+	asOperator := map[string]error{}
 	protoregistry.GlobalFiles.RangeFilesByPackage("replkv.v1", func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
 			for service, j := f.Services().Get(i), 0; j < service.Methods().Len(); j++ {
 				method := fmt.Sprintf("/%s/%s", service.FullName(), service.Methods().Get(j).Name())
 				for who, ctx := range strangers {
-					code := status.Code(firstResponse(ctx, client, method))
+					code := status.Code(callEmpty(ctx, client, method))
 					if want := map[bool]codes.Code{true: codes.PermissionDenied, false: codes.Unimplemented}[service.Name() == "Cluster"]; code != want {
 						t.Errorf("%s answers %s with %v", method, who, code)
 					}
 				}
-				if code := status.Code(firstResponse(token("root"), peer, method)); code != codes.Unimplemented {
+				if code := status.Code(callEmpty(token("root"), peer, method)); code != codes.Unimplemented {
 					t.Errorf("the peer port answers %s with %v", method, code)
 				}
-				if firstResponse(token("root"), client, method) == nil && firstResponse(withPassword(ctx, "root:root"), client, method) == nil {
-					answered = append(answered, string(service.Methods().Get(j).Name()))
-				}
+				asOperator[method] = errors.Join(callEmpty(token("root"), client, method), callEmpty(withPassword(ctx, "root:root"), client, method))
 			}
 		}
 		return true
 	})
 	for _, method := range []string{"Status", "Members", "Backup", "Upgrade", "Scrub"} {
-		if !slices.Contains(answered, method) {
-			t.Errorf("root cannot call %s, only %q", method, answered)
+		if err, called := asOperator["/replkv.v1.Cluster/"+method]; !called || err != nil {
+			t.Errorf("root cannot call %s: %v", method, err)
 		}
 	}
 	admin, asRoot := replkvv1.NewClusterClient(client), token("root")
