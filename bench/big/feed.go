@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -14,7 +15,7 @@ import (
 )
 
 // feed measures how fast an idle cluster sends its state to a new member, and
-// how much a transfer slows down writers.
+// how much a transfer and a backup slow down writers.
 func feed(o *options) error {
 	c, err := o.filled(nil)
 	if err != nil {
@@ -49,7 +50,7 @@ func feed(o *options) error {
 	}
 	e = f.event
 	after := l.during(o.window / 2)
-	if err := l.end(); err != nil {
+	if err := errors.Join(backUp(c.lead(), l, o), l.end()); err != nil {
 		return err
 	}
 	result("feed", "loaded, rate %d: %.2f GB, %.0f MB/s; Set by %d callers before: %.0f/s, p50 %.1f, p99 %.1f ms; during: %.0f/s, p50 %.1f, p99 %.1f ms: %.2fx; after: p99 %.1f ms",
@@ -57,6 +58,19 @@ func feed(o *options) error {
 		float64(len(during))/f.wire.last.Sub(f.wire.first).Seconds(), ms(quantile(during, 50)), ms(quantile(during, 99)),
 		float64(quantile(during, 99))/float64(quantile(before, 99)), ms(quantile(after, 99)))
 	return f.leave(c)
+}
+
+// backUp measures how much a backup slows down the writers.
+func backUp(db *replkv.DB, l *writers, o *options) error {
+	before, began := l.during(o.window), time.Now()
+	info, err := db.Backup(context.Background(), io.Discard)
+	if err != nil {
+		return err
+	}
+	took, during := time.Since(began), l.take()
+	result("feed", "backup, rate %d: %.2f GB, %.0f MB/s; p99 of Sets before: %.1f ms; during: %.1f ms: %.2fx", int64(o.rate), float64(info.Bytes)/1e9,
+		float64(info.Bytes)/1e6/took.Seconds(), ms(quantile(before, 99)), ms(quantile(during, 99)), float64(quantile(during, 99))/float64(quantile(before, 99)))
+	return nil
 }
 
 // fed is a member that has joined and received the state.
