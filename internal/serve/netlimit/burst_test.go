@@ -3,10 +3,12 @@ package netlimit
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,6 +109,74 @@ func TestSilentBurstIsClosed(t *testing.T) {
 			t.Error("the silent connection is open")
 		}
 	})
+}
+
+// Two clients have canceled bursts halfway. The one that has sent more keeps calling, and must not hold up the other.
+func TestCanceledRequestsHoldNobodyUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New(&pipes{}, 10)
+		_, busy, _ := connectPipe(t, l)
+		client, other, _ := connectPipe(t, l)
+		time.Sleep(time.Minute)
+		busy.received(60 << 20)
+		other.received(50 << 20)
+		request, began := wrapperspb.Bytes(make([]byte, 4096)), time.Now()
+		go func() {
+			for range 100 {
+				client.Write(request.Value)
+			}
+		}()
+		var calls atomic.Int32
+		go func() {
+			for range 100 {
+				if _, err := io.ReadFull(other, make([]byte, 4096)); err == nil {
+					other.request(request)
+					calls.Add(1)
+					time.Sleep(relieveEvery)
+				}
+			}
+		}()
+		for time.Since(began) < longestPause+110*relieveEvery {
+			busy.received(4096)
+			busy.request(request)
+			time.Sleep(relieveEvery)
+		}
+		if n := calls.Load(); n != 100 {
+			t.Errorf("%d of 100 calls have arrived", n)
+		}
+		other.Close()
+		client.Close()
+		time.Sleep(time.Minute)
+	})
+}
+
+// gRPC has dropped a large response, because its call was canceled. Small calls go on beside the next large one.
+func TestDroppedResponseHoldsNoOtherUp(t *testing.T) {
+	large, small := wrapperspb.Bytes(make([]byte, 40<<20)), wrapperspb.Bytes(make([]byte, 2000))
+	for _, callsPerTick := range []int{0, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			l := New(&pipes{}, 10)
+			_, server, ctx := connectPipe(t, l)
+			if err := server.send(ctx, large); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			sent := make(chan error, 1)
+			ctx, cancel := context.WithTimeout(ctx, 2*stalledAfter)
+			defer cancel()
+			go func() { sent <- server.send(ctx, large) }()
+			for ; len(sent) == 0; time.Sleep(relieveEvery) {
+				for range callsPerTick {
+					server.answer(small)
+					server.wrote(len(small.Value) + 150)
+				}
+			}
+			time.Sleep(2 * relieveEvery)
+			if l.relieve(); errors.Join(<-sent, server.answer(small)) != nil {
+				t.Errorf("with %d small calls per tick, the response or its connection is lost", callsPerTick)
+			}
+		})
+	}
 }
 
 // Many connections that never finish their requests cannot keep an ordinary one waiting.

@@ -140,6 +140,12 @@ func (b *backlog) size() int64 {
 	return b.memory
 }
 
+func (b *backlog) onWire() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.bytes
+}
+
 // end empties the backlog for good, and returns how much memory it took up.
 func (b *backlog) end() int64 {
 	b.mu.Lock()

@@ -116,10 +116,13 @@ type conn struct {
 	unfinished backlog                       // incomplete requests
 	grew       atomic.Int64                  // when the client last sent part of them
 	resumed    atomic.Pointer[chan struct{}] // closed when Read may go on; nil unless it must wait
+	pausedAt   int64                         // when resumed was set; guarded by owner.mu
+	excused    int64                         // the part of them that it has waited for long enough; guarded by owner.mu
 
-	unread backlog       // responses that have not been written yet
-	moved  atomic.Int64  // when the client last read part of them
-	turn   chan struct{} // held by the oldest response that waits for room
+	unread  backlog       // responses that have not been written yet
+	moved   atomic.Int64  // when the client last read part of them
+	framing atomic.Int64  // upper bound for all that has been written besides the responses
+	turn    chan struct{} // held by the oldest response that waits for room
 }
 
 // quieter returns the connection that has been silent for longer. other may be nil.

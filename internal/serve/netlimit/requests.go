@@ -10,6 +10,9 @@ import (
 // This file limits incomplete requests. A gRPC client sends its concurrent requests in turns, a frame at a time, so
 // none of them is complete until nearly all are. To stop reading from every connection would therefore free
 // nothing. Instead, the connection with the most goes on, and the others wait for it.
+//
+// That connection may stay ahead for good: it may keep sending, and gRPC drops the part of a canceled request
+// without saying so. So the others wait only for longestPause at a time.
 
 const (
 	// maxUnfinished is the total size of a listener's incomplete requests above which connections take turns.
@@ -18,6 +21,8 @@ const (
 	ordinary = 2 * peerWindow
 	// silentAfter is how long a connection may send nothing while there is too much.
 	silentAfter = 5 * time.Second
+	// longestPause is how long a connection waits before it may send another ordinary amount.
+	longestPause = time.Second
 	// crowdedFor is how long ordinary connections wait before the one whose turn it is gets closed.
 	crowdedFor = time.Second
 )
@@ -50,6 +55,7 @@ func (c *conn) request(m any) {
 	if !c.owner.counts.Load() {
 		c.owner.counts.Store(true)
 	}
+	c.framing.Add(framingBytes)
 	n := int64(math.MaxInt64) // the size of other message types is unknown, so subtract everything
 	if m, ok := m.(proto.Message); ok {
 		size := int64(proto.Size(m))
@@ -72,8 +78,10 @@ func (l load) exceeds(own int64) bool {
 	return l.total > maxUnfinished && own > maxUnfinished/int64(l.conns)
 }
 
-// waits reports whether such a connection must wait for its turn.
-func (l load) waits(own int64) bool { return l.exceeds(own) && (own > ordinary || l.crowded()) }
+// waits reports whether such a connection must wait for its turn. It has already waited for excused of its bytes.
+func (l load) waits(own, excused int64) bool {
+	return l.exceeds(own) && (own-excused > ordinary || l.crowded())
+}
 
 // judge decides which connections wait, and closes one that holds the others up for nothing.
 // It repeats itself while there is too much. It computes the total itself, because the listener's counter still
@@ -92,7 +100,10 @@ func (l *Listener) judge() {
 	var stuck *conn
 	for c := range l.conns {
 		own := c.unfinished.size()
-		waits := c != first && all.waits(own)
+		if c.excused = min(c.excused, own); c.resumed.Load() != nil && now-c.pausedAt > int64(longestPause) {
+			c.excused = own
+		}
+		waits := c != first && all.waits(own, c.excused)
 		if c.pauseLocked(waits); !waits && all.exceeds(own) && now-c.grew.Load() > int64(silentAfter) {
 			stuck = c
 		}
@@ -118,6 +129,7 @@ func (l *Listener) judge() {
 func (c *conn) pauseLocked(pause bool) {
 	switch resumed := c.resumed.Load(); {
 	case pause && resumed == nil:
+		c.pausedAt = c.owner.now()
 		c.resumed.Store(new(make(chan struct{})))
 	case !pause && resumed != nil:
 		c.grew.Store(c.owner.now())

@@ -9,7 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// This file limits the responses that clients have not read.
+// This file limits the responses that clients have not read. gRPC drops the response of a canceled call without
+// saying so, and it then looks unread for good. So no response waits for a backlog that does not shrink.
 
 const (
 	// maxUnread is the total size of a listener's unread responses above which large responses wait, and connections
@@ -24,6 +25,8 @@ const (
 	roomPatience = 2 * time.Second
 	// smallResponse is the largest response that does not wait behind large ones.
 	smallResponse = 32 << 10
+	// framingBytes is more than the headers, trailers and pings that the server writes for one message.
+	framingBytes = 256
 )
 
 var (
@@ -37,6 +40,9 @@ func (c *conn) send(ctx context.Context, m proto.Message) error {
 		return nil
 	}
 	l, n := c.owner, int64(proto.Size(m))
+	if n > smallResponse && ctx.Err() != nil {
+		return status.FromContextError(ctx.Err()).Err()
+	}
 	if n > l.MostUnread || c.hasRoom(n) {
 		return c.count(n)
 	}
@@ -51,8 +57,13 @@ func (c *conn) send(ctx context.Context, m proto.Message) error {
 	case <-ctx.Done():
 		return status.FromContextError(ctx.Err()).Err()
 	}
-	for began := time.Now(); !c.hasRoom(n); {
-		if c.unread.size() == 0 && (l.unread.Load()+n <= l.MostUnread || time.Since(began) > roomPatience) {
+	for shrank, least := time.Now(), c.unwritten(); !c.hasRoom(n); {
+		if now := c.unwritten(); now <= least-progressBytes {
+			shrank, least = time.Now(), now
+		}
+		fits, still := l.unread.Load()+n <= l.MostUnread, time.Since(shrank)
+		if fits && (c.unread.size() == 0 || still > stalledAfter) || still > roomPatience {
+			c.expectReading(n)
 			break
 		}
 		l.relieve()
@@ -64,6 +75,14 @@ func (c *conn) send(ctx context.Context, m proto.Message) error {
 	}
 	return c.count(n)
 }
+
+// unwritten returns a number that falls only if the client reads its backlog. The backlog itself also shrinks by the
+// framing of other calls.
+func (c *conn) unwritten() int64 { return c.unread.onWire() + c.framing.Load() }
+
+// expectReading gives the client time to begin with a response of n bytes. gRPC first encodes it, which takes up to
+// 10 ns for each byte.
+func (c *conn) expectReading(n int64) { c.moved.Store(c.owner.now() + 10*n) }
 
 // hasRoom reports whether a response of n bytes may be sent without regard to the others.
 func (c *conn) hasRoom(n int64) bool {
@@ -87,10 +106,9 @@ func (c *conn) count(n int64) error {
 	// The client also sends acknowledgements and pings. Subtract these bytes, because they do not
 	// belong to requests.
 	c.owner.unfinished.Add(-c.unfinished.take(128 + n/64))
-	if c.unread.size() == 0 {
-		// The client had nothing to read until now. gRPC first encodes the response, which takes up to 10
-		// ns for each byte.
-		c.moved.Store(c.owner.now() + 10*n)
+	c.framing.Add(framingBytes + n/64)
+	if c.unread.size() == 0 { // the client had nothing to read until now
+		c.expectReading(n)
 	}
 	memory := bufferBytes(n)
 	if !c.unread.add(n, memory) {
