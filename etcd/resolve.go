@@ -80,7 +80,7 @@ func (s *server) resolve(ctx context.Context, tx *replkv.ReadTx, r *pb.TxnReques
 			if err != nil {
 				return err
 			}
-			*guards = append(*guards, keep(put, &item, &t.ops[len(t.ops)-1])...)
+			*guards = append(*guards, keep(put, &item, &t.ops[len(t.ops)-1], *guards)...)
 		case put != nil && put.Lease < 0:
 			return replkv.ErrLeaseNotFound
 		default:
@@ -90,17 +90,22 @@ func (s *server) resolve(ctx context.Context, tx *replkv.ReadTx, r *pb.TxnReques
 	return nil
 }
 
-// mostComparedBytes is the largest value that keep repeats in a comparison, where it counts towards the size of the request.
+// mostComparedBytes limits the values that keep repeats in comparisons, where they count towards the size of the request.
 const mostComparedBytes = 64 << 10
 
-// keep completes set with what put keeps of the item. It returns the comparisons that hold while that is the same.
-func keep(put *pb.PutRequest, item *replkv.Item, set *replkv.Op) []replkv.Compare {
+// keep completes set with what put keeps of the item. It returns the comparisons that hold while that is the same,
+// to follow those in earlier.
+func keep(put *pb.PutRequest, item *replkv.Item, set *replkv.Op, earlier []replkv.Compare) []replkv.Compare {
 	key := replkv.Key(item.Key)
 	proof := []replkv.Compare{replkv.Exists(item.Key)}
 	set.KeepLease = put.IgnoreLease
 	if put.IgnoreValue {
 		set.Value = item.Value
-		if len(item.Value) > mostComparedBytes {
+		compared := len(item.Value)
+		for _, c := range earlier {
+			compared += len(c.Value)
+		}
+		if compared > mostComparedBytes {
 			return append(proof, replkv.Unchanged(key, item.ModRevision))
 		}
 		proof = append(proof, replkv.Compare{Range: key, Target: replkv.TargetValue, Is: replkv.Equal, Value: item.Value})

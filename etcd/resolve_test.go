@@ -1,6 +1,7 @@
 package etcd_test
 
 import (
+	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -71,6 +72,21 @@ func TestIgnoreLeaseNeedsNoRetriesWhileTheLeaseChanges(t *testing.T) {
 		}
 		if item, err := db.Get(t.Context(), "hot"); err != nil || item.Lease == 0 {
 			t.Errorf("the key has lost its lease: %+v, %v", item, err)
+		}
+	})
+}
+
+func TestKeptValuesCountOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		conn := inMemory(t, replkvtest.Open(t))
+		var r pb.TxnRequest
+		for i := range 14 {
+			key := fmt.Sprint(i)
+			put(t, conn, key, make([]byte, 60_000))
+			r.Success = append(r.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key), IgnoreValue: true}}})
+		}
+		if _, err := pb.NewKVClient(conn).Txn(t.Context(), &r); err != nil {
+			t.Error(err)
 		}
 	})
 }
