@@ -53,6 +53,7 @@ type node struct {
 	db                      *replkv.DB
 	monitor                 *monitor
 	roster                  *roster.Roster
+	health                  *grpchealth.Server
 	voting                  chan struct{} // closed unless the member waits for its first vote
 	served                  chan error    // receives the result of each server
 
@@ -64,7 +65,7 @@ type node struct {
 // serve runs a member until ctx is done. notifySocket is the value of NOTIFY_SOCKET.
 func (o *options) serve(ctx context.Context, log *slog.Logger, notifySocket string) error {
 	n := &node{options: o, log: log, peers: newListeners(), clients: newListeners(), scrapes: newListeners(), served: make(chan error, 5),
-		voting: make(chan struct{})}
+		voting: make(chan struct{}), health: grpchealth.NewServer()}
 	defer n.close()
 	life, end := context.WithCancel(context.Background()) // the store still dials while it shuts down
 	n.onClose(end)
@@ -195,9 +196,7 @@ func (n *node) serveClients(ctx context.Context) error {
 	if err := etcd.Register(n.db, n.server, n.etcd); err != nil {
 		return err
 	}
-	health := grpchealth.NewServer()
-	grpc_health_v1.RegisterHealthServer(n.server, health)
-	n.db.ServeHealth(health, "")
+	grpc_health_v1.RegisterHealthServer(n.server, n.health)
 	monitoring := monitoringHandler(n.db, n.checkVote, n.monitor.handler(n.db, n.server))
 	gw, closeGateway, err := gateway(n.server)
 	if err != nil {
@@ -222,7 +221,7 @@ func (n *node) serverOptions(ctx context.Context) []grpc.ServerOption {
 	}
 	out := append(n.monitor.clientServerOptions(), replkv.ServerOptions()...) // the monitor is first, so that it sees the final status of calls
 	out = append(out, grpc.KeepaliveParams(pings), grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: n.grpc.minPing}),
-		grpc.ChainStreamInterceptor(endStreams(ctx)), grpc.ChainUnaryInterceptor(n.intercept))
+		grpc.ChainStreamInterceptor(endStreams(ctx), n.delayStream), grpc.ChainUnaryInterceptor(n.intercept))
 	if n.grpc.maxStreams > 0 {
 		out = append(out, grpc.MaxConcurrentStreams(uint32(min(n.grpc.maxStreams, math.MaxUint32))))
 	}
@@ -239,8 +238,10 @@ func (n *node) intercept(ctx context.Context, request any, info *grpc.UnaryServe
 		ctx = roster.With(ctx, n.roster)
 	case strings.HasPrefix(info.FullMethod, "/replkv."):
 		return n.describeForOperators(ctx, request, info, next)
-	case n.checkVote() != nil:
-		return n.awaitVote(ctx, request, info, next)
+	default:
+		if err := n.awaitVote(ctx, info.FullMethod); err != nil {
+			return nil, err
+		}
 	}
 	return next(ctx, request)
 }

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv"
@@ -21,16 +22,21 @@ import (
 
 var errNoVote = errors.New("this member has no vote yet, because it is still catching up")
 
-// watchVote closes n.voting, at once if the member does not wait for a vote.
+// watchVote closes n.voting and starts gRPC's health service, at once if the member does not wait for a vote.
 func (n *node) watchVote(ctx context.Context, tasks *sync.WaitGroup) {
-	if !n.roster.AwaitsVote() {
+	votes := func() {
 		close(n.voting)
+		n.db.ServeHealth(n.health, "")
+	}
+	if !n.roster.AwaitsVote() {
+		votes()
 		return
 	}
+	n.health.SetServingStatus("", grpc_health_v1.HealthCheckResponse_NOT_SERVING)
 	tasks.Go(func() {
 		for ; ctx.Err() == nil; wait.Pause(ctx, nil, 20*time.Millisecond) {
 			if !n.roster.AwaitsVote() && countsForQuorum(ctx, n.db) {
-				close(n.voting)
+				votes()
 				return
 			}
 		}
@@ -59,15 +65,24 @@ func (n *node) checkVote() error {
 }
 
 // awaitVote delays the calls about keys, because etcdctl endpoint health reads one.
-func (n *node) awaitVote(ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	if strings.HasPrefix(info.FullMethod, "/etcdserverpb.KV/") {
-		select {
-		case <-n.voting:
-		case <-ctx.Done():
-			return nil, status.FromContextError(ctx.Err()).Err()
-		case <-time.After(stopTime):
-			return nil, status.Error(codes.Unavailable, "replkv: "+errNoVote.Error())
-		}
+func (n *node) awaitVote(ctx context.Context, method string) error {
+	if !strings.HasPrefix(method, "/etcdserverpb.KV/") || n.checkVote() == nil {
+		return nil
 	}
-	return next(ctx, request)
+	select {
+	case <-n.voting:
+		return nil
+	case <-ctx.Done():
+		return status.FromContextError(ctx.Err()).Err()
+	case <-time.After(stopTime):
+		return status.Error(codes.Unavailable, "replkv: "+errNoVote.Error())
+	}
+}
+
+// delayStream is awaitVote as an interceptor of streams.
+func (n *node) delayStream(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+	if err := n.awaitVote(stream.Context(), info.FullMethod); err != nil {
+		return err
+	}
+	return next(service, stream)
 }

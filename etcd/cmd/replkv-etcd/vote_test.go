@@ -11,6 +11,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
@@ -72,12 +74,24 @@ func TestAddedMemberVotesOnceHealthy(t *testing.T) {
 			t.Errorf("when b %s, the members are %v, %v", when, st.GetMembers(), err)
 		}
 	}
+	toB := dialPlain(t, b.client)
 	var wg sync.WaitGroup
 	for when, seen := range map[string]func() bool{
 		"is healthy": func() bool { return strings.Contains(get(ctx, nil, b.client+"/health"), `"true"`) },
 		"serves reads": func() bool {
-			_, err := pb.NewKVClient(dialPlain(t, b.client)).Range(ctx, &pb.RangeRequest{Key: []byte("health")})
+			_, err := pb.NewKVClient(toB).Range(ctx, &pb.RangeRequest{Key: []byte("health")}, grpc.WaitForReady(true))
 			return err == nil
+		},
+		"streams keys": func() bool {
+			stream, err := pb.NewKVClient(toB).RangeStream(ctx, &pb.RangeRequest{Key: []byte("health")}, grpc.WaitForReady(true))
+			if err == nil {
+				_, err = stream.Recv()
+			}
+			return err == nil
+		},
+		"passes gRPC's health check": func() bool {
+			r, _ := grpc_health_v1.NewHealthClient(toB).Check(ctx, &grpc_health_v1.HealthCheckRequest{}, grpc.WaitForReady(true))
+			return r.GetStatus() == grpc_health_v1.HealthCheckResponse_SERVING
 		},
 		"is listed as started": func() bool {
 			list, err := c.MemberList(ctx)
