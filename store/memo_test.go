@@ -1,11 +1,13 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	iofs "io/fs"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -94,6 +96,55 @@ func TestMemoFromTheFuture(t *testing.T) {
 		wantKeys(t, l.s, 100)
 		if _, err := disk.ReadFile(l.s.opts.FS, l.s.memoPath(l.s.eng.Load()), 1<<30); len(memo) == 0 || !errors.Is(err, iofs.ErrNotExist) {
 			t.Errorf("the memo of %d bytes was not deleted: %v", len(memo), err)
+		}
+	})
+}
+
+// surveyed returns a store with 40,000 keys, and a memo with a filter for that many.
+func surveyed(t *testing.T, o Options) *loader {
+	l := memLoader(t, o)
+	l.each(0, 40_000, numberedKey)
+	l.restart()
+	time.Sleep(time.Minute)
+	l.restartWith(func(memo []byte) []byte { return memo })
+	return l
+}
+
+func filterSize(s *Store) int { return s.eng.Load().index.TestHooks().Stats().FilterBytes }
+
+// smallCache has room for the filter of 8,000 keys.
+const smallCache = 256 << 10
+
+// TestFilterSurvivesReplace receives a state as a repair does: beside the live one, and with a small cache.
+func TestFilterSurvivesReplace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, to := surveyed(t, Options{}), memLoader(t, Options{})
+		in, err := to.s.Receive(bytes.NewReader(streamFor(t, from.s, to.s)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		fresh, err := in.Open("fresh", Options{FS: to.s.opts.FS, CacheBytes: smallCache})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := to.s.Replace(fresh); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := filterSize(to.s), filterSize(from.s); got != want {
+			t.Errorf("the filter has %d bytes, and that of the sender %d", got, want)
+		}
+		wantKeys(t, to.s, 40_000)
+	})
+}
+
+// TestSmallFilterIsReplaced checks that a member with a large cache does not keep the filter of one with a small cache.
+func TestSmallFilterIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, to := surveyed(t, Options{CacheBytes: smallCache}), memLoader(t, Options{})
+		install(t, from.s, to.s, streamFor(t, from.s, to.s))
+		time.Sleep(time.Minute)
+		if got, small := filterSize(to.s), filterSize(from.s); got < 2*small {
+			t.Errorf("the filter has %d bytes, and that of the sender %d", got, small)
 		}
 	})
 }

@@ -53,7 +53,8 @@ type Options struct {
 	// pieces, so that a few hundred writes exercise the same code paths as a million.
 	SmallPieces bool
 
-	limits limits // default: formatLimits
+	limits          limits // default: formatLimits
+	laterCacheBytes int64  // see index.Options
 }
 
 func (o Options) withDefaults() Options {
@@ -69,5 +70,5 @@ func (o Options) withDefaults() Options {
 }
 
 func (o *Options) index() index.Options {
-	return index.Options{CacheBytes: o.CacheBytes, SmallPieces: o.SmallPieces}
+	return index.Options{CacheBytes: o.CacheBytes, SmallPieces: o.SmallPieces, LaterCacheBytes: o.laterCacheBytes}
 }

@@ -73,6 +73,7 @@ func Restore(dir string, o Options, r io.Reader) (*Store, StreamInfo, error) {
 // Deprecated: only replkv itself needs it.
 func (in *Incoming) Open(dir string, o Options) (*Store, error) {
 	o = o.withDefaults()
+	o.laterCacheBytes = in.s.opts.CacheBytes // see Store.Replace
 	s, name := &Store{dir: dir, opts: o}, enginePrefix+"000001"
 	if err := disk.MkdirAll(o.FS, dir); err != nil {
 		return nil, fmt.Errorf("state: %w", err)

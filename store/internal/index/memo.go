@@ -45,12 +45,14 @@ func (x *Index) AppendMemo(b []byte, gaps bool) (_ []byte, ok bool) {
 func (x *Index) MaxMemoBytes() int { return x.sizes.filter + x.sizes.gaps }
 
 // LoadMemo restores what AppendMemo has saved for this state or an earlier one, and the gaps if asked to. It must precede
-// all other use of the index. It returns false for a body that is invalid, too large, too old or ahead of the state.
+// all other use of the index. It returns false for a body that is invalid, too old or ahead of the state, or whose filter
+// is too large or much smaller than a survey would make it.
 func (x *Index) LoadMemo(body []byte, gaps bool) bool {
 	r := row.Reader{Rest: body}
 	rev, c, found := r.Uvarint(), readCensus(&r), readGaps(&r)
 	c.saved = c.rows + c.created
-	if r.Short || c.filter.size() > x.sizes.filter+8 || rev > uint64(x.mu.state.Revision) || x.catchUp(&c, rev) != nil {
+	size := c.filter.size()
+	if r.Short || size > x.sizes.filter+8 || size < filterBytes(c.filter.keys, x.sizes.filter)/2 || rev > uint64(x.mu.state.Revision) || x.catchUp(&c, rev) != nil {
 		return false
 	}
 	x.changeCensus(func(to *census) {

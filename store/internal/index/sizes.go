@@ -4,6 +4,8 @@ package index
 type Options struct {
 	CacheBytes  int64
 	SmallPieces bool
+	// LaterCacheBytes is the cache of the store that will take over the state, or 0. The filter is made for that one.
+	LaterCacheBytes int64
 }
 
 // sizes limits how much is kept in memory and how much work is done in one step. The limits may
@@ -40,7 +42,8 @@ func (o *Options) sizes() sizes {
 	cache := int(o.CacheBytes)
 	z := sizes{filter: cache / 8, gaps: gapBytes(cache), digests: min(cache/16, 32<<20), changed: 4 << 10, most: 128 << 10,
 		merged: 256, gap: 32, digest: 2 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, slack: 4 << 20, step: 256}
-	z.memory = cache/4*3 - z.digests
+	more := max(0, int(o.LaterCacheBytes)/8-z.filter)
+	z.filter, z.memory = z.filter+more, cache/4*3-z.digests+more
 	return z
 }
 

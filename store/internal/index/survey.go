@@ -20,8 +20,10 @@ type filter struct {
 
 // newFilter returns a filter with 4 bytes for each key, and so has room for filterGrowth times as many.
 func newFilter(keys, maxBytes int) *filter {
-	return &filter{words: make([]atomic.Uint64, min(4*keys, maxBytes)/8+1), keys: keys}
+	return &filter{words: make([]atomic.Uint64, filterBytes(keys, maxBytes)/8+1), keys: keys}
 }
+
+func filterBytes(keys, maxBytes int) int { return min(4*keys, maxBytes) }
 
 // filterGrowth is how many times its original number of keys a filter may hold. About 2% of the
 // absent keys then pass it.
