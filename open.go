@@ -219,7 +219,7 @@ func (db *DB) parts() {
 	db.uploader = db.newUploader()
 	demand := &feed.Demand{Calls: func() uint64 {
 		return db.counts.applied.Load() + db.counts.reads.Load() + db.node.Counts.ReadIndexes.Load()
-	}}
+	}, Waiting: db.node.Committing}
 	db.fsm = db.newFSM(feed.NewSendRate(db.cfg.SnapshotRateBytes, demand))
 	db.keeper = integrity.New(integrity.Config{ID: db.cfg.ID, ElectionTimeout: db.cfg.ElectionTimeout, ScrubInterval: db.cfg.ScrubInterval,
 		Dir: db.dir, Node: db.node, Peers: db.group, States: db.trans, FSM: db.fsm, SendRate: db.fsm.rate, Demand: demand, Failing: db.failing, Logger: db.log})

@@ -275,6 +275,16 @@ func (n *Node) Dispatched() uint64 { return n.Raft().AppliedIndex() }
 // Pending returns how long the current write to the log has taken so far, or 0 if there is none.
 func (n *Node) Pending() time.Duration { return n.log.pending() }
 
+// Committing reports whether an entry is on its way through the log. Without a leader, none is.
+func (n *Node) Committing() bool {
+	r := n.Raft()
+	if r == nil {
+		return false
+	}
+	leader, _ := r.LeaderWithID()
+	return leader != "" && (n.Pending() > 0 || r.LastIndex() > max(r.CommitIndex(), r.AppliedIndex()))
+}
+
 // Configuration returns raft's latest configuration, whether or not it is committed.
 func (n *Node) Configuration() raft.Configuration {
 	f := n.Raft().GetConfiguration()

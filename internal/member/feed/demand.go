@@ -8,10 +8,12 @@ import (
 // Demand tells background work whether callers are using a member.
 type Demand struct {
 	Calls func() uint64 // a counter that rises with the reads and writes
+	// Waiting, if set, reports whether a write is in progress. It may take longer than quietTime.
+	Waiting func() bool
 
 	mu   sync.Mutex // protects the fields below
 	seen uint64     // the latest result of Calls
-	at   time.Time  // when it was first seen
+	at   time.Time  // when a call was last noticed
 }
 
 // quietTime is how long a member must have had no call to be idle. Only a call that ends such a pause meets background
@@ -23,7 +25,7 @@ func (d *Demand) Idle() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	now := time.Now()
-	if n := d.Calls(); n != d.seen {
+	if n := d.Calls(); n != d.seen || d.Waiting != nil && d.Waiting() {
 		d.seen, d.at = n, now
 	}
 	return now.Sub(d.at) >= quietTime
