@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
@@ -23,6 +24,8 @@ const (
 	fewEntries = 16
 	// sourceWithin is how many election timeouts either side may take to reach the index of the other.
 	sourceWithin = 10
+	// mostResumptions limits how often a source is asked to continue before the next one is asked.
+	mostResumptions = 3
 )
 
 // replaceState replaces the state with that of the first peer that can send one.
@@ -59,11 +62,7 @@ func (k *Keeper) fetch(ctx context.Context, from condition.Peer, generation uint
 	pin, _ := dir.Log.Pin(applied + 1) // without it, the replay may fail, and the next attempt begins later
 	defer pin.Release()
 	k.cfg.Logger.Info("fetching a fresh state", "from", from.ID)
-	var fresh *store.Store
-	err = k.cfg.States.FetchState(ctx, from.ID, from.Addr, applied, func(stream io.Reader) (err error) {
-		fresh, err = dir.Receive(&pinningReader{Reader: stream, pin: pin})
-		return err
-	})
+	fresh, err := k.receive(ctx, from, applied, pin)
 	if err != nil {
 		return err
 	}
@@ -97,6 +96,24 @@ func (k *Keeper) fetch(ctx context.Context, from condition.Peer, generation uint
 	})
 }
 
+// receive opens a member's state beside the live one. If a long transfer breaks off, it asks the same member again,
+// because another one could not use the files that have arrived.
+func (k *Keeper) receive(ctx context.Context, from condition.Peer, applied uint64, pin *raftlog.Pin) (fresh *store.Store, err error) {
+	r := &pinningReader{pin: pin}
+	for resumptions := 0; ; resumptions++ {
+		began := time.Now()
+		err = k.cfg.States.FetchState(ctx, from.ID, from.Addr, applied, func(stream io.Reader) (err error) {
+			r.Reader = stream
+			fresh, err = k.cfg.Dir.Receive(r)
+			return err
+		})
+		long := r.brokenAt.Sub(began) > k.cfg.ElectionTimeout
+		if err == nil || !long || resumptions == mostResumptions || wait.Pause(ctx, nil, k.cfg.ElectionTimeout) != nil {
+			return fresh, err
+		}
+	}
+}
+
 // awaitRaft waits until raft has taken the entries up to index from the log. Before that, the log may end or
 // differ there, and raft may still need entries that the state would make look dispensable.
 func (k *Keeper) awaitRaft(ctx context.Context, index uint64) error {
@@ -115,11 +132,19 @@ type pinningReader struct {
 	io.Reader
 	pin   *raftlog.Pin
 	bytes int64
+
+	arrivedAt time.Time // of the latest bytes
+	brokenAt  time.Time // arrivedAt when a stream last broke off
 }
 
 func (r *pinningReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
-	r.bytes += int64(n)
+	if r.bytes += int64(n); n > 0 {
+		r.arrivedAt = time.Now()
+	}
+	if err != nil && err != io.EOF {
+		r.brokenAt = r.arrivedAt
+	}
 	r.pin.Allow(r.bytes)
 	r.pin.Touch()
 	return n, err
