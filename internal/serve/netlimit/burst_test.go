@@ -278,3 +278,14 @@ type replayed struct {
 }
 
 func (r replayed) Read(b []byte) (int, error) { return r.r.Read(b) }
+
+// An earlier interceptor's deadline does not end the call, so the client must still get the handler's response.
+func TestResponseOutlivesShorterContext(t *testing.T) {
+	_, _, ctx := connectPipe(t, New(&pipes{}, 10))
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	resp, err := Unary(ctx, wrapperspb.Bytes(nil), nil, func(context.Context, any) (any, error) { return mebibyte, nil })
+	if err != nil || resp != mebibyte {
+		t.Errorf("the response is lost: %v", err)
+	}
+}

@@ -117,7 +117,7 @@ type conn struct {
 	grew       atomic.Int64                  // when the client last sent part of them
 	resumed    atomic.Pointer[chan struct{}] // closed when Read may go on; nil unless it must wait
 	pausedAt   int64                         // when resumed was set; guarded by owner.mu
-	excused    int64                         // the part of them that it has waited for long enough; guarded by owner.mu
+	excused    int64                         // the part of unfinished that it has waited for long enough; guarded by owner.mu
 
 	unread  backlog       // responses that have not been written yet
 	moved   atomic.Int64  // when the client last read part of them

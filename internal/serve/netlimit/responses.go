@@ -40,9 +40,6 @@ func (c *conn) send(ctx context.Context, m proto.Message) error {
 		return nil
 	}
 	l, n := c.owner, int64(proto.Size(m))
-	if n > smallResponse && ctx.Err() != nil {
-		return status.FromContextError(ctx.Err()).Err()
-	}
 	if n > l.MostUnread || c.hasRoom(n) {
 		return c.count(n)
 	}
