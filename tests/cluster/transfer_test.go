@@ -115,15 +115,7 @@ func TestBackupYieldsToSlowWrites(t *testing.T) {
 			noErrors(t, err)
 		}
 		disks(0).SetFault(faultfs.Slow(150*time.Millisecond, faultfs.Of(faultfs.Sync, "/log/")))
-		ctx, cancel := context.WithCancel(t.Context())
-		var writer sync.WaitGroup
-		defer writer.Wait()
-		defer cancel()
-		writer.Go(func() {
-			for ctx.Err() == nil {
-				db.Set(ctx, "k", nil)
-			}
-		})
+		defer c.writeAlways(0)()
 		time.Sleep(time.Second)
 		began := time.Now()
 		info, err := db.Backup(t.Context(), io.Discard, replkv.Local())
