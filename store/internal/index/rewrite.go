@@ -69,22 +69,50 @@ func (x *Index) measure(ctx context.Context, p *piece, edge uint64) (err error) 
 	return nil
 }
 
-// sharedRevisions returns the revisions in p that have several changes.
-func (x *Index) sharedRevisions(p *piece) (shared map[uint64]bool, err error) {
-	shared = map[uint64]bool{}
-	last := uint64(0)
+// revisions returns the revision of each change in p.
+func (x *Index) revisions(p *piece) (revs []uint64, err error) {
 	lower, upper := p.bounds()
 	for k := range row.Keys(x.db, lower, upper, &err) {
 		rev, _, err := row.SplitNumberKey(k)
 		if err != nil {
 			return nil, err
 		}
-		if rev == last {
-			shared[rev] = true
-		}
-		last = rev
+		revs = append(revs, rev)
 	}
-	return shared, err
+	return revs, err
+}
+
+// findGone reports for each change in p, in order, whether it is gone. It fails unless exactly as many changes
+// remain as the segment has counted.
+func (x *Index) findGone(ctx context.Context, p *piece, edge uint64) (gone []bool, err error) {
+	revs, err := x.revisions(p)
+	if err != nil {
+		return nil, err
+	}
+	// A bit says that some change of a revision is gone, and not which. After an interrupted rewrite, that change may
+	// have been deleted, so that even the only change of a revision can be live.
+	interrupted := len(revs) != p.changes
+	shared := func(i int) bool { return i > 0 && revs[i-1] == revs[i] || i+1 < len(revs) && revs[i+1] == revs[i] }
+	gone = make([]bool, 0, len(revs))
+	kept := 0
+	lower, upper := p.bounds()
+	for k := range row.Keys(x.db, lower, upper, &err) {
+		i := len(gone)
+		isGone := p.hasGone(revs[i])
+		if p.unknown || isGone && (interrupted || shared(i)) {
+			isGone, err = x.isGone(revs[i], k[row.NumberKeyLen:], edge)
+			if err = errors.Join(err, context.Cause(ctx)); err != nil {
+				return nil, err
+			}
+		}
+		if gone = append(gone, isGone); !isGone {
+			kept++
+		}
+	}
+	if err == nil && kept != p.changes-p.gone {
+		err = fmt.Errorf("%w: found %d changes to keep in the segment at revision %d, but expected %d", kv.ErrCorrupt, kept, p.first, p.changes-p.gone)
+	}
+	return gone, err
 }
 
 // maxRewriteBytes limits the memory of each batch that rewrite commits.
@@ -92,39 +120,31 @@ const maxRewriteBytes = 4 << 20
 
 // rewrite deletes the changes in p that no reader needs, and writes the others again. The next flush stores them
 // in new files, and no row refers to the old ones any more. edge is the last revision that is settled.
-func (x *Index) rewrite(ctx context.Context, p *piece, edge uint64) (err error) {
-	var shared map[uint64]bool
-	if p.gone > 0 {
-		if shared, err = x.sharedRevisions(p); err != nil {
-			return err
-		}
+//
+// It decides about every change before it deletes the first. It may be interrupted after any batch, and run again.
+func (x *Index) rewrite(ctx context.Context, p *piece, edge uint64) error {
+	gone, err := x.findGone(ctx, p, edge) // stays valid, because only this goroutine changes settled segments
+	if err != nil {
+		return err
 	}
 	b := x.db.NewBatch()
 	kept := segment{first: p.first, settled: true, changed: true}
 	lower, upper := p.bounds()
 	for k, it := range row.Keys(x.db, lower, upper, &err) {
-		rev, key, err := row.SplitNumberKey(k)
-		if err != nil {
-			return err
-		}
-		gone := p.isGone(rev)
-		if p.unknown || shared[rev] {
-			if gone, err = x.isGone(rev, key, edge); err != nil {
-				return err
-			}
-		}
-		if gone {
+		var err error
+		if gone[0] {
 			err = b.Delete(k, nil)
 		} else {
 			var value []byte
 			if value, err = row.ReadValue(it); err == nil {
-				kept.add(len(key) + len(value))
+				kept.add(len(k) - row.NumberKeyLen + len(value))
 				err = b.Set(k, value, nil)
 			}
 		}
 		if err != nil {
 			return err
 		}
+		gone = gone[1:]
 		if int(b.Count()) < x.sizes.step && b.Len() < maxRewriteBytes {
 			continue
 		}
@@ -136,9 +156,6 @@ func (x *Index) rewrite(ctx context.Context, p *piece, edge uint64) (err error) 
 	}
 	if err != nil {
 		return err
-	}
-	if kept.changes != p.changes-p.gone {
-		return fmt.Errorf("%w: found %d changes to keep in the segment at revision %d, but expected %d", kv.ErrCorrupt, kept.changes, p.first, p.changes-p.gone)
 	}
 	if err := x.eng.Commit(b); err != nil {
 		return err

@@ -160,8 +160,8 @@ func (l segments) settle(first uint64, list []uint64, maxBits uint64) {
 	}
 }
 
-// isGone reports whether the change at rev is gone. rev must have only one change.
-func (s *segment) isGone(rev uint64) bool {
+// hasGone reports whether a change at rev has been counted as gone. It is meaningless if s.unknown is true.
+func (s *segment) hasGone(rev uint64) bool {
 	return s.bits != nil && s.bits[(rev-s.first)/64]&(1<<((rev-s.first)%64)) != 0
 }
 
