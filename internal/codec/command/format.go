@@ -15,8 +15,10 @@ const (
 	Format2 kv.Format = 2
 	// Format3 names each history, and tells removals by an operator from those for silence.
 	Format3 kv.Format = 3
+	// Format4 has one running time for all leases, raises the revision after a founding, and limits what comparisons read.
+	Format4 kv.Format = 4
 
-	NewestFormat = Format3
+	NewestFormat = Format4
 )
 
 // The number and total size of the keys that a lease may have in format 2. One deletion has the same limits.
