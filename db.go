@@ -193,7 +193,27 @@ func (db *DB) fatal(err error) {
 
 // Close stops the store immediately and releases all resources. Calls in progress return ErrClosed.
 // To avoid an election, call Shutdown instead. It is safe to call Close more than once.
+//
+// If this is the only voter and there are leases, Close first commits the time that they have left. It
+// waits at most a second for that.
 func (db *DB) Close() error {
+	if len(db.node.Voters()) == 1 {
+		db.recordLeases(context.Background(), time.Second)
+	}
+	return db.close()
+}
+
+// recordLeases takes at most limit, and leaves half of ctx's time to the caller.
+func (db *DB) recordLeases(ctx context.Context, limit time.Duration) {
+	if end, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(end)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	db.leases.Record(ctx)
+}
+
+func (db *DB) close() error {
 	db.stop(ErrClosed)
 	db.teardown()
 	db.mu.Lock()
@@ -217,6 +237,7 @@ func (db *DB) Shutdown(ctx context.Context) error {
 	err := db.session.Drain(ctx, db.ctx)
 	var unarchived error
 	if err == nil {
+		db.recordLeases(ctx, 5*time.Second) // before the archive is finished, which needs it too
 		if db.uploader != nil && db.ctx.Err() == nil {
 			unarchived = db.uploader.Finish(ctx, db.group.TimeToLeave())
 		}
@@ -229,7 +250,7 @@ func (db *DB) Shutdown(ctx context.Context) error {
 	if unarchived != nil && !db.group.Succeeded(ctx) {
 		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: keep the directory, because no other member takes over, and %w", unarchived))
 	}
-	return errors.Join(err, db.Close())
+	return errors.Join(err, db.close())
 }
 
 // teardownPatience limits each wait in teardown, because operations on a hanging disk may never

@@ -1,6 +1,7 @@
 package replkv
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"time"
@@ -129,6 +130,8 @@ type observer struct {
 	log     *slog.Logger
 	changed chan<- struct{} // see hook.Edges.Changed
 }
+
+func (o observer) Resigning(ctx context.Context) { o.leases.Record(ctx) }
 
 func (o observer) Looked() {
 	o.leases.Update()

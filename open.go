@@ -123,9 +123,7 @@ func (db *DB) dataDir() datadir.Config {
 	c.State.OnFatal, c.State.OnMembers, c.State.OnLease = db.fatal, func() { db.group.Changed() },
 		func(id LeaseID, l store.Lease, there bool) {
 			db.leases.Changed(id, l, there)
-			if db.uploader != nil {
-				db.uploader.LeaseChanged()
-			}
+			db.leaseChanged()
 		}
 	c.State.OnTxn = func(txn *Txn, succeeded bool, member string) {
 		db.turns.Applied(txn, succeeded, member, member == db.cfg.ID)
@@ -134,6 +132,12 @@ func (db *DB) dataDir() datadir.Config {
 	//lint:ignore SA1019 replkv itself may use it
 	c.State.OnBackground = db.failing.Report
 	return c
+}
+
+func (db *DB) leaseChanged() {
+	if db.uploader != nil {
+		db.uploader.LeaseChanged()
+	}
 }
 
 func (c *Config) dataDir() datadir.Config {
@@ -201,7 +205,7 @@ func (db *DB) parts() {
 	db.node = db.newNode()
 	db.turns.Leads = db.node.Leading
 	db.group = db.newGroup()
-	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans, db.failing)
+	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans, db.failing, db.leaseChanged)
 	db.peers = membership.NewHandler(db.group, db.leases, write.MostBatchBytes)
 	db.readers = wait.NewPool(db.ctx)
 	db.certificate = certificate.NewWatch(db.cfg.ID, db.cfg.peerTLS(), db.log, db.failing)

@@ -31,12 +31,12 @@ type LeaseInfo struct {
 // Lessor manages leases. *replkv.DB and *client.Client implement it. When a lease ends, the store
 // deletes all keys attached to it (see WithLease) at a single revision.
 //
-// A lease lives for at least its TTL after Grant or the last successful keep-alive, and possibly
-// longer if the leader changes. No lease expires while there is no leader.
+// A lease lives for at least its TTL after Grant or the last successful keep-alive. Time without a
+// leader does not count, and the loss of a leader can add a little; see docs/guarantees.md.
 type Lessor interface {
 	// Grant creates a lease. It returns ErrInvalidArgument if ttl is not between MinLeaseTTL and
-	// MaxLongLeaseTTL, ErrOverloaded if there are already 2^20 leases, and ErrConflict if the requested
-	// ID is in use. See MaxLeaseTTL for leases above 30 days.
+	// MaxLongLeaseTTL, ErrOverloaded if there are already 2^20 + 2^16 leases (2^20 below format 4), and
+	// ErrConflict if the requested ID is in use. See MaxLeaseTTL for leases above 30 days.
 	Grant(ctx context.Context, ttl time.Duration, opts ...GrantOption) (LeaseID, error)
 	// Revoke ends a lease. It returns ErrLeaseNotFound if the lease does not exist.
 	Revoke(ctx context.Context, id LeaseID) error
@@ -90,8 +90,11 @@ func KeepLease() SetOption { return setOption(func(o *SetOptions) { o.KeepLease 
 // leases. See MaxLeaseTTL for a d above 30 days.
 //
 // Each such key costs about 340 bytes of memory on the leader and 60 bytes on every disk, and its
-// Set takes twice as much CPU time. Renewing the key during the first half of d writes nothing to
-// the log.
+// Set takes twice as much CPU time. The first keep-alive writes to the log, and regular ones
+// after it do not.
+//
+// Time without a leader does not count, so a key of 30 minutes still exists after a weekend of
+// downtime. If a deadline matters, store it in the value and check it.
 func TTL(d time.Duration) SetOption {
 	if d == 0 {
 		d = -1 // 0 would mean that the key does not expire

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/internal/base/collection"
+	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
@@ -184,6 +185,7 @@ type applier struct {
 	uses    uint64      // how many times the entry has used a session
 	at      uint64      // the entry's index
 	entered kv.Revision // the revision before the entry
+	present clock.Since // the running time; 0 if the entry does not tell it
 	ranged  int         // how many live keys the entry has found in ranges; counted only by the rules of format 0
 	member  string      // the member that owns the current batch's session
 	reads   uint        // how many keys a read-only transaction has looked at
@@ -332,6 +334,8 @@ func (a *applier) command(e *Entry) ([]*command.BatchResult, error) {
 	}
 	a.st.TimeMillis = max(a.st.TimeMillis, env.TimeMillis)
 	known := a.st.named() && a.st.CommandTerm == e.Term
+	a.resume(&env)
+	a.advanceClock(&env, e.Term)
 	a.st.CommandTerm = e.Term
 	if err := a.expireSessions(); err != nil {
 		return nil, err

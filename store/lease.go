@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
@@ -27,38 +28,58 @@ type Lease struct {
 	Generation uint64
 	TTL        time.Duration
 	// Remaining is the remaining time that was last written to the log. It never exceeds TTL. A new
-	// leader must give the lease at least this much time.
+	// leader must give the lease at least this much time. From format 4 on, the time that leaders have
+	// run since then may be deducted, as Store.Leases does.
 	Remaining time.Duration
 	Keys      uint64 // number of attached keys
 	KeyBytes  uint64 // total size of these keys
 	// Own is true if the lease was created by a Set with a TTL. Such a lease ends when it has no keys
 	// left.
 	Own bool
+
+	leaseSince
 }
 
 const leaseVersion = 3
 
+// The flags of a lease's row.
+const (
+	leaseOwn  = 1
+	leaseRuns = 2 // from format 4 on; its clock.Since follows
+)
+
 func (l *Lease) append(dst []byte) []byte {
-	own := uint64(0)
+	flags, since := uint64(0), uint64(*l.since())
 	if l.Own {
-		own = 1
+		flags |= leaseOwn
+	}
+	if since != 0 {
+		flags |= leaseRuns
 	}
 	dst = append(dst, leaseVersion)
-	for _, v := range [...]uint64{own, l.Generation, uint64(l.TTL.Milliseconds()), uint64(l.Remaining.Milliseconds()), l.Keys, l.KeyBytes} {
+	for _, v := range [...]uint64{flags, l.Generation, uint64(l.TTL.Milliseconds()), uint64(l.Remaining.Milliseconds()), l.Keys, l.KeyBytes} {
 		dst = binary.AppendUvarint(dst, v)
+	}
+	if since != 0 {
+		dst = binary.AppendUvarint(dst, since)
 	}
 	return dst
 }
 
 func decodeLease(b []byte) (Lease, error) {
 	v, rest, err := row.Decode("lease", b, leaseVersion, 6)
-	if err == nil && (len(rest) > 0 || v[0] > 1 || v[2] > command.MaxLongLeaseTTL || v[3] > v[2]) {
-		err = fmt.Errorf("%w: invalid lease row: flags %#x, TTL %d ms, %d ms remaining, %d trailing bytes", kv.ErrCorrupt, v[0], v[2], v[3], len(rest))
-	}
 	if err != nil {
 		return Lease{}, err
 	}
-	return Lease{Own: v[0] == 1, Generation: v[1], TTL: millis(v[2]), Remaining: millis(v[3]), Keys: v[4], KeyBytes: v[5]}, nil
+	l := Lease{Own: v[0]&leaseOwn != 0, Generation: v[1], TTL: millis(v[2]), Remaining: millis(v[3]), Keys: v[4], KeyBytes: v[5]}
+	r, runs := row.Reader{Rest: rest}, v[0]&leaseRuns != 0
+	if runs {
+		*l.since() = clock.Since(r.Uvarint())
+	}
+	if len(r.Rest) > 0 || r.Short || runs && *l.since() == 0 || v[0] > leaseOwn|leaseRuns || v[2] > command.MaxLongLeaseTTL || v[3] > v[2] {
+		return Lease{}, fmt.Errorf("%w: invalid lease row: flags %#x, TTL %d ms, %d ms remaining, %d trailing bytes", kv.ErrCorrupt, v[0], v[2], v[3], len(r.Rest))
+	}
+	return l, nil
 }
 
 func millis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
@@ -105,9 +126,14 @@ func (s *Store) WithLeases(fn func(map[kv.LeaseID]Lease)) {
 	fn(s.leases.table)
 }
 
-// Leases returns all leases, sorted by id.
+// Leases returns all leases, sorted by id. Their remaining times are as of the newest entry.
 func (s *Store) Leases() (out []Lease) {
-	s.WithLeases(func(table map[kv.LeaseID]Lease) { out = slices.Collect(maps.Values(table)) })
+	var st State
+	s.WithLeases(func(table map[kv.LeaseID]Lease) { st, out = s.State(), slices.Collect(maps.Values(table)) })
+	for i := range out {
+		l := &out[i]
+		l.Remaining, *l.since() = st.clock().Left(l.Remaining, *l.since()), 0
+	}
 	slices.SortFunc(out, func(a, b Lease) int { return cmp.Compare(a.ID, b.ID) })
 	return out
 }

@@ -74,7 +74,7 @@ func (a *applier) grant(op *command.Op) (command.OpStatus, error) {
 		return command.Invalid, nil
 	case a.hasLease(id):
 		return command.Exists, nil
-	case a.leases.count >= a.limits.leases:
+	case a.leases.count >= a.mostGranted():
 		return command.Full, nil
 	case a.st.oldRules:
 		if err := a.oldRules().Granted(op.Lease); err != nil {
@@ -83,6 +83,15 @@ func (a *applier) grant(op *command.Op) (command.OpStatus, error) {
 	}
 	a.setLease(Lease{ID: id, Generation: a.at, TTL: millis(op.TTL), Remaining: millis(op.TTL)})
 	return command.OK, nil
+}
+
+// mostGranted returns the number of leases at which a Grant fails. From format 4 on, it is a sixteenth above the limit
+// for keys with a TTL, so that those cannot keep sessions and locks from starting.
+func (a *applier) mostGranted() int {
+	if a.st.Format() < command.Format4 {
+		return a.limits.leases
+	}
+	return a.limits.leases + a.limits.leases/16
 }
 
 func (a *applier) hasLease(id kv.LeaseID) bool {
@@ -114,7 +123,9 @@ func (a *applier) renew(op *command.Op) (command.OpStatus, error) {
 	if op.Term == 0 || millis(op.TTL) > l.TTL || op.TTL > command.MaxLongLeaseTTL {
 		return command.Invalid, nil
 	}
-	l.Remaining = millis(op.TTL)
+	if l.Remaining, *l.since() = millis(op.TTL), a.present; l.Remaining == l.TTL {
+		*l.since() = 0 // it has been kept alive, and the next keep-alives need no entry
+	}
 	a.setLease(l)
 	return command.OK, nil
 }
@@ -216,6 +227,7 @@ func (a *applier) moveLease(key string, from, to, ttl uint64) error {
 		l, _ := a.leases.get(kv.LeaseID(to))
 		if ttl != 0 {
 			l = Lease{ID: kv.LeaseID(to), Generation: a.at, TTL: millis(ttl), Remaining: millis(ttl), Keys: l.Keys, KeyBytes: l.KeyBytes, Own: true}
+			*l.since() = a.present // most such keys are never kept alive
 		}
 		if from == to {
 			a.setLease(l)

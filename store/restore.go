@@ -1,11 +1,13 @@
 package store
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
@@ -125,17 +127,11 @@ func Stopped(dir string, o Options) (*Checkpoint, error) {
 	return c, nil
 }
 
-// foundingGap is how far the revision is advanced when a cluster is founded. The old cluster may
-// have carried on after its backup, and its clients may remember revisions from that time. None of
-// these may be valid in the new cluster. At a million revisions per second, the old cluster would
-// need twelve days to cross the gap. JSON numbers are exact only up to 2^53, which leaves room for
-// 9,000 foundings.
-const foundingGap = 1_000_000_000_000
-
 // Found turns the state into that of a new cluster with the given configuration and members.
 // Founding counts as the entry after the last one applied, in a new term. It ends all sessions but
 // keeps all leases. It clears the lineage. The revision rises by a trillion and all history is compacted, so that clients
-// of the old cluster receive ErrCompacted instead of wrong data.
+// of the old cluster receive ErrCompacted instead of wrong data. From format 4 on, the first command
+// raises it further.
 //
 // Members whose states were equal before still have equal states afterwards. Found is durable when
 // it returns.
@@ -155,7 +151,7 @@ func (s *Store) Found(config []byte, members []Ref) error {
 
 // checkFounding returns an error if no cluster can be founded with a state.
 func checkFounding(st State) error {
-	if rev := st.Revision; rev > math.MaxInt64-2*foundingGap {
+	if rev := st.Revision; rev > math.MaxInt64-2*command.FoundingGap {
 		return fmt.Errorf("%w: cannot start a new cluster from revision %d: it is too high", kv.ErrInvalidArgument, rev)
 	}
 	return nil
@@ -167,7 +163,19 @@ func (a *applier) found(e *Entry) error {
 	if err := errors.Join(a.dropOldRules(), a.dropSessions(), a.dropSpace(row.SpaceMember), a.dropLineage()); err != nil {
 		return err
 	}
-	a.st.Revision += foundingGap
+	a.st.Revision += command.FoundingGap
 	a.st.Compacted = a.st.Revision
+	a.st.clock().Restored = a.st.Format() >= command.Format4
 	return a.configure(e.Index, e.Refs)
+}
+
+// resume raises the revision at the first command after a founding. Found cannot choose it, because several members
+// may found the same cluster at different times.
+func (a *applier) resume(env *command.Envelope) {
+	if c := a.st.clock(); c.Restored {
+		c.Restored = false
+		a.st.Revision = max(a.st.Revision, kv.Revision(min(env.FirstRevision, command.MaxFirstRevision)))
+		a.st.Compacted = a.st.Revision
+		a.scratch = binary.AppendUvarint(a.scratch, uint64(a.st.Revision)) // included in the hash of effects
+	}
 }

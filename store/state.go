@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
@@ -35,6 +36,7 @@ type State struct {
 	raised   kv.Format // 0 in format 1; see Format
 	oldRules bool      // see Format0Rules
 	lineage  [16]byte  // see Lineage
+	stateClock
 }
 
 // A state of format 1 has a row of version 1. Releases of that format refuse version 2, and with it
@@ -45,6 +47,8 @@ const (
 
 	stateOldRules = 1
 	stateLineage  = 2 // the lineage follows
+	stateTimes    = 4 // the times of clock.State follow
+	stateRestored = 8
 )
 
 func (s *State) append(dst []byte) []byte {
@@ -61,13 +65,61 @@ func (s *State) append(dst []byte) []byte {
 	if version == stateVersionRaised {
 		dst = binary.AppendUvarint(dst, uint64(s.raised))
 	}
-	switch { // a state under the old rules gets no lineage
-	case s.oldRules:
-		dst = append(dst, stateOldRules)
-	case s.lineage != [16]byte{}:
-		dst = append(append(dst, stateLineage), s.lineage[:]...)
+	flags := s.flags()
+	if flags != 0 {
+		dst = append(dst, flags)
+	}
+	if flags&stateLineage != 0 {
+		dst = append(dst, s.lineage[:]...)
+	}
+	if c := s.clock(); flags&stateTimes != 0 {
+		for _, v := range [...]uint64{c.Running, c.Led, c.Proposed} {
+			dst = binary.AppendUvarint(dst, v)
+		}
 	}
 	return dst
+}
+
+func (s *State) flags() (f byte) {
+	if s.oldRules { // such a state gets no lineage
+		f = stateOldRules
+	} else if s.named() {
+		f = stateLineage
+	}
+	c := s.clock()
+	if c.Running != 0 || c.Proposed != 0 {
+		f |= stateTimes
+	}
+	if c.Restored {
+		f |= stateRestored
+	}
+	return f
+}
+
+// decodeFlags reads the flags, and the fields that they announce.
+func (s *State) decodeFlags(r *row.Reader) error {
+	known := byte(stateOldRules)
+	if s.raised >= command.Format3 {
+		known |= stateLineage
+	}
+	if s.raised >= command.Format4 {
+		known |= stateTimes | stateRestored
+	}
+	flags, c := r.Byte(), s.clock()
+	if flags&^known != 0 {
+		return fmt.Errorf("%w: state row has unknown flags %#x", kv.ErrFormatTooNew, flags)
+	}
+	s.oldRules, c.Restored = flags&stateOldRules != 0, flags&stateRestored != 0
+	if flags&stateLineage != 0 && len(r.Rest) >= len(s.lineage) {
+		r.Rest = r.Rest[copy(s.lineage[:], r.Rest):]
+	}
+	if flags&stateTimes != 0 {
+		c.Running, c.Led, c.Proposed = r.Uvarint(), r.Uvarint(), r.Uvarint()
+	}
+	if r.Short || flags != s.flags() || c.Running > clock.MaxMillis || c.Led > c.Running {
+		return fmt.Errorf("%w: state row does not match its flags %#x", kv.ErrCorrupt, flags)
+	}
+	return nil
 }
 
 func decodeState(b []byte) (State, error) {
@@ -91,13 +143,10 @@ func decodeState(b []byte) (State, error) {
 			return State{}, errFormatTooNew(format)
 		}
 		s.raised = kv.Format(format)
-		if len(r.Rest) == 1+len(s.lineage) && r.Rest[0] == stateLineage && s.raised >= command.Format3 {
-			s.lineage, r.Rest = [16]byte(r.Rest[1:]), nil
-		} else if len(r.Rest) == 1 && r.Rest[0] != 0 {
-			if flags := r.Byte(); flags != stateOldRules {
-				return State{}, fmt.Errorf("%w: state row has unknown flags %#x", kv.ErrFormatTooNew, flags)
+		if len(r.Rest) > 0 && r.Rest[0] != 0 {
+			if err := s.decodeFlags(&r); err != nil {
+				return State{}, err
 			}
-			s.oldRules = true
 		}
 	}
 	if len(r.Rest) > 0 {

@@ -94,6 +94,10 @@ func historyRecords(ctx context.Context, db kv.KV, keys kv.Range, rev kv.Revisio
 // stateRecords reads a state that no member runs, so none of its leases expires meanwhile.
 func stateRecords(state *store.Store, keys kv.Range, origin string) iter.Seq2[record, error] {
 	return func(yield func(record, error) bool) {
+		left := map[kv.LeaseID]time.Duration{}
+		for _, l := range state.Leases() {
+			left[l.ID] = l.Remaining
+		}
 		for more := true; more; {
 			items, _, rest, err := state.Scan(keys, store.Page{Limit: 5000, MaxBytes: 1 << 20})
 			if err != nil {
@@ -103,7 +107,7 @@ func stateRecords(state *store.Store, keys kv.Range, origin string) iter.Seq2[re
 			for _, item := range items {
 				var ttl time.Duration
 				if item.Lease != 0 {
-					state.WithLeases(func(all map[kv.LeaseID]store.Lease) { ttl = wholeTTL(all[item.Lease].Remaining) })
+					ttl = wholeTTL(left[item.Lease])
 				}
 				if !yield(record{key: item.Key, value: item.Value, lease: item.Lease, origin: origin, ttl: ttl}, nil) {
 					return

@@ -44,20 +44,37 @@ func TestSessionClaims(t *testing.T) {
 		db, ctx := replkvtest.Open(t), t.Context()
 		id, err := Login(ctx, db, "ann")
 		must(t, err)
-		before := db.Status().AppliedIndex
+		before := db.Status().Revision
 		for range 20 {
 			time.Sleep(time.Second)
 			_, err := Visit(ctx, db, id)
 			must(t, err)
 		}
-		if n := db.Status().AppliedIndex - before; n > 2 {
-			t.Errorf("20 visits have written %d entries", n)
+		if n := db.Status().Revision - before; n > 0 {
+			t.Errorf("20 visits have written %d times", n)
 		}
 		must(t, Logout(ctx, db, id))
 		for _, cookie := range []string{id, "", "forged", strings.Repeat("x", 100_000)} {
 			if _, err := Visit(ctx, db, cookie); !errors.Is(err, ErrLoggedOut) {
 				t.Errorf("cookie %.30q: %v", cookie, err)
 			}
+		}
+	})
+}
+
+func TestSessionEndsDuringDowntime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := replkv.Config{Dir: t.TempDir()}
+		db, err := replkv.Open(cfg)
+		must(t, err)
+		id, err := Login(t.Context(), db, "ann")
+		must(t, errors.Join(err, db.Close()))
+		time.Sleep(48 * time.Hour)
+		db, err = replkv.Open(cfg)
+		must(t, err)
+		defer db.Close()
+		if _, err := Visit(t.Context(), db, id); !errors.Is(err, ErrLoggedOut) {
+			t.Errorf("after a weekend: %v", err)
 		}
 	})
 }

@@ -55,6 +55,7 @@ func TestLogoutDuringVisit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		time.Sleep(2 * time.Minute)                     // a renewal is due
 		c.Delay(follower, leader, 100*time.Millisecond) // both of Visit's calls go to the leader
 		visited := make(chan error)
 		go func() {

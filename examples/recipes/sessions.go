@@ -10,7 +10,14 @@ import (
 )
 
 // Session is what the server knows about a user who is logged in.
-type Session struct{ User string }
+type Session struct {
+	User string
+	// Ends is checked by Visit, because a TTL does not count the time that the store is down.
+	Ends time.Time
+}
+
+// idle is how long a session lasts without a request.
+const idle = 30 * time.Minute
 
 func sessions(db *replkv.DB) replkv.Table[Session] {
 	return replkv.Table[Session]{Store: db, Prefix: "sessions/"}
@@ -19,7 +26,7 @@ func sessions(db *replkv.DB) replkv.Table[Session] {
 // Login begins a session. The browser keeps its id in a cookie.
 func Login(ctx context.Context, db *replkv.DB, user string) (id string, err error) {
 	id = rand.Text()
-	_, err = sessions(db).Set(ctx, id, Session{User: user}, replkv.TTL(30*time.Minute))
+	_, err = sessions(db).Set(ctx, id, Session{User: user, Ends: time.Now().Add(idle)}, replkv.TTL(idle))
 	return id, err
 }
 
@@ -39,11 +46,15 @@ func Visit(ctx context.Context, db *replkv.DB, id string) (Session, error) {
 		return Session{}, ErrLoggedOut
 	}
 	s, err := sessions(db).Get(ctx, id)
-	if err == nil {
-		_, err = db.KeepAliveOnce(ctx, s.Lease)
-	}
-	if errors.Is(err, replkv.ErrNotFound) || errors.Is(err, replkv.ErrLeaseNotFound) { // expired, or logged out since Get
+	if errors.Is(err, replkv.ErrNotFound) || err == nil && time.Now().After(s.Value.Ends) {
 		return Session{}, ErrLoggedOut
+	}
+	if err == nil && time.Until(s.Value.Ends) < idle-time.Minute { // at most one write a minute
+		s.Value.Ends = time.Now().Add(idle)
+		_, err = sessions(db).Set(ctx, id, s.Value, replkv.TTL(idle), replkv.IfRevision(s.ModRevision))
+	}
+	if errors.Is(err, replkv.ErrConflict) { // renewed or logged out since Get
+		return Visit(ctx, db, id)
 	}
 	return s.Value, err
 }

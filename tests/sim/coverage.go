@@ -59,6 +59,10 @@ const (
 	countArchiveAlarms  = "harmed archives that were not healthy"
 	countArchiveTrusted = "harmed archives that were healthy, and were restored"
 
+	countLifetimes  = "leases that ended within both bounds"
+	countGrown      = "clusters grown from one member"
+	countReplaysCut = "first members cut off in the early log"
+
 	countFoundings = "foundings by replicas"
 	countRejoined  = "outdated directories that joined again"
 	countHandedOn  = "voters made spares"
@@ -73,11 +77,12 @@ var sometimes = []string{
 	workload.CountLocks, workload.CountSessions, workload.CountExpired, workload.CountKept, countForced, countAgain, countSnapshotAgain, workload.CountDone, countDemoted, countStalls,
 	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack, countOutages, countRotted, countPlanted, countArchiveHangs,
 	countFoundings, countRejoined, countHandedOn, countDropped, countArchiveRivals, countArchiveLosses, countArchiveAlarms, countArchiveTrusted,
+	countGrown, countReplaysCut,
 }
 
 // often lists events that must have happened after only a few seeds.
 var often = []string{workload.CountDone, workload.CountUnknown, workload.CountUnknownOn, workload.CountConflicts, countElections, countSnapshots, countLost, countAgain, workload.CountRevisions,
-	countSieges, countHealthy, countRotFound, countArchiveFaults, countArchivePoints}
+	countSieges, countHealthy, countRotFound, countArchiveFaults, countArchivePoints, countLifetimes}
 
 // All events in often must have happened after SomeSeeds seeds, and those in sometimes after
 // ManySeeds.

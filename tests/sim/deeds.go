@@ -57,6 +57,10 @@ func (o *operator) cutOff() string {
 	if !ok || o.faults > 0 {
 		return ""
 	}
+	return o.isolate(i)
+}
+
+func (o *operator) isolate(i int) string {
 	var hosts []string
 	for j, m := range o.c.Members {
 		if j != i && !m.Out {

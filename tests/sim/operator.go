@@ -35,6 +35,7 @@ type operator struct {
 	replaceAfter time.Duration
 	list         string // Config.Peers; "" if the replicas join a name
 
+	alone       bool // the next replica that starts founds a cluster by itself
 	lostFounder bool // in the present founding
 	pending     []undo
 	faults      int               // that have not been undone
@@ -77,10 +78,15 @@ func (o *operator) inside() (err error) {
 		err = errors.Join(err, o.c.Close())
 		pause(context.Background(), teardown)
 	}()
-	if err := o.found(); err != nil {
+	found := o.found
+	if r.plan.grows = r.plan.grows && o.list == ""; r.plan.grows {
+		found = o.grow
+		r.plan.snapshot, r.plan.trailing = 64<<20, 1 // the log keeps its beginning, and is sent in small parts
+	}
+	if err := found(); err != nil {
 		return err
 	}
-	if o.rng.IntN(2) == 0 {
+	if !r.plan.grows && o.rng.IntN(2) == 0 {
 		if err := o.foundAgain(); err != nil {
 			return err
 		}
@@ -93,6 +99,9 @@ func (o *operator) configure(i int, cfg *replkv.Config) {
 	cfg.Voters, cfg.ReplaceAfter, cfg.AvoidLeading = o.voters, o.replaceAfter, i == int(o.r.cfg.Seed%8)
 	if o.list != "" {
 		cfg.InitialCluster, cfg.Join, cfg.Peers = nil, nil, o.list
+	}
+	if m := o.c.At(i); o.alone {
+		cfg.Addr, cfg.Join, cfg.Peers = m.Addr, nil, peerlist.Format(replkv.Member{ID: m.ID, Addr: m.Addr})
 	}
 	cfg.Events = o.r.events(cfg.ID)
 	elected := cfg.Events.LeaderChanged
@@ -183,7 +192,13 @@ func (o *operator) work() error {
 	if o.list == "" {
 		deeds = append(deeds, o.distort, o.scaleUp, o.scaleUp, o.scaleDown, o.replace, o.replace, o.kill)
 	}
-	r.load.Run(ctx, func() { o.act(end, 3*r.plan.election, deeds) })
+	r.load.Run(ctx, func() {
+		if r.plan.grows {
+			o.wait(o.within(3 * r.plan.election))
+			o.note("%s", o.interruptReplay())
+		}
+		o.act(end, 3*r.plan.election, deeds)
+	})
 	if err := o.heal(); err != nil {
 		return err
 	}

@@ -25,6 +25,7 @@ type plan struct {
 	pause     time.Duration // maximum pause between a client's operations
 	remote    bool          // half of the clients are remote
 	rollout   bool          // the cluster begins with the old release and is upgraded
+	grows     bool          // the cluster begins with one member
 	workloads []string
 }
 
@@ -45,6 +46,7 @@ const (
 	streamOperator
 	streamLookUps
 	streamOrdeal
+	streamLifetimes
 )
 
 func newPlan(cfg Config) (plan, error) {
@@ -93,14 +95,15 @@ func newPlan(cfg Config) (plan, error) {
 		p.entries = 32 + rng.Uint64N(16)
 	}
 	p.rollout = rng.IntN(3) == 0
+	p.grows = rng.IntN(4) == 0
 	return p, nil
 }
 
 func pick[T any](rng *rand.Rand, of ...T) T { return of[rng.IntN(len(of))] }
 
 func (p *plan) String() string {
-	return fmt.Sprintf("%d members, faults %q, election %v, snapshot after %d bytes, trailing %d bytes and %d entries, history %v, delay <%v, sync %v, pause <%v, remote clients %v, rollout %v, workloads %v",
-		p.members, p.profile.name, p.election, p.snapshot, p.trailing, p.entries, p.history, p.delay, p.sync, p.pause, p.remote, p.rollout, p.workloads)
+	return fmt.Sprintf("%d members, faults %q, election %v, snapshot after %d bytes, trailing %d bytes and %d entries, history %v, delay <%v, sync %v, pause <%v, remote clients %v, rollout %v, grows %v, workloads %v",
+		p.members, p.profile.name, p.election, p.snapshot, p.trailing, p.entries, p.history, p.delay, p.sync, p.pause, p.remote, p.rollout, p.grows, p.workloads)
 }
 
 // configure sets the parameters that all members have in common.

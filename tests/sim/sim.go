@@ -154,6 +154,9 @@ func (r *run) inside() (err error) {
 	if err := r.ordeal(whole); err != nil {
 		return fmt.Errorf("the archive's ordeal: %w", err)
 	}
+	if err := r.nemesis.outlast(whole); err != nil {
+		return fmt.Errorf("leases under changing leaders: %w", err)
+	}
 	r.nemesis.besiege()
 	if err := r.c.CheckEqual(); err != nil { // before a repair can hide a difference
 		return err
@@ -174,15 +177,24 @@ func (r *run) inside() (err error) {
 
 // open starts the cluster, and waits until it is ready.
 func (r *run) open() error {
-	r.c = cluster.New(r.plan.members)
+	founders := r.plan.members
+	if r.plan.grows {
+		founders = 1
+	}
+	r.c = cluster.New(founders)
 	r.nemesis = newNemesis(r)
 	r.c.Config, r.c.Edges = r.configure, r.nemesis.edges
 	r.remotes = &remotes{r: r, servers: map[int]*grpc.Server{}}
 	r.load = r.newLoad(callable{r.c})
 	r.nemesis.network()
-	for i := range r.plan.members {
+	for i := range founders {
 		if err := r.nemesis.start(i); err != nil {
 			return fmt.Errorf("open member %d: %w", i, err)
+		}
+	}
+	if r.plan.grows {
+		if err := r.nemesis.grow(); err != nil {
+			return err
 		}
 	}
 	return r.c.Ready()

@@ -24,6 +24,27 @@ var ofLeases = []mutant{
 		by:   trial{profile: "crashes", why: `is gone .* before its time`},
 	},
 	{
+		name: "a leader hands over without logging the remaining times",
+		file: "internal/member/lease/record.go",
+		old:  "if len(l.leases) == 0 {",
+		new:  "if len(l.leases) >= 0 {",
+		by:   trial{why: `still exists .* after its time`},
+	},
+	{
+		name: "a new leader does not deduct the running time",
+		file: "internal/member/lease/leases.go",
+		old:  "fromState(x, hidden.Of(&st))",
+		new:  "fromState(x, new(clock.State))",
+		by:   trial{why: `still exists .* after its time`},
+	},
+	{
+		name: "a key's TTL counts from the last logged running time",
+		file: "store/clock.go",
+		old:  "if c.Advance(env.Tenure, term) {\n\t\ta.present = c.Now()",
+		new:  "if before := c.Now(); c.Advance(env.Tenure, term) {\n\t\ta.present = before",
+		by:   trial{pkg: "store", run: "^TestRunningTime$", why: `counts from its own entry`},
+	},
+	{
 		name: "a keep-alive is acknowledged before it has been logged",
 		file: "internal/member/lease/lessor.go",
 		old:  "if e.logged == e.TTL {",

@@ -3,6 +3,20 @@ package main
 // Only members that are eligible may vote.
 var ofMembers = []mutant{
 	{
+		name: "a member that may not vote elects itself as the sole voter",
+		file: "internal/member/consensus/abstain.go",
+		old:  "if string(key) == keyRaftVoteTerm {",
+		new:  "if string(key) == keyVote {",
+		by:   trial{profile: "replicas", why: `two histories|two leaders|has stopped|` + stale + "|" + gone},
+	},
+	{
+		name: "a member that may not vote keeps raising its term",
+		file: "internal/member/consensus/abstain.go",
+		old:  "n.voter.MayVote() != nil && n.soleVoter()",
+		new:  "n.voter.MayVote() != nil && false",
+		by:   trial{pkg: "tests/cluster", run: "^TestFirstMemberDoesNotLeadAgain$", why: `it is the candidate of term`},
+	},
+	{
 		name: "a member votes after losing its data",
 		file: "internal/member/membership/eligibility.go",
 		old:  "return errors.New(why)",

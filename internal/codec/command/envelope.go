@@ -16,7 +16,11 @@ const envelopeVersion = 1
 // An envelope with flags has the next version, and the flags follow the version.
 const (
 	envelopeVersionFlags = 2
-	envelopeEndsFormat0  = 1
+
+	envelopeEndsFormat0   = 1
+	envelopeTenure        = 2
+	envelopeFirstRevision = 4
+	envelopeFlagsKnown    = envelopeEndsFormat0 | envelopeTenure | envelopeFirstRevision
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -32,15 +36,43 @@ type Envelope struct {
 	// EndsFormat0 is set by a leader whose state still applies entries by the rules of format 0. They
 	// end before this entry. A member that runs a release of format 0 stops here.
 	EndsFormat0 bool
+	// Tenure advances the running time. It is set only from Format4 on.
+	Tenure Tenure
+	// FirstRevision is the revision at which a state goes on if this is its first command after a founding. It is set
+	// only from Format4 on.
+	FirstRevision uint64
+}
+
+// Tenure says how long a leader had led when it proposed an entry. The zero Tenure says nothing.
+type Tenure struct{ Term, Millis uint64 }
+
+func (e *Envelope) flags() (f byte) {
+	if e.EndsFormat0 {
+		f |= envelopeEndsFormat0
+	}
+	if e.Tenure != (Tenure{}) {
+		f |= envelopeTenure
+	}
+	if e.FirstRevision != 0 {
+		f |= envelopeFirstRevision
+	}
+	return f
 }
 
 // AppendEnvelope appends the encoding of e.
 func AppendEnvelope(dst []byte, e Envelope) []byte {
 	start := len(dst)
-	if e.EndsFormat0 {
-		dst = append(dst, envelopeVersionFlags, envelopeEndsFormat0)
+	flags := e.flags()
+	if flags != 0 {
+		dst = append(dst, envelopeVersionFlags, flags)
 	} else {
 		dst = append(dst, envelopeVersion)
+	}
+	if flags&envelopeTenure != 0 {
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, e.Tenure.Term), e.Tenure.Millis)
+	}
+	if flags&envelopeFirstRevision != 0 {
+		dst = binary.AppendUvarint(dst, e.FirstRevision)
 	}
 	dst = binary.AppendUvarint(dst, e.Group)
 	dst = binary.AppendUvarint(dst, e.TimeMillis)
@@ -54,7 +86,7 @@ func AppendEnvelope(dst []byte, e Envelope) []byte {
 
 // EnvelopeOverhead returns an upper bound on the number of bytes that an envelope adds to its
 // batches.
-func EnvelopeOverhead(batches int) int { return 2 + 3*binary.MaxVarintLen64 + 5*batches + 4 }
+func EnvelopeOverhead(batches int) int { return 2 + 6*binary.MaxVarintLen64 + 5*batches + 4 }
 
 // DecodeEnvelope decodes an envelope. Its batches alias b.
 func DecodeEnvelope(b []byte) (Envelope, error) {
@@ -70,10 +102,16 @@ func DecodeEnvelope(b []byte) (Envelope, error) {
 	switch body[0] {
 	case envelopeVersion:
 	case envelopeVersionFlags:
-		if flags := d.byte(); d.err == nil && flags != envelopeEndsFormat0 {
+		flags := d.byte()
+		if d.err == nil && (flags == 0 || flags&^envelopeFlagsKnown != 0) {
 			return e, fmt.Errorf("%w: the command envelope has unknown flags %#x", kv.ErrFormatTooNew, flags)
 		}
-		e.EndsFormat0 = true
+		if e.EndsFormat0 = flags&envelopeEndsFormat0 != 0; flags&envelopeTenure != 0 {
+			e.Tenure = Tenure{Term: d.uvarint(), Millis: d.uvarint()}
+		}
+		if flags&envelopeFirstRevision != 0 {
+			e.FirstRevision = d.uvarint()
+		}
 	default:
 		return e, fmt.Errorf("%w: the command envelope has version %d, but this release supports only versions up to %d", kv.ErrFormatTooNew, body[0], envelopeVersionFlags)
 	}

@@ -115,6 +115,9 @@ func (n *Node) Propose(ctx context.Context, change func(r *raft.Raft) raft.Index
 	go func() { // on its own goroutine, because raft may take a while to accept the change
 		future = change(n.Raft())
 		n.endWithRaft(future)
+		// raft sends the entry before it counts by the new configuration, and drops a new voter's answer that arrives in
+		// between. Only the answer to another entry makes up for that, and an idle cluster has none.
+		n.leader.proposeEpoch(n.Raft().CurrentTerm())
 		done <- future.Error()
 	}()
 	select {

@@ -243,9 +243,8 @@ func (q *entryQueue) work() {
 // propose proposes an entry and delivers the results of its batches, except for crowded batches,
 // which it returns.
 func (q *entryQueue) propose(batches []*queuedBatch) (crowded []*queuedBatch, committed bool) {
-	env := command.Envelope{TimeMillis: uint64(max(0, q.node.cfg.Now().UnixMilli())), Batches: make([][]byte, len(batches))}
-	//lint:ignore SA1019 replkv itself may use it
-	env.EndsFormat0 = q.node.cfg.State.State().Format0Rules()
+	env := q.node.envelope()
+	env.Batches = make([][]byte, len(batches))
 	size := command.EnvelopeOverhead(len(batches))
 	for i, b := range batches {
 		env.Batches[i] = b.raw

@@ -34,6 +34,7 @@ var routine = map[string]bool{
 	"heartbeat timeout reached, starting election":      true,
 	"peer has newer term, stopping replication":         true,
 	"Election timeout reached, restarting election":     true,
+	"failed to persist vote":                            true, // see voteStore; the log's guard reports disk errors
 }
 
 func (l raftLogger) emit(level slog.Level, msg string, args []any) {

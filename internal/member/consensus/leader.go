@@ -74,6 +74,7 @@ func (w *leaderWatch) run() {
 		}
 		w.current() // cancels the requests to a former leader
 		w.node.observer.Looked()
+		w.node.limitCampaigns()
 		if t != epoch && w.node.Raft().State() == raft.Leader {
 			epoch = t
 			w.proposeEpoch(t)
@@ -165,6 +166,7 @@ func (w *leaderWatch) current() (l Leader, leadership context.Context) {
 // proposeEpoch commits the first command of the term. Until that command has been applied, this
 // member may not know everything that earlier leaders have committed, so it serves no reads. raft's
 // own no-op entry cannot serve this purpose, because the state machine never sees it.
+// Later ones in the same term are empty commands.
 func (w *leaderWatch) proposeEpoch(term uint64) {
 	raw := command.Alone(&command.Op{Kind: command.Epoch, Member: []byte(w.node.cfg.ID)})
 	w.node.cfg.Go(func() {

@@ -64,6 +64,7 @@ type Node struct {
 	observer Observer
 
 	raft               atomic.Pointer[raft.Raft] // nil until Start has finished; raft's goroutines may already be running
+	termStart          atomic.Pointer[termStart]
 	entries            *entryQueue
 	reads              *reads
 	leader             *leaderWatch
@@ -74,6 +75,8 @@ type Node struct {
 	distrust           *distrust
 	applied, revisions waitList
 	down               chan struct{} // closed once raft has shut down
+
+	retiming sync.Mutex // held while raft's timeouts are changed
 
 	divergence  sync.Once
 	divergedErr error // set by divergence
@@ -100,12 +103,7 @@ func (n *Node) Start(m Machine, v Voter, o Observer) error {
 	n.machine, n.voter, n.observer = m, v, o
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(n.cfg.ID)
-	c.ElectionTimeout = n.cfg.ElectionTimeout
-	c.HeartbeatTimeout = 10 * n.cfg.HeartbeatInterval // raft's leader waits at least a tenth of this between heartbeats
-	if n.cfg.Alone {
-		// raft's leader wakes up once per timeout, even without peers. electSelf does not wait for it.
-		c.ElectionTimeout, c.HeartbeatTimeout = time.Second, time.Second
-	}
+	c.HeartbeatTimeout, c.ElectionTimeout = n.timeouts()
 	// A leader that gets no answers waits as long as its followers do. The lease is a nanosecond shorter
 	// because lookForLeader shortens HeartbeatTimeout by that much, and raft refuses a longer lease.
 	c.LeaderLeaseTimeout = c.HeartbeatTimeout - time.Nanosecond
@@ -128,13 +126,21 @@ func (n *Node) Start(m Machine, v Voter, o Observer) error {
 		if err := n.replay(); err != nil {
 			return err
 		}
-		r, err := raft.NewRaft(c, n.machine, n.log, n.cfg.Log, n.machine, &watchedTransport{Peers: n.cfg.Peers, node: n})
+		r, err := raft.NewRaft(c, n.machine, n.log, voteStore{n.cfg.Log, v}, n.machine, &watchedTransport{Peers: n.cfg.Peers, node: n})
 		if err == nil {
 			r.RegisterObserver(n.leader.observer)
 			n.raft.Store(r)
 		}
 		return err
 	})
+}
+
+// timeouts returns raft's usual timeouts.
+func (n *Node) timeouts() (heartbeat, election time.Duration) {
+	if n.cfg.Alone { // raft's leader wakes up once per timeout, even without peers. electSelf does not wait for it.
+		return time.Second, time.Second
+	}
+	return 10 * n.cfg.HeartbeatInterval, n.cfg.ElectionTimeout // raft's leader waits at least a tenth of the first between heartbeats
 }
 
 // replay reapplies entries that had been applied before a crash, but whose effects were lost from
@@ -166,7 +172,7 @@ func (n *Node) replay() error {
 // Run starts the node's goroutines.
 func (n *Node) Run() {
 	n.cfg.Go(n.leader.run)
-	if voters := n.Voters(); len(voters) == 1 && string(voters[0].ID) == n.cfg.ID {
+	if n.soleVoter() {
 		n.cfg.Go(n.electSelf)
 	}
 	if !n.cfg.Alone {
@@ -224,6 +230,17 @@ func (n *Node) Snapshot() error {
 // HandOver transfers leadership to the voter with this ID, or to any voter if id is empty. The
 // channel receives kv.ErrNoLeader if raft did not start the transfer.
 func (n *Node) HandOver(id, addr string) <-chan error {
+	done := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(n.cfg.Ctx, n.cfg.ElectionTimeout)
+		n.observer.Resigning(ctx)
+		cancel()
+		done <- n.transfer(id, addr)
+	}()
+	return done
+}
+
+func (n *Node) transfer(id, addr string) error {
 	n.leader.handed.Store(new(time.Now()))
 	var future raft.Future
 	if id == "" {
@@ -232,15 +249,10 @@ func (n *Node) HandOver(id, addr string) <-chan error {
 		future = n.Raft().LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(addr))
 	}
 	n.endWithRaft(future)
-	done := make(chan error, 1)
-	go func() {
-		err := future.Error()
-		if definitelyNotDone(err) {
-			err = kv.ErrNoLeader
-		}
-		done <- err
-	}()
-	return done
+	if err := future.Error(); !definitelyNotDone(err) {
+		return err
+	}
+	return kv.ErrNoLeader
 }
 
 // Committed must be called with the newest committed entry before that entry is applied.
@@ -248,6 +260,7 @@ func (n *Node) Committed(l *raft.Log) { n.cfg.Peers.SendCommit(l.Index, l.Term) 
 
 // Applied wakes all calls that are waiting for an index or revision that st has reached.
 func (n *Node) Applied(st store.State) {
+	n.noteTerm(&st)
 	n.applied.advance(st.Index)
 	n.revisions.advance(uint64(st.Revision))
 }

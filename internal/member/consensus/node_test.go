@@ -101,15 +101,17 @@ func (n *network) node(id string, c raft.Configuration) *Node {
 // bystander is a Dir, a Voter and an Observer that allows everything and records nothing.
 type bystander struct{}
 
-func (bystander) Denies(func(condition.Grade) bool) error { return nil }
-func (bystander) RecordDiverged(evidence string) error    { return errors.New(evidence) }
-func (bystander) MayVote() error                          { return nil }
-func (bystander) Looked()                                 {}
-func (bystander) Elected(Election, bool)                  {}
-func (bystander) Reached(string, error)                   {}
-func (bystander) Matched(string, uint64, uint64)          {}
-func (bystander) Stored(time.Time)                        {}
-func (bystander) Stalled(time.Duration, bool)             {}
+func (bystander) Denies(func(condition.Grade) bool) error          { return nil }
+func (bystander) RecordDiverged(evidence string) error             { return errors.New(evidence) }
+func (bystander) MayVote() error                                   { return nil }
+func (bystander) FirstRevision(store.State, time.Time) kv.Revision { return 0 }
+func (bystander) Resigning(context.Context)                        {}
+func (bystander) Looked()                                          {}
+func (bystander) Elected(Election, bool)                           {}
+func (bystander) Reached(string, error)                            {}
+func (bystander) Matched(string, uint64, uint64)                   {}
+func (bystander) Stored(time.Time)                                 {}
+func (bystander) Stalled(time.Duration, bool)                      {}
 
 // peers implements Peers. raft's RPCs use raft's in-memory transport, and all other RPCs call the
 // other node directly.

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/transport"
 )
@@ -43,6 +44,8 @@ type Dir interface {
 	// RecordDiverged records that the leader lacks committed entries, and returns the error to stop with. It may wait for
 	// the disk.
 	RecordDiverged(evidence string) error
+	// FirstRevision returns the revision at which a founded state goes on.
+	FirstRevision(founded store.State, now time.Time) kv.Revision
 }
 
 // A Machine applies entries and keeps the snapshots.
@@ -60,8 +63,10 @@ type Voter interface {
 	MayVote() error
 }
 
-// An Observer is told what the node sees. Its methods must not block.
+// An Observer is told what the node sees. Only Resigning may block.
 type Observer interface {
+	// Resigning is called before this member hands over its leadership. It may commit entries until ctx is done.
+	Resigning(ctx context.Context)
 	// Looked is called when the leader has changed, and also twice per election timeout.
 	Looked()
 	// Elected is called when the leader or the term has changed. again is true if this member had only

@@ -49,21 +49,30 @@ func (n *Node) electSelf() {
 		pause = min(n.cfg.ElectionTimeout, 2*time.Second)
 	}
 	wait.Pause(n.cfg.Ctx, nil, pause)
-	if n.cfg.Ctx.Err() == nil {
+	if n.cfg.Ctx.Err() == nil && n.voter.MayVote() == nil {
 		n.lookForLeader()
 	}
 }
 
-// lookForLeader makes a follower's main loop check immediately whether the last heartbeat is too
-// old. Changing the timeout is the only way to trigger that check, so lookForLeader shortens it and
-// then restores it.
+// lookForLeader makes a follower's main loop check immediately whether the last heartbeat is too old.
 func (n *Node) lookForLeader() {
+	n.retiming.Lock()
+	defer n.retiming.Unlock()
+	n.wakeRaftLocked()
+}
+
+// wakeRaftLocked makes raft's main loop look at its timeouts. That happens only if the heartbeat timeout gets shorter,
+// so it shortens that and then restores it.
+func (n *Node) wakeRaftLocked() {
 	c := n.Raft().ReloadableConfig()
 	shorter := c
 	shorter.HeartbeatTimeout--
-	for _, c := range []raft.ReloadableConfig{shorter, c} {
-		if err := n.Raft().ReloadConfig(c); err != nil {
-			n.cfg.Logger.Error("cannot reload raft's configuration", "error", err) // cannot happen, because this configuration was accepted before
-		}
+	n.reload(shorter)
+	n.reload(c)
+}
+
+func (n *Node) reload(c raft.ReloadableConfig) {
+	if err := n.Raft().ReloadConfig(c); err != nil {
+		n.cfg.Logger.Error("cannot reload raft's configuration", "error", err) // cannot happen: the timeouts keep their order
 	}
 }

@@ -76,6 +76,7 @@ const (
 	scrubName    = "scrub"
 	summaryName  = "outline"  // see placeholder.go
 	originName   = "origin"   // see Dir.Origin
+	reachName    = "reach"    // see Rebuilt.Reach
 	memoName     = "archived" // see Dir.ArchiveMemo
 	foundersName = "founders" // see Dir.FoundPromised
 	// differsName is a file that exists while the state is known to differ from that of the other members.
@@ -318,8 +319,12 @@ func (d *Dir) checkFloor() error {
 	return d.Log.RaiseStable()
 }
 
-// onlyVoter reports whether this member is the only voter.
+// onlyVoter reports whether this member is the only voter. A configuration from before this directory has joined does
+// not count.
 func (d *Dir) onlyVoter() bool {
+	if _, index := d.State.Config(); max(index, 1) < d.Identity.Claim().Since {
+		return false
+	}
 	c, err := d.configuration()
 	voters, self := 0, false
 	for _, s := range c.Servers {

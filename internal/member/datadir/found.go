@@ -69,6 +69,7 @@ type Rebuilt struct {
 	State  *store.Store
 	Source store.StreamInfo // the backup that State began with
 	Origin []byte           // see Dir.Origin
+	Reach  Reach            // of all clusters in the archive
 }
 
 // Build creates a state in dir. The caller closes it, also after an error.
@@ -80,7 +81,7 @@ func (c *Config) Rebuild(build Build) error {
 		r, err := build(dir, o)
 		if err == nil {
 			r.Source.State = r.State.State()
-			err = disk.WriteFile(c.FS, c.path(originName), r.Origin)
+			err = errors.Join(disk.WriteFile(c.FS, c.path(originName), r.Origin), c.recordReach(r))
 		}
 		if err != nil && r.State != nil {
 			r.State.Close() // the directory is discarded
@@ -188,7 +189,7 @@ func (c *Config) discard() error {
 	if err := c.remove(identityName); err != nil {
 		return err
 	}
-	for _, name := range []string{identityName + ".tmp", floorName, floorName + ".tmp", originName, originName + ".tmp", logName, stateName} {
+	for _, name := range []string{identityName + ".tmp", floorName, floorName + ".tmp", originName, originName + ".tmp", reachName, reachName + ".tmp", logName, stateName} {
 		if err := c.FS.RemoveAll(c.path(name)); err != nil {
 			return err
 		}

@@ -20,6 +20,9 @@ func (d *Dir) Prepare(build Build) (*store.Store, error) {
 	}
 	r, err := build(c.path(freshName), c.freshOptions())
 	if err == nil {
+		err = c.recordReach(r)
+	}
+	if err == nil {
 		return r.State, nil
 	}
 	if r.State != nil {

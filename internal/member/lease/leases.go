@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/kv"
@@ -31,13 +34,23 @@ type Leases struct {
 	peers   Peers
 	lessor  *Lessor
 	failing *failing.Board
+
+	clocked atomic.Bool // the lessor knows that the log has a running time
+
+	archive  func()       // see NewLeases
+	archived atomic.Int64 // the running time when archive was last called
 }
 
 const undecided = "could not renew or revoke leases"
 
-// NewLeases returns Leases that stop when ctx, the member's context, is done.
-func NewLeases(ctx context.Context, node *consensus.Node, state *store.Store, peers Peers, board *failing.Board) *Leases {
-	l := &Leases{ctx: ctx, node: node, state: state, peers: peers, failing: board}
+// archiveEvery is how far the running time may advance in a store without writes before its archive must have it. A
+// restore adds at most that much to a lease.
+const archiveEvery = 10 * time.Minute
+
+// NewLeases returns Leases that stop when ctx, the member's context, is done. They call archive before an entry that
+// an archive should get although it changes no key or lease.
+func NewLeases(ctx context.Context, node *consensus.Node, state *store.Store, peers Peers, board *failing.Board, archive func()) *Leases {
+	l := &Leases{ctx: ctx, node: node, state: state, peers: peers, failing: board, archive: archive}
 	l.lessor = New(l.decide)
 	calls := func(keepAlive bool) *Calls {
 		return NewCalls(ctx, func(ctx context.Context, ids []kv.LeaseID) ([]State, error) { return l.Ask(ctx, keepAlive, ids) })
@@ -62,27 +75,44 @@ func (l *Leases) Update() {
 		l.lessor.End(has)
 		l.failing.Report(undecided, nil)
 	}
-	term := l.state.State().CommandTerm
+	st := l.state.State()
+	if st.Format() >= command.Format4 && !l.clocked.Swap(true) {
+		l.lessor.StartClock()
+	}
+	term := st.CommandTerm
 	if term == has || !l.node.Leads(term) {
 		return
 	}
 	l.state.WithLeases(func(table map[kv.LeaseID]store.Lease) {
 		leases := make([]Lease, 0, len(table))
 		for _, x := range table {
-			leases = append(leases, fromState(x))
+			leases = append(leases, fromState(x, hidden.Of(&st)))
 		}
 		l.lessor.Begin(term, leases)
 	})
 }
 
-func fromState(l store.Lease) Lease {
-	return Lease{ID: l.ID, Generation: l.Generation, TTL: l.TTL, Remaining: l.Remaining, Keys: l.Keys}
+// fromState deducts the running time up to now, which must not be newer than l.
+func fromState(l store.Lease, now *clock.State) Lease {
+	since := *hidden.Of(&l)
+	return Lease{ID: l.ID, Generation: l.Generation, TTL: l.TTL, Remaining: now.Left(l.Remaining, since), Runs: since != 0, Keys: l.Keys}
+}
+
+// Record commits the time that each lease has left, so that the next leader goes on from there. It returns when that is
+// done, has failed, or ctx is done, and at once on a follower.
+func (l *Leases) Record(ctx context.Context) {
+	l.archived.Store(-int64(archiveEvery))
+	select {
+	case <-l.lessor.Record():
+	case <-ctx.Done():
+	case <-l.ctx.Done():
+	}
 }
 
 // Changed implements store.Options.OnLease.
 func (l *Leases) Changed(id kv.LeaseID, x store.Lease, there bool) {
 	x.ID = id
-	l.lessor.Changed(fromState(x), there)
+	l.lessor.Changed(fromState(x, new(clock.State)), there) // a new lease has its full time
 }
 
 // decide implements Log. The operations do not need a session, because applying one twice is
@@ -95,6 +125,11 @@ func (l *Leases) decide(ctx context.Context, term uint64, ds []Decision) ([]bool
 			op.Kind, op.TTL = command.Revoke, 0
 		}
 		raw = command.AppendOp(raw, &op)
+	}
+	st := l.state.State()
+	if now := int64(hidden.Of(&st).Running) * int64(time.Millisecond); now-l.archived.Load() >= int64(archiveEvery) {
+		l.archived.Store(now)
+		l.archive()
 	}
 	a := l.node.Submit(ctx, raw)
 	if ctx.Err() == nil && l.node.Leads(term) { // otherwise, the next leader decides

@@ -16,6 +16,7 @@ type Lease struct {
 	Generation uint64 // distinguishes successive leases with the same ID
 	TTL        time.Duration
 	Remaining  time.Duration // latest remaining time in the log
+	Runs       bool          // the running time in the log counts against Remaining
 	Keys       uint64        // number of attached keys, which a revoke has to delete
 }
 
@@ -27,7 +28,7 @@ type Decision struct {
 	Remaining  time.Duration // new remaining time; unused if Revoke is set
 }
 
-// Log proposes decisions in a term. done reports, for each decision, whether it was applied in that
+// Log proposes an entry with decisions, or without any, in a term. done reports, for each decision, whether it was applied in that
 // term. If Log returns an error, the decisions may or may not have been applied.
 type Log func(ctx context.Context, term uint64, ds []Decision) (done []bool, err error)
 
@@ -49,10 +50,6 @@ const (
 	retryPause  = 50 * time.Millisecond // after a failure
 )
 
-// stepOf returns how far the remaining time in the log may exceed the actual remaining time before
-// it is recorded again.
-func stepOf(ttl time.Duration) time.Duration { return max(ttl/10, 10*time.Second) }
-
 // Lessor runs the timers for all leases while this member is the leader. It is safe for concurrent
 // use. Changed never blocks.
 type Lessor struct {
@@ -69,6 +66,13 @@ type Lessor struct {
 	timers timers          // entries with a running timer
 	resets []*entry        // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
 	calm   time.Time
+
+	// See record.go.
+	clocked   bool      // the log has a running time
+	running   int       // number of leases whose time runs in the log
+	stamped   time.Time // when the latest round was proposed
+	failed    bool      // that round has failed
+	recording *recording
 }
 
 // New returns a lessor that remains inactive until Begin is called.
@@ -80,10 +84,12 @@ type entry struct {
 	deadline time.Time
 	// logged is the shortest remaining time that a new leader might find in the log. It is reduced
 	// before a shorter time is proposed, but only increased after a longer one has been applied.
-	// Invariant: no keep-alive succeeds while logged is below TTL.
+	// It is 0 while the time runs in the log. Invariant: no keep-alive succeeds while logged is below TTL.
 	logged   time.Duration
-	revoking bool // a revoke has been proposed, but its outcome is not known yet
-	reset    bool // a reset to the full TTL is in resets or has already been proposed
+	kept     time.Time     // of the latest keep-alive in this term, or zero
+	interval time.Duration // the longest time between two keep-alives in this term
+	revoking bool          // a revoke has been proposed, but its outcome is not known yet
+	reset    bool          // a reset to the full TTL is in resets or has already been proposed
 	decided  chan struct{}
 	next     time.Time // when the timer fires
 	at       int       // index in timers, or -1
@@ -109,6 +115,7 @@ func (l *Lessor) Begin(term uint64, leases []Lease) {
 	l.term, l.newest, l.ended = term, term, make(chan struct{})
 	l.leases, l.peak = make(map[kv.LeaseID]*entry, len(leases)), 0
 	l.began = time.Now()
+	l.stamped = l.began
 	for _, x := range leases {
 		l.addLocked(x, l.began)
 	}
@@ -130,6 +137,8 @@ func (l *Lessor) endLocked() {
 	}
 	close(l.ended)
 	l.term, l.leases, l.timers, l.resets, l.calm = 0, nil, nil, nil, time.Time{}
+	l.running, l.failed = 0, false
+	l.recordedLocked()
 }
 
 // Changed must be called for every change to a lease that is applied. there is false if the lease
@@ -144,6 +153,9 @@ func (l *Lessor) Changed(x Lease, there bool) {
 	switch {
 	case e != nil && there && e.Generation == x.Generation:
 		e.Keys = x.Keys // ignore x.Remaining, which settle has already handled
+		if l.setRunsLocked(e, x.Runs) && e.at >= 0 {
+			l.armLocked(e)
+		}
 		return
 	case e != nil:
 		l.dropLocked(e)
@@ -155,7 +167,8 @@ func (l *Lessor) Changed(x Lease, there bool) {
 
 func (l *Lessor) addLocked(x Lease, now time.Time) {
 	e := &entry{Lease: x, deadline: now.Add(x.Remaining), logged: x.Remaining, at: -1}
-	l.leases[x.ID] = e
+	l.leases[x.ID], e.Runs = e, false
+	l.setRunsLocked(e, x.Runs)
 	l.armLocked(e)
 }
 
@@ -163,6 +176,7 @@ func (l *Lessor) dropLocked(e *entry) {
 	l.leases = collection.ShrinkMap(l.leases, &l.peak)
 	delete(l.leases, e.ID)
 	l.stopLocked(e)
+	l.setRunsLocked(e, false)
 	e.answer()
 }
 
@@ -183,12 +197,11 @@ func (e *entry) wait() <-chan struct{} {
 
 // armLocked sets the timer to fire when the lease expires, or earlier if its remaining time must be
 // recorded in the log before then. Remaining times are recorded at whole seconds after the start of
-// the term, so that many leases can share one entry. If a lease is kept alive every third of its
-// TTL, nothing ever needs to be recorded. Nor is anything recorded while the latest keep-alive is
-// missing from the log, because one entry could then contain contradictory times.
+// the term, so that many leases can share one entry. Nothing is recorded while the latest keep-alive
+// is missing from the log, because one entry could then contain contradictory times.
 func (l *Lessor) armLocked(e *entry) {
 	e.next = e.deadline
-	if tell := min(e.TTL/2, e.logged-stepOf(e.TTL)); tell > 0 && !e.reset {
+	if tell := e.recordAt(l.clocked); tell > 0 && !e.reset {
 		since := e.deadline.Add(-tell).Sub(l.began)
 		if t := l.began.Add((since + time.Second - 1).Truncate(time.Second)); t.Before(e.deadline) {
 			e.next = t
@@ -293,7 +306,7 @@ func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *pending, error) {
 	case e.revoking:
 		return State{Pending: true}, &pending{e.wait(), l.ended}, nil
 	}
-	e.deadline = time.Now().Add(e.TTL)
+	e.keptAt(time.Now())
 	if e.logged < e.TTL && !e.reset {
 		e.reset = true
 		l.resets = append(l.resets, e)

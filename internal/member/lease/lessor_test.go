@@ -13,15 +13,16 @@ import (
 
 // fakeLog commits decisions after a delay, as a real log would, and notifies the lessor.
 type fakeLog struct {
-	t      *testing.T
-	l      *Lessor
-	takes  time.Duration
-	fail   error        // error for the next round only
-	stale  bool         // decisions do not reach the log until a later term
-	rounds [][]Decision // the rounds that were proposed
-	at     []time.Time
-	flying bool
-	leases map[kv.LeaseID]Lease
+	t       *testing.T
+	l       *Lessor
+	takes   time.Duration
+	fail    error        // error for the next round only
+	stale   bool         // decisions do not reach the log until a later term
+	rounds  [][]Decision // the rounds that were proposed
+	at      []time.Time
+	flying  bool
+	clocked bool // the log has a running time
+	leases  map[kv.LeaseID]Lease
 }
 
 // run runs a test with a fake clock and a lessor that manages these leases.
@@ -66,7 +67,7 @@ func (f *fakeLog) propose(_ context.Context, term uint64, ds []Decision) ([]bool
 		if d.Revoke {
 			delete(f.leases, d.ID)
 		} else {
-			x.Remaining = d.Remaining
+			x.Remaining, x.Runs = d.Remaining, f.clocked && d.Remaining < x.TTL
 			f.leases[d.ID] = x
 		}
 		f.l.Changed(x, !d.Revoke)
@@ -136,20 +137,20 @@ func TestKeepAliveWithoutLogEntries(t *testing.T) {
 	})
 }
 
-// TestRecordsRemainingTimes checks that remaining times are recorded in the second half of the TTL,
-// for many leases at once. The next keep-alive must not succeed until the log contains the full TTL
-// again.
+// TestRecordsRemainingTimes checks that a log without a running time gets the remaining times in
+// steps, for many leases at once. The next keep-alive must not succeed until the log contains the full
+// TTL again.
 func TestRecordsRemainingTimes(t *testing.T) {
 	var leases []Lease
 	for i := range kv.LeaseID(100) {
 		x := fresh(i+1, time.Hour)
-		x.Remaining -= time.Duration(i) * time.Millisecond
+		x.Remaining -= time.Duration(i+1) * time.Millisecond
 		leases = append(leases, x)
 	}
 	run(t, leases, func(f *fakeLog) {
 		began := time.Now()
 		f.sleep(50 * time.Minute)
-		if len(f.rounds) != 4 { // after 30, 36, 42 and 48 minutes
+		if len(f.rounds) != 8 { // every 6 minutes
 			t.Fatalf("%d rounds", len(f.rounds))
 		}
 		for i, ds := range f.rounds {
@@ -157,7 +158,7 @@ func TestRecordsRemainingTimes(t *testing.T) {
 				t.Errorf("round %d has %d leases", i, len(ds))
 			}
 			for _, d := range ds {
-				left := time.Hour - time.Duration(d.ID-1)*time.Millisecond - f.at[i].Sub(began)
+				left := time.Hour - time.Duration(d.ID)*time.Millisecond - f.at[i].Sub(began)
 				if d.Revoke || d.Remaining != left {
 					t.Errorf("round %d recorded %v, but %v are left", i, d.Remaining, left)
 				}
@@ -170,7 +171,7 @@ func TestRecordsRemainingTimes(t *testing.T) {
 		if time.Since(before) != f.takes || f.leases[1].Remaining != time.Hour {
 			t.Errorf("answered after %v, and the log has %v", time.Since(before), f.leases[1].Remaining)
 		}
-		// Nothing may be recorded until half of the new TTL has passed.
+		// The next keep-alive needs no entry.
 		n := len(f.rounds)
 		if s, err := f.keep(1); err != nil || s.TTL != time.Hour || len(f.rounds) != n {
 			t.Errorf("%v, %v after %d rounds", s, err, len(f.rounds)-n)

@@ -15,7 +15,11 @@ type round struct {
 	ds      []Decision
 	work    uint64
 	revokes bool
+	due     bool       // it is proposed even without decisions, for its running time
+	ends    *recording // is complete after this round
 }
+
+func (r *round) empty() bool { return len(r.ds) == 0 && !r.due }
 
 func (r *round) add(e *entry, d Decision, work uint64) {
 	d.ID, d.Generation = e.ID, e.Generation
@@ -29,14 +33,14 @@ func (r *round) fits(work uint64) bool { return len(r.ds) == 0 || r.work+work <=
 func (l *Lessor) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		r, idle := l.next(time.Now())
-		if len(r.ds) == 0 && idle < 0 {
+		if r.empty() && idle < 0 {
 			select {
 			case <-l.wake:
 			case <-ctx.Done():
 			}
 			continue
 		}
-		if len(r.ds) == 0 {
+		if r.empty() {
 			wait.Pause(ctx, l.wake, idle)
 			continue
 		}
@@ -52,20 +56,35 @@ func (l *Lessor) Run(ctx context.Context) {
 func (l *Lessor) next(now time.Time) (r round, idle time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r.term = l.term
+	r.term, r.due = l.term, l.failed
 	l.takeResetsLocked(&r)
+	l.takeRecordingLocked(&r, now)
+	idle = l.takeTimersLocked(&r, now)
+	if l.running > 0 {
+		until := l.tickLocked().Sub(now)
+		if r.due = r.due || until <= 0; idle < 0 || until < idle {
+			idle = until
+		}
+	}
+	if !r.empty() {
+		l.stamped = now
+	}
+	return r, idle
+}
+
+func (l *Lessor) takeTimersLocked(r *round, now time.Time) (idle time.Duration) {
 	for len(l.timers) > 0 {
 		e := l.timers[0]
 		if e.next.After(now) {
-			return r, e.next.Sub(now)
+			return e.next.Sub(now)
 		}
 		expired := !e.deadline.After(now)
 		if expired && now.Before(l.calm) {
-			return r, l.calm.Sub(now)
+			return l.calm.Sub(now)
 		}
 		if expired {
 			if !r.fits(1 + e.Keys) {
-				return r, 0
+				return 0
 			}
 			e.revoking, r.revokes = true, true
 			l.stopLocked(e)
@@ -73,13 +92,11 @@ func (l *Lessor) next(now time.Time) (r round, idle time.Duration) {
 			continue
 		}
 		if !r.fits(1) {
-			return r, 0
+			return 0
 		}
-		e.logged = min(e.logged, e.deadline.Sub(now))
-		l.armLocked(e)
-		r.add(e, Decision{Remaining: e.logged}, 1)
+		l.recordLocked(r, e, now)
 	}
-	return r, -1
+	return -1
 }
 
 func (l *Lessor) takeResetsLocked(r *round) {
@@ -95,13 +112,17 @@ func (l *Lessor) takeResetsLocked(r *round) {
 	}
 }
 
-// settle processes the result of a round. again is true if some decisions must be proposed again.
+// settle processes the result of a round. again is true if it must be repeated, or some of its decisions.
 func (l *Lessor) settle(r round, done []bool, err error) (again bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.term != r.term {
 		return false
 	}
+	if l.recording != nil && (err != nil || r.ends == l.recording) {
+		l.recordedLocked()
+	}
+	l.failed, again = err != nil, err != nil
 	if r.revokes {
 		l.calm = time.Now().Add(revokePause)
 	}

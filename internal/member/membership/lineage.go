@@ -56,15 +56,26 @@ func (m *members) name(ctx context.Context, table kv.Membership) error {
 	if !m.g.lacksLineage() {
 		return nil
 	}
-	// Only founders of a promise have a lineage below format 3. Their releases all know it, and nobody else has joined.
-	if err := m.raise(ctx, table, command.Format3); err != nil {
-		return err
+	if m.g.Format() < command.Format3 { // only founders of a promise have a lineage then, and nobody else has joined
+		if err := m.raise(ctx, table, m.foundersFormat(ctx, table)); err != nil {
+			return err
+		}
 	}
 	op := &command.Op{Kind: command.Name, Lineage: m.g.Lineage()}
 	if op.Lineage == [16]byte{} {
 		rand.Read(op.Lineage[:])
 	}
 	return m.g.cfg.Node.Submit(ctx, command.Alone(op)).Err
+}
+
+// foundersFormat returns the newest format that the founders of a promise know, which is at least 3. It does not wait for a
+// founder that has never been heard from, because that one has no data, and may never come.
+func (m *members) foundersFormat(ctx context.Context, table kv.Membership) kv.Format {
+	format := newest(m.g.cfg.Release)
+	for _, a := range m.askAll(ctx, table) {
+		format = min(format, cmp.Or(a.release.Format, m.g.peers.get(a.id).release.Format, format))
+	}
+	return max(format, command.Format3)
 }
 
 // Unfinished reports whether a new cluster has yet to raise its format, or to name its history.

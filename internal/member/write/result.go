@@ -35,7 +35,7 @@ func (w *Writer) statusError(name string, res *command.OpResult) error {
 	case command.NoRoom: // only for remote clients; this member's own writer queues the operation again
 		return w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, wireerr.ErrNoRoom)
 	case command.Full:
-		return w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, fmt.Errorf("%w: there are %d leases, which is the limit", kv.ErrOverloaded, store.MaxLeases))
+		return w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, fmt.Errorf("%w: there are too many leases; keys with a TTL may have %d, and from format 4 on, Grant has room for a sixteenth more", kv.ErrOverloaded, store.MaxLeases))
 	case command.TooLarge:
 		return w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, w.tooLarge(name))
 	case command.Invalid:

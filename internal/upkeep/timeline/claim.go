@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -46,6 +47,8 @@ type claim struct {
 	// Index and Seal identify the newest entry that the leader had applied. They may be zero.
 	Index uint64 `json:"index,omitzero"`
 	Seal  uint64 `json:"seal,omitzero,string"`
+	// Reach is the cluster's revision. It is known before the timeline has any data, and may be zero.
+	Reach datadir.Reach `json:"reach,omitzero"`
 
 	name string
 }

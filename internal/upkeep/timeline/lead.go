@@ -14,6 +14,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -288,6 +289,7 @@ func (l *leader) putClaim(ctx context.Context, c claim, dirHashes []string) erro
 	st := l.cfg.State.State()
 	c.Term, c.DirHashes, c.Origin = l.term, dirHashes, cmp.Or(c.Origin, l.origin) // only members that were restored know the origin
 	c.Retention, c.Version, c.Index, c.Seal = l.retention(c.Retention), layoutFor(st.Format()), 0, 0
+	c.Reach = datadir.ReachOf(st)
 	if entry := new(raft.Log); l.cfg.Log.GetLog(st.Index, entry) == nil {
 		c.Index, c.Seal = st.Index, sealOf(entry)
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -59,7 +60,7 @@ func restore(ctx context.Context, src archive.Source, avoid func(*unusableError)
 			return reached, noPoint(lineage, src, first)
 		}
 		if err == nil {
-			reached, err = p.restore(ctx, b, src, into)
+			reached, err = p.restore(ctx, b, src, c.reach(time.Now()), into)
 		}
 		unusable, ok := errors.AsType[*unusableError](err)
 		if !ok {
@@ -99,7 +100,7 @@ func originOf(reached archive.Restored, src archive.Source) origin {
 	return o
 }
 
-func (p *plan) restore(ctx context.Context, b *bucket, src archive.Source, into target) (reached archive.Restored, err error) {
+func (p *plan) restore(ctx context.Context, b *bucket, src archive.Source, reach datadir.Reach, into target) (reached archive.Restored, err error) {
 	err = into(func(dir string, o store.Options) (out datadir.Rebuilt, err error) {
 		err = b.read(b.open(ctx, p.base), func(r io.Reader) error {
 			if out.State, out.Source, err = store.Restore(dir, o, r); err == nil && !p.base.ends(out.Source.State) {
@@ -128,6 +129,7 @@ func (p *plan) restore(ctx context.Context, b *bucket, src archive.Source, into 
 		}
 		reached = archive.Restored{Timeline: p.timeline.name, Cluster: out.Source.Cluster, ClockJumps: p.timeline.clockJumps(),
 			Point: archive.Point{Revision: out.State.State().Revision, Time: r.at.time()}}
+		out.Reach = reach
 		out.Origin, err = json.Marshal(originOf(reached, src))
 		return out, err
 	})

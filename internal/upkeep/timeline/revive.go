@@ -96,9 +96,14 @@ func (r *Reviver) attempt(ctx context.Context, s *listener, silence time.Duratio
 	}
 	waits(errors.New("it is restoring from the archive"))
 	var reached archive.Restored
+	var reach datadir.Reach
 	err = s.exclusively(ctx, func(ctx context.Context) (err error) {
 		reached, err = restore(ctx, src, warnOfUnusable(r.Logger), func(build datadir.Build) (err error) {
-			state, err = r.Prepare(build)
+			state, err = r.Prepare(func(dir string, o store.Options) (datadir.Rebuilt, error) {
+				built, err := build(dir, o)
+				reach = built.Reach
+				return built, err
+			})
 			return err
 		})
 		return err
@@ -108,7 +113,7 @@ func (r *Reviver) attempt(ctx context.Context, s *listener, silence time.Duratio
 	}
 	if err == nil { // whichever member leads first, it continues the timeline
 		dirHashes := []string{dirHash(r.Directory)}
-		next := &claim{Timeline: digest("timeline", dirHashes, reached.Timeline, reached.Revision), DirHashes: dirHashes, Origin: originOf(reached, src), Retention: r.Archive.Retention}
+		next := &claim{Timeline: digest("timeline", dirHashes, reached.Timeline, reached.Revision), DirHashes: dirHashes, Origin: originOf(reached, src), Retention: r.Archive.Retention, Reach: reach}
 		err = next.put(ctx, s.bucket)
 	}
 	if err != nil && state != nil {

@@ -1,0 +1,42 @@
+package consensus
+
+import (
+	"time"
+
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/store"
+)
+
+// This file writes what only the leader knows into each entry.
+
+// termStart is when this member applied the first command of a term.
+type termStart struct {
+	term uint64
+	at   time.Time
+}
+
+// noteTerm starts the clock of a new term. Every entry of an earlier leader was proposed before that moment, so no
+// time counts twice.
+func (n *Node) noteTerm(st *store.State) {
+	if s := n.termStart.Load(); s == nil || s.term < st.CommandTerm {
+		n.termStart.CompareAndSwap(s, &termStart{st.CommandTerm, time.Now()})
+	}
+}
+
+// envelope returns the envelope of the next entry, without its batches.
+func (n *Node) envelope() command.Envelope {
+	st, now := n.cfg.State.State(), n.cfg.Now()
+	//lint:ignore SA1019 replkv itself may use it
+	env := command.Envelope{TimeMillis: uint64(max(0, now.UnixMilli())), EndsFormat0: st.Format0Rules()}
+	if st.Format() < command.Format4 {
+		return env
+	}
+	if s := n.termStart.Load(); n.Leads(s.term) {
+		env.Tenure = command.Tenure{Term: s.term, Millis: uint64(time.Since(s.at).Milliseconds())}
+	}
+	if hidden.Of(&st).Restored {
+		env.FirstRevision = uint64(n.cfg.Dir.FirstRevision(st, now))
+	}
+	return env
+}

@@ -1,0 +1,71 @@
+package datadir
+
+import (
+	"cmp"
+	"encoding/json"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/store/disk"
+)
+
+// This file chooses the first revision of a restored cluster. The same data may have been restored before, and clients
+// may remember revisions of that cluster. So the choice rises with the time, faster than any cluster writes.
+
+const (
+	// revisionsPerMilli is three times the best measured rate of writes. JSON numbers are exact only up to 2^53, which
+	// leaves room for 1,000 restores in a row of data that is a year old each time.
+	revisionsPerMilli = 250
+	// clockSkew is how far the clock of a restored cluster may be behind that of the old one.
+	clockSkew = 24 * time.Hour
+	// longestAge keeps one absurd clock from using up the revisions.
+	longestAge = 25 * 365 * 24 * time.Hour
+	// undated stands for the time of data that has none, such as an import. It precedes every release with format 4.
+	undated = 1_767_225_600_000 // 2026-01-01
+)
+
+// Reach is a revision that some cluster may have had at some time.
+type Reach struct {
+	Revision kv.Revision `json:"revision"`
+	Millis   int64       `json:"unixMilliseconds"`
+}
+
+// At returns a revision that the cluster cannot have reached by then.
+func (r Reach) At(t time.Time) Reach {
+	age := min(max(t.UnixMilli()-r.Millis+clockSkew.Milliseconds(), 0), longestAge.Milliseconds())
+	return Reach{min(r.Revision, command.MaxFirstRevision) + kv.Revision(age*revisionsPerMilli), t.UnixMilli()}
+}
+
+// Founded returns the Reach of a cluster that is founded with the data at r.
+func (r Reach) Founded() Reach {
+	return Reach{min(r.Revision, command.MaxFirstRevision) + command.FoundingGap, r.Millis}
+}
+
+// ReachOf returns the revision of a state, and the time of its newest command.
+func ReachOf(st store.State) Reach {
+	return Reach{st.Revision, int64(min(cmp.Or(hidden.Of(&st).Proposed, st.TimeMillis, undated), 1<<62))}
+}
+
+// FirstRevision returns the revision at which a founded state goes on, if its first command is proposed now.
+func (d *Dir) FirstRevision(founded store.State, now time.Time) kv.Revision {
+	first := ReachOf(founded).At(now).Revision
+	if r := new(Reach); json.Unmarshal(d.readSmall(reachName), r) == nil {
+		first = max(first, r.At(now).Revision)
+	}
+	return first
+}
+
+// recordReach stores what a restore from an archive has learned about other clusters.
+func (c *Config) recordReach(r Rebuilt) error {
+	if r.State.State().Format() < command.Format4 {
+		return nil
+	}
+	b, err := json.Marshal(r.Reach)
+	if err != nil {
+		return err
+	}
+	return disk.WriteFile(c.FS, c.path(reachName), b)
+}

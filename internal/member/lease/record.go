@@ -1,0 +1,135 @@
+package lease
+
+import "time"
+
+// This file decides when the log learns how much time the leases have left. What the log does not know is added to a
+// lease when the leader changes.
+
+const (
+	// leastStep is the shortest time between two entries about a lease that nobody keeps alive. A lease with a shorter
+	// TTL ends without one.
+	leastStep = 10 * time.Second
+	// usualPause is how long a lease stays paused after a keep-alive, and longestTick how long the running time stays
+	// unlogged. With both below a minute, the loss of a leader adds less than that to a lease.
+	usualPause  = 45 * time.Second
+	longestTick = 30 * time.Second
+	firstTick   = time.Second
+)
+
+// keptAt notes a keep-alive.
+func (e *entry) keptAt(now time.Time) {
+	if !e.kept.IsZero() {
+		e.interval = max(e.interval, now.Sub(e.kept))
+	}
+	e.kept, e.deadline = now, now.Add(e.TTL)
+}
+
+// recordAt returns the remaining time at which a paused lease is logged next. It is not positive if that never happens.
+// A lease whose keep-alives are regular, and less than half of its TTL apart, stays paused between them.
+func (e *entry) recordAt(clocked bool) time.Duration {
+	step := leastStep
+	if !clocked { // the lease stays paused, so it is logged again and again
+		step = max(step, e.TTL/10)
+	}
+	if e.logged < e.TTL {
+		return e.logged - step
+	}
+	return e.TTL - max(leastStep, min(e.TTL/2, max(usualPause, e.interval+min(e.interval, e.TTL)/2)))
+}
+
+// recordLocked adds the remaining time of a lease to a round.
+func (l *Lessor) recordLocked(r *round, e *entry, now time.Time) {
+	e.logged = min(e.logged, max(0, e.deadline.Sub(now)))
+	l.armLocked(e)
+	r.add(e, Decision{Remaining: e.logged}, 1)
+}
+
+// setRunsLocked notes whether the time of a lease runs in the log, and reports whether that has changed.
+func (l *Lessor) setRunsLocked(e *entry, runs bool) bool {
+	if e.Runs == runs {
+		return false
+	}
+	if e.Runs = runs; !runs {
+		l.running--
+		return true
+	}
+	if l.running, e.logged = l.running+1, 0; l.running == 1 {
+		l.stamped = time.Now() // by the entry that has started it
+		l.signal()
+	}
+	return true
+}
+
+// tickLocked returns when the running time must be logged. That is sooner in a young term, so that leases also end if
+// no leader lasts long, and if a lease has little time left.
+func (l *Lessor) tickLocked() time.Time {
+	tick := min(max(firstTick, l.stamped.Sub(l.began)), longestTick)
+	if len(l.timers) > 0 {
+		tick = min(tick, max(leastStep, l.timers[0].next.Sub(l.stamped)/10))
+	}
+	return l.stamped.Add(tick)
+}
+
+// StartClock tells the lessor that the log has a running time, so that one entry makes the time of a lease run.
+func (l *Lessor) StartClock() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.clocked = true
+	for _, e := range l.leases {
+		if e.at >= 0 {
+			l.armLocked(e)
+		}
+	}
+}
+
+// recording is a call of Record.
+type recording struct {
+	paused []*entry // those that have yet to be proposed
+	done   chan struct{}
+}
+
+// Record logs the running time, and the remaining time of each paused lease. The channel is closed when that is done,
+// a round has failed, or the term has ended.
+func (l *Lessor) Record() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.recording != nil {
+		return l.recording.done
+	}
+	rec := &recording{done: make(chan struct{})}
+	if len(l.leases) == 0 {
+		close(rec.done)
+		return rec.done
+	}
+	for _, e := range l.leases {
+		if !e.Runs {
+			rec.paused = append(rec.paused, e)
+		}
+	}
+	l.recording = rec
+	l.signal()
+	return rec.done
+}
+
+func (l *Lessor) takeRecordingLocked(r *round, now time.Time) {
+	rec := l.recording
+	if rec == nil {
+		return
+	}
+	for ; len(rec.paused) > 0 && r.fits(1); rec.paused = rec.paused[1:] {
+		if e := rec.paused[0]; l.leases[e.ID] == e && !e.Runs && !e.reset && !e.revoking && e.deadline.Sub(now) < e.TTL {
+			l.recordLocked(r, e, now)
+		}
+	}
+	if len(rec.paused) == 0 {
+		r.due, r.ends = true, rec
+	}
+}
+
+// recordedLocked ends the call of Record, if there is one.
+func (l *Lessor) recordedLocked() {
+	if l.recording != nil {
+		close(l.recording.done)
+		l.recording = nil
+	}
+}

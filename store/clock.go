@@ -1,0 +1,33 @@
+package store
+
+import (
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/codec/clock"
+	"github.com/replkv/replkv/internal/codec/command"
+)
+
+// This file applies the times in an envelope. Package clock explains them.
+
+// State and Lease embed these fields.
+type (
+	stateClock = hidden.Field[clock.State]
+	leaseSince = hidden.Field[clock.Since]
+)
+
+func (s *State) clock() *clock.State { return hidden.Of(s) }
+func (l *Lease) since() *clock.Since { return hidden.Of(l) }
+
+// advanceClock must be called before the entry's term becomes the CommandTerm.
+func (a *applier) advanceClock(env *command.Envelope, term uint64) {
+	a.present = 0
+	if a.st.Format() < command.Format4 {
+		return
+	}
+	c := a.st.clock()
+	if c.Proposed = env.TimeMillis; a.st.CommandTerm != term {
+		c.Led = 0
+	}
+	if c.Advance(env.Tenure, term) {
+		a.present = c.Now()
+	}
+}
