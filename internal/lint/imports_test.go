@@ -140,7 +140,7 @@ var importRules = []importRule{
 	},
 	{
 		why:   "test helpers would add package testing, and its flags, to the application",
-		but:   []string{"replkvtest", "store/raftlog/logtest", "internal/testkit/kvtest", "internal/testkit/testcert", "internal/testkit/cluster", "internal/testkit/membucket"},
+		but:   []string{"replkvtest", "store/raftlog/logtest", "internal/testkit/kvtest", "internal/testkit/testcert", "internal/testkit/cluster", "internal/testkit/membucket", "internal/testkit/interrupt"},
 		never: []string{"testing", "./replkvtest"},
 	},
 	{

@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/testkit/interrupt"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/kv"
 )
@@ -66,29 +68,84 @@ func TestPrune(t *testing.T) {
 	}
 }
 
-// TestInterruptedPrune fails each deletion in turn. No base may be left whose chunks are gone.
-func TestInterruptedPrune(t *testing.T) {
-	for allowed, finished := 0, false; !finished; allowed++ {
-		synctest.Test(t, func(t *testing.T) {
-			b, began := &membucket.Bucket{}, time.Now()
-			time.Sleep(10 * time.Hour)
-			put(t, b, "t", began, "1 2-3 3 4-5 6-7 7")
-			time.Sleep(90 * time.Hour)
-			put(t, b, "t", began, "8-99")
-			deleted := 0
-			b.SetFaults(func(verb, _ string) membucket.Fault {
-				if verb == "delete" {
-					if deleted++; deleted > allowed {
-						return membucket.Fail
+// TestRunsAgain fails each call of the bucket, before or after its effect. No base may ever be left whose chunks are
+// gone, and the next run must delete the rest.
+func TestRunsAgain(t *testing.T) {
+	type ancestor struct {
+		name, objects string
+		end           kv.Revision
+		keeps         time.Duration
+	}
+	const keeps = 50 * time.Hour
+	for _, c := range []struct {
+		name       string
+		ancestors  []ancestor // oldest first
+		old        string
+		want       string
+		wantClaims string
+	}{
+		{name: "one timeline", old: "1 2-3 3 4-5 5? 6-7 7", want: "t: 7 8-99", wantClaims: "t"},
+		{name: "two ancestors", ancestors: []ancestor{{"a", "1 2-2", 2, keeps}, {"b", "3 4-4 4 5-5", 5, keeps}},
+			old: "6 7-7 7", want: "t: 7 8-99", wantClaims: "t"},
+		{name: "an ancestor that stays", ancestors: []ancestor{{"a", "1 2-2", 2, -1}, {"b", "3 4-4 4 5-5", 5, keeps}},
+			old: "6 7-7 7", want: "a: 1 2-2, t: 7 8-99", wantClaims: "a t"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			interrupt.Sweep(t, 1, func(t *testing.T, steps *interrupt.Steps) interrupt.Job {
+				b, began := &membucket.Bucket{}, time.Now()
+				time.Sleep(10 * time.Hour)
+				var from origin
+				for _, a := range append(slices.Clone(c.ancestors), ancestor{name: "t", objects: c.old, keeps: keeps}) {
+					put(t, b, a.name, began, a.objects)
+					for term := range uint64(2) {
+						if err := (&claim{Timeline: a.name, Term: term + 1, Retention: a.keeps, Origin: from}).put(t.Context(), &bucket{inner: b}); err != nil {
+							t.Fatal(err)
+						}
 					}
+					from = origin{Timeline: a.name, Point: archive.Point{Revision: a.end}}
 				}
-				return membucket.None
+				time.Sleep(90 * time.Hour)
+				put(t, b, "t", began, "8-99")
+				return interrupt.Job{
+					Run: func() error {
+						defer b.SetFaults(nil)
+						b.SetFaults(func(verb, name string) membucket.Fault {
+							switch {
+							case steps.Take(verb+" "+name) != nil:
+								return membucket.Fail
+							case steps.Take("the answer to "+verb+" "+name) != nil:
+								return membucket.LoseAnswer
+							}
+							return membucket.None
+						})
+						return prune(t.Context(), &bucket{inner: b}, &claim{Timeline: "t", Term: 2}, keeps)
+					},
+					Between: func() {
+						if s := catalogOf(t, b).find("t").stretches(); len(s) != 1 || s[0].end().index != 99 {
+							t.Errorf("after the interruption, left are %q", left(t, b))
+						}
+						if _, err := planned(t, b, "", 0); err != nil {
+							t.Errorf("after the interruption, the newest point cannot be restored: %v", err)
+						}
+					},
+					Restart: func() {}, // all data is in the bucket
+					Model: func() map[string]string {
+						return map[string]string{"objects": c.want, "claims": c.wantClaims, "the newest point": "t: 7 8-99"}
+					},
+					Data: func() map[string]string {
+						var claimed []string
+						for _, c := range catalogOf(t, b).claims.list {
+							claimed = append(claimed, c.Timeline)
+						}
+						slices.Sort(claimed)
+						plan, err := planned(t, b, "", 0)
+						if err != nil {
+							plan = err.Error()
+						}
+						return map[string]string{"objects": left(t, b), "claims": strings.Join(slices.Compact(claimed), " "), "the newest point": plan}
+					},
+				}
 			})
-			finished = prune(t.Context(), &bucket{inner: b}, &claim{Timeline: "t", Term: 1}, 50*time.Hour) == nil
-			if s := catalogOf(t, b).find("t").stretches(); len(s) != 1 || s[0].end().index != 99 || finished && left(t, b) != "t: 7 8-99" || allowed > 10 {
-				t.Fatalf("after %d deletions, left are %q", allowed, left(t, b))
-			}
 		})
-		finished = finished || t.Failed()
 	}
 }

@@ -29,12 +29,13 @@ func (x *Index) Cleared() uint64 { return x.cleared }
 func (x *Index) Remove(ctx context.Context, compacted uint64, exact bool) (bool, error) {
 	x.mu.RLock()
 	_, unsettled := x.mu.segments.unsettled(compacted)
-	unsettled = unsettled || exact && x.mu.segments.edge() < compacted
+	edge := x.mu.segments.edge()
 	x.mu.RUnlock()
 	e := x.eng
 	e.SetRemoving(max(e.Removing(), compacted)) // must be set before anything is removed
-	// The first removal after Open is never skipped, because an earlier one may have been interrupted.
-	if !unsettled && x.swept.Load() > 0 {
+	// An earlier removal may have been interrupted after it had settled its segments, in this process or before Open.
+	interrupted := x.cleared < edge || x.swept.Load() == 0
+	if !interrupted && !unsettled && (!exact || edge >= compacted) {
 		x.swept.Store(max(x.swept.Load(), int64(compacted)))
 		return false, nil
 	}
@@ -88,7 +89,8 @@ func (x *Index) settle(ctx context.Context, compacted uint64) error {
 			return err
 		}
 		// Sorting one list after another would starve the writers.
-		if err := wait.Pause(ctx, nil, 3*time.Since(began)); err != nil {
+		wait.Pause(ctx, nil, 3*time.Since(began))
+		if err := context.Cause(ctx); err != nil {
 			return err
 		}
 		err = x.change(func(b *pebble.Batch) error {
