@@ -86,7 +86,8 @@ func (l *Log) load() error {
 	if err != nil {
 		return err
 	}
-	var live, dead []*segment
+	var used, live, dead []*segment
+	var begins []uint64 // of each used file
 	var newest content
 	var b []byte
 	for _, s := range found {
@@ -98,19 +99,27 @@ func (l *Log) load() error {
 			return err
 		}
 		s.size, s.reused = int64(len(b)), true
-		c, used, err := s.load(b)
+		c, ok, err := s.load(b)
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.name(), err)
 		}
-		if !used {
+		if !ok {
 			dead = append(dead, s)
 			continue
 		}
-		older, gone := cut(live, c.begins)
-		if n := len(older); n > 0 && older[n-1].next() < c.begins { // the entries in between have been deleted
+		// A file has been replaced if a later one begins no later. Its predecessor may be gone already, and that gap
+		// must not count against the files before it.
+		for n := len(used) - 1; n >= 0 && begins[n] >= c.begins; n-- {
+			dead, used, begins = append(dead, used[n]), used[:n], begins[:n]
+		}
+		used, begins, newest = append(used, s), append(begins, c.begins), c
+	}
+	for i, s := range used {
+		older, gone := cut(live, begins[i])
+		if n := len(older); n > 0 && older[n-1].next() < begins[i] { // the entries in between have been deleted
 			older, gone = nil, append(gone, older...)
 		}
-		live, dead, newest = append(older, s), append(dead, gone...), c
+		live, dead = append(older, s), append(dead, gone...)
 	}
 	for len(live) > 1 && live[0].next() <= newest.first {
 		live, dead = live[1:], append(dead, live[0])
