@@ -69,7 +69,12 @@ func (t IndexedTable[T]) buildOnce(ctx context.Context, all bool) error {
 			err = t.drop(ctx, x.Name, func(listed listedIndex) bool { return !listed.Ready })
 		}
 	}
-	return cmp.Or(first, err)
+	// A problem tells the caller that the rest has been done, so it must not hide a failure. Another replica that has
+	// dropped or added the index has taken over that work.
+	if errors.Is(err, errDropped) || errors.Is(err, errAddedAgain) {
+		return cmp.Or(first, err)
+	}
+	return cmp.Or(err, first)
 }
 
 // complete deals with the marks of an index whose other records have their rows. problem is what keeps it from being read.
@@ -212,11 +217,13 @@ func (t IndexedTable[T]) drop(ctx context.Context, name string, may func(listedI
 	return err
 }
 
+var errAddedAgain = errors.New("has been added again")
+
 func (t IndexedTable[T]) deleteDropped(ctx context.Context, name string, keys []string) error {
 	_, err := t.Store.Update(ctx, func(tx *Tx) error {
 		l, err := t.readList(tx)
 		if err == nil && !l.fresh && l.find(name) != nil {
-			err = notDone("DropIndex", fmt.Errorf("%w: index %q has been added again", ErrConflict, name))
+			err = notDone("DropIndex", fmt.Errorf("%w: index %q %w", ErrConflict, name, errAddedAgain))
 		}
 		for i := 0; i < len(keys) && err == nil; i++ {
 			err = tx.Delete(keys[i])
