@@ -110,7 +110,11 @@ func (x *Index) findGone(ctx context.Context, p *piece, edge uint64) (gone []boo
 		}
 	}
 	if err == nil && kept != p.changes-p.gone {
-		err = fmt.Errorf("%w: found %d changes to keep in the segment at revision %d, but expected %d", kv.ErrCorrupt, kept, p.first, p.changes-p.gone)
+		cause := kv.ErrCorrupt
+		if kept < p.changes-p.gone {
+			cause = row.ErrNoChange
+		}
+		err = fmt.Errorf("%w: found %d changes to keep in the segment at revision %d, but expected %d", cause, kept, p.first, p.changes-p.gone)
 	}
 	return gone, err
 }
