@@ -1,0 +1,46 @@
+package main
+
+// A job that is interrupted must be able to run again.
+var ofInterruptions = []mutant{
+	{
+		name: "a rewrite that runs again deletes live values",
+		file: "store/internal/index/rewrite.go",
+		old: `(interrupted || shared(i)) {
+			isGone, err = x.isGone(revs[i], k[row.NumberKeyLen:], edge)
+			if err = errors.Join(err, context.Cause(ctx)); err != nil {
+				return nil, err
+			}
+		}
+		if gone = append(gone, isGone); !isGone {
+			kept++
+		}
+	}
+	if err == nil && kept != p.changes-p.gone {`,
+		new: `shared(i) {
+			isGone, err = x.isGone(revs[i], k[row.NumberKeyLen:], edge)
+			if err = errors.Join(err, context.Cause(ctx)); err != nil {
+				return nil, err
+			}
+		}
+		if gone = append(gone, isGone); !isGone {
+			kept++
+		}
+	}
+	if err == nil && !interrupted && kept != p.changes-p.gone {`,
+		by: trial{pkg: "store", run: "^TestRunsAgain$", why: `differ from the model: .*a change listed in the index is missing`},
+	},
+	{
+		name: "a removal that runs again leaves the rows of deleted keys",
+		file: "store/internal/index/history.go",
+		old:  "x.cleared < edge || x.swept.Load() == 0",
+		new:  "x.swept.Load() == 0",
+		by:   trial{pkg: "store", run: "^TestRunsAgain$", why: `rows that were not removed`},
+	},
+	{
+		name: "a truncation of the log that runs again loses the earlier entries",
+		file: "store/raftlog/log.go",
+		old:  "n >= 0 && begins[n] >= c.begins",
+		new:  "n >= 0 && begins[n] == c.begins",
+		by:   trial{pkg: "store/raftlog", run: "^TestRunsAgain$", why: `differ from the model: "1" is absent`},
+	},
+}
