@@ -65,7 +65,7 @@ const maxScratch = 1 << 20
 // operation does not fit can take as long as running it. It is part of the format.
 const maxNoRoom = 16
 
-// errNoRoom means that an operation would exceed its batch's limits on response bytes or keys. The
+// errNoRoom means that an operation would exceed its batch's limits on work. The
 // first operation in a batch never fails with this error.
 var errNoRoom = errors.New("no room left in the batch")
 
@@ -181,7 +181,7 @@ type applier struct {
 	// The fields below describe the entry being applied.
 	before  work        // the value of done when the current batch began
 	done    work        // the work done so far
-	began   int         // the value of done.keys when the current operation began
+	began   work        // the value of done when the current operation began
 	uses    uint64      // how many times the entry has used a session
 	at      uint64      // the entry's index
 	entered kv.Revision // the revision before the entry
@@ -415,10 +415,35 @@ func (a *applier) looked() {
 // exceeds its limit, unless this is the first operation to look at any keys.
 func (a *applier) looksAt(n int) error {
 	a.done.keys += n
-	if a.began > a.before.keys && a.done.keys-a.before.keys > a.limits.batch.keys {
+	if a.began.keys > a.before.keys && a.done.keys-a.before.keys > a.limits.batch.keys {
 		return errNoRoom
 	}
 	return nil
+}
+
+// limitsReads reports whether work.read is counted and limited.
+func (a *applier) limitsReads() bool { return a.st.Format() >= command.Format4 && !a.st.oldRules }
+
+// mayRead returns errNoRoom if the earlier operations in the batch have reached its limit on reads. The size of a
+// value is unknown until it has been read, so the operation that reaches the limit may finish.
+func (a *applier) mayRead() error {
+	if a.limitsReads() && a.began.read-a.before.read >= a.limits.batch.read {
+		return errNoRoom
+	}
+	return nil
+}
+
+// hasRead counts another n bytes that the operation has read.
+func (a *applier) hasRead(n int) {
+	if a.limitsReads() {
+		a.done.read += n
+	}
+}
+
+// crowded reports whether the earlier batches in the entry have reached a limit for one batch.
+func (a *applier) crowded() bool {
+	done, limit := &a.before, &a.limits.batch
+	return done.keys >= limit.keys || done.bytes >= limit.bytes || a.limitsReads() && done.read >= limit.read
 }
 
 var errNeedsSession = errors.New("operation requires a session")
@@ -427,7 +452,7 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 	var res command.OpResult
 	var err error
 	a.looked()
-	a.began = a.done.keys
+	a.began = a.done
 	switch op.Kind {
 	case command.Set, command.Add, command.Delete, command.DeleteRange, command.Txn, command.Grant, command.Revoke:
 		if !inSession && op.Term == 0 {

@@ -15,6 +15,7 @@ type limits struct {
 	responseBytes uint64 // total size of the keys and values that a transaction may return
 	deadKeys      uint64 // deleted keys that have not been compacted yet and that an operation may skip in ranges; up to format 1
 	changes       uint64 // changes that a transaction may read to check whether a range is unchanged
+	txnRead       int    // bytes that a transaction may read, as in work.read; from format 4
 	batch         work   // for all operations in a batch together
 	leaseKeys     uint64 // keys attached to a lease, which a revoke deletes at a single revision; up to format 1
 	leaseBytes    uint64 // total size of these keys; up to format 1
@@ -33,12 +34,23 @@ func (l *limits) perLease(format kv.Format) (keys, bytes uint64) {
 }
 
 // work measures the cost of operations, apart from their own size. A batch that reaches the limit
-// takes about a tenth of a second, and its response fits into a message.
+// takes a fraction of a second, and its response fits into a message.
 type work struct {
 	// keys is the number of keys looked at in ranges, including some deleted ones; see liveKeys.
 	keys  int
 	bytes int // total size of the returned data
+	// read is the total size of the values that were read and of the keys that were looked at in ranges, even if
+	// they came from a cache, or the operation was refused. It is 0 below format 4.
+	read int
 }
+
+// These sizes are part of the format.
+const (
+	// keyCost is what a key in a range adds to work.read, besides its length.
+	keyCost = 32
+	// maxChangesCost is the most that the changes that a transaction examines add to work.read.
+	maxChangesCost = 2 << 20
+)
 
 // MaxLeases is the maximum number of leases. It is enough for a million web sessions with one lease
 // each. A million leases take up 340 MB of memory on the leader, and a new leader needs one second
@@ -57,11 +69,15 @@ const (
 
 	maxRangeKeys     = 100_000
 	maxResponseBytes = 1 << 20
+	// maxTxnRead leaves room for the largest ranges and response, so that only comparisons of values, or many passes
+	// over deleted keys, reach it.
+	maxTxnRead = 32 << 20
 )
 
 // ErrTxnTooLarge is returned if a transaction exceeds one of apply's limits.
-var ErrTxnTooLarge = fmt.Errorf("%w: a transaction may scan at most %d keys or %d bytes of keys, return at most %d bytes in several items, and attach at most %d keys or %d bytes of keys to one lease (in format 1, %d and %d)",
-	kv.ErrTooLarge, maxRangeKeys, MaxRangeBytes, maxResponseBytes, command.MaxLeaseKeys2, command.MaxLeaseKeyBytes2, MaxLeaseKeys, MaxLeaseKeyBytes)
+var ErrTxnTooLarge = fmt.Errorf("%w: a transaction may scan at most %d keys or %d bytes of keys, read at most %d bytes including the values that it compares (from format 4), return at most %d bytes in several items, and attach at most %d keys or %d bytes of keys to one lease (in format 1, %d and %d)",
+	kv.ErrTooLarge, maxRangeKeys, MaxRangeBytes, maxTxnRead, maxResponseBytes, command.MaxLeaseKeys2, command.MaxLeaseKeyBytes2, MaxLeaseKeys, MaxLeaseKeyBytes)
 
-var formatLimits = limits{rangeKeys: maxRangeKeys, rangeBytes: MaxRangeBytes, responseBytes: maxResponseBytes, deadKeys: 1_000_000, changes: 20_000, batch: work{keys: 100_000, bytes: 3 << 20},
+var formatLimits = limits{rangeKeys: maxRangeKeys, rangeBytes: MaxRangeBytes, responseBytes: maxResponseBytes, deadKeys: 1_000_000, changes: 20_000,
+	txnRead: maxTxnRead, batch: work{keys: 100_000, bytes: 3 << 20, read: 16 << 20},
 	leaseKeys: MaxLeaseKeys, leaseBytes: MaxLeaseKeyBytes, leaseKeys2: command.MaxLeaseKeys2, leaseBytes2: command.MaxLeaseKeyBytes2, leases: MaxLeases, sessions: MaxSessions}

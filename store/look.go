@@ -29,8 +29,18 @@ func (a *applier) newest(key []byte) (row.Version, error) {
 	return v, err
 }
 
-// value returns the value of v, which must be the newest version of key.
+// value returns the value of v, which must be the newest version of key. It returns errNoRoom if the
+// batch has read too much, so an operation must call it before it changes anything.
 func (a *applier) value(key []byte, v *row.Version) ([]byte, error) {
+	if err := a.mayRead(); err != nil {
+		return nil, err
+	}
+	value, err := a.findValue(key, v)
+	a.hasRead(len(value))
+	return value, err
+}
+
+func (a *applier) findValue(key []byte, v *row.Version) ([]byte, error) {
 	if c := a.over.get(key); c != nil && c.Mod == v.Mod {
 		return row.Clone(c.Value), nil
 	}
@@ -69,7 +79,7 @@ func (a *applier) skipsDeleted() bool { return a.st.Format() >= command.Format2 
 
 // liveKeys returns the live keys in the range, in order, with their versions. They are valid only
 // until the next one. If an error occurs, liveKeys stores it in err and ends. The error is errNoRoom
-// once the batch has looked at too many keys.
+// once the batch has looked at too many keys, or has read too much.
 //
 // Deleted keys count towards that limit if this entry has deleted them, or in format 1 until their
 // deletion has been compacted. Counting any others would lead to different results, because members
@@ -80,12 +90,15 @@ func (a *applier) liveKeys(from, to []byte, open, reverse bool, err *error) iter
 		if c.Empty() {
 			return
 		}
+		if *err = a.mayRead(); *err != nil {
+			return
+		}
 		a.looked()
 		if a.skipsDeleted() {
 			c.After = uint64(a.entered)
 		}
 		dead := uint64(0)
-		for key, v := range index.Merge(a.src.Versions(c, err), a.over.versions(from, to, open), reverse, err) {
+		for key, v := range a.over.merge(a.src.Versions(c, err), a.over.keysIn(from, to, open), reverse, err) {
 			if a.batch == nil && v.Mod > uint64(a.st.Revision) {
 				var old row.Version // v belongs to the walk
 				if old, _, *err = row.VersionAt(a.db, key, *v, uint64(a.st.Revision)); *err != nil {
@@ -108,6 +121,7 @@ func (a *applier) liveKeys(from, to []byte, open, reverse bool, err *error) iter
 					return
 				}
 			}
+			a.hasRead(len(key) + keyCost)
 			if *err = a.looksAt(1); *err != nil || v.Live() && !yield(key, v) {
 				return
 			}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/replkv/replkv/store/internal/row"
@@ -11,7 +12,7 @@ import (
 type overlay struct {
 	changes []row.Change
 	byKey   map[string]int // newest change to each key
-	sorted  []string       // the keys of byKey in order, except for added; nil until inRange needs them
+	sorted  []string       // the keys of byKey in order, except for added; nil until keysIn needs them
 	added   []string       // the keys that are new since sorted was brought up to date
 	deleted int            // how many deletions have been added
 }
@@ -97,27 +98,55 @@ func (o *overlay) sort() {
 	o.added = o.added[:0]
 }
 
+// keysIn returns the changed keys in the range, in order. They are valid until the next call to add.
+func (o *overlay) keysIn(from, to []byte, open bool) []string {
+	o.sort()
+	at, _ := slices.BinarySearch(o.sorted, string(from))
+	keys := o.sorted[at:]
+	if !open {
+		end, _ := slices.BinarySearch(keys, string(to))
+		keys = keys[:end]
+	}
+	return keys
+}
+
 // inRange returns the newest change to each key in the range, sorted by key. The changes are valid
 // until the next call to add.
 func (o *overlay) inRange(from, to []byte, open bool) []*row.Change {
-	o.sort()
-	at, _ := slices.BinarySearch(o.sorted, string(from))
 	var out []*row.Change
-	for _, key := range o.sorted[at:] {
-		if !open && key >= string(to) {
-			break
-		}
+	for _, key := range o.keysIn(from, to, open) {
 		out = append(out, &o.changes[o.byKey[key]])
 	}
 	return out
 }
 
-// versions returns the newest version of each changed key in the range, sorted by key.
-func (o *overlay) versions(from, to []byte, open bool) []row.KeyVersion {
-	changes := o.inRange(from, to, open)
-	out := make([]row.KeyVersion, len(changes))
-	for i, c := range changes {
-		out[i] = row.KeyVersion{Key: []byte(c.Key), Version: c.Version}
+// merge adds the newest versions of keys, which keysIn has returned, to the versions of a walk. It ends if the walk
+// has stored an error in err. It looks up only the keys that it yields, because no limit counts the others.
+func (o *overlay) merge(walk iter.Seq2[[]byte, *row.Version], keys []string, reverse bool, err *error) iter.Seq2[[]byte, *row.Version] {
+	if len(keys) == 0 {
+		return walk
 	}
-	return out
+	return func(yield func([]byte, *row.Version) bool) {
+		at, step := 0, 1
+		if reverse {
+			at, step = len(keys)-1, -1
+		}
+		version := func() *row.Version { return &o.changes[o.byKey[keys[at]]].Version }
+		for key, v := range walk {
+			for ; at >= 0 && at < len(keys); at += step {
+				if keys[at] == string(key) {
+					v = version()
+				} else if (keys[at] > string(key)) != reverse {
+					break
+				} else if !yield([]byte(keys[at]), version()) {
+					return
+				}
+			}
+			if !yield(key, v) {
+				return
+			}
+		}
+		for ; *err == nil && at >= 0 && at < len(keys) && yield([]byte(keys[at]), version()); at += step {
+		}
+	}
 }

@@ -213,7 +213,7 @@ func (a *applier) sessionBatch(b *command.Batch) (*command.BatchResult, error) {
 	}
 	s := a.sessions.byID[b.Session]
 	res := s.refuse(b)
-	if res == nil && (a.before.keys >= a.limits.batch.keys || a.before.bytes >= a.limits.batch.bytes) {
+	if res == nil && a.crowded() {
 		res = &command.BatchResult{Status: command.Crowded}
 	}
 	if res == nil {

@@ -17,7 +17,8 @@ import (
 func TestTightLimits(t *testing.T) {
 	sweep.Heavy(t)
 	tight := formatLimits
-	tight.batch = work{keys: 5, bytes: 150}
+	tight.batch = work{keys: 5, bytes: 150, read: 100}
+	tight.txnRead = 200
 	tight.leases, tight.leaseKeys, tight.leaseKeys2, tight.sessions = 3, 3, 3, 3
 	crowded, noRoom := 0, 0
 	for seed := range uint64(10) {
@@ -74,7 +75,7 @@ func TestTightLimits(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if s.State() != calm.State() {
+		if s.State() != calm.State() || s.State().Format() != command.Format4 {
 			t.Fatalf("seed %d:\n got %+v\nwant %+v", seed, s.State(), calm.State())
 		}
 		s.Close()
@@ -136,6 +137,9 @@ func tightEntries(rng *rand.Rand, n int) (out []Entry) {
 		if index == raiseAt {
 			raws = append(raws, command.Alone(raiseOp))
 			m.apply(raiseOp)
+		}
+		if index == 3*raiseAt {
+			raws = append(raws, command.Alone(&command.Op{Kind: command.Raise, Format: command.Format4}))
 		}
 		for range 1 + rng.IntN(4) {
 			client := rng.IntN(5)

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sort"
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/format0"
@@ -236,6 +237,14 @@ func (t *txnRun) looked(key []byte) error {
 	return nil
 }
 
+// checkRead returns ErrTxnTooLarge if the transaction has read too much.
+func (t *txnRun) checkRead() error {
+	if a := t.a; a.limitsReads() && a.done.read-a.began.read > a.limits.txnRead {
+		return ErrTxnTooLarge
+	}
+	return nil
+}
+
 // each returns the live keys in the range, in order, with their versions. They are valid only until
 // the next one. The caller must not stage any changes before the loop has ended. If an error occurs,
 // each stores it in err and ends.
@@ -246,6 +255,9 @@ func (t *txnRun) each(r kv.Range, reverse bool, err *error) iter.Seq2[[]byte, *r
 			if *err = verr; verr == nil && v.Live() {
 				yield([]byte(key), &v)
 			}
+			return
+		}
+		if *err = t.checkRead(); *err != nil { // looked does not count the deleted keys in earlier ranges
 			return
 		}
 		from, to, open := r.Bounds()
@@ -342,6 +354,9 @@ func (t *txnRun) keyHolds(c *kv.Compare, key []byte, v *row.Version) (bool, erro
 		if item, err = t.a.item(key, v, c.Target != kv.TargetValue); err != nil {
 			return false, err
 		}
+		if err := t.checkRead(); err != nil {
+			return false, err
+		}
 	} else if c.Target == kv.TargetValue {
 		return false, nil
 	}
@@ -398,9 +413,9 @@ func (t *txnRun) earliest(txn *kv.Txn) uint64 {
 // changedKeys contains the keys that committed entries have changed after a certain revision, along
 // with the newest revision of each.
 type changedKeys struct {
-	tooMany bool // more than limits.changes or maxChangedBytes were found, so the keys are incomplete
+	tooMany bool // more than limits.changes or maxChangedBytes were found, so keys is empty
 	keys    []string
-	newest  map[string]uint64
+	newest  []uint64 // in the order of keys
 }
 
 // maxChangedBytes limits the total size of the keys that changedSince reads. It is part of the
@@ -410,20 +425,19 @@ const maxChangedBytes = 8 << 20
 // in reports whether any key in r was changed after revision since.
 func (c *changedKeys) in(r kv.Range, since uint64) bool {
 	from, _, _ := r.Bounds()
-	i, _ := slices.BinarySearch(c.keys, from)
-	for ; i < len(c.keys) && r.Contains(c.keys[i]); i++ {
-		if c.newest[c.keys[i]] > since {
-			return true
-		}
-	}
-	return false
+	first, _ := slices.BinarySearch(c.keys, from)
+	n := sort.Search(len(c.keys)-first, func(i int) bool { return !r.Contains(c.keys[first+i]) })
+	return n > 0 && slices.Max(c.newest[first:first+n]) > since
 }
 
 // changedSince reads the committed changes after a revision. The changes in the open batch are not
 // read, because they are in the overlay. They still count towards the limits, because members end
 // their Pebble batches at different entries, and the result must not depend on that.
 func (a *applier) changedSince(since uint64) (*changedKeys, error) {
-	c := &changedKeys{newest: make(map[string]uint64)}
+	if err := a.mayRead(); err != nil {
+		return nil, err
+	}
+	newest := make(map[string]uint64)
 	changes, bytes, maxBytes := uint64(0), 0, maxChangedBytes
 	if a.st.oldRules {
 		if old, err := a.oldRules().TooOld(since); old || err != nil {
@@ -451,9 +465,16 @@ func (a *applier) changedSince(since uint64) (*changedKeys, error) {
 			break
 		}
 		bytes += len(key)
-		c.newest[string(key)] = rev
+		newest[string(key)] = rev
 	}
-	c.tooMany = changes > a.limits.changes || bytes > maxBytes
-	c.keys = slices.Sorted(maps.Keys(c.newest))
+	if changes > a.limits.changes || bytes > maxBytes {
+		a.hasRead(maxChangesCost) // a fixed cost, because members reach the limits at different changes
+		return &changedKeys{tooMany: true}, err
+	}
+	a.hasRead(min(bytes+int(changes)*keyCost, maxChangesCost))
+	c := &changedKeys{keys: slices.Sorted(maps.Keys(newest))}
+	for _, key := range c.keys {
+		c.newest = append(c.newest, newest[key])
+	}
 	return c, err
 }
