@@ -15,6 +15,10 @@ import (
 //
 // Keys are passed and returned without the prefix. For operations that Table does not provide, use
 // Sub with the same prefix, and Decode.
+//
+// The default encoding calls a marshaler with a pointer receiver, such as that of big.Int, if the value would not
+// read back without it. JSON cannot do that for the values of a map, so Set fails with ErrInvalidArgument unless
+// they are pointers. In an interface, always store a pointer to such a type.
 type Table[T any] struct {
 	Store  KV
 	Prefix string // added to the table's keys
@@ -27,22 +31,24 @@ type Codec interface {
 	Unmarshal(data []byte, v any) error
 }
 
-type jsonCodec struct{}
-
-func (jsonCodec) Marshal(v any) ([]byte, error)      { return json.Marshal(v) }
-func (jsonCodec) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
-
 // Entry is an item with its decoded value.
 type Entry[T any] struct {
 	Item  // Item.Value holds the encoded value
 	Value T
 }
 
-func (t Table[T]) codec() Codec {
+func (t Table[T]) marshal(value T) ([]byte, error) {
 	if t.Codec == nil {
-		return jsonCodec{}
+		return marshalJSON(value)
 	}
-	return t.Codec
+	return t.Codec.Marshal(value)
+}
+
+func (t Table[T]) unmarshal(data []byte, value *T) error {
+	if t.Codec == nil {
+		return json.Unmarshal(data, value)
+	}
+	return t.Codec.Unmarshal(data, value)
 }
 
 // ErrUndecodable means that a Codec has refused a stored value, for example one from another release of the program.
@@ -60,14 +66,14 @@ func (t Table[T]) Decode(item Item, err error) (Entry[T], error) {
 	if err != nil {
 		return e, err
 	}
-	if err := t.codec().Unmarshal(item.Value, &e.Value); err != nil {
+	if err := t.unmarshal(item.Value, &e.Value); err != nil {
 		return e, &Error{Op: "Decode", Outcome: OutcomeNotDone, Err: fmt.Errorf("value of key %q: %w", item.Key, undecodable{err})}
 	}
 	return e, nil
 }
 
 func (t Table[T]) encode(key string, value T) ([]byte, error) {
-	raw, err := t.codec().Marshal(value)
+	raw, err := t.marshal(value)
 	if err != nil {
 		return nil, &Error{Op: "Set", Outcome: OutcomeNotDone, Err: fmt.Errorf("%w: value of key %q: %w", ErrInvalidArgument, key, err)}
 	}

@@ -1,0 +1,207 @@
+package kv
+
+import (
+	"bytes"
+	"encoding"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// marshalJSON is the default encoding of a table's values.
+//
+// json.Marshal skips a marshaler with a pointer receiver unless its value is addressable, whereas json.Unmarshal always
+// finds the unmarshaler. Encoding through a pointer is right for a type such as big.Int, but would break a type whose
+// marshaler has no inverse. So marshalJSON uses a pointer only if a part of the value would not read back without it.
+func marshalJSON[T any](value T) ([]byte, error) {
+	raw, err := json.Marshal(value)
+	if !maySkip(reflect.TypeFor[T](), false) {
+		return raw, err
+	}
+	pointer := new(value)
+	if err != nil { // a marshaler may avoid the field that has failed
+		if raw, retried := json.Marshal(pointer); retried == nil && json.Unmarshal(raw, new(T)) == nil {
+			return raw, nil
+		}
+		return nil, err
+	}
+	var w skipWalk
+	w.walk(reflect.ValueOf(value), false, 0)
+	if !slices.ContainsFunc(w.found, func(s skipped) bool { return s.needed }) {
+		return raw, nil
+	}
+	for _, s := range w.found {
+		switch {
+		case s.needed && s.inMap:
+			return nil, fmt.Errorf("%v would not read back, because JSON does not call its marshaler in a map; use pointers as the map's values", s.value.Type())
+		case !s.inMap && !s.harmless():
+			return nil, fmt.Errorf("the value needs its marshalers, but %v does not read back what its marshaler writes; add an unmarshaler, or set a Codec", s.value.Type())
+		}
+	}
+	return json.Marshal(pointer)
+}
+
+// skipped is a part of a value whose marshaler json.Marshal does not call.
+type skipped struct {
+	value  reflect.Value
+	inMap  bool // a pointer to the whole value does not make it addressable
+	needed bool // it does not read back without its marshaler
+}
+
+// pointer returns a pointer to a copy of the part.
+func (s *skipped) pointer() any {
+	p := reflect.New(s.value.Type())
+	p.Elem().Set(s.value)
+	return p.Interface()
+}
+
+// readBack encodes v, which is the part or a pointer to it, and decodes it again. It returns a pointer, or nil after an error.
+func (s *skipped) readBack(v any) any {
+	out := reflect.New(s.value.Type()).Interface()
+	if raw, err := json.Marshal(v); err != nil || json.Unmarshal(raw, out) != nil {
+		return nil
+	}
+	return out
+}
+
+func (s *skipped) needsMarshaler() bool {
+	original, without := s.pointer(), s.readBack(s.value.Interface())
+	if without == nil {
+		return true
+	}
+	if alike(without, original) {
+		return false
+	}
+	with := s.readBack(original) // an unmarshaler may change the part either way, for example to set defaults
+	return with != nil && !alike(without, with)
+}
+
+// harmless reports whether the part reads back at least as well with its marshaler as without it.
+func (s *skipped) harmless() bool {
+	with := s.readBack(s.pointer())
+	if with == nil || s.needed {
+		return with != nil
+	}
+	return alike(reflect.ValueOf(with).Elem().Interface(), reflect.ValueOf(s.readBack(s.value.Interface())).Elem().Interface())
+}
+
+// alike reports whether two values are equal, or have the same encoding.
+func alike(a, b any) bool {
+	if reflect.DeepEqual(a, b) {
+		return true
+	}
+	x, errA := json.Marshal(a)
+	y, errB := json.Marshal(b)
+	return errA == nil && errB == nil && bytes.Equal(x, y)
+}
+
+// skipWalk finds the skipped parts of a value. It does not look into interfaces, whose types are lost in any case.
+type skipWalk struct{ found []skipped }
+
+// maxSkipDepth ends a walk around a cycle that json.Marshal has not met, because another field hides it.
+const maxSkipDepth = 10_000
+
+func (w *skipWalk) walk(v reflect.Value, inMap bool, depth int) {
+	if depth++; depth > maxSkipDepth || !maySkip(v.Type(), v.CanAddr()) {
+		return
+	}
+	if !v.CanAddr() && skipsMarshaler(v.Type()) && v.CanInterface() {
+		s := skipped{value: v, inMap: inMap}
+		s.needed = s.needsMarshaler()
+		w.found = append(w.found, s)
+		return
+	}
+	switch v.Kind() {
+	case reflect.Pointer:
+		if !v.IsNil() {
+			w.walk(v.Elem(), inMap, depth)
+		}
+	case reflect.Slice, reflect.Array:
+		for i := range v.Len() {
+			w.walk(v.Index(i), inMap, depth)
+		}
+	case reflect.Map:
+		for _, element := range v.Seq2() {
+			w.walk(element, true, depth)
+		}
+	case reflect.Struct:
+		for f := range encodedFields(v.Type()) {
+			if field := v.Field(f.Index[0]); !omitted(f, field) {
+				w.walk(field, inMap, depth)
+			}
+		}
+	}
+}
+
+// encodedFields yields the fields of a struct that JSON may encode.
+func encodedFields(t reflect.Type) iter.Seq[reflect.StructField] {
+	return func(yield func(reflect.StructField) bool) {
+		for f := range t.Fields() {
+			if (f.IsExported() || f.Anonymous) && f.Tag.Get("json") != "-" && !yield(f) {
+				return
+			}
+		}
+	}
+}
+
+// omitted reports whether JSON leaves out a field because it is zero.
+func omitted(f reflect.StructField, v reflect.Value) bool {
+	tag := f.Tag.Get("json") + ","
+	return (strings.Contains(tag, ",omitzero,") || strings.Contains(tag, ",omitempty,") && v.Kind() != reflect.Struct && v.Kind() != reflect.Array) && v.IsZero()
+}
+
+var jsonMarshaler, textMarshaler = reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler]()
+
+// skipsMarshaler reports whether JSON calls another marshaler for an addressable value of type t than for any other.
+func skipsMarshaler(t reflect.Type) bool {
+	p := reflect.PointerTo(t)
+	return !t.Implements(jsonMarshaler) && (p.Implements(jsonMarshaler) || p.Implements(textMarshaler) && !t.Implements(textMarshaler))
+}
+
+// typeUse is a type, and whether its values are addressable.
+type typeUse struct {
+	t           reflect.Type
+	addressable bool
+}
+
+var skipCache sync.Map // from typeUse to bool
+
+// maySkip reports whether values of type t can have skipped parts.
+func maySkip(t reflect.Type, addressable bool) bool {
+	use := typeUse{t, addressable}
+	may, ok := skipCache.Load(use)
+	if !ok {
+		may = use.maySkip(map[typeUse]bool{})
+		skipCache.Store(use, may)
+	}
+	return may.(bool)
+}
+
+func (u typeUse) maySkip(seen map[typeUse]bool) bool {
+	if seen[u] {
+		return false
+	}
+	seen[u] = true
+	switch t := u.t; {
+	case skipsMarshaler(t):
+		return !u.addressable
+	case t.Implements(jsonMarshaler), t.Implements(textMarshaler):
+	case t.Kind() == reflect.Pointer, t.Kind() == reflect.Slice:
+		return typeUse{t.Elem(), true}.maySkip(seen)
+	case t.Kind() == reflect.Array:
+		return typeUse{t.Elem(), u.addressable}.maySkip(seen)
+	case t.Kind() == reflect.Map:
+		return typeUse{t.Elem(), false}.maySkip(seen)
+	case t.Kind() == reflect.Struct:
+		for f := range encodedFields(t) {
+			if (typeUse{f.Type, u.addressable}).maySkip(seen) {
+				return true
+			}
+		}
+	}
+	return false
+}
