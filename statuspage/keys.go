@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 )
@@ -75,7 +77,8 @@ type keysPage struct {
 
 // page parses the form, which is the same on both pages.
 func (b *browser) page(r *http.Request) (*keysPage, replkv.Revision) {
-	p := &keysPage{Member: b.id, Prefix: r.FormValue("prefix"), Revision: r.FormValue("revision"), Key: r.FormValue("key"), Hex: r.FormValue("hex") != ""}
+	p := &keysPage{Member: b.id, Prefix: r.FormValue("prefix"), Revision: r.FormValue("revision"), Key: r.FormValue("key")}
+	p.Hex = !slices.Contains([]string{"", "0", "false"}, input.Switch(strings.ToLower(r.FormValue("hex"))))
 	if p.Revision == "" {
 		return p, 0
 	}

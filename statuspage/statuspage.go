@@ -2,6 +2,7 @@ package statuspage
 
 import (
 	"bytes"
+	"cmp"
 	"embed"
 	"encoding/json"
 	"html/template"
@@ -112,9 +113,10 @@ func (p *page) serveStatus(w http.ResponseWriter, _ *http.Request) {
 
 // servePoints returns the chart data after the time given in the parameter "after".
 func (p *page) servePoints(w http.ResponseWriter, r *http.Request) {
-	after, err := strconv.ParseFloat(r.FormValue("after"), 64)
+	after, err := strconv.ParseFloat(cmp.Or(r.FormValue("after"), "0"), 64)
 	if err != nil {
-		after = 0
+		http.Error(w, "the parameter after is not a number", http.StatusBadRequest)
+		return
 	}
 	body, err := json.Marshal(p.history.since(after))
 	if err != nil {

@@ -71,7 +71,7 @@ func TestMounted(t *testing.T) {
 		method, path string
 		want         int
 	}{
-		{"GET", "/replkv/", 200}, {"GET", "/replkv", 200}, {"GET", "/replkv/points", 200}, {"GET", "/replkv/static/page.js", 200},
+		{"GET", "/replkv/", 200}, {"GET", "/replkv", 200}, {"GET", "/replkv/points", 200}, {"GET", "/replkv/points?after=soon", 400}, {"GET", "/replkv/static/page.js", 200},
 		{"GET", "/replkv/static/uPlot.iife.min.js", 200},
 		{"POST", "/replkv/", 405}, {"DELETE", "/replkv/points", 405},
 		{"GET", "/replkv/keys", 404}, {"GET", "/replkv/key", 404}, // disabled by default
@@ -125,6 +125,9 @@ func TestHostileKeys(t *testing.T) {
 		seen[u.Query().Get("key")] = true
 		page := get(t, h, "/"+target) + get(t, h, "/"+target+"&hex=1")
 		wants(t, page, "version 1", "76 61 6c 75 65 20") // "value "
+		if get(t, h, "/"+target+"&hex=0") != get(t, h, "/"+target) {
+			t.Errorf("hex=0 changes the page %s", target)
+		}
 		list += page
 	}
 	for _, key := range hostile {

@@ -65,7 +65,7 @@ values stay on disk until the history is removed.`,
 	flags := cmd.Flags()
 	flags.StringVar(&prefix, "prefix", "", "write below this `prefix` followed by "+benchPrefix+"; there must be no such keys")
 	flags.BoolVarP(&yes, "yes", "y", false, "confirm that other clients may be slower")
-	flags.IntVar(&callers, "callers", 64, "number of concurrent calls")
+	countVar(flags, &callers, "callers", 64, "number of concurrent calls")
 	sizeVar(flags, &size, "value-size", 100, "`size` of each value")
 	durationVar(flags, &duration, "duration", 5*time.Second, "how long to write, and then to read")
 	return cmd

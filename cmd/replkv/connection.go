@@ -54,7 +54,7 @@ func connects(cmd *cobra.Command, timeout time.Duration) *connection {
 	flags.Var(&listFlag{entries: &c.names}, "server-name", "`names` to accept in members' certificates instead of the endpoint's host")
 	flags.StringVar(&c.etcdUser, "etcd-user", "", "for replkv-etcd: `name` of a user with the role root, whose password is in $"+passwordVariable)
 	flags.BoolVar(&c.insecure, "insecure", false, "allow plain text to other hosts")
-	durationVar(flags, &c.timeout, "timeout", timeout, "how long to wait for a response")
+	waitVar(flags, &c.timeout, "timeout", timeout, "how long to wait for a response")
 	return c
 }
 

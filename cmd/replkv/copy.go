@@ -45,6 +45,9 @@ The cluster's own history does not know that time, so such keys are left out and
 			keys := kv.Prefix(append(args, "")[0])
 			l.db = db
 			if from == "" {
+				if s.flags.Changed("from") { // a variable that is not set must not select other data
+					return badUsage("--from is empty: leave it out to read the cluster's own history")
+				}
 				if s.Revision <= 0 || s.At != "" || s.Timeline != "" {
 					return badUsage("give --from with an archive or a backup, or only --revision to read the cluster's own history")
 				}

@@ -69,7 +69,7 @@ end before the cluster compacts that revision (serve --history).`,
 			}
 			return buffered.Flush()
 		})
-	cmd.Flags().Int64Var(&revision, "revision", 0, "export the keys that existed at this `revision`")
+	countVar(cmd.Flags(), &revision, "revision", 0, "export the keys that existed at this `revision`")
 	return cmd
 }
 

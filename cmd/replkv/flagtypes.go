@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"strings"
@@ -17,12 +18,39 @@ func durationVar(flags *pflag.FlagSet, p *time.Duration, name string, value time
 	flags.Var((*input.DurationFlag)(p), name, usage)
 }
 
+// waitVar is like durationVar, but refuses a negative value. 0 selects the default.
+func waitVar(flags *pflag.FlagSet, p *time.Duration, name string, value time.Duration, usage string) {
+	*p = value
+	flags.Var(waitFlag{(*input.DurationFlag)(p), value}, name, usage)
+}
+
+type waitFlag struct {
+	*input.DurationFlag
+	usual time.Duration
+}
+
+func (f waitFlag) Set(text string) error {
+	d, err := input.Duration(text)
+	if d < 0 {
+		return input.ErrNegative
+	}
+	*f.DurationFlag = input.DurationFlag(cmp.Or(d, f.usual))
+	return err
+}
+
+// countVar adds a flag for a number that must not be negative. Unlike flags.IntVar, it does not read 010 as octal.
+func countVar[T int | int64](flags *pflag.FlagSet, p *T, name string, value T, usage string) {
+	flags.Var(input.Count(p, value), name, usage)
+}
+
 // sharedFlags implements cli.Flags.
 type sharedFlags struct{ *pflag.FlagSet }
 
 func (f sharedFlags) DurationVar(p *time.Duration, name string, value time.Duration, usage string) {
 	durationVar(f.FlagSet, p, name, value, usage)
 }
+
+func (f sharedFlags) CountVar(p *int64, name, usage string) { countVar(f.FlagSet, p, name, 0, usage) }
 
 func (f sharedFlags) ListVar(p *[]string, name, usage string) { f.StringSliceVar(p, name, nil, usage) }
 

@@ -94,7 +94,7 @@ func (a *app) getCommand() *cobra.Command {
 			_, err = a.out.Write(item.Value)
 			return err
 		})
-	cmd.Flags().Int64Var(&at, "revision", 0, "read the value that the key had at this `revision`")
+	countVar(cmd.Flags(), &at, "revision", 0, "read the value that the key had at this `revision`")
 	takesQuotedKey(cmd)
 	return cmd
 }
@@ -102,15 +102,18 @@ func (a *app) getCommand() *cobra.Command {
 func (a *app) setCommand() *cobra.Command {
 	var absent bool
 	var ifRevision int64
-	cmd := withClient(patience, &cobra.Command{Use: "set KEY [VALUE]", Short: "Set a key, and print the revision", Args: cobra.RangeArgs(1, 2),
+	var cmd *cobra.Command
+	cmd = withClient(patience, &cobra.Command{Use: "set KEY [VALUE]", Short: "Set a key, and print the revision", Args: cobra.RangeArgs(1, 2),
 		Long:    "Set a key, and print the revision. Without VALUE, the value is read from stdin. Exit code 5 if a condition does not hold.",
 		Example: "  replkv set greeting hello\n  replkv set config < config.json\n  replkv set lock me --if-absent"},
 		func(ctx context.Context, db *cluster, args []string) error {
 			var opts []kv.SetOption
-			if absent {
+			switch {
+			case absent && ifRevision > 0:
+				return badUsage("--if-absent contradicts --if-revision %d", ifRevision)
+			case absent:
 				opts = append(opts, kv.IfAbsent())
-			}
-			if ifRevision > 0 {
+			case cmd.Flags().Changed("if-revision"):
 				opts = append(opts, kv.IfRevision(kv.Revision(ifRevision)))
 			}
 			value := []byte(args[len(args)-1])
@@ -127,7 +130,7 @@ func (a *app) setCommand() *cobra.Command {
 			return a.changed(0, rev)
 		})
 	cmd.Flags().BoolVar(&absent, "if-absent", false, "only if the key is absent")
-	cmd.Flags().Int64Var(&ifRevision, "if-revision", 0, "only if the key was last set at this `revision`")
+	countVar(cmd.Flags(), &ifRevision, "if-revision", 0, "only if the key was last set at this `revision`; 0: only if it is absent")
 	return cmd
 }
 
@@ -208,8 +211,8 @@ func (a *app) lsCommand() *cobra.Command {
 			return nil
 		})
 	cmd.Flags().BoolVar(&values, "values", false, "also print the values, after a tab")
-	cmd.Flags().Int64Var(&at, "revision", 0, "list the keys that existed at this `revision`")
-	cmd.Flags().IntVar(&limit, "limit", 0, "maximum number of keys to list; 0: all")
+	countVar(cmd.Flags(), &at, "revision", 0, "list the keys that existed at this `revision`")
+	countVar(cmd.Flags(), &limit, "limit", 0, "maximum number of keys to list; 0: all")
 	return cmd
 }
 
@@ -264,6 +267,6 @@ func (a *app) watchCommand() *cobra.Command {
 			}
 			return nil
 		})
-	cmd.Flags().Int64Var(&from, "from", 0, "begin with the changes of this `revision`, if it is not compacted")
+	countVar(cmd.Flags(), &from, "from", 0, "begin with the changes of this `revision`, if it is not compacted")
 	return cmd
 }

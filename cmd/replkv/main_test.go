@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/replkv/replkv/internal/testkit/process"
 )
@@ -148,6 +149,8 @@ func TestKeys(t *testing.T) {
 	}
 	s.run(4, "get nothing", "not found")
 	s.run(5, "set greeting again --if-absent", "condition")
+	s.run(5, "set greeting again --if-revision 0", "condition")
+	s.run(5, "set greeting again --if-revision 1", "condition")
 	s.run(0, "ls --values", "greeting\thello")
 	changes := s.start("watch --from 1 greeting")
 	changes.says(`^2	(put)	greeting	hello$`)
@@ -161,7 +164,7 @@ func TestKeys(t *testing.T) {
 	page.stop()
 
 	s.run(3, "bench", "--yes")
-	s.run(0, "set mine/replkv-bench/k v")
+	s.run(0, "set mine/replkv-bench/k v --if-revision 0")
 	s.run(3, "bench --prefix mine/", "there are keys")
 	s.run(0, "del --prefix mine/")
 	s.run(0, "bench --yes --callers 4 --duration 50ms", "set", "get", "P99")
@@ -172,6 +175,8 @@ func TestKeys(t *testing.T) {
 	s.run(0, "restore all.backup --config member.conf --dir restored --addr 127.0.0.1:1", "next: replkv serve --id a --addr 127.0.0.1:1 --dir restored")
 	s.run(0, "del greeting")
 	s.run(0, "ls --revision 2", "greeting")
+	s.run(4, "get greeting --revision 0")
+	s.run(0, "status --timeout 0", "HEALTHY")
 	s.run(0, "compact")
 	s.run(0, "compact") // repeating it is not an error
 }
@@ -181,6 +186,38 @@ func (s *script) write(name, text string) {
 	if err := os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600); err != nil {
 		s.t.Fatal(err)
 	}
+}
+
+// TestNumbersInFlags checks the flags of all commands, so that no new one reads 010 as octal or ignores a negative number.
+func TestNumbersInFlags(t *testing.T) {
+	var visit func(cmd *cobra.Command)
+	found := 0
+	visit = func(cmd *cobra.Command) {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if !strings.Contains(f.Value.Type(), "int") {
+				return
+			}
+			found++
+			if err := f.Value.Set("010"); err != nil || f.Value.String() != "10" {
+				t.Errorf("%s --%s reads 010 as %s: %v", cmd.CommandPath(), f.Name, f.Value, err)
+			}
+			if f.Value.Set("-3") == nil {
+				t.Errorf("%s --%s accepts -3", cmd.CommandPath(), f.Name)
+			}
+		})
+		for _, sub := range cmd.Commands() {
+			visit(sub)
+		}
+	}
+	if visit(new(app).root()); found == 0 {
+		t.Error("no flag takes a number")
+	}
+	s := &script{t: t, dir: t.TempDir(), endpoints: "127.0.0.1:1"}
+	s.run(3, "get k --revision -3", "must not be negative")
+	s.run(3, "status --timeout -1s", "must not be negative")
+	s.run(3, "status --interval -1s", "must not be negative")
+	s.run(3, "set k v --if-absent --if-revision 2", "contradicts")
+	s.run(3, "copy --from= --revision 2", "--from is empty")
 }
 
 func TestUsage(t *testing.T) {

@@ -89,7 +89,7 @@ The flags can also be in a file for --config, which restore and recover read as 
 	flags.BoolVar(&o.longLeases, "long-leases", false, "let clients use leases of more than 30 days")
 	flags.Var(addrFlag{addr: &o.metrics}, "metrics", "`host:port` to serve /metrics on for Prometheus, and /livez and /readyz for probes")
 	o.page.Define(sharedFlags{flags})
-	flags.IntVar(&m.voters, "voters", 0, "let the cluster manage its own members, and keep this `number` of voters, at least 3 to found it from a name; 0: an operator manages them")
+	countVar(flags, &m.voters, "voters", 0, "let the cluster manage its own members, and keep this `number` of voters, at least 3 to found it from a name; 0: an operator manages them")
 	addTuning(flags, &o.tuning)
 	o.archive.Define(sharedFlags{flags})
 	flags.StringVar(&level, "log-level", "info", "`level` of the log on stderr: debug, info, warn or error")

@@ -38,7 +38,7 @@ or 2 if no member answers.`,
 	c := connects(cmd, patience)
 	c.certWarning(cmd)
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "repeat until interrupted")
-	durationVar(cmd.Flags(), &interval, "interval", 2*time.Second, "time between repetitions")
+	waitVar(cmd.Flags(), &interval, "interval", 2*time.Second, "time between repetitions, at least 100ms")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		tick := time.NewTicker(max(interval, 100*time.Millisecond))
 		defer tick.Stop()

@@ -21,7 +21,7 @@ func addTuning(flags *pflag.FlagSet, c *replkv.Config) {
 	durationVar(flags, &c.RequestTimeout, "request-timeout", 10*time.Second, "time limit of calls that have no deadline")
 
 	durationVar(flags, &c.HistoryAge, "history", 10*time.Minute, "how long old values can be read, and watches resumed; the same on all members")
-	flags.Int64Var(&c.HistoryRevisions, "history-revisions", 0, "greatest `number` of old revisions that can be read; 0: no limit")
+	countVar(flags, &c.HistoryRevisions, "history-revisions", 0, "greatest `number` of old revisions that can be read; 0: no limit")
 	durationVar(flags, &c.CompactionInterval, "compaction-interval", 0, "how often older history is dropped; 0: 10s, or a tenth of --history")
 
 	sizeVar(flags, &c.CacheBytes, "cache", 0, "`size` of the memory for caches, such as 2GiB; 0: an eighth of the machine's, from 128MiB to 4GiB")
@@ -33,6 +33,6 @@ func addTuning(flags *pflag.FlagSet, c *replkv.Config) {
 
 	intSizeVar(flags, &c.MaxKeyBytes, "max-key", 0, "greatest `size` of a key, up to 64KiB; 0: 4KiB")
 	intSizeVar(flags, &c.MaxValueBytes, "max-value", 0, "greatest `size` of a value, up to 3MiB; 0: 1MiB")
-	flags.IntVar(&c.MaxTxnOps, "max-txn-ops", 0, "greatest `number` of steps in a transaction, and of keys in a deletion, up to 100000; 0: 10000")
-	flags.IntVar(&c.MaxWatches, "max-watches", 0, "greatest `number` of watches on this member; 0: 16384")
+	countVar(flags, &c.MaxTxnOps, "max-txn-ops", 0, "greatest `number` of steps in a transaction, and of keys in a deletion, up to 100000; 0: 10000")
+	countVar(flags, &c.MaxWatches, "max-watches", 0, "greatest `number` of watches on this member; 0: 16384")
 }

@@ -92,7 +92,7 @@ type Point struct {
 // Define adds the flags --at and --revision.
 func (p *Point) Define(f Flags) {
 	f.StringVar(&p.At, "at", "", "the data as of this `time`, such as '2026-03-01 14:05:00' or -2h; local unless it has a zone")
-	f.Int64Var(&p.Revision, "revision", 0, "the data as of this `revision`")
+	f.CountVar(&p.Revision, "revision", "the data as of this `revision`")
 }
 
 // Check returns an error if a flag is given but empty. A variable that is not set must not select the newest data.

@@ -13,7 +13,7 @@ import (
 type Flags interface {
 	StringVar(p *string, name, value, usage string)
 	BoolVar(p *bool, name string, value bool, usage string)
-	Int64Var(p *int64, name string, value int64, usage string)
+	CountVar(p *int64, name, usage string) // see input.CountFlag
 	DurationVar(p *time.Duration, name string, value time.Duration, usage string)
 	ListVar(p *[]string, name, usage string)
 }

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -51,13 +52,16 @@ func flagOfKey(key string) string {
 	return key
 }
 
+// ownOctal matches a number with a leading zero for one of ownFlags. YAML would read it as octal unless it is quoted.
+var ownOctal = regexp.MustCompile(`(?im)^([ \t]*(?:` + strings.Join(ownFlags, "|") + `)[ \t]*:[ \t]+)(\+?0[0-9_]+)([ \t\r]|$)`)
+
 // readConfigFile sets the flags from etcd's configuration file. Like etcd, it skips unknown keys.
 func (o *options) readConfigFile(f *flag.FlagSet, path string) error {
 	text, err := input.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	raw, err := yaml.YAMLToJSON([]byte(text))
+	raw, err := yaml.YAMLToJSON([]byte(ownOctal.ReplaceAllString(text, `$1"$2"$3`)))
 	if err != nil {
 		return err
 	}
@@ -108,6 +112,9 @@ func (o *options) setKey(f *flag.FlagSet, key, name string, value any) error {
 	}
 	text := flagText(value)
 	if _, isDuration := one.Value.(*input.DurationFlag); isDuration && strings.Trim(text, "0123456789") == "" && text != "" {
+		if digits := len(strings.TrimLeft(text, "0")); digits > 0 && digits <= 6 && slices.Contains(ownFlags, name) {
+			return fmt.Errorf("%s: %s would be read as nanoseconds: add s, m, h or d", key, text)
+		}
 		text += "ns" // etcd's unit in the file
 	}
 	if text == "" {

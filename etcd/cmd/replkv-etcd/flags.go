@@ -160,8 +160,8 @@ func (o *options) storeFlags(f *flag.FlagSet) {
 		o.etcd.MaxRequestBytes = int(max(min(n, math.MaxInt32), math.MinInt32))
 		return err
 	})
-	f.IntVar(&o.maxWatches, "max-watches", 1_000_000, "maximum number of watches on this member")
-	f.IntVar(&o.etcd.MaxConnectionWatches, "max-watches-per-connection", 100_000, "maximum number of watches on one connection")
+	f.Var(input.Count(&o.maxWatches, 1_000_000), "max-watches", "maximum `number` of watches on this member")
+	f.Var(input.Count(&o.etcd.MaxConnectionWatches, 100_000), "max-watches-per-connection", "maximum `number` of watches on one connection")
 	o.etcd.TokenTTL = defaultTokenTTL
 	f.Func("auth-token-ttl", "`seconds` without use after which a token expires, or a duration with a unit (default 300)", func(text string) error {
 		if _, err := strconv.ParseUint(text, 10, 32); err == nil {
@@ -195,6 +195,8 @@ type sharedFlags struct{ *flag.FlagSet }
 func (f sharedFlags) DurationVar(p *time.Duration, name string, value time.Duration, usage string) {
 	durationVar(f.FlagSet, p, name, value, usage)
 }
+
+func (f sharedFlags) CountVar(p *int64, name, usage string) { f.Var(input.Count(p, 0), name, usage) }
 
 func (f sharedFlags) ListVar(p *[]string, name, usage string) { f.Var((*repeatedFlag)(p), name, usage) }
 

@@ -40,6 +40,33 @@ func TestUnits(t *testing.T) {
 	}
 }
 
+// TestLeadingZeros checks that replkv's own flags are decimal, wherever they are set.
+func TestLeadingZeros(t *testing.T) {
+	file := writeFile(t, filepath.Join(t.TempDir(), "etcd.yml"), "max-watches: 020000 # all\nmax-watches-per-connection: 010\n")
+	for name, c := range map[string]struct{ args, env []string }{
+		"flags":     {args: []string{"--max-watches=020000", "--max-watches-per-connection=0xa"}},
+		"variables": {env: []string{"ETCD_MAX_WATCHES=020000", "ETCD_MAX_WATCHES_PER_CONNECTION=010"}},
+		"file":      {args: []string{"--config-file", file}},
+	} {
+		o, _, err := parse(c.args, envOf(c.env...), io.Discard)
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		if o.maxWatches != 20000 || o.etcd.MaxConnectionWatches != 10 {
+			t.Errorf("%s: read %d and %d", name, o.maxWatches, o.etcd.MaxConnectionWatches)
+		}
+	}
+}
+
+func TestMeaninglessNumbers(t *testing.T) {
+	file := writeFile(t, filepath.Join(t.TempDir(), "etcd.yml"), "scrub-interval: 3600\n")
+	for _, arg := range []string{"--max-watches-per-connection=-1", "--revision=-3", "--election-timeout=500us", "--config-file=" + file} {
+		if _, _, err := parse([]string{arg}, noEnv, io.Discard); err == nil {
+			t.Errorf("%s is accepted", arg)
+		}
+	}
+}
+
 func TestLists(t *testing.T) {
 	want, err := configFrom("--name=a", "--initial-advertise-peer-urls=http://a:1", "--initial-cluster=a=http://a:1,b=http://b:1")
 	if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"strconv"
 	"strings"
 
@@ -18,6 +19,9 @@ func (f *millisecondsFlag) Set(text string) error {
 		return nil
 	}
 	d, err := input.Duration(text)
+	if d != 0 && d.Milliseconds() == 0 { // 0 would select the default
+		return errors.New("the value is below one millisecond")
+	}
 	*f = millisecondsFlag(d.Milliseconds())
 	return err
 }

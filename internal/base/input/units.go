@@ -73,7 +73,7 @@ func Size(text string) (int64, error) {
 	rest, negative := cutSign(text)
 	m := quantity.FindStringSubmatch(rest)
 	if m == nil || len(m[0]) < len(rest) || strings.HasPrefix(strings.ToLower(m[2]), "x") {
-		if n, err := strconv.ParseInt(strings.TrimSpace(text), 0, 64); err == nil { // 0x4000 or 1_000_000
+		if n, err := Integer(text); err == nil { // 0x4000 or 1_000_000
 			return n, nil
 		}
 		return 0, notQuantity(text, "a size, such as 500MB or 8GiB")
@@ -118,7 +118,7 @@ func whole(r *big.Rat, negative bool) (int64, error) {
 		n.Neg(n)
 	}
 	if !n.IsInt64() {
-		return 0, errors.New("the value is too large")
+		return 0, errTooLarge
 	}
 	return n.Int64(), nil
 }
