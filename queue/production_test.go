@@ -166,6 +166,57 @@ func TestWorkOffFullQuota(t *testing.T) {
 	})
 }
 
+// overloadedGrants refuses some grants, like a store that has no lease left.
+type overloadedGrants struct {
+	kv.Store
+	refusals *atomic.Int64
+}
+
+func (s overloadedGrants) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantOption) (kv.LeaseID, error) {
+	if s.refusals.Add(-1) >= 0 {
+		return 0, &kv.Error{Op: "Grant", Outcome: kv.OutcomeNotDone, Err: kv.ErrOverloaded}
+	}
+	return s.Store.Grant(ctx, ttl, opts...)
+}
+
+// TestWorkAtLimitOfLeases checks that a worker goes without a lease only while the store keeps refusing one.
+func TestWorkAtLimitOfLeases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var refusals atomic.Int64
+		q := jobs{Store: overloadedGrants{replkvtest.Open(t), &refusals}, Prefix: "q/"}
+		leased := make(chan bool, 1)
+		do := func(ctx context.Context, _ *job) error {
+			n, err := q.Counts(ctx)
+			leased <- n.Running == 1
+			return err
+		}
+		runs := func(when string, want bool) {
+			t.Helper()
+			enqueue(t, q, when)
+			select {
+			case got := <-leased:
+				if got != want {
+					t.Errorf("%s: the worker has a lease: %v, want %v", when, got, want)
+				}
+			case <-time.After(time.Minute):
+				t.Errorf("%s: the job has not run", when)
+			}
+			time.Sleep(time.Minute)
+		}
+		refusals.Store(3)
+		stop := work(t, q, 1, do)
+		runs("after a brief overload", true)
+		stop()
+
+		refusals.Store(1 << 40)
+		defer work(t, q, 1, do)()
+		runs("at the limit", false)
+		refusals.Store(0)
+		time.Sleep(time.Minute)
+		runs("below the limit", true)
+	})
+}
+
 func TestManageWaitingJobs(t *testing.T) {
 	onBoth(t, func(t *testing.T, q jobs) {
 		ctx := t.Context()

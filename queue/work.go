@@ -76,13 +76,15 @@ type crew[T any] struct {
 	jobsCtx context.Context // ends when the running ones must stop
 	quit    func(error)     // ends both, after an error that does not pass
 	workers sync.WaitGroup
+	// overloads is how many grants in a row have failed with kv.ErrOverloaded. Only shift uses it.
+	overloads int
 
 	freed   chan struct{} // signals that running has shrunk
 	mu      sync.Mutex    // protects running
 	running map[attemptID]bool
 }
 
-// worker takes jobs under one lease, or without any while the quota refuses that.
+// worker takes jobs under one lease, or without any while the quota or the limit of leases refuses that.
 type worker[T any] struct {
 	*crew[T]
 	lease kv.LeaseID
@@ -111,6 +113,9 @@ const (
 	retryPause = 100 * time.Millisecond
 	// A worker without a lease claims a job by delaying it by leaselessClaim. After leaselessShift, it asks for a lease again.
 	leaselessClaim, leaselessShift = 10 * time.Minute, 5 * time.Second
+	// A burst of writes causes the same error as the limit of leases. A worker goes without a lease only if the error
+	// outlasts maxOverloads retries, because its jobs may then run twice.
+	maxOverloads = 20
 )
 
 // shift runs one worker until it takes no more jobs. Its jobs may go on, and keep its lease alive.
@@ -122,12 +127,15 @@ func (c *crew[T]) shift() {
 	alive, abandon := context.WithCancel(context.WithoutCancel(c.taking))
 	unhook := context.AfterFunc(w.intake, abandon) // a Grant that waits must not delay stopping
 	session, err := concurrency.NewSession(alive, c.q.Store, c.q.LeaseTTL)
+	if c.overloads++; !errors.Is(err, kv.ErrOverloaded) {
+		c.overloads = 0
+	}
 	switch unhook(); {
 	case err == nil:
 		w.lease, w.name = session.Lease(), fmt.Sprintf("%016x", session.Lease())
 		context.AfterFunc(session.Context(), w.lose)
 		w.work(w.fence())
-	case errors.Is(err, kv.ErrQuota):
+	case errors.Is(err, kv.ErrQuota), c.overloads > maxOverloads:
 		defer time.AfterFunc(leaselessShift, w.retire).Stop()
 		w.work(nil)
 	default:
