@@ -8,12 +8,14 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/internal/upkeep/certificate"
 	"github.com/replkv/replkv/internal/upkeep/health"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/transport"
 )
 
@@ -68,6 +70,7 @@ const (
 	CauseFailing     HealthCause = "failing"     // see Status.Failing
 	CauseCertificate HealthCause = "certificate" // see Status.CertificateExpires
 	CauseArchive     HealthCause = "archive"     // see Status.Archive
+	CauseLeases      HealthCause = "leases"      // Status.Leases is near its limit, or has reached it
 )
 
 // HealthHandler returns a handler for the probes of Kubernetes and of load balancers. /livez fails
@@ -185,6 +188,7 @@ func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 		MayVote: s.MayVote, Committed: db.state.State().CommandTerm >= s.Term, Unapplied: s.CommitIndex - s.AppliedIndex, ReadWait: db.node.ReadWait(),
 		Damage: s.Scrub.Damage, Difference: s.Comparison.Difference, Others: s.Comparison.Others, RepairErr: s.Repair.Err, Kept: s.Repair.Kept,
 		QuotaExceeded: s.QuotaExceeded, Disk: s.Disk, Lacks: db.quota.Lacks(),
+		Leases: s.Leases, MaxLeases: store.MaxLeases, GrantsHaveRoom: s.Format >= command.Format4,
 		Archive: health.Archive{Lag: s.Archive.Lag, MaxLoss: db.cfg.Archive.MaxLoss, Err: s.Archive.Err, Restores: db.cfg.revives()}}
 	if db.uploader != nil {
 		alarm := db.uploader.Alarm()

@@ -26,6 +26,7 @@ func TestReportPresentsVerdicts(t *testing.T) {
 	}{
 		{"the leader's", func(s *survey) { s.judges("2", replkv.CauseMember) }, health.ClusterDegraded, "reason of 2", "advice of 2"},
 		{"a follower's own", func(s *survey) { s.judges("1", replkv.CauseFailing) }, health.ClusterDegraded, "reason of 1", "advice of 1"},
+		{"leases belong to the cluster", func(s *survey) { s.judges("1", replkv.CauseLeases); s.judges("2", replkv.CauseLeases) }, health.ClusterDegraded, "reason of 2", "advice of 2"},
 		{"an unknown cause", func(s *survey) { s.judges("1", "new") }, health.ClusterDegraded, "reason of 1", "advice of 1"},
 		{"a follower repeats an earlier one", func(s *survey) { s.judges("1", replkv.CauseMember) }, health.ClusterHealthy, "all 3 voters", "nothing"},
 		{"the leader waits longer for a member", func(s *survey) { s.unheard("1", 10*time.Second) }, health.ClusterHealthy, "all 3 voters", "nothing"},

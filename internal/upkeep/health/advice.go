@@ -61,6 +61,12 @@ func advice(cause Cause, f *Facts) string {
 			return "wait if a large base is being uploaded; otherwise check the speed of the link to the archive"
 		}
 		return fmt.Sprintf("check that member %s can write to the archive; it keeps trying", f.ID)
+	case CauseLeases:
+		const fewer = "delete keys with a TTL, shorten their TTLs, or attach many keys to one lease"
+		if f.GrantsHaveRoom {
+			return fewer
+		}
+		return fewer + "; also raise the format, so that locks and workers still get leases at the limit"
 	case CauseCertificate:
 		return "renew the certificate of member " + f.ID
 	}

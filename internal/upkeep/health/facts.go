@@ -58,6 +58,10 @@ type Facts struct {
 	Disk          string        // see replkv.Status
 	Lacks         disk.Resource // what the disk has too little of
 
+	Leases, MaxLeases int // including those of keys with a TTL
+	// GrantsHaveRoom is true if the format lets granted leases exceed MaxLeases.
+	GrantsHaveRoom bool
+
 	Archive     Archive
 	Failing     []Failure
 	Certificate Certificate

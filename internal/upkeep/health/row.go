@@ -193,7 +193,7 @@ func verdictOf(res *replkvv1.StatusResponse) Verdict {
 // isOwn reports whether a verdict names a problem of the member itself. For problems of the whole
 // cluster, the leader's verdict counts, because the others only repeat an earlier one.
 func isOwn(v Verdict) bool {
-	return v.State != Healthy && v.Cause != CauseSlow && v.Cause != CauseMember
+	return v.State != Healthy && v.Cause != CauseSlow && v.Cause != CauseMember && v.Cause != CauseLeases
 }
 
 // TimeOf converts a time that may be unset.

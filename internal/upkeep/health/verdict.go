@@ -43,6 +43,7 @@ const (
 	CauseFailing     Cause = "failing"
 	CauseCertificate Cause = "certificate"
 	CauseArchive     Cause = "archive"
+	CauseLeases      Cause = "leases"
 )
 
 // Verdict is described by replkv.Health.
@@ -141,6 +142,10 @@ func worst(f *Facts) Verdict {
 		return degraded(CauseQuota, "writes that need space are refused, and the disk of member %s is %s", f.ID, full(f.Lacks))
 	case f.QuotaExceeded:
 		return degraded(CauseQuota, "writes that need space are refused")
+	case f.MaxLeases > 0 && f.Leases >= f.MaxLeases && f.GrantsHaveRoom:
+		return degraded(CauseLeases, "new keys with a TTL are refused, because there are %d leases, and the limit is %d", f.Leases, f.MaxLeases)
+	case f.MaxLeases > 0 && f.Leases >= f.MaxLeases:
+		return degraded(CauseLeases, "new leases, locks and keys with a TTL are refused, because there are %d leases, which is the limit", f.Leases)
 	case f.Disk != "ok":
 		return degraded(CauseDisk, "the disk of member %s is %s", f.ID, diskText(f.Disk, f.Lacks))
 	case leader.Delay >= f.timeouts(slowWrites):
@@ -159,6 +164,8 @@ func worst(f *Facts) Verdict {
 		return degraded(CauseArchive, "the archive lacks the last %v", archive.Lag.Round(time.Second))
 	case len(f.Failing) > 0:
 		return degraded(CauseFailing, "on member %s: %s: %v", f.ID, f.Failing[0].What, f.Failing[0].Err)
+	case f.Leases > f.MaxLeases/4*3:
+		return degraded(CauseLeases, "there are %d leases, including keys with a TTL, and the limit is %d", f.Leases, f.MaxLeases)
 	case !cert.Expires.IsZero() && cert.Expires.Sub(f.Now) < min(cert.Warning, certificateNotice):
 		return degraded(CauseCertificate, "the certificate of member %s expires at %s", f.ID, cert.Expires.UTC().Format(time.RFC3339))
 	}
