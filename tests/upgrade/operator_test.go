@@ -29,7 +29,8 @@ func startRollout(t *testing.T, commit string) *operator {
 	if os.Getenv("REPLKV_UPGRADE") == "" {
 		t.Skip("set REPLKV_UPGRADE=1 to build and run earlier releases")
 	}
-	o := &operator{t: t, old: build(t, checkOut(t, commit)), next: build(t, "../..")}
+	t.Parallel()
+	o := &operator{t: t, old: build(t, checkOut(t, commit), t.TempDir()), next: thisRelease(t)}
 	c, err := process.NewCluster(t.TempDir(), "a", "b", "c")
 	if err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,7 +13,7 @@ import (
 )
 
 // These are the commits of the releases that the tests begin with.
-const format1, format2 = "6bd86ab", "6b3ae34"
+const format1, format2, format3 = "6bd86ab", "6b3ae34", "aab66e0c"
 
 // release contains the paths of a release's programs.
 type release struct{ replkv, load string }
@@ -26,16 +27,41 @@ func mustRun(t *testing.T, dir string, args ...string) {
 	}
 }
 
-// build builds the command and the load from the source tree in root.
-func build(t *testing.T, root string) release {
-	bin := t.TempDir()
+// shared contains the programs of this checkout, which all tests use.
+var shared struct {
+	sync.Mutex
+	dir     string
+	release *release
+}
+
+func TestMain(m *testing.M) {
+	var err error
+	if shared.dir, err = os.MkdirTemp("", "replkv-upgrade"); err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(shared.dir)
+	m.Run()
+}
+
+// thisRelease builds this checkout, unless another test has done so.
+func thisRelease(t *testing.T) release {
+	shared.Lock()
+	defer shared.Unlock()
+	if shared.release == nil {
+		shared.release = new(build(t, "../..", shared.dir))
+	}
+	return *shared.release
+}
+
+// build builds the command and the load from the source tree in root, into bin.
+func build(t *testing.T, root, bin string) release {
 	r := release{filepath.Join(bin, "replkv"), filepath.Join(bin, "load")}
 	load, err := filepath.Abs("testdata/load/main.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustRun(t, root, "go", "-C", "cmd/replkv", "build", "-o", r.replkv, ".")
-	mustRun(t, root, "go", "build", "-o", r.load, load)
+	mustRun(t, root, "go", "-C", "cmd/replkv", "build", "-ldflags=-s -w", "-o", r.replkv, ".")
+	mustRun(t, root, "go", "build", "-ldflags=-s -w", "-o", r.load, load)
 	return r
 }
 

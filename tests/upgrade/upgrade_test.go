@@ -2,11 +2,16 @@ package upgrade
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/replkv/replkv/internal/codec/command"
 )
+
+var raised = fmt.Sprint("the cluster has format ", command.NewestFormat)
 
 // TestRollingUpgrade begins with a release of format 1, goes back on one member, and raises the format at the end.
 func TestRollingUpgrade(t *testing.T) {
@@ -35,7 +40,7 @@ func TestRollingUpgrade(t *testing.T) {
 	c.start(next)
 	op.restart(b, next)
 	op.until("run: replkv upgrade", next, "status")
-	op.until("the cluster has format 3", next, "upgrade")
+	op.until(raised, next, "upgrade")
 	op.work()
 	op.lead(b)
 
@@ -53,10 +58,13 @@ func TestRollingUpgrade(t *testing.T) {
 	op.until(healthy, next, "check")
 }
 
-// TestBesideFormat2 runs members of v0.1.0 beside those of this release. Each kind leads, and compares all members' data.
+func TestBesideFormat2(t *testing.T) { runBeside(t, format2) }
+func TestBesideFormat3(t *testing.T) { runBeside(t, format3) }
+
+// runBeside runs members of an earlier release beside those of this one. Each kind leads, and compares all members' data.
 // Then it raises the format.
-func TestBesideFormat2(t *testing.T) {
-	op := startRollout(t, format2)
+func runBeside(t *testing.T, commit string) {
+	op := startRollout(t, commit)
 	a, b, c := op.members[0], op.members[1], op.members[2]
 	op.restart(a, op.next)
 	op.lead(a)
@@ -69,7 +77,7 @@ func TestBesideFormat2(t *testing.T) {
 	op.restart(a, op.next)
 	op.refused("unknown to c", op.next, "upgrade", "-e", a.Addr)
 	op.restart(c, op.next)
-	op.until("the cluster has format 3", op.next, "upgrade")
+	op.until(raised, op.next, "upgrade")
 	op.work()
 	op.checkLoads()
 
