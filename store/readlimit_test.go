@@ -138,3 +138,26 @@ func TestLimitedGetAfterSets(t *testing.T) {
 		t.Errorf("%d gets have made %v allocations", n, allocs)
 	}
 }
+
+// TestReadsDoNotDependOnGrouping applies a change and conflicting transactions in one call and in two. In one call, the
+// change is still in the open batch.
+func TestReadsDoNotDependOnGrouping(t *testing.T) {
+	conflicts := txnOp(kv.Txn{If: []kv.Compare{kv.Unchanged(kv.Prefix("p"), 1)}, Else: []kv.Op{kv.SetOp("else", nil)}})
+	var states []State
+	for _, perCall := range []int{1, 2} {
+		l := readLimited(t, command.Format4)
+		entries := []Entry{
+			encodeEntry(l.index+1, encodeBatch(testSession, l.seq+1, l.seq, setOp("p", "v"))),
+			encodeEntry(l.index+2, encodeBatch(testSession, l.seq+2, l.seq, repeat(40, conflicts)...)),
+		}
+		for group := range slices.Chunk(entries, perCall) {
+			if _, err := l.s.Apply(group); err != nil {
+				t.Fatal(err)
+			}
+		}
+		states = append(states, l.s.State())
+	}
+	if states[0] != states[1] {
+		t.Errorf("the states differ; their revisions are %d and %d", states[0].Revision, states[1].Revision)
+	}
+}

@@ -375,16 +375,18 @@ func (t *txnRun) unchanged(r kv.Range, since uint64) (bool, error) {
 		v, err := a.newest([]byte(key))
 		return err == nil && v.Mod <= since, err
 	}
-	from, to, open := r.Bounds()
-	for _, c := range a.over.inRange([]byte(from), []byte(to), open) {
-		if c.Mod > since {
-			return false, nil
-		}
-	}
+	// The changes are read even if the overlay has the answer. Reading counts towards the limits, and members differ in
+	// what their overlay holds.
 	if t.changed == nil {
 		var err error
 		if t.changed, err = a.changedSince(t.earliest(t.whole)); err != nil {
 			return false, err
+		}
+	}
+	from, to, open := r.Bounds()
+	for _, c := range a.over.inRange([]byte(from), []byte(to), open) {
+		if c.Mod > since {
+			return false, nil
 		}
 	}
 	return !t.changed.tooMany && !t.changed.in(r, since), nil
