@@ -31,7 +31,7 @@ func marshalJSON[T any](value T) ([]byte, error) {
 	}
 	var w skipWalk
 	w.walk(reflect.ValueOf(value), false, 0)
-	if !slices.ContainsFunc(w.found, func(s skipped) bool { return s.needed }) {
+	if !w.needsMarshalers() {
 		return raw, nil
 	}
 	for _, s := range w.found {
@@ -68,10 +68,15 @@ func (s *skipped) readBack(v any) any {
 	return out
 }
 
-func (s *skipped) needsMarshaler() bool {
+func (s *skipped) needsMarshaler(depth int) bool {
 	original, without := s.pointer(), s.readBack(s.value.Interface())
 	if without == nil {
 		return true
+	}
+	if p := reflect.TypeOf(original); !p.Implements(jsonUnmarshaler) && !p.Implements(textUnmarshaler) {
+		var inner skipWalk // the part is decoded field by field, so its marshaler can help only by calling theirs
+		inner.enter(s.value, s.inMap, depth)
+		return inner.needsMarshalers()
 	}
 	if alike(without, original) {
 		return false
@@ -102,6 +107,10 @@ func alike(a, b any) bool {
 // skipWalk finds the skipped parts of a value. It does not look into interfaces, whose types are lost in any case.
 type skipWalk struct{ found []skipped }
 
+func (w *skipWalk) needsMarshalers() bool {
+	return slices.ContainsFunc(w.found, func(s skipped) bool { return s.needed })
+}
+
 // maxSkipDepth ends a walk around a cycle that json.Marshal has not met, because another field hides it.
 const maxSkipDepth = 10_000
 
@@ -111,10 +120,15 @@ func (w *skipWalk) walk(v reflect.Value, inMap bool, depth int) {
 	}
 	if !v.CanAddr() && skipsMarshaler(v.Type()) && v.CanInterface() {
 		s := skipped{value: v, inMap: inMap}
-		s.needed = s.needsMarshaler()
+		s.needed = s.needsMarshaler(depth)
 		w.found = append(w.found, s)
 		return
 	}
+	w.enter(v, inMap, depth)
+}
+
+// enter walks the elements or fields of v.
+func (w *skipWalk) enter(v reflect.Value, inMap bool, depth int) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
@@ -154,7 +168,10 @@ func omitted(f reflect.StructField, v reflect.Value) bool {
 	return (strings.Contains(tag, ",omitzero,") || strings.Contains(tag, ",omitempty,") && v.Kind() != reflect.Struct && v.Kind() != reflect.Array) && v.IsZero()
 }
 
-var jsonMarshaler, textMarshaler = reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler]()
+var (
+	jsonMarshaler, textMarshaler     = reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler]()
+	jsonUnmarshaler, textUnmarshaler = reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[encoding.TextUnmarshaler]()
+)
 
 // skipsMarshaler reports whether JSON calls another marshaler for an addressable value of type t than for any other.
 func skipsMarshaler(t reflect.Type) bool {

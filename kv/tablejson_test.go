@@ -57,6 +57,32 @@ type hooked struct {
 func (h *hooked) MarshalText() ([]byte, error)    { return []byte(h.Name), nil }
 func (h *hooked) UnmarshalText(text []byte) error { h.Name = string(text); return nil }
 
+// renamed has no unmarshaler, and its marshaler shows a field that is not stored.
+type renamed struct {
+	Name  string
+	views int
+}
+
+func (r *renamed) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]any{"title": r.Name, "views": r.views})
+}
+
+// attached has no unmarshaler, and its marshaler needs a field that is not stored.
+type attached struct {
+	Name  string
+	owner *string
+}
+
+func (a *attached) MarshalText() ([]byte, error) { return []byte(*a.owner + "/" + a.Name), nil }
+
+// wrapper has no unmarshaler, but a field that needs its marshaler.
+type wrapper struct{ P private }
+
+func (w *wrapper) MarshalJSON() ([]byte, error) {
+	type fields wrapper
+	return json.Marshal((*fields)(w))
+}
+
 type pair[A, B any] struct {
 	A A
 	B B
@@ -95,6 +121,7 @@ func TestPointerMarshalers(t *testing.T) {
 	stores(t, struct{ ledger }{ledger{n, &ledger{Sum: n}}}, `{"Sum":12,"Next":{"Sum":12,"Next":null}}`)
 	stores(t, pair[big.Rat, private]{*big.NewRat(1, 3), private{7}}, `{"A":"1/3","B":{"n":7}}`)
 	stores(t, private{7}, `{"n":7}`)
+	stores(t, wrapper{private{7}}, `{"P":{"n":7}}`)
 	stores(t, hooked{Name: "a"}, `"a"`)
 	stores(t, pair[big.Int, map[string]shown]{n, map[string]shown{"a": {1}}}, `{"A":12,"B":{"a":{"N":1}}}`)
 
@@ -128,6 +155,17 @@ func TestEncodingWithoutPointer(t *testing.T) {
 
 	if op, err := (kv.Table[login]{}).SetOp("k", login{Password: "secret"}); err != nil || string(op.Value) != `{"User":"","Password":"secret"}` {
 		t.Errorf("a value that gets a default is stored as %s: %v", op.Value, err)
+	}
+}
+
+// TestMarshalerWithoutInverse checks that an unexported field does not make the codec call a marshaler that nothing
+// reads back.
+func TestMarshalerWithoutInverse(t *testing.T) {
+	if op, err := (kv.Table[renamed]{}).SetOp("k", renamed{"a", 3}); err != nil || string(op.Value) != `{"Name":"a"}` {
+		t.Errorf("it is stored as %s: %v", op.Value, err)
+	}
+	if op, err := (kv.Table[attached]{}).SetOp("k", attached{"a", new("ann")}); err != nil || string(op.Value) != `{"Name":"a"}` {
+		t.Errorf("it is stored as %s: %v", op.Value, err)
 	}
 }
 
