@@ -14,8 +14,8 @@ type (
 	leaseSince = hidden.Field[clock.Since]
 )
 
-func (s *State) clock() *clock.State { return hidden.Of(s) }
-func (l *Lease) since() *clock.Since { return hidden.Of(l) }
+func (s *State) clock() *clock.State { return hidden.Of(&s.stateClock) }
+func (l *Lease) since() *clock.Since { return hidden.Of(&l.leaseSince) }
 
 // advanceClock must be called before the entry's term becomes the CommandTerm.
 func (a *applier) advanceClock(env *command.Envelope, term uint64) {
