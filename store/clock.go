@@ -24,6 +24,9 @@ func (a *applier) advanceClock(env *command.Envelope, term uint64) {
 		return
 	}
 	c := a.st.clock()
+	if c.FirstRevision == 0 {
+		c.FirstProposed, c.FirstRevision = env.TimeMillis, uint64(a.st.Revision)
+	}
 	if c.Proposed = env.TimeMillis; a.st.CommandTerm != term {
 		c.Led = 0
 	}

@@ -173,7 +173,7 @@ func (a *applier) found(e *Entry) error {
 // may found the same cluster at different times.
 func (a *applier) resume(env *command.Envelope) {
 	if c := a.st.clock(); c.Restored {
-		c.Restored = false
+		c.Restored, c.FirstRevision = false, 0
 		a.st.Revision = max(a.st.Revision, kv.Revision(min(env.FirstRevision, command.MaxFirstRevision)))
 		a.st.Compacted = a.st.Revision
 		a.scratch = binary.AppendUvarint(a.scratch, uint64(a.st.Revision)) // included in the hash of effects

@@ -73,7 +73,7 @@ func (s *State) append(dst []byte) []byte {
 		dst = append(dst, s.lineage[:]...)
 	}
 	if c := s.clock(); flags&stateTimes != 0 {
-		for _, v := range [...]uint64{c.Running, c.Led, c.Proposed} {
+		for _, v := range [...]uint64{c.Running, c.Led, c.Proposed, c.FirstProposed, c.FirstRevision} {
 			dst = binary.AppendUvarint(dst, v)
 		}
 	}
@@ -87,7 +87,7 @@ func (s *State) flags() (f byte) {
 		f = stateLineage
 	}
 	c := s.clock()
-	if c.Running != 0 || c.Proposed != 0 {
+	if c.FirstRevision != 0 {
 		f |= stateTimes
 	}
 	if c.Restored {
@@ -114,7 +114,7 @@ func (s *State) decodeFlags(r *row.Reader) error {
 		r.Rest = r.Rest[copy(s.lineage[:], r.Rest):]
 	}
 	if flags&stateTimes != 0 {
-		c.Running, c.Led, c.Proposed = r.Uvarint(), r.Uvarint(), r.Uvarint()
+		c.Running, c.Led, c.Proposed, c.FirstProposed, c.FirstRevision = r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint()
 	}
 	if r.Short || flags != s.flags() || c.Running > clock.MaxMillis || c.Led > c.Running {
 		return fmt.Errorf("%w: state row does not match its flags %#x", kv.ErrCorrupt, flags)

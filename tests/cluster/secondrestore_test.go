@@ -22,7 +22,7 @@ func (c *Cluster) revision(i int) replkv.Revision {
 	return rev
 }
 
-// TestBackupIsRestoredAgain restores one backup into two clusters, one after the other. The old cluster has once had a
+// TestBackupIsRestoredAgain restores two backups of one cluster, one after the other. The old cluster has once had a
 // clock that was far ahead.
 func TestBackupIsRestoredAgain(t *testing.T) {
 	t.Parallel()
@@ -44,9 +44,12 @@ func TestBackupIsRestoredAgain(t *testing.T) {
 		ahead <- year
 		old.writes(0, "with a wrong clock")
 		old.writes(0, "k")
-		backup, _ := old.backup(0)
+		older, _ := old.backup(0)
+		time.Sleep(10 * time.Second)
+		old.writes(0, "later")
+		newer, _ := old.backup(0)
 		issued := old.revision(0)
-		for range 2 {
+		for _, backup := range [][]byte{older, older, newer} {
 			c := restored(t, 3, backup)
 			for i := range 3 {
 				c.Restart(i)

@@ -21,6 +21,8 @@ type State struct {
 	// Proposed is the wall clock of the newest command's proposer, in Unix milliseconds. Unlike the replicated time, it
 	// recovers from a clock that was far ahead.
 	Proposed uint64
+	// FirstProposed and FirstRevision describe the cluster's first command in format 4. All its backups share them.
+	FirstProposed, FirstRevision uint64
 	// Restored is true from a founding until the first command, which raises the revision.
 	Restored bool
 }

@@ -52,6 +52,11 @@ func ReachOf(st store.State) Reach {
 // FirstRevision returns the revision at which a founded state goes on, if its first command is proposed now.
 func (d *Dir) FirstRevision(founded store.State, now time.Time) kv.Revision {
 	first := ReachOf(founded).At(now).Revision
+	// A newer backup is younger, so all backups of a cluster also count from its beginning, unless that has an absurd time.
+	c := hidden.Of(&founded)
+	if began := (Reach{kv.Revision(min(c.FirstRevision, command.MaxFirstRevision)), int64(min(c.FirstProposed, 1<<62))}); now.UnixMilli()-began.Millis < longestAge.Milliseconds() {
+		first = max(first, began.Founded().At(now).Revision)
+	}
 	if r := new(Reach); json.Unmarshal(d.readSmall(reachName), r) == nil {
 		first = max(first, r.At(now).Revision)
 	}
