@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/hashicorp/raft"
@@ -20,6 +22,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/member/quota"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/internal/upkeep/certificate"
 	"github.com/replkv/replkv/store/disk"
@@ -70,6 +73,9 @@ type Config struct {
 	// AvoidLeading makes this member pass the leadership on to a voter without this setting. It leads
 	// only while no such voter is up to date. Set it on a small third machine that serves two large ones.
 	AvoidLeading bool
+	// Zone names the place that this member shares its failures with, such as an availability zone or a rack, in at
+	// most 63 printable characters. With Voters, the leader spreads the votes over the zones. Default: unknown.
+	Zone string
 	// Secret secures the cluster in place of PeerTLS. Generate it with the command "replkv secret". It must
 	// be random, and at least 32 characters long. The members derive a certificate authority from it, and
 	// use mutual TLS 1.3.
@@ -270,6 +276,9 @@ func (c Config) withDefaults() (Config, error) {
 	if err := c.usePeers(); err != nil {
 		return Config{}, err
 	}
+	if len(c.Zone) > 63 || !utf8.ValidString(c.Zone) || strings.ContainsFunc(c.Zone, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return bad("Zone %q must have at most 63 printable characters", c.Zone)
+	}
 	if err := c.useVoters(); err != nil {
 		return Config{}, err
 	}
@@ -300,7 +309,7 @@ func (c Config) withDefaults() (Config, error) {
 	if err := c.timing(); err != nil {
 		return Config{}, err
 	}
-	if least := 3 * c.ElectionTimeout; c.ReplaceAfter != 0 && c.ReplaceAfter < least {
+	if least := timeouts.Gone.Of(c.ElectionTimeout); c.ReplaceAfter != 0 && c.ReplaceAfter < least {
 		return bad("ReplaceAfter is %v, but must be 0 or at least three election timeouts (%v)", c.ReplaceAfter, least)
 	}
 	if err := c.archiveDefaults(); err != nil {

@@ -157,7 +157,7 @@ func (db *DB) Ready(ctx context.Context) error {
 	for {
 		err := db.await(ctx, "Ready", &kv.ReadOptions{})
 		if err == nil && db.group.AwaitVoters(ctx) != nil {
-			return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("%v: %w", db.group.Pending(), db.node.Ended(ctx, ctx)))
+			return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("%v: %w", db.group.Report().Pending, db.node.Ended(ctx, ctx)))
 		}
 		if id, _, _ := db.node.Leader(); id == "" && db.ctx.Err() == nil && errors.Is(err, context.Canceled) && !errors.Is(err, ErrNoLeader) {
 			return db.calls.Wrap("Ready", OutcomeNotDone, fmt.Errorf("%w (%w)", db.calls.NoLeader(), kv.Ended(ctx)))
@@ -221,6 +221,10 @@ func (db *DB) close() error {
 	return db.closed
 }
 
+// ErrNoSuccessor means that Shutdown has stopped a voter whose vote should have moved to another replica. The cluster
+// tolerates one failure less, or has no quorum, until this member runs again with its directory or has been replaced.
+var ErrNoSuccessor = membership.ErrNoSuccessor
+
 // Shutdown waits for writes in progress and for the archive, transfers leadership, and closes the store. If ctx is done
 // first, it closes the store immediately and returns ctx's error. Call it before the gRPC server's
 // GracefulStop.
@@ -230,22 +234,27 @@ func (db *DB) close() error {
 //
 // With Config.Voters, it also hands this member's vote to a spare, if there is one. It waits for a
 // spare that is catching up until shortly before ctx's deadline. Allow 25 s, because several voters may
-// stop at once.
+// stop at once. With Archive.RestoreEmpty, it also waits that long for a successor if a member that is not
+// stopping would otherwise lose the quorum, or for 25 s without a deadline. It returns ErrNoSuccessor if
+// either wait fails.
 func (db *DB) Shutdown(ctx context.Context) error {
 	db.group.Stop()
 	db.session.Close()
 	err := db.session.Drain(ctx, db.ctx)
-	var unarchived error
+	var unarchived, unreplaced error
 	if err == nil {
 		db.recordLeases(ctx, 5*time.Second) // before the archive is finished, which needs it too
 		if db.uploader != nil && db.ctx.Err() == nil {
 			unarchived = db.uploader.Finish(ctx, db.group.TimeToLeave())
 		}
-		db.group.Leave(ctx)
+		unreplaced = db.group.Leave(ctx)
 		err = db.group.Resign(ctx)
 	}
 	if err != nil {
 		err = call.WithCtx(ctx, err)
+	}
+	if unreplaced != nil {
+		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: %w", unreplaced))
 	}
 	if unarchived != nil && !db.group.Succeeded(ctx) {
 		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: keep the directory, because no other member takes over, and %w", unarchived))

@@ -54,6 +54,9 @@ type HealthCause string
 // These are the kinds of problems.
 const (
 	CauseStopped     HealthCause = "stopped"     // see Status.Err
+	CauseStopping    HealthCause = "stopping"    // Shutdown has been called
+	CauseNotReady    HealthCause = "not ready"   // this new replica serves calls, but the next one must not be stopped yet
+	CauseFormat      HealthCause = "format"      // Config.Voters has no effect at the cluster's format
 	CauseNotJoined   HealthCause = "not joined"  // this member belongs to no cluster yet
 	CauseAddress     HealthCause = "address"     // this member cannot listen, or does not know its own address
 	CauseElection    HealthCause = "election"    // the leader is changing
@@ -76,7 +79,8 @@ const (
 // HealthHandler returns a handler for the probes of Kubernetes and of load balancers. /livez fails
 // with 503 once the store has stopped, so that the process is restarted. /readyz makes a linearizable
 // read. It fails if that takes three election timeouts, and while Status.Health is Unavailable for
-// another reason than an election. The body is the verdict, which names members and directories but
+// another reason than an election. With Config.Voters, a replica that has just joined passes only once
+// the next replica may be stopped (docs/membership.md). The body is the verdict, which names members and directories but
 // contains no data.
 func (db *DB) HealthHandler() http.Handler {
 	answer := func(w http.ResponseWriter, v health.Verdict, passes bool) {
@@ -175,6 +179,8 @@ func (j judged) Facts() *health.Facts {
 
 func (j judged) Read(ctx context.Context) error { return j.db.await(ctx, "Ready", &kv.ReadOptions{}) }
 
+func (j judged) Admit(ctx context.Context) bool { return j.db.group.Admit(ctx) }
+
 func (j judged) Leader() (string, <-chan struct{}) {
 	changed := j.db.node.Leadership().Done()
 	id, _, _ := j.db.node.Leader()
@@ -201,10 +207,12 @@ func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 		report = consensus.LeaderReport{Condition: db.condition()}
 	}
 	f.Leader = health.Leader{ID: s.LeaderID, Err: report.Err, Grade: condition.Grade(report.Grade), Delay: report.Delay, Problem: report.Problem, Down: report.Down}
+	place := db.group.Report()
 	if len(members) == 0 {
-		f.NotJoined, f.Refused = db.calls.NoLeader(), db.group.Refused()
+		f.NotJoined, f.Refused = db.calls.NoLeader(), place.Refused
 	}
-	f.Pending, f.Unlocated = db.group.Pending(), db.group.Unlocated()
+	f.Pending, f.Unlocated, f.Held, f.Stopping = place.Pending, place.Unlocated, place.Held, place.Stopping
+	f.VotersIdle, f.Managed = place.VotersIdle, db.group.Wanted() > 0
 	if db.late != nil {
 		f.Unbound = db.late.Err()
 	}
@@ -242,7 +250,7 @@ func (db *DB) condition() transport.Condition {
 	}
 	l := health.Leading{Now: time.Now(), ElectionTimeout: db.cfg.ElectionTimeout, ID: db.cfg.ID, Members: db.peerFacts(db.node.Configuration().Servers),
 		LastIndex: db.node.Raft().LastIndex(), Damaged: db.scrubStatus().Damage != nil, Sending: c.Sending > 0, SlowCommits: db.node.SlowCommits(),
-		Wanted: db.group.Wanted()}
+		Wanted: db.group.Wanted(), CrowdedZone: db.group.CrowdedZone()}
 	grade, _ := db.dir.Grade()
 	c.Problem, c.Down = l.Report()
 	c.Grade = uint8(grade)
@@ -262,7 +270,7 @@ func (l leaders) NoLeader() error {
 	if !l.alone && !l.trans.Registered() {
 		return fmt.Errorf("%w: the other members cannot reach this one: set Config.Listen, or call RegisterPeer", ErrNoLeader)
 	}
-	if err := l.group.Unlocated(); err != nil {
+	if err := l.group.Report().Unlocated; err != nil {
 		return fmt.Errorf("%w: this member does not know its own address: %v", ErrNoLeader, err)
 	}
 	if why := l.certificate.Fault(); why != "" {

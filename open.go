@@ -183,9 +183,9 @@ func (db *DB) openTransport() (err error) {
 	return err
 }
 
-func (db *DB) serveCompare(ctx context.Context, _ transport.Identity, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error) {
+func (db *DB) serveCompare(ctx context.Context, from transport.Identity, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error) {
 	resp := db.keeper.Serve(ctx, req)
-	db.group.Annotate(resp)
+	db.group.Annotate(from.From, req, resp)
 	return resp, nil
 }
 
@@ -260,7 +260,7 @@ func (db *DB) newGroup() *membership.Group {
 		AdmitAll: db.cfg.InsecurePeers || db.cfg.Secret != "", OwnDial: db.cfg.Dial != nil,
 		ElectionTimeout: db.cfg.ElectionTimeout, RequestTimeout: db.cfg.RequestTimeout, Release: db.cfg.release(), AutoUpgrade: db.cfg.AutoUpgrade, ReplaceAfter: db.cfg.ReplaceAfter,
 		Dir: db.dir, Peers: db.trans, Node: db.node, Logger: db.log, Failing: db.failing,
-		Voters: db.cfg.Voters, AvoidLeading: db.cfg.AvoidLeading, Names: db.names(), FindAddr: peerlist.IsUnknown(db.cfg.Addr), Revival: db.newRevival(),
+		Voters: db.cfg.Voters, AvoidLeading: db.cfg.AvoidLeading, Zone: db.cfg.Zone, Names: db.names(), FindAddr: peerlist.IsUnknown(db.cfg.Addr), Revival: db.newRevival(),
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, Reopen: func() { db.session.Reopen() }})
 }
 

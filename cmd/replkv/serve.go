@@ -191,7 +191,7 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	}
 	notifySystemd(m.log, "STOPPING=1")
 	status.Shutdown()
-	if err = stop(db, srv, cfg.Voters > 0); errors.Is(err, context.DeadlineExceeded) {
+	if err = stop(db, srv, cfg.Voters > 0); errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, replkv.ErrNoSuccessor) {
 		m.log.Warn("stopped before all calls had finished")
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 // addTuning adds the flags of serve that stand for one field of the Config each.
 func addTuning(flags *pflag.FlagSet, c *replkv.Config) {
 	flags.BoolVar(&c.AvoidLeading, "avoid-leading", false, "pass the leadership on to another voter; for a small machine beside large ones")
+	flags.StringVar(&c.Zone, "zone", "", "availability zone or rack of this member; with --voters, the votes are spread over the zones")
 	durationVar(flags, &c.ReplaceAfter, "replace-after", 0, "replace a voter that has been silent for this long with a spare; 0: 30s with --voters, otherwise never")
 	flags.BoolVar(&c.AutoUpgrade, "auto-upgrade", false, "raise the format once all members know a newer one; there is then no way back")
 	cli.DefineScrubInterval(sharedFlags{flags}, &c.ScrubInterval)

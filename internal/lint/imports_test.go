@@ -53,6 +53,10 @@ var importRules = []importRule{
 		in:  []string{"internal/member/condition"}, only: []string{"std", "./kv", "./transport/peerpb"},
 	},
 	{
+		why: "the decisions about a member's place must stay pure functions",
+		in:  []string{"internal/member/place"}, only: []string{"std", "./kv", "./internal/base/peerlist", "./internal/member/timeouts"},
+	},
+	{
 		why: "store and transport lie below the parts of a member",
 		in:  []string{"store", "transport"}, never: []string{".", "./internal/member", "./internal/serve"},
 	},

@@ -563,6 +563,7 @@ type HelloResponse struct {
 	Members       []*Member              `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`     // the members and addresses that this member knows
 	Founding      bool                   `protobuf:"varint,5,opt,name=founding,proto3" json:"founding,omitempty"`  // this member has founded an empty cluster that has yet to raise its format
 	Readiness     *Readiness             `protobuf:"bytes,6,opt,name=readiness,proto3" json:"readiness,omitempty"` // only from an empty member that would found a cluster with the replicas of a name
+	Names         *Names                 `protobuf:"bytes,7,opt,name=names,proto3" json:"names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -639,6 +640,66 @@ func (x *HelloResponse) GetReadiness() *Readiness {
 	return nil
 }
 
+func (x *HelloResponse) GetNames() *Names {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+// Names says under which names a replica looks for its cluster. It is missing if the replica looks up none.
+type Names struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	Listed        bool                   `protobuf:"varint,2,opt,name=listed,proto3" json:"listed,omitempty"` // they stand for the replica itself, as it resolves them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Names) Reset() {
+	*x = Names{}
+	mi := &file_transport_peerpb_peer_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Names) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Names) ProtoMessage() {}
+
+func (x *Names) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_peerpb_peer_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Names.ProtoReflect.Descriptor instead.
+func (*Names) Descriptor() ([]byte, []int) {
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Names) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *Names) GetListed() bool {
+	if x != nil {
+		return x.Listed
+	}
+	return false
+}
+
 // Readiness is what an empty member says about founding a cluster. The lineage
 // in its identity is the founding that it has promised itself to.
 type Readiness struct {
@@ -654,7 +715,7 @@ type Readiness struct {
 
 func (x *Readiness) Reset() {
 	*x = Readiness{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[8]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -666,7 +727,7 @@ func (x *Readiness) String() string {
 func (*Readiness) ProtoMessage() {}
 
 func (x *Readiness) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[8]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -679,7 +740,7 @@ func (x *Readiness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Readiness.ProtoReflect.Descriptor instead.
 func (*Readiness) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Readiness) GetVoters() uint32 {
@@ -728,7 +789,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[9]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -740,7 +801,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[9]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -753,7 +814,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Member) GetId() string {
@@ -788,13 +849,14 @@ type JoinRequest struct {
 	Format        uint32  `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"`   // the newest format that it knows; 0 means format 1
 	Managed       bool    `protobuf:"varint,6,opt,name=managed,proto3" json:"managed,omitempty"` // it has Config.Voters, so it may take its ID from a silent holder
 	Return        *Return `protobuf:"bytes,7,opt,name=return,proto3" json:"return,omitempty"`    // set if its directory has been a member before
+	Names         *Names  `protobuf:"bytes,8,opt,name=names,proto3" json:"names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[10]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -806,7 +868,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[10]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -819,7 +881,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *JoinRequest) GetToken() []byte {
@@ -871,6 +933,13 @@ func (x *JoinRequest) GetReturn() *Return {
 	return nil
 }
 
+func (x *JoinRequest) GetNames() *Names {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 // Return describes a directory that the cluster refuses, because it is outdated or was removed.
 type Return struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -883,7 +952,7 @@ type Return struct {
 
 func (x *Return) Reset() {
 	*x = Return{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[11]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -895,7 +964,7 @@ func (x *Return) String() string {
 func (*Return) ProtoMessage() {}
 
 func (x *Return) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[11]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -908,7 +977,7 @@ func (x *Return) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Return.ProtoReflect.Descriptor instead.
 func (*Return) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Return) GetLineage() []byte {
@@ -937,13 +1006,14 @@ type JoinResponse struct {
 	Cluster       []byte                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"` // the cluster ID
 	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`    // index of the configuration that includes the caller
 	Members       []*Member              `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
+	AwaitsVoters  bool                   `protobuf:"varint,4,opt,name=awaits_voters,json=awaitsVoters,proto3" json:"awaits_voters,omitempty"` // the cluster has been restored, and accepts no writes until it has all its voters
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[12]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -955,7 +1025,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[12]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -968,7 +1038,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *JoinResponse) GetCluster() []byte {
@@ -992,6 +1062,13 @@ func (x *JoinResponse) GetMembers() []*Member {
 	return nil
 }
 
+func (x *JoinResponse) GetAwaitsVoters() bool {
+	if x != nil {
+		return x.AwaitsVoters
+	}
+	return false
+}
+
 type ChangeRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Kind        ChangeKind             `protobuf:"varint,1,opt,name=kind,proto3,enum=replkv.peer.v1.ChangeKind" json:"kind,omitempty"`
@@ -1002,16 +1079,17 @@ type ChangeRequest struct {
 	// If set, a Join that another member forwards; the other fields are then
 	// ignored.
 	Join          *JoinRequest `protobuf:"bytes,6,opt,name=join,proto3" json:"join,omitempty"`
-	Format        uint32       `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`       // CHANGE_UPGRADE: the new format
-	Automatic     bool         `protobuf:"varint,8,opt,name=automatic,proto3" json:"automatic,omitempty"` // CHANGE_UPGRADE: only if the cluster would also raise its format by itself
-	Spare         bool         `protobuf:"varint,9,opt,name=spare,proto3" json:"spare,omitempty"`         // CHANGE_ADD_NONVOTER: also mark the member as a spare
+	Format        uint32       `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`                               // CHANGE_UPGRADE: the new format
+	Automatic     bool         `protobuf:"varint,8,opt,name=automatic,proto3" json:"automatic,omitempty"`                         // CHANGE_UPGRADE: only if the cluster would also raise its format by itself
+	Spare         bool         `protobuf:"varint,9,opt,name=spare,proto3" json:"spare,omitempty"`                                 // CHANGE_ADD_NONVOTER: also mark the member as a spare
+	KeepsQuorum   bool         `protobuf:"varint,10,opt,name=keeps_quorum,json=keepsQuorum,proto3" json:"keeps_quorum,omitempty"` // CHANGE_LEAVE: also wait while the members that remain would have no quorum
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeRequest) Reset() {
 	*x = ChangeRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[13]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1023,7 +1101,7 @@ func (x *ChangeRequest) String() string {
 func (*ChangeRequest) ProtoMessage() {}
 
 func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[13]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1036,7 +1114,7 @@ func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChangeRequest) GetKind() ChangeKind {
@@ -1102,6 +1180,13 @@ func (x *ChangeRequest) GetSpare() bool {
 	return false
 }
 
+func (x *ChangeRequest) GetKeepsQuorum() bool {
+	if x != nil {
+		return x.KeepsQuorum
+	}
+	return false
+}
+
 type ChangeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -1112,7 +1197,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[14]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1124,7 +1209,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[14]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1137,7 +1222,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangeResponse) GetIndex() uint64 {
@@ -1164,7 +1249,7 @@ type LeasesRequest struct {
 
 func (x *LeasesRequest) Reset() {
 	*x = LeasesRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[15]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1176,7 +1261,7 @@ func (x *LeasesRequest) String() string {
 func (*LeasesRequest) ProtoMessage() {}
 
 func (x *LeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[15]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1189,7 +1274,7 @@ func (x *LeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasesRequest.ProtoReflect.Descriptor instead.
 func (*LeasesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LeasesRequest) GetIds() []int64 {
@@ -1215,7 +1300,7 @@ type LeasesResponse struct {
 
 func (x *LeasesResponse) Reset() {
 	*x = LeasesResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1227,7 +1312,7 @@ func (x *LeasesResponse) String() string {
 func (*LeasesResponse) ProtoMessage() {}
 
 func (x *LeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1240,7 +1325,7 @@ func (x *LeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasesResponse.ProtoReflect.Descriptor instead.
 func (*LeasesResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{16}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LeasesResponse) GetLeases() []*LeaseState {
@@ -1261,7 +1346,7 @@ type LeaseState struct {
 
 func (x *LeaseState) Reset() {
 	*x = LeaseState{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1358,7 @@ func (x *LeaseState) String() string {
 func (*LeaseState) ProtoMessage() {}
 
 func (x *LeaseState) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1371,7 @@ func (x *LeaseState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseState.ProtoReflect.Descriptor instead.
 func (*LeaseState) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{17}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LeaseState) GetTtlMs() int64 {
@@ -1316,15 +1401,16 @@ type CompareRequest struct {
 	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // the receiver waits briefly until it has applied this index
 	Revision      int64                  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	From          []byte                 `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`
-	Judge         bool                   `protobuf:"varint,5,opt,name=judge,proto3" json:"judge,omitempty"` // instead of returning a hash, the receiver makes this comparison itself
-	To            []byte                 `protobuf:"bytes,6,opt,name=to,proto3" json:"to,omitempty"`        // empty: no upper bound
+	Judge         bool                   `protobuf:"varint,5,opt,name=judge,proto3" json:"judge,omitempty"`       // instead of returning a hash, the receiver makes this comparison itself
+	To            []byte                 `protobuf:"bytes,6,opt,name=to,proto3" json:"to,omitempty"`              // empty: no upper bound
+	Stopping      bool                   `protobuf:"varint,7,opt,name=stopping,proto3" json:"stopping,omitempty"` // the caller is shutting down
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CompareRequest) Reset() {
 	*x = CompareRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1336,7 +1422,7 @@ func (x *CompareRequest) String() string {
 func (*CompareRequest) ProtoMessage() {}
 
 func (x *CompareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1349,7 +1435,7 @@ func (x *CompareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareRequest.ProtoReflect.Descriptor instead.
 func (*CompareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{18}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CompareRequest) GetSubject() Subject {
@@ -1394,6 +1480,13 @@ func (x *CompareRequest) GetTo() []byte {
 	return nil
 }
 
+func (x *CompareRequest) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
 type CompareResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Hash      []byte                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
@@ -1414,13 +1507,17 @@ type CompareResponse struct {
 	AvoidsLeading bool   `protobuf:"varint,13,opt,name=avoids_leading,json=avoidsLeading,proto3" json:"avoids_leading,omitempty"` // the receiver has Config.AvoidLeading
 	Idle          bool   `protobuf:"varint,14,opt,name=idle,proto3" json:"idle,omitempty"`                                        // the receiver has no callers at present
 	Received      []byte `protobuf:"bytes,15,opt,name=received,proto3" json:"received,omitempty"`                                 // for SUBJECT_RECEIVED; see store.Store.Received
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Zone          string `protobuf:"bytes,16,opt,name=zone,proto3" json:"zone,omitempty"`                                         // the receiver's Config.Zone
+	// For SUBJECT_NONE, a leader says why the caller must not report yet that it is ready, if it is a new replica.
+	JudgesReadiness bool   `protobuf:"varint,17,opt,name=judges_readiness,json=judgesReadiness,proto3" json:"judges_readiness,omitempty"`
+	Holds           string `protobuf:"bytes,18,opt,name=holds,proto3" json:"holds,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *CompareResponse) Reset() {
 	*x = CompareResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1432,7 +1529,7 @@ func (x *CompareResponse) String() string {
 func (*CompareResponse) ProtoMessage() {}
 
 func (x *CompareResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1445,7 +1542,7 @@ func (x *CompareResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareResponse.ProtoReflect.Descriptor instead.
 func (*CompareResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{19}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CompareResponse) GetHash() []byte {
@@ -1553,6 +1650,27 @@ func (x *CompareResponse) GetReceived() []byte {
 	return nil
 }
 
+func (x *CompareResponse) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *CompareResponse) GetJudgesReadiness() bool {
+	if x != nil {
+		return x.JudgesReadiness
+	}
+	return false
+}
+
+func (x *CompareResponse) GetHolds() string {
+	if x != nil {
+		return x.Holds
+	}
+	return ""
+}
+
 type FetchStateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // the state must have applied at least this index
@@ -1562,7 +1680,7 @@ type FetchStateRequest struct {
 
 func (x *FetchStateRequest) Reset() {
 	*x = FetchStateRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1574,7 +1692,7 @@ func (x *FetchStateRequest) String() string {
 func (*FetchStateRequest) ProtoMessage() {}
 
 func (x *FetchStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1587,7 +1705,7 @@ func (x *FetchStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchStateRequest.ProtoReflect.Descriptor instead.
 func (*FetchStateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{20}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FetchStateRequest) GetIndex() uint64 {
@@ -1606,7 +1724,7 @@ type FetchStateResponse struct {
 
 func (x *FetchStateResponse) Reset() {
 	*x = FetchStateResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1618,7 +1736,7 @@ func (x *FetchStateResponse) String() string {
 func (*FetchStateResponse) ProtoMessage() {}
 
 func (x *FetchStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1631,7 +1749,7 @@ func (x *FetchStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchStateResponse.ProtoReflect.Descriptor instead.
 func (*FetchStateResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{21}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FetchStateResponse) GetData() []byte {
@@ -1673,7 +1791,7 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
 	"over_quota\x18\x03 \x01(\bR\toverQuota\"\x0e\n" +
-	"\fHelloRequest\"\xee\x01\n" +
+	"\fHelloRequest\"\x9b\x02\n" +
 	"\rHelloResponse\x12\x1b\n" +
 	"\tleader_id\x18\x01 \x01(\tR\bleaderId\x12\x1f\n" +
 	"\vleader_addr\x18\x02 \x01(\tR\n" +
@@ -1681,7 +1799,11 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\arunning\x18\x03 \x01(\bR\arunning\x120\n" +
 	"\amembers\x18\x04 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\x12\x1a\n" +
 	"\bfounding\x18\x05 \x01(\bR\bfounding\x127\n" +
-	"\treadiness\x18\x06 \x01(\v2\x19.replkv.peer.v1.ReadinessR\treadiness\"\x85\x01\n" +
+	"\treadiness\x18\x06 \x01(\v2\x19.replkv.peer.v1.ReadinessR\treadiness\x12+\n" +
+	"\x05names\x18\a \x01(\v2\x15.replkv.peer.v1.NamesR\x05names\"5\n" +
+	"\x05Names\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12\x16\n" +
+	"\x06listed\x18\x02 \x01(\bR\x06listed\"\x85\x01\n" +
 	"\tReadiness\x12\x16\n" +
 	"\x06voters\x18\x01 \x01(\rR\x06voters\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\fR\x05token\x12\x12\n" +
@@ -1691,7 +1813,7 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x1a\n" +
-	"\bnonvoter\x18\x03 \x01(\bR\bnonvoter\"\xcb\x01\n" +
+	"\bnonvoter\x18\x03 \x01(\bR\bnonvoter\"\xf8\x01\n" +
 	"\vJoinRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\fR\x05token\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -1699,15 +1821,17 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\vincarnation\x18\x04 \x01(\fR\vincarnation\x12\x16\n" +
 	"\x06format\x18\x05 \x01(\rR\x06format\x12\x18\n" +
 	"\amanaged\x18\x06 \x01(\bR\amanaged\x12.\n" +
-	"\x06return\x18\a \x01(\v2\x16.replkv.peer.v1.ReturnR\x06return\"T\n" +
+	"\x06return\x18\a \x01(\v2\x16.replkv.peer.v1.ReturnR\x06return\x12+\n" +
+	"\x05names\x18\b \x01(\v2\x15.replkv.peer.v1.NamesR\x05names\"T\n" +
 	"\x06Return\x12\x18\n" +
 	"\alineage\x18\x01 \x01(\fR\alineage\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x04R\x05since\x12\x1a\n" +
-	"\blandmark\x18\x03 \x01(\fR\blandmark\"p\n" +
+	"\blandmark\x18\x03 \x01(\fR\blandmark\"\x95\x01\n" +
 	"\fJoinResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x120\n" +
-	"\amembers\x18\x03 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\"\x9d\x02\n" +
+	"\amembers\x18\x03 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\x12#\n" +
+	"\rawaits_voters\x18\x04 \x01(\bR\fawaitsVoters\"\xc0\x02\n" +
 	"\rChangeRequest\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.replkv.peer.v1.ChangeKindR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -1717,7 +1841,9 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x04join\x18\x06 \x01(\v2\x1b.replkv.peer.v1.JoinRequestR\x04join\x12\x16\n" +
 	"\x06format\x18\a \x01(\rR\x06format\x12\x1c\n" +
 	"\tautomatic\x18\b \x01(\bR\tautomatic\x12\x14\n" +
-	"\x05spare\x18\t \x01(\bR\x05spare\"X\n" +
+	"\x05spare\x18\t \x01(\bR\x05spare\x12!\n" +
+	"\fkeeps_quorum\x18\n" +
+	" \x01(\bR\vkeepsQuorum\"X\n" +
 	"\x0eChangeResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x120\n" +
 	"\amembers\x18\x02 \x03(\v2\x16.replkv.peer.v1.MemberR\amembers\"@\n" +
@@ -1731,14 +1857,15 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"LeaseState\x12\x15\n" +
 	"\x06ttl_ms\x18\x01 \x01(\x03R\x05ttlMs\x12!\n" +
 	"\fremaining_ms\x18\x02 \x01(\x03R\vremainingMs\x12\x18\n" +
-	"\apending\x18\x03 \x01(\bR\apending\"\xaf\x01\n" +
+	"\apending\x18\x03 \x01(\bR\apending\"\xcb\x01\n" +
 	"\x0eCompareRequest\x121\n" +
 	"\asubject\x18\x01 \x01(\x0e2\x17.replkv.peer.v1.SubjectR\asubject\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x12\n" +
 	"\x04from\x18\x04 \x01(\fR\x04from\x12\x14\n" +
 	"\x05judge\x18\x05 \x01(\bR\x05judge\x12\x0e\n" +
-	"\x02to\x18\x06 \x01(\fR\x02to\"\x84\x03\n" +
+	"\x02to\x18\x06 \x01(\fR\x02to\x12\x1a\n" +
+	"\bstopping\x18\a \x01(\bR\bstopping\"\xd9\x03\n" +
 	"\x0fCompareResponse\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x18\n" +
@@ -1755,7 +1882,10 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\bstopping\x18\f \x01(\bR\bstopping\x12%\n" +
 	"\x0eavoids_leading\x18\r \x01(\bR\ravoidsLeading\x12\x12\n" +
 	"\x04idle\x18\x0e \x01(\bR\x04idle\x12\x1a\n" +
-	"\breceived\x18\x0f \x01(\fR\breceived\")\n" +
+	"\breceived\x18\x0f \x01(\fR\breceived\x12\x12\n" +
+	"\x04zone\x18\x10 \x01(\tR\x04zone\x12)\n" +
+	"\x10judges_readiness\x18\x11 \x01(\bR\x0fjudgesReadiness\x12\x14\n" +
+	"\x05holds\x18\x12 \x01(\tR\x05holds\")\n" +
 	"\x11FetchStateRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"(\n" +
 	"\x12FetchStateResponse\x12\x12\n" +
@@ -1803,7 +1933,7 @@ func file_transport_peerpb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_transport_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_transport_peerpb_peer_proto_goTypes = []any{
 	(ChangeKind)(0),            // 0: replkv.peer.v1.ChangeKind
 	(Subject)(0),               // 1: replkv.peer.v1.Subject
@@ -1815,54 +1945,57 @@ var file_transport_peerpb_peer_proto_goTypes = []any{
 	(*ForwardResponse)(nil),    // 7: replkv.peer.v1.ForwardResponse
 	(*HelloRequest)(nil),       // 8: replkv.peer.v1.HelloRequest
 	(*HelloResponse)(nil),      // 9: replkv.peer.v1.HelloResponse
-	(*Readiness)(nil),          // 10: replkv.peer.v1.Readiness
-	(*Member)(nil),             // 11: replkv.peer.v1.Member
-	(*JoinRequest)(nil),        // 12: replkv.peer.v1.JoinRequest
-	(*Return)(nil),             // 13: replkv.peer.v1.Return
-	(*JoinResponse)(nil),       // 14: replkv.peer.v1.JoinResponse
-	(*ChangeRequest)(nil),      // 15: replkv.peer.v1.ChangeRequest
-	(*ChangeResponse)(nil),     // 16: replkv.peer.v1.ChangeResponse
-	(*LeasesRequest)(nil),      // 17: replkv.peer.v1.LeasesRequest
-	(*LeasesResponse)(nil),     // 18: replkv.peer.v1.LeasesResponse
-	(*LeaseState)(nil),         // 19: replkv.peer.v1.LeaseState
-	(*CompareRequest)(nil),     // 20: replkv.peer.v1.CompareRequest
-	(*CompareResponse)(nil),    // 21: replkv.peer.v1.CompareResponse
-	(*FetchStateRequest)(nil),  // 22: replkv.peer.v1.FetchStateRequest
-	(*FetchStateResponse)(nil), // 23: replkv.peer.v1.FetchStateResponse
+	(*Names)(nil),              // 10: replkv.peer.v1.Names
+	(*Readiness)(nil),          // 11: replkv.peer.v1.Readiness
+	(*Member)(nil),             // 12: replkv.peer.v1.Member
+	(*JoinRequest)(nil),        // 13: replkv.peer.v1.JoinRequest
+	(*Return)(nil),             // 14: replkv.peer.v1.Return
+	(*JoinResponse)(nil),       // 15: replkv.peer.v1.JoinResponse
+	(*ChangeRequest)(nil),      // 16: replkv.peer.v1.ChangeRequest
+	(*ChangeResponse)(nil),     // 17: replkv.peer.v1.ChangeResponse
+	(*LeasesRequest)(nil),      // 18: replkv.peer.v1.LeasesRequest
+	(*LeasesResponse)(nil),     // 19: replkv.peer.v1.LeasesResponse
+	(*LeaseState)(nil),         // 20: replkv.peer.v1.LeaseState
+	(*CompareRequest)(nil),     // 21: replkv.peer.v1.CompareRequest
+	(*CompareResponse)(nil),    // 22: replkv.peer.v1.CompareResponse
+	(*FetchStateRequest)(nil),  // 23: replkv.peer.v1.FetchStateRequest
+	(*FetchStateResponse)(nil), // 24: replkv.peer.v1.FetchStateResponse
 }
 var file_transport_peerpb_peer_proto_depIdxs = []int32{
-	11, // 0: replkv.peer.v1.HelloResponse.members:type_name -> replkv.peer.v1.Member
-	10, // 1: replkv.peer.v1.HelloResponse.readiness:type_name -> replkv.peer.v1.Readiness
-	13, // 2: replkv.peer.v1.JoinRequest.return:type_name -> replkv.peer.v1.Return
-	11, // 3: replkv.peer.v1.JoinResponse.members:type_name -> replkv.peer.v1.Member
-	0,  // 4: replkv.peer.v1.ChangeRequest.kind:type_name -> replkv.peer.v1.ChangeKind
-	12, // 5: replkv.peer.v1.ChangeRequest.join:type_name -> replkv.peer.v1.JoinRequest
-	11, // 6: replkv.peer.v1.ChangeResponse.members:type_name -> replkv.peer.v1.Member
-	19, // 7: replkv.peer.v1.LeasesResponse.leases:type_name -> replkv.peer.v1.LeaseState
-	1,  // 8: replkv.peer.v1.CompareRequest.subject:type_name -> replkv.peer.v1.Subject
-	2,  // 9: replkv.peer.v1.Peer.Confirm:input_type -> replkv.peer.v1.ConfirmRequest
-	4,  // 10: replkv.peer.v1.Peer.ReadIndex:input_type -> replkv.peer.v1.ReadIndexRequest
-	6,  // 11: replkv.peer.v1.Peer.Forward:input_type -> replkv.peer.v1.ForwardRequest
-	8,  // 12: replkv.peer.v1.Peer.Hello:input_type -> replkv.peer.v1.HelloRequest
-	12, // 13: replkv.peer.v1.Peer.Join:input_type -> replkv.peer.v1.JoinRequest
-	15, // 14: replkv.peer.v1.Peer.Change:input_type -> replkv.peer.v1.ChangeRequest
-	17, // 15: replkv.peer.v1.Peer.Leases:input_type -> replkv.peer.v1.LeasesRequest
-	20, // 16: replkv.peer.v1.Peer.Compare:input_type -> replkv.peer.v1.CompareRequest
-	22, // 17: replkv.peer.v1.Peer.FetchState:input_type -> replkv.peer.v1.FetchStateRequest
-	3,  // 18: replkv.peer.v1.Peer.Confirm:output_type -> replkv.peer.v1.ConfirmResponse
-	5,  // 19: replkv.peer.v1.Peer.ReadIndex:output_type -> replkv.peer.v1.ReadIndexResponse
-	7,  // 20: replkv.peer.v1.Peer.Forward:output_type -> replkv.peer.v1.ForwardResponse
-	9,  // 21: replkv.peer.v1.Peer.Hello:output_type -> replkv.peer.v1.HelloResponse
-	14, // 22: replkv.peer.v1.Peer.Join:output_type -> replkv.peer.v1.JoinResponse
-	16, // 23: replkv.peer.v1.Peer.Change:output_type -> replkv.peer.v1.ChangeResponse
-	18, // 24: replkv.peer.v1.Peer.Leases:output_type -> replkv.peer.v1.LeasesResponse
-	21, // 25: replkv.peer.v1.Peer.Compare:output_type -> replkv.peer.v1.CompareResponse
-	23, // 26: replkv.peer.v1.Peer.FetchState:output_type -> replkv.peer.v1.FetchStateResponse
-	18, // [18:27] is the sub-list for method output_type
-	9,  // [9:18] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	12, // 0: replkv.peer.v1.HelloResponse.members:type_name -> replkv.peer.v1.Member
+	11, // 1: replkv.peer.v1.HelloResponse.readiness:type_name -> replkv.peer.v1.Readiness
+	10, // 2: replkv.peer.v1.HelloResponse.names:type_name -> replkv.peer.v1.Names
+	14, // 3: replkv.peer.v1.JoinRequest.return:type_name -> replkv.peer.v1.Return
+	10, // 4: replkv.peer.v1.JoinRequest.names:type_name -> replkv.peer.v1.Names
+	12, // 5: replkv.peer.v1.JoinResponse.members:type_name -> replkv.peer.v1.Member
+	0,  // 6: replkv.peer.v1.ChangeRequest.kind:type_name -> replkv.peer.v1.ChangeKind
+	13, // 7: replkv.peer.v1.ChangeRequest.join:type_name -> replkv.peer.v1.JoinRequest
+	12, // 8: replkv.peer.v1.ChangeResponse.members:type_name -> replkv.peer.v1.Member
+	20, // 9: replkv.peer.v1.LeasesResponse.leases:type_name -> replkv.peer.v1.LeaseState
+	1,  // 10: replkv.peer.v1.CompareRequest.subject:type_name -> replkv.peer.v1.Subject
+	2,  // 11: replkv.peer.v1.Peer.Confirm:input_type -> replkv.peer.v1.ConfirmRequest
+	4,  // 12: replkv.peer.v1.Peer.ReadIndex:input_type -> replkv.peer.v1.ReadIndexRequest
+	6,  // 13: replkv.peer.v1.Peer.Forward:input_type -> replkv.peer.v1.ForwardRequest
+	8,  // 14: replkv.peer.v1.Peer.Hello:input_type -> replkv.peer.v1.HelloRequest
+	13, // 15: replkv.peer.v1.Peer.Join:input_type -> replkv.peer.v1.JoinRequest
+	16, // 16: replkv.peer.v1.Peer.Change:input_type -> replkv.peer.v1.ChangeRequest
+	18, // 17: replkv.peer.v1.Peer.Leases:input_type -> replkv.peer.v1.LeasesRequest
+	21, // 18: replkv.peer.v1.Peer.Compare:input_type -> replkv.peer.v1.CompareRequest
+	23, // 19: replkv.peer.v1.Peer.FetchState:input_type -> replkv.peer.v1.FetchStateRequest
+	3,  // 20: replkv.peer.v1.Peer.Confirm:output_type -> replkv.peer.v1.ConfirmResponse
+	5,  // 21: replkv.peer.v1.Peer.ReadIndex:output_type -> replkv.peer.v1.ReadIndexResponse
+	7,  // 22: replkv.peer.v1.Peer.Forward:output_type -> replkv.peer.v1.ForwardResponse
+	9,  // 23: replkv.peer.v1.Peer.Hello:output_type -> replkv.peer.v1.HelloResponse
+	15, // 24: replkv.peer.v1.Peer.Join:output_type -> replkv.peer.v1.JoinResponse
+	17, // 25: replkv.peer.v1.Peer.Change:output_type -> replkv.peer.v1.ChangeResponse
+	19, // 26: replkv.peer.v1.Peer.Leases:output_type -> replkv.peer.v1.LeasesResponse
+	22, // 27: replkv.peer.v1.Peer.Compare:output_type -> replkv.peer.v1.CompareResponse
+	24, // 28: replkv.peer.v1.Peer.FetchState:output_type -> replkv.peer.v1.FetchStateResponse
+	20, // [20:29] is the sub-list for method output_type
+	11, // [11:20] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_transport_peerpb_peer_proto_init() }
@@ -1876,7 +2009,7 @@ func file_transport_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_peerpb_peer_proto_rawDesc), len(file_transport_peerpb_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

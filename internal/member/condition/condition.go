@@ -72,6 +72,7 @@ type Condition struct {
 	Fetching bool
 	// Stopping is true once the member has begun to shut down. AvoidsLeading is its setting of that name.
 	Stopping, AvoidsLeading bool
+	Zone                    string // its setting of that name
 }
 
 // Facts are what a member knows about its own directory. Each error is nil unless it applies.

@@ -20,7 +20,7 @@ func (c *Condition) Encode(resp *peerpb.CompareResponse) {
 // Decode returns the condition in a response.
 func Decode(resp *peerpb.CompareResponse) Condition {
 	c := Condition{Grade: Grade(min(resp.GetGrade(), 255)), Why: reason(resp.GetWhy()), Sources: resp.GetSources(), Dispute: reason(resp.GetDispute()),
-		Fetching: resp.GetRepairing(), Stopping: resp.GetStopping(), AvoidsLeading: resp.GetAvoidsLeading()}
+		Fetching: resp.GetRepairing(), Stopping: resp.GetStopping(), AvoidsLeading: resp.GetAvoidsLeading(), Zone: Text(reason(resp.GetZone()))}
 	switch {
 	case c.Grade != 0:
 	case resp.GetUnfit():

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -88,7 +89,7 @@ func (m *members) makeRoom(ctx context.Context, table kv.Membership, req *peerpb
 
 // isGone reports whether a member has not answered this leader for a while.
 func (g *Group) isGone(id string) bool {
-	return id != g.cfg.ID && g.peers.get(id).silent(time.Now(), gone*g.cfg.ElectionTimeout)
+	return id != g.cfg.ID && g.peers.get(id).silent(time.Now(), g.takes(timeouts.Gone))
 }
 
 // vacate takes its address from a silent member, because an orchestrator has given it to another replica.

@@ -14,6 +14,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -36,13 +37,13 @@ func (e notYet) Error() string { return e.why }
 func (m *members) change(ctx context.Context, req *peerpb.ChangeRequest) (kv.Membership, error) {
 	var patience <-chan time.Time
 	if end, ok := ctx.Deadline(); ok {
-		t := time.NewTimer(time.Until(end) - m.g.cfg.ElectionTimeout/4)
+		t := time.NewTimer(time.Until(end) - m.g.takes(timeouts.AnswerEarly))
 		defer t.Stop()
 		patience = t.C
 	}
 	retry := 10 * time.Millisecond
 	if kind := req.GetKind(); kind == peerpb.ChangeKind_CHANGE_UPGRADE || kind == peerpb.ChangeKind_CHANGE_LEAVE { // each attempt asks other members
-		retry = m.g.cfg.ElectionTimeout / 8
+		retry = m.g.takes(timeouts.PollPeers)
 	}
 	tick := time.NewTicker(retry)
 	defer tick.Stop()
@@ -111,7 +112,7 @@ func (m *members) step(ctx context.Context, req *peerpb.ChangeRequest, condition
 	case peerpb.ChangeKind_CHANGE_REMOVE:
 		return m.remove(ctx, table, req.GetId(), true)
 	case peerpb.ChangeKind_CHANGE_LEAVE:
-		return table, m.leave(table, req.GetId())
+		return table, m.leave(table, req)
 	case peerpb.ChangeKind_CHANGE_TRANSFER:
 		return table, m.transfer(ctx, table, req.GetId())
 	case peerpb.ChangeKind_CHANGE_UPGRADE:
@@ -231,7 +232,7 @@ func (m *members) addVoter(ctx context.Context, table kv.Membership, id, addr st
 	} else if !in {
 		hctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
 		who, _, err := m.g.cfg.Peers.Hello(hctx, addr)
-		for pause := m.g.cfg.ElectionTimeout / 10; err != nil && !wireerr.Answered(err) && hctx.Err() == nil; { // it may have just been started
+		for pause := m.g.takes(timeouts.PollPeer); err != nil && !wireerr.Answered(err) && hctx.Err() == nil; { // it may have just been started
 			wait.Pause(hctx, nil, pause)
 			if again, _, againErr := m.g.cfg.Peers.Hello(hctx, addr); againErr == nil {
 				who, err = again, nil
@@ -360,8 +361,8 @@ func (m *members) keepsQuorum(ctx context.Context, table kv.Membership, added, r
 // confirm new entries yet.
 func (m *members) upToDate(ctx context.Context, x kv.Member) error {
 	err := m.reach(ctx, x)
-	for err == nil && m.g.peers.get(x.ID).caughtUp.IsZero() {
-		if wait.Pause(ctx, nil, m.g.cfg.ElectionTimeout/100); ctx.Err() != nil {
+	for err == nil && !m.g.keepsUp(x.ID) {
+		if wait.Pause(ctx, nil, m.g.takes(timeouts.PollMemory)); ctx.Err() != nil {
 			err = errors.New("it has not caught up")
 		}
 	}
@@ -377,7 +378,7 @@ func (m *members) reach(ctx context.Context, x kv.Member) (first error) {
 			return err
 		}
 		first = cmp.Or(first, err)
-		if wait.Pause(ctx, nil, m.g.cfg.ElectionTimeout/10); ctx.Err() != nil {
+		if wait.Pause(ctx, nil, m.g.takes(timeouts.PollPeer)); ctx.Err() != nil {
 			return first
 		}
 	}

@@ -8,9 +8,12 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
 
 	"github.com/hashicorp/raft"
@@ -25,7 +28,7 @@ func (g *Group) Members() []kv.Member { return datadir.Members(g.cfg.Node.Config
 func (g *Group) Compare(ctx context.Context, m kv.Member, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error) {
 	//lint:ignore SA1019 replkv itself may use it
 	resp, err := g.cfg.Peers.Compare(ctx, m.ID, m.Addr, req)
-	if err == nil {
+	if g.peers.polled(m.ID, err == nil || wireerr.Answered(err) && transport.RefusedAs(err) == nil); err == nil {
 		g.peers.reports(m.ID, condition.Decode(resp))
 	}
 	return resp, err
@@ -62,13 +65,18 @@ func (g *Group) conditionOf(ctx context.Context, m kv.Member) condition.Peer {
 	ctx, cancel := context.WithTimeout(ctx, g.cfg.ElectionTimeout)
 	defer cancel()
 	p := condition.Peer{Member: m}
-	resp, err := g.Compare(ctx, m, &peerpb.CompareRequest{})
+	resp, err := g.Compare(ctx, m, &peerpb.CompareRequest{Stopping: g.standing.get().Stopping})
 	if p.Old = errors.Is(err, errors.ErrUnsupported); err != nil && !p.Old {
 		p.Err = err
 		return p
 	}
-	p.Condition, p.Ready = condition.Decode(resp), !g.peers.get(m.ID).caughtUp.IsZero()
+	p.Condition, p.Ready = condition.Decode(resp), g.keepsUp(m.ID)
 	return p
+}
+
+func (g *Group) keepsUp(id string) bool {
+	p := g.peers.get(id)
+	return p.keepsUp(time.Now(), g.cfg.ElectionTimeout)
 }
 
 // Successor returns the voter that should lead after this member: the fittest that is up to date. It is zero if raft should
@@ -77,8 +85,8 @@ func (g *Group) Successor() kv.Member {
 	var peers []condition.Peer
 	for _, m := range g.Members() {
 		if x := g.peers.get(m.ID); m.ID != g.cfg.ID {
-			x.condition.Stopping = x.leaves(time.Now(), g.cfg.ElectionTimeout)
-			peers = append(peers, condition.Peer{Member: m, Condition: x.condition, Err: x.err, Ready: !x.caughtUp.IsZero()})
+			x.condition.Stopping = x.stopping
+			peers = append(peers, condition.Peer{Member: m, Condition: x.condition, Err: x.err, Ready: g.keepsUp(m.ID)})
 		}
 	}
 	// raft chooses the longest log, which is better as long as all voters are willing.
@@ -120,16 +128,16 @@ func unfit(c condition.Condition, may func(condition.Grade) bool) error {
 func (g *Group) TimeToLeave() time.Duration {
 	switch {
 	case len(g.Members()) < 2:
-		return g.cfg.ElectionTimeout / 4
+		return g.takes(timeouts.LeaveAlone)
 	case g.manages():
-		return 12 * g.cfg.ElectionTimeout
+		return g.takes(timeouts.LeaveManaged)
 	}
-	return 3 * g.cfg.ElectionTimeout
+	return g.takes(timeouts.LeaveFixed)
 }
 
 // Succeeded reports whether another member leads that is not stopping. It waits briefly for an election.
 func (g *Group) Succeeded(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, 2*g.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, g.takes(timeouts.Succession))
 	defer cancel()
 	for ; ctx.Err() == nil; wait.Retry(ctx, nil) {
 		if id, addr, self := g.cfg.Node.Leader(); self {

@@ -1,9 +1,9 @@
 // Package membership manages the members of the cluster.
 //
-// On every member, it discovers the other members, joins the cluster, and decides whether this
-// member may vote. A member may not vote if its directory has lost acknowledged data, or if the
-// cluster has refused that directory. On the leader, the package adds, promotes, moves and removes
-// members, one change at a time, raises the format, and names the history.
+// Package place decides, and this package gathers the facts and takes the steps. On every member, it
+// discovers the other members, joins the cluster, and keeps the member's standing. On the leader, it
+// adds, promotes, moves and removes members, one change at a time, raises the format, and names the
+// history.
 package membership
 
 import (
@@ -19,6 +19,8 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -38,6 +40,7 @@ type Config struct {
 	AutoUpgrade                     bool
 	Voters                          int // how many the cluster keeps by itself; 0 if an operator manages it
 	AvoidLeading                    bool
+	Zone                            string
 	// Names looks up the entries of Join. It is nil unless the member finds the other replicas that way.
 	Names Names
 	// FindAddr is true if Addr is only a placeholder, and the member's address is one of those from Names.
@@ -64,41 +67,56 @@ type Config struct {
 // Group is this member's view of the cluster.
 type Group struct {
 	cfg         Config
+	settings    place.Settings
+	standing    standing
 	peers       peerTable
-	eligibility eligibility
 	members     *members
+	environment environment
+	gate        gate
+	flush       *wait.Chore   // makes the table of members in the state durable
+	stir        chan struct{} // wakes the promoter
+
 	requiresAdd atomic.Bool
 	table       atomic.Pointer[kv.Membership] // the latest result of Configured
-	waiting     atomic.Pointer[error]         // why a member with Config.Wait belongs to no cluster yet
-	refused     atomic.Pointer[error]         // see Refused
-	addr        atomic.Pointer[string]        // see Addr
-	unlocated   atomic.Pointer[error]         // see Unlocated
-	sees        atomic.Pointer[[16]byte]      // see gather
-	complete    atomic.Bool                   // see lacksVoters
-	restoring   atomic.Bool                   // see revive.go
-	archive     atomic.Uint32                 // see archiveView
-	revived     atomic.Bool                   // this start has founded the cluster with restored data
-	stopping    atomic.Bool
-	named       atomic.Bool   // the identity has the state's lineage, or is about to
-	stir        chan struct{} // wakes the promoter
-	sessions    atomic.Uint64 // how many sessions OpenSession has proposed
+	named       atomic.Bool                   // the identity has the state's lineage, or is about to
+	sessions    atomic.Uint64                 // how many sessions OpenSession has proposed
 }
 
 // New returns a Group and decides whether the member may vote from the start.
 func New(cfg Config) *Group {
-	g := &Group{cfg: cfg, peers: peerTable{log: cfg.Logger}, stir: make(chan struct{}, 1)}
-	if !cfg.FindAddr {
-		g.addr.Store(&cfg.Addr)
-	}
-	g.eligibility = eligibility{g: g, flush: wait.NewChore()}
-	g.members = newMembers(g)
-	g.eligibility.begin()
+	g := &Group{cfg: cfg, settings: cfg.settings(), peers: peerTable{log: cfg.Logger, timeout: cfg.ElectionTimeout}, flush: wait.NewChore(), stir: make(chan struct{}, 1)}
+	g.members, g.environment.g, g.gate.g = newMembers(g), g, g
+	g.standing.now.Store(firstStanding(&cfg))
 	g.introduce()
 	return g
 }
 
+func (c *Config) settings() place.Settings {
+	s := place.Settings{ID: c.ID, List: c.First, Join: c.Join, Voters: c.Voters, Restores: c.Revival != nil, ElectionTimeout: c.ElectionTimeout, ReplaceAfter: c.replaceAfter()}
+	if c.Names != nil {
+		s.Search = place.ByName
+	} else if c.Wait {
+		s.Search = place.ByList
+	}
+	return s
+}
+
+func (g *Group) takes(n timeouts.Multiple) time.Duration { return n.Of(g.cfg.ElectionTimeout) }
+
 // Addr returns this member's address. It is "" while the member has yet to find it, and without a network.
-func (g *Group) Addr() string { return *cmp.Or(g.addr.Load(), new(string)) }
+func (g *Group) Addr() string { return g.standing.get().Addr }
+
+// isMember reports whether raft's latest configuration lists an ID.
+func (g *Group) isMember(id string) bool {
+	_, in := kv.Membership{Members: g.Members()}.Find(id)
+	return in
+}
+
+// addrOf returns the address that a member has reported for itself, or otherwise the one in the table.
+func (g *Group) addrOf(m kv.Member) string {
+	addr, _ := g.reportedAddr(m.ID)
+	return cmp.Or(addr, m.Addr)
+}
 
 // introduce makes the transport send the member's present identity.
 func (g *Group) introduce() {
@@ -106,7 +124,7 @@ func (g *Group) introduce() {
 		own, claim := g.cfg.Dir.Identity, g.cfg.Dir.Identity.Claim()
 		id.Cluster, id.Lineage = own.Cluster(), g.Lineage()
 		id.Incarnation, id.Since, id.Starts = claim.Incarnation, claim.Since, Starts(claim.Starts)
-		if g.eligibility.out.Load() != nil {
+		if g.standing.get().Out != nil {
 			id.Addr = "" // the others must not take it for the address of the ID's holder
 		} else if g.cfg.Addr != "" {
 			id.Addr = g.Addr()
@@ -116,7 +134,7 @@ func (g *Group) introduce() {
 
 // Run starts the group's goroutines.
 func (g *Group) Run() {
-	g.cfg.Go(g.eligibility.run)
+	g.cfg.Go(g.flushMembers)
 	g.cfg.Go(g.upgradeByItself)
 	g.cfg.Go(g.nameByItself)
 	if g.cfg.Addr != "" {
@@ -165,21 +183,18 @@ func (g *Group) Configured() (kv.Membership, error) {
 
 // Applied is called after each apply.
 func (g *Group) Applied() {
-	g.eligibility.applied()
+	g.noteRegistered()
 	if !g.named.Load() && g.hasLineage() && !g.named.Swap(true) {
 		g.introduce()
-		g.eligibility.changed()
+		g.flush.Ask()
 	}
 }
 
 // Changed is called when the table of members in the state machine has changed.
-func (g *Group) Changed() { g.eligibility.changed() }
+func (g *Group) Changed() { g.flush.Ask() }
 
 // Flushing reports whether a change of the members has yet to be made durable.
-func (g *Group) Flushing() bool { return g.eligibility.flush.Pending() }
-
-// MayVote returns an error if this member must not vote yet.
-func (g *Group) MayVote() error { return g.eligibility.mayVote() }
+func (g *Group) Flushing() bool { return g.flush.Pending() }
 
 // Elected discards what is known about the followers' logs, because that is only valid within one
 // term.
@@ -227,9 +242,12 @@ func withoutOutcome(err error) error {
 
 // TableOf returns the members in m, which may be nil.
 func TableOf(m *peerpb.ChangeResponse) kv.Membership {
-	out := kv.Membership{Index: m.GetIndex()}
-	for _, x := range m.GetMembers() {
-		out.Members = append(out.Members, kv.Member{ID: x.GetId(), Addr: x.GetAddr(), Nonvoter: x.GetNonvoter()})
+	return kv.Membership{Index: m.GetIndex(), Members: membersOf(m.GetMembers())}
+}
+
+func membersOf(members []*peerpb.Member) (out []kv.Member) {
+	for _, x := range members {
+		out = append(out, kv.Member{ID: x.GetId(), Addr: x.GetAddr(), Nonvoter: x.GetNonvoter()})
 	}
 	return out
 }

@@ -64,6 +64,11 @@ func (h *Handler) Forward(ctx context.Context, from transport.Identity, raw []by
 	if err := h.leads(); err != nil {
 		return nil, 0, err
 	}
+	if h.standing.get().Restored { // the sender may not know that yet
+		if b, _ := command.DecodeBatch(raw); b.Session != command.NoSession && h.lacksVoters() != nil {
+			return nil, 0, wrap(kv.OutcomeNotDone, fmt.Errorf("%w: the restored cluster has too few voters", kv.ErrNoLeader))
+		}
+	}
 	a := h.cfg.Node.Submit(ctx, raw)
 	if a.Err != nil {
 		return nil, 0, a.Err

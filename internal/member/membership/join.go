@@ -1,15 +1,15 @@
 package membership
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -22,19 +22,35 @@ const notJoined = "could not join the cluster"
 func (g *Group) joinRequest(incarnation [16]byte) *peerpb.JoinRequest {
 	token := g.cfg.Dir.Identity.Token()
 	return &peerpb.JoinRequest{Token: token[:], Id: g.cfg.ID, Addr: g.Addr(), Incarnation: incarnation[:],
-		Format: uint32(g.cfg.Release.Format), Managed: g.cfg.Voters > 0}
+		Format: uint32(g.cfg.Release.Format), Managed: g.cfg.Voters > 0, Names: g.environment.ownNames()}
 }
 
 // askToJoin uses a short timeout, because the next member may respond sooner.
 func (g *Group) askToJoin(addr string, req *peerpb.JoinRequest) (transport.Identity, *peerpb.JoinResponse, error) {
-	ctx, cancel := context.WithTimeout(g.cfg.Ctx, max(4*g.cfg.ElectionTimeout, 2*time.Second))
+	ctx, cancel := context.WithTimeout(g.cfg.Ctx, max(g.takes(timeouts.JoinRequest), 2*time.Second))
 	defer cancel()
 	return g.cfg.Peers.Join(ctx, addr, req)
 }
 
-// join asks the members at these addresses to add this empty member.
-func (s *discovery) join(addrs []string) {
+var errNotAdmitted = errors.New("the cluster exists already, and has not admitted this member yet")
+
+// notAdmitted records why an attempt to join has failed. It does not wrap err, because calls on this member
+// must not match another member's error.
+func (s *discovery) notAdmitted(err error) {
+	s.g.standing.change(func(st *place.Standing) { st.Waits, st.Refused = fmt.Errorf("%w: %v", errNotAdmitted, err), err })
+}
+
+// join asks the members at these addresses to add this empty member, unless it is unclear which cluster is the right one.
+func (s *discovery) join(addrs []string, unclear error) {
 	g := s.g
+	if unclear != nil {
+		g.waitFor(unclear)
+		return
+	}
+	if g.settings.Search != place.ByAddress && !errors.Is(g.standing.get().Waits, errNotAdmitted) {
+		g.waitFor(nil) // from here on, notJoined logs what fails
+		g.standing.change(func(st *place.Standing) { st.Waits = errNotAdmitted })
+	}
 	req, waits := g.joinRequest(g.cfg.Dir.Identity.Claim().Incarnation), g.cfg.Wait || g.cfg.Voters > 0
 	var failed error
 	for _, addr := range addrs {
@@ -43,7 +59,7 @@ func (s *discovery) join(addrs []string) {
 		}
 		id, resp, err := g.askToJoin(addr, req)
 		if err == nil {
-			err = g.adopt(id, resp)
+			err = s.adopt(id, resp)
 		}
 		switch {
 		case err == nil:
@@ -56,8 +72,8 @@ func (s *discovery) join(addrs []string) {
 			// The member has lost its disk and was started as usual. It joins once an operator has removed it.
 			// Each attempt costs the cluster a log entry.
 			g.cfg.Failing.Report(notJoined, err)
-			g.notAdmitted(err)
-			wait.Pause(g.cfg.Ctx, nil, 2*g.cfg.ElectionTimeout)
+			s.notAdmitted(err)
+			wait.Pause(g.cfg.Ctx, nil, g.takes(timeouts.JoinAgain))
 			return
 		case errors.Is(err, kv.ErrStaleIdentity):
 			g.refuse(err)
@@ -68,7 +84,7 @@ func (s *discovery) join(addrs []string) {
 			return
 		}
 		if waits { // the peer's entry is for the outcome of Hello
-			g.notAdmitted(err)
+			s.notAdmitted(err)
 		} else {
 			g.peers.note(addr, err)
 		}
@@ -81,21 +97,30 @@ func (s *discovery) join(addrs []string) {
 }
 
 // adopt records that this member has joined a cluster.
-func (g *Group) adopt(from transport.Identity, resp *peerpb.JoinResponse) error {
+func (s *discovery) adopt(from transport.Identity, resp *peerpb.JoinResponse) error {
+	g := s.g
 	var cluster [16]byte
 	if len(resp.GetCluster()) != len(cluster) {
 		return fmt.Errorf("the cluster ID in the response must be 16 bytes long, not %d", len(resp.GetCluster()))
 	}
 	copy(cluster[:], resp.GetCluster())
-	if err := g.cfg.Dir.Identity.Join(cluster, from.Lineage, resp.GetIndex()); err != nil {
+	var err error
+	if g.gate.close(); resp.GetAwaitsVoters() && g.cfg.Voters > 0 {
+		err = g.awaitAllVoters()
+	}
+	if err == nil {
+		err = g.cfg.Dir.Identity.Join(cluster, from.Lineage, resp.GetIndex())
+	}
+	if err != nil {
 		g.cfg.Fatal(err)
 		return err
 	}
-	g.joined(from, resp)
+	s.joined(from, resp)
 	return nil
 }
 
-func (g *Group) joined(from transport.Identity, resp *peerpb.JoinResponse) {
+func (s *discovery) joined(from transport.Identity, resp *peerpb.JoinResponse) {
+	g := s.g
 	g.introduce()
 	for _, m := range resp.GetMembers() {
 		if m.GetId() != g.cfg.ID {
@@ -107,27 +132,22 @@ func (g *Group) joined(from transport.Identity, resp *peerpb.JoinResponse) {
 
 // rejoin asks the cluster to add this directory again, under a new incarnation. The directory keeps its data: the leader
 // first checks that its own history contains all of it, and the member then catches up like any other that was away.
-func (s *discovery) rejoin() {
+func (s *discovery) rejoin(peers []place.Peer) {
 	g := s.g
-	if g.Lineage() == [16]byte{} && !g.blank() {
-		g.refuse(*g.eligibility.out.Load())
-		return
-	}
 	req, err := s.returnRequest()
 	if err != nil {
-		g.notRejoined(err)
+		s.notRejoined(err)
 		return
 	}
-	kin := slices.DeleteFunc(s.withLeaders(s.hello()), func(x greeting) bool { return !g.related(x.id) || x.resp.GetLeaderId() == "" })
 	err = errors.New("no leader answers")
-	for _, x := range kin {
-		if x.resp.GetLeaderId() == x.id.From && g.ask(x.id.From, x.addr) == nil && g.works() { // the refusal was a mistake
+	for _, p := range peers {
+		if p.Leader.ID == p.ID && g.ask(p.ID, p.At) == nil && g.works() { // the refusal was a mistake
 			s.rejoined()
 			return
 		}
 		var from transport.Identity
 		var resp *peerpb.JoinResponse
-		if from, resp, err = g.askToJoin(x.addr, req); g.cfg.Ctx.Err() != nil {
+		if from, resp, err = g.askToJoin(p.At, req); g.cfg.Ctx.Err() != nil {
 			return
 		}
 		switch {
@@ -136,7 +156,8 @@ func (s *discovery) rejoin() {
 				g.cfg.Fatal(err)
 				return
 			}
-			g.joined(from, resp)
+			g.gate.close()
+			s.joined(from, resp)
 			s.rejoined()
 		case errors.Is(err, kv.ErrRemoved):
 			g.refuse(err)
@@ -150,7 +171,7 @@ func (s *discovery) rejoin() {
 		}
 		return
 	}
-	g.notRejoined(err)
+	s.notRejoined(err)
 }
 
 // returnRequest uses the same incarnation until it has joined, so that the leader recognizes a retry.
@@ -173,24 +194,15 @@ func (s *discovery) returnRequest() (*peerpb.JoinRequest, error) {
 }
 
 func (s *discovery) rejoined() {
-	s.incarnation, s.ruled = [16]byte{}, stay
-	s.g.eligibility.accused.Store(false)
-	s.g.eligibility.setOut(nil)
-	s.g.refused.Store(nil)
+	s.incarnation = [16]byte{}
+	s.g.standing.change(func(st *place.Standing) { st.Suspected, st.Refused = false, nil })
+	s.g.setOut(nil)
 	s.g.cfg.Failing.Report(notJoined, nil)
 	s.g.cfg.Reopen()
 }
 
-func (g *Group) notRejoined(err error) {
+func (s *discovery) notRejoined(err error) {
 	err = withoutOutcome(err)
-	g.refused.Store(&err)
-	g.cfg.Failing.Report(notJoined, err)
-}
-
-// Pending returns why a member that belongs to a cluster serves no writes yet, or nil. It wraps no other error.
-func (g *Group) Pending() error {
-	if g.eligibility.out.Load() != nil {
-		return fmt.Errorf("the directory of %s is outdated, and has not joined again yet: %v", g.cfg.ID, cmp.Or(g.Refused(), errors.New("it is asking the leader")))
-	}
-	return g.lacksVoters()
+	s.g.standing.change(func(st *place.Standing) { st.Refused = err })
+	s.g.cfg.Failing.Report(notJoined, err)
 }

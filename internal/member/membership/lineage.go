@@ -7,6 +7,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -21,7 +22,7 @@ func (g *Group) Lineage() [16]byte {
 // hasLineage reports whether the applied state has a lineage.
 func (g *Group) hasLineage() bool { return g.cfg.Dir.State.State().Lineage() != [16]byte{} }
 
-// lacksLineage reports whether the leader has yet to commit one. The founders of a promise (see gather) know it before
+// lacksLineage reports whether the leader has yet to commit one. The founders of a promise (see place/founding.go) know it before
 // the format has been raised.
 func (g *Group) lacksLineage() bool {
 	return !g.hasLineage() && (g.Format() >= command.Format3 || g.Lineage() != [16]byte{})
@@ -40,7 +41,7 @@ func (g *Group) nameByItself() {
 	for !g.hasLineage() && g.cfg.Ctx.Err() == nil {
 		leadership := g.cfg.Node.Leadership()
 		if _, _, self := g.cfg.Node.Leader(); self && g.members.nameAsLeader(g.cfg.Ctx) != nil {
-			wait.Pause(g.cfg.Ctx, leadership.Done(), g.cfg.ElectionTimeout/4)
+			wait.Pause(g.cfg.Ctx, leadership.Done(), g.takes(timeouts.Round))
 			continue
 		}
 		<-leadership.Done() // whoever raises the format also names the history

@@ -3,7 +3,6 @@ package membership
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -20,7 +19,8 @@ import (
 
 // peerTable records what this member knows about the other members.
 type peerTable struct {
-	log *slog.Logger
+	log     *slog.Logger
+	timeout time.Duration // the election timeout
 
 	mu      sync.Mutex // guards the fields below
 	by      map[string]*peerState
@@ -35,26 +35,19 @@ type peerState struct {
 	release transport.Release // zero if the peer has not been heard from
 	// condition is what the peer has last reported. Its grade is 0, which permits everything, if there is no report.
 	condition condition.Condition
-	// matched is the index of the newest entry that the peer is known to have. caughtUp is the time
-	// since which the peer has lacked at most underWay entries. It is zero if the peer lacks more.
-	matched  uint64
-	caughtUp time.Time
-	followed time.Time // when the peer last accepted an append, or this member began to lead
+	progress
+	failing time.Time // since when all requests have failed, or zero
 	// start is that of the latest process that was accepted. twin is one that was refused beside it, since twinSince.
 	start, twin command.Start
 	twinSince   time.Time
 	listed      time.Time // when this member first saw it in the table of members
-	stopping    time.Time // when it last said that it is stopping
+	stopping    bool      // its latest start has said that it is stopping
 	warned      bool      // the log says that it is unreachable
 	warnedAt    time.Time
 }
 
 // warnEvery is the least time between two warnings about a peer whose requests fail now and then.
 const warnEvery = 10 * time.Second
-
-// underWay is how many entries a follower may lack and still count as up to date. It is slightly
-// more than the leader has in flight.
-const underWay = 64
 
 func (n *peerTable) of(id string) *peerState {
 	x := n.by[id]
@@ -78,6 +71,7 @@ func (n *peerTable) note(id string, err error) {
 	defer n.mu.Unlock()
 	x := n.of(id)
 	x.err = err
+	x.reached(err == nil)
 	if err == nil {
 		x.contact, x.called = time.Now(), time.Time{}
 	} else {
@@ -105,14 +99,7 @@ func (n *peerTable) forget(addr string) {
 func (n *peerTable) progress(id string, matched, last uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	x := n.of(id)
-	x.matched, x.followed = max(x.matched, matched), time.Now()
-	switch {
-	case matched+underWay < last:
-		x.caughtUp = time.Time{}
-	case x.caughtUp.IsZero():
-		x.caughtUp = time.Now()
-	}
+	n.of(id).advance(matched, last, time.Now(), n.timeout)
 }
 
 // newLeadership discards what is known about the followers' logs, because that is only valid within
@@ -122,7 +109,7 @@ func (n *peerTable) newLeadership() {
 	defer n.mu.Unlock()
 	n.elected = time.Now()
 	for _, x := range n.by {
-		x.matched, x.caughtUp = 0, time.Time{}
+		x.progress = progress{followed: x.followed}
 	}
 }
 
@@ -136,6 +123,9 @@ func (n *peerTable) get(id string) peerState {
 	}
 	if p.followed.Before(n.elected) {
 		p.followed = n.elected
+	}
+	if p.steady.Before(n.elected) {
+		p.steady = n.elected
 	}
 	return p
 }
@@ -169,8 +159,23 @@ func (n *peerTable) reports(id string, c condition.Condition) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	x := n.of(id)
-	if x.condition = c; c.Stopping {
-		x.stopping = time.Now()
+	x.condition, x.stopping = c, x.stopping || c.Stopping
+}
+
+// polled records whether a peer has answered a request whose failure is no news.
+func (n *peerTable) polled(id string, answered bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if x := n.by[id]; x != nil {
+		x.reached(answered)
+	}
+}
+
+func (p *peerState) reached(answered bool) {
+	if answered {
+		p.failing = time.Time{}
+	} else if p.failing.IsZero() {
+		p.failing = time.Now()
 	}
 }
 
@@ -178,7 +183,7 @@ func (n *peerTable) reports(id string, c condition.Condition) {
 func (n *peerTable) stops(id string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.of(id).stopping = time.Now()
+	n.of(id).stopping = true
 }
 
 // keep forgets all peers that are not in members. If a member's configured address has changed,
@@ -228,25 +233,4 @@ func (n *peerTable) notReached() (text string, cause error) {
 	}
 	slices.Sort(parts)
 	return strings.Join(parts, "; "), cause
-}
-
-// NoLeader returns the error for a call that did not find a leader in time.
-func (g *Group) NoLeader() error {
-	text, cause := g.peers.notReached()
-	why := g.eligibility.reason()
-	if waiting := g.waiting.Load(); waiting != nil && *waiting != nil && !g.Joined() {
-		why = (*waiting).Error()
-	} else if err := g.Pending(); err != nil {
-		why = err.Error()
-	}
-	if why != "" {
-		text = strings.TrimPrefix(text+"; "+why, "; ")
-	}
-	switch {
-	case cause != nil:
-		return fmt.Errorf("%w: %w: %s", kv.ErrNoLeader, cause, text)
-	case text != "":
-		return fmt.Errorf("%w: %s", kv.ErrNoLeader, text)
-	}
-	return kv.ErrNoLeader
 }

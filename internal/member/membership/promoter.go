@@ -4,24 +4,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
-	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// promoter runs on the leader. It promotes members that have caught up, updates the
-// configuration when members have new addresses, and replaces dead voters with spares.
+// promoter runs on the leader. It updates the configuration when members have new addresses, and makes the
+// changes that place.NextChange chooses.
 type promoter struct {
 	g      *Group
 	failed map[string]error // in the current round, by the kind of work
 	passed time.Time        // when this member last passed on a leadership that it avoids
-	warned bool             // that Config.Voters has no effect yet
 }
 
 // The promoter's kinds of work, for Config.Failing.
@@ -29,11 +31,11 @@ const (
 	notPromoted = "member has caught up but cannot become a voter yet"
 	notMoved    = "cannot store a member's new address"
 	notReplaced = "cannot replace a silent voter yet"
-	notSeated   = "cannot keep the number of voters"
+	notKept     = "cannot keep the number of voters"
 )
 
 func (s *promoter) run() {
-	tick := time.NewTicker(s.g.cfg.ElectionTimeout / 4)
+	tick := time.NewTicker(s.g.takes(timeouts.Round))
 	defer tick.Stop()
 	for {
 		select {
@@ -46,7 +48,7 @@ func (s *promoter) run() {
 		if s.round(); s.g.cfg.Ctx.Err() != nil {
 			return
 		}
-		for _, what := range []string{notPromoted, notMoved, notReplaced, notSeated} {
+		for _, what := range []string{notPromoted, notMoved, notReplaced, notKept} {
 			s.g.cfg.Failing.Report(what, s.failed[what])
 		}
 	}
@@ -61,11 +63,109 @@ func (s *promoter) round() {
 	if err != nil {
 		return
 	}
-	if slices.ContainsFunc(table.Members, func(m kv.Member) bool { return s.move(table, m) || s.promote(m) }) || s.seat(table) {
+	if slices.ContainsFunc(table.Members, func(m kv.Member) bool { return s.move(table, m) }) {
 		return
 	}
-	s.replace(table)
-	s.avoidLeading(table)
+	rows := s.g.rows(table)
+	s.markUnlisted(table, rows)
+	if c := place.NextChange(rows, s.g.Wanted()); c != (place.Change{}) {
+		s.make(table, c)
+	} else {
+		s.avoidLeading(table)
+	}
+}
+
+// markUnlisted looks the name up, if a voter is gone whose vote a spare could take. An answer counts only if it has the
+// leader's own address.
+func (s *promoter) markUnlisted(table kv.Membership, rows place.Table) {
+	g := s.g
+	if !g.environment.named() || !slices.ContainsFunc(rows, func(r place.Row) bool { return r.Voter && r.Gone && !r.Silent }) ||
+		!slices.ContainsFunc(rows, func(r place.Row) bool { return r.Spare && r.Unready == "" }) {
+		return
+	}
+	if addrs, err := g.environment.lookUp(g.cfg.Ctx); err == nil && slices.Contains(addrs, g.Addr()) {
+		for i, m := range table.Members {
+			rows[i].Unlisted = !slices.Contains(addrs, g.addrOf(m))
+		}
+	}
+}
+
+func (s *promoter) make(table kv.Membership, c place.Change) {
+	m, what, level, done, peer := s.g.members, notKept, slog.LevelInfo, "", c.ID
+	if c.Replaces != "" {
+		what, level = notReplaced, slog.LevelWarn
+	} else if c.Kind == place.PromoteJoiner {
+		what = notPromoted
+	}
+	s.carryOut(table, what, c.ID, func(ctx context.Context) (after kv.Membership, err error) {
+		switch c.Kind {
+		case place.PromoteJoiner, place.PromoteSpare:
+			done = map[string]string{notKept: "promoted a spare", notReplaced: "promoted a spare to replace a silent voter", notPromoted: "member has caught up and is now a voter"}[what]
+			after, err = m.promote(ctx, table, c.ID)
+		case place.Demote:
+			if done = "made a voter a spare"; c.ID == s.g.cfg.ID {
+				done, err = "handed over the leadership, to become a spare", m.transfer(ctx, table, "")
+			} else {
+				after, err = m.demote(ctx, table, c.ID)
+			}
+		case place.RemoveSpare:
+			done = "removed a silent spare"
+			after, err = m.remove(ctx, table, c.ID, false)
+		case place.RecordPlan:
+			err = m.markSpare(ctx, c.ID, c.Replaces)
+		case place.DropPlan:
+			err = m.markSpare(ctx, c.ID, "")
+		case place.RemoveReplaced:
+			done, peer = "removed a silent voter, which a spare has replaced", c.Replaces
+			after, err = m.remove(ctx, table, c.Replaces, true)
+		}
+		if err == nil && done != "" {
+			s.g.cfg.Logger.Log(ctx, level, done, "peer", peer)
+		}
+		return after, err
+	})
+}
+
+// carryOut makes a change if the members are still those in table. After a success, the next round begins at once.
+func (s *promoter) carryOut(table kv.Membership, what, id string, change func(context.Context) (kv.Membership, error)) bool {
+	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, s.g.cfg.RequestTimeout)
+	defer cancel()
+	err := s.g.members.exclusively(ctx, func(committed kv.Membership) (err error) {
+		if committed.Index == table.Index {
+			_, err = change(ctx)
+		}
+		return err
+	})
+	if err != nil {
+		s.fail(what, id, err)
+	} else {
+		wait.Wake(s.g.stir)
+	}
+	return err == nil
+}
+
+// avoidLeading implements Config.AvoidLeading.
+func (s *promoter) avoidLeading(table kv.Membership) {
+	g := s.g
+	if !g.cfg.AvoidLeading || !g.cfg.Node.LastElection().Planned && time.Since(s.passed) < g.takes(timeouts.PassOnBack) ||
+		time.Since(s.passed) < g.takes(timeouts.PassOn) {
+		return
+	}
+	for _, m := range table.Members {
+		if m.Nonvoter || m.ID == g.cfg.ID || g.members.lacks(m.ID) != "" || g.peers.get(m.ID).condition.AvoidsLeading {
+			continue
+		}
+		if p := g.conditionOf(g.cfg.Ctx, m); p.Err == nil && p.Willing() {
+			s.passed = time.Now()
+			s.carryOut(table, notKept, m.ID, func(ctx context.Context) (kv.Membership, error) {
+				if err := g.members.transfer(ctx, table, m.ID); err != nil {
+					return table, fmt.Errorf("pass on the leadership: %w", err)
+				}
+				return table, nil
+			})
+			return
+		}
+	}
 }
 
 // fail records why some work for a member has failed, unless the next leader will do it.
@@ -73,22 +173,6 @@ func (s *promoter) fail(what, id string, err error) {
 	if !errors.Is(err, kv.ErrNoLeader) && s.g.cfg.Node.Leading() {
 		s.failed[what] = fmt.Errorf("member %s: %w", id, err)
 	}
-}
-
-// promote turns a non-voter into a voter if it is meant to be one and has caught up.
-func (s *promoter) promote(m kv.Member) bool {
-	if !m.Nonvoter || !s.g.members.toBeVoter(m.ID) || s.g.members.lacks(m.ID) != "" {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, s.g.cfg.RequestTimeout)
-	defer cancel()
-	_, err := s.g.members.change(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_PROMOTE, Id: m.ID})
-	if err == nil {
-		s.g.cfg.Logger.Info("member has caught up and is now a voter", "peer", m.ID)
-	} else {
-		s.fail(notPromoted, m.ID, err)
-	}
-	return err == nil
 }
 
 // move updates a member's address in the configuration. Until that is done, the other members use

@@ -5,13 +5,11 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
 )
 
-// This file has the leader's decisions about members, as pure functions.
+// This file has the leader's checks of a single change, as pure functions.
 
 // MaxMembers limits the number of members. Every member costs the leader connections, goroutines
 // and log entries, even if it was never started.
@@ -38,40 +36,6 @@ func checkAdd(table kv.Membership, m kv.Member, toBeVoter bool) (listed bool, er
 	return false, nil
 }
 
-// lacks returns why a peer cannot become a voter yet, or "" if it can. A voter must be responding, must have registered
-// its directory, must have been up to date for two election timeouts, and must be fit. last is the leader's last index.
-func (p peerState) lacks(registered bool, last uint64, now time.Time, timeout time.Duration) string {
-	switch {
-	case p.contact.IsZero() || p.err != nil && now.Sub(p.contact) > timeout:
-		return fmt.Sprintf("it is unreachable: %v", p.err)
-	case p.leaves(now, timeout):
-		return "it is stopping"
-	case !registered:
-		return "it has not registered yet"
-	case p.caughtUp.IsZero():
-		return fmt.Sprintf("it still lacks %d of %d log entries", last-min(p.matched, last), last)
-	case now.Sub(p.caughtUp) < 2*timeout:
-		return "it has only just caught up"
-	}
-	if err := unfit(p.condition, condition.Grade.MayBePromoted); err != nil {
-		return err.Error()
-	}
-	return ""
-}
-
-// silent reports whether a peer has not answered this leader for longer than limit. Without a limit, no peer is silent.
-func (p peerState) silent(now time.Time, limit time.Duration) bool {
-	return limit > 0 && now.Sub(p.contact) > limit && now.Sub(p.followed) > limit && now.Sub(p.listed) > limit
-}
-
-// leaves reports whether a peer has just said that it is stopping.
-func (p peerState) leaves(now time.Time, timeout time.Duration) bool {
-	return !p.stopping.IsZero() && now.Sub(p.stopping) <= gone*timeout
-}
-
-// gone is after how many election timeouts without an answer a member counts as not running.
-const gone = 3
-
 // votersAfter returns the voters after a promotion or a removal.
 func votersAfter(table kv.Membership, added, removed string) (after []kv.Member) {
 	for _, x := range table.Members {
@@ -91,60 +55,6 @@ func checkQuorum(voters int, down map[string]error, added string) error {
 		return fmt.Errorf("%w: the cluster would have %d voters, but only %d are up to date; errors from the others: %v", kv.ErrUnsafeChange, voters, up, down)
 	}
 	return nil
-}
-
-// standing is what decides whether a member is replaced, or replaces another.
-type standing struct {
-	id       string
-	voter    bool
-	spare    bool
-	replaces string // the plan that the state records for a spare
-	ready    bool   // it is a non-voter that may be promoted
-	silent   bool
-}
-
-// replacement is a step in replacing a dead voter with a spare.
-type replacement struct {
-	action      action
-	spare, dead string
-}
-
-type action int
-
-const (
-	noAction action = iota
-	recordPlan
-	dropPlan
-	promoteSpare
-	removeVoter
-)
-
-// nextReplacement finishes or drops a recorded plan before it makes another.
-func nextReplacement(members []standing) replacement {
-	var next replacement
-	for _, m := range members {
-		isDead := func(x standing) bool { return x.id == m.replaces && x.voter && x.silent }
-		switch {
-		case m.replaces == "":
-		case m.voter:
-			return replacement{removeVoter, m.id, m.replaces}
-		case m.ready && slices.ContainsFunc(members, isDead):
-			return replacement{promoteSpare, m.id, m.replaces}
-		default: // nothing has changed yet, and the plan no longer fits
-			return replacement{dropPlan, m.id, m.replaces}
-		}
-		if m.spare && m.ready {
-			next.spare = m.id
-		}
-		if m.voter && m.silent {
-			next.dead = m.id
-		}
-	}
-	if next.spare == "" || next.dead == "" {
-		return replacement{}
-	}
-	next.action = recordPlan
-	return next
 }
 
 // move lists a member under another address.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
@@ -22,15 +23,16 @@ func (g *Group) Hello(context.Context) (*peerpb.HelloResponse, error) {
 			table.Members[i].Addr = addr
 		}
 	}
-	if g.cfg.Wait && !g.Joined() && !g.restoring.Load() {
-		table.Members = g.cfg.First // see discovery.choose
+	s, token := g.standing.get(), g.cfg.Dir.Identity.Token()
+	if g.cfg.Wait && !g.Joined() && !s.Restoring {
+		table.Members = g.cfg.First // founders compare their lists
 	}
 	if len(table.Members) == 0 && g.Lineage() != [16]byte{} {
-		table.Members = g.Members() // see replica.founded
+		table.Members = g.Members() // the other founders take the first voters from here
 	}
-	out := &peerpb.HelloResponse{Running: g.Running(), Founding: g.Founding(), Members: message(table)}
+	out := &peerpb.HelloResponse{Running: g.Running(), Founding: g.Founding(), Members: message(table), Names: g.environment.ownNames()}
 	if (g.cfg.Names != nil || g.cfg.Wait) && !g.Joined() {
-		out.Readiness = g.readiness()
+		out.Readiness = &peerpb.Readiness{Voters: uint32(g.cfg.Voters), Token: token[:], Sees: slices.Clone(s.Sees[:]), Archive: uint32(s.Archive), Restoring: s.Restoring}
 	}
 	out.LeaderId, out.LeaderAddr, _ = g.cfg.Node.Leader()
 	if addr, ok := g.reportedAddr(out.LeaderId); ok {
@@ -52,6 +54,9 @@ func (g *Group) Join(ctx context.Context, from transport.Identity, req *peerpb.J
 	}
 	ctx, cancel := context.WithTimeout(ctx, g.cfg.RequestTimeout)
 	defer cancel()
+	if err := g.environment.checkJoin(ctx, req); err != nil {
+		return nil, wrap(kv.OutcomeNotDone, err)
+	}
 	table, err := g.Ask(ctx, &peerpb.ChangeRequest{Join: req})
 	if err != nil && g.cfg.Ctx.Err() != nil {
 		// Do not return the error that stopped this member, because the caller would take it to be about
@@ -62,7 +67,7 @@ func (g *Group) Join(ctx context.Context, from transport.Identity, req *peerpb.J
 		return nil, err
 	}
 	g.cfg.Logger.Info("member admitted", "peer", req.GetId(), "addr", req.GetAddr())
-	return &peerpb.JoinResponse{Cluster: cluster[:], Index: table.Index, Members: message(table)}, nil
+	return &peerpb.JoinResponse{Cluster: cluster[:], Index: table.Index, Members: message(table), AwaitsVoters: g.lacksVoters() != nil && g.standing.get().Restored}, nil
 }
 
 // Change serves a membership change that another member has sent to the leader. Callers that have a

@@ -8,6 +8,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -19,8 +20,8 @@ import (
 // older than the newest one.
 func (g *Group) OpenSession(ctx context.Context) (id command.SessionID, err error) {
 	for ; ctx.Err() == nil; wait.Retry(ctx, nil) {
-		if !g.Joined() || g.eligibility.out.Load() != nil {
-			wait.Pause(ctx, nil, g.cfg.ElectionTimeout/20)
+		if !g.Joined() || g.standing.get().Out != nil {
+			wait.Pause(ctx, nil, g.takes(timeouts.PollWaiting))
 			continue
 		}
 		// A new single store raises its format and names its history first, so that no entry follows its first write by

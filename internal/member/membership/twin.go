@@ -5,16 +5,13 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 )
 
 // This file keeps a copy of a running member's directory from taking its place. Such a copy looks like the member after
 // a crash. Only the fact that the member still answers tells them apart.
-
-// twinProof is for how many election timeouts a member must keep answering beside a newcomer with its ID. Its last
-// answers before a crash may arrive late.
-const twinProof = 2
 
 // checkTwin refuses a new start of a member at another address while the start that the cluster knows still answers.
 func (g *Group) checkTwin(id transport.Identity) error {
@@ -42,13 +39,16 @@ func (n *peerTable) arrives(id transport.Identity, start, known command.Start, l
 		led = x.contact
 	}
 	if start == known || x.start != known || x.addr == "" || id.Addr == x.addr || time.Since(led) > timeout {
+		if x.start != start && x.start != (command.Start{}) {
+			x.stopping = false
+		}
 		x.start = start
 		return nil
 	}
 	if x.twin != start {
 		x.twin, x.twinSince = start, time.Now()
 	}
-	if led.Sub(x.twinSince) > twinProof*timeout {
+	if led.Sub(x.twinSince) > timeouts.TwinProof.Of(timeout) {
 		return fmt.Errorf("%w: %s still runs at %s, so this directory is a copy", kv.ErrStaleIdentity, id.From, x.addr)
 	}
 	return fmt.Errorf("%s has just answered at %s", id.From, x.addr)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -164,14 +165,14 @@ func (g *Group) upgradeByItself() {
 				g.cfg.Fatal(err)
 			}
 		} else if g.mayConfirm() {
-			ctx, cancel := context.WithTimeout(g.cfg.Ctx, 2*g.cfg.ElectionTimeout+time.Second)
+			ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.takes(timeouts.Raise)+time.Second)
 			_, err := g.members.step(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_UPGRADE, Format: uint32(newest(g.cfg.Release)), Automatic: true}, false)
 			cancel()
 			if err != nil {
 				g.cfg.Logger.Debug("the format cannot be raised yet", "error", err)
 			}
 		}
-		wait.Pause(g.cfg.Ctx, leadership.Done(), g.cfg.ElectionTimeout/4)
+		wait.Pause(g.cfg.Ctx, leadership.Done(), g.takes(timeouts.Round))
 	}
 }
 

@@ -16,6 +16,12 @@ func advice(cause Cause, f *Facts) string {
 	switch cause {
 	case CauseStopped:
 		return afterStop(f.Stopped)
+	case CauseStopping:
+		return "wait until it has ended; it may be handing over its vote"
+	case CauseNotReady:
+		return "wait, and stop no other replica meanwhile; if a voter is down, a spare takes its vote"
+	case CauseFormat:
+		return "raise the format with DB.Upgrade or \"replkv upgrade\", before you replace a replica"
 	case CauseNotJoined:
 		return toJoin(f)
 	case CauseAddress:
@@ -150,10 +156,13 @@ func forOthers(f *Facts) string {
 			return cmp.Or(p.Fault(f.Now, f.ElectionTimeout).advice(p.ID, p.Addr), "start member "+p.ID+" again")
 		}
 	}
-	if !strings.HasPrefix(f.Leader.Problem, fewVoters) {
-		return ""
+	switch {
+	case strings.HasPrefix(f.Leader.Problem, fewVoters):
+		return "wait for a member that is catching up, or start more replicas"
+	case strings.HasPrefix(f.Leader.Problem, oneZone):
+		return "wait until the leader has moved a vote; if it does not, check the spares in the other zones"
 	}
-	return "wait for a member that is catching up, or start more replicas"
+	return ""
 }
 
 // makeRoom says what to do about a member's full disk.

@@ -14,6 +14,8 @@ type Member interface {
 	Facts() *Facts
 	// Read makes a linearizable read.
 	Read(ctx context.Context) error
+	// Admit is called when the member is about to report that it is ready. If it returns false, Facts.Held says why.
+	Admit(ctx context.Context) bool
 	// Leader returns the leader's ID or "", and a channel that is closed when that changes.
 	Leader() (id string, changed <-chan struct{})
 }
@@ -26,14 +28,18 @@ type Facts struct {
 	ID, Addr string
 	Listens  string // the address of its own listener
 	Stopped  error
+	Stopping bool
 
 	Members []Peer // including this one; empty until it has joined a cluster
 	// JoinsByItself is true if the member needs no operator to add it. NotJoined then says what it waits for, and
 	// Refused is the cluster's answer to its request.
 	JoinsByItself      bool
 	NotJoined, Refused error
-	Pending            error // why it serves no writes yet, although it belongs to a cluster
-	Unbound, Unlocated error // why it does not listen, and why it does not know its address
+	Pending            error  // why it serves no writes yet, although it belongs to a cluster
+	Unbound, Unlocated error  // why it does not listen, and why it does not know its address
+	Held               string // why a new replica is not ready yet
+	// Managed is true if the cluster changes its members by itself, and VotersIdle if it would at a higher format.
+	Managed, VotersIdle bool
 
 	Leader     Leader
 	Leaderless time.Duration // since the last contact with a leader, or since Open

@@ -21,11 +21,15 @@ type Leading struct {
 	Damaged     bool
 	Sending     bool // large entries on their way hold up its commits
 	SlowCommits bool
-	Wanted      int // how many voters it keeps by itself, or 0
+	Wanted      int    // how many voters it keeps by itself, or 0
+	CrowdedZone string // see place.CrowdedZone
 }
 
 // fewVoters begins the problem of a cluster that has fewer voters than it wants.
 const fewVoters = "too few members vote"
+
+// oneZone begins the problem of a cluster that would not survive the loss of a zone, although it could.
+const oneZone = "one zone holds a majority of the votes"
 
 // Report returns the worst problem that the leader tells its followers, and the members that do not answer it.
 func (l *Leading) Report() (problem string, down []string) {
@@ -57,6 +61,9 @@ func (l *Leading) Report() (problem string, down []string) {
 	}
 	if voters < l.Wanted {
 		problem = cmp.Or(problem, fmt.Sprintf("%s: %d of %d", fewVoters, voters, l.Wanted))
+	}
+	if l.CrowdedZone != "" {
+		problem = cmp.Or(problem, fmt.Sprintf("%s: %q", oneZone, l.CrowdedZone))
 	}
 	switch problem = cmp.Or(problem, lagging); {
 	case l.Damaged:

@@ -19,18 +19,23 @@ func Live(m Member) (v Verdict, passes bool) {
 // Only a read can show that a member has the data: heartbeats carry no commit index, so a member that waits for
 // a snapshot does not know how far behind it is. The read also waits for a change of leader like any other call,
 // so a transfer does not make the probe fail.
-func Ready(ctx context.Context, m Member) (v Verdict, passes bool) {
+func Ready(probe context.Context, m Member) (v Verdict, passes bool) {
 	f := m.Facts()
 	if v = Judge(f); !mayRead(v) {
 		return v, false
 	}
-	ctx, cancel := context.WithTimeout(ctx, f.timeouts(stuck))
+	ctx, cancel := context.WithTimeout(probe, f.timeouts(stuck))
 	defer cancel()
 	err := m.Read(ctx)
 	f = m.Facts()
 	f.ReadErr = err
-	v = Judge(f)
-	return v, err == nil && mayRead(v)
+	if v = Judge(f); err != nil || !mayRead(v) {
+		return v, false
+	}
+	if passes = m.Admit(probe); !passes || f.Held != "" {
+		v = Judge(m.Facts())
+	}
+	return v, passes
 }
 
 // mayRead reports whether a verdict leaves the decision to a read.

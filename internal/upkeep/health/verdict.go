@@ -27,6 +27,9 @@ type Cause string
 // These values are part of the API.
 const (
 	CauseStopped     Cause = "stopped"
+	CauseStopping    Cause = "stopping"
+	CauseNotReady    Cause = "not ready"
+	CauseFormat      Cause = "format"
 	CauseNotJoined   Cause = "not joined"
 	CauseAddress     Cause = "address"
 	CauseElection    Cause = "election"
@@ -109,6 +112,8 @@ func worst(f *Facts) Verdict {
 	switch {
 	case f.Stopped != nil:
 		return unavailable(CauseStopped, "member %s has stopped: %v", f.ID, f.Stopped)
+	case f.Stopping:
+		return unavailable(CauseStopping, "member %s is shutting down", f.ID)
 	case !f.Grade.MayRead():
 		return unavailable(CauseDamage, "member %s cannot use its state until it has been repaired: %v", f.ID, f.GradeCause)
 	case !f.Grade.MayApply():
@@ -150,12 +155,16 @@ func worst(f *Facts) Verdict {
 		return degraded(CauseDisk, "the disk of member %s is %s", f.ID, diskText(f.Disk, f.Lacks))
 	case leader.Delay >= f.timeouts(slowWrites):
 		return degraded(CauseSlow, "writes are held up for %v", delay)
+	case f.Held != "" && f.MayVote:
+		return degraded(CauseNotReady, "member %s is not ready, because the next replica must not be stopped yet: %s", f.ID, f.Held)
 	case leader.Problem != "":
 		return degraded(CauseMember, "%s", leader.Problem)
 	case !f.MayVote, f.Unapplied > maxLag:
 		return degraded(CauseCatchingUp, "member %s is catching up", f.ID)
 	case !f.Committed:
 		return degraded(CauseElection, "member %s has not seen the leader %s commit a write yet", f.ID, leader.ID)
+	case f.VotersIdle:
+		return degraded(CauseFormat, "Voters has no effect below format 3, so no spare takes the vote of a replica that stops")
 	case archive.Alarm != nil:
 		return degraded(CauseArchive, "on member %s: %v", f.ID, archive.Alarm)
 	case archive.Lag > archive.MaxLoss+archiveGrace && archive.Err != nil:

@@ -1,0 +1,220 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// environment looks up the cluster's name, and checks that it stands for newcomers and for members that have moved. See
+// place.Claim.
+type environment struct {
+	g *Group
+
+	mu     sync.Mutex               // protects the fields below
+	moves  map[kv.Member]*moveCheck // by ID and new address
+	listed bool                     // a look-up has had this member's address
+}
+
+// moveCheck is the check of a member at a new address.
+type moveCheck struct {
+	err   error
+	ended time.Time // zero while the check runs
+}
+
+// mostNames limits the look-ups that one claim can cause, and mostMoves the checks that a member remembers.
+const mostNames, mostMoves = 16, 4 * MaxMembers
+
+// named reports whether this member looks names up. With Config.Dial, each one is just an address.
+func (e *environment) named() bool {
+	_, plain := e.g.cfg.Names.(PlainNames)
+	return e.g.cfg.Names != nil && !plain
+}
+
+type lookup struct {
+	addrs []string
+	err   error
+}
+
+func (e *environment) lookUpEach(ctx context.Context, names []string) []lookup {
+	ctx, cancel := context.WithTimeout(ctx, e.g.cfg.ElectionTimeout)
+	defer cancel()
+	return wait.All(names, func(name string) (l lookup) {
+		l.addrs, l.err = e.g.cfg.Names.LookUp(ctx, name)
+		return l
+	})
+}
+
+// lookUp returns the addresses of all replicas, in order. An entry of Join that fails is left out.
+func (e *environment) lookUp(ctx context.Context) (addrs []string, err error) {
+	for _, l := range e.lookUpEach(ctx, e.g.cfg.Join) {
+		addrs, err = append(addrs, l.addrs...), errors.Join(err, l.err)
+	}
+	slices.Sort(addrs)
+	if own := e.g.Addr(); slices.Contains(addrs, own) {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		e.listed = true
+	}
+	return slices.Compact(addrs), err
+}
+
+// ownNames returns this member's part of a place.Claim.
+func (e *environment) ownNames() *peerpb.Names {
+	if !e.named() {
+		return nil
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return &peerpb.Names{Names: e.g.cfg.Join, Listed: e.listed || e.g.cfg.FindAddr}
+}
+
+// checkJoin refuses a newcomer of another environment.
+func (e *environment) checkJoin(ctx context.Context, req *peerpb.JoinRequest) error {
+	m := kv.Member{ID: req.GetId(), Addr: req.GetAddr()}
+	if !e.named() || e.isAt(m) {
+		return nil
+	}
+	if err := e.check(ctx, m, func(context.Context) (*peerpb.Names, error) { return req.GetNames(), nil }); err != nil {
+		return fmt.Errorf("%w: %w", kv.ErrUnsafeChange, err)
+	}
+	return nil
+}
+
+// isAt reports whether a member is known to be at this address.
+func (e *environment) isAt(m kv.Member) bool {
+	if addr, _ := e.g.peers.resolve(m.ID); addr == m.Addr && addr != "" {
+		return true
+	}
+	listed, in := kv.Membership{Members: e.g.Members()}.Find(m.ID)
+	return in && listed.Addr == m.Addr
+}
+
+// checkMove refuses a new start of a member at another address, until a check in the background has found that it is of
+// this environment. It does not block.
+func (e *environment) checkMove(id transport.Identity) error {
+	if !e.named() || len(id.Starts) == 0 {
+		return nil
+	}
+	m := kv.Member{ID: id.From, Addr: id.Addr}
+	row, known := e.g.cfg.Dir.State.Member(m.ID)
+	if !known || row.Start == command.Start(id.Starts[len(id.Starts)-1]) || e.g.cfg.Node.Raft() == nil || e.isAt(m) {
+		return nil
+	}
+	if m.Addr == "" {
+		return fmt.Errorf("%s has not said where it runs", m.ID)
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	c := e.moves[m]
+	switch {
+	case c == nil:
+		c = &moveCheck{err: fmt.Errorf("%s is at the new address %s, which has yet to be looked up", m.ID, m.Addr)}
+	case c.ended.IsZero() || time.Since(c.ended) < e.g.takes(timeouts.Round):
+		return c.err
+	case c.err == nil: // the address may belong to another environment by now
+		c = &moveCheck{err: fmt.Errorf("%s is at the address %s again, which has yet to be looked up", m.ID, m.Addr)}
+	}
+	if c.ended = (time.Time{}); e.moves == nil || len(e.moves) >= mostMoves {
+		e.moves = map[kv.Member]*moveCheck{}
+	}
+	e.moves[m] = c
+	e.g.cfg.Go(func() { e.finishMove(id, c) })
+	return c.err
+}
+
+// finishMove accepts the new address if it passes the check.
+func (e *environment) finishMove(id transport.Identity, c *moveCheck) {
+	m := kv.Member{ID: id.From, Addr: id.Addr}
+	err := e.check(e.g.cfg.Ctx, m, func(ctx context.Context) (*peerpb.Names, error) {
+		x := e.g.hello(ctx, []string{m.Addr})[0]
+		if x.err == nil && (x.id.From != m.ID || x.id.Addr != m.Addr) {
+			x.err = errors.New("another replica answers there")
+		}
+		return x.resp.GetNames(), x.err
+	})
+	e.mu.Lock()
+	c.err, c.ended = err, time.Now()
+	e.mu.Unlock()
+	if err == nil {
+		e.g.CheckPeer(id) // records the address, unless there is another reason against it
+	}
+}
+
+// check returns an error unless m is of this environment. names is called only if this member's own do not stand for it.
+func (e *environment) check(ctx context.Context, m kv.Member, names func(context.Context) (*peerpb.Names, error)) error {
+	ctx, cancel := context.WithTimeout(ctx, e.g.takes(timeouts.ResolveClaim))
+	defer cancel()
+	own := e.lookUpEach(ctx, e.g.cfg.Join)
+	if slices.ContainsFunc(own, func(l lookup) bool { return slices.Contains(l.addrs, m.Addr) }) {
+		return nil
+	}
+	said, err := names(ctx)
+	claim, members := place.Claim{Member: m, Names: said.GetNames(), Listed: said.GetListed()}, e.g.Members()
+	if err == nil && claim.ByAddressOf(members) {
+		return nil
+	}
+	if err == nil {
+		found := e.identify(ctx, m, members, slices.Concat(own, e.lookUpEach(ctx, claim.Names[:min(len(claim.Names), mostNames)])))
+		if claim.Belongs(found[:len(own)], found[len(own):], members) {
+			return nil
+		}
+	}
+	for _, l := range own {
+		err = errors.Join(err, l.err)
+	}
+	refusal := fmt.Sprintf("%s does not stand for %s at %s, as %s resolves it, so that replica may belong to another environment",
+		strings.Join(e.g.cfg.Join, ", "), m.ID, m.Addr, e.g.cfg.ID)
+	if err != nil {
+		refusal += ": " + err.Error()
+	}
+	return errors.New(refusal)
+}
+
+// identify finds out who runs under each name. A replica may have another address there than the one that it reports.
+func (e *environment) identify(ctx context.Context, claimant kv.Member, members []kv.Member, names []lookup) []place.Resolved {
+	at := map[string]kv.Member{}
+	for _, m := range members {
+		m.Addr = e.g.addrOf(m)
+		at[m.Addr] = m
+	}
+	at[claimant.Addr] = claimant
+	var unknown []string
+	for _, l := range names {
+		unknown = append(unknown, slices.DeleteFunc(slices.Clone(l.addrs), func(addr string) bool { return at[addr].ID != "" })...)
+	}
+	slices.Sort(unknown)
+	unknown = slices.Compact(unknown)
+	unknown = unknown[:min(len(unknown), mostMoves)]
+	for i, x := range e.g.hello(ctx, unknown) {
+		if m := at[x.id.Addr]; x.err == nil && m.ID == x.id.From {
+			at[unknown[i]] = m
+		}
+	}
+	out := make([]place.Resolved, len(names))
+	for i, l := range names {
+		for _, addr := range l.addrs {
+			switch m, r := at[addr], &out[i]; {
+			case m == claimant:
+				r.Claimant = true
+			case m.ID == "":
+				r.Others = true
+			case !slices.Contains(r.Members, m.ID):
+				r.Members = append(r.Members, m.ID)
+			}
+		}
+	}
+	return out
+}

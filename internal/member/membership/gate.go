@@ -1,0 +1,120 @@
+package membership
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// gate keeps a replica that has just joined from being ready until the next one may be stopped. See place.Holds.
+type gate struct{ g *Group }
+
+// close is called when this member has joined.
+func (t gate) close() {
+	t.g.standing.change(func(s *place.Standing) {
+		if t.g.cfg.Voters >= place.FewestFounders && s.Gate != place.GatePassed {
+			s.Gate, s.Held = place.GateClosed, "it has just joined"
+		}
+	})
+}
+
+// Admit must be called when the member is about to report that it is ready. It returns false if it must not. Until it
+// has returned true once, it asks the voters each time, because the orchestrator acts on the first answer.
+func (g *Group) Admit(ctx context.Context) bool {
+	switch g.standing.get().Gate {
+	case place.GatePassed:
+		return true
+	case place.GateClosed:
+		if !g.gate.check(ctx) {
+			return false
+		}
+	}
+	g.standing.change(func(s *place.Standing) { s.Gate = place.GatePassed })
+	return true
+}
+
+// check reports whether the gate is open, and records why not.
+func (t gate) check(ctx context.Context) bool {
+	held := t.holds(ctx)
+	t.g.standing.change(func(s *place.Standing) { s.Held = held })
+	return held == ""
+}
+
+func (t gate) holds(ctx context.Context) string {
+	g, s := t.g, t.g.standing.get()
+	if s.MayVote() != nil || s.Registered.IsZero() {
+		return "the cluster has not confirmed its directory yet"
+	}
+	row, _ := g.cfg.Dir.State.Member(g.cfg.ID)
+	leader, _, leads := g.cfg.Node.Leader()
+	table, _ := g.Table()
+	self, _ := table.Find(g.cfg.ID)
+	switch {
+	case !g.manages() || self.Nonvoter && !row.Spare:
+		return ""
+	case leads:
+		return place.Holds(g.rows(table), g.Wanted(), g.cfg.ID)
+	}
+	ctx, cancel := context.WithTimeout(ctx, g.cfg.ElectionTimeout)
+	defer cancel()
+	asked := slices.DeleteFunc(table.Members, func(m kv.Member) bool {
+		return m.ID == g.cfg.ID || m.ID != leader && (m.Nonvoter || !self.Nonvoter)
+	})
+	rows, answers := g.askRows(ctx, asked)
+	i := slices.IndexFunc(asked, func(m kv.Member) bool { return m.ID == leader })
+	switch missing := place.Missing(rows); {
+	case i >= 0 && answers[i].GetHolds() != "":
+		return answers[i].GetHolds()
+	case i < 0 || answers[i] == nil:
+		return "the leader does not answer"
+	case missing != "" && self.Nonvoter:
+		return missing
+	case answers[i].GetJudgesReadiness():
+	case g.peers.get(leader).release.Format >= command.Format4:
+		return "the leader is changing"
+	case self.Nonvoter && time.Since(s.Registered) < g.takes(timeouts.OldLeader):
+		return "it has only just caught up"
+	}
+	return ""
+}
+
+// askRows asks members for their condition. An answer is nil if the request has failed.
+func (g *Group) askRows(ctx context.Context, members []kv.Member) (place.Table, []*peerpb.CompareResponse) {
+	answers := wait.All(members, func(m kv.Member) *peerpb.CompareResponse {
+		resp, err := g.Compare(ctx, m, &peerpb.CompareRequest{})
+		if err != nil {
+			return nil
+		}
+		return resp
+	})
+	rows := make(place.Table, len(members))
+	for i, m := range members {
+		c := condition.Decode(answers[i])
+		row, _ := g.cfg.Dir.State.Member(m.ID)
+		rows[i] = place.Row{ID: m.ID, Voter: !m.Nonvoter, Spare: m.Nonvoter && row.Spare, Gone: answers[i] == nil, Fit: c.Grade.MayBePromoted(), Stopping: c.Stopping}
+	}
+	return rows, answers
+}
+
+// Annotate adds to this member's condition what only the group knows, and hears a goodbye. to is the member that has asked.
+func (g *Group) Annotate(to string, req *peerpb.CompareRequest, resp *peerpb.CompareResponse) {
+	resp.Stopping, resp.AvoidsLeading, resp.Zone = g.standing.get().Stopping, g.cfg.AvoidLeading, g.cfg.Zone
+	if req.GetStopping() && g.isMember(to) {
+		g.peers.stops(to)
+		wait.Wake(g.stir)
+	}
+	if req.GetSubject() != peerpb.Subject_SUBJECT_NONE || !g.cfg.Node.Leading() {
+		return
+	}
+	if table, err := g.Table(); err == nil {
+		resp.JudgesReadiness, resp.Holds = true, place.Holds(g.rows(table), g.Wanted(), to)
+	}
+}

@@ -1,0 +1,134 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/transport"
+)
+
+// This file refuses the directories of peers, and learns that they refuse this member's.
+
+// Starts converts a directory's starts for the transport.
+func Starts(starts []command.Start) []transport.Start {
+	out := make([]transport.Start, len(starts))
+	for i, s := range starts {
+		out[i] = transport.Start(s)
+	}
+	return out
+}
+
+// processOf identifies a directory and its start.
+func processOf(incarnation [16]byte, starts []transport.Start) string {
+	return fmt.Sprint(incarnation, starts)
+}
+
+// CheckPeer refuses a peer if, according to this member's applied state, the peer's ID belongs to
+// another directory, or the peer does not know the cluster's format.
+func (g *Group) CheckPeer(id transport.Identity) error {
+	if id.From == g.cfg.ID {
+		return fmt.Errorf("%w: two processes are using the ID %s", kv.ErrStaleIdentity, id.From)
+	}
+	claim := store.Claim{Incarnation: id.Incarnation, Since: id.Since, Starts: make([]command.Start, len(id.Starts))}
+	for i, s := range id.Starts {
+		claim.Starts[i] = command.Start(s)
+	}
+	if err := g.cfg.Dir.State.Judge(id.From, claim); err != nil {
+		return err
+	}
+	if err := g.environment.checkMove(id); err != nil {
+		return err
+	}
+	if err := g.checkTwin(id); err != nil {
+		return err
+	}
+	g.peers.runs(id.From, id.Release)
+	if err := g.checkRelease(id.From, id.Release); err != nil {
+		return err
+	}
+	if id.Addr != "" && g.peers.foundAt(id.From, id.Addr) {
+		g.cfg.Logger.Debug("found a member", "id", id.From, "addr", id.Addr)
+	}
+	return nil
+}
+
+// related reports whether a peer belongs to this member's cluster, and not to another lineage.
+func (g *Group) related(id transport.Identity) bool {
+	return place.SameHistory(g.Cluster(), g.Lineage(), id.Cluster, id.Lineage)
+}
+
+// Reached records the outcome of a request to a member.
+func (g *Group) Reached(id string, err error) {
+	why := transport.RefusedAs(err)
+	if wireerr.Answered(err) && why == nil && !errors.Is(err, kv.ErrClosed) {
+		g.peers.note(id, nil)
+	} else {
+		g.peers.note(id, err)
+	}
+	if refusesDirectory(why) {
+		g.standing.change(func(s *place.Standing) { s.Suspected = true })
+	}
+}
+
+func refusesDirectory(err error) bool {
+	return errors.Is(err, kv.ErrRemoved) || errors.Is(err, kv.ErrStaleIdentity)
+}
+
+// ask sends a member a request. It returns that member's reason if it refuses this one's directory.
+func (g *Group) ask(id, addr string) (refusal error) {
+	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.cfg.ElectionTimeout)
+	defer cancel()
+	_, _, err := g.cfg.Peers.Confirm(ctx, id, addr, g.cfg.Node.Raft().CurrentTerm())
+	if g.Reached(id, err); refusesDirectory(transport.RefusedAs(err)) {
+		return transport.RefusedAs(err)
+	}
+	return nil
+}
+
+// works reports whether a leader that has a majority accepts this member.
+func (g *Group) works() bool {
+	if id, _, _ := g.cfg.Node.Leader(); id == "" {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.cfg.ElectionTimeout)
+	defer cancel()
+	return g.cfg.Node.Barrier(ctx, g.cfg.Ctx) == nil
+}
+
+// expel is called once the cluster has refused an incarnation of this directory. With Config.Voters, the member asks to
+// join again. Otherwise it stops.
+func (g *Group) expel(incarnation [16]byte, why error) {
+	switch id := g.cfg.Dir.Identity; {
+	case incarnation != id.Claim().Incarnation || g.standing.get().Out != nil: // old news
+	case g.cfg.Voters == 0 || g.Lineage() == [16]byte{} && !g.blank():
+		g.refuse(why)
+	default:
+		g.setOut(withoutOutcome(why))
+		if err := id.Lose(); err != nil {
+			g.cfg.Fatal(err)
+		}
+		g.cfg.Logger.Warn("the cluster does not accept this directory; asking to join again")
+	}
+}
+
+// refuse stops this member for good. err must satisfy refusesDirectory.
+func (g *Group) refuse(err error) {
+	why := datadir.Stale
+	if errors.Is(err, kv.ErrRemoved) {
+		why = datadir.Removed
+	}
+	first, saveErr := g.cfg.Dir.Identity.Refuse(why)
+	if saveErr != nil {
+		g.cfg.Logger.Error("could not record that the cluster has refused this directory", "error", saveErr)
+	}
+	if first {
+		g.cfg.Fatal(withoutOutcome(err))
+	}
+}

@@ -1,0 +1,115 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// This file hands over the vote of a member that shuts down. See place.DutyOf.
+
+// ErrNoSuccessor is described by replkv.ErrNoSuccessor.
+var ErrNoSuccessor = errors.New("the member has stopped with its vote")
+
+const (
+	// awaitElections is how many of its attempts a stopping member spends on waiting for a leader.
+	awaitElections = 3
+	// keepQuorumFor is how long a member without a deadline keeps the quorum. It fits into Kubernetes' grace period.
+	keepQuorumFor = 25 * time.Second
+)
+
+// Stop makes this member say that it is stopping. It tells all members, because any of them may lead next.
+func (g *Group) Stop() {
+	g.standing.change(func(s *place.Standing) { s.Stopping = true })
+	if !g.manages() {
+		return
+	}
+	for _, m := range g.Members() {
+		if m.ID != g.cfg.ID {
+			g.cfg.Go(func() { g.conditionOf(g.cfg.Ctx, m) }) // the request carries the goodbye
+		}
+	}
+}
+
+// leave records on the leader that a member is stopping. It returns notYet while that member should keep running.
+func (m *members) leave(table kv.Membership, req *peerpb.ChangeRequest) error {
+	m.g.peers.stops(req.GetId())
+	if duty := place.DutyOf(m.g.rows(table), m.g.Wanted(), req.GetId(), req.GetKeepsQuorum()); duty != place.NoDuty {
+		return notYet{fmt.Sprintf("%s must keep running, because %v", req.GetId(), duty)}
+	}
+	return nil
+}
+
+// Leave hands this member's vote to a spare, if there is one. It must follow Stop. It gives up if there is no leader
+// for a while, and early enough before the end of ctx for a transfer of leadership. It returns ErrNoSuccessor if the
+// vote should have moved and has not.
+func (g *Group) Leave(ctx context.Context) error {
+	table, _ := g.Table()
+	leader, _, _ := g.cfg.Node.Leader()
+	if !g.manages() || g.standing.get().Out != nil || leader == "" && table.Voters() == len(table.Members) && len(table.Members) <= g.cfg.Voters {
+		return nil
+	}
+	held, released := g.awaitRelease(ctx)
+	if released || g.cfg.Ctx.Err() != nil {
+		return nil
+	}
+	// The leader's last word may be out of date, for example if the spare has begun to stop since.
+	ctx, cancel := context.WithTimeout(ctx, g.takes(timeouts.LastLook))
+	defer cancel()
+	rows, _ := g.askRows(ctx, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))
+	rows = append(rows, place.Row{ID: g.cfg.ID, Voter: g.cfg.Node.IsVoter(g.cfg.ID), Stopping: true})
+	if duty := place.DutyOf(rows, g.cfg.Voters, g.cfg.ID, held && g.settings.Restores); duty == place.AwaitSpare || duty == place.KeepQuorum {
+		return fmt.Errorf("%w: %v; start it again with its directory", ErrNoSuccessor, duty)
+	}
+	return nil
+}
+
+// awaitRelease asks the leader until that lets this member go. held is true if a leader has told it to wait.
+func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
+	end, limited := ctx.Deadline()
+	if limited {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, end.Add(-min(g.takes(timeouts.Resign), time.Until(end)/2)))
+		defer cancel()
+	}
+	req := &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_LEAVE, Id: g.cfg.ID}
+	for began, leaderless := time.Now(), 0; ; wait.Pause(ctx, nil, g.takes(timeouts.PollMemory)) {
+		patience := g.takes(timeouts.Gone)
+		left := keepQuorumFor - time.Since(began)
+		if req.KeepsQuorum = g.settings.Restores && (limited || left > 0); req.KeepsQuorum && !limited {
+			patience = min(patience, left+g.takes(timeouts.AnswerEarly))
+		}
+		attempt, cancel := context.WithTimeout(ctx, patience)
+		_, err := g.Ask(attempt, req)
+		cancel()
+		if err == nil {
+			return held, req.KeepsQuorum == g.settings.Restores
+		}
+		if waits := errors.Is(err, kv.ErrUnsafeChange); waits || ctx.Err() == nil && g.works() {
+			held, leaderless = held || waits, 0
+		} else {
+			leaderless++
+		}
+		if ctx.Err() != nil || g.cfg.Ctx.Err() != nil || leaderless > awaitElections || leaderless > 0 && !g.mayElect() {
+			g.cfg.Logger.Warn("stopping without a successor", "error", err)
+			return held, false
+		}
+	}
+}
+
+// mayElect reports whether a majority of the voters may be running.
+func (g *Group) mayElect() bool {
+	voters := g.cfg.Node.Voters()
+	up := slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return g.peers.get(string(v.ID)).err != nil })
+	return len(up) > len(voters)/2
+}

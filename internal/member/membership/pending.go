@@ -1,0 +1,119 @@
+package membership
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/kv"
+)
+
+// This file says why a member serves no calls yet.
+
+// Report is what the verdict needs to know of a member's place. An error or a text is zero unless it applies.
+type Report struct {
+	Unlocated error // why the member does not know its address
+	Refused   error // why its latest attempt to join has failed
+	// Pending is why it serves no writes, although it belongs to a cluster. It wraps no other error.
+	Pending  error
+	Held     string // why it is not ready yet, although it serves calls
+	Stopping bool
+	// VotersIdle is true if Config.Voters has no effect, because the format is too low.
+	VotersIdle bool
+}
+
+// Report never blocks.
+func (g *Group) Report() Report {
+	s := g.standing.get()
+	r := Report{Unlocated: s.Unlocated, Refused: s.Refused, Pending: g.lacksVoters(), Stopping: s.Stopping,
+		VotersIdle: g.cfg.Voters > 0 && s.Unconfirmed == "" && g.Format() < command.Format3 && g.cfg.Dir.State.State().CommandTerm > 0 && !g.Unfinished()}
+	if g.cfg.FindAddr && s.Addr == "" && s.Unlocated == nil {
+		r.Unlocated = fmt.Errorf("it is looking up %s", strings.Join(g.cfg.Join, ", "))
+	}
+	if s.Out != nil {
+		r.Pending = fmt.Errorf("the directory of %s is outdated, and has not joined again yet: %v", g.cfg.ID, cmp.Or(s.Refused, errors.New("it is asking the leader")))
+	}
+	if s.Gate == place.GateClosed {
+		r.Held = s.Held
+	}
+	return r
+}
+
+// NoLeader returns the error for a call that did not find a leader in time.
+func (g *Group) NoLeader() error {
+	text, cause := g.peers.notReached()
+	why := cmp.Or(g.Report().Pending, g.MayVote())
+	if waits := g.standing.get().Waits; waits != nil && !g.Joined() {
+		why = waits
+	}
+	if why != nil {
+		text = strings.TrimPrefix(text+"; "+why.Error(), "; ")
+	}
+	switch {
+	case cause != nil:
+		return fmt.Errorf("%w: %w: %s", kv.ErrNoLeader, cause, text)
+	case text != "":
+		return fmt.Errorf("%w: %s", kv.ErrNoLeader, text)
+	}
+	return kv.ErrNoLeader
+}
+
+// awaitAllVoters makes this member of a restored cluster refuse writes until that has all its voters, also after a restart.
+func (g *Group) awaitAllVoters() error {
+	g.standing.change(func(s *place.Standing) { s.Restored = true })
+	return g.cfg.Dir.SetAwaitsVoters(true)
+}
+
+// lacksVoters returns an error while a cluster from a name or from an archive has never been written to, and has too few voters.
+func (g *Group) lacksVoters() error {
+	s := g.standing.get()
+	unused := s.Restored || g.cfg.Names != nil && g.cfg.Dir.State.State().Revision <= 1
+	if !unused || s.Complete || !g.Joined() || g.Lineage() == [16]byte{} {
+		return nil
+	}
+	table, _ := g.Table()
+	wanted := g.cfg.Voters
+	if g.cfg.Names == nil {
+		wanted = min(wanted, len(g.cfg.First))
+	} else if !s.Restored { // Voters may have been raised since the founding, and the leader's setting counts
+		wanted = min(wanted, max(place.FewestFounders, table.Voters()))
+	}
+	voting := len(slices.DeleteFunc(table.Members, func(m kv.Member) bool { return m.Nonvoter || !g.knownStart(m.ID) }))
+	if voting < wanted || !g.hasLineage() {
+		return fmt.Errorf("the new cluster accepts writes once %d members vote, and %d do", wanted, voting)
+	}
+	g.standing.change(func(s *place.Standing) {
+		if s.Restored {
+			g.cfg.Go(g.recordComplete)
+		}
+		s.Restored, s.Complete = false, true
+	})
+	return nil
+}
+
+func (g *Group) recordComplete() {
+	g.cfg.Failing.Retry(g.cfg.Ctx, "could not record that the restored cluster has its voters", func() error { return g.cfg.Dir.SetAwaitsVoters(false) })
+}
+
+// AwaitVoters waits until a new cluster has enough voters to accept writes.
+func (g *Group) AwaitVoters(ctx context.Context) error {
+	for g.lacksVoters() != nil {
+		if err := cmp.Or(wait.Pause(ctx, g.cfg.Ctx.Done(), g.takes(timeouts.PollWaiting)), context.Cause(g.cfg.Ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// knownStart reports whether the state machine has recorded a start of the member's directory.
+func (g *Group) knownStart(id string) bool {
+	m, ok := g.cfg.Dir.State.Member(id)
+	return ok && m.Start != (command.Start{})
+}

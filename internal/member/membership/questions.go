@@ -1,0 +1,197 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// This file gets the answers that place.Next asks for.
+
+func (s *discovery) ask(step place.Step) {
+	switch step.Action {
+	case place.LookUp:
+		s.lookUp()
+	case place.UseAddr:
+		s.useAddr(s.answers.Name.Own)
+	case place.Greet:
+		s.greet(step.Addrs)
+	case place.ListArchive:
+		s.listArchive()
+	case place.CheckRestore:
+		s.checkRestore()
+	case place.Inquire:
+		s.inquire(step.Peers)
+	}
+}
+
+const notLocated = "this member does not know its own address yet"
+
+// lookUp also looks for this member's address, if it has none. While the name server fails, the address in the table
+// will do, if the machine still has it.
+func (s *discovery) lookUp() {
+	g, name := s.g, new(place.Lookup)
+	s.answers.Name = name
+	if name.Addrs, name.Err = g.environment.lookUp(g.cfg.Ctx); g.Addr() != "" {
+		return
+	}
+	own, ok := g.cfg.Names.Own(name.Addrs)
+	if listed, in := (kv.Membership{Members: g.Members()}).Find(g.cfg.ID); !ok && in {
+		own, ok = g.cfg.Names.Own([]string{listed.Addr})
+	}
+	if ok {
+		name.Own = own
+		return
+	}
+	err := name.Err
+	if err == nil {
+		err = fmt.Errorf("%s stands for %v, and this machine has none of these addresses", strings.Join(g.cfg.Join, ", "), name.Addrs)
+	}
+	g.standing.change(func(st *place.Standing) { st.Unlocated = err })
+	g.cfg.Failing.Report(notLocated, err)
+}
+
+func (s *discovery) useAddr(addr string) {
+	g := s.g
+	g.standing.change(func(st *place.Standing) { st.Addr, st.Unlocated = addr, nil })
+	g.introduce()
+	g.cfg.Failing.Report(notLocated, nil)
+	g.cfg.Logger.Info("found this member's address", "addr", addr)
+}
+
+// greeting is the response to a Hello.
+type greeting struct {
+	id   transport.Identity
+	resp *peerpb.HelloResponse
+	err  error
+}
+
+// hello greets all addresses at once. That also makes a leader that could not reach this member retry immediately.
+func (g *Group) hello(ctx context.Context, addrs []string) []greeting {
+	ctx, cancel := context.WithTimeout(ctx, g.cfg.ElectionTimeout)
+	defer cancel()
+	return wait.All(addrs, func(addr string) (x greeting) {
+		x.id, x.resp, x.err = g.cfg.Peers.Hello(ctx, addr)
+		return x
+	})
+}
+
+func (s *discovery) greet(addrs []string) {
+	g, began := s.g, time.Now()
+	for i, x := range g.hello(g.cfg.Ctx, addrs) {
+		addr := addrs[i]
+		if x.err != nil {
+			s.answers.Silent[addr] = dial.ReasonOf(x.err).Text
+			s.unanswered(addr, began, x.err)
+			continue
+		}
+		g.peers.forget(addr)
+		s.answers.Peers, s.identities[addr] = append(s.answers.Peers, x.peer(addr)), x.id
+		if g.Joined() && x.id.From != g.cfg.ID {
+			s.met(addr, x)
+		}
+	}
+}
+
+func (x *greeting) peer(at string) place.Peer {
+	id, r := &x.id, x.resp.GetReadiness()
+	p := place.Peer{At: at, Member: kv.Member{ID: id.From, Addr: id.Addr}, Process: processOf(id.Incarnation, id.Starts), Cluster: id.Cluster, Lineage: id.Lineage,
+		Running: x.resp.GetRunning(), Leader: kv.Member{ID: x.resp.GetLeaderId(), Addr: x.resp.GetLeaderAddr()}, Members: membersOf(x.resp.GetMembers()),
+		Voters: int(r.GetVoters()), Token: r.GetToken(), Archive: place.Archive(r.GetArchive()), Restoring: r.GetRestoring()}
+	copy(p.Sees[:], r.GetSees())
+	return p
+}
+
+// unanswered records why an address did not respond to a greeting that began at the given time. The error is attributed
+// to the member that should be there.
+func (s *discovery) unanswered(addr string, began time.Time, err error) {
+	g, name := s.g, addr
+	for _, m := range g.Members() {
+		if g.addrOf(m) == addr {
+			name = m.ID
+		}
+	}
+	if name == addr && g.cfg.Names != nil || g.cfg.Ctx.Err() != nil {
+		return // replicas come and go
+	}
+	// raft's own requests tell more, but a non-voter makes none.
+	if p := g.peers.get(name); p.contact.IsZero() || p.err == nil && p.contact.Before(began) {
+		g.peers.note(name, err)
+	}
+}
+
+// met records the addresses found in a greeting.
+func (s *discovery) met(addr string, x greeting) {
+	g, id := s.g, x.id.From
+	switch {
+	case x.id.Cluster != g.Cluster():
+		if x.id.Cluster != [16]byte{} && (g.cfg.Names == nil || g.isMember(id)) {
+			g.peers.note(id, fmt.Errorf("%w: %s at %s belongs to another cluster", kv.ErrWrongCluster, id, addr))
+		}
+		return
+	case !g.related(x.id):
+		if g.isMember(id) {
+			g.ask(id, addr) // its refusal explains this
+		}
+		return
+	}
+	if err := g.CheckPeer(x.id); err != nil {
+		g.peers.note(id, err)
+		return
+	}
+	if g.peers.get(id).err != nil && g.isMember(id) && !g.cfg.Node.IsVoter(g.cfg.ID) {
+		g.ask(id, addr) // no other request would show that it is back
+	}
+	members := kv.Membership{Members: g.Members()}
+	for _, m := range membersOf(x.resp.GetMembers()) {
+		// This address was reported by another member, so only use it if nothing better is known.
+		listed, _ := members.Find(m.ID)
+		if _, known := g.peers.resolve(m.ID); !known && m.ID != g.cfg.ID && listed.Addr != m.Addr {
+			g.peers.foundAt(m.ID, m.Addr)
+		}
+	}
+}
+
+// inquire asks members whether this one still belongs to the cluster.
+func (s *discovery) inquire(peers []place.Peer) {
+	g, q := s.g, new(place.Inquiry)
+	claim := g.cfg.Dir.Identity.Claim()
+	s.answers.Inquiry, s.asked = q, claim.Incarnation
+	for _, x := range wait.All(peers, func(p place.Peer) place.Refusal { return s.refusalOf(&p, claim.Since) }) {
+		if x.Err != nil && !slices.ContainsFunc(q.Refusals, func(y place.Refusal) bool { return y.By == x.By }) {
+			q.Refusals = append(q.Refusals, x)
+		}
+	}
+	leader, _, _ := g.cfg.Node.Leader()
+	byLeader := slices.ContainsFunc(q.Refusals, func(x place.Refusal) bool { return x.By == leader })
+	q.Works = !byLeader && (len(q.Refusals) > 0 || g.standing.get().Doubt != nil) && g.works()
+}
+
+// refusalOf returns what a member says about this one, whose directory has been a member since the given index. Its Err
+// is nil if the member accepts it.
+func (s *discovery) refusalOf(p *place.Peer, since uint64) place.Refusal {
+	g := s.g
+	row, _ := g.cfg.Dir.State.Member(p.ID)
+	x := place.Refusal{By: p.ID, Voter: g.cfg.Node.IsVoter(p.ID), Leads: p.Leader.ID == p.ID,
+		Trusted: p.Lineage == g.Lineage() && g.CheckPeer(s.identities[p.At]) == nil,
+		Absent:  row.Added == since && row.Incarnation == [16]byte{}}
+	if x.Err = withoutOutcome(g.ask(p.ID, p.At)); x.Err != nil || !x.Leads {
+		return x
+	}
+	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.cfg.ElectionTimeout)
+	defer cancel()
+	table, err := g.cfg.Peers.Change(ctx, p.ID, p.At, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_MEMBERS})
+	if _, in := TableOf(table).Find(g.cfg.ID); err == nil && !in {
+		x.Err = fmt.Errorf("%w: %s is not a member of the cluster", kv.ErrRemoved, g.cfg.ID)
+	}
+	return x
+}

@@ -1,0 +1,120 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
+)
+
+// This file founds a cluster with the data in an archive. Only the founder with the lowest ID looks at that. If there is
+// data, it founds the cluster alone, and the others join. Otherwise it writes the first entry, and the others follow.
+
+// Revival is how a founder gets the data in an archive.
+type Revival struct {
+	// Used reports whether any cluster has written to the archive.
+	Used func(context.Context) (bool, error)
+	// Restore returns the result of datadir.Dir.Prepare, or nil if the archive has no data. It fails only if ctx is done,
+	// and tells why it takes long.
+	Restore func(ctx context.Context, waits func(error)) (*store.Store, error)
+	// Install makes raft begin with that state.
+	Install func(*store.Store) error
+}
+
+// restore is a call of Revival.Restore. It runs beside discovery, which must go on looking for members with data.
+type restore struct {
+	result chan *store.Store // unbuffered, so that a state always has an owner
+	state  *store.Store      // once it has been received
+	cancel func()
+	ended  chan struct{}
+}
+
+// listPatience is how long a listing may hold up discovery.
+const listPatience = 10 * time.Second
+
+func (s *discovery) listArchive() {
+	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, listPatience)
+	defer cancel()
+	used, err := s.g.cfg.Revival.Used(ctx)
+	view := place.UnusedArchive
+	if err != nil {
+		view = place.UnlistedArchive
+	} else if used {
+		view = place.UsedArchive
+	}
+	s.answers.Archive = &place.Listing{Err: err}
+	s.g.standing.change(func(st *place.Standing) { st.Archive = view })
+}
+
+func (s *discovery) startRestore() {
+	g := s.g
+	ctx, cancel := context.WithCancel(g.cfg.Ctx)
+	r := &restore{result: make(chan *store.Store), cancel: cancel, ended: make(chan struct{})}
+	s.restore = r
+	g.standing.change(func(st *place.Standing) { st.Restoring = true })
+	g.cfg.Go(func() {
+		defer close(r.ended)
+		state, err := g.cfg.Revival.Restore(ctx, g.waitFor)
+		if err != nil {
+			return
+		}
+		select {
+		case r.result <- state:
+		case <-ctx.Done():
+			if state != nil {
+				g.cfg.Dir.Discard(state) // the next Open deletes what is left
+			}
+		}
+	})
+}
+
+func (s *discovery) checkRestore() {
+	select {
+	case s.restore.state = <-s.restore.result:
+		if s.answers.Restore = place.RestoreHasData; s.restore.state == nil {
+			s.answers.Restore = place.RestoreFoundNothing
+			s.endRestore()
+		}
+	default:
+		s.answers.Restore = place.RestoreRuns
+	}
+}
+
+func (s *discovery) foundRestored() error {
+	g, state := s.g, s.restore.state
+	s.restore.state = nil
+	defer s.endRestore()
+	err := g.awaitAllVoters()
+	if err == nil {
+		err = g.cfg.Dir.FoundRestored(kv.Member{ID: g.cfg.ID, Addr: g.Addr()}, state, g.cfg.Revival.Install)
+	}
+	if err = errors.Join(err, g.cfg.Dir.Discard(state)); err != nil {
+		return fmt.Errorf("found the cluster with the data in the archive: %w", err)
+	}
+	s.confirm()
+	s.founded()
+	g.cfg.Logger.Info("founded a new cluster with the data in the archive; the others join it")
+	return nil
+}
+
+// endRestore stops the restore, if there is one.
+func (s *discovery) endRestore() {
+	r := s.restore
+	if r == nil {
+		return
+	}
+	r.cancel()
+	select {
+	case <-r.ended:
+	case <-s.g.cfg.Ctx.Done(): // Config.Go may not have started it
+	}
+	if r.state != nil {
+		s.g.cfg.Dir.Discard(r.state) // the next Open deletes what is left
+	}
+	s.restore = nil
+	s.g.standing.change(func(st *place.Standing) { st.Restoring = false })
+}

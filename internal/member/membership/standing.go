@@ -1,0 +1,164 @@
+package membership
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/place"
+)
+
+// This file keeps the member's place.Standing.
+
+// standing holds a place.Standing that any goroutine may read.
+type standing struct {
+	now      atomic.Pointer[place.Standing]
+	changing sync.Mutex
+}
+
+// get returns the present standing, which must not be changed.
+func (s *standing) get() *place.Standing { return s.now.Load() }
+
+// change replaces the standing by a changed copy. change must not block.
+func (s *standing) change(change func(*place.Standing)) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	next := *s.get()
+	change(&next)
+	s.now.Store(&next)
+}
+
+// firstStanding decides, while the store is being opened, whether the member may vote right away.
+func firstStanding(cfg *Config) *place.Standing {
+	s := &place.Standing{Restored: cfg.Voters > 0 && cfg.Dir.AwaitsVoters()}
+	if cfg.Revival != nil {
+		s.Archive = place.UnlistedArchive
+	}
+	if !cfg.FindAddr {
+		s.Addr = cfg.Addr
+	}
+	switch id := cfg.Dir.Identity; {
+	case cfg.Dir.Lost != "":
+		s.Unconfirmed = "it has lost acknowledged data: " + cfg.Dir.Lost
+	case id.Lost():
+		s.Unconfirmed = "it lost acknowledged data before an earlier start and has not caught up since"
+	case !id.Settled():
+		s.Unconfirmed = "its directory is new, and the cluster has not confirmed it yet"
+	}
+	if cfg.Dir.Identity.Lost() {
+		cfg.Logger.Warn("this member will not vote until it has caught up", "why", s.Unconfirmed)
+	}
+	return s
+}
+
+// MayVote returns an error if this member must not vote yet.
+func (g *Group) MayVote() error {
+	if why := g.standing.get().MayVote(); why != nil {
+		return fmt.Errorf("no vote from %s: %w", g.cfg.ID, why)
+	}
+	return nil
+}
+
+// CheckVote returns an error if a request to vote or to start an election must not be passed to
+// raft.
+func (g *Group) CheckVote(lastLogIndex uint64) error {
+	if lastLogIndex == 0 {
+		g.cfg.Node.Asked() // this request is a TimeoutNow
+	}
+	return g.MayVote()
+}
+
+// noteRegistered confirms the directory once the applied state contains this member's current start.
+func (g *Group) noteRegistered() {
+	id := g.cfg.Dir.Identity
+	registered := func(s *place.Standing) bool {
+		if !s.Registered.IsZero() || s.Out != nil {
+			return false
+		}
+		m, ok := g.cfg.Dir.State.Member(g.cfg.ID)
+		return ok && m.Incarnation == id.Claim().Incarnation && m.Start == id.Present
+	}
+	if !registered(g.standing.get()) { // the usual case takes no lock
+		return
+	}
+	g.standing.change(func(s *place.Standing) {
+		if registered(s) {
+			s.Registered, s.Unconfirmed = time.Now(), ""
+			g.cfg.Go(g.recordRegistered)
+		}
+	})
+}
+
+// recordRegistered notes on disk that the cluster knows the current start, so that earlier starts can be forgotten.
+func (g *Group) recordRegistered() {
+	if g.cfg.Dir.Log.BelowFloor() {
+		if err := g.cfg.Dir.Log.Whole(); err != nil {
+			return // the guard has stopped the store
+		}
+		g.cfg.Logger.Info("this member has caught up and may vote again")
+	}
+	if err := g.cfg.Dir.Identity.Known(); err != nil {
+		g.cfg.Fatal(err)
+		return
+	}
+	g.introduce()
+}
+
+// setOut records why the member is out of the cluster, or nil once it is in again. Either way, it must be confirmed anew.
+func (g *Group) setOut(why error) {
+	g.standing.change(func(s *place.Standing) {
+		s.Out, s.Doubt, s.Registered, s.Unconfirmed = why, nil, time.Time{}, "it has joined again, and has not caught up yet"
+	})
+	g.introduce()
+}
+
+// flushMembers flushes the state whenever its members or its format have changed. After a crash, this member has
+// only the flushed state until there is a leader again, but it must already know which directories
+// to refuse.
+func (g *Group) flushMembers() {
+	g.flush.Run(g.cfg.Ctx, func() {
+		g.cfg.Failing.Retry(g.cfg.Ctx, "could not write the list of members to disk", func() error {
+			_, err := g.cfg.Dir.Flush()
+			return errors.Join(err, g.recordLineage())
+		})
+	})
+}
+
+// self returns all that this member knows of itself.
+func (g *Group) self() *place.Member {
+	id := g.cfg.Dir.Identity
+	claim, token := id.Claim(), id.Token()
+	m := &place.Member{Settings: g.settings, Standing: *g.standing.get(), Facts: place.Facts{Now: time.Now(), Token: token[:],
+		Process: processOf(claim.Incarnation, Starts(claim.Starts)), Cluster: g.Cluster(), Lineage: g.Lineage(), Running: g.Running(), Blank: g.blank(),
+		Members: datadir.Members(g.cfg.Node.Configuration())}}
+	if m.Search == place.ByList && m.Cluster == [16]byte{} {
+		m.ListCluster = id.Foundable()
+	}
+	for _, x := range m.Members {
+		if addr, ok := g.peers.resolve(x.ID); ok {
+			m.Reported = append(m.Reported, addr)
+		}
+	}
+	m.Leader, _, _ = g.cfg.Node.Leader()
+	m.Leads = g.cfg.Node.Leading()
+	return m
+}
+
+// Joined reports whether this member belongs to a cluster.
+func (g *Group) Joined() bool { return g.Cluster() != [16]byte{} }
+
+// Cluster returns the ID of the cluster, or zero if this member has not joined one yet.
+func (g *Group) Cluster() [16]byte { return g.cfg.Dir.Identity.Cluster() }
+
+// Running reports whether this member has ever had more data than its cluster began with.
+func (g *Group) Running() bool {
+	return !g.cfg.Dir.Identity.AtOrigin(max(g.cfg.Node.Raft().LastIndex(), g.cfg.Dir.FloorIndex))
+}
+
+// blank reports whether this directory has at most the first entry, which all histories of a cluster share.
+func (g *Group) blank() bool {
+	return max(g.cfg.Node.Raft().LastIndex(), g.cfg.Dir.FloorIndex, g.cfg.Dir.State.State().Index) <= 1
+}

@@ -1,0 +1,85 @@
+package place
+
+import (
+	"fmt"
+	"slices"
+)
+
+// This file is the contract with an orchestrator, which sees only readiness, exit codes and time. It stops the next
+// replica as soon as a new one is ready, and deletes a replica once that has ended.
+
+// Gate keeps a replica that has just joined from being ready.
+type Gate uint8
+
+const (
+	NoGate     Gate = iota
+	GateClosed      // it has joined in this run, and has not been ready yet
+	GatePassed      // it has been ready
+)
+
+// Holds returns why the next replica must not be stopped on the word of the new member id, or "". It may be if that
+// member votes. Otherwise the member must be able to take a vote, and no other vote may be waiting for it.
+func Holds(t Table, want int, id string) string {
+	member, listed := t.find(id)
+	switch voters := t.voters(); {
+	case !listed:
+		return "the leader does not list it"
+	case want == 0:
+	case len(voters) > want:
+		return "a vote is being handed over"
+	case !member.Spare:
+	case member.Unready != "":
+		return "it cannot take a vote yet: " + member.Unready
+	case len(voters) < want:
+		return fmt.Sprintf("only %d of %d members vote", len(voters), want)
+	default:
+		return Missing(t)
+	}
+	return ""
+}
+
+// Missing names a voter that does not answer or is stopping, or returns "".
+func Missing(t Table) string {
+	for _, r := range t.voters() {
+		if r.Stopping {
+			return "the voter " + r.ID + " is stopping"
+		}
+		if r.Failing || r.Gone {
+			return "the voter " + r.ID + " does not answer"
+		}
+	}
+	return ""
+}
+
+// Duty is why a stopping member keeps running.
+type Duty uint8
+
+const (
+	NoDuty        Duty = iota
+	AwaitDemotion      // its successor votes already
+	AwaitSpare         // a spare runs that can take its vote, now or once it has caught up
+	KeepQuorum         // a member that is not stopping would be left without a quorum
+)
+
+func (d Duty) String() string {
+	return [...]string{"it may go", "it has not been demoted yet", "no spare has taken over its vote, although one is running",
+		"no successor has taken over its vote, so the members that remain have no quorum"}[d]
+}
+
+// DutyOf returns why the stopping member id should keep running. diskless is true if it will not come back with its
+// disk. Members that survive it would then wait for ever, and keep new replicas from restoring the archive.
+func DutyOf(t Table, want int, id string, diskless bool) Duty {
+	voters := t.voters()
+	stays := func(r Row) bool { return r.ID != id && !r.Stopping && !r.Gone }
+	_, votes := voters.find(id)
+	switch answering := t.only(func(r Row) bool { return stays(r) && !r.Failing }); {
+	case !votes || want == 0:
+	case len(voters) > want:
+		return AwaitDemotion
+	case slices.ContainsFunc(t, func(r Row) bool { return r.Spare && r.Fit && stays(r) }):
+		return AwaitSpare
+	case diskless && len(answering) > 0 && len(answering.voters()) <= len(voters)/2:
+		return KeepQuorum
+	}
+	return NoDuty
+}
