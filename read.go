@@ -13,6 +13,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -394,7 +395,7 @@ func (db *DB) awaitRepair(ctx context.Context, g *generation) bool {
 	}
 	var brief <-chan time.Time
 	if _, remote := peer.FromContext(ctx); remote {
-		brief = time.After(db.cfg.ElectionTimeout / 4)
+		brief = time.After(timeouts.AwaitRepair.Of(db.cfg.ElectionTimeout))
 	}
 	select {
 	case <-g.ended:

@@ -121,10 +121,9 @@ func headline(s *replkv.Status) banner {
 	case s.Err != nil:
 		h.Summary, h.More = "This member has stopped", "The reason is: "+s.Err.Error()
 	case v.Cause == replkv.CauseNoQuorum:
-		h.More = "Until then, writes fail, and so do reads without the option Local. If too few members can ever come back, recover the cluster from one that is left."
+		h.More = "Until then, writes fail, and so do reads without the option Local."
 	case v.Cause == replkv.CauseMember && v.State == replkv.Degraded && voters.Up < voters.All:
 		h.Summary = fmt.Sprintf("%v, and %s", voters, voters.Losses("the cluster"))
-		h.More = "If it will not come back, remove it, and add a new member with an empty directory."
 	}
 	return h
 }
@@ -138,9 +137,9 @@ func healthy(s *replkv.Status, voters health.Voters) banner {
 			fmt.Sprintf("see the page of member %s, which knows the state of all members", s.LeaderID), ""}
 	case upgradable(s):
 		return banner{"ok", "Healthy", fmt.Sprintf("All members answer and know format %d, but the cluster has format %d", s.NewestFormat, s.Format),
-			"upgrade the cluster when you no longer need to go back to the previous release", "Call DB.Upgrade, or run: replkv upgrade"}
+			health.ForUpgrade, "Call DB.Upgrade, or run: replkv upgrade"}
 	case voters.All == 1:
-		return banner{"ok", "Healthy", "The only voter works", nothing, "To survive the loss of a machine, run three members."}
+		return banner{"ok", "Healthy", "The only voter works", nothing, health.ForFewVoters + " members."}
 	}
 	return banner{"ok", "Healthy", fmt.Sprintf("All %d voters answer, and %s", voters.All, voters.Losses("the cluster")), nothing, ""}
 }

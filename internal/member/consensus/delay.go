@@ -10,6 +10,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/flight"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
 // slowestLink is the speed, in bytes per second, that a leader allows for when it judges how long
@@ -43,7 +44,7 @@ func (d *delays) current() time.Duration {
 	longest := d.node.Pending()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if longest > d.node.cfg.ElectionTimeout/4 { // a write that is slow again will probably take as long as the last
+	if longest > timeouts.SlowWrite.Of(d.node.cfg.ElectionTimeout) { // a write that is slow again will probably take as long as the last
 		longest = max(longest, d.lastWrite)
 	}
 	for _, delay := range d.recent {

@@ -11,24 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/transport"
-)
-
-// These times are in election timeouts.
-const (
-	// distrustAfter is how long a fault of the leader must last. It doubles with each leader that is
-	// replaced in a row, because the fault may not be the leaders'.
-	distrustAfter = 3
-	// trustAfter is how long a leader must work for that doubling to start over.
-	trustAfter = 10
-	// refuseFor is how long a leader's requests are refused if no election takes place, and its fault lasts.
-	refuseFor = 5
-	// A replaced leader gets pre-votes only after campaignDelay without a leader, for each time that it
-	// was replaced, up to longestCampaignDelay. It must stay electable, because it may later have the
-	// only complete log.
-	campaignDelay, longestCampaignDelay = 4, 12
-	// probation is how long that delay applies.
-	probation = 600
 )
 
 const (
@@ -90,23 +74,23 @@ type replacement struct {
 }
 
 // delay returns the member's campaign delay in election timeouts.
-func (r replacement) delay() int {
+func (r replacement) delay() timeouts.Multiple {
 	if r.superseded {
-		return campaignDelay / 2
+		return timeouts.CampaignDelay / 2
 	}
-	return min(r.times*campaignDelay, longestCampaignDelay)
+	return min(timeouts.Multiple(r.times)*timeouts.CampaignDelay, timeouts.LongestCampaignDelay)
 }
 
-func (d *distrust) timeouts(n int) time.Duration {
-	return time.Duration(n) * d.node.cfg.ElectionTimeout
+func (d *distrust) takes(n timeouts.Multiple) time.Duration {
+	return n.Of(d.node.cfg.ElectionTimeout)
 }
 
 // run probes a new leader at once, then once per election timeout, and more often while it has a fault.
 func (d *distrust) run() {
 	for ctx := d.node.cfg.Ctx; ctx.Err() == nil; {
-		pause := d.timeouts(1)
+		pause := d.takes(1)
 		if !d.faultySince.IsZero() {
-			pause /= 4
+			pause = d.takes(timeouts.Round)
 		}
 		wait.Pause(ctx, d.node.Leadership().Done(), pause)
 		d.check()
@@ -169,7 +153,7 @@ func (d *distrust) fault(r *LeaderReport) error {
 		return fmt.Errorf("this member cannot reach it: %w", r.Err)
 	}
 	delay, own := r.Delay, d.node.delays.expected()
-	if delay < max(harmlessDelay, d.timeouts(1)/8, slowerBy*own) {
+	if delay < max(harmlessDelay, d.takes(timeouts.SlowLeader), slowerBy*own) {
 		return nil
 	}
 	return fmt.Errorf("it delays writes by %v, and this member by %v", delay, own.Round(time.Millisecond))
@@ -181,12 +165,12 @@ func (d *distrust) lasts(fault error, asked time.Time) bool {
 		if d.wellSince = (time.Time{}); d.faultySince.IsZero() {
 			d.faultySince = asked
 		}
-		return time.Since(d.faultySince) >= d.timeouts(distrustAfter<<d.doublings)
+		return time.Since(d.faultySince) >= d.takes(timeouts.Distrust)<<d.doublings
 	}
 	if d.faultySince = (time.Time{}); d.wellSince.IsZero() {
 		d.wellSince = asked
 	}
-	if time.Since(d.wellSince) >= d.timeouts(trustAfter) {
+	if time.Since(d.wellSince) >= d.takes(timeouts.Trust) {
 		d.doublings = 0
 	}
 	return false
@@ -217,11 +201,11 @@ func (n *Node) otherFollowers(voters []raft.Server, leader string) []raft.Server
 func (d *distrust) replace(leader, addr string, term uint64) {
 	afterTrust := d.doublings == 0
 	d.doublings = min(d.doublings+1, maxDoublings)
-	d.refusal.Store(&refusal{leader, addr, term, time.Now().Add(d.timeouts(refuseFor))})
+	d.refusal.Store(&refusal{leader, addr, term, time.Now().Add(d.takes(timeouts.Refuse))})
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for id, r := range d.replaced {
-		if time.Since(r.at) > d.timeouts(probation) {
+		if time.Since(r.at) > d.takes(timeouts.Probation) {
 			delete(d.replaced, id)
 		} else if afterTrust {
 			r.superseded = true
@@ -281,11 +265,11 @@ func (n *Node) CheckCandidate(id string) error {
 	d.mu.Lock()
 	r, ok := d.replaced[id]
 	d.mu.Unlock()
-	if ok && time.Since(r.at) < d.timeouts(probation) &&
-		time.Since(n.Raft().LastContact()) < d.timeouts(r.delay()) {
+	if ok && time.Since(r.at) < d.takes(timeouts.Probation) &&
+		time.Since(n.Raft().LastContact()) < d.takes(r.delay()) {
 		return errReplaced
 	}
-	if d.successors.doubts(id) && time.Since(n.Raft().LastContact()) < d.timeouts(campaignDelay) {
+	if d.successors.doubts(id) && time.Since(n.Raft().LastContact()) < d.takes(timeouts.CampaignDelay) {
 		return errDoubted
 	}
 	return nil

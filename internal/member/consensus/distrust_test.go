@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
 // TestFormerLeaderCampaignsFirst checks that a leader that failed long ago does not wait as long as the one that
@@ -12,13 +14,13 @@ func TestFormerLeaderCampaignsFirst(t *testing.T) {
 	d := &distrust{node: &Node{cfg: Config{ElectionTimeout: time.Second}}, replaced: map[string]replacement{}}
 	d.replace("a", "a:1", 1)
 	d.replace("b", "b:1", 2)
-	if a, b := d.replaced["a"].delay(), d.replaced["b"].delay(); a != campaignDelay || b != campaignDelay {
-		t.Errorf("two leaders that failed in a row wait for %d and %d timeouts", a, b)
+	if a, b := d.replaced["a"].delay(), d.replaced["b"].delay(); a != timeouts.CampaignDelay || b != timeouts.CampaignDelay {
+		t.Errorf("two leaders that failed in a row wait for %v and %v timeouts", a, b)
 	}
-	d.lasts(nil, time.Now().Add(-d.timeouts(trustAfter)))
+	d.lasts(nil, time.Now().Add(-d.takes(timeouts.Trust)))
 	d.replace("b", "b:1", 4)
 	if a, b := d.replaced["a"].delay(), d.replaced["b"].delay(); a == 0 || a+2 > b {
-		t.Errorf("the former leader waits for %d timeouts, and the latest one for %d", a, b)
+		t.Errorf("the former leader waits for %v timeouts, and the latest one for %v", a, b)
 	}
 }
 
@@ -32,7 +34,7 @@ func TestRefusalEndsWithTheFault(t *testing.T) {
 		id, addr, _ := n.nodes["a"].Leader()
 		leader, follower := n.nodes[id], n.nodes[map[string]string{"a": "b", "b": "c", "c": "a"}[id]]
 		term, timeout := leader.Raft().CurrentTerm(), leader.cfg.ElectionTimeout
-		follower.distrust.refusal.Store(&refusal{id, addr, term, time.Now().Add(refuseFor * timeout)})
+		follower.distrust.refusal.Store(&refusal{id, addr, term, time.Now().Add(timeouts.Refuse.Of(timeout))})
 		for range 4 {
 			leader.delays.stored(timeout)
 			<-time.After(timeout / 2)

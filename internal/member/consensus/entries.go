@@ -16,6 +16,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -300,7 +301,7 @@ func (q *entryQueue) watchTransfer(err error) {
 		q.transfer.Store(&transferring{began: now, seen: now})
 		return
 	}
-	if now.Sub(t.began) > 10*timeout && q.node.Raft().State() == raft.Leader {
+	if now.Sub(t.began) > timeouts.StuckTransfer.Of(timeout) && q.node.Raft().State() == raft.Leader {
 		q.node.cfg.Fatal(errStuck)
 	}
 	q.transfer.Store(&transferring{began: t.began, seen: now})

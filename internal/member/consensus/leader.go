@@ -12,6 +12,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
 // Election describes a change of leader.
@@ -57,7 +58,7 @@ func newLeaderWatch(node *Node) *leaderWatch {
 // run follows raft's observations. raft drops some of them if there are many at once, so run also
 // checks periodically who the leader is.
 func (w *leaderWatch) run() {
-	tick := time.NewTicker(w.node.cfg.ElectionTimeout / 2)
+	tick := time.NewTicker(timeouts.PollLeader.Of(w.node.cfg.ElectionTimeout))
 	defer tick.Stop()
 	term, leader, epoch := uint64(0), raft.ServerID(""), uint64(0)
 	for {

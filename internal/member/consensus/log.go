@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
 )
@@ -100,7 +101,7 @@ func (l *watchedLog) pending() time.Duration {
 // watch reports slow writes until the store stops.
 func (l *watchedLog) watch() {
 	limit := l.node.cfg.ElectionTimeout
-	tick := time.NewTicker(limit / 4)
+	tick := time.NewTicker(timeouts.Round.Of(limit))
 	defer tick.Stop()
 	for stalled := time.Duration(0); ; {
 		select {

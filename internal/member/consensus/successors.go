@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
 // successors finds the followers that have the same fault as a leader that is about to be replaced: large packets
@@ -18,9 +19,6 @@ type successors struct {
 	checked time.Time // when the fault began for which check has run; only used by distrust.run
 }
 
-// These times are in election timeouts. Their sum must not exceed distrustAfter.
-const checkAfter, checkWithin = 1, 2
-
 // check sends a large request to each other follower, once for each fault of the leader. faultySince is zero
 // if the leader has none.
 func (s *successors) check(n *Node, leader string, faultySince time.Time) {
@@ -29,12 +27,12 @@ func (s *successors) check(n *Node, leader string, faultySince time.Time) {
 		return
 	}
 	others := n.otherFollowers(n.Voters(), leader)
-	if len(others) < 2 || faultySince.Equal(s.checked) || time.Since(faultySince) < checkAfter*n.cfg.ElectionTimeout {
+	if len(others) < 2 || faultySince.Equal(s.checked) || time.Since(faultySince) < timeouts.CheckLinksAfter.Of(n.cfg.ElectionTimeout) {
 		return
 	}
 	s.checked = faultySince
 	n.cfg.Go(func() {
-		ctx, cancel := context.WithTimeout(n.cfg.Ctx, checkWithin*n.cfg.ElectionTimeout)
+		ctx, cancel := context.WithTimeout(n.cfg.Ctx, timeouts.CheckLinksWithin.Of(n.cfg.ElectionTimeout))
 		defer cancel()
 		s.doubted.Store(new(doubted(others, wait.All(others, func(v raft.Server) bool {
 			_, err := n.cfg.Peers.LinkSpeed(ctx, string(v.ID), string(v.Address))

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
 // watchedTransport is the transport that raft uses. It reports which members respond and how much
@@ -65,7 +66,7 @@ func (t *watchedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	} else if err != nil && heartbeat {
 		t.node.distances.lost(string(id))
 	}
-	longest := t.node.cfg.ElectionTimeout / 4
+	longest := timeouts.Round.Of(t.node.cfg.ElectionTimeout)
 	for pause := longest / 32; err != nil && !heartbeat && t.wanted(id, to, req.Term); pause = min(2*pause, longest) {
 		hello := t.Hellos(string(id)) // obtained before the attempt, so that no Hello is missed
 		err = t.Peers.AppendEntries(id, to, req, resp)
@@ -173,13 +174,13 @@ func (t *watchedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 		return t.node.Raft().State() == raft.Candidate && t.node.Raft().CurrentTerm()+1 == req.Term
 	}
 	// Do not ask more often than this, because the other member logs every refusal.
-	for began, pause, again := time.Now(), limit/20, false; ; pause, again = limit/10, true {
+	for began, pause, again := time.Now(), timeouts.PollWaiting.Of(limit), false; ; pause, again = timeouts.PollPeer.Of(limit), true {
 		err := t.Peers.RequestPreVote(id, to, req, resp)
 		t.note(id, err)
 		if err == nil && resp.Granted && again {
 			// The other member may have become a candidate too, in which case it grants every pre-vote. If
 			// this member voted for itself now, the vote might be split.
-			wait.Pause(t.node.cfg.Ctx, nil, limit/10)
+			wait.Pause(t.node.cfg.Ctx, nil, timeouts.PollPeer.Of(limit))
 		}
 		if err != nil || resp.Granted || resp.Term > req.Term || !stands() || time.Since(began) > limit {
 			return err

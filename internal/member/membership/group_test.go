@@ -14,7 +14,7 @@ import (
 // TestPeers checks what is recorded about other members, and when it is discarded.
 func TestPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &peerTable{log: slog.New(slog.DiscardHandler)}
+		p := &peerTable{log: slog.New(slog.DiscardHandler), timeout: time.Second}
 		p.note("b", errors.New("refused"))
 		if text, _ := p.notReached(); text != "b: refused" {
 			t.Errorf("not reached: %q", text)
@@ -27,7 +27,7 @@ func TestPeers(t *testing.T) {
 		if !p.get("b").caughtUp.IsZero() {
 			t.Error("b lacks 90 entries, but counts as caught up")
 		}
-		p.progress("b", 95, 100)
+		p.progress("b", 100, 100)
 		since := p.get("b").caughtUp
 		time.Sleep(time.Second)
 		p.progress("b", 101, 102)

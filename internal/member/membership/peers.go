@@ -75,7 +75,7 @@ func (n *peerTable) note(id string, err error) {
 	if err == nil {
 		x.contact, x.called = time.Now(), time.Time{}
 	} else {
-		x.caughtUp = time.Time{}
+		x.interrupt()
 	}
 	switch {
 	case err != nil && !x.warned && time.Since(x.warnedAt) >= warnEvery:

@@ -43,6 +43,11 @@ func (p *progress) advance(matched, last uint64, now time.Time, timeout time.Dur
 	}
 }
 
+// interrupt notes that a request has failed. The follower must then reach the leader's present log again.
+func (p *progress) interrupt() {
+	*p = progress{matched: p.matched, followed: p.followed, steady: p.steady}
+}
+
 func (p *progress) keepsUp(now time.Time, timeout time.Duration) bool {
 	return !p.caughtUp.IsZero() && now.Sub(p.current) <= timeouts.MaxLag.Of(timeout)
 }

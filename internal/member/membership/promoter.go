@@ -126,7 +126,7 @@ func (s *promoter) make(table kv.Membership, c place.Change) {
 	})
 }
 
-// carryOut makes a change if the members are still those in table. After a success, the next round begins at once.
+// carryOut makes a change if the members are still those in table. With Config.Voters, the next round then begins at once.
 func (s *promoter) carryOut(table kv.Membership, what, id string, change func(context.Context) (kv.Membership, error)) bool {
 	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, s.g.cfg.RequestTimeout)
 	defer cancel()
@@ -138,7 +138,7 @@ func (s *promoter) carryOut(table kv.Membership, what, id string, change func(co
 	})
 	if err != nil {
 		s.fail(what, id, err)
-	} else {
+	} else if s.g.manages() {
 		wait.Wake(s.g.stir)
 	}
 	return err == nil

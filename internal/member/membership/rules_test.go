@@ -6,9 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 )
@@ -50,51 +48,7 @@ func TestCheckAdd(t *testing.T) {
 	}
 }
 
-var (
-	noon    = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
-	errDown = errors.New("down")
-)
-
-func ago(seconds time.Duration) time.Time { return noon.Add(-seconds * time.Second) }
-
-func TestLacks(t *testing.T) {
-	for _, c := range []struct {
-		peer         peerState
-		unregistered bool
-		want         string
-	}{
-		{peer: peerState{contact: noon, caughtUp: ago(2)}},
-		{peer: peerState{contact: ago(1), err: errDown, caughtUp: ago(2)}}, // one request may fail
-		{peer: peerState{contact: ago(2), err: errDown, caughtUp: ago(2)}, want: "it is unreachable: down"},
-		{peer: peerState{err: errDown}, want: "it is unreachable: down"},
-		{peer: peerState{contact: noon, caughtUp: ago(2)}, unregistered: true, want: "it has not registered yet"},
-		{peer: peerState{contact: noon, matched: 30}, want: "it still lacks 70 of 100 log entries"},
-		{peer: peerState{contact: noon, caughtUp: ago(1)}, want: "it has only just caught up"},
-		{peer: peerState{contact: noon, caughtUp: ago(2), condition: condition.Condition{Grade: condition.Damaged, Why: errDown}}, want: "it is damaged: down"},
-	} {
-		if got := c.peer.lacks(!c.unregistered, 100, noon, time.Second); got != c.want {
-			t.Errorf("%+v: got %q, want %q", c.peer, got, c.want)
-		}
-	}
-}
-
-func TestSilent(t *testing.T) {
-	for _, c := range []struct {
-		name  string
-		peer  peerState
-		limit time.Duration
-		want  bool
-	}{
-		{"dead", peerState{contact: ago(11), followed: ago(11)}, 10 * time.Second, true},
-		{"no limit is set", peerState{contact: ago(11), followed: ago(11)}, 0, false},
-		{"it answers", peerState{contact: ago(9), followed: ago(11)}, 10 * time.Second, false},
-		{"the leader is new", peerState{followed: ago(9)}, 10 * time.Second, false},
-	} {
-		if got := c.peer.silent(noon, c.limit); got != c.want {
-			t.Errorf("%s: got %v", c.name, got)
-		}
-	}
-}
+var errDown = errors.New("down")
 
 func TestChangesKeepQuorum(t *testing.T) {
 	for _, c := range []struct {
@@ -120,33 +74,6 @@ func TestChangesKeepQuorum(t *testing.T) {
 		}
 		if err := checkQuorum(len(after), down, c.added); (err == nil) != c.safe || err != nil && !errors.Is(err, kv.ErrUnsafeChange) {
 			t.Errorf("%+v: %v", c, err)
-		}
-	}
-}
-
-func TestNextReplacement(t *testing.T) {
-	leader, well := standing{id: "a", voter: true}, standing{id: "b", voter: true}
-	dead := standing{id: "b", voter: true, silent: true}
-	spare := standing{id: "s", spare: true, ready: true}
-	for _, c := range []struct {
-		name    string
-		members []standing
-		want    replacement
-	}{
-		{"all are well", []standing{well, spare}, replacement{}},
-		{"no spare", []standing{dead, {id: "n", ready: true}}, replacement{}},
-		{"the spare lags", []standing{dead, {id: "s", spare: true}}, replacement{}},
-		{"a non-voter is dead", []standing{{id: "n", silent: true}, spare}, replacement{}},
-		{"a voter is dead", []standing{dead, spare}, replacement{recordPlan, "s", "b"}},
-		{"planned", []standing{dead, {id: "s", spare: true, ready: true, replaces: "b"}}, replacement{promoteSpare, "s", "b"}},
-		{"the voter is back", []standing{well, {id: "s", spare: true, ready: true, replaces: "b"}}, replacement{dropPlan, "s", "b"}},
-		{"the spare has died", []standing{dead, {id: "s", spare: true, replaces: "b"}}, replacement{dropPlan, "s", "b"}},
-		{"promoted", []standing{dead, {id: "s", voter: true, replaces: "b"}}, replacement{removeVoter, "s", "b"}},
-		{"promoted, and the voter is back", []standing{well, {id: "s", voter: true, replaces: "b"}}, replacement{removeVoter, "s", "b"}},
-		{"one spare for one voter", []standing{dead, spare, {id: "t", voter: true, replaces: "b"}}, replacement{removeVoter, "t", "b"}},
-	} {
-		if got := nextReplacement(append(c.members, leader)); got != c.want {
-			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
 		}
 	}
 }

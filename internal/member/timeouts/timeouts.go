@@ -15,7 +15,7 @@ func (m Multiple) Of(electionTimeout time.Duration) time.Duration {
 // How often a member looks again. Each look is cheap, and the pause is short beside what it waits for.
 const (
 	PollMemory  Multiple = 1.0 / 100 // at its own memory, within a change of the members
-	PollWaiting Multiple = 1.0 / 20  // at its own memory, while a call waits
+	PollWaiting Multiple = 1.0 / 20  // while a call or a campaign waits
 	PollPeer    Multiple = 1.0 / 10  // at a peer that may have just started
 	PollPeers   Multiple = 1.0 / 8   // at all peers, for an upgrade or a handover
 	Round       Multiple = 1.0 / 4   // the loops that keep the members, and that watch a fault
@@ -79,9 +79,9 @@ const (
 
 // Comparing and repairing.
 const (
-	CompareChains                            Multiple = 5  // costs one small request to each member
-	CompareDispute                           Multiple = 60 // reads data, and only a returning member can change the result
-	FirstDataRetry, LongestDataRetry         Multiple = 10, 600
+	CompareChains                            Multiple = 5       // costs one small request to each member
+	CompareDispute                           Multiple = 60      // reads data, and only a returning member can change the result
+	FirstDataRetry, LongestDataRetry         Multiple = 10, 600 // doubles while a comparison of the data is owed and does not pass
 	Hash                                     Multiple = 2       // to apply an index and hash it
 	AnswerHash                               Multiple = 3       // Hash, and the request
 	Judge                                    Multiple = 6       // the peer makes a comparison of its own

@@ -15,7 +15,7 @@ func advice(cause Cause, f *Facts) string {
 	const investigate = "check the disks and the network of the members, and read their logs"
 	switch cause {
 	case CauseStopped:
-		return afterStop(f.Stopped)
+		return f.absent(&Peer{ID: f.ID, Addr: f.Addr}).whenStopped(f.Stopped, "restore a backup")
 	case CauseStopping:
 		return "wait until it has ended; it may be handing over its vote"
 	case CauseNotReady:
@@ -29,7 +29,7 @@ func advice(cause Cause, f *Facts) string {
 	case CauseElection:
 		return "wait, because an election takes a few seconds"
 	case CauseNoQuorum:
-		return forQuorum(f)
+		return forQuorum(f.absentVoters(), true)
 	case CauseNoLeader:
 		if f.Listens != "" && f.Listens != f.Addr {
 			return fmt.Sprintf("check that the others can reach member %s at %s, as it listens at %s, and read their logs", f.ID, f.Addr, f.Listens)
@@ -79,21 +79,15 @@ func advice(cause Cause, f *Facts) string {
 	return ""
 }
 
-// afterStop returns what to do about a member that err has stopped.
-func afterStop(err error) string {
-	switch {
-	case errors.Is(err, kv.ErrRemoved):
-		return "switch it off"
-	case errors.Is(err, kv.ErrCorrupt):
-		return "start it again, so that the other members repair it; if it does not start, keep its directory, and replace it"
-	case errors.Is(err, kv.ErrStaleIdentity):
-		return "remove it from the cluster, and add it again with an empty directory"
-	case errors.Is(err, kv.ErrFormatTooNew):
-		return "start it with a newer release"
-	case disk.Full(err):
-		return "free space or inodes on its disk, or raise its user's disk quota, and start it again"
+// absent describes a member of this one's cluster for its advice.
+func (f *Facts) absent(p *Peer) absent {
+	var others Voters
+	for i := range f.Members {
+		if q := &f.Members[i]; q.Voter {
+			others.Add(q.ID != p.ID && !f.Down(q))
+		}
 	}
-	return "start it again"
+	return absent{id: p.ID, addr: p.Addr, name: "member " + p.ID, fault: p.Fault(f.Now, f.ElectionTimeout), managed: f.Managed, quorum: others.HasQuorum(), replace: byHand}
 }
 
 func toJoin(f *Facts) string {
@@ -110,26 +104,13 @@ func toJoin(f *Facts) string {
 	return fmt.Sprintf("add member %s at %s on a member of the cluster", f.ID, f.Addr)
 }
 
-func forQuorum(f *Facts) string {
-	var stopped, steps []string
+func (f *Facts) absentVoters() (out []absent) {
 	for i := range f.Members {
-		p := &f.Members[i]
-		switch step := p.Fault(f.Now, f.ElectionTimeout).advice(p.ID, p.Addr); {
-		case !p.Voter || !f.Down(p):
-		case step == "":
-			stopped = append(stopped, p.ID)
-		default:
-			steps = append(steps, step)
+		if p := &f.Members[i]; p.Voter && f.Down(p) {
+			out = append(out, f.absent(p))
 		}
 	}
-	switch len(stopped) {
-	case 0:
-	case 1:
-		steps = append(steps, "start member "+stopped[0]+" again, with the same directory")
-	default:
-		steps = append(steps, "start members "+list(stopped)+" again, with the same directories")
-	}
-	return strings.Join(steps, "; ")
+	return out
 }
 
 func forDamage(f *Facts) string {
@@ -149,11 +130,11 @@ func forOthers(f *Facts) string {
 	}
 	for i := range f.Members {
 		switch p := &f.Members[i]; {
-		case !f.Down(p):
+		case !f.Down(p), f.Managed && p.Spare && p.Fault(f.Now, f.ElectionTimeout) == "": // the leader removes a silent spare
 		case f.Leader.ID != f.ID: // followers do not call each other
 			return fmt.Sprintf("start member %s again if it has stopped; otherwise follow the advice of the leader %s", p.ID, f.Leader.ID)
 		default:
-			return cmp.Or(p.Fault(f.Now, f.ElectionTimeout).advice(p.ID, p.Addr), "start member "+p.ID+" again")
+			return f.absent(p).whenDown()
 		}
 	}
 	switch {

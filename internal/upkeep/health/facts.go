@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -124,5 +125,5 @@ type Certificate struct {
 // AwaitsAdd reports whether the member waits for an operator to add it to a cluster.
 func (f *Facts) AwaitsAdd() bool { return len(f.Members) == 0 && !f.JoinsByItself }
 
-// timeouts returns the length of n election timeouts.
-func (f *Facts) timeouts(n int) time.Duration { return time.Duration(n) * f.ElectionTimeout }
+// takes returns the length of n election timeouts.
+func (f *Facts) takes(n timeouts.Multiple) time.Duration { return n.Of(f.ElectionTimeout) }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -25,10 +26,6 @@ const (
 	FaultOldRelease   Fault = "old release"
 )
 
-// recentCall is for how many election timeouts a call shows that a member runs. One that hears no leader asks
-// for votes every one to two timeouts.
-const recentCall = 3
-
 // Fault returns why requests to the member fail although it runs.
 func (p *Peer) Fault(now time.Time, timeout time.Duration) Fault {
 	switch fault := faultOf(dial.ReasonOf(p.Err).Kind); {
@@ -40,7 +37,7 @@ func (p *Peer) Fault(now time.Time, timeout time.Duration) Fault {
 		return FaultOtherCluster
 	case errors.Is(p.Refusal, kv.ErrNoLeader): // the refusal of a member that has not joined
 		return FaultEmpty
-	case fault == "" && p.Refusal == nil && now.Sub(p.Called) < recentCall*timeout:
+	case fault == "" && p.Refusal == nil && now.Sub(p.Called) < timeouts.RecentCall.Of(timeout):
 		return FaultAddress
 	default:
 		return fault

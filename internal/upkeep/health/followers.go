@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"time"
-)
 
-// silentFollower is how many election timeouts a follower may go without accepting an append. The leader sends
-// one every one to two heartbeat intervals, also if nothing is written.
-const silentFollower = 3
+	"github.com/replkv/replkv/internal/member/timeouts"
+)
 
 // Leading is what only a leader knows.
 type Leading struct {
@@ -43,9 +41,9 @@ func (l *Leading) Report() (problem string, down []string) {
 		failed := p.Matched == 0 && p.Err != nil && !p.Contact.IsZero() && l.Now.Sub(p.Contact) > timeout
 		switch {
 		case p.ID == l.ID:
-		case failed, l.Now.Sub(p.Followed) > silentFollower*timeout:
+		case failed, l.Now.Sub(p.Followed) > timeouts.SilentFollower.Of(timeout):
 			text := fmt.Sprintf("member %s does not follow the leader", p.ID)
-			why, silent := p.Fault(l.Now, timeout).text(), failed || l.Now.Sub(p.Contact) > silentFollower*timeout
+			why, silent := p.Fault(l.Now, timeout).text(), failed || l.Now.Sub(p.Contact) > timeouts.SilentFollower.Of(timeout)
 			if why != "" {
 				text += ": " + why
 			}

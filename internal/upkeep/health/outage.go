@@ -7,12 +7,11 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
 const (
-	// outageAfter is the number of election timeouts after which a missing leader is logged as an
-	// error. A failed leader is usually replaced before that.
-	outageAfter = 4
 	// outageEvery is how often the error is repeated.
 	outageEvery = 10 * time.Second
 )
@@ -32,7 +31,7 @@ func LogOutages(ctx context.Context, m Member, timeout time.Duration, log *slog.
 			lost, logged = time.Time{}, false
 		case lost.IsZero():
 			lost = time.Now()
-			due = lost.Add(outageAfter * timeout)
+			due = lost.Add(timeouts.Outage.Of(timeout))
 		case !time.Now().Before(due):
 			logged = logOutage(m.Facts(), time.Since(lost), log) || logged
 			due = time.Now().Add(outageEvery)

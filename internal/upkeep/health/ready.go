@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
 // Live decides what /livez answers. It fails once the store has stopped, so that the process is restarted.
@@ -24,7 +25,7 @@ func Ready(probe context.Context, m Member) (v Verdict, passes bool) {
 	if v = Judge(f); !mayRead(v) {
 		return v, false
 	}
-	ctx, cancel := context.WithTimeout(probe, f.timeouts(stuck))
+	ctx, cancel := context.WithTimeout(probe, f.takes(timeouts.Stuck))
 	defer cancel()
 	err := m.Read(ctx)
 	f = m.Facts()

@@ -32,6 +32,8 @@ func (m *slowMember) Read(ctx context.Context) error {
 	}
 }
 
+func (m *slowMember) Admit(context.Context) bool { return m.Facts().Held == "" }
+
 func TestReady(t *testing.T) {
 	electing := func(f *Facts) { f.leaderless(0) }
 	for name, c := range map[string]struct {
@@ -43,6 +45,8 @@ func TestReady(t *testing.T) {
 		"well":                   {slowMember{}, true, "", 0},
 		"under load":             {slowMember{read: 2 * time.Second}, true, "", 2 * time.Second},
 		"degraded":               {slowMember{after: func(f *Facts) { f.QuotaExceeded = true }}, true, CauseQuota, 0},
+		"held":                   {slowMember{after: func(f *Facts) { f.Held = "why" }}, false, CauseNotReady, 0},
+		"stopping":               {slowMember{before: func(f *Facts) { f.Stopping = true }}, false, CauseStopping, 0},
 		"the read hangs":         {slowMember{read: time.Hour}, false, CauseSlow, 3 * time.Second},
 		"catching up":            {slowMember{read: time.Hour, after: func(f *Facts) { f.ReadWait = time.Second }}, false, CauseCatchingUp, 3 * time.Second},
 		"known to be far behind": {slowMember{before: func(f *Facts) { f.ReadWait = time.Minute }}, false, CauseCatchingUp, 0},

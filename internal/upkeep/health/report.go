@@ -141,28 +141,18 @@ func (c *cluster) follows(leader string) bool {
 
 // notServing concludes for a cluster in which no member can reach a quorum.
 func (r *Report) notServing(v Voters) {
-	var stopped, steps []string
+	var voters []absent
 	for _, m := range r.Members {
-		switch {
-		case !m.Voter || m.Up:
-		case m.runs:
-			steps = append(steps, m.advice)
-		default:
-			stopped = append(stopped, m.ID)
+		if m.Voter && !m.Up {
+			voters = append(voters, m.absent)
 		}
 	}
-	if len(stopped) > 0 {
-		steps = append(steps, fmt.Sprintf("start %s again, with the same directories", strings.Join(stopped, " and ")))
-	}
 	r.Health, r.Electing = ClusterNoQuorum, v.HasQuorum()
+	r.Summary, r.Next = fmt.Sprintf("%v, %d are needed", v, v.Quorum()), forQuorum(voters, !r.Electing)
 	if r.Electing {
 		r.Summary = fmt.Sprintf("%v, but there is no leader", v)
-		steps = slices.Insert(steps, 0, "run this again in a few seconds. If there is still no leader, check that the members can reach each other")
-		r.Next = strings.Join(steps, "; ")
-		return
+		r.Next = strings.TrimSuffix("run this again in a few seconds. If there is still no leader, check that the members can reach each other; "+r.Next, "; ")
 	}
-	r.Summary = fmt.Sprintf("%v, %d are needed", v, v.Quorum())
-	r.Next = strings.Join(steps, "; ") + ". If too few of them can ever come back, see: replkv recover --help"
 }
 
 // serving concludes for a cluster that has a quorum.
@@ -199,11 +189,11 @@ func (r *Report) serving(v Voters, managed bool, either func(replkv, etcd string
 	case r.upgradeAdvice() != "":
 		r.Next = r.upgradeAdvice()
 	case v.All < 3 && managed:
-		r.Next = "nothing. To survive the loss of a machine, run three replicas with --voters 3"
+		r.Next = "nothing. " + ForFewVoters + " replicas with --voters 3"
 	case v.All < 3 && len(r.Members) > v.All:
 		r.Next = "wait until the new members vote, which they do once they have caught up. For others, run: " + either("replkv", "etcdctl") + " member promote ID"
 	case v.All < 3:
-		r.Next = "nothing. To survive the loss of a machine, run three members: " + either("replkv serve --help", "etcdctl member add --help")
+		r.Next = "nothing. " + ForFewVoters + " members: " + either("replkv serve --help", "etcdctl member add --help")
 	default:
 		r.Next = "nothing"
 	}
@@ -238,7 +228,7 @@ func (r *Report) upgradeAdvice() string {
 	case len(old) > 0:
 		return fmt.Sprintf("restart %s with the new release, one at a time", strings.Join(old, " and "))
 	}
-	return fmt.Sprintf("all members know format %d. When you no longer need to go back to the previous release, run: replkv upgrade", newest)
+	return fmt.Sprintf("all members know format %d, so %s: replkv upgrade", newest, ForUpgrade)
 }
 
 // addArchive adds the leader's archive to a report. Only a survey can see that the leader alone has none.

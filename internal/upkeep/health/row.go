@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/quote"
+	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -32,7 +34,7 @@ type Row struct {
 	Kept               []string   `json:"kept,omitempty"` // see replkv.RepairStatus
 
 	advice  string // what to do about the problem
-	runs    bool   // it is not Up, but starting it would not help
+	absent  absent // unless it is Up
 	refuses bool   // the problem is that writes are refused
 }
 
@@ -73,7 +75,7 @@ func (c *cluster) row(m *replkvv1.Member, peer *replkvv1.PeerState, r *Report) *
 	case own == nil:
 		c.down(row, peer)
 	case peer != nil && !heard:
-		row.Up, row.Role = false, "cut off"
+		row.Up, row.Role, row.absent = false, "cut off", c.absent(row, c.seenFault(row.ID), c.serves())
 		row.problem("the leader cannot reach it: "+dial.ParseReason(peer.GetLastError()).Text, "%s", cmp.Or(c.seenFault(row.ID).advice(row.ID, row.Address),
 			fmt.Sprintf("check the network and the certificates between %s and %s", r.Leader, row.ID)))
 	default:
@@ -110,17 +112,16 @@ func (c *cluster) stopped(row *Row, own *replkvv1.StatusResponse) {
 			voters.Add(m.GetId() != row.ID)
 		}
 	}
-	switch {
-	case c.managed() && (voters.HasQuorum() || !row.Voter):
-		row.problem(own.GetError(), "restart %s. If it does not start, move its directory aside; it then joins again by itself", row.ID)
-	case !own.GetCorrupt() && own.GetDamage() == "":
-		row.problem(own.GetError(), "restart %s. If its disk has failed, stop it and run: %s", row.ID, c.replace(row))
-	case row.Voter && !voters.HasQuorum():
-		row.problem(own.GetError(), "the files of %s are damaged. If it does not start again, keep its directory, and see: %s restore --help", row.ID, c.either("replkv", "replkv-etcd"))
-	default:
-		row.problem(own.GetError(), "the files of %s are damaged. Restart it, so that the others repair it. If it does not start, move its directory aside, and run: %s",
-			row.ID, c.replace(row))
+	err := errors.New(own.GetError())
+	if own.GetCorrupt() || own.GetDamage() != "" {
+		err = kv.ErrCorrupt
 	}
+	row.absent = c.absent(row, "", voters.HasQuorum() || !row.Voter)
+	row.problem(own.GetError(), "%s", row.absent.whenStopped(err, "see: "+c.either("replkv", "replkv-etcd")+" restore --help"))
+}
+
+func (c *cluster) absent(row *Row, fault Fault, quorum bool) absent {
+	return absent{id: row.ID, addr: row.Address, name: row.ID, fault: fault, managed: c.managed(), quorum: quorum, replace: "run: " + c.replace(row)}
 }
 
 // down describes a member that answers neither the command nor the leader.
@@ -130,24 +131,14 @@ func (c *cluster) down(row *Row, peer *replkvv1.PeerState) {
 	if own == "" && seen != "" {
 		text = seen.text() + ": " + text
 	}
-	row.Up, row.Role, row.runs = false, "down", fault != ""
+	row.Up, row.Role, row.absent = false, "down", c.absent(row, fault, c.serves())
 	switch {
 	case c.managed() && peer.GetSpare() && fault == "":
 		row.Problem = "it will be removed unless it returns: " + text
-	case c.managed() && c.serves() && fault == "":
-		row.problem(text, "start %s again, or wait until a spare or a new replica has taken its place", row.ID)
-	case c.managed() && c.serves() && fault == FaultEmpty:
-		row.problem(text, "wait until %s has joined again by itself", row.ID)
-	case c.managed() && fault == "":
-		row.problem(text, "start %s again, with its directory", row.ID)
-	case fault == "":
-		row.problem(text, "start %s again. If its disk is lost, run: %s", row.ID, c.replace(row))
 	case own == FaultCertificate:
 		row.problem(text, "correct the certificate of %s, or your --ca. Members load new files without a restart", row.ID)
-	case fault == FaultEmpty && c.serves(): // a member cannot be replaced without a quorum
-		row.problem(text, "%s. If its disk is lost, run: %s", fault.advice(row.ID, row.Address), c.replace(row))
 	default:
-		row.problem(text, "%s", fault.advice(row.ID, row.Address))
+		row.problem(text, "%s", row.absent.whenDown())
 	}
 }
 

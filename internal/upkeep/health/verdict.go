@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -67,15 +68,6 @@ func (v Verdict) String() string {
 	return string(v.State)
 }
 
-// These limits are in election timeouts.
-const (
-	slowWrites = 1
-	// stuck is how long a write or a read may wait before the member is unavailable. It must exceed longTransfer.
-	stuck = 3
-	// longElection is how long an election may take, and longTransfer a transfer of leadership.
-	longElection, longTransfer = 5, 2
-)
-
 const (
 	// maxLag is how many entries a member may lack.
 	maxLag = 10_000
@@ -130,9 +122,9 @@ func worst(f *Facts) Verdict {
 		return unavailable(CauseUnreachable, "member %s cannot reach the leader %s", f.ID, leader.ID)
 	case !leader.Grade.MayApply():
 		return unavailable(CauseMember, "the leader %s cannot apply writes, because its state is %s", leader.ID, leader.Grade)
-	case leader.Delay >= f.timeouts(stuck):
+	case leader.Delay >= f.takes(timeouts.Stuck):
 		return unavailable(CauseSlow, "writes have been held up for %v", delay)
-	case f.ReadWait >= f.timeouts(stuck), f.ReadWait > 0 && f.ReadErr != nil:
+	case f.ReadWait >= f.takes(timeouts.Stuck), f.ReadWait > 0 && f.ReadErr != nil:
 		return unavailable(CauseCatchingUp, "member %s is catching up, and cannot answer reads yet", f.ID)
 	case f.ReadErr != nil:
 		return unavailable(CauseSlow, "a read through member %s has failed: %v", f.ID, f.ReadErr)
@@ -153,7 +145,7 @@ func worst(f *Facts) Verdict {
 		return degraded(CauseLeases, "new leases, locks and keys with a TTL are refused, because there are %d leases, which is the limit", f.Leases)
 	case f.Disk != "ok":
 		return degraded(CauseDisk, "the disk of member %s is %s", f.ID, diskText(f.Disk, f.Lacks))
-	case leader.Delay >= f.timeouts(slowWrites):
+	case leader.Delay >= f.takes(timeouts.SlowWrites):
 		return degraded(CauseSlow, "writes are held up for %v", delay)
 	case f.Held != "" && f.MayVote:
 		return degraded(CauseNotReady, "member %s is not ready, because the next replica must not be stopped yet: %s", f.ID, f.Held)
@@ -188,9 +180,9 @@ func leaderless(f *Facts) Verdict {
 		return unavailable(CauseNotJoined, "member %s is waiting to be added to its cluster", f.ID)
 	case len(f.Members) == 0:
 		return unavailable(CauseNotJoined, "member %s belongs to no cluster yet: %v", f.ID, f.NotJoined)
-	case !f.Transfer.IsZero() && f.Now.Sub(f.Transfer) < f.timeouts(longTransfer): // calls wait for the next leader
+	case !f.Transfer.IsZero() && f.Now.Sub(f.Transfer) < f.takes(timeouts.LongTransfer): // calls wait for the next leader
 		return degraded(CauseElection, "leadership is being transferred")
-	case f.Leaderless < f.timeouts(longElection):
+	case f.Leaderless < f.takes(timeouts.LongElection):
 		return unavailable(CauseElection, "member %s knows no leader at the moment", f.ID)
 	case !v.HasQuorum():
 		return unavailable(CauseNoQuorum, "%v, and %d are needed%s", v, v.Quorum(), f.otherHistory())

@@ -76,7 +76,7 @@ func TestJudge(t *testing.T) {
 		"transfer":      {func(f *Facts) { f.leaderless(0); f.Transfer = now }, Degraded, CauseElection, "transferred", "wait"},
 		"long transfer": {func(f *Facts) { f.leaderless(0); f.Transfer = now.Add(-2 * time.Second) }, Unavailable, CauseElection, "no leader", "wait"},
 		"no quorum": {func(f *Facts) { f.leaderless(time.Minute); f.Members[1].Err = errRefused; f.lose(errRefused) },
-			Unavailable, CauseNoQuorum, "1 of 3 voters answer, and 2 are needed", "start members b and c again"},
+			Unavailable, CauseNoQuorum, "1 of 3 voters answer, and 2 are needed", "start member b and member c again"},
 		"no quorum for two reasons": {func(f *Facts) { f.leaderless(time.Minute); f.Members[1].Err = errRefused; f.lose(errOtherSecret) },
 			Unavailable, CauseNoQuorum, "1 of 3", "c is running with a different one; start member b again"},
 		"listens elsewhere": {func(f *Facts) { f.leaderless(time.Minute); f.Listens = "127.0.0.1:1" },
@@ -87,8 +87,12 @@ func TestJudge(t *testing.T) {
 			f.Members, f.JoinsByItself, f.NotJoined, f.Refused = nil, true, errWhy, kv.ErrStaleIdentity
 		}, Unavailable, CauseNotJoined, "no cluster yet: why", "its own directory"},
 
-		"c is down":           {func(f *Facts) { f.lose(errRefused); f.lead() }, Degraded, CauseMember, "c does not follow", "start member c again"},
-		"c has died recently": {func(f *Facts) { f.lose(errRefused).Called = now.Add(-3 * time.Second); f.lead() }, Degraded, CauseMember, "c does not", "start member c again"},
+		"c is down":              {func(f *Facts) { f.lose(errRefused); f.lead() }, Degraded, CauseMember, "c does not follow", "start member c again"},
+		"c is down, with Voters": {func(f *Facts) { f.lose(errRefused); f.lead(); f.Managed = true }, Degraded, CauseMember, "c does not", "wait until a spare"},
+		"stopping":               {func(f *Facts) { f.Stopping = true }, Unavailable, CauseStopping, "shutting down", "wait"},
+		"held":                   {func(f *Facts) { f.Held, f.Leader.Problem = "why", "other" }, Degraded, CauseNotReady, "stopped yet: why", "stop no other"},
+		"idle Voters":            {func(f *Facts) { f.VotersIdle = true }, Degraded, CauseFormat, "no effect", "replkv upgrade"},
+		"c has died recently":    {func(f *Facts) { f.lose(errRefused).Called = now.Add(-3 * time.Second); f.lead() }, Degraded, CauseMember, "c does not", "start member c again"},
 		"c has another secret": {func(f *Facts) { f.lose(errOtherSecret); f.lead() },
 			Degraded, CauseMember, "a different secret", "the same secret"},
 		"c has an empty disk": {func(f *Facts) { f.lose(errWhy).Refusal = kv.ErrNoLeader; f.lead() },

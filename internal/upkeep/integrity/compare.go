@@ -11,6 +11,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/feed"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
@@ -29,19 +30,6 @@ type ComparisonStatus struct {
 	Difference         error
 	Others             string
 }
-
-// These times are in election timeouts.
-const (
-	// chainEvery is the pause between two comparisons of the chains. It is one timeout while something is wrong.
-	chainEvery = 5
-	// disputeEvery is the pause before items or leases without a majority are compared again.
-	disputeEvery = 60
-	// A comparison of the data that is owed is repeated after firstDataRetry, and after twice as long each time that
-	// it does not pass.
-	firstDataRetry, longestDataRetry = 10, 600
-	// answerWithin is how long a member may take to apply an index and to hash it.
-	answerWithin = 3
-)
 
 var subjects = []peerpb.Subject{peerpb.Subject_SUBJECT_CHAIN, peerpb.Subject_SUBJECT_ITEMS, peerpb.Subject_SUBJECT_LEASES}
 
@@ -74,7 +62,7 @@ func (r *repeats) begin(generation uint64, electionTimeout time.Duration) bool {
 	if r.attempts.waits() {
 		return false
 	}
-	r.attempts.failed(firstDataRetry*electionTimeout, longestDataRetry*electionTimeout)
+	r.attempts.failed(timeouts.FirstDataRetry.Of(electionTimeout), timeouts.LongestDataRetry.Of(electionTimeout))
 	return true
 }
 
@@ -119,8 +107,8 @@ func (c *comparer) dispute() error {
 
 // run compares the chains, and follows up on findings, until ctx is done. It adds comparisons of the data to tasks.
 func (c *comparer) run(ctx context.Context, tasks *sync.WaitGroup) {
-	for pause := 1; ; {
-		if wait.Pause(ctx, nil, c.cfg.timeouts(pause)); ctx.Err() != nil {
+	for pause := timeouts.Multiple(1); ; {
+		if wait.Pause(ctx, nil, c.cfg.takes(pause)); ctx.Err() != nil {
 			return
 		}
 		r := c.compareChains(ctx)
@@ -128,7 +116,7 @@ func (c *comparer) run(ctx context.Context, tasks *sync.WaitGroup) {
 		if c.owesData(r) {
 			tasks.Go(func() { c.data(ctx, false) }) // the result is in the status
 		}
-		if pause = chainEvery; r.problem != "" || c.report().Difference != nil {
+		if pause = timeouts.CompareChains; r.problem != "" || c.report().Difference != nil {
 			pause = 1
 		}
 	}
@@ -176,7 +164,7 @@ func (c *comparer) due(subject peerpb.Subject) *difference {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	d := c.differences[subject]
-	if d == nil || d.disputed && time.Since(d.checked) < c.cfg.timeouts(disputeEvery) {
+	if d == nil || d.disputed && time.Since(d.checked) < c.cfg.takes(timeouts.CompareDispute) {
 		return nil
 	}
 	d.checked = time.Now()
@@ -247,7 +235,7 @@ func (c *comparer) forget(subject peerpb.Subject, absent []string, majority bool
 
 // notifyMinority asks the members that differ from the majority to make the same comparison.
 func (c *comparer) notifyMinority(ctx context.Context, r *round) {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.timeouts(2*answerWithin))
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.takes(timeouts.Judge))
 	defer cancel()
 	req := sameSubject(r.req)
 	req.Judge = true

@@ -11,6 +11,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
@@ -207,7 +208,7 @@ func (c *comparer) compareLeases(ctx context.Context) *round {
 		c.forget(peerpb.Subject_SUBJECT_LEASES, nil, true, func(*difference) bool { return true })
 		return &round{}
 	}
-	limit, cancel := context.WithTimeout(ctx, c.cfg.timeouts(answerWithin))
+	limit, cancel := context.WithTimeout(ctx, c.cfg.takes(timeouts.AnswerHash))
 	defer cancel()
 	index, err := c.cfg.Node.Append(limit, command.HashLeases())
 	if err != nil {

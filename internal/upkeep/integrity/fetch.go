@@ -10,6 +10,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
@@ -22,8 +23,6 @@ const (
 	catchUpRounds = 5
 	// fewEntries is how many entries may be left for the time when nothing else is applied.
 	fewEntries = 16
-	// sourceWithin is how many election timeouts either side may take to reach the index of the other.
-	sourceWithin = 10
 	// mostResumptions limits how often a source is asked to continue before the next one is asked.
 	mostResumptions = 3
 )
@@ -117,7 +116,7 @@ func (k *Keeper) receive(ctx context.Context, from condition.Peer, applied uint6
 // awaitRaft waits until raft has taken the entries up to index from the log. Before that, the log may end or
 // differ there, and raft may still need entries that the state would make look dispensable.
 func (k *Keeper) awaitRaft(ctx context.Context, index uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, k.cfg.timeouts(sourceWithin))
+	ctx, cancel := context.WithTimeout(ctx, k.cfg.takes(timeouts.ReachIndex))
 	defer cancel()
 	for k.cfg.Node.Dispatched() < index {
 		if wait.Retry(ctx, nil); ctx.Err() != nil {
@@ -162,7 +161,7 @@ func (k *Keeper) SendState(ctx context.Context, to string, index uint64, w io.Wr
 	default:
 		return fmt.Errorf("%w: the state is being sent already", kv.ErrOverloaded)
 	}
-	limit, cancel := context.WithTimeout(ctx, k.cfg.timeouts(sourceWithin))
+	limit, cancel := context.WithTimeout(ctx, k.cfg.takes(timeouts.ReachIndex))
 	defer cancel()
 	if k.cfg.Node.WaitApplied(limit, limit, index) != nil {
 		return fmt.Errorf("it has not applied entry %d yet", index)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -27,7 +28,7 @@ func (c *comparer) hash(ctx context.Context, req *peerpb.CompareRequest) (hashed
 	if err := c.cfg.Dir.Denies(condition.Grade.MayCompare); err != nil {
 		return hashed{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.timeouts(answerWithin-1))
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.takes(timeouts.Hash))
 	defer cancel()
 	if c.cfg.Node.WaitApplied(ctx, ctx, req.GetIndex()) != nil {
 		return hashed{}, fmt.Errorf("it has not applied entry %d yet", req.GetIndex())

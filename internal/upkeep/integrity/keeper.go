@@ -20,6 +20,7 @@ import (
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/feed"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -156,7 +157,7 @@ func (k *Keeper) Serve(ctx context.Context, req *peerpb.CompareRequest) *peerpb.
 	return resp
 }
 
-func (c *Config) timeouts(n int) time.Duration { return time.Duration(n) * c.ElectionTimeout }
+func (c *Config) takes(n timeouts.Multiple) time.Duration { return n.Of(c.ElectionTimeout) }
 
 // hear records what the conditions of other members mean for this member's state.
 func (c *Config) hear(peers []condition.Peer) {

@@ -12,6 +12,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
 // This file takes the steps that condition.Next chooses.
@@ -24,20 +25,6 @@ type RepairStatus struct {
 	Err     error
 	Kept    []string
 }
-
-// These times are in election timeouts.
-const (
-	// longestRetry follows several attempts that have failed.
-	longestRetry = 32
-	// A transfer of leadership that fails holds up writes for a timeout. So the same member is not tried again
-	// for firstHandOverRetry, and for twice as long after each further failure.
-	firstHandOverRetry, longestHandOverRetry = 8, 256
-	// tidyEvery is how often the directory is searched for what earlier repairs have left.
-	tidyEvery = 10
-	// logGrace is how long a damaged log file stays after its entries have been applied. raft v1.7.3 gets
-	// stuck if the leader repeats an append that the follower has already deleted.
-	logGrace = 2
-)
 
 var (
 	errNotMyTurn  = errors.New("another member is being repaired")
@@ -95,14 +82,14 @@ func (k *Keeper) repair(ctx context.Context) error {
 	var e episode
 	var tidied time.Time
 	var running chan outcome // nil unless a step is running
-	for ; ctx.Err() == nil; wait.Pause(ctx, k.wake, k.cfg.timeouts(1)) {
+	for ; ctx.Err() == nil; wait.Pause(ctx, k.wake, k.cfg.takes(1)) {
 		select {
 		case o := <-running:
 			running, tidied = nil, time.Time{}
 			k.ended(&e, o)
 		default:
 		}
-		if time.Since(tidied) >= k.cfg.timeouts(tidyEvery) {
+		if time.Since(tidied) >= k.cfg.takes(timeouts.Tidy) {
 			tidied = time.Now()
 			k.tidy()
 		}
@@ -216,9 +203,9 @@ func (k *Keeper) ended(e *episode, o outcome) {
 	case o.err == nil:
 		k.update(func(s *RepairStatus) { s.Err = nil })
 	case errors.Is(o.err, errNotMyTurn):
-		e.attempts.until = time.Now().Add(rand.N(k.cfg.timeouts(2)))
+		e.attempts.until = time.Now().Add(rand.N(k.cfg.takes(timeouts.TakeTurns)))
 	default:
-		e.attempts.failed(k.cfg.timeouts(1), k.cfg.timeouts(longestRetry))
+		e.attempts.failed(k.cfg.takes(1), k.cfg.takes(timeouts.LongestRepairRetry))
 		k.update(func(s *RepairStatus) { s.Err = o.err })
 		k.cfg.Logger.Warn("could not repair this member", "error", o.err, "retry", e.attempts.pause)
 	}
@@ -250,7 +237,7 @@ func (k *Keeper) tidy() {
 
 // dropLog appends an entry, which begins a new file, and drops the files before it.
 func (k *Keeper) dropLog(ctx context.Context) error {
-	limit, cancel := context.WithTimeout(ctx, k.cfg.timeouts(10))
+	limit, cancel := context.WithTimeout(ctx, k.cfg.takes(timeouts.NewEntry))
 	defer cancel()
 	index, err := k.cfg.Node.Append(limit, command.Alone(&command.Op{Kind: command.Epoch, Member: []byte(k.cfg.ID)}))
 	if err == nil {
@@ -259,7 +246,7 @@ func (k *Keeper) dropLog(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("wait for a new log entry: %w", err)
 	}
-	if wait.Pause(ctx, nil, k.cfg.timeouts(logGrace)); ctx.Err() != nil {
+	if wait.Pause(ctx, nil, k.cfg.takes(timeouts.LogGrace)); ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	return cmp.Or(k.cfg.Dir.DropDamagedLog(), k.cfg.Dir.LogDamage())
@@ -279,7 +266,7 @@ func (k *Keeper) handOver(ctx context.Context, s *condition.Situation, to condit
 	}
 	if err != nil && s.Grade.MayApply() { // otherwise there are no writes to hold up
 		b := e.handOvers[to.ID]
-		b.failed(k.cfg.timeouts(firstHandOverRetry), k.cfg.timeouts(longestHandOverRetry))
+		b.failed(k.cfg.takes(timeouts.FirstHandOverRetry), k.cfg.takes(timeouts.LongestHandOverRetry))
 		e.handOvers[to.ID] = b
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -85,7 +86,7 @@ func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []s
 		err := errors.New("this member has not joined yet")
 		return &round{req: req, own: answer{unknown: err}, absent: []string{c.cfg.ID}, unknown: err.Error()}
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.timeouts(answerWithin))
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.takes(timeouts.AnswerHash))
 	defer cancel()
 	var took time.Duration
 	answers := wait.All(members, func(m kv.Member) answer {

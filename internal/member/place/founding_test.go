@@ -1,0 +1,67 @@
+package place
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/kv"
+)
+
+func TestFounding(t *testing.T) {
+	empty := func(id string) Peer {
+		return Peer{Member: kv.Member{ID: id, Addr: id + ":1"}, Process: id, Voters: 3}
+	}
+	all := []Peer{empty("a"), empty("b"), empty("c"), empty("d")}
+	lineage, other := lineageOf(all), [16]byte{1}
+	const abc = "a=a:1,b=b:1,c=c:1"
+	promise := func(v *replicas) {
+		v.self.Lineage = lineage
+		for i := range v.others {
+			v.others[i].Lineage = lineage
+		}
+	}
+	for name, c := range map[string]struct {
+		change        func(v *replicas)
+		agreed        bool
+		voters, waits string
+	}{
+		"all see the same":        {func(*replicas) {}, true, "", "not all replicas have promised"},
+		"all have promised":       {promise, true, abc, ""},
+		"one has another promise": {func(v *replicas) { promise(v); v.others[2].Lineage = other }, true, "", "not all"},
+		"this one has another":    {func(v *replicas) { promise(v); v.self.Lineage = other }, true, "", "not all"},
+		"one sees others":         {func(v *replicas) { v.others[0].Sees = other }, false, "", "b does not see the same"},
+		"one is silent":           {func(v *replicas) { v.missing = []string{"e:1 does not answer"} }, false, "", "e:1"},
+		"this one is not listed":  {func(v *replicas) { v.listed = false }, false, "", "not stand for this replica"},
+		"too few":                 {func(v *replicas) { v.others = v.others[:1] }, false, "", "2 of 3"},
+		"another number":          {func(v *replicas) { v.others[1].Voters = 5 }, false, "", "c wants 5 voters"},
+		"another token":           {func(v *replicas) { v.others[1].Token = []byte{1} }, false, "", "token"},
+		"the same ID":             {func(v *replicas) { v.others[1].ID = "a" }, false, "", "two replicas have the ID a"},
+		"a single voter":          {func(v *replicas) { v.self.Voters, v.others = 1, nil }, false, "", "at least 3 voters"},
+		"another founding": {func(v *replicas) {
+			v.others[0].Cluster, v.others[0].Members, v.others[0].Lineage = other, []kv.Member{{}}, other
+		}, false, "", "b is founding"},
+		"one is restoring":       {func(v *replicas) { v.others[0].Restoring = true }, false, "", "b is turning to the archive"},
+		"only one would restore": {func(v *replicas) { v.others[0].Archive = UsedArchive }, false, "", "but this member does not"},
+		"only this one would":    {func(v *replicas) { v.self.Archive = UsedArchive }, false, "", "b does not restore"},
+		"the name has grown since the promise": {func(v *replicas) {
+			promise(v)
+			v.founders, v.others = all, append(v.others, empty("0"))
+		}, false, abc, ""},
+		"a founder has begun, and the others are gone": {func(v *replicas) {
+			promise(v)
+			v.others, v.missing = v.others[:1], []string{"c:1 does not answer"}
+			v.others[0].Cluster, v.others[0].Members = other, firstVoters(all, 3)
+		}, false, abc, ""},
+	} {
+		v := replicas{self: all[0], listed: true}
+		for _, r := range all[1:] {
+			r.Sees = lineage
+			v.others = append(v.others, r)
+		}
+		c.change(&v)
+		if f := v.founding(); f.agreed != c.agreed || peerlist.Format(f.voters...) != c.voters || !strings.Contains(f.waits, c.waits) {
+			t.Errorf("%s: got %+v", name, f)
+		}
+	}
+}

@@ -1,0 +1,241 @@
+package place
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+var (
+	noon       = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
+	ours, away = [16]byte{1}, [16]byte{2} // as clusters and as lineages
+	errRefused = errors.New("refused")
+)
+
+func membersOf(n int) (members []kv.Member) {
+	for i := range n {
+		members = append(members, kv.Member{ID: fmt.Sprint(i), Addr: fmt.Sprint(i, ":1")})
+	}
+	return members
+}
+
+// replica returns the empty replica i of n.
+func replica(i, n int, search Search) *Member {
+	all := membersOf(n)
+	m := &Member{Settings{ID: all[i].ID, Search: search, Join: []string{"app:1"}, Voters: n, ElectionTimeout: time.Second, ReplaceAfter: 5 * time.Second},
+		Standing{Addr: all[i].Addr, Unconfirmed: "new"}, Facts{Now: noon, Process: all[i].ID, ListCluster: ours, Blank: true}}
+	if search == ByList {
+		m.List, m.Join = all, nil
+	}
+	return m
+}
+
+func (m *Member) peer() Peer {
+	p := Peer{At: m.Addr, Member: kv.Member{ID: m.ID, Addr: m.Addr}, Process: m.Process, Cluster: m.Cluster, Lineage: m.Lineage, Running: m.Running, Members: m.Members,
+		Voters: m.Voters, Sees: m.Sees, Archive: m.Archive, Restoring: m.Restoring}
+	if !p.joined() {
+		p.Members = m.List
+	}
+	return p
+}
+
+// world answers what Next asks. A peer that is missing is silent.
+type world struct {
+	named   []string
+	peers   []Peer
+	restore Progress
+	inquiry Inquiry
+}
+
+func (w *world) round(t *testing.T, m *Member, n Notes) (Step, Notes) {
+	a := Answers{Silent: map[string]string{}}
+	for range 10 {
+		step, notes := Next(m, n, &a)
+		switch step.Action {
+		case LookUp:
+			a.Name = &Lookup{Addrs: w.named}
+		case Greet:
+			for _, addr := range step.Addrs {
+				if i := slices.IndexFunc(w.peers, func(p Peer) bool { return p.At == addr }); i >= 0 {
+					a.Peers = append(a.Peers, w.peers[i])
+				} else {
+					a.Silent[addr] = "silent"
+				}
+			}
+		case ListArchive:
+			a.Archive = &Listing{}
+		case CheckRestore:
+			a.Restore = w.restore
+		case Inquire:
+			a.Inquiry = &w.inquiry
+		default:
+			return step, notes
+		}
+	}
+	t.Fatalf("the questions do not end: %+v in %+v", m, w)
+	return Step{}, n
+}
+
+// conditions puts an empty replica into each state, with and without data.
+var conditions = func() (all []func(m *Member, n int)) {
+	member := func(cluster, lineage [16]byte, running bool, more func(*Member)) func(*Member, int) {
+		return func(m *Member, n int) {
+			m.Cluster, m.Lineage, m.Running, m.Blank, m.Members = cluster, lineage, running, !running, membersOf(n)
+			more(m)
+		}
+	}
+	all = append(all, func(*Member, int) {}, func(m *Member, _ int) { m.Lineage, m.Sees = ours, ours }, func(m *Member, _ int) { m.Restoring, m.Restores = true, true },
+		member(away, away, true, func(m *Member) { m.Unconfirmed = "" }), member(ours, [16]byte{}, true, func(m *Member) { m.Out = errRefused }))
+	for _, running := range []bool{false, true} {
+		all = append(all, member(ours, ours, running, func(*Member) {}), member(ours, ours, running, func(m *Member) { m.Unconfirmed = "" }))
+	}
+	for _, more := range []func(*Member){
+		func(m *Member) { m.Members[0].Nonvoter, m.Leader = true, "1" }, func(m *Member) { m.Stopping = true },
+		func(m *Member) { m.Suspected = true }, func(m *Member) { m.Doubt = errRefused }, func(m *Member) { m.Out = errRefused },
+	} {
+		all = append(all, member(ours, ours, true, func(m *Member) { m.Unconfirmed = ""; more(m) }))
+	}
+	return all
+}()
+
+// checkSteps lets replica 0 take rounds for longer than any wait. choice has the condition of each replica, and a peer is
+// silent if it has none.
+func checkSteps(t *testing.T, search Search, choice []int, w world, seen map[string]bool) {
+	n := len(choice)
+	m := replica(0, n, search)
+	conditions[choice[0]](m, n)
+	for i, x := range membersOf(n) {
+		if w.named = append(w.named, x.Addr); i > 0 && choice[i] < len(conditions) {
+			p := replica(i, n, search)
+			conditions[choice[i]](p, n)
+			w.peers = append(w.peers, p.peer())
+		}
+	}
+	state, withData := m.State(), only(w.peers, func(p *Peer) bool { return p.Running })
+	fresh := len(only(w.peers, func(p *Peer) bool { return p.Cluster == m.Cluster && !p.Running }))
+	var notes Notes
+	for round := range 3 {
+		var step Step
+		step, notes = w.round(t, m, notes)
+		m.Now = m.Now.Add(time.Minute)
+		seen[state.String()], seen[fmt.Sprint(step.Action)] = true, true
+		founds := slices.Contains([]Action{Promise, Found, Restore, FoundAlone}, step.Action)
+		wrong := ""
+		switch {
+		case founds && (state >= Joining || len(withData) > 0):
+			wrong = "it founds beside a cluster"
+		case step.Action == Found && search == ByList && len(w.peers) < n-1:
+			wrong = "it founds without a listed member"
+		case step.Action == Found && search == ByName && m.Lineage == [16]byte{}:
+			wrong = "it founds without a promise"
+		case step.Action == Join && state >= Joining:
+			wrong = "it joins twice"
+		case step.Action == Abandon && !m.Blank:
+			wrong = "it empties a directory with data"
+		case step.Action == Rejoin && !m.Blank && m.Lineage == [16]byte{}:
+			wrong = "it brings back data that proves no history"
+		case step.Action == Confirm && (m.Running || state != Joining || 1+fresh <= n/2):
+			wrong = "it may vote without a majority of fresh founders"
+		case step.Action == Trust && state == Doubted && !w.inquiry.Works:
+			wrong = "it may vote again, although nobody has accepted it"
+		case step.Action == Leave && (round == 0 || w.inquiry.Works || len(w.inquiry.Refusals) == 0):
+			wrong = "it leaves without two inquiries against it"
+		case state >= Joining && (m.MayVote() == nil) != slices.Contains([]State{Spare, Voter, Leaving}, state):
+			wrong = "its right to vote does not match its state"
+		}
+		if wrong != "" {
+			t.Fatalf("%s: step %+v of the %v replica among %v, search %d, %+v", wrong, step, state, choice, search, w.inquiry)
+		}
+	}
+}
+
+func worlds() (all []world) {
+	one, other := Refusal{By: "1", Err: errRefused, Voter: true, Trusted: true}, Refusal{By: "2", Err: errRefused, Voter: true, Leads: true}
+	for _, refusals := range [][]Refusal{nil, {one}, {one, other}} {
+		for i, works := range []bool{false, true} {
+			all = append(all, world{restore: Progress(1 + (len(refusals)+i)%3), inquiry: Inquiry{refusals, works}})
+		}
+	}
+	return all
+}
+
+func TestEveryStateOfThree(t *testing.T) {
+	seen, n := map[string]bool{}, len(conditions)+1
+	for _, search := range []Search{ByAddress, ByList, ByName} {
+		for choice := range (n - 1) * n * n {
+			for _, w := range worlds() {
+				checkSteps(t, search, []int{choice / n / n, choice / n % n, choice % n}, w, seen)
+			}
+		}
+	}
+	for _, name := range []any{Empty, Promised, Restoring, Joining, Spare, Voter, Leaving, Doubted, Out,
+		Wait, Found, FoundAlone, Join, Rejoin, Confirm, Introduce, Trust, Abstain, Leave, Retire, Abandon} {
+		if !seen[fmt.Sprint(name)] {
+			t.Errorf("%T %v has not occurred", name, name)
+		}
+	}
+}
+
+func TestStatesOfFive(t *testing.T) {
+	rng, all := rand.New(rand.NewPCG(5, 5)), worlds()
+	for range 5000 {
+		choice := []int{rng.IntN(len(conditions))}
+		for range 4 {
+			choice = append(choice, rng.IntN(len(conditions)+1))
+		}
+		checkSteps(t, Search(rng.IntN(3)), choice, all[rng.IntN(len(all))], map[string]bool{})
+	}
+}
+
+// TestOneFounding lets replicas found from a name in any order, while they restart, and look-ups and greetings fail. They
+// are too few for two clusters that do not overlap.
+func TestOneFounding(t *testing.T) {
+	for seed := range uint64(600) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		voters := 3 + 2*rng.IntN(2)
+		n := voters + rng.IntN(voters)
+		members, notes, founders := make([]*Member, n), make([]Notes, n), map[[16]byte]int{}
+		for i := range members {
+			members[i] = replica(i, n, ByName)
+			members[i].Voters = voters
+		}
+		for step := 0; step < 30*n; step++ {
+			i, faulty := rng.IntN(n), step < 15*n && seed%4 > 0
+			m, w := members[i], world{}
+			for _, p := range members {
+				if !faulty || rng.IntN(4*n) > 0 {
+					w.named = append(w.named, p.Addr)
+				}
+				if !faulty || rng.IntN(4*n) > 0 {
+					w.peers = append(w.peers, p.peer())
+				}
+			}
+			if m.Now = noon.Add(time.Duration(step) * time.Second); faulty && rng.IntN(30) == 0 {
+				m.Process, m.Sees, notes[i] = m.Process+"'", [16]byte{}, Notes{}
+			}
+			var s Step
+			s, notes[i] = w.round(t, m, notes[i])
+			switch m.Sees = notes[i].Sees; s.Action {
+			case Promise:
+				m.Lineage = s.Lineage
+			case Found:
+				m.Cluster, m.Members, m.Unconfirmed = m.Lineage, s.Voters, ""
+				founders[m.Lineage]++
+			}
+		}
+		able := 0
+		for _, count := range founders {
+			if count > voters/2 {
+				able++
+			}
+		}
+		if able > 1 || able == 0 && seed%4 == 0 {
+			t.Fatalf("seed %d: %d replicas have founded %d clusters with a majority", seed, n, able)
+		}
+	}
+}
