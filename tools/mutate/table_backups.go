@@ -5,7 +5,7 @@ var ofBackups = []mutant{
 	{
 		name: "a restored cluster continues right after the backup's revision",
 		file: "store/restore.go",
-		old:  "a.st.Revision += foundingGap",
+		old:  "a.st.Revision += command.FoundingGap",
 		new:  "a.st.Revision++",
 		by:   trial{pkg: "tests/cluster", run: "^TestBackupRestore$", why: `the old cluster is at \d+`},
 	},

@@ -18,8 +18,8 @@ var ofMembers = []mutant{
 	},
 	{
 		name: "a member votes after losing its data",
-		file: "internal/member/membership/eligibility.go",
-		old:  "return errors.New(why)",
+		file: "internal/member/place/state.go",
+		old:  "return errors.New(s.Unconfirmed)",
 		new:  "return nil",
 		by:   trial{pkg: "tests/cluster", run: "^TestBelowFloor$", why: `is the leader, but lacks the newest write`},
 	},
@@ -67,9 +67,9 @@ var ofMembers = []mutant{
 	},
 	{
 		name: "a member stops on the word of one peer",
-		file: "internal/member/membership/hearing.go",
-		old:  "!h.works && len(voters) > 0 && h.voters-len(voters) <= h.voters/2",
-		new:  "len(voters) > 0",
+		file: "internal/member/place/refusals.go",
+		old:  "!q.Works && len(against) > 0 && voters-len(against) <= voters/2",
+		new:  "len(against) > 0",
 		by:   trial{pkg: "tests/cluster", run: "^TestOldDiskOfEarlierFounding$", why: `store is closed`},
 	},
 	{

@@ -25,7 +25,11 @@ const (
 	RefusedCertificate      // the server does not accept the caller's certificate
 	UnknownService          // the server answers, but lacks the service of replkv that was called
 	OtherLineage            // the server belongs to another history of the cluster
+	OtherEnvironment        // the cluster's name does not stand for the caller, as the server resolves it
 )
+
+// EnvironmentsDiffer is part of the error with which a member refuses a replica that its name does not stand for.
+const EnvironmentsDiffer = "that replica may belong to another environment"
 
 // LineagesDiffer is part of the error with which members of different lineages refuse each other.
 const LineagesDiffer = "the lineages differ"
@@ -70,6 +74,8 @@ func ParseReason(text string) Reason {
 		return Reason{NoSecret, text}
 	case has(LineagesDiffer):
 		return Reason{OtherLineage, text}
+	case has(EnvironmentsDiffer):
+		return Reason{OtherEnvironment, text}
 	case has(x509):
 		return Reason{BadCertificate, text[strings.Index(text, x509)+len(x509):]}
 	case has(alert):

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/place"
@@ -175,8 +176,8 @@ func (e *environment) check(ctx context.Context, m kv.Member, names func(context
 	for _, l := range own {
 		err = errors.Join(err, l.err)
 	}
-	refusal := fmt.Sprintf("%s does not stand for %s at %s, as %s resolves it, so that replica may belong to another environment",
-		strings.Join(e.g.cfg.Join, ", "), m.ID, m.Addr, e.g.cfg.ID)
+	refusal := fmt.Sprintf("%s does not stand for %s at %s, as %s resolves it, so %s",
+		strings.Join(e.g.cfg.Join, ", "), m.ID, m.Addr, e.g.cfg.ID, dial.EnvironmentsDiffer)
 	if err != nil {
 		refusal += ": " + err.Error()
 	}

@@ -22,7 +22,8 @@ const (
 	FaultEmpty        Fault = "empty" // its directory belongs to no cluster
 	FaultOtherCluster Fault = "other cluster"
 	FaultOtherLineage Fault = "other lineage"
-	FaultAddress      Fault = "address" // it calls others, but does not answer at its own address
+	FaultEnvironment  Fault = "other environment" // its name for the cluster does not stand for the caller
+	FaultAddress      Fault = "address"           // it calls others, but does not answer at its own address
 	FaultOldRelease   Fault = "old release"
 )
 
@@ -31,7 +32,7 @@ func (p *Peer) Fault(now time.Time, timeout time.Duration) Fault {
 	switch fault := faultOf(dial.ReasonOf(p.Err).Kind); {
 	case p.Err == nil:
 		return ""
-	case fault == FaultOtherLineage:
+	case fault == FaultOtherLineage, fault == FaultEnvironment:
 		return fault
 	case errors.Is(p.Refusal, kv.ErrWrongCluster):
 		return FaultOtherCluster
@@ -54,6 +55,8 @@ func faultOf(kind dial.Kind) Fault {
 		return FaultCertificate
 	case dial.OtherLineage:
 		return FaultOtherLineage
+	case dial.OtherEnvironment:
+		return FaultEnvironment
 	}
 	return "" // a connection is also Closed when the server dies
 }
@@ -67,6 +70,7 @@ func (f Fault) text() string {
 		FaultEmpty:        "it has not joined yet",
 		FaultOtherCluster: "another member or cluster answers at its address",
 		FaultOtherLineage: "its data has another lineage, because the cluster was founded more than once",
+		FaultEnvironment:  "it refuses this member's new address",
 		FaultAddress:      "it is running, but does not answer at its address",
 		FaultOldRelease:   "its release does not know the cluster's format",
 	}[f]
@@ -87,6 +91,8 @@ func (f Fault) advice(id, addr string) string {
 		return fmt.Sprintf("check which member listens at %s, and that %s runs there with its own directory", addr, id)
 	case FaultOtherLineage:
 		return fmt.Sprintf("the data of %s has another lineage: decide which is right, then stop the members with the other one, and move their directories away", id)
+	case FaultEnvironment:
+		return fmt.Sprintf("make the name in the Join of %s stand for this member's address. If this directory is a copy, stop this member, and use a backup with another secret instead", id)
 	case FaultAddress:
 		return fmt.Sprintf("%s is running: check that it listens at %s, and that no firewall blocks that address", id, addr)
 	case FaultOldRelease:

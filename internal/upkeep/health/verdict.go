@@ -197,6 +197,8 @@ func (f *Facts) otherHistory() string {
 		switch p := &f.Members[i]; p.Fault(f.Now, f.ElectionTimeout) {
 		case FaultOtherLineage:
 			return "; the data of " + p.ID + " has another lineage"
+		case FaultEnvironment:
+			return "; " + p.ID + " refuses this member's address, so it may belong to another environment"
 		case FaultOtherCluster:
 			return "; a member of another cluster or lineage, or another member, answers in place of " + p.ID
 		}
