@@ -73,7 +73,7 @@ func (s *skipped) needsMarshaler(depth int) bool {
 	if without == nil {
 		return true
 	}
-	if p := reflect.TypeOf(original); !p.Implements(jsonUnmarshaler) && !p.Implements(textUnmarshaler) {
+	if !s.hasUnmarshaler() {
 		var inner skipWalk // the part is decoded field by field, so its marshaler can help only by calling theirs
 		inner.enter(s.value, s.inMap, depth)
 		return inner.needsMarshalers()
@@ -85,11 +85,16 @@ func (s *skipped) needsMarshaler(depth int) bool {
 	return with != nil && !alike(without, with)
 }
 
+func (s *skipped) hasUnmarshaler() bool {
+	p := reflect.PointerTo(s.value.Type())
+	return p.Implements(jsonUnmarshaler) || p.Implements(textUnmarshaler)
+}
+
 // harmless reports whether the part reads back at least as well with its marshaler as without it.
 func (s *skipped) harmless() bool {
 	with := s.readBack(s.pointer())
 	if with == nil || s.needed {
-		return with != nil
+		return with != nil && (s.hasUnmarshaler() || alike(with, s.pointer()))
 	}
 	return alike(reflect.ValueOf(with).Elem().Interface(), reflect.ValueOf(s.readBack(s.value.Interface())).Elem().Interface())
 }
@@ -99,6 +104,7 @@ func alike(a, b any) bool {
 	if reflect.DeepEqual(a, b) {
 		return true
 	}
+	defer func() { _ = recover() }() // a marshaler may need a field that a decoded copy lacks
 	x, errA := json.Marshal(a)
 	y, errB := json.Marshal(b)
 	return errA == nil && errB == nil && bytes.Equal(x, y)

@@ -169,6 +169,34 @@ func TestMarshalerWithoutInverse(t *testing.T) {
 	}
 }
 
+// invoice needs its marshaler for the sum, but that hides the name from the decoder.
+type invoice struct {
+	Name string
+	Sum  big.Int
+}
+
+func (v *invoice) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]any{"title": v.Name, "Sum": &v.Sum})
+}
+
+// owned has a marshaler that panics on what its unmarshaler returns.
+type owned attached
+
+func (o *owned) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]string{"Name": o.Name, "Owner": *o.owner})
+}
+
+func (o *owned) UnmarshalJSON(b []byte) error { return json.Unmarshal(b, (*attached)(o)) }
+
+func TestMarshalerThatLosesAField(t *testing.T) {
+	if op, err := (kv.Table[invoice]{}).SetOp("k", invoice{"a", *big.NewInt(12)}); !errors.Is(err, kv.ErrInvalidArgument) {
+		t.Errorf("it is stored as %s: %v", op.Value, err)
+	}
+	if op, err := (kv.Table[owned]{}).SetOp("k", owned{"a", new("ann")}); err != nil || string(op.Value) != `{"Name":"a"}` {
+		t.Errorf("it is stored as %s: %v", op.Value, err)
+	}
+}
+
 // typeCodec stores the type of a value.
 type typeCodec struct{ kv.Codec }
 

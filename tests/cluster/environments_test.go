@@ -159,3 +159,73 @@ func TestRestartWithoutTheNameServer(t *testing.T) {
 		c.watch("a member to be ready", func() bool { return c.passesReadyz(1) })
 	})
 }
+
+// TestNameOfOneMember covers a replica that has an Addr, and whose name stands only for one member at first.
+func TestNameOfOneMember(t *testing.T) {
+	for name, stale := range map[string]bool{"a stale record": true, "that member's own name": false} {
+		t.Run(name, func(t *testing.T) {
+			inProduction(t, func(t *testing.T, c *Cluster, s *nameServer) {
+				i := c.in.Add()
+				c.config = func(_ int, cfg *replkv.Config) { cfg.Addr, cfg.Join = "m3:1", []string{"other:1"} }
+				s.set(production, "other:1", "m1:1")
+				c.Restart(i)
+				c.says(i, "may belong to another environment")
+				if !stale {
+					c.settles(i, "m0 m1 m2 (m3)")
+					return
+				}
+				s.set(production, "other:1", "m1:1", "m3:1")
+				time.Sleep(4 * silence)
+				c.settles(0, "m0 m1 m2")
+				c.kill(i)
+			})
+		})
+	}
+}
+
+// TestDrillLedByANewReplica runs copies of two members, whose cluster still lists the third one of production.
+func TestDrillLedByANewReplica(t *testing.T) {
+	inProduction(t, func(t *testing.T, c *Cluster, s *nameServer) {
+		c.in.MayDiffer = true
+		c.config = func(_ int, cfg *replkv.Config) { cfg.ReplaceAfter = time.Hour }
+		c.finds(0, "first")
+		c.finds(1, "first")
+		s.set(staging, cluster.Name, "m3:1", "m4:1", "m5:1")
+		for i := range 3 {
+			m := c.in.At(c.in.Add())
+			if s.namespaces[3+i], m.Out = staging, true; i < 2 {
+				//lint:ignore SA1019 replkv itself may use it
+				m.ID, m.FS = c.in.At(i).ID, disk.Crash(c.in.At(i).FS, 0)
+			}
+		}
+		c.Partition([]int{0, 1, 2}, []int{3, 4, 5})
+		for i := 3; i < 6; i++ {
+			c.Restart(i)
+		}
+		c.wait("the new replica to vote", func() bool { return c.seats(5) == "m0 m1 (m2) m5" })
+		if err := c.DB(5).TransferLeadership(t.Context(), "m5"); err != nil {
+			t.Fatal(err)
+		}
+		c.writes(5, "drill")
+		c.Heal()
+		time.Sleep(2 * silence)
+		if _, err := c.DB(2).Get(t.Context(), "drill"); !errors.Is(err, replkv.ErrNotFound) {
+			t.Errorf("production reads the key of the drill: %v", err)
+		}
+		c.settles(0, "m0 m1 m2")
+		c.kill(3, 4, 5)
+	})
+}
+
+func TestRenamedWhileAVoterIsDown(t *testing.T) {
+	inProduction(t, func(t *testing.T, c *Cluster, s *nameServer) {
+		c.Lead(0)
+		c.Stop(1)
+		c.kill(2)
+		s.set(production, cluster.Name)
+		s.set(production, "renamed:1", "m0:1", "n1:1")
+		s.names[1], c.in.At(1).Addr = "renamed:1", "n1:1"
+		c.Restart(1)
+		c.writes(1, "k")
+	})
+}

@@ -63,6 +63,12 @@ func TestOnlyNewReplicasWaitForTheVoters(t *testing.T) {
 		if c.passesReadyz(late) || !c.passesReadyz(early) || !c.passesReadyz(1) {
 			t.Error("with a voter down, only the newest replica must fail the probe")
 		}
+		c.Crash(early)
+		c.Restart(early)
+		c.writes(early, "after a restart")
+		if !c.passesReadyz(early) {
+			t.Error("a replica that has been ready is held again")
+		}
 		c.Restart(2)
 		c.watch("the gate to open", func() bool { return c.passesReadyz(late) })
 	})
@@ -240,5 +246,32 @@ func TestVotersWithoutEffect(t *testing.T) {
 		if h := c.within(0, replkv.Degraded, "Voters has no effect"); h.Cause != replkv.CauseFormat || !strings.Contains(h.Advice, "raise the format") {
 			t.Errorf("%+v", h)
 		}
+	})
+}
+
+func TestRestartDoesNotMakeANewReplicaReady(t *testing.T) {
+	replicas(t, 3, func(t *testing.T, c *Cluster) {
+		c.Lead(2)
+		c.kill(0)
+		i := c.deploy(c.in.Add())
+		c.says(i, "is not ready")
+		c.Crash(i)
+		c.Restart(i)
+		c.watch("the new replica to be ready", func() bool { return c.passesReadyz(i) })
+		c.kill(1)
+		c.writes(2, "k")
+	})
+}
+
+func TestShutdownKeepsTheQuorumDuringAnElection(t *testing.T) {
+	diskless(t, true, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
+		c.Lead(0)
+		c.kill(0)
+		i := 1
+		c.watch("an election", func() bool { i = 3 - i; return c.DB(i).Status().LeaderID == "" })
+		if err := c.in.Stop(i); !errors.Is(err, replkv.ErrNoSuccessor) {
+			t.Errorf("Shutdown has left one voter behind, and returned %v", err)
+		}
+		c.Restart(i)
 	})
 }

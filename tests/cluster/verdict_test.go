@@ -106,6 +106,8 @@ func TestDeadMembers(t *testing.T) {
 			want := fmt.Sprintf("start member m%d again", old)
 			if i != leader {
 				want += fmt.Sprintf(" if it has stopped; otherwise follow the advice of the leader m%d", leader)
+			} else {
+				want += ". If its disk is lost, remove it from the cluster, and add it again with an empty directory"
 			}
 			if h := s.Health; h.Cause != replkv.CauseMember || h.Advice != want {
 				t.Errorf("member %d: %v; %s", i, h, h.Advice)

@@ -66,6 +66,20 @@ var ofMembers = []mutant{
 		by:   trial{pkg: "tests/cluster", run: "^TestOldDiskOfEarlierFounding$", why: `another lineage`},
 	},
 	{
+		name: "a member follows a leader that a copy of its cluster has added",
+		file: "internal/member/membership/environment.go",
+		old:  "recorded := known &&",
+		new:  "recorded := !known ||",
+		by:   trial{pkg: "tests/cluster", run: "^TestDrillLedByANewReplica$", why: `production reads the key of the drill`},
+	},
+	{
+		name: "a restart makes a new replica ready",
+		file: "internal/member/membership/gate.go",
+		old:  "SetMark(datadir.NeverReady, true)",
+		new:  "SetMark(datadir.NeverReady, false)",
+		by:   trial{pkg: "tests/cluster", run: "^TestRestartDoesNotMakeANewReplicaReady$", why: `no leader|leadership`},
+	},
+	{
 		name: "a member stops on the word of one peer",
 		file: "internal/member/place/refusals.go",
 		old:  "!q.Works && len(against) > 0 && voters-len(against) <= voters/2",

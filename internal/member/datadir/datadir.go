@@ -71,15 +71,14 @@ const (
 	logName      = "log"
 	// floorName is the file that records what the member has promised to others. It is separate from
 	// the log and the state because it is used to check them.
-	floorName     = "floor"
-	ballastName   = "ballast"
-	scrubName     = "scrub"
-	summaryName   = "outline"       // see placeholder.go
-	originName    = "origin"        // see Dir.Origin
-	reachName     = "reach"         // see Rebuilt.Reach
-	fewVotersName = "awaits-voters" // see Dir.AwaitsVoters
-	memoName      = "archived"      // see Dir.ArchiveMemo
-	foundersName  = "founders"      // see Dir.FoundPromised
+	floorName    = "floor"
+	ballastName  = "ballast"
+	scrubName    = "scrub"
+	summaryName  = "outline"  // see placeholder.go
+	originName   = "origin"   // see Dir.Origin
+	reachName    = "reach"    // see Rebuilt.Reach
+	memoName     = "archived" // see Dir.ArchiveMemo
+	foundersName = "founders" // see Dir.FoundPromised
 	// differsName is a file that exists while the state is known to differ from that of the other members.
 	differsName    = "differs"
 	provenanceName = "uncompared" // see provenance.go

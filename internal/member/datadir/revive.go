@@ -8,7 +8,6 @@ import (
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
-	"github.com/replkv/replkv/store/disk"
 )
 
 // This file lets a running member with an empty directory found a cluster with a state from an archive.
@@ -57,18 +56,4 @@ func (d *Dir) FoundRestored(self kv.Member, fresh *store.Store, install func(*st
 		return err
 	}
 	return d.Identity.change(func(r *record) { r.refused = notRefused })
-}
-
-// AwaitsVoters reports whether the directory belongs to a restored cluster that has never had all its voters.
-func (d *Dir) AwaitsVoters() bool {
-	_, err := d.cfg.FS.Stat(d.cfg.path(fewVotersName))
-	return err == nil && d.Identity.Cluster() != [16]byte{}
-}
-
-// SetAwaitsVoters changes the result of AwaitsVoters.
-func (d *Dir) SetAwaitsVoters(awaits bool) error {
-	if awaits {
-		return disk.Mark(d.cfg.FS, d.cfg.path(fewVotersName))
-	}
-	return d.cfg.remove(fewVotersName)
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -22,7 +24,8 @@ import (
 // environment looks up the cluster's name, and checks that it stands for newcomers and for members that have moved. See
 // place.Claim.
 type environment struct {
-	g *Group
+	g     *Group
+	began time.Time
 
 	mu     sync.Mutex               // protects the fields below
 	moves  map[kv.Member]*moveCheck // by ID and new address
@@ -79,7 +82,16 @@ func (e *environment) ownNames() *peerpb.Names {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return &peerpb.Names{Names: e.g.cfg.Join, Listed: e.listed || e.g.cfg.FindAddr}
+	// A name that stands for one member may be that member's own, or this environment's with one stale record.
+	mayBeListed := time.Since(e.began) < e.g.takes(timeouts.BeListed) && slices.ContainsFunc(e.g.cfg.Join, isName)
+	return &peerpb.Names{Names: e.g.cfg.Join, Listed: e.listed || e.g.cfg.FindAddr || mayBeListed}
+}
+
+// isName reports whether a name server decides what addr stands for.
+func isName(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr)
+	_, err := netip.ParseAddr(host)
+	return err != nil && host != "localhost"
 }
 
 // checkJoin refuses a newcomer of another environment.
@@ -103,15 +115,17 @@ func (e *environment) isAt(m kv.Member) bool {
 	return in && listed.Addr == m.Addr
 }
 
-// checkMove refuses a new start of a member at another address, until a check in the background has found that it is of
-// this environment. It does not block.
+// checkMove refuses a new start at an address that this member does not know, until a check in the background has found
+// that it is of this environment. That includes a peer with an unknown ID, which a copy of the cluster may have added. It
+// does not block.
 func (e *environment) checkMove(id transport.Identity) error {
 	if !e.named() || len(id.Starts) == 0 {
 		return nil
 	}
 	m := kv.Member{ID: id.From, Addr: id.Addr}
 	row, known := e.g.cfg.Dir.State.Member(m.ID)
-	if !known || row.Start == command.Start(id.Starts[len(id.Starts)-1]) || e.g.cfg.Node.Raft() == nil || e.isAt(m) {
+	recorded := known && row.Start == command.Start(id.Starts[len(id.Starts)-1])
+	if recorded || e.g.cfg.Dir.State.State().ConfigIndex == 0 || e.g.cfg.Node.Raft() == nil || e.isAt(m) {
 		return nil
 	}
 	if m.Addr == "" {

@@ -8,6 +8,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
@@ -17,13 +18,18 @@ import (
 // gate keeps a replica that has just joined from being ready until the next one may be stopped. See place.Holds.
 type gate struct{ g *Group }
 
-// close is called when this member has joined.
-func (t gate) close() {
-	t.g.standing.change(func(s *place.Standing) {
-		if t.g.cfg.Voters >= place.FewestFounders && s.Gate != place.GatePassed {
-			s.Gate, s.Held = place.GateClosed, "it has just joined"
-		}
-	})
+// close is called before this member records that it has joined.
+func (t gate) close() error {
+	if t.g.cfg.Voters < place.FewestFounders || t.g.standing.get().Gate == place.GatePassed {
+		return nil
+	}
+	t.g.standing.change(func(s *place.Standing) { s.Gate, s.Held = place.GateClosed, "it has just joined" })
+	return t.g.cfg.Dir.SetMark(datadir.NeverReady, true)
+}
+
+// unmark spares the next start the gate.
+func (t gate) unmark() {
+	t.g.cfg.Failing.Retry(t.g.cfg.Ctx, "could not record that this replica is ready", func() error { return t.g.cfg.Dir.SetMark(datadir.NeverReady, false) })
 }
 
 // Admit must be called when the member is about to report that it is ready. It returns false if it must not. Until it
@@ -44,7 +50,12 @@ func (g *Group) Admit(ctx context.Context) bool {
 // check reports whether the gate is open, and records why not.
 func (t gate) check(ctx context.Context) bool {
 	held := t.holds(ctx)
-	t.g.standing.change(func(s *place.Standing) { s.Held = held })
+	t.g.standing.change(func(s *place.Standing) {
+		if held == "" && s.Held != "" {
+			t.g.cfg.Go(t.unmark)
+		}
+		s.Held = held
+	})
 	return held == ""
 }
 

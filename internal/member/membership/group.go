@@ -85,7 +85,8 @@ type Group struct {
 // New returns a Group and decides whether the member may vote from the start.
 func New(cfg Config) *Group {
 	g := &Group{cfg: cfg, settings: cfg.settings(), peers: peerTable{log: cfg.Logger, timeout: cfg.ElectionTimeout}, flush: wait.NewChore(), stir: make(chan struct{}, 1)}
-	g.members, g.environment.g, g.gate.g = newMembers(g), g, g
+	g.members, g.gate.g = newMembers(g), g
+	g.environment.g, g.environment.began = g, time.Now()
 	g.standing.now.Store(firstStanding(&cfg))
 	g.introduce()
 	return g

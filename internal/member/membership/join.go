@@ -104,8 +104,8 @@ func (s *discovery) adopt(from transport.Identity, resp *peerpb.JoinResponse) er
 		return fmt.Errorf("the cluster ID in the response must be 16 bytes long, not %d", len(resp.GetCluster()))
 	}
 	copy(cluster[:], resp.GetCluster())
-	var err error
-	if g.gate.close(); resp.GetAwaitsVoters() && g.cfg.Voters > 0 {
+	err := g.gate.close()
+	if err == nil && resp.GetAwaitsVoters() && g.cfg.Voters > 0 {
 		err = g.awaitAllVoters()
 	}
 	if err == nil {
@@ -152,11 +152,13 @@ func (s *discovery) rejoin(peers []place.Peer) {
 		}
 		switch {
 		case err == nil:
-			if err := g.cfg.Dir.Identity.Rejoin(s.incarnation, resp.GetIndex()); err != nil {
+			if err = g.gate.close(); err == nil {
+				err = g.cfg.Dir.Identity.Rejoin(s.incarnation, resp.GetIndex())
+			}
+			if err != nil {
 				g.cfg.Fatal(err)
 				return
 			}
-			g.gate.close()
 			s.joined(from, resp)
 			s.rejoined()
 		case errors.Is(err, kv.ErrRemoved):

@@ -54,9 +54,13 @@ func (m *members) leave(table kv.Membership, req *peerpb.ChangeRequest) error {
 // for a while, and early enough before the end of ctx for a transfer of leadership. It returns ErrNoSuccessor if the
 // vote should have moved and has not.
 func (g *Group) Leave(ctx context.Context) error {
+	if !g.manages() || g.standing.get().Out != nil {
+		return nil
+	}
 	table, _ := g.Table()
 	leader, _, _ := g.cfg.Node.Leader()
-	if !g.manages() || g.standing.get().Out != nil || leader == "" && table.Voters() == len(table.Members) && len(table.Members) <= g.cfg.Voters {
+	noSpare := table.Voters() == len(table.Members) && len(table.Members) <= g.cfg.Voters
+	if leader == "" && noSpare && (!g.settings.Restores || g.dutyNow(ctx, false) != place.KeepQuorum) {
 		return nil
 	}
 	held, released := g.awaitRelease(ctx)
@@ -64,14 +68,19 @@ func (g *Group) Leave(ctx context.Context) error {
 		return nil
 	}
 	// The leader's last word may be out of date, for example if the spare has begun to stop since.
+	if duty := g.dutyNow(ctx, held); duty == place.AwaitSpare || duty == place.KeepQuorum {
+		return fmt.Errorf("%w: %v; start it again with its directory", ErrNoSuccessor, duty)
+	}
+	return nil
+}
+
+// dutyNow asks all members instead of the leader. A quorum that is lost already is no duty, unless this member was held to keep it.
+func (g *Group) dutyNow(ctx context.Context, held bool) place.Duty {
 	ctx, cancel := context.WithTimeout(ctx, g.takes(timeouts.LastLook))
 	defer cancel()
 	rows, _ := g.askRows(ctx, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))
 	rows = append(rows, place.Row{ID: g.cfg.ID, Voter: g.cfg.Node.IsVoter(g.cfg.ID), Stopping: true})
-	if duty := place.DutyOf(rows, g.cfg.Voters, g.cfg.ID, held && g.settings.Restores); duty == place.AwaitSpare || duty == place.KeepQuorum {
-		return fmt.Errorf("%w: %v; start it again with its directory", ErrNoSuccessor, duty)
-	}
-	return nil
+	return place.DutyOf(rows, g.cfg.Voters, g.cfg.ID, g.settings.Restores && (held || rows.HasQuorum()))
 }
 
 // awaitRelease asks the leader until that lets this member go. held is true if a leader has told it to wait.

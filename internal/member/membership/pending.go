@@ -10,6 +10,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
@@ -68,7 +69,7 @@ func (g *Group) NoLeader() error {
 // awaitAllVoters makes this member of a restored cluster refuse writes until that has all its voters, also after a restart.
 func (g *Group) awaitAllVoters() error {
 	g.standing.change(func(s *place.Standing) { s.Restored = true })
-	return g.cfg.Dir.SetAwaitsVoters(true)
+	return g.cfg.Dir.SetMark(datadir.AwaitsVoters, true)
 }
 
 // lacksVoters returns an error while a cluster from a name or from an archive has never been written to, and has too few voters.
@@ -99,7 +100,7 @@ func (g *Group) lacksVoters() error {
 }
 
 func (g *Group) recordComplete() {
-	g.cfg.Failing.Retry(g.cfg.Ctx, "could not record that the restored cluster has its voters", func() error { return g.cfg.Dir.SetAwaitsVoters(false) })
+	g.cfg.Failing.Retry(g.cfg.Ctx, "could not record that the restored cluster has its voters", func() error { return g.cfg.Dir.SetMark(datadir.AwaitsVoters, false) })
 }
 
 // AwaitVoters waits until a new cluster has enough voters to accept writes.

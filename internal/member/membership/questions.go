@@ -105,7 +105,7 @@ func (s *discovery) greet(addrs []string) {
 func (x *greeting) peer(at string) place.Peer {
 	id, r := &x.id, x.resp.GetReadiness()
 	p := place.Peer{At: at, Member: kv.Member{ID: id.From, Addr: id.Addr}, Process: processOf(id.Incarnation, id.Starts), Cluster: id.Cluster, Lineage: id.Lineage,
-		Running: x.resp.GetRunning(), Leader: kv.Member{ID: x.resp.GetLeaderId(), Addr: x.resp.GetLeaderAddr()}, Members: membersOf(x.resp.GetMembers()),
+		HasData: x.resp.GetRunning(), Leader: kv.Member{ID: x.resp.GetLeaderId(), Addr: x.resp.GetLeaderAddr()}, Members: membersOf(x.resp.GetMembers()),
 		Voters: int(r.GetVoters()), Token: r.GetToken(), Archive: place.Archive(r.GetArchive()), Restoring: r.GetRestoring()}
 	copy(p.Sees[:], r.GetSees())
 	return p

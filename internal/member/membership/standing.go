@@ -33,7 +33,10 @@ func (s *standing) change(change func(*place.Standing)) {
 
 // firstStanding decides, while the store is being opened, whether the member may vote right away.
 func firstStanding(cfg *Config) *place.Standing {
-	s := &place.Standing{Restored: cfg.Voters > 0 && cfg.Dir.AwaitsVoters()}
+	s := &place.Standing{Restored: cfg.Voters > 0 && cfg.Dir.Marked(datadir.AwaitsVoters)}
+	if cfg.Voters >= place.FewestFounders && cfg.Dir.Marked(datadir.NeverReady) {
+		s.Gate, s.Held = place.GateClosed, "it has not been ready since it joined"
+	}
 	if cfg.Revival != nil {
 		s.Archive = place.UnlistedArchive
 	}
@@ -132,7 +135,7 @@ func (g *Group) self() *place.Member {
 	id := g.cfg.Dir.Identity
 	claim, token := id.Claim(), id.Token()
 	m := &place.Member{Settings: g.settings, Standing: *g.standing.get(), Facts: place.Facts{Now: time.Now(), Token: token[:],
-		Process: processOf(claim.Incarnation, Starts(claim.Starts)), Cluster: g.Cluster(), Lineage: g.Lineage(), Running: g.Running(), Blank: g.blank(),
+		Process: processOf(claim.Incarnation, Starts(claim.Starts)), Cluster: g.Cluster(), Lineage: g.Lineage(), HasData: g.Running(), Blank: g.blank(),
 		Members: datadir.Members(g.cfg.Node.Configuration())}}
 	if m.Search == place.ByList && m.Cluster == [16]byte{} {
 		m.ListCluster = id.Foundable()

@@ -31,7 +31,7 @@ type Peer struct {
 	Process string
 	Cluster [16]byte
 	Lineage [16]byte // without a cluster, its promise
-	Running bool     // see Facts
+	HasData bool     // see Facts
 	Leader  kv.Member
 	Members []kv.Member // of its cluster, or of its list
 

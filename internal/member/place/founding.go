@@ -214,7 +214,7 @@ func oneHistory(running []Peer, byLeader bool) ([]Peer, error) {
 // confirmFounder lets a founder vote once a majority of the founders have never had more data than the cluster began
 // with. If the others belong to a different cluster, this one has wrong settings, and stops.
 func (r *round) confirmFounder() (_ Step, due bool) {
-	if r.Unconfirmed == "" || r.Running || !r.isVoter(r.ID) {
+	if r.Unconfirmed == "" || r.HasData || !r.isVoter(r.ID) {
 		return Step{}, false
 	}
 	fresh, wrong := map[string]bool{r.ID: true}, map[string]bool{}
@@ -224,8 +224,8 @@ func (r *round) confirmFounder() (_ Step, due bool) {
 		case !p.joined():
 		case p.Cluster != r.Cluster && r.Lineage != [16]byte{}: // the founders have promised, so it is none of them
 		case p.Cluster != r.Cluster:
-			wrong[p.ID], elsewhere = true, elsewhere || p.Running
-		case !p.Running && r.isVoter(p.ID):
+			wrong[p.ID], elsewhere = true, elsewhere || p.HasData
+		case !p.HasData && r.isVoter(p.ID):
 			fresh[p.ID] = true
 		}
 	}
@@ -250,12 +250,12 @@ func (r *round) leftAlone() bool {
 		switch {
 		case !r.related(&p):
 			strangers[p.ID] = true
-		case p.Running:
+		case p.HasData:
 			founders = r.Voters
 		default:
 			founders++
 		}
 	}
-	alone := !r.Running && founders <= r.Voters/2 && founders+len(strangers) >= r.Voters
+	alone := !r.HasData && founders <= r.Voters/2 && founders+len(strangers) >= r.Voters
 	return since(&r.notes.alone, alone, r.Now) > r.ReplaceAfter
 }

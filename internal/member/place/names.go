@@ -13,7 +13,7 @@ import (
 type Claim struct {
 	kv.Member
 	Names  []string // its Settings.Join; empty if it looks up no names
-	Listed bool     // they stand for the replica itself, as it resolves them
+	Listed bool     // they stand for the replica itself, as it resolves them, or may yet do so
 }
 
 // Resolved is who answers under one name, as a present member resolves it. Equal spelling proves nothing, because a
@@ -34,6 +34,7 @@ func (c *Claim) ByAddressOf(members []kv.Member) bool {
 // theirs what those in the claim do.
 func (c *Claim) Belongs(own, theirs []Resolved, members []kv.Member) bool {
 	finds := func(r Resolved) bool { return r.Claimant }
+	findsMember := func(r Resolved) bool { return len(r.Members) > 0 }
 	oneMember := func(r Resolved) bool { return len(r.Members) == 1 && !r.Others && !r.Claimant }
 	if slices.ContainsFunc(own, finds) || c.ByAddressOf(members) || !c.Listed && slices.ContainsFunc(theirs, oneMember) {
 		return true
@@ -41,12 +42,12 @@ func (c *Claim) Belongs(own, theirs []Resolved, members []kv.Member) bool {
 	// Another name of this cluster also stands for most of its voters, which a stale record or two do not.
 	voters, named := 0, 0
 	for _, m := range members {
-		if m.Nonvoter || m.ID == c.ID {
+		if m.Nonvoter {
 			continue
 		}
-		if voters++; slices.ContainsFunc(theirs, func(r Resolved) bool { return slices.Contains(r.Members, m.ID) }) {
+		if voters++; m.ID == c.ID || slices.ContainsFunc(theirs, func(r Resolved) bool { return slices.Contains(r.Members, m.ID) }) {
 			named++
 		}
 	}
-	return named > voters/2 && slices.ContainsFunc(theirs, finds)
+	return named > voters/2 && slices.ContainsFunc(theirs, finds) && slices.ContainsFunc(theirs, findsMember)
 }

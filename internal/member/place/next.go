@@ -114,17 +114,17 @@ func (r *round) next() Step {
 			return Step{Action: LookUp}
 		case name.Own != "":
 			return Step{Action: UseAddr}
-		case state < Joining || state == Out:
+		case state.clusterless() || state == Out:
 			return Step{Action: Rest}
 		}
 		r.notes.greeted = false
 	}
 	switch {
-	case state < Joining && r.Search == ByName:
+	case state.clusterless() && r.Search == ByName:
 		return r.emptyByName()
-	case state < Joining && r.Search == ByList:
+	case state.clusterless() && r.Search == ByList:
 		return r.emptyByList()
-	case state < Joining:
+	case state.clusterless():
 		return Step{Action: Join, Addrs: r.Join}
 	case state == Out:
 		return r.out()
@@ -144,7 +144,7 @@ func (r *round) emptyByName() Step {
 	if addrs = r.answers.unasked(r.Addr, addrs); len(addrs) > 0 {
 		return Step{Action: Greet, Addrs: addrs}
 	}
-	if running := only(r.answers.Peers, func(p *Peer) bool { return p.Process != r.Process && p.joined() && p.Running }); len(running) > 0 {
+	if running := only(r.answers.Peers, func(p *Peer) bool { return p.Process != r.Process && p.joined() && p.HasData }); len(running) > 0 {
 		r.notes.Sees, r.notes.agreed = [16]byte{}, time.Time{}
 		return r.join(running)
 	}
@@ -177,7 +177,7 @@ func (r *round) emptyByList() Step {
 		return step
 	}
 	others := r.others()
-	if running := only(others, func(p *Peer) bool { return p.joined() && (p.Running || p.Cluster != r.ListCluster) }); len(running) > 0 {
+	if running := only(others, func(p *Peer) bool { return p.joined() && (p.HasData || p.Cluster != r.ListCluster) }); len(running) > 0 {
 		return r.join(running)
 	}
 	if r.listingDue() {
@@ -251,9 +251,9 @@ func (r *round) out() Step {
 	return Step{Action: Rejoin, Peers: only(r.others(), func(p *Peer) bool { return r.related(p) && p.Leader.ID != "" })}
 }
 
-// inCluster is the row of a member that has a cluster. While that works, there is little to do. Otherwise the member
-// greets the others, which finds those that have moved, and asks whether it still belongs, because raft does not tell a
-// follower that it was removed.
+// inCluster is the row of the states Joining to Doubted, whose roles the leader chooses. While the cluster
+// works, there is little to do. Otherwise the member greets the others, which finds those that have moved, and asks whether
+// it still belongs (refusals.go), because raft does not tell a follower that it was removed.
 func (r *round) inCluster(state State) Step {
 	leaderless := since(&r.notes.leaderless, r.Leader == "", r.Now)
 	lost := leaderless > r.takes(timeouts.Leaderless)
@@ -275,7 +275,7 @@ func (r *round) inCluster(state State) Step {
 	case inquires:
 		return r.inquire(lost)
 	case r.Unconfirmed != "":
-		return Step{Action: Introduce, Peers: only(r.others(), func(p *Peer) bool { return p.Running && p.Cluster == r.Cluster })}
+		return Step{Action: Introduce, Peers: only(r.others(), func(p *Peer) bool { return p.HasData && p.Cluster == r.Cluster })}
 	}
 	return Step{Action: Rest}
 }
@@ -299,7 +299,7 @@ func (r *round) atRest() Step {
 		}
 	}
 	r.notes.scanned = r.Now
-	for _, p := range only(r.answers.Peers, func(p *Peer) bool { return p.joined() && p.Running && !r.related(p) }) {
+	for _, p := range only(r.answers.Peers, func(p *Peer) bool { return p.joined() && p.HasData && !r.related(p) }) {
 		return Step{Action: ReportOthers, Why: fmt.Errorf("%s at %s has the data of another founding, with another lineage; stop the replicas of the wrong one, and empty their directories", p.ID, p.At)}
 	}
 	return Step{Action: ReportOthers}

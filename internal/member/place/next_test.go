@@ -36,7 +36,7 @@ func replica(i, n int, search Search) *Member {
 }
 
 func (m *Member) peer() Peer {
-	p := Peer{At: m.Addr, Member: kv.Member{ID: m.ID, Addr: m.Addr}, Process: m.Process, Cluster: m.Cluster, Lineage: m.Lineage, Running: m.Running, Members: m.Members,
+	p := Peer{At: m.Addr, Member: kv.Member{ID: m.ID, Addr: m.Addr}, Process: m.Process, Cluster: m.Cluster, Lineage: m.Lineage, HasData: m.HasData, Members: m.Members,
 		Voters: m.Voters, Sees: m.Sees, Archive: m.Archive, Restoring: m.Restoring}
 	if !p.joined() {
 		p.Members = m.List
@@ -85,7 +85,7 @@ func (w *world) round(t *testing.T, m *Member, n Notes) (Step, Notes) {
 var conditions = func() (all []func(m *Member, n int)) {
 	member := func(cluster, lineage [16]byte, running bool, more func(*Member)) func(*Member, int) {
 		return func(m *Member, n int) {
-			m.Cluster, m.Lineage, m.Running, m.Blank, m.Members = cluster, lineage, running, !running, membersOf(n)
+			m.Cluster, m.Lineage, m.HasData, m.Blank, m.Members = cluster, lineage, running, !running, membersOf(n)
 			more(m)
 		}
 	}
@@ -116,8 +116,8 @@ func checkSteps(t *testing.T, search Search, choice []int, w world, seen map[str
 			w.peers = append(w.peers, p.peer())
 		}
 	}
-	state, withData := m.State(), only(w.peers, func(p *Peer) bool { return p.Running })
-	fresh := len(only(w.peers, func(p *Peer) bool { return p.Cluster == m.Cluster && !p.Running }))
+	state, withData := m.State(), only(w.peers, func(p *Peer) bool { return p.HasData })
+	fresh := len(only(w.peers, func(p *Peer) bool { return p.Cluster == m.Cluster && !p.HasData }))
 	var notes Notes
 	for round := range 3 {
 		var step Step
@@ -139,7 +139,7 @@ func checkSteps(t *testing.T, search Search, choice []int, w world, seen map[str
 			wrong = "it empties a directory with data"
 		case step.Action == Rejoin && !m.Blank && m.Lineage == [16]byte{}:
 			wrong = "it brings back data that proves no history"
-		case step.Action == Confirm && (m.Running || state != Joining || 1+fresh <= n/2):
+		case step.Action == Confirm && (m.HasData || state != Joining || 1+fresh <= n/2):
 			wrong = "it may vote without a majority of fresh founders"
 		case step.Action == Trust && state == Doubted && !w.inquiry.Works:
 			wrong = "it may vote again, although nobody has accepted it"

@@ -13,7 +13,7 @@ type Gate uint8
 
 const (
 	NoGate     Gate = iota
-	GateClosed      // it has joined in this run, and has not been ready yet
+	GateClosed      // it has not been ready since it joined
 	GatePassed      // it has been ready
 )
 
@@ -49,6 +49,11 @@ func Missing(t Table) string {
 		}
 	}
 	return ""
+}
+
+// HasQuorum reports whether a majority of the voters is running.
+func (t Table) HasQuorum() bool {
+	return len(t.only(func(r Row) bool { return r.Voter && !r.Gone })) > len(t.voters())/2
 }
 
 // Duty is why a stopping member keeps running.

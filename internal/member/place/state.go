@@ -13,7 +13,7 @@ import (
 // State is a member's place in the cluster.
 type State uint8
 
-// The first three states belong to no cluster.
+// docs/internals/cluster.md draws these states.
 const (
 	Empty     State = iota
 	Promised        // it has promised itself to a founding, on its disk
@@ -29,6 +29,8 @@ const (
 func (s State) String() string {
 	return [...]string{"empty", "promised", "restoring", "joining", "spare", "voter", "leaving", "doubted", "out"}[s]
 }
+
+func (s State) clusterless() bool { return s == Empty || s == Promised || s == Restoring }
 
 // Search is how an empty member finds its cluster.
 type Search uint8
@@ -104,7 +106,7 @@ type Facts struct {
 	Lineage [16]byte
 	// ListCluster is the cluster that Settings.List would found.
 	ListCluster [16]byte
-	Running     bool // it has ever had more data than its cluster began with
+	HasData     bool // it has ever had more data than its cluster began with
 	Blank       bool // it has at most the first entry, which all histories of a cluster share
 
 	Members  []kv.Member // in the newest configuration

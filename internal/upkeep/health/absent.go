@@ -69,17 +69,18 @@ func (a absent) whenStopped(err error, restore string) string {
 // forQuorum is the advice for a cluster that lacks these voters. lost is true if the others are too few.
 func forQuorum(voters []absent, lost bool) string {
 	var stopped, steps []string
+	var name string
 	for _, a := range voters {
 		if step := a.fault.advice(a.id, a.addr); step != "" {
 			steps = append(steps, step)
 		} else {
-			stopped = append(stopped, a.name)
+			stopped, name = append(stopped, a.id), a.name
 		}
 	}
 	if len(stopped) == 1 {
-		steps = append(steps, "start "+stopped[0]+" again, with the same directory")
+		steps = append(steps, "start "+name+" again, with the same directory")
 	} else if len(stopped) > 1 {
-		steps = append(steps, "start "+list(stopped)+" again, with the same directories")
+		steps = append(steps, "start members "+list(stopped)+" again, with the same directories")
 	}
 	if lost {
 		return strings.Join(steps, "; ") + ". If too few of them can ever come back, see: replkv recover --help"
@@ -89,6 +90,8 @@ func forQuorum(voters []absent, lost bool) string {
 
 // These two are the advice for a cluster without a problem, which its verdict therefore leaves out.
 const (
-	ForUpgrade   = "upgrade the cluster when you no longer need to go back to the previous release"
+	ForUpgrade   = "upgrade the cluster " + noWayBack
 	ForFewVoters = "To survive the loss of a machine, run three"
 )
+
+const noWayBack = "when you no longer need to go back to the previous release"

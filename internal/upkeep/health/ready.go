@@ -43,14 +43,14 @@ func Ready(probe context.Context, m Member) (v Verdict, passes bool) {
 func mayRead(v Verdict) bool { return v.State != Unavailable || v.Cause == CauseElection }
 
 // Serving decides what gRPC's health service answers, until ctx is done. It calls set with each change. A member serves
-// once a read has worked, and from then on while it knows the leader.
+// once a read has worked and it is not held as a new replica, and from then on while it knows the leader and is not stopping.
 func Serving(ctx context.Context, m Member, set func(serving bool)) {
 	defer set(false)
 	for ready, served := false, false; ctx.Err() == nil; {
 		_, changed := m.Leader()
-		ready = ready || m.Read(ctx) == nil
+		ready = ready || m.Read(ctx) == nil && m.Facts().Held == ""
 		id, _ := m.Leader()
-		if now := ready && id != ""; now != served && ctx.Err() == nil {
+		if now := ready && id != "" && !m.Facts().Stopping; now != served && ctx.Err() == nil {
 			set(now)
 			served = now
 		}

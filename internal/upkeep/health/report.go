@@ -228,7 +228,7 @@ func (r *Report) upgradeAdvice() string {
 	case len(old) > 0:
 		return fmt.Sprintf("restart %s with the new release, one at a time", strings.Join(old, " and "))
 	}
-	return fmt.Sprintf("all members know format %d, so %s: replkv upgrade", newest, ForUpgrade)
+	return fmt.Sprintf("all members know format %d; %s, run: replkv upgrade", newest, noWayBack)
 }
 
 // addArchive adds the leader's archive to a report. Only a survey can see that the leader alone has none.

@@ -76,7 +76,7 @@ func TestJudge(t *testing.T) {
 		"transfer":      {func(f *Facts) { f.leaderless(0); f.Transfer = now }, Degraded, CauseElection, "transferred", "wait"},
 		"long transfer": {func(f *Facts) { f.leaderless(0); f.Transfer = now.Add(-2 * time.Second) }, Unavailable, CauseElection, "no leader", "wait"},
 		"no quorum": {func(f *Facts) { f.leaderless(time.Minute); f.Members[1].Err = errRefused; f.lose(errRefused) },
-			Unavailable, CauseNoQuorum, "1 of 3 voters answer, and 2 are needed", "start member b and member c again"},
+			Unavailable, CauseNoQuorum, "1 of 3 voters answer, and 2 are needed", "start members b and c again"},
 		"no quorum for two reasons": {func(f *Facts) { f.leaderless(time.Minute); f.Members[1].Err = errRefused; f.lose(errOtherSecret) },
 			Unavailable, CauseNoQuorum, "1 of 3", "c is running with a different one; start member b again"},
 		"listens elsewhere": {func(f *Facts) { f.leaderless(time.Minute); f.Listens = "127.0.0.1:1" },
