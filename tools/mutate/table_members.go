@@ -67,9 +67,9 @@ var ofMembers = []mutant{
 	},
 	{
 		name: "a member follows a leader that a copy of its cluster has added",
-		file: "internal/member/membership/environment.go",
-		old:  "recorded := known &&",
-		new:  "recorded := !known ||",
+		file: "internal/member/membership/identity.go",
+		old:  "return !known || row.Start",
+		new:  "return known && row.Start",
 		by:   trial{pkg: "tests/cluster", run: "^TestDrillLedByANewReplica$", why: `production reads the key of the drill`},
 	},
 	{
@@ -84,7 +84,7 @@ var ofMembers = []mutant{
 		file: "internal/member/place/refusals.go",
 		old:  "!q.Works && len(against) > 0 && voters-len(against) <= voters/2",
 		new:  "len(against) > 0",
-		by:   trial{pkg: "tests/cluster", run: "^TestOldDiskOfEarlierFounding$", why: `store is closed`},
+		by:   trial{pkg: "tests/cluster", run: "^TestOldDiskOfEarlierFounding$", why: `member [01] has stopped`},
 	},
 	{
 		name: "a directory joins again although the cluster lacks its writes",

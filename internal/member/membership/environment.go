@@ -13,7 +13,6 @@ import (
 
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
@@ -24,12 +23,35 @@ import (
 // environment looks up the cluster's name, and checks that it stands for newcomers and for members that have moved. See
 // place.Claim.
 type environment struct {
-	g     *Group
+	id       string
+	join     []string
+	names    Names
+	findAddr bool // see Config.FindAddr
+	timeout  time.Duration
+	cluster  addressBook
+	// spawn runs a check in the background, until the member stops.
+	spawn func(func(context.Context))
 	began time.Time
 
 	mu     sync.Mutex               // protects the fields below
 	moves  map[kv.Member]*moveCheck // by ID and new address
 	listed bool                     // a look-up has had this member's address
+}
+
+// addressBook is what the environment needs of a Group.
+type addressBook interface {
+	Addr() string
+	Members() []kv.Member
+	Resolve(id string) (addr string, ok bool)
+	CheckPeer(transport.Identity) error
+	addrOf(kv.Member) string
+	hello(ctx context.Context, addrs []string) []greeting
+}
+
+func newEnvironment(cfg *Config, cluster addressBook) *environment {
+	life, run := cfg.Ctx, cfg.Go
+	return &environment{id: cfg.ID, join: cfg.Join, names: cfg.Names, findAddr: cfg.FindAddr, timeout: cfg.ElectionTimeout, cluster: cluster,
+		spawn: func(check func(context.Context)) { run(func() { check(life) }) }, began: time.Now()}
 }
 
 // moveCheck is the check of a member at a new address.
@@ -43,8 +65,8 @@ const mostNames, mostMoves = 16, 4 * MaxMembers
 
 // named reports whether this member looks names up. With Config.Dial, each one is just an address.
 func (e *environment) named() bool {
-	_, plain := e.g.cfg.Names.(PlainNames)
-	return e.g.cfg.Names != nil && !plain
+	_, plain := e.names.(PlainNames)
+	return e.names != nil && !plain
 }
 
 type lookup struct {
@@ -53,21 +75,21 @@ type lookup struct {
 }
 
 func (e *environment) lookUpEach(ctx context.Context, names []string) []lookup {
-	ctx, cancel := context.WithTimeout(ctx, e.g.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
 	return wait.All(names, func(name string) (l lookup) {
-		l.addrs, l.err = e.g.cfg.Names.LookUp(ctx, name)
+		l.addrs, l.err = e.names.LookUp(ctx, name)
 		return l
 	})
 }
 
 // lookUp returns the addresses of all replicas, in order. An entry of Join that fails is left out.
 func (e *environment) lookUp(ctx context.Context) (addrs []string, err error) {
-	for _, l := range e.lookUpEach(ctx, e.g.cfg.Join) {
+	for _, l := range e.lookUpEach(ctx, e.join) {
 		addrs, err = append(addrs, l.addrs...), errors.Join(err, l.err)
 	}
 	slices.Sort(addrs)
-	if own := e.g.Addr(); slices.Contains(addrs, own) {
+	if own := e.cluster.Addr(); slices.Contains(addrs, own) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		e.listed = true
@@ -83,8 +105,8 @@ func (e *environment) ownNames() *peerpb.Names {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	// A name that stands for one member may be that member's own, or this environment's with one stale record.
-	mayBeListed := time.Since(e.began) < e.g.takes(timeouts.BeListed) && slices.ContainsFunc(e.g.cfg.Join, isName)
-	return &peerpb.Names{Names: e.g.cfg.Join, Listed: e.listed || e.g.cfg.FindAddr || mayBeListed}
+	mayBeListed := time.Since(e.began) < timeouts.BeListed.Of(e.timeout) && slices.ContainsFunc(e.join, isName)
+	return &peerpb.Names{Names: e.join, Listed: e.listed || e.findAddr || mayBeListed}
 }
 
 // isName reports whether a name server decides what addr stands for.
@@ -108,10 +130,10 @@ func (e *environment) checkJoin(ctx context.Context, req *peerpb.JoinRequest) er
 
 // isAt reports whether a member is known to be at this address.
 func (e *environment) isAt(m kv.Member) bool {
-	if addr, _ := e.g.peers.resolve(m.ID); addr == m.Addr && addr != "" {
+	if addr, _ := e.cluster.Resolve(m.ID); addr == m.Addr && addr != "" {
 		return true
 	}
-	listed, in := kv.Membership{Members: e.g.Members()}.Find(m.ID)
+	listed, in := kv.Membership{Members: e.cluster.Members()}.Find(m.ID)
 	return in && listed.Addr == m.Addr
 }
 
@@ -119,13 +141,8 @@ func (e *environment) isAt(m kv.Member) bool {
 // that it is of this environment. That includes a peer with an unknown ID, which a copy of the cluster may have added. It
 // does not block.
 func (e *environment) checkMove(id transport.Identity) error {
-	if !e.named() || len(id.Starts) == 0 {
-		return nil
-	}
 	m := kv.Member{ID: id.From, Addr: id.Addr}
-	row, known := e.g.cfg.Dir.State.Member(m.ID)
-	recorded := known && row.Start == command.Start(id.Starts[len(id.Starts)-1])
-	if recorded || e.g.cfg.Dir.State.State().ConfigIndex == 0 || e.g.cfg.Node.Raft() == nil || e.isAt(m) {
+	if !e.named() || e.isAt(m) {
 		return nil
 	}
 	if m.Addr == "" {
@@ -137,7 +154,7 @@ func (e *environment) checkMove(id transport.Identity) error {
 	switch {
 	case c == nil:
 		c = &moveCheck{err: fmt.Errorf("%s is at the new address %s, which has yet to be looked up", m.ID, m.Addr)}
-	case c.ended.IsZero() || time.Since(c.ended) < e.g.takes(timeouts.Round):
+	case c.ended.IsZero() || time.Since(c.ended) < timeouts.Round.Of(e.timeout):
 		return c.err
 	case c.err == nil: // the address may belong to another environment by now
 		c = &moveCheck{err: fmt.Errorf("%s is at the address %s again, which has yet to be looked up", m.ID, m.Addr)}
@@ -146,15 +163,15 @@ func (e *environment) checkMove(id transport.Identity) error {
 		e.moves = map[kv.Member]*moveCheck{}
 	}
 	e.moves[m] = c
-	e.g.cfg.Go(func() { e.finishMove(id, c) })
+	e.spawn(func(ctx context.Context) { e.finishMove(ctx, id, c) })
 	return c.err
 }
 
 // finishMove accepts the new address if it passes the check.
-func (e *environment) finishMove(id transport.Identity, c *moveCheck) {
+func (e *environment) finishMove(ctx context.Context, id transport.Identity, c *moveCheck) {
 	m := kv.Member{ID: id.From, Addr: id.Addr}
-	err := e.check(e.g.cfg.Ctx, m, func(ctx context.Context) (*peerpb.Names, error) {
-		x := e.g.hello(ctx, []string{m.Addr})[0]
+	err := e.check(ctx, m, func(ctx context.Context) (*peerpb.Names, error) {
+		x := e.cluster.hello(ctx, []string{m.Addr})[0]
 		if x.err == nil && (x.id.From != m.ID || x.id.Addr != m.Addr) {
 			x.err = errors.New("another replica answers there")
 		}
@@ -164,20 +181,20 @@ func (e *environment) finishMove(id transport.Identity, c *moveCheck) {
 	c.err, c.ended = err, time.Now()
 	e.mu.Unlock()
 	if err == nil {
-		e.g.CheckPeer(id) // records the address, unless there is another reason against it
+		e.cluster.CheckPeer(id) // records the address, unless there is another reason against it
 	}
 }
 
 // check returns an error unless m is of this environment. names is called only if this member's own do not stand for it.
 func (e *environment) check(ctx context.Context, m kv.Member, names func(context.Context) (*peerpb.Names, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, e.g.takes(timeouts.ResolveClaim))
+	ctx, cancel := context.WithTimeout(ctx, timeouts.ResolveClaim.Of(e.timeout))
 	defer cancel()
-	own := e.lookUpEach(ctx, e.g.cfg.Join)
+	own := e.lookUpEach(ctx, e.join)
 	if slices.ContainsFunc(own, func(l lookup) bool { return slices.Contains(l.addrs, m.Addr) }) {
 		return nil
 	}
 	said, err := names(ctx)
-	claim, members := place.Claim{Member: m, Names: said.GetNames(), Listed: said.GetListed()}, e.g.Members()
+	claim, members := place.Claim{Member: m, Names: said.GetNames(), Listed: said.GetListed()}, e.cluster.Members()
 	if err == nil && claim.ByAddressOf(members) {
 		return nil
 	}
@@ -191,7 +208,7 @@ func (e *environment) check(ctx context.Context, m kv.Member, names func(context
 		err = errors.Join(err, l.err)
 	}
 	refusal := fmt.Sprintf("%s does not stand for %s at %s, as %s resolves it, so %s",
-		strings.Join(e.g.cfg.Join, ", "), m.ID, m.Addr, e.g.cfg.ID, dial.EnvironmentsDiffer)
+		strings.Join(e.join, ", "), m.ID, m.Addr, e.id, dial.EnvironmentsDiffer)
 	if err != nil {
 		refusal += ": " + err.Error()
 	}
@@ -202,7 +219,7 @@ func (e *environment) check(ctx context.Context, m kv.Member, names func(context
 func (e *environment) identify(ctx context.Context, claimant kv.Member, members []kv.Member, names []lookup) []place.Resolved {
 	at := map[string]kv.Member{}
 	for _, m := range members {
-		m.Addr = e.g.addrOf(m)
+		m.Addr = e.cluster.addrOf(m)
 		at[m.Addr] = m
 	}
 	at[claimant.Addr] = claimant
@@ -213,7 +230,7 @@ func (e *environment) identify(ctx context.Context, claimant kv.Member, members 
 	slices.Sort(unknown)
 	unknown = slices.Compact(unknown)
 	unknown = unknown[:min(len(unknown), mostMoves)]
-	for i, x := range e.g.hello(ctx, unknown) {
+	for i, x := range e.cluster.hello(ctx, unknown) {
 		if m := at[x.id.Addr]; x.err == nil && m.ID == x.id.From {
 			at[unknown[i]] = m
 		}

@@ -43,8 +43,10 @@ func (g *Group) CheckPeer(id transport.Identity) error {
 	if err := g.cfg.Dir.State.Judge(id.From, claim); err != nil {
 		return err
 	}
-	if err := g.environment.checkMove(id); err != nil {
-		return err
+	if g.isNewStart(id.From, claim.Starts) {
+		if err := g.environment.checkMove(id); err != nil {
+			return err
+		}
 	}
 	if err := g.checkTwin(id); err != nil {
 		return err
@@ -57,6 +59,15 @@ func (g *Group) CheckPeer(id transport.Identity) error {
 		g.cfg.Logger.Debug("found a member", "id", id.From, "addr", id.Addr)
 	}
 	return nil
+}
+
+// isNewStart reports whether the state lacks a peer's present start. A member without a configuration cannot tell.
+func (g *Group) isNewStart(id string, starts []command.Start) bool {
+	if len(starts) == 0 || g.cfg.Dir.State.State().ConfigIndex == 0 || g.cfg.Node.Raft() == nil {
+		return false
+	}
+	row, known := g.cfg.Dir.State.Member(id)
+	return !known || row.Start != starts[len(starts)-1]
 }
 
 // related reports whether a peer belongs to this member's cluster, and not to another lineage.
