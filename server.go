@@ -192,7 +192,9 @@ func (db *DB) serviceOptions(opts []ServiceOption) service.Options {
 }
 
 // ServeHealth keeps the status of services on the application's gRPC health server up to date. Once
-// this member has caught up after Open, the status is SERVING while it knows the leader. If no
+// this member has caught up after Open, the status is SERVING while it knows the leader, until up to a
+// second after Shutdown begins. With Config.Voters, give an orchestrator HealthHandler instead: this status
+// waits until a new replica could first be ready, but does not look again when it is probed. If no
 // services are given, those of RegisterClient and RegisterAdmin are used. The service "" stands for
 // the whole server.
 func (db *DB) ServeHealth(h *health.Server, services ...string) {

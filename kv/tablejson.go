@@ -24,7 +24,8 @@ func marshalJSON[T any](value T) ([]byte, error) {
 	}
 	pointer := new(value)
 	if err != nil { // a marshaler may avoid the field that has failed
-		if raw, retried := json.Marshal(pointer); retried == nil && json.Unmarshal(raw, new(T)) == nil {
+		back := new(T)
+		if raw, retried := json.Marshal(pointer); retried == nil && json.Unmarshal(raw, back) == nil && alike(back, pointer) {
 			return raw, nil
 		}
 		return nil, err

@@ -179,6 +179,16 @@ func (v *invoice) MarshalJSON() ([]byte, error) {
 	return json.Marshal(map[string]any{"title": v.Name, "Sum": &v.Sum})
 }
 
+// notified cannot be encoded without its marshaler, which hides the name too.
+type notified struct {
+	Name string
+	Done chan struct{}
+}
+
+func (v *notified) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]any{"title": v.Name})
+}
+
 // owned has a marshaler that panics on what its unmarshaler returns.
 type owned attached
 
@@ -190,6 +200,9 @@ func (o *owned) UnmarshalJSON(b []byte) error { return json.Unmarshal(b, (*attac
 
 func TestMarshalerThatLosesAField(t *testing.T) {
 	if op, err := (kv.Table[invoice]{}).SetOp("k", invoice{"a", *big.NewInt(12)}); !errors.Is(err, kv.ErrInvalidArgument) {
+		t.Errorf("it is stored as %s: %v", op.Value, err)
+	}
+	if op, err := (kv.Table[notified]{}).SetOp("k", notified{Name: "a"}); !errors.Is(err, kv.ErrInvalidArgument) {
 		t.Errorf("it is stored as %s: %v", op.Value, err)
 	}
 	if op, err := (kv.Table[owned]{}).SetOp("k", owned{"a", new("ann")}); err != nil || string(op.Value) != `{"Name":"a"}` {

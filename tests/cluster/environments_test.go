@@ -92,7 +92,17 @@ func TestStaleRecordOfAnotherEnvironment(t *testing.T) {
 	})
 }
 
-func TestCopiedVolumesInAnotherEnvironment(t *testing.T) {
+func TestCopiedVolumes(t *testing.T) {
+	for name, config := range map[string]func(int, *replkv.Config){
+		"in another namespace": nil,
+		"run alone":            func(_ int, cfg *replkv.Config) { cfg.Addr, cfg.Join, cfg.Voters = "m3:1", nil, 0 },
+		"with a list":          func(_ int, cfg *replkv.Config) { cfg.Join, cfg.Peers = nil, "m0=m4:1,m1=m5:1,m2=m3:1" },
+	} {
+		t.Run(name, func(t *testing.T) { copyIsRefused(t, config) })
+	}
+}
+
+func copyIsRefused(t *testing.T, config func(int, *replkv.Config)) {
 	inProduction(t, func(t *testing.T, c *Cluster, s *nameServer) {
 		c.Lead(0)
 		c.finds(2, "first")
@@ -103,7 +113,10 @@ func TestCopiedVolumesInAnotherEnvironment(t *testing.T) {
 		s.namespaces[i] = staging
 		s.set(staging, cluster.Name, "m3:1")
 		c.in.At(i).ID, c.in.At(i).FS, c.in.At(i).Out = "m2", copied, true
+		usual := c.config
+		c.config = config
 		c.Restart(i)
+		c.config = usual
 		c.says(i, "may belong to another environment")
 		time.Sleep(2 * silence)
 		c.Restart(2)

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -252,9 +253,12 @@ func TestVotersWithoutEffect(t *testing.T) {
 func TestRestartDoesNotMakeANewReplicaReady(t *testing.T) {
 	replicas(t, 3, func(t *testing.T, c *Cluster) {
 		c.Lead(2)
-		c.kill(0)
 		i := c.deploy(c.in.Add())
-		c.says(i, "is not ready")
+		c.settles(i, "m0 m1 m2 (m3)") // but no probe has seen that
+		c.kill(0)
+		if c.passesReadyz(i) {
+			t.Fatal("it is ready, although a voter is dead")
+		}
 		c.Crash(i)
 		c.Restart(i)
 		c.watch("the new replica to be ready", func() bool { return c.passesReadyz(i) })
@@ -273,5 +277,22 @@ func TestShutdownKeepsTheQuorumDuringAnElection(t *testing.T) {
 			t.Errorf("Shutdown has left one voter behind, and returned %v", err)
 		}
 		c.Restart(i)
+	})
+}
+
+func TestStopOfAllIsQuick(t *testing.T) {
+	diskless(t, true, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
+		c.Lead(0)
+		var stops sync.WaitGroup
+		for i := range 3 {
+			stops.Go(func() {
+				began := time.Now()
+				if err := c.in.Stop(i); err != nil || time.Since(began) > 2*time.Second {
+					t.Errorf("member %d, after %v: %v", i, time.Since(began), err)
+				}
+			})
+			time.Sleep(50 * time.Millisecond)
+		}
+		stops.Wait()
 	})
 }

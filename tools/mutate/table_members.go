@@ -68,15 +68,15 @@ var ofMembers = []mutant{
 	{
 		name: "a member follows a leader that a copy of its cluster has added",
 		file: "internal/member/membership/identity.go",
-		old:  "return !known || row.Start",
-		new:  "return known && row.Start",
+		old:  "return place.Joined, true",
+		new:  "return place.Joined, false",
 		by:   trial{pkg: "tests/cluster", run: "^TestDrillLedByANewReplica$", why: `production reads the key of the drill`},
 	},
 	{
 		name: "a restart makes a new replica ready",
-		file: "internal/member/membership/gate.go",
-		old:  "SetMark(datadir.NeverReady, true)",
-		new:  "SetMark(datadir.NeverReady, false)",
+		file: "internal/member/membership/standing.go",
+		old:  "cfg.Dir.Marked(datadir.NeverReady)",
+		new:  "false",
 		by:   trial{pkg: "tests/cluster", run: "^TestRestartDoesNotMakeANewReplicaReady$", why: `no leader|leadership`},
 	},
 	{

@@ -647,7 +647,7 @@ func (x *HelloResponse) GetNames() *Names {
 	return nil
 }
 
-// Names says under which names a replica looks for its cluster. It is missing if the replica looks up none.
+// Names says under which names a replica looks for its cluster. A request to join lacks it if the replica looks up none.
 type Names struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`

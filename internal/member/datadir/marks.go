@@ -8,7 +8,7 @@ type Mark string
 // These are the marks.
 const (
 	AwaitsVoters Mark = "awaits-voters" // its cluster was restored, and has never had all its voters
-	NeverReady   Mark = "never-ready"   // it has joined, and the next replica could never be stopped since
+	NeverReady   Mark = "never-ready"   // it has not been ready since it joined, and was held at the latest look
 )
 
 // Marked reports whether the directory has a mark. Without a cluster it has none, because joining was interrupted.

@@ -25,6 +25,7 @@ import (
 type environment struct {
 	id       string
 	join     []string
+	list     []string // the addresses in Config.First
 	names    Names
 	findAddr bool // see Config.FindAddr
 	timeout  time.Duration
@@ -50,7 +51,11 @@ type addressBook interface {
 
 func newEnvironment(cfg *Config, cluster addressBook) *environment {
 	life, run := cfg.Ctx, cfg.Go
-	return &environment{id: cfg.ID, join: cfg.Join, names: cfg.Names, findAddr: cfg.FindAddr, timeout: cfg.ElectionTimeout, cluster: cluster,
+	var list []string
+	for _, m := range cfg.First {
+		list = append(list, m.Addr)
+	}
+	return &environment{id: cfg.ID, join: cfg.Join, list: list, names: cfg.Names, findAddr: cfg.FindAddr, timeout: cfg.ElectionTimeout, cluster: cluster,
 		spawn: func(check func(context.Context)) { run(func() { check(life) }) }, began: time.Now()}
 }
 
@@ -100,13 +105,22 @@ func (e *environment) lookUp(ctx context.Context) (addrs []string, err error) {
 // ownNames returns this member's part of a place.Claim.
 func (e *environment) ownNames() *peerpb.Names {
 	if !e.named() {
-		return nil
+		return &peerpb.Names{Names: slices.Concat(e.join, e.list)}
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	return &peerpb.Names{Names: e.join, Listed: e.listed || e.findAddr}
+}
+
+// namesToJoin is like ownNames, for a request to join.
+func (e *environment) namesToJoin() *peerpb.Names {
+	if !e.named() {
+		return nil
+	}
 	// A name that stands for one member may be that member's own, or this environment's with one stale record.
-	mayBeListed := time.Since(e.began) < timeouts.BeListed.Of(e.timeout) && slices.ContainsFunc(e.join, isName)
-	return &peerpb.Names{Names: e.join, Listed: e.listed || e.findAddr || mayBeListed}
+	names := e.ownNames()
+	names.Listed = names.Listed || time.Since(e.began) < timeouts.BeListed.Of(e.timeout) && slices.ContainsFunc(e.join, isName)
+	return names
 }
 
 // isName reports whether a name server decides what addr stands for.
@@ -122,7 +136,7 @@ func (e *environment) checkJoin(ctx context.Context, req *peerpb.JoinRequest) er
 	if !e.named() || e.isAt(m) {
 		return nil
 	}
-	if err := e.check(ctx, m, func(context.Context) (*peerpb.Names, error) { return req.GetNames(), nil }); err != nil {
+	if err := e.check(ctx, m, place.Joins, func(context.Context) (*peerpb.Names, error) { return req.GetNames(), nil }); err != nil {
 		return fmt.Errorf("%w: %w", kv.ErrUnsafeChange, err)
 	}
 	return nil
@@ -140,7 +154,7 @@ func (e *environment) isAt(m kv.Member) bool {
 // checkMove refuses a new start at an address that this member does not know, until a check in the background has found
 // that it is of this environment. That includes a peer with an unknown ID, which a copy of the cluster may have added. It
 // does not block.
-func (e *environment) checkMove(id transport.Identity) error {
+func (e *environment) checkMove(id transport.Identity, how place.Arrival) error {
 	m := kv.Member{ID: id.From, Addr: id.Addr}
 	if !e.named() || e.isAt(m) {
 		return nil
@@ -163,14 +177,14 @@ func (e *environment) checkMove(id transport.Identity) error {
 		e.moves = map[kv.Member]*moveCheck{}
 	}
 	e.moves[m] = c
-	e.spawn(func(ctx context.Context) { e.finishMove(ctx, id, c) })
+	e.spawn(func(ctx context.Context) { e.finishMove(ctx, id, how, c) })
 	return c.err
 }
 
 // finishMove accepts the new address if it passes the check.
-func (e *environment) finishMove(ctx context.Context, id transport.Identity, c *moveCheck) {
+func (e *environment) finishMove(ctx context.Context, id transport.Identity, how place.Arrival, c *moveCheck) {
 	m := kv.Member{ID: id.From, Addr: id.Addr}
-	err := e.check(ctx, m, func(ctx context.Context) (*peerpb.Names, error) {
+	err := e.check(ctx, m, how, func(ctx context.Context) (*peerpb.Names, error) {
 		x := e.cluster.hello(ctx, []string{m.Addr})[0]
 		if x.err == nil && (x.id.From != m.ID || x.id.Addr != m.Addr) {
 			x.err = errors.New("another replica answers there")
@@ -186,7 +200,7 @@ func (e *environment) finishMove(ctx context.Context, id transport.Identity, c *
 }
 
 // check returns an error unless m is of this environment. names is called only if this member's own do not stand for it.
-func (e *environment) check(ctx context.Context, m kv.Member, names func(context.Context) (*peerpb.Names, error)) error {
+func (e *environment) check(ctx context.Context, m kv.Member, how place.Arrival, names func(context.Context) (*peerpb.Names, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, timeouts.ResolveClaim.Of(e.timeout))
 	defer cancel()
 	own := e.lookUpEach(ctx, e.join)
@@ -194,8 +208,8 @@ func (e *environment) check(ctx context.Context, m kv.Member, names func(context
 		return nil
 	}
 	said, err := names(ctx)
-	claim, members := place.Claim{Member: m, Names: said.GetNames(), Listed: said.GetListed()}, e.cluster.Members()
-	if err == nil && claim.ByAddressOf(members) {
+	claim, members := place.Claim{Member: m, Arrival: how, Mute: said == nil, Names: said.GetNames(), Listed: said.GetListed()}, e.cluster.Members()
+	if err == nil && claim.Exempt(members) {
 		return nil
 	}
 	if err == nil {
@@ -237,6 +251,7 @@ func (e *environment) identify(ctx context.Context, claimant kv.Member, members 
 	}
 	out := make([]place.Resolved, len(names))
 	for i, l := range names {
+		out[i].Failed = l.err != nil
 		for _, addr := range l.addrs {
 			switch m, r := at[addr], &out[i]; {
 			case m == claimant:

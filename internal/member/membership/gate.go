@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
@@ -16,20 +17,26 @@ import (
 )
 
 // gate keeps a replica that has just joined from being ready until the next one may be stopped. See place.Holds.
-type gate struct{ g *Group }
+type gate struct {
+	g         *Group
+	recording sync.Mutex // orders the changes of the mark
+}
 
 // close is called before this member records that it has joined.
-func (t gate) close() error {
+func (t *gate) close() error {
 	if t.g.cfg.Voters < place.FewestFounders || t.g.standing.get().Gate == place.GatePassed {
 		return nil
 	}
 	t.g.standing.change(func(s *place.Standing) { s.Gate, s.Held = place.GateClosed, "it has just joined" })
-	return t.g.cfg.Dir.SetMark(datadir.NeverReady, true)
+	return t.record()
 }
 
-// unmark spares the next start the gate.
-func (t gate) unmark() {
-	t.g.cfg.Failing.Retry(t.g.cfg.Ctx, "could not record that this replica is ready", func() error { return t.g.cfg.Dir.SetMark(datadir.NeverReady, false) })
+// record makes the next start begin with a closed gate, if the gate was closed at the latest look.
+func (t *gate) record() error {
+	t.recording.Lock()
+	defer t.recording.Unlock()
+	s := t.g.standing.get()
+	return t.g.cfg.Dir.SetMark(datadir.NeverReady, s.Gate == place.GateClosed && s.Held != "")
 }
 
 // Admit must be called when the member is about to report that it is ready. It returns false if it must not. Until it
@@ -48,18 +55,18 @@ func (g *Group) Admit(ctx context.Context) bool {
 }
 
 // check reports whether the gate is open, and records why not.
-func (t gate) check(ctx context.Context) bool {
-	held := t.holds(ctx)
+func (t *gate) check(ctx context.Context) bool {
+	held, changed := t.holds(ctx), false
 	t.g.standing.change(func(s *place.Standing) {
-		if held == "" && s.Held != "" {
-			t.g.cfg.Go(t.unmark)
-		}
-		s.Held = held
+		changed, s.Held = (held == "") != (s.Held == ""), held
 	})
+	if changed {
+		t.g.cfg.Failing.Report("could not record whether this replica is ready", t.record())
+	}
 	return held == ""
 }
 
-func (t gate) holds(ctx context.Context) string {
+func (t *gate) holds(ctx context.Context) string {
 	g, s := t.g, t.g.standing.get()
 	if s.MayVote() != nil || s.Registered.IsZero() {
 		return "the cluster has not confirmed its directory yet"

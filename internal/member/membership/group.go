@@ -72,7 +72,7 @@ type Group struct {
 	peers       peerTable
 	members     *members
 	environment *environment
-	gate        gate
+	gate        *gate
 	flush       *wait.Chore   // makes the table of members in the state durable
 	stir        chan struct{} // wakes the promoter
 
@@ -85,7 +85,7 @@ type Group struct {
 // New returns a Group and decides whether the member may vote from the start.
 func New(cfg Config) *Group {
 	g := &Group{cfg: cfg, settings: cfg.settings(), peers: peerTable{log: cfg.Logger, timeout: cfg.ElectionTimeout}, flush: wait.NewChore(), stir: make(chan struct{}, 1)}
-	g.members, g.environment, g.gate = newMembers(g), newEnvironment(&cfg, g), gate{g}
+	g.members, g.environment, g.gate = newMembers(g), newEnvironment(&cfg, g), &gate{g: g}
 	g.standing.now.Store(firstStanding(&cfg))
 	g.introduce()
 	return g

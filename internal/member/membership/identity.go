@@ -43,8 +43,8 @@ func (g *Group) CheckPeer(id transport.Identity) error {
 	if err := g.cfg.Dir.State.Judge(id.From, claim); err != nil {
 		return err
 	}
-	if g.isNewStart(id.From, claim.Starts) {
-		if err := g.environment.checkMove(id); err != nil {
+	if how, isNew := g.arrival(id.From, claim); isNew {
+		if err := g.environment.checkMove(id, how); err != nil {
 			return err
 		}
 	}
@@ -61,13 +61,16 @@ func (g *Group) CheckPeer(id transport.Identity) error {
 	return nil
 }
 
-// isNewStart reports whether the state lacks a peer's present start. A member without a configuration cannot tell.
-func (g *Group) isNewStart(id string, starts []command.Start) bool {
-	if len(starts) == 0 || g.cfg.Dir.State.State().ConfigIndex == 0 || g.cfg.Node.Raft() == nil {
-		return false
+// arrival reports whether the state lacks a peer's present start. A member without a configuration cannot tell.
+func (g *Group) arrival(id string, c store.Claim) (_ place.Arrival, isNew bool) {
+	if len(c.Starts) == 0 || g.cfg.Dir.State.State().ConfigIndex == 0 || g.cfg.Node.Raft() == nil {
+		return 0, false
 	}
 	row, known := g.cfg.Dir.State.Member(id)
-	return !known || row.Start != starts[len(starts)-1]
+	if !known || row.Incarnation != c.Incarnation {
+		return place.Joined, true
+	}
+	return place.Moved, row.Start != c.Starts[len(c.Starts)-1]
 }
 
 // related reports whether a peer belongs to this member's cluster, and not to another lineage.

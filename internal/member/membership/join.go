@@ -22,7 +22,7 @@ const notJoined = "could not join the cluster"
 func (g *Group) joinRequest(incarnation [16]byte) *peerpb.JoinRequest {
 	token := g.cfg.Dir.Identity.Token()
 	return &peerpb.JoinRequest{Token: token[:], Id: g.cfg.ID, Addr: g.Addr(), Incarnation: incarnation[:],
-		Format: uint32(g.cfg.Release.Format), Managed: g.cfg.Voters > 0, Names: g.environment.ownNames()}
+		Format: uint32(g.cfg.Release.Format), Managed: g.cfg.Voters > 0, Names: g.environment.namesToJoin()}
 }
 
 // askToJoin uses a short timeout, because the next member may respond sooner.

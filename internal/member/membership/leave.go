@@ -91,6 +91,15 @@ func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 		ctx, cancel = context.WithDeadline(ctx, end.Add(-min(g.takes(timeouts.Resign), time.Until(end)/2)))
 		defer cancel()
 	}
+	ctx, alone := context.WithCancel(ctx)
+	defer alone()
+	g.cfg.Go(func() { // the leader may stop without an answer
+		for wait.Pause(ctx, nil, g.takes(timeouts.PollWaiting)) == nil {
+			if !g.anyStays() {
+				alone()
+			}
+		}
+	})
 	req := &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_LEAVE, Id: g.cfg.ID}
 	for began, leaderless := time.Now(), 0; ; wait.Pause(ctx, nil, g.takes(timeouts.PollMemory)) {
 		patience := g.takes(timeouts.Gone)
@@ -110,10 +119,17 @@ func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 			leaderless++
 		}
 		if ctx.Err() != nil || g.cfg.Ctx.Err() != nil || leaderless > awaitElections || leaderless > 0 && !g.mayElect() {
-			g.cfg.Logger.Warn("stopping without a successor", "error", err)
+			if g.anyStays() {
+				g.cfg.Logger.Warn("stopping without a successor", "error", err)
+			}
 			return held, false
 		}
 	}
+}
+
+// anyStays reports whether another member has not said goodbye.
+func (g *Group) anyStays() bool {
+	return slices.ContainsFunc(g.Members(), func(m kv.Member) bool { return m.ID != g.cfg.ID && !g.peers.get(m.ID).stopping })
 }
 
 // mayElect reports whether a majority of the voters may be running.

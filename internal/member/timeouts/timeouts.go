@@ -33,7 +33,7 @@ const (
 	ScanName     Multiple = 10 // a look-up and a greeting of strangers, only to find a second founding
 	TwinProof    Multiple = 2  // the last answers of a process may arrive after its crash
 	ResolveClaim Multiple = 2  // two look-ups and greetings; less than JoinRequest
-	BeListed     Multiple = 30 // name servers keep an answer for up to 30 s, so a new replica may be missing from it
+	BeListed     Multiple = 30 // by default 30 s, for which name servers often keep an answer that lacks a new replica
 	Raise        Multiple = 2  // one request to each member, and a commit
 )
 
