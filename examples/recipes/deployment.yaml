@@ -3,6 +3,11 @@
 #
 #   replkv secret cluster.secret
 #   kubectl create secret generic store --from-file=secret=cluster.secret --from-file=credentials=$HOME/.aws/credentials
+#
+# Give each namespace its own path in the bucket. docs/recipes.md says how to scale, and how to run one replica alone.
+#
+# If the first deploy had a wrong image, correct it, and then delete the ReplicaSet with the wrong one. Its pods are in
+# the name and never answer, so no cluster is founded, and the rollout waits forever. Deleted singly, they come back.
 apiVersion: v1
 kind: Service
 metadata:
@@ -29,7 +34,7 @@ metadata:
   name: store
 spec:
   replicas: 3
-  minReadySeconds: 10
+  minReadySeconds: 10 # a pod that crashes soon after its start stops the rollout; drains do not wait for this
   strategy:
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0} # a voter hands its vote to the new pod
   selector:
@@ -39,12 +44,21 @@ spec:
       labels: {app: store}
     spec:
       terminationGracePeriodSeconds: 30
+      tolerations: # a pod on a dead node is replaced after 30 s instead of 300, because it has no volume to wait for
+        - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
+        - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
       securityContext:
         fsGroup: 65532 # lets an unprivileged user write to the directory
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
+          matchLabelKeys: [pod-template-hash]
+          labelSelector:
+            matchLabels: {app: store}
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway # the loss of a zone must not block its pods' successors
           matchLabelKeys: [pod-template-hash]
           labelSelector:
             matchLabels: {app: store}
@@ -60,6 +74,16 @@ spec:
             - --secret-file=/secrets/secret
             - --archive=s3://bucket/prod?region=eu-west-1&credentials-file=/secrets/credentials
             - --archive-restore
+          env:
+            # The token keeps the clusters of two namespaces apart. A token must never change, so an existing
+            # cluster keeps the one that it has. If it has none, leave this variable out.
+            - name: REPLKV_CLUSTER_TOKEN
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            # This is --zone. Kubernetes copies the label from the node since 1.35. Without it, the zone is empty.
+            - name: REPLKV_ZONE
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
           ports:
             - {name: members, containerPort: 7000}
             - {name: probes, containerPort: 8080}

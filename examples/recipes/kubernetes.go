@@ -10,9 +10,10 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// InPod returns the configuration of every pod in kubernetes.yaml.
-func InPod(secret string) replkv.Config {
-	return replkv.Config{Dir: "/data/replkv", Join: []string{"app-members:7000"}, Voters: 3, Secret: secret}
+// InPod returns the configuration of every pod in kubernetes.yaml. Pass os.Getenv.
+func InPod(getenv func(string) string) replkv.Config {
+	return replkv.Config{Dir: "/data/replkv", Join: []string{"app-members:7000"}, Voters: 3,
+		Secret: getenv("REPLKV_SECRET"), ClusterToken: getenv("REPLKV_CLUSTER_TOKEN"), Zone: getenv("REPLKV_ZONE")}
 }
 
 // RunPod answers the probes until ctx is done, or the store stops. End ctx on SIGTERM.

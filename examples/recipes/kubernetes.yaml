@@ -1,6 +1,14 @@
 # Three replicas of an application with an embedded store. Replace the image, and create the secret once:
 #
 #   replkv secret cluster.secret && kubectl create secret generic app --from-file=secret=cluster.secret
+#
+# A pod without an address is missing from the name. While no pod with data runs, as after scaling to zero, add at most
+# two pods with new volumes. Three could found a second cluster while the others wait for their volumes.
+#
+# If the first deploy had a wrong image, correct it, and then delete the pods that have the wrong one. They are in the
+# name and never answer, so no cluster is founded, and the update waits forever.
+#
+# docs/recipes.md says how to scale, and how to run one replica alone.
 apiVersion: v1
 kind: Service
 metadata:
@@ -28,8 +36,9 @@ metadata:
 spec:
   serviceName: app-members
   replicas: 3
-  podManagementPolicy: Parallel # a single member never becomes ready
-  minReadySeconds: 10 # a pod with a new disk votes a few seconds after it is ready
+  # A single member never becomes ready. With Parallel, an update cannot rely on minReadySeconds. It waits only for
+  # /readyz of the pods that it has replaced, so begin it while all pods are ready.
+  podManagementPolicy: Parallel
   selector:
     matchLabels: {app: app}
   template:
@@ -46,6 +55,12 @@ spec:
             - topologyKey: kubernetes.io/hostname # each member on its own machine
               labelSelector:
                 matchLabels: {app: app}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: app}
       containers:
         - name: app
           image: registry.example.com/app:1
@@ -55,6 +70,15 @@ spec:
             - name: REPLKV_SECRET
               valueFrom:
                 secretKeyRef: {name: app, key: secret}
+            # The token keeps the clusters of two namespaces apart. A token must never change, so an existing
+            # cluster keeps the one that it has. If it has none, leave this variable out.
+            - name: REPLKV_CLUSTER_TOKEN
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            # This is --zone. Kubernetes copies the label from the node since 1.35. Without it, the zone is empty.
+            - name: REPLKV_ZONE
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
           ports:
             - {name: members, containerPort: 7000}
             - {name: probes, containerPort: 8080}

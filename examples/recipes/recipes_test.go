@@ -142,7 +142,8 @@ func TestPods(t *testing.T) {
 			return l
 		}
 		start := func(i int) (db *replkv.DB, stop func()) {
-			cfg := InPod(shared)
+			env := map[string]string{"REPLKV_SECRET": shared, "REPLKV_CLUSTER_TOKEN": "production", "REPLKV_ZONE": pods[i]}
+			cfg := InPod(func(name string) string { return env[name] })
 			cfg.ID, _, _ = strings.Cut(pods[i], ":")
 			cfg.Dir, cfg.Addr, cfg.Join, cfg.Listener, cfg.Dial = t.TempDir(), pods[i], pods, listen(pods[i]), network.Dialer(cfg.ID)
 			db, err := replkv.Open(cfg)
@@ -184,6 +185,7 @@ func TestPods(t *testing.T) {
 		if err := again.Ready(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+		time.Sleep(10 * time.Second) // a probe's period; the pod is ready only once it votes again
 		probe(http.StatusOK)
 		if _, err := again.Get(t.Context(), "k"); err != nil {
 			t.Error(err)
