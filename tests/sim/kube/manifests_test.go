@@ -1,0 +1,73 @@
+package kube
+
+import (
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestManifests keeps the settings of the model equal to those of the manifests.
+func TestManifests(t *testing.T) {
+	for name, want := range map[string]Settings{"deployment.yaml": Deployment, "kubernetes.yaml": StatefulSet} {
+		b, err := os.ReadFile("../../../examples/recipes/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text := regexp.MustCompile(`#.*`).ReplaceAllString(string(b), "")
+		probe, update := block(text, "readinessProbe"), block(text, "rollingUpdate")
+		_, budget, _ := strings.Cut(text, "kind: PodDisruptionBudget")
+		budget, _, _ = strings.Cut(budget, "---")
+		number := func(text, key string, otherwise int) int {
+			match := regexp.MustCompile(`\b` + key + `: ([^\s,}]+)`).FindStringSubmatch(text)
+			if match == nil {
+				return otherwise
+			}
+			n, err := strconv.Atoi(match[1])
+			if err != nil {
+				t.Errorf("%s: %s: %v", name, key, err)
+			}
+			return n
+		}
+		seconds := func(text, key string, otherwise int) time.Duration {
+			return time.Duration(number(text, key, otherwise)) * time.Second
+		}
+		got := Settings{Stateful: strings.Contains(text, "kind: StatefulSet"), Replicas: number(text, "replicas", 1),
+			MinReady: seconds(text, "minReadySeconds", 0), Budget: number(budget, "maxUnavailable", -1),
+			Grace: seconds(text, "terminationGracePeriodSeconds", 30), Toleration: seconds(text, "tolerationSeconds", 300),
+			Readiness: Probe{Period: seconds(probe, "periodSeconds", 10), Timeout: seconds(probe, "timeoutSeconds", 1),
+				Successes: number(probe, "successThreshold", 1), Failures: number(probe, "failureThreshold", 3)}}
+		assumed := []string{"clusterIP: None", "publishNotReadyAddresses: true", "path: /readyz"}
+		unknown := []string{"initialDelaySeconds", "startupProbe", "preStop", "unhealthyPodEvictionPolicy", "updateStrategy"}
+		if got.Stateful {
+			assumed = append(assumed, "podManagementPolicy: Parallel", "volumeClaimTemplates")
+		} else {
+			assumed = append(assumed, "emptyDir", "--voters=3", "--archive-restore")
+			got.MaxSurge, got.MaxUnavailable = number(update, "maxSurge", -1), number(update, "maxUnavailable", -1)
+		}
+		if got != want {
+			t.Errorf("%s has %+v, but the model has %+v", name, got, want)
+		}
+		for _, s := range assumed {
+			if !strings.Contains(text, s) {
+				t.Errorf("%s lacks %q, which the model assumes", name, s)
+			}
+		}
+		for _, s := range unknown {
+			if strings.Contains(text, s) {
+				t.Errorf("%s has %s, which the model lacks", name, s)
+			}
+		}
+	}
+}
+
+// block returns the line with a key, and the lines below it that are indented further.
+func block(text, key string) string {
+	head := regexp.MustCompile(`(?m)^( *)` + key + `:`).FindStringSubmatch(text)
+	if head == nil {
+		return ""
+	}
+	return regexp.MustCompile(`(?m)^` + head[0] + `.*\n(` + head[1] + ` .*\n)*`).FindString(text)
+}
