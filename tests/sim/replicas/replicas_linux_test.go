@@ -49,7 +49,7 @@ func TestReplicasComeAndGo(t *testing.T) {
 
 	var mu sync.Mutex // protects counts
 	counts := map[string]int{}
-	load := workload.New(workload.Config{Cluster: a, Names: []string{"append", "bank", "register", "set", "watch"}, Seed: 1, Start: 1,
+	load := workload.New(workload.Config{Cluster: a, Names: []string{"append", "bank", "register", "set", "watch"}, Seed: 1, Start: 1, Shared: true,
 		Excused: []error{kv.ErrClosed}, ElectionTimeout: time.Second, Delay: 20 * time.Millisecond, Pause: 300 * time.Millisecond,
 		Fail: t.Errorf, Picture: filepath.Join(os.TempDir(), "replicas.html"), Count: func(event string, n int) {
 			mu.Lock()
@@ -63,12 +63,10 @@ func TestReplicasComeAndGo(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	load.Run(ctx, func() {
 		defer cancel()
-		for range 2 * 3 {
-			a.scaleUp(1)
-			a.scaleDown(1)
-		}
+		a.rollOut(syscall.SIGTERM)
+		a.rollOut(syscall.SIGKILL)
 		a.scaleUp(4)
-		a.scaleDown(4) // these include all voters
+		a.scaleDown(4, syscall.SIGTERM) // these include all voters
 		a.settle()
 		a.loseDisk()
 		a.settle()
@@ -147,17 +145,33 @@ func (a *app) list(replicas []*replica) {
 }
 
 func (a *app) start(r *replica) {
-	cmd := exec.Command(os.Getenv(theCommand), "serve", "--join", name+":7000", "--voters", "3", "--replace-after", "5s", "--cache", "16MiB")
+	cmd := exec.Command(os.Getenv(theCommand), "serve", "--join", name+":7000", "--voters", "3", "--replace-after", "5s", "--cache", "16MiB",
+		"--metrics", ":8080")
 	cmd.Dir = r.dir
 	r.Process = a.network.Start(r.host(), r.number, cmd)
 }
 
 func (a *app) awaitReady(r *replica) {
 	a.t.Helper()
-	line, err := r.Line(patience)
-	if want := fmt.Sprintf("member %s is ready at %s:7000", r.host(), r.ip()); err != nil || !strings.HasPrefix(line, want) {
-		a.t.Fatalf("got %q, %v, want %q", line, err, want)
+	var err error
+	if cluster.Poll(patience, func() bool { err = process.Probe(r.ip() + ":8080"); return err == nil }) != nil {
+		a.t.Fatalf("%s is not ready: %v", r.host(), err)
 	}
+	for _, want := range []string{"metrics at ", fmt.Sprintf("member %s is ready at %s:7000", r.host(), r.ip())} {
+		if line, err := r.Line(patience); err != nil || !strings.HasPrefix(line, want) {
+			a.t.Fatalf("got %q, %v, want %q", line, err, want)
+		}
+	}
+}
+
+// rollOut replaces all replicas under a heavy load. It stops an old one as soon as a new one passes /readyz.
+func (a *app) rollOut(signal syscall.Signal) {
+	finish := a.flood()
+	for range len(a.listed) {
+		a.scaleUp(1)
+		a.scaleDown(1, signal)
+	}
+	finish()
 }
 
 // scaleUp starts replicas before the name stands for them, and waits until they are ready.
@@ -186,16 +200,25 @@ func (a *app) serve() {
 	a.serving = a.listed
 }
 
+// serves returns one of the replicas that serve.
+func (a *app) serves(i int) *replica {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.serving[i%len(a.serving)]
+}
+
 // scaleDown stops the oldest replicas at once, and deletes their disks.
-func (a *app) scaleDown(n int) {
+func (a *app) scaleDown(n int, signal syscall.Signal) {
 	old := a.listed[:n]
 	a.list(a.listed[n:])
 	began := time.Now()
 	for _, r := range old {
-		a.check(r.Signal(syscall.SIGTERM))
+		a.check(r.Signal(signal))
 	}
 	for _, r := range old {
-		a.check(r.Wait())
+		if err := r.Wait(); signal != syscall.SIGKILL {
+			a.check(err)
+		}
 		a.check(os.RemoveAll(r.dir))
 	}
 	a.t.Logf("stopping %d took %v", n, time.Since(began).Round(100*time.Millisecond))
@@ -230,10 +253,8 @@ func (a *app) settle() {
 func (a *app) Len() int { return 7 }
 
 func (a *app) Member(i int) (concurrency.Store, string) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	r := a.serving[i%len(a.serving)]
-	return r.client, r.host()
+	r := a.serves(i)
+	return kv.SubStore(r.client, "workload/"), r.host()
 }
 
 func (a *app) Leader() (int, bool) { return 0, false }

@@ -1,0 +1,23 @@
+package process
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+)
+
+// Probe returns an error with the verdict, unless /readyz passes at an address.
+func Probe(addr string) error {
+	kubelet := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	resp, err := kubelet.Get("http://" + addr + "/readyz")
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	verdict, err := io.ReadAll(resp.Body)
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s", resp.Status, verdict)
+	}
+	return err
+}
