@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -24,13 +23,17 @@ type operator struct {
 	loads     []*load
 }
 
-// startRollout starts three members of an earlier release, and the clients.
-func startRollout(t *testing.T, commit string) *operator {
+func newOperator(t *testing.T, commit string) *operator {
 	if os.Getenv("REPLKV_UPGRADE") == "" {
 		t.Skip("set REPLKV_UPGRADE=1 to build and run earlier releases")
 	}
 	t.Parallel()
-	o := &operator{t: t, old: build(t, checkOut(t, commit), t.TempDir()), next: thisRelease(t)}
+	return &operator{t: t, old: releaseOf(t, commit), next: releaseOf(t, checkout)}
+}
+
+// startRollout starts three members of an earlier release, and the clients.
+func startRollout(t *testing.T, commit string) *operator {
+	o := newOperator(t, commit)
 	c, err := process.NewCluster(t.TempDir(), "a", "b", "c")
 	if err != nil {
 		t.Fatal(err)
@@ -73,7 +76,7 @@ func (o *operator) refused(text string, r release, args ...string) {
 	}
 }
 
-// work waits until both clients have made progress.
+// work waits until each client has made progress.
 func (o *operator) work() {
 	o.t.Helper()
 	for _, l := range o.loads {
@@ -100,10 +103,12 @@ func (o *operator) lead(m *member) {
 
 // checkLoads stops the clients, and checks what they have seen.
 func (o *operator) checkLoads() {
+	var calls []call
+	var counts []int
 	for _, l := range o.loads {
 		l.stop()
+		calls, counts = append(calls, l.calls...), append(counts, len(l.calls))
 	}
-	calls := slices.Concat(o.loads[0].calls, o.loads[1].calls)
 	if err := checkHistory(calls); err != nil {
 		o.t.Error(err)
 	}
@@ -111,5 +116,5 @@ func (o *operator) checkLoads() {
 	for _, c := range calls {
 		longest = max(longest, time.Duration(c.Ended-c.Began))
 	}
-	o.t.Logf("%d calls of the old client and %d of the new one; the longest took %v", len(o.loads[0].calls), len(o.loads[1].calls), longest)
+	o.t.Logf("the clients made %v calls; the longest took %v", counts, longest)
 }

@@ -27,10 +27,17 @@ func mustRun(t *testing.T, dir string, args ...string) {
 	}
 }
 
-// shared contains the programs of this checkout, which all tests use.
+// checkout stands for this source tree in place of a commit.
+const checkout = "checkout"
+
+// shared contains the programs that the tests have built.
 var shared struct {
+	dir    string
+	builds sync.Map // a *built for each commit
+}
+
+type built struct {
 	sync.Mutex
-	dir     string
 	release *release
 }
 
@@ -43,14 +50,20 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// thisRelease builds this checkout, unless another test has done so.
-func thisRelease(t *testing.T) release {
-	shared.Lock()
-	defer shared.Unlock()
-	if shared.release == nil {
-		shared.release = new(build(t, "../..", shared.dir))
+// releaseOf builds a commit, unless another test has done so.
+func releaseOf(t *testing.T, commit string) release {
+	entry, _ := shared.builds.LoadOrStore(commit, &built{})
+	b := entry.(*built)
+	b.Lock()
+	defer b.Unlock()
+	if b.release == nil {
+		root := "../.."
+		if commit != checkout {
+			root = checkOut(t, commit)
+		}
+		b.release = new(build(t, root, filepath.Join(shared.dir, commit)))
 	}
-	return *shared.release
+	return *b.release
 }
 
 // build builds the command and the load from the source tree in root, into bin.
