@@ -67,6 +67,11 @@ const (
 	countRejoined  = "outdated directories that joined again"
 	countHandedOn  = "voters made spares"
 	countDropped   = "silent members dropped"
+
+	countQuorumsLost  = "quorums lost in large steps"
+	countRestored     = "clusters that restored themselves"
+	countWrongDeploys = "first deploys with a wrong image"
+	countFailedStops  = "errors from Shutdown"
 )
 
 // sometimes lists events that must have happened in a long run with many seeds. If one has not,
@@ -77,7 +82,7 @@ var sometimes = []string{
 	workload.CountLocks, workload.CountSessions, workload.CountExpired, workload.CountKept, countForced, countAgain, countSnapshotAgain, workload.CountDone, countDemoted, countStalls,
 	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack, countOutages, countRotted, countPlanted, countArchiveHangs,
 	countFoundings, countRejoined, countHandedOn, countDropped, countArchiveRivals, countArchiveLosses, countArchiveAlarms, countArchiveTrusted,
-	countGrown, countReplaysCut,
+	countGrown, countReplaysCut, rollOutStep.name, drainStep.name,
 }
 
 // often lists events that must have happened after only a few seeds.

@@ -103,15 +103,20 @@ func (o *operator) configure(i int, cfg *replkv.Config) {
 	if m := o.c.At(i); o.alone {
 		cfg.Addr, cfg.Join, cfg.Peers = m.Addr, nil, peerlist.Format(replkv.Member{ID: m.ID, Addr: m.Addr})
 	}
-	cfg.Events = o.r.events(cfg.ID)
+	o.r.observe(cfg)
+	o.r.log.add(cfg.ID, "opens at %s", o.c.At(i).Addr)
+}
+
+// observe adds a replica's events and log to the timeline and to the counters.
+func (r *run) observe(cfg *replkv.Config) {
+	cfg.Events = r.events(cfg.ID)
 	elected := cfg.Events.LeaderChanged
 	cfg.Events.LeaderChanged = func(e replkv.Election) {
 		if elected(e); e.LeaderID == cfg.ID {
-			o.r.count(countElections)
+			r.count(countElections)
 		}
 	}
-	cfg.Logger = slog.New(counted{memberLog{log: o.r.log, who: cfg.ID}, o.r})
-	o.r.log.add(cfg.ID, "opens at %s", o.c.At(i).Addr)
+	cfg.Logger = slog.New(counted{memberLog{log: r.log, who: cfg.ID}, r})
 }
 
 // counted counts the changes that members log.

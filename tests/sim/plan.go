@@ -47,6 +47,8 @@ const (
 	streamLookUps
 	streamOrdeal
 	streamLifetimes
+	streamOrchestrator
+	streamSteps
 )
 
 func newPlan(cfg Config) (plan, error) {
@@ -66,8 +68,8 @@ func newPlan(cfg Config) (plan, error) {
 		p.history = time.Duration(1+rng.IntN(10)) * time.Second
 	}
 	p.profile = profiles[rng.IntN(len(profiles))]
-	if cfg.Profile == ProfileReplicas {
-		p.profile = profile{name: ProfileReplicas}
+	if cfg.Profile == ProfileReplicas || cfg.Profile == ProfileOrchestrator {
+		p.profile = profile{name: cfg.Profile}
 	} else if cfg.Profile != "" {
 		var ok bool
 		if p.profile, ok = profileOf(cfg.Profile); !ok {

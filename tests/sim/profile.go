@@ -42,3 +42,15 @@ func profileOf(name string) (profile, bool) {
 	}
 	return profiles[i], true
 }
+
+// ProfileInSoak returns the profile of a seed in a long run. It gives a quarter of the seeds to the operator of replicas and
+// an eighth to the orchestrator, because no seed chooses those by itself.
+func ProfileInSoak(seed uint64) string {
+	switch seed % 8 {
+	case 0, 4:
+		return ProfileReplicas
+	case 2:
+		return ProfileOrchestrator
+	}
+	return ""
+}

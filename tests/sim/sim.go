@@ -97,8 +97,11 @@ func (r *run) bubble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r.log = &timeline{began: time.Now()}
 		inside := r.inside
-		if r.cfg.Profile == ProfileReplicas {
+		switch r.cfg.Profile {
+		case ProfileReplicas:
 			inside = newOperator(r).inside
+		case ProfileOrchestrator:
+			inside = newOrchestrator(r).inside
 		}
 		if err := inside(); err != nil {
 			r.fail("%v", err)

@@ -48,8 +48,8 @@ func TestSim(t *testing.T) {
 			})
 			defer hangs.Stop()
 			cfg := cfg
-			if cfg.Seed = seed; cfg.Profile == "" && len(seeds) >= ManySeeds && seed%4 == 0 {
-				cfg.Profile = ProfileReplicas
+			if cfg.Seed = seed; cfg.Profile == "" && len(seeds) >= ManySeeds {
+				cfg.Profile = ProfileInSoak(seed)
 			}
 			all.Add(Run(t, cfg))
 		})

@@ -9,6 +9,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,6 +22,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/tests/sim"
@@ -28,6 +30,7 @@ import (
 
 var (
 	length  = flag.Duration("for", 10*time.Minute, "how long to run")
+	most    = flag.Int64("seeds", 0, "stop after this many seeds, or at the end of -for if that comes first (default: no limit)")
 	procs   = flag.Int("procs", 2, "number of seeds to run at the same time")
 	out     = flag.String("out", "", "directory for the output of failing seeds (default: a new temporary directory)")
 	each    = flag.Duration("length", sim.DefaultLength, "virtual length of each run")
@@ -83,16 +86,19 @@ func run() (ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, *length)
 	defer cancel()
 	fmt.Printf("output of failing seeds: %s\n", s.dir)
-	var wg sync.WaitGroup
+	var wg, teller sync.WaitGroup
+	var begun atomic.Int64
 	for range *procs {
 		wg.Go(func() {
-			for ctx.Err() == nil {
+			for ctx.Err() == nil && (*most <= 0 || begun.Add(1) <= *most) {
 				s.seed(rand.Uint64N(1 << 48))
 			}
 		})
 	}
-	wg.Go(func() { s.tell(ctx) })
+	teller.Go(func() { s.tell(ctx) })
 	wg.Wait()
+	cancel()
+	teller.Wait()
 	return s.end(), nil
 }
 
@@ -129,13 +135,7 @@ func (s *soak) seed(seed uint64) {
 	}
 }
 
-// profileOf gives every fourth seed to the operator of replicas, which no seed chooses by itself.
-func profileOf(seed uint64) string {
-	if *profile == "" && seed%4 == 0 {
-		return sim.ProfileReplicas
-	}
-	return *profile
-}
+func profileOf(seed uint64) string { return cmp.Or(*profile, sim.ProfileInSoak(seed)) }
 
 // firstLines returns the first lines that report failures.
 func firstLines(s string) string {
