@@ -68,7 +68,8 @@ func newOrchestrator(r *run) *orchestrator {
 	p := &r.plan
 	p.members, p.election, p.request = podVoters, time.Second, 10*time.Second // the manifests keep the defaults
 	p.remote, p.rollout, p.grows = false, false, false
-	p.pause, p.delay = 3*p.pause, min(p.delay, 10*time.Millisecond) // the load lasts for minutes
+	p.pause, p.snapshot = 4*p.pause, max(p.snapshot, 8<<10) // the load lasts for minutes
+	p.delay = min(p.delay, 10*time.Millisecond)
 	return o
 }
 
@@ -168,7 +169,11 @@ func (o *orchestrator) upheaval() error {
 	if !o.set.Stateful {
 		o.judge.allowRestore()
 	}
-	if err := o.take(pick(o.script, largeSteps...)); err != nil {
+	s := pick(o.script, largeSteps...)
+	if o.script.IntN(10) == 0 {
+		s = costlyStep
+	}
+	if err := o.take(s); err != nil {
 		return err
 	}
 	var lostSince time.Time

@@ -26,11 +26,12 @@ var (
 
 	// A large step may take more than one voter at a time.
 	largeSteps = []step{
-		{"scalings to 20", (*orchestrator).scaleTo20},
 		{"scalings to zero", (*orchestrator).scaleToZero},
 		{"scalings below the voters", (*orchestrator).scaleBelowVoters},
 		{"deletions of all pods", (*orchestrator).deleteAll},
 		{"drains during a rollout", (*orchestrator).drainDuringRollout}}
+	// This large step takes several times the CPU of a run, so it is chosen less often.
+	costlyStep = step{"scalings to 20", (*orchestrator).scaleTo20}
 )
 
 func (o *orchestrator) take(s step) error {
