@@ -5,8 +5,8 @@ var ofReadiness = []mutant{
 	{
 		name: "a new replica is ready as soon as it can read",
 		file: "internal/member/membership/gate.go",
-		old:  `s.Gate, s.Held = place.GateClosed, "it has just joined"`,
-		new:  `s.Gate = place.GatePassed`,
+		old:  "if t.g.cfg.Voters < place.FewestFounders ||",
+		new:  "if t.g.cfg.Voters >= 0 ||",
 		by:   trial{profile: "orchestrator", seed: 5, why: `the quorum is lost`},
 	},
 }
