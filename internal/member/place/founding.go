@@ -126,7 +126,7 @@ func (v *replicas) obstacle() string {
 	case v.self.Voters < FewestFounders:
 		return fmt.Sprintf("no replica has data, and founding a cluster from a name needs at least %d voters%s", FewestFounders, v.toRunAlone())
 	case len(v.missing) > 0:
-		return strings.Join(v.missing, ", ") + "; delete replicas that can never start, such as those with a wrong image"
+		return strings.Join(v.missing, ", ") + "; delete replicas that can never start, such as those with a wrong image (of a Deployment, delete their ReplicaSet)"
 	case !v.listed:
 		return "the name does not stand for this replica yet"
 	case len(ids) < v.self.Voters:
