@@ -69,6 +69,7 @@ spec:
             - serve
             - --join=store-members:7000
             - --voters=3
+            - --replace-after=8s # below minReadySeconds, so a killed voter is replaced before a rollout kills the next
             - --dir=/data/replkv
             - --metrics=:8080
             - --secret-file=/secrets/secret

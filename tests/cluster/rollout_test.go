@@ -206,9 +206,14 @@ func TestScaleToZeroAndBack(t *testing.T) {
 func TestSpareKnowsThatTheQuorumIsLost(t *testing.T) {
 	replicas(t, 4, func(t *testing.T, c *Cluster) {
 		c.settles(3, "m0 m1 m2 (m3)")
+		c.Partition([]int{0, 1, 2}) // the spare must not see that the address of m2 is free
+		i := c.in.Add()
 		c.kill(0, 1, 2)
+		c.in.At(i).Addr = "m2:1"
+		c.Restart(i)
+		c.Heal()
 		c.says(3, "0 of 3 voters")
-		c.kill(3)
+		c.kill(3, i)
 	})
 }
 

@@ -119,6 +119,7 @@ func (o *orchestrator) withApplication(do func() error) (err error) {
 func (o *orchestrator) configure(i int, cfg *replkv.Config) {
 	o.r.plan.configure(cfg)
 	cfg.Voters, cfg.ClusterToken, cfg.Zone = podVoters, "production", o.zones[i]
+	cfg.ReplaceAfter = o.set.ReplaceAfter
 	if !o.set.Stateful {
 		cfg.Archive = archive.Config{Bucket: &o.r.bucket, RestoreEmpty: true}
 	}

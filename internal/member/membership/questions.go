@@ -99,6 +99,17 @@ func (s *discovery) greet(addrs []string) {
 		if g.Joined() && x.id.From != g.cfg.ID {
 			s.met(addr, x)
 		}
+		s.displaced(addr, x.id.From)
+	}
+}
+
+// displaced lets a non-voter notice that another replica answers at a member's address. A voter's own requests show that.
+func (s *discovery) displaced(addr, by string) {
+	g := s.g
+	for _, m := range g.Members() {
+		if m.ID != by && m.ID != g.cfg.ID && g.addrOf(m) == addr && g.peers.get(m.ID).err == nil && !g.cfg.Node.IsVoter(g.cfg.ID) {
+			g.ask(m.ID, addr)
+		}
 	}
 }
 

@@ -39,6 +39,11 @@ func TestManifests(t *testing.T) {
 			Grace: seconds(text, "terminationGracePeriodSeconds", 30), Toleration: seconds(text, "tolerationSeconds", 300),
 			Readiness: Probe{Period: seconds(probe, "periodSeconds", 10), Timeout: seconds(probe, "timeoutSeconds", 1),
 				Successes: number(probe, "successThreshold", 1), Failures: number(probe, "failureThreshold", 3)}}
+		if flag := regexp.MustCompile(`--replace-after=(\S+)`).FindStringSubmatch(text); flag != nil {
+			if got.ReplaceAfter, err = time.ParseDuration(flag[1]); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
 		assumed := []string{"clusterIP: None", "publishNotReadyAddresses: true", "path: /readyz"}
 		unknown := []string{"initialDelaySeconds", "startupProbe", "preStop", "unhealthyPodEvictionPolicy", "updateStrategy"}
 		if got.Stateful {

@@ -16,12 +16,13 @@ type Settings struct {
 	Grace                    time.Duration // terminationGracePeriodSeconds
 	Toleration               time.Duration // how long a pod stays on an unreachable node
 	Readiness                Probe
+	ReplaceAfter             time.Duration // the store's setting, or 0
 }
 
 // These are the settings of deployment.yaml and kubernetes.yaml in examples/recipes.
 var (
 	Deployment = Settings{Replicas: 3, MaxSurge: 1, MinReady: 10 * time.Second, Budget: 1, Grace: 30 * time.Second,
-		Toleration: 30 * time.Second, Readiness: readiness}
+		Toleration: 30 * time.Second, Readiness: readiness, ReplaceAfter: 8 * time.Second}
 	StatefulSet = Settings{Stateful: true, Replicas: 3, Budget: 1, Grace: 30 * time.Second,
 		Toleration: 300 * time.Second, Readiness: readiness}
 
