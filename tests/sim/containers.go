@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -90,7 +91,7 @@ func (o *orchestrator) probe(c *container, id string, next time.Duration) {
 }
 
 func (o *orchestrator) shutDown(p *pod) {
-	c := p.container
+	c, ordinary := p.container, o.judge.strict
 	o.jobs.Go(func() {
 		defer c.end()
 		ctx, cancel := context.WithTimeout(c.ctx, shutdownLimit)
@@ -98,6 +99,9 @@ func (o *orchestrator) shutDown(p *pod) {
 		if err := c.db.Shutdown(ctx); err != nil {
 			o.r.count(countFailedStops)
 			o.note("Shutdown of %s: %v", p.member.ID, err)
+			if ordinary && errors.Is(err, replkv.ErrNoSuccessor) {
+				o.r.fail("no successor for %s in an ordinary step: %v", p.member.ID, err)
+			}
 		}
 	})
 }
