@@ -5,6 +5,7 @@ package hidden
 // Field holds a value. A struct embeds it under an alias that is not exported.
 type Field[T any] struct{ value T }
 
+//lint:ignore U1000 Of calls it, but staticcheck does not follow a generic interface
 func (f *Field[T]) hidden() *T { return &f.value }
 
 // Of returns the value in a struct that embeds a Field.

@@ -69,18 +69,18 @@ func (a absent) whenStopped(err error, restore string) string {
 // forQuorum is the advice for a cluster that lacks these voters. lost is true if the others are too few.
 func forQuorum(voters []absent, lost bool) string {
 	var stopped, steps []string
-	var name string
+	var noun string // "member" if the names have it
 	for _, a := range voters {
 		if step := a.fault.advice(a.id, a.addr); step != "" {
 			steps = append(steps, step)
 		} else {
-			stopped, name = append(stopped, a.id), a.name
+			stopped, noun = append(stopped, a.id), strings.TrimSuffix(a.name, a.id)
 		}
 	}
 	if len(stopped) == 1 {
-		steps = append(steps, "start "+name+" again, with the same directory")
+		steps = append(steps, "start "+noun+stopped[0]+" again, with the same directory")
 	} else if len(stopped) > 1 {
-		steps = append(steps, "start members "+list(stopped)+" again, with the same directories")
+		steps = append(steps, "start "+strings.Replace(noun, "member", "members", 1)+list(stopped)+" again, with the same directories")
 	}
 	if lost {
 		return strings.Join(steps, "; ") + ". If too few of them can ever come back, see: replkv recover --help"
