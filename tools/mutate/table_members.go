@@ -7,7 +7,7 @@ var ofMembers = []mutant{
 		file: "internal/member/consensus/abstain.go",
 		old:  "if string(key) == keyRaftVoteTerm {",
 		new:  "if string(key) == keyVote {",
-		by:   trial{profile: "replicas", why: `two histories|two leaders|has stopped|` + stale + "|" + gone},
+		by:   trial{pkg: "tests/cluster", run: "^TestFirstMemberDoesNotLeadAgain$", why: `it is the leader of term`},
 	},
 	{
 		name: "a member that may not vote keeps raising its term",
