@@ -38,6 +38,9 @@ func TestFirstMemberDoesNotLeadAgain(t *testing.T) {
 		abstains := func(campaigns uint64) {
 			t.Helper()
 			time.Sleep(20 * electionTimeout)
+			if err := c.DB(0).Err(); err != nil {
+				t.Fatalf("it has committed entries alone, and has stopped: %v", err)
+			}
 			if s := c.DB(0).Status(); s.Role == "leader" || len(s.Members) != 1 || s.Term > term+campaigns || s.Health.State != replkv.Unavailable {
 				t.Fatalf("it is the %s of term %d with %d members, and %v; the cluster has term %d", s.Role, s.Term, len(s.Members), s.Health, term)
 			}

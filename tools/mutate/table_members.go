@@ -7,7 +7,7 @@ var ofMembers = []mutant{
 		file: "internal/member/consensus/abstain.go",
 		old:  "if string(key) == keyRaftVoteTerm {",
 		new:  "if string(key) == keyVote {",
-		by:   trial{pkg: "tests/cluster", run: "^TestFirstMemberDoesNotLeadAgain$", why: `it is the leader of term`},
+		by:   trial{pkg: "tests/cluster", run: "^TestFirstMemberDoesNotLeadAgain$", why: `it is the leader of term|committed entries alone`},
 	},
 	{
 		name: "a member that may not vote keeps raising its term",
