@@ -45,6 +45,7 @@ func TestLossOfAllDirectories(t *testing.T) {
 	}
 
 	db := start()
+	s.awaitBase("diskless", patience) // MaxLoss needs a bucket that answers, and a new server can stall at first
 	load, stop := context.WithCancel(t.Context())
 	var mu sync.Mutex // protects acknowledged
 	acknowledged := map[string]time.Time{}
