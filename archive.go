@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/internal/upkeep/timeline"
 	"github.com/replkv/replkv/store"
@@ -135,7 +136,7 @@ func (c *Config) restoreEmpty() error {
 	if !c.Archive.RestoreEmpty || !c.foundsAlone() || !c.dataDir().IsNew() {
 		return nil
 	}
-	reached, err := timeline.Restore(context.Background(), c.dataDir(), timeline.SourceOf(c.Archive))
+	reached, err := timeline.RestoreOwn(context.Background(), c.dataDir(), c.Archive)
 	switch {
 	case err == nil:
 		c.Logger.Info("restored from the archive", "timeline", reached.Timeline, "revision", reached.Revision, "time", reached.Time)
@@ -159,12 +160,22 @@ func (db *DB) newRevival() *membership.Revival {
 	return &membership.Revival{Used: r.Used, Restore: r.Revive, Install: func(s *store.Store) error { return db.fsm.installRestored(db.trans, s) }}
 }
 
+// awaitFirstBase waits while the archive withholds the member's readiness.
+func (db *DB) awaitFirstBase(ctx context.Context) error {
+	for db.uploader != nil && db.uploader.Report().Withholds {
+		if wait.Pause(ctx, db.ctx.Done(), 50*time.Millisecond) != nil || db.ctx.Err() != nil {
+			return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("the restored cluster has no base in the archive yet: %w", db.node.Ended(ctx, ctx)))
+		}
+	}
+	return nil
+}
+
 // newUploader returns nil if the member has no archive.
 func (db *DB) newUploader() *timeline.Uploader {
 	if db.cfg.Archive.Bucket == nil {
 		return nil
 	}
-	return timeline.New(timeline.Config{Archive: db.cfg.Archive, State: db.state, Log: db.dir.Log, Node: db.node, Dir: db.dir, Signs: db.cfg.Archive.RestoreEmpty && db.cfg.Voters > 0,
+	return timeline.New(timeline.Config{ID: db.cfg.ID, Cluster: db.group.Cluster, Archive: db.cfg.Archive, State: db.state, Log: db.dir.Log, Node: db.node, Dir: db.dir, Signs: db.cfg.Archive.RestoreEmpty && db.cfg.Voters > 0,
 		Directories: db.group.Directories, Backup: db.withBackup, Generation: func() uint64 { return db.generation.Load().number },
 		Room: db.quota.Room, Truncate: func() { db.fsm.log.Ask() },
 		LookBytes: db.cfg.SnapshotLogBytes / 4, SmallPieces: db.cfg.edges().SmallPieces, Logger: db.log, Failing: db.failing})

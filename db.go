@@ -159,10 +159,13 @@ func (db *DB) Ready(ctx context.Context) error {
 		if err == nil && db.group.AwaitVoters(ctx) != nil {
 			return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("%v: %w", db.group.Report().Pending, db.node.Ended(ctx, ctx)))
 		}
+		if err == nil {
+			return db.awaitFirstBase(ctx)
+		}
 		if id, _, _ := db.node.Leader(); id == "" && db.ctx.Err() == nil && errors.Is(err, context.Canceled) && !errors.Is(err, ErrNoLeader) {
 			return db.calls.Wrap("Ready", OutcomeNotDone, fmt.Errorf("%w (%w)", db.calls.NoLeader(), kv.Ended(ctx)))
 		}
-		if _, limited := ctx.Deadline(); err == nil || limited || ctx.Err() != nil || db.ctx.Err() != nil {
+		if _, limited := ctx.Deadline(); limited || ctx.Err() != nil || db.ctx.Err() != nil {
 			return err
 		}
 	}
@@ -229,8 +232,9 @@ var ErrNoSuccessor = membership.ErrNoSuccessor
 // first, it closes the store immediately and returns ctx's error. Call it before the gRPC server's
 // GracefulStop.
 //
-// It waits for the archive until shortly before ctx's deadline, or for 10 s if there is none. It returns
-// an error if the archive then lacks writes, and no other member takes over as the leader.
+// With an archive, it succeeds only if a listing shows everything that this member has applied, or if a leader
+// remains that is not stopping. It waits for that until shortly before ctx's deadline. Without one, it waits 10 s,
+// and a leader up to 10 s more for its successor.
 //
 // With Config.Voters, it also hands this member's vote to a spare, if there is one. It waits for a
 // spare that is catching up until shortly before ctx's deadline. Allow 25 s, because several voters may
@@ -241,14 +245,16 @@ func (db *DB) Shutdown(ctx context.Context) error {
 	db.group.Stop()
 	db.session.Close()
 	err := db.session.Drain(ctx, db.ctx)
-	var unarchived, unreplaced error
+	var unreplaced error
+	var farewell *timeline.Farewell
 	if err == nil {
 		db.recordLeases(ctx, 5*time.Second) // before the archive is finished, which needs it too
 		if db.uploader != nil && db.ctx.Err() == nil {
-			unarchived = db.uploader.Finish(ctx, db.group.TimeToLeave())
+			farewell = db.uploader.Stop(ctx, db.group.TimeToLeave())
 		}
 		unreplaced = db.group.Leave(ctx)
 		err = db.group.Resign(ctx)
+		farewell.Finish(ctx, db.group.Succeeded)
 	}
 	if err != nil {
 		err = call.WithCtx(ctx, err)
@@ -256,10 +262,12 @@ func (db *DB) Shutdown(ctx context.Context) error {
 	if unreplaced != nil {
 		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: %w", unreplaced))
 	}
-	if unarchived != nil && !db.group.Succeeded(ctx) {
+	closed := db.close()
+	if unarchived := farewell.Err(); unarchived != nil {
+		db.log.Warn("stopped although the archive may lack writes", "error", unarchived)
 		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: keep the directory, because no other member takes over, and %w", unarchived))
 	}
-	return errors.Join(err, db.close())
+	return errors.Join(err, closed)
 }
 
 // teardownPatience limits each wait in teardown, because operations on a hanging disk may never

@@ -179,7 +179,9 @@ func (j judged) Facts() *health.Facts {
 
 func (j judged) Read(ctx context.Context) error { return j.db.await(ctx, "Ready", &kv.ReadOptions{}) }
 
-func (j judged) Admit(ctx context.Context) bool { return j.db.group.Admit(ctx) }
+func (j judged) Admit(ctx context.Context) bool {
+	return (j.db.uploader == nil || !j.db.uploader.Report().Withholds) && j.db.group.Admit(ctx)
+}
 
 func (j judged) Leader() (string, <-chan struct{}) {
 	changed := j.db.node.Leadership().Done()
@@ -197,8 +199,9 @@ func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 		Leases: s.Leases, MaxLeases: store.MaxLeases, GrantsHaveRoom: s.Format >= command.Format4,
 		Archive: health.Archive{Lag: s.Archive.Lag, MaxLoss: db.cfg.Archive.MaxLoss, Err: s.Archive.Err, Restores: db.cfg.revives()}}
 	if db.uploader != nil {
-		alarm := db.uploader.Alarm()
-		f.Archive.Alarm, f.Archive.Advice = alarm.Err, alarm.Advice
+		r := db.uploader.Report()
+		f.Archive.Alarm, f.Archive.Advice = r.Alarm.Err, r.Alarm.Advice
+		f.Archive.Exposed, f.Archive.Withholds, f.Archive.Superseded = r.Exposed, r.Withholds, r.Superseded
 	}
 	f.Grade, f.GradeCause = db.dir.Grade()
 	f.Certificate.Expires, f.Certificate.Warning = db.certificate.Expiry()

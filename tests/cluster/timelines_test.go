@@ -115,12 +115,12 @@ func TestRestoreEmpty(t *testing.T) {
 			t.Errorf("the grandparent has %v with the error %v", got.Items, err)
 		}
 		wantRefused(t, archive.Source{Bucket: b, Revision: revs[0] + 1}, archive.ErrNoPoint, "gap", "the cluster that was restored")
-		// No run lasts until a second base is due, so the retention counts from the last Set. It reaches back
-		// into the fourth run from the end.
+		// Each run adds a base, because the last one is older than half the retention. The retention counts from the
+		// last of those, and reaches back into the third run from the end.
 		for i := 3; i < len(keys); i++ {
 			run(i, 25*time.Second)
 		}
-		if timelines(t, b, 4); len(b.Names(".json")) != 4 {
+		if timelines(t, b, 3); len(b.Names(".json")) != 3 {
 			t.Errorf("claims are left: %q", b.Names(".json"))
 		}
 

@@ -76,5 +76,5 @@ func (d *Dir) Outvote(majority []string, why error) error {
 	d.outvoted.Store(true)
 	//lint:ignore SA1019 replkv itself may use it
 	d.State.Refuse(why)
-	return errors.Join(d.changeProvenance(func(p *provenance) { p.Majority = majority }), disk.Mark(d.cfg.FS, d.cfg.path(differsName)))
+	return errors.Join(d.noteDifference(), d.changeProvenance(func(p *provenance) { p.Majority = majority }), disk.Mark(d.cfg.FS, d.cfg.path(differsName)))
 }

@@ -42,6 +42,8 @@ type Config struct {
 	Managed bool
 	// Founding makes an empty cluster that this directory founds raise its format by itself.
 	Founding bool
+	// Archived is true if the member has an archive. See Dir.HasDiffered.
+	Archived bool
 	// Repairs makes the member survive damage in its state, because it will repair it. See Dir.Damaged.
 	Repairs bool
 
@@ -116,11 +118,13 @@ type Dir struct {
 	scrubbable scrubbableLog // nil for another kind of log
 	ballast    int64         // size that FitBallast has given the file, or 0
 
+	prepared Rebuilt // by the latest Prepare
+
 	// See condition.go.
-	outvoted, earlierDamage atomic.Bool
-	diskFull                atomic.Pointer[error]
-	damaged                 chan struct{}
-	provenance              atomic.Pointer[provenance]
+	outvoted, hasDiffered, earlierDamage atomic.Bool
+	diskFull                             atomic.Pointer[error]
+	damaged                              chan struct{}
+	provenance                           atomic.Pointer[provenance]
 
 	recording  wait.Lock // held while the summary, the provenance or the result of a scrub is written
 	hasSummary bool      // the summary file may exist; guarded by recording

@@ -68,8 +68,9 @@ func Recover(ctx context.Context, cfg Config, from string) (store.StreamInfo, er
 type Rebuilt struct {
 	State  *store.Store
 	Source store.StreamInfo // the backup that State began with
-	Origin []byte           // see Dir.Origin
-	Reach  Reach            // of all clusters in the archive
+	// Origin returns the result of Dir.Origin, given the data of the new cluster's FoundingEntry.
+	Origin func(founding []byte) ([]byte, error)
+	Reach  Reach // of all clusters in the archive
 }
 
 // Build creates a state in dir. The caller closes it, also after an error.
@@ -81,7 +82,7 @@ func (c *Config) Rebuild(build Build) error {
 		r, err := build(dir, o)
 		if err == nil {
 			r.Source.State = r.State.State()
-			err = errors.Join(disk.WriteFile(c.FS, c.path(originName), r.Origin), c.recordReach(r))
+			err = errors.Join(c.recordOrigin(r, c.First), c.recordReach(r))
 		}
 		if err != nil && r.State != nil {
 			r.State.Close() // the directory is discarded
@@ -89,6 +90,14 @@ func (c *Config) Rebuild(build Build) error {
 		return r.State, r.Source, err
 	})
 	return err
+}
+
+func (c *Config) recordOrigin(r Rebuilt, first []kv.Member) error {
+	content, err := r.Origin(raft.EncodeConfiguration(firstConfiguration(first)))
+	if err != nil {
+		return err
+	}
+	return disk.WriteFile(c.FS, c.path(originName), content)
 }
 
 // Origin returns the description of the point in an archive from which the directory was restored, or nil.

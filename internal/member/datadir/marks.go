@@ -9,6 +9,7 @@ type Mark string
 const (
 	AwaitsVoters Mark = "awaits-voters" // its cluster was restored, and has never had all its voters
 	NeverReady   Mark = "never-ready"   // it has not been ready since it joined, and was held at the latest look
+	differed     Mark = "has-differed"  // see Dir.HasDiffered
 )
 
 // Marked reports whether the directory has a mark. Without a cluster it has none, because joining was interrupted.
@@ -23,4 +24,22 @@ func (d *Dir) SetMark(m Mark, set bool) error {
 		return disk.Mark(d.cfg.FS, d.cfg.path(string(m)))
 	}
 	return d.cfg.remove(string(m))
+}
+
+// HasDiffered reports whether a member with an archive has been outvoted, or has lost a disputed state, since the last
+// ForgetDifference. The archive's bases may then have a wrong value.
+func (d *Dir) HasDiffered() bool { return d.hasDiffered.Load() }
+
+// ForgetDifference ends HasDiffered.
+func (d *Dir) ForgetDifference() error {
+	d.hasDiffered.Store(false)
+	return d.SetMark(differed, false)
+}
+
+func (d *Dir) noteDifference() error {
+	if !d.cfg.Archived {
+		return nil
+	}
+	d.hasDiffered.Store(true)
+	return d.SetMark(differed, true)
 }

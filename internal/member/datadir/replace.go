@@ -83,6 +83,9 @@ func (d *Dir) Replace(source string, config []byte, swap func() error) (err erro
 	if err == nil { // after a crash, the state is either the old one or the copy
 		err = d.changeProvenance(func(p *provenance) { p.addSources(c.ID, sources) })
 	}
+	if err == nil && before.Disputed && grade != condition.Outvoted {
+		err = d.noteDifference()
+	}
 	index := d.State.State().Index
 	if err == nil {
 		err = swap()
@@ -136,6 +139,7 @@ func (d *Dir) resumeRepair() error {
 		return err
 	}
 	d.loadProvenance()
+	d.hasDiffered.Store(c.Archived && d.Marked(differed))
 	d.RecordSummary()
 	return errors.Join(c.FS.RemoveAll(c.path(freshName)), c.FS.RemoveAll(c.path(copyingName)), d.DropDamagedStates())
 }

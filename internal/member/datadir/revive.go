@@ -23,6 +23,7 @@ func (d *Dir) Prepare(build Build) (*store.Store, error) {
 		err = c.recordReach(r)
 	}
 	if err == nil {
+		d.prepared = r
 		return r.State, nil
 	}
 	if r.State != nil {
@@ -47,6 +48,9 @@ func (d *Dir) FoundRestored(self kv.Member, fresh *store.Store, install func(*st
 		r.begun, r.founded, r.settled, r.since, r.refused = true, true, true, since, abandoned
 	})
 	if err != nil {
+		return err
+	}
+	if err := d.cfg.recordOrigin(d.prepared, []kv.Member{self}); err != nil {
 		return err
 	}
 	if err := install(fresh); err != nil {

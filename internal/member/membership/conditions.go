@@ -135,17 +135,18 @@ func (g *Group) TimeToLeave() time.Duration {
 	return g.takes(timeouts.LeaveFixed)
 }
 
-// Succeeded reports whether another member leads that is not stopping. It waits briefly for an election.
+// Succeeded reports whether another member leads that is not stopping, and has applied all that this one has.
 func (g *Group) Succeeded(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, g.takes(timeouts.Succession))
 	defer cancel()
-	for ; ctx.Err() == nil; wait.Retry(ctx, nil) {
-		if id, addr, self := g.cfg.Node.Leader(); self {
-			return false
-		} else if id != "" {
-			p := g.conditionOf(ctx, kv.Member{ID: id, Addr: addr})
-			return p.Err == nil && !p.Stopping
-		}
+	id, addr, self := g.cfg.Node.Leader()
+	if id == "" || self {
+		return false
 	}
-	return false
+	// A leader serves a read only once it has applied the entries of earlier terms.
+	if g.cfg.Dir.Denies(condition.Grade.MayApply) == nil && g.cfg.Node.Barrier(ctx, ctx) != nil {
+		return false
+	}
+	p := g.conditionOf(ctx, kv.Member{ID: id, Addr: addr})
+	return p.Err == nil && !p.Stopping
 }

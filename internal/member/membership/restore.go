@@ -16,7 +16,7 @@ import (
 
 // Revival is how a founder gets the data in an archive.
 type Revival struct {
-	// Used reports whether any cluster has written to the archive.
+	// Used reports whether the archive has data. It fails if a cluster has begun to write there, and has left none.
 	Used func(context.Context) (bool, error)
 	// Restore returns the result of datadir.Dir.Prepare, or nil if the archive has no data. It fails only if ctx is done,
 	// and tells why it takes long.

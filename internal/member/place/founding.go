@@ -29,20 +29,18 @@ type replicas struct {
 	self     Peer
 	others   []Peer   // each once
 	listed   bool     // the name stands for this replica, too
-	missing  []string // why the picture is incomplete
+	unlisted error    // why the name may stand for more
+	silent   []string // describes the addresses that have not answered
 	founders []Peer   // of its promise, unless it has restarted since
 }
 
 func (r *round) replicas() *replicas {
 	name := r.answers.Name
-	v := &replicas{founders: r.notes.founders, listed: slices.Contains(name.Addrs, r.Addr),
+	v := &replicas{founders: r.notes.founders, unlisted: name.Err, listed: slices.Contains(name.Addrs, r.Addr),
 		self: Peer{Member: kv.Member{ID: r.ID, Addr: r.Addr}, Process: r.Process, Lineage: r.Lineage, Voters: r.Voters, Token: r.Token, Archive: r.Archive}}
-	if name.Err != nil {
-		v.missing = append(v.missing, name.Err.Error())
-	}
 	for _, addr := range name.Addrs {
 		if why, silent := r.answers.Silent[addr]; silent {
-			v.missing = append(v.missing, addr+" does not answer: "+why)
+			v.silent = append(v.silent, addr+" does not answer: "+why)
 		}
 	}
 	for _, p := range r.answers.Peers {
@@ -62,6 +60,7 @@ type founding struct {
 	agreed   bool        // all of them see it
 	voters   []kv.Member // set once the founding that this replica has promised itself to is certain
 	begun    bool        // another replica has written the first entry
+	partial  bool        // it disregards silent addresses, so it must not begin empty
 	waits    string      // for what
 }
 
@@ -88,7 +87,7 @@ func (v *replicas) founding() (f founding) {
 		return f
 	}
 	f.replicas = slices.SortedFunc(slices.Values(append(slices.Clone(v.others), v.self)), func(a, b Peer) int { return cmp.Compare(a.ID, b.ID) })
-	f.sees = lineageOf(f.replicas)
+	f.sees, f.partial = lineageOf(f.replicas), len(v.silent) > 0
 	for _, p := range v.others {
 		if p.Sees != f.sees {
 			f.waits = p.ID + " does not see the same replicas yet"
@@ -125,14 +124,32 @@ func (v *replicas) obstacle() string {
 	switch {
 	case v.self.Voters < FewestFounders:
 		return fmt.Sprintf("no replica has data, and founding a cluster from a name needs at least %d voters%s", FewestFounders, v.toRunAlone())
-	case len(v.missing) > 0:
-		return strings.Join(v.missing, ", ") + "; delete replicas that can never start, such as those with a wrong image (of a Deployment, delete their ReplicaSet)"
+	case v.unlisted != nil:
+		return strings.Join(append([]string{v.unlisted.Error()}, v.silent...), ", ")
+	case len(v.silent) > 0 && !disregards(v.self.Archive, v.self.Voters, len(ids), len(v.silent)):
+		return strings.Join(v.silent, ", ") + "; delete replicas that can never start, such as those with a wrong image (of a Deployment, delete their ReplicaSet) " +
+			"or on a dead node (kubectl delete pod --force)" + restoreRule(v.self.Archive, v.self.Voters)
 	case !v.listed:
 		return "the name does not stand for this replica yet"
 	case len(ids) < v.self.Voters:
 		return fmt.Sprintf("the name stands for %d of %d replicas%s", len(ids), v.self.Voters, v.toRunAlone())
 	}
 	return ""
+}
+
+// disregards reports whether founders may restore although some addresses are silent. Those may hide living members, and a cluster
+// that cannot reach the archive leaves no sign of life. But fewer than a majority cannot have a quorum. A first founding
+// disregards none, because nothing would show that it has replaced data.
+func disregards(archive Archive, voters, answering, silent int) bool {
+	return archive == UsedArchive && answering >= voters && silent <= voters/2
+}
+
+// restoreRule completes the reason why silent addresses hold up a founding.
+func restoreRule(archive Archive, voters int) string {
+	if archive != UsedArchive {
+		return ""
+	}
+	return fmt.Sprintf("; a restore begins once %d founders answer and at most %d do not", voters, voters/2)
 }
 
 func (v *replicas) toRunAlone() string {
@@ -165,16 +182,16 @@ func lineageOf(sorted []Peer) [16]byte {
 	return [16]byte(sum[:])
 }
 
-// missingFounders describes the listed members that keep this one from founding the cluster. Equal lists keep two
-// overlapping groups from founding two clusters at the same time.
-func (r *round) missingFounders(peers []Peer) (out []string) {
+// missingFounders describes the listed members that keep this one from founding the cluster, and returns those of them that
+// are silent. Equal lists keep two overlapping groups from founding two clusters at the same time.
+func (r *round) missingFounders(peers []Peer) (out []string, silent []kv.Member) {
 	for _, m := range r.List {
 		if m.ID == r.ID {
 			continue
 		}
 		i := slices.IndexFunc(peers, func(p Peer) bool { return p.At == m.Addr })
 		if i < 0 {
-			out = append(out, fmt.Sprintf("%s does not answer at %s", m.ID, m.Addr))
+			out, silent = append(out, fmt.Sprintf("%s does not answer at %s", m.ID, m.Addr)), append(silent, m)
 			continue
 		}
 		switch p := &peers[i]; {
@@ -187,7 +204,7 @@ func (r *round) missingFounders(peers []Peer) (out []string) {
 			out = append(out, fmt.Sprintf("%s has a different list, %q", m.ID, peerlist.Format(p.Members...)))
 		}
 	}
-	return out
+	return out, silent
 }
 
 func byID(members []kv.Member) []kv.Member {

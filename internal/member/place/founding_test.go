@@ -31,7 +31,7 @@ func TestFounding(t *testing.T) {
 		"one has another promise": {func(v *replicas) { promise(v); v.others[2].Lineage = other }, true, "", "not all"},
 		"this one has another":    {func(v *replicas) { promise(v); v.self.Lineage = other }, true, "", "not all"},
 		"one sees others":         {func(v *replicas) { v.others[0].Sees = other }, false, "", "b does not see the same"},
-		"one is silent":           {func(v *replicas) { v.missing = []string{"e:1 does not answer"} }, false, "", "e:1"},
+		"one is silent":           {func(v *replicas) { v.silent = []string{"e:1 does not answer"} }, false, "", "e:1"},
 		"this one is not listed":  {func(v *replicas) { v.listed = false }, false, "", "not stand for this replica"},
 		"too few":                 {func(v *replicas) { v.others = v.others[:1] }, false, "", "2 of 3"},
 		"another number":          {func(v *replicas) { v.others[1].Voters = 5 }, false, "", "c wants 5 voters"},
@@ -50,7 +50,7 @@ func TestFounding(t *testing.T) {
 		}, false, abc, ""},
 		"a founder has begun, and the others are gone": {func(v *replicas) {
 			promise(v)
-			v.others, v.missing = v.others[:1], []string{"c:1 does not answer"}
+			v.others, v.silent = v.others[:1], []string{"c:1 does not answer"}
 			v.others[0].Cluster, v.others[0].Members = other, firstVoters(all, 3)
 		}, false, abc, ""},
 	} {

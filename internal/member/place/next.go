@@ -159,19 +159,24 @@ func (r *round) emptyByName() Step {
 		return step
 	}
 	switch {
+	case f.partial && f.voters != nil:
+		return waitFor("the archive has no data after all, so every replica of %s must answer", strings.Join(r.Join, ", "))
 	case slices.ContainsFunc(f.voters, func(m kv.Member) bool { return m.ID == r.ID }):
 		return Step{Action: Found, Voters: f.voters}
 	case f.voters != nil:
 		return waitFor("%s are founding the cluster", peerlist.Format(f.voters...))
 	case unpromised && (r.Lineage == [16]byte{} || waited > r.takes(timeouts.KeepPromise)):
-		r.notes.founders, r.notes.agreed = f.replicas, time.Time{}
+		if r.notes.founders, r.notes.agreed = f.replicas, (time.Time{}); f.partial { // each round must judge the silent addresses again
+			r.notes.founders = nil
+		}
 		return Step{Action: Promise, Lineage: f.sees}
 	}
 	return waitFor("a new cluster is founded once all replicas of %s answer that they are empty: %s", strings.Join(r.Join, ", "), f.waits)
 }
 
 // emptyByList joins listed members that have data. It founds a cluster only if every listed member answers, has no data,
-// and has the same list. A majority would not do, because the silent member may be the one with the data.
+// and has the same list. A majority would not do, because the silent member may be the one with the data. A restore may
+// disregard some.
 func (r *round) emptyByList() Step {
 	if step, due := r.greetAll(); due {
 		return step
@@ -183,16 +188,22 @@ func (r *round) emptyByList() Step {
 	if r.listingDue() {
 		return Step{Action: ListArchive}
 	}
-	founders, missing := byID(r.List), r.missingFounders(others)
+	founders := byID(r.List)
+	missing, silent := r.missingFounders(others)
 	begun := slices.ContainsFunc(others, func(p Peer) bool { return p.joined() && p.ID == founders[0].ID })
-	if len(missing) > 0 {
+	if founders = slices.DeleteFunc(founders, func(m kv.Member) bool { return slices.Contains(silent, m) }); len(missing) > len(silent) ||
+		len(silent) > 0 && !disregards(r.Archive, r.Voters, len(founders), len(silent)) {
 		founders = nil
 	}
 	if step, turns := r.turnToArchive(founders, begun); turns {
 		return step
 	}
 	if len(missing) > 0 {
-		return waitFor("a new cluster is founded once every listed member answers that it is empty: %s", strings.Join(missing, ", "))
+		why := strings.Join(missing, ", ")
+		if len(silent) > 0 && r.Archive == UsedArchive {
+			why += "; start them, or replace them in every list" + restoreRule(r.Archive, r.Voters)
+		}
+		return waitFor("a new cluster is founded once every listed member answers that it is empty: %s", why)
 	}
 	return Step{Action: Found, Voters: r.List}
 }

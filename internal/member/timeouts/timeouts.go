@@ -57,7 +57,7 @@ const (
 	LeaveAlone   Multiple = 1.0 / 4 // to close a store without peers
 	LeaveFixed   Multiple = 3       // to transfer the leadership, and see the successor
 	LeaveManaged Multiple = 12      // for three voters that hand over one after the other
-	Succession   Multiple = 2       // an election after a transfer that has failed
+	Succession   Multiple = 2       // for a leader to confirm that it has all that a stopping member has
 )
 
 // Replacing a leader that does not work.

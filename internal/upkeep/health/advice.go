@@ -60,6 +60,9 @@ func advice(cause Cause, f *Facts) string {
 	case CauseFailing:
 		return fmt.Sprintf("read the log of member %s, and remove the cause; the member keeps trying", f.ID)
 	case CauseArchive:
+		if f.Archive.Superseded != nil && f.Leader.ID == "" {
+			return fmt.Sprintf("stop member %s, and keep its directory if you need its last writes: \"replkv recover\" makes a store of it", f.ID)
+		}
 		if f.Archive.Alarm != nil {
 			return f.Archive.Advice
 		}

@@ -106,6 +106,11 @@ type Archive struct {
 	// Alarm is why a restore would not give this cluster's data, and Advice says what to do about that.
 	Alarm  error
 	Advice string
+	// Exposed is like Alarm, but the cluster deals with it by itself. Withholds is true if the member is not ready until then.
+	Exposed   error
+	Withholds bool
+	// Superseded is set if the archive shows that a restored cluster has taken the place of this one.
+	Superseded error
 	// Restores is true if founders begin with its data.
 	Restores bool
 }

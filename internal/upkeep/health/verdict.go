@@ -163,6 +163,8 @@ func worst(f *Facts) Verdict {
 		return degraded(CauseArchive, "the archive lacks the last %v: %v", archive.Lag.Round(time.Second), archive.Err)
 	case archive.Lag > archive.MaxLoss+archiveGrace:
 		return degraded(CauseArchive, "the archive lacks the last %v", archive.Lag.Round(time.Second))
+	case archive.Exposed != nil:
+		return degraded(CauseArchive, "on member %s: %s", f.ID, archive.exposure())
 	case len(f.Failing) > 0:
 		return degraded(CauseFailing, "on member %s: %s: %v", f.ID, f.Failing[0].What, f.Failing[0].Err)
 	case f.Leases > f.MaxLeases/4*3:
@@ -173,6 +175,17 @@ func worst(f *Facts) Verdict {
 	return Verdict{State: Healthy}
 }
 
+func (a *Archive) exposure() string {
+	text := a.Exposed.Error()
+	if a.Withholds {
+		text += ", so this restored cluster is not ready"
+	}
+	if a.Err != nil {
+		text += ": " + a.Err.Error()
+	}
+	return text
+}
+
 // leaderless judges a member that knows no leader.
 func leaderless(f *Facts) Verdict {
 	switch v := f.voters(); {
@@ -180,6 +193,8 @@ func leaderless(f *Facts) Verdict {
 		return unavailable(CauseNotJoined, "member %s is waiting to be added to its cluster", f.ID)
 	case len(f.Members) == 0:
 		return unavailable(CauseNotJoined, "member %s belongs to no cluster yet: %v", f.ID, f.NotJoined)
+	case f.Archive.Superseded != nil:
+		return unavailable(CauseArchive, "member %s knows no leader, and %v", f.ID, f.Archive.Superseded)
 	case !f.Transfer.IsZero() && f.Now.Sub(f.Transfer) < f.takes(timeouts.LongTransfer): // calls wait for the next leader
 		return degraded(CauseElection, "leadership is being transferred")
 	case f.Leaderless < f.takes(timeouts.LongElection):

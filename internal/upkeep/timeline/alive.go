@@ -5,6 +5,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/replkv/replkv/archive"
@@ -19,10 +22,12 @@ const (
 	signEvery = 10 * time.Second
 	// Silence is how long founders wait after the last sign of life.
 	Silence = 30 * time.Second
-	// signPatience limits each call, so that one which hangs leaves time for others.
+	// signPatience limits the upload of a sign, so that one which hangs leaves time for others.
 	signPatience = 5 * time.Second
 	// listSignsEvery is how often founders look for signs.
 	listSignsEvery = 2 * time.Second
+	// mostSigns is what a leader leaves in six days. A restore lists them about six times.
+	mostSigns = 50_000
 )
 
 func signName() string { return aliveDir + rand.Text() }
@@ -33,39 +38,92 @@ func putSign(ctx context.Context, b *bucket, name string) error {
 	return b.putBytes(ctx, name, mark)
 }
 
-func listSigns(ctx context.Context, b *bucket) (names []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, signPatience)
-	defer cancel()
+// listSigns returns up to most names. It has no limit of time, because signs pile up in a bucket that refuses to delete.
+func listSigns(ctx context.Context, b *bucket, most int) (names []string, err error) {
 	err = b.list(ctx, aliveDir, "", func(o archive.Object) error {
-		names = append(names, o.Name)
+		if names = append(names, o.Name); len(names) == most {
+			return errEnough
+		}
 		return nil
 	})
 	return names, err
 }
 
-// leaveSigns leaves signs of life until ctx is done. The newest one stays.
-func (l *leader) leaveSigns(ctx context.Context) {
-	b := &bucket{inner: l.bucket.inner}
-	var old []string
-	var sweepAt time.Time // when to look for the signs of others, and for those that were not deleted
-	for pause := time.Duration(0); wait.Pause(ctx, nil, pause) == nil; {
-		began, name := time.Now(), signName()
-		if pause = time.Second; l.knownClaims().retired[l.Status().Timeline] || !l.report(ctx, signTask, putSign(ctx, b, name)) {
+// signer leaves the signs of one writer. The newest one stays.
+type signer struct {
+	bucket *bucket
+	mu     sync.Mutex // protects the fields below
+	newest string
+	old    []string
+}
+
+func (s *signer) sign(ctx context.Context) error {
+	name := signName()
+	if err := putSign(ctx, s.bucket, name); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.newest != "" {
+		s.old = append(s.old, s.newest)
+	}
+	s.newest = name
+	return nil
+}
+
+// tidy deletes this signer's older signs, and those among others that are not its newest. It stops at the first error.
+func (s *signer) tidy(ctx context.Context, others []string) error {
+	s.mu.Lock()
+	newest, names := s.newest, append(s.old, others...)
+	s.old = nil
+	s.mu.Unlock()
+	return s.bucket.deleteAll(ctx, slices.DeleteFunc(names, func(name string) bool { return name == newest }))
+}
+
+// leaveSigns leaves signs of life until ctx is done.
+func (w *writer) leaveSigns(ctx context.Context) {
+	for pause, swept := time.Duration(0), false; wait.Pause(ctx, nil, pause) == nil; {
+		began := time.Now()
+		if pause = time.Second; !w.isCurrent() || !w.report(ctx, signTask, w.signs.sign(ctx)) {
 			continue
 		}
-		if began.After(sweepAt) {
-			if all, err := listSigns(ctx, b); err == nil {
-				old, sweepAt = all, began.Add(longestPruneInterval)
-			}
+		if w.leads() && !swept {
+			swept = true
+			w.jobs.Go(func() { w.sweepSigns(ctx) })
 		}
 		deleting, cancel := context.WithDeadline(ctx, began.Add(signEvery))
-		for _, o := range old {
-			if o != name && b.delete(deleting, o) != nil { // pruning reports a bucket that refuses to delete
-				break
-			}
-		}
+		w.signs.tidy(deleting, nil) // sweepSigns finds what is left
 		cancel()
-		old, pause = []string{name}, time.Until(began.Add(signEvery))
+		pause = time.Until(began.Add(signEvery))
+	}
+}
+
+// isCurrent reports whether founders should not restore beside this member. One that does not lead must know from the claims
+// that none have.
+func (w *writer) isCurrent() bool {
+	all, _ := w.knownClaims()
+	own := w.Status().Timeline
+	return !all.retired[own] && (w.leads() || own != "" && w.Report().Superseded == nil)
+}
+
+// sweepSigns deletes the signs of others, and raises an alarm if too many cannot be deleted.
+func (w *writer) sweepSigns(ctx context.Context) {
+	for pause := time.Duration(0); wait.Pause(ctx, nil, pause) == nil; {
+		names, err := listSigns(ctx, w.signs.bucket, mostSigns)
+		if pause = time.Minute; err != nil {
+			continue
+		}
+		var pile Alarm
+		if err := w.signs.tidy(ctx, names); err != nil && len(names) == mostSigns {
+			pile = Alarm{fmt.Errorf("%d or more signs of life have piled up in the archive, and slow down a restore: %w", mostSigns, err),
+				"allow the members to delete below " + aliveDir + " in the archive, or add a lifecycle rule that does so after a day"}
+		} else if len(names) < mostSigns {
+			pause = longestPruneInterval
+		}
+		if pile.Err != nil {
+			pause = 10 * time.Minute
+		}
+		w.update(func(*archive.Status) { w.pile = pile })
 	}
 }
 
@@ -79,7 +137,7 @@ var errAlive = errors.New("a cluster that this member cannot see has left a sign
 
 // heard returns errAlive if there is a sign that it has not seen before.
 func (s *listener) heard(ctx context.Context) error {
-	names, err := listSigns(ctx, s.bucket)
+	names, err := listSigns(ctx, s.bucket, math.MaxInt)
 	for _, name := range names {
 		if !s.known[name] {
 			s.known[name], err = true, errAlive
@@ -96,10 +154,11 @@ func (s *listener) awaitSilence(ctx context.Context, silence time.Duration, wait
 		if err := wait.Pause(ctx, nil, listSignsEvery); err != nil {
 			return err
 		}
+		began := time.Now()
 		if err := s.heard(ctx); err != nil {
 			waits(fmt.Errorf("it restores from the archive after %v of silence, but: %w", Silence, err))
 			end = time.Now().Add(silence)
-		} else if !time.Now().Before(end) {
+		} else if !began.Before(end) {
 			return nil
 		}
 	}

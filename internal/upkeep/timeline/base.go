@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"path"
@@ -17,42 +18,45 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// longestBaseInterval is the longest time between two bases of a store that changes.
-const longestBaseInterval = 24 * time.Hour
+// standInAfter is how long a member without a leader waits before it takes a base, because an election is usually quicker.
+const standInAfter = 10 * time.Second
 
-// needsBase reports whether a new base is due.
-func (l *leader) needsBase() bool {
-	if l.head == nil || l.doubtful || l.base.key != l.key || l.cfg.State.State().Format() > l.base.format {
-		return true
+// standInForBase starts a base if that is the only way to archive what the member has applied.
+func (w *writer) standInForBase(ctx context.Context) error {
+	end := w.lineageOf(w.claim.Timeline).furthest()
+	switch {
+	case w.plan != nil || w.basing != nil || w.cfg.Failing.Pause(string(baseTask)) > 0:
+	case !w.alone.Load() && time.Since(w.began) < standInAfter || end != nil && end.index >= w.cfg.State.State().Index:
+		w.claim = nil // another member may have added one
+	default:
+		if err := w.mayAdd(ctx); err != nil {
+			return err
+		}
+		w.startBase(ctx)
 	}
-	interval := longestBaseInterval
-	if retention := l.cfg.Archive.Retention; retention > 0 { // only what lies before a base can be deleted
-		interval = min(interval, retention/2)
-	}
-	// Replaying a byte of log takes at least twice as long as loading a byte of a base.
-	return l.cost > max(l.limits.leastReplay, l.base.size/2) || l.head.revision > l.base.revision && time.Since(l.base.modified) > interval
+	return nil
 }
 
-func (l *leader) startBase(ctx context.Context) {
-	if l.head == nil { // the chunks will begin where the base ends
-		size, _ := l.cfg.State.Size()
-		l.hold.allow(size)
-		l.hold.from(l.stops.newest().state.Index)
+func (w *writer) startBase(ctx context.Context) {
+	if w.head == nil { // the chunks will begin where the base ends
+		size, _ := w.cfg.State.Size()
+		w.hold.allow(size)
+		w.hold.from(w.stops.newest().state.Index)
 	}
-	done, own := make(chan *object, 1), l.claim
+	done, own := make(chan *object, 1), w.claim
 	ctx, cancel := context.WithCancel(ctx)
-	l.basing, l.cancelBase = done, cancel
-	l.stepHead.Store(l.head)
-	l.jobs.Go(func() {
+	w.basing, w.cancelBase = done, cancel
+	w.stepHead.Store(w.head)
+	w.jobs.Go(func() {
 		var added *object
 		defer func() { // a log that has failed ends the goroutine
 			cancel()
 			if done <- added; added != nil {
-				l.poke()
+				w.poke()
 			}
 		}()
-		if o, err := l.uploadBase(ctx, own, l.awaitChunks); l.report(ctx, baseTask, err) {
-			l.cfg.Logger.Info("base added to the archive", "timeline", own.Timeline, "revision", o.revision, "bytes", o.size)
+		if o, err := w.uploadBase(ctx, own, w.awaitChunks); w.report(ctx, baseTask, err) {
+			w.cfg.Logger.Info("base added to the archive", "timeline", own.Timeline, "revision", o.revision, "bytes", o.size)
 			added = o
 		}
 	})
@@ -60,16 +64,16 @@ func (l *leader) startBase(ctx context.Context) {
 
 // awaitChunks waits until the chunks have reached a base, or cannot go on. Whoever reads the archive continues it
 // from the newest base that has a checksum, so a base that overtook the chunks would leave a gap.
-func (l *leader) awaitChunks(ctx context.Context, o *object) error {
+func (w *writer) awaitChunks(ctx context.Context, o *object) error {
 	for poked := false; ; poked = true {
-		if head := l.stepHead.Load(); head == nil || head.revision >= o.revision {
+		if head := w.stepHead.Load(); head == nil || head.revision >= o.revision {
 			return nil
 		}
 		if !poked {
-			l.poke()
+			w.poke()
 		}
 		select {
-		case <-l.stepped:
+		case <-w.stepped:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -79,47 +83,91 @@ func (l *leader) awaitChunks(ctx context.Context, o *object) error {
 // uploadBase uploads a backup, reads it back, and stores its checksum once ready has returned. The backup verifies
 // each of the state's files before it writes it.
 func (u *Uploader) uploadBase(ctx context.Context, own *claim, ready func(context.Context, *object) error) (o *object, err error) {
-	sent := sha256.New()
-	err = u.cfg.Backup(ctx, func(info store.StreamInfo, write func(io.Writer) error) error {
+	var sum []byte
+	err = u.cfg.Backup(ctx, func(info store.StreamInfo, write func(io.Writer) error) (err error) {
 		var entry raft.Log
 		if err := u.cfg.Log.GetLog(info.State.Index, &entry); err != nil {
 			return fmt.Errorf("read the newest entry of the base: %w", err)
 		}
 		o = newObject(own.Timeline, base, u.key, info.State, &entry)
 		o.name, o.size = o.makeName(), info.Bytes
-		if err := u.raiseLayout(ctx, own, o); err != nil {
-			return err
+		if err = u.raiseLayout(ctx, own, o); err == nil {
+			sum, err = u.baseBucket.putBase(ctx, o, write)
 		}
-		return u.baseBucket.put(ctx, o.name, o.size, func(w io.Writer) error {
-			return u.baseBucket.encrypt(io.MultiWriter(sent, w), func(w io.Writer) error { return new(encoder).compress(w, o, write) })
-		})
+		return err
 	})
-	if err != nil {
-		return nil, err
-	}
-	stored, d := sha256.New(), u.baseBucket.get(ctx, o.name)
-	defer d.close()
-	if _, err = io.CopyBuffer(stored, d, make([]byte, bufferBytes)); err == nil && !bytes.Equal(stored.Sum(nil), sent.Sum(nil)) {
-		err = fmt.Errorf("%s differs from what was sent", o.name)
+	if err == nil {
+		err = u.baseBucket.readBack(ctx, o, sum)
 	}
 	if err != nil {
-		u.baseBucket.delete(ctx, o.name) // if this fails too, pruning deletes it
 		return nil, err
 	}
 	o.modified = time.Now()
 	if err := ready(ctx, o); err != nil {
 		return nil, err
 	}
-	if err := u.baseBucket.putBytes(ctx, o.name+checksumSuffix, fmt.Appendf(nil, "%x  %s\n", sent.Sum(nil), path.Base(o.name))); err != nil {
+	if err := u.baseBucket.putChecksum(ctx, o, sum); err != nil {
 		return nil, err
 	}
 	return o, u.awaitListing(ctx, o)
 }
 
+// putRestored adds a base of a state that has been replayed up to the end of an object.
+func (b *bucket) putRestored(ctx context.Context, end *object, state *store.Store, cluster [16]byte) (err error) {
+	c, err := state.Checkpoint()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	stream := c.Reader(cluster)
+	defer stream.Close()
+	o := newObject(end.timeline, base, keyOf(b.cipher), c.State, &raft.Log{AppendedAt: end.at.time()})
+	o.seal, o.size = end.seal, c.Info(cluster).Bytes
+	o.name, b = o.makeName(), &bucket{inner: b.inner, cipher: b.cipher, slow: baseDoublings}
+	sum, err := b.putBase(ctx, o, func(w io.Writer) error {
+		_, err := io.Copy(w, stream)
+		return err
+	})
+	if err == nil {
+		err = b.readBack(ctx, o, sum)
+	}
+	if err != nil {
+		return err
+	}
+	return b.putChecksum(ctx, o, sum)
+}
+
+// putBase stores the backup that write writes, and returns the SHA-256 of the object.
+func (b *bucket) putBase(ctx context.Context, o *object, write func(io.Writer) error) ([]byte, error) {
+	sent := sha256.New()
+	err := b.put(ctx, o.name, o.size, func(w io.Writer) error {
+		return b.encrypt(io.MultiWriter(sent, w), func(w io.Writer) error { return new(encoder).compress(w, o, write) })
+	})
+	return sent.Sum(nil), err
+}
+
+// readBack deletes a base unless it has this SHA-256.
+func (b *bucket) readBack(ctx context.Context, o *object, sum []byte) error {
+	stored, d := sha256.New(), b.get(ctx, o.name)
+	defer d.close()
+	_, err := io.CopyBuffer(stored, d, make([]byte, bufferBytes))
+	if err == nil && !bytes.Equal(stored.Sum(nil), sum) {
+		err = fmt.Errorf("%s differs from what was sent", o.name)
+	}
+	if err != nil {
+		b.delete(ctx, o.name) // if this fails too, pruning deletes it
+	}
+	return err
+}
+
+func (b *bucket) putChecksum(ctx context.Context, o *object, sum []byte) error {
+	return b.putBytes(ctx, o.name+checksumSuffix, fmt.Appendf(nil, "%x  %s\n", sum, path.Base(o.name)))
+}
+
 // awaitListing waits until a listing shows a base and its checksum.
 func (u *Uploader) awaitListing(ctx context.Context, o *object) error {
 	for began, pause := time.Now(), 100*time.Millisecond; ; pause = min(2*pause, time.Second) {
-		found := claims{}.contents(o.timeline)
+		found := indexClaims(nil).contents(o.timeline)
 		err := u.baseBucket.list(ctx, o.timeline+basesDir, o.name[:len(o.name)-1], found.add)
 		if slices.ContainsFunc(found.usableBases(), func(listed *object) bool { return listed.name == o.name }) {
 			return nil

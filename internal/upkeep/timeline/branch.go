@@ -2,7 +2,6 @@ package timeline
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,10 +14,15 @@ import (
 
 var errNoData = fmt.Errorf("%w: it has no data", archive.ErrNoPoint)
 
-// continues reports whether the timeline child has all changes of t, and has taken its place.
-func (all claims) continues(child string, t *contents) bool {
-	o := all.originOf(child)
-	return o.Timeline == t.name && t.revision() <= o.Revision && !all.rivals[pairOf(child, t.name)]
+// withoutData returns the error for an archive that has no data. It is errNoData only if no cluster has used the archive. One
+// that has may have acknowledged writes, and an empty cluster would hide their loss.
+func (all claims) withoutData() error {
+	names := strings.Join(all.claimedWith(func(name string) bool { return !all.retired[name] }), " ")
+	if names == "" {
+		return errNoData
+	}
+	return fmt.Errorf("%w: it has no data, although a cluster has begun to write there; if that cluster or its objects cannot come back, "+
+		"allow an empty store with: replkv archive retire ARCHIVE %s", archive.ErrNoPoint, names)
 }
 
 // continued returns the timelines that another one continues. A retired one counts only if something that is not retired
@@ -68,7 +72,7 @@ func (c *catalog) branch(src archive.Source) (*contents, error) {
 	}
 	switch named := c.find(src.Timeline); {
 	case len(c.timelines) == 0 && !(src.Timeline != "" && src.Continuations):
-		return nil, errNoData
+		return nil, c.claims.withoutData()
 	case named != nil && !src.Continuations:
 		return named, nil
 	case named == nil && src.Timeline != "" && (!src.Continuations || len(branches) == 0):
@@ -99,50 +103,9 @@ func describe(branches []*contents) string {
 	return cmp.Or(strings.Join(texts, "; "), "it has no branch")
 }
 
-// Retire marks timelines as given up. It changes nothing if one is unknown, or if nothing would be left to restore.
-func Retire(ctx context.Context, in archive.Bucket, names []string) error {
-	b := &bucket{inner: in}
-	c, err := readCatalog(ctx, b)
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		if err := c.knows(name); err != nil {
-			return err
-		}
-		c.claims.retired[name] = true
-	}
-	if len(c.timelines) > 0 && len(c.branches()) == 0 {
-		return fmt.Errorf("%w: no branch would be left to restore; if another cluster has just begun one, wait for its first base", kv.ErrInvalidArgument)
-	}
-	for _, name := range names {
-		if err := b.putBytes(ctx, retiredName(name), mark); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// Reinstate undoes Retire.
-func Reinstate(ctx context.Context, in archive.Bucket, names []string) error {
-	b := &bucket{inner: in}
-	c, err := readCatalog(ctx, b)
-	for _, name := range names {
-		if err == nil {
-			err = c.knows(name)
-		}
-	}
-	for _, name := range names {
-		if err == nil {
-			err = b.delete(ctx, retiredName(name))
-		}
-	}
-	return err
-}
-
 // knows returns an error unless the archive has a trace of a timeline.
 func (c *catalog) knows(name string) error {
-	known := c.find(name) != nil || c.claims.retired[name] || slices.Contains(c.claims.timelines(), name)
+	known := c.find(name) != nil || c.claims.retired[name] || c.claims.claimed(name)
 	for p := range c.claims.rivals {
 		known = known || slices.Contains(p[:], name)
 	}

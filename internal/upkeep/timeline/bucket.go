@@ -20,6 +20,7 @@ const (
 	firstPatience = 10 * time.Second
 	mostDoublings = 3
 	largeUpload   = 1 << 20
+	baseDoublings = 3 // see bucket.slow
 )
 
 // bucket is an archive.Bucket whose calls do not hang, and whose errors name the object.

@@ -2,55 +2,81 @@ package timeline
 
 import (
 	"cmp"
-	"context"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/replkv/replkv/archive"
 )
 
-// catalog is a listing of a whole archive.
+// catalog is what listings and claims say about an archive, or a part of it. Its methods do not touch the bucket or
+// a clock. A restore, pruning and the verdict all take their plans from it.
 type catalog struct {
 	claims    claims
-	timelines []*contents // those that have had data, the one with the newest data last
+	listed    map[string]*contents // by name
+	timelines []*contents          // those of listed that have had data, the one with the newest data last
 }
 
-func readCatalog(ctx context.Context, b *bucket) (*catalog, error) {
-	all, err := readClaims(ctx, b, claims{})
-	if err != nil {
-		return nil, err
+// catalogWith does not change found.
+func catalogWith(all claims, found map[string]*contents) *catalog {
+	c := &catalog{claims: all, listed: map[string]*contents{}}
+	for name, t := range found {
+		own := *t
+		c.listed[name] = &own
 	}
-	found := map[string]*contents{}
-	err = b.list(ctx, "", "", func(o archive.Object) error {
-		name, _, _ := strings.Cut(o.Name, "/")
-		if found[name] == nil {
-			found[name] = all.contents(name)
+	c.link()
+	return c
+}
+
+// link plans the way to each joint, and orders the timelines. It must follow every change of what is usable.
+func (c *catalog) link() {
+	c.timelines = nil
+	for _, t := range c.listed {
+		if t.parent = nil; t.furthest() != nil {
+			c.timelines = append(c.timelines, t)
 		}
-		return found[name].add(o)
+	}
+	slices.SortFunc(c.timelines, func(a, b *contents) int {
+		return cmp.Or(cmp.Compare(a.furthest().at, b.furthest().at), cmp.Compare(a.name, b.name))
 	})
-	for _, c := range found {
-		c.sort()
-		if len(c.checksums) == 0 { // a base that nobody has read back is better than none, and a restore verifies it
-			for _, o := range c.bases {
-				c.checksums[o.name] = o
+	linked := map[*contents]bool{}
+	var link func(*contents)
+	link = func(t *contents) {
+		if parent := c.listed[t.origin.Timeline]; !linked[t] && parent != nil && t.origin.joins() {
+			linked[t] = true
+			link(parent)
+			t.parent = planOrigin(parent, t.origin)
+		}
+	}
+	for _, t := range c.listed {
+		link(t)
+	}
+}
+
+// trustUnverified lets a restore use bases without a checksum where it has nothing else, because it verifies them anyway. Such
+// a base alone makes no branch beside others: its cluster has never counted on it.
+func (c *catalog) trustUnverified() {
+	for _, t := range c.listed {
+		if len(t.checksums) == 0 && (len(c.timelines) == 0 || len(t.chunks) > 0 && t.parent == nil) {
+			t.checksums = map[string]*object{}
+			for _, o := range t.bases {
+				t.checksums[o.name] = o
 			}
 		}
 	}
-	return catalogWith(all, found), err
+	c.link()
 }
 
-func catalogWith(all claims, found map[string]*contents) *catalog {
-	timelines := slices.DeleteFunc(slices.Collect(maps.Values(found)), func(c *contents) bool { return c.furthest() == nil })
-	slices.SortFunc(timelines, func(a, b *contents) int {
-		return cmp.Or(cmp.Compare(a.furthest().at, b.furthest().at), cmp.Compare(a.name, b.name))
-	})
-	return &catalog{all, timelines}
+// avoid keeps plans from using the objects with these names.
+func (c *catalog) avoid(names map[string]bool) {
+	for _, t := range c.listed {
+		t.unusable = names
+	}
+	c.link()
 }
 
+// find returns nil unless the timeline has had data.
 func (c *catalog) find(name string) *contents {
-	if i := slices.IndexFunc(c.timelines, func(t *contents) bool { return t.name == name }); i >= 0 {
-		return c.timelines[i]
+	if t := c.listed[name]; t != nil && t.furthest() != nil {
+		return t
 	}
 	return nil
 }
@@ -65,38 +91,7 @@ type ancestor struct {
 func (c *catalog) lineage(t *contents) (out []ancestor) {
 	for limit := (archive.Point{}); t != nil && len(out) < len(c.timelines); {
 		out = append(out, ancestor{t, limit})
-		o := c.claims.originOf(t.name)
-		t, limit = c.find(o.Timeline), o.Point
+		t, limit = c.find(t.origin.Timeline), t.origin.Point
 	}
 	return out
-}
-
-// List describes the timelines of an archive. The one with the newest data is last.
-func List(ctx context.Context, from archive.Bucket) ([]archive.Timeline, error) {
-	c, err := readCatalog(ctx, &bucket{inner: from})
-	if err != nil {
-		return nil, err
-	}
-	var out []archive.Timeline
-	continued := c.continued()
-	for _, t := range c.timelines {
-		t.dropEmpty()
-		o, stretches := c.claims.originOf(t.name), t.stretches()
-		d := archive.Timeline{Name: t.name, Parent: o.Timeline, Origin: o.Point, Continued: continued[t], Spans: []archive.Span{},
-			Retired: c.claims.retired[t.name], Rivals: c.claims.rivalsOf(t.name),
-			Base: last(t.usableBases()).point(), ClockJumps: t.clockJumps(), Bytes: t.bytes, Encrypted: cmp.Or(last(t.usableBases()), t.furthest()).key != noKey}
-		for _, s := range stretches {
-			d.Spans = append(d.Spans, s.span())
-		}
-		if missing := t.missing(stretches); missing != "" {
-			d.Problems = append(d.Problems, missing)
-		}
-		for _, name := range c.claims.damaged {
-			if strings.HasPrefix(name, claimsDir+t.name) {
-				d.Problems = append(d.Problems, name+" is damaged")
-			}
-		}
-		out = append(out, d)
-	}
-	return out, nil
 }

@@ -8,9 +8,10 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
-// This file checks that listings show what the leader has sent. The status counts nothing else.
+// This file checks that listings show what a writer has sent. The status counts nothing else.
 
 const (
 	// checkInterval is how soon the leader notices that the archive has lost something, or has got a rival. It is also
@@ -20,133 +21,129 @@ const (
 	chunksPerCheck = 1000
 )
 
-// sent is a chunk that a restore of the newest data needs.
+// sent is a chunk that no listing has shown yet.
 type sent struct {
 	*object
-	after stop      // the state at its end; zero if another leader has uploaded it
+	after stop      // the state at its end
 	at    time.Time // when it was uploaded
 }
 
-// listing is what a check has found.
-type listing struct {
-	expected map[string]bool // true for those that were listed
-	sizes    map[string]int64
-	others   *contents
-}
-
-func (f listing) add(o archive.Object) error {
-	if _, ok := f.expected[o.Name]; ok {
-		f.expected[o.Name] = true
-		f.sizes[o.Name] = o.Size
+// check lists the chunks that have not been shown yet. From time to time, and while the member stops, it makes the whole plan
+// again. If something is lost or foreign, the writer begins again.
+func (w *writer) check(ctx context.Context) (err error) {
+	whole := w.stopping.Load() || !time.Now().Before(w.checkAt) || w.plan != nil && w.doubt() > w.plan.timeline.doubt
+	if w.plan == nil || !whole && len(w.sent) == 0 {
 		return nil
 	}
-	return f.others.add(o)
+	if !whole && len(w.plan.chunks) > 0 {
+		if whole, err = w.checkNew(ctx); !whole {
+			return err
+		}
+	}
+	return w.checkWhole(ctx)
 }
 
-// check lists the chunks that have not been shown yet, together with the object before them. That proves that they are
-// in the same place, unlike those in a directory below a mount point. From time to time, and while the member stops, it
-// lists everything since the newest base. If something is lost or foreign, the leader begins again.
-func (l *leader) check(ctx context.Context) error {
-	whole := l.stopping.Load() || !time.Now().Before(l.checkAt)
-	if l.claim == nil || l.head == nil || !whole && l.shown == len(l.chunks) {
-		return nil
+// checkNew lists the new chunks together with the one before them. That proves that they are in the same place, unlike those
+// in a directory below a mount point. doubtful is true if only a whole check can tell what has happened.
+func (w *writer) checkNew(ctx context.Context) (doubtful bool, err error) {
+	all, _ := w.knownClaims()
+	t, before := all.contents(w.claim.Timeline), w.plan.end()
+	err = w.bucket.list(ctx, t.name+chunksDir, chunksFrom(t.name, min(before.index, w.sent[0].index)), t.add)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist), err
 	}
-	first := 0
-	if !whole {
-		first = max(l.shown-1, 0)
+	t.dropEmpty()
+	find := func(o *object) int {
+		return slices.IndexFunc(t.chunks, func(listed *object) bool { return listed.name == o.name && !t.unusable[o.name] })
 	}
-	found, err := l.list(ctx, l.chunks[first:], whole || l.shown == 0)
+	if foreign, err := w.hasForeign(ctx, t); err != nil || foreign || find(before) < 0 {
+		return err == nil, err
+	}
+	for len(w.sent) > 0 && find(w.sent[0].object) >= 0 {
+		w.plan.extend(t.chunks[find(w.sent[0].object)])
+		w.advanced(w.sent[0].after)
+		w.sent = w.sent[1:]
+	}
+	return w.overdue(), nil
+}
+
+// overdue reports whether a chunk should have been listed by now.
+func (w *writer) overdue() bool { return len(w.sent) > 0 && time.Since(w.sent[0].at) > checkInterval }
+
+func (w *writer) checkWhole(ctx context.Context) error {
+	if !w.leads() { // a leader's watchRivals lists them
+		all, err := w.claims(ctx)
+		if err != nil {
+			return err
+		}
+		w.successorIn(all)
+	}
+	c, p, err := w.review(ctx, w.claim)
 	if err != nil {
 		return err
 	}
-	if rival, err := l.hasForeign(ctx, found.others); err != nil || rival {
-		if rival {
-			l.reset()
+	t := c.listed[w.claim.Timeline]
+	if foreign, err := w.hasForeign(ctx, t); err != nil || foreign {
+		if foreign {
+			w.reset()
 		}
 		return err
 	}
-	if lost := l.lost(found); lost != "" {
-		l.cfg.Logger.Warn("the archive lacks an object that it has accepted", "name", lost)
-		l.missed = true
-		l.reset()
+	w.examined = map[string]bool{}
+	for _, o := range t.objects() {
+		w.examined[o.name] = true
+	}
+	lost := p == nil || p.index < w.plan.index || p.root().base.index < w.plan.root().base.index
+	if !lost {
+		for w.adopt(p); len(w.sent) > 0 && w.sent[0].index <= p.index; w.sent = w.sent[1:] {
+			w.advanced(w.sent[0].after)
+		}
+	}
+	if lost || w.overdue() {
+		w.cfg.Logger.Warn("the archive lacks an object that it has accepted", "before", w.head.point(), "problem", t.missing(t.stretches()))
+		w.missed = true
+		w.reset()
 		return nil
 	}
-	for ; l.shown < len(l.chunks) && found.expected[l.chunks[l.shown].name]; l.shown++ {
-		l.advanced(l.chunks[l.shown].object, l.chunks[l.shown].after)
-	}
-	if l.dropCovered(); whole {
-		l.checkAt = time.Now().Add(checkInterval * time.Duration(1+len(l.chunks)/chunksPerCheck))
-		l.update(func(*archive.Status) { l.checked = l.done })
-	}
+	w.listed(c)
+	w.update(func(*archive.Status) { w.checked = w.done })
 	return nil
 }
 
-// list looks for chunks, and for the newest base if withBase is true.
-func (l *leader) list(ctx context.Context, chunks []sent, withBase bool) (found listing, err error) {
-	timeline, from := l.claim.Timeline, l.head.index+1
-	found = listing{map[string]bool{}, map[string]int64{}, l.knownClaims().contents(timeline)}
-	for _, c := range chunks {
-		found.expected[c.name], from = false, min(from, c.index)
-	}
-	if withBase {
-		from = min(from, l.base.index+1)
-		found.expected[l.base.name], found.expected[l.base.name+checksumSuffix] = false, false
-		err = l.bucket.list(ctx, timeline+basesDir, l.base.name[:len(l.base.name)-1], found.add)
-	}
-	if err == nil {
-		err = l.bucket.list(ctx, timeline+chunksDir, chunksFrom(timeline, from), found.add)
-	}
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
-	}
-	return found, err
-}
-
-// lost returns the name of an object that should have been listed by now, or "".
-func (l *leader) lost(found listing) string {
-	absent := func(name string) bool {
-		listed, expected := found.expected[name]
-		return expected && (!listed || found.sizes[name] == 0 && found.sizes[l.base.name+checksumSuffix] > 0) // see dropEmpty
-	}
-	if absent(l.base.name) || absent(l.base.name+checksumSuffix) {
-		return l.base.name
-	}
-	for i, c := range l.chunks {
-		if absent(c.name) && (i < l.shown || time.Since(c.at) > checkInterval) {
-			return c.name
+// listed publishes the catalog of a whole check, and schedules the next one.
+func (w *writer) listed(c *catalog) {
+	own := c.listed[w.claim.Timeline]
+	w.checkAt = time.Now().Add(checkInterval * time.Duration(1+len(own.chunks)/chunksPerCheck))
+	w.update(func(*archive.Status) {
+		// Only a timeline with data can be a branch.
+		if before := w.lineage[own.name]; w.cfg.Archive.RestoreEmpty && own.furthest() != nil && (before == nil || before.furthest() == nil) {
+			wait.Wake(w.claimed)
 		}
-	}
-	return ""
+		w.lineage = c.listed
+	})
 }
 
 // hasForeign reports whether t has an object from another log.
-func (l *leader) hasForeign(ctx context.Context, t *contents) (bool, error) {
-	objects := t.objects()
-	if slices.ContainsFunc(objects, func(o *object) bool { return o.index > l.cfg.State.State().Index }) {
-		if err := l.confirm(ctx); err != nil { // it may be from a later leader
+func (w *writer) hasForeign(ctx context.Context, t *contents) (bool, error) {
+	objects := slices.DeleteFunc(t.objects(), func(o *object) bool { return w.examined[o.name] })
+	if w.leads() && slices.ContainsFunc(objects, func(o *object) bool { return o.index > w.cfg.State.State().Index }) {
+		if err := w.confirm(ctx); err != nil { // it may be from a later leader
 			return false, err
 		}
 	}
-	h := l.history(true)
+	h := w.history(w.leads())
 	return slices.ContainsFunc(objects, func(o *object) bool { return h.of(o.index, o.seal) == foreign }), nil
 }
 
-// dropCovered forgets the chunks that have been shown, and that the newest base has replaced.
-func (l *leader) dropCovered() {
-	for l.shown > 0 && l.chunks[0].index <= l.base.index {
-		l.chunks, l.shown = l.chunks[1:], l.shown-1
+// reset makes the writer read the archive again, and counts nothing as archived until then.
+func (w *writer) reset() {
+	if w.basing != nil {
+		w.cancelBase()
+		<-w.basing
+		w.basing = nil
 	}
-}
-
-// reset makes the leader read the archive again, and counts nothing as archived until then.
-func (l *leader) reset() {
-	if l.basing != nil {
-		l.cancelBase()
-		<-l.basing
-		l.basing = nil
-	}
-	l.claim, l.head, l.base, l.chunks, l.shown, l.uploaded = nil, nil, nil, nil, 0, stop{}
-	l.update(func(s *archive.Status) {
-		s.Newest, s.Base, l.done, l.checked = archive.Point{}, archive.Point{}, stop{at: l.done.at}, stop{}
+	w.claim, w.plan, w.head, w.sent, w.uploaded = nil, nil, nil, nil, stop{}
+	w.update(func(s *archive.Status) {
+		s.Newest, s.Base, w.done, w.checked, w.exposed = archive.Point{}, archive.Point{}, stop{at: w.done.at}, stop{}, errUnchecked
 	})
 }

@@ -1,6 +1,7 @@
 package timeline
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -12,8 +13,8 @@ import (
 // checkInterval. It raises the alarm when the change is older than MaxLoss by followerGrace.
 const firstLook, followerGrace = 10 * time.Second, 25 * time.Second
 
-// follower is an Uploader's work while its member does not lead. It checks that it sees the leader's uploads, and
-// releases the part of the log that the archive has.
+// follower is an Uploader's work while another member leads. It checks that it sees the leader's uploads and could
+// restore them, and releases the part of the log that the archive has.
 type follower struct {
 	*Uploader
 	seen    stop      // the archive has had its revision
@@ -21,31 +22,63 @@ type follower struct {
 	lookAt  time.Time // for awaited
 	bytes   int64     // of the log at the latest look
 	from    uint64    // where the archive has ended then
+
+	term        uint64    // of the newest command
+	reviewAt    time.Time // when to make the whole plan again
+	unsureSince time.Time
 }
 
 // step looks at the archive if that is due.
 func (f *follower) step(ctx context.Context) {
 	newest := f.stops.newest()
-	if f.awaited.at.IsZero() && newest.state.Revision > f.seen.state.Revision {
-		f.awaited, f.lookAt = newest, newest.at.Add(f.cfg.Archive.MaxLoss+firstLook)
-	}
-	due := newest.bytes-f.bytes >= f.cfg.LookBytes || !f.awaited.at.IsZero() && !newest.at.Before(f.lookAt)
-	if !due || f.cfg.Failing.Pause(string(followTask)) > 0 {
+	f.schedule(newest)
+	reviews, overdue := !newest.at.Before(f.reviewAt), !f.awaited.at.IsZero() && !newest.at.Before(f.lookAt)
+	if !reviews && !overdue && newest.bytes-f.bytes < f.cfg.LookBytes || f.cfg.Failing.Pause(string(followTask)) > 0 {
 		return
 	}
-	end, err := f.look(ctx)
+	end, err := f.look(ctx, reviews)
 	if f.report(ctx, followTask, err) {
 		f.bytes = newest.bytes
 	}
-	switch age := newest.at.Sub(f.awaited.at); {
-	case ctx.Err() != nil || f.awaited.at.IsZero():
+	if ctx.Err() != nil {
+		return
+	}
+	if err != nil {
+		f.update(func(*archive.Status) { f.looked = true }) // an outage alone keeps no member from being ready
+	}
+	f.judge(newest.at, end, err)
+}
+
+// schedule decides when the next look and the next review are due.
+func (f *follower) schedule(newest stop) {
+	if f.awaited.at.IsZero() && newest.state.Revision > f.seen.state.Revision {
+		f.awaited, f.lookAt = newest, newest.at.Add(f.cfg.Archive.MaxLoss+firstLook)
+	}
+	latest := f.reviewAt
+	if term := newest.state.CommandTerm; term != f.term { // another leader may have other keys
+		f.term, latest = term, newest.at.Add(f.cfg.Archive.MaxLoss)
+	}
+	if !f.unsure() {
+		f.unsureSince = time.Time{}
+	} else if f.unsureSince.IsZero() {
+		f.unsureSince, latest = newest.at, newest.at
+	}
+	if latest.Before(f.reviewAt) {
+		f.reviewAt = latest
+	}
+}
+
+// judge compares the end of the archive with the change that the follower awaits. err is that of the look.
+func (f *follower) judge(now time.Time, end archive.Point, err error) {
+	switch age := now.Sub(f.awaited.at); {
+	case f.awaited.at.IsZero():
 	case err == nil && end.Revision >= f.awaited.state.Revision:
 		f.seen, f.awaited = f.awaited, stop{}
 		f.update(func(*archive.Status) { f.memo.Behind, f.alarm = time.Time{}, Alarm{} })
-	case !newest.at.Before(f.lookAt):
+	case !now.Before(f.lookAt):
 		f.from = 0
 		if err == nil {
-			f.lookAt = newest.at.Add(checkInterval)
+			f.lookAt = now.Add(checkInterval)
 		}
 		f.update(func(*archive.Status) {
 			if f.memo.Behind.IsZero() {
@@ -60,26 +93,38 @@ func (f *follower) step(ctx context.Context) {
 }
 
 // look returns where the cluster's timeline ends. That is zero if the archive has none.
-func (f *follower) look(ctx context.Context) (end archive.Point, err error) {
+func (f *follower) look(ctx context.Context, reviews bool) (end archive.Point, err error) {
 	all, err := f.claims(ctx)
 	if err != nil {
 		return end, err
 	}
-	candidates, err := f.candidates(ctx, all, f.dirHashes(), f.from)
+	candidates, err := f.candidates(ctx, all, f.witnesses(), f.from)
 	if err != nil {
 		return end, err
 	}
-	h := f.history(false)
-	for _, x := range candidates {
-		h.examine(x)
+	own, p := &claim{}, (*plan)(nil)
+	if x, ok := f.history(false).choose(candidates, f.remembered()); x != nil && ok && x.certain() {
+		own = x.claim
+		f.keys.need(x.tip.chunks, false)
+		if o := x.tip.furthest(); o != nil {
+			end, f.from = o.point(), min(o.index, max(x.proven, 1))
+			f.hold.from(o.index)
+			f.update(func(s *archive.Status) { s.Timeline, f.memo.Timeline = o.timeline, o.timeline })
+		}
 	}
-	x, ok := choose(candidates, f.remembered())
-	if x == nil || !ok || x.tip.furthest() == nil { // the claim of an empty timeline may still be overruled
+	if !reviews || own.Timeline == "" && f.cfg.Directories() == nil { // a claim may name only directories
 		return end, nil
 	}
-	o := x.tip.furthest()
-	f.from = min(o.index, max(x.proven, 1))
-	f.hold.from(o.index)
-	f.update(func(s *archive.Status) { s.Timeline, f.memo.Timeline = o.timeline, o.timeline })
-	return o.point(), nil
+	if own.Timeline != "" {
+		if _, p, err = f.review(ctx, own); err != nil {
+			return end, err
+		}
+	}
+	pause := longestPruneInterval
+	if f.conclude(own, p); f.unsure() {
+		f.unsureSince = cmp.Or(f.unsureSince, time.Now())
+		pause = min(time.Since(f.unsureSince)/8, checkInterval)
+	}
+	f.reviewAt = time.Now().Add(pause)
+	return end, nil
 }

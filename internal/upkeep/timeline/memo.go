@@ -8,11 +8,16 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
-// memo is what a member remembers of its archive across restarts. Its loss does no harm to any data.
+// memo is what a member remembers of its archive across restarts.
 type memo struct {
 	Timeline string `json:"timeline,omitempty"`
 	// Behind is since when the archive lacks changes. It is zero unless that has taken longer than MaxLoss.
 	Behind time.Time `json:"behind,omitzero"`
+	// Exposed and Unbased are from the view.
+	Exposed bool `json:"exposed,omitzero"`
+	Unbased bool `json:"unbased,omitzero"`
+	// Doubt is the index up to which bases may have a wrong value. It is zero again once the plan begins with a later one.
+	Doubt uint64 `json:"doubt,omitzero"`
 }
 
 // Dir keeps a member's memo. *datadir.Dir implements it.
@@ -21,6 +26,9 @@ type Dir interface {
 	Origin() []byte
 	ArchiveMemo() []byte
 	SetArchiveMemo([]byte) error
+	// HasDiffered reports whether the state has differed from that of other members since the last ForgetDifference.
+	HasDiffered() bool
+	ForgetDifference() error
 }
 
 func (u *Uploader) remembered() string {
@@ -32,7 +40,12 @@ func (u *Uploader) remembered() string {
 // remember stores the memo whenever it has changed. saved is the one on disk.
 func (u *Uploader) remember(ctx context.Context, saved memo) {
 	for pause := time.Second; wait.Pause(ctx, nil, pause) == nil; {
+		differed := u.cfg.Dir.HasDiffered()
+		if differed {
+			u.distrust(u.cfg.State.State().Index)
+		}
 		u.mu.Lock()
+		u.memo.Exposed, u.memo.Unbased = u.exposed != nil, u.unbased
 		if u.status.Uploading {
 			if u.memo.Behind = (time.Time{}); u.lag() > u.cfg.Archive.MaxLoss {
 				u.memo.Behind = u.done.at
@@ -40,12 +53,15 @@ func (u *Uploader) remember(ctx context.Context, saved memo) {
 		}
 		m := u.memo
 		u.mu.Unlock()
-		if m == saved {
+		if m == saved && !differed {
 			continue
 		}
 		content, err := json.Marshal(m)
 		if err == nil {
 			err = u.cfg.Dir.SetArchiveMemo(content)
+		}
+		if err == nil && differed {
+			err = u.cfg.Dir.ForgetDifference()
 		}
 		if pause = time.Minute; err == nil { // other parts report a disk that is full or broken
 			saved, pause = m, time.Second

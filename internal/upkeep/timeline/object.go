@@ -22,6 +22,8 @@ const (
 	encryptedSuffix     = ".enc"
 	// checksumSuffix ends the name of the object that is written once a base has been read back.
 	checksumSuffix = ".sha256"
+	// doubtSuffix ends the name of a mark among the bases. The rest is the index up to which bases may be wrong.
+	doubtSuffix = ".doubt"
 )
 
 // kind is the suffix of an object's name.
@@ -30,6 +32,8 @@ type kind string
 const (
 	base  kind = "base"  // a backup stream
 	chunk kind = "chunk" // consecutive log entries
+	// A timeline with a joint begins with an object of this kind, which stands for its origin and is never stored.
+	inherited kind = "inherited"
 )
 
 // object is a base or a chunk. Its name contains all fields above name, so that a listing is enough to
@@ -117,6 +121,10 @@ func (o *object) point() archive.Point {
 // gets the chunks of 10,000 entries.
 func chunksFrom(timeline string, index uint64) string {
 	return fmt.Sprintf("%s%s%016d/%020d", timeline, chunksDir, index/10_000, index)
+}
+
+func doubtName(timeline string, index uint64) string {
+	return fmt.Sprintf("%s%s%020d%s", timeline, basesDir, index, doubtSuffix)
 }
 
 func (o *object) makeName() string {

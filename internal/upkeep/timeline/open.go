@@ -99,6 +99,16 @@ func (b *bucket) readEntries(o *opened, begin func(*chunkReader) error, fn func(
 	})
 }
 
+// entries returns an entryReader.
+func (b *bucket) entries(ctx context.Context) entryReader {
+	return func(o *object, fn func(*raft.Log)) error {
+		return b.readEntries(b.open(ctx, o), func(*chunkReader) error { return nil }, func(l *raft.Log) error {
+			fn(l)
+			return nil
+		})
+	}
+}
+
 // Most chunks are small, so the time for a restore depends on how many are requested at once.
 const (
 	aheadObjects = 8

@@ -3,13 +3,9 @@ package timeline
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
-	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // This file finds a cluster's own timeline. Copies of its disks have the same directories and the same lineage, but each
@@ -91,35 +87,25 @@ func choose(all []*candidate, remembered string) (x *candidate, ok bool) {
 	return x, x.is == unknown && (i >= 0 || len(all) == 1)
 }
 
+// choose examines the candidates, and calls the function choose.
+func (h history) choose(all []*candidate, remembered string) (x *candidate, ok bool) {
+	for _, x := range all {
+		h.examine(x)
+	}
+	return choose(all, remembered)
+}
+
+// certain reports whether no later leader will prefer another timeline. The first claim of a new cluster may still be overruled.
+func (x *candidate) certain() bool { return x.tip.furthest() != nil || x.claim.Origin.Timeline != "" }
+
 // unused reports whether nothing speaks for a timeline but its claim.
 func (x *candidate) unused() bool { return x.tip.furthest() == nil && !x.claim.Split }
-
-// checkFirstClaim withdraws the claim of a new timeline if a late listing has hidden that of an earlier leader. A listing that
-// shows this leader's claim shows that one, too.
-func (l *leader) checkFirstClaim(ctx context.Context, dirHashes []string) error {
-	own := l.claim
-	l.claim = nil
-	for began, pause := time.Now(), 100*time.Millisecond; ; pause = min(2*pause, time.Second) {
-		all, err := l.claims(ctx)
-		switch found := all.of(dirHashes); {
-		case !slices.Contains(all.names, own.name):
-		case len(found) > 1:
-			return l.bucket.delete(ctx, own.name)
-		default:
-			l.claim = own
-			return nil
-		}
-		if time.Since(began) > checkInterval || wait.Pause(ctx, nil, pause) != nil {
-			return cmp.Or(err, fmt.Errorf("%s was stored, but is not listed", own.name))
-		}
-	}
-}
 
 // maxTaken keeps a claim below maxClaimBytes.
 const maxTaken = 10_000
 
 // split returns the claim of a timeline that branches off before the first foreign object of x.
-func (h history) split(x *candidate, dirHashes []string, term uint64) *claim {
+func (h history) split(x *candidate, witnesses []string, term uint64) *claim {
 	c := &claim{Split: true, Origin: origin{Timeline: x.claim.Timeline, Line: x.claim.Origin.Line}, Retention: x.claim.Retention}
 	other := cmp.Or(x.foreign, &object{})
 	for _, o := range x.tip.objects() {
@@ -131,24 +117,24 @@ func (h history) split(x *candidate, dirHashes []string, term uint64) *claim {
 			c.Origin.Point = o.point()
 		}
 	}
-	c.Timeline = digest("timeline", dirHashes, term, x.claim.Timeline, other.name) // a retry gets the same name, but the copy does not
+	c.Timeline = digest("timeline", witnesses, term, x.claim.Timeline, other.name) // a retry gets the same name, but the copy does not
 	return c
 }
 
-// candidates lists the timelines that have been claimed for these directories. Of the one that the member remembers, it leaves
+// candidates lists the timelines that have been claimed for these witnesses. Of the one that the member remembers, it leaves
 // out the chunks that end before from.
-func (u *Uploader) candidates(ctx context.Context, all claims, dirHashes []string, from uint64) (out []*candidate, err error) {
-	own, remembered := all.of(dirHashes), u.remembered()
-	unclaimed := remembered != "" && !slices.Contains(all.timelines(), remembered) // the archive has lost the claims
+func (u *Uploader) candidates(ctx context.Context, all claims, witnesses []string, from uint64) (out []*candidate, err error) {
+	own, remembered := all.of(witnesses), u.remembered()
+	unclaimed := remembered != "" && !all.claimed(remembered) // the archive has lost the claims
 	if unclaimed {
-		own = append(own, &claim{Timeline: remembered})
+		own = append(own, &claim{Timeline: remembered, Origin: u.restored().origin})
 	}
 	for _, c := range own {
 		x, after := &candidate{claim: c}, from
 		if c.Timeline != remembered {
 			after = 0
 		}
-		if x.tip, err = all.readTip(ctx, u.bucket, c.Timeline, after); err != nil {
+		if x.tip, err = u.reader.tip(ctx, all, c.Timeline, after, anyIndex); err != nil {
 			return nil, err
 		}
 		if c.name != "" || x.tip.furthest() != nil {

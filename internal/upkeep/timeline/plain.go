@@ -9,7 +9,7 @@ import (
 
 // checkPlain returns an error if plain text that goes into tip would follow encrypted data. An empty timeline follows its
 // origin. If it has none, every timeline of the archive counts.
-func checkPlain(ctx context.Context, b *bucket, all claims, tip *contents, from origin) error {
+func checkPlain(ctx context.Context, r *reader, all claims, tip *contents, from origin) error {
 	if tip.furthest() != nil {
 		return endsPlain(tip)
 	}
@@ -20,7 +20,7 @@ func checkPlain(ctx context.Context, b *bucket, all claims, tip *contents, from 
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(others)) {
-		other, err := all.readTip(ctx, b, name, 0)
+		other, err := r.tip(ctx, all, name, 0, anyIndex)
 		if err != nil {
 			return err
 		}

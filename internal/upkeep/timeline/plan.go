@@ -1,7 +1,7 @@
 package timeline
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -17,9 +17,41 @@ import (
 type plan struct {
 	timeline *contents
 	base     *object
+	parent   *plan // the way to base, if that is the joint
 	chunks   []*object
 	index    uint64
 	revision kv.Revision
+}
+
+// legs returns the parts of a plan, one for each timeline, oldest first.
+func (p *plan) legs() (legs []*plan) {
+	for ; p != nil; p = p.parent {
+		legs = append(legs, p)
+	}
+	slices.Reverse(legs)
+	return legs
+}
+
+// root returns the leg that begins with a base.
+func (p *plan) root() *plan { return p.legs()[0] }
+
+// end returns the object in which the plan ends.
+func (p *plan) end() *object { return cmp.Or(last(p.chunks), p.base) }
+
+// extend adds a chunk that continues a plan for the newest point, unless the plan has its entries already.
+func (p *plan) extend(o *object) {
+	if o.index > p.index {
+		p.chunks, p.index = append(p.chunks, o), o.index
+	}
+}
+
+// objects returns all that a restore reads, in that order.
+func (p *plan) objects() []*object {
+	objects := []*object{p.root().base}
+	for _, leg := range p.legs() {
+		objects = append(objects, leg.chunks...)
+	}
+	return objects
 }
 
 // upTo plans to replay as little as possible, until done accepts an object's end. usable must accept the
@@ -30,6 +62,9 @@ func (s *stretch) upTo(t *contents, usable, done func(*object) bool) *plan {
 		if usable(b) {
 			p.base, p.index = b, b.index
 		}
+	}
+	if p.base.kind == inherited {
+		p.parent = t.parent
 	}
 	for _, o := range s.chunks {
 		if p.index == p.base.index && done(p.base) {
@@ -44,23 +79,37 @@ func (s *stretch) upTo(t *contents, usable, done func(*object) bool) *plan {
 	return p
 }
 
-func (s *stretch) toIndex(t *contents, index uint64) *plan {
-	p := s.upTo(t, func(b *object) bool { return b.index <= index }, func(o *object) bool { return o.index >= index })
+func (s *stretch) toIndex(t *contents, index, latestBase uint64) *plan {
+	p := s.upTo(t, func(b *object) bool { return b.index <= latestBase }, func(o *object) bool { return o.index >= index })
 	p.index = index
 	return p
 }
 
 // planNewest returns nil if the end of the timeline cannot be reached.
 func planNewest(t *contents) *plan {
-	if s := last(t.stretches()); s != nil && s.end().index >= t.furthest().index {
-		return s.toIndex(t, s.end().index)
+	if s := last(t.stretches()); s != nil && (t.furthest() == nil || s.end().index >= t.furthest().index) {
+		return s.toIndex(t, s.end().index, anyIndex)
+	}
+	return nil
+}
+
+// planOrigin returns the way to the joint of a timeline that comes from t, or nil.
+func planOrigin(t *contents, o origin) *plan {
+	for _, s := range t.stretches() {
+		if s.bases[0].index <= o.Joint.latestBase() && o.Joint.Index <= s.end().index {
+			p := s.toIndex(t, o.Joint.Index, o.Joint.latestBase())
+			if o.Joint.Cut {
+				p.revision = o.Revision
+			}
+			return p
+		}
 	}
 	return nil
 }
 
 func planRevision(t *contents, rev kv.Revision) *plan {
 	for _, s := range t.stretches() {
-		if s.bases[0].revision <= rev && rev <= s.end().revision {
+		if s.span().From.Revision <= rev && rev <= s.end().revision {
 			p := s.upTo(t, func(b *object) bool { return b.revision <= rev }, func(o *object) bool { return o.revision >= rev })
 			p.revision = rev
 			return p
@@ -69,17 +118,24 @@ func planRevision(t *contents, rev kv.Revision) *plan {
 	return nil
 }
 
+// entryReader calls fn with each entry of a chunk.
+type entryReader func(o *object, fn func(*raft.Log)) error
+
 // planTime plans to restore the entry whose time is closest to at, but not later. Unlike the first or the last
 // entry with a suitable time, that is also the right one if some leader's clock was far off.
-func planTime(ctx context.Context, b *bucket, t *contents, at unixNanos) (*plan, error) {
+func planTime(t *contents, at unixNanos, entries entryReader) (*plan, error) {
 	var best struct {
 		in    *stretch
 		index uint64
 		at    unixNanos
 	}
 	for _, s := range t.stretches() {
+		first := s.bases[0].index
+		if s.bases[0].kind == inherited {
+			first += 2 // the founding has no time of its own
+		}
 		consider := func(index uint64, time unixNanos) {
-			if time <= at && index >= s.bases[0].index && (time > best.at || time == best.at && index > best.index) {
+			if time <= at && index >= first && (time > best.at || time == best.at && index > best.index) {
 				best.in, best.index, best.at = s, index, time
 			}
 		}
@@ -90,11 +146,7 @@ func planTime(ctx context.Context, b *bucket, t *contents, at unixNanos) (*plan,
 			if o.earliest > at || o.latest < best.at || o.latest == o.at && o.at <= at {
 				continue
 			}
-			err := b.readEntries(b.open(ctx, o), func(*chunkReader) error { return nil }, func(l *raft.Log) error {
-				consider(l.Index, timeOf(l))
-				return nil
-			})
-			if err != nil {
+			if err := entries(o, func(l *raft.Log) { consider(l.Index, timeOf(l)) }); err != nil {
 				return nil, err
 			}
 		}
@@ -102,11 +154,13 @@ func planTime(ctx context.Context, b *bucket, t *contents, at unixNanos) (*plan,
 	if best.in == nil || best.index == best.in.end().index && best.at < at { // nothing is known about the time after the end
 		return nil, nil
 	}
-	return best.in.toIndex(t, best.index), nil
+	return best.in.toIndex(t, best.index, best.index), nil
 }
 
+func wantsNewest(src archive.Source) bool { return src.Revision == 0 && src.Time.IsZero() }
+
 // planFor returns nil if no timeline of the lineage has the point.
-func planFor(ctx context.Context, b *bucket, lineage []ancestor, src archive.Source) (p *plan, err error) {
+func planFor(lineage []ancestor, src archive.Source, entries entryReader) (p *plan, err error) {
 	for i, t := range lineage {
 		switch {
 		case src.Revision != 0:
@@ -115,7 +169,7 @@ func planFor(ctx context.Context, b *bucket, lineage []ancestor, src archive.Sou
 			}
 		case !src.Time.IsZero():
 			if i == 0 || !src.Time.After(t.limit.Time) {
-				p, err = planTime(ctx, b, t.contents, nanos(src.Time))
+				p, err = planTime(t.contents, nanos(src.Time), entries)
 			}
 		default:
 			return planNewest(t.contents), nil
@@ -146,7 +200,7 @@ func spansOf(lineage []ancestor) (spans []archive.Span) {
 // noPoint explains why planFor has found nothing. damage is the first object that was found to be unusable, or nil.
 func noPoint(lineage []ancestor, src archive.Source, damage *unusableError) error {
 	before := func(p archive.Point) bool {
-		return src.Revision == 0 && src.Time.IsZero() || p.Revision < src.Revision || p.Time.Before(src.Time)
+		return wantsNewest(src) || p.Revision < src.Revision || p.Time.Before(src.Time)
 	}
 	spans, tip := spansOf(lineage), lineage[0]
 	next := slices.IndexFunc(spans, func(s archive.Span) bool { return !before(s.From) })

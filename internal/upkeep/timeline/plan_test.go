@@ -13,7 +13,7 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// put stores empty objects of a timeline. "4" is a base at entry 4, "4?" one that has not been read back, "4!" one that
+// put stores stand-ins for the objects of a timeline. "4" is a base at entry 4, "4?" one that has not been read back, "4!" one that
 // has been lost, and "5-7" a chunk. Entry n has the revision n, and was appended n hours after began.
 func put(t *testing.T, b *membucket.Bucket, timeline string, began time.Time, objects string) {
 	for word := range strings.FieldsSeq(objects) {
@@ -31,10 +31,10 @@ func put(t *testing.T, b *membucket.Bucket, timeline string, began time.Time, ob
 		o.revision, o.at = kv.Revision(o.index), nanos(began.Add(time.Duration(o.index)*time.Hour))
 		o.earliest, o.latest = o.at, o.at
 		if !strings.HasSuffix(word, "!") {
-			b.Write(o.makeName(), []byte{})
+			b.Write(o.makeName(), mark)
 		}
 		if !isChunk && !strings.HasSuffix(word, "?") {
-			b.Write(o.makeName()+checksumSuffix, []byte{})
+			b.Write(o.makeName()+checksumSuffix, mark)
 		}
 	}
 }
@@ -61,7 +61,7 @@ func words(objects ...*object) string {
 }
 
 func catalogOf(t *testing.T, b *membucket.Bucket) *catalog {
-	c, err := readCatalog(t.Context(), &bucket{inner: b})
+	c, err := readCatalog(t.Context(), &bucket{inner: b}, everything)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func planned(t *testing.T, b *membucket.Bucket, timeline string, rev kv.Revision
 	if err != nil {
 		return "", err
 	}
-	p, err := planFor(t.Context(), &bucket{inner: b}, c.lineage(tip), src)
+	p, err := planFor(c.lineage(tip), src, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,8 +11,6 @@ import (
 
 const (
 	longestPruneInterval = time.Hour
-	// unverifiedAge is how long a base without a checksum is left alone, because it may still be read back.
-	unverifiedAge = 24 * time.Hour
 	// orderProof is after how many names in order a listing is taken to be sorted.
 	orderProof = 100
 )
@@ -22,167 +20,109 @@ const (
 const settleTime = 5 * time.Minute
 
 // retention returns the retention that applies to the leader's timeline, given the one that is recorded.
-func (l *leader) retention(recorded time.Duration) time.Duration {
-	own := l.cfg.Archive.Retention
-	if own > 0 && (recorded < 0 || recorded > own) && time.Since(l.began) < settleTime {
+func (w *writer) retention(recorded time.Duration) time.Duration {
+	own := w.cfg.Archive.Retention
+	if own > 0 && (recorded < 0 || recorded > own) && time.Since(w.began) < settleTime {
 		return recorded
 	}
 	return own
 }
 
-func (l *leader) startPruning(ctx context.Context) {
-	interval, own := longestPruneInterval, l.claim
-	if retention := l.cfg.Archive.Retention; retention > 0 {
+func (w *writer) startPruning(ctx context.Context) {
+	interval, own := longestPruneInterval, w.claim
+	if retention := w.cfg.Archive.Retention; retention > 0 {
 		interval = min(interval, retention/4)
 	}
-	done, retention := make(chan struct{}), l.retention(own.Retention)
-	l.pruning, l.pruneAt = done, time.Now().Add(interval)
-	l.jobs.Go(func() {
-		defer close(done)
-		if retention > 0 {
-			l.report(ctx, pruneTask, prune(ctx, l.bucket, own, retention))
-		}
+	done, retention := make(chan struct{}), w.retention(own.Retention)
+	w.pruning, w.pruneAt = done, time.Now().Add(interval)
+	w.jobs.Go(func() {
+		defer func() {
+			if close(done); w.stopping.Load() {
+				w.poke()
+			}
+		}()
+		w.report(ctx, pruneTask, prune(ctx, w.reader, own, retention))
 	})
 }
 
-// prune keeps the newest verified base that is older than the retention, and deletes what lies before it. That
-// includes the timelines that this one continues, but they keep the longest retention that any of them has recorded. It
-// never touches another branch, which may be the only copy of another cluster's data.
-func prune(ctx context.Context, b *bucket, own *claim, retention time.Duration) error {
-	timeline := own.Timeline
-	all, err := readClaims(ctx, b, claims{})
-	if err != nil || all.retired[timeline] || all.contested(timeline) {
-		return err
-	}
-	tip, err := all.readTip(ctx, b, timeline, 0)
-	if err != nil || tip.furthest() == nil {
-		return err
-	}
-	lineage := []*contents{tip}
-	for _, o := range all.ancestry(timeline) {
-		parent, err := all.readTip(ctx, b, o.Timeline, 0)
-		if err != nil {
-			return err
-		}
-		if !all.continues(last(lineage).name, parent) || all.retentionOf(parent.name) <= 0 || all.contested(parent.name) {
-			break
-		}
-		lineage = append(lineage, parent)
-	}
-	if err := deleteClaims(ctx, b, all, func(c *claim) bool { return c.Timeline == timeline && c.Term < own.Term }); err != nil {
-		return err
-	}
-	// The member's clock and the bucket's must agree that a base is old. One that is far ahead deletes nothing.
-	now := time.Now()
-	if written := tip.furthest().modified; written.Before(now) {
-		now = written
-	}
-	if err := deleteUnverified(ctx, b, tip, now.Add(-unverifiedAge)); err != nil {
-		return err
-	}
-	longest := retention
-	for _, t := range lineage[1:] {
-		longest = max(longest, all.retentionOf(t.name))
-	}
-	if err := deleteOld(ctx, b, lineage, all, now.Add(-longest)); err != nil || longest == retention {
-		return err
-	}
-	if tip, err = all.readTip(ctx, b, timeline, 0); err != nil {
-		return err
-	}
-	return deleteOld(ctx, b, []*contents{tip}, all, now.Add(-retention))
-}
-
-// contested reports whether a rival comes from a timeline, so that the history is also the rival's.
-func (all claims) contested(timeline string) bool {
-	return slices.ContainsFunc(all.rivalsOf(timeline), func(rival string) bool { return all.descends(rival, timeline) })
-}
-
-// deleteOld deletes what lies before the newest base that is older than cutoff. The lineage begins with the newest timeline.
-func deleteOld(ctx context.Context, b *bucket, lineage []*contents, all claims, cutoff time.Time) error {
-	for i, t := range lineage {
-		old := slices.DeleteFunc(t.usableBases(), func(o *object) bool { return o.modified.After(cutoff) || o.at.time().After(cutoff) })
-		if len(old) == 0 {
-			continue
-		}
-		if i+1 < len(lineage) {
-			if err := retireParent(ctx, b, all, last(lineage).name); err != nil {
-				return err
-			}
-		}
-		for _, older := range slices.Backward(lineage[i+1:]) {
-			if err := deleteTimeline(ctx, b, older, all); err != nil {
-				return err
-			}
-		}
-		return deleteBefore(ctx, b, t, last(old).index)
-	}
-	return nil
-}
-
-// retireParent prepares the deletion of a timeline. If that continues one which stays, for example because its retention
-// is not known, that one would become a branch again.
-func retireParent(ctx context.Context, b *bucket, all claims, timeline string) error {
-	name := all.originOf(timeline).Timeline
-	if name == "" || all.retired[name] {
-		return nil
-	}
-	parent, err := all.readTip(ctx, b, name, 0)
-	if err != nil || parent.furthest() == nil || !all.continues(timeline, parent) {
-		return err
-	}
-	return b.putBytes(ctx, retiredName(name), mark)
-}
-
-func deleteUnverified(ctx context.Context, b *bucket, t *contents, before time.Time) error {
-	for _, o := range t.bases {
-		if t.checksums[o.name] == nil && o.modified.Before(before) {
-			if err := b.delete(ctx, o.name); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func deleteTimeline(ctx context.Context, b *bucket, t *contents, all claims) error {
-	if err := deleteBefore(ctx, b, t, math.MaxUint64); err != nil {
-		return err
-	}
-	return deleteClaims(ctx, b, all, func(c *claim) bool { return c.Timeline == t.name })
-}
-
-func deleteClaims(ctx context.Context, b *bucket, all claims, old func(*claim) bool) error {
-	for _, c := range all.list {
-		if old(c) {
-			if err := b.delete(ctx, c.name); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// deleteBefore deletes what a base at index makes unnecessary. The bases go first, so that the archive never
-// offers a point whose chunks are gone.
-func deleteBefore(ctx context.Context, b *bucket, t *contents, index uint64) error {
-	var names []string
-	for _, o := range t.checksums {
-		if o.index < index {
-			names = append(names, o.name+checksumSuffix)
-		}
-	}
-	slices.Sort(names)
-	for _, o := range t.bases {
-		if o.index < index {
-			names = append(names, o.name)
-		}
-	}
-	chunks, err := chunksUpTo(ctx, b, t.name, index)
+// prune does the chores of the leader with the claim own.
+func prune(ctx context.Context, r *reader, own *claim, retention time.Duration) error {
+	e, err := readExpiry(ctx, r, own, retention)
 	if err != nil {
 		return err
 	}
-	for _, name := range append(names, chunks...) {
+	todo := e.chores()
+	for _, name := range todo.marks {
+		if err := r.putBytes(ctx, name, mark); err != nil {
+			return err
+		}
+	}
+	if err := r.deleteAll(ctx, todo.delete); err != nil {
+		return err
+	}
+	for _, c := range todo.cuts {
+		chunks, err := chunksUpTo(ctx, r.bucket, c.name, c.index)
+		if err == nil { // the bases go first, so that the archive never offers a point whose chunks are gone
+			err = r.deleteAll(ctx, slices.Concat(c.baseNames(todo.keep), slices.DeleteFunc(chunks, func(name string) bool { return todo.keep[name] }), c.after))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readExpiry lists what an expiry needs. Of the settled timelines, that is those that may be old enough to go.
+func readExpiry(ctx context.Context, r *reader, own *claim, retention time.Duration) (*expiry, error) {
+	e, found := &expiry{own: own, retention: retention, now: time.Now()}, map[string]*contents{}
+	all, err := r.claims(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all = all.withOwn(own)
+	// A listing is used again, unless a joint needs an older base than it begins with.
+	get := func(all claims, name string, latestBase uint64) (t *contents, err error) {
+		if t = found[name]; t == nil {
+			t, err = r.tip(ctx, all, name, 0, anyIndex)
+			found[name] = t
+		}
+		if err == nil && t.baseUpTo(latestBase) != t.baseUpTo(anyIndex) {
+			return r.tip(ctx, all, name, 0, latestBase)
+		}
+		return t, err
+	}
+	for _, name := range append(all.claimedWith(func(name string) bool { return !all.settled[name] && name != own.Timeline }), own.Timeline) {
+		lineage := map[string]*contents{}
+		if all, err = r.ascend(ctx, all, name, get, lineage); err != nil {
+			return nil, err
+		}
+		if c := catalogWith(all, lineage); c.find(name) != nil {
+			if p := planNewest(c.find(name)); p != nil {
+				e.needed = append(e.needed, p)
+			}
+		}
+	}
+	for _, o := range slices.Backward(all.ancestry(own.Timeline)) {
+		if retention < 0 {
+			break
+		}
+		if all, err = r.include(ctx, all, o.Timeline); err != nil {
+			return nil, err
+		}
+		t, err := get(all, o.Timeline, anyIndex)
+		if err != nil {
+			return nil, err
+		}
+		if end := t.furthest(); end != nil && end.modified.After(e.now.Add(-retention)) {
+			break
+		}
+	}
+	e.c = catalogWith(all, found)
+	return e, nil
+}
+
+func (b *bucket) deleteAll(ctx context.Context, names []string) error {
+	for _, name := range names {
 		if err := b.delete(ctx, name); err != nil {
 			return err
 		}

@@ -8,11 +8,12 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -21,201 +22,200 @@ import (
 // Restore creates the directory for a member of a new cluster from an archive. If an object turns out to be
 // unusable, it looks for another way to the same point.
 func Restore(ctx context.Context, cfg datadir.Config, src archive.Source) (archive.Restored, error) {
-	return restore(ctx, src, warnOfUnusable(cfg.Logger), cfg.Rebuild)
+	r := &restore{src: src, into: cfg.Rebuild, warn: warnTo(cfg.Logger)}
+	err := r.run(ctx)
+	return r.reached, err
 }
 
-func warnOfUnusable(log *slog.Logger) func(*unusableError) {
-	return func(e *unusableError) { log.Warn("an object of the archive is unusable", "error", e) }
+// RestoreOwn is like Restore, for a member with RestoreEmpty. It may add a base to the archive.
+func RestoreOwn(ctx context.Context, cfg datadir.Config, own archive.Config) (archive.Restored, error) {
+	r := &restore{src: sourceOf(own), into: cfg.Rebuild, warn: warnTo(cfg.Logger), writes: true}
+	err := r.run(ctx)
+	return r.reached, err
 }
 
-// Verify is like Restore, but also fails if it has had to avoid an object.
+// Verify is like Restore, but also fails if it has had to avoid an object, or to use a base that is in doubt.
 func Verify(ctx context.Context, cfg datadir.Config, src archive.Source) (archive.Restored, error) {
-	var avoided *unusableError
-	reached, err := restore(ctx, src, func(e *unusableError) { avoided = cmp.Or(avoided, e) }, cfg.Rebuild)
-	if err == nil && avoided != nil {
-		err = fmt.Errorf("%w: %v can be restored, but only by avoiding %v", kv.ErrCorrupt, reached.Point, avoided)
+	var flaw error
+	r := &restore{src: src, into: cfg.Rebuild, warn: func(err error) { flaw = cmp.Or(flaw, err) }}
+	switch err := r.run(ctx); {
+	case err != nil || flaw == nil:
+		return r.reached, err
+	case errors.Is(flaw, errDoubted):
+		return r.reached, fmt.Errorf("%w: %v can be restored, but %v", kv.ErrCorrupt, r.reached.Point, flaw)
 	}
-	return reached, err
+	return r.reached, fmt.Errorf("%w: %v can be restored, but only by avoiding %v", kv.ErrCorrupt, r.reached.Point, flaw)
 }
 
-// target is the place that a restore fills.
-type target func(datadir.Build) error
+// IsEmpty reports whether an error of Restore means that the archive was listed, and that no cluster has used it.
+func IsEmpty(err error) bool { return errors.Is(err, errNoData) }
 
-func restore(ctx context.Context, src archive.Source, avoid func(*unusableError), into target) (archive.Restored, error) {
-	b := &bucket{inner: src.Bucket, cipher: src.Cipher}
-	c, err := readCatalog(ctx, b)
+// sourceOf returns what a member with RestoreEmpty restores.
+func sourceOf(cfg archive.Config) archive.Source {
+	return archive.Source{Bucket: cfg.Bucket, Cipher: cfg.Cipher, Timeline: cfg.Timeline, Continuations: true}
+}
+
+func warnTo(log *slog.Logger) func(error) {
+	return func(err error) { log.Warn("the restore has met a problem in the archive", "error", err) }
+}
+
+// restore is one restore.
+type restore struct {
+	src    archive.Source
+	into   func(datadir.Build) error // the place that it fills
+	warn   func(error)
+	writes bool // it may add a base
+
+	bucket *bucket
+	// These are the results.
+	reached archive.Restored
+	origin  origin
+	reach   datadir.Reach
+}
+
+// run tries plans until one works. It reads the claims of settled timelines only if it finds no plan without them.
+func (r *restore) run(ctx context.Context) error {
+	r.bucket = &bucket{inner: r.src.Bucket, cipher: r.src.Cipher}
+	in := &reader{bucket: r.bucket}
+	listed, err := in.listing(ctx)
 	if err != nil {
-		return archive.Restored{}, err
+		return err
 	}
-	tip, err := c.branch(src)
-	if err != nil {
-		return archive.Restored{}, err
+	d, flaws := everything, newFlaws()
+	if wantsNewest(r.src) {
+		d = newestOnly
 	}
-	lineage := c.lineage(tip)
-	var first *unusableError
-	for {
-		var reached archive.Restored
-		p, err := planFor(ctx, b, lineage, src)
-		if err == nil && p == nil {
-			return reached, noPoint(lineage, src, first)
-		}
-		if err == nil {
-			reached, err = p.restore(ctx, b, src, c.reach(time.Now()), into)
+	c, err := in.catalog(ctx, listed, d)
+	for err == nil {
+		var p *plan
+		if p, err = r.choose(ctx, c, flaws); p != nil {
+			err = r.follow(ctx, c, p)
 		}
 		unusable, ok := errors.AsType[*unusableError](err)
-		if !ok {
-			return reached, err
+		switch {
+		case errors.Is(err, archive.ErrNoPoint) && d == everything && flaws.acquitBases():
+			err = nil
+		case ok && !errors.Is(err, archive.ErrNoPoint):
+			flaws.add(unusable, p, r.warn)
+			err = nil
+			if errors.Is(unusable, errNoKey) {
+				r.dropUndecryptable(ctx, c, flaws)
+			}
+		case d == newestOnly && (errors.Is(err, archive.ErrNoPoint) || errors.Is(err, archive.ErrFork)):
+			d = everything
+			c, err = in.catalog(ctx, listed, d)
+		default:
+			return err
 		}
-		avoid(unusable)
-		c.find(unusable.object.timeline).unusable[unusable.object] = true
-		if errors.Is(unusable, errNoKey) {
-			dropUndecryptable(ctx, b, lineage)
-		}
-		first = cmp.Or(first, unusable)
 	}
+	return err
 }
 
-// IsEmpty reports whether an error of Restore means that the archive was listed and has no data.
-func IsEmpty(err error) bool { return errors.Is(err, errNoData) }
+// choose returns a plan that avoids the flaws.
+func (r *restore) choose(ctx context.Context, c *catalog, f *flaws) (*plan, error) {
+	c.avoid(f.names())
+	tip, err := c.branch(r.src)
+	if err != nil {
+		return nil, err
+	}
+	p, err := planFor(c.lineage(tip), r.src, r.bucket.entries(ctx))
+	if err == nil && p == nil {
+		err = noPoint(c.lineage(tip), r.src, f.first)
+	}
+	return p, err
+}
+
+// mostBases limits how often a restore replays the log to find out whether a base or a chunk is wrong. It covers a week.
+const mostBases = 8
+
+// flaws are the objects that a restore avoids.
+type flaws struct {
+	first    *unusableError
+	unusable map[string]bool
+	// The chunk suspect has had another hash chain after each of these bases.
+	suspect *object
+	bases   map[string]bool
+}
+
+func newFlaws() *flaws { return &flaws{unusable: map[string]bool{}, bases: map[string]bool{}} }
+
+func (f *flaws) names() map[string]bool {
+	names := maps.Clone(f.unusable)
+	maps.Copy(names, f.bases)
+	return names
+}
+
+// add records why the plan p has failed. If a hash chain does not match, the base is the first suspect, because a wrong
+// value in it shows only when an entry uses it. p may be nil.
+func (f *flaws) add(e *unusableError, p *plan, warn func(error)) {
+	if f.first = cmp.Or(f.first, e); p == nil || !errors.Is(e, errOtherChain) {
+		f.unusable[e.object.name] = true
+		warn(e)
+		return
+	}
+	base := p.root().base
+	if f.suspect, f.bases[base.name] = cmp.Or(f.suspect, e.object), true; len(f.bases) == mostBases {
+		f.acquitBases()
+	}
+	warn(fmt.Errorf("%s or %w", base.name, e))
+}
+
+// acquitBases blames the suspect once no base is left to try. It returns false if there is none.
+func (f *flaws) acquitBases() bool {
+	if f.suspect == nil {
+		return false
+	}
+	f.unusable[f.suspect.name], f.suspect = true, nil
+	clear(f.bases)
+	return true
+}
 
 // dropUndecryptable marks the newest bases as unusable until the cipher has a key for one, so that no
 // error offers points that need another key.
-func dropUndecryptable(ctx context.Context, b *bucket, lineage []ancestor) {
-	for _, t := range lineage {
-		for o := last(t.usableBases()); o != nil; o = last(t.usableBases()) {
-			if !errors.Is(b.read(b.open(ctx, o), func(io.Reader) error { return nil }), errNoKey) {
+func (r *restore) dropUndecryptable(ctx context.Context, c *catalog, f *flaws) {
+	tip, _ := c.branch(r.src)
+	for _, t := range c.lineage(tip) {
+		for _, o := range slices.Backward(t.usableBases()) {
+			if !errors.Is(r.bucket.read(r.bucket.open(ctx, o), func(io.Reader) error { return nil }), errNoKey) {
 				return
 			}
-			t.unusable[o] = true
+			f.unusable[o.name] = true
 		}
 	}
 }
 
-// originOf returns the origin of a cluster that is restored from src.
-func originOf(reached archive.Restored, src archive.Source) origin {
-	o := origin{Timeline: reached.Timeline, Point: reached.Point}
-	if src.Continuations && src.Revision == 0 && src.Time.IsZero() {
-		o.Line = src.Timeline
-	}
-	return o
-}
-
-func (p *plan) restore(ctx context.Context, b *bucket, src archive.Source, reach datadir.Reach, into target) (reached archive.Restored, err error) {
-	err = into(func(dir string, o store.Options) (out datadir.Rebuilt, err error) {
-		err = b.read(b.open(ctx, p.base), func(r io.Reader) error {
-			if out.State, out.Source, err = store.Restore(dir, o, r); err == nil && !p.base.ends(out.Source.State) {
-				return fmt.Errorf("%w: it contains another state than its name says: revision %d", kv.ErrCorrupt, out.Source.State.Revision)
-			}
-			return err
-		})
+// follow fills the target by one plan.
+func (r *restore) follow(ctx context.Context, c *catalog, p *plan) error {
+	return r.into(func(dir string, o store.Options) (datadir.Rebuilt, error) {
+		out, end, err := p.replay(ctx, r.bucket, dir, o)
 		if err != nil {
 			return out, err
 		}
-		r := &replay{plan: p, state: out.State, entries: datadir.NewReplay(out.State, p.revision), index: p.base.index, seal: p.base.seal, at: p.base.at, ends: map[uint64][]*object{}}
-		for _, end := range p.timeline.objects() {
-			r.ends[end.index] = append(r.ends[end.index], end)
+		st := out.State.State()
+		if own := c.claims.newest[p.timeline.name]; p.parent != nil && own != nil {
+			copy(out.Source.Cluster[:], own.Cluster)
 		}
-		for in := range b.openAhead(ctx, p.chunks) {
-			if c := in.object; c.index > p.index || p.revision != 0 && c.revision >= p.revision {
-				err = r.try(ctx, b, c, o.FS.PathJoin(dir, "trial"), o)
+		r.reached = archive.Restored{Timeline: p.timeline.name, Cluster: out.Source.Cluster, ClockJumps: p.timeline.clockJumps(),
+			Point: archive.Point{Revision: st.Revision, Time: end.at.time()}}
+		r.origin, r.reach = origin{Timeline: p.timeline.name, Point: r.reached.Point}, c.reach(time.Now())
+		if st.Format() >= command.Format4 {
+			r.origin.Joint = end.applied
+		}
+		if wantsNewest(r.src) {
+			if r.src.Continuations {
+				r.origin.Line = r.src.Timeline
 			}
-			if err != nil {
-				in.download.close()
-				return out, err
-			}
-			if err := r.chunk(ctx, b, in); err != nil {
-				return out, err
+			if p.doubted() {
+				r.warn(errDoubted)
 			}
 		}
-		reached = archive.Restored{Timeline: p.timeline.name, Cluster: out.Source.Cluster, ClockJumps: p.timeline.clockJumps(),
-			Point: archive.Point{Revision: out.State.State().Revision, Time: r.at.time()}}
-		out.Reach = reach
-		out.Origin, err = json.Marshal(originOf(reached, src))
-		return out, err
+		if r.writes && len(p.legs()) > mostJoints {
+			if err := r.bucket.putRestored(ctx, p.end(), out.State, out.Source.Cluster); err != nil {
+				r.warn(fmt.Errorf("add a base: %w", err))
+			}
+		}
+		from := r.origin
+		out.Reach, out.Origin = r.reach, func(founding []byte) ([]byte, error) { return json.Marshal(restored{from, founding}) }
+		return out, nil
 	})
-	return reached, err
-}
-
-// replay applies the chunks of a plan.
-type replay struct {
-	plan    *plan
-	state   *store.Store
-	entries *datadir.Replay
-	// index is the end of the latest object, and seal identifies that entry.
-	index, seal uint64
-	at          unixNanos // of the newest entry that has been applied
-	// ends has all objects of the timeline by their last entries, even those that the plan does not need.
-	ends map[uint64][]*object
-}
-
-// try applies a whole chunk to a copy of the state in dir, because the hash chain is known only at the chunk's end.
-func (r *replay) try(ctx context.Context, b *bucket, o *object, dir string, opts store.Options) (err error) {
-	defer func() { err = errors.Join(err, opts.FS.RemoveAll(dir)) }()
-	//lint:ignore SA1019 replkv itself may use it
-	if err := r.state.CopyTo(dir); err != nil {
-		return err
-	}
-	trial := *r
-	if trial.state, err = store.Open(dir, opts); err != nil {
-		return err
-	}
-	trial.plan, trial.entries = &plan{index: o.index}, datadir.NewReplay(trial.state, 0)
-	return errors.Join(trial.chunk(ctx, b, b.open(ctx, o)), trial.state.Close())
-}
-
-// checkWriter returns an error if an object of another log ends where the entry l of o is. The two writers have then
-// stopped before either has noticed the other.
-func (r *replay) checkWriter(o *object, l *raft.Log) error {
-	for _, other := range r.ends[l.Index] {
-		if other.seal != sealOf(l) {
-			return fmt.Errorf("%w: %s and %s are from two copies of one cluster; move the objects of the wrong one out of the archive", archive.ErrFork, o.name, other.name)
-		}
-	}
-	return nil
-}
-
-var errForeign = fmt.Errorf("%w: it does not continue the log before it, so another cluster has written it", kv.ErrCorrupt)
-
-// chunk reads all of a chunk, even if the plan needs only a part.
-func (r *replay) chunk(ctx context.Context, b *bucket, in *opened) error {
-	o, p := in.object, r.plan
-	// To find the time of a revision, the entries of the last chunk are applied one by one.
-	stepwise := p.revision != 0 && o.revision >= p.revision
-	begin := func(c *chunkReader) error {
-		switch {
-		case o.first > r.index+1:
-			return fmt.Errorf("%w: the log entries %d to %d before it are missing", kv.ErrCorrupt, r.index+1, o.first-1)
-		case o.first == r.index+1 && c.previous != r.seal:
-			return errForeign
-		}
-		return nil
-	}
-	err := b.readEntries(in, begin, func(l *raft.Log) error {
-		switch {
-		case l.Index == r.index && sealOf(l) != r.seal:
-			return errForeign
-		case l.Index == o.index && sealOf(l) != o.seal:
-			return fmt.Errorf("%w: it ends with another entry than its name says", kv.ErrCorrupt)
-		}
-		if err := r.checkWriter(o, l); err != nil || l.Index <= r.index || l.Index > p.index || stepwise && r.state.State().Revision >= p.revision {
-			return err
-		}
-		r.at = timeOf(l)
-		if err := r.entries.Add(ctx, l); err != nil || !stepwise {
-			return err
-		}
-		return r.entries.Flush(ctx)
-	})
-	if err == nil {
-		err = r.entries.Flush(ctx)
-	}
-	if err != nil {
-		return err
-	}
-	st := r.state.State()
-	if stepwise && st.Revision != p.revision || !stepwise && o.index <= p.index && !o.ends(st) {
-		return &unusableError{o, fmt.Errorf("%w: its entries lead to revision %d and another hash chain than on the member that wrote it", kv.ErrCorrupt, st.Revision)}
-	}
-	r.index, r.seal = o.index, o.seal
-	return nil
 }

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/replkv/replkv/archive"
@@ -29,7 +31,7 @@ type Reviver struct {
 // longestRevivePause is the longest time between two attempts.
 const longestRevivePause = time.Minute
 
-// Revive returns the newest state once no cluster leaves signs of life, or nil if the archive has never been used. It keeps
+// Revive returns the newest state once no cluster leaves signs of life, or nil if no cluster has used the archive. It keeps
 // trying until ctx is done, and tells why it waits.
 func (r *Reviver) Revive(ctx context.Context, waits func(error)) (*store.Store, error) {
 	s := &listener{bucket: &bucket{inner: r.Archive.Bucket}, known: map[string]bool{}}
@@ -57,12 +59,19 @@ func (r *Reviver) Revive(ctx context.Context, waits func(error)) (*store.Store, 
 	}
 }
 
-// Used reports whether any cluster has claimed a timeline. Founders that differ in this do not have the same archive.
+// Used reports whether the archive has data. Founders that differ in this do not have the same archive. It returns an error if
+// a cluster has claimed a timeline, and none has data.
 func (r *Reviver) Used(ctx context.Context) (used bool, err error) {
-	err = (&bucket{inner: r.Archive.Bucket}).list(ctx, claimsDir, "", func(archive.Object) error {
-		used = true
-		return errEnough
-	})
+	in := &reader{bucket: &bucket{inner: r.Archive.Bucket}}
+	all, err := in.index(ctx)
+	for _, name := range slices.Concat(all.open(), slices.Collect(maps.Keys(all.settled))) {
+		if err == nil && !used {
+			used, err = in.hasData(ctx, name)
+		}
+	}
+	if err == nil && !used && !IsEmpty(all.withoutData()) {
+		err = all.withoutData()
+	}
 	if err != nil {
 		return false, Unrestored(err)
 	}
@@ -78,16 +87,15 @@ func Unrestored(err error) error {
 }
 
 func (r *Reviver) attempt(ctx context.Context, s *listener, silence time.Duration, waits func(error)) (state *store.Store, err error) {
-	src := SourceOf(r.Archive)
-	c, err := readCatalog(ctx, s.bucket)
-	if err == nil {
-		_, err = c.branch(src)
-	}
-	if err != nil && !IsEmpty(err) {
+	switch used, err := r.Used(ctx); {
+	case err != nil:
 		return nil, err
-	}
-	if err != nil { // a cluster leaves its first sign before its first base
-		if signs, err := listSigns(ctx, s.bucket); err != nil || len(signs) == 0 {
+	case used:
+		if err := checkBranch(ctx, s.bucket, sourceOf(r.Archive)); err != nil {
+			return nil, err
+		}
+	default: // a cluster may leave its first sign before its claim
+		if signs, err := listSigns(ctx, s.bucket, 1); err != nil || len(signs) == 0 && r.Archive.Timeline == "" {
 			return nil, err
 		}
 	}
@@ -95,32 +103,45 @@ func (r *Reviver) attempt(ctx context.Context, s *listener, silence time.Duratio
 		return nil, err
 	}
 	waits(errors.New("it is restoring from the archive"))
-	var reached archive.Restored
-	var reach datadir.Reach
-	err = s.exclusively(ctx, func(ctx context.Context) (err error) {
-		reached, err = restore(ctx, src, warnOfUnusable(r.Logger), func(build datadir.Build) (err error) {
-			state, err = r.Prepare(func(dir string, o store.Options) (datadir.Rebuilt, error) {
-				built, err := build(dir, o)
-				reach = built.Reach
-				return built, err
-			})
-			return err
-		})
+	job := &restore{src: sourceOf(r.Archive), warn: warnTo(r.Logger), writes: true, into: func(build datadir.Build) (err error) {
+		state, err = r.Prepare(build)
 		return err
+	}}
+	next := &claim{Witnesses: []string{witness(r.Directory)}, Retention: r.Archive.Retention}
+	err = s.exclusively(ctx, func(ctx context.Context) error {
+		if err := job.run(ctx); err != nil {
+			return err
+		}
+		// Whichever member leads first, it continues the timeline. The index prefers this claim to those of earlier attempts.
+		next.Timeline = digest("timeline", next.Witnesses, job.origin.Timeline, job.origin.Revision, job.origin.Joint)
+		next.Origin, next.Reach, next.Index = job.origin, job.reach, job.origin.Joint.Index
+		return next.put(ctx, s.bucket)
 	})
-	if IsEmpty(err) {
+	switch {
+	case IsEmpty(err):
 		return nil, nil
+	case err == nil:
+		r.Logger.Info("restored from the archive", "timeline", job.reached.Timeline, "revision", job.reached.Revision, "time", job.reached.Time)
+		return state, nil
+	case next.name != "": // it would keep a living member from archiving
+		s.bucket.delete(ctx, next.name)
 	}
-	if err == nil { // whichever member leads first, it continues the timeline
-		dirHashes := []string{dirHash(r.Directory)}
-		next := &claim{Timeline: digest("timeline", dirHashes, reached.Timeline, reached.Revision), DirHashes: dirHashes, Origin: originOf(reached, src), Retention: r.Archive.Retention, Reach: reach}
-		err = next.put(ctx, s.bucket)
+	if state != nil {
+		err = errors.Join(err, r.Discard(state))
 	}
-	if err != nil && state != nil {
-		return nil, errors.Join(err, r.Discard(state))
+	return nil, err
+}
+
+// checkBranch returns an error if a restore would not know which timeline to take, so that founders say so at once.
+func checkBranch(ctx context.Context, b *bucket, src archive.Source) (refusal error) {
+	for _, d := range []depth{newestOnly, everything} {
+		c, err := readCatalog(ctx, b, d)
+		if err != nil {
+			return err
+		}
+		if _, refusal = c.branch(src); refusal == nil {
+			break
+		}
 	}
-	if err == nil {
-		r.Logger.Info("restored from the archive", "timeline", reached.Timeline, "revision", reached.Revision, "time", reached.Time)
-	}
-	return state, err
+	return refusal
 }

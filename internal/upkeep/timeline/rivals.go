@@ -1,9 +1,8 @@
 package timeline
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -11,87 +10,113 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/kv"
 )
 
 // This file notices rivals: clusters that write into the same archive while this one runs. It needs no clock, because it
 // compares one look with the next. own.go deals with a rival in the cluster's own timeline.
 
-// Alarm is a reason why a restore would not give this cluster's data, although uploads may work.
-type Alarm struct {
-	Err    error // nil if there is none
-	Advice string
-}
+// censusAfter is how long a leader with RestoreEmpty waits before it first lists the whole archive, to find timelines that have
+// lost their claims. It then does so at every longestPruneInterval.
+const censusAfter = 10 * time.Minute
 
 // rivalWatch is what a leader has seen of the other timelines.
 type rivalWatch struct {
 	*Uploader
-	names    []string             // see claims.names; nil before the first look
-	tips     map[string]*contents // as of the latest listing of each
-	appeared map[string]bool      // the timelines that the first look has not found
+	all      claims               // of the previous look
+	tips     map[string]*contents // as of the latest listing of each; nil before the first look
+	appeared map[string]bool      // the timelines that have been claimed since the first look
 	// Timelines that are at rest are listed again at allAt. The time between those listings doubles.
 	allAt    time.Time
 	allEvery time.Duration
+	censusAt time.Time
 }
 
 // watchRivals looks at the archive until ctx is done.
-func (l *leader) watchRivals(ctx context.Context) {
-	w := &rivalWatch{Uploader: l.Uploader, appeared: map[string]bool{}}
-	for pause := checkInterval; wait.Pause(ctx, l.claimed, pause) == nil; {
+func (w *writer) watchRivals(ctx context.Context) {
+	watch := &rivalWatch{Uploader: w.Uploader, appeared: map[string]bool{}, censusAt: time.Now().Add(censusAfter)}
+	for pause := checkInterval; wait.Pause(ctx, w.claimed, pause) == nil; {
 		pause = checkInterval
-		if s := l.Status(); s.Timeline != "" && !l.report(ctx, rivalTask, w.look(ctx, s.Timeline, s.Newest.Revision)) {
-			pause = l.cfg.Failing.Pause(string(rivalTask))
+		if own := w.Status().Timeline; own != "" && !w.report(ctx, rivalTask, watch.look(ctx, own)) {
+			pause = w.cfg.Failing.Pause(string(rivalTask))
 		}
 	}
 }
 
-// look records new rivals of the timeline own, which has reached a revision, and sets the alarm.
-func (w *rivalWatch) look(ctx context.Context, own string, reached kv.Revision) error {
+// look records new rivals of the timeline own, and sets the alarm.
+func (w *rivalWatch) look(ctx context.Context, own string) error {
 	all, err := w.claims(ctx)
 	if err != nil {
 		return err
 	}
-	tips, err := w.readTips(ctx, all, own)
+	others, err := w.others(ctx, all)
 	if err != nil {
 		return err
 	}
-	found := maps.Clone(tips)
-	if found[own] = all.contents(own); reached != 0 {
-		found[own].chunks = []*object{{revision: reached, at: nanos(time.Now())}}
+	tips, err := w.readTips(ctx, all, own, others)
+	if err != nil {
+		return err
 	}
-	c, rivals := catalogWith(all, found), all.descendants(own)
-	if w.tips != nil {
-		rivals = append(rivals, c.moved(w.tips, own)...)
-	}
-	marked, err := w.markRivals(ctx, all, own, rivals)
-	alarm := catalogWith(marked, found).alarm(own, w.cfg.Archive)
+	marked, err := w.markRivals(ctx, all, own, append(all.descendants(own), catalogWith(all, tips).moved(w.tips, w.appeared, own)...))
+	alarm := catalogWith(marked, tips).alarm(own, w.cfg.Archive)
 	w.update(func(*archive.Status) { w.alarm = alarm })
 	if err == nil {
-		w.names, w.tips = all.names, tips
+		w.all, w.tips = all, tips
 	}
 	return err
 }
 
-// readTips lists the other timelines. It takes those at rest from the previous look, unless they are due.
-func (w *rivalWatch) readTips(ctx context.Context, all claims, own string) (tips map[string]*contents, err error) {
-	if !slices.Equal(all.names, w.names) {
+// others returns the timelines that a restore would look at: the open ones, and those that have data without a claim.
+func (w *rivalWatch) others(ctx context.Context, all claims) ([]string, error) {
+	var unclaimed []string
+	for name, t := range w.tips {
+		if t.furthest() != nil {
+			unclaimed = append(unclaimed, name)
+		}
+	}
+	if w.cfg.Archive.RestoreEmpty && !time.Now().Before(w.censusAt) {
+		found := map[string]bool{}
+		err := w.bucket.list(ctx, "", "", func(o archive.Object) error {
+			if name, _, _ := strings.Cut(o.Name, "/"); !found[name] && !all.claimed(name) && strings.Count(o.Name, "/") > 1 {
+				found[name], unclaimed = true, append(unclaimed, name)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		w.censusAt = time.Now().Add(longestPruneInterval)
+	}
+	names := append(all.open(), slices.DeleteFunc(unclaimed, func(name string) bool { return all.claimed(name) || all.settled[name] })...)
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+// readTips returns the contents of own and of these timelines. It takes those of the plan from the writer's check, and those at
+// rest from the previous look, unless they are due.
+func (w *rivalWatch) readTips(ctx context.Context, all claims, own string, names []string) (tips map[string]*contents, err error) {
+	if !all.sameNames(w.all) {
 		w.allAt, w.allEvery = time.Time{}, checkInterval
 	}
-	due, branches := !time.Now().Before(w.allAt), catalogWith(all, w.tips).branches()
-	tips = map[string]*contents{}
-	for _, name := range all.timelines() {
+	due, branches := !time.Now().Before(w.allAt), map[string]bool{}
+	for _, t := range catalogWith(all, w.tips).branches() {
+		branches[t.name] = true
+	}
+	tips = map[string]*contents{own: cmp.Or(w.lineageOf(own), all.contents(own))}
+	for _, name := range names {
 		before := w.tips[name]
-		if before == nil && w.tips != nil {
+		if w.tips != nil && all.claimed(name) && !w.all.claimed(name) && before == nil {
 			w.appeared[name] = true
 		}
 		ancestor := before != nil && all.continues(own, before)
-		active := !ancestor && slices.Contains(branches, before) || w.appeared[name] && before != nil && before.furthest() == nil
-		switch {
+		active := !ancestor && branches[name] || w.appeared[name] && before != nil && before.furthest() == nil
+		switch checked := w.lineageOf(name); {
 		case name == own:
+		case checked != nil:
+			tips[name] = checked
 		case before != nil && (all.retired[name] || !due && !active):
 			tips[name] = before
 		default:
-			if tips[name], err = all.readTip(ctx, w.bucket, name, 0); err != nil {
+			if tips[name], err = w.reader.tip(ctx, all, name, 0, anyIndex); err != nil {
 				return nil, err
 			}
 		}
@@ -100,21 +125,6 @@ func (w *rivalWatch) readTips(ctx context.Context, all claims, own string) (tips
 		w.allAt, w.allEvery = time.Now().Add(w.allEvery), min(2*w.allEvery, longestPruneInterval)
 	}
 	return tips, nil
-}
-
-// descendants returns the timelines that come from one. They have taken its place, unless its cluster still runs.
-func (all claims) descendants(timeline string) []string {
-	return slices.DeleteFunc(all.timelines(), func(name string) bool { return !all.descends(name, timeline) })
-}
-
-// moved returns the branches other than own that have grown since an earlier listing.
-func (c *catalog) moved(before map[string]*contents, own string) (names []string) {
-	for _, t := range c.branches() {
-		if old := before[t.name]; t.name != own && (old == nil || t.revision() > old.revision()) && !c.claims.continues(own, t) {
-			names = append(names, t.name)
-		}
-	}
-	return names
 }
 
 // markRivals records that own has these rivals. It returns the claims with them, even if that fails.
@@ -142,46 +152,4 @@ func (u *Uploader) markSuccessors(ctx context.Context) {
 		_, err = u.markRivals(ctx, all, s.Timeline, all.descendants(s.Timeline))
 	}
 	u.report(ctx, rivalTask, err)
-}
-
-func retiredAlarm(own string) Alarm {
-	return Alarm{fmt.Errorf("this cluster's timeline %s has been retired, so nothing is archived", own),
-		"give this cluster an archive of its own; if it is the one to keep, run: replkv archive retire --undo ARCHIVE " + own}
-}
-
-// alarm returns why a restore would not give the data of the timeline own.
-func (c *catalog) alarm(own string, cfg archive.Config) Alarm {
-	if c.claims.retired[own] {
-		return retiredAlarm(own)
-	}
-	if rivals := strings.Join(c.claims.rivalsOf(own), " "); rivals != "" {
-		return Alarm{fmt.Errorf("%w: this cluster writes %s, and another cluster or a copy of its disks has written %s", archive.ErrFork, own, rivals),
-			"compare the branches with replkv archive ls, and stop the other cluster if it runs; if this is the one to keep, run: replkv archive retire ARCHIVE " + rivals}
-	}
-	if !cfg.RestoreEmpty || c.find(own) == nil {
-		return Alarm{}
-	}
-	t, err := c.branch(SourceOf(cfg))
-	if err == nil && t.name == own {
-		return Alarm{}
-	}
-	if err == nil {
-		err = fmt.Errorf("it would take the timeline %s", t.name)
-	}
-	advice := "set Archive.Timeline (--timeline) to " + own
-	var others []string
-	for _, t := range c.branches() {
-		if t.name != own {
-			others = append(others, t.name)
-		}
-	}
-	if cfg.Timeline == "" || errors.Is(err, archive.ErrFork) {
-		advice = "if this is the cluster to keep, run: replkv archive retire ARCHIVE " + strings.Join(others, " ")
-	}
-	return Alarm{fmt.Errorf("this member could not restore its timeline %s: %w", own, err), advice}
-}
-
-// SourceOf returns what a member with RestoreEmpty restores.
-func SourceOf(cfg archive.Config) archive.Source {
-	return archive.Source{Bucket: cfg.Bucket, Cipher: cfg.Cipher, Timeline: cfg.Timeline, Continuations: true}
 }

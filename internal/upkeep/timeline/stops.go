@@ -34,7 +34,8 @@ type stops struct {
 	earlier []stop
 }
 
-func (m *stops) add(st store.State, bytes int64, generation uint64) {
+// add reports whether the state has a new leader's first command, or a new lineage.
+func (m *stops) add(st store.State, bytes int64, generation uint64) (news bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if generation != m.latest.generation { // the hash chains of the replaced state may be wrong
@@ -42,7 +43,9 @@ func (m *stops) add(st store.State, bytes int64, generation uint64) {
 	} else if bytes/m.every > m.latest.bytes/m.every {
 		m.earlier = append(m.earlier[max(0, len(m.earlier)-m.most):], m.latest)
 	}
+	news = st.CommandTerm != m.latest.state.CommandTerm || st.Lineage() != m.latest.state.Lineage()
 	m.latest = stop{state: st, bytes: bytes, leaseChanges: m.leaseChanges.Load(), generation: generation, at: time.Now()}
+	return news
 }
 
 // newest returns the current state.

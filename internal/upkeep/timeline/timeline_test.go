@@ -55,7 +55,7 @@ func stored(t *testing.T, log raft.LogStore) (*membucket.Bucket, *contents) {
 		b.Write(o.name, content.Bytes())
 		head = o
 	}
-	c, err := claims{}.readTip(t.Context(), &bucket{inner: b}, "t", 0)
+	c, err := (&reader{bucket: &bucket{inner: b}}).tip(t.Context(), indexClaims(nil), "t", 0, anyIndex)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestTimesWithWrongClocks(t *testing.T) {
 	} {
 		b, contents := stored(t, logAt(t, c.seconds...))
 		for second, want := range c.want {
-			p, err := planTime(t.Context(), &bucket{inner: b}, contents, nanos(noon.Add(time.Duration(second)*time.Second)))
+			p, err := planTime(contents, nanos(noon.Add(time.Duration(second)*time.Second)), (&bucket{inner: b}).entries(t.Context()))
 			if err != nil || p == nil && want != 0 || p != nil && p.index != want {
 				t.Errorf("%s: second %d gives %+v with the error %v, want entry %d", name, second, p, err, want)
 			}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -23,18 +22,22 @@ import (
 // Node is the member's view of the leadership. *consensus.Node implements it.
 type Node interface {
 	Leads(term uint64) bool
+	Leader() (id, addr string, self bool)
 	Leadership() context.Context
 	Barrier(ctx, limit context.Context) error
+	Append(ctx context.Context, raw []byte) (index uint64, err error)
 }
 
 // Config configures an Uploader.
 type Config struct {
+	ID      string
 	Archive archive.Config // with its defaults filled in
 	State   *store.Store
 	Log     *raftlog.Guard
 	Node    Node
 	Dir     Dir
-	// Signs makes the leader leave signs of life.
+	Cluster func() [16]byte
+	// Signs makes the member leave signs of life while it leads, or knows no leader.
 	Signs bool
 	// Directories returns the IDs of the members' directories, this member's first. It returns nil until the
 	// cluster knows this member's, and those of a majority of the voters.
@@ -65,31 +68,37 @@ type limits struct {
 	leastCost, leastReplay int64
 }
 
-// Uploader keeps a cluster's archive up to date while its member is the leader. On a follower, it keeps the
-// part of the log that the archive lacks.
+// Uploader keeps a cluster's archive up to date while its member leads, knows no leader, or stops. On a follower, it keeps
+// the part of the log that the archive lacks.
 type Uploader struct {
 	cfg        Config
 	bucket     *bucket
 	baseBucket *bucket
+	reader     *reader
 	key        keyID
 	limits     limits
 	interval   time.Duration
-	origin     origin
 	stops      stops
 	hold       hold
+	keys       keyProof
 	wake       chan struct{}
-	stopping   atomic.Bool // set by Finish
+	// stopping is set once Shutdown has begun, and alone if no leader has relieved the member of its last writes.
+	stopping, alone atomic.Bool
+	untidy          atomic.Bool // the leader is doing work that keeps the next start cheap
+	damagedOrigin   sync.Once
 
 	mu     sync.Mutex // protects the fields below
 	status archive.Status
 	// done is the newest stop of which listings have shown all changes. Its time is when that last held for the whole state.
 	done stop
 	// checked is like done, but a single listing has shown them all.
-	checked stop
-	errs    map[task]error
-	alarm   Alarm
-	memo    memo
-	known   claims // from the latest listing
+	checked     stop
+	errs        map[task]error
+	lastFailure error // of an upload since the last one that has worked
+	view
+	memo     memo
+	known    claims    // from the latest listing
+	listedAt time.Time // when that began
 }
 
 // task is a kind of work, named by what a failure of it means.
@@ -109,8 +118,9 @@ const (
 func New(cfg Config) *Uploader {
 	u := &Uploader{cfg: cfg, bucket: &bucket{inner: cfg.Archive.Bucket, cipher: cfg.Archive.Cipher}, interval: cfg.Archive.MaxLoss / 5 * 2,
 		limits: limits{chunk: 4 << 20, hold: 1 << 30, leastCost: 32 << 10, leastReplay: 256 << 20},
-		wake:   make(chan struct{}, 1), errs: map[task]error{}}
-	u.baseBucket, u.key = &bucket{inner: u.bucket.inner, cipher: u.bucket.cipher, slow: 3}, keyOf(cfg.Archive.Cipher)
+		wake:   make(chan struct{}, 1), errs: map[task]error{}, known: indexClaims(nil)}
+	u.baseBucket, u.key = &bucket{inner: u.bucket.inner, cipher: u.bucket.cipher, slow: baseDoublings}, keyOf(cfg.Archive.Cipher)
+	u.reader, u.keys = &reader{bucket: u.bucket}, keyProof{bucket: u.bucket, changed: make(chan struct{}, 1)}
 	if cfg.SmallPieces {
 		u.limits = limits{chunk: 4 << 10, hold: 64 << 10, leastCost: 4 << 10, leastReplay: 64 << 10}
 	}
@@ -119,10 +129,7 @@ func New(cfg Config) *Uploader {
 	if json.Unmarshal(cfg.Dir.ArchiveMemo(), &u.memo) != nil {
 		u.memo = memo{}
 	}
-	if recorded := cfg.Dir.Origin(); recorded != nil && json.Unmarshal(recorded, &u.origin) != nil {
-		cfg.Logger.Warn("the record of this member's restore is damaged, so the archive may show a fork")
-		u.origin = origin{}
-	}
+	u.view = firstView(u.memo, u.restored().origin)
 	return u
 }
 
@@ -130,7 +137,11 @@ func New(cfg Config) *Uploader {
 func (u *Uploader) LeaseChanged() { u.stops.leaseChanges.Add(1) }
 
 // Applied must be called after each change of the state. bytes is the size of all entries applied since Open.
-func (u *Uploader) Applied(st store.State, bytes int64) { u.stops.add(st, bytes, u.cfg.Generation()) }
+func (u *Uploader) Applied(st store.State, bytes int64) {
+	if u.stops.add(st, bytes, u.cfg.Generation()) {
+		u.poke()
+	}
+}
 
 // Run works until ctx is done.
 func (u *Uploader) Run(ctx context.Context) {
@@ -145,19 +156,27 @@ func (u *Uploader) Run(ctx context.Context) {
 	saved := u.memo
 	wg.Go(func() { u.remember(ctx, saved) })
 	if u.cfg.Archive.RestoreEmpty {
-		wg.Go(func() { u.prove(ctx) })
+		wg.Go(func() { u.keys.run(ctx, func(err error) { u.report(ctx, proofTask, err) }) })
 	}
+	led := time.Now() // when the member has last known a leader
 	for f := (follower{Uploader: u, bytes: -u.cfg.LookBytes}); ctx.Err() == nil; {
-		leadership := u.cfg.Node.Leadership()
 		during, end := context.WithCancel(ctx)
-		detach := context.AfterFunc(leadership, end)
+		detach := context.AfterFunc(u.cfg.Node.Leadership(), end)
+		leader, _, self := u.cfg.Node.Leader()
 		switch term := u.cfg.State.State().CommandTerm; {
-		case u.cfg.Directories() == nil:
-		case u.cfg.Node.Leads(term):
-			u.lead(during, term)
+		case len(u.witnesses()) == 0:
+		case u.cfg.Node.Leads(term) && u.cfg.Directories() != nil:
+			u.write(during, term)
+			f = follower{Uploader: u, bytes: f.bytes}
+		case self:
+		case u.alone.Load() || leader == "" && time.Since(led) >= u.interval/4:
+			u.standIn(ctx)
 			f = follower{Uploader: u, bytes: f.bytes}
 		default:
 			f.step(during)
+		}
+		if leader != "" {
+			led = time.Now()
 		}
 		wait.Pause(during, u.wake, u.interval/8)
 		detach()
@@ -165,37 +184,64 @@ func (u *Uploader) Run(ctx context.Context) {
 	}
 }
 
-// dirHashes returns what a claim records about the current members.
-func (u *Uploader) dirHashes() (out []string) {
+// standIn uploads what is committed until this member leads, or follows a leader that will do that.
+func (u *Uploader) standIn(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	wg.Go(func() { // the terms of elections that fail must not interrupt a base
+		defer cancel()
+		for ctx.Err() == nil {
+			changed := u.cfg.Node.Leadership()
+			if leader, _, self := u.cfg.Node.Leader(); self || leader != "" && !u.alone.Load() {
+				return
+			}
+			wait.Pause(ctx, changed.Done(), u.interval)
+		}
+	})
+	u.write(ctx, 0)
+}
+
+// witnesses returns what a claim records about the cluster. It is empty until this member knows one.
+func (u *Uploader) witnesses() (out []string) {
 	for _, id := range u.cfg.Directories() {
-		out = append(out, dirHash(id))
+		out = append(out, witness(id))
+	}
+	if lineage := u.cfg.State.State().Lineage(); lineage != [16]byte{} {
+		out = append(out, witness(lineage))
 	}
 	return out
 }
 
-func dirHash(id [16]byte) string { return digest("witness", id) } // the word is part of the archive's format
-
-// claims is like readClaims, but accepts a bucket that has not been created yet.
+// claims is like reader.claims, but accepts a bucket that has not been created yet.
 func (u *Uploader) claims(ctx context.Context) (claims, error) {
-	all, err := readClaims(ctx, u.bucket, u.knownClaims())
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return all, err
+	began := time.Now()
+	all, err := u.reader.claims(ctx)
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		all, err = u.reader.include(ctx, all, u.remembered())
 	}
-	u.update(func(*archive.Status) { u.known = all })
-	return all, nil
+	if err == nil {
+		u.update(func(*archive.Status) { u.known, u.listedAt = all, began })
+	}
+	return all, err
 }
 
-func (u *Uploader) knownClaims() claims {
+func (u *Uploader) knownClaims() (all claims, listedAt time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.known
+	return u.known, u.listedAt
 }
 
 // report records the outcome of a task, unless ctx has cut it short. It returns true if the task has succeeded.
 func (u *Uploader) report(ctx context.Context, t task, err error) bool {
 	if err == nil || ctx.Err() == nil {
 		u.cfg.Failing.Report(string(t), err)
-		u.update(func(*archive.Status) { u.errs[t] = err })
+		u.update(func(*archive.Status) {
+			if u.errs[t] = err; t == uploadTask || t == baseTask {
+				u.lastFailure = cmp.Or(u.errs[uploadTask], u.errs[baseTask])
+			}
+		})
 	}
 	return err == nil
 }
@@ -214,70 +260,3 @@ func (u *Uploader) update(fn func(*archive.Status)) {
 }
 
 func (u *Uploader) poke() { wait.Wake(u.wake) }
-
-// Status does not block.
-func (u *Uploader) Status() archive.Status {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	s := u.status
-	s.Enabled, s.Lag = true, u.lag()
-	s.Err = cmp.Or(u.errs[uploadTask], u.errs[baseTask], u.alarm.Err, keyAlarm(u.errs[proofTask]).Err, u.errs[pruneTask])
-	return s
-}
-
-// lag must be called with u.mu held.
-func (u *Uploader) lag() time.Duration {
-	if !u.status.Uploading || u.done.hasChangesOf(u.stops.newest()) {
-		return 0
-	}
-	return max(time.Since(u.done.at), time.Nanosecond)
-}
-
-// Alarm does not block.
-func (u *Uploader) Alarm() Alarm {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.alarm.Err != nil {
-		return u.alarm
-	}
-	return keyAlarm(u.errs[proofTask])
-}
-
-// flushPatience is how long Shutdown waits for the archive if it has no deadline.
-const flushPatience = 10 * time.Second
-
-// Finish uploads the last writes before the member stops. It ends in time to leave reserve to the rest of Shutdown, or
-// half of the caller's time if that is less. The error says what the archive lacks.
-func (u *Uploader) Finish(ctx context.Context, reserve time.Duration) error {
-	patience := flushPatience
-	if end, ok := ctx.Deadline(); ok {
-		patience = max(time.Until(end)-reserve, time.Until(end)/2)
-	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if u.stopping.Store(true); u.flush(ctx) {
-		u.markSuccessors(ctx)
-		return nil
-	}
-	s := u.Status()
-	u.cfg.Logger.Warn("stopping although the archive lacks the newest writes", "lag", s.Lag, "error", s.Err)
-	return fmt.Errorf("the archive lacks the writes of the last %v: %v", s.Lag.Round(time.Millisecond), cmp.Or(s.Err, errors.New("the upload has not finished")))
-}
-
-// flush waits until a listing of the archive shows all changes, if this member is the leader. It returns false if ctx is
-// done first.
-func (u *Uploader) flush(ctx context.Context) bool {
-	for pause := 20 * time.Millisecond; ctx.Err() == nil; wait.Pause(ctx, nil, pause) {
-		s := u.Status()
-		u.mu.Lock()
-		complete := u.checked.hasChangesOf(u.stops.newest())
-		u.mu.Unlock()
-		if s.Uploading && complete || !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) {
-			return true
-		}
-		if u.poke(); s.Err != nil {
-			pause = min(2*pause, time.Second)
-		}
-	}
-	return false
-}

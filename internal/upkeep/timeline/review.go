@@ -1,0 +1,61 @@
+package timeline
+
+import (
+	"context"
+	"errors"
+
+	"github.com/replkv/replkv/archive"
+)
+
+// review lists what a restore of the cluster's newest point would read, and returns that plan, which may be nil. It also
+// delivers the member's doubt. own is the cluster's claim, which a listing may not show yet.
+func (u *Uploader) review(ctx context.Context, own *claim) (*catalog, *plan, error) {
+	all, _ := u.knownClaims()
+	c, err := u.reader.lineage(ctx, all.withOwn(own), own.Timeline)
+	if err != nil {
+		return nil, nil, err
+	}
+	t := c.listed[own.Timeline]
+	p, doubt := planNewest(t), u.doubt()
+	if t.doubt < doubt && (p == nil || p.root().base.index <= doubt) {
+		if err := u.bucket.putBytes(ctx, doubtName(t.name, doubt), mark); err != nil {
+			return nil, nil, err
+		}
+		t.doubt = doubt
+	}
+	return c, p, nil
+}
+
+// conclude publishes what follows from the plan for the cluster's newest point. p is nil if there is none, or if the
+// cluster's writes cannot follow it.
+func (u *Uploader) conclude(own *claim, p *plan) {
+	if p != nil {
+		u.keys.need(p.objects(), true)
+	}
+	u.update(func(*archive.Status) {
+		if u.exposed = p.exposure(); p != nil && p.root().base.index > u.memo.Doubt {
+			u.memo.Doubt = 0
+		}
+		restored := own.Origin.Timeline != "" && !own.Origin.joins() && !own.Split
+		u.unbased, u.looked = p == nil && (u.unbased || restored && !u.looked), true
+	})
+}
+
+// doubt returns the index up to which this member doubts the bases, or 0.
+func (u *Uploader) doubt() uint64 {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.memo.Doubt
+}
+
+// distrust puts the bases up to an index in doubt.
+func (u *Uploader) distrust(index uint64) {
+	u.update(func(*archive.Status) { u.memo.Doubt = max(u.memo.Doubt, index) })
+}
+
+// unsure reports whether the member should review the archive again soon.
+func (u *Uploader) unsure() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.exposed != nil || u.memo.Doubt != 0 || errors.Is(u.errs[proofTask], errNoKey)
+}
