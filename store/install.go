@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
@@ -42,9 +44,8 @@ func (s *Store) Receive(r io.Reader) (*Incoming, error) {
 	return in, nil
 }
 
-// checkSpace returns an error if the snapshot would fill the disk, which must hold both the old and
-// the new state until the new one goes live. A file system that does not know its size reports an
-// error or zeros.
+// checkSpace returns an error if the snapshot would leave less than the margin. The disk must hold both the old and
+// the new state until the new one goes live. A file system that does not know its size passes.
 func (s *Store) checkSpace(h *streamHeader) error {
 	var need int64
 	for _, f := range h.files {
@@ -52,9 +53,9 @@ func (s *Store) checkSpace(h *streamHeader) error {
 			need += f.size
 		}
 	}
-	du, err := s.opts.FS.GetDiskUsage(s.dir)
-	if err == nil && du.TotalBytes > 0 && uint64(need) > du.AvailBytes {
-		return fmt.Errorf("%d bytes are needed, but only %d are free in %s", need, du.AvailBytes, s.dir)
+	room, _ := disk.Limits(s.opts.FS, s.dir)
+	if need += margin.Of(room.Total); room.Total > 0 && need > room.Free {
+		return fmt.Errorf("%d bytes are needed, but only %d are free in %s: %w", need, room.Free, s.dir, syscall.ENOSPC)
 	}
 	return nil
 }
