@@ -49,10 +49,11 @@ type fsm struct {
 	feeds feed.Feeds // followers that are receiving the state
 	rate  *feed.Rate // shared by all feeds
 
-	applying   wait.Lock             // held while entries are applied or the state is replaced
-	watch      *consensus.ApplyWatch // guarded by applying
-	handed     atomic.Uint64
-	generation *atomic.Pointer[generation]
+	applying     wait.Lock             // held while entries are applied or the state is replaced
+	watch        *consensus.ApplyWatch // guarded by applying
+	skippedBytes int                   // of the entries that wait for a repair; guarded by applying
+	handed       atomic.Uint64
+	generation   *atomic.Pointer[generation]
 
 	mu       sync.Mutex // protects the fields below
 	incoming *store.Incoming
@@ -102,6 +103,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		results, err = f.dir.State.Apply(entries)
 	}
 	if err != nil && f.outlives() {
+		f.skippedBytes += bytes
 		return make([]any, len(logs))
 	}
 	if err != nil {
@@ -211,6 +213,8 @@ func (f *fsm) Exclusively(generation uint64, fn func() error) error {
 // Replaced implements integrity.FSM.
 func (f *fsm) Replaced() {
 	f.node.Rebase(f.dir.State.State())
+	f.log.Grown(f.skippedBytes) // the new state contains them, so the log can free their space
+	f.skippedBytes = 0
 	f.configured()
 	f.published()
 	close(f.generation.Swap(&generation{f.Generation() + 1, make(chan struct{})}).ended)
