@@ -153,6 +153,7 @@ func (o observer) Matched(id string, matched, last uint64) {
 	o.group.Matched(id, matched, last)
 }
 
+func (o observer) Full(id string)                     { o.group.Full(id) }
 func (o observer) Reached(id string, err error)       { o.group.Reached(id, err) }
 func (o observer) Stored(began time.Time)             { o.counts.syncLatency.Since(began) }
 func (o observer) Stalled(d time.Duration, over bool) { o.events.stall(StallEvent{For: d, Over: over}) }

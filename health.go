@@ -159,7 +159,7 @@ type ComparisonStatus struct {
 // RepairStatus describes the repair of a member's damaged files, or of a state that differs from the majority's.
 type RepairStatus struct {
 	// Refusal wraps ErrCorrupt while the member serves no reads, because its state differs from the majority's, or
-	// is too damaged to apply entries. It still votes and appends. A single store refuses only writes.
+	// is too damaged to apply entries. It still votes, and appends while its disk has room. A single store refuses only writes.
 	Refusal error
 	Running bool  // the member is fetching another member's state
 	Repairs int   // completed since Open
@@ -193,7 +193,7 @@ func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 		Members: members, JoinsByItself: db.cfg.Secret != "" || db.cfg.waits() || db.cfg.Voters > 0, Leaderless: min(time.Since(s.LastContact), time.Since(db.began)),
 		MayVote: s.MayVote, Committed: db.state.State().CommandTerm >= s.Term, Unapplied: s.CommitIndex - s.AppliedIndex, ReadWait: db.node.ReadWait(),
 		Damage: s.Scrub.Damage, Difference: s.Comparison.Difference, Others: s.Comparison.Others, RepairErr: s.Repair.Err, Kept: s.Repair.Kept,
-		QuotaExceeded: s.QuotaExceeded, Disk: s.Disk, Lacks: db.quota.Lacks(),
+		QuotaExceeded: s.QuotaExceeded, Disk: s.Disk, Lacks: db.quota.Lacks(), Shortage: health.Shortage(db.dir.Shortage()),
 		Leases: s.Leases, MaxLeases: store.MaxLeases, GrantsHaveRoom: s.Format >= command.Format4,
 		Archive: health.Archive{Lag: s.Archive.Lag, MaxLoss: db.cfg.Archive.MaxLoss, Err: s.Archive.Err, Restores: db.cfg.revives()}}
 	if db.uploader != nil {
@@ -235,7 +235,7 @@ func (db *DB) peerFacts(members []raft.Server) []health.Peer {
 		p := db.group.Peer(string(m.ID))
 		row, _ := db.state.Member(string(m.ID))
 		out[i] = health.Peer{ID: string(m.ID), Addr: string(m.Address), Voter: m.Suffrage == raft.Voter, Spare: m.Suffrage != raft.Voter && row.Spare,
-			Err: p.Err, Refusal: transport.RefusedAs(p.Err), Contact: p.Contact, Called: p.Called, Matched: p.Matched, Followed: p.Followed}
+			Err: p.Err, Refusal: transport.RefusedAs(p.Err), Contact: p.Contact, Called: p.Called, Matched: p.Matched, Followed: p.Followed, Full: p.Full}
 	}
 	return out
 }

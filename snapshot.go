@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/feed"
 	"github.com/replkv/replkv/store"
@@ -240,7 +241,8 @@ func (k *snapshotSink) Cancel() error {
 // Sending implements consensus.Machine. It leaves out the files that the follower has from an earlier attempt, and keeps
 // the log entries after the snapshot for it.
 func (f *fsm) Sending(to string, req *raft.InstallSnapshotRequest, data io.Reader) (ended func(error), err error) {
-	if r, ok := data.(*feed.Reader); ok {
+	r, fed := data.(*feed.Reader)
+	if fed {
 		f.feeds.Begin(to, r)
 		received, err := f.group.Received(f.ctx, to)
 		if err != nil {
@@ -252,6 +254,10 @@ func (f *fsm) Sending(to string, req *raft.InstallSnapshotRequest, data io.Reade
 	began := time.Now()
 	f.counts.snapshotsSent.Add(1)
 	return func(err error) {
+		if fed && consensus.NoRoom(err) { // raft would keep the files until the follower has room
+			r.Pin.Release()
+			err = errors.Join(err, r.Close())
+		}
 		f.events.snapshot(f.cfg.Events.SnapshotSent, SnapshotEvent{Index: req.LastLogIndex, Bytes: req.Size, Duration: time.Since(began), Peer: to, Err: err})
 	}, nil
 }

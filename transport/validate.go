@@ -3,12 +3,16 @@ package transport
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 
 	pb "github.com/Jille/raft-grpc-transport/proto"
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/kv"
 )
 
 // These functions reject messages that would make raft panic, either immediately or once it has
@@ -100,7 +104,9 @@ type leaderChecker interface {
 // consistent calls a method of the Handler if that is a leaderChecker, and returns any error as a gRPC status.
 func consistent[Req any](ctx context.Context, t *Transport, check func(leaderChecker, context.Context, Req) error, req Req) error {
 	if c, ok := t.cfg.Handler.(leaderChecker); ok {
-		if err := check(c, ctx, req); err != nil {
+		if err := check(c, ctx, req); errors.Is(err, kv.ErrQuota) { // the leader waits for room, and does not take the member for dead
+			return wireerr.ToStatus(err)
+		} else if err != nil {
 			return status.Error(codes.Unavailable, err.Error())
 		}
 	}

@@ -4,8 +4,8 @@
 // chooses the next step from those of all members, and votes.go decides which members are right if they differ.
 // Everything here is a pure function.
 //
-// Invariant: no condition keeps a member from voting or from appending, because an unfit member may have the
-// only complete log.
+// Invariant: no condition keeps a member from voting, because an unfit member may have the only complete log. None
+// keeps it from appending either, as long as its disk has room.
 package condition
 
 // Grade says how fit a member is. Lower is fitter.
@@ -44,6 +44,9 @@ func (g Grade) MayCompare() bool { return g <= Damaged }
 
 // MaySend reports whether the member sends its state: as a snapshot, for a repair, or as a backup.
 func (g Grade) MaySend() bool { return g <= DiskFull }
+
+// NeedsRepair reports whether the member's state must be replaced.
+func (g Grade) NeedsRepair() bool { return g >= Damaged }
 
 // MayLead reports whether the member keeps the leadership. If not, it hands over to a voter with a lower grade.
 // It leads until there is one.

@@ -152,6 +152,9 @@ func (d *distrust) fault(r *LeaderReport) error {
 	if r.Err != nil {
 		return fmt.Errorf("this member cannot reach it: %w", r.Err)
 	}
+	if d.node.cfg.Dir.RefusesEntries() { // the leader may be waiting for this member, and so would any other
+		return nil
+	}
 	delay, own := r.Delay, d.node.delays.expected()
 	if delay < max(harmlessDelay, d.takes(timeouts.SlowLeader), slowerBy*own) {
 		return nil

@@ -29,13 +29,20 @@ func (n *Node) diverged(format string, args ...any) error {
 // Diverged stops the member because of evidence from elsewhere, and returns the reason.
 func (n *Node) Diverged(evidence error) error { return n.diverged("%v", evidence) }
 
-// CheckAppend returns an error, and stops the member, if an append contradicts a committed entry.
+// CheckAppend returns an error, and stops the member, if an append contradicts a committed entry. It also
+// returns an error if the member has no room for the append.
 func (n *Node) CheckAppend(ctx context.Context, req *raft.AppendEntriesRequest) error {
+	if err := n.roomForAppend(req); err != nil {
+		return err
+	}
 	return n.checkLeaderLog(ctx, req.Term, req.PrevLogEntry, req.PrevLogTerm, req.Entries)
 }
 
 // CheckSnapshot is like CheckAppend, for the last entry of a snapshot.
 func (n *Node) CheckSnapshot(ctx context.Context, req *raft.InstallSnapshotRequest) error {
+	if err := n.roomForSnapshot(req); err != nil {
+		return err
+	}
 	return n.checkLeaderLog(ctx, req.Term, 0, 0, []*raft.Log{{Index: req.LastLogIndex, Term: req.LastLogTerm, Type: raft.LogNoop}})
 }
 

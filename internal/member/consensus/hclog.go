@@ -38,12 +38,18 @@ var routine = map[string]bool{
 }
 
 func (l raftLogger) emit(level slog.Level, msg string, args []any) {
-	if routine[msg] {
+	if routine[msg] || slices.ContainsFunc(args, isNoRoom) {
 		level = slog.LevelDebug
 	}
 	if l.log.Enabled(context.Background(), level) {
 		l.log.Log(context.Background(), level, "raft: "+msg, args...)
 	}
+}
+
+// isNoRoom reports whether an argument is a follower's refusal for lack of space, which this library logs only once.
+func isNoRoom(arg any) bool {
+	err, _ := arg.(error)
+	return NoRoom(err)
 }
 
 func slogLevel(level hclog.Level) slog.Level {

@@ -106,6 +106,10 @@ func (bystander) RecordDiverged(evidence string) error             { return erro
 func (bystander) MayVote() error                                   { return nil }
 func (bystander) FirstRevision(store.State, time.Time) kv.Revision { return 0 }
 func (bystander) Resigning(context.Context)                        {}
+func (bystander) AcceptEntries(int64) error                        { return nil }
+func (bystander) AcceptState(int64) error                          { return nil }
+func (bystander) RefusesEntries() bool                             { return false }
+func (bystander) Full(string)                                      {}
 func (bystander) Looked()                                          {}
 func (bystander) Elected(Election, bool)                           {}
 func (bystander) Reached(string, error)                            {}

@@ -41,6 +41,11 @@ type State interface {
 type Dir interface {
 	// Denies returns an error if may does not accept the member's grade.
 	Denies(may func(condition.Grade) bool) error
+	// AcceptEntries and AcceptState return an error that wraps kv.ErrQuota if the member must not store that many bytes.
+	AcceptEntries(bytes int64) error
+	AcceptState(bytes int64) error
+	// RefusesEntries reports whether they have recently done so. It does not wait for the disk.
+	RefusesEntries() bool
 	// RecordDiverged records that the leader lacks committed entries, and returns the error to stop with. It may wait for
 	// the disk.
 	RecordDiverged(evidence string) error
@@ -74,6 +79,8 @@ type Observer interface {
 	Elected(e Election, again bool)
 	// Reached is called with the outcome of every request to another member.
 	Reached(id string, err error)
+	// Full is called on the leader, in place of Reached, when a follower has refused a request for lack of space.
+	Full(id string)
 	// Matched is called on the leader when a follower's log is known to match the leader's up to
 	// index matched. last is the index of the leader's newest entry.
 	Matched(id string, matched, last uint64)

@@ -60,7 +60,7 @@ func (t *watchedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	t.fill(req)
 	began := time.Now()
 	err := t.Peers.AppendEntries(id, to, req, resp)
-	t.note(id, err)
+	t.noteSent(id, err)
 	if err == nil && len(req.Entries) == 0 {
 		t.node.distances.note(string(id), began)
 	} else if err != nil && heartbeat {
@@ -68,9 +68,14 @@ func (t *watchedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	}
 	longest := timeouts.Round.Of(t.node.cfg.ElectionTimeout)
 	for pause := longest / 32; err != nil && !heartbeat && t.wanted(id, to, req.Term); pause = min(2*pause, longest) {
+		if NoRoom(err) {
+			if t.awaitRoom(id, to, req); !t.wanted(id, to, req.Term) {
+				break
+			}
+		}
 		hello := t.Hellos(string(id)) // obtained before the attempt, so that no Hello is missed
 		err = t.Peers.AppendEntries(id, to, req, resp)
-		t.note(id, err)
+		t.noteSent(id, err)
 		if err != nil {
 			wait.Pause(t.node.cfg.Ctx, hello, pause)
 		}
@@ -146,7 +151,9 @@ func (t *watchedTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddre
 		err = t.Peers.InstallSnapshot(id, to, req, resp, data)
 		ended(err)
 	}
-	t.note(id, err)
+	if t.noteSent(id, err); NoRoom(err) {
+		t.awaitRoom(id, to, &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term, PrevLogEntry: req.LastLogIndex, PrevLogTerm: req.LastLogTerm})
+	}
 	return err
 }
 

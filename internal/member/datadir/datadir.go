@@ -118,6 +118,7 @@ type Dir struct {
 
 	// See condition.go.
 	outvoted, earlierDamage atomic.Bool
+	intake                  intake
 	diskFull                atomic.Pointer[error]
 	damaged                 chan struct{}
 	provenance              atomic.Pointer[provenance]

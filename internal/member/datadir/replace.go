@@ -25,7 +25,7 @@ func (d *Dir) Receive(r io.Reader) (*store.Store, error) {
 		return nil, err
 	}
 	in, err := d.State.Receive(r)
-	if err != nil {
+	if d.intake.unfitted.Store(disk.Full(err)); err != nil {
 		return nil, err
 	}
 	if in.Cluster != d.Identity.Cluster() {
@@ -36,6 +36,7 @@ func (d *Dir) Receive(r io.Reader) (*store.Store, error) {
 	if err != nil {
 		return nil, errors.Join(err, in.Discard(), c.FS.RemoveAll(c.path(freshName)))
 	}
+	d.intake.fetched.Store(true)
 	return fresh, nil
 }
 
@@ -45,6 +46,7 @@ func (c *Config) freshOptions() store.Options {
 
 // Discard closes the result of Receive or Prepare and deletes what is left of it. It may follow Replace.
 func (d *Dir) Discard(fresh *store.Store) error {
+	d.intake.fetched.Store(false)
 	return errors.Join(fresh.Close(), d.cfg.FS.RemoveAll(d.cfg.path(freshName)))
 }
 

@@ -204,6 +204,9 @@ func (g *Group) Elected() { g.peers.newLeadership() }
 // of the leader's newest entry.
 func (g *Group) Matched(id string, matched, last uint64) { g.peers.progress(id, matched, last) }
 
+// Full records that a follower has refused entries or a snapshot for lack of space.
+func (g *Group) Full(id string) { g.peers.refuses(id) }
+
 // Resolve returns the address that a member has reported for itself.
 func (g *Group) Resolve(id string) (addr string, ok bool) { return g.peers.resolve(id) }
 
@@ -217,6 +220,7 @@ type Peer struct {
 	Release transport.Release
 	// Called is when the peer last called this member since requests to it have begun to fail.
 	Called time.Time
+	Full   bool // on the leader: the peer refuses entries for lack of space
 }
 
 // Peer returns what this member knows about another member.
@@ -225,7 +229,7 @@ func (g *Group) Peer(id string) Peer {
 	if id == g.cfg.ID {
 		x.release = transport.Release{Format: newest(g.cfg.Release), Version: g.cfg.Release.Version}
 	}
-	return Peer{x.err, x.contact, x.matched, x.followed, x.release, x.called}
+	return Peer{x.err, x.contact, x.matched, x.followed, x.release, x.called, x.full}
 }
 
 // wrap returns err with the given outcome, which replaces any outcome that err already has.

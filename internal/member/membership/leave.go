@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
@@ -78,7 +79,10 @@ func (g *Group) Leave(ctx context.Context) error {
 func (g *Group) dutyNow(ctx context.Context, held bool) place.Duty {
 	ctx, cancel := context.WithTimeout(ctx, g.takes(timeouts.LastLook))
 	defer cancel()
-	rows, _ := g.askRows(ctx, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))
+	rows, answers := g.askRows(ctx, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))
+	for i := range rows { // only the leader knows who refuses entries, so its objection stands while that is possible
+		rows[i].Full = held && condition.Decode(answers[i]).Grade.NeedsRepair()
+	}
 	rows = append(rows, place.Row{ID: g.cfg.ID, Voter: g.cfg.Node.IsVoter(g.cfg.ID), Stopping: true})
 	return place.DutyOf(rows, g.cfg.Voters, g.cfg.ID, g.settings.Restores && (held || rows.HasQuorum()))
 }

@@ -102,6 +102,19 @@ func (n *peerTable) progress(id string, matched, last uint64) {
 	n.of(id).advance(matched, last, time.Now(), n.timeout)
 }
 
+// refuses records that a follower has answered, but has no room for what the leader sends.
+func (n *peerTable) refuses(id string) {
+	n.note(id, nil)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	x := n.of(id)
+	if !x.full {
+		n.log.Warn("peer stores no entries, because it waits for a repair and its disk is nearly full", "peer", id)
+	}
+	x.interrupt()
+	x.full = true
+}
+
 // newLeadership discards what is known about the followers' logs, because that is only valid within
 // one term.
 func (n *peerTable) newLeadership() {

@@ -21,6 +21,8 @@ type progress struct {
 	aimed  time.Time
 	// caughtUp is since when it has kept up without a break, or zero. steady is when that had last lasted timeouts.Steady.
 	caughtUp, steady time.Time
+	// full is true if it has refused the latest append or snapshot for lack of space.
+	full bool
 }
 
 // advance notes that the follower has the log up to index matched, and the leader up to last.
@@ -28,7 +30,7 @@ func (p *progress) advance(matched, last uint64, now time.Time, timeout time.Dur
 	if !p.keepsUp(now, timeout) {
 		p.caughtUp = time.Time{}
 	}
-	p.matched, p.followed = max(p.matched, matched), now
+	p.matched, p.followed, p.full = max(p.matched, matched), now, false
 	if p.matched >= p.target {
 		p.current, p.target, p.aimed = p.aimed, last, now
 	}
@@ -60,6 +62,8 @@ func (p peerState) lacks(registered bool, last uint64, now time.Time, timeout ti
 		return fmt.Sprintf("it is unreachable: %v", p.err)
 	case p.stopping:
 		return "it is stopping"
+	case p.full:
+		return "it has no room for entries"
 	case !registered:
 		return "it has not registered yet"
 	case !p.keepsUp(now, timeout):

@@ -17,6 +17,7 @@ type Row struct {
 	Stopping bool   // it has said goodbye
 	Failing  bool   // the latest request to it has failed
 	Behind   bool   // it does not keep up at the moment
+	Full     bool   // it answers, but refuses entries for lack of space
 	Gone     bool   // it has not answered for a few election timeouts
 	// Silent and Lagging are true if it has not answered, or not kept up, for ReplaceAfter.
 	Silent, Lagging bool
@@ -99,7 +100,7 @@ const (
 
 func (r Row) reasonToGo() reasonToGo {
 	switch {
-	case r.Silent, r.Gone && (r.Unlisted || r.Stopping):
+	case r.Silent, r.Full, r.Gone && (r.Unlisted || r.Stopping):
 		return dead
 	case r.Stopping:
 		return stopping

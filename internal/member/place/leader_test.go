@@ -16,7 +16,7 @@ func tableOf(text string) (t Table) {
 		is := func(trait string) bool { return slices.Contains(strings.Split(list, ","), trait) }
 		r := Row{ID: id, Zone: zone, Replaces: replaces, Self: is("self"), Voter: !is("spare") && !is("nonvoter") && !is("joiner"), Spare: is("spare"), ToBeVoter: is("joiner"),
 			Fit: !is("unfit"), Stopping: is("stopping"), Failing: is("failing"), Behind: is("behind"), Gone: is("gone") || is("silent"), Silent: is("silent"),
-			Lagging: is("lagging"), Unlisted: is("unlisted")}
+			Lagging: is("lagging"), Full: is("full"), Unlisted: is("unlisted")}
 		if !is("ready") {
 			r.Unready = "why"
 		}
@@ -40,6 +40,9 @@ func TestNextChange(t *testing.T) {
 		"a:self b c:silent d:spare,silent e:spare,ready": promote("e"),
 		"a:self b c:gone,unlisted d:spare,ready":         promote("d"),
 		"a:self b c:gone,stopping d:spare,ready":         promote("d"),
+		"a:self b c:full":                                {},
+		"a:self b c:full d:spare,ready":                  promote("d"),
+		"a:self b:full c:stopping d":                     demote("b"),
 		"a:self b c:lagging d:spare,ready":               promote("d"),
 		"a:self,stopping b c d:spare,ready":              promote("d"),
 		"a:self b c d:spare,silent":                      {Kind: RemoveSpare, ID: "d"},
@@ -134,6 +137,7 @@ func TestHolds(t *testing.T) {
 		"a b c n:spare":                    "cannot take a vote yet: why",
 		"a b n:spare,ready":                "2 of 3",
 		"a b c:failing n:spare,ready":      "c does not answer",
+		"a b c:full n:spare,ready":         "c has no room",
 		"a b:stopping c n:spare,ready":     "b is stopping",
 	} {
 		if got := Holds(tableOf(text), 3, "n"); !strings.Contains(got, want) || (got == "") != (want == "") {
@@ -154,6 +158,7 @@ func TestDutyOf(t *testing.T) {
 		"a b c d:spare":                    {AwaitSpare, AwaitSpare},
 		"a b c d":                          {AwaitDemotion, AwaitDemotion},
 		"a b:stopping c":                   {NoDuty, KeepQuorum},
+		"a b:full c":                       {NoDuty, KeepQuorum},
 		"a b:gone c":                       {NoDuty, KeepQuorum},
 		"a b:gone c:gone d:spare,unfit":    {NoDuty, KeepQuorum},
 	} {

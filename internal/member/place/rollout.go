@@ -38,7 +38,7 @@ func Holds(t Table, want int, id string) string {
 	return ""
 }
 
-// Missing names a voter that does not answer or is stopping, or returns "".
+// Missing names a voter that does not answer, stores no entries or is stopping, or returns "".
 func Missing(t Table) string {
 	for _, r := range t.voters() {
 		if r.Stopping {
@@ -46,6 +46,9 @@ func Missing(t Table) string {
 		}
 		if r.Failing || r.Gone {
 			return "the voter " + r.ID + " does not answer"
+		}
+		if r.Full {
+			return "the voter " + r.ID + " has no room for entries"
 		}
 	}
 	return ""
@@ -83,7 +86,7 @@ func DutyOf(t Table, want int, id string, diskless bool) Duty {
 		return AwaitDemotion
 	case slices.ContainsFunc(t, func(r Row) bool { return r.Spare && r.Fit && stays(r) }):
 		return AwaitSpare
-	case diskless && len(answering) > 0 && len(answering.voters()) <= len(voters)/2:
+	case diskless && len(answering) > 0 && len(answering.only(func(r Row) bool { return r.Voter && !r.Full })) <= len(voters)/2:
 		return KeepQuorum
 	}
 	return NoDuty

@@ -226,6 +226,7 @@ func (q *Quota) measure() {
 		why = errDiskFull
 	}
 	q.cfg.Dir.SetDiskFull(why)
+	q.cfg.Dir.MeasureShortage()
 	low = low || q.fewHaveRoom()
 	limit := q.cfg.Bytes
 	if limit == 0 {

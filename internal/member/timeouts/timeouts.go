@@ -93,6 +93,7 @@ const (
 	FirstHandOverRetry, LongestHandOverRetry Multiple = 8, 256  // a transfer that fails holds up writes for a timeout
 	NewEntry                                 Multiple = 10      // a commit, perhaps after an election
 	LogGrace                                 Multiple = 2       // raft gets stuck if the leader repeats an append that the follower has deleted
+	OfferAgain                               Multiple = 600     // a snapshot for which a follower had no room costs a checkpoint, but the next may be smaller
 	AwaitRepair                              Multiple = 1.0 / 4 // a remote caller can ask another member instead
 )
 

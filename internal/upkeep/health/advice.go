@@ -115,6 +115,8 @@ func (f *Facts) absentVoters() (out []absent) {
 
 func forDamage(f *Facts) string {
 	switch {
+	case f.Shortage.Lacks != "":
+		return forOwnRoom(f)
 	case f.RepairErr == nil:
 		return fmt.Sprintf("wait until member %s has repaired itself, and check its disk and memory", f.ID)
 	case len(f.Members) == 1:
@@ -127,6 +129,9 @@ func forDamage(f *Facts) string {
 func forOthers(f *Facts) string {
 	if !f.Leader.Grade.MayApply() {
 		return fmt.Sprintf("start all members, so that another one can lead, and repair member %s", f.Leader.ID)
+	}
+	if AboutRoom(f.Leader.Problem) {
+		return forOthersRoom(f)
 	}
 	for i := range f.Members {
 		switch p := &f.Members[i]; {

@@ -64,6 +64,7 @@ type Facts struct {
 	QuotaExceeded bool
 	Disk          string        // see replkv.Status
 	Lacks         disk.Resource // what the disk has too little of
+	Shortage      Shortage      // what keeps it from being repaired
 
 	Leases, MaxLeases int // including those of keys with a TTL
 	// GrantsHaveRoom is true if the format lets granted leases exceed MaxLeases.
@@ -97,6 +98,7 @@ type Peer struct {
 	// Only the leader knows these.
 	Matched  uint64    // the newest entry that it is known to have
 	Followed time.Time // when it last accepted an append, or this member began to lead
+	Full     bool      // it refuses entries for lack of space
 }
 
 // Archive describes a member's uploads.

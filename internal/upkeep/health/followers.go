@@ -40,7 +40,7 @@ func (l *Leading) Report() (problem string, down []string) {
 		// A new leader gives its followers time, except those that have already failed, such as its predecessor.
 		failed := p.Matched == 0 && p.Err != nil && !p.Contact.IsZero() && l.Now.Sub(p.Contact) > timeout
 		switch {
-		case p.ID == l.ID:
+		case p.ID == l.ID, p.Full && l.Now.Sub(p.Contact) <= timeouts.SilentFollower.Of(timeout):
 		case failed, l.Now.Sub(p.Followed) > timeouts.SilentFollower.Of(timeout):
 			text := fmt.Sprintf("member %s does not follow the leader", p.ID)
 			why, silent := p.Fault(l.Now, timeout).text(), failed || l.Now.Sub(p.Contact) > timeouts.SilentFollower.Of(timeout)
@@ -63,7 +63,10 @@ func (l *Leading) Report() (problem string, down []string) {
 	if l.CrowdedZone != "" {
 		problem = cmp.Or(problem, fmt.Sprintf("%s: %q", oneZone, l.CrowdedZone))
 	}
+	room := l.roomProblem(down)
 	switch problem = cmp.Or(problem, lagging); {
+	case room != "":
+		problem = room
 	case l.Damaged:
 		problem = fmt.Sprintf("the leader %s has damaged files", l.ID)
 	case l.Sending:

@@ -163,13 +163,18 @@ func (r *Report) serving(v Voters, managed bool, either func(replkv, etcd string
 			worst = m
 		}
 	}
-	refused := ""
+	refused, storing := "", v
 	for _, m := range r.Members {
+		if m.Voter && m.Up && AboutRoom(m.Problem) {
+			storing.Up--
+		}
 		if m.refuses { // this is worse than a missing member
 			refused, worst = "; "+m.Problem, m
 		}
 	}
 	switch r.Health = ClusterDegraded; {
+	case v.Up < v.All && storing != v:
+		r.Summary = fmt.Sprintf("%v, but only %d can store entries, %s%s", v, storing.Up, storing.Losses("it"), refused)
 	case v.Up < v.All:
 		r.Summary = fmt.Sprintf("%v, %s%s", v, v.Losses("it"), refused)
 	case worst != nil && !worst.Up:

@@ -79,6 +79,12 @@ func TestReport(t *testing.T) {
 			f.Grade, f.GradeCause, s.Answers["a"].Ready = condition.Unusable, errWhy, false
 			s.judge("a", f)
 		}, ClusterNoQuorum, "member a cannot use its state", "repaired itself", true},
+		"a voter refuses entries": {func(s *Survey) {
+			f := well()
+			f.ID, f.Grade, f.GradeCause, f.Shortage = "b", condition.Unusable, errWhy, Shortage{Lacks: "bytes", Refuses: true, Dir: "/d"}
+			s.judge("b", f)
+			s.lose("c", errRefused)
+		}, ClusterDegraded, "2 of 3 voters answer, but only 1 can store entries", "start c again", false},
 		"waits to be added": {func(s *Survey) {
 			s.Answers = map[string]*replkvv1.StatusResponse{"d": {Id: "d", Address: "d:1", Health: "unavailable", AwaitsAdd: true}}
 		}, ClusterNoQuorum, "has not joined", "member add d d:1", true},

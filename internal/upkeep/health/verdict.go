@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/replkv/replkv/internal/member/timeouts"
@@ -80,7 +81,7 @@ const (
 // Judge returns a member's verdict.
 func Judge(f *Facts) Verdict {
 	v := worst(f)
-	if v.Advice = advice(v.Cause, f); len(f.Kept) > 0 {
+	if v.Advice = advice(v.Cause, f); len(f.Kept) > 0 && (v.Cause != CauseDamage || f.Shortage.Lacks == "") { // forOwnRoom names them
 		if v.Advice != "" {
 			v.Advice += "; also, "
 		}
@@ -106,6 +107,8 @@ func worst(f *Facts) Verdict {
 		return unavailable(CauseStopped, "member %s has stopped: %v", f.ID, f.Stopped)
 	case f.Stopping:
 		return unavailable(CauseStopping, "member %s is shutting down", f.ID)
+	case f.Shortage.Refuses:
+		return unavailable(CauseDamage, "member %s%s: %v", f.ID, storesNothing, f.GradeCause)
 	case !f.Grade.MayRead():
 		return unavailable(CauseDamage, "member %s cannot use its state until it has been repaired: %v", f.ID, f.GradeCause)
 	case !f.Grade.MayApply():
@@ -122,6 +125,8 @@ func worst(f *Facts) Verdict {
 		return unavailable(CauseUnreachable, "member %s cannot reach the leader %s", f.ID, leader.ID)
 	case !leader.Grade.MayApply():
 		return unavailable(CauseMember, "the leader %s cannot apply writes, because its state is %s", leader.ID, leader.Grade)
+	case strings.HasPrefix(leader.Problem, fewStore):
+		return unavailable(CauseMember, "%s", leader.Problem)
 	case leader.Delay >= f.takes(timeouts.Stuck):
 		return unavailable(CauseSlow, "writes have been held up for %v", delay)
 	case f.ReadWait >= f.takes(timeouts.Stuck), f.ReadWait > 0 && f.ReadErr != nil:
@@ -133,6 +138,8 @@ func worst(f *Facts) Verdict {
 		return degraded(CauseDamage, "member %s has damaged files: %v", f.ID, f.Damage)
 	case f.Difference != nil:
 		return degraded(CauseDifference, "%v", f.Difference)
+	case AboutRoom(leader.Problem):
+		return degraded(CauseMember, "%s", leader.Problem)
 	case f.Others != "":
 		return degraded(CauseMember, "%s", f.Others)
 	case f.QuotaExceeded && f.Lacks != "":

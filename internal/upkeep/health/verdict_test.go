@@ -56,6 +56,16 @@ func TestJudge(t *testing.T) {
 		"removed": {func(f *Facts) { f.Stopped = kv.ErrRemoved }, Unavailable, CauseStopped, "has stopped", "switch it off"},
 		"stopped by a quota": {func(f *Facts) { f.Stopped = fmt.Errorf("write: %w", syscall.EDQUOT) },
 			Unavailable, CauseStopped, "has stopped", "disk quota"},
+		"refuses entries": {func(f *Facts) {
+			f.Grade, f.GradeCause, f.Shortage = condition.Damaged, errWhy, Shortage{disk.Inodes, true, "/d", []string{"/d/damaged-state-1", "/d/kept-2"}}
+		}, Unavailable, CauseDamage, "a stores no entries", "/d/damaged-state-1 and /d/kept-2"},
+		"no room for a second state": {func(f *Facts) {
+			f.Grade, f.GradeCause, f.RepairErr, f.Shortage = condition.Unusable, errWhy, errWhy, Shortage{Lacks: disk.Bytes, Dir: "/d"}
+		}, Unavailable, CauseDamage, "repaired: why", "free space on the disk of member a, which holds /d"},
+		"a follower refuses entries": {func(f *Facts) { f.Members[1].Full, f.Others = true, "b has damage"; f.lead() },
+			Degraded, CauseMember, "b stores no entries", "free space on the disk of member b;"},
+		"the quorum needs it": {func(f *Facts) { f.Members[1].Full = true; f.lose(errRefused); f.lead() },
+			Unavailable, CauseMember, "too few voters store entries, 1 of 3: member b", "start c again"},
 		"outvoted": {func(f *Facts) { f.Grade, f.GradeCause = condition.Outvoted, errWhy }, Unavailable, CauseDamage, "repaired: why", "wait until"},
 		"read-only": {func(f *Facts) { f.Grade, f.Members, f.RepairErr = condition.ReadOnly, f.Members[:1], errWhy },
 			Unavailable, CauseDamage, "cannot apply writes", "restore a backup"},

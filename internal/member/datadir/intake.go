@@ -1,0 +1,132 @@
+package datadir
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/replkv/replkv/internal/base/margin"
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
+)
+
+// This file keeps a member that waits for a repair from filling its disk. Such a member cannot free space by itself,
+// because it may delete no entry that it has not applied. So it refuses what the leader sends, and keeps the rest of the
+// disk for its term, its vote and its next start.
+
+// Shortage describes the disk of a member that waits for a repair. It is zero unless a lack of space is in the way.
+type Shortage struct {
+	Lacks     disk.Resource
+	Refuses   bool     // the member accepts no entries
+	Dir       string   // the member's directory
+	Deletable []string // the states that earlier repairs have left in it
+}
+
+// offer is something that the leader wants the member to store.
+type offer struct {
+	bytes int64
+	state bool // a snapshot, which ends the wait for a repair
+}
+
+// intake is what Dir remembers for this file.
+type intake struct {
+	latest   atomic.Pointer[offer]
+	fetched  atomic.Bool // a peer's state has arrived, and waits for the log to reach it
+	unfitted atomic.Bool // the disk had no room for the latest state from a peer
+	shortage atomic.Pointer[Shortage]
+}
+
+// lacks returns the resource that keeps a member from accepting an offer, or "".
+//
+// The log leaves as much free as Open wants, so that the ballast outlasts restarts. It may take more while that brings the
+// repair nearer: a fetched state needs the entries up to its index, and a damaged one needs them for its comparison.
+func (r Room) lacks(grade condition.Grade, fetched bool, o offer) disk.Resource {
+	bytes, inodes := r.Ballast, r.Inodes.Ballast
+	if fetched || o.state || grade.MayApply() {
+		bytes, inodes = margin.Of(r.Total), inodes/2
+	}
+	switch {
+	case !grade.NeedsRepair():
+	case r.Total > 0 && r.Free-o.bytes < bytes:
+		return r.Resource
+	case r.Inodes.Free < inodes:
+		return r.Inodes.Resource
+	}
+	return ""
+}
+
+// AcceptEntries returns an error that wraps kv.ErrQuota if the member must refuse an append with entries of this size. An
+// append without entries gets the answer that the latest offer would get, so the leader need not repeat that to find out.
+func (d *Dir) AcceptEntries(bytes int64) error { return d.accept(offer{bytes: bytes}) }
+
+// AcceptState is like AcceptEntries, for a snapshot.
+func (d *Dir) AcceptState(bytes int64) error { return d.accept(offer{bytes: bytes, state: true}) }
+
+func (d *Dir) accept(o offer) error {
+	if d.Denies(condition.Grade.MaySend) == nil { // the usual case does not ask the disk
+		return nil
+	}
+	if o.bytes > 0 {
+		d.intake.latest.Store(new(o))
+	}
+	if lacks := d.refusesFor(); lacks != "" {
+		return fmt.Errorf("%w: member %s waits for a repair, and its disk has too few free %s", kv.ErrQuota, d.cfg.ID, lacks)
+	}
+	return nil
+}
+
+// refusesFor returns the resource that is lacking for the latest offer, or "".
+func (d *Dir) refusesFor() disk.Resource {
+	var o offer
+	if latest := d.intake.latest.Load(); latest != nil {
+		o = *latest
+	}
+	grade, _ := d.Grade()
+	r, _ := d.Room()
+	return r.lacks(grade, d.intake.fetched.Load(), o)
+}
+
+// Shortage returns the result of the latest MeasureShortage. It never waits for the disk.
+func (d *Dir) Shortage() Shortage {
+	if s := d.intake.shortage.Load(); s != nil && d.Denies(condition.Grade.MaySend) != nil {
+		return *s
+	}
+	return Shortage{}
+}
+
+// RefusesEntries returns Shortage.Refuses.
+func (d *Dir) RefusesEntries() bool { return d.Shortage().Refuses }
+
+// MeasureShortage updates Shortage, and logs when the member begins or ends to refuse entries. It must not be called concurrently.
+func (d *Dir) MeasureShortage() {
+	s := d.measureShortage()
+	switch before := d.intake.shortage.Swap(&s); {
+	case s.Refuses == (before != nil && before.Refuses):
+	case s.Refuses:
+		d.cfg.Logger.Warn("refusing entries, because this member waits for a repair and its disk is nearly full", "lacks", s.Lacks)
+	default:
+		d.cfg.Logger.Info("accepting entries again")
+	}
+}
+
+func (d *Dir) measureShortage() Shortage {
+	if grade, _ := d.Grade(); !grade.NeedsRepair() {
+		d.intake.latest.Store(nil)
+		d.intake.unfitted.Store(false)
+		return Shortage{}
+	}
+	s := Shortage{Lacks: d.refusesFor(), Dir: d.cfg.Dir}
+	s.Refuses = s.Lacks != "" && d.HasPeers()
+	if r, _ := d.Room(); !s.Refuses {
+		if !d.intake.unfitted.Load() {
+			return Shortage{}
+		}
+		s.Lacks = cmp.Or(r.Resource, disk.Bytes)
+	}
+	kept, _ := d.Kept() // what cannot be listed is left out of the advice
+	damaged, _ := d.cfg.named(damagedStatePrefix)
+	s.Deletable = slices.Sorted(slices.Values(append(kept, damaged...)))
+	return s
+}
