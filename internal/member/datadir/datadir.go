@@ -122,6 +122,7 @@ type Dir struct {
 
 	// See condition.go.
 	outvoted, hasDiffered, earlierDamage atomic.Bool
+	intake                               intake
 	diskFull                             atomic.Pointer[error]
 	damaged                              chan struct{}
 	provenance                           atomic.Pointer[provenance]
