@@ -3,6 +3,7 @@ package place
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/kv"
@@ -62,6 +63,55 @@ func TestFounding(t *testing.T) {
 		c.change(&v)
 		if f := v.founding(); f.agreed != c.agreed || peerlist.Format(f.voters...) != c.voters || !strings.Contains(f.waits, c.waits) {
 			t.Errorf("%s: got %+v", name, f)
+		}
+	}
+}
+
+// TestSilentAddresses asks the first of some empty replicas for its step, once all of them have promised. Further addresses are silent.
+func TestSilentAddresses(t *testing.T) {
+	for _, c := range []struct {
+		archive                   Archive
+		voters, answering, silent int
+		restore                   Progress
+		want                      Action
+	}{
+		{UsedArchive, 3, 3, 1, 0, Restore},
+		{UsedArchive, 3, 4, 2, 0, Wait},
+		{UsedArchive, 3, 2, 1, 0, Wait},
+		{UsedArchive, 5, 5, 2, 0, Restore},
+		{UsedArchive, 5, 5, 3, 0, Wait},
+		{UsedArchive, 4, 4, 2, 0, Restore},
+		{UsedArchive, 3, 3, 1, RestoreHasData, FoundAlone},
+		{UsedArchive, 3, 3, 1, RestoreFoundNothing, Wait},
+		{UsedArchive, 3, 3, 0, RestoreFoundNothing, Found},
+		{UnusedArchive, 3, 3, 1, 0, Wait},
+		{NoArchive, 3, 3, 1, 0, Wait},
+	} {
+		for _, search := range []Search{ByName, ByList} {
+			var all []Peer
+			var list []kv.Member
+			answers := &Answers{Name: &Lookup{}, Silent: map[string]string{}, Archive: &Listing{}, Restore: c.restore}
+			for i := range c.answering + c.silent {
+				m := kv.Member{ID: string(rune('a' + i)), Addr: string(rune('a'+i)) + ":1"}
+				if list, answers.Name.Addrs = append(list, m), append(answers.Name.Addrs, m.Addr); i < c.silent {
+					answers.Silent[m.Addr] = "no route"
+				} else {
+					all = append(all, Peer{At: m.Addr, Member: m, Process: m.ID, Voters: c.voters, Archive: c.archive})
+				}
+			}
+			lineage := lineageOf(all)
+			for _, p := range all[1:] {
+				p.Sees, p.Lineage, p.Members = lineage, lineage, list
+				answers.Peers = append(answers.Peers, p)
+			}
+			m := &Member{Settings{ID: all[0].ID, Search: search, Voters: c.voters, Restores: c.archive != NoArchive},
+				Standing{Addr: all[0].Addr, Archive: c.archive}, Facts{Now: time.Now(), Process: all[0].ID, Lineage: lineage}}
+			if search == ByList {
+				m.List = list
+			}
+			if step, _ := Next(m, Notes{}, answers); step.Action != c.want {
+				t.Errorf("%+v with search %d: got %+v", c, search, step)
+			}
 		}
 	}
 }

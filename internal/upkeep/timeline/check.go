@@ -106,7 +106,7 @@ func (w *writer) checkWhole(ctx context.Context) error {
 		return nil
 	}
 	w.listed(c)
-	w.update(func(*archive.Status) { w.checked = w.done })
+	w.update(func(*archive.Status) { w.checked, w.checkedIndex = w.done, p.index })
 	return nil
 }
 

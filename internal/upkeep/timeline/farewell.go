@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/kv"
 )
 
 const (
@@ -108,11 +109,16 @@ func (f *Farewell) Err() error {
 		return nil
 	}
 	own := f.u.stops.newest()
-	if f.u.shows(own) || own.state.CommandTerm == 0 { // it has never had a leader
-		return nil
-	}
+	shown := f.u.shows(own) || own.state.CommandTerm == 0 // or it has never had a leader
 	f.u.mu.Lock()
 	defer f.u.mu.Unlock()
-	why := cmp.Or(supersededBy(f.u.successor), f.u.lastFailure, errors.New("the upload has not finished"))
-	return fmt.Errorf("the archive lacks writes up to revision %d, or has not shown them: %v", own.state.Revision, why)
+	why := cmp.Or(supersededBy(f.u.successor), f.u.lastFailure)
+	// After a crash, only a leader can tell whether the end of the log was applied and acknowledged before.
+	switch last := &f.u.atOpen; {
+	case !shown:
+		return fmt.Errorf("the archive lacks writes up to revision %d, or has not shown them: %v", own.state.Revision, cmp.Or(why, errors.New("the upload has not finished")))
+	case max(own.state.Index, f.u.checkedIndex) < last.Index && own.state.CommandTerm <= last.Term:
+		return fmt.Errorf("the archive lacks the end of this member's log, which may have writes from before its start: %v", cmp.Or(why, kv.ErrNoLeader))
+	}
+	return nil
 }

@@ -23,6 +23,8 @@ import (
 // reader lists an archive and reads its claims. It is safe for concurrent use.
 type reader struct {
 	*bucket
+	based sync.Map // the names of timelines with a joint that have had a base
+
 	mu    sync.Mutex
 	known map[string]*claim // by name; a claim never changes
 }
@@ -118,6 +120,11 @@ const anyIndex = math.MaxUint64
 // tip lists all bases of a timeline. Of its chunks, it lists those that end at from or later, and after the newest base up
 // to the index latestBase.
 func (r *reader) tip(ctx context.Context, all claims, timeline string, from, latestBase uint64) (*contents, error) {
+	if from == 0 && all.originOf(timeline).joins() {
+		if t, err := r.withoutBase(ctx, all.contents(timeline)); t != nil || err != nil {
+			return t, err
+		}
+	}
 	t := all.contents(timeline)
 	if err := r.list(ctx, timeline+basesDir, "", t.add); err != nil {
 		return nil, err
@@ -128,6 +135,26 @@ func (r *reader) tip(ctx context.Context, all claims, timeline string, from, lat
 		from = max(from, b.index+1)
 	}
 	err := r.list(ctx, timeline+chunksDir, chunksFrom(timeline, from), t.add)
+	t.sort()
+	t.dropEmpty()
+	return t, err
+}
+
+// withoutBase fills t with a single listing. It returns nil if the timeline has a base, because most chunks may then be needless.
+func (r *reader) withoutBase(ctx context.Context, t *contents) (*contents, error) {
+	if _, based := r.based.Load(t.name); based {
+		return nil, nil
+	}
+	err := r.list(ctx, t.name+"/", "", func(o archive.Object) error {
+		if t.add(o); len(t.checksums) > 0 {
+			return errEnough
+		}
+		return nil
+	})
+	if len(t.checksums) > 0 {
+		r.based.Store(t.name, true)
+		return nil, err
+	}
 	t.sort()
 	t.dropEmpty()
 	return t, err

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/wait"
@@ -81,6 +83,7 @@ type Uploader struct {
 	stops      stops
 	hold       hold
 	keys       keyProof
+	atOpen     raft.Log // the index and the term of the newest entry at that time
 	wake       chan struct{}
 	// stopping is set once Shutdown has begun, and alone if no leader has relieved the member of its last writes.
 	stopping, alone atomic.Bool
@@ -92,9 +95,10 @@ type Uploader struct {
 	// done is the newest stop of which listings have shown all changes. Its time is when that last held for the whole state.
 	done stop
 	// checked is like done, but a single listing has shown them all.
-	checked     stop
-	errs        map[task]error
-	lastFailure error // of an upload since the last one that has worked
+	checked      stop
+	checkedIndex uint64 // where the archive has ended in that listing
+	errs         map[task]error
+	lastFailure  error // of an upload since the last one that has worked
 	view
 	memo     memo
 	known    claims    // from the latest listing
@@ -128,6 +132,9 @@ func New(cfg Config) *Uploader {
 	u.hold = hold{log: cfg.Log, room: cfg.Room, truncate: cfg.Truncate, applied: func() int64 { return u.stops.newest().bytes }, limit: u.limits.hold}
 	if json.Unmarshal(cfg.Dir.ArchiveMemo(), &u.memo) != nil {
 		u.memo = memo{}
+	}
+	if last, err := cfg.Log.LastIndex(); err == nil && last > 1 && cfg.Log.GetLog(last, &u.atOpen) == nil {
+		u.atOpen.Data = nil
 	}
 	u.view = firstView(u.memo, u.restored().origin)
 	return u

@@ -1,0 +1,230 @@
+package timeline
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/kv"
+)
+
+// draw stores an archive such as "a: 1 2-4, b<a@4: 5-7, a_b.continued". There, b has a joint at entry 4 of a. With "@4/", that
+// entry is cut. See put for the objects. A timeline's "doubt@3" is a mark, and so is each part without a colon.
+func draw(t *testing.T, b *membucket.Bucket, began time.Time, drawing string) {
+	for part := range strings.SplitSeq(drawing, ", ") {
+		head, objects, isTimeline := strings.Cut(part, ":")
+		if !isTimeline {
+			b.Write(claimsDir+part, mark)
+			continue
+		}
+		name, from, _ := strings.Cut(head, "<")
+		c := &claim{Timeline: name, Term: 1, Retention: 50 * time.Hour}
+		if parent, at, ok := strings.Cut(from, "@"); ok {
+			j := joint{Cut: strings.HasSuffix(at, "/")}
+			if _, err := fmt.Sscan(strings.TrimSuffix(at, "/"), &j.Index); err != nil {
+				t.Fatal(err)
+			}
+			c.Origin = origin{Timeline: parent, Point: archive.Point{Revision: kv.Revision(j.Index)}, Joint: j}
+		}
+		if err := c.put(t.Context(), &bucket{inner: b}); err != nil {
+			t.Fatal(err)
+		}
+		objects, doubt, _ := strings.Cut(objects, "doubt@")
+		if index := uint64(0); doubt != "" {
+			fmt.Sscan(doubt, &index)
+			b.Write(doubtName(name, index), mark)
+		}
+		put(t, b, name, began, objects)
+	}
+}
+
+func drawn(t *testing.T, drawing string, d depth) *catalog {
+	b := &membucket.Bucket{}
+	draw(t, b, noon, drawing)
+	c, err := readCatalog(t.Context(), &bucket{inner: b}, d)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestPlansAcrossJoints(t *testing.T) {
+	for _, c := range []struct {
+		name, archive string
+		revision      kv.Revision
+		want, refusal string
+	}{
+		{name: "a child without a base", archive: "a: 1 2-4, b<a@4: 5-7", want: "1 2-4 5-7"},
+		{name: "a grandchild", archive: "a: 1 2-4, b<a@4: 5-7, c<b@7: 8-9", want: "1 2-4 5-7 8-9"},
+		{name: "a child at a base", archive: "a: 1 2-4 4, b<a@4: 5-7", want: "4 5-7"},
+		{name: "a cut entry needs the base before it", archive: "a: 1 2-4 4, b<a@4/: 5-7", want: "1 2-4 5-7"},
+		{name: "a child's own base", archive: "a: 1 2-4, b<a@4: 5-7 7 8-9", want: "7 8-9"},
+		{name: "the parent stands in for a lost base", archive: "a: 1 2-4, b<a@4: 5-7 7! 8-9", want: "1 2-4 5-7 8-9"},
+		{name: "an unfinished base of the child", archive: "a: 1 2-4, b<a@4: 5-7 7?", want: "1 2-4 5-7"},
+		{name: "it is better than nothing", archive: "b<a@4: 5-7 7?", want: "7"},
+		{name: "a child that has stored nothing", archive: "a: 1 2-4, b<a@4:, c<a@4: 5-6", want: "1 2-4 5-6"},
+		{name: "a revision of the child", archive: "a: 1 2-4, b<a@4: 5-7 8-9", revision: 7, want: "1 2-4 5-7"},
+		{name: "a revision of the parent", archive: "a: 1 2-4, b<a@4: 5-7", revision: 3, want: "1 2-4"},
+		{name: "an earlier point", archive: "a: 1 2-4 5-7 7, b<a@3: 4-9, a.retired", want: "1 2-4 4-9"},
+		{name: "a parent that has gone on", archive: "a: 1 2-4 5-6, b<a@4: 5-7", refusal: "several branches"},
+		{name: "a parent without its end", archive: "a: 1 2-3, b<a@4: 5-7", refusal: "the timeline a lacks revision 4"},
+		{name: "a child without its beginning", archive: "a: 1 2-4, b<a@4: 8-9", refusal: "the object before b/log"},
+		{name: "a stranger's unfinished base", archive: "a: 1 2-4, x: 9?", want: "1 2-4"},
+		{name: "a stranger's base", archive: "a: 1 2-4, x: 9", refusal: "several branches"},
+		{name: "settled ancestors", archive: "a: 1 2-4, b<a@4: 5-7, c<b@7: 8-9 9, a_b.continued, b_c.continued", want: "9"},
+		{name: "a settled ancestor is needed again", archive: "a: 1 2-4, b<a@4: 5-7 7!, a_b.continued", want: "1 2-4 5-7"},
+		{name: "a retired child settles nothing", archive: "a: 1 2-4, b<a@4: 5-7 7, a_b.continued, b.retired", want: "1 2-4"},
+		{name: "nor does a rival", archive: "a: 1 2-4, b<a@4: 5-7 7, a_b.continued, a_b.rivals", refusal: "several branches"},
+		{name: "a retired link", archive: "a: 1, b<a@1: 2-3, c<b@3: 4-5 5, a_b.continued, b_c.continued, b.retired", want: "5"},
+		{name: "a claim without data", archive: "a:", refusal: "replkv archive retire ARCHIVE a"},
+		{name: "a retired claim without data", archive: "a:, a.retired", refusal: errNoData.Error()},
+	} {
+		for _, d := range []depth{everything, newestOnly} {
+			if c.revision != 0 && d == newestOnly {
+				continue
+			}
+			var p *plan
+			all, src := drawn(t, c.archive, d), archive.Source{Revision: c.revision}
+			tip, err := all.branch(src)
+			if err == nil {
+				if p, _ = planFor(all.lineage(tip), src, nil); p == nil {
+					err = noPoint(all.lineage(tip), src, nil)
+				}
+			}
+			if err != nil && (c.refusal == "" || !strings.Contains(err.Error(), c.refusal) || IsEmpty(err) != (c.refusal == errNoData.Error())) {
+				t.Errorf("%s, everything %v: %v", c.name, d, err)
+			} else if err == nil && words(p.objects()...) != c.want {
+				t.Errorf("%s, everything %v: the plan is %q", c.name, d, words(p.objects()...))
+			}
+		}
+	}
+}
+
+func TestSettledClaimsAreNotRead(t *testing.T) {
+	c := drawn(t, "a: 1, b<a@1: 2-3, c<b@3: 4-5 5, d<c@5: 6-7, a_b.continued, b_c.continued", newestOnly)
+	if len(c.claims.list) != 2 || len(c.timelines) != 2 {
+		t.Errorf("it has read %d claims, and %d timelines", len(c.claims.list), len(c.timelines))
+	}
+	if tip, err := c.branch(archive.Source{Timeline: "a", Continuations: true}); err != nil || tip.name != "d" {
+		t.Errorf("the continuation of a settled timeline: %v, %v", tip, err)
+	}
+}
+
+// TestWhatIsDue judges the timeline t.
+func TestWhatIsDue(t *testing.T) {
+	for _, c := range []struct {
+		archive string
+		change  func(*basePolicy)
+		exposed error
+		due     bool
+	}{
+		{archive: "t:", exposed: errNoBase, due: true},
+		{archive: "t: 1 2-4"},
+		{archive: "t: 1 2-4 7-8", exposed: errNoBase, due: true},
+		{archive: "t: 1 2-4 doubt@1", exposed: errDoubted, due: true},
+		{archive: "t: 1 2-4 4 doubt@4", exposed: errDoubted, due: true},
+		{archive: "t: 1 2-5 5 doubt@4"},
+		{archive: "a: 1 2-4, t<a@4:"},
+		{archive: "a: 1 2-4, t<a@4: 5-6"},
+		{archive: "a: 1 2-4, t<a@4: 5-6 doubt@6", exposed: errDoubted, due: true},
+		{archive: "a: 1 2-3, t<a@4:", exposed: errNoBase, due: true},
+		{archive: "a: 1 2-4, t<a@3: 4-6", due: true},
+		{archive: "a: 1 2-4, t<a@4: 5-6, a_t.rivals", due: true},
+		{archive: "a: 1, b<a@1: 2-3, t<b@3: 4-5"},
+		{archive: "a: 1, b<a@1: 2-3, c<b@3: 4-5, t<c@5: 6-7", due: true},
+		{archive: "a: 1 2-4, t<a@4: 5-6", change: func(b *basePolicy) { b.key = 1 }, due: true},
+		{archive: "t: 1 2-4", change: func(b *basePolicy) { b.format++ }, due: true},
+		{archive: "a: 1 2-4, t<a@4: 5-6 7-8", change: func(b *basePolicy) { b.limits.leastReplay = 2 }, due: true},
+		{archive: "t: 1 2-4", change: func(b *basePolicy) { b.now = b.now.Add(25 * time.Hour) }, due: true},
+		{archive: "t: 1", change: func(b *basePolicy) { b.now = b.now.Add(25 * time.Hour) }},
+		{archive: "t: 1 2-4", change: func(b *basePolicy) { b.retention, b.now = time.Hour, b.now.Add(31*time.Minute) }, due: true},
+	} {
+		b := &membucket.Bucket{}
+		draw(t, b, noon, c.archive)
+		all, err := (&reader{bucket: &bucket{inner: b}}).lineage(t.Context(), catalogOf(t, b).claims, "t")
+		if err != nil {
+			t.Fatal(err)
+		}
+		policy := basePolicy{limits: limits{leastCost: 1, leastReplay: 100}, now: time.Now()}
+		if c.change != nil {
+			c.change(&policy)
+		}
+		p := planNewest(all.listed["t"])
+		if exposed, due := p.exposure(), policy.due(all.claims, p); !errors.Is(exposed, c.exposed) || due != c.due {
+			t.Errorf("%s: the exposure is %v, and due is %v", c.archive, exposed, due)
+		}
+	}
+}
+
+func TestSuccessors(t *testing.T) {
+	for drawing, want := range map[string]string{
+		"t: 1 2-4":                           "",
+		"t: 1 2-4, b<t@4:":                   "b",
+		"t: 1 2-4, b<t@4: 5, t_b.continued":  "b",
+		"t: 1 2-4, b<t@3: 4-5":               "",
+		"t: 1 2-4, b<t@4: 5-6, b.retired":    "",
+		"t: 1 2-4, b<t@4: 5-6, b_t.rivals":   "",
+		"t: 1 2-4, x: 1 2-4, b<x@4: 5-6 7-8": "",
+	} {
+		if c := drawn(t, drawing, everything); c.claims.successor(c.listed["t"]) != want {
+			t.Errorf("%s: got %q", drawing, c.claims.successor(c.listed["t"]))
+		}
+	}
+}
+
+// TestPruneAcrossJoints is like TestPrune. The leader's timeline is t.
+func TestPruneAcrossJoints(t *testing.T) {
+	for _, c := range []struct{ name, old, recent, want, marks string }{
+		{name: "the child needs its parent", old: "a: 1 2-3 3 4-4, t<a@4: 5-6", recent: "7-99", want: "a: 3 4-4, t: 5-6 7-99"},
+		{name: "and its grandparent", old: "a: 1 2-4, b<a@4: 5-6, t<b@6: 7-8", recent: "9-99", want: "a: 1 2-4, b: 5-6, t: 7-8 9-99"},
+		{name: "a cut entry needs the base before it", old: "a: 1 2-4 4, t<a@4/: 5-6", recent: "7-99", want: "a: 1 4 2-4, t: 5-6 7-99"},
+		{name: "a recent base settles the ancestors", old: "a: 1 2-4, b<a@4: 5-6, t<b@6: 7-8", recent: "9-99 99", want: "a: 1 2-4, b: 5-6, t: 99 7-8 9-99",
+			marks: "a_b.continued b_t.continued"},
+		{name: "an old one replaces them", old: "a: 1 2-4, b<a@4: 5-6, t<b@6: 7-8 8 doubt@7, a_b.continued", recent: "9-99", want: "t: 8 9-99"},
+		{name: "settled ones expire", old: "a: 1 2-4, b<a@4: 5-6 6, t<b@6: 7-8, a_b.continued, b_t.continued", recent: "9-99 99", want: "b: 6, t: 99 7-8 9-99",
+			marks: "b_t.continued"},
+		{name: "a settled one that has grown stays", old: "a: 1 2-4 5-5, t<a@4: 5-8 8, a_t.continued", recent: "9-99", want: "a: 1 2-4 5-5, t: 8 9-99", marks: "a_t.continued"},
+		{name: "a retired drill keeps what it needs", old: "t: 1 2-3 4-5 5, d<t@3: 4-4, d.retired", recent: "6-99", want: "d: 4-4, t: 1 5 2-3 6-99", marks: "d.retired"},
+		{name: "also of an ancestor", old: "a: 1 2-3 4-5, d<a@3: 4-4, t<a@5: 6-7 7, d.retired", recent: "8-99", want: "a: 1 2-3, d: 4-4, t: 7 8-99",
+			marks: "a.retired a_t.continued d.retired"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b, began := &membucket.Bucket{}, time.Now()
+			time.Sleep(10 * time.Hour)
+			draw(t, b, began, c.old)
+			time.Sleep(90 * time.Hour)
+			put(t, b, "t", began, c.recent)
+			for range 2 { // the second run must find nothing more
+				err := prune(t.Context(), &reader{bucket: &bucket{inner: b}}, catalogOf(t, b).claims.newest["t"], 50*time.Hour)
+				marks := slices.Concat(b.Names(continuedSuffix), b.Names(retiredSuffix), b.Names(doubtSuffix))
+				slices.Sort(marks)
+				if got := strings.ReplaceAll(strings.Join(marks, " "), claimsDir, ""); err != nil || left(t, b) != c.want || got != c.marks {
+					t.Errorf("%s: %v; left are %q and the marks %q", c.name, err, left(t, b), got)
+				}
+			}
+		})
+	}
+}
+
+func TestOldClaimsAreDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		draw(t, b, time.Now(), "a: 1 2-4, unused<a@4:, unfinished<a@4: 5?, stranger:, t<a@4: 5-6")
+		time.Sleep(time.Minute)
+		draw(t, b, time.Now(), "starting<a@4:")
+		own := *catalogOf(t, b).claims.newest["t"]
+		own.Index++
+		if err := errors.Join(own.put(t.Context(), &bucket{inner: b}), prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &own, time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		if all := catalogOf(t, b).claims; strings.Join(all.open(), " ") != "a starting stranger t unfinished" || len(all.files["t"]) != 1 || !all.has(own.name) {
+			t.Errorf("left are %q", b.Names(".json"))
+		}
+	})
+}
