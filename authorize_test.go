@@ -83,6 +83,7 @@ func TestNoCallBypassesAuthorize(t *testing.T) {
 	calls["Status"] = unary(cluster.Status, &replkvv1.StatusRequest{})
 	calls["Backup"] = stream(cluster.Backup, &replkvv1.BackupRequest{})
 	calls["Scrub"] = unary(cluster.Scrub, &replkvv1.ScrubRequest{})
+	calls["AcceptData"] = unary(cluster.AcceptData, &replkvv1.AcceptDataRequest{})
 	kvs := replkvv1.NewKVClient(conn)
 	calls["KV.Compact"] = func(ctx context.Context) error { return compactByMethod(ctx, conn, 1) }
 	calls["empty Txn"] = unary(kvs.Txn, &replkvv1.TxnRequest{})

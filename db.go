@@ -153,7 +153,21 @@ func (e *stopError) Is(target error) bool { return target == ErrClosed }
 // before the call. Without a deadline in ctx, Ready never times out, because the other members may
 // start much later. If ctx is done while there is no leader, the error matches ErrNoLeader and gives the
 // reason, such as a failed TLS handshake. Config.Logger gets the reason during the wait.
+//
+// With Config.Voters, a replica that has just joined also waits until its data has been compared with that of an
+// independent member, for at most 5 minutes (docs/damage.md). It serves calls meanwhile.
 func (db *DB) Ready(ctx context.Context) error {
+	if err := db.caughtUp(ctx); err != nil || !db.group.OnTrial() {
+		return err
+	}
+	if db.group.AwaitTrial(ctx) != nil {
+		return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("%v: %w", membership.ErrOnTrial, db.node.Ended(ctx, ctx)))
+	}
+	return db.caughtUp(ctx) // the comparison may have outvoted this member
+}
+
+// caughtUp is Ready without the comparison.
+func (db *DB) caughtUp(ctx context.Context) error {
 	for {
 		err := db.await(ctx, "Ready", &kv.ReadOptions{})
 		if err == nil && db.group.AwaitVoters(ctx) != nil {

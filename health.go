@@ -122,21 +122,36 @@ func (db *DB) scrubStatus() ScrubStatus { return ScrubStatus(db.keeper.ScrubStat
 //
 // Scrub returns ErrCorrupt if a file is damaged or if members differ. The member in question then repairs itself
 // if it can; see docs/damage.md. Scrub needs no quorum: if a member cannot be compared, it returns nil, and
-// Status.Comparison.Unknown says why.
-func (db *DB) Scrub(ctx context.Context) error {
+// Status.Comparison.Unknown says why. While a dispute is open, it returns ErrCorrupt even if the running members agree.
+func (db *DB) Scrub(ctx context.Context) error { return db.keep(ctx, "Scrub", db.keeper.Scrub) }
+
+// AcceptData ends a dispute that the members cannot decide, because one that has differed is lost or stopped. That member
+// may have had the only right data, so check the data first; see docs/damage.md. AcceptData cannot be undone.
+//
+// It needs a leader, and first compares the running members as Scrub does, without RequestTimeout. It returns ErrCorrupt
+// if they differ, and ErrNoLeader if they cannot be compared. Without a dispute, it does nothing.
+func (db *DB) AcceptData(ctx context.Context) error {
+	if err := db.await(ctx, "AcceptData", &kv.ReadOptions{}); err != nil { // a member that is cut off may not know of the dispute
+		return err
+	}
+	return db.keep(ctx, "AcceptData", db.keeper.Accept)
+}
+
+// keep makes a call on the keeper, which may take long. It ends when the store stops.
+func (db *DB) keep(ctx context.Context, op string, do func(context.Context) error) error {
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(db.ctx, cancel)()
-	err := db.keeper.Scrub(call)
+	err := do(call)
 	switch {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return db.calls.Wrap("Scrub", OutcomeNotDone, ctx.Err())
+		return db.calls.Wrap(op, OutcomeNotDone, ctx.Err())
 	case db.ctx.Err() != nil:
 		err = db.stopped()
 	}
-	return db.calls.Wrap("Scrub", OutcomeNotDone, err)
+	return db.calls.Wrap(op, OutcomeNotDone, err)
 }
 
 // ComparisonStatus describes what a member has learned by comparing its state with those of the others. See
@@ -150,7 +165,7 @@ type ComparisonStatus struct {
 	Items int64
 	// Unknown says why the latest comparison has not covered all members. It is "" if it has.
 	Unknown string
-	// Difference wraps ErrCorrupt while other members are known to differ from this one.
+	// Difference wraps ErrCorrupt while other members are known to differ from this one, and while a dispute is open.
 	Difference error
 	// Others is the damage or the difference that another member has just reported, or "".
 	Others string

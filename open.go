@@ -184,7 +184,7 @@ func (db *DB) openTransport() (err error) {
 }
 
 func (db *DB) serveCompare(ctx context.Context, from transport.Identity, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error) {
-	resp := db.keeper.Serve(ctx, req)
+	resp := db.keeper.Serve(ctx, from.From, req)
 	db.group.Annotate(from.From, req, resp)
 	return resp, nil
 }
@@ -261,7 +261,7 @@ func (db *DB) newGroup() *membership.Group {
 		ElectionTimeout: db.cfg.ElectionTimeout, RequestTimeout: db.cfg.RequestTimeout, Release: db.cfg.release(), AutoUpgrade: db.cfg.AutoUpgrade, ReplaceAfter: db.cfg.ReplaceAfter,
 		Dir: db.dir, Peers: db.trans, Node: db.node, Logger: db.log, Failing: db.failing,
 		Voters: db.cfg.Voters, AvoidLeading: db.cfg.AvoidLeading, Zone: db.cfg.Zone, Names: db.names(), FindAddr: peerlist.IsUnknown(db.cfg.Addr), Revival: db.newRevival(),
-		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, Reopen: func() { db.session.Reopen() }})
+		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, Reopen: func() { db.session.Reopen() }, Tried: func() bool { return db.keeper.Tried() }})
 }
 
 // names returns nil unless the member finds the other replicas by the names in Join.

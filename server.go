@@ -232,7 +232,7 @@ func (b serviceBackend) Status(ctx context.Context) (*replkvv1.StatusResponse, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	ready := b.Ready(ctx) == nil
+	ready := b.caughtUp(ctx) == nil
 	s, facts := b.status()
 	out, cluster := s.toProto(facts), b.group.Cluster()
 	out.Ready, out.Cluster, out.WantedVoters = ready, cluster[:], uint32(b.group.Wanted())

@@ -12,7 +12,7 @@ var ofRepairs = []mutant{
 	{
 		name: "half of the voters overrule the other half",
 		file: "internal/member/condition/votes.go",
-		old:  "independent(group) >= 2 && weight(group) > total/2",
+		old:  "Corroborated(group) && weight(group) > total/2",
 		new:  "weight(group) >= total/2",
 		by:   trial{pkg: "tests/cluster", run: "^TestNoMajorityChangesNothing$", why: `Scrub: `},
 	},
@@ -50,6 +50,20 @@ var ofRepairs = []mutant{
 		old:  "d.provenance.Store(&p)",
 		new:  "d.provenance.Store(&provenance{})",
 		by:   trial{pkg: "tests/cluster", run: "^TestCopyHasNoVoteOfItsOwn$", why: `Scrub: |lost the right value`},
+	},
+	{
+		name: "a new replica is ready before its copy has been compared",
+		file: "internal/member/membership/trial.go",
+		old:  "case g.cfg.Tried():",
+		new:  "case g.cfg.Tried() || s.Gate == place.GateClosed:",
+		by:   trial{pkg: "tests/cluster", run: "^TestOnlyReadinessWaitsForTheComparison$", why: `has not been compared`},
+	},
+	{
+		name: "a comparison among copies ends a dispute",
+		file: "internal/upkeep/integrity/agreement.go",
+		old:  "a.allVoters && a.first.dispute.YieldsTo(a.members)",
+		new:  "a.allVoters",
+		by:   trial{pkg: "tests/cluster", run: "^TestDisputeOutlastsAllMembers$", why: `Scrub of member`},
 	},
 	{
 		name: "a member that waits for its repair stops appending",

@@ -1404,6 +1404,8 @@ type CompareRequest struct {
 	Judge         bool                   `protobuf:"varint,5,opt,name=judge,proto3" json:"judge,omitempty"`       // instead of returning a hash, the receiver makes this comparison itself
 	To            []byte                 `protobuf:"bytes,6,opt,name=to,proto3" json:"to,omitempty"`              // empty: no upper bound
 	Stopping      bool                   `protobuf:"varint,7,opt,name=stopping,proto3" json:"stopping,omitempty"` // the caller is shutting down
+	Recorded      *Dispute               `protobuf:"bytes,8,opt,name=recorded,proto3" json:"recorded,omitempty"`  // the caller has opened or ended this dispute, or is about to send its state
+	Sources       []string               `protobuf:"bytes,9,rep,name=sources,proto3" json:"sources,omitempty"`    // for SUBJECT_RECEIVED: the members whose state the caller's is a copy of
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1487,6 +1489,89 @@ func (x *CompareRequest) GetStopping() bool {
 	return false
 }
 
+func (x *CompareRequest) GetRecorded() *Dispute {
+	if x != nil {
+		return x.Recorded
+	}
+	return nil
+}
+
+func (x *CompareRequest) GetSources() []string {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+// Dispute is the latest difference without a majority that a member knows of. It outlasts the members that have found it.
+type Dispute struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Stage         uint32                 `protobuf:"varint,2,opt,name=stage,proto3" json:"stage,omitempty"` // 1: open; 2: decided by the members; 3: accepted by an operator
+	Needs         uint32                 `protobuf:"varint,3,opt,name=needs,proto3" json:"needs,omitempty"` // how many independent states must agree to end it
+	Text          string                 `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Dispute) Reset() {
+	*x = Dispute{}
+	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Dispute) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Dispute) ProtoMessage() {}
+
+func (x *Dispute) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Dispute.ProtoReflect.Descriptor instead.
+func (*Dispute) Descriptor() ([]byte, []int) {
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Dispute) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *Dispute) GetStage() uint32 {
+	if x != nil {
+		return x.Stage
+	}
+	return 0
+}
+
+func (x *Dispute) GetNeeds() uint32 {
+	if x != nil {
+		return x.Needs
+	}
+	return 0
+}
+
+func (x *Dispute) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 type CompareResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Hash      []byte                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
@@ -1509,15 +1594,16 @@ type CompareResponse struct {
 	Received      []byte `protobuf:"bytes,15,opt,name=received,proto3" json:"received,omitempty"`                                 // for SUBJECT_RECEIVED; see store.Store.Received
 	Zone          string `protobuf:"bytes,16,opt,name=zone,proto3" json:"zone,omitempty"`                                         // the receiver's Config.Zone
 	// For SUBJECT_NONE, a leader says why the caller must not report yet that it is ready, if it is a new replica.
-	JudgesReadiness bool   `protobuf:"varint,17,opt,name=judges_readiness,json=judgesReadiness,proto3" json:"judges_readiness,omitempty"`
-	Holds           string `protobuf:"bytes,18,opt,name=holds,proto3" json:"holds,omitempty"`
+	JudgesReadiness bool     `protobuf:"varint,17,opt,name=judges_readiness,json=judgesReadiness,proto3" json:"judges_readiness,omitempty"`
+	Holds           string   `protobuf:"bytes,18,opt,name=holds,proto3" json:"holds,omitempty"`
+	Recorded        *Dispute `protobuf:"bytes,19,opt,name=recorded,proto3" json:"recorded,omitempty"` // absent if there has been none, and in v0.2.0
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *CompareResponse) Reset() {
 	*x = CompareResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1529,7 +1615,7 @@ func (x *CompareResponse) String() string {
 func (*CompareResponse) ProtoMessage() {}
 
 func (x *CompareResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1542,7 +1628,7 @@ func (x *CompareResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareResponse.ProtoReflect.Descriptor instead.
 func (*CompareResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{20}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CompareResponse) GetHash() []byte {
@@ -1671,6 +1757,13 @@ func (x *CompareResponse) GetHolds() string {
 	return ""
 }
 
+func (x *CompareResponse) GetRecorded() *Dispute {
+	if x != nil {
+		return x.Recorded
+	}
+	return nil
+}
+
 type FetchStateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // the state must have applied at least this index
@@ -1680,7 +1773,7 @@ type FetchStateRequest struct {
 
 func (x *FetchStateRequest) Reset() {
 	*x = FetchStateRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1692,7 +1785,7 @@ func (x *FetchStateRequest) String() string {
 func (*FetchStateRequest) ProtoMessage() {}
 
 func (x *FetchStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1705,7 +1798,7 @@ func (x *FetchStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchStateRequest.ProtoReflect.Descriptor instead.
 func (*FetchStateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{21}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FetchStateRequest) GetIndex() uint64 {
@@ -1724,7 +1817,7 @@ type FetchStateResponse struct {
 
 func (x *FetchStateResponse) Reset() {
 	*x = FetchStateResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[22]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +1829,7 @@ func (x *FetchStateResponse) String() string {
 func (*FetchStateResponse) ProtoMessage() {}
 
 func (x *FetchStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[22]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +1842,7 @@ func (x *FetchStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchStateResponse.ProtoReflect.Descriptor instead.
 func (*FetchStateResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{22}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FetchStateResponse) GetData() []byte {
@@ -1857,7 +1950,7 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"LeaseState\x12\x15\n" +
 	"\x06ttl_ms\x18\x01 \x01(\x03R\x05ttlMs\x12!\n" +
 	"\fremaining_ms\x18\x02 \x01(\x03R\vremainingMs\x12\x18\n" +
-	"\apending\x18\x03 \x01(\bR\apending\"\xcb\x01\n" +
+	"\apending\x18\x03 \x01(\bR\apending\"\x9a\x02\n" +
 	"\x0eCompareRequest\x121\n" +
 	"\asubject\x18\x01 \x01(\x0e2\x17.replkv.peer.v1.SubjectR\asubject\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
@@ -1865,7 +1958,14 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x04from\x18\x04 \x01(\fR\x04from\x12\x14\n" +
 	"\x05judge\x18\x05 \x01(\bR\x05judge\x12\x0e\n" +
 	"\x02to\x18\x06 \x01(\fR\x02to\x12\x1a\n" +
-	"\bstopping\x18\a \x01(\bR\bstopping\"\xd9\x03\n" +
+	"\bstopping\x18\a \x01(\bR\bstopping\x123\n" +
+	"\brecorded\x18\b \x01(\v2\x17.replkv.peer.v1.DisputeR\brecorded\x12\x18\n" +
+	"\asources\x18\t \x03(\tR\asources\"a\n" +
+	"\aDispute\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05stage\x18\x02 \x01(\rR\x05stage\x12\x14\n" +
+	"\x05needs\x18\x03 \x01(\rR\x05needs\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\"\x8e\x04\n" +
 	"\x0fCompareResponse\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x18\n" +
@@ -1885,7 +1985,8 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\breceived\x18\x0f \x01(\fR\breceived\x12\x12\n" +
 	"\x04zone\x18\x10 \x01(\tR\x04zone\x12)\n" +
 	"\x10judges_readiness\x18\x11 \x01(\bR\x0fjudgesReadiness\x12\x14\n" +
-	"\x05holds\x18\x12 \x01(\tR\x05holds\")\n" +
+	"\x05holds\x18\x12 \x01(\tR\x05holds\x123\n" +
+	"\brecorded\x18\x13 \x01(\v2\x17.replkv.peer.v1.DisputeR\brecorded\")\n" +
 	"\x11FetchStateRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"(\n" +
 	"\x12FetchStateResponse\x12\x12\n" +
@@ -1933,7 +2034,7 @@ func file_transport_peerpb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_transport_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_transport_peerpb_peer_proto_goTypes = []any{
 	(ChangeKind)(0),            // 0: replkv.peer.v1.ChangeKind
 	(Subject)(0),               // 1: replkv.peer.v1.Subject
@@ -1957,9 +2058,10 @@ var file_transport_peerpb_peer_proto_goTypes = []any{
 	(*LeasesResponse)(nil),     // 19: replkv.peer.v1.LeasesResponse
 	(*LeaseState)(nil),         // 20: replkv.peer.v1.LeaseState
 	(*CompareRequest)(nil),     // 21: replkv.peer.v1.CompareRequest
-	(*CompareResponse)(nil),    // 22: replkv.peer.v1.CompareResponse
-	(*FetchStateRequest)(nil),  // 23: replkv.peer.v1.FetchStateRequest
-	(*FetchStateResponse)(nil), // 24: replkv.peer.v1.FetchStateResponse
+	(*Dispute)(nil),            // 22: replkv.peer.v1.Dispute
+	(*CompareResponse)(nil),    // 23: replkv.peer.v1.CompareResponse
+	(*FetchStateRequest)(nil),  // 24: replkv.peer.v1.FetchStateRequest
+	(*FetchStateResponse)(nil), // 25: replkv.peer.v1.FetchStateResponse
 }
 var file_transport_peerpb_peer_proto_depIdxs = []int32{
 	12, // 0: replkv.peer.v1.HelloResponse.members:type_name -> replkv.peer.v1.Member
@@ -1973,29 +2075,31 @@ var file_transport_peerpb_peer_proto_depIdxs = []int32{
 	12, // 8: replkv.peer.v1.ChangeResponse.members:type_name -> replkv.peer.v1.Member
 	20, // 9: replkv.peer.v1.LeasesResponse.leases:type_name -> replkv.peer.v1.LeaseState
 	1,  // 10: replkv.peer.v1.CompareRequest.subject:type_name -> replkv.peer.v1.Subject
-	2,  // 11: replkv.peer.v1.Peer.Confirm:input_type -> replkv.peer.v1.ConfirmRequest
-	4,  // 12: replkv.peer.v1.Peer.ReadIndex:input_type -> replkv.peer.v1.ReadIndexRequest
-	6,  // 13: replkv.peer.v1.Peer.Forward:input_type -> replkv.peer.v1.ForwardRequest
-	8,  // 14: replkv.peer.v1.Peer.Hello:input_type -> replkv.peer.v1.HelloRequest
-	13, // 15: replkv.peer.v1.Peer.Join:input_type -> replkv.peer.v1.JoinRequest
-	16, // 16: replkv.peer.v1.Peer.Change:input_type -> replkv.peer.v1.ChangeRequest
-	18, // 17: replkv.peer.v1.Peer.Leases:input_type -> replkv.peer.v1.LeasesRequest
-	21, // 18: replkv.peer.v1.Peer.Compare:input_type -> replkv.peer.v1.CompareRequest
-	23, // 19: replkv.peer.v1.Peer.FetchState:input_type -> replkv.peer.v1.FetchStateRequest
-	3,  // 20: replkv.peer.v1.Peer.Confirm:output_type -> replkv.peer.v1.ConfirmResponse
-	5,  // 21: replkv.peer.v1.Peer.ReadIndex:output_type -> replkv.peer.v1.ReadIndexResponse
-	7,  // 22: replkv.peer.v1.Peer.Forward:output_type -> replkv.peer.v1.ForwardResponse
-	9,  // 23: replkv.peer.v1.Peer.Hello:output_type -> replkv.peer.v1.HelloResponse
-	15, // 24: replkv.peer.v1.Peer.Join:output_type -> replkv.peer.v1.JoinResponse
-	17, // 25: replkv.peer.v1.Peer.Change:output_type -> replkv.peer.v1.ChangeResponse
-	19, // 26: replkv.peer.v1.Peer.Leases:output_type -> replkv.peer.v1.LeasesResponse
-	22, // 27: replkv.peer.v1.Peer.Compare:output_type -> replkv.peer.v1.CompareResponse
-	24, // 28: replkv.peer.v1.Peer.FetchState:output_type -> replkv.peer.v1.FetchStateResponse
-	20, // [20:29] is the sub-list for method output_type
-	11, // [11:20] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	22, // 11: replkv.peer.v1.CompareRequest.recorded:type_name -> replkv.peer.v1.Dispute
+	22, // 12: replkv.peer.v1.CompareResponse.recorded:type_name -> replkv.peer.v1.Dispute
+	2,  // 13: replkv.peer.v1.Peer.Confirm:input_type -> replkv.peer.v1.ConfirmRequest
+	4,  // 14: replkv.peer.v1.Peer.ReadIndex:input_type -> replkv.peer.v1.ReadIndexRequest
+	6,  // 15: replkv.peer.v1.Peer.Forward:input_type -> replkv.peer.v1.ForwardRequest
+	8,  // 16: replkv.peer.v1.Peer.Hello:input_type -> replkv.peer.v1.HelloRequest
+	13, // 17: replkv.peer.v1.Peer.Join:input_type -> replkv.peer.v1.JoinRequest
+	16, // 18: replkv.peer.v1.Peer.Change:input_type -> replkv.peer.v1.ChangeRequest
+	18, // 19: replkv.peer.v1.Peer.Leases:input_type -> replkv.peer.v1.LeasesRequest
+	21, // 20: replkv.peer.v1.Peer.Compare:input_type -> replkv.peer.v1.CompareRequest
+	24, // 21: replkv.peer.v1.Peer.FetchState:input_type -> replkv.peer.v1.FetchStateRequest
+	3,  // 22: replkv.peer.v1.Peer.Confirm:output_type -> replkv.peer.v1.ConfirmResponse
+	5,  // 23: replkv.peer.v1.Peer.ReadIndex:output_type -> replkv.peer.v1.ReadIndexResponse
+	7,  // 24: replkv.peer.v1.Peer.Forward:output_type -> replkv.peer.v1.ForwardResponse
+	9,  // 25: replkv.peer.v1.Peer.Hello:output_type -> replkv.peer.v1.HelloResponse
+	15, // 26: replkv.peer.v1.Peer.Join:output_type -> replkv.peer.v1.JoinResponse
+	17, // 27: replkv.peer.v1.Peer.Change:output_type -> replkv.peer.v1.ChangeResponse
+	19, // 28: replkv.peer.v1.Peer.Leases:output_type -> replkv.peer.v1.LeasesResponse
+	23, // 29: replkv.peer.v1.Peer.Compare:output_type -> replkv.peer.v1.CompareResponse
+	25, // 30: replkv.peer.v1.Peer.FetchState:output_type -> replkv.peer.v1.FetchStateResponse
+	22, // [22:31] is the sub-list for method output_type
+	13, // [13:22] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_transport_peerpb_peer_proto_init() }
@@ -2009,7 +2113,7 @@ func file_transport_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_peerpb_peer_proto_rawDesc), len(file_transport_peerpb_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -5035,6 +5035,78 @@ func (*ScrubResponse) Descriptor() ([]byte, []int) {
 	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{75}
 }
 
+type AcceptDataRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptDataRequest) Reset() {
+	*x = AcceptDataRequest{}
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptDataRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptDataRequest) ProtoMessage() {}
+
+func (x *AcceptDataRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptDataRequest.ProtoReflect.Descriptor instead.
+func (*AcceptDataRequest) Descriptor() ([]byte, []int) {
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{76}
+}
+
+type AcceptDataResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptDataResponse) Reset() {
+	*x = AcceptDataResponse{}
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptDataResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptDataResponse) ProtoMessage() {}
+
+func (x *AcceptDataResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptDataResponse.ProtoReflect.Descriptor instead.
+func (*AcceptDataResponse) Descriptor() ([]byte, []int) {
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{77}
+}
+
 // ArchiveStatus describes a member's continuous backup. Only the leader sets the fields
 // after uploading.
 type ArchiveStatus struct {
@@ -5055,7 +5127,7 @@ type ArchiveStatus struct {
 
 func (x *ArchiveStatus) Reset() {
 	*x = ArchiveStatus{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5067,7 +5139,7 @@ func (x *ArchiveStatus) String() string {
 func (*ArchiveStatus) ProtoMessage() {}
 
 func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5080,7 +5152,7 @@ func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveStatus.ProtoReflect.Descriptor instead.
 func (*ArchiveStatus) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{76}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ArchiveStatus) GetUploading() bool {
@@ -5164,7 +5236,7 @@ type Upkeep struct {
 
 func (x *Upkeep) Reset() {
 	*x = Upkeep{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5176,7 +5248,7 @@ func (x *Upkeep) String() string {
 func (*Upkeep) ProtoMessage() {}
 
 func (x *Upkeep) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5189,7 +5261,7 @@ func (x *Upkeep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upkeep.ProtoReflect.Descriptor instead.
 func (*Upkeep) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{77}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Upkeep) GetScrubbing() bool {
@@ -5291,7 +5363,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5303,7 +5375,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5316,7 +5388,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{78}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{80}
 }
 
 type UpgradeResponse struct {
@@ -5327,7 +5399,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[79]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5339,7 +5411,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[79]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5352,7 +5424,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{79}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{81}
 }
 
 var File_api_replkv_v1_replkv_proto protoreflect.FileDescriptor
@@ -5717,7 +5789,9 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x12compacted_revision\x18\x06 \x01(\x03R\x11compactedRevision\x12\x0e\n" +
 	"\x02op\x18\a \x01(\tR\x02op\"\x0e\n" +
 	"\fScrubRequest\"\x0f\n" +
-	"\rScrubResponse\"\x8c\x02\n" +
+	"\rScrubResponse\"\x13\n" +
+	"\x11AcceptDataRequest\"\x14\n" +
+	"\x12AcceptDataResponse\"\x8c\x02\n" +
 	"\rArchiveStatus\x12\x1c\n" +
 	"\tuploading\x18\x01 \x01(\bR\tuploading\x12\x1a\n" +
 	"\btimeline\x18\x02 \x01(\tR\btimeline\x12\x1d\n" +
@@ -5775,7 +5849,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\tKeepAlive\x12\x1b.replkv.v1.KeepAliveRequest\x1a\x1c.replkv.v1.KeepAliveResponse\x12@\n" +
 	"\n" +
 	"TimeToLive\x12\x1c.replkv.v1.TimeToLiveRequest\x1a\x14.replkv.v1.LeaseInfo\x12?\n" +
-	"\x06Leases\x12\x18.replkv.v1.LeasesRequest\x1a\x19.replkv.v1.LeasesResponse0\x012\xe5\x05\n" +
+	"\x06Leases\x12\x18.replkv.v1.LeasesRequest\x1a\x19.replkv.v1.LeasesResponse0\x012\xb0\x06\n" +
 	"\aCluster\x12=\n" +
 	"\x06Status\x12\x18.replkv.v1.StatusRequest\x1a\x19.replkv.v1.StatusResponse\x12;\n" +
 	"\aMembers\x12\x19.replkv.v1.MembersRequest\x1a\x15.replkv.v1.Membership\x12=\n" +
@@ -5787,7 +5861,9 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\aCompact\x12\x19.replkv.v1.CompactRequest\x1a\x1a.replkv.v1.CompactResponse\x12?\n" +
 	"\x06Backup\x12\x18.replkv.v1.BackupRequest\x1a\x19.replkv.v1.BackupResponse0\x01\x12@\n" +
 	"\aUpgrade\x12\x19.replkv.v1.UpgradeRequest\x1a\x1a.replkv.v1.UpgradeResponse\x12:\n" +
-	"\x05Scrub\x12\x17.replkv.v1.ScrubRequest\x1a\x18.replkv.v1.ScrubResponse2\xcb\x01\n" +
+	"\x05Scrub\x12\x17.replkv.v1.ScrubRequest\x1a\x18.replkv.v1.ScrubResponse\x12I\n" +
+	"\n" +
+	"AcceptData\x12\x1c.replkv.v1.AcceptDataRequest\x1a\x1d.replkv.v1.AcceptDataResponse2\xcb\x01\n" +
 	"\x06TextKV\x12<\n" +
 	"\x03Set\x12\x19.replkv.v1.TextSetRequest\x1a\x1a.replkv.v1.TextSetResponse\x12<\n" +
 	"\x03Get\x12\x19.replkv.v1.TextGetRequest\x1a\x1a.replkv.v1.TextGetResponse\x12E\n" +
@@ -5806,7 +5882,7 @@ func file_api_replkv_v1_replkv_proto_rawDescGZIP() []byte {
 }
 
 var file_api_replkv_v1_replkv_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_api_replkv_v1_replkv_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
+var file_api_replkv_v1_replkv_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
 var file_api_replkv_v1_replkv_proto_goTypes = []any{
 	(Outcome)(0),                       // 0: replkv.v1.Outcome
 	(Compare_Target)(0),                // 1: replkv.v1.Compare.Target
@@ -5888,11 +5964,13 @@ var file_api_replkv_v1_replkv_proto_goTypes = []any{
 	(*ErrorDetail)(nil),                // 77: replkv.v1.ErrorDetail
 	(*ScrubRequest)(nil),               // 78: replkv.v1.ScrubRequest
 	(*ScrubResponse)(nil),              // 79: replkv.v1.ScrubResponse
-	(*ArchiveStatus)(nil),              // 80: replkv.v1.ArchiveStatus
-	(*Upkeep)(nil),                     // 81: replkv.v1.Upkeep
-	(*UpgradeRequest)(nil),             // 82: replkv.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),            // 83: replkv.v1.UpgradeResponse
-	(*timestamppb.Timestamp)(nil),      // 84: google.protobuf.Timestamp
+	(*AcceptDataRequest)(nil),          // 80: replkv.v1.AcceptDataRequest
+	(*AcceptDataResponse)(nil),         // 81: replkv.v1.AcceptDataResponse
+	(*ArchiveStatus)(nil),              // 82: replkv.v1.ArchiveStatus
+	(*Upkeep)(nil),                     // 83: replkv.v1.Upkeep
+	(*UpgradeRequest)(nil),             // 84: replkv.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),            // 85: replkv.v1.UpgradeResponse
+	(*timestamppb.Timestamp)(nil),      // 86: google.protobuf.Timestamp
 }
 var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
 	6,  // 0: replkv.v1.GetRequest.read:type_name -> replkv.v1.ReadOptions
@@ -5945,21 +6023,21 @@ var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
 	6,  // 47: replkv.v1.RevisionRequest.read:type_name -> replkv.v1.ReadOptions
 	53, // 48: replkv.v1.LeasesResponse.leases:type_name -> replkv.v1.LeaseInfo
 	58, // 49: replkv.v1.StatusResponse.members:type_name -> replkv.v1.Member
-	84, // 50: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
+	86, // 50: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
 	60, // 51: replkv.v1.StatusResponse.last_election:type_name -> replkv.v1.Election
-	84, // 52: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
-	81, // 53: replkv.v1.StatusResponse.upkeep:type_name -> replkv.v1.Upkeep
-	80, // 54: replkv.v1.StatusResponse.archive:type_name -> replkv.v1.ArchiveStatus
+	86, // 52: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
+	83, // 53: replkv.v1.StatusResponse.upkeep:type_name -> replkv.v1.Upkeep
+	82, // 54: replkv.v1.StatusResponse.archive:type_name -> replkv.v1.ArchiveStatus
 	59, // 55: replkv.v1.Member.peer:type_name -> replkv.v1.PeerState
-	84, // 56: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
-	84, // 57: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
+	86, // 56: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
+	86, // 57: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
 	58, // 58: replkv.v1.Membership.members:type_name -> replkv.v1.Member
 	6,  // 59: replkv.v1.BackupRequest.read:type_name -> replkv.v1.ReadOptions
 	0,  // 60: replkv.v1.ErrorDetail.outcome:type_name -> replkv.v1.Outcome
-	84, // 61: replkv.v1.ArchiveStatus.base_time:type_name -> google.protobuf.Timestamp
-	84, // 62: replkv.v1.Upkeep.scrub_passed:type_name -> google.protobuf.Timestamp
-	84, // 63: replkv.v1.Upkeep.agreed:type_name -> google.protobuf.Timestamp
-	84, // 64: replkv.v1.Upkeep.data_agreed:type_name -> google.protobuf.Timestamp
+	86, // 61: replkv.v1.ArchiveStatus.base_time:type_name -> google.protobuf.Timestamp
+	86, // 62: replkv.v1.Upkeep.scrub_passed:type_name -> google.protobuf.Timestamp
+	86, // 63: replkv.v1.Upkeep.agreed:type_name -> google.protobuf.Timestamp
+	86, // 64: replkv.v1.Upkeep.data_agreed:type_name -> google.protobuf.Timestamp
 	8,  // 65: replkv.v1.KV.Get:input_type -> replkv.v1.GetRequest
 	10, // 66: replkv.v1.KV.GetMany:input_type -> replkv.v1.GetManyRequest
 	13, // 67: replkv.v1.KV.Set:input_type -> replkv.v1.SetRequest
@@ -5988,46 +6066,48 @@ var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
 	67, // 90: replkv.v1.Cluster.TransferLeadership:input_type -> replkv.v1.TransferLeadershipRequest
 	44, // 91: replkv.v1.Cluster.Compact:input_type -> replkv.v1.CompactRequest
 	69, // 92: replkv.v1.Cluster.Backup:input_type -> replkv.v1.BackupRequest
-	82, // 93: replkv.v1.Cluster.Upgrade:input_type -> replkv.v1.UpgradeRequest
+	84, // 93: replkv.v1.Cluster.Upgrade:input_type -> replkv.v1.UpgradeRequest
 	78, // 94: replkv.v1.Cluster.Scrub:input_type -> replkv.v1.ScrubRequest
-	71, // 95: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
-	73, // 96: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
-	75, // 97: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
-	9,  // 98: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
-	11, // 99: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
-	14, // 100: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
-	16, // 101: replkv.v1.KV.Add:output_type -> replkv.v1.AddResponse
-	19, // 102: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
-	19, // 103: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
-	27, // 104: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
-	30, // 105: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
-	32, // 106: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
-	41, // 107: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
-	43, // 108: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
-	35, // 109: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
-	38, // 110: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
-	45, // 111: replkv.v1.KV.Compact:output_type -> replkv.v1.CompactResponse
-	47, // 112: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
-	49, // 113: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
-	51, // 114: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
-	53, // 115: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
-	55, // 116: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
-	57, // 117: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
-	61, // 118: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
-	61, // 119: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
-	61, // 120: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
-	61, // 121: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
-	61, // 122: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
-	68, // 123: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
-	45, // 124: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
-	70, // 125: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
-	83, // 126: replkv.v1.Cluster.Upgrade:output_type -> replkv.v1.UpgradeResponse
-	79, // 127: replkv.v1.Cluster.Scrub:output_type -> replkv.v1.ScrubResponse
-	72, // 128: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
-	74, // 129: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
-	76, // 130: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
-	98, // [98:131] is the sub-list for method output_type
-	65, // [65:98] is the sub-list for method input_type
+	80, // 95: replkv.v1.Cluster.AcceptData:input_type -> replkv.v1.AcceptDataRequest
+	71, // 96: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
+	73, // 97: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
+	75, // 98: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
+	9,  // 99: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
+	11, // 100: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
+	14, // 101: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
+	16, // 102: replkv.v1.KV.Add:output_type -> replkv.v1.AddResponse
+	19, // 103: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
+	19, // 104: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
+	27, // 105: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
+	30, // 106: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
+	32, // 107: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
+	41, // 108: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
+	43, // 109: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
+	35, // 110: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
+	38, // 111: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
+	45, // 112: replkv.v1.KV.Compact:output_type -> replkv.v1.CompactResponse
+	47, // 113: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
+	49, // 114: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
+	51, // 115: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
+	53, // 116: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
+	55, // 117: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
+	57, // 118: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
+	61, // 119: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
+	61, // 120: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
+	61, // 121: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
+	61, // 122: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
+	61, // 123: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
+	68, // 124: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
+	45, // 125: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
+	70, // 126: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
+	85, // 127: replkv.v1.Cluster.Upgrade:output_type -> replkv.v1.UpgradeResponse
+	79, // 128: replkv.v1.Cluster.Scrub:output_type -> replkv.v1.ScrubResponse
+	81, // 129: replkv.v1.Cluster.AcceptData:output_type -> replkv.v1.AcceptDataResponse
+	72, // 130: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
+	74, // 131: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
+	76, // 132: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
+	99, // [99:133] is the sub-list for method output_type
+	65, // [65:99] is the sub-list for method input_type
 	65, // [65:65] is the sub-list for extension type_name
 	65, // [65:65] is the sub-list for extension extendee
 	0,  // [0:65] is the sub-list for field type_name
@@ -6066,7 +6146,7 @@ func file_api_replkv_v1_replkv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_replkv_v1_replkv_proto_rawDesc), len(file_api_replkv_v1_replkv_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   80,
+			NumMessages:   82,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

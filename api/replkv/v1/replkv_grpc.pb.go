@@ -963,6 +963,7 @@ const (
 	Cluster_Backup_FullMethodName             = "/replkv.v1.Cluster/Backup"
 	Cluster_Upgrade_FullMethodName            = "/replkv.v1.Cluster/Upgrade"
 	Cluster_Scrub_FullMethodName              = "/replkv.v1.Cluster/Scrub"
+	Cluster_AcceptData_FullMethodName         = "/replkv.v1.Cluster/AcceptData"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -1005,6 +1006,9 @@ type ClusterClient interface {
 	// long as that needs, and Status shows its progress. It fails with CORRUPT if it
 	// finds damage or a difference, which the members then repair if they can.
 	Scrub(ctx context.Context, in *ScrubRequest, opts ...grpc.CallOption) (*ScrubResponse, error)
+	// AcceptData ends an open dispute in favour of the running members' data. It compares
+	// them first, as Scrub does, and fails with CORRUPT if they differ. It cannot be undone.
+	AcceptData(ctx context.Context, in *AcceptDataRequest, opts ...grpc.CallOption) (*AcceptDataResponse, error)
 }
 
 type clusterClient struct {
@@ -1134,6 +1138,16 @@ func (c *clusterClient) Scrub(ctx context.Context, in *ScrubRequest, opts ...grp
 	return out, nil
 }
 
+func (c *clusterClient) AcceptData(ctx context.Context, in *AcceptDataRequest, opts ...grpc.CallOption) (*AcceptDataResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcceptDataResponse)
+	err := c.cc.Invoke(ctx, Cluster_AcceptData_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServer is the server API for Cluster service.
 // All implementations must embed UnimplementedClusterServer
 // for forward compatibility.
@@ -1174,6 +1188,9 @@ type ClusterServer interface {
 	// long as that needs, and Status shows its progress. It fails with CORRUPT if it
 	// finds damage or a difference, which the members then repair if they can.
 	Scrub(context.Context, *ScrubRequest) (*ScrubResponse, error)
+	// AcceptData ends an open dispute in favour of the running members' data. It compares
+	// them first, as Scrub does, and fails with CORRUPT if they differ. It cannot be undone.
+	AcceptData(context.Context, *AcceptDataRequest) (*AcceptDataResponse, error)
 	mustEmbedUnimplementedClusterServer()
 }
 
@@ -1216,6 +1233,9 @@ func (UnimplementedClusterServer) Upgrade(context.Context, *UpgradeRequest) (*Up
 }
 func (UnimplementedClusterServer) Scrub(context.Context, *ScrubRequest) (*ScrubResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Scrub not implemented")
+}
+func (UnimplementedClusterServer) AcceptData(context.Context, *AcceptDataRequest) (*AcceptDataResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcceptData not implemented")
 }
 func (UnimplementedClusterServer) mustEmbedUnimplementedClusterServer() {}
 func (UnimplementedClusterServer) testEmbeddedByValue()                 {}
@@ -1429,6 +1449,24 @@ func _Cluster_Scrub_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_AcceptData_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcceptDataRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).AcceptData(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_AcceptData_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).AcceptData(ctx, req.(*AcceptDataRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Cluster_ServiceDesc is the grpc.ServiceDesc for Cluster service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1475,6 +1513,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Scrub",
 			Handler:    _Cluster_Scrub_Handler,
+		},
+		{
+			MethodName: "AcceptData",
+			Handler:    _Cluster_AcceptData_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

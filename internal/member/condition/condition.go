@@ -2,6 +2,7 @@
 //
 // Each member has one Condition, and the members exchange them. This file says what each one permits, next.go
 // chooses the next step from those of all members, and votes.go decides which members are right if they differ.
+// dispute.go says how long they remember that they could not decide, and trial.go what a new replica must compare.
 // Everything here is a pure function.
 //
 // Invariant: no condition keeps a member from voting or from appending, because an unfit member may have the
@@ -64,10 +65,12 @@ type Condition struct {
 	Grade Grade
 	Why   error // the cause of the grade; nil if it is Well
 	// Sources are the members whose state this one's was copied from, directly or not. A comparison of all voters
-	// empties the list.
+	// empties the list, unless a dispute is open.
 	Sources []string
 	// Dispute is a difference without a majority that the member has found, or nil.
 	Dispute error
+	// Recorded is the latest dispute that it has found or heard of. It stays open when the members that differ are gone.
+	Recorded Dispute
 	// Fetching is true while the member fetches a state, or asks whether another one does.
 	Fetching bool
 	// Stopping is true once the member has begun to shut down. AvoidsLeading is its setting of that name.

@@ -38,22 +38,37 @@ func where(votes []Vote, keep func(*Vote) bool) []Vote {
 	return slices.DeleteFunc(slices.Clone(votes), func(v Vote) bool { return !keep(&v) })
 }
 
-// Majority returns the members that agree, if they may overrule all others, or nil. They must have at least two
-// independent states, and more than half of those of the voters. A voter that takes no part may side with anyone, so
-// it counts against them.
-func Majority(votes []Vote) []string {
+// fewestStates is how many independent states it takes to trust a value.
+const fewestStates = 2
+
+// Corroborated reports whether some of the members are not copies of the same state.
+func Corroborated(votes []Vote) bool { return independent(votes) >= fewestStates }
+
+func byHash(votes []Vote) map[string][]Vote {
 	groups := map[string][]Vote{}
 	for _, v := range votes {
 		groups[v.Hash] = append(groups[v.Hash], v)
 	}
-	weight := func(group []Vote) int { return independent(where(group, func(v *Vote) bool { return !v.Nonvoter })) }
+	return groups
+}
+
+// weight returns how many independent states the voters in a group have.
+func weight(group []Vote) int {
+	return independent(where(group, func(v *Vote) bool { return !v.Nonvoter }))
+}
+
+// Majority returns the members that agree, if they may overrule all others, or nil. They must have at least two
+// independent states, and more than half of those of the voters. A voter that takes no part may side with anyone, so
+// it counts against them.
+func Majority(votes []Vote) []string {
+	groups := byHash(votes)
 	total := len(where(groups[""], func(v *Vote) bool { return !v.Nonvoter }))
 	delete(groups, "")
 	for _, group := range groups {
 		total += weight(group)
 	}
 	for _, group := range groups { // at most one has more than half
-		if independent(group) >= 2 && weight(group) > total/2 {
+		if Corroborated(group) && weight(group) > total/2 {
 			var ids []string
 			for _, v := range group {
 				ids = append(ids, v.ID)

@@ -15,11 +15,28 @@ func (c *Condition) Encode(resp *peerpb.CompareResponse) {
 	if c.Grade != DiskFull {
 		resp.Problem = cmp.Or(resp.Why, resp.Dispute)
 	}
+	if resp.Recorded = c.Recorded.Encode(); c.Recorded.IsOpen() { // v0.2.0 does not read the record
+		resp.Problem = cmp.Or(resp.Problem, "a dispute is open: "+c.Recorded.Text)
+	}
+}
+
+// Encode returns d as a message, or nil if it is zero.
+func (d Dispute) Encode() *peerpb.Dispute {
+	if d == (Dispute{}) {
+		return nil
+	}
+	return &peerpb.Dispute{Number: d.Number, Stage: uint32(d.Stage), Needs: uint32(d.Needs), Text: d.Text}
+}
+
+// DecodeDispute returns the dispute in a message, which may be nil.
+func DecodeDispute(m *peerpb.Dispute) Dispute {
+	return Dispute{Number: m.GetNumber(), Stage: Stage(min(m.GetStage(), 255)), Needs: int(min(m.GetNeeds(), 255)), Text: Text(reason(m.GetText()))}
 }
 
 // Decode returns the condition in a response.
 func Decode(resp *peerpb.CompareResponse) Condition {
 	c := Condition{Grade: Grade(min(resp.GetGrade(), 255)), Why: reason(resp.GetWhy()), Sources: resp.GetSources(), Dispute: reason(resp.GetDispute()),
+		Recorded: DecodeDispute(resp.GetRecorded()),
 		Fetching: resp.GetRepairing(), Stopping: resp.GetStopping(), AvoidsLeading: resp.GetAvoidsLeading(), Zone: Text(reason(resp.GetZone()))}
 	switch {
 	case c.Grade != 0:

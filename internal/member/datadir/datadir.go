@@ -121,6 +121,7 @@ type Dir struct {
 	diskFull                atomic.Pointer[error]
 	damaged                 chan struct{}
 	provenance              atomic.Pointer[provenance]
+	expected                atomic.Pointer[offer] // see Expect
 
 	recording  wait.Lock // held while the summary, the provenance or the result of a scrub is written
 	hasSummary bool      // the summary file may exist; guarded by recording

@@ -5,16 +5,21 @@ import (
 	"errors"
 	iofs "io/fs"
 	"slices"
+	"time"
 
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/store/disk"
 )
 
-// provenance is what has happened to the state since a comparison of all voters last passed. Its slices are
-// never modified.
+// provenance is what has happened to the state since a comparison of all voters last passed, and the cluster's latest
+// dispute. Its slices are never modified.
 type provenance struct {
 	Sources  []string `json:"sources,omitempty"`  // see condition.Condition
 	Disputed bool     `json:"disputed,omitempty"` // members have differed without a majority
 	Majority []string `json:"majority,omitempty"` // the members that have outvoted this one
+	Copied   int64    `json:"copied,omitempty"`   // when the state first became a copy, in Unix ms
+
+	Dispute condition.Dispute `json:"dispute,omitzero"`
 
 	// copyOf is the member whose state is certain to have replaced this one's since the start, or "". Sources may name
 	// more: it is recorded before a replacement that may fail, and guessed if the file cannot be read.
@@ -22,7 +27,7 @@ type provenance struct {
 }
 
 func (p *provenance) equal(o *provenance) bool {
-	return p.Disputed == o.Disputed && slices.Equal(p.Sources, o.Sources) && slices.Equal(p.Majority, o.Majority)
+	return p.Disputed == o.Disputed && p.Copied == o.Copied && p.Dispute == o.Dispute && slices.Equal(p.Sources, o.Sources) && slices.Equal(p.Majority, o.Majority)
 }
 
 // addSources adds members other than self.
@@ -75,6 +80,14 @@ func (d *Dir) changeProvenance(change func(*provenance)) error {
 // Sources returns the members whose state this one's is an uncompared copy of. The caller must not change them.
 func (d *Dir) Sources() []string { return d.provenance.Load().Sources }
 
+// Copied returns since when the state has been an uncompared copy. It is zero if it is none, or if that is not known.
+func (d *Dir) Copied() time.Time {
+	if ms := d.provenance.Load().Copied; ms != 0 {
+		return time.UnixMilli(ms)
+	}
+	return time.Time{}
+}
+
 // Majority returns the members that have outvoted this one, or nil if that is not known.
 func (d *Dir) Majority() []string { return d.provenance.Load().Majority }
 
@@ -97,16 +110,48 @@ func (d *Dir) HearSources(id string, sources []string) error {
 	})
 }
 
+// offer describes a state that another member is about to send.
+type offer struct {
+	from    string
+	sources []string
+}
+
+// Expect notes the sources of a member that is about to send its state. Replace adds them to this member's.
+func (d *Dir) Expect(from string, sources []string) { d.expected.Store(&offer{from, sources}) }
+
 // HearDispute records that members differ without a majority. Any of the states in this directory may be the
 // right one, so none is deleted without an operator.
 func (d *Dir) HearDispute() error {
 	return errors.Join(d.changeProvenance(func(p *provenance) { p.Disputed = true }), d.renameDamagedStates(keptPrefix))
 }
 
-// Compared records that a comparison of all voters has passed. It must not overlap with Replace, and the
-// comparison must have begun after the last one. Call DropDamagedStates afterwards, which takes longer.
+// Dispute returns the latest dispute that this member has found or heard of.
+func (d *Dir) Dispute() condition.Dispute { return d.provenance.Load().Dispute }
+
+// MergeDispute adds to what Dispute returns. While that is open, it includes HearDispute.
+func (d *Dir) MergeDispute(heard condition.Dispute) error {
+	err := d.changeProvenance(func(p *provenance) {
+		p.Dispute = p.Dispute.Merge(heard)
+		p.Disputed = p.Disputed || p.Dispute.IsOpen()
+	})
+	if !d.Dispute().IsOpen() {
+		return err
+	}
+	return errors.Join(err, d.renameDamagedStates(keptPrefix))
+}
+
+// Compared records that a comparison of all voters has passed. That has no effect while a dispute is open. It must not
+// overlap with Replace, and the comparison must have begun after the last one. Call DropDamagedStates afterwards, which
+// takes longer.
 func (d *Dir) Compared() error {
-	return errors.Join(d.renameDamagedStates(droppedPrefix), d.changeProvenance(func(p *provenance) { *p = provenance{} }))
+	if d.Dispute().IsOpen() {
+		return nil
+	}
+	return errors.Join(d.renameDamagedStates(droppedPrefix), d.changeProvenance(func(p *provenance) {
+		if !p.Dispute.IsOpen() { // one may have been heard of meanwhile
+			*p = provenance{Dispute: p.Dispute}
+		}
+	}))
 }
 
 // DropDamagedStates deletes the states that were merely damaged, as of the last call of Compared.

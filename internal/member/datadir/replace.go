@@ -1,12 +1,14 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	iofs "io/fs"
 	"slices"
+	"time"
 
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
@@ -68,9 +70,13 @@ func (d *Dir) Replace(source string, config []byte, swap func() error) (err erro
 			sources = append(sources, m.ID)
 		}
 	}
+	if o := d.expected.Load(); o != nil && (o.from == source || source == "") {
+		sources = append(sources, o.sources...)
+	}
 	var prepared []string
 	others := slices.DeleteFunc(Members(table), func(m kv.Member) bool { return m.Nonvoter || m.ID == c.ID })
-	old := condition.Replaced{Grade: grade, Disputed: before.Disputed, Copy: source != "" && source == before.copyOf, Others: len(others)}
+	disputed := before.Disputed && d.State.State().Index > 0 // a new member may hear of a dispute before it has a state
+	old := condition.Replaced{Grade: grade, Disputed: disputed, Copy: source != "" && source == before.copyOf, Others: len(others)}
 	switch old.Keeping() {
 	case condition.KeepForOperator:
 		prepared, err = d.prepareKeeping(keptPrefix)
@@ -98,7 +104,7 @@ func (d *Dir) Replace(source string, config []byte, swap func() error) (err erro
 	d.RecordSummary()
 	d.outvoted.Store(false)
 	unrecorded := d.changeProvenance(func(p *provenance) {
-		p.Sources, p.Majority, p.copyOf = nil, nil, source
+		p.Sources, p.Majority, p.copyOf, p.Copied = nil, nil, source, cmp.Or(p.Copied, time.Now().UnixMilli())
 		p.addSources(c.ID, sources)
 	})
 	if grade == condition.Outvoted {

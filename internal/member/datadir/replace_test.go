@@ -128,3 +128,20 @@ func TestUnknownSourceMayBeANewMember(t *testing.T) {
 	}
 	must(t, d.Close())
 }
+
+// TestCopyOfACopyKnowsItsOrigin checks that the receiver need not ask the sender, which may be gone by then.
+func TestCopyOfACopyKnowsItsOrigin(t *testing.T) {
+	d, err := Open(config(disk.NewMem()))
+	must(t, err)
+	must(t, d.Replay(t.Context(), d.State, 1))
+	d.Expect("b", []string{"origin"})
+	for _, c := range []struct {
+		sender string
+		want   []string
+	}{{"c", []string{"c"}}, {"b", []string{"b", "origin"}}} {
+		if replaceFrom(t, d, c.sender); !slices.Equal(d.Sources(), c.want) {
+			t.Errorf("the sources are %v, want %v", d.Sources(), c.want)
+		}
+	}
+	must(t, d.Close())
+}

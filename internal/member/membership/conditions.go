@@ -35,7 +35,8 @@ func (g *Group) Compare(ctx context.Context, m kv.Member, req *peerpb.CompareReq
 }
 
 // Received asks a member which files it has from an unfinished transfer of a state. The result is empty if its release
-// keeps none.
+// keeps none. The request says what the state that follows is a copy of, and whether it is disputed, because this
+// member may be gone before it is asked.
 func (g *Group) Received(ctx context.Context, id string) ([]byte, error) {
 	for _, m := range g.Members() {
 		if m.ID != id {
@@ -43,7 +44,8 @@ func (g *Group) Received(ctx context.Context, id string) ([]byte, error) {
 		}
 		ctx, cancel := context.WithTimeout(ctx, receivedWithin)
 		defer cancel()
-		resp, err := g.Compare(ctx, m, &peerpb.CompareRequest{Subject: peerpb.Subject_SUBJECT_RECEIVED})
+		resp, err := g.Compare(ctx, m, &peerpb.CompareRequest{Subject: peerpb.Subject_SUBJECT_RECEIVED,
+			Sources: g.cfg.Dir.Sources(), Recorded: g.cfg.Dir.Dispute().Encode()})
 		if errors.Is(err, errors.ErrUnsupported) {
 			return nil, nil
 		}

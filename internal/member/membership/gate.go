@@ -27,7 +27,7 @@ func (t *gate) close() error {
 	if t.g.cfg.Voters < place.FewestFounders || t.g.standing.get().Gate == place.GatePassed {
 		return nil
 	}
-	t.g.standing.change(func(s *place.Standing) { s.Gate, s.Held = place.GateClosed, "it has just joined" })
+	t.g.standing.change(func(s *place.Standing) { s.Gate, s.Held, s.Tried = place.GateClosed, "it has just joined", false })
 	return t.record()
 }
 
@@ -71,13 +71,14 @@ func (t *gate) holds(ctx context.Context) string {
 	if s.MayVote() != nil || s.Registered.IsZero() {
 		return "the cluster has not confirmed its directory yet"
 	}
-	row, _ := g.cfg.Dir.State.Member(g.cfg.ID)
 	leader, _, leads := g.cfg.Node.Leader()
 	table, _ := g.Table()
 	self, _ := table.Find(g.cfg.ID)
 	switch {
-	case !g.manages() || self.Nonvoter && !row.Spare:
+	case !t.succeeds():
 		return ""
+	case t.onTrial():
+		return ErrOnTrial.Error()
 	case leads:
 		return place.Holds(g.rows(table), g.Wanted(), g.cfg.ID)
 	}
@@ -102,6 +103,13 @@ func (t *gate) holds(ctx context.Context) string {
 		return "it has only just caught up"
 	}
 	return ""
+}
+
+// succeeds reports whether this member may take the place of another replica.
+func (t *gate) succeeds() bool {
+	g := t.g
+	row, _ := g.cfg.Dir.State.Member(g.cfg.ID)
+	return g.manages() && (row.Spare || g.cfg.Node.IsVoter(g.cfg.ID))
 }
 
 // askRows asks members for their condition. An answer is nil if the request has failed.

@@ -62,6 +62,8 @@ type Config struct {
 	Fatal func(error)
 	// Reopen makes the member call OpenSession again.
 	Reopen func()
+	// Tried reports whether the first comparison of a new replica's state is over, and hurries it if not. It never blocks.
+	Tried func() bool
 }
 
 // Group is this member's view of the cluster.

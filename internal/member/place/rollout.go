@@ -3,6 +3,7 @@ package place
 import (
 	"fmt"
 	"slices"
+	"time"
 )
 
 // This file is the contract with an orchestrator, which sees only readiness, exit codes and time. It stops the next
@@ -16,6 +17,16 @@ const (
 	GateClosed      // it has not been ready since it joined
 	GatePassed      // it has been ready
 )
+
+// LongestTrial is how long a new replica waits for its first comparison. A rollout must also end if the store is large,
+// and Kubernetes reports one as failed after 10 minutes without progress.
+const LongestTrial = 5 * time.Minute
+
+// TrialExpired reports whether a new replica has waited that long. The time counts from when it has caught up in this
+// start, or from when its state became a copy if that is known and earlier, so that restarts do not prolong it.
+func TrialExpired(now, caughtUp, copied time.Time) bool {
+	return now.Sub(caughtUp) >= LongestTrial || !copied.IsZero() && now.Sub(copied) >= LongestTrial
+}
 
 // Holds returns why the next replica must not be stopped on the word of the new member id, or "". It may be if that
 // member votes. Otherwise the member must be able to take a vote, and no other vote may be waiting for it.

@@ -80,8 +80,9 @@ type Standing struct {
 	// once a new cluster has had them.
 	Restored, Complete bool
 
-	Gate Gate
-	Held string // why the gate was closed at the latest look
+	Gate  Gate
+	Held  string // why the gate was closed at the latest look
+	Tried bool   // the gate does not wait for a comparison any longer
 }
 
 // MayVote returns an error unless the member may vote, also for itself. A voter promises that it still has everything

@@ -405,6 +405,13 @@ func (a *authorized) Scrub(ctx context.Context) error {
 	return a.b.Scrub(ctx)
 }
 
+func (a *authorized) AcceptData(ctx context.Context) error {
+	if err := a.may(ctx, kv.AccessAdmin, "AcceptData"); err != nil {
+		return err
+	}
+	return a.b.AcceptData(ctx)
+}
+
 func (a *authorized) Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) error {
 	if err := a.may(ctx, kv.AccessAdmin, "Backup"); err != nil {
 		return err

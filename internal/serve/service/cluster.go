@@ -88,6 +88,13 @@ func (s *clusterServer) Scrub(ctx context.Context, _ *replkvv1.ScrubRequest) (*r
 	return &replkvv1.ScrubResponse{}, nil
 }
 
+func (s *clusterServer) AcceptData(ctx context.Context, _ *replkvv1.AcceptDataRequest) (*replkvv1.AcceptDataResponse, error) {
+	if err := s.b.AcceptData(ctx); err != nil {
+		return nil, writeError("AcceptData", err)
+	}
+	return &replkvv1.AcceptDataResponse{}, nil
+}
+
 // change executes a membership change. The backend validates the arguments.
 func change(op string, do func() (kv.Membership, error)) (*replkvv1.Membership, error) {
 	m, err := do()

@@ -47,6 +47,8 @@ type Backend interface {
 	Upgrade(ctx context.Context) error
 	// Scrub verifies the member's files, and compares the members.
 	Scrub(ctx context.Context) error
+	// AcceptData ends a dispute.
+	AcceptData(ctx context.Context) error
 	// Backup writes all data to w.
 	Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) error
 	// Status returns the member's status. The caller may modify the result.

@@ -84,6 +84,12 @@ func (f *Fake) Scrub(ctx context.Context) error {
 	return f.begin(ctx, "Scrub")
 }
 
+// AcceptData does nothing, because a Fake has no disputes.
+func (f *Fake) AcceptData(ctx context.Context) error {
+	defer f.mu.Unlock()
+	return f.begin(ctx, "AcceptData")
+}
+
 var validID = regexp.MustCompile(`^[a-z0-9.-]{1,63}$`)
 
 func (f *Fake) change(ctx context.Context, op, id string, opts []kv.MemberOption, do func() error) (kv.Membership, error) {

@@ -42,7 +42,9 @@ func advice(cause Cause, f *Facts) string {
 	case CauseDamage:
 		return forDamage(f)
 	case CauseDifference:
-		return "start all members, so that a majority can decide which one is repaired; if none agree, keep all directories, and recover from the right one"
+		return "start all members, also replaced ones with their directories, so that a majority can decide which one is repaired; " +
+			"if none agree, keep all directories, and recover from the right one; " +
+			"if a member that has differed is lost or wrong, leave it stopped, check the data, and accept it with DB.AcceptData or \"replkv accept\""
 	case CauseQuota:
 		if f.Lacks != "" {
 			return makeRoom(f.Lacks, "member "+f.ID)

@@ -38,6 +38,7 @@ type comparer struct {
 	cfg   *Config
 	rate  *feed.Rate
 	found chan<- struct{} // signaled when this member has been outvoted
+	hurry chan struct{}   // ends the pause between two rounds; capacity 1
 	busy  wait.Lock       // held while all data is being compared
 
 	mu          sync.Mutex       // guards the fields below
@@ -46,6 +47,7 @@ type comparer struct {
 	// chainUnknown and dataUnknown say why the latest comparison was incomplete. They are "" if it was complete.
 	chainUnknown, dataUnknown string
 	repeats                   repeats
+	trial                     trial
 }
 
 // repeats spaces out the comparisons of the data that a member begins by itself, until one passes.
@@ -76,7 +78,7 @@ type difference struct {
 }
 
 func newComparer(cfg *Config, rate *feed.Rate, found chan<- struct{}) *comparer {
-	return &comparer{cfg: cfg, rate: rate, found: found, busy: wait.NewLock(), differences: map[peerpb.Subject]*difference{},
+	return &comparer{cfg: cfg, rate: rate, found: found, hurry: make(chan struct{}, 1), busy: wait.NewLock(), differences: map[peerpb.Subject]*difference{},
 		chainUnknown: "the members have not been compared yet"}
 }
 
@@ -90,6 +92,7 @@ func (c *comparer) report() ComparisonStatus {
 			s.Difference = d.err
 		}
 	}
+	s.Difference = cmp.Or(s.Difference, openDispute(c.cfg.Dir.Dispute()))
 	return s
 }
 
@@ -108,27 +111,27 @@ func (c *comparer) dispute() error {
 // run compares the chains, and follows up on findings, until ctx is done. It adds comparisons of the data to tasks.
 func (c *comparer) run(ctx context.Context, tasks *sync.WaitGroup) {
 	for pause := timeouts.Multiple(1); ; {
-		if wait.Pause(ctx, nil, c.cfg.takes(pause)); ctx.Err() != nil {
+		if wait.Pause(ctx, c.hurry, c.cfg.takes(pause)); ctx.Err() != nil {
 			return
 		}
+		generation := c.cfg.FSM.Generation()
 		r := c.compareChains(ctx)
 		c.followUp(ctx)
-		if c.owesData(r) {
-			tasks.Go(func() { c.data(ctx, false) }) // the result is in the status
+		if c.owesData(generation, r) {
+			tasks.Go(func() { c.data(ctx, toVerify) }) // the result is in the status
 		}
-		if pause = timeouts.CompareChains; r.problem != "" || c.report().Difference != nil {
+		c.mu.Lock()
+		awaited := c.trial.awaited(c.cfg.ElectionTimeout)
+		c.mu.Unlock()
+		if pause = timeouts.CompareChains; awaited || r.problem != "" || c.report().Difference != nil {
 			pause = 1
 		}
 	}
 }
 
 func (c *comparer) compareChains(ctx context.Context) *round {
-	r := c.compare(ctx, &peerpb.CompareRequest{Subject: peerpb.Subject_SUBJECT_CHAIN, Index: c.cfg.Dir.State.State().Index})
-	var peers []condition.Peer
-	for _, a := range r.answers {
-		peers = append(peers, a.Peer)
-	}
-	c.cfg.hear(peers)
+	r := c.compare(ctx, &peerpb.CompareRequest{Subject: peerpb.Subject_SUBJECT_CHAIN, Index: c.cfg.Dir.State.State().Index}, nil)
+	c.cfg.hear(r.peers())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.chainUnknown, c.status.Others = r.unknown, r.problem; r.agreed() {
@@ -137,13 +140,18 @@ func (c *comparer) compareChains(ctx context.Context) *round {
 	return r
 }
 
-// owesData reports whether the data must be compared without waiting for a scrub. chains shows who would take part.
-func (c *comparer) owesData(chains *round) bool {
-	generation, needed := c.cfg.FSM.Generation(), c.cfg.Dir.NeedsComparison() && !lacksVoter(chains.answers, chains.absent)
+// owesData reports whether the data must be compared without waiting for a scrub. chains shows who would take part,
+// and has begun in generation.
+func (c *comparer) owesData(generation uint64, chains *round) bool {
+	if chains.own.unknown != nil {
+		return false
+	}
+	needed := c.cfg.Dir.NeedsComparison() && !lacksVoter(chains.answers, chains.absent)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	incomplete := c.dataUnknown != "" && chains.unknown == ""
-	return (needed || incomplete) && len(c.busy) == 0 && chains.own.unknown == nil && c.repeats.begin(generation, c.cfg.ElectionTimeout)
+	awaited := c.trial.advance(generation, condition.TrialOf(c.cfg.ID, chains.peers(), chains.dispute), c.cfg.ElectionTimeout)
+	return (needed || incomplete || awaited) && len(c.busy) == 0 && c.repeats.begin(c.cfg.FSM.Generation(), c.cfg.ElectionTimeout)
 }
 
 func lacksVoter(all []answer, absent []string) bool {
@@ -156,7 +164,7 @@ func (c *comparer) followUp(ctx context.Context) {
 		c.compareItems(ctx, &itemWalk{from: d.from, to: d.to, pastDamage: true})
 	}
 	if c.due(peerpb.Subject_SUBJECT_LEASES) != nil {
-		c.compareLeases(ctx)
+		c.compareLeases(ctx, nil)
 	}
 }
 
@@ -172,9 +180,9 @@ func (c *comparer) due(subject peerpb.Subject) *difference {
 }
 
 // compare runs a round about the chains or the leases, and acts on its result.
-func (c *comparer) compare(ctx context.Context, req *peerpb.CompareRequest) *round {
+func (c *comparer) compare(ctx context.Context, req *peerpb.CompareRequest, skip []string) *round {
 	generation := c.cfg.FSM.Generation()
-	r := c.ask(ctx, req, nil)
+	r := c.ask(ctx, req, skip)
 	if r.difference != nil {
 		c.conclude(ctx, generation, r, req.GetSubject(), "", "")
 	} else if r.own.unknown == nil {
@@ -187,10 +195,13 @@ func (c *comparer) compare(ctx context.Context, req *peerpb.CompareRequest) *rou
 func (c *comparer) conclude(ctx context.Context, generation uint64, r *round, subject peerpb.Subject, from, to string) {
 	if r.outvoted() {
 		c.acceptMajority(generation, r)
+		c.notifyMinority(ctx, r) // copies of this state must not go on as if all were well
+		c.weigh(ctx, r)
 		return
 	}
 	if r.majority == nil {
-		c.cfg.Failing.Report(notRecorded, c.cfg.Dir.HearDispute())
+		c.weigh(ctx, r) // before the verdict shows the dispute, because this member may be stopped for it
+		c.endTrial(generation)
 	}
 	c.mu.Lock()
 	if c.differences[subject] == nil {
@@ -200,6 +211,7 @@ func (c *comparer) conclude(ctx context.Context, generation uint64, r *round, su
 	c.mu.Unlock()
 	if r.majority != nil {
 		c.notifyMinority(ctx, r)
+		c.weigh(ctx, r)
 	}
 }
 
@@ -233,14 +245,14 @@ func (c *comparer) forget(subject peerpb.Subject, absent []string, majority bool
 	}
 }
 
-// notifyMinority asks the members that differ from the majority to make the same comparison.
+// notifyMinority asks the other members that differ from the majority to make the same comparison.
 func (c *comparer) notifyMinority(ctx context.Context, r *round) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.takes(timeouts.Judge))
 	defer cancel()
 	req := sameSubject(r.req)
 	req.Judge = true
 	for _, a := range r.answers {
-		if slices.Contains(r.others, a.ID) {
+		if a.ID != c.cfg.ID && a.unknown == nil && !slices.Contains(r.majority, a.ID) {
 			c.cfg.Peers.Compare(ctx, a.Member, req) // if this fails, followUp repeats it
 		}
 	}
@@ -252,6 +264,7 @@ func sameSubject(req *peerpb.CompareRequest) *peerpb.CompareRequest {
 
 // serve answers another member's request, without this member's condition.
 func (c *comparer) serve(ctx context.Context, req *peerpb.CompareRequest) *peerpb.CompareResponse {
+	_ = c.learn(condition.DecodeDispute(req.GetRecorded())) // the failure is in the status
 	switch {
 	case req.GetJudge():
 		generation := c.cfg.FSM.Generation()

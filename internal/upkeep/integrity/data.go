@@ -3,7 +3,6 @@ package integrity
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -34,32 +33,45 @@ const sliceAttempts = 3
 // mostNarrowings limits the rounds that one comparison spends on the parts of slices. A damaged key takes up to 20.
 const mostNarrowings = 4096
 
-// data compares the chains, all items and all leases. It returns kv.ErrCorrupt if members differ. If a member could
-// not take part, it returns nil, and the status says why.
+// purpose is what a comparison of the data is made for.
+type purpose uint8
+
+const (
+	toVerify purpose = iota
+	toRepair         // a repair is waiting, so it compares as much as it can, and does so faster
+	toAccept         // an operator ends the dispute if it passes
+)
+
+// data compares the chains, all items and all leases, and returns the members that have hashed all items. It returns
+// kv.ErrCorrupt if members differ. If a member could not take part, it returns nil, and the status says why.
 //
-// If this member cannot read its data, it also returns kv.ErrCorrupt, unless a repair is waiting. For a repair, it
-// compares as much as it can, and does so faster. It then returns the peers that have hashed all items.
-func (c *comparer) data(ctx context.Context, forRepair bool) (answered []string, err error) {
+// Unless a repair is waiting, it also returns kv.ErrCorrupt if this member cannot read its data, or if a dispute stays open.
+func (c *comparer) data(ctx context.Context, why purpose) (answered []string, err error) {
 	select {
 	case c.busy <- struct{}{}:
 		defer c.busy.Unlock()
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	const itemsStep = 1
-	generation, unknown, complete := c.cfg.FSM.Generation(), "", true
+	const chainsStep, itemsStep = 0, 1
+	forRepair, generation := why == toRepair, c.cfg.FSM.Generation()
+	var result *agreement
+	var skip []string // each request to them might take until its timeout
 	for i, step := range []func(context.Context) *round{
 		c.compareChains,
 		func(ctx context.Context) *round {
-			return c.compareItems(ctx, &itemWalk{pastDamage: forRepair, urgent: forRepair, counts: true})
+			return c.compareItems(ctx, &itemWalk{pastDamage: forRepair, urgent: forRepair, counts: true, skip: skip})
 		},
-		c.compareLeases,
+		func(ctx context.Context) *round { return c.compareLeases(ctx, skip) },
 	} {
 		r := step(ctx)
 		if err := cmp.Or(context.Cause(ctx), r.difference, c.unfit(forRepair, r)); err != nil {
 			return nil, err
 		}
-		unknown, complete = cmp.Or(unknown, r.unknown), complete && r.own.unknown == nil && !lacksVoter(r.answers, r.absent)
+		if i == chainsStep {
+			result, skip = newAgreement(r), r.silentNonvoters()
+		}
+		result.add(r)
 		for _, a := range r.answers {
 			if i == itemsStep && !slices.Contains(r.absent, a.ID) {
 				answered = append(answered, a.ID)
@@ -69,19 +81,7 @@ func (c *comparer) data(ctx context.Context, forRepair bool) (answered []string,
 	if forRepair {
 		return answered, nil
 	}
-	if complete {
-		if err := c.cfg.FSM.Exclusively(generation, c.cfg.Dir.Compared); !errors.Is(err, ErrReplaced) {
-			c.cfg.Failing.Report(notRecorded, errors.Join(err, c.cfg.Dir.DropDamagedStates()))
-		}
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.dataUnknown = unknown; unknown == "" {
-		c.status.DataAgreed, c.repeats = time.Now(), repeats{}
-	} else {
-		c.cfg.Logger.Warn("could not compare the data of all members; their state is unknown", "why", unknown)
-	}
-	return nil, nil
+	return answered, c.agreed(ctx, generation, why, result)
 }
 
 // unfit returns why this member must end a comparison, or nil.
@@ -203,7 +203,7 @@ func (c *comparer) narrow(ctx context.Context, w *itemWalk, r *round, from, to s
 	return r
 }
 
-func (c *comparer) compareLeases(ctx context.Context) *round {
+func (c *comparer) compareLeases(ctx context.Context, skip []string) *round {
 	if len(c.cfg.Peers.Members()) < 2 {
 		c.forget(peerpb.Subject_SUBJECT_LEASES, nil, true, func(*difference) bool { return true })
 		return &round{}
@@ -215,5 +215,5 @@ func (c *comparer) compareLeases(ctx context.Context) *round {
 		err = fmt.Errorf("the leases can only be compared with a leader: %v", err)
 		return &round{own: answer{unknown: err}, unknown: err.Error()}
 	}
-	return c.compare(ctx, &peerpb.CompareRequest{Subject: peerpb.Subject_SUBJECT_LEASES, Index: index})
+	return c.compare(ctx, &peerpb.CompareRequest{Subject: peerpb.Subject_SUBJECT_LEASES, Index: index}, skip)
 }

@@ -33,7 +33,7 @@ func (*mirrors) Members() []kv.Member {
 func (p *mirrors) Compare(ctx context.Context, m kv.Member, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error) {
 	switch {
 	case m.ID == "equal" || req.GetSubject() == peerpb.Subject_SUBJECT_CHAIN:
-		return p.keeper.Serve(ctx, req), nil
+		return p.keeper.Serve(ctx, "", req), nil
 	case m.ID == "gone":
 		return nil, errors.New("unreachable")
 	}
@@ -57,7 +57,7 @@ func TestRepairTrustsOnlyComparedPeers(t *testing.T) {
 	defer dir.Close()
 	p.keeper = New(Config{ID: "self", ElectionTimeout: time.Minute, Dir: dir, Node: p, Peers: p, FSM: p,
 		Demand: &feed.Demand{Calls: func() uint64 { return 0 }}, Failing: failing.NewBoard(logger), Logger: logger})
-	trusted, err := p.keeper.compares.data(t.Context(), true)
+	trusted, err := p.keeper.compares.data(t.Context(), toRepair)
 	if want := []string{"self", "equal"}; err != nil || !slices.Equal(trusted, want) {
 		t.Errorf("trusts %v (%v), want %v", trusted, err, want)
 	}

@@ -1,8 +1,9 @@
 // Package integrity finds damaged files and states that differ, and repairs them.
 //
 // A scrub verifies this member's files (scrub.go). Comparisons find members whose states differ (compare.go,
-// round.go). A repair takes the steps that package condition chooses (repair.go). It replaces a state with that of a
-// peer outside of raft, so the member keeps its log, and goes on voting and appending (fetch.go).
+// round.go), and remember it if they cannot tell who is right (dispute.go). A repair takes the steps that package
+// condition chooses (repair.go). It replaces a state with that of a peer outside of raft, so the member keeps its log,
+// and goes on voting and appending (fetch.go).
 package integrity
 
 import (
@@ -132,6 +133,14 @@ func (k *Keeper) Wait() { k.tasks.Wait() }
 // cause, and a scrub that has begun goes on.
 func (k *Keeper) Scrub(ctx context.Context) error { return k.scrubs.now(ctx) }
 
+// Accept ends an open dispute in favour of the members that answer. It compares their data first, and returns
+// kv.ErrCorrupt if they differ.
+func (k *Keeper) Accept(ctx context.Context) error { return k.compares.accept(ctx) }
+
+// Tried reports whether a new replica need not wait for a comparison of its state any longer. See condition.Trial.
+// While it is called and returns false, the comparison does not wait for members that are down. It never blocks.
+func (k *Keeper) Tried() bool { return k.compares.tried() }
+
 // ScrubStatus never waits for the disk or the network, and neither do the other two.
 func (k *Keeper) ScrubStatus() ScrubStatus { return k.scrubs.report() }
 
@@ -140,13 +149,16 @@ func (k *Keeper) ComparisonStatus() ComparisonStatus { return k.compares.report(
 
 // condition returns what this member reports about itself.
 func (k *Keeper) condition() condition.Condition {
-	c := condition.Condition{Sources: k.cfg.Dir.Sources(), Dispute: k.compares.dispute(), Fetching: k.fetching.Load()}
+	c := condition.Condition{Sources: k.cfg.Dir.Sources(), Dispute: k.compares.dispute(), Recorded: k.cfg.Dir.Dispute(), Fetching: k.fetching.Load()}
 	c.Grade, c.Why = k.cfg.Dir.Grade()
 	return c
 }
 
 // Serve answers another member's request for a hash, or only for this member's condition.
-func (k *Keeper) Serve(ctx context.Context, req *peerpb.CompareRequest) *peerpb.CompareResponse {
+func (k *Keeper) Serve(ctx context.Context, from string, req *peerpb.CompareRequest) *peerpb.CompareResponse {
+	if req.GetSubject() == peerpb.Subject_SUBJECT_RECEIVED {
+		k.cfg.Dir.Expect(from, req.GetSources())
+	}
 	before := k.cfg.Dir.Sources() // the hash may be that of a state that has just been replaced
 	resp := k.compares.serve(ctx, req)
 	c := k.condition()
@@ -161,7 +173,7 @@ func (c *Config) takes(n timeouts.Multiple) time.Duration { return n.Of(c.Electi
 
 // hear records what the conditions of other members mean for this member's state.
 func (c *Config) hear(peers []condition.Peer) {
-	var err error
+	err := c.Dir.MergeDispute(condition.Dispute{}) // repeats a write that has failed
 	for _, p := range peers {
 		if err = errors.Join(err, c.Dir.HearSources(p.ID, p.Sources)); p.Dispute != nil {
 			err = errors.Join(err, c.Dir.HearDispute())

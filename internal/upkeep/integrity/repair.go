@@ -153,7 +153,7 @@ func (k *Keeper) take(ctx context.Context, s *condition.Situation, step conditio
 	began, what := time.Now(), "state"
 	switch step.Action {
 	case condition.Compare:
-		o.trusted, o.err = k.compares.data(ctx, true)
+		o.trusted, o.err = k.compares.data(ctx, toRepair)
 		if o.err == nil && !slices.ContainsFunc(o.trusted, func(id string) bool { return id != k.cfg.ID && !slices.Contains(e.trusted, id) }) {
 			o.err = errNoSource // no peer has answered that had not done so before
 		}

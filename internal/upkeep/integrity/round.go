@@ -34,8 +34,10 @@ func (a *answer) damaged() bool { return a.unknown != nil && a.Grade == conditio
 type round struct {
 	req     *peerpb.CompareRequest
 	answers []answer
-	own     answer        // this member's
-	took    time.Duration // how long this member needed for its hash
+	own     answer            // this member's
+	votes   []condition.Vote  // of the answers, in the same order
+	dispute condition.Dispute // the latest one that the members knew of when they answered
+	took    time.Duration     // how long this member needed for its hash
 
 	absent   []string // the members that have no hash
 	unknown  string   // why the first of them has none; "" if all have one
@@ -44,10 +46,28 @@ type round struct {
 	// that differ from the majority, or all if there is none.
 	others     []string
 	difference error  // set if others is
+	finding    string // the text of difference, without that of kv.ErrCorrupt
 	problem    string // what another member has reported about itself
 }
 
 func (r *round) agreed() bool { return r.unknown == "" && r.difference == nil }
+
+func (r *round) peers() (all []condition.Peer) {
+	for _, a := range r.answers {
+		all = append(all, a.Peer)
+	}
+	return all
+}
+
+// silentNonvoters returns the non-voters that have not answered at all, such as replicas that a rollout has stopped.
+func (r *round) silentNonvoters() (ids []string) {
+	for _, a := range r.answers {
+		if a.Nonvoter && a.Err != nil {
+			ids = append(ids, a.ID)
+		}
+	}
+	return ids
+}
 
 // idle reports whether none of the members that have hashed something has callers.
 func (r *round) idle() bool {
@@ -77,7 +97,7 @@ func (r *round) next() (key string, last, ok bool) {
 	return "", false, false
 }
 
-var errSkipped = errors.New("it has missed an earlier slice")
+var errSkipped = errors.New("it has missed an earlier part of the comparison")
 
 // ask sends a request to all members except those in skip.
 func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []string) *round {
@@ -96,7 +116,7 @@ func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []s
 			a.Err, a.unknown = errSkipped, errSkipped
 		case m.ID == c.cfg.ID:
 			began := time.Now()
-			a.Sources = c.cfg.Dir.Sources()
+			a.Sources, a.Recorded = c.cfg.Dir.Sources(), c.cfg.Dir.Dispute()
 			a.hashed, a.unknown = c.hash(ctx, req)
 			a.Grade, _ = c.cfg.Dir.Grade()
 			took, a.idle = time.Since(began), c.cfg.Demand.Idle()
@@ -107,6 +127,7 @@ func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []s
 	})
 	r := tally(c.cfg.ID, req, answers)
 	r.took = took
+	_ = c.learn(r.dispute) // the failure is in the status
 	return r
 }
 
@@ -136,8 +157,9 @@ func describe(req *peerpb.CompareRequest) string {
 // tally compares the answers from the point of view of member self.
 func tally(self string, req *peerpb.CompareRequest, answers []answer) *round {
 	r := &round{req: req, answers: answers}
-	var votes, cast []condition.Vote
+	var cast []condition.Vote
 	for _, a := range answers {
+		r.dispute = r.dispute.Merge(a.Recorded)
 		if a.problem != "" && r.problem == "" {
 			r.problem = fmt.Sprintf("member %s reports: %s", a.ID, a.problem)
 		}
@@ -152,12 +174,12 @@ func tally(self string, req *peerpb.CompareRequest, answers []answer) *round {
 			v.Hash = a.sum
 			cast = append(cast, v)
 		}
-		votes = append(votes, v)
+		r.votes = append(r.votes, v)
 	}
 	if r.own.unknown != nil && !r.own.damaged() {
 		return r
 	}
-	r.majority = condition.Majority(votes)
+	r.majority = r.dispute.Majority(r.votes)
 	if !slices.ContainsFunc(cast, func(v condition.Vote) bool { return v.Hash != cast[0].Hash }) {
 		return r
 	}
@@ -168,14 +190,15 @@ func tally(self string, req *peerpb.CompareRequest, answers []answer) *round {
 	}
 	switch subject, others := describe(req), strings.Join(r.others, ", "); {
 	case r.outvoted():
-		r.difference = fmt.Errorf("%w: %s differ between member %s and the majority", kv.ErrCorrupt, subject, self)
+		r.finding = fmt.Sprintf("%s differ between member %s and the majority", subject, self)
 	case r.majority != nil:
-		r.difference = fmt.Errorf("%w: %s differ between member %s and the majority", kv.ErrCorrupt, subject, others)
+		r.finding = fmt.Sprintf("%s differ between member %s and the majority", subject, others)
 	case r.own.unknown != nil:
-		r.difference = fmt.Errorf("%w: %s differ between the members %s, and no majority agrees", kv.ErrCorrupt, subject, others)
+		r.finding = fmt.Sprintf("%s differ between the members %s, and no majority agrees", subject, others)
 	default:
-		r.difference = fmt.Errorf("%w: %s differ between member %s and %s, and no majority agrees", kv.ErrCorrupt, subject, self, others)
+		r.finding = fmt.Sprintf("%s differ between member %s and %s, and no majority agrees", subject, self, others)
 	}
+	r.difference = fmt.Errorf("%w: %s", kv.ErrCorrupt, r.finding)
 	return r
 }
 

@@ -130,7 +130,7 @@ func (s *scrubber) scrub(ctx context.Context) error {
 		return cmp.Or(s.rate.Wait(ctx, int(min(read, 1<<30))), context.Cause(ctx))
 	})
 	if err == nil {
-		_, err = s.compares.data(ctx, false)
+		_, err = s.compares.data(ctx, toVerify)
 	}
 	status.Running = false
 	var unrecorded error

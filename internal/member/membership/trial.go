@@ -1,0 +1,51 @@
+package membership
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/timeouts"
+)
+
+// This file makes the first readiness of a new replica wait for a comparison of its data. Otherwise a rollout would
+// replace all independent states with copies of the leader's. Votes never wait for it.
+
+// ErrOnTrial is why a new replica is not ready during that time.
+var ErrOnTrial = errors.New("its data has not been compared with that of an independent member yet")
+
+// onTrial reports whether the gate waits for the comparison. Once it has stopped waiting, it never does again.
+func (t *gate) onTrial() bool {
+	g, s := t.g, t.g.standing.get()
+	switch {
+	case s.Gate != place.GateClosed || s.Tried:
+		return false
+	case s.Registered.IsZero(): // a snapshot may still replace its state
+		return true
+	case !t.succeeds():
+		return false
+	case g.cfg.Tried():
+	case place.TrialExpired(time.Now(), s.Registered, g.cfg.Dir.Copied()):
+		g.cfg.Logger.Warn("this replica stops waiting, although "+ErrOnTrial.Error(), "after", place.LongestTrial)
+	default:
+		return true
+	}
+	g.standing.change(func(s *place.Standing) { s.Tried = true })
+	return false
+}
+
+// OnTrial reports whether this member is a new replica that waits for the comparison.
+func (g *Group) OnTrial() bool { return g.gate.onTrial() }
+
+// AwaitTrial waits until OnTrial is false.
+func (g *Group) AwaitTrial(ctx context.Context) error {
+	for g.OnTrial() {
+		if err := cmp.Or(wait.Pause(ctx, g.cfg.Ctx.Done(), g.takes(timeouts.PollWaiting)), context.Cause(g.cfg.Ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

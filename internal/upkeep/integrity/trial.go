@@ -1,0 +1,70 @@
+package integrity
+
+import (
+	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/timeouts"
+)
+
+// This file hurries the first comparison of a new replica, whose readiness waits for it. See condition.Trial.
+
+// trial is what the comparer knows of that comparison.
+type trial struct {
+	asked      time.Time // when the readiness last asked for the result
+	generation uint64    // of the state that the fields below are about
+	over       bool
+	stalled    time.Time // since when it has been condition.TrialStalled
+}
+
+// of forgets what is known of another state.
+func (t *trial) of(generation uint64) *trial {
+	if generation > t.generation {
+		*t = trial{asked: t.asked, generation: generation}
+	}
+	return t
+}
+
+func (t *trial) end(generation uint64) {
+	if t.of(generation).generation == generation {
+		t.over = true
+	}
+}
+
+func (t *trial) awaited(electionTimeout time.Duration) bool {
+	return !t.over && time.Since(t.asked) < timeouts.CompareChains.Of(electionTimeout)
+}
+
+// advance takes in what a round of a generation has shown, and reports whether the data must be compared.
+func (t *trial) advance(generation uint64, now condition.Trial, electionTimeout time.Duration) bool {
+	if !t.of(generation).awaited(electionTimeout) || t.generation != generation {
+		return false
+	}
+	if now != condition.TrialStalled {
+		t.stalled = time.Time{}
+	} else if t.stalled.IsZero() {
+		t.stalled = time.Now()
+	}
+	t.over = now == condition.TrialOver || now == condition.TrialStalled && time.Since(t.stalled) >= timeouts.Gone.Of(electionTimeout)
+	return now == condition.TrialDue
+}
+
+// tried reports whether the trial of the present state is over. If not, the comparer hurries for a while.
+func (c *comparer) tried() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t := c.trial.of(c.cfg.FSM.Generation())
+	if !t.over && !t.awaited(c.cfg.ElectionTimeout) {
+		c.repeats = repeats{} // an attempt may have failed while the member was catching up
+		wait.Wake(c.hurry)
+	}
+	t.asked = time.Now()
+	return t.over
+}
+
+func (c *comparer) endTrial(generation uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.trial.end(generation)
+}
