@@ -65,14 +65,14 @@ func basicAuth(ctx context.Context) (name, password string, given bool) {
 
 // operations are the calls of replkv's admin service that Options.Operators allows. etcd's API has its own for the others,
 // which also record the members' URLs and keep the events of a compacted revision.
-var operations = []string{"Status", "Members", "Scrub", "Backup", "Upgrade"}
+var operations = []string{"Status", "Members", "Scrub", "AcceptData", "Backup", "Upgrade"}
 
 func registerOperators(srv *server, s grpc.ServiceRegistrar) error {
 	return srv.db.RegisterAdmin(operatorRegistrar{s, srv.guard}, replkv.Authorize(srv.authorizeOperator))
 }
 
 func (s *server) authorizeOperator(ctx context.Context, a replkv.Access) (err error) {
-	if a.Op == "Upgrade" { // it would wait for a quorum, and meanwhile the caller could lose the role
+	if a.Op == "Upgrade" || a.Op == "AcceptData" { // it would wait for a quorum, and meanwhile the caller could lose the role
 		_, err = s.db.Revision(ctx)
 	}
 	if err = grpcError(ctx, err); err == nil {

@@ -89,7 +89,7 @@ does not hold; 6 the change may have been made, completely or in part.`,
 	}{
 		{"run", "Run a member:", []*cobra.Command{a.serveCommand(), a.secretCommand()}},
 		{"health", "Manage a cluster:", []*cobra.Command{a.statusCommand(), a.checkCommand(), a.memberCommand(), a.compactCommand(),
-			a.scrubCommand(), a.upgradeCommand(), a.benchCommand(), a.debugCommand()}},
+			a.scrubCommand(), a.acceptCommand(), a.upgradeCommand(), a.benchCommand(), a.debugCommand()}},
 		{"backup", "Back up, and recover from the loss of a majority:", []*cobra.Command{a.backupCommand(), a.verifyCommand(), a.restoreCommand(),
 			a.archiveCommand(), a.copyCommand(), a.inspectCommand(), a.recoverCommand()}},
 		{"data", "Keys:", []*cobra.Command{a.getCommand(), a.setCommand(), a.addCommand(), a.delCommand(), a.lsCommand(), a.txnCommand(),

@@ -17,6 +17,7 @@ func TestScrubCommand(t *testing.T) {
 	s.run(0, "scrub", "member a: passed", "1 keys compared")
 	s.run(0, "scrub a -o json", `"result":"passed"`)
 	s.run(exitNotFound, "scrub b")
+	s.run(0, "accept", "no dispute is open")
 	names, _ := filepath.Glob(filepath.Join(s.dir, "data/state/db-*/*.blob"))
 	if len(names) == 0 {
 		t.Fatal("there is no value file")
@@ -32,5 +33,6 @@ func TestScrubCommand(t *testing.T) {
 	s.until("status", "(?s)DEGRADED.*restore a backup")
 	member.stop()
 	s.run(exitNoQuorum, "scrub --timeout 1s")
+	s.run(exitNoQuorum, "accept --timeout 1s")
 	s.run(0, "inspect data", "damaged: "+filepath.Base(names[0]))
 }

@@ -134,7 +134,7 @@ func TestOnlyRootOperates(t *testing.T) {
 		}
 		return true
 	})
-	for _, method := range []string{"Status", "Members", "Backup", "Upgrade", "Scrub"} {
+	for _, method := range []string{"Status", "Members", "Backup", "Upgrade", "Scrub", "AcceptData"} {
 		if err, called := asOperator["/replkv.v1.Cluster/"+method]; !called || err != nil {
 			t.Errorf("root cannot call %s: %v", method, err)
 		}

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/replkv/replkv"
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+)
+
+func (a *app) acceptCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "accept", Args: cobra.NoArgs, Short: "End a dispute by accepting the data of the running members",
+		Long: `End a dispute that the members cannot decide, because one that has differed is lost or stopped.
+That member may have had the only right data, so check the data first. This cannot be undone.
+
+The leader first compares the data of the running members, which takes as long as in a scrub.
+--timeout applies only to finding it.
+Exit code: 0 no dispute is open any more; 1 the running members differ, or could not be compared.`,
+		Example: "  replkv accept",
+	}
+	c := connects(cmd, patience)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := c.survey(cmd.Context())
+		if err != nil {
+			return err
+		}
+		members, leader := s.Table().GetMembers(), s.Table().GetLeaderId()
+		i := slices.IndexFunc(members, func(m *replkvv1.Member) bool { return m.GetId() == leader })
+		if i < 0 {
+			return fmt.Errorf("%w: start a majority of the voters first", replkv.ErrNoLeader)
+		}
+		conn, err := c.dial(members[i].GetAddress(), leader)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		_, err = replkvv1.NewClusterClient(conn).AcceptData(cmd.Context(), &replkvv1.AcceptDataRequest{})
+		switch text := status.Convert(err).Message(); {
+		case status.Code(err) == codes.PermissionDenied, status.Code(err) == codes.Unauthenticated:
+			return badUsage("%s: %s", members[i].GetAddress(), text)
+		case status.Code(err) == codes.Unimplemented:
+			return fmt.Errorf("the leader %s runs a release that cannot accept data: upgrade it first", cell(leader))
+		case err != nil:
+			return fmt.Errorf("member %s: %s", cell(leader), escaped(text))
+		case a.json:
+			return a.printJSON(map[string]bool{"accepted": true})
+		}
+		_, err = fmt.Fprintln(a.out, "no dispute is open")
+		return err
+	}
+	return cmd
+}
