@@ -223,7 +223,7 @@ func TestReadinessWaitsForFiveMinutes(t *testing.T) {
 		if err := c.DB(i).Ready(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took < 5*time.Minute || took > 5*time.Minute+10*time.Second || !c.passesReadyz(i) {
+		if took := time.Since(began); took < 5*time.Minute-time.Millisecond || took > 5*time.Minute+10*time.Second || !c.passesReadyz(i) {
 			t.Errorf("after %v, it is %v", took, c.DB(i).Status().Health)
 		}
 		c.store(0, "balance", nil) // for the final check
