@@ -33,8 +33,8 @@ type Config struct {
 	Retention time.Duration
 	// RestoreEmpty restores the newest data from the archive instead of founding an empty cluster. It is for disks
 	// that may be lost. A single member does so in Open. A larger cluster needs replkv.Config.Voters: once all founders
-	// are empty, and no leader has left a sign of life in the archive for 30 s, one of them restores and the others
-	// join it. An empty store begins only if the archive can be listed and has no data. The Cipher must be able to decrypt.
+	// are empty, and no member has left a sign of life in the archive for 30 s, one of them restores and the others
+	// join it. An empty store begins only if the archive can be listed and no cluster has used it. The Cipher must be able to decrypt.
 	RestoreEmpty bool
 	// Timeline makes RestoreEmpty take this timeline or its newest continuation, and ignore all other branches.
 	Timeline string
@@ -102,11 +102,11 @@ type Timeline struct {
 	Rivals []string `json:"rivals,omitempty"`
 	// Spans lists what can be restored, oldest first. Between two spans is a gap.
 	Spans      []Span      `json:"spans"`
-	Base       Point       `json:"base,omitzero"` // the newest full backup
+	Base       Point       `json:"base,omitzero"` // the newest full backup; that of an ancestor if it has none yet
 	ClockJumps []ClockJump `json:"clockJumps,omitempty"`
 	Problems   []string    `json:"problems,omitempty"` // such as missing objects
 	Bytes      int64       `json:"bytes"`
-	Encrypted  bool        `json:"encrypted"` // whether the newest base is
+	Encrypted  bool        `json:"encrypted"` // whether that base is
 }
 
 // Restored describes what a restore has reached.
@@ -126,8 +126,8 @@ type Status struct {
 	Timeline string
 	// Lag is how many seconds of writes the archive may lack. It is 0 if it has everything.
 	Lag time.Duration
-	// Newest is the newest point that can be restored, and Base is the newest full backup that has been
-	// read back and verified. Both are zero if there is none.
+	// Newest is the newest point that can be restored, and Base is the full backup that a restore of it begins with,
+	// which has been read back and verified. Both are zero if there is none.
 	Newest, Base Point
 	// Gaps counts how often, since Open, the archive has lost data, or the log has no longer had the entries that it needed.
 	Gaps int

@@ -26,8 +26,8 @@ func (d *Dir) SetMark(m Mark, set bool) error {
 	return d.cfg.remove(string(m))
 }
 
-// HasDiffered reports whether a member with an archive has been outvoted, or has lost a disputed state, since the last
-// ForgetDifference. The archive's bases may then have a wrong value.
+// HasDiffered reports whether a member with an archive has been outvoted, has lost a disputed state, or has seen a dispute end,
+// since the last ForgetDifference. The archive's bases may then have a wrong value.
 func (d *Dir) HasDiffered() bool { return d.hasDiffered.Load() }
 
 // ForgetDifference ends HasDiffered.
