@@ -53,7 +53,8 @@ type DB struct {
 	generation atomic.Pointer[generation] // of the state
 
 	keeper   *integrity.Keeper
-	uploader *timeline.Uploader // nil without an archive
+	uploader *timeline.Uploader                // nil without an archive
+	farewell atomic.Pointer[timeline.Farewell] // of the latest Shutdown that has found the store running
 
 	calls      *call.Calls
 	writer     *write.Writer
@@ -260,15 +261,16 @@ func (db *DB) Shutdown(ctx context.Context) error {
 	db.session.Close()
 	err := db.session.Drain(ctx, db.ctx)
 	var unreplaced error
-	var farewell *timeline.Farewell
 	if err == nil {
 		db.recordLeases(ctx, 5*time.Second) // before the archive is finished, which needs it too
 		if db.uploader != nil && db.ctx.Err() == nil {
-			farewell = db.uploader.Stop(ctx, db.group.TimeToLeave())
+			db.farewell.Store(db.uploader.Stop(ctx, db.group.TimeToLeave()))
 		}
 		unreplaced = db.group.Leave(ctx)
 		err = db.group.Resign(ctx)
-		farewell.Finish(ctx, db.group.Succeeded)
+		if db.ctx.Err() == nil {
+			db.farewell.Load().Finish(ctx, db.group.Succeeded)
+		}
 	}
 	if err != nil {
 		err = call.WithCtx(ctx, err)
@@ -277,7 +279,7 @@ func (db *DB) Shutdown(ctx context.Context) error {
 		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: %w", unreplaced))
 	}
 	closed := db.close()
-	if unarchived := farewell.Err(); unarchived != nil {
+	if unarchived := db.farewell.Load().Err(); unarchived != nil {
 		db.log.Warn("stopped although the archive may lack writes", "error", unarchived)
 		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: keep the directory, because no other member takes over, and %w", unarchived))
 	}

@@ -102,10 +102,14 @@ func TestShutdownWaitsForArchive(t *testing.T) {
 				rev, leader := c.writeRound(1, 10), c.Leader()
 				ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
 				defer cancel()
-				err := c.DB(leader).Shutdown(ctx)
+				db := c.DB(leader)
+				err := db.Shutdown(ctx)
 				c.in.At(leader).Down = true
 				if (err != nil) != test.fails || test.fails && !strings.Contains(err.Error(), "the archive lacks") || ctx.Err() != nil {
 					t.Fatalf("got %v; the context has %v", err, ctx.Err())
+				}
+				if again := db.Shutdown(ctx); (again != nil) != test.fails {
+					t.Errorf("a second Shutdown has returned %v", again)
 				}
 				b.SetFaults(nil)
 				if test.outage < time.Hour && timelines(t, b, 1)[0].Spans[0].To.Revision != rev {

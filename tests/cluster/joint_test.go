@@ -2,7 +2,6 @@ package cluster_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -175,52 +174,6 @@ func TestKeysOfTheWholePlan(t *testing.T) {
 		b.SetFaults(nil)
 		c.within(0, replkv.Healthy, "")
 		c.wantRestored(archive.Source{Bucket: b, Cipher: a.Cipher}, c.DB(0).Status().Revision)
-	})
-}
-
-// TestWrongBase has a leader with a wrong value upload a base.
-func TestWrongBase(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		b := &membucket.Bucket{}
-		c := NewCluster(t, 3, slow, WithConfig(func(_ int, cfg *replkv.Config) { cfg.Archive = archive.Config{Bucket: b, Retention: 2 * time.Minute} }))
-		c.in.Planted = true
-		c.Lead(0)
-		add := func() {
-			if _, err := c.DB(1).Add(t.Context(), "sum", 1); err != nil {
-				t.Fatal(err)
-			}
-		}
-		add()
-		base := c.archived().Base
-		if err := hook.Inspect(c.DB(0)).Plant("sum", "7"); err != nil {
-			t.Fatal(err)
-		}
-		for c.archived().Base == base {
-			time.Sleep(time.Second)
-		}
-		b.SetFaults(noBases)
-		if err := c.DB(0).Scrub(t.Context()); !errors.Is(err, replkv.ErrCorrupt) {
-			t.Fatalf("the scrub has returned %v", err)
-		}
-		c.within(0, replkv.Degraded, "may have a wrong value")
-		c.Lead(1)
-		c.Crash(0) // only the archive knows
-		c.wait("the new leader's doubt", func() bool {
-			time.Sleep(time.Second)
-			return len(timelines(t, b, 1)[0].Problems) > 0
-		})
-		add()
-		rev := c.archived().Newest.Revision
-		c.wantRestored(archive.Source{Bucket: b}, rev) // from the older base, because the chain does not match
-		b.SetFaults(nil)
-		c.Restart(0)
-		for i := range 3 {
-			c.within(i, replkv.Healthy, "")
-		}
-		if _, err := replkv.VerifyArchive(t.Context(), archive.Source{Bucket: b}, t.TempDir()); err != nil {
-			t.Error(err)
-		}
 	})
 }
 

@@ -23,11 +23,20 @@ const standInAfter = 10 * time.Second
 
 // standInForBase starts a base if that is the only way to archive what the member has applied.
 func (w *writer) standInForBase(ctx context.Context) error {
-	end := w.lineageOf(w.claim.Timeline).furthest()
+	index, own := w.cfg.State.State().Index, w.lineageOf(w.claim.Timeline)
 	switch {
-	case w.plan != nil || w.basing != nil || w.cfg.Failing.Pause(string(baseTask)) > 0:
-	case !w.alone.Load() && time.Since(w.began) < standInAfter || end != nil && end.index >= w.cfg.State.State().Index:
-		w.claim = nil // another member may have added one
+	case w.plan != nil && (!w.plan.doubted() || index <= w.plan.timeline.doubt || w.basing != nil):
+	case w.basing != nil:
+		_, p, err := w.review(ctx, w.claim)
+		if err == nil && p != nil && p.index >= index { // another member has been quicker
+			w.reset()
+		}
+		return err
+	case w.cfg.Failing.Pause(string(baseTask)) > 0:
+	case !w.alone.Load() && time.Since(w.began) < standInAfter || w.plan == nil && own.furthest() != nil && own.furthest().index >= index:
+		if w.plan == nil {
+			w.claim = nil // another member may have added one
+		}
 	default:
 		if err := w.mayAdd(ctx); err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -76,9 +77,9 @@ func (w *writer) begin(ctx context.Context) error {
 		w.head = p.end()
 	}
 	w.adopt(p)
+	w.listed(c)
 	w.successorIn(all)
 	w.entered(own.Timeline)
-	w.listed(c)
 	return nil
 }
 
@@ -146,14 +147,14 @@ func (w *writer) entered(timeline string) {
 	}
 }
 
-// claimOutdated reports whether the claim lacks something that this leader knows, or has been lost.
+// claimOutdated reports whether the claim lacks something that this leader knows, or has been lost or damaged.
 func (w *writer) claimOutdated() bool {
 	c, st, witnesses := w.claim, w.cfg.State.State(), w.witnesses()
-	all, _ := w.knownClaims()
+	all, listedAt := w.knownClaims()
 	if st.Format() >= command.Format4 && st.Lineage() != [16]byte{} { // all members look for that, so a join needs no claim
 		witnesses = []string{witness(st.Lineage())}
 	}
-	lost := time.Since(w.claimAt) > 2*checkInterval && !all.claimed(c.Timeline)
+	lost := !all.shows(c) && (time.Since(w.claimAt) > 2*checkInterval || listedAt.After(w.claimAt) && slices.Contains(all.damaged, c.name))
 	return lost || !c.names(witnesses) || c.Origin.Timeline == "" && w.restored().Timeline != "" || c.Retention != w.retention(c.Retention) ||
 		c.Version < layoutFor(st.Format())
 }

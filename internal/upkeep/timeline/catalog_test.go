@@ -1,6 +1,7 @@
 package timeline
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -164,17 +165,28 @@ func TestWhatIsDue(t *testing.T) {
 
 func TestSuccessors(t *testing.T) {
 	for drawing, want := range map[string]string{
-		"t: 1 2-4":                           "",
-		"t: 1 2-4, b<t@4:":                   "b",
-		"t: 1 2-4, b<t@4: 5, t_b.continued":  "b",
+		"t: 1 2-4":                          "",
+		"t: 1 2-4, b<t@4:":                  "b",
+		"t: 1 2-4, b<t@4: 5, t_b.continued": "b",
+		"a: 1 2-4, t<a@4:, b<a@4: 5-6":      "b",
+		"a: 1 2-4, t<a@4:, b<a@4: 5-6 6, c<b@6:, a_b.continued, b_c.continued": "c",
+		"a: 1 2-4, b<a@4:, t<a@4:":           "",
 		"t: 1 2-4, b<t@3: 4-5":               "",
 		"t: 1 2-4, b<t@4: 5-6, b.retired":    "",
 		"t: 1 2-4, b<t@4: 5-6, b_t.rivals":   "",
 		"t: 1 2-4, x: 1 2-4, b<x@4: 5-6 7-8": "",
 	} {
-		if c := drawn(t, drawing, everything); c.claims.successor(c.listed["t"]) != want {
-			t.Errorf("%s: got %q", drawing, c.claims.successor(c.listed["t"]))
-		}
+		synctest.Test(t, func(t *testing.T) {
+			b := &membucket.Bucket{}
+			for part := range strings.SplitSeq(drawing, ", ") {
+				draw(t, b, noon, part)
+				time.Sleep(time.Minute)
+			}
+			c := catalogOf(t, b)
+			if got := c.claims.successor(cmp.Or(c.listed["t"], c.claims.contents("t"))); got != want {
+				t.Errorf("%s: got %q", drawing, got)
+			}
+		})
 	}
 }
 
@@ -216,8 +228,10 @@ func TestOldClaimsAreDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
 		draw(t, b, time.Now(), "a: 1 2-4, unused<a@4:, unfinished<a@4: 5?, stranger:, t<a@4: 5-6")
-		time.Sleep(time.Minute)
+		b.Write(claimsDir+"t_0_damaged.json", mark)
+		time.Sleep(2 * time.Hour)
 		draw(t, b, time.Now(), "starting<a@4:")
+		put(t, b, "t", time.Now(), "7-8")
 		own := *catalogOf(t, b).claims.newest["t"]
 		own.Index++
 		if err := errors.Join(own.put(t.Context(), &bucket{inner: b}), prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &own, time.Hour)); err != nil {

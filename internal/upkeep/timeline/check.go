@@ -106,7 +106,11 @@ func (w *writer) checkWhole(ctx context.Context) error {
 		return nil
 	}
 	w.listed(c)
-	w.update(func(*archive.Status) { w.checked, w.checkedIndex = w.done, p.index })
+	w.update(func(*archive.Status) {
+		if w.checked, w.checkedIndex, w.checks = w.done, p.index, w.checks+1; p.doubted() {
+			w.checked = stop{}
+		}
+	})
 	return nil
 }
 
@@ -145,5 +149,6 @@ func (w *writer) reset() {
 	w.claim, w.plan, w.head, w.sent, w.uploaded = nil, nil, nil, nil, stop{}
 	w.update(func(s *archive.Status) {
 		s.Newest, s.Base, w.done, w.checked, w.exposed = archive.Point{}, archive.Point{}, stop{at: w.done.at}, stop{}, errUnchecked
+		w.checks++
 	})
 }

@@ -96,7 +96,7 @@ func (all claims) with(timelines []string, list []*claim, damaged []string) clai
 
 // withOwn returns all with a claim that this member has just stored.
 func (all claims) withOwn(c *claim) claims {
-	if all.newest[c.Timeline] != nil && all.newest[c.Timeline].compare(c) >= 0 {
+	if all.shows(c) {
 		return all
 	}
 	return all.with([]string{c.Timeline}, []*claim{c}, nil)
@@ -189,25 +189,59 @@ func (all claims) children(timeline string) []string {
 	return all.claimedWith(func(name string) bool { return all.originOf(name).Timeline == timeline })
 }
 
-// descendants returns the children of a timeline, and the open timelines that come from those. They have taken its place,
-// unless its cluster still runs.
+// founded reports whether a leader has claimed a timeline. The claim of a founder alone may be left from an attempt that has failed.
+func (all claims) founded(timeline string) bool {
+	c := all.newest[timeline]
+	return c == nil || c.Term > 0
+}
+
+// descendants returns the children of a timeline, and the open timelines that come from those, if they were founded. They have
+// taken its place, unless its cluster still runs.
 func (all claims) descendants(timeline string) []string {
 	if len(all.children(timeline)) == 0 {
 		return nil
 	}
 	return all.claimedWith(func(name string) bool {
-		return all.originOf(name).Timeline == timeline || !all.settled[name] && all.descends(name, timeline)
+		return all.founded(name) && (all.originOf(name).Timeline == timeline || !all.settled[name] && all.descends(name, timeline))
 	})
 }
 
-// successor returns a timeline of a restored cluster that has taken the place of t, or "".
+// successor returns a timeline of a restored cluster that has taken the place of t, or "". If t has no data, a restore has
+// passed it over, and has begun at its origin again.
 func (all claims) successor(t *contents) string {
+	end := t.furthest()
+	if end == nil {
+		own := all.claimedAt(t.name)
+		for _, name := range all.inUse() {
+			if name != t.name && all.claimedAt(name).After(own) && all.descends(name, t.origin.Timeline) {
+				return name
+			}
+		}
+		return ""
+	}
 	for _, child := range all.children(t.name) {
-		if !all.retired[child] && all.continues(child, t) {
+		overtaken := !all.founded(child) && all.originOf(child).joins() && all.originOf(child).Joint.Index < end.index
+		if !all.retired[child] && all.continues(child, t) && !overtaken {
 			return child
 		}
 	}
 	return ""
+}
+
+// claimedAt returns when the newest claim of a timeline was stored, by the bucket's clock. It is zero if there is none.
+func (all claims) claimedAt(timeline string) (at time.Time) {
+	for _, o := range all.files[timeline] {
+		if o.Modified.After(at) {
+			at = o.Modified
+		}
+	}
+	return at
+}
+
+// shows reports whether a claim, or a later one of its timeline, has been listed and read.
+func (all claims) shows(c *claim) bool {
+	newest := all.newest[c.Timeline]
+	return newest != nil && newest.compare(c) >= 0
 }
 
 // continues reports whether the timeline child has all changes of t, and has taken its place.

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/replkv/replkv/archive"
 )
 
 // This file decides what a leader settles and deletes. prune.go does it.
@@ -32,8 +30,9 @@ type cut struct {
 // expiry contains what decides a leader's chores.
 type expiry struct {
 	// c has the open timelines, what their newest points need, and the oldest of own's ancestors.
-	c   *catalog
-	own *claim
+	c     *catalog
+	own   *claim
+	shown bool // see claims.shows
 	// needed has the plans for the newest points of the open timelines.
 	needed    []*plan
 	retention time.Duration // negative to keep everything
@@ -57,7 +56,7 @@ func (e *expiry) chores() (out chores) {
 	if written := tip.furthest().modified; written.Before(now) {
 		now = written
 	}
-	out.delete, out.keep = e.oldClaims(), e.kept()
+	out.delete, out.keep = e.oldClaims(now.Add(-e.retention)), e.kept()
 	for _, o := range tip.bases {
 		if tip.checksums[o.name] == nil && o.modified.Before(now.Add(-unverifiedAge)) {
 			out.delete = append(out.delete, o.name)
@@ -96,21 +95,24 @@ func (e *expiry) settled(tip *contents) (marks []string) {
 	return marks
 }
 
-// oldClaims returns the claims that own has replaced, and those of restored clusters that have never stored anything. If one of
-// these still runs, it claims again.
-func (e *expiry) oldClaims() (names []string) {
-	all := e.c.claims
-	i := slices.IndexFunc(all.files[e.own.Timeline], func(o archive.Object) bool { return o.Name == e.own.name })
-	if i < 0 {
+// oldClaims returns the claims that own has replaced, and those of restores that have stored nothing by cutoff. Until then, such
+// a claim tells a survivor that it has been passed over. If its cluster still runs, that claims again.
+func (e *expiry) oldClaims(cutoff time.Time) (names []string) {
+	all, own := e.c.claims, e.own.Timeline
+	if !e.shown {
 		return nil
 	}
-	before := all.files[e.own.Timeline][i].Modified.Add(-Silence)
 	for _, c := range all.list {
 		t := e.c.listed[c.Timeline]
-		unused := t != nil && t.furthest() == nil && len(t.bases) == 0 && !c.Split && all.descends(e.own.Timeline, c.Origin.Timeline) &&
-			!all.descends(e.own.Timeline, c.Timeline) && !slices.ContainsFunc(all.files[c.Timeline], func(o archive.Object) bool { return !o.Modified.Before(before) })
-		if unused || c.Timeline == e.own.Timeline && c.compare(e.own) < 0 {
+		related := (c.Origin.Timeline == own || all.descends(own, c.Origin.Timeline)) && !all.descends(own, c.Timeline)
+		unused := t != nil && t.furthest() == nil && len(t.bases) == 0 && !c.Split && related && all.claimedAt(c.Timeline).Before(cutoff)
+		if unused || c.Timeline == own && c.compare(e.own) < 0 {
 			names = append(names, c.name)
+		}
+	}
+	for _, name := range all.damaged {
+		if strings.HasPrefix(name, claimsDir+own+"_") && name != e.own.name {
+			names = append(names, name)
 		}
 	}
 	return names

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
@@ -28,6 +29,7 @@ type Farewell struct {
 	u        *Uploader
 	began    time.Time
 	reserve  time.Duration
+	checks   int // see Uploader.checks
 	relieved atomic.Bool
 }
 
@@ -37,14 +39,16 @@ func (u *Uploader) Stop(ctx context.Context, reserve time.Duration) *Farewell {
 	f, own := &Farewell{u: u, began: time.Now(), reserve: reserve}, u.stops.newest()
 	ctx, cancel := context.WithTimeout(ctx, patience(ctx, reserve, flushPatience))
 	defer cancel()
+	u.noteDifference()
+	u.update(func(*archive.Status) { f.checks = u.checks })
 	u.stopping.Store(true)
 	follows := func() bool { return !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) }
-	f.await(ctx, func() bool { return follows() || u.shows(own) })
+	f.await(ctx, func() bool { return follows() || f.shows(own) })
 	tidy, cancel := context.WithTimeout(ctx, tidyPatience)
 	defer cancel()
 	for u.untidy.Load() && !follows() && wait.Pause(tidy, nil, 10*time.Millisecond) == nil {
 	}
-	if u.shows(own) {
+	if f.shows(own) {
 		u.markSuccessors(ctx)
 	}
 	return f
@@ -61,20 +65,24 @@ func patience(ctx context.Context, reserve, unlimited time.Duration) time.Durati
 // Finish follows the transfer of the leadership. It uploads the member's last writes, unless succeeded reports that another
 // member leads, has them, and is not stopping.
 func (f *Farewell) Finish(ctx context.Context, succeeded func(context.Context) bool) {
-	if f == nil || f.Err() == nil {
+	if f == nil {
 		return
+	}
+	relieves := func(ctx context.Context) bool {
+		f.relieved.Store(!f.u.keepsDoubt() && succeeded(ctx))
+		return f.relieved.Load()
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithTimeout(ctx, patience(ctx, closeTime, max(flushPatience-time.Since(f.began), min(f.reserve, flushPatience))))
 	defer cancel()
+	if f.Err() == nil {
+		relieves(ctx) // the member may apply more of that leader's entries until it is closed
+		return
+	}
 	wg.Go(func() {
 		defer cancel()
-		for ; ctx.Err() == nil; wait.Pause(ctx, nil, 100*time.Millisecond) {
-			if succeeded(ctx) {
-				f.relieved.Store(true)
-				return
-			}
+		for !relieves(ctx) && wait.Pause(ctx, nil, 100*time.Millisecond) == nil {
 		}
 	})
 	if wait.Pause(ctx, nil, min(f.u.interval/8, closeTime)) == nil { // usually the leader has answered by then
@@ -96,11 +104,13 @@ func (f *Farewell) await(ctx context.Context, done func() bool) {
 	}
 }
 
-// shows reports whether a single listing has shown all changes up to m.
-func (u *Uploader) shows(m stop) bool {
+// shows reports whether a single listing has shown all changes up to m, after a base that is not in doubt. One from before
+// the farewell counts only if the bucket fails.
+func (f *Farewell) shows(m stop) bool {
+	u := f.u
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.checked.hasChangesOf(m)
+	return u.checked.hasChangesOf(m) && u.memo.Doubt == 0 && (u.checks > f.checks || u.lastFailure != nil)
 }
 
 // Err returns why the directory must be kept, or nil. The answer is final once the member applies no more entries.
@@ -109,12 +119,14 @@ func (f *Farewell) Err() error {
 		return nil
 	}
 	own := f.u.stops.newest()
-	shown := f.u.shows(own) || own.state.CommandTerm == 0 // or it has never had a leader
+	shown := f.shows(own) || own.state.CommandTerm == 0 // or it has never had a leader
 	f.u.mu.Lock()
 	defer f.u.mu.Unlock()
 	why := cmp.Or(supersededBy(f.u.successor), f.u.lastFailure)
 	// After a crash, only a leader can tell whether the end of the log was applied and acknowledged before.
 	switch last := &f.u.atOpen; {
+	case !shown && (f.u.exposed == errDoubted || f.u.memo.Doubt != 0):
+		return fmt.Errorf("in the archive, %w: %v", errDoubted, cmp.Or(why, errors.New("a new one has not finished")))
 	case !shown:
 		return fmt.Errorf("the archive lacks writes up to revision %d, or has not shown them: %v", own.state.Revision, cmp.Or(why, errors.New("the upload has not finished")))
 	case max(own.state.Index, f.u.checkedIndex) < last.Index && own.state.CommandTerm <= last.Term:

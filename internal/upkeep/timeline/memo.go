@@ -40,10 +40,7 @@ func (u *Uploader) remembered() string {
 // remember stores the memo whenever it has changed. saved is the one on disk.
 func (u *Uploader) remember(ctx context.Context, saved memo) {
 	for pause := time.Second; wait.Pause(ctx, nil, pause) == nil; {
-		differed := u.cfg.Dir.HasDiffered()
-		if differed {
-			u.distrust(u.cfg.State.State().Index)
-		}
+		differed := u.noteDifference()
 		u.mu.Lock()
 		u.memo.Exposed, u.memo.Unbased = u.exposed != nil, u.unbased
 		if u.status.Uploading {

@@ -79,7 +79,7 @@ func readExpiry(ctx context.Context, r *reader, own *claim, retention time.Durat
 	if err != nil {
 		return nil, err
 	}
-	all = all.withOwn(own)
+	e.shown, all = all.shows(own), all.withOwn(own)
 	// A listing is used again, unless a joint needs an older base than it begins with.
 	get := func(all claims, name string, latestBase uint64) (t *contents, err error) {
 		if t = found[name]; t == nil {

@@ -89,7 +89,7 @@ func (r *restore) run(ctx context.Context) error {
 	for err == nil {
 		var p *plan
 		if p, err = r.choose(ctx, c, flaws); p != nil {
-			err = r.follow(ctx, c, p)
+			err = r.follow(ctx, c, p, flaws.first == nil && !p.doubted())
 		}
 		unusable, ok := errors.AsType[*unusableError](err)
 		switch {
@@ -121,6 +121,10 @@ func (r *restore) choose(ctx context.Context, c *catalog, f *flaws) (*plan, erro
 	p, err := planFor(c.lineage(tip), r.src, r.bucket.entries(ctx))
 	if err == nil && p == nil {
 		err = noPoint(c.lineage(tip), r.src, f.first)
+	}
+	if err == nil && f.first == nil && wantsNewest(r.src) && p.doubted() { // the base before it is more likely to be right
+		c.avoid(map[string]bool{p.root().base.name: true})
+		p = cmp.Or(planNewest(tip), p)
 	}
 	return p, err
 }
@@ -184,8 +188,9 @@ func (r *restore) dropUndecryptable(ctx context.Context, c *catalog, f *flaws) {
 	}
 }
 
-// follow fills the target by one plan.
-func (r *restore) follow(ctx context.Context, c *catalog, p *plan) error {
+// follow fills the target by one plan. Unless that is sound, the restored cluster gets no joint: its own plan would lead
+// through the objects that this one has avoided.
+func (r *restore) follow(ctx context.Context, c *catalog, p *plan, sound bool) error {
 	return r.into(func(dir string, o store.Options) (datadir.Rebuilt, error) {
 		out, end, err := p.replay(ctx, r.bucket, dir, o)
 		if err != nil {
@@ -198,7 +203,7 @@ func (r *restore) follow(ctx context.Context, c *catalog, p *plan) error {
 		r.reached = archive.Restored{Timeline: p.timeline.name, Cluster: out.Source.Cluster, ClockJumps: p.timeline.clockJumps(),
 			Point: archive.Point{Revision: st.Revision, Time: end.at.time()}}
 		r.origin, r.reach = origin{Timeline: p.timeline.name, Point: r.reached.Point}, c.reach(time.Now())
-		if st.Format() >= command.Format4 {
+		if st.Format() >= command.Format4 && sound {
 			r.origin.Joint = end.applied
 		}
 		if wantsNewest(r.src) {
@@ -209,7 +214,7 @@ func (r *restore) follow(ctx context.Context, c *catalog, p *plan) error {
 				r.warn(errDoubted)
 			}
 		}
-		if r.writes && len(p.legs()) > mostJoints {
+		if r.writes && sound && len(p.legs()) > mostJoints {
 			if err := r.bucket.putRestored(ctx, p.end(), out.State, out.Source.Cluster); err != nil {
 				r.warn(fmt.Errorf("add a base: %w", err))
 			}

@@ -23,6 +23,7 @@ func (u *Uploader) review(ctx context.Context, own *claim) (*catalog, *plan, err
 		}
 		t.doubt = doubt
 	}
+	u.update(func(*archive.Status) { u.told = max(u.told, doubt) })
 	return c, p, nil
 }
 
@@ -51,6 +52,22 @@ func (u *Uploader) doubt() uint64 {
 // distrust puts the bases up to an index in doubt.
 func (u *Uploader) distrust(index uint64) {
 	u.update(func(*archive.Status) { u.memo.Doubt = max(u.memo.Doubt, index) })
+}
+
+// noteDifference turns the directory's record of a difference into a doubt. It returns false if there is none.
+func (u *Uploader) noteDifference() bool {
+	differed := u.cfg.Dir.HasDiffered()
+	if differed {
+		u.distrust(u.cfg.State.State().Index)
+	}
+	return differed
+}
+
+// keepsDoubt reports whether only this member may know of its doubt.
+func (u *Uploader) keepsDoubt() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.memo.Doubt > u.told
 }
 
 // unsure reports whether the member should review the archive again soon.

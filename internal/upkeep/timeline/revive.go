@@ -123,8 +123,10 @@ func (r *Reviver) attempt(ctx context.Context, s *listener, silence time.Duratio
 	case err == nil:
 		r.Logger.Info("restored from the archive", "timeline", job.reached.Timeline, "revision", job.reached.Revision, "time", job.reached.Time)
 		return state, nil
-	case next.name != "": // it would keep a living member from archiving
-		s.bucket.delete(ctx, next.name)
+	case next.name != "": // it would keep a living member without a leader from archiving
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		s.bucket.delete(ctx, next.name) // if this fails, that cluster's next leader overtakes it
 	}
 	if state != nil {
 		err = errors.Join(err, r.Discard(state))

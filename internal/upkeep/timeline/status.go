@@ -26,6 +26,7 @@ type view struct {
 	unbased, looked bool
 	alarm           Alarm
 	pile            Alarm  // of signs of life
+	told            uint64 // the member's doubt, as far as the archive has it
 	successor       string // see claims.successor; only a member without a leader looks for one
 	// lineage has the contents of the timelines that the plan crosses, as the latest complete check has listed them.
 	lineage map[string]*contents

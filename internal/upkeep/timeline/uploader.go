@@ -97,6 +97,7 @@ type Uploader struct {
 	// checked is like done, but a single listing has shown them all.
 	checked      stop
 	checkedIndex uint64 // where the archive has ended in that listing
+	checks       int    // how often checked has been replaced
 	errs         map[task]error
 	lastFailure  error // of an upload since the last one that has worked
 	view

@@ -268,9 +268,13 @@ func (w *writer) mayAdd(ctx context.Context) (err error) {
 
 // successorIn returns the result of claims.successor, and publishes it unless the member leads.
 func (w *writer) successorIn(all claims) string {
-	own := &contents{name: w.claim.Timeline}
-	if w.plan != nil {
+	own := &contents{name: w.claim.Timeline, origin: w.claim.Origin}
+	if listed := w.lineageOf(own.name); w.plan != nil && w.plan.end().kind != inherited {
 		own.chunks = []*object{w.plan.end()}
+	} else if listed != nil && listed.furthest() != nil {
+		own = listed
+	} else if len(w.sent) > 0 {
+		own.chunks = []*object{w.head}
 	}
 	successor := all.successor(own)
 	if !w.leads() {
