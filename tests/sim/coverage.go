@@ -72,6 +72,22 @@ const (
 	countRestored     = "clusters that restored themselves"
 	countWrongDeploys = "first deploys with a wrong image"
 	countFailedStops  = "errors from Shutdown"
+
+	countKillsOfAll       = "lives ended by SIGKILL"
+	countCleanStops       = "lives in which every Shutdown returned nil"
+	countMajoritiesFirst  = "lives that lost their majority first"
+	countEarlyLosses      = "lives that ended at their first healthy moment"
+	countGraces           = "lives that ended within the grace for outages"
+	countBesideDead       = "restores beside dead addresses"
+	countSomeRestores     = "restores after 4 to 8 losses without a base"
+	countManyRestores     = "restores after more than 8 losses without a base"
+	countDisklessRollouts = "rollouts within a life"
+	countBucketOutages    = "outages of the bucket"
+	countBases            = "bases finished"
+	countPrunedBases      = "bases deleted"
+	countRefusedDeletes   = "deletes refused"
+	countWritesKept       = "writes found after a restore"
+	countWritesLost       = "writes lost within the bound"
 )
 
 // sometimes lists events that must have happened in a long run with many seeds. If one has not,
@@ -82,7 +98,7 @@ var sometimes = []string{
 	workload.CountLocks, workload.CountSessions, workload.CountExpired, workload.CountKept, countForced, countAgain, countSnapshotAgain, workload.CountDone, countDemoted, countStalls,
 	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack, countOutages, countRotted, countPlanted, countArchiveHangs,
 	countFoundings, countRejoined, countHandedOn, countDropped, countArchiveRivals, countArchiveLosses, countArchiveAlarms, countArchiveTrusted,
-	countGrown, countReplaysCut, rollOutStep.name, drainStep.name,
+	countGrown, countReplaysCut, rollOutStep.name, drainStep.name, countKillsOfAll, countCleanStops, countEarlyLosses, countWritesKept,
 }
 
 // often lists events that must have happened after only a few seeds.

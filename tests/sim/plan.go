@@ -49,6 +49,9 @@ const (
 	streamLifetimes
 	streamOrchestrator
 	streamSteps
+	streamDiskless
+	streamProvider
+	streamLedger
 )
 
 func newPlan(cfg Config) (plan, error) {
@@ -68,7 +71,7 @@ func newPlan(cfg Config) (plan, error) {
 		p.history = time.Duration(1+rng.IntN(10)) * time.Second
 	}
 	p.profile = profiles[rng.IntN(len(profiles))]
-	if cfg.Profile == ProfileReplicas || cfg.Profile == ProfileOrchestrator {
+	if cfg.Profile == ProfileReplicas || cfg.Profile == ProfileOrchestrator || cfg.Profile == ProfileDiskless {
 		p.profile = profile{name: cfg.Profile}
 	} else if cfg.Profile != "" {
 		var ok bool

@@ -43,14 +43,16 @@ func profileOf(name string) (profile, bool) {
 	return profiles[i], true
 }
 
-// ProfileInSoak returns the profile of a seed in a long run. It gives a quarter of the seeds to the operator of replicas and
-// an eighth to the orchestrator, because no seed chooses those by itself.
+// ProfileInSoak returns the profile of a seed in a long run. It gives a quarter of the seeds to the operator of replicas,
+// an eighth to the orchestrator and a sixteenth to diskless clusters, because no seed chooses those by itself.
 func ProfileInSoak(seed uint64) string {
-	switch seed % 8 {
-	case 0, 4:
+	switch seed % 16 {
+	case 0, 4, 8, 12:
 		return ProfileReplicas
-	case 2:
+	case 2, 10:
 		return ProfileOrchestrator
+	case 6:
+		return ProfileDiskless
 	}
 	return ""
 }

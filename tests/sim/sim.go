@@ -102,6 +102,8 @@ func (r *run) bubble(t *testing.T) {
 			inside = newOperator(r).inside
 		case ProfileOrchestrator:
 			inside = newOrchestrator(r).inside
+		case ProfileDiskless:
+			inside = newDiskless(r).inside
 		}
 		if err := inside(); err != nil {
 			r.fail("%v", err)
