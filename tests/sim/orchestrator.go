@@ -158,10 +158,12 @@ func (o *orchestrator) routine() (err error) {
 
 // upheaval takes a step that may cost the quorum. The cluster must recover, or say that it cannot.
 func (o *orchestrator) upheaval() error {
-	for _, p := range slices.Clone(o.pods) {
-		if p.dead() {
-			o.remove(p) // founders would wait for its address
-		}
+	dead := slices.DeleteFunc(slices.Clone(o.pods), func(p *pod) bool { return !p.dead() })
+	if !o.set.Stateful { // a restore disregards the addresses of a minority
+		dead = dead[min(len(dead), podVoters/2):]
+	}
+	for _, p := range dead {
+		o.remove(p) // founders would wait for its address
 	}
 	if err := o.judge.recordWrites(); err != nil {
 		return err
