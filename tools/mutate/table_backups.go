@@ -40,8 +40,8 @@ var ofBackups = []mutant{
 	{
 		name: "the status counts chunks that no listing has shown",
 		file: "internal/upkeep/timeline/check.go",
-		old:  " && found.expected[l.chunks[l.shown].name]; l.shown++",
-		new:  "; l.shown++",
+		old:  "if w.plan == nil || !whole && len(w.sent) == 0 {",
+		new:  "for ; w.plan != nil && len(w.sent) > 0; w.sent = w.sent[1:] {\nw.plan.extend(w.sent[0].object)\nw.advanced(w.sent[0].after)\n}\nif true {",
 		by:   trial{pkg: "tests/cluster", run: "^TestLagComesFromListingsAndSurvivesRestart$", why: `want degraded|after a restart`},
 	},
 	{
@@ -50,5 +50,26 @@ var ofBackups = []mutant{
 		old:  "s.known[name], err = true, errAlive",
 		new:  "s.known[name] = true",
 		by:   trial{pkg: "tests/cluster", run: "^TestNoRestoreBesideHiddenCluster$", why: `has left a sign of life`},
+	},
+	{
+		name: "Shutdown succeeds although the archive lacks writes",
+		file: "internal/upkeep/timeline/farewell.go",
+		old:  "if f == nil || f.relieved.Load() {",
+		new:  "if true {",
+		by:   trial{profile: "diskless", seed: 4, why: `is lost although every Shutdown returned nil`},
+	},
+	{
+		name: "a cluster is healthy although its archive has no base",
+		file: "internal/upkeep/timeline/review.go",
+		old:  "if u.exposed = p.exposure(); p",
+		new:  "if u.exposed = nil; p",
+		by:   trial{profile: "diskless", seed: 3, why: `is lost although the verdict was healthy|in vain for a member that serves|does not start`},
+	},
+	{
+		name: "a cluster is healthy however far its archive lags",
+		file: "internal/upkeep/health/verdict.go",
+		old:  "archiveGrace = 25 * time.Second",
+		new:  "archiveGrace = time.Hour",
+		by:   trial{profile: "diskless", seed: 5, why: `is lost although the verdict was healthy`},
 	},
 }
