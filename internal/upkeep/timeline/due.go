@@ -14,6 +14,7 @@ import (
 var (
 	errUnchecked = errors.New("the archive has not been checked yet")
 	errNoBase    = errors.New("the archive has no base that this cluster's writes follow")
+	errBacklog   = errors.New("the archive does not have the writes since its base yet")
 	errDoubted   = errors.New("the newest base may have a wrong value, because members have differed since")
 )
 

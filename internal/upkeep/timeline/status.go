@@ -64,6 +64,8 @@ func (u *Uploader) Report() Report {
 	case r.Exposed != nil:
 	case u.memo.Doubt != 0 || u.cfg.Dir.HasDiffered():
 		r.Exposed = errDoubted
+	case u.done.at.Before(u.basedAt) && u.lag() > u.cfg.Archive.MaxLoss: // the grace is only for outages
+		r.Exposed = errBacklog
 	case unproven && u.cfg.Archive.RestoreEmpty:
 		r.Exposed = errors.New("this member has not tried its keys on the archive yet")
 	}

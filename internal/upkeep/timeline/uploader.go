@@ -93,6 +93,7 @@ type Uploader struct {
 	done stop
 	// checked is like done, but a single listing has shown them all.
 	checked     stop
+	basedAt     time.Time // when a base has last been listed that no chunks could accompany
 	errs        map[task]error
 	lastFailure error // of an upload since the last one that has worked
 	view

@@ -193,6 +193,7 @@ func (w *writer) rebase(o *object) {
 	p := &plan{timeline: &contents{name: o.timeline}, base: o, index: o.index}
 	if old := w.plan; old == nil {
 		w.head = o
+		w.update(func(*archive.Status) { w.basedAt = time.Now() })
 	} else {
 		p.timeline = old.timeline
 		for _, c := range old.chunks {
