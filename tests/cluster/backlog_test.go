@@ -37,3 +37,25 @@ func TestNotHealthyUntilWritesFollowFirstBase(t *testing.T) {
 		c.wantRestored(archive.Source{Bucket: b.Clone()}, rev)
 	})
 }
+
+func TestNewLeaderInheritsLag(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := NewCluster(t, 3, slow, archivedTo(b))
+		c.archived()
+		time.Sleep(20 * time.Second) // the followers have seen the base
+		b.SetFaults(func(string, string) membucket.Fault { return membucket.Hang })
+		c.writeRound(1, 10)
+		pastGrace := time.After(31 * time.Second)
+		time.Sleep(12 * time.Second) // no follower has looked for the write yet
+		if err := c.DB(c.Leader()).TransferLeadership(t.Context(), ""); err != nil {
+			t.Fatal(err)
+		}
+		<-pastGrace
+		if h := c.DB(c.Leader()).Status().Health; !strings.Contains(h.Reason, "the archive lacks the last") {
+			t.Errorf("the new leader is %v", h)
+		}
+		b.SetFaults(nil)
+		c.within(c.Leader(), replkv.Healthy, "")
+	})
+}

@@ -19,6 +19,7 @@ type follower struct {
 	*Uploader
 	seen    stop      // the archive has had its revision
 	awaited stop      // the first later state with another revision; zero if there is none
+	covered time.Time // the archive has had all changes until then; zero if that is not known
 	lookAt  time.Time // for awaited
 	bytes   int64     // of the log at the latest look
 	from    uint64    // where the archive has ended then
@@ -54,6 +55,9 @@ func (f *follower) schedule(newest stop) {
 	if f.awaited.at.IsZero() && newest.state.Revision > f.seen.state.Revision {
 		f.awaited, f.lookAt = newest, newest.at.Add(f.cfg.Archive.MaxLoss+firstLook)
 	}
+	if f.awaited.at.IsZero() {
+		f.covered = newest.at
+	}
 	latest := f.reviewAt
 	if term := newest.state.CommandTerm; term != f.term { // another leader may have other keys
 		f.term, latest = term, newest.at.Add(f.cfg.Archive.MaxLoss)
@@ -73,6 +77,9 @@ func (f *follower) judge(now time.Time, end archive.Point, err error) {
 	switch age := now.Sub(f.awaited.at); {
 	case f.awaited.at.IsZero():
 	case err == nil && end.Revision >= f.awaited.state.Revision:
+		if f.covered = f.awaited.at; end.Time.After(f.covered) && !end.Time.After(now) { // that is by the leader's clock
+			f.covered = end.Time
+		}
 		f.seen, f.awaited = f.awaited, stop{}
 		f.update(func(*archive.Status) { f.memo.Behind, f.alarm = time.Time{}, Alarm{} })
 	case !now.Before(f.lookAt):
@@ -80,16 +87,23 @@ func (f *follower) judge(now time.Time, end archive.Point, err error) {
 		if err == nil {
 			f.lookAt = now.Add(checkInterval)
 		}
+		f.noteLag()
 		f.update(func(*archive.Status) {
-			if f.memo.Behind.IsZero() {
-				f.memo.Behind = f.awaited.at
-			}
 			if err == nil && age >= f.cfg.Archive.MaxLoss+followerGrace {
 				f.alarm = Alarm{fmt.Errorf("the archive that this member sees lacks revision %d after %v", f.awaited.state.Revision, age.Round(time.Second)),
 					"if the leader's archive is fine, this member has another one: give all members the same bucket, or mount the shared directory"}
 			}
 		})
 	}
+}
+
+// noteLag records since when the follower has not seen its changes in the archive, so that a writer's lag begins there.
+func (f *follower) noteLag() {
+	f.update(func(*archive.Status) {
+		if f.memo.Behind.IsZero() && !f.awaited.at.IsZero() {
+			f.memo.Behind = cmp.Or(f.covered, f.awaited.at)
+		}
+	})
 }
 
 // look returns where the cluster's timeline ends. That is zero if the archive has none.

@@ -11,7 +11,7 @@ import (
 // memo is what a member remembers of its archive across restarts.
 type memo struct {
 	Timeline string `json:"timeline,omitempty"`
-	// Behind is since when the archive lacks changes. It is zero unless that has taken longer than MaxLoss.
+	// Behind is since when the archive lacks changes. It is zero unless that has taken longer than MaxLoss, or the member's role has changed.
 	Behind time.Time `json:"behind,omitzero"`
 	// Exposed and Unbased are from the view.
 	Exposed bool `json:"exposed,omitzero"`

@@ -167,10 +167,12 @@ func (u *Uploader) Run(ctx context.Context) {
 		switch term := u.cfg.State.State().CommandTerm; {
 		case len(u.witnesses()) == 0:
 		case u.cfg.Node.Leads(term) && u.cfg.Directories() != nil:
+			f.noteLag()
 			u.write(during, term)
 			f = follower{Uploader: u, bytes: f.bytes}
 		case self:
 		case u.alone.Load() || leader == "" && time.Since(led) >= u.interval/4:
+			f.noteLag()
 			u.standIn(ctx)
 			f = follower{Uploader: u, bytes: f.bytes}
 		default:

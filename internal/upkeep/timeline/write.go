@@ -94,6 +94,9 @@ func (w *writer) end() {
 	w.hold.allow(0)
 	w.untidy.Store(false)
 	w.update(func(s *archive.Status) {
+		if w.lag() > 0 { // the member may soon lead again
+			w.memo.Behind = w.done.at
+		}
 		*s, w.alarm, w.pile, w.lineage = archive.Status{Timeline: s.Timeline, Gaps: s.Gaps}, Alarm{}, Alarm{}, nil
 		if !w.stopping.Load() {
 			w.checked, w.successor = stop{}, ""
