@@ -84,6 +84,7 @@ const (
 	countDisklessRollouts = "rollouts within a life"
 	countBucketOutages    = "outages of the bucket"
 	countBases            = "bases finished"
+	countLeaderlessBases  = "bases begun without a quorum"
 	countPrunedBases      = "bases deleted"
 	countRefusedDeletes   = "deletes refused"
 	countWritesKept       = "writes found after a restore"

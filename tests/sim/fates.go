@@ -17,8 +17,8 @@ import (
 const (
 	// verdictGrace is by how much the archive of a healthy cluster may lag beyond MaxLoss while its bucket fails.
 	verdictGrace = 25 * time.Second
-	// standInTime is enough for a member to notice that it has no leader, and to upload what it has applied.
-	standInTime = 20 * time.Second
+	// standInTime is enough for a member to notice that it has no leader, and to upload what it has applied or begin a base.
+	standInTime = 25 * time.Second
 )
 
 // live lets the clients write, and disturbs the cluster. A third of the lives end at their first healthy moment.
@@ -62,10 +62,10 @@ func (d *diskless) leader() (leader int, err error) {
 		up, ready := d.c.Up(), 0
 		for _, i := range up {
 			s := d.c.DB(i).Status()
-			if s.Role == "leader" && len(s.Members) == len(up) && len(votersOf(s)) == d.voters {
+			if s.Role == "leader" && len(s.Members) == len(up) {
 				leader, ready = i, ready+1
 			}
-			if !s.MayVote || s.LeaderID == "" {
+			if !s.MayVote || s.LeaderID == "" || len(votersOf(s)) != d.voters {
 				return false
 			}
 		}
@@ -228,6 +228,10 @@ func (d *diskless) loseMajorityFirst() error {
 	pause(context.Background(), d.within(2*standInTime))
 	if time.Since(lost) > standInTime && !d.provider.failedSince(lost) {
 		for _, i := range rest {
+			if d.links[i].beganBaseSince(lost) { // its log does not reach back to the archive, and a base may take minutes
+				d.r.count(countLeaderlessBases)
+				continue
+			}
 			applied := d.c.DB(i).Status().Revision
 			d.ledger.promise("a member without a quorum had applied it", func(w *entry) bool { return w.revision <= applied })
 		}

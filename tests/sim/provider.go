@@ -116,6 +116,14 @@ type link struct {
 	*provider
 	alive context.Context
 	cut   context.CancelFunc
+
+	baseBegan time.Time // of the latest upload; provider.mu protects it
+}
+
+func (l *link) beganBaseSince(t time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.baseBegan.After(t)
 }
 
 func (p *provider) connect() *link {
@@ -171,6 +179,9 @@ func isBase(name string) bool { return strings.HasSuffix(name, ".base") }
 // Put implements archive.Bucket.
 func (l *link) Put(ctx context.Context, name string, r io.Reader, size int64) error {
 	if isBase(name) {
+		l.mu.Lock()
+		l.baseBegan = time.Now()
+		l.mu.Unlock()
 		for left := l.baseTime(); left > 0; left -= transferStep {
 			if err := l.wait(ctx, min(left, transferStep)); err != nil {
 				return err
