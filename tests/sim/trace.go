@@ -17,6 +17,9 @@ func (r *run) trace(t *testing.T) {
 	for _, l := range r.log.lines {
 		fmt.Fprintln(h, l.at, l)
 	}
-	ops := r.load.WriteHistory(h)
+	ops := 0
+	if r.load != nil {
+		ops = r.load.WriteHistory(h)
+	}
 	t.Logf("TRACE seed %d: %x, %d lines, %d operations", r.cfg.Seed, h.Sum(nil)[:16], len(r.log.lines), ops)
 }
