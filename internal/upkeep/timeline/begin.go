@@ -46,8 +46,8 @@ func (w *writer) begin(ctx context.Context) error {
 			return err
 		}
 	}
-	//lint:ignore SA1019 replkv itself may use it
 	if end := tip.furthest(); !empty && w.leads() {
+		//lint:ignore SA1019 replkv itself may use it
 		if sum, err := w.cfg.State.ChainAt(end.index); err == nil && chainOf(sum[:]) != end.chain {
 			w.distrust(end.index)
 		}
