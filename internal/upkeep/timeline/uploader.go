@@ -99,7 +99,8 @@ type Uploader struct {
 	checkedIndex uint64 // where the archive has ended in that listing
 	checks       int    // how often checked has been replaced
 	errs         map[task]error
-	lastFailure  error // of an upload since the last one that has worked
+	lastFailure  error     // of an upload since the last one that has worked
+	basedAt      time.Time // when a base has last been listed that no chunks could accompany
 	view
 	memo     memo
 	known    claims    // from the latest listing
@@ -174,10 +175,12 @@ func (u *Uploader) Run(ctx context.Context) {
 		switch term := u.cfg.State.State().CommandTerm; {
 		case len(u.witnesses()) == 0:
 		case u.cfg.Node.Leads(term) && u.cfg.Directories() != nil:
+			f.noteLag()
 			u.write(during, term)
 			f = follower{Uploader: u, bytes: f.bytes}
 		case self:
 		case u.alone.Load() || leader == "" && time.Since(led) >= u.interval/4:
+			f.noteLag()
 			u.standIn(ctx)
 			f = follower{Uploader: u, bytes: f.bytes}
 		default:
