@@ -326,3 +326,18 @@ func TestMissingMemberReturnsToTheDispute(t *testing.T) {
 		})
 	}
 }
+
+// TestAnotherDifferenceDoesNotEndTheDispute lets the two sides of a dispute outvote a member on a key in another slice.
+func TestAnotherDifferenceDoesNotEndTheDispute(t *testing.T) {
+	wrongLeader(t, 3, 1500, func(t *testing.T, c *Cluster) {
+		c.dispute()
+		c.plant(0, "account/0")
+		if err := c.DB(2).Scrub(t.Context()); !errors.Is(err, replkv.ErrCorrupt) {
+			t.Fatalf("Scrub: %v", err)
+		}
+		c.scrap(2)
+		c.wait("a repair", func() bool { return c.DB(0).Status().Repair.Repairs > 0 })
+		c.copied()
+		c.disputeLasts()
+	})
+}

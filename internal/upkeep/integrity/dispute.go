@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
@@ -64,10 +65,16 @@ func (c *comparer) announce(ctx context.Context, d condition.Dispute) error {
 }
 
 // weigh opens or decides a dispute after a round that has found a difference.
+//
+// A majority may be about other data than the dispute, so it leaves the decision to the comparison of all data that
+// follows the repair. The exception is one with a damaged member, whose state will be a copy by then.
 func (c *comparer) weigh(ctx context.Context, r *round) {
-	d := r.dispute.End(condition.Decided)
-	if r.majority == nil {
-		d = r.dispute.Found(r.votes, r.finding)
+	d := r.dispute
+	switch {
+	case r.majority == nil:
+		d = d.Found(r.votes, r.finding)
+	case slices.ContainsFunc(r.answers, func(a answer) bool { return a.Grade == condition.Damaged && slices.Contains(r.majority, a.ID) }):
+		d = d.End(condition.Decided)
 	}
 	_ = c.announce(ctx, d) // the failure is in the status
 }
