@@ -207,3 +207,23 @@ func TestSpareReplacesVoterWithoutRoom(t *testing.T) {
 		c.settles(2, "m0 m1 (m2) m3")
 	})
 }
+
+// TestLargeEntryDoesNotKeepSmallOnesOut leaves room for one large entry, and not for a second.
+func TestLargeEntryDoesNotKeepSmallOnesOut(t *testing.T) {
+	sweep.Heavy(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3)
+		c.Lead(0)
+		d := c.starve(2, manifests)
+		time.Sleep(2 * electionTimeout)
+		d.leave(keptForOpen + 10*noiseBytes)
+		c.store(0, "large", make([]byte, 7*noiseBytes))
+		time.Sleep(2 * electionTimeout)
+		c.Crash(1)
+		c.store(0, "small", nil)
+		d.leave(smallDisk)
+		c.Restart(1)
+		c.settles(2, "m0 m1 m2")
+	})
+}

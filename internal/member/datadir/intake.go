@@ -32,9 +32,9 @@ type offer struct {
 
 // intake is what Dir remembers for this file.
 type intake struct {
-	latest   atomic.Pointer[offer]
-	fetched  atomic.Bool // a peer's state has arrived, and waits for the log to reach it
-	unfitted atomic.Bool // the disk had no room for the latest state from a peer
+	refused  atomic.Pointer[offer] // the latest offer, unless it was accepted
+	fetched  atomic.Bool           // a peer's state has arrived, and waits for the log to reach it
+	unfitted atomic.Bool           // the disk had no room for the latest state from a peer
 	shortage atomic.Pointer[Shortage]
 }
 
@@ -58,7 +58,7 @@ func (r Room) lacks(grade condition.Grade, fetched bool, o offer) disk.Resource 
 }
 
 // AcceptEntries returns an error that wraps kv.ErrQuota if the member must refuse an append with entries of this size. An
-// append without entries gets the answer that the latest offer would get, so the leader need not repeat that to find out.
+// append without entries gets the answer that a refused offer would get, so the leader need not repeat that to find out.
 func (d *Dir) AcceptEntries(bytes int64) error { return d.accept(offer{bytes: bytes}) }
 
 // AcceptState is like AcceptEntries, for a snapshot.
@@ -68,20 +68,24 @@ func (d *Dir) accept(o offer) error {
 	if d.Denies(condition.Grade.MaySend) == nil { // the usual case does not ask the disk
 		return nil
 	}
-	if o.bytes > 0 {
-		d.intake.latest.Store(new(o))
+	lacks := d.refusesFor(o)
+	switch {
+	case o.bytes == 0:
+	case lacks == "":
+		d.intake.refused.Store(nil)
+	default:
+		d.intake.refused.Store(new(o))
 	}
-	if lacks := d.refusesFor(); lacks != "" {
+	if lacks != "" {
 		return fmt.Errorf("%w: member %s waits for a repair, and its disk has too few free %s", kv.ErrQuota, d.cfg.ID, lacks)
 	}
 	return nil
 }
 
-// refusesFor returns the resource that is lacking for the latest offer, or "".
-func (d *Dir) refusesFor() disk.Resource {
-	var o offer
-	if latest := d.intake.latest.Load(); latest != nil {
-		o = *latest
+// refusesFor returns the resource that is lacking for an offer, or "". An empty one stands for the one that was refused.
+func (d *Dir) refusesFor(o offer) disk.Resource {
+	if refused := d.intake.refused.Load(); o.bytes == 0 && refused != nil {
+		o = *refused
 	}
 	grade, _ := d.Grade()
 	r, _ := d.Room()
@@ -113,11 +117,11 @@ func (d *Dir) MeasureShortage() {
 
 func (d *Dir) measureShortage() Shortage {
 	if grade, _ := d.Grade(); !grade.NeedsRepair() {
-		d.intake.latest.Store(nil)
+		d.intake.refused.Store(nil)
 		d.intake.unfitted.Store(false)
 		return Shortage{}
 	}
-	s := Shortage{Lacks: d.refusesFor(), Dir: d.cfg.Dir}
+	s := Shortage{Lacks: d.refusesFor(offer{}), Dir: d.cfg.Dir}
 	s.Refuses = s.Lacks != "" && d.HasPeers()
 	if r, _ := d.Room(); !s.Refuses {
 		if !d.intake.unfitted.Load() {
