@@ -341,3 +341,19 @@ func TestAnotherDifferenceDoesNotEndTheDispute(t *testing.T) {
 		c.disputeLasts()
 	})
 }
+
+// TestRestartsKeepTheRightValue restarts one follower after the other. Each has missed so much that it gets a snapshot.
+func TestRestartsKeepTheRightValue(t *testing.T) {
+	wrongLeader(t, 3, 20_000, func(t *testing.T, c *Cluster) {
+		defer c.callers(0, 20*time.Millisecond)()
+		for _, i := range []int{2, 1} {
+			c.Stop(i)
+			c.outrunLog(0)
+			c.Restart(i)
+			c.watch("the member to be ready", func() bool { return c.passesReadyz(i) })
+			c.wantDispute()
+		}
+		c.wait("the kept state", func() bool { return len(c.DB(1).Status().Repair.Kept) > 0 })
+		c.wantKept(1, "balance", "100")
+	})
+}

@@ -49,6 +49,10 @@ func (g *Group) Admit(ctx context.Context) bool {
 		if !g.gate.check(ctx) {
 			return false
 		}
+	case place.NoGate:
+		if g.gate.onTrial() {
+			return false
+		}
 	}
 	g.standing.change(func(s *place.Standing) { s.Gate = place.GatePassed })
 	return true

@@ -43,6 +43,8 @@ func (g *Group) Report() Report {
 	}
 	if s.Gate == place.GateClosed {
 		r.Held = s.Held
+	} else if g.gate.onTrial() {
+		r.Held = ErrOnTrial.Error()
 	}
 	return r
 }

@@ -90,6 +90,7 @@ func (g *Group) noteRegistered() {
 	g.standing.change(func(s *place.Standing) {
 		if registered(s) {
 			s.Registered, s.Unconfirmed = time.Now(), ""
+			s.Tried = s.Tried || s.Gate == place.NoGate && len(g.cfg.Dir.Sources()) == 0 // it has caught up with its own state
 			g.cfg.Go(g.recordRegistered)
 		}
 	})

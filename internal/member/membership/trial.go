@@ -12,7 +12,8 @@ import (
 )
 
 // This file makes the first readiness of a new replica wait for a comparison of its data. Otherwise a rollout would
-// replace all independent states with copies of the leader's. Votes never wait for it.
+// replace all independent states with copies of the leader's. The same holds for a member that restarts, and catches
+// up with a snapshot. Votes never wait for it.
 
 // ErrOnTrial is why a new replica is not ready during that time.
 var ErrOnTrial = errors.New("its data has not been compared with that of an independent member yet")
@@ -21,7 +22,9 @@ var ErrOnTrial = errors.New("its data has not been compared with that of an inde
 func (t *gate) onTrial() bool {
 	g, s := t.g, t.g.standing.get()
 	switch {
-	case s.Gate != place.GateClosed || s.Tried:
+	case s.Gate == place.GatePassed || s.Tried:
+		return false
+	case s.Gate == place.NoGate && (g.cfg.Voters < place.FewestFounders || time.Since(g.cfg.Dir.Copied()) >= place.LongestTrial):
 		return false
 	case s.Registered.IsZero(): // a snapshot may still replace its state
 		return true
@@ -37,7 +40,7 @@ func (t *gate) onTrial() bool {
 	return false
 }
 
-// OnTrial reports whether this member is a new replica that waits for the comparison.
+// OnTrial reports whether this member waits for the comparison.
 func (g *Group) OnTrial() bool { return g.gate.onTrial() }
 
 // AwaitTrial waits until OnTrial is false.
