@@ -3,7 +3,7 @@
 // A scrub verifies this member's files (scrub.go). Comparisons find members whose states differ (compare.go,
 // round.go), and remember it if they cannot tell who is right (dispute.go). A repair takes the steps that package
 // condition chooses (repair.go). It replaces a state with that of a peer outside of raft, so the member keeps its log,
-// and goes on voting and appending (fetch.go).
+// and goes on voting (fetch.go). It also appends, as long as its disk has room.
 package integrity
 
 import (
