@@ -326,3 +326,34 @@ func TestMissingMemberReturnsToTheDispute(t *testing.T) {
 		})
 	}
 }
+
+// TestAnotherDifferenceDoesNotEndTheDispute lets the two sides of a dispute outvote a member on a key in another slice.
+func TestAnotherDifferenceDoesNotEndTheDispute(t *testing.T) {
+	wrongLeader(t, 3, 1500, func(t *testing.T, c *Cluster) {
+		c.dispute()
+		c.plant(0, "account/0")
+		if err := c.DB(2).Scrub(t.Context()); !errors.Is(err, replkv.ErrCorrupt) {
+			t.Fatalf("Scrub: %v", err)
+		}
+		c.scrap(2)
+		c.wait("a repair", func() bool { return c.DB(0).Status().Repair.Repairs > 0 })
+		c.copied()
+		c.disputeLasts()
+	})
+}
+
+// TestRestartsKeepTheRightValue restarts one follower after the other. Each has missed so much that it gets a snapshot.
+func TestRestartsKeepTheRightValue(t *testing.T) {
+	wrongLeader(t, 3, 20_000, func(t *testing.T, c *Cluster) {
+		defer c.callers(0, 20*time.Millisecond)()
+		for _, i := range []int{2, 1} {
+			c.Stop(i)
+			c.outrunLog(0)
+			c.Restart(i)
+			c.watch("the member to be ready", func() bool { return c.passesReadyz(i) })
+			c.wantDispute()
+		}
+		c.wait("the kept state", func() bool { return len(c.DB(1).Status().Repair.Kept) > 0 })
+		c.wantKept(1, "balance", "100")
+	})
+}
