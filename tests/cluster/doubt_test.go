@@ -36,8 +36,9 @@ func wrongBase(t *testing.T, test func(t *testing.T, c *Cluster, b *membucket.Bu
 		if err := hook.Inspect(c.DB(0)).Plant("sum", "7"); err != nil {
 			t.Fatal(err)
 		}
-		for c.archived().Base == base {
-			time.Sleep(time.Second)
+		c.writes(0, "unrelated")
+		if time.Sleep(65 * time.Second); c.archived().Base == base {
+			t.Fatal("there is no new base after half the retention")
 		}
 		b.SetFaults(noBases)
 		test(t, c, b)

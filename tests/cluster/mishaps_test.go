@@ -20,9 +20,10 @@ func TestAvoidedBaseIsNotCountedOn(t *testing.T) {
 		a := archive.Config{Bucket: b, Retention: time.Minute}
 		life(t, a, func(db *replkv.DB) {
 			countLife(t, 1)(db)
-			for first := db.Status().Archive.Base; db.Status().Archive.Base == first; {
-				time.Sleep(time.Second)
+			if _, err := db.Set(t.Context(), "k", nil); err != nil {
+				t.Fatal(err)
 			}
+			time.Sleep(a.Retention) // a base is due after half of that
 		})
 		bases := b.Names(".base")
 		b.Write(bases[len(bases)-1], []byte("damaged"))

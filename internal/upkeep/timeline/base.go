@@ -74,8 +74,9 @@ func (w *writer) startBase(ctx context.Context) {
 // awaitChunks waits until the chunks have reached a base, or cannot go on. Whoever reads the archive continues it
 // from the newest base that has a checksum, so a base that overtook the chunks would leave a gap.
 func (w *writer) awaitChunks(ctx context.Context, o *object) error {
+	w.awaited.Store(o.index)
 	for poked := false; ; poked = true {
-		if head := w.stepHead.Load(); head == nil || head.revision >= o.revision {
+		if head := w.stepHead.Load(); head == nil || head.index >= o.index {
 			return nil
 		}
 		if !poked {

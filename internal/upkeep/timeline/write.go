@@ -46,6 +46,7 @@ type writer struct {
 	missed bool
 
 	stepHead atomic.Pointer[object] // head after the latest step, for the base in progress
+	awaited  atomic.Uint64          // the index of that base, which the chunks must reach even if nothing has changed
 	stepped  chan struct{}          // receives a value after each step
 
 	basing     chan *object // receives the outcome of the base in progress, nil for a failure; nil if there is none
@@ -291,7 +292,7 @@ func (w *writer) successorIn(all claims) string {
 func (w *writer) uploadChunk(ctx context.Context) (more bool, err error) {
 	newest, m := w.stops.newest(), w.stops.after(w.head.index)
 	more = m.state.Index < newest.state.Index
-	unchanged := w.uploaded.hasChangesOf(newest) && w.head.revision == newest.state.Revision
+	unchanged := w.uploaded.hasChangesOf(newest) && w.head.revision == newest.state.Revision && w.head.index >= w.awaited.Load()
 	if !more && (unchanged || m.state.Index <= w.head.index) {
 		if w.uploaded = m; len(w.sent) == 0 {
 			w.advanced(m)
