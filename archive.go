@@ -175,7 +175,7 @@ func (db *DB) newUploader() *timeline.Uploader {
 	if db.cfg.Archive.Bucket == nil {
 		return nil
 	}
-	return timeline.New(timeline.Config{ID: db.cfg.ID, Cluster: db.group.Cluster, Archive: db.cfg.Archive, State: db.state, Log: db.dir.Log, Node: db.node, Dir: db.dir, Signs: db.cfg.Archive.RestoreEmpty && db.cfg.Voters > 0,
+	return timeline.New(timeline.Config{ID: db.cfg.ID, Cluster: db.group.Cluster, Unfinished: db.group.Unfinished, Archive: db.cfg.Archive, State: db.state, Log: db.dir.Log, Node: db.node, Dir: db.dir, Signs: db.cfg.Archive.RestoreEmpty && db.cfg.Voters > 0,
 		Directories: db.group.Directories, Backup: db.withBackup, Generation: func() uint64 { return db.generation.Load().number },
 		Room: db.quota.Room, Truncate: func() { db.fsm.log.Ask() },
 		LookBytes: db.cfg.SnapshotLogBytes / 4, SmallPieces: db.cfg.edges().SmallPieces, Logger: db.log, Failing: db.failing})

@@ -39,6 +39,8 @@ type Config struct {
 	Node    Node
 	Dir     Dir
 	Cluster func() [16]byte
+	// Unfinished reports whether a new cluster has yet to raise its format, or to name its history.
+	Unfinished func() bool
 	// Signs makes the member leave signs of life while it leads, or knows no leader.
 	Signs bool
 	// Directories returns the IDs of the members' directories, this member's first. It returns nil until the
@@ -175,6 +177,9 @@ func (u *Uploader) Run(ctx context.Context) {
 		switch term := u.cfg.State.State().CommandTerm; {
 		case len(u.witnesses()) == 0:
 		case u.cfg.Node.Leads(term) && u.cfg.Directories() != nil:
+			for began := time.Now(); u.cfg.Unfinished() && time.Since(began) < u.interval/2 && during.Err() == nil; {
+				wait.Retry(during, nil) // or its first claim and base would be outdated at once
+			}
 			f.noteLag()
 			u.write(during, term)
 			f = follower{Uploader: u, bytes: f.bytes}
