@@ -15,56 +15,46 @@ import (
 const (
 	maxClaims = 64  // jobs that one transaction claims; fewer if the store has lower limits
 	maxSpread = 512 // see choose
-	// maxIdle limits how long a worker waits without looking, because its clock may be set forward.
-	maxIdle = time.Minute
 )
 
-// dispatch starts some jobs, or waits until there may be some. It returns an error only if the worker is
-// stopping.
+// dispatch waits until there are jobs, and tries to start some. It returns an error only if the worker is stopping.
 func (w *worker[T]) dispatch() error {
 	n := min(w.free(), w.batch)
-	var due []position
+	var jobs []position
 	err := w.retry(w.intake, func(ctx context.Context) error {
 		var rev kv.Revision
-		var idle time.Duration
-		var err error
-		if due, idle, err = w.due(ctx, n+w.spread, &rev); err != nil || len(due) > 0 {
+		over, pending := delays()
+		due, err := w.due(ctx, over, n+w.spread, &rev)
+		if jobs = choose(due, n); err != nil || len(due) > 0 {
 			return err
 		}
-		ctx, cancel := context.WithTimeout(ctx, idle)
-		defer cancel()
-		if err := w.awaitChange(ctx, waitingKeys, rev, kv.OnlyPuts()); ctx.Err() == nil {
-			return err
-		}
-		return nil
+		due, err = w.idle(ctx, pending, rev)
+		jobs = due[:min(len(due), w.free(), w.batch)]
+		return err
 	})
-	if err != nil || len(due) == 0 {
+	if err != nil || len(jobs) == 0 {
 		return err
 	}
-	return w.claim(choose(due, n))
+	if jobs[0].Alone {
+		return w.claimAlone(jobs[0])
+	}
+	return w.claim(slices.DeleteFunc(jobs, func(p position) bool { return p.Alone }))
 }
 
-// due returns up to n jobs that can run, oldest first. If there are none, idle is the time until the next
-// delay ends.
-func (w *worker[T]) due(ctx context.Context, n int, rev *kv.Revision) (due []position, idle time.Duration, err error) {
+// due returns up to n jobs that are ready, or whose delay is in over, oldest first.
+func (w *worker[T]) due(ctx context.Context, over kv.Range, n int, rev *kv.Revision) ([]position, error) {
 	// A stale read saves a round trip, and does no harm: claims have conditions, and the watch begins at rev.
 	ready, err := w.list(ctx, kv.Prefix(readyKeys), kv.Limit(n), kv.AtLeast(w.seen), kv.ReadAt(rev))
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
-	over, pending := delays()
-	if due, err = w.list(ctx, over, kv.Limit(n), kv.AtLeast(*rev)); err != nil {
-		return nil, 0, err
+	due, err := w.list(ctx, over, kv.Limit(n), kv.AtLeast(*rev))
+	if err != nil {
+		return nil, err
 	}
-	if due = append(due, ready...); len(due) > 0 {
-		slices.SortStableFunc(due, func(a, b position) int { return a.due.Compare(b.due) })
-		return due[:min(n, len(due))], 0, nil
-	}
-	next, err := w.list(ctx, pending, kv.Limit(1), kv.AtLeast(*rev))
-	if len(next) == 0 {
-		return nil, maxIdle, err
-	}
-	return nil, min(time.Until(next[0].due), maxIdle), nil
+	due = append(due, ready...)
+	slices.SortStableFunc(due, func(a, b position) int { return a.due.Compare(b.due) })
+	return due[:min(n, len(due))], nil
 }
 
 // choose picks n jobs at random, and keeps their order. A worker looks at spread more jobs than it needs.
@@ -97,6 +87,7 @@ func (w *worker[T]) claim(jobs []position) error {
 		}
 		return w.keys.Txn(ctx, txn)
 	}
+	began := time.Now()
 	res, err := try(func(h history) history { return h })
 	if errors.Is(err, kv.ErrQuota) || errors.Is(err, kv.ErrTooLarge) && len(jobs) == 1 {
 		res, err = try(history.shortened)
@@ -104,7 +95,7 @@ func (w *worker[T]) claim(jobs []position) error {
 	if err != nil || !res.Succeeded || len(res.Results) != len(jobs) {
 		return w.claimFailed(len(jobs), err)
 	}
-	w.seen = res.Revision
+	w.seen, w.claimTime = res.Revision, (w.claimTime+min(time.Since(began), maxStep))/2
 	lost := 0
 	for i, p := range jobs {
 		if inner := res.Results[i].Txn; inner == nil || !inner.Succeeded {
@@ -132,16 +123,18 @@ func (w *worker[T]) claimFailed(n int, err error) error {
 	if paused := w.pause(w.intake, err); paused != nil || w.lease == 0 || errors.Is(err, kv.ErrQuota) {
 		return paused
 	}
-	if err := w.fence(); err != nil {
+	ctx, cancel := w.withGrace() // even if the lease is in doubt: the jobs then go back, and no attempt counts
+	defer cancel()
+	if err := w.fence(ctx); err != nil {
 		return err
 	}
 	w.mu.Lock()
 	known := maps.Clone(w.running) // before the read, because jobs may end during it
 	w.mu.Unlock()
-	return w.retry(w.ctx, func(ctx context.Context) error {
+	return w.retry(ctx, func(ctx context.Context) error {
 		claimed, err := w.list(ctx, kv.Prefix(runningKeys+w.name+"/"))
 		for _, p := range claimed {
-			if !known[attemptID{p.id, p.rev}] {
+			if known[p.attempt()] == nil {
 				w.start(p)
 			}
 		}
@@ -155,18 +148,20 @@ func (w *worker[T]) unfenced() kv.Compare {
 }
 
 // fence creates the worker's key, or raises its version. After that, no earlier claim can take effect.
-func (w *worker[T]) fence() error {
+func (w *worker[T]) fence(ctx context.Context) error {
 	set := kv.SetOp(workerKeys+w.name, nil)
 	set.Lease = w.lease
 	txn := kv.Txn{If: []kv.Compare{w.unfenced()}, Then: []kv.Op{set}}
 	var refused error
-	err := w.retry(w.ctx, func(ctx context.Context) error {
+	err := w.retry(ctx, func(ctx context.Context) error {
+		began := time.Now()
 		if err := w.commit(ctx, txn); errors.Is(err, kv.ErrQuota) { // the next worker goes without a lease
 			refused = err
 			return w.pause(w.intake, err)
 		} else if err != nil {
 			return err
 		}
+		w.claimTime = min(time.Since(began), maxStep) // the first estimate
 		item, err := w.keys.Get(ctx, workerKeys+w.name)
 		if err != nil && !errors.Is(err, kv.ErrNotFound) {
 			return err

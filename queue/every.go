@@ -13,28 +13,58 @@ import (
 // The current period gets its job at once if it has none yet. Earlier periods in which no process ran get none.
 //
 // Every keeps trying while the cluster is unavailable, and returns like Work. The error is never nil.
+// It is short for Repeat with an Interval.
 func (q Queue[T]) Every(ctx context.Context, name string, period time.Duration, value T) error {
+	return q.Repeat(ctx, name, Interval(period), value)
+}
+
+// RepeatOption is an option for Repeat.
+type RepeatOption func(*repetition)
+
+// SkipUnfinished gives a period no job if the latest job with this name still waits or runs. A dead letter counts as finished.
+func SkipUnfinished() RepeatOption { return func(r *repetition) { r.skip = true } }
+
+type repetition struct {
+	name     string
+	schedule Schedule
+	skip     bool
+}
+
+// Repeat is like Every, for any Schedule. It computes each period from the one before, which is in the store, so all
+// processes agree. Of the periods that began while no process ran, only the latest gets a job. A new name gets its first job
+// when the next period begins, or at once with an Interval.
+//
+// Repeat returns kv.ErrInvalidArgument when the schedule has no further period.
+func (q Queue[T]) Repeat(ctx context.Context, name string, s Schedule, value T, opts ...RepeatOption) error {
+	r := repetition{name: name, schedule: s}
+	for _, opt := range opts {
+		opt(&r)
+	}
 	if err := q.validate(); err != nil {
 		return err
 	}
-	if name == "" || period < time.Second {
-		return invalid("Every needs a name, and a period of at least a second; it has %q and %v", name, period)
+	if err := r.validate(); err != nil {
+		return err
 	}
 	var closed <-chan struct{}
 	if s, ok := q.Store.(interface{ Done() <-chan struct{} }); ok {
 		closed = s.Done()
 	}
-	for done := (time.Time{}); ctx.Err() == nil; {
-		begin, pause := time.Now().Truncate(period), retryPause
-		var err error
-		if !begin.Equal(done) {
-			_, err = q.Store.Update(ctx, func(tx *kv.Tx) error { return q.enqueueOnce(tx, name, begin, period, value) })
-		}
-		if isLasting(err) {
+	for ctx.Err() == nil {
+		var now, next time.Time
+		_, err := q.Store.Update(ctx, func(tx *kv.Tx) (err error) {
+			now = time.Now().UTC()
+			next, err = q.advance(tx, r, now, value)
 			return err
-		}
-		if err == nil {
-			done, pause = begin, min(time.Until(begin.Add(period)), maxIdle)
+		})
+		pause := min(time.Until(next), maxIdle)
+		switch {
+		case isLasting(err):
+			return err
+		case err != nil:
+			pause = retryPause
+		case !next.After(now):
+			return invalid("the schedule of %q has no period after %v: Next has returned %v", name, now, next)
 		}
 		select {
 		case <-time.After(pause):
@@ -46,23 +76,67 @@ func (q Queue[T]) Every(ctx context.Context, name string, period time.Duration, 
 	return kv.Ended(ctx)
 }
 
-// clockTolerance is by how much the clocks of processes may differ. A record from further ahead does not count, or one
-// wrong clock could stop a periodic job for years.
-const clockTolerance = time.Hour
+func (r repetition) validate() error {
+	switch d, fixed := r.schedule.(Interval); {
+	case r.name == "":
+		return invalid("a periodic job needs a name")
+	case r.schedule == nil:
+		return invalid("the periodic job %q has no schedule", r.name)
+	case fixed && time.Duration(d) < time.Second:
+		return invalid("the periodic job %q needs a period of at least a second; it has %v", r.name, time.Duration(d))
+	}
+	return nil
+}
 
-// enqueueOnce adds the job of a period, unless that or a later one has had its job.
-func (q Queue[T]) enqueueOnce(tx *kv.Tx, name string, begin time.Time, period time.Duration, value T) error {
+// advance records the current period and adds its job, unless that or a later one is recorded. It returns when the next one begins.
+func (q Queue[T]) advance(tx *kv.Tx, r repetition, now time.Time, value T) (next time.Time, err error) {
 	own := tx.For(q.Store).Sub(q.Prefix)
-	item, err := own.Get(everyKeys + name)
+	item, err := own.Get(everyKeys + r.name)
 	if err != nil && !errors.Is(err, kv.ErrNotFound) {
+		return next, err
+	}
+	recorded, _ := time.Parse(stampLayout, string(item.Value))
+	last := origin(r.schedule, recorded, now)
+	begin, next := currentPeriod(r.schedule, last, now)
+	if !begin.IsZero() {
+		if err := q.addPeriodic(tx, r, begin, value); err != nil {
+			return next, err
+		}
+		last = begin
+	}
+	if last.Equal(recorded) {
+		return next, nil
+	}
+	return next, own.Set(everyKeys+r.name, []byte(stamp(last)))
+}
+
+func (q Queue[T]) addPeriodic(tx *kv.Tx, r repetition, begin time.Time, value T) error {
+	own := tx.For(q.Store).Sub(q.Prefix)
+	if r.skip {
+		if busy, err := unfinished(own, r.name); busy || err != nil {
+			return err
+		}
+	}
+	id, err := q.add(tx, periodicID(begin), value)
+	if err != nil {
 		return err
 	}
-	latest, _ := time.Parse(stampLayout, string(item.Value))
-	if !latest.Before(begin) && latest.Sub(begin) <= period+clockTolerance {
-		return nil
+	return own.Set(latestKeys+r.name, []byte(id))
+}
+
+// unfinished reports whether the latest periodic job with this name waits or runs.
+func unfinished(own *kv.Tx, name string) (bool, error) {
+	latest, err := own.Get(latestKeys + name)
+	if err == nil {
+		_, err = own.Get(valueKeys + string(latest.Value))
 	}
-	if _, err := q.EnqueueIn(tx, value); err != nil {
-		return err
+	if errors.Is(err, kv.ErrNotFound) {
+		return false, nil
+	} else if err != nil {
+		return false, err
 	}
-	return own.Set(everyKeys+name, []byte(stamp(begin)))
+	if _, err = own.Get(deadKeys + string(latest.Value)); errors.Is(err, kv.ErrNotFound) {
+		return true, nil
+	}
+	return false, err
 }

@@ -7,6 +7,7 @@ import (
 	"log"
 	"os"
 	"time"
+	_ "time/tzdata"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/queue"
@@ -64,6 +65,61 @@ func ExampleQueue_Every() {
 		})
 	})
 	// Output: yesterday's sales <nil>
+}
+
+// daily is a Schedule for a full hour in a location. A cron library's schedule fits in the same way.
+type daily struct {
+	hour int
+	in   *time.Location
+}
+
+func (d daily) Next(t time.Time) time.Time {
+	for year, month, day := t.In(d.in).Date(); ; day++ {
+		if next := time.Date(year, month, day, d.hour, 0, 0, 0, d.in); next.After(t) {
+			return next
+		}
+	}
+}
+
+func ExampleSchedule() {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	check(err)
+	var nightly queue.Schedule = daily{3, berlin} // for Repeat
+	saturday := nightly.Next(time.Date(2026, time.March, 28, 0, 0, 0, 0, time.UTC))
+	fmt.Println(saturday)
+	fmt.Println(nightly.Next(saturday))
+	// Output:
+	// 2026-03-28 03:00:00 +0100 CET
+	// 2026-03-29 03:00:00 +0200 CEST
+}
+
+func ExampleQueue_Repeat() {
+	withStore(func(ctx context.Context, stop func(), db *replkv.DB) {
+		bills := queue.Queue[string]{Store: db, Prefix: "bills/"}
+		go bills.Repeat(ctx, "usage", queue.Interval(24*time.Hour), "bill usage", queue.SkipUnfinished()) // on every replica
+		bills.Work(ctx, 1, func(_ context.Context, job *queue.Job[string]) error {
+			fmt.Println(job.Value, "until", job.Period.Format("15:04 MST"))
+			stop()
+			return nil
+		})
+	})
+	// Output: bill usage until 00:00 UTC
+}
+
+func ExamplePostpone() {
+	withStore(func(ctx context.Context, stop func(), db *replkv.DB) {
+		tasks := queue.Queue[string]{Store: db, Prefix: "tasks/", MaxAttempts: 1}
+		_, err := tasks.Enqueue(ctx, "a kind that only the next release knows")
+		check(err)
+		tasks.Work(ctx, 1, func(context.Context, *queue.Job[string]) error {
+			stop()
+			return queue.Postpone(10 * time.Minute)
+		})
+		for job, err := range tasks.Jobs(context.Background(), queue.Delayed) {
+			fmt.Println(job.Attempts, "attempts", err)
+		}
+	})
+	// Output: 0 attempts <nil>
 }
 
 func ExampleRetryAfter() {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/replkv/replkv/kv"
 )
@@ -23,6 +24,8 @@ type Job[T any] struct {
 	Value     T
 	Attempt   int    // 1 for the first attempt
 	LastError string // why the previous attempt failed
+	// Period is when the period began for which Every or Repeat has added the job, in UTC. It is zero for other jobs.
+	Period time.Time
 
 	store     kv.KV
 	prefix    string
@@ -54,10 +57,12 @@ func (j *Job[T]) Finish(tx *kv.Tx) error {
 // run makes one attempt at a job that the worker has claimed, and stores the result.
 func (w *worker[T]) run(p position) {
 	defer w.release(p)
-	job := &Job[T]{ID: p.id, Attempt: p.Attempts, LastError: p.Error, store: w.q.Store, prefix: w.q.Prefix, at: p, finishing: new(atomic.Bool)}
+	job := &Job[T]{ID: p.id, Attempt: p.Attempts, LastError: p.Error, Period: periodOf(p.id),
+		store: w.q.Store, prefix: w.q.Prefix, at: p, finishing: new(atomic.Bool)}
 	err := errors.New("the job's goroutine has exited")
 	defer func() {
 		interrupted := w.ctx.Err() != nil
+		w.returned(p)
 		ctx, cancel := w.withGrace()
 		defer cancel()
 		if job.finishing.Load() { // a local read is cheaper than a write that has no effect
@@ -65,7 +70,7 @@ func (w *worker[T]) run(p position) {
 				return
 			}
 		}
-		// If this fails, the worker is stopping, and another one rescues the job.
+		// If this fails, Work is stopping, and another worker rescues the job.
 		w.retry(ctx, func(ctx context.Context) error {
 			if err != nil {
 				return w.fail(ctx, p, err, interrupted)

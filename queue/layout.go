@@ -22,7 +22,8 @@ const (
 	deadKeys    = "dead/"                  // + ID
 	workerKeys  = "workers/"               // + worker; attached to the worker's lease
 	seenKeys    = "seen/"                  // + the key of Dedup; holds the ID, and has a TTL
-	everyKeys   = "every/"                 // + the name that Every was given; holds when the latest period began
+	everyKeys   = "every/"                 // + the name that Repeat was given; holds when the latest period began
+	latestKeys  = "latest/"                // + the same name; holds the ID of the latest job
 )
 
 func (q Queue[T]) keys() kv.KV { return kv.Sub(q.Store, q.Prefix) }
@@ -49,16 +50,22 @@ func delays() (over, pending kv.Range) {
 	return all.Before(now), all.After(now)
 }
 
-// history is the value of a job's moving key, in JSON. It is empty for a new job.
+// history is the value of a job's moving key, in JSON. It is empty for a new job. A worker of an older release
+// drops the fields that it does not know when it moves the job.
 type history struct {
 	Attempts int    `json:"attempts"`        // includes the one that is running
 	Error    string `json:"error,omitempty"` // of the latest attempt that failed
 	// Claimed is true if a worker without a lease has delayed the job in order to run it.
 	Claimed bool `json:"claimed,omitempty"`
+	// Alone is true if the job is suspected of killing its worker. While it waits, it must run without neighbours.
+	// While it runs, it has none.
+	Alone bool `json:"alone,omitempty"`
+	// Waits is how often a busy worker has set the job aside in order to run it alone.
+	Waits int `json:"waits,omitempty"`
 }
 
 func (h history) setOp(key string) kv.Op {
-	raw, _ := json.Marshal(h) // cannot fail for a number and a string
+	raw, _ := json.Marshal(h) // cannot fail for these types
 	return kv.SetOp(key, raw)
 }
 

@@ -26,6 +26,14 @@ type retryAfter struct {
 
 func (e *retryAfter) Unwrap() error { return e.error }
 
+// Postpone returns an error with which a job puts itself off: it runs again after d, but no sooner than after 100 ms.
+// The attempt does not count and is no Failure, so a job can do this any number of times.
+func Postpone(d time.Duration) error { return postponed(max(d, retryPause)) }
+
+type postponed time.Duration
+
+func (d postponed) Error() string { return fmt.Sprint("the job is postponed by ", time.Duration(d)) }
+
 // guard returns the error of the program's function, also if that panics.
 func guard(fn func() error) (err error) {
 	defer func() {
@@ -50,14 +58,21 @@ const maxErrorBytes, shortErrorBytes = 2048, 32
 // setback judges the error of an attempt. It calls the program's code, so it needs a guard.
 func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
 	permanent, uncounted := errors.Is(err, ErrPermanent), history{Attempts: p.Attempts - 1, Error: p.Error}
+	delay, putOff := errors.AsType[postponed](err)
 	switch {
 	case permanent:
+	case putOff:
+		return setback{history: uncounted, pause: time.Duration(delay)}
 	case interrupted:
+		uncounted.Alone = p.Alone
 		return setback{history: uncounted}
 	case errors.Is(err, kv.ErrQuota): // not the job's fault either
 		return setback{history: uncounted, pause: defaultBackoff(3)}
 	}
 	s := q.counted(p, err.Error())
+	if errors.Is(err, errOrphan) {
+		s.Alone, s.dead = afterDeath(p.history, q.maxAttempts())
+	}
 	switch after, chosen := errors.AsType[*retryAfter](err); {
 	case permanent || s.dead:
 		s.dead = true
@@ -72,14 +87,25 @@ func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
 // counted returns the default setback for an attempt that counts.
 func (q Queue[T]) counted(p position, reason string) setback {
 	return setback{history: history{Attempts: p.Attempts, Error: reason[:min(len(reason), maxErrorBytes)]}, pause: defaultBackoff(p.Attempts),
-		dead: p.Attempts >= cmp.Or(q.MaxAttempts, 10), counted: true}
+		dead: p.Attempts >= q.maxAttempts(), counted: true}
 }
 
-func (s setback) txn(p position) kv.Txn {
+func (q Queue[T]) maxAttempts() int { return cmp.Or(q.MaxAttempts, 10) }
+
+func (s setback) key(id string) string {
 	if s.dead {
-		return p.leave(s.setOp(deadKeys + p.id))
+		return deadKeys + id
 	}
-	return p.leave(s.setOp(waitingKey(p.id, s.pause)))
+	return waitingKey(id, s.pause)
+}
+
+// move gives a job another key and history, unless it has moved.
+func (w *worker[T]) move(ctx context.Context, p position, key string, h history) (kv.TxnResult, error) {
+	res, err := w.keys.Txn(ctx, p.leave(h.setOp(key)))
+	if errors.Is(err, kv.ErrTooLarge) || errors.Is(err, kv.ErrQuota) {
+		return w.keys.Txn(ctx, p.leave(h.shortened().setOp(key)))
+	}
+	return res, err
 }
 
 // fail makes one try at recording that an attempt has ended with an error. That has no effect if the job has moved.
@@ -89,11 +115,7 @@ func (w *worker[T]) fail(ctx context.Context, p position, cause error, interrupt
 		cause = fmt.Errorf("handle an error of type %T: %w", cause, broken)
 		s = w.q.counted(p, cause.Error())
 	}
-	res, err := w.keys.Txn(ctx, s.txn(p))
-	if errors.Is(err, kv.ErrTooLarge) || errors.Is(err, kv.ErrQuota) {
-		s.history = s.shortened()
-		res, err = w.keys.Txn(ctx, s.txn(p))
-	}
+	res, err := w.move(ctx, p, s.key(p.id), s.history)
 	if kv.OutcomeOf(err) != kv.OutcomeDone {
 		return err
 	}
@@ -104,5 +126,6 @@ func (w *worker[T]) fail(ctx context.Context, p position, cause error, interrupt
 }
 
 func (h history) shortened() history {
-	return history{h.Attempts, h.Error[:min(len(h.Error), shortErrorBytes)], h.Claimed}
+	h.Error = h.Error[:min(len(h.Error), shortErrorBytes)]
+	return h
 }

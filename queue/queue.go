@@ -23,10 +23,8 @@ package queue
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/concurrency"
@@ -41,7 +39,8 @@ type Queue[T any] struct {
 	Codec  kv.Codec          // defaults to JSON
 
 	// MaxAttempts is how often a job runs before it becomes a dead letter. An attempt counts even if its
-	// worker dies, so that a job cannot crash workers forever. The default is 10.
+	// worker dies, so that a job cannot crash workers forever. But a death makes a job a dead letter only if the job
+	// ran alone in its call of Work, for which it may get one more attempt. The default is 10.
 	MaxAttempts int
 	// Backoff returns the pause after a failed attempt, the first of which is 1. By default, the pause
 	// begins at about a second, and doubles up to about an hour. It must be safe for concurrent use.
@@ -100,6 +99,10 @@ func (q Queue[T]) Enqueue(ctx context.Context, value T, opts ...Option) (id stri
 // EnqueueIn adds a job when tx commits. tx must belong to an Update of a store that contains the queue; see kv.Tx.For. Each run of the
 // Update's function gets another ID.
 func (q Queue[T]) EnqueueIn(tx *kv.Tx, value T, opts ...Option) (id string, err error) {
+	return q.add(tx, newID(), value, opts...)
+}
+
+func (q Queue[T]) add(tx *kv.Tx, id string, value T, opts ...Option) (string, error) {
 	var o options
 	for _, opt := range opts {
 		opt(&o)
@@ -116,8 +119,7 @@ func (q Queue[T]) EnqueueIn(tx *kv.Tx, value T, opts ...Option) (id string, err 
 			return string(seen.Value), err
 		}
 	}
-	id = newID()
-	err = q.values().In(tx).Set(id, value)
+	err := q.values().In(tx).Set(id, value)
 	if err == nil {
 		err = own.Set(waitingKey(id, o.delay), nil)
 	}
@@ -129,11 +131,6 @@ func (q Queue[T]) EnqueueIn(tx *kv.Tx, value T, opts ...Option) (id string, err 
 	}
 	return id, nil
 }
-
-// enqueued keeps the jobs of one process in order while its clock shows the same time.
-var enqueued atomic.Uint32
-
-func newID() string { return fmt.Sprintf("%08X%.18s", enqueued.Add(1), rand.Text()) }
 
 // Counts is the number of jobs in each state.
 type Counts struct {
@@ -169,11 +166,13 @@ func (q Queue[T]) validate() error {
 		return invalid("the queue has no Prefix")
 	case q.MaxAttempts < 0 || q.Drain < 0:
 		return invalid("MaxAttempts %d or Drain %v is negative", q.MaxAttempts, q.Drain)
-	case kv.ValidateLeaseTTL(cmp.Or(q.LeaseTTL, concurrency.DefaultTTL)) != nil:
+	case kv.ValidateLeaseTTL(q.leaseTTL()) != nil:
 		return invalid("LeaseTTL %v is not between %v and %v", q.LeaseTTL, kv.MinLeaseTTL, kv.MaxLongLeaseTTL)
 	}
 	return nil
 }
+
+func (q Queue[T]) leaseTTL() time.Duration { return cmp.Or(q.LeaseTTL, concurrency.DefaultTTL) }
 
 func notDone(err error) error { return &kv.Error{Op: "queue", Outcome: kv.OutcomeNotDone, Err: err} }
 

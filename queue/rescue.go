@@ -4,15 +4,19 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/replkv/replkv/kv"
 )
 
-var errOrphan = errors.New("the worker died or lost its lease")
+var (
+	errOrphan = errors.New("the worker died or lost its lease")
+	errStuck  = errors.New("the worker's lease was revoked, and the job did not stop")
+)
 
 // rescue ends the attempts of workers whose leases have ended, and then waits until another lease ends.
-// All workers do this, so that it does not depend on any one of them.
-func (w *worker[T]) rescue(ctx context.Context) error {
+// All workers do this, so that it does not depend on any one of them. It ends no attempt before truce.
+func (w *worker[T]) rescue(ctx context.Context, truce time.Time) error {
 	var rev kv.Revision
 	running, err := w.list(ctx, kv.Prefix(runningKeys), kv.ReadAt(&rev))
 	if err != nil {
@@ -25,10 +29,38 @@ func (w *worker[T]) rescue(ctx context.Context) error {
 		}
 		alive[item.Key[len(workerKeys):]] = true
 	}
-	for _, p := range slices.DeleteFunc(running, func(p position) bool { return alive[p.worker] }) {
-		if err := w.fail(ctx, p, errOrphan, false); err != nil {
+	w.seat.Store(seatOf(w.name, alive))
+	if time.Now().Before(truce) {
+		ctx, cancel := context.WithDeadline(ctx, truce)
+		defer cancel()
+		if err := w.awaitDeparture(ctx, alive, rev); ctx.Err() == nil {
 			return err
 		}
+		return nil
 	}
-	return w.awaitChange(ctx, workerKeys, rev, kv.OnlyDeletes())
+	for _, p := range slices.DeleteFunc(running, func(p position) bool { return alive[p.worker] }) {
+		if cause := w.whyLost(p); cause != nil {
+			if err := w.fail(ctx, p, cause, false); err != nil {
+				return err
+			}
+		}
+	}
+	return w.awaitDeparture(ctx, alive, rev)
+}
+
+// awaitDeparture waits until a worker's key is deleted after rev. Meanwhile it makes room for workers that arrive.
+func (w *worker[T]) awaitDeparture(ctx context.Context, alive map[string]bool, rev kv.Revision) error {
+	for change, err := range w.keys.Watch(ctx, kv.Prefix(workerKeys), kv.AfterRevision(rev)) {
+		if err != nil {
+			return err
+		}
+		for _, e := range change.Events {
+			if e.Kind == kv.EventDelete {
+				return nil
+			}
+			alive[e.Item.Key[len(workerKeys):]] = true
+		}
+		w.seat.Store(seatOf(w.name, alive))
+	}
+	return nil
 }

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/concurrency"
@@ -22,8 +22,9 @@ import (
 // until do has returned. A job's context also ends when the worker's lease may have ended, so that another worker may get the job.
 // If do returns an error after its context has ended, Work puts the job back without counting the attempt.
 //
-// Work keeps trying while the cluster is unavailable. It returns when ctx is done, or after an error that
-// does not pass, such as kv.ErrClosed or kv.ErrPermissionDenied. It waits for all calls of do first, and
+// Work keeps trying while the cluster is unavailable. It keeps the results of jobs meanwhile, and stores each one unless
+// another worker has taken the job away. It returns when ctx is done, or after an error that
+// does not pass, such as kv.ErrClosed, or refused credentials. It waits for all calls of do first, and
 // takes up to a few seconds more to store their results. The error is never nil.
 func (q Queue[T]) Work(ctx context.Context, n int, do func(ctx context.Context, job *Job[T]) error) error {
 	if err := q.validate(); err != nil {
@@ -32,7 +33,7 @@ func (q Queue[T]) Work(ctx context.Context, n int, do func(ctx context.Context, 
 	if n < 1 || do == nil {
 		return invalid("Work needs a function, and at least one goroutine; n is %d", n)
 	}
-	c := &crew[T]{q: q, keys: q.keys(), do: do, slots: n, running: map[attemptID]bool{}, freed: make(chan struct{}, 1)}
+	c := &crew[T]{q: q, keys: q.keys(), do: do, slots: n, running: map[attemptID]*slot{}, freed: make(chan struct{}, 1)}
 	var quit context.CancelCauseFunc
 	var interrupt func()
 	c.taking, quit = context.WithCancelCause(ctx)
@@ -78,10 +79,12 @@ type crew[T any] struct {
 	workers sync.WaitGroup
 	// overloads is how many grants in a row have failed with kv.ErrOverloaded. Only shift uses it.
 	overloads int
+	// lapsed is set when a lease could not be renewed, until the next worker has begun.
+	lapsed atomic.Bool
 
 	freed   chan struct{} // signals that running has shrunk
-	mu      sync.Mutex    // protects running
-	running map[attemptID]bool
+	mu      sync.Mutex    // protects running and its slots
+	running map[attemptID]*slot
 }
 
 // worker takes jobs under one lease, or without any while the quota or the limit of leases refuses that.
@@ -96,16 +99,15 @@ type worker[T any] struct {
 	lose   func()          // ends both
 	jobs   sync.WaitGroup
 
-	// Used only by dispatch:
-	version int64       // of the worker's key; see fence
-	seen    kv.Revision // of the latest claim or fence
-	spread  int         // see choose
-	batch   int         // most jobs in one claim
-}
+	revoked atomic.Bool          // the lease was taken away while the worker could still renew it
+	seat    atomic.Pointer[seat] // set by rescue
 
-type attemptID struct {
-	job     string
-	claimed kv.Revision
+	// Used only by dispatch:
+	version   int64         // of the worker's key; see fence
+	seen      kv.Revision   // of the latest claim or fence
+	spread    int           // see choose
+	batch     int           // most jobs in one claim
+	claimTime time.Duration // how long a claim takes, on average
 }
 
 const (
@@ -121,6 +123,7 @@ const (
 // shift runs one worker until it takes no more jobs. Its jobs may go on, and keep its lease alive.
 func (c *crew[T]) shift() {
 	w := &worker[T]{crew: c, batch: maxClaims}
+	w.seat.Store(&seat{of: 1})
 	w.ctx, w.lose = context.WithCancel(c.jobsCtx)
 	w.intake, w.retire = context.WithCancel(w.ctx)
 	defer context.AfterFunc(c.taking, w.retire)()
@@ -133,8 +136,8 @@ func (c *crew[T]) shift() {
 	switch unhook(); {
 	case err == nil:
 		w.lease, w.name = session.Lease(), fmt.Sprintf("%016x", session.Lease())
-		context.AfterFunc(session.Context(), w.lose)
-		w.work(w.fence())
+		c.workers.Go(func() { w.holdLease(alive, session) })
+		w.work(w.fence(w.ctx))
 	case errors.Is(err, kv.ErrQuota), c.overloads > maxOverloads:
 		defer time.AfterFunc(leaselessShift, w.retire).Stop()
 		w.work(nil)
@@ -150,16 +153,57 @@ func (c *crew[T]) shift() {
 			session.Close(ctx) // if this fails, the lease expires by itself
 		}
 	})
-	if session != nil && session.Err() != nil { // the next worker would count the attempts that are about to be put back
+	if w.revoked.Load() { // the next worker would count the attempts that are about to be put back
 		w.awaitJobs(graceTime)
+	}
+}
+
+// holdLease stops the worker when its session ends. The lease may outlast that, because it does not run down while
+// the cluster has no leader. So holdLease renews it until ctx is done, and jobs that are slow to stop stay claimed.
+func (w *worker[T]) holdLease(ctx context.Context, session *concurrency.Session) {
+	<-session.Done()
+	if errors.Is(session.Err(), kv.ErrLeaseNotFound) {
+		w.revoked.Store(true)
+	} else if w.intake.Err() == nil {
+		w.lapsed.Store(true)
+	}
+	w.lose()
+	interval := w.q.leaseTTL() / 3
+	for pause := retryPause; sleep(ctx, pause); {
+		try, cancel := context.WithTimeout(ctx, interval)
+		_, err := w.q.Store.KeepAliveOnce(try, w.lease)
+		cancel()
+		switch {
+		case err == nil:
+			pause = interval
+		case errors.Is(err, kv.ErrLeaseNotFound), isLasting(err):
+			return
+		default:
+			pause = retryPause
+		}
+	}
+}
+
+// sleep waits for d, and reports whether ctx has lasted that long.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
 
 // work dispatches jobs, unless or until there is an error.
 func (w *worker[T]) work(err error) {
+	// What has cut this worker off may have hit the others too. They get time to return and store their results.
+	var truce time.Time
+	if err == nil && w.lapsed.Swap(false) {
+		truce = time.Now().Add(w.q.leaseTTL())
+	}
 	var rescue sync.WaitGroup
 	rescue.Go(func() {
-		for w.retry(w.intake, w.rescue) == nil {
+		for w.retry(w.intake, func(ctx context.Context) error { return w.rescue(ctx, truce) }) == nil {
 		}
 	})
 	for err == nil {
@@ -176,14 +220,6 @@ func (w *worker[T]) awaitJobs(patience time.Duration) {
 	case <-ended:
 	case <-time.After(patience):
 	}
-}
-
-// lasting lists the errors after which trying again does not help.
-var lasting = []error{kv.ErrClosed, kv.ErrRemoved, kv.ErrPermissionDenied, kv.ErrInvalidArgument, kv.ErrTooLarge, kv.ErrCorrupt,
-	kv.ErrWrongCluster}
-
-func isLasting(err error) bool {
-	return slices.ContainsFunc(lasting, func(e error) bool { return errors.Is(err, e) })
 }
 
 // retry calls fn until it succeeds. It returns an error only if the worker is stopping.
@@ -207,19 +243,20 @@ func (w *worker[T]) pause(ctx context.Context, err error) error {
 		return err
 	}
 	if errors.Is(err, kv.ErrLeaseNotFound) {
+		if w.ctx.Err() == nil {
+			w.revoked.Store(true)
+		}
 		w.lose()
 		return err
 	}
-	select {
-	case <-time.After(retryPause):
-	case <-ctx.Done():
-	}
+	sleep(ctx, retryPause)
 	return nil
 }
 
-// withGrace returns a context for a write. It ends graceTime after the worker has begun to stop, or after
-// the call if that is later. Stopping therefore does not usually leave the outcome of a write unknown.
-func (w *worker[T]) withGrace() (context.Context, func()) { return endsAfter(w.ctx, graceTime) }
+// withGrace returns a context for a write that settles a job. It outlasts the worker's lease, and ends graceTime after
+// Work has told its jobs to stop, or after the call if that is later. Stopping therefore does not usually leave the
+// outcome of a write unknown.
+func (c *crew[T]) withGrace() (context.Context, func()) { return endsAfter(c.jobsCtx, graceTime) }
 
 // commit runs a transaction whose result does not matter.
 func (w *worker[T]) commit(ctx context.Context, t kv.Txn) error {
@@ -227,41 +264,6 @@ func (w *worker[T]) commit(ctx context.Context, t kv.Txn) error {
 		return err
 	}
 	return nil
-}
-
-func (w *worker[T]) start(p position) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.running[attemptID{p.id, p.rev}] = true
-	w.jobs.Go(func() { w.run(p) })
-}
-
-func (w *worker[T]) release(p position) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	delete(w.running, attemptID{p.id, p.rev})
-	select {
-	case w.freed <- struct{}{}:
-	default:
-	}
-}
-
-// free waits until the worker has room for jobs, and returns how many. It returns 0 if the worker is
-// stopping.
-func (w *worker[T]) free() int {
-	for w.intake.Err() == nil {
-		w.mu.Lock()
-		n := w.slots - len(w.running)
-		w.mu.Unlock()
-		if n > 0 {
-			return n
-		}
-		select {
-		case <-w.freed:
-		case <-w.intake.Done():
-		}
-	}
-	return 0
 }
 
 // list returns the positions in r.
@@ -277,12 +279,4 @@ func (w *worker[T]) list(ctx context.Context, r kv.Range, opts ...kv.ScanOption)
 		out = append(out, p)
 	}
 	return out, nil
-}
-
-// awaitChange waits for an event below prefix after rev.
-func (w *worker[T]) awaitChange(ctx context.Context, prefix string, rev kv.Revision, kind kv.WatchOption) error {
-	for _, err := range w.keys.Watch(ctx, kv.Prefix(prefix), kv.AfterRevision(rev), kind) {
-		return err
-	}
-	return nil
 }

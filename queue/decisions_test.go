@@ -1,0 +1,122 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+func TestSetback(t *testing.T) {
+	died := history{Error: errOrphan.Error()}
+	for _, c := range []struct {
+		name        string
+		was         history
+		err         error
+		interrupted bool
+		attempts    int
+		alone, dead bool
+	}{
+		{name: "first death", was: history{Attempts: 1}, err: errOrphan, attempts: 1},
+		{name: "death after an error", was: history{Attempts: 2, Error: "no"}, err: errOrphan, attempts: 2},
+		{name: "second death", was: history{Attempts: 2, Error: died.Error}, err: errOrphan, attempts: 2, alone: true},
+		{name: "second death at the quota", was: history{Attempts: 2, Error: died.shortened().Error}, err: errOrphan, attempts: 2, alone: true},
+		{name: "death before the last attempt", was: history{Attempts: 9}, err: errOrphan, attempts: 9, alone: true},
+		{name: "last attempt with neighbours", was: history{Attempts: 10}, err: errOrphan, attempts: 10, alone: true},
+		{name: "early attempt alone", was: history{Attempts: 3, Alone: true}, err: errOrphan, attempts: 3, alone: true},
+		{name: "last attempt alone", was: history{Attempts: 10, Alone: true}, err: errOrphan, attempts: 10, dead: true},
+		{name: "survived alone", was: history{Attempts: 3, Alone: true}, err: errors.New("no"), attempts: 3},
+		{name: "interrupted alone", was: history{Attempts: 3, Alone: true}, err: errors.New("no"), interrupted: true, attempts: 2, alone: true},
+		{name: "postponed", was: history{Attempts: 10}, err: fmt.Errorf("unknown kind: %w", Postpone(time.Hour)), attempts: 9},
+		{name: "postponed, but permanent", was: history{Attempts: 1}, err: errors.Join(Postpone(0), ErrPermanent), attempts: 1, dead: true},
+	} {
+		if s := (Queue[int]{}).setback(position{history: c.was}, c.err, c.interrupted); s.Attempts != c.attempts || s.Alone != c.alone || s.dead != c.dead {
+			t.Errorf("%s: %+v", c.name, s)
+		}
+	}
+}
+
+func TestTurns(t *testing.T) {
+	perStep := make([]int, 6)
+	for i := range 100 {
+		perStep[seat{i, 100}.steps("job")]++
+	}
+	if want := []int{2, 4, 8, 16, 32, 38}; !slices.Equal(perStep, want) {
+		t.Errorf("workers at each step: %v, want %v", perStep, want)
+	}
+}
+
+func TestOutlook(t *testing.T) {
+	now := time.Unix(1000, 0)
+	o := outlook{seat: seat{of: 1}, jobs: map[string]prospect{}, horizon: now.Add(5 * time.Second)}
+	want := func(jobs int, wait time.Duration) {
+		t.Helper()
+		if due, got := o.next(now); len(due) != jobs || got != wait {
+			t.Errorf("%d jobs and %v, want %d and %v", len(due), got, jobs, wait)
+		}
+	}
+	o.add(position{key: delayedKeys + "far", due: now.Add(time.Hour)}, now)
+	want(0, 5*time.Second)
+	o.add(position{key: delayedKeys + "near", due: now.Add(time.Second)}, now)
+	want(0, time.Second)
+	o.add(position{key: readyKeys + "by a clock that is ahead", due: now.Add(time.Hour)}, now)
+	want(1, 0)
+}
+
+// after is a schedule that depends on where it starts. It counts its calls.
+type after struct {
+	d     time.Duration
+	calls *int
+}
+
+func (a after) Next(t time.Time) time.Time { *a.calls++; return t.Add(a.d) }
+
+func TestCurrentPeriod(t *testing.T) {
+	now, calls := time.Date(2026, 5, 5, 12, 30, 0, 0, time.UTC), 0
+	const none = time.Duration(-1)
+	for _, c := range []struct {
+		name          string
+		s             Schedule
+		recorded, ago time.Duration // before now
+	}{
+		{"new interval", Interval(time.Hour), none, 30 * time.Minute},
+		{"new interval, just begun", Interval(time.Minute), none, 0},
+		{"recorded", Interval(time.Hour), 30 * time.Minute, none},
+		{"recorded a little ahead", Interval(time.Hour), -30 * time.Minute, none},
+		{"recorded far ahead", Interval(time.Hour), -100 * time.Hour, 30 * time.Minute},
+		{"new schedule", after{time.Hour, &calls}, none, none},
+		{"missed periods", after{time.Hour, &calls}, 190 * time.Minute, 10 * time.Minute},
+		{"missed for a year", after{time.Second, &calls}, 365 * 24 * time.Hour, 0},
+		{"does not advance", after{0, &calls}, time.Hour, none},
+	} {
+		at := func(ago time.Duration) time.Time {
+			if ago == none {
+				return time.Time{}
+			}
+			return now.Add(-ago)
+		}
+		begin, _ := currentPeriod(c.s, origin(c.s, at(c.recorded), now), now)
+		if !begin.Equal(at(c.ago)) || calls > 3*maxMissed {
+			t.Errorf("%s: %v after %d calls", c.name, begin, calls)
+		}
+		if id := periodicID(begin); !begin.IsZero() && (len(id) != len(newID()) || !periodOf(id).Equal(begin)) {
+			t.Errorf("%s: the ID %s has the period %v", c.name, id, periodOf(id))
+		}
+	}
+}
+
+type certificateError bool
+
+func (certificateError) Error() string     { return "certificate" }
+func (e certificateError) Permanent() bool { return bool(e) }
+
+func TestPermanentErrors(t *testing.T) {
+	for _, permanent := range []bool{false, true} {
+		if err := notDone(fmt.Errorf("%w: %w", kv.ErrNoLeader, certificateError(permanent))); isLasting(err) != permanent {
+			t.Errorf("Permanent is %v, but isLasting is not", permanent)
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package queue
+
+import "time"
+
+// Schedule says when the periods of Repeat begin. The schedules of most cron libraries implement it.
+type Schedule interface {
+	// Next returns the first beginning after t, or the zero time if there is none. t is in UTC, so a schedule for a local
+	// time must know its location. Next is called by the goroutine of Repeat, any number of times, and must give
+	// the same answers in all processes.
+	Next(t time.Time) time.Time
+}
+
+// Interval is the Schedule of Every. Periods begin at multiples of their length, which must be at least a second.
+type Interval time.Duration
+
+// Next implements Schedule.
+func (d Interval) Next(t time.Time) time.Time {
+	return t.Truncate(time.Duration(d)).Add(time.Duration(d))
+}
+
+// clockTolerance is by how much the clocks of processes may differ. A record from further ahead does not count, or one
+// wrong clock could stop a periodic job for years.
+const clockTolerance = time.Hour
+
+// origin returns the time from which a schedule goes on. recorded is zero if the store has no period.
+func origin(s Schedule, recorded, now time.Time) time.Time {
+	ahead := recorded.Add(-clockTolerance)
+	if !recorded.IsZero() && !(ahead.After(now) && ahead.After(s.Next(now))) {
+		return recorded
+	}
+	if d, ok := s.(Interval); ok { // the current period is known, and gets its job
+		return now.Add(-time.Duration(d))
+	}
+	return now
+}
+
+// maxMissed is how many missed periods currentPeriod visits before it leaps.
+const maxMissed = 10_000
+
+// currentPeriod returns the latest period that has begun after last, or the zero time. It also returns the schedule's
+// next answer, which is not after now if the schedule has ended or does not advance.
+func currentPeriod(s Schedule, last, now time.Time) (begin, next time.Time) {
+	for from, missed := last, 1; ; missed++ {
+		if next = s.Next(from).UTC(); next.After(now) || !next.After(from) {
+			return begin, next
+		}
+		begin, from = next, next
+		if missed == maxMissed { // about as many periods are left after the leap
+			if near := now.Add(-from.Sub(last)); near.After(from) {
+				from = near
+			}
+		}
+	}
+}
