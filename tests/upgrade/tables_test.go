@@ -28,12 +28,12 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// startTables runs testdata/tables with the library of format 2, and returns a function that asks it.
-func startTables(t *testing.T, db *replkv.DB) func(words ...any) string {
-	source, err := filepath.Abs("testdata/tables/main.go")
+// startProgram runs a program from testdata with the library of a commit, and returns a function that asks it.
+func startProgram(t *testing.T, db *replkv.DB, name, commit string) func(words ...any) string {
+	source, err := filepath.Abs(filepath.Join("testdata", name, "main.go"))
 	must(t, err)
-	program := filepath.Join(t.TempDir(), "tables")
-	mustRun(t, checkOut(t, format2), "go", "build", "-o", program, source)
+	program := filepath.Join(t.TempDir(), name)
+	mustRun(t, checkOut(t, commit), "go", "build", "-o", program, source)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	srv := grpc.NewServer(replkv.ServerOptions()...)
@@ -64,7 +64,7 @@ func TestIndexesBesideFormat2(t *testing.T) {
 	}
 	t.Parallel()
 	db, ctx, seed := replkvtest.Open(t), t.Context(), sweep.Seed()
-	old, rng, model := startTables(t, db), rand.New(rand.NewPCG(seed, 1)), map[string]string{}
+	old, rng, model := startProgram(t, db, "tables", format2), rand.New(rand.NewPCG(seed, 1)), map[string]string{}
 	without := kv.IndexedTable[string]{Store: db, Prefix: "t/"}
 	with := without
 	with.Indexes = []kv.Index[string]{{Name: "x", Values: strings.Fields}}
