@@ -40,13 +40,26 @@ func TestQueuesAndIndexes(t *testing.T) {
 
 	s.run(0, "queue ls a/ -o json", `{"prefix":"a/mails/","ready":0,"delayed":0,"running":0,"dead":3}`)
 	s.run(0, "queue dead a/mails/", id, `"no\x1b server"`, "hello")
+	s.run(0, "queue dead a/mails", id)
+	s.run(4, "queue discard a/mails --all", "queue a/mails/ has")
+	for _, below := range []string{"bulk/", "urgent/", "values/eu/", "zone/"} {
+		if _, err := (queue.Queue[string]{Store: db, Prefix: "b/" + below}).Enqueue(t.Context(), ""); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := (queue.Queue[string]{Store: db, Prefix: "b/"}).Enqueue(t.Context(), ""); err != nil {
+		t.Fatal(err)
+	}
+	if out := s.run(0, "queue ls b/", "b/bulk/", "b/urgent/", "b/values/eu/", "b/zone/"); strings.Count(out, "b/") != 5 {
+		t.Errorf("want each of five queues once: %s", out)
+	}
 	s.run(3, "queue retry a/mails/", "either IDs or --all")
 	s.run(0, "queue retry a/mails/ "+id, "1 dead letters")
 	s.run(4, "queue discard a/mails/ "+id)
 	s.run(0, "set files/dead/readme text")
 	s.run(4, "queue discard files/ --all")
 	s.run(0, "queue discard a/mails/ --all", "2 dead letters")
-	s.run(0, "queue ls -o json", `"ready":1,`, `"dead":0`)
+	s.run(0, "queue ls -o json", `{"prefix":"a/mails/","ready":1,"delayed":0,"running":0,"dead":0}`)
 
 	s.run(0, "index ls users/", "users/", "word", "ready")
 	s.write("users.jsonl", `{"key":"a/users/bob","value":"\"z\""}`)

@@ -29,6 +29,21 @@ func queueAt(db *cluster, prefix string) rawQueue {
 	return rawQueue{Store: db.Client, Prefix: prefix, Codec: rawCodec{}}
 }
 
+// meantQueue returns the prefix of the queue that a user means by name. That is name itself, unless it has no jobs,
+// and name with a separator has dead letters.
+func meantQueue(ctx context.Context, db *cluster, name string) (string, error) {
+	for _, prefix := range []string{name, name + "/", name + ":"} {
+		switch n, err := queueAt(db, prefix).Counts(ctx); {
+		case errors.Is(err, kv.ErrPermissionDenied) && prefix != name:
+		case err != nil:
+			return "", err
+		case n.Dead > 0, prefix == name && n != (queue.Counts{}):
+			return prefix, nil
+		}
+	}
+	return name, nil
+}
+
 func (a *app) queueCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "queue", Short: "List job queues, and deal with dead letters", Example: "  replkv queue ls"}
 	cmd.AddCommand(withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List the queues that have jobs or workers", Args: cobra.MaximumNArgs(1),
@@ -56,8 +71,15 @@ func (a *app) listQueues(ctx context.Context, db *cluster, args []string) error 
 }
 
 func (a *app) listDead(ctx context.Context, db *cluster, args []string) error {
+	prefix, err := meantQueue(ctx, db, args[0])
+	if err != nil {
+		return err
+	}
+	if prefix != args[0] {
+		fmt.Fprintf(a.err, "these are the dead letters of queue %s\n", line(prefix))
+	}
 	none := true
-	for d, err := range queueAt(db, args[0]).DeadLetters(ctx) {
+	for d, err := range queueAt(db, prefix).DeadLetters(ctx) {
 		none = false
 		switch item := itemJSON(kv.Item{Value: d.Value}); {
 		case err != nil:
@@ -87,12 +109,20 @@ func (a *app) deadCommand(verb, short string, do func(rawQueue, context.Context,
 	cmd := withClient(patience, &cobra.Command{Use: verb + " QUEUE [ID...]", Short: short, Args: cobra.MinimumNArgs(1),
 		Long: short + ". Exit code 4 if there is no such dead letter.", Example: "  replkv queue " + verb + " mails/ --all"},
 		func(ctx context.Context, db *cluster, args []string) error {
-			q, ids := queueAt(db, args[0]), args[1:]
+			ids := args[1:]
 			if all == (len(ids) > 0) {
 				return badUsage("give either IDs or --all")
 			}
+			prefix, err := meantQueue(ctx, db, args[0])
+			if err != nil {
+				return err
+			}
+			if all && prefix != args[0] { // an ID belongs to one queue, but --all must not hit a queue by a guess
+				return fmt.Errorf("queue %s has no dead letters, but queue %s has; give that name in full: %w", line(args[0]), line(prefix), kv.ErrNotFound)
+			}
+			q := queueAt(db, prefix)
 			if all {
-				keys := kv.Sub(db.Client, args[0]+"dead/")
+				keys := kv.Sub(db.Client, prefix+"dead/")
 				for item, err := range keys.Scan(ctx, kv.All(), kv.KeysOnly()) {
 					if err != nil {
 						return err
@@ -108,7 +138,7 @@ func (a *app) deadCommand(verb, short string, do func(rawQueue, context.Context,
 				case err == nil:
 					done++
 				case !all || !errors.Is(err, kv.ErrNotFound):
-					return fmt.Errorf("dead letter %s of queue %s: %w; %d before it are done", line(id), line(args[0]), err, done)
+					return fmt.Errorf("dead letter %s of queue %s: %w; %d before it are done", line(id), line(prefix), err, done)
 				}
 			}
 			if done == 0 {
@@ -117,7 +147,7 @@ func (a *app) deadCommand(verb, short string, do func(rawQueue, context.Context,
 			if a.json {
 				return a.printJSON(map[string]int{"jobs": done})
 			}
-			_, err := fmt.Fprintf(a.out, "%s: %d dead letters\n", verb, done)
+			_, err = fmt.Fprintf(a.out, "%s: %d dead letters\n", verb, done)
 			return err
 		})
 	cmd.Flags().BoolVar(&all, "all", false, verb+" all dead letters of the queue")

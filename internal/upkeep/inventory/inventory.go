@@ -37,6 +37,10 @@ const indexRoot, listName = "_index/", "list"
 
 var queueKey = regexp.MustCompile(`(?:(?:dead|values|running/[0-9a-f]{16}|waiting/(?:ready|delayed)/[0-9T.]{25})/[0-9A-Z]{26}|workers/[0-9a-f]{16})$`)
 
+// alike matches the beginning that a job's key shares with those of many other jobs. Queues skips no more than that,
+// because another queue may be below the same prefix.
+var alike = regexp.MustCompile(`^(?:(?:dead|values)/.|waiting/[a-z]+/.)`)
+
 // OfQueue reports whether a key has the form of one that a queue writes for a job or a worker.
 func OfQueue(key string) bool { return queueKey.MatchString(key) }
 
@@ -61,17 +65,26 @@ func walk(ctx context.Context, s kv.KV, r kv.Range, visit func(key string) (skip
 	return nil
 }
 
-// Queues returns the queues whose keys begin with prefix. It reads all other keys there.
+// Queues returns the queues whose keys begin with prefix, sorted by their prefixes. It reads all other keys there.
 func Queues(ctx context.Context, s kv.Store, prefix string) (all []Queue, err error) {
-	err = walk(ctx, s, kv.Prefix(prefix), func(key string) (string, error) {
+	found := map[string]bool{}
+	err = walk(ctx, s, kv.Prefix(prefix), func(key string) (skip string, err error) {
 		at := queueKey.FindStringIndex(key)
 		if at == nil || at[0] == 0 {
 			return "", nil
 		}
-		c, err := queue.Queue[struct{}]{Store: s, Prefix: key[:at[0]]}.Counts(ctx)
-		all = append(all, Queue{key[:at[0]], c.Ready, c.Delayed, c.Running, c.Dead})
-		return key[:at[0]], err
+		name := key[:at[0]]
+		if !found[name] {
+			var c queue.Counts
+			c, err = queue.Queue[struct{}]{Store: s, Prefix: name}.Counts(ctx)
+			found[name], all = true, append(all, Queue{name, c.Ready, c.Delayed, c.Running, c.Dead})
+		}
+		if like := alike.FindString(key[at[0]:]); like != "" {
+			skip = name + like
+		}
+		return skip, err
 	})
+	slices.SortFunc(all, func(a, b Queue) int { return strings.Compare(a.Prefix, b.Prefix) })
 	return all, err
 }
 
