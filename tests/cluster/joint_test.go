@@ -197,3 +197,17 @@ func TestRolloutDuringOutageKeepsTimeline(t *testing.T) {
 		}
 	})
 }
+
+func TestLateListingsDoNotDelayFirstChunk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		life(t, archive.Config{Bucket: b}, countLife(t, 1))
+		time.Sleep(membucket.Late)
+		b.SetFaults(always("list", membucket.Stale))
+		chunks := len(b.Names(".chunk"))
+		life(t, archive.Config{Bucket: b}, func(*replkv.DB) { time.Sleep(membucket.Late / 2) })
+		if len(b.Names(".chunk")) == chunks {
+			t.Error("the restored member has uploaded nothing")
+		}
+	})
+}

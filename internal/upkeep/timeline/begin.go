@@ -99,6 +99,9 @@ func (w *writer) findOwn(ctx context.Context, all claims) (*claim, *contents, er
 	h := w.history(w.leads())
 	x, ok := h.choose(candidates, w.remembered())
 	own := &claim{Timeline: digest("timeline", witnesses, w.term), Origin: w.restored().origin}
+	if name := w.jointTimeline(own.Origin); name != "" {
+		own.Timeline = name
+	}
 	switch {
 	case x != nil && ok && (w.leads() || x.certain()):
 		return x.claim, x.tip, nil
@@ -112,6 +115,16 @@ func (w *writer) findOwn(ctx context.Context, all claims) (*claim, *contents, er
 	return own, all.contents(own.Timeline), nil
 }
 
+// jointTimeline returns the name that every leader of a restored cluster gives its timeline, or "" if there is no such name.
+// With it, the first writes need not wait until a listing has shown the claim.
+func (w *writer) jointTimeline(o origin) string {
+	lineage := w.cfg.State.State().Lineage()
+	if !o.joins() || lineage == [16]byte{} {
+		return ""
+	}
+	return digest("timeline", lineage, o.Timeline, o.Joint)
+}
+
 // claimEmpty claims a timeline that has no data. It returns nil if it has withdrawn the claim, because a late listing has hidden
 // that of an earlier leader. A listing that shows this leader's claim shows that one, too.
 func (w *writer) claimEmpty(ctx context.Context, all claims, c *claim) (*claim, error) {
@@ -121,7 +134,7 @@ func (w *writer) claimEmpty(ctx context.Context, all claims, c *claim) (*claim, 
 	}
 	err := w.putClaim(ctx, *c)
 	own := w.claim
-	if w.claim = nil; err != nil || len(all.of(witnesses)) > 0 {
+	if w.claim = nil; err != nil || len(all.of(witnesses)) > 0 || c.Timeline == w.jointTimeline(c.Origin) {
 		return own, err
 	}
 	for began, pause := time.Now(), 100*time.Millisecond; ; pause = min(2*pause, time.Second) {
