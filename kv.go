@@ -123,6 +123,9 @@ type (
 	// Table stores values of a single Go type under keys with a common prefix.
 	// See [kv.Table].
 	Table[T any] = kv.Table[T]
+	// ListEntry is a key, or a group of keys, that List has found.
+	// See [kv.ListEntry].
+	ListEntry = kv.ListEntry
 	// Mirror is a copy of a Table in memory.
 	// See [kv.Mirror].
 	Mirror[T any] = kv.Mirror[T]
@@ -354,6 +357,16 @@ func WithProgress(interval time.Duration) WatchOption { return kv.WithProgress(i
 // *client.Client. See kv.WatchSnapshot.
 func WatchSnapshot(ctx context.Context, s KV, r Range, opts ...WatchOption) iter.Seq2[Change, error] {
 	return kv.WatchSnapshot(ctx, s, r, opts...)
+}
+
+// List yields the keys and groups of keys below a prefix, as in a directory. See kv.List.
+func List(ctx context.Context, s KV, prefix, delimiter string, opts ...ScanOption) iter.Seq2[ListEntry, error] {
+	return kv.List(ctx, s, prefix, delimiter, opts...)
+}
+
+// ClearRange is DB.ClearRange for any KV, such as the result of Sub. See kv.ClearRange.
+func ClearRange(ctx context.Context, s KV, r Range) (DeleteResult, error) {
+	return kv.ClearRange(ctx, s, r)
 }
 
 // Sub returns a view of s that is limited to the keys beginning with prefix. See kv.Sub.

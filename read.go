@@ -185,8 +185,9 @@ func (db *DB) Count(ctx context.Context, r Range, opts ...ReadOption) (n int64, 
 }
 
 const (
-	scanPageItems = 1000
-	scanPageBytes = 64 << 10
+	firstPageItems = 16
+	scanPageItems  = 1000
+	scanPageBytes  = 64 << 10
 )
 
 // Scan yields the items in r in key order, all read at the same revision. Scan holds no lock while
@@ -234,11 +235,10 @@ func (db *DB) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[I
 // pages yields the items that read returns, page by page.
 func pages(r Range, o kv.ScanOptions, yield func(Item, error) bool, read func(Range, *store.Page) (items []Item, more bool, err error)) {
 	p := store.Page{Reverse: o.Reverse, KeysOnly: o.KeysOnly, MaxBytes: scanPageBytes}
-	left := o.Limit
-	for {
-		p.Limit = scanPageItems
-		if o.Limit > 0 {
-			p.Limit = min(p.Limit, left)
+	for left := o.Limit; ; {
+		// Without a limit, the loop may be left at any item. So the cost follows the items that it has taken.
+		if p.Limit = min(max(firstPageItems, firstPageItems*p.Limit), scanPageItems); o.Limit > 0 {
+			p.Limit = min(scanPageItems, left)
 		}
 		items, more, err := read(r, &p)
 		if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/kv"
@@ -64,7 +63,7 @@ func (db *DB) DeleteRange(ctx context.Context, r Range, opts ...DeleteOption) (D
 // while it runs may survive. If it fails, the result says what has been deleted so far, and you can
 // call ClearRange again.
 func (db *DB) ClearRange(ctx context.Context, r Range) (DeleteResult, error) {
-	return verbs.ClearRange(ctx, db, r, db.cfg.MaxTxnOps)
+	return kv.ClearRange(ctx, db, r)
 }
 
 var _ Adder = (*DB)(nil)

@@ -50,7 +50,7 @@ func Dial(cfg Config) (*Client, error) {
 	c.writes.init(c)
 	c.reads.c = c
 	opts := cfg.dialOptions()
-	c.dial = func(addr string) (*endpoint, error) { return newEndpoint(addr, cfg.TLS != nil, opts) }
+	c.dial = func(addr string) (*endpoint, error) { return newEndpoint(addr, &cfg, opts) }
 	for _, addr := range cfg.Endpoints {
 		e, err := c.dial(addr)
 		if err != nil {
@@ -136,7 +136,7 @@ func (c *Client) Close() error {
 	var errs []error
 	c.mu.Lock()
 	for _, e := range c.dialed {
-		errs = append(errs, e.conn.Close())
+		errs = append(errs, e.close())
 	}
 	c.mu.Unlock()
 	c.writes.wg.Wait()

@@ -26,9 +26,8 @@ type Config struct {
 	// later.
 	//
 	// Endpoints can also be other gRPC targets. For example, dns:///store.example:7000 stands for all
-	// members that the name resolves to. gRPC connects to one of them, and to another if the
-	// connection breaks. It does not switch while that member is running, even if the member has lost
-	// contact with the cluster.
+	// members that the name resolves to. The address of a proxy or a balancer works too. The client
+	// connects again if its member stops, or has lost contact with the cluster.
 	Endpoints []string
 	// TLS secures the connections. Its ServerName defaults to the endpoint's host.
 	TLS *tls.Config

@@ -25,7 +25,11 @@
 // then from the others. If only another endpoint responds, the client sends the call to that one
 // instead. It therefore takes about two seconds, or half of the call's timeout if that is shorter,
 // to switch away from a member that hangs or is cut off from the leader. A call that is merely slow
-// is not interrupted.
+// is not interrupted. If no other endpoint responds, the client tries a new connection to the same one,
+// because a balancer may give that to another member.
+//
+// If a proxy breaks a call off, or a member is stopping, the client tries again with a growing pause, for up to
+// Config.RequestTimeout. Unauthenticated, PermissionDenied, Unimplemented and a refused certificate end a call.
 //
 // Every write takes effect at most once. The client numbers its writes within a session that the
 // whole cluster knows, so it can safely resend a write, to any endpoint, until it knows the

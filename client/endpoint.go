@@ -3,166 +3,180 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
-	"sync/atomic"
+	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/peer"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/dial"
-	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/codec/wireerr"
-	"github.com/replkv/replkv/kv"
 )
 
-// connectPatience is how long to wait for a connection to an endpoint before trying the next one.
-// If there is no next one, the client waits until the call's deadline.
-const connectPatience = 2 * time.Second
+// Proxies allow about 100 streams on a connection, and further calls wait. So the connection for calls carries only a few
+// long streams. The others get connections of their own, with a little room for probes.
+const mainStreams, sideStreams = 8, 96
 
-// endpoint is the server of a single member.
+// endpoint is one address. That may be a member's, or lead to any member through a balancer, so a new connection may
+// work where an old one does not.
 type endpoint struct {
-	addr string
-	tls  bool
-	conn *grpc.ClientConn
-	rpc  services
-	why  atomic.Pointer[errUnreachable] // why the latest connection attempt failed
+	addr  string
+	tls   bool
+	proxy string // see dial.Proxy
+	opts  []grpc.DialOption
+
+	mu      sync.Mutex // protects the fields below
+	main    *link
+	links   []*link // all that are open, including main
+	closed  bool
+	triedAt time.Time // when reconnect has last dialed; in the future while it runs
 }
 
-// services contains the gRPC clients for the services of an endpoint.
-type services struct {
-	replkvv1.KVClient
-	replkvv1.LeaseClient
-	replkvv1.ClusterClient
+func newEndpoint(addr string, cfg *Config, opts []grpc.DialOption) (e *endpoint, err error) {
+	e = &endpoint{addr: addr, tls: cfg.TLS != nil, opts: opts}
+	if len(cfg.DialOptions) == 0 { // those may have a dialer
+		e.proxy = dial.Proxy(addr)
+	}
+	e.main, err = e.dialLocked()
+	return e, err
 }
 
-func newEndpoint(addr string, tls bool, opts []grpc.DialOption) (*endpoint, error) {
-	conn, err := grpc.NewClient(dial.Target(addr), opts...)
+// anyAddress makes gRPC try the addresses of a name in a random order.
+var anyAddress = grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"pick_first":{"shuffleAddressList":true}}]}`)
+
+// dialLocked adds a link. It does not connect yet.
+func (e *endpoint) dialLocked() (*link, error) {
+	opts := e.opts
+	if e.main != nil {
+		opts = append([]grpc.DialOption{anyAddress}, opts...) // Config.DialOptions may override it
+	}
+	conn, err := grpc.NewClient(dial.Target(e.addr), opts...)
 	if err != nil {
 		return nil, err
 	}
-	return &endpoint{addr: addr, tls: tls, conn: conn, rpc: services{replkvv1.NewKVClient(conn), replkvv1.NewLeaseClient(conn), replkvv1.NewClusterClient(conn)}}, nil
+	l := &link{e: e, conn: conn, rpc: services{KVClient: replkvv1.NewKVClient(conn), LeaseClient: replkvv1.NewLeaseClient(conn), ClusterClient: replkvv1.NewClusterClient(conn)}}
+	e.links = append(e.links, l)
+	return l, nil
 }
 
-// failed reports whether the latest connection attempt failed.
-func (e *endpoint) failed() bool { return e.conn.GetState() == connectivity.TransientFailure }
+// link returns the link for calls.
+func (e *endpoint) link() *link {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.main
+}
 
-// connect waits for a connection, but no longer than patience. An RPC could also wait for the
-// connection, but its error would not say whether the request was sent, or which member is slow to
-// connect.
-func (e *endpoint) connect(ctx context.Context, patience time.Duration) error {
-	caller := ctx
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if e.failed() {
-		// The state changes only when an attempt succeeds, and the next attempt starts within half a
-		// second. gRPC's ResetConnectBackoff would start one immediately, but it has a data race that can
-		// crash the process.
-		again, cancel := context.WithTimeout(ctx, connectPatience)
-		e.conn.WaitForStateChange(again, connectivity.TransientFailure)
-		cancel()
-	}
-	for {
-		state := e.conn.GetState()
-		switch state {
-		case connectivity.Ready:
-			return nil
-		case connectivity.TransientFailure, connectivity.Shutdown:
-			return e.unreachable(caller)
-		case connectivity.Idle:
-			e.conn.Connect()
-		}
-		if !e.conn.WaitForStateChange(ctx, state) {
-			return e.unreachable(caller)
+// hold keeps a link open, and a place on it for a stream.
+type hold struct {
+	*link
+	stream, kept bool
+}
+
+// take returns a link for a call or a stream. The caller must release it.
+func (e *endpoint) take(stream bool) *hold {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	l := e.main
+	if stream && l.streams >= mainStreams && !e.closed {
+		if i := slices.IndexFunc(e.links, func(l *link) bool { return l != e.main && !l.retired && l.streams < sideStreams }); i >= 0 {
+			l = e.links[i]
+		} else if side, err := e.dialLocked(); err == nil { // it has worked for main
+			l = side
 		}
 	}
+	if l.calls++; stream {
+		l.streams++
+	}
+	return &hold{link: l, stream: stream}
 }
 
-// call makes one RPC. Its ctx is canceled when it returns. It passes opts to the generated client,
-// except for streams, because gRPC may still use a stream's options after call has returned.
-type call func(ctx context.Context, s services, opts ...grpc.CallOption) error
-
-// try makes the RPC and decodes its error. If gRPC never assigned a stream to the request, it was
-// never sent and therefore not executed. gRPC itself retries requests that the server has not
-// processed.
-func (e *endpoint) try(ctx context.Context, fn call) *kv.Error {
-	var sentTo peer.Peer
-	err := fn(ctx, e.rpc, grpc.Peer(&sentTo))
-	if err == nil {
-		return nil
-	}
-	out := *wireerr.FromStatus(err).(*kv.Error) // always a *kv.Error here
-	if sentTo.Addr == nil {
-		out.Outcome = kv.OutcomeNotDone
-	}
-	return &out
+// keep makes the hold of an attempt outlast that. The caller must release it.
+func (h *hold) keep() *hold {
+	h.kept = true
+	return &hold{link: h.link, stream: h.stream}
 }
 
-// callPatience is how long a call may take before the client checks whether the endpoint still
-// works. The check itself may take just as long.
-const callPatience = time.Second
-
-// attempt is like try, but gives up if the endpoint no longer works while another one does. It then
-// returns that other endpoint along with the error. A slow call alone is no reason to give up: the
-// server may be busy, and no member responds during an election. The first check takes place after
-// patience or callPatience, whichever is shorter.
-func (e *endpoint) attempt(ctx context.Context, others []*endpoint, patience time.Duration, fn call) (*endpoint, *kv.Error) {
-	if len(others) == 0 {
-		return nil, e.try(ctx, fn)
+// release accepts nil.
+func (h *hold) release() {
+	if h == nil || h.kept {
+		return
 	}
-	patience = max(time.Millisecond, min(patience, callPatience))
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	check := time.AfterFunc(patience, func() {
-		for ctx.Err() == nil {
-			if firstWorking(ctx, patience, e) == nil {
-				if better := firstWorking(ctx, patience, others...); better != nil {
-					cancel(silentError{fmt.Errorf("%w: no response from %s", kv.ErrNoLeader, e.addr), better})
-				}
-			}
-			wait.Pause(ctx, nil, callPatience)
+	h.kept = true
+	h.e.change(func() {
+		if h.calls--; h.stream {
+			h.streams--
 		}
 	})
-	defer check.Stop()
-	err := e.try(ctx, fn)
-	silent, ok := context.Cause(ctx).(silentError)
-	if !ok || err == nil || !errors.Is(err, context.Canceled) {
-		return nil, err
+}
+
+// change calls fn with e.mu held, and then closes the links that are no longer needed.
+func (e *endpoint) change(fn func()) {
+	var unused []*link
+	e.mu.Lock()
+	fn()
+	e.links = slices.DeleteFunc(e.links, func(l *link) bool {
+		if l.retired && l.calls == 0 && l != e.main {
+			unused = append(unused, l)
+			return true
+		}
+		return false
+	})
+	e.mu.Unlock()
+	for _, l := range unused {
+		l.conn.Close()
 	}
-	return silent.better, &kv.Error{Outcome: err.Outcome, Err: silent.error}
 }
 
-// silentError is the reason given when a call to an endpoint that no longer works is canceled.
-type silentError struct {
-	error
-	better *endpoint // an endpoint that works
-}
-
-// firstWorking reads the revision from all endpoints, because a member can answer this request only
-// if it can reach the leader. It returns the first endpoint that responds, or nil if none does in
-// time.
-func firstWorking(ctx context.Context, patience time.Duration, endpoints ...*endpoint) *endpoint {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	answers := make(chan *endpoint, len(endpoints))
-	for _, e := range endpoints {
-		go func() {
-			err := e.try(ctx, func(ctx context.Context, s services, opts ...grpc.CallOption) error {
-				_, err := s.Revision(ctx, &replkvv1.RevisionRequest{}, opts...)
-				return err
-			})
-			if err != nil && (unavailable(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)) {
-				e = nil
+// retire makes further calls use a new connection instead of l. Those in progress go on.
+func (l *link) retire() {
+	e := l.e
+	e.change(func() {
+		if l == e.main && !e.closed {
+			if fresh, err := e.dialLocked(); err == nil {
+				e.main = fresh
 			}
-			answers <- e
-		}()
-	}
-	for range endpoints {
-		if e := <-answers; e != nil {
-			return e
+		}
+		l.retired = true
+	})
+}
+
+// reconnectPause is the least time between two attempts of reconnect.
+const reconnectPause = time.Second
+
+// reconnect looks for a link that works, after old has not. It returns true if calls use one from now on. It goes on after the
+// caller has given up, until stop is done, so that calls with short deadlines get a working link, too.
+func (e *endpoint) reconnect(stop context.Context, old *link, patience time.Duration) bool {
+	if main := e.link(); main != old {
+		if old.retire(); main.works(stop, patience) {
+			return true
 		}
 	}
-	return nil
+	var fresh *link
+	e.change(func() {
+		if !e.closed && time.Since(e.triedAt) >= reconnectPause {
+			if fresh, _ = e.dialLocked(); fresh != nil {
+				fresh.calls, fresh.retired, e.triedAt = 1, true, time.Now().Add(connectPatience)
+			}
+		}
+	})
+	if fresh == nil {
+		return false
+	}
+	works := fresh.works(stop, connectPatience)
+	e.change(func() {
+		if fresh.calls, e.triedAt = 0, time.Now(); works {
+			e.main.retired, e.main, fresh.retired = true, fresh, false
+		}
+	})
+	return works
+}
+
+func (e *endpoint) close() error {
+	var all []*link
+	e.change(func() { all, e.links, e.closed = e.links, nil, true })
+	var errs []error
+	for _, l := range all {
+		errs = append(errs, l.conn.Close())
+	}
+	return errors.Join(errs...)
 }

@@ -94,7 +94,7 @@ func (s *fuzzServer) client(t *testing.T) *Client {
 	w := newWorld()
 	w.serve(t, "a", nil)
 	c := w.client(t, Config{RequestTimeout: time.Second}, "a")
-	(*c.endpoints.Load())[0].rpc = services{replkvv1.NewKVClient(s), replkvv1.NewLeaseClient(s), replkvv1.NewClusterClient(s)}
+	(*c.endpoints.Load())[0].link().rpc = services{KVClient: replkvv1.NewKVClient(s), LeaseClient: replkvv1.NewLeaseClient(s), ClusterClient: replkvv1.NewClusterClient(s)}
 	return c
 }
 

@@ -82,7 +82,7 @@ func (c *Client) KeepAlive(ctx context.Context, id kv.LeaseID) error {
 		if e, ok := errors.AsType[*kv.Error](err); ok {
 			code = status.Code(e.Err)
 		}
-		return code == codes.Unauthenticated || code == codes.PermissionDenied || code == codes.Unimplemented
+		return permanent(err) || code == codes.Unauthenticated || code == codes.PermissionDenied || code == codes.Unimplemented
 	})
 }
 

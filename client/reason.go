@@ -2,49 +2,97 @@ package client
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/kv"
 )
 
 // errUnreachable says why there is no connection. Nothing was sent.
-type errUnreachable string
+type errUnreachable struct {
+	text    string
+	refused bool // one side does not accept the other's certificate
+}
 
-func (e errUnreachable) Error() string { return string(e) }
+// noAnswer returns the reason for a connection that is still being made.
+func (e *endpoint) noAnswer() *errUnreachable { return e.explain("no response in time", dial.NoAnswer) }
 
-const errNoAnswer errUnreachable = "no response in time"
+func (e *endpoint) explain(text string, kind dial.Kind) *errUnreachable {
+	if e.proxy != "" && kind.MayBeProxy() {
+		text = dial.ThroughProxy(e.proxy, text)
+	}
+	return &errUnreachable{e.addr + ": " + text, kind.Refuses()}
+}
 
 // unreachable returns the reason why the last connection attempt failed. gRPC reports it only when
 // a stream is opened, which fails immediately in this state. No message is sent on the stream.
-func (e *endpoint) unreachable(ctx context.Context) errUnreachable {
-	if !e.failed() {
-		return errNoAnswer
+func (l *link) unreachable(ctx context.Context) *errUnreachable {
+	if !l.failed() {
+		return l.e.noAnswer()
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second) // in case the connection has just recovered
 	defer cancel()
-	_, err := e.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, replkvv1.KV_Revision_FullMethodName)
-	why := reason(status.Convert(err).Message(), e.tls)
-	e.why.Store(&why)
-	return why
+	_, err := l.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, replkvv1.KV_Revision_FullMethodName)
+	why := dial.ParseReason(status.Convert(err).Message())
+	out := l.e.explain(reason(why, l.e.tls), why.Kind)
+	l.why.Store(out)
+	return out
 }
 
+// refusal is the error of a call whose endpoints have all refused a certificate, or shown one that is refused. Trying
+// again does not help, and packages that retry find that out through the method Permanent.
+type refusal struct{ error }
+
+func (r refusal) Unwrap() error { return r.error }
+func (refusal) Permanent() bool { return true }
+
+func permanent(err error) bool { return errors.As(err, new(refusal)) }
+
 // reason replaces error texts from gRPC and crypto/tls that would not help the user.
-func reason(text string, tls bool) errUnreachable {
-	why := dial.ParseReason(text)
+func reason(why dial.Reason, tls bool) string {
 	closed := why.Kind == dial.Closed || why.Kind == dial.RefusedCertificate
 	switch {
 	case why.Kind == dial.NoTLS:
 		return "the server does not use TLS, but Config.TLS is set"
 	case closed && tls:
-		return errUnreachable("the server closed the connection: it may require a certificate in Config.TLS, or a different one (" + why.Text + ")")
+		return "the server closed the connection: it may require a certificate in Config.TLS, or a different one (" + why.Text + ")"
 	case closed:
-		return errUnreachable("the server closed the connection: it may use TLS, but Config.TLS is not set (" + why.Text + ")")
+		return "the server closed the connection: it may use TLS, but Config.TLS is not set (" + why.Text + ")"
 	case why.Kind == dial.BadCertificate:
-		return errUnreachable("x509: " + why.Text)
+		return "x509: " + why.Text
 	}
-	return errUnreachable(why.Text)
+	return why.Text
+}
+
+// decode converts the error of an RPC. If something between the client and the member has broken the call off, the result
+// matches kv.ErrNoLeader, like that of a lost connection. began is true for a stream that the member has answered. An error
+// with no other meaning then counts as a break, because each proxy words that in its own way.
+func decode(ctx context.Context, err error, began bool) *kv.Error {
+	out := *wireerr.FromStatus(err).(*kv.Error) // always a *kv.Error here
+	s, isStatus := status.FromError(err)
+	if !isStatus || wireerr.Answered(&out) || ctx.Err() != nil {
+		return &out
+	}
+	if end, ok := ctx.Deadline(); ok && !time.Now().Before(end) { // the server has noticed that first
+		return &out
+	}
+	switch s.Code() {
+	case codes.Internal, codes.Unknown, codes.Canceled, codes.DeadlineExceeded, codes.Aborted, codes.DataLoss:
+	case codes.ResourceExhausted: // it may be about the size of a message
+		began = false
+	default:
+		return &out
+	}
+	if began || dial.BrokenOff(s.Message()) {
+		out.Err = fmt.Errorf("%w: the call was broken off: %w", kv.ErrNoLeader, err)
+	}
+	return &out
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -20,6 +23,7 @@ type effect int
 
 const (
 	reads    effect = iota // may always be repeated
+	streams                // the same, and its stream may stay open for long
 	writes                 // may be repeated only if it definitely has not taken effect
 	settles                // may always be repeated, because it is idempotent
 	numbered               // may always be repeated, because the session applies it only once
@@ -45,50 +49,105 @@ func (c *Client) round(ctx context.Context, op string, eff effect, fn call) erro
 	return c.turns(ctx, until, op, eff, fn)
 }
 
-// turns is like round, but uses until instead of ctx's deadline.
+// turns is like round, but uses until instead of ctx's deadline. It goes round again, for at most RequestTimeout, while a
+// member is stopping or a proxy has lost one, because the same address may lead to another member.
 func (c *Client) turns(ctx context.Context, until time.Time, op string, eff effect, fn call) error {
-	var last *kv.Error       // the latest error from a server
-	doubt := false           // whether an attempt may have taken effect
-	var unreachable []string // the endpoints that could not be reached, and why
-	all := *c.endpoints.Load()
+	t := &turn{c: c, until: until, eff: eff, fn: fn}
+	pause, end := wait.Backoff{First: 10 * time.Millisecond}, time.Now().Add(c.timeout)
+	for !t.goRound(ctx) {
+		left := min(time.Until(end), time.Until(until))
+		if pause.Most = min(longestPause, left/2); !t.again || left < leastTime || pause.Pause(ctx) != nil {
+			return c.callError(ctx, op, eff, t.result(ctx))
+		}
+	}
+	return nil
+}
+
+// longestPause is the longest time between two rounds. None begins with less than leastTime, so that the call ends with the
+// cause, and not with its deadline.
+const longestPause, leastTime = time.Second, 200 * time.Millisecond
+
+// turn is the state of one call.
+type turn struct {
+	c     *Client
+	until time.Time
+	eff   effect
+	fn    call
+
+	last        *kv.Error         // the latest error from a server
+	doubt       bool              // whether an attempt may have taken effect
+	unreachable []*errUnreachable // in the latest round
+	again       bool              // whether another round may succeed
+}
+
+// goRound tries each endpoint, and reports whether the call has succeeded.
+func (t *turn) goRound(ctx context.Context) bool {
+	c, all := t.c, *t.c.endpoints.Load()
+	t.again, t.unreachable = false, nil
+	lasting := false // whether another round would meet the same error
 	for left := c.order(all); len(left) > 0 && !c.closed.Load() && ctx.Err() == nil; {
-		e, n := left[0], len(left)
-		left = left[1:]
-		if err := e.connect(ctx, patience(until, n)); err != nil {
-			unreachable = append(unreachable, fmt.Sprintf("%s: %v", e.addr, err))
+		e := left[0]
+		better, err, reached := t.try(ctx, e, len(left))
+		switch left = left[1:]; {
+		case !reached:
 			continue
-		}
-		var others []*endpoint // endpoints that may take over, even if they have failed before
-		if eff != writes {
-			others = slices.DeleteFunc(slices.Clone(all), func(o *endpoint) bool { return o == e })
-		}
-		better, err := e.attempt(ctx, others, time.Until(until)/4, fn)
-		if err == nil {
+		case err == nil:
 			c.current.Store(int64(slices.Index(all, e)))
-			return nil
-		}
-		if better != nil {
-			c.current.Store(int64(slices.Index(all, better)))
+			return true
+		case better != nil:
 			left = append([]*endpoint{better}, slices.DeleteFunc(left, func(o *endpoint) bool { return o == better })...)
 		}
-		if last == nil || !gone(err) {
-			last = err
+		if t.last == nil || !gone(err) {
+			t.last = err
 		}
-		doubt = doubt || err.Outcome != kv.OutcomeNotDone
-		if !goesOn(eff, err, doubt) {
+		t.doubt = t.doubt || err.Outcome != kv.OutcomeNotDone
+		if !goesOn(t.eff, err, t.doubt) {
+			t.again = false
 			break
 		}
+		lasting = lasting || better == nil && !passing(err)
+		t.again = !lasting && (t.again || better == nil)
 	}
-	if doubt && last.Outcome == kv.OutcomeNotDone {
-		last.Outcome = kv.OutcomeUnknown
+	return false
+}
+
+// try makes one attempt at the first of n endpoints. See Client.attempt for better.
+func (t *turn) try(ctx context.Context, e *endpoint, n int) (better *endpoint, err *kv.Error, reached bool) {
+	h := e.take(t.eff == streams)
+	defer h.release()
+	if why := h.connect(ctx, patience(t.until, n)); why != nil {
+		t.unreachable = append(t.unreachable, why)
+		return nil, nil, false
 	}
+	if t.eff == writes {
+		err = h.try(ctx, h, t.fn)
+	} else {
+		better, err = t.c.attempt(ctx, h, time.Until(t.until)/4, t.fn)
+	}
+	if err != nil && n == 1 && errors.Is(err, kv.ErrClosed) { // a balancer keeps the connection to a member that stops
+		h.retire()
+	}
+	return better, err, true
+}
+
+// result returns the error of a call that has failed.
+func (t *turn) result(ctx context.Context) *kv.Error {
+	last := t.last
 	switch {
 	case last == nil:
-		last = &kv.Error{Outcome: kv.OutcomeNotDone, Err: c.notReached(ctx, unreachable)}
-	case gone(last) && len(unreachable) > 0 && !c.closed.Load():
-		last = &kv.Error{Outcome: last.Outcome, Err: fmt.Errorf("%w; another endpoint returned: %v", c.notReached(ctx, unreachable), last.Err)}
+		return &kv.Error{Outcome: kv.OutcomeNotDone, Err: t.c.notReached(ctx, t.unreachable)}
+	case t.doubt && last.Outcome == kv.OutcomeNotDone:
+		last.Outcome = kv.OutcomeUnknown
 	}
-	return c.callError(ctx, op, eff, last)
+	if gone(last) && len(t.unreachable) > 0 && !t.c.closed.Load() {
+		return &kv.Error{Outcome: last.Outcome, Err: fmt.Errorf("%w: %s; another endpoint returned: %v", kv.ErrNoLeader, describe(t.unreachable), last.Err)}
+	}
+	return last
+}
+
+// passing reports whether an error is from a member that stops, or from the way to one.
+func passing(err *kv.Error) bool {
+	return errors.Is(err, kv.ErrClosed) && !errors.Is(err, kv.ErrRemoved) && !errors.Is(err, kv.ErrStaleIdentity) || unavailable(err) && !wireerr.Answered(err)
 }
 
 // goesOn reports whether to try the next endpoint after an error.
@@ -108,22 +167,13 @@ func (c *Client) order(all []*endpoint) []*endpoint {
 	n := int(c.current.Load()) % len(all)
 	var good, failed []*endpoint
 	for _, e := range slices.Concat(all[n:], all[:n]) {
-		if e.failed() {
+		if e.link().failed() {
 			failed = append(failed, e)
 		} else {
 			good = append(good, e)
 		}
 	}
 	return append(good, failed...)
-}
-
-// leave makes the next call start at a working endpoint other than e.
-func (c *Client) leave(ctx context.Context, e *endpoint) {
-	all := *c.endpoints.Load()
-	others := slices.DeleteFunc(slices.Clone(all), func(o *endpoint) bool { return o == e })
-	if better := firstWorking(ctx, callPatience, others...); better != nil {
-		c.current.Store(int64(slices.Index(all, better)))
-	}
 }
 
 // patience returns how long to wait for a connection to an endpoint if n endpoints, including this
@@ -137,32 +187,39 @@ func patience(until time.Time, n int) time.Duration {
 
 // unreachable returns the endpoints that cannot be reached, and why. It returns nil if there is a
 // connection to any endpoint.
-func (c *Client) unreachable() []string {
-	var out []string
+func (c *Client) unreachable() (out []*errUnreachable) {
 	for _, e := range *c.endpoints.Load() {
-		switch e.conn.GetState() {
+		switch l := e.link(); l.conn.GetState() {
 		case connectivity.Ready:
 			return nil
 		case connectivity.Connecting, connectivity.TransientFailure:
-			why := errNoAnswer
-			if last := e.why.Load(); last != nil {
-				why = *last
-			}
-			out = append(out, fmt.Sprintf("%s: %v", e.addr, why))
+			out = append(out, cmp.Or(l.why.Load(), e.noAnswer()))
 		}
 	}
 	return out
 }
 
 // notReached returns the error for a call that did not reach any server.
-func (c *Client) notReached(ctx context.Context, unreachable []string) error {
+func (c *Client) notReached(ctx context.Context, unreachable []*errUnreachable) error {
 	switch {
 	case c.closed.Load():
 		return kv.ErrClosed
 	case len(unreachable) == 0: // ctx was done before the first attempt
 		return ended(ctx)
 	}
-	return fmt.Errorf("%w: %s", kv.ErrNoLeader, strings.Join(unreachable, "; "))
+	err := fmt.Errorf("%w: %s", kv.ErrNoLeader, describe(unreachable))
+	if len(unreachable) == len(*c.endpoints.Load()) && !slices.ContainsFunc(unreachable, func(why *errUnreachable) bool { return !why.refused }) {
+		return refusal{err}
+	}
+	return err
+}
+
+func describe(unreachable []*errUnreachable) string {
+	var texts []string
+	for _, why := range unreachable {
+		texts = append(texts, why.text)
+	}
+	return strings.Join(texts, "; ")
 }
 
 // unavailable reports whether the call might succeed at another endpoint.
@@ -192,7 +249,7 @@ func (c *Client) callError(ctx context.Context, op string, eff effect, e *kv.Err
 	if e.Op == "" {
 		e.Op = op
 	}
-	if eff == reads {
+	if eff == reads || eff == streams {
 		e.Outcome = kv.OutcomeNotDone
 	}
 	if errors.Is(e.Err, kv.ErrClosed) && !c.closed.Load() && ctx.Err() == nil {

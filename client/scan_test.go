@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,39 +47,32 @@ func TestScanBreakEndsStream(t *testing.T) {
 	<-b.left
 }
 
-func TestScanErrorMidway(t *testing.T) {
-	c, a, b, _ := two(t)
-	fill(t, a, 4)
-	a.Between = func(_ context.Context, n int) error {
-		if n == 3 {
-			return kv.ErrClosed
+// TestScanGoesOn stops a member, or its server, halfway through a scan.
+func TestScanGoesOn(t *testing.T) {
+	for name, opts := range map[string][]kv.ScanOption{"all": nil, "reverse with a limit": {kv.Reverse(), kv.Limit(7)}} {
+		for _, dies := range []bool{false, true} {
+			c, a, b, stopA := two(t)
+			fill(t, a, 10)
+			fill(t, b, 10)
+			a.Between = func(_ context.Context, n int) error { return map[bool]error{true: kv.ErrClosed}[n == 3 && !dies] }
+			var got, want []string
+			for item := range b.Scan(t.Context(), kv.All(), opts...) {
+				want = append(want, item.Key)
+			}
+			for item, err := range c.Scan(t.Context(), kv.All(), opts...) {
+				if got = append(got, item.Key); err != nil {
+					t.Fatalf("%s: %v", name, err)
+				} else if len(got) == 1 { // the rest must be of the first revision
+					b.Set(t.Context(), item.Key+" is new", nil)
+					if dies {
+						stopA()
+					}
+				}
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("%s: got %q", name, got)
+			}
 		}
-		return nil
-	}
-	n := 0
-	var last error
-	for _, err := range c.Scan(t.Context(), kv.All()) {
-		n, last = n+1, err
-	}
-	if n != 4 || !errors.Is(last, kv.ErrNoLeader) || errors.Is(last, kv.ErrClosed) || errors.Is(last, kv.ErrOutcomeUnknown) || b.Calls("Scan") != 0 {
-		t.Errorf("%d pairs, then %v; b got %d requests", n, last, b.Calls("Scan"))
-	}
-}
-
-// TestServerDiesDuringScan stops the server halfway through a scan.
-func TestServerDiesDuringScan(t *testing.T) {
-	c, a, _, stopA := two(t)
-	fill(t, a, 10)
-	n := 0
-	var last error
-	for _, err := range c.Scan(t.Context(), kv.All()) {
-		if n++; n == 1 {
-			stopA()
-		}
-		last = err
-	}
-	if last == nil || errors.Is(last, kv.ErrOutcomeUnknown) || n > 10 {
-		t.Errorf("%d pairs, then %v", n, last)
 	}
 }
 

@@ -8,18 +8,17 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/codec/wireerr"
-	"github.com/replkv/replkv/kv"
 )
 
 // stream reads the messages of a streaming call. If an endpoint fails before the first message,
-// another one is tried. Any later error is final.
+// another one is tried. After a later error, the caller may open the stream again.
 type stream[M any] struct {
 	c      *Client
 	op     string
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	in     grpc.ServerStreamingClient[M]
+	hold   *hold
 	msg    *M // nil at the end of the stream
 }
 
@@ -31,12 +30,16 @@ func newStream[M any](ctx context.Context, c *Client, op string) *stream[M] {
 	return s
 }
 
-func (s *stream[M]) close() { s.cancel(nil) }
+func (s *stream[M]) close() {
+	s.cancel(nil)
+	s.hold.release()
+}
 
 // open finds an endpoint and receives the first message.
 func (s *stream[M]) open(call func(ctx context.Context, rpc services) (grpc.ServerStreamingClient[M], error)) error {
+	s.hold.release()
 	return s.wait(func() error {
-		return s.c.round(s.ctx, s.op, reads, func(attempt context.Context, rpc services, _ ...grpc.CallOption) (err error) {
+		return s.c.round(s.ctx, s.op, streams, func(attempt context.Context, rpc services, _ ...grpc.CallOption) (err error) {
 			ctx, cancel := context.WithCancel(s.ctx) // the stream outlives the attempt
 			stop := context.AfterFunc(attempt, cancel)
 			if s.in, err = call(ctx, rpc); err == nil {
@@ -44,6 +47,9 @@ func (s *stream[M]) open(call func(ctx context.Context, rpc services) (grpc.Serv
 			}
 			if !stop() && err == nil {
 				err = attempt.Err()
+			}
+			if err == nil {
+				s.hold = rpc.hold.keep()
 			}
 			return err
 		})
@@ -54,7 +60,7 @@ func (s *stream[M]) open(call func(ctx context.Context, rpc services) (grpc.Serv
 func (s *stream[M]) next() error {
 	return s.wait(func() error {
 		if err := s.recv(); err != nil {
-			e := wireerr.FromStatus(err).(*kv.Error)
+			e := decode(s.ctx, err, true)
 			if gone(e) {
 				e.Err = stopped(e.Err)
 			}

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -109,15 +108,11 @@ func (c *Client) DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteO
 	return deleteResult(res), err
 }
 
-// firstClear is how many keys ClearRange initially tries to delete at one revision. This is the
-// members' default limit.
-const firstClear = 10_000
-
 // ClearRange deletes all keys in r, however many there are, in several transactions. Keys written
 // while it runs may survive. If it fails, the result says what has been deleted so far, and you can
 // call ClearRange again. If ctx has no deadline, RequestTimeout applies to each transaction.
 func (c *Client) ClearRange(ctx context.Context, r kv.Range) (kv.DeleteResult, error) {
-	return verbs.ClearRange(ctx, c, r, firstClear)
+	return kv.ClearRange(ctx, c, r)
 }
 
 // Count returns the number of keys in r. Counting millions of keys may take longer than

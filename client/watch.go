@@ -12,7 +12,6 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -55,6 +54,7 @@ type watch struct {
 	req      *replkvv1.WatchRequest // everything up to its AfterRevision has been delivered
 	progress bool                   // whether the caller wants progress reports
 	heard    time.Time              // when a stream last sent anything after its first message
+	pause    wait.Backoff           // since then
 }
 
 // errSilent is the reason given when a silent stream is canceled.
@@ -62,23 +62,22 @@ var errSilent = fmt.Errorf("%w: the server stopped responding", kv.ErrNoLeader)
 
 // run follows one stream after another. It returns nil if the caller breaks out of the loop.
 func (w *watch) run(ctx context.Context, yield func(kv.Change, error) bool) error {
-	w.heard = time.Now()
+	w.heard, w.pause = time.Now(), wait.Backoff{First: retryPause, Most: longestPause}
 	for {
 		s, err := w.open(ctx)
 		if err != nil {
 			return err
 		}
-		at := w.c.order(*w.c.endpoints.Load())[0]
 		broken := w.follow(s, yield)
 		switch {
 		case broken == nil:
 			return nil
 		case w.c.closed.Load() || ctx.Err() != nil || !resumable(broken) || time.Since(w.heard) > 3*w.c.timeout:
 			return w.c.callError(ctx, "Watch", reads, broken)
-		case broken.Err == errSilent:
-			w.c.leave(ctx, at)
+		case broken.Err == errSilent || gone(broken):
+			w.c.leave(ctx, s.hold.link, callPatience)
 		}
-		pause(ctx)
+		w.pause.Pause(ctx)
 	}
 }
 
@@ -91,6 +90,7 @@ func resumable(err *kv.Error) bool {
 type watchStream struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
+	hold   *hold
 	grpc.ServerStreamingClient[replkvv1.WatchResponse]
 }
 
@@ -99,7 +99,7 @@ func (w *watch) open(ctx context.Context) (s *watchStream, err error) {
 	limit, cancel := context.WithTimeoutCause(ctx, w.c.timeout, errTimeout)
 	defer cancel()
 	for {
-		err = w.c.round(limit, "Watch", reads, func(attempt context.Context, rpc services, _ ...grpc.CallOption) (err error) {
+		err = w.c.round(limit, "Watch", streams, func(attempt context.Context, rpc services, _ ...grpc.CallOption) (err error) {
 			s, err = w.begin(ctx, attempt, rpc)
 			return err
 		})
@@ -107,8 +107,8 @@ func (w *watch) open(ctx context.Context) (s *watchStream, err error) {
 			return s, nil
 		}
 		e := err.(*kv.Error) // always a *kv.Error
-		if unavailable(e) && !w.c.closed.Load() {
-			if pause(limit); limit.Err() == nil {
+		if unavailable(e) && !permanent(e) && !w.c.closed.Load() {
+			if w.pause.Pause(limit); limit.Err() == nil {
 				continue
 			}
 		} else if limit.Err() != nil && ctx.Err() == nil && vague(e) {
@@ -138,6 +138,7 @@ func (w *watch) begin(ctx, attempt context.Context, rpc services) (*watchStream,
 		return nil, err
 	}
 	w.delivered(first.GetRevision())
+	s.hold = rpc.hold.keep()
 	return s, nil
 }
 
@@ -151,6 +152,7 @@ func (w *watch) delivered(rev int64) {
 // follow delivers changes until the stream ends, and returns the reason. It returns nil if the
 // caller breaks out of the loop.
 func (w *watch) follow(s *watchStream, yield func(kv.Change, error) bool) *kv.Error {
+	defer s.hold.release()
 	defer s.cancel(nil) // releases the stream on both the client and the server, even if yield panics
 	for {
 		c, err := w.change(s)
@@ -161,7 +163,7 @@ func (w *watch) follow(s *watchStream, yield func(kv.Change, error) bool) *kv.Er
 			if context.Cause(s.ctx) == errSilent {
 				err = errSilent
 			}
-			return wireerr.FromStatus(err).(*kv.Error) // always a *kv.Error here
+			return decode(s.ctx, err, true)
 		}
 		w.delivered(int64(c.Revision))
 		if c.Progress && !w.progress {
@@ -186,6 +188,7 @@ func (w *watch) change(s *watchStream) (kv.Change, error) {
 			return c, err
 		}
 		stall.Progress()
+		w.pause.Reset()
 		w.heard = time.Now()
 		c.Revision, c.Progress = kv.Revision(msg.GetRevision()), msg.GetProgress()
 		for _, e := range msg.GetEvents() {

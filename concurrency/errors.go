@@ -45,7 +45,7 @@ func failed(op string, o kv.Outcome, err error) error {
 // passes reports whether the same call may succeed later. Call it only while the caller's ctx is
 // not done, because it assumes that any exceeded deadline was set by RequestTimeout.
 func passes(err error) bool {
-	if errors.Is(err, kv.ErrClosed) {
+	if errors.Is(err, kv.ErrClosed) || errors.As(err, new(interface{ Permanent() bool })) { // such as a refused certificate
 		return false
 	}
 	for _, e := range []error{kv.ErrNoLeader, kv.ErrOverloaded, kv.ErrOutcomeUnknown, kv.ErrCompacted, kv.ErrTxnTooOld, context.DeadlineExceeded} {

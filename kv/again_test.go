@@ -14,7 +14,6 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/concurrency"
-	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/testkit/interrupt"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
@@ -120,6 +119,13 @@ func (d *directory) data() map[string]string {
 	return all
 }
 
+// shortScans makes ClearRange need several transactions for a few keys.
+type shortScans struct{ kv.KV }
+
+func (s shortScans) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error] {
+	return s.KV.Scan(ctx, r, append(opts, kv.Limit(7))...)
+}
+
 // TestRunsAgain fails each call of the jobs that work through a range.
 func TestRunsAgain(t *testing.T) {
 	sweep.Heavy(t)
@@ -134,7 +140,7 @@ func TestRunsAgain(t *testing.T) {
 		before, between func(*directory)
 	}{
 		{name: "ClearRange", before: func(d *directory) { clear(d.records) }, run: func(ctx context.Context, s kv.KV) error {
-			_, err := verbs.ClearRange(ctx, s, kv.Prefix("users/"), 7)
+			_, err := kv.ClearRange(ctx, shortScans{s}, kv.Prefix("users/"))
 			return err
 		}},
 		{name: "Build", to: both, run: build, between: func(d *directory) { d.change(both...) }},

@@ -167,6 +167,47 @@ func ExampleTable_Mirror() {
 	// Output: 3 <nil>
 }
 
+func ExampleTable_OpenMirror() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		start, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		mirror, err := replkv.Table[int]{Store: db, Prefix: "prices/"}.OpenMirror(start)
+		check(err)
+		defer mirror.Close()
+		if _, at := mirror.AsOf(); time.Since(at) < time.Minute {
+			fmt.Println("the prices are current")
+		}
+	})
+	// Output: the prices are current
+}
+
+func ExampleList() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		for _, key := range []string{"sites/index", "sites/a.example/cert", "sites/a.example/key"} {
+			_, err := db.Set(ctx, key, nil)
+			check(err)
+		}
+		for entry, err := range replkv.List(ctx, db, "sites/", "/", replkv.KeysOnly()) {
+			check(err)
+			fmt.Println(entry.Key, entry.Group)
+		}
+	})
+	// Output:
+	// sites/a.example/ true
+	// sites/index false
+}
+
+func ExampleClearRange() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		tenant := replkv.Sub(db, "tenants/ann/")
+		_, err := tenant.Set(ctx, "plan", []byte("free"))
+		check(err)
+		res, err := replkv.ClearRange(ctx, tenant, replkv.All())
+		fmt.Println(res.Deleted, err)
+	})
+	// Output: 1 <nil>
+}
+
 func ExampleSubStore() {
 	withStore(func(ctx context.Context, db *replkv.DB) {
 		tenant := replkv.SubStore(db, "tenants/a/")

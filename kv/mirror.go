@@ -2,6 +2,7 @@ package kv
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 )
@@ -10,10 +11,14 @@ import (
 // shows the table as of one revision, which falls behind while the cluster cannot be reached. It is safe for concurrent
 // use. All callers get the same values, so they must not change them.
 type Mirror[T any] struct {
+	life context.Context
+	stop context.CancelFunc
+
 	mu      sync.RWMutex // protects the fields below
 	entries map[string]mirrored[T]
-	rev     Revision // 0 until the copy is complete
-	err     error    // why it has stopped
+	rev     Revision  // 0 until the copy is complete
+	heard   time.Time // when rev was last confirmed
+	err     error     // why it has stopped
 	// These are closed when the entries change, and when rev does.
 	changed, advanced chan struct{}
 }
@@ -26,14 +31,26 @@ type mirrored[T any] struct {
 }
 
 // Mirror returns a copy of the table once that is complete. The copy follows the table until ctx is done, or the store is closed.
-func (t Table[T]) Mirror(ctx context.Context) (*Mirror[T], error) {
+// To limit only the start, use [Table.OpenMirror].
+func (t Table[T]) Mirror(ctx context.Context) (*Mirror[T], error) { return t.mirror(ctx, ctx) }
+
+// OpenMirror is like Mirror, but ctx limits only the start. The copy follows the table until [Mirror.Close] is called, or the
+// store is closed.
+func (t Table[T]) OpenMirror(ctx context.Context) (*Mirror[T], error) {
+	return t.mirror(ctx, context.WithoutCancel(ctx))
+}
+
+func (t Table[T]) mirror(start, life context.Context) (*Mirror[T], error) {
 	m := &Mirror[T]{entries: map[string]mirrored[T]{}, changed: make(chan struct{}), advanced: make(chan struct{})}
+	m.life, m.stop = context.WithCancel(life)
 	go func() {
-		for c, err := range t.WatchSnapshot(ctx, All(), WithProgress(mirrorProgress)) {
+		defer m.stop()
+		for c, err := range t.WatchSnapshot(m.life, All(), WithProgress(mirrorProgress)) {
 			m.apply(c, err)
 		}
 	}()
-	if err := m.Await(ctx, 1); err != nil {
+	if err := m.Await(start, 1); err != nil {
+		m.stop()
 		return nil, err
 	}
 	return m, nil
@@ -54,7 +71,7 @@ func (m *Mirror[T]) apply(c TableChange[T], err error) {
 		close(m.advanced)
 		return
 	}
-	if len(c.Events) > 0 {
+	if m.heard = time.Now(); len(c.Events) > 0 {
 		close(m.changed)
 		m.changed = make(chan struct{})
 	}
@@ -64,16 +81,41 @@ func (m *Mirror[T]) apply(c TableChange[T], err error) {
 	}
 }
 
-// Get returns the entry stored under key, ErrNotFound or ErrUndecodable.
+// stoppedLocked returns why the Mirror has stopped, or nil. It does not wait for the watch to notice that.
+func (m *Mirror[T]) stoppedLocked() error {
+	if m.err == nil && m.life.Err() != nil {
+		return notDone("Mirror", Ended(m.life))
+	}
+	return m.err
+}
+
+// Get returns the entry stored under key, ErrNotFound or ErrUndecodable. After the Mirror has stopped, it returns the last
+// entry that it has seen, and an error that also matches the reason.
 func (m *Mirror[T]) Get(key string) (Entry[T], error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	e, ok := m.entries[key]
 	if !ok {
-		return e.Entry, notDone("Get", ErrNotFound)
+		e.err = notDone("Get", ErrNotFound)
+	}
+	if stopped := m.stoppedLocked(); stopped != nil && e.err != nil {
+		return e.Entry, notDone("Get", fmt.Errorf("the mirror has stopped: %w; its last answer was: %w", stopped, e.err))
+	} else if stopped != nil {
+		return e.Entry, notDone("Get", fmt.Errorf("the mirror has stopped: %w", stopped))
 	}
 	return e.Entry, e.err
 }
+
+// AsOf returns the revision of the copy, and when a member has last sent a change or confirmed that there is none. A member
+// that has a leader does so four times a second, so an older time means that the copy may be behind.
+func (m *Mirror[T]) AsOf() (Revision, time.Time) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.rev, m.heard
+}
+
+// Close stops the Mirror. It is safe to call it more than once.
+func (m *Mirror[T]) Close() { m.stop() }
 
 // All returns a new map with all values that can be decoded, and a channel that is closed after the next change, or when the
 // Mirror has stopped. The error says why it has stopped. The map then has the last values.
@@ -86,7 +128,7 @@ func (m *Mirror[T]) All() (values map[string]T, changed <-chan struct{}, stopped
 			values[key] = e.Value
 		}
 	}
-	return values, m.changed, m.err
+	return values, m.changed, m.stoppedLocked()
 }
 
 // Await waits until the copy includes a revision, such as that of the caller's own write. If that revision has not changed

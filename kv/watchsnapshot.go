@@ -16,8 +16,8 @@ const (
 	snapshotBytes  = 1 << 20
 )
 
-// snapshotPause is the time between attempts while the store is unavailable.
-const snapshotPause = 100 * time.Millisecond
+// The time between attempts doubles within these limits while the store is unavailable.
+const snapshotPause, longestSnapshotPause = 100 * time.Millisecond, time.Second
 
 // WatchSnapshot yields the items in r, followed by the changes in r. If you apply the events to a
 // map in order, the map mirrors the store. Begin each loop with an empty map, because keys that
@@ -31,7 +31,7 @@ const snapshotPause = 100 * time.Millisecond
 //
 // The loop keeps running while there is no leader, or while no member can be reached. To find out
 // why nothing arrives, call a method such as Ready, which returns an error. The loop ends when its
-// body breaks out, ctx is done, or the store is closed. If an error occurs, it is yielded in the
+// body breaks out, ctx is done, the store is closed, or the caller or a certificate is refused. If an error occurs, it is yielded in the
 // last pair. WatchSnapshot accepts the options WithPrevious and WithProgress.
 //
 // WatchSnapshot keeps every key in r, with its revision, in memory.
@@ -63,6 +63,7 @@ type mirror struct {
 	known map[string]Revision // ModRevision of each key in the caller's copy; nil before the first listing
 	at    Revision            // revision of the caller's copy, if whole is set
 	whole bool
+	pause time.Duration // before the latest attempt; 0 once something has arrived
 }
 
 func (m *mirror) run(ctx context.Context) error {
@@ -74,7 +75,8 @@ func (m *mirror) run(ctx context.Context) error {
 		case ctx.Err() != nil || !passes(err):
 			return err
 		default:
-			wait(ctx, snapshotPause)
+			m.pause = min(max(2*m.pause, snapshotPause), longestSnapshotPause)
+			wait(ctx, m.pause)
 		}
 	}
 }
@@ -82,6 +84,9 @@ func (m *mirror) run(ctx context.Context) error {
 // passes reports whether err is temporary, so that the same call may succeed later. run has already
 // checked ctx, so a DeadlineExceeded must come from RequestTimeout.
 func passes(err error) bool {
+	if errors.As(err, new(interface{ Permanent() bool })) { // such as a refused certificate
+		return false
+	}
 	return errors.Is(err, ErrNoLeader) || errors.Is(err, ErrOverloaded) || errors.Is(err, context.DeadlineExceeded)
 }
 
@@ -110,7 +115,7 @@ func (m *mirror) step(ctx context.Context) error {
 				m.known[e.Item.Key] = e.Item.ModRevision
 			}
 		}
-		m.at = c.Revision
+		m.at, m.pause = c.Revision, 0
 		if !m.yield(c, nil) {
 			return errLeft
 		}

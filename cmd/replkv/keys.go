@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -26,6 +27,7 @@ type itemReport struct {
 	Revision    kv.Revision `json:"revision"`
 	Version     int64       `json:"version,omitempty"`
 	Lease       kv.LeaseID  `json:"lease,omitempty"`
+	Group       bool        `json:"group,omitempty"` // only for ls --delimiter
 }
 
 func itemJSON(i kv.Item) itemReport {
@@ -189,9 +191,10 @@ func (a *app) lsCommand() *cobra.Command {
 	var values bool
 	var limit int
 	var at int64
+	var delimiter string
 	cmd := withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List keys", Args: cobra.MaximumNArgs(1),
 		Long:    "List keys in order, one per line. Keys and values that are not printable or begin with a quote are quoted as in Go.",
-		Example: "  replkv ls jobs/\n  replkv ls --values --limit 10\n  replkv ls jobs/ --revision 1200   # the keys at an earlier revision"},
+		Example: "  replkv ls jobs/\n  replkv ls --delimiter /           # like a directory: a/b and a/c give one line, a/\n  replkv ls --values --limit 10\n  replkv ls jobs/ --revision 1200   # the keys at an earlier revision"},
 		func(ctx context.Context, db *cluster, args []string) error {
 			opts := []kv.ScanOption{kv.Limit(limit)}
 			if at > 0 {
@@ -200,7 +203,11 @@ func (a *app) lsCommand() *cobra.Command {
 			if !values {
 				opts = append(opts, kv.KeysOnly())
 			}
-			for item, err := range db.Scan(ctx, kv.Prefix(append(args, "")[0]), opts...) {
+			prefix := append(args, "")[0]
+			if delimiter != "" {
+				return a.printEntries(kv.List(ctx, db, prefix, delimiter, opts...), values)
+			}
+			for item, err := range db.Scan(ctx, kv.Prefix(prefix), opts...) {
 				if err != nil {
 					return err
 				}
@@ -210,10 +217,30 @@ func (a *app) lsCommand() *cobra.Command {
 			}
 			return nil
 		})
+	cmd.Flags().StringVarP(&delimiter, "delimiter", "d", "", "list keys that have this `text` after the prefix only up to there, and once")
 	cmd.Flags().BoolVar(&values, "values", false, "also print the values, after a tab")
 	countVar(cmd.Flags(), &at, "revision", 0, "list the keys that existed at this `revision`")
 	countVar(cmd.Flags(), &limit, "limit", 0, "maximum number of keys to list; 0: all")
 	return cmd
+}
+
+// printEntries prints keys like printItem. A group has no value, and the field "group" in JSON.
+func (a *app) printEntries(entries iter.Seq2[kv.ListEntry, error], values bool) error {
+	for e, err := range entries {
+		switch {
+		case err != nil:
+		case e.Group && a.json:
+			out := itemJSON(e.Item)
+			out.Group = true
+			err = a.printJSON(out)
+		default:
+			err = a.printItem("", e.Item, values && !e.Group)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // printItem prints an item on a single line. event is set only for watch.

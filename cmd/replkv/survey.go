@@ -3,6 +3,9 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,6 +19,7 @@ type survey struct {
 	health.Survey
 	refused  error // set if a member has rejected the request for lack of permission
 	unserved error // set if a server lacks the admin service
+	proxied  int   // how many of the failures may be due to a proxy
 }
 
 func newSurvey(expiry time.Duration) *survey {
@@ -51,6 +55,10 @@ func (c *connection) survey(ctx context.Context) (*survey, error) {
 	if len(s.Answers) == 0 && s.unserved != nil { // the cluster may be healthy
 		return nil, s.unserved
 	}
+	if len(s.Answers) == 0 && s.proxied == len(s.Failures) { // so it may here
+		addr := slices.Min(slices.Collect(maps.Keys(s.Failures)))
+		return nil, fmt.Errorf("no member answers: %s: %s; %s", addr, s.Failures[addr].Text, dial.BypassProxy)
+	}
 	return s, nil
 }
 
@@ -66,7 +74,11 @@ func (c *connection) askAll(ctx context.Context, s *survey, targets map[string]s
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				s.Failures[addr] = reason(err)
+				why := reason(err)
+				if proxy := dial.Proxy(addr); proxy != "" && why.Kind.MayBeProxy() {
+					why.Text, s.proxied = dial.ThroughProxy(proxy, why.Text), s.proxied+1
+				}
+				s.Failures[addr] = why
 				if errors.As(err, new(usageError)) {
 					s.refused = err
 				} else if errors.As(err, new(unserved)) {

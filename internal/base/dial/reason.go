@@ -28,6 +28,14 @@ const (
 	OtherEnvironment        // the cluster's name does not stand for the caller, as the server resolves it
 )
 
+// Refuses reports whether one side does not accept the other's certificate.
+func (k Kind) Refuses() bool {
+	return k == OtherSecret || k == NoSecret || k == BadCertificate || k == RefusedCertificate
+}
+
+// MayBeProxy reports whether a proxy on the way can be the cause. The other kinds show that the server has been reached.
+func (k Kind) MayBeProxy() bool { return k == Other || k == NoAnswer }
+
 // EnvironmentsDiffer is part of the error with which a member refuses a replica that its name does not stand for.
 const EnvironmentsDiffer = "that replica may belong to another environment"
 
@@ -57,6 +65,14 @@ var (
 	// handshake, and a write may fail before that.
 	closed = regexp.MustCompile(`server preface|broken pipe|connection reset`)
 )
+
+// brokenOff matches gRPC's errors for a stream that was reset or cut short, and for a proxy's own page about a failure. A
+// page with another status, such as 400 for a missing certificate, is a refusal.
+var brokenOff = regexp.MustCompile(`^stream terminated by RST_STREAM|^server closed the stream without sending trailers|unexpected EOF$|` +
+	`unexpected HTTP status code received from server: (?:408|5\d\d)`)
+
+// BrokenOff reports whether the message of a gRPC status says that something on the way has ended the call.
+func BrokenOff(message string) bool { return brokenOff.MatchString(message) }
 
 // Cause removes what gRPC adds around the cause of a failed connection. It keeps the address that
 // was dialed, and leaves other errors alone.

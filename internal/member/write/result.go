@@ -50,6 +50,8 @@ func (w *Writer) statusError(name string, res *command.OpResult) error {
 func (w *Writer) tooLarge(name string) error {
 	err := fmt.Errorf("%w: the range exceeds %d keys or %d bytes", kv.ErrTooLarge, w.cfg.Limits.TxnOps, store.MaxRangeBytes)
 	switch name {
+	case "DeleteRange":
+		return fmt.Errorf("%w; ClearRange deletes any number of keys, in several transactions", err)
 	case "Set", "Add":
 		format, keys, bytes := w.cfg.Dir.State.State().Format(), command.MaxLeaseKeys2, command.MaxLeaseKeyBytes2
 		if format < command.Format2 {

@@ -1,0 +1,72 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/kv"
+)
+
+// callPatience is how long a call may take before the client checks whether its link still
+// works. The check itself may take just as long.
+const callPatience = time.Second
+
+// attempt is like link.try, but gives up if the link no longer works while another one does. It then
+// returns the endpoint of that one along with the error. A slow call alone is no reason to give up: the
+// server may be busy, and no member responds during an election. The first check takes place after
+// patience or callPatience, whichever is shorter.
+func (c *Client) attempt(ctx context.Context, h *hold, patience time.Duration, fn call) (*endpoint, *kv.Error) {
+	patience = max(time.Millisecond, min(patience, callPatience))
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	l := h.link
+	check := time.AfterFunc(patience, func() {
+		for ctx.Err() == nil {
+			if !l.works(ctx, patience) && ctx.Err() == nil {
+				if better := c.leave(ctx, l, patience); better != nil {
+					cancel(silentError{fmt.Errorf("%w: no response from %s", kv.ErrNoLeader, l.e.addr), better})
+				}
+			}
+			wait.Pause(ctx, nil, callPatience)
+		}
+	})
+	defer check.Stop()
+	err := l.try(ctx, h, fn)
+	silent, ok := context.Cause(ctx).(silentError)
+	if !ok || err == nil || !errors.Is(err, context.Canceled) {
+		return nil, err
+	}
+	return silent.better, &kv.Error{Outcome: err.Outcome, Err: silent.error}
+}
+
+// silentError is the reason given when a call on a link that no longer works is canceled.
+type silentError struct {
+	error
+	better *endpoint // an endpoint that works
+}
+
+// leave makes the next call start at a link that works, instead of l. It prefers other endpoints to a new connection. It
+// returns the endpoint, or nil if it finds none.
+func (c *Client) leave(ctx context.Context, l *link, patience time.Duration) (better *endpoint) {
+	all := *c.endpoints.Load()
+	probing, cancel := context.WithCancel(ctx)
+	defer cancel()
+	others := slices.DeleteFunc(slices.Clone(all), func(o *endpoint) bool { return o == l.e })
+	for e, works := range wait.Each(others, func(e *endpoint) bool { return e.link().works(probing, patience) }) {
+		if works {
+			better = e
+			break
+		}
+	}
+	if better == nil && ctx.Err() == nil && l.e.reconnect(c.ctx, l, patience) {
+		better = l.e
+	}
+	if i := slices.Index(all, better); i >= 0 {
+		c.current.Store(int64(i))
+	}
+	return better
+}

@@ -1,0 +1,106 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/peer"
+
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/kv"
+)
+
+// connectPatience is how long to wait for a connection to an endpoint before trying the next one.
+// If there is no next one, the client waits until the call's deadline.
+const connectPatience = 2 * time.Second
+
+// link is one connection to an endpoint.
+type link struct {
+	e    *endpoint
+	conn *grpc.ClientConn
+	rpc  services
+	why  atomic.Pointer[errUnreachable] // why the latest connection attempt failed
+
+	// endpoint.mu protects these.
+	calls, streams int  // that hold it
+	retired        bool // it gets no more of them, and is closed after the last one
+}
+
+// services contains the gRPC clients for the services of an endpoint.
+type services struct {
+	replkvv1.KVClient
+	replkvv1.LeaseClient
+	replkvv1.ClusterClient
+	hold *hold // of the attempt; nil for a probe
+}
+
+// failed reports whether the latest connection attempt failed.
+func (l *link) failed() bool { return l.conn.GetState() == connectivity.TransientFailure }
+
+// connect waits for a connection, but no longer than patience. An RPC could also wait for the
+// connection, but its error would not say whether the request was sent, or which member is slow to
+// connect.
+func (l *link) connect(ctx context.Context, patience time.Duration) *errUnreachable {
+	caller := ctx
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if l.failed() {
+		// The state changes only when an attempt succeeds, and the next attempt starts within half a
+		// second. gRPC's ResetConnectBackoff would start one immediately, but it has a data race that can
+		// crash the process.
+		again, cancel := context.WithTimeout(ctx, connectPatience)
+		l.conn.WaitForStateChange(again, connectivity.TransientFailure)
+		cancel()
+	}
+	for {
+		state := l.conn.GetState()
+		switch state {
+		case connectivity.Ready:
+			return nil
+		case connectivity.TransientFailure, connectivity.Shutdown:
+			return l.unreachable(caller)
+		case connectivity.Idle:
+			l.conn.Connect()
+		}
+		if !l.conn.WaitForStateChange(ctx, state) {
+			return l.unreachable(caller)
+		}
+	}
+}
+
+// call makes one RPC. Its ctx is canceled when it returns. It passes opts to the generated client,
+// except for streams, because gRPC may still use a stream's options after call has returned.
+type call func(ctx context.Context, s services, opts ...grpc.CallOption) error
+
+// try makes the RPC and decodes its error. If gRPC never assigned a stream to the request, it was
+// never sent and therefore not executed. gRPC itself retries requests that the server has not
+// processed.
+func (l *link) try(ctx context.Context, h *hold, fn call) *kv.Error {
+	var sentTo peer.Peer
+	rpc := l.rpc
+	rpc.hold = h
+	err := fn(ctx, rpc, grpc.Peer(&sentTo))
+	if err == nil {
+		return nil
+	}
+	out := decode(ctx, err, false)
+	if sentTo.Addr == nil {
+		out.Outcome = kv.OutcomeNotDone
+	}
+	return out
+}
+
+// works reads the revision, because a member can answer this request only if it can reach the leader.
+func (l *link) works(ctx context.Context, patience time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	err := l.try(ctx, nil, func(ctx context.Context, s services, opts ...grpc.CallOption) error {
+		_, err := s.Revision(ctx, &replkvv1.RevisionRequest{}, opts...)
+		return err
+	})
+	return err == nil || !unavailable(err) && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled)
+}

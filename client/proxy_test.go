@@ -1,0 +1,186 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/serve/service"
+	"github.com/replkv/replkv/internal/testkit/kvtest"
+	"github.com/replkv/replkv/kv"
+)
+
+// behind returns a client whose calls pass through a web server. front may answer in place of the member.
+func behind(t *testing.T, f *kvtest.Fake, web *http.Server, front func(w http.ResponseWriter, pass func())) *Client {
+	member, w, l := grpc.NewServer(), newWorld(), bufconn.Listen(1<<20)
+	if err := service.Register(member, f, service.Options{}); err != nil {
+		t.Fatal(err)
+	}
+	web.Protocols = new(http.Protocols)
+	web.Protocols.SetUnencryptedHTTP2(true)
+	web.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { front(w, func() { member.ServeHTTP(w, r) }) })
+	go web.Serve(l)
+	t.Cleanup(func() { web.Close(); member.Stop() })
+	w.listeners["proxy"] = l
+	return w.client(t, Config{}, "proxy")
+}
+
+func passes(_ http.ResponseWriter, pass func()) { pass() }
+
+func TestAnswersOfProxies(t *testing.T) {
+	page := func(code int) func(http.ResponseWriter) { return func(w http.ResponseWriter) { w.WriteHeader(code) } }
+	for name, test := range map[string]struct {
+		answer func(http.ResponseWriter)
+		final  codes.Code
+	}{
+		"a reset": {answer: func(http.ResponseWriter) { panic(http.ErrAbortHandler) }},
+		"500":     {answer: page(500)},
+		"502":     {answer: page(502)},
+		"400":     {page(400), codes.Internal}, // nginx refuses a certificate in that way
+		"401":     {page(401), codes.Unauthenticated},
+		"403":     {page(403), codes.PermissionDenied},
+		"404":     {page(404), codes.Unimplemented},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var requests atomic.Int32
+				c := behind(t, kvtest.NewFake(), &http.Server{}, func(w http.ResponseWriter, pass func()) {
+					if requests.Add(1)%3 != 0 || test.final != codes.OK {
+						test.answer(w)
+					} else {
+						pass()
+					}
+				})
+				_, errAdd := c.Add(t.Context(), "n", 1)
+				_, errGet := c.Get(t.Context(), "n")
+				m, errMirror := kv.Table[int]{Store: c}.Mirror(t.Context())
+				for _, err := range []error{errAdd, errGet, errMirror} {
+					if status.Code(err) != test.final {
+						t.Fatalf("got %v", err)
+					}
+				}
+				if test.final == codes.OK {
+					if e, err := m.Get("n"); e.Value != 1 || err != nil {
+						t.Errorf("got %v, %v", e, err)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestErrorsOfStreamThatHasBegun(t *testing.T) {
+	for code, resumes := range map[codes.Code]bool{
+		codes.Internal: true, codes.Unknown: true, codes.Canceled: true, codes.DeadlineExceeded: true, codes.Unavailable: true,
+		codes.Unauthenticated: false, codes.PermissionDenied: false, codes.Unimplemented: false, codes.ResourceExhausted: false,
+	} {
+		if err := decode(t.Context(), status.Error(code, "from a proxy"), true); resumable(err) != resumes {
+			t.Errorf("%v: got %v", code, err)
+		}
+	}
+}
+
+func TestMirrorOutlivesResets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := kvtest.NewFake()
+		m, err := kv.Table[int]{Store: behind(t, f, &http.Server{WriteTimeout: 3 * time.Second}, passes)}.Mirror(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		for n := range 20 {
+			f.Set(t.Context(), "n", fmt.Append(nil, n))
+			time.Sleep(time.Second)
+			if e, err := m.Get("n"); e.Value != n || err != nil {
+				t.Fatalf("got %v, %v, want %d", e, err, n)
+			}
+		}
+	})
+}
+
+func TestWatchesLeaveRoom(t *testing.T) {
+	for _, limit := range []int{100, 40} {
+		synctest.Test(t, func(t *testing.T) {
+			c := behind(t, kvtest.NewFake(), &http.Server{HTTP2: &http.HTTP2Config{MaxConcurrentStreams: limit}}, passes)
+			var seen atomic.Int32
+			for range 120 {
+				go func() {
+					for _, err := range c.Watch(t.Context(), kv.All()) {
+						if err == nil {
+							seen.Add(1)
+						}
+					}
+				}()
+			}
+			time.Sleep(15 * time.Second)
+			_, err := c.Set(t.Context(), "k", nil)
+			if time.Sleep(time.Second); err != nil || seen.Load() != 120 {
+				t.Errorf("with %d streams for a connection, %d watches have seen the write: %v", limit, seen.Load(), err)
+			}
+		})
+	}
+}
+
+// TestOneAddressLeadsElsewhere has a balancer that gives the first connection to a, and all later ones to b.
+func TestOneAddressLeadsElsewhere(t *testing.T) {
+	for name, fault := range map[string]func(context.Context, string) error{
+		"cut off":  func(ctx context.Context, _ string) error { <-ctx.Done(); return kv.ErrNoLeader },
+		"stopping": failWith(&kv.Error{Outcome: kv.OutcomeNotDone, Err: kv.ErrClosed}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w, a, b := newWorld(), kvtest.NewFake(), kvtest.NewFake()
+				a.Before = fault
+				w.serve(t, "a", a)
+				w.serve(t, "b", b)
+				var dials atomic.Int32
+				c, err := Dial(Config{Endpoints: []string{"passthrough:///balancer"}, Insecure: true, DialOptions: []grpc.DialOption{
+					grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+						return w.dial(ctx, map[bool]string{true: "a", false: "b"}[dials.Add(1) == 1])
+					})}})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer c.Close()
+				if _, err := c.Set(t.Context(), "k", nil); err != nil || dials.Load() != 2 {
+					t.Errorf("got %v after %d connections", err, dials.Load())
+				}
+				if synctest.Wait(); len((*c.endpoints.Load())[0].links) != 1 {
+					t.Error("the first connection is still open")
+				}
+			})
+		})
+	}
+}
+
+func TestRefusedCertificateEndsMirror(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld()
+		w.serve(t, "a", kvtest.NewFake(), grpc.Creds(credentials.NewTLS(newAuthorities(t).Member("a"))))
+		began := time.Now()
+		_, err := kv.Table[int]{Store: w.client(t, Config{TLS: newAuthorities(t).Operator()}, "a")}.Mirror(t.Context())
+		if !errors.Is(err, kv.ErrNoLeader) || !permanent(err) || time.Since(began) > time.Second {
+			t.Errorf("got %v after %v", err, time.Since(began))
+		}
+	})
+}
+
+func newAuthorities(t *testing.T) *secret.Authorities {
+	authorities, err := secret.Parse(secret.Generate())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return authorities
+}

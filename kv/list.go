@@ -1,0 +1,97 @@
+package kv
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+)
+
+// ListEntry is a key, or a group of keys, that List has found.
+type ListEntry struct {
+	// Item has only its Key if Group is set. That is the common prefix of the group, and ends with the delimiter.
+	Item
+	Group bool
+}
+
+// A page of List has listWaste keys for each entry that the page before it has finished, within these limits. So large groups
+// are skipped, and small ones are read through.
+const leastListPage, mostListPage, listWaste = 2, 1000, 8
+
+// List yields the keys that begin with prefix, as a file system lists a directory, or S3 a bucket. Keys that contain the delimiter
+// after the prefix form a group, which is yielded once. So "a/b", "a/c/d" and "a/c/e" give the key "a/b" and the group "a/c/"
+// for the prefix "a/" and the delimiter "/". Without a delimiter, there are no groups.
+//
+// The entries are in key order, and all are read at one revision. The cost follows their number, and not the size of the
+// groups. The options are those of Scan, and Limit counts entries.
+func List(ctx context.Context, s KV, prefix, delimiter string, opts ...ScanOption) iter.Seq2[ListEntry, error] {
+	var o ScanOptions
+	for _, opt := range opts {
+		opt.ApplyScan(&o)
+	}
+	return func(yield func(ListEntry, error) bool) {
+		if o.Limit < 0 {
+			yield(ListEntry{}, notDone("List", fmt.Errorf("%w: limit %d is negative", ErrInvalidArgument, o.Limit)))
+			return
+		}
+		rest, rev, yielded := Prefix(prefix), o.Revision, 0
+		for page := listWaste; ; {
+			read, finished, group := 0, 0, ""
+			pageOpts := append(slices.Clone(opts), Limit(page), ReadAt(&rev))
+			if rev != 0 {
+				pageOpts = append(pageOpts, AtRevision(rev))
+			}
+			for item, err := range s.Scan(ctx, rest, pageOpts...) {
+				if err != nil {
+					yield(ListEntry{}, err)
+					return
+				}
+				if read++; group != "" && strings.HasPrefix(item.Key, group) {
+					continue
+				}
+				e := entryOf(item, prefix, delimiter)
+				if finished++; e.Group {
+					group = e.Key
+				}
+				if o.ReadAt != nil {
+					*o.ReadAt = rev
+				}
+				if yielded++; !yield(e, nil) || yielded == o.Limit {
+					return
+				}
+				var more bool
+				if rest, more = rest.following(e, o.Reverse); !more {
+					return
+				}
+			}
+			if o.ReadAt != nil {
+				*o.ReadAt = rev
+			}
+			if read < page {
+				return
+			}
+			page = min(max(listWaste*(finished-1), leastListPage), mostListPage)
+		}
+	}
+}
+
+func entryOf(item Item, prefix, delimiter string) ListEntry {
+	i := strings.Index(item.Key[len(prefix):], delimiter)
+	if i < 0 || delimiter == "" {
+		return ListEntry{Item: item}
+	}
+	return ListEntry{Item{Key: item.Key[:len(prefix)+i+len(delimiter)]}, true}
+}
+
+// following returns the part of r that follows an entry. more is false if there is none.
+func (r Range) following(e ListEntry, reverse bool) (rest Range, more bool) {
+	switch {
+	case reverse:
+		return r.Before(e.Key), true
+	case !e.Group:
+		return r.After(e.Key), true
+	}
+	r.from, more = prefixEnd(e.Key)
+	return r, more && (r.open || r.from < r.to)
+}

@@ -1,0 +1,58 @@
+package kv_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/replkvtest"
+)
+
+func TestMirrorOutlivesItsStartAndSaysWhenItStops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := kv.Table[string]{Store: replkvtest.Open(t), Prefix: "t/"}
+		start, cancel := context.WithCancel(t.Context())
+		m, err := table.OpenMirror(start)
+		if cancel(); err != nil {
+			t.Fatal(err)
+		}
+		rev, err := table.Set(t.Context(), "k", "v")
+		if err = errors.Join(err, m.Await(t.Context(), rev)); err != nil {
+			t.Fatal(err)
+		}
+		m.Close()
+		if e, err := m.Get("k"); e.Value != "v" || !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v, %v", e, err)
+		}
+		if _, err := m.Get("other"); !errors.Is(err, context.Canceled) || !errors.Is(err, kv.ErrNotFound) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestMirrorWithoutQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := replkvtest.NewCluster(t, 3)
+		table := kv.Table[string]{Store: c.DB(0), Prefix: "t/"}
+		m, err := table.Mirror(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		age := func() time.Duration {
+			_, at := m.AsOf()
+			return time.Since(at)
+		}
+		if time.Sleep(5 * time.Second); age() > time.Second {
+			t.Errorf("an idle copy is %v old", age())
+		}
+		c.Partition([]int{0}, []int{1, 2})
+		start, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if _, err := table.OpenMirror(start); !errors.Is(err, context.DeadlineExceeded) || age() < 5*time.Second {
+			t.Errorf("a start has returned %v, and the copy is %v old", err, age())
+		}
+	})
+}
