@@ -11,6 +11,8 @@ import (
 
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/testkit/sweep"
+
+	"github.com/replkv/replkv/internal/testkit/process"
 )
 
 // TestTasks carries out the tasks described in docs/manual-membership.md and docs/backup.md, using only
@@ -169,5 +171,35 @@ func damage(t *testing.T, from, to string) {
 	b[len(b)/2] ^= 1
 	if err := os.WriteFile(to, b, 0o600); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestListByDelimiter(t *testing.T) {
+	t.Parallel()
+	s := &script{t: t, dir: t.TempDir()}
+	s.endpoints = s.serve("--addr 127.0.0.1:0").addr
+	for _, key := range []string{"a/b/c", "a/b/d", "a/e"} {
+		s.run(0, "set "+key+" v")
+	}
+	if out := s.run(0, "ls a/ -d / --values"); out != "a/b/\na/e\tv\n" {
+		t.Errorf("got %q", out)
+	}
+	s.run(0, "ls --delimiter / -o json", `"key":"a/"`, `"group":true`)
+}
+
+// The member's name is never looked up, because the proxy would do that. Nothing listens at the proxy's address.
+func TestProxyIsNamed(t *testing.T) {
+	t.Parallel()
+	proxy, err := process.ReserveAddr()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range []string{"status", "get k"} {
+		cmd := command(t.Context(), append(strings.Fields(line), "--insecure", "--timeout", "3s", "-e", "member.invalid:7000")...)
+		cmd.Env = append(cmd.Env, "HTTPS_PROXY=http://ann:hidden@"+proxy, "NO_PROXY=", "no_proxy=")
+		out, err := cmd.CombinedOutput()
+		if text := string(out); err == nil || !strings.Contains(text, "the proxy "+proxy) || strings.Contains(text, "NO QUORUM") || strings.Contains(text, "hidden") {
+			t.Errorf("%s: %v: %s", line, err, out)
+		}
 	}
 }

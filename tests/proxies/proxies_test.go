@@ -53,7 +53,8 @@ defaults
 listen replkv
 	bind %[2]s proto h2
 	balance roundrobin
-	default-server proto h2 check
+	option redispatch 1
+	default-server proto h2 check inter 200ms
 	server a %[3]s
 	server b %[4]s
 	server c %[5]s
