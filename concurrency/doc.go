@@ -1,7 +1,15 @@
 // Package concurrency provides locks and elections for processes that share a replkv store.
 //
-// It works with both the embedded store (*replkv.DB) and the remote client (*client.Client). A
-// Session is a lease that is kept alive. Every Mutex and Election belongs to a session.
+// It works with both the embedded store (*replkv.DB) and the remote client (*client.Client).
+// Acquire takes a lock by its name:
+//
+//	lock, err := concurrency.Acquire(ctx, db, "jobs/nightly", concurrency.LockConfig{})
+//	...
+//	defer lock.Release(ctx)
+//	... // stop when lock.Done() is closed
+//
+// For elections, or for several locks on one lease, use a Session, which is a lease that is kept
+// alive. Every Mutex and Election belongs to a session.
 //
 //	s, err := concurrency.NewSession(ctx, db, 0)
 //	...
@@ -22,8 +30,8 @@
 // Because a lock depends on a lease, its holder can never be certain that it still holds the lock
 // when it acts. The garbage collector or a suspended machine may pause the process for longer than
 // the TTL, and a request that the process has sent may arrive late. Session.Done is closed before
-// the lease can expire, but a paused process notices this only when it resumes. Therefore, have the
-// protected resource check the lock:
+// the lease can expire, and Lock.Done a margin before that, but a paused process notices this only
+// when it resumes. Therefore, have the protected resource check the lock:
 //
 //   - If the resource is in the same store, write to it in a Txn that has IsOwner among its
 //     comparisons. The write then takes effect only if the lock is held at that revision.

@@ -2,9 +2,11 @@ package concurrency_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
+	"time"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/concurrency"
@@ -49,6 +51,49 @@ func Example() {
 	check(m.Unlock(ctx))
 	fmt.Println(token, res.Succeeded)
 	// Output: 2 true
+}
+
+// Acquire needs no session. Its context limits only the wait.
+func ExampleAcquire() {
+	db, end := open()
+	defer end()
+	ctx := context.Background()
+
+	waiting, cancel := context.WithTimeout(ctx, time.Minute)
+	lock, err := concurrency.Acquire(waiting, db, "jobs/nightly", concurrency.LockConfig{
+		TTL:    10 * time.Second, // how long others wait if this process dies
+		Margin: 3 * time.Second,  // how long the work needs to stop
+	})
+	cancel() // the lock remains held
+	check(err)
+
+	select {
+	case <-lock.Done():
+		fmt.Println("stop working:", lock.Err())
+	default:
+		res, err := db.Txn(ctx, replkv.Txn{
+			If:   []replkv.Compare{lock.IsOwner()}, // for other resources, use lock.Token()
+			Then: []replkv.Op{replkv.SetOp("report", []byte("done"))},
+		})
+		check(err)
+		fmt.Println(lock.Token(), res.Succeeded)
+	}
+	check(lock.Release(ctx))
+	// Output: 2 true
+}
+
+// Of several replicas that try, one does the work, and the others skip it.
+func ExampleTryAcquire() {
+	db, end := open()
+	defer end()
+	ctx := context.Background()
+
+	lock, err := concurrency.TryAcquire(ctx, db, "jobs/nightly", concurrency.LockConfig{})
+	check(err)
+	_, err = concurrency.TryAcquire(ctx, db, "jobs/nightly", concurrency.LockConfig{})
+	fmt.Println(errors.Is(err, concurrency.ErrLocked))
+	check(lock.Release(ctx))
+	// Output: true
 }
 
 // Two sessions, which may run on different machines, take turns. The protected key is written only

@@ -1,6 +1,7 @@
 package concurrency
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,8 @@ type Session struct {
 	store Store
 	lease kv.LeaseID
 	ttl   time.Duration
+	// margin is how long before its lease can expire the session ends, if it cannot renew the lease.
+	margin time.Duration
 	// resumed is true if another process may have attached keys to the lease, or may still be doing
 	// so.
 	resumed bool
@@ -52,15 +55,17 @@ var (
 // when its lease is lost. If it ends because of ctx, the lease remains until its TTL has passed,
 // whereas Close revokes it immediately.
 func NewSession(ctx context.Context, store Store, ttl time.Duration) (*Session, error) {
-	if ttl == 0 {
-		ttl = DefaultTTL
-	}
+	return grant(ctx, ctx, store, cmp.Or(ttl, DefaultTTL), 0)
+}
+
+// grant returns a session that ends with life. ctx limits only the call.
+func grant(ctx, life context.Context, store Store, ttl, margin time.Duration) (*Session, error) {
 	granted := time.Now() // taken before the call, so that the lease cannot expire before granted+ttl
 	id, err := store.Grant(ctx, ttl)
 	if err != nil {
 		return nil, err
 	}
-	return start(ctx, &Session{store: store, lease: id, ttl: ttl}, granted), nil
+	return start(life, &Session{store: store, lease: id, ttl: ttl, margin: margin}, granted), nil
 }
 
 // ResumeSession returns a session that uses an existing lease, for example the lease that this
@@ -125,10 +130,7 @@ func (s *Session) end(cause error) { s.cancel(fmt.Errorf("%w: %w", ErrSessionEnd
 // so that other sessions can acquire its locks. If revoking fails, the lease expires after its TTL,
 // and you can call Close again.
 func (s *Session) Close(ctx context.Context) error {
-	s.mu.Lock()
-	s.end(errClosed) // no background goroutine starts after this
-	s.mu.Unlock()
-	s.background.Wait() // its goroutines stop when s.ctx is done
+	s.stop()
 	err := s.store.Revoke(ctx, s.lease)
 	if errors.Is(err, kv.ErrLeaseNotFound) {
 		return nil
@@ -136,12 +138,20 @@ func (s *Session) Close(ctx context.Context) error {
 	return err
 }
 
-// keepAlive renews the lease until the session ends. If renewals fail, it ends the session before
-// the lease can expire.
+// stop ends the session, and waits for its goroutines.
+func (s *Session) stop() {
+	s.mu.Lock()
+	s.end(errClosed) // no background goroutine starts after this
+	s.mu.Unlock()
+	s.background.Wait() // its goroutines stop when s.ctx is done
+}
+
+// keepAlive renews the lease until the session ends. If renewals fail, it ends the session s.margin
+// before the lease can expire.
 func (s *Session) keepAlive(renewed time.Time) {
-	overdue := time.AfterFunc(time.Until(renewed.Add(s.ttl)), func() { s.end(errNotRenewed) })
+	overdue := time.AfterFunc(time.Until(renewed.Add(s.ttl-s.margin)), func() { s.end(errNotRenewed) })
 	defer overdue.Stop()
-	next := renewed.Add(s.ttl / 3)
+	next := renewed.Add((s.ttl - s.margin) / 3)
 	for {
 		wait(s.ctx, time.Until(next))
 		if s.ctx.Err() != nil {
@@ -151,8 +161,8 @@ func (s *Session) keepAlive(renewed time.Time) {
 		ttl, err := s.renew()
 		switch {
 		case err == nil:
-			overdue.Reset(time.Until(asked.Add(ttl)))
-			next = asked.Add(ttl / 3)
+			overdue.Reset(time.Until(asked.Add(ttl - s.margin)))
+			next = asked.Add((ttl - s.margin) / 3)
 		case errors.Is(err, kv.ErrLeaseNotFound):
 			s.end(err)
 		default: // the lease may still exist, so try again until the overdue timer ends the session
@@ -163,7 +173,7 @@ func (s *Session) keepAlive(renewed time.Time) {
 
 // renew makes one attempt, with a timeout that leaves time for further attempts.
 func (s *Session) renew() (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, s.ttl/3)
+	ctx, cancel := context.WithTimeout(s.ctx, (s.ttl-s.margin)/3)
 	defer cancel()
 	return s.store.KeepAliveOnce(ctx, s.lease)
 }
