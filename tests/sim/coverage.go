@@ -87,6 +87,7 @@ const (
 	countLeaderlessBases  = "bases begun without a quorum"
 	countPrunedBases      = "bases deleted"
 	countRefusedDeletes   = "deletes refused"
+	countResets           = "calls that were reset"
 	countWritesKept       = "writes found after a restore"
 	countWritesLost       = "writes lost within the bound"
 )
@@ -100,6 +101,7 @@ var sometimes = []string{
 	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack, countOutages, countRotted, countPlanted, countArchiveHangs,
 	countFoundings, countRejoined, countHandedOn, countDropped, countArchiveRivals, countArchiveLosses, countArchiveAlarms, countArchiveTrusted,
 	countGrown, countReplaysCut, rollOutStep.name, drainStep.name, countKillsOfAll, countCleanStops, countEarlyLosses, countWritesKept,
+	countResets, workload.CountTold, workload.CountMirrors, workload.CountJobs,
 }
 
 // often lists events that must have happened after only a few seeds.

@@ -24,6 +24,7 @@ type plan struct {
 	delay     time.Duration // maximum one-way delay of the network
 	pause     time.Duration // maximum pause between a client's operations
 	remote    bool          // half of the clients are remote
+	resets    bool          // a proxy resets their calls
 	rollout   bool          // the cluster begins with the old release and is upgraded
 	grows     bool          // the cluster begins with one member
 	workloads []string
@@ -52,6 +53,8 @@ const (
 	streamDiskless
 	streamProvider
 	streamLedger
+	streamLayers
+	streamResets
 )
 
 func newPlan(cfg Config) (plan, error) {
@@ -101,14 +104,21 @@ func newPlan(cfg Config) (plan, error) {
 	}
 	p.rollout = rng.IntN(3) == 0
 	p.grows = rng.IntN(4) == 0
+	layers := cfg.random(streamLayers)
+	p.resets = layers.IntN(3) > 0
+	for _, name := range workload.Layers() {
+		if layers.IntN(3) == 0 {
+			p.workloads = append([]string{name}, p.workloads...)
+		}
+	}
 	return p, nil
 }
 
 func pick[T any](rng *rand.Rand, of ...T) T { return of[rng.IntN(len(of))] }
 
 func (p *plan) String() string {
-	return fmt.Sprintf("%d members, faults %q, election %v, snapshot after %d bytes, trailing %d bytes and %d entries, history %v, delay <%v, sync %v, pause <%v, remote clients %v, rollout %v, grows %v, workloads %v",
-		p.members, p.profile.name, p.election, p.snapshot, p.trailing, p.entries, p.history, p.delay, p.sync, p.pause, p.remote, p.rollout, p.grows, p.workloads)
+	return fmt.Sprintf("%d members, faults %q, election %v, snapshot after %d bytes, trailing %d bytes and %d entries, history %v, delay <%v, sync %v, pause <%v, remote clients %v, resets %v, rollout %v, grows %v, workloads %v",
+		p.members, p.profile.name, p.election, p.snapshot, p.trailing, p.entries, p.history, p.delay, p.sync, p.pause, p.remote, p.remote && p.resets, p.rollout, p.grows, p.workloads)
 }
 
 // configure sets the parameters that all members have in common.

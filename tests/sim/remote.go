@@ -16,6 +16,7 @@ import (
 type remotes struct {
 	r       *run
 	servers map[int]*grpc.Server // the current server of each member
+	options []grpc.ServerOption  // of all servers
 	clients []*remote.Client
 }
 
@@ -33,7 +34,10 @@ func (m *remotes) serve(i int) error {
 	if err != nil {
 		return err
 	}
-	s := grpc.NewServer()
+	if m.options == nil && m.r.plan.resets {
+		m.options = (&resets{r: m.r, rng: m.r.cfg.random(streamResets)}).options()
+	}
+	s := grpc.NewServer(m.options...)
 	if err := errors.Join(m.r.c.DB(i).RegisterClient(s), m.r.c.DB(i).RegisterAdmin(s)); err != nil {
 		return errors.Join(err, l.Close())
 	}

@@ -142,7 +142,7 @@ func (j *judge) authors() {
 func (j *judge) foreign(e replkv.Event, rev replkv.Revision) bool {
 	key := e.Item.Key
 	ended := e.Kind == replkv.EventDelete && (j.past.at(key, rev-1).Lease != 0 || !j.past.known(key, rev-1))
-	return strings.HasPrefix(key, lockName+"/") || strings.HasPrefix(key, leasePrefix) && ended
+	return strings.HasPrefix(key, lockName+"/") || strings.HasPrefix(key, layersPrefix) || strings.HasPrefix(key, leasePrefix) && ended
 }
 
 // author returns the index of the deletion in left that created a revision, or -1 if there is none.

@@ -34,7 +34,7 @@ type Config struct {
 	Cluster Cluster
 	// Dial, if set, returns a client that uses all members. Half of the callers then get one.
 	Dial  func() (concurrency.Store, error)
-	Names []string // see Names
+	Names []string // see Names and Layers
 	Seed  uint64
 
 	// Start is the revision at which the load begins. The stores must have no keys then.
@@ -71,6 +71,9 @@ const (
 	CountDropped    = "answers dropped"
 	CountCompacted  = "watches that met a compaction"
 	CountLocks      = "locks held"
+	CountTold       = "holders told of their loss"
+	CountMirrors    = "mirrors that caught up"
+	CountJobs       = "jobs finished"
 	CountSessions   = "sessions lost"
 	CountExpired    = "leases expired"
 	CountKept       = "leases kept alive"
@@ -100,14 +103,19 @@ var workloads = map[string]func() workload{
 	"append":   func() workload { return appends{} },
 	"bank":     func() workload { return &bank{} },
 	"lease":    func() workload { return &leases{} },
+	"margin":   func() workload { return &margins{} },
+	"mirror":   func() workload { return &mirrors{} },
+	"queue":    func() workload { return &jobs{} },
 	"lock":     func() workload { return &locks{} },
 	"register": func() workload { return registers{} },
 	"set":      func() workload { return sets{} },
 	"watch":    func() workload { return &watches{} },
 }
 
-// Names returns the names of all workloads, sorted.
-func Names() []string { return slices.Sorted(maps.Keys(workloads)) }
+// Names returns the names of all workloads apart from the Layers, sorted.
+func Names() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(workloads)), func(name string) bool { return slices.Contains(Layers(), name) })
+}
 
 // A Load is the callers of some workloads, and what they have recorded. Call Begin, Run, WriteEverywhere, Settle, ReadPast
 // and Check, in this order.

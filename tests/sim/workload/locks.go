@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -61,15 +60,7 @@ func (l *locks) settle(ctx context.Context, r *Load) {
 }
 
 func (l *locks) check(r *Load) {
-	slices.SortFunc(l.held, func(a, b holding) int { return a.begin.Compare(b.begin) })
-	for i := 1; i < len(l.held); i++ {
-		a, b := l.held[i-1], l.held[i]
-		if a.end.After(b.begin) || b.token <= a.token {
-			since := func(t time.Time) time.Duration { return t.Sub(r.began) }
-			r.fail("token %d from %v to %v, and token %d from %v", a.token, since(a.begin), since(a.end), b.token, since(b.begin))
-		}
-	}
-	r.cfg.Count(CountLocks, len(l.held))
+	checkHoldings(r, l.held)
 	if r.past == nil {
 		return
 	}
