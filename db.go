@@ -279,6 +279,9 @@ func (db *DB) Shutdown(ctx context.Context) error {
 		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: %w", unreplaced))
 	}
 	closed := db.close()
+	if db.uploader != nil && err == nil {
+		db.farewell.CompareAndSwap(nil, db.uploader.Stopped())
+	}
 	if unarchived := db.farewell.Load().Err(); unarchived != nil {
 		db.log.Warn("stopped although the archive may lack writes", "error", unarchived)
 		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: keep the directory, because no other member takes over, and %w", unarchived))

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
@@ -86,4 +87,25 @@ func TestSurvivorUploads(t *testing.T) {
 			t.Errorf("it has left %d signs of life in 30 s", b.Puts()-puts)
 		}
 	})
+}
+
+// TestShutdownGoesByLastListing stops a single member whose bucket has just begun to hang.
+func TestShutdownGoesByLastListing(t *testing.T) {
+	for _, test := range []struct{ closed, writes bool }{{false, false}, {true, false}, {true, true}} {
+		synctest.Test(t, func(t *testing.T) {
+			b := &membucket.Bucket{}
+			c := NewCluster(t, 1, slow, archivedTo(b))
+			time.Sleep(20 * time.Second)
+			if b.SetFaults(always("", membucket.Hang)); test.writes {
+				c.writeRound(1, 10)
+			}
+			db, began := c.DB(0), time.Now()
+			if c.in.At(0).Down = true; test.closed {
+				db.Close()
+			}
+			if err := db.Shutdown(t.Context()); (err != nil) != test.writes || time.Since(began) > 5*time.Second {
+				t.Errorf("%+v: got %v after %v", test, err, time.Since(began))
+			}
+		})
+	}
 }

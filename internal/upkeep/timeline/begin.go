@@ -74,7 +74,9 @@ func (w *writer) begin(ctx context.Context) error {
 		return cmp.Or(err, errors.New("a copy of this cluster has begun to write into its timeline"))
 	}
 	if p != nil {
-		w.head = p.end()
+		if w.head = p.end(); w.head.kind == base { // the writes during its upload may be missing
+			w.update(func(*archive.Status) { w.basedAt = time.Now() })
+		}
 	}
 	w.adopt(p)
 	w.listed(c)
@@ -106,6 +108,9 @@ func (w *writer) findOwn(ctx context.Context, all claims) (*claim, *contents, er
 	case x != nil && ok && (w.leads() || x.certain()):
 		return x.claim, x.tip, nil
 	case !w.leads():
+		if name := w.remembered(); x == nil && name != "" && own.Origin.Timeline != "" { // the next restore has deleted its claim
+			w.update(func(*archive.Status) { w.successor = all.successor(&contents{name: name, origin: own.Origin}) })
+		}
 		return nil, nil, errNotClaimed
 	case x != nil:
 		own = h.split(x, witnesses, w.term)
@@ -168,7 +173,8 @@ func (w *writer) claimOutdated() bool {
 		witnesses = []string{witness(st.Lineage())}
 	}
 	lost := !all.shows(c) && (time.Since(w.claimAt) > 2*checkInterval || listedAt.After(w.claimAt) && slices.Contains(all.damaged, c.name))
-	return lost || !c.names(witnesses) || c.Origin.Timeline == "" && w.restored().Timeline != "" || c.Retention != w.retention(c.Retention) ||
+	challenged := listedAt.Sub(w.claimAt) > checkInterval/2 && all.challenged(c.Timeline)
+	return lost || challenged || !c.names(witnesses) || c.Origin.Timeline == "" && w.restored().Timeline != "" || c.Retention != w.retention(c.Retention) ||
 		c.Version < layoutFor(st.Format())
 }
 

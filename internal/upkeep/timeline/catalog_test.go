@@ -229,9 +229,8 @@ func TestOldClaimsAreDeleted(t *testing.T) {
 		b := &membucket.Bucket{}
 		draw(t, b, time.Now(), "a: 1 2-4, unused<a@4:, unfinished<a@4: 5?, stranger:, t<a@4: 5-6")
 		b.Write(claimsDir+"t_0_damaged.json", mark)
-		time.Sleep(2 * time.Hour)
+		time.Sleep(time.Minute)
 		draw(t, b, time.Now(), "starting<a@4:")
-		put(t, b, "t", time.Now(), "7-8")
 		own := *catalogOf(t, b).claims.newest["t"]
 		own.Index++
 		if err := errors.Join(own.put(t.Context(), &bucket{inner: b}), prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &own, time.Hour)); err != nil {
@@ -239,6 +238,39 @@ func TestOldClaimsAreDeleted(t *testing.T) {
 		}
 		if all := catalogOf(t, b).claims; strings.Join(all.open(), " ") != "a starting stranger t unfinished" || len(all.files["t"]) != 1 || !all.has(own.name) {
 			t.Errorf("left are %q", b.Names(".json"))
+		}
+	})
+}
+
+func TestBaseBeforeDoubtedOne(t *testing.T) {
+	for drawing, want := range map[string]string{
+		"t: 1 2-4 4 5-6 doubt@5":             "1 2-4 5-6",
+		"t: 4 5-6 doubt@5":                   "4 5-6",
+		"t: 1 2-4 4 5-6 doubt@5, t: doubt@2": "4 5-6",
+		"t: 1 2-4 4 5-6 doubt@3":             "4 5-6",
+		"a: 1 2-4, t<a@4: 5-6 6 7-8 doubt@7": "1 2-4 5-6 7-8",
+	} {
+		if p, err := new(restore).choose(t.Context(), drawn(t, drawing, everything), newFlaws()); err != nil || words(p.objects()...) != want {
+			t.Errorf("%s: got %q and %v", drawing, words(p.objects()...), err)
+		}
+	}
+}
+
+func TestLeaderOvertakesFounder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		draw(t, b, noon, "t: 1 2-4")
+		time.Sleep(time.Minute)
+		founder := &claim{Timeline: "b", Origin: origin{Timeline: "t", Point: archive.Point{Revision: 4}}}
+		if err := founder.put(t.Context(), &bucket{inner: b}); err != nil {
+			t.Fatal(err)
+		}
+		for _, successor := range []string{"b", ""} {
+			if c := catalogOf(t, b); c.claims.successor(c.find("t")) != successor || c.claims.challenged("t") != (successor != "") || len(c.claims.descendants("t")) > 0 {
+				t.Errorf("want the successor %q, and no rival", successor)
+			}
+			time.Sleep(time.Minute)
+			draw(t, b, noon, "t:")
 		}
 	})
 }

@@ -209,8 +209,7 @@ func (all claims) descendants(timeline string) []string {
 // successor returns a timeline of a restored cluster that has taken the place of t, or "". If t has no data, a restore has
 // passed it over, and has begun at its origin again.
 func (all claims) successor(t *contents) string {
-	end := t.furthest()
-	if end == nil {
+	if t.furthest() == nil {
 		own := all.claimedAt(t.name)
 		for _, name := range all.inUse() {
 			if name != t.name && all.claimedAt(name).After(own) && all.descends(name, t.origin.Timeline) {
@@ -220,12 +219,20 @@ func (all claims) successor(t *contents) string {
 		return ""
 	}
 	for _, child := range all.children(t.name) {
-		overtaken := !all.founded(child) && all.originOf(child).joins() && all.originOf(child).Joint.Index < end.index
+		overtaken := !all.founded(child) && all.claimedAt(t.name).After(all.claimedAt(child))
 		if !all.retired[child] && all.continues(child, t) && !overtaken {
 			return child
 		}
 	}
 	return ""
+}
+
+// challenged reports whether a founder alone has claimed a child of a timeline since the timeline's own last claim. A leader
+// then claims again, which shows that the founder has not taken its place.
+func (all claims) challenged(timeline string) bool {
+	return slices.ContainsFunc(all.children(timeline), func(child string) bool {
+		return !all.founded(child) && !all.claimedAt(timeline).After(all.claimedAt(child))
+	})
 }
 
 // claimedAt returns when the newest claim of a timeline was stored, by the bucket's clock. It is zero if there is none.

@@ -56,7 +56,7 @@ func (e *expiry) chores() (out chores) {
 	if written := tip.furthest().modified; written.Before(now) {
 		now = written
 	}
-	out.delete, out.keep = e.oldClaims(now.Add(-e.retention)), e.kept()
+	out.delete, out.keep = e.oldClaims(), e.kept()
 	for _, o := range tip.bases {
 		if tip.checksums[o.name] == nil && o.modified.Before(now.Add(-unverifiedAge)) {
 			out.delete = append(out.delete, o.name)
@@ -95,10 +95,11 @@ func (e *expiry) settled(tip *contents) (marks []string) {
 	return marks
 }
 
-// oldClaims returns the claims that own has replaced, and those of restores that have stored nothing by cutoff. Until then, such
-// a claim tells a survivor that it has been passed over. If its cluster still runs, that claims again.
-func (e *expiry) oldClaims(cutoff time.Time) (names []string) {
+// oldClaims returns the claims that own has replaced, and those of earlier restores that have stored nothing. If such a
+// cluster still has a leader, that claims again.
+func (e *expiry) oldClaims() (names []string) {
 	all, own := e.c.claims, e.own.Timeline
+	cutoff := all.claimedAt(own).Add(-Silence)
 	if !e.shown {
 		return nil
 	}

@@ -19,6 +19,8 @@ const (
 	flushPatience = 10 * time.Second
 	// tidyPatience is how long a leader that stops waits for the work that keeps the next start cheap.
 	tidyPatience = 2 * time.Second
+	// listPatience is how long a member that stops waits for a new listing, if an earlier one has shown everything.
+	listPatience = 2 * time.Second
 	// closeTime is what a member leaves of Shutdown's time for closing.
 	closeTime = 250 * time.Millisecond
 )
@@ -29,7 +31,9 @@ type Farewell struct {
 	u        *Uploader
 	began    time.Time
 	reserve  time.Duration
-	checks   int // see Uploader.checks
+	checks   int  // see Uploader.checks
+	tried    bool // to list again; Uploader.mu protects it
+	late     bool // the member had stopped before
 	relieved atomic.Bool
 }
 
@@ -49,10 +53,15 @@ func (u *Uploader) Stop(ctx context.Context, reserve time.Duration) *Farewell {
 	for u.untidy.Load() && !follows() && wait.Pause(tidy, nil, 10*time.Millisecond) == nil {
 	}
 	if f.shows(own) {
-		u.markSuccessors(ctx)
+		last, cancel := context.WithTimeout(ctx, listPatience)
+		defer cancel()
+		u.markSuccessors(last)
 	}
 	return f
 }
+
+// Stopped returns the farewell of a member that has stopped without one. It goes by what listings have shown until then.
+func (u *Uploader) Stopped() *Farewell { return &Farewell{u: u, late: true} }
 
 // patience returns how long a step of Shutdown may take, if it must leave reserve to the others.
 func patience(ctx context.Context, reserve, unlimited time.Duration) time.Duration {
@@ -105,12 +114,16 @@ func (f *Farewell) await(ctx context.Context, done func() bool) {
 }
 
 // shows reports whether a single listing has shown all changes up to m, after a base that is not in doubt. One from before
-// the farewell counts only if the bucket fails.
+// the farewell counts only if the bucket fails or hangs.
 func (f *Farewell) shows(m stop) bool {
 	u := f.u
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.checked.hasChangesOf(m) && u.memo.Doubt == 0 && (u.checks > f.checks || u.lastFailure != nil)
+	if f.late {
+		return u.done.hasChangesOf(m) && u.memo.Doubt == 0 && u.exposed == nil
+	}
+	f.tried = f.tried || u.checks > f.checks || u.errs[uploadTask] != nil || time.Since(f.began) > listPatience
+	return u.checked.hasChangesOf(m) && u.memo.Doubt == 0 && f.tried
 }
 
 // Err returns why the directory must be kept, or nil. The answer is final once the member applies no more entries.
@@ -128,7 +141,7 @@ func (f *Farewell) Err() error {
 	case !shown && (f.u.exposed == errDoubted || f.u.memo.Doubt != 0):
 		return fmt.Errorf("in the archive, %w: %v", errDoubted, cmp.Or(why, errors.New("a new one has not finished")))
 	case !shown:
-		return fmt.Errorf("the archive lacks writes up to revision %d, or has not shown them: %v", own.state.Revision, cmp.Or(why, errors.New("the upload has not finished")))
+		return fmt.Errorf("the archive lacks writes up to revision %d, or has not shown them: %v", own.state.Revision, cmp.Or(why, errors.New("the member has stopped before that")))
 	case max(own.state.Index, f.u.checkedIndex) < last.Index && own.state.CommandTerm <= last.Term:
 		return fmt.Errorf("the archive lacks the end of this member's log, which may have writes from before its start: %v", cmp.Or(why, kv.ErrNoLeader))
 	}

@@ -124,7 +124,9 @@ func (r *restore) choose(ctx context.Context, c *catalog, f *flaws) (*plan, erro
 	}
 	if err == nil && f.first == nil && wantsNewest(r.src) && p.doubted() { // the base before it is more likely to be right
 		c.avoid(map[string]bool{p.root().base.name: true})
-		p = cmp.Or(planNewest(tip), p)
+		if older := planNewest(tip); older != nil && !tip.replacedForDoubt(older.root().base, p.root().base) {
+			p = older
+		}
 	}
 	return p, err
 }

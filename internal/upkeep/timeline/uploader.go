@@ -174,17 +174,19 @@ func (u *Uploader) Run(ctx context.Context) {
 		during, end := context.WithCancel(ctx)
 		detach := context.AfterFunc(u.cfg.Node.Leadership(), end)
 		leader, _, self := u.cfg.Node.Leader()
+		//lint:ignore SA1019 replkv itself may use it
+		usable := u.cfg.State.Refusal() == nil // otherwise it can only deliver its doubt
 		switch term := u.cfg.State.State().CommandTerm; {
 		case len(u.witnesses()) == 0:
 		case u.cfg.Node.Leads(term) && u.cfg.Directories() != nil:
-			for began := time.Now(); u.cfg.Unfinished() && time.Since(began) < u.interval/2 && during.Err() == nil; {
+			for began := time.Now(); u.cfg.Unfinished() && time.Since(began) < min(u.interval/2, time.Second) && during.Err() == nil && !u.stopping.Load(); {
 				wait.Retry(during, nil) // or its first claim and base would be outdated at once
 			}
 			f.noteLag()
 			u.write(during, term)
 			f = follower{Uploader: u, bytes: f.bytes}
 		case self:
-		case u.alone.Load() || leader == "" && time.Since(led) >= u.interval/4:
+		case usable && (u.alone.Load() || leader == "" && time.Since(led) >= u.interval/4):
 			f.noteLag()
 			u.standIn(ctx)
 			f = follower{Uploader: u, bytes: f.bytes}
