@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/internal/upkeep/timeline"
@@ -36,6 +37,7 @@ func ListArchive(ctx context.Context, b archive.Bucket) ([]archive.Timeline, err
 // newest point that can be restored. It returns archive.ErrFork if from.Timeline must name a branch.
 func RestoreArchive(ctx context.Context, cfg Config, from archive.Source) (archive.Restored, error) {
 	cfg, err := cfg.withDefaults()
+	defer backlog.Flush(cfg.Logger)
 	if err == nil {
 		err = checkSource(from)
 	}

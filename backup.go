@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/member/call"
@@ -185,6 +186,7 @@ func VerifyBackup(r io.Reader) (BackupInfo, error) {
 // was written by a newer version. It also returns errors from r, the disk and ctx.
 func Restore(ctx context.Context, cfg Config, r io.Reader) (BackupInfo, error) {
 	cfg, err := cfg.withDefaults()
+	defer backlog.Flush(cfg.Logger)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("replkv: Restore: %w", err)
 	}
@@ -224,6 +226,7 @@ type DirInfo struct {
 // after a crash.
 func Inspect(cfg Config) (DirInfo, error) {
 	cfg, err := cfg.withDefaults()
+	defer backlog.Flush(cfg.Logger)
 	if err != nil {
 		return DirInfo{}, fmt.Errorf("replkv: Inspect: %w", err)
 	}
@@ -245,6 +248,7 @@ func Inspect(cfg Config) (DirInfo, error) {
 // the old members never come back, because together they could carry on as the old cluster.
 func Recover(ctx context.Context, cfg Config, from string) (BackupInfo, error) {
 	cfg, err := cfg.withDefaults()
+	defer backlog.Flush(cfg.Logger)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("replkv: Recover: %w", err)
 	}

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/timeouts"
@@ -145,6 +146,10 @@ type Config struct {
 	LogStore func(dir string) (LogStore, error)
 
 	// Logger receives messages for operators. Nothing is logged by default.
+	//
+	// The store waits at most 10 ms for it. If it is slower, up to 10,000 lines wait in memory, in their
+	// order, and older ones are dropped and counted. Close waits up to 5 s for these lines, but only
+	// 1 s for a logger that blocks.
 	Logger *slog.Logger
 	// Events is notified of elections, membership changes, snapshots and stalls.
 	Events EventListener
@@ -440,6 +445,7 @@ func (c Config) limits() (Config, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
+	c.Logger = backlog.Logger(c.Logger)
 	if c.LogStore == nil {
 		c.LogStore = func(dir string) (LogStore, error) {
 			o := raftlog.Options{FS: c.edges().FS, Logger: c.Logger, WriteDeadline: c.WriteDeadline, SegmentBytes: c.edges().SegmentBytes}

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/verbs"
@@ -233,6 +234,7 @@ func (db *DB) recordLeases(ctx context.Context, limit time.Duration) {
 func (db *DB) close() error {
 	db.stop(ErrClosed)
 	db.teardown()
+	backlog.Flush(db.log)
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	return db.closed

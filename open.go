@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/base/wait"
@@ -49,12 +50,17 @@ func Open(cfg Config) (*DB, error) {
 	return db, err
 }
 
-func open(cfg Config) (*DB, error) {
-	cfg, err := cfg.withDefaults()
+func open(cfg Config) (_ *DB, err error) {
+	cfg, err = cfg.withDefaults()
 	if err != nil {
 		return nil, fmt.Errorf("replkv: Open: %w", err)
 	}
 	cfg.Logger = cfg.Logger.With("member", cfg.ID)
+	defer func() {
+		if err != nil { // there will be no Close
+			backlog.Flush(cfg.Logger)
+		}
+	}()
 	if err := cfg.restoreEmpty(); err != nil {
 		return nil, fmt.Errorf("replkv: Open %s: %w", cfg.Dir, err)
 	}

@@ -21,6 +21,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/cli"
 	"github.com/replkv/replkv/kv"
 )
@@ -122,6 +123,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	root.SetErr(errOut)
 
 	cmd, err := root.ExecuteContextC(ctx)
+	defer flush(a.out, a.err)
 	switch {
 	case err == nil:
 		return 0
@@ -138,11 +140,20 @@ func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	}
 	err = explainToken(cmd, err)
 	code, advice := explain(err)
-	fmt.Fprintln(errOut, "replkv:", errorText(err))
+	fmt.Fprintln(a.err, "replkv:", errorText(err))
 	if advice != "" {
-		fmt.Fprintln(errOut, "next:", advice)
+		fmt.Fprintln(a.err, "next:", advice)
 	}
 	return code
+}
+
+// flush waits for the streams that a command has replaced, so that they cannot block it.
+func flush(streams ...io.Writer) {
+	for _, w := range streams {
+		if w, ok := w.(*backlog.Writer); ok {
+			w.Flush()
+		}
+	}
 }
 
 // interruptible is a reader whose Read returns when ctx is done. A plain read from a terminal would

@@ -24,6 +24,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/cli"
 	"github.com/replkv/replkv/metrics"
@@ -98,7 +99,9 @@ The flags can also be in a file for --config, which restore and recover read as 
 		if err := l.UnmarshalText([]byte(level)); err != nil {
 			return badUsage("--log-level: %v", err)
 		}
-		m.log = slog.New(slog.NewTextHandler(a.err, &slog.HandlerOptions{Level: l}))
+		m.log = backlog.Logger(slog.New(slog.NewTextHandler(a.err, &slog.HandlerOptions{Level: l})))
+		defer backlog.Flush(m.log)
+		a.out, a.err = backlog.NewWriter(a.out), backlog.NewWriter(a.err) // run flushes them
 		return a.serve(cmd.Context(), m, o)
 	}
 	return cmd
@@ -127,7 +130,8 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	if err := o.page.Check(); err != nil {
 		return err
 	}
-	signal.Ignore(syscall.SIGHUP) // operators send it to reload certificates, which happens by itself
+	signal.Ignore(syscall.SIGHUP)  // operators send it to reload certificates, which happens by itself
+	signal.Ignore(syscall.SIGPIPE) // a log collector that dies must not take the member with it
 	cfg, err := m.configFrom(o.tuning)
 	if err != nil {
 		return err

@@ -8,9 +8,11 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"time"
 
 	"gopkg.in/natefinch/lumberjack.v2"
 
+	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/input"
 )
 
@@ -28,8 +30,8 @@ func (l *logFlags) define(f *flag.FlagSet) {
 	f.StringVar(&l.rotation, "log-rotation-config-json", "{}", "maxsize in MB, maxage in days, maxbackups, localtime and compress")
 }
 
-// open returns the logger, and a function that closes its files. If a file cannot be opened, the log goes to
-// stderr instead, so that a member is not kept from starting by its log.
+// open returns the logger, and a function that flushes it and closes its files. If a file cannot be opened, the log
+// goes to stderr instead, so that a member is not kept from starting by its log.
 func (l *logFlags) open(stdout, stderr io.Writer) (*slog.Logger, func(), error) {
 	var level slog.Level
 	switch name := strings.ToLower(l.level); name {
@@ -70,9 +72,19 @@ func (l *logFlags) open(stdout, stderr io.Writer) (*slog.Logger, func(), error) 
 	if strings.EqualFold(l.format, "json") {
 		handler = slog.NewJSONHandler(outputs, &slog.HandlerOptions{Level: level})
 	}
-	return slog.New(handler), func() {
-		for _, f := range files {
-			f.Close()
+	log := backlog.Logger(slog.New(handler))
+	return log, func() {
+		backlog.Flush(log)
+		closed := make(chan struct{})
+		go func() {
+			defer close(closed)
+			for _, f := range files {
+				f.Close()
+			}
+		}()
+		select {
+		case <-closed:
+		case <-time.After(time.Second): // Close waits for a write that is blocked
 		}
 	}, nil
 }

@@ -18,17 +18,22 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/replkv/replkv/internal/base/backlog"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	signal.Ignore(syscall.SIGPIPE) // a log collector that dies must not take the member with it
 	err := run(ctx, os.Args[1:], os.Getenv, os.Stdout, os.Stderr)
 	if errors.Is(err, flag.ErrHelp) {
 		return
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "replkv-etcd:", err)
+		stderr := backlog.NewWriter(os.Stderr)
+		fmt.Fprintln(stderr, "replkv-etcd:", err)
+		stderr.Flush()
 		os.Exit(1)
 	}
 }
