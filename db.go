@@ -214,6 +214,10 @@ func (db *DB) fatal(err error) {
 //
 // If this is the only voter and there are leases, Close first commits the time that they have left. It
 // waits at most a second for that.
+//
+// Close waits for a slow disk while it makes progress, up to two minutes for each part of the store. If the disk
+// pauses for longer than Config.WriteDeadline, Close returns an error, and Open returns ErrDirLocked until the disk
+// has finished.
 func (db *DB) Close() error {
 	if len(db.node.Voters()) == 1 {
 		db.recordLeases(context.Background(), time.Second)
@@ -286,9 +290,12 @@ func (db *DB) Shutdown(ctx context.Context) error {
 	return errors.Join(err, closed)
 }
 
-// teardownPatience limits each wait in teardown, because operations on a hanging disk may never
-// return.
-const teardownPatience = 5 * time.Second
+// Each wait in teardown is limited, because operations on a hanging disk may never return. But the directory stays
+// locked until the state is closed, so a disk that is only slow gets more time.
+const (
+	teardownPatience = 5 * time.Second // without progress; see DB.patience
+	teardownLimit    = 2 * time.Minute // with progress
+)
 
 // teardown releases all resources. It stops serving and dialing, stops raft, waits for the DB's
 // goroutines, and closes the state and the log. A second caller waits on db.gone, because a
@@ -330,20 +337,39 @@ func (db *DB) teardown() {
 	}
 }
 
-// waitFor runs fn, but waits no longer than teardownPatience for it to return. If fn takes longer,
-// waitFor records in db.left what is still open.
+// waitFor runs fn, and waits for it while the disk makes progress. If it gives up, it records in db.left what is
+// still open.
 func (db *DB) waitFor(what string, fn func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- fn() }()
-	t := time.NewTimer(teardownPatience)
-	defer t.Stop()
-	select {
-	case err := <-done:
-		return err
-	case <-t.C:
-		db.mu.Lock()
-		defer db.mu.Unlock()
-		db.left += what + " "
-		return fmt.Errorf("the store did not close completely: gave up waiting for %s after %v", what, teardownPatience)
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	patience, syncs := db.patience(), db.dir.Syncs()
+	var waited, quiet time.Duration // counted in ticks, so that a pause of the whole process is not taken for one of the disk
+	for quiet < patience && waited < teardownLimit {
+		select {
+		case err := <-done:
+			return err
+		case <-tick.C:
+		}
+		waited, quiet = waited+time.Second, quiet+time.Second
+		if now := db.dir.Syncs(); now != syncs {
+			syncs, quiet = now, 0
+		}
 	}
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	db.left += what + " "
+	return fmt.Errorf("the store did not close completely, so its directory may still be locked: gave up waiting for %s after %v", what, waited)
+}
+
+// patience returns how long teardown waits without progress. A disk that is not known to have failed may pause for
+// WriteDeadline.
+func (db *DB) patience() time.Duration {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	if db.err != ErrClosed || db.left != "" {
+		return teardownPatience
+	}
+	return max(teardownPatience, db.cfg.WriteDeadline)
 }

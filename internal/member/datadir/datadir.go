@@ -114,6 +114,7 @@ type Dir struct {
 
 	cfg        *Config
 	lock       io.Closer
+	syncs      atomic.Int64 // of the state's files
 	floorFound bool
 	scrubbable scrubbableLog // nil for another kind of log
 	ballast    int64         // size that FitBallast has given the file, or 0
@@ -192,7 +193,8 @@ func (d *Dir) open() (err error) {
 func (d *Dir) stateOptions() store.Options {
 	c := d.cfg
 	o := c.State
-	o.FS, o.Logger = keepingFS{c.FS, c}, c.Logger
+	//lint:ignore SA1019 replkv itself may use it
+	o.FS, o.Logger = keepingFS{disk.CountSyncs(c.FS, &d.syncs), c}, c.Logger
 	if c.Repairs {
 		//lint:ignore SA1019 replkv itself may use it
 		o.OnDamage = func() { wait.Wake(d.damaged) }
@@ -219,6 +221,9 @@ func (d *Dir) Close() error {
 	}
 	return errors.Join(errs...)
 }
+
+// Syncs returns a number that grows while the disk makes progress with the state's files.
+func (d *Dir) Syncs() int64 { return d.syncs.Load() }
 
 // Unlock unlocks the directory. The log and the state must already be closed.
 func (d *Dir) Unlock() error { return d.lock.Close() }
