@@ -207,7 +207,7 @@ type DirInfo struct {
 	ID       string   // the member's ID
 	Cluster  [16]byte // cluster ID; zero if the member has not joined a cluster yet
 	Members  []Member // the cluster's members, according to the newest configuration that was applied
-	Revision Revision // newest revision that was applied
+	Revision Revision // newest revision in the state and the log, which Recover reaches; but see RevisionIsMinimum
 	// Applied is the index of the newest log entry that has been applied to the state on disk.
 	// LastIndex and LastTerm describe the end of the log. To recover a cluster, choose the surviving
 	// directory with the highest LastTerm and, in case of a tie, the highest LastIndex. It contains
@@ -219,6 +219,9 @@ type DirInfo struct {
 	// Damage describes a file that Recover would need and that fails its checksums, or says that the state was
 	// found to differ from that of the other members. It is empty if neither applies.
 	Damage string
+	// RevisionIsMinimum means that Revision is only that of the state, and that the log may add to it. After a crash, Inspect
+	// applies the log to a copy of the state in memory, unless the directory is damaged or they exceed 256 MiB.
+	RevisionIsMinimum bool
 }
 
 // Inspect describes and verifies the directory cfg.Dir of a member that is not running. Apart from Dir, it

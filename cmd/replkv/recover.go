@@ -19,23 +19,31 @@ import (
 
 // directory is what inspect reports about a directory. It also defines the JSON output.
 type directory struct {
-	Dir       string          `json:"dir"`
-	ID        string          `json:"id,omitempty"`
-	Cluster   string          `json:"cluster,omitempty"`
-	Revision  replkv.Revision `json:"revision,omitempty"`
-	LastTerm  uint64          `json:"lastTerm,omitempty"`
-	LastIndex uint64          `json:"lastIndex,omitempty"`
-	Members   []memberRow     `json:"members,omitempty"`
-	Lost      string          `json:"lost,omitempty"`
-	Damage    string          `json:"damage,omitempty"`
-	Problem   string          `json:"problem,omitempty"`
-	Best      bool            `json:"best,omitempty"`
+	Dir         string          `json:"dir"`
+	ID          string          `json:"id,omitempty"`
+	Cluster     string          `json:"cluster,omitempty"`
+	Revision    replkv.Revision `json:"revision,omitempty"`
+	MinRevision replkv.Revision `json:"minRevision,omitempty"` // instead of Revision, if that is not known
+	LastTerm    uint64          `json:"lastTerm,omitempty"`
+	LastIndex   uint64          `json:"lastIndex,omitempty"`
+	Members     []memberRow     `json:"members,omitempty"`
+	Lost        string          `json:"lost,omitempty"`
+	Damage      string          `json:"damage,omitempty"`
+	Problem     string          `json:"problem,omitempty"`
+	Best        bool            `json:"best,omitempty"`
 
 	info replkv.DirInfo
 }
 
 func (d *directory) newerThan(other *directory) bool {
 	return cmp.Or(cmp.Compare(d.LastTerm, other.LastTerm), cmp.Compare(d.LastIndex, other.LastIndex)) > 0
+}
+
+func (d *directory) revisionText() string {
+	if d.info.RevisionIsMinimum {
+		return fmt.Sprint("at least ", d.MinRevision)
+	}
+	return fmt.Sprint(d.Revision)
 }
 
 // inspect verifies directories, and determines which one has the most recent data. It prefers those without damage.
@@ -46,6 +54,9 @@ func inspect(names []string) ([]*directory, *directory) {
 		info, err := replkv.Inspect(replkv.Config{Dir: name})
 		d := &directory{Dir: name, ID: info.ID, Cluster: health.ClusterText(info.Cluster[:]), Revision: info.Revision, LastTerm: info.LastTerm,
 			LastIndex: info.LastIndex, Members: memberRows(info.Members), Lost: info.Lost, Damage: info.Damage, info: info}
+		if info.RevisionIsMinimum {
+			d.Revision, d.MinRevision = 0, info.Revision
+		}
 		switch {
 		case errors.Is(err, replkv.ErrDirLocked):
 			d.Problem = "in use: stop the member first"
@@ -104,7 +115,7 @@ func (a *app) showDirectories(all []*directory) error {
 		if d.Best {
 			state += ", best"
 		}
-		t.row(cell(d.Dir), cell(d.ID), fmt.Sprintf("%.8s", cmp.Or(d.Cluster, "none")), fmt.Sprint(d.Revision), fmt.Sprint(d.LastTerm), fmt.Sprint(d.LastIndex), state)
+		t.row(cell(d.Dir), cell(d.ID), fmt.Sprintf("%.8s", cmp.Or(d.Cluster, "none")), d.revisionText(), fmt.Sprint(d.LastTerm), fmt.Sprint(d.LastIndex), state)
 	}
 	return t.print()
 }

@@ -24,6 +24,7 @@ type Info struct {
 	Revision                     kv.Revision
 	Applied, LastIndex, LastTerm uint64
 	Lost, Damage                 string
+	RevisionIsMinimum            bool
 }
 
 // Inspect describes and verifies a stopped member's directory. It opens the log, which may clean up after a
@@ -35,23 +36,31 @@ func Inspect(cfg Config) (Info, error) {
 	}
 	info, err := d.info()
 	if err == nil {
+		logBytes, unread := d.readEntries()
 		//lint:ignore SA1019 replkv itself may use it
-		damage := cmp.Or(cfg.differed(disk.Resolve(cfg.FS, cfg.Dir)), d.state.Verify(), d.readEntries())
+		damage := cmp.Or(cfg.differed(disk.Resolve(cfg.FS, cfg.Dir)), d.state.Verify(), unread)
 		if errors.Is(damage, kv.ErrCorrupt) {
 			info.Damage = damage.Error()
 		} else {
 			err = damage
 		}
+		if damage == nil && info.RevisionIsMinimum {
+			if rev, err := d.preview(previewBytes - logBytes); err == nil { // otherwise, the minimum is all that is known
+				info.Revision, info.RevisionIsMinimum = rev, false
+			}
+		}
 	}
 	return info, errors.Join(err, d.Close())
 }
 
-// readEntries reads the entries that Recover would apply.
-func (d *stopped) readEntries() (err error) {
+// readEntries reads the entries that Recover would apply, and returns their size.
+func (d *stopped) readEntries() (bytes int64, err error) {
 	for i := d.state.State.Index + 1; i <= d.last && err == nil; i++ {
-		err = d.log.GetLog(i, new(raft.Log))
+		var l raft.Log
+		err = d.log.GetLog(i, &l)
+		bytes += int64(len(l.Data))
 	}
-	return err
+	return bytes, err
 }
 
 // stopped is a stopped member's directory.
@@ -168,7 +177,7 @@ func (d *stopped) info() (info Info, err error) {
 		if err := d.log.GetLog(d.last, &l); err != nil {
 			return info, err
 		}
-		info.LastIndex, info.LastTerm = l.Index, l.Term
+		info.LastIndex, info.LastTerm, info.RevisionIsMinimum = l.Index, l.Term, true
 	}
 	if st.ConfigIndex > 0 {
 		c, err := DecodeConfiguration(d.state.Config)
