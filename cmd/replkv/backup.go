@@ -65,7 +65,7 @@ With --encrypt-to, only the checksums are verified, because no plain text may re
 			if terminal(a.out) {
 				return badUsage("a backup is binary, and stdout is a terminal: name a file, or redirect the output")
 			}
-			return write(a.out, 0)
+			return write(plain(a.out), 0)
 		}
 		total := int64(0) // estimate, for showing the remaining time
 		if terminal(a.err) {

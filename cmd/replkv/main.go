@@ -14,6 +14,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -37,6 +38,7 @@ const (
 )
 
 func main() {
+	runIfHelper()
 	ends := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) { // a dropped terminal must not leave temporary data behind
 		ends = append(ends, syscall.SIGHUP)
@@ -79,6 +81,10 @@ does not hold; 6 the change may have been made, completely or in part.`,
 				return fmt.Errorf("--output %q is neither text nor json", output)
 			}
 			a.json, a.parsed = output == "json", true
+			if slices.Contains(changing, commandName(cmd)) {
+				a.out = receipt{a.out}
+				signal.Ignore(syscall.SIGPIPE) // it would end the command without an exit code, even between two steps
+			}
 			return nil
 		},
 	}
@@ -213,6 +219,10 @@ func errorText(err error) string {
 func explain(err error) (code int, advice string) {
 	var usage usageError
 	switch {
+	case errors.As(err, new(unreported)):
+		return exitUnknown, "only the printing failed: check the result before you repeat the command"
+	case errors.As(err, new(cutShort)):
+		return exitUnknown, "check what the command has done before you repeat it"
 	case errors.As(err, new(unfinished)):
 		return exitUnknown, "run the same command again: it continues where it stopped"
 	case errors.As(err, new(partial)):

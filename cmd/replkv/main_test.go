@@ -21,6 +21,7 @@ import (
 const asCommand = "REPLKV_TEST_AS_COMMAND"
 
 func TestMain(m *testing.M) {
+	runIfHelper()
 	if os.Getenv(asCommand) != "" {
 		main()
 	}

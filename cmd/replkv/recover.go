@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -90,7 +91,7 @@ changing them. The one marked as best has every write that any intact one knows 
 				if err := a.printJSON(all); err != nil {
 					return err
 				}
-			} else if err := a.showDirectories(all); err != nil {
+			} else if err := showDirectories(a.out, all); err != nil {
 				return err
 			}
 			if best == nil {
@@ -101,8 +102,8 @@ changing them. The one marked as best has every write that any intact one knows 
 	}
 }
 
-func (a *app) showDirectories(all []*directory) error {
-	t := newTable(a.out, "DIR", "ID", "CLUSTER", "REVISION", "LAST TERM", "LAST INDEX", "STATE")
+func showDirectories(w io.Writer, all []*directory) error {
+	t := newTable(w, "DIR", "ID", "CLUSTER", "REVISION", "LAST TERM", "LAST INDEX", "STATE")
 	for _, d := range all {
 		if d.Problem != "" {
 			t.row(cell(d.Dir), cell(cmp.Or(d.ID, "-")), "-", "-", "-", "-", d.Problem)
@@ -145,7 +146,7 @@ no data. Otherwise:
 		}
 		all, best := inspect(args)
 		if !a.json {
-			if err := a.showDirectories(all); err != nil {
+			if err := showDirectories(plain(a.out), all); err != nil {
 				return err
 			}
 		}

@@ -246,7 +246,7 @@ func (a *app) printJSON(v any) error {
 }
 
 func terminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
+	f, ok := plain(w).(*os.File)
 	if !ok {
 		return false
 	}

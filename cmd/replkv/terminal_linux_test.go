@@ -13,6 +13,12 @@ import (
 
 // openTerminal returns a new pseudo-terminal, and a reader for what it displays.
 func openTerminal(t *testing.T) (*os.File, *bufio.Reader) {
+	tty, screen := openTerminalPair(t)
+	return tty, bufio.NewReader(screen)
+}
+
+// openTerminalPair returns a new pseudo-terminal, and its other side.
+func openTerminalPair(t *testing.T) (tty, screen *os.File) {
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		t.Skipf("needs a pseudo-terminal: %v", err)
@@ -24,12 +30,12 @@ func openTerminal(t *testing.T) (*os.File, *bufio.Reader) {
 			t.Fatal(errno)
 		}
 	}
-	tty, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|syscall.O_NOCTTY, 0)
+	tty, err = os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { tty.Close() })
-	return tty, bufio.NewReader(screen)
+	return tty, screen
 }
 
 func TestTerminal(t *testing.T) {
