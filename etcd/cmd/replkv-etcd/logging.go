@@ -12,7 +12,6 @@ import (
 
 	"gopkg.in/natefinch/lumberjack.v2"
 
-	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/input"
 )
 
@@ -30,8 +29,8 @@ func (l *logFlags) define(f *flag.FlagSet) {
 	f.StringVar(&l.rotation, "log-rotation-config-json", "{}", "maxsize in MB, maxage in days, maxbackups, localtime and compress")
 }
 
-// open returns the logger, and a function that flushes it and closes its files. If a file cannot be opened, the log
-// goes to stderr instead, so that a member is not kept from starting by its log.
+// open returns the logger, and a function that closes its files. If a file cannot be opened, the log goes to
+// stderr instead, so that a member is not kept from starting by its log.
 func (l *logFlags) open(stdout, stderr io.Writer) (*slog.Logger, func(), error) {
 	var level slog.Level
 	switch name := strings.ToLower(l.level); name {
@@ -56,7 +55,7 @@ func (l *logFlags) open(stdout, stderr io.Writer) (*slog.Logger, func(), error) 
 		case "stdout":
 			outputs = append(outputs, stdout)
 		default:
-			file, err := l.openFile(name)
+			file, err := l.openFile(input.File(name))
 			if err != nil {
 				fmt.Fprintf(stderr, "replkv-etcd: logging to stderr instead of %s in --log-outputs: %v\n", name, err)
 				toStderr = true
@@ -72,9 +71,7 @@ func (l *logFlags) open(stdout, stderr io.Writer) (*slog.Logger, func(), error) 
 	if strings.EqualFold(l.format, "json") {
 		handler = slog.NewJSONHandler(outputs, &slog.HandlerOptions{Level: level})
 	}
-	log := backlog.Logger(slog.New(handler))
-	return log, func() {
-		backlog.Flush(log)
+	return slog.New(handler), func() {
 		closed := make(chan struct{})
 		go func() {
 			defer close(closed)

@@ -20,6 +20,7 @@ import (
 	"syscall"
 
 	"github.com/replkv/replkv/internal/base/backlog"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 func main() {
@@ -67,15 +68,17 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 		return err
 	}
 	defer closeLog()
+	log = backlog.Logger(log)
+	defer backlog.Flush(log)
 	o.reportIgnored(log)
 	if err := o.chooseDir(command != "", log); err != nil {
 		return err
 	}
 	switch command {
 	case "import":
-		return o.importSnapshot(ctx, rest[0], log, stdout)
+		return o.importSnapshot(ctx, input.File(rest[0]), log, stdout)
 	case "restore":
-		return o.restore(ctx, rest[0], log, stdout)
+		return o.restore(ctx, input.File(rest[0]), log, stdout)
 	}
 	return o.serve(ctx, log, env("NOTIFY_SOCKET"))
 }
