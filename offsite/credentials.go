@@ -1,12 +1,16 @@
 package offsite
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 func (o S3Options) credentials() (*credentials.Credentials, error) {
@@ -17,8 +21,9 @@ func (o S3Options) credentials() (*credentials.Credentials, error) {
 	case o.CredentialsFile != "" && (o.InstanceRole || given):
 		return nil, errors.New("give either a file with credentials or another source of them")
 	case o.CredentialsFile != "":
-		_, err := os.Stat(o.CredentialsFile)
-		return credentials.New(credentialsFile(o.CredentialsFile)), err
+		path := input.File(o.CredentialsFile)
+		_, err := os.Stat(path)
+		return credentials.New(credentialsFile(path)), err
 	case o.InstanceRole:
 		return credentials.NewIAM(""), nil
 	case !given:
@@ -41,9 +46,36 @@ func (f credentialsFile) RetrieveWithCredContext(cc *credentials.CredContext) (c
 	if _, err := os.Stat(string(f)); err != nil {
 		return credentials.Value{}, fmt.Errorf("the credentials: %w", err)
 	}
+	if text, err := input.ReadFile(string(f)); err == nil {
+		if v, ok := capitalKeys(text, cmp.Or(os.Getenv("AWS_PROFILE"), "default")); ok {
+			return v, nil
+		}
+	}
 	v, err := credentials.NewFileAWSCredentials(string(f), "").GetWithContext(cc)
 	if err != nil || v.AccessKeyID == "" { // the parser's errors may quote a secret, and minio would go on unsigned without keys
 		return v, fmt.Errorf("the file %q has no credentials: it needs [default], or the profile in AWS_PROFILE, with aws_access_key_id and aws_secret_access_key", string(f))
 	}
 	return v, nil
 }
+
+// capitalKeys reads a profile whose keys have capital letters. The tools of AWS accept those, but minio does not. Lines before
+// any section belong to the default profile, as in a file of environment variables. ok is false for other files.
+func capitalKeys(text, profile string) (v credentials.Value, ok bool) {
+	v.SignerType = credentials.SignatureV4
+	fields := map[string]*string{"aws_access_key_id": &v.AccessKeyID, "aws_secret_access_key": &v.SecretAccessKey, "aws_session_token": &v.SessionToken}
+	section := "default"
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(comment.ReplaceAllString(line, ""))
+		if name, found := strings.CutPrefix(line, "["); found {
+			section = strings.TrimPrefix(strings.TrimSpace(strings.TrimSuffix(name, "]")), "profile ")
+		} else if i := strings.IndexAny(line, "=:"); i > 0 && section == profile {
+			key := strings.TrimSpace(strings.TrimPrefix(line[:i], "export "))
+			if field := fields[strings.ToLower(key)]; field != nil {
+				*field, ok = input.Bare(line[i+1:]), ok || fields[key] == nil
+			}
+		}
+	}
+	return v, ok && v.AccessKeyID != "" && v.SecretAccessKey != ""
+}
+
+var comment = regexp.MustCompile(`(^|\s)[#;].*`)

@@ -32,7 +32,7 @@ type S3Options struct {
 	// The credentials default to $AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY and $AWS_SESSION_TOKEN.
 	AccessKeyID, SecretAccessKey, SessionToken string
 	// CredentialsFile takes them from a file in the format of ~/.aws/credentials instead. A change of the file
-	// applies to the next request.
+	// applies to the next request. ~ stands for the home directory, and the keys may be in capitals.
 	CredentialsFile string
 	// InstanceRole takes the credentials from the role of the machine, the container or the pod instead.
 	// Without it, no metadata service is ever contacted.

@@ -106,6 +106,9 @@ func TestCredentialsFollowTheirFile(t *testing.T) {
 	for _, c := range []struct{ content, id string }{
 		{"[default]\naws_access_key_id = one\naws_secret_access_key = hunter2\n", "one"},
 		{"\ufeff[default]\r\naws_access_key_id=two\r\naws_secret_access_key=hunter2", "two"},
+		{"[default]\nAWS_ACCESS_KEY_ID = caps # new\nAws_Secret_Access_Key = hunter2\n[other]\nAWS_ACCESS_KEY_ID = other\n", "caps"},
+		{"export AWS_ACCESS_KEY_ID=\"env\"\r\nexport AWS_SECRET_ACCESS_KEY=hunter2\r\n", "env"},
+		{"[other]\nAWS_ACCESS_KEY_ID = other\nAWS_SECRET_ACCESS_KEY = hunter2\n", ""},
 		{"[default]\n", ""},
 		{"hunter2\n", ""},
 		{"[default]\naws_access_key_id = three\naws_secret_access_key = hunter2\n", "three"},
@@ -116,5 +119,18 @@ func TestCredentialsFollowTheirFile(t *testing.T) {
 		if c.id != "" && (err != nil || !strings.Contains(signed, "Credential="+c.id+"/")) || c.id == "" && (err == nil || strings.Contains(err.Error(), "hunter2")) {
 			t.Errorf("%q: signed with %q, error %v", c.content, signed, err)
 		}
+	}
+}
+
+func TestCredentialsFileInHome(t *testing.T) {
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+	t.Setenv("USERPROFILE", home)
+	t.Setenv("AWS_PROFILE", "")
+	must(t, os.WriteFile(filepath.Join(home, "keys"), []byte("[default]\naws_access_key_id = id\naws_secret_access_key = secret\n"), 0o600))
+	c, err := S3Options{CredentialsFile: "~/keys"}.credentials()
+	must(t, err)
+	if v, err := c.GetWithContext(nil); err != nil || v.AccessKeyID != "id" {
+		t.Errorf("%q, %v", v.AccessKeyID, err)
 	}
 }

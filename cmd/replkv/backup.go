@@ -75,7 +75,7 @@ With --encrypt-to, only the checksums are verified, because no plain text may re
 				}
 			}
 		}
-		info, err := saveBackup(args[0], func(w io.Writer) error { return write(w, total) }, verify)
+		info, err := saveBackup(input.File(args[0]), func(w io.Writer) error { return write(w, total) }, verify)
 		if err != nil {
 			return err
 		}
@@ -268,7 +268,7 @@ func membersText(members []replkv.Member) string {
 func (a *app) openBackup(name, what string, keys *cli.Keys) (io.ReadCloser, error) {
 	in, total := io.NopCloser(a.in), int64(0)
 	if name != "-" {
-		f, err := os.Open(name)
+		f, err := os.Open(input.File(name))
 		if err != nil {
 			return nil, err
 		}

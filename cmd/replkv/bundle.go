@@ -62,10 +62,10 @@ cut short.`,
 			b.add(fmt.Sprintf("metrics-%d.txt", i+1), text, err)
 		}
 		for i, name := range logs {
-			text, err := readLog(name)
+			text, err := readLog(input.File(name))
 			b.add(fmt.Sprintf("log-%d.txt", i+1), text, err)
 		}
-		if err := b.save(args[0]); err != nil {
+		if err := b.save(input.File(args[0])); err != nil {
 			return err
 		}
 		if a.json {

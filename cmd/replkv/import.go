@@ -11,7 +11,9 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"maps"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -34,7 +36,7 @@ func (a *app) importCommand() *cobra.Command {
 		Long: `Write the keys from an export, which is read from FILE or stdin. Each line is a JSON object with "key"
 or "keyBase64", "value" or "valueBase64", and optionally "ttl" in seconds. Keys with the same "lease"
 share a lease with that ID, or with a new one if an unrelated lease has the ID. The keys get new
-revisions, and appear in batches.
+revisions, and appear in batches. Other fields are ignored, and named once on stderr.
 
 At a bad line, import stops and names it. Everything before that line is written.`,
 		Example: "  replkv import < data.jsonl\n  replkv import data.jsonl --if-absent"},
@@ -49,7 +51,7 @@ At a bad line, import stops and names it. Everything before that line is written
 				in = f
 			}
 			l.db, l.cluster = db, db.origin(ctx)
-			return a.load(ctx, "import", &l, readRecords(in))
+			return a.load(ctx, "import", &l, readRecords(in, a.err))
 		})
 	cmd.Flags().BoolVar(&l.ifAbsent, "if-absent", false, ifAbsentHelp)
 	return cmd
@@ -58,8 +60,10 @@ At a bad line, import stops and names it. Everything before that line is written
 // maxLineBytes fits the largest key and value, even if JSON spends six bytes on each of theirs.
 const maxLineBytes = 20 << 20
 
-func readRecords(in io.Reader) iter.Seq2[record, error] {
+// readRecords reads an export. It names unknown fields on notes.
+func readRecords(in io.Reader, notes io.Writer) iter.Seq2[record, error] {
 	return func(yield func(record, error) bool) {
+		extra := extraFields{notes: notes, named: map[string]bool{}}
 		buffered := bufio.NewReaderSize(in, 256<<10)
 		in = buffered
 		if mark, _ := buffered.Peek(2); string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff" { // as PowerShell redirects it
@@ -73,7 +77,7 @@ func readRecords(in io.Reader) iter.Seq2[record, error] {
 			if len(text) == 0 {
 				continue
 			}
-			r, err := parseRecord(text)
+			r, err := parseRecord(text, func() { extra.name(n, text) })
 			if r.line = n; err != nil {
 				err = badUsage("line %d: %v", n, err)
 			}
@@ -89,30 +93,76 @@ func readRecords(in io.Reader) iter.Seq2[record, error] {
 	}
 }
 
-func parseRecord(text []byte) (r record, err error) {
+// imported is a line of an export, after other tools may have changed it.
+type imported struct {
+	exported
+	Lease json.Number `json:"lease"` // a tool may have rounded it
+	TTL   json.Number `json:"ttl"`   // or have put it in quotes
+	// These are not used.
+	Revision json.RawMessage `json:"revision"`
+	Version  json.RawMessage `json:"version"`
+}
+
+// decode reads the first object in text, and returns where it ends.
+func (row *imported) decode(text []byte, strict bool) (end int64, err error) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	if strict {
+		d.DisallowUnknownFields()
+	}
+	err = d.Decode(row)
+	return d.InputOffset(), err
+}
+
+// maxExtraFields limits the notes about a file in which each line has other fields.
+const maxExtraFields = 100
+
+// extraFields names each field that import does not know, once.
+type extraFields struct {
+	notes io.Writer
+	named map[string]bool
+}
+
+func (e extraFields) name(n int64, text []byte) {
+	var fields map[string]json.RawMessage
+	json.Unmarshal(text, &fields) // parseRecord reports a bad line
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if e.named[name] || len(e.named) == maxExtraFields {
+			continue
+		}
+		alone, _ := json.Marshal(map[string]any{name: nil})
+		if _, err := new(imported).decode(alone, true); err != nil {
+			e.named[name] = true
+			fmt.Fprintf(e.notes, "replkv: ignoring the field %.100q, first seen on line %d\n", name, n)
+		}
+	}
+}
+
+// parseRecord reads a line. It calls hasExtra if the line has unknown fields.
+func parseRecord(text []byte, hasExtra func()) (r record, err error) {
 	switch {
 	case text[0] != '{':
 		return r, errors.New("it is not a JSON object; each line must be one, as replkv export writes them")
 	case !utf8.Valid(text):
 		return r, errors.New("it is not UTF-8; other bytes belong in keyBase64 or valueBase64")
 	}
-	var row struct {
-		exported
-		Lease json.Number `json:"lease"` // a tool may have rounded it
+	var row imported
+	end, err := row.decode(text, true)
+	if err != nil {
+		if end, err = row.decode(text, false); err == nil {
+			hasExtra()
+		}
 	}
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields()
-	err = d.Decode(&row)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return r, fmt.Errorf("%s cannot be a JSON %s", wrong.Field[strings.LastIndex(wrong.Field, ".")+1:], wrong.Value)
 	}
 	lease, notLease := strconv.ParseInt(cmp.Or(row.LeaseText, row.Lease.String(), "0"), 10, 64)
+	ttl, notTTL := strconv.ParseInt(cmp.Or(row.TTL.String(), "0"), 10, 64)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return r, errors.New("the object does not end on this line")
 	case err != nil:
 		return r, err
-	case d.InputOffset() < int64(len(text)):
+	case end < int64(len(text)):
 		return r, errors.New("there is more after the object")
 	case row.Event != "":
 		return r, errors.New("it is an event of watch, not a key")
@@ -120,10 +170,12 @@ func parseRecord(text []byte) (r record, err error) {
 		return r, errors.New("it needs either key or keyBase64")
 	case (row.Value == nil) == (row.ValueBase64 == ""):
 		return r, errors.New("it needs either value or valueBase64")
-	case row.TTL < 0 || row.TTL > int64(kv.MaxLongLeaseTTL/time.Second) || lease < 0 || notLease != nil:
+	case errors.Is(notTTL, strconv.ErrSyntax):
+		return r, errors.New("its ttl is not a whole number of seconds")
+	case ttl < 0 || ttl > int64(kv.MaxLongLeaseTTL/time.Second) || lease < 0 || notLease != nil:
 		return r, errors.New("its ttl or lease is out of range")
 	}
-	r = record{key: row.Key, lease: kv.LeaseID(lease), origin: row.Cluster, ttl: time.Duration(row.TTL) * time.Second}
+	r = record{key: row.Key, lease: kv.LeaseID(lease), origin: row.Cluster, ttl: time.Duration(ttl) * time.Second}
 	if row.Value != nil {
 		r.value = []byte(*row.Value)
 	}

@@ -33,7 +33,8 @@ func TestRecords(t *testing.T) {
 		good + `[{"key":"a","value":""}]`:                         "line 2: it is not a JSON object",
 		good + `{"key":"a","value":""}{"key":"b","value":""}`:     "line 2: there is more",
 		good + `{"key":"a","value":{"b":1}}`:                      "line 2: value cannot be a JSON object",
-		good + `{"key":"a","value":"","expires":1}`:               `line 2: json: unknown field "expires"`,
+		good + `{"key":"a","vaule":""}`:                           "line 2: it needs either value",
+		good + `{"key":"a","value":"","ttl":1.5}`:                 "line 2: its ttl is not a whole number",
 		good + `{"key":"a","value":"\ud800"}`:                     "line 2: a \\u escape",
 		good + "{\"key\":\"\xe4\",\"value\":\"\"}":                "line 2: it is not UTF-8",
 		good + `{"key":"a","valueBase64":"*"}`:                    "line 2: valueBase64",
@@ -41,7 +42,7 @@ func TestRecords(t *testing.T) {
 		good + `{"event":"put","key":"a","value":""}`:             "line 2: it is an event",
 	} {
 		n, got := 0, ""
-		for r, err := range readRecords(strings.NewReader(text)) {
+		for r, err := range readRecords(strings.NewReader(text), io.Discard) {
 			if n++; err != nil {
 				got = err.Error()
 			} else if r.key != "ä" || string(r.value) != "\uFFFD" {
@@ -51,6 +52,24 @@ func TestRecords(t *testing.T) {
 		if n != 2 || !strings.HasPrefix(got, want) || want == "" && got != "" {
 			t.Errorf("%q: %d records and the error %q, want %q", text, n, got, want)
 		}
+	}
+}
+
+func TestImportNamesExtraFieldsOnce(t *testing.T) {
+	const text = `{"key":"a","value":"","revision":"2","version":"x","ttl":"60"}
+{"owner":{"id":1},"Key":"b","value":"","ttl":60}
+{"key":"c","value":"","ttl":60,"owner":2,"expires":1}`
+	var keys, notes strings.Builder
+	for r, err := range readRecords(strings.NewReader(text), &notes) {
+		if keys.WriteString(r.key); err != nil || r.ttl != time.Minute {
+			t.Errorf("%+v, %v", r, err)
+		}
+	}
+	const want = `replkv: ignoring the field "owner", first seen on line 2
+replkv: ignoring the field "expires", first seen on line 3
+`
+	if keys.String() != "abc" || notes.String() != want {
+		t.Errorf("keys %q, notes %q", &keys, &notes)
 	}
 }
 
@@ -70,7 +89,7 @@ func TestLoad(t *testing.T) {
 		db := replkvtest.Open(t)
 		load := func(text string) (loadCounts, error) {
 			l := &loader{db: revoking{db, 5}}
-			err := (&app{out: io.Discard, err: io.Discard}).load(t.Context(), "import", l, readRecords(strings.NewReader(text)))
+			err := (&app{out: io.Discard, err: io.Discard}).load(t.Context(), "import", l, readRecords(strings.NewReader(text), io.Discard))
 			return l.counts, err
 		}
 		var text strings.Builder
@@ -111,7 +130,7 @@ func TestImportAvoidsUnrelatedLease(t *testing.T) {
 		}
 		for key, origin := range map[string]string{"own": "here", "foreign": "elsewhere", "unknown": ""} {
 			text := fmt.Sprintf(`{"key":%q,"value":"","lease":4.611686018427388e+18,"leaseText":"%d","ttl":3600,"cluster":%q}`, key, id, origin)
-			err := (&app{out: io.Discard, err: io.Discard}).load(t.Context(), "import", &loader{db: db, cluster: "here"}, readRecords(strings.NewReader(text)))
+			err := (&app{out: io.Discard, err: io.Discard}).load(t.Context(), "import", &loader{db: db, cluster: "here"}, readRecords(strings.NewReader(text), io.Discard))
 			item, getErr := db.Get(t.Context(), key)
 			if err := errors.Join(err, getErr); err != nil || item.Lease == 0 || (item.Lease == id) != (key == "own") {
 				t.Errorf("%s has lease %d: %v", key, item.Lease, err)

@@ -5,11 +5,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -120,9 +120,9 @@ each key is kept. After this, reads and watches of earlier revisions fail.`,
 		Example: "  replkv compact\n  replkv compact 1200",
 	}, func(ctx context.Context, db *cluster, args []string) error {
 		if len(args) > 0 {
-			rev, err := strconv.ParseInt(args[0], 10, 64)
+			rev, err := input.Integer(args[0])
 			if err != nil {
-				return badUsage("%q is not a revision", args[0])
+				return badUsage("%q is not a revision: %v", args[0], err)
 			}
 			return db.Compact(ctx, kv.Revision(rev))
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
@@ -52,6 +53,7 @@ func inspect(names []string) ([]*directory, *directory) {
 	var all []*directory
 	var best *directory
 	for _, name := range names {
+		name = input.File(name)
 		info, err := replkv.Inspect(replkv.Config{Dir: name})
 		d := &directory{Dir: name, ID: info.ID, Cluster: health.ClusterText(info.Cluster[:]), Revision: info.Revision, LastTerm: info.LastTerm,
 			LastIndex: info.LastIndex, Members: memberRows(info.Members), Lost: info.Lost, Damage: info.Damage, info: info}

@@ -27,7 +27,7 @@ in the variable REPLKV_SECRET. Every holder of the secret has full access.`,
 		RunE: func(_ *cobra.Command, args []string) error {
 			switch text := secret.Generate(); {
 			case len(args) > 0 && args[0] != "-":
-				return writeSecret(args[0], text)
+				return writeSecret(input.File(args[0]), text)
 			case a.json:
 				return a.printJSON(map[string]string{"secret": text})
 			default:

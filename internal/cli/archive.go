@@ -120,7 +120,7 @@ func (p *Point) In(o Offsite, location string) (src archive.Source, err error) {
 
 // RestoreFile fills cfg.Dir from the backup file name, which open reads.
 func (p *Point) RestoreFile(ctx context.Context, cfg replkv.Config, name string, open func() (io.ReadCloser, error)) (info replkv.BackupInfo, err error) {
-	if _, err := os.Stat(name); err == nil && (p.At != "" || p.Revision != 0 || p.Timeline != "") {
+	if _, err := os.Stat(input.File(name)); err == nil && (p.At != "" || p.Revision != 0 || p.Timeline != "") {
 		return info, BadUsage("%s is a backup of one revision: --at, --revision and --timeline need an archive", quote.Line(name))
 	}
 	f, err := open()

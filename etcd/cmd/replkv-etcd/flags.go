@@ -141,7 +141,7 @@ func (o *options) memberFlags(f *flag.FlagSet) {
 	f.StringVar(&o.srvName, "discovery-srv-name", "", "suffix of the service in those records")
 	f.BoolVar(&o.forceNew, "force-new-cluster", false, "stops the start if the cluster has other members; use replkv recover instead")
 	f.BoolVar(&o.requireAdd, "require-member-add", false, "as in etcd, admit only members that etcdctl member add has announced; set it on all members")
-	f.IntVar(&o.maxLearners, "max-learners", 0, "maximum number of learners; 0 means no limit")
+	numberVar(f, &o.maxLearners, "max-learners", 0, "maximum `number` of learners; 0 means no limit")
 }
 
 func (o *options) storeFlags(f *flag.FlagSet) {
@@ -153,7 +153,7 @@ func (o *options) storeFlags(f *flag.FlagSet) {
 	f.Var((*input.SizeFlag)(&o.quota), "quota-backend-bytes", "`size` above which writes are refused, in bytes or such as 8GiB; 0 means 2 GiB, and a negative value no limit")
 	f.StringVar(&o.compactionMode, "auto-compaction-mode", "periodic", "periodic or revision")
 	f.StringVar(&o.compactionRetention, "auto-compaction-retention", "0", "history to keep: hours, a duration, or a number of revisions; 0 means all")
-	f.IntVar(&o.etcd.MaxTxnOps, "max-txn-ops", 128, "maximum number of operations in a transaction")
+	numberVar(f, &o.etcd.MaxTxnOps, "max-txn-ops", 128, "maximum `number` of operations in a transaction")
 	o.etcd.MaxRequestBytes = 3 << 19
 	f.Func("max-request-bytes", "maximum `size` of a request; more than 3 MiB counts as 3 MiB (default 1.5 MiB)", func(text string) error {
 		n, err := input.Size(text)
@@ -173,7 +173,7 @@ func (o *options) storeFlags(f *flag.FlagSet) {
 		}
 		return err
 	})
-	f.IntVar(&o.etcd.BcryptCost, "bcrypt-cost", 10, "cost of password hashes")
+	numberVar(f, &o.etcd.BcryptCost, "bcrypt-cost", 10, "`cost` of password hashes")
 	durationVar(f, &o.etcd.ProgressInterval, "watch-progress-notify-interval", 10*time.Minute, "`duration` after which idle watches report progress")
 }
 
@@ -181,7 +181,7 @@ func (g *grpcFlags) define(f *flag.FlagSet) {
 	durationVar(f, &g.minPing, "grpc-keepalive-min-time", 5*time.Second, "shortest `duration` between a client's pings")
 	durationVar(f, &g.pingInterval, "grpc-keepalive-interval", 30*time.Second, "`duration` of silence after which a client gets a ping; 0 means never")
 	durationVar(f, &g.pingTimeout, "grpc-keepalive-timeout", 20*time.Second, "`duration` for which its answer may take; 0 turns the pings off")
-	f.UintVar(&g.maxStreams, "max-concurrent-streams", 0, "maximum number of calls on a connection; 0 means 20,000")
+	numberVar(f, &g.maxStreams, "max-concurrent-streams", 0, "maximum `number` of calls on a connection; 0 means 20000")
 }
 
 func durationVar(f *flag.FlagSet, d *time.Duration, name string, value time.Duration, usage string) {

@@ -30,7 +30,7 @@ func (p *tlsPolicy) define(f *flag.FlagSet) {
 	f.StringVar(&p.min, "tls-min-version", "TLS1.2", "TLS1.2 or TLS1.3")
 	f.StringVar(&p.max, "tls-max-version", "", "TLS1.2 or TLS1.3 (default the newest)")
 	f.Var(&p.ciphers, "cipher-suites", "`names` of the allowed cipher suites of TLS 1.2 (default Go's)")
-	f.UintVar(&p.years, "self-signed-cert-validity", 1, "`years` for which the certificates of --auto-tls and --peer-auto-tls are valid")
+	numberVar(f, &p.years, "self-signed-cert-validity", 1, "`years` for which the certificates of --auto-tls and --peer-auto-tls are valid")
 }
 
 // config returns a configuration with the versions and ciphers.

@@ -1,0 +1,29 @@
+package main
+
+import (
+	"flag"
+	"io"
+	"strings"
+	"testing"
+)
+
+func TestEveryNumberFlagExplainsAComma(t *testing.T) {
+	new(options).flags(io.Discard).VisitAll(func(f *flag.Flag) {
+		if _, isSwitch := f.Value.(interface{ IsBoolFlag() bool }); isSwitch || f.Value.Set("20000") != nil {
+			return
+		}
+		if err := f.Value.Set("20,000"); err != nil && !strings.Contains(err.Error(), "comma") {
+			t.Errorf("--%s: %v", f.Name, err)
+		}
+	})
+}
+
+func TestNumbersAreReadAsInEtcd(t *testing.T) {
+	for text, want := range map[string]string{"010": "8", "0x10": "16", "+5": "5", "-1": "must not be negative", "09": "not octal", "1.5": "not a whole number"} {
+		f := numberFlag[uint]{new(uint)}
+		err := f.Set(text)
+		if err == nil && f.String() != want || err != nil && !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("%s: %v, %v; want %s", text, f, err, want)
+		}
+	}
+}
