@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/user"
+	"path/filepath"
 	"regexp"
 	"strings"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
-
-	"github.com/replkv/replkv/internal/base/input"
 )
 
 func (o S3Options) credentials() (*credentials.Credentials, error) {
@@ -21,7 +21,7 @@ func (o S3Options) credentials() (*credentials.Credentials, error) {
 	case o.CredentialsFile != "" && (o.InstanceRole || given):
 		return nil, errors.New("give either a file with credentials or another source of them")
 	case o.CredentialsFile != "":
-		path := input.File(o.CredentialsFile)
+		path := expandHome(o.CredentialsFile)
 		_, err := os.Stat(path)
 		return credentials.New(credentialsFile(path)), err
 	case o.InstanceRole:
@@ -35,6 +35,23 @@ func (o S3Options) credentials() (*credentials.Credentials, error) {
 	return credentials.NewStaticV4(id, secret, strings.TrimSpace(token)), nil
 }
 
+// expandHome replaces ~ or ~name at the beginning of a path, unless the file exists as written. No shell does so within a URL.
+func expandHome(path string) string {
+	rest, ok := strings.CutPrefix(filepath.ToSlash(path), "~")
+	if _, err := os.Stat(path); !ok || err == nil {
+		return path
+	}
+	name, rest, _ := strings.Cut(rest, "/")
+	if name == "" {
+		if home, err := os.UserHomeDir(); err == nil {
+			return filepath.Join(home, rest)
+		}
+	} else if u, err := user.Lookup(name); err == nil {
+		return filepath.Join(u.HomeDir, rest)
+	}
+	return path
+}
+
 // credentialsFile reads its file for every request, which costs little beside the request. So no change can be missed.
 type credentialsFile string
 
@@ -46,8 +63,8 @@ func (f credentialsFile) RetrieveWithCredContext(cc *credentials.CredContext) (c
 	if _, err := os.Stat(string(f)); err != nil {
 		return credentials.Value{}, fmt.Errorf("the credentials: %w", err)
 	}
-	if text, err := input.ReadFile(string(f)); err == nil {
-		if v, ok := capitalKeys(text, cmp.Or(os.Getenv("AWS_PROFILE"), "default")); ok {
+	if text, err := os.ReadFile(string(f)); err == nil {
+		if v, ok := capitalKeys(string(text), cmp.Or(os.Getenv("AWS_PROFILE"), "default")); ok {
 			return v, nil
 		}
 	}
@@ -64,14 +81,14 @@ func capitalKeys(text, profile string) (v credentials.Value, ok bool) {
 	v.SignerType = credentials.SignatureV4
 	fields := map[string]*string{"aws_access_key_id": &v.AccessKeyID, "aws_secret_access_key": &v.SecretAccessKey, "aws_session_token": &v.SessionToken}
 	section := "default"
-	for line := range strings.Lines(text) {
+	for line := range strings.Lines(strings.TrimPrefix(text, "\uFEFF")) {
 		line = strings.TrimSpace(comment.ReplaceAllString(line, ""))
 		if name, found := strings.CutPrefix(line, "["); found {
 			section = strings.TrimPrefix(strings.TrimSpace(strings.TrimSuffix(name, "]")), "profile ")
 		} else if i := strings.IndexAny(line, "=:"); i > 0 && section == profile {
 			key := strings.TrimSpace(strings.TrimPrefix(line[:i], "export "))
 			if field := fields[strings.ToLower(key)]; field != nil {
-				*field, ok = input.Bare(line[i+1:]), ok || fields[key] == nil
+				*field, ok = strings.Trim(line[i+1:], " \t\"'"), ok || fields[key] == nil
 			}
 		}
 	}
