@@ -567,3 +567,22 @@ func ExampleSub() {
 	}
 	// Output: ann
 }
+
+// Inspect tells what the directory of a stopped member contains.
+func ExampleInspect() {
+	dir, remove := tempDir()
+	defer remove()
+	db, err := replkv.Open(replkv.Config{Dir: dir})
+	check(err)
+	_, err = db.Set(context.Background(), "username", []byte("admin"))
+	check(err)
+	check(db.Close())
+
+	info, err := replkv.Inspect(replkv.Config{Dir: dir})
+	check(err)
+	if info.RevisionIsMinimum { // after a crash of a large or damaged store
+		fmt.Print("at least ")
+	}
+	fmt.Println("revision", info.Revision)
+	// Output: revision 2
+}
