@@ -14,6 +14,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -21,6 +22,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/cli"
 	"github.com/replkv/replkv/kv"
 )
@@ -36,6 +38,7 @@ const (
 )
 
 func main() {
+	runIfHelper()
 	ends := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) { // a dropped terminal must not leave temporary data behind
 		ends = append(ends, syscall.SIGHUP)
@@ -78,6 +81,10 @@ does not hold; 6 the change may have been made, completely or in part.`,
 				return fmt.Errorf("--output %q is neither text nor json", output)
 			}
 			a.json, a.parsed = output == "json", true
+			if slices.Contains(changing, commandName(cmd)) {
+				a.out = receipt{a.out}
+				signal.Ignore(syscall.SIGPIPE) // it would end the command without an exit code, even between two steps
+			}
 			return nil
 		},
 	}
@@ -122,6 +129,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	root.SetErr(errOut)
 
 	cmd, err := root.ExecuteContextC(ctx)
+	defer flush(a.out, a.err)
 	switch {
 	case err == nil:
 		return 0
@@ -138,11 +146,20 @@ func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	}
 	err = explainToken(cmd, err)
 	code, advice := explain(err)
-	fmt.Fprintln(errOut, "replkv:", errorText(err))
+	fmt.Fprintln(a.err, "replkv:", errorText(err))
 	if advice != "" {
-		fmt.Fprintln(errOut, "next:", advice)
+		fmt.Fprintln(a.err, "next:", advice)
 	}
 	return code
+}
+
+// flush waits for the streams that a command has replaced, so that they cannot block it.
+func flush(streams ...io.Writer) {
+	for _, w := range streams {
+		if w, ok := w.(*backlog.Writer); ok {
+			w.Flush()
+		}
+	}
 }
 
 // interruptible is a reader whose Read returns when ctx is done. A plain read from a terminal would
@@ -202,6 +219,10 @@ func errorText(err error) string {
 func explain(err error) (code int, advice string) {
 	var usage usageError
 	switch {
+	case errors.As(err, new(unreported)):
+		return exitUnknown, "only the printing failed: check the result before you repeat the command"
+	case errors.As(err, new(cutShort)):
+		return exitUnknown, "check what the command has done before you repeat it"
 	case errors.As(err, new(unfinished)):
 		return exitUnknown, "run the same command again: it continues where it stopped"
 	case errors.As(err, new(partial)):

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -14,22 +15,24 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
 // directory is what inspect reports about a directory. It also defines the JSON output.
 type directory struct {
-	Dir       string          `json:"dir"`
-	ID        string          `json:"id,omitempty"`
-	Cluster   string          `json:"cluster,omitempty"`
-	Revision  replkv.Revision `json:"revision,omitempty"`
-	LastTerm  uint64          `json:"lastTerm,omitempty"`
-	LastIndex uint64          `json:"lastIndex,omitempty"`
-	Members   []memberRow     `json:"members,omitempty"`
-	Lost      string          `json:"lost,omitempty"`
-	Damage    string          `json:"damage,omitempty"`
-	Problem   string          `json:"problem,omitempty"`
-	Best      bool            `json:"best,omitempty"`
+	Dir         string          `json:"dir"`
+	ID          string          `json:"id,omitempty"`
+	Cluster     string          `json:"cluster,omitempty"`
+	Revision    replkv.Revision `json:"revision,omitempty"`
+	MinRevision replkv.Revision `json:"minRevision,omitempty"` // instead of Revision, if that is not known
+	LastTerm    uint64          `json:"lastTerm,omitempty"`
+	LastIndex   uint64          `json:"lastIndex,omitempty"`
+	Members     []memberRow     `json:"members,omitempty"`
+	Lost        string          `json:"lost,omitempty"`
+	Damage      string          `json:"damage,omitempty"`
+	Problem     string          `json:"problem,omitempty"`
+	Best        bool            `json:"best,omitempty"`
 
 	info replkv.DirInfo
 }
@@ -38,14 +41,25 @@ func (d *directory) newerThan(other *directory) bool {
 	return cmp.Or(cmp.Compare(d.LastTerm, other.LastTerm), cmp.Compare(d.LastIndex, other.LastIndex)) > 0
 }
 
+func (d *directory) revisionText() string {
+	if d.info.RevisionIsMinimum {
+		return fmt.Sprint("at least ", d.MinRevision)
+	}
+	return fmt.Sprint(d.Revision)
+}
+
 // inspect verifies directories, and determines which one has the most recent data. It prefers those without damage.
 func inspect(names []string) ([]*directory, *directory) {
 	var all []*directory
 	var best *directory
 	for _, name := range names {
+		name = input.File(name)
 		info, err := replkv.Inspect(replkv.Config{Dir: name})
 		d := &directory{Dir: name, ID: info.ID, Cluster: health.ClusterText(info.Cluster[:]), Revision: info.Revision, LastTerm: info.LastTerm,
 			LastIndex: info.LastIndex, Members: memberRows(info.Members), Lost: info.Lost, Damage: info.Damage, info: info}
+		if info.RevisionIsMinimum {
+			d.Revision, d.MinRevision = 0, info.Revision
+		}
 		switch {
 		case errors.Is(err, replkv.ErrDirLocked):
 			d.Problem = "in use: stop the member first"
@@ -79,7 +93,7 @@ changing them. The one marked as best has every write that any intact one knows 
 				if err := a.printJSON(all); err != nil {
 					return err
 				}
-			} else if err := a.showDirectories(all); err != nil {
+			} else if err := showDirectories(a.out, all); err != nil {
 				return err
 			}
 			if best == nil {
@@ -90,8 +104,8 @@ changing them. The one marked as best has every write that any intact one knows 
 	}
 }
 
-func (a *app) showDirectories(all []*directory) error {
-	t := newTable(a.out, "DIR", "ID", "CLUSTER", "REVISION", "LAST TERM", "LAST INDEX", "STATE")
+func showDirectories(w io.Writer, all []*directory) error {
+	t := newTable(w, "DIR", "ID", "CLUSTER", "REVISION", "LAST TERM", "LAST INDEX", "STATE")
 	for _, d := range all {
 		if d.Problem != "" {
 			t.row(cell(d.Dir), cell(cmp.Or(d.ID, "-")), "-", "-", "-", "-", d.Problem)
@@ -104,7 +118,7 @@ func (a *app) showDirectories(all []*directory) error {
 		if d.Best {
 			state += ", best"
 		}
-		t.row(cell(d.Dir), cell(d.ID), fmt.Sprintf("%.8s", cmp.Or(d.Cluster, "none")), fmt.Sprint(d.Revision), fmt.Sprint(d.LastTerm), fmt.Sprint(d.LastIndex), state)
+		t.row(cell(d.Dir), cell(d.ID), fmt.Sprintf("%.8s", cmp.Or(d.Cluster, "none")), d.revisionText(), fmt.Sprint(d.LastTerm), fmt.Sprint(d.LastIndex), state)
 	}
 	return t.print()
 }
@@ -134,7 +148,7 @@ no data. Otherwise:
 		}
 		all, best := inspect(args)
 		if !a.json {
-			if err := a.showDirectories(all); err != nil {
+			if err := showDirectories(plain(a.out), all); err != nil {
 				return err
 			}
 		}

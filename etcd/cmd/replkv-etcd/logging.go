@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"time"
 
 	"gopkg.in/natefinch/lumberjack.v2"
 
@@ -54,7 +55,7 @@ func (l *logFlags) open(stdout, stderr io.Writer) (*slog.Logger, func(), error) 
 		case "stdout":
 			outputs = append(outputs, stdout)
 		default:
-			file, err := l.openFile(name)
+			file, err := l.openFile(input.File(name))
 			if err != nil {
 				fmt.Fprintf(stderr, "replkv-etcd: logging to stderr instead of %s in --log-outputs: %v\n", name, err)
 				toStderr = true
@@ -71,8 +72,16 @@ func (l *logFlags) open(stdout, stderr io.Writer) (*slog.Logger, func(), error) 
 		handler = slog.NewJSONHandler(outputs, &slog.HandlerOptions{Level: level})
 	}
 	return slog.New(handler), func() {
-		for _, f := range files {
-			f.Close()
+		closed := make(chan struct{})
+		go func() {
+			defer close(closed)
+			for _, f := range files {
+				f.Close()
+			}
+		}()
+		select {
+		case <-closed:
+		case <-time.After(time.Second): // Close waits for a write that is blocked
 		}
 	}, nil
 }

@@ -18,17 +18,23 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/replkv/replkv/internal/base/backlog"
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	signal.Ignore(syscall.SIGPIPE) // a log collector that dies must not take the member with it
 	err := run(ctx, os.Args[1:], os.Getenv, os.Stdout, os.Stderr)
 	if errors.Is(err, flag.ErrHelp) {
 		return
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "replkv-etcd:", err)
+		stderr := backlog.NewWriter(os.Stderr)
+		fmt.Fprintln(stderr, "replkv-etcd:", err)
+		stderr.Flush()
 		os.Exit(1)
 	}
 }
@@ -62,15 +68,17 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 		return err
 	}
 	defer closeLog()
+	log = backlog.Logger(log)
+	defer backlog.Flush(log)
 	o.reportIgnored(log)
 	if err := o.chooseDir(command != "", log); err != nil {
 		return err
 	}
 	switch command {
 	case "import":
-		return o.importSnapshot(ctx, rest[0], log, stdout)
+		return o.importSnapshot(ctx, input.File(rest[0]), log, stdout)
 	case "restore":
-		return o.restore(ctx, rest[0], log, stdout)
+		return o.restore(ctx, input.File(rest[0]), log, stdout)
 	}
 	return o.serve(ctx, log, env("NOTIFY_SOCKET"))
 }
