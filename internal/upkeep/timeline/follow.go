@@ -117,7 +117,8 @@ func (f *follower) look(ctx context.Context, reviews bool) (end archive.Point, e
 		return end, err
 	}
 	own, p := &claim{}, (*plan)(nil)
-	if x, ok := f.history(false).choose(candidates, f.remembered()); x != nil && ok && x.certain() {
+	x, ok := f.history(false).choose(candidates, f.remembered())
+	if x != nil && ok && x.certain() {
 		own = x.claim
 		f.keys.need(x.tip.chunks, false)
 		if o := x.tip.furthest(); o != nil {
@@ -137,6 +138,9 @@ func (f *follower) look(ctx context.Context, reviews bool) (end archive.Point, e
 	pause := longestPruneInterval
 	if f.conclude(own, p); f.unsure() {
 		f.unsureSince = cmp.Or(f.unsureSince, time.Now())
+		if x == nil { // only the leader can tell whether a base is missing, or this member has another archive
+			f.update(func(*archive.Status) { f.excusedUntil = f.unsureSince.Add(f.cfg.Archive.MaxLoss + followerGrace) })
+		}
 		pause = min(time.Since(f.unsureSince)/8, checkInterval)
 	}
 	f.reviewAt = time.Now().Add(pause)

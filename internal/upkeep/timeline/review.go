@@ -3,6 +3,7 @@ package timeline
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/replkv/replkv/archive"
 )
@@ -37,6 +38,7 @@ func (u *Uploader) conclude(own *claim, p *plan) {
 		if u.exposed = p.exposure(); p != nil && p.root().base.index > u.memo.Doubt {
 			u.memo.Doubt = 0
 		}
+		u.excusedUntil = time.Time{}
 		restored := own.Origin.Timeline != "" && !own.Origin.joins() && !own.Split
 		u.unbased, u.looked = p == nil && (u.unbased || restored && !u.looked), true
 	})

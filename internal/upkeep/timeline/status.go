@@ -20,7 +20,8 @@ type Alarm struct {
 
 // view is what a member has concluded from its latest looks at the archive.
 type view struct {
-	exposed error // see plan.exposure
+	exposed      error     // see plan.exposure
+	excusedUntil time.Time // exposed does not count until then
 	// unbased is true for a cluster that was restored without a joint, until it has had a base. looked is true once the member
 	// has tried to find that out.
 	unbased, looked bool
@@ -62,6 +63,8 @@ func (u *Uploader) Report() Report {
 		// Until it has looked, a member that has joined knows only that its data has been restored at some time.
 		Withholds: u.unbased || !u.looked && st.Format() < command.Format4 && st.Revision > command.FoundingGap}
 	switch {
+	case time.Now().Before(u.excusedUntil) && !u.status.Uploading:
+		r.Exposed = nil
 	case r.Exposed != nil:
 	case u.memo.Doubt != 0 || u.cfg.Dir.HasDiffered():
 		r.Exposed = errDoubted
