@@ -49,6 +49,7 @@ var ErrFault = errors.New("the bucket has failed")
 type Bucket struct {
 	mu      sync.Mutex // protects the fields below
 	objects map[string]object
+	sorted  []string // their names, so that a listing costs what it returns; nil if it is outdated
 	fault   func(verb, name string) Fault
 	puts    int
 	changed []string
@@ -143,13 +144,17 @@ func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[archi
 		f, err := b.begin(ctx, "list", prefix)
 		b.mu.Lock()
 		var list []archive.Object
-		for name, o := range b.objects {
-			if err == nil && strings.HasPrefix(name, prefix) && name > after && (f != Stale || time.Since(o.modified) >= Late) {
+		names := b.namesLocked()
+		first, _ := slices.BinarySearch(names, max(prefix, after+"\x00"))
+		for _, name := range names[first:] {
+			if err != nil || !strings.HasPrefix(name, prefix) {
+				break
+			}
+			if o := b.objects[name]; f != Stale || time.Since(o.modified) >= Late {
 				list = append(list, archive.Object{Name: name, Size: int64(len(o.content)), Modified: o.modified})
 			}
 		}
 		b.mu.Unlock()
-		slices.SortFunc(list, func(a, b archive.Object) int { return cmp.Compare(a.Name, b.Name) })
 		if f == Shuffle {
 			slices.SortFunc(list, func(a, b archive.Object) int {
 				return cmp.Compare(crc32.ChecksumIEEE([]byte(a.Name)), crc32.ChecksumIEEE([]byte(b.Name)))
@@ -185,10 +190,29 @@ func (b *Bucket) Read(name string) []byte {
 	return bytes.Clone(b.objects[name].content)
 }
 
+func (b *Bucket) namesLocked() []string {
+	if b.sorted == nil {
+		b.sorted = slices.Sorted(maps.Keys(b.objects))
+	}
+	return b.sorted
+}
+
+// mostToShift keeps many writes in a row cheap.
+const mostToShift = 10_000
+
 // Write stores an object, or deletes it if content is nil.
 func (b *Bucket) Write(name string, content []byte) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	switch i, found := slices.BinarySearch(b.sorted, name); {
+	case b.sorted == nil || found == (content != nil):
+	case len(b.sorted) > mostToShift:
+		b.sorted = nil
+	case found:
+		b.sorted = slices.Delete(b.sorted, i, i+1)
+	default:
+		b.sorted = slices.Insert(b.sorted, i, name)
+	}
 	if content == nil {
 		delete(b.objects, name)
 		return
@@ -204,7 +228,7 @@ func (b *Bucket) Write(name string, content []byte) {
 func (b *Bucket) Names(suffix string) []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(b.objects)), func(name string) bool { return !strings.HasSuffix(name, suffix) })
+	return slices.DeleteFunc(slices.Clone(b.namesLocked()), func(name string) bool { return !strings.HasSuffix(name, suffix) })
 }
 
 // Puts returns how often an object has been stored.
@@ -225,5 +249,5 @@ func (b *Bucket) Changed() []string {
 func (b *Bucket) Clone() *Bucket {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return &Bucket{objects: maps.Clone(b.objects)}
+	return &Bucket{objects: maps.Clone(b.objects), sorted: slices.Clone(b.sorted)}
 }

@@ -41,7 +41,8 @@ type claims struct {
 	parents map[string]string           // by child, as far as marks tell
 	// settled has the timelines that a mark shows to be continued, and whose objects the newest data does not need. Their
 	// claims are read only on demand, so that the cost of a start does not grow with the restores before it.
-	settled map[string]bool
+	settled   map[string]bool
+	unsettled []string // see open
 
 	read    map[string]bool // timelines
 	list    []*claim
@@ -49,11 +50,15 @@ type claims struct {
 	damaged []string          // names
 }
 
+func sortByName(listed []archive.Object) {
+	slices.SortFunc(listed, func(a, b archive.Object) int { return strings.Compare(a.Name, b.Name) })
+}
+
 // indexClaims returns what the names in a listing of claimsDir tell.
 func indexClaims(listed []archive.Object) claims {
-	slices.SortFunc(listed, func(a, b archive.Object) int { return strings.Compare(a.Name, b.Name) })
-	all := claims{listed: listed, files: map[string][]archive.Object{}, rivals: map[pair]bool{}, retired: map[string]bool{},
-		parents: map[string]string{}, settled: map[string]bool{}, read: map[string]bool{}, newest: map[string]*claim{}}
+	sortByName(listed)
+	all := claims{listed: listed, files: make(map[string][]archive.Object, len(listed)/2), rivals: map[pair]bool{}, retired: map[string]bool{},
+		parents: make(map[string]string, len(listed)/2), settled: make(map[string]bool, len(listed)/2), read: map[string]bool{}, newest: map[string]*claim{}}
 	for _, o := range listed {
 		suffix := path.Ext(o.Name)
 		stem := strings.TrimSuffix(strings.TrimPrefix(o.Name, claimsDir), suffix)
@@ -73,6 +78,7 @@ func indexClaims(listed []archive.Object) claims {
 			all.settled[parent] = true
 		}
 	}
+	all.unsettled = all.claimedWith(func(name string) bool { return !all.settled[name] })
 	return all
 }
 
@@ -128,13 +134,11 @@ func (all claims) claimedWith(ok func(timeline string) bool) (names []string) {
 }
 
 // open returns the timelines that have a claim and are not settled.
-func (all claims) open() []string {
-	return all.claimedWith(func(name string) bool { return !all.settled[name] })
-}
+func (all claims) open() []string { return slices.Clone(all.unsettled) }
 
 // inUse returns the open timelines that are not retired.
 func (all claims) inUse() []string {
-	return all.claimedWith(func(name string) bool { return !all.settled[name] && !all.retired[name] })
+	return slices.DeleteFunc(all.open(), func(name string) bool { return all.retired[name] })
 }
 
 // of returns the newest claim of each timeline that has one of these witnesses, the newest first.
@@ -181,12 +185,21 @@ func (all claims) ancestry(timeline string) (out []origin) {
 
 // descends reports whether a timeline comes from another one, directly or not.
 func (all claims) descends(timeline, from string) bool {
-	return slices.ContainsFunc(all.ancestry(timeline), func(o origin) bool { return o.Timeline == from })
+	for range all.listed { // damaged claims may form a circle
+		if timeline = all.originOf(timeline).Timeline; timeline == "" || timeline == from {
+			break
+		}
+	}
+	return timeline != "" && timeline == from && len(all.listed) > 0
 }
 
 // children returns the timelines that come directly from one.
 func (all claims) children(timeline string) []string {
-	return all.claimedWith(func(name string) bool { return all.originOf(name).Timeline == timeline })
+	isChild := func(name string) bool { return all.originOf(name).Timeline == timeline }
+	if all.settled[timeline] || all.retired[timeline] {
+		return all.claimedWith(isChild)
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(all.newest)), func(name string) bool { return !isChild(name) }) // others are settled only after their parents
 }
 
 // founded reports whether a leader has claimed a timeline. The claim of a founder alone may be left from an attempt that has failed.

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
@@ -23,7 +24,8 @@ import (
 // reader lists an archive and reads its claims. It is safe for concurrent use.
 type reader struct {
 	*bucket
-	based sync.Map // the names of timelines with a joint that have had a base
+	latest atomic.Pointer[claims] // the result of index, which rarely changes
+	based  sync.Map               // the names of timelines with a joint that have had a base
 
 	mu    sync.Mutex
 	known map[string]*claim // by name; a claim never changes
@@ -31,12 +33,21 @@ type reader struct {
 
 // index lists the claims. If the whole bucket is missing, the error matches fs.ErrNotExist.
 func (r *reader) index(ctx context.Context) (claims, error) {
-	var listed []archive.Object
+	before := r.latest.Load()
+	if before == nil {
+		before = new(indexClaims(nil))
+	}
+	listed := make([]archive.Object, 0, len(before.listed)+1)
 	err := r.list(ctx, claimsDir, "", func(o archive.Object) error {
 		listed = append(listed, o)
 		return nil
 	})
-	return indexClaims(listed), err
+	if sortByName(listed); slices.Equal(listed, before.listed) {
+		return *before, err
+	}
+	all := indexClaims(listed)
+	r.latest.Store(&all)
+	return all, err
 }
 
 // claims is like index, and reads the claims of the open timelines.

@@ -131,6 +131,9 @@ func (r *restore) choose(ctx context.Context, c *catalog, f *flaws) (*plan, erro
 	return p, err
 }
 
+// usualGarbage asks store.Store.Reclaim for no more than a running store does by itself.
+const usualGarbage = 2
+
 // mostBases limits how often a restore replays the log to find out whether a base or a chunk is wrong. It covers a week.
 const mostBases = 8
 
@@ -215,6 +218,11 @@ func (r *restore) follow(ctx context.Context, c *catalog, p *plan, sound bool) e
 			if p.doubted() {
 				r.warn(errDoubted)
 			}
+		}
+		if r.writes && len(p.legs()) >= baseJoints { // short lives collect no garbage, and each founding adds files to the next base
+			brief, cancel := context.WithTimeout(ctx, tidyPatience)
+			defer cancel()
+			out.State.Reclaim(brief, usualGarbage) // a failure that matters stops the state
 		}
 		if r.writes && sound && len(p.legs()) > mostJoints {
 			if err := r.bucket.putRestored(ctx, p.end(), out.State, out.Source.Cluster); err != nil {
