@@ -15,23 +15,34 @@ import (
 // works. The check itself may take just as long.
 const callPatience = time.Second
 
+// firstResend is how long a brief call through the only endpoint may wait while probes are answered at once. A proxy
+// sends each call to any member, so that call may be with one that is cut off.
+const firstResend = 3 * time.Second
+
+// brief contains the calls that a working member answers quickly. Others, such as Count, may take any time.
+var brief = map[string]bool{"Get": true, "GetMany": true, "Revision": true, "Write": true, "OpenSession": true, "KeepAlive": true, "KeepAliveOnce": true, "Watch": true}
+
 // attempt is like link.try, but gives up if the link no longer works while another one does. It then
 // returns the endpoint of that one along with the error. A slow call alone is no reason to give up: the
 // server may be busy, and no member responds during an election. The first check takes place after
-// patience or callPatience, whichever is shorter.
-func (c *Client) attempt(ctx context.Context, h *hold, patience time.Duration, fn call) (*endpoint, *kv.Error) {
+// patience or callPatience, whichever is shorter. Unless resend is 0, it also gives up after that time; see firstResend.
+func (c *Client) attempt(ctx context.Context, h *hold, patience, resend time.Duration, fn call) (*endpoint, *kv.Error) {
 	patience = max(time.Millisecond, min(patience, callPatience))
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	l := h.link
+	l, began := h.link, time.Now()
 	check := time.AfterFunc(patience, func() {
-		for ctx.Err() == nil {
-			if !l.works(ctx, patience) && ctx.Err() == nil {
-				if better := c.leave(ctx, l, patience); better != nil {
-					cancel(silentError{fmt.Errorf("%w: no response from %s", kv.ErrNoLeader, l.e.addr), better})
-				}
+		for ; ctx.Err() == nil; wait.Pause(ctx, nil, callPatience) {
+			var better *endpoint
+			switch probed := time.Now(); {
+			case !l.works(ctx, patience):
+				better = c.leave(ctx, l, patience, false)
+			case resend > 0 && time.Since(began) >= resend && time.Since(probed) < callPatience/4:
+				better = l.e
 			}
-			wait.Pause(ctx, nil, callPatience)
+			if better != nil {
+				cancel(silentError{fmt.Errorf("%w: no response from %s", kv.ErrNoLeader, l.e.addr), better})
+			}
 		}
 	})
 	defer check.Stop()
@@ -50,8 +61,11 @@ type silentError struct {
 }
 
 // leave makes the next call start at a link that works, instead of l. It prefers other endpoints to a new connection. It
-// returns the endpoint, or nil if it finds none.
-func (c *Client) leave(ctx context.Context, l *link, patience time.Duration) (better *endpoint) {
+// returns the endpoint, or nil if it finds none. refused is true if the member at l has said that it stops.
+func (c *Client) leave(ctx context.Context, l *link, patience time.Duration, refused bool) (better *endpoint) {
+	if ctx.Err() != nil {
+		return nil
+	}
 	all := *c.endpoints.Load()
 	probing, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -62,7 +76,7 @@ func (c *Client) leave(ctx context.Context, l *link, patience time.Duration) (be
 			break
 		}
 	}
-	if better == nil && ctx.Err() == nil && l.e.reconnect(c.ctx, l, patience) {
+	if better == nil && ctx.Err() == nil && l.e.reconnect(ctx, c.ctx, l, refused) {
 		better = l.e
 	}
 	if i := slices.Index(all, better); i >= 0 {

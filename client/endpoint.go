@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -25,11 +26,15 @@ type endpoint struct {
 	proxy string // see dial.Proxy
 	opts  []grpc.DialOption
 
-	mu      sync.Mutex // protects the fields below
-	main    *link
-	links   []*link // all that are open, including main
-	closed  bool
-	triedAt time.Time // when reconnect has last dialed; in the future while it runs
+	worked atomic.Bool // see mayReturn
+	lostAt atomic.Pointer[time.Time]
+
+	mu         sync.Mutex // protects the fields below
+	main       *link
+	links      []*link // all that are open, including main
+	closed     bool
+	search     chan struct{} // closed when the search of reconnect ends; nil if there is none
+	searchedAt time.Time
 }
 
 func newEndpoint(addr string, cfg *Config, opts []grpc.DialOption) (e *endpoint, err error) {
@@ -127,48 +132,75 @@ func (e *endpoint) change(fn func()) {
 	}
 }
 
-// retire makes further calls use a new connection instead of l. Those in progress go on.
-func (l *link) retire() {
-	e := l.e
-	e.change(func() {
-		if l == e.main && !e.closed {
-			if fresh, err := e.dialLocked(); err == nil {
-				e.main = fresh
-			}
-		}
-		l.retired = true
-	})
-}
+// retire gives l no further streams, unless it is the link for calls. Those in progress go on.
+func (l *link) retire() { l.e.change(func() { l.retired = l != l.e.main }) }
 
 // reconnectPause is the least time between two attempts of reconnect.
 const reconnectPause = time.Second
 
-// reconnect looks for a link that works, after old has not. It returns true if calls use one from now on. It goes on after the
-// caller has given up, until stop is done, so that calls with short deadlines get a working link, too.
-func (e *endpoint) reconnect(stop context.Context, old *link, patience time.Duration) bool {
-	if main := e.link(); main != old {
-		if old.retire(); main.works(stop, patience) {
-			return true
-		}
+// reconnect looks for a link that works, after old has been silent or has refused a call. It returns true if calls use such a
+// link from now on. The search goes on after ctx is done, until stop is, so that calls with short deadlines get one, too.
+func (e *endpoint) reconnect(ctx, stop context.Context, old *link, refused bool) bool {
+	if main := e.link(); main != old && outdoes(ctx, main, old, refused) {
+		old.retire()
+		return true
 	}
-	var fresh *link
+	var before *link
+	var search chan struct{}
 	e.change(func() {
-		if !e.closed && time.Since(e.triedAt) >= reconnectPause {
-			if fresh, _ = e.dialLocked(); fresh != nil {
-				fresh.calls, fresh.retired, e.triedAt = 1, true, time.Now().Add(connectPatience)
+		if before = e.main; e.search == nil && !e.closed && time.Since(e.searchedAt) >= reconnectPause {
+			if fresh, err := e.dialLocked(); err == nil {
+				fresh.calls, fresh.retired, e.search = 1, true, make(chan struct{})
+				go func() { e.adopt(fresh, outdoes(stop, fresh, before, refused && before == old)) }()
 			}
 		}
+		search = e.search
 	})
-	if fresh == nil {
+	if search != nil {
+		select {
+		case <-search:
+		case <-ctx.Done():
+		}
+	}
+	if e.link() == before {
 		return false
 	}
-	works := fresh.works(stop, connectPatience)
+	old.retire()
+	return true
+}
+
+// adopt ends the search of reconnect.
+func (e *endpoint) adopt(fresh *link, better bool) {
 	e.change(func() {
-		if fresh.calls, e.triedAt = 0, time.Now(); works {
+		if fresh.calls--; better {
 			e.main.retired, e.main, fresh.retired = true, fresh, false
 		}
+		close(e.search)
+		e.search, e.searchedAt = nil, time.Now()
 	})
-	return works
+}
+
+// outdoes reports whether l works, and old does not. It asks both at once, because they may lead to one member that is busy.
+func outdoes(ctx context.Context, l, old *link, refused bool) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	began, oldWorks := time.Now(), make(chan bool, 1)
+	go func() { oldWorks <- !refused && old.works(ctx, 3*connectPatience) }()
+	if !l.works(ctx, connectPatience) {
+		return false
+	}
+	defer time.AfterFunc(time.Since(began)+callPatience/10, cancel).Stop()
+	return !<-oldWorks
+}
+
+// mayReturn reports whether an endpoint that cannot be reached has worked until less than patience ago. A balancer may have
+// chosen a member that has just stopped.
+func (e *endpoint) mayReturn(patience time.Duration) bool {
+	if e.worked.Swap(false) {
+		e.lostAt.Store(new(time.Now()))
+	}
+	at := e.lostAt.Load()
+	return at != nil && time.Since(*at) < patience
 }
 
 func (e *endpoint) close() error {

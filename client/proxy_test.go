@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/serve/service"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
@@ -137,6 +138,7 @@ func TestWatchesLeaveRoom(t *testing.T) {
 func TestOneAddressLeadsElsewhere(t *testing.T) {
 	for name, fault := range map[string]func(context.Context, string) error{
 		"cut off":  func(ctx context.Context, _ string) error { <-ctx.Done(); return kv.ErrNoLeader },
+		"removed":  failWith(&kv.Error{Outcome: kv.OutcomeNotDone, Err: kv.ErrRemoved}),
 		"stopping": failWith(&kv.Error{Outcome: kv.OutcomeNotDone, Err: kv.ErrClosed}),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -183,4 +185,86 @@ func newAuthorities(t *testing.T) *secret.Authorities {
 		t.Fatal(err)
 	}
 	return authorities
+}
+
+// TestOneAddressAndOneMember has faults for which a new connection is no cure.
+func TestOneAddressAndOneMember(t *testing.T) {
+	slow := func(ctx context.Context, op string) error {
+		return wait.Pause(ctx, nil, map[string]time.Duration{"Revision": 1200 * time.Millisecond, "Count": 5 * time.Second}[op])
+	}
+	for name, test := range map[string]struct {
+		fault       func(context.Context, string) error
+		refusesDial int32
+		fails       bool
+		mostDials   int32
+	}{
+		"it is busy":                {fault: slow, mostDials: 3},
+		"its store is closed":       {fault: failWith(kv.ErrClosed), fails: true, mostDials: 12},
+		"one connection is refused": {refusesDial: 2, mostDials: 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w, f := newWorld(), kvtest.NewFake()
+				stop := w.serve(t, "a", f)
+				var dials atomic.Int32
+				c, err := Dial(Config{Endpoints: []string{"passthrough:///a"}, Insecure: true, DialOptions: []grpc.DialOption{
+					grpc.WithContextDialer(func(ctx context.Context, name string) (net.Conn, error) {
+						if dials.Add(1) == test.refusesDial {
+							return nil, errRefused
+						}
+						return w.dial(ctx, name)
+					})}})
+				if err != nil || c.Ready(t.Context()) != nil {
+					t.Fatal(err)
+				}
+				defer c.Close()
+				if f.Before = test.fault; test.refusesDial > 0 {
+					stop()
+					w.serve(t, "a", f)
+					synctest.Wait()
+				}
+				if _, err := c.Count(t.Context(), kv.All()); (err != nil) != test.fails || dials.Load() > test.mostDials {
+					t.Errorf("got %v after %d connections", err, dials.Load())
+				}
+			})
+		})
+	}
+}
+
+func TestCallIsResentBehindProxy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := kvtest.NewFake()
+		var requests atomic.Int32
+		f.Before = func(ctx context.Context, op string) error {
+			if op == "Write" && requests.Add(1) == 1 { // the proxy has chosen a member that is cut off
+				<-ctx.Done()
+				return kv.ErrNoLeader
+			}
+			return nil
+		}
+		if sum, err := behind(t, f, &http.Server{}, passes).Add(t.Context(), "n", 1); sum != 1 || err != nil || requests.Load() != 2 {
+			t.Errorf("got %d and %v after %d requests", sum, err, requests.Load())
+		}
+	})
+}
+
+func TestRemoteScanBeginsSmall(t *testing.T) {
+	c, f := one(t, Config{})
+	for n := range 3 * firstPage {
+		f.Set(t.Context(), fmt.Sprint(n), nil)
+	}
+	var read atomic.Int32
+	f.Between = func(context.Context, int) error { read.Add(1); return nil }
+	for range c.Scan(t.Context(), kv.All()) {
+		break
+	}
+	early, all := read.Load(), 0
+	for _, err := range c.Scan(t.Context(), kv.All()) {
+		if all++; err != nil {
+			t.Fatal(err)
+		}
+	}
+	if early > firstPage+1 || all != 3*firstPage {
+		t.Errorf("a loop that was left has read %d items, and a whole one has yielded %d", early, all)
+	}
 }

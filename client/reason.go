@@ -23,13 +23,15 @@ type errUnreachable struct {
 }
 
 // noAnswer returns the reason for a connection that is still being made.
-func (e *endpoint) noAnswer() *errUnreachable { return e.explain("no response in time", dial.NoAnswer) }
+func (e *endpoint) noAnswer() *errUnreachable {
+	return e.explain("no response in time", dial.Reason{Kind: dial.NoAnswer})
+}
 
-func (e *endpoint) explain(text string, kind dial.Kind) *errUnreachable {
-	if e.proxy != "" && kind.MayBeProxy() {
+func (e *endpoint) explain(text string, why dial.Reason) *errUnreachable {
+	if e.proxy != "" && why.Kind.MayBeProxy() {
 		text = dial.ThroughProxy(e.proxy, text)
 	}
-	return &errUnreachable{e.addr + ": " + text, kind.Refuses()}
+	return &errUnreachable{e.addr + ": " + text, why.Refuses()}
 }
 
 // unreachable returns the reason why the last connection attempt failed. gRPC reports it only when
@@ -42,7 +44,7 @@ func (l *link) unreachable(ctx context.Context) *errUnreachable {
 	defer cancel()
 	_, err := l.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, replkvv1.KV_Revision_FullMethodName)
 	why := dial.ParseReason(status.Convert(err).Message())
-	out := l.e.explain(reason(why, l.e.tls), why.Kind)
+	out := l.e.explain(reason(why, l.e.tls), why)
 	l.why.Store(out)
 	return out
 }

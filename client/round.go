@@ -53,6 +53,9 @@ func (c *Client) round(ctx context.Context, op string, eff effect, fn call) erro
 // member is stopping or a proxy has lost one, because the same address may lead to another member.
 func (c *Client) turns(ctx context.Context, until time.Time, op string, eff effect, fn call) error {
 	t := &turn{c: c, until: until, eff: eff, fn: fn}
+	if len(*c.endpoints.Load()) == 1 && brief[op] {
+		t.resend = firstResend
+	}
 	pause, end := wait.Backoff{First: 10 * time.Millisecond}, time.Now().Add(c.timeout)
 	for !t.goRound(ctx) {
 		left := min(time.Until(end), time.Until(until))
@@ -69,10 +72,11 @@ const longestPause, leastTime = time.Second, 200 * time.Millisecond
 
 // turn is the state of one call.
 type turn struct {
-	c     *Client
-	until time.Time
-	eff   effect
-	fn    call
+	c      *Client
+	until  time.Time
+	eff    effect
+	fn     call
+	resend time.Duration // see Client.attempt
 
 	last        *kv.Error         // the latest error from a server
 	doubt       bool              // whether an attempt may have taken effect
@@ -90,8 +94,12 @@ func (t *turn) goRound(ctx context.Context) bool {
 		better, err, reached := t.try(ctx, e, len(left))
 		switch left = left[1:]; {
 		case !reached:
+			t.again = t.again || len(all) == 1 && !t.unreachable[0].refused && e.mayReturn(c.timeout)
 			continue
 		case err == nil:
+			if !e.worked.Load() {
+				e.worked.Store(true)
+			}
 			c.current.Store(int64(slices.Index(all, e)))
 			return true
 		case better != nil:
@@ -122,10 +130,12 @@ func (t *turn) try(ctx context.Context, e *endpoint, n int) (better *endpoint, e
 	if t.eff == writes {
 		err = h.try(ctx, h, t.fn)
 	} else {
-		better, err = t.c.attempt(ctx, h, time.Until(t.until)/4, t.fn)
+		better, err = t.c.attempt(ctx, h, time.Until(t.until)/4, t.resend, t.fn)
 	}
-	if err != nil && n == 1 && errors.Is(err, kv.ErrClosed) { // a balancer keeps the connection to a member that stops
-		h.retire()
+	if better != nil {
+		t.resend *= 2
+	} else if err != nil && n == 1 && gone(err) && e.reconnect(ctx, t.c.ctx, h.link, true) { // a balancer keeps a connection with its member
+		better = e
 	}
 	return better, err, true
 }

@@ -22,11 +22,12 @@ func (c *Client) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) it
 	return func(yield func(kv.Item, error) bool) {
 		s := newStream[replkvv1.ScanResponse](ctx, c, "Scan")
 		defer s.close()
-		for left := (scan{r, o}); ; {
+		for left := (scan{r: r, o: o}); ; {
 			before := left.r
 			switch err := left.read(s, yield); {
 			case err == nil:
 				return
+			case err == errFirstPage:
 			case left.r == before || s.ctx.Err() != nil || c.closed.Load() || !errors.Is(err, kv.ErrNoLeader):
 				yield(kv.Item{}, err)
 				return
@@ -37,9 +38,16 @@ func (c *Client) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) it
 
 // scan is what is left of a Scan.
 type scan struct {
-	r kv.Range
-	o kv.ScanOptions
+	r     kv.Range
+	o     kv.ScanOptions
+	items int // so far
 }
+
+// firstPage is how many items a Scan without a limit asks for at first. The loop may be left at any item, and a member reads
+// far ahead of it.
+const firstPage = 64
+
+var errFirstPage = errors.New("the first page is full")
 
 // read yields the items of one stream. It returns nil if nothing is left, or the caller has left the loop.
 func (left *scan) read(s *stream[replkvv1.ScanResponse], yield func(kv.Item, error) bool) error {
@@ -49,12 +57,17 @@ func (left *scan) read(s *stream[replkvv1.ScanResponse], yield func(kv.Item, err
 		return refused("Scan", err)
 	}
 	req := &replkvv1.ScanRequest{Range: rng, Read: readToProto(&o.ReadOptions), Limit: int64(o.Limit), Reverse: o.Reverse, KeysOnly: o.KeysOnly}
+	first := o.Limit == 0 && left.items == 0
+	if first {
+		req.Limit = firstPage
+	}
 	err = s.open(func(ctx context.Context, rpc services) (grpc.ServerStreamingClient[replkvv1.ScanResponse], error) {
 		return rpc.Scan(ctx, req)
 	})
 	for ; err == nil && s.msg != nil; err = s.next() {
-		if o.Revision = kv.Revision(s.msg.GetRevision()); o.ReadAt != nil {
-			*o.ReadAt = o.Revision
+		rev := kv.Revision(s.msg.GetRevision())
+		if o.ReadOptions = (kv.ReadOptions{Revision: rev, AtLeast: rev}); o.ReadAt != nil { // the next member may be behind
+			*o.ReadAt = rev
 		}
 		items := s.msg.GetItems()
 		for _, it := range items {
@@ -62,7 +75,7 @@ func (left *scan) read(s *stream[replkvv1.ScanResponse], yield func(kv.Item, err
 				return nil
 			}
 		}
-		if len(items) == 0 {
+		if left.items += len(items); len(items) == 0 {
 			continue
 		}
 		if last := string(items[len(items)-1].GetKey()); o.Reverse {
@@ -75,6 +88,9 @@ func (left *scan) read(s *stream[replkvv1.ScanResponse], yield func(kv.Item, err
 				return nil
 			}
 		}
+	}
+	if err == nil && first && left.items >= firstPage {
+		return errFirstPage
 	}
 	return err
 }

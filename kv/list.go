@@ -35,14 +35,14 @@ func List(ctx context.Context, s KV, prefix, delimiter string, opts ...ScanOptio
 			yield(ListEntry{}, notDone("List", fmt.Errorf("%w: limit %d is negative", ErrInvalidArgument, o.Limit)))
 			return
 		}
-		rest, rev, yielded := Prefix(prefix), o.Revision, 0
+		rest, rev, yielded := Prefix(prefix), Revision(0), 0
 		for page := listWaste; ; {
 			read, finished, group := 0, 0, ""
-			pageOpts := append(slices.Clone(opts), Limit(page), ReadAt(&rev))
-			if rev != 0 {
-				pageOpts = append(pageOpts, AtRevision(rev))
+			next := listPage{o.ReadOptions, page, &rev}
+			if rev != 0 { // behind a proxy, the next member may be behind
+				next.read = ReadOptions{Revision: rev, AtLeast: rev}
 			}
-			for item, err := range s.Scan(ctx, rest, pageOpts...) {
+			for item, err := range s.Scan(ctx, rest, append(slices.Clone(opts), next)...) {
 				if err != nil {
 					yield(ListEntry{}, err)
 					return
@@ -75,6 +75,15 @@ func List(ctx context.Context, s KV, prefix, delimiter string, opts ...ScanOptio
 		}
 	}
 }
+
+// listPage overrides the caller's options for one page.
+type listPage struct {
+	read  ReadOptions
+	limit int
+	at    *Revision
+}
+
+func (p listPage) ApplyScan(o *ScanOptions) { o.ReadOptions, o.Limit, o.ReadAt = p.read, p.limit, p.at }
 
 func entryOf(item Item, prefix, delimiter string) ListEntry {
 	i := strings.Index(item.Key[len(prefix):], delimiter)

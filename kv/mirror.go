@@ -90,18 +90,16 @@ func (m *Mirror[T]) stoppedLocked() error {
 }
 
 // Get returns the entry stored under key, ErrNotFound or ErrUndecodable. After the Mirror has stopped, it returns the last
-// entry that it has seen, and an error that also matches the reason.
+// entry that it has seen, which is zero if there was none, together with the reason.
 func (m *Mirror[T]) Get(key string) (Entry[T], error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	e, ok := m.entries[key]
-	if !ok {
-		e.err = notDone("Get", ErrNotFound)
-	}
-	if stopped := m.stoppedLocked(); stopped != nil && e.err != nil {
-		return e.Entry, notDone("Get", fmt.Errorf("the mirror has stopped: %w; its last answer was: %w", stopped, e.err))
-	} else if stopped != nil {
+	if stopped := m.stoppedLocked(); stopped != nil {
 		return e.Entry, notDone("Get", fmt.Errorf("the mirror has stopped: %w", stopped))
+	}
+	if !ok {
+		return e.Entry, notDone("Get", ErrNotFound)
 	}
 	return e.Entry, e.err
 }

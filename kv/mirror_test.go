@@ -27,7 +27,7 @@ func TestMirrorOutlivesItsStartAndSaysWhenItStops(t *testing.T) {
 		if e, err := m.Get("k"); e.Value != "v" || !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v, %v", e, err)
 		}
-		if _, err := m.Get("other"); !errors.Is(err, context.Canceled) || !errors.Is(err, kv.ErrNotFound) {
+		if _, err := m.Get("other"); !errors.Is(err, context.Canceled) || errors.Is(err, kv.ErrNotFound) {
 			t.Errorf("got %v", err)
 		}
 	})

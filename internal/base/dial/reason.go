@@ -28,9 +28,9 @@ const (
 	OtherEnvironment        // the cluster's name does not stand for the caller, as the server resolves it
 )
 
-// Refuses reports whether one side does not accept the other's certificate.
-func (k Kind) Refuses() bool {
-	return k == OtherSecret || k == NoSecret || k == BadCertificate || k == RefusedCertificate
+// Refuses reports whether one side does not accept the other's certificate. Other alerts of TLS may pass.
+func (r Reason) Refuses() bool {
+	return r.Kind == OtherSecret || r.Kind == NoSecret || r.Kind == BadCertificate || r.Kind == RefusedCertificate && strings.Contains(r.Text, "certificate")
 }
 
 // MayBeProxy reports whether a proxy on the way can be the cause. The other kinds show that the server has been reached.
