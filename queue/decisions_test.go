@@ -31,6 +31,8 @@ func TestSetback(t *testing.T) {
 		{name: "survived alone", was: history{Attempts: 3, Alone: true}, err: errors.New("no"), attempts: 3},
 		{name: "interrupted alone", was: history{Attempts: 3, Alone: true}, err: errors.New("no"), interrupted: true, attempts: 2, alone: true},
 		{name: "postponed", was: history{Attempts: 10}, err: fmt.Errorf("unknown kind: %w", Postpone(time.Hour)), attempts: 9},
+		{name: "postponed alone", was: history{Attempts: 3, Alone: true}, err: Postpone(0), attempts: 2},
+		{name: "last attempt postponed alone", was: history{Attempts: 10, Alone: true}, err: Postpone(0), attempts: 9, alone: true},
 		{name: "postponed, but permanent", was: history{Attempts: 1}, err: errors.Join(Postpone(0), ErrPermanent), attempts: 1, dead: true},
 	} {
 		if s := (Queue[int]{}).setback(position{history: c.was}, c.err, c.interrupted); s.Attempts != c.attempts || s.Alone != c.alone || s.dead != c.dead {

@@ -58,6 +58,7 @@ const maxErrorBytes, shortErrorBytes = 2048, 32
 // setback judges the error of an attempt. It calls the program's code, so it needs a guard.
 func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
 	permanent, uncounted := errors.Is(err, ErrPermanent), history{Attempts: p.Attempts - 1, Error: p.Error}
+	uncounted.Alone = p.Alone && p.Attempts >= q.maxAttempts() // or the next death would earn the job yet another attempt
 	delay, putOff := errors.AsType[postponed](err)
 	switch {
 	case permanent:
