@@ -76,6 +76,31 @@ func TestSkipUnfinished(t *testing.T) {
 	})
 }
 
+// mornings has a period in each second before noon.
+type mornings struct{}
+
+func (mornings) Next(t time.Time) time.Time {
+	if t = t.Truncate(time.Second).Add(time.Second); t.Hour() >= 12 {
+		return t.Truncate(24 * time.Hour).Add(24 * time.Hour)
+	}
+	return t
+}
+
+func TestManyMissedPeriodsBeforeAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(20 * time.Hour)
+		q := jobs{Store: replkvtest.Open(t), Prefix: "q/"}
+		_, err := q.Store.Set(t.Context(), "q/every/tick", []byte("20000101T000000.000000000"))
+		must(t, err)
+		var got []string
+		stop := work(t, q, 1, func(_ context.Context, j *job) error { got = append(got, j.Period.Format(time.TimeOnly)); return nil })
+		repeatFor(t, q, 2*time.Minute, mornings{})
+		if stop(); !slices.Equal(got, []string{"11:59:59"}) {
+			t.Errorf("jobs for %q, want one for the latest period", got)
+		}
+	})
+}
+
 // once is a schedule with one period.
 type once time.Time
 

@@ -45,10 +45,20 @@ func currentPeriod(s Schedule, last, now time.Time) (begin, next time.Time) {
 			return begin, next
 		}
 		begin, from = next, next
-		if missed == maxMissed { // about as many periods are left after the leap
-			if near := now.Add(-from.Sub(last)); near.After(from) {
-				from = near
-			}
+		if missed == maxMissed {
+			from = leap(s, from, now, from.Sub(last))
 		}
 	}
+}
+
+// leap returns a time from which few periods are left until now, but at least one. It looks back from now, further each
+// time, because a schedule may have long gaps. It returns from if it finds no later time.
+func leap(s Schedule, from, now time.Time, back time.Duration) time.Time {
+	for ; back > 0 && now.Add(-back).After(from); back *= 2 {
+		near := now.Add(-back)
+		if next := s.Next(near); next.After(near) && !next.After(now) {
+			return near
+		}
+	}
+	return from
 }
