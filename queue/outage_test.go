@@ -122,6 +122,22 @@ func TestResultsOutlastLeases(t *testing.T) {
 	})
 }
 
+// Drain is the time for jobs that run. It must not keep Work waiting for a cluster that has gone.
+func TestStopDuringOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &link{Store: replkvtest.Open(t)}
+		q := jobs{Store: l, Prefix: "q/", Drain: 5 * time.Minute}
+		enqueue(t, q, "a")
+		stop := work(t, q, 1, func(context.Context, *job) error { time.Sleep(2 * time.Second); return nil })
+		time.Sleep(time.Second)
+		l.cut(kv.ErrNoLeader)
+		began := time.Now()
+		if stop(); time.Since(began) > concurrency.DefaultTTL+10*time.Second {
+			t.Errorf("Work took %v to stop", time.Since(began))
+		}
+	})
+}
+
 func TestRefusalsEndWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &link{Store: replkvtest.Open(t)}

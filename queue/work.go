@@ -25,7 +25,8 @@ import (
 // Work keeps trying while the cluster is unavailable. It keeps the results of jobs meanwhile, and stores each one unless
 // another worker has taken the job away. It returns when ctx is done, or after an error that
 // does not pass, such as kv.ErrClosed, or refused credentials. It waits for all calls of do first, and
-// takes up to a few seconds more to store their results. The error is never nil.
+// takes up to a few seconds more to store their results. During an outage, it also waits for the end of Drain or of
+// its lease, whichever comes first. The error is never nil.
 func (q Queue[T]) Work(ctx context.Context, n int, do func(ctx context.Context, job *Job[T]) error) error {
 	if err := q.validate(); err != nil {
 		return err
@@ -253,10 +254,21 @@ func (w *worker[T]) pause(ctx context.Context, err error) error {
 	return nil
 }
 
-// withGrace returns a context for a write that settles a job. It outlasts the worker's lease, and ends graceTime after
-// Work has told its jobs to stop, or after the call if that is later. Stopping therefore does not usually leave the
-// outcome of a write unknown.
-func (c *crew[T]) withGrace() (context.Context, func()) { return endsAfter(c.jobsCtx, graceTime) }
+// withGrace returns a context for a write that settles a job. It outlasts the worker's lease, unless Work is stopping.
+// Then it ends graceTime after the contexts of the worker's jobs, or after the call if that is later. Stopping therefore
+// does not usually leave the outcome of a write unknown, and does not spend all of Drain on a cluster that has gone.
+func (w *worker[T]) withGrace() (context.Context, func()) {
+	over, end := context.WithCancel(context.WithoutCancel(w.ctx))
+	unhook := context.AfterFunc(w.taking, func() {
+		select {
+		case <-w.ctx.Done():
+			end()
+		case <-over.Done():
+		}
+	})
+	ctx, cancel := endsAfter(over, graceTime)
+	return ctx, func() { unhook(); cancel(); end() }
+}
 
 // commit runs a transaction whose result does not matter.
 func (w *worker[T]) commit(ctx context.Context, t kv.Txn) error {
