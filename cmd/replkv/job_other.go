@@ -37,6 +37,7 @@ func startJob(program *exec.Cmd, _ held) (*job, error) {
 func (j *job) signal(sig os.Signal) { j.process.Signal(sig) }
 
 func (*job) alive() bool { return false }
+func (*job) doom()       {}
 func (*job) close()      {}
 
 func runIfHelper() {}

@@ -44,6 +44,9 @@ func (j *job) signal(sig os.Signal) {
 	}
 }
 
+// doom notes that the lock may be lost.
+func (j *job) doom() { j.watchdog.tell(noteUrgent) }
+
 func startJob(program *exec.Cmd, lock held) (*job, error) {
 	w, err := startWatchdog()
 	if err != nil {
@@ -105,7 +108,8 @@ func (j *job) suspend() {
 	signal.Notify(continued, syscall.SIGCONT)
 	defer signal.Stop(continued)
 	j.suspended.Store(true)
-	j.signal(syscall.SIGSTOP) // nothing may run on while the lease is not renewed
+	j.watchdog.tell(noteUrgent) // the system continues the job if replkv dies
+	j.signal(syscall.SIGSTOP)   // nothing may run on while the lease is not renewed
 	j.takeTerminal()
 	// SIGTSTP would only be passed on. Unlike SIGSTOP, SIGTTIN is ignored if there is no shell that could continue replkv.
 	whom := os.Getpid()
@@ -129,7 +133,9 @@ func (j *job) resume(interactive bool) {
 	if interactive && j.tty.belongsTo(ownGroup()) {
 		j.tty.giveTo(j.group)
 	}
-	j.suspended.Store(false)
+	if j.suspended.Swap(false) {
+		j.watchdog.tell(noteCalm)
+	}
 	j.signal(syscall.SIGCONT)
 }
 

@@ -148,6 +148,7 @@ func (s *supervisor) run() error {
 			}
 		case <-loss:
 			loss, lost = nil, s.lock.Err()
+			s.job.doom()
 			s.job.signal(os.Interrupt)
 			s.killWithin(lossTime)
 		case ended = <-exited:

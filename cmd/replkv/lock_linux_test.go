@@ -93,6 +93,29 @@ func TestLostLockEndsTheWholeScript(t *testing.T) {
 	}
 }
 
+// The next holder may be about to begin, so the program gets no more time if replkv dies.
+func TestWatchdogKillsAtOnceAfterALoss(t *testing.T) {
+	t.Parallel()
+	r, w := output(t)
+	program, lock := exec.Command("sh", "-c", `trap 'echo interrupted' INT; echo started; while :; do sleep 0.1; done`), make(losable)
+	program.Stdout = w
+	j, err := startJob(program, lock)
+	if err = errors.Join(err, w.Close()); err != nil {
+		t.Fatal(err)
+	}
+	defer j.close()
+	go func() { r.ReadString('\n'); close(lock) }()
+	ended := make(chan error)
+	go func() { ended <- (&supervisor{job: j, lock: lock}).run() }()
+	<-lock
+	r.ReadString('\n')
+	j.watchdog.pipe.Close() // as at the death of replkv
+	if rest, err := io.ReadAll(r); err != nil || len(rest) > 0 {
+		t.Errorf("the program has run on: %q, %v", rest, err)
+	}
+	<-ended
+}
+
 // TestLockSharesTheTerminal types into a shell with job control.
 func TestLockSharesTheTerminal(t *testing.T) {
 	t.Parallel()

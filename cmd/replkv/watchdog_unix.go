@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -56,6 +57,14 @@ func (w *watchdog) start(program *exec.Cmd) error {
 	return program.Start()
 }
 
+// These notes share the pipe with the process group. While there are more of the first than of the second, the next holder
+// may begin too soon for an interrupt, so the watchdog would kill at once.
+const noteUrgent, noteCalm = "!", "."
+
+func (w *watchdog) tell(note string) {
+	w.pipe.WriteString(note) // fails only if the watchdog has ended
+}
+
 func (w *watchdog) dismiss() {
 	w.cmd.Process.Kill()
 	w.cmd.Wait()
@@ -89,11 +98,17 @@ func runStarter(descriptor, path string, args []string) error {
 
 func runWatchdog() {
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
-	var g group
-	if _, err := fmt.Scanln(&g); err != nil || g <= 1 {
+	raw, _ := io.ReadAll(os.Stdin) // an error ends the watch, too
+	told := string(raw)
+	id, err := strconv.Atoi(strings.Trim(told, noteUrgent+noteCalm+"\n"))
+	if err != nil || id <= 1 {
 		return
 	}
-	io.Copy(io.Discard, os.Stdin)
+	g := group(id)
+	if strings.Count(told, noteUrgent) > strings.Count(told, noteCalm) {
+		g.signal(os.Kill)
+		return
+	}
 	g.signal(os.Interrupt)
 	for end := time.Now().Add(lossTime); g.alive(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
