@@ -9,6 +9,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -47,4 +48,27 @@ func TestStoreDoesNotWaitForItsLogger(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestShutdownWaitsForItsLastLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		out, bucket := &hinderedLog{hinder: func() { time.Sleep(100 * time.Millisecond) }}, new(membucket.Bucket)
+		cfg := replkv.Config{Dir: "data", Logger: slog.New(slog.NewTextHandler(out, nil))}
+		cfg.Archive.Bucket = bucket
+		db, err := replkv.Open(hook.WithEdges(cfg, hook.Edges{FS: disk.NewMem()}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := db.Ready(t.Context()); err != nil {
+			t.Error(err)
+		}
+		bucket.SetFaults(func(string, string) membucket.Fault { return membucket.Fail })
+		if _, err := db.Set(t.Context(), "k", nil); err != nil {
+			t.Error(err)
+		}
+		if err := db.Shutdown(t.Context()); err == nil || !strings.Contains(out.last, "may lack writes") {
+			t.Errorf("Shutdown returned %v, and the last line is %q", err, out.last)
+		}
+		time.Sleep(time.Second)
+	})
 }
