@@ -36,9 +36,14 @@ type job struct {
 	watchdog *watchdog
 
 	suspended atomic.Bool // only resume may continue the job
+	asked     atomic.Bool // replkv has sent it a signal that asks it to end
+	ctrlC     atomic.Bool // the program has died of an interrupt that seems to come from the terminal
 }
 
 func (j *job) signal(sig os.Signal) {
+	if passedOn[sig] {
+		j.asked.Store(true)
+	}
 	if j.group.signal(sig); passedOn[sig] && !j.suspended.Load() {
 		j.group.signal(syscall.SIGCONT) // a stopped process could not react
 	}
@@ -89,6 +94,7 @@ func (j *job) wait(interactive bool) exit {
 		case status.Exited():
 			return exit{code: status.ExitStatus()}
 		case status.Signaled():
+			j.ctrlC.Store(status.Signal() == syscall.SIGINT && !j.asked.Load() && j.tty.belongsTo(j.group))
 			return exit{signal: status.Signal().String()}
 		case status.StopSignal() == syscall.SIGTSTP:
 			j.suspend()
@@ -149,4 +155,7 @@ func (j *job) takeTerminal() {
 func (j *job) close() {
 	j.takeTerminal()
 	j.watchdog.dismiss()
+	if j.ctrlC.Load() { // the terminal has told only the job, but a script that has called replkv must stop too
+		ownGroup().signal(syscall.SIGINT)
+	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -114,6 +115,26 @@ func TestWatchdogKillsAtOnceAfterALoss(t *testing.T) {
 		t.Errorf("the program has run on: %q, %v", rest, err)
 	}
 	<-ended
+}
+
+func TestCtrlCEndsTheScriptAroundLock(t *testing.T) {
+	t.Parallel()
+	addr := (&script{t: t, dir: t.TempDir()}).serve("--addr 127.0.0.1:0").addr
+	tty, keyboard := openTerminalPair(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	shell := exec.CommandContext(ctx, "sh", "-c", `trap 'exit 42' INT; "$0" lock a -- sh -c 'echo ready; exec sleep 30'; exit 0`, os.Args[0])
+	shell.Env = append(os.Environ(), asCommand+"=1", "REPLKV_ENDPOINTS="+addr)
+	shell.Stdin, shell.Stdout, shell.Stderr = tty, tty, tty
+	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	if err := errors.Join(shell.Start(), tty.Close()); err != nil {
+		t.Fatal(err)
+	}
+	bufio.NewReader(keyboard).ReadString('\n')
+	fmt.Fprint(keyboard, "\x03")
+	if shell.Wait(); shell.ProcessState.ExitCode() != 42 {
+		t.Errorf("the script has not got SIGINT: %v", shell.ProcessState)
+	}
 }
 
 // TestLockSharesTheTerminal types into a shell with job control.
