@@ -36,13 +36,21 @@ type job struct {
 	watchdog *watchdog
 
 	suspended atomic.Bool // only resume may continue the job
+	asked     atomic.Bool // replkv has sent it a signal that asks it to end
+	ctrlC     atomic.Bool // the program has died of an interrupt that seems to come from the terminal
 }
 
 func (j *job) signal(sig os.Signal) {
+	if passedOn[sig] {
+		j.asked.Store(true)
+	}
 	if j.group.signal(sig); passedOn[sig] && !j.suspended.Load() {
 		j.group.signal(syscall.SIGCONT) // a stopped process could not react
 	}
 }
+
+// doom notes that the lock may be lost.
+func (j *job) doom() { j.watchdog.tell(noteUrgent) }
 
 func startJob(program *exec.Cmd, lock held) (*job, error) {
 	w, err := startWatchdog()
@@ -86,6 +94,7 @@ func (j *job) wait(interactive bool) exit {
 		case status.Exited():
 			return exit{code: status.ExitStatus()}
 		case status.Signaled():
+			j.ctrlC.Store(status.Signal() == syscall.SIGINT && !j.asked.Load() && j.tty.belongsTo(j.group))
 			return exit{signal: status.Signal().String()}
 		case status.StopSignal() == syscall.SIGTSTP:
 			j.suspend()
@@ -105,7 +114,8 @@ func (j *job) suspend() {
 	signal.Notify(continued, syscall.SIGCONT)
 	defer signal.Stop(continued)
 	j.suspended.Store(true)
-	j.signal(syscall.SIGSTOP) // nothing may run on while the lease is not renewed
+	j.watchdog.tell(noteUrgent) // the system continues the job if replkv dies
+	j.signal(syscall.SIGSTOP)   // nothing may run on while the lease is not renewed
 	j.takeTerminal()
 	// SIGTSTP would only be passed on. Unlike SIGSTOP, SIGTTIN is ignored if there is no shell that could continue replkv.
 	whom := os.Getpid()
@@ -129,7 +139,9 @@ func (j *job) resume(interactive bool) {
 	if interactive && j.tty.belongsTo(ownGroup()) {
 		j.tty.giveTo(j.group)
 	}
-	j.suspended.Store(false)
+	if j.suspended.Swap(false) {
+		j.watchdog.tell(noteCalm)
+	}
 	j.signal(syscall.SIGCONT)
 }
 
@@ -143,4 +155,7 @@ func (j *job) takeTerminal() {
 func (j *job) close() {
 	j.takeTerminal()
 	j.watchdog.dismiss()
+	if j.ctrlC.Load() { // the terminal has told only the job, but a script that has called replkv must stop too
+		ownGroup().signal(syscall.SIGINT)
+	}
 }
