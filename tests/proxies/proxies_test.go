@@ -1,6 +1,5 @@
 //go:build unix
 
-// Package proxies runs a client behind real HTTP/2 proxies, while the members stop and die.
 package proxies
 
 import (
