@@ -291,7 +291,7 @@ func (db *DB) Shutdown(ctx context.Context) error {
 	if unarchived := db.farewell.Load().Err(); unarchived != nil {
 		db.log.Warn("stopped although the archive may lack writes", "error", unarchived)
 		backlog.Flush(db.log)
-		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: keep the directory, because no other member takes over, and %w", unarchived))
+		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: keep the directory, because no other member is known to take over, and %w", unarchived))
 	}
 	return errors.Join(err, closed)
 }

@@ -25,19 +25,20 @@ var brief = map[string]bool{"Get": true, "GetMany": true, "Revision": true, "Wri
 // attempt is like link.try, but gives up if the link no longer works while another one does. It then
 // returns the endpoint of that one along with the error. A slow call alone is no reason to give up: the
 // server may be busy, and no member responds during an election. The first check takes place after
-// patience or callPatience, whichever is shorter. Unless resend is 0, it also gives up after that time; see firstResend.
+// patience or callPatience, whichever is shorter. Unless resend is 0, it also gives up after that time, if twice as much is left; see firstResend.
 func (c *Client) attempt(ctx context.Context, h *hold, patience, resend time.Duration, fn call) (*endpoint, *kv.Error) {
 	patience = max(time.Millisecond, min(patience, callPatience))
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	l, began := h.link, time.Now()
+	end, limited := ctx.Deadline()
 	check := time.AfterFunc(patience, func() {
 		for ; ctx.Err() == nil; wait.Pause(ctx, nil, callPatience) {
 			var better *endpoint
 			switch probed := time.Now(); {
 			case !l.works(ctx, patience):
 				better = c.leave(ctx, l, patience, false)
-			case resend > 0 && time.Since(began) >= resend && time.Since(probed) < callPatience/4:
+			case resend > 0 && time.Since(began) >= resend && time.Since(probed) < callPatience/4 && (!limited || time.Until(end) > 2*time.Since(began)):
 				better = l.e
 			}
 			if better != nil {

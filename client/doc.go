@@ -27,7 +27,7 @@
 // to switch away from a member that hangs or is cut off from the leader. A call that is merely slow
 // is not interrupted. If no other endpoint responds, the client tries a new connection to the same one,
 // because a balancer may give that to another member. With one endpoint, it also sends a brief call again
-// after 3 s if the endpoint answers others, because a proxy may have given the call to a member that is cut off.
+// after 3 s if the endpoint answers others and the call has 6 s left, because a proxy may have given the call to a member that is cut off.
 //
 // If a proxy breaks a call off, or a member is stopping, the client tries again with a growing pause, for up to
 // Config.RequestTimeout. Unauthenticated, PermissionDenied, Unimplemented and a refused certificate end a call.

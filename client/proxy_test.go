@@ -268,3 +268,26 @@ func TestRemoteScanBeginsSmall(t *testing.T) {
 		t.Errorf("a loop that was left has read %d items, and a whole one has yielded %d", early, all)
 	}
 }
+
+func TestSlowLoopAsksForTheRestEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, f := one(t, Config{})
+		for n := range 2 * firstPage {
+			f.Set(t.Context(), fmt.Sprint(n), nil)
+		}
+		for _, leaves := range []bool{true, false} {
+			n, before := 0, f.Calls("Scan")
+			for _, err := range c.Scan(t.Context(), kv.All()) {
+				if time.Sleep(time.Second); err != nil || f.Calls("Scan") != before+2 {
+					t.Fatalf("item %d: %v, after %d requests", n, err, f.Calls("Scan")-before)
+				}
+				if n++; leaves {
+					break
+				}
+			}
+			if !leaves && n != 2*firstPage {
+				t.Errorf("got %d items", n)
+			}
+		}
+	})
+}

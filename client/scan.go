@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -27,7 +29,6 @@ func (c *Client) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) it
 			switch err := left.read(s, yield); {
 			case err == nil:
 				return
-			case err == errFirstPage:
 			case left.r == before || s.ctx.Err() != nil || c.closed.Load() || !errors.Is(err, kv.ErrNoLeader):
 				yield(kv.Item{}, err)
 				return
@@ -44,53 +45,86 @@ type scan struct {
 }
 
 // firstPage is how many items a Scan without a limit asks for at first. The loop may be left at any item, and a member reads
-// far ahead of it.
-const firstPage = 64
+// far ahead of it. A slow loop asks for the rest after restAfter, before its revision is compacted.
+const firstPage, restAfter = 64, 100 * time.Millisecond
 
-var errFirstPage = errors.New("the first page is full")
+type scanStream = stream[replkvv1.ScanResponse]
 
-// read yields the items of one stream. It returns nil if nothing is left, or the caller has left the loop.
-func (left *scan) read(s *stream[replkvv1.ScanResponse], yield func(kv.Item, error) bool) error {
+// read yields the items until a stream ends. It returns nil if nothing is left, or the caller has left the loop.
+func (left *scan) read(s *scanStream, yield func(kv.Item, error) bool) error {
+	small := left.o.Limit == 0 && left.items == 0
+	for err := left.open(s, small); err != nil || s.msg != nil; {
+		if err != nil {
+			return err
+		}
+		items, last := s.msg.GetItems(), left.advance(s.msg)
+		each := func() bool {
+			return !slices.ContainsFunc(items, func(it *replkvv1.Item) bool { return !yield(itemFromProto(it, left.o.KeysOnly), nil) })
+		}
+		var goesOn bool
+		if small && left.items >= firstPage {
+			small = false
+			goesOn, err = left.openBeside(s, each)
+		} else if goesOn = each() && !last; goesOn {
+			err = s.next()
+		}
+		if !goesOn {
+			break
+		}
+	}
+	return nil
+}
+
+// open asks for what is left, or only for the first page.
+func (left *scan) open(s *scanStream, small bool) error {
 	o := &left.o
 	rng, err := rangeToProto(left.r)
 	if err != nil {
 		return refused("Scan", err)
 	}
 	req := &replkvv1.ScanRequest{Range: rng, Read: readToProto(&o.ReadOptions), Limit: int64(o.Limit), Reverse: o.Reverse, KeysOnly: o.KeysOnly}
-	first := o.Limit == 0 && left.items == 0
-	if first {
+	if small {
 		req.Limit = firstPage
 	}
-	err = s.open(func(ctx context.Context, rpc services) (grpc.ServerStreamingClient[replkvv1.ScanResponse], error) {
+	return s.open(func(ctx context.Context, rpc services) (grpc.ServerStreamingClient[replkvv1.ScanResponse], error) {
 		return rpc.Scan(ctx, req)
 	})
-	for ; err == nil && s.msg != nil; err = s.next() {
-		rev := kv.Revision(s.msg.GetRevision())
-		if o.ReadOptions = (kv.ReadOptions{Revision: rev, AtLeast: rev}); o.ReadAt != nil { // the next member may be behind
-			*o.ReadAt = rev
+}
+
+// openBeside calls body, and opens the rest unless that returns false. If body is slow, it does not wait for it.
+func (left *scan) openBeside(s *scanStream, body func() bool) (goesOn bool, err error) {
+	opened := make(chan error, 1)
+	early := time.AfterFunc(restAfter, func() { opened <- left.open(s, false) })
+	defer func() { // body may panic
+		if !goesOn {
+			s.cancel(nil)
 		}
-		items := s.msg.GetItems()
-		for _, it := range items {
-			if !yield(itemFromProto(it, o.KeysOnly), nil) {
-				return nil
-			}
+		if !early.Stop() {
+			err = <-opened
+		} else if goesOn {
+			err = left.open(s, false)
 		}
-		if left.items += len(items); len(items) == 0 {
-			continue
-		}
-		if last := string(items[len(items)-1].GetKey()); o.Reverse {
-			left.r = left.r.Before(last)
-		} else {
-			left.r = left.r.After(last)
-		}
-		if o.Limit > 0 {
-			if o.Limit -= len(items); o.Limit <= 0 {
-				return nil
-			}
-		}
+	}()
+	return body(), nil
+}
+
+// advance takes a message's items off what is left. It returns true if they have reached the limit.
+func (left *scan) advance(msg *replkvv1.ScanResponse) (last bool) {
+	o, rev, items := &left.o, kv.Revision(msg.GetRevision()), msg.GetItems()
+	if o.ReadOptions = (kv.ReadOptions{Revision: rev, AtLeast: rev}); o.ReadAt != nil { // the next member may be behind
+		*o.ReadAt = rev
 	}
-	if err == nil && first && left.items >= firstPage {
-		return errFirstPage
+	if len(items) == 0 {
+		return false
 	}
-	return err
+	if key := string(items[len(items)-1].GetKey()); o.Reverse {
+		left.r = left.r.Before(key)
+	} else {
+		left.r = left.r.After(key)
+	}
+	if left.items += len(items); o.Limit == 0 {
+		return false
+	}
+	o.Limit -= len(items)
+	return o.Limit <= 0
 }

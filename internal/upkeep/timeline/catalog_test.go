@@ -244,11 +244,12 @@ func TestOldClaimsAreDeleted(t *testing.T) {
 
 func TestBaseBeforeDoubtedOne(t *testing.T) {
 	for drawing, want := range map[string]string{
-		"t: 1 2-4 4 5-6 doubt@5":             "1 2-4 5-6",
-		"t: 4 5-6 doubt@5":                   "4 5-6",
-		"t: 1 2-4 4 5-6 doubt@5, t: doubt@2": "4 5-6",
-		"t: 1 2-4 4 5-6 doubt@3":             "4 5-6",
-		"a: 1 2-4, t<a@4: 5-6 6 7-8 doubt@7": "1 2-4 5-6 7-8",
+		"t: 1 2-4 4 5-6 doubt@5":                     "1 2-4 5-6",
+		"a: 1 2-4 4 5-6 doubt@2, t<a@6: 7-8 doubt@7": "4 5-6 7-8",
+		"t: 4 5-6 doubt@5":                           "4 5-6",
+		"t: 1 2-4 4 5-6 doubt@5, t: doubt@2":         "4 5-6",
+		"t: 1 2-4 4 5-6 doubt@3":                     "4 5-6",
+		"a: 1 2-4, t<a@4: 5-6 6 7-8 doubt@7":         "1 2-4 5-6 7-8",
 	} {
 		if p, err := new(restore).choose(t.Context(), drawn(t, drawing, everything), newFlaws()); err != nil || words(p.objects()...) != want {
 			t.Errorf("%s: got %q and %v", drawing, words(p.objects()...), err)

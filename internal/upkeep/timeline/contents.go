@@ -88,11 +88,6 @@ func (c *contents) baseUpTo(index uint64) *object {
 	return last(slices.DeleteFunc(c.usableBases(), func(o *object) bool { return o.index > index }))
 }
 
-// replacedForDoubt reports whether a mark has put the base older in doubt before newer was taken.
-func (c *contents) replacedForDoubt(older, newer *object) bool {
-	return slices.ContainsFunc(c.doubts, func(index uint64) bool { return older.index <= index && index < newer.index })
-}
-
 // starts returns the objects with which a restore can begin in this timeline, oldest first.
 func (c *contents) starts() []*object {
 	if c.parent == nil {

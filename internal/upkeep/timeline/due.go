@@ -2,6 +2,7 @@ package timeline
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/replkv/replkv/kv"
@@ -31,6 +32,14 @@ func (p *plan) exposure() error {
 
 // doubted reports whether the plan begins with a base that a mark in its timeline has put in doubt.
 func (p *plan) doubted() bool { return p != nil && p.root().base.index <= p.timeline.doubt }
+
+// replacedBy reports whether the plan's base was put in doubt before a newer one was taken.
+func (p *plan) replacedBy(newer *object) bool {
+	older := p.root().base
+	return slices.ContainsFunc(p.legs(), func(leg *plan) bool {
+		return slices.ContainsFunc(leg.timeline.doubts, func(index uint64) bool { return older.index <= index && index < newer.index })
+	})
+}
 
 const (
 	// longestBaseInterval is the longest time between two bases of a store that changes.

@@ -61,7 +61,10 @@ func (u *Uploader) Stop(ctx context.Context, reserve time.Duration) *Farewell {
 }
 
 // Stopped returns the farewell of a member that has stopped without one. It goes by what listings have shown until then.
-func (u *Uploader) Stopped() *Farewell { return &Farewell{u: u, late: true} }
+func (u *Uploader) Stopped() *Farewell {
+	u.noteDifference()
+	return &Farewell{u: u, late: true}
+}
 
 // patience returns how long a step of Shutdown may take, if it must leave reserve to the others.
 func patience(ctx context.Context, reserve, unlimited time.Duration) time.Duration {
@@ -120,7 +123,7 @@ func (f *Farewell) shows(m stop) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if f.late {
-		return u.done.hasChangesOf(m) && u.memo.Doubt == 0 && u.exposed == nil
+		return (u.done.hasChangesOf(m) || u.followed >= m.state.Revision) && u.memo.Doubt == 0 && u.exposed == nil
 	}
 	f.tried = f.tried || u.checks > f.checks || u.errs[uploadTask] != nil || time.Since(f.began) > listPatience
 	return u.checked.hasChangesOf(m) && u.memo.Doubt == 0 && f.tried

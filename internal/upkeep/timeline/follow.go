@@ -81,7 +81,7 @@ func (f *follower) judge(now time.Time, end archive.Point, err error) {
 			f.covered = end.Time
 		}
 		f.seen, f.awaited = f.awaited, stop{}
-		f.update(func(*archive.Status) { f.memo.Behind, f.alarm = time.Time{}, Alarm{} })
+		f.update(func(*archive.Status) { f.memo.Behind, f.alarm, f.followed = time.Time{}, Alarm{}, end.Revision })
 	case !now.Before(f.lookAt):
 		f.from = 0
 		if err == nil {
@@ -138,7 +138,7 @@ func (f *follower) look(ctx context.Context, reviews bool) (end archive.Point, e
 	pause := longestPruneInterval
 	if f.conclude(own, p); f.unsure() {
 		f.unsureSince = cmp.Or(f.unsureSince, time.Now())
-		if x == nil { // only the leader can tell whether a base is missing, or this member has another archive
+		if x == nil && !f.wasExposed { // only the leader can tell whether a base is missing, or this member has another archive
 			f.update(func(*archive.Status) { f.excusedUntil = f.unsureSince.Add(f.cfg.Archive.MaxLoss + followerGrace) })
 		}
 		pause = min(time.Since(f.unsureSince)/8, checkInterval)

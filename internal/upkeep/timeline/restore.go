@@ -124,7 +124,7 @@ func (r *restore) choose(ctx context.Context, c *catalog, f *flaws) (*plan, erro
 	}
 	if err == nil && f.first == nil && wantsNewest(r.src) && p.doubted() { // the base before it is more likely to be right
 		c.avoid(map[string]bool{p.root().base.name: true})
-		if older := planNewest(tip); older != nil && !tip.replacedForDoubt(older.root().base, p.root().base) {
+		if older := planNewest(tip); older != nil && !older.replacedBy(p.root().base) {
 			p = older
 		}
 	}

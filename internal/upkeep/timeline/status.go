@@ -8,6 +8,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/kv"
 )
 
 // This file tells the member's verdict what the uploader has seen.
@@ -20,8 +21,10 @@ type Alarm struct {
 
 // view is what a member has concluded from its latest looks at the archive.
 type view struct {
-	exposed      error     // see plan.exposure
-	excusedUntil time.Time // exposed does not count until then
+	exposed      error       // see plan.exposure
+	excusedUntil time.Time   // exposed does not count until then
+	wasExposed   bool        // at the end of the previous start, which has had that time
+	followed     kv.Revision // a follower has seen it in the archive
 	// unbased is true for a cluster that was restored without a joint, until it has had a base. looked is true once the member
 	// has tried to find that out.
 	unbased, looked bool
@@ -36,7 +39,7 @@ type view struct {
 // firstView returns what a member may assume until it has looked at the archive.
 func firstView(m memo, o origin) view {
 	fresh := m.Timeline == ""
-	v := view{unbased: m.Unbased || fresh && o.Timeline != "" && !o.joins(), looked: !fresh || o.Timeline != ""}
+	v := view{wasExposed: m.Exposed, unbased: m.Unbased || fresh && o.Timeline != "" && !o.joins(), looked: !fresh || o.Timeline != ""}
 	if m.Exposed || fresh && !o.joins() { // a restore has just read the way to its joint
 		v.exposed = errUnchecked
 	}
@@ -62,9 +65,10 @@ func (u *Uploader) Report() Report {
 	r := Report{Alarm: u.worstAlarm(), Exposed: u.exposed, Superseded: supersededBy(u.successor),
 		// Until it has looked, a member that has joined knows only that its data has been restored at some time.
 		Withholds: u.unbased || !u.looked && st.Format() < command.Format4 && st.Revision > command.FoundingGap}
-	switch {
-	case time.Now().Before(u.excusedUntil) && !u.status.Uploading:
+	if time.Now().Before(u.excusedUntil) && !u.status.Uploading {
 		r.Exposed = nil
+	}
+	switch {
 	case r.Exposed != nil:
 	case u.memo.Doubt != 0 || u.cfg.Dir.HasDiffered():
 		r.Exposed = errDoubted
