@@ -57,7 +57,10 @@ func (c *Client) turns(ctx context.Context, until time.Time, op string, eff effe
 		t.resend = firstResend
 	}
 	pause, end := wait.Backoff{First: 10 * time.Millisecond}, time.Now().Add(c.timeout)
-	for !t.goRound(ctx) {
+	for failed := (time.Time{}); !t.goRound(ctx); {
+		if failed = cmp.Or(failed, time.Now()); t.again && len(t.unreachable) == 0 && gone(t.last) && time.Since(failed) > leastTime {
+			t.again = slices.ContainsFunc(*c.endpoints.Load(), func(e *endpoint) bool { return e.link().works(ctx, callPatience) }) // or their stores are closed
+		}
 		left := min(time.Until(end), time.Until(until))
 		if pause.Most = min(longestPause, left/2); !t.again || left < leastTime || pause.Pause(ctx) != nil {
 			return c.callError(ctx, op, eff, t.result(ctx))
