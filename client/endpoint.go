@@ -189,7 +189,8 @@ func outdoes(ctx context.Context, l, old *link, refused bool) bool {
 	if !l.works(ctx, connectPatience) {
 		return false
 	}
-	defer time.AfterFunc(time.Since(began)+callPatience/10, cancel).Stop()
+	late := time.AfterFunc(time.Since(began)+callPatience/10, cancel)
+	defer late.Stop()
 	return !<-oldWorks
 }
 
