@@ -113,11 +113,12 @@ func (db *DB) open() (err error) {
 		undo = append(undo, db.listener.Close)
 	}
 	db.parts()
+	stored := db.state.State()
 	if err = db.node.Start(db.fsm, db.group, observer{db.group, db.leases, &db.fsm.feeds, db.events, &db.counts, db.log, db.cfg.edges().Changed}); err != nil {
 		return err
 	}
 	db.countInsecure(1)
-	db.run()
+	db.run(stored)
 	db.log.Info("store opened", "version", version(), "cluster", fmt.Sprintf("%x", db.group.Cluster()), "revision", db.state.State().Revision,
 		"format", db.group.Format(), "addr", db.group.Addr(), "dir", db.cfg.Dir)
 	return nil
@@ -283,8 +284,8 @@ func (db *DB) names() membership.Names {
 	return membership.SystemNames(db.ctx, db.cfg.Addr)
 }
 
-// run starts all goroutines of the DB. teardown waits for them.
-func (db *DB) run() {
+// run starts all goroutines of the DB. teardown waits for them. stored is the state as Open has found it.
+func (db *DB) run(stored store.State) {
 	db.node.Run()
 	if db.cfg.PeerTLS != nil && db.cfg.Secret == "" { // the certificates from a secret never expire
 		db.certificate.Check(db.cfg.peerTLS().Current())
@@ -297,7 +298,7 @@ func (db *DB) run() {
 	db.leases.Run(db.background)
 	db.background(func() {
 		compactor.Run(db.ctx, compactor.Config{Age: db.cfg.HistoryAge, Revisions: db.cfg.HistoryRevisions, Interval: db.cfg.CompactionInterval,
-			KeepsEvents: db.keepsAgedEvents.Load, Now: db.cfg.edges().Now, State: db.state, Node: db.node, Failing: db.failing})
+			KeepsEvents: db.keepsAgedEvents.Load, Now: db.cfg.edges().Now, Stored: stored, State: db.state, Node: db.node, Failing: db.failing})
 	})
 	db.background(func() { db.watches.Run(db.ctx) })
 	db.background(db.quota.Run)

@@ -244,6 +244,52 @@ func TestSmallFilesAreMerged(t *testing.T) {
 	})
 }
 
+// TestKeptHistoryIsGathered flushes after each write, and never compacts.
+func TestKeptHistoryIsGathered(t *testing.T) {
+	sweep.Heavy(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const writes = 150
+		l := &life{loader: memLoader(t, Options{}), sizes: map[string]int{}}
+		for i := range writes {
+			l.one(l.set("heartbeat", 300))
+			if _, err := l.s.Flush(); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(roundDelay)
+			synctest.Wait()
+			if names, err := l.s.opts.FS.List(l.s.eng.Load().Dir); err != nil || len(names) > 70 {
+				t.Fatalf("%d files after %d writes, %v", len(names), i+1, err)
+			}
+		}
+		for i := range writes {
+			if item, err := l.s.Get("heartbeat", kv.Revision(2+i)); err != nil || !slices.Equal(item.Value, noise(uint64(i+1), 300)) {
+				t.Fatalf("write %d: %v", i, err)
+			}
+		}
+	})
+}
+
+// TestShortRunsCollect closes the store right after each write, or before its first tick.
+func TestShortRunsCollect(t *testing.T) {
+	sweep.Heavy(t)
+	t.Parallel()
+	for _, open := range []time.Duration{0, 2 * sweepDelay} {
+		synctest.Test(t, func(t *testing.T) {
+			l := &life{loader: memLoader(t, Options{}), sizes: map[string]int{}}
+			for i := range 40 {
+				l.one(l.set("document", mb/2))
+				l.wait(open)
+				l.restart()
+				size, err := l.s.Size()
+				if names, _ := l.s.opts.FS.List(l.s.eng.Load().Dir); err != nil || len(names) > 60 || size > 7*mb {
+					t.Fatalf("%d bytes in %d files after %d runs of %v, %v", size, len(names), i+1, open, err)
+				}
+			}
+		})
+	}
+}
+
 // TestGarbageOutlivesView checks that the space of garbage that a view has needed comes back after the view, and that
 // the store does not keep rewriting it meanwhile.
 func TestGarbageOutlivesView(t *testing.T) {

@@ -69,6 +69,17 @@ func FuzzSegment(f *testing.F) {
 	fuzzDecoder(f, func(b []byte) ([]byte, error) { return index.RecodeSegmentForTest(300, b) })
 }
 
+func FuzzLayout(f *testing.F) {
+	f.Add(goldenLayout().Append(nil))
+	fuzzDecoder(f, func(b []byte) ([]byte, error) {
+		l, err := row.DecodeLayout(b)
+		if err != nil {
+			return nil, err
+		}
+		return l.Append(nil), nil
+	})
+}
+
 func FuzzState(f *testing.F) {
 	s := goldenState()
 	f.Add(s.append(nil))

@@ -99,6 +99,24 @@ func TestGoldenVersions(t *testing.T) {
 	g.check(t, "versions")
 }
 
+func goldenLayout() *row.Layout {
+	return &row.Layout{Runs: []row.Run{{ID: 7, First: 1, Next: 300}, {ID: 5, First: 400, Next: 1 << 33}}, LastID: 300,
+		Merge: row.Run{ID: 300, First: 1, Next: 1 << 33}, Merged: "k\x00"}
+}
+
+func TestGoldenRuns(t *testing.T) {
+	var g golden
+	g.add("key of the layout", row.LayoutKey)
+	g.add("key of the merge", row.MergeKey)
+	g.add("change in run 300", row.RunID(300).AppendKey(nil, []byte("k\x00")))
+	l := goldenLayout()
+	g.add("layout", l.Append(nil))
+	if back, err := row.DecodeLayout(l.Append(nil)); err != nil || !reflect.DeepEqual(back, l) {
+		t.Errorf("the layout came back as %+v, %v", back, err)
+	}
+	g.check(t, "runs")
+}
+
 var goldenSession = command.SessionID{0xa0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 
 func goldenState() State {

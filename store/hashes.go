@@ -107,7 +107,7 @@ func hashSlice(src index.Source, rev kv.Revision, from string) (out Slice, err e
 	if err != nil {
 		return out, err
 	}
-	changes := row.ChangeReader{From: src.Reader()}
+	changes := src.Changes()
 	defer func() { err = errors.Join(err, row.AsCorrupt(changes.Close())) }()
 	h := sha256.New()
 	var b []byte

@@ -37,11 +37,7 @@ func superseded(t *testing.T, s *Store) (n int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for k := range row.Keys(e.DB, []byte{row.SpaceChange}, row.NumberKey(row.SpaceChange, edge+1), &err) {
-		rev, key, err := row.SplitNumberKey(k)
-		if err != nil {
-			t.Fatal(err)
-		}
+	count := func(rev uint64, key []byte) {
 		v, err := x.Newest(key)
 		if err == nil {
 			v, _, err = row.VersionAt(e.DB, key, v, edge)
@@ -51,6 +47,24 @@ func superseded(t *testing.T, s *Store) (n int) {
 		}
 		if v.Mod != rev || !v.Live() {
 			n++
+		}
+	}
+	for k := range row.Keys(e.DB, []byte{row.SpaceChange}, row.NumberKey(row.SpaceChange, edge+1), &err) {
+		rev, key, err := row.SplitNumberKey(k)
+		if err != nil {
+			t.Fatal(err)
+		}
+		count(rev, key)
+	}
+	for _, run := range x.Source().Layout().Runs {
+		if lower, upper := run.ID.Bounds(); err == nil {
+			for k, b := range row.All(e.DB, lower, upper, &err) {
+				rev, _, err := row.SplitRunRow(b)
+				if err != nil {
+					t.Fatal(err)
+				}
+				count(rev, k[row.NumberKeyLen:])
+			}
 		}
 	}
 	if err != nil {

@@ -13,11 +13,11 @@ import (
 	"github.com/replkv/replkv/store/internal/index"
 )
 
-// janitor writes the rows of changed keys, surveys them, removes compacted history, and collects
-// garbage. Its work never changes the result of a read.
+// janitor writes the rows of changed keys, surveys them, removes compacted history, collects
+// garbage, and moves lasting values into key order. Its work never changes the result of a read.
 //
 // Each kind of work is due after an amount of writes, or after a time. So none piles up, whether the store
-// is busy or quiet.
+// is busy or quiet. What is due follows from the stored state, so a store that is open only briefly does its share.
 type janitor struct {
 	s *Store
 	// Removing history can take long, so the rows have their own goroutine. Each has a channel of
@@ -31,6 +31,7 @@ type janitor struct {
 
 	tasks     sync.WaitGroup
 	surveying atomic.Bool
+	hadRound  atomic.Bool
 
 	// Only keepHistory uses these. They describe the engine eng.
 	last struct {
@@ -60,6 +61,9 @@ const roundDelay = 20 * time.Second
 // and after each range deletion, the next read sorts all of its range deletions again. Each flush creates several files.
 const flushDelay = 10 * time.Minute
 
+// closingTime limits the work that Close does for a store that has not had a round.
+const closingTime = 500 * time.Millisecond
+
 func startJanitor(s *Store) *janitor {
 	j := &janitor{s: s, wakeRows: make(chan struct{}, 1), wakeHistory: make(chan struct{}, 1), asked: make(chan func()), done: make(chan struct{})}
 	j.ctx, j.quit = context.WithCancelCause(context.Background())
@@ -85,6 +89,21 @@ func (s *Store) Busy() bool {
 func (j *janitor) stop() {
 	j.quit(kv.ErrClosed)
 	j.tasks.Wait()
+}
+
+// catchUp frees the garbage of a store that is closed before its first round has ended.
+func (j *janitor) catchUp() {
+	if j.hadRound.Load() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), closingTime)
+	defer cancel()
+	_ = j.ask(ctx, func(ctx context.Context, e *database) error { // ask reports what matters
+		if e.damage.Load() != nil || e.index.Compacted() == 0 {
+			return collect(ctx, e)
+		}
+		return e.index.Reclaim(ctx, index.UsualPart)
+	})
 }
 
 // look makes the janitor check for work.
@@ -123,7 +142,14 @@ func (j *janitor) keepHistory() {
 	defer close(j.done)
 	tick := time.NewTicker(roundDelay)
 	defer tick.Stop()
-	var removal <-chan time.Time // nil unless that work is scheduled
+	first := time.After(sweepDelay)
+	var removal, arranging <-chan time.Time // nil unless that work is scheduled
+	round := func() {
+		j.report(j.with(j.ctx, j.round))
+		if j.hadRound.Store(true); arranging == nil {
+			arranging = j.arrange()
+		}
+	}
 	for {
 		select {
 		case <-j.ctx.Done():
@@ -136,13 +162,38 @@ func (j *janitor) keepHistory() {
 			removal = nil
 			j.report(j.with(j.ctx, removeSegments))
 			j.look() // more may have been compacted meanwhile
+		case <-first:
+			round()
 		case <-tick.C:
 			j.s.expirePartial()
-			j.report(j.with(j.ctx, j.round))
+			round()
+		case <-arranging:
+			arranging = j.arrange()
 		case work := <-j.asked:
 			work()
 		}
 	}
+}
+
+// arrange takes a step of index.Arrange. It returns when to take the next one, or nil if that can wait for a round.
+func (j *janitor) arrange() <-chan time.Time {
+	began, before, stepped := time.Now(), j.s.State().Revision, false
+	err := j.with(j.ctx, func(ctx context.Context, e *database) (err error) {
+		if e.damage.Load() == nil {
+			stepped, err = e.index.Arrange(ctx)
+		}
+		return err
+	})
+	if j.report(err); err != nil || !stepped {
+		return nil
+	}
+	return time.After(restAfter(time.Since(began), j.s.State().Revision-before))
+}
+
+// restAfter returns the pause after a step of arrange, during which there were so many writes. Writers come first: at
+// full load, the steps take a sixteenth of the time.
+func restAfter(took time.Duration, writes kv.Revision) time.Duration {
+	return min(15*took, time.Duration(max(0, writes))*time.Millisecond)
 }
 
 // removeSegments removes the segments that are compacted as a whole.
@@ -167,7 +218,7 @@ func collect(ctx context.Context, e *database) error {
 func (j *janitor) round(ctx context.Context, e *database) error {
 	x, last := e.index, &j.last
 	if id := weak.Make(e); last.eng != id {
-		last.eng, last.compacted, last.flushed, last.flushedAt = id, 0, progress{}, time.Now()
+		last.eng, last.compacted, last.flushed, last.flushedAt = id, e.Removing(), progress{}, time.Now()
 	}
 	waited := last.compacted
 	if last.compacted = x.Compacted(); waited > 0 {

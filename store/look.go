@@ -47,7 +47,7 @@ func (a *applier) findValue(key []byte, v *row.Version) ([]byte, error) {
 	if value := a.src.Value(key, v.Mod); value != nil {
 		return value, nil
 	}
-	_, value, err := row.ReadChange(a.db, v.Mod, key)
+	_, value, err := a.src.Layout().ReadChange(a.db, v.Mod, key)
 	return value, err
 }
 

@@ -320,10 +320,13 @@ type script struct {
 	leases  []map[uint64]modelLease // after each entry
 }
 
-// Random histories raise the format at entry raiseAt, so that they cover both formats.
-const raiseAt = 30
+// Random histories raise the format at entry raiseAt, and to the first one with runs at runsAt, so that they cover each.
+const raiseAt, runsAt = 30, 60
 
-var raiseOp = &command.Op{Kind: command.Raise, Format: command.Format2}
+var (
+	raiseOp = &command.Op{Kind: command.Raise, Format: command.Format2}
+	runsOp  = &command.Op{Kind: command.Raise, Format: command.Format4}
+)
 
 func randomScript(rng *rand.Rand, entries int) *script {
 	m := newModel()
@@ -343,9 +346,9 @@ func randomScript(rng *rand.Rand, entries int) *script {
 		term := encodeEntry(index).Term
 		var raws [][]byte
 		var wants []*command.BatchResult
-		if index == raiseAt {
-			raws = append(raws, command.Alone(raiseOp))
-			wants = append(wants, &command.BatchResult{Status: command.Applied, Ops: []command.OpResult{m.apply(raiseOp)}})
+		if op := map[uint64]*command.Op{raiseAt: raiseOp, runsAt: runsOp}[index]; op != nil {
+			raws = append(raws, command.Alone(op))
+			wants = append(wants, &command.BatchResult{Status: command.Applied, Ops: []command.OpResult{m.apply(op)}})
 		}
 		for range 1 + rng.IntN(3) {
 			if lastRaw != nil && rng.IntN(8) == 0 { // a retry must return the same result and have no effect
@@ -511,6 +514,11 @@ func runHistory(t *testing.T, rng *rand.Rand, sc *script, check func(s *Store, m
 			durable = s.State().Index
 			check(s, m)
 		case 5: // drop cached keys that have not been used recently
+			forget(t, s)
+			check(s, m)
+		case 6: // this may end in the middle of a merge
+			arrange(t, s, 1+rng.IntN(6))
+			forget(t, s)
 			forget(t, s)
 			check(s, m)
 		}

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"math"
 
 	"github.com/replkv/replkv/kv"
 )
@@ -27,4 +28,15 @@ func (s *Store) Swept() kv.Revision {
 		return e.index.Swept()
 	}
 	return 0
+}
+
+// SetRoom tells the store by how many bytes its files can grow before writes must be refused. Moving values into key order
+// needs some space for a while, and waits if there is too little. Without a call, there is no limit.
+func (s *Store) SetRoom(bytes int64) { s.spare.Store(&bytes) }
+
+func (s *Store) room() int64 {
+	if bytes := s.spare.Load(); bytes != nil {
+		return *bytes
+	}
+	return math.MaxInt64
 }

@@ -13,8 +13,9 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file reads a page of a range. Values lie in the order of their revisions, so each one that is not in memory can take
-// two reads from the disk. A scan collects several, reads them in that order, and lets the reads overlap if the disk is slow.
+// This file reads a page of a range. Its values may lie in several runs, and the others lie in the order of their revisions, so
+// that each can take two reads from the disk. A scan collects several values that are not in memory, reads them in the order
+// in which they lie, and lets the reads overlap if the disk is slow.
 
 const (
 	// mostMissing is how many values a scan reads together.
@@ -44,11 +45,12 @@ type missingValue struct {
 	item   int
 	v      row.Version
 	newest bool
+	place  uint64 // its revision, or the first one of its run
 }
 
 // scanPage reads a page of r.
 func scanPage(src index.Source, r kv.Range, p Page) (items []kv.Item, more bool, err error) {
-	g := pager{Page: p, src: src, fill: src.Filler(), changes: row.ChangeReader{From: src.Reader()}}
+	g := pager{Page: p, src: src, fill: src.Filler(), changes: src.Changes()}
 	defer func() { err = errors.Join(err, g.changes.Close()) }()
 	for key, newest := range src.Versions(index.Course{Span: row.SpanOf(r.Bounds()), Reverse: p.Reverse, After: uint64(p.Revision)}, &err) {
 		v, value, err := row.VersionAt(g.changes.From, key, *newest, uint64(p.Revision))
@@ -68,7 +70,7 @@ func scanPage(src index.Source, r kv.Range, p Page) (items []kv.Item, more bool,
 			}
 			g.pending.Add(int64(len(value)))
 			if item.Value = value; value == nil {
-				g.missing = append(g.missing, missingValue{len(g.items), v, v.Mod == newest.Mod})
+				g.missing = append(g.missing, missingValue{len(g.items), v, v.Mod == newest.Mod, cmp.Or(g.changes.Layout.Find(v.Mod, key).First, v.Mod)})
 			}
 		}
 		if g.items = append(g.items, item); g.due() {
@@ -118,12 +120,15 @@ func (g *pager) complete() (err error) {
 func (g *pager) readMissing() (err error) {
 	all := g.missing
 	g.missing = g.missing[:0]
-	slices.SortStableFunc(all, func(a, b missingValue) int { return cmp.Compare(a.v.Mod, b.v.Mod) })
+	if g.Reverse {
+		slices.Reverse(all)
+	}
+	slices.SortStableFunc(all, func(a, b missingValue) int { return cmp.Compare(a.place, b.place) })
 	began, readers := time.Now(), 1
 	if g.slow && len(all) > 1 {
 		parts := slices.Collect(slices.Chunk(all, (len(all)+scanReaders-1)/scanReaders))
 		readers, err = len(parts), errors.Join(wait.All(parts, func(part []missingValue) error {
-			changes := row.ChangeReader{From: g.changes.From}
+			changes := g.src.Changes()
 			return errors.Join(g.read(&changes, part), changes.Close())
 		})...)
 	} else {

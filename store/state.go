@@ -157,5 +157,5 @@ func decodeState(b []byte) (State, error) {
 
 // position returns what the index needs to know of s.
 func (s *State) position() index.Position {
-	return index.Position{Revision: s.Revision, Compacted: s.Compacted}
+	return index.Position{Revision: s.Revision, Compacted: s.Compacted, Runs: s.Format() >= command.Format4}
 }

@@ -34,6 +34,7 @@ type Store struct {
 	eng   atomic.Pointer[database] // nil once closed
 	state atomic.Pointer[State]    // state as of the last committed batch
 	looks atomic.Int64             // operations applied, and rows that they read; see Progress
+	spare atomic.Pointer[int64]    // see SetRoom
 
 	// apply serializes Apply, Advance and Install, and guards the applier.
 	apply struct {
@@ -226,7 +227,9 @@ func (s *Store) load(eng *database) (c contents, err error) {
 		return c, err
 	}
 	eng.state = c.state
-	eng.index = index.New(&eng.Engine, s.opts.index(), func() { s.janitor.look() })
+	o := s.opts.index()
+	o.Room = s.room
+	eng.index = index.New(&eng.Engine, o, func() { s.janitor.look() })
 	return c, eng.index.Load(c.state.position())
 }
 
@@ -361,6 +364,9 @@ func (s *Store) Close() error {
 	var e *database
 	live := s.eng.Load()
 	err := live.WhileWell(func() error { // apply and the janitor may be waiting for a flush that fails
+		if fatal == nil {
+			s.janitor.catchUp()
+		}
 		s.janitor.stop()
 		s.apply.Lock()
 		defer s.apply.Unlock()

@@ -91,7 +91,7 @@ func runInChild(t *testing.T) {
 
 // live runs a life and records its costs.
 func live(t *testing.T, l life, f form) record {
-	w := openWorld(t, l.members, f)
+	w := openWorld(t, l, f)
 	r := record{timed: f.timed, retention: w.retention}
 	step, stop := l.begin(w)
 	m := newMeter(w)

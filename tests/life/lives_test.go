@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
@@ -20,17 +21,22 @@ type life struct {
 	members int
 	every   time.Duration // the time between two steps
 	// begin loads the first data. stop may be nil. When it returns, the last write is done.
-	begin func(w *world) (step func(i int), stop func())
+	begin   func(w *world) (step func(i int), stop func())
+	history time.Duration // Config.HistoryAge
 }
 
 // The slowest lives come first, so that none of them runs alone at the end.
 var lives = []life{
-	{"locks", 3, 10 * time.Second, locks},
-	{"jobs", 1, time.Minute, jobs},
-	{"documents", 1, 15 * time.Second, documents},
-	{"sessions", 1, 15 * time.Second, sessions},
-	{"series", 1, 15 * time.Second, series},
-	{"settings", 1, 10 * time.Second, settings},
+	{name: "locks", members: 3, every: 10 * time.Second, begin: locks},
+	{name: "jobs", members: 1, every: time.Minute, begin: jobs},
+	{name: "documents", members: 1, every: 15 * time.Second, begin: documents},
+	{name: "sessions", members: 1, every: 15 * time.Second, begin: sessions},
+	{name: "series", members: 1, every: 15 * time.Second, begin: series},
+	{name: "settings", members: 1, every: 10 * time.Second, begin: settings},
+	{name: "crashes", members: 1, every: time.Minute, begin: crashes},
+	{name: "failovers", members: 1, every: time.Minute, begin: failovers},
+	{name: "endless", members: 1, every: 5 * time.Minute, begin: heartbeat, history: -1},
+	{name: "commands", members: 1, every: 15 * time.Minute, begin: commands},
 }
 
 // numbered returns a function that makes keys in ascending order.
@@ -49,6 +55,72 @@ func settings(w *world) (func(int), func()) {
 		if i%90 == 0 {
 			w.set(key(w.rand.IntN(keys)), 100)
 		}
+	}, nil
+}
+
+// heartbeat has one key. With endless history, its data grows, but stays below a megabyte.
+func heartbeat(w *world) (func(int), func()) {
+	return func(int) { w.set("heartbeat", 300) }, nil
+}
+
+// commands opens the store only for one write at a time, and closes it at once or after two seconds.
+func commands(w *world) (func(int), func()) {
+	check(w.t, w.db.Close())
+	return func(i int) {
+		w.open()
+		w.set("document", 200_000)
+		time.Sleep(time.Duration(i/100%2) * 2 * time.Second)
+		if s := w.db.Status(); s.Revision-s.CompactedRevision > 5 || s.StateBytes > stateAllowance {
+			w.t.Fatalf("run %d finds %d bytes, and %d revisions of history", i, s.StateBytes, s.Revision-s.CompactedRevision)
+		}
+		check(w.t, w.db.Close())
+	}, w.open
+}
+
+// crashes overwrites records that have moved into key order, and is killed once a day.
+func crashes(w *world) (func(int), func()) {
+	const records = 6000
+	key := numbered("record")
+	w.load(0, records, key, 1000)
+	return func(i int) {
+		for range 4 {
+			w.set(key(w.rand.IntN(records)), 1000)
+		}
+		w.get(key(w.rand.IntN(records)))
+		if i%(24*60) == 20 {
+			w.crash()
+		}
+	}, nil
+}
+
+// failovers has a heartbeat. Once a day, thousands of slow watchers resume slightly behind.
+func failovers(w *world) (func(int), func()) {
+	const watchers, behind, mostHeap = 2000, 120, 50 << 20
+	key := numbered("service")
+	return func(i int) {
+		if w.set("heartbeat", 16); i%(24*60) != 5 {
+			return
+		}
+		from := w.db.Status().Revision
+		for n := range behind {
+			w.set(key(n), 500)
+		}
+		before := liveHeap()
+		ctx, cancel := context.WithCancel(w.ctx)
+		var wg sync.WaitGroup
+		for range watchers {
+			wg.Go(func() {
+				for range w.db.Watch(ctx, replkv.Prefix("service/"), replkv.AfterRevision(from)) {
+					time.Sleep(time.Second)
+				}
+			})
+		}
+		synctest.Wait()
+		if grown := liveHeap() - before; grown > mostHeap {
+			w.t.Errorf("%d watchers that resume take %d bytes", watchers, grown)
+		}
+		cancel()
+		wg.Wait()
 	}, nil
 }
 

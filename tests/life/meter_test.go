@@ -60,12 +60,18 @@ func (m *meter) sample() (s sample) {
 			}
 		}
 	}
+	s.heap = liveHeap()
+	runtime.ReadMemStats(&mem)
+	m.at, m.cpu, m.allocated = time.Now(), cpuTime(m.w.t), mem.TotalAlloc
+	return s
+}
+
+func liveHeap() int64 {
+	var mem runtime.MemStats
 	runtime.GC()
 	runtime.GC() // a sync.Pool keeps its contents for one more cycle
 	runtime.ReadMemStats(&mem)
-	s.heap = int64(mem.HeapAlloc)
-	m.at, m.cpu, m.allocated = time.Now(), cpuTime(m.w.t), mem.TotalAlloc
-	return s
+	return int64(mem.HeapAlloc)
 }
 
 // usage returns the number and the size of the files below dir. A file with several links counts each time.

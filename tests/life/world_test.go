@@ -2,12 +2,14 @@ package life
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
@@ -27,6 +29,7 @@ type world struct {
 	db   *replkv.DB // the first of dbs
 	dbs  []*replkv.DB
 	dirs []string
+	cfgs []replkv.Config
 
 	bucket    archive.Bucket // nil for a single store
 	retention time.Duration
@@ -36,7 +39,8 @@ type world struct {
 }
 
 // openWorld opens a single store, or a cluster with an archive.
-func openWorld(t *testing.T, members int, f form) *world {
+func openWorld(t *testing.T, l life, f form) *world {
+	members := l.members
 	w := &world{t: t, ctx: t.Context(), source: rand.NewChaCha8([32]byte{})}
 	w.rand = rand.New(w.source)
 	var founders []replkv.Member
@@ -44,7 +48,7 @@ func openWorld(t *testing.T, members int, f form) *world {
 		for i := range members {
 			founders = append(founders, replkv.Member{ID: fmt.Sprintf("m%d", i), Addr: fmt.Sprintf("m%d:1", i)})
 		}
-		// This is the only setting that differs from its default, under which nothing would expire
+		// Under the default of this setting, nothing would expire
 		// within a life. The archive reaches its full size in the first fifth.
 		w.retention = max(f.span/10, time.Minute)
 		dir := t.TempDir()
@@ -52,7 +56,7 @@ func openWorld(t *testing.T, members int, f form) *world {
 	}
 	network := memnet.New()
 	for i := range members {
-		cfg := replkv.Config{Dir: t.TempDir()}
+		cfg := replkv.Config{Dir: t.TempDir(), HistoryAge: l.history}
 		if members > 1 {
 			m := founders[i]
 			listener, err := network.Listen(m.Addr)
@@ -61,18 +65,39 @@ func openWorld(t *testing.T, members int, f form) *world {
 			cfg.Listener, cfg.Dial, cfg.InsecurePeers = listener, network.Dialer(m.ID), true
 			cfg.Archive = archive.Config{Bucket: w.bucket, Retention: w.retention}
 		}
-		db, err := replkv.Open(hook.WithEdges(cfg, hook.Edges{FS: noSync{disk.Default}}))
-		check(t, err)
-		t.Cleanup(func() { check(t, cluster.CloseAndCheck(db)) })
-		w.dbs, w.dirs = append(w.dbs, db), append(w.dirs, cfg.Dir)
+		w.dbs, w.dirs, w.cfgs = append(w.dbs, nil), append(w.dirs, cfg.Dir), append(w.cfgs, hook.WithEdges(cfg, hook.Edges{FS: noSync{disk.Default}}))
+		t.Cleanup(func() {
+			if w.dbs[i] != nil {
+				check(t, cluster.CloseAndCheck(w.dbs[i]))
+			}
+		})
+	}
+	w.open()
+	return w
+}
+
+// open opens the stores, and waits until they are ready.
+func (w *world) open() {
+	for i, cfg := range w.cfgs {
+		db, err := replkv.Open(cfg)
+		check(w.t, err)
+		w.dbs[i] = db
 	}
 	w.db = w.dbs[0]
 	ctx, cancel := context.WithTimeout(w.ctx, cluster.Timeout)
 	defer cancel()
 	for _, db := range w.dbs {
-		check(t, db.Ready(ctx))
+		check(w.t, db.Ready(ctx))
 	}
-	return w
+}
+
+// crash restarts a single store with the files that it had before Close.
+func (w *world) crash() {
+	dir, left := w.dirs[0], w.dirs[0]+".crashed"
+	synctest.Wait()
+	check(w.t, os.CopyFS(left, os.DirFS(dir)))
+	check(w.t, errors.Join(w.db.Close(), os.RemoveAll(dir), os.Rename(left, dir)))
+	w.open()
 }
 
 // datedBucket gives the files of an archive.Dir the virtual time. An archive deletes only what is old

@@ -234,6 +234,7 @@ func (q *Quota) measure() {
 			q.size.Store(size)
 		}
 		q.Exceeded.Store(low)
+		q.cfg.Dir.State.SetRoom(q.Room())
 		return
 	}
 	size, err := q.cfg.Dir.State.LiveSize()
@@ -242,6 +243,7 @@ func (q *Quota) measure() {
 	}
 	q.size.Store(size)
 	q.Exceeded.Store(low || exceeds(size, limit, q.Exceeded.Load()))
+	q.cfg.Dir.State.SetRoom(min(q.Room(), limit-size))
 }
 
 func exceeds(size, limit int64, before bool) bool {

@@ -26,6 +26,7 @@ type Config struct {
 	KeepsEvents func() bool
 
 	Now     func() time.Time // the clock for log entries
+	Stored  store.State      // the state as Open has found it
 	State   State
 	Node    Node
 	Failing *failing.Board
@@ -40,6 +41,7 @@ type State interface {
 // Node proposes compactions. *consensus.Node implements it.
 type Node interface {
 	Leading() bool
+	WaitApplied(ctx, limit context.Context, index uint64) error
 	Submit(ctx context.Context, batch []byte) consensus.Answer
 }
 
@@ -102,6 +104,9 @@ func Run(ctx context.Context, cfg Config) {
 	}
 	tick := time.NewTicker(cmp.Or(h.cfg.Interval, every))
 	defer tick.Stop()
+	if err := h.catchUp(ctx, cmp.Or(h.cfg.Interval, every)); ctx.Err() == nil {
+		h.cfg.Failing.Report(notCompacted, err)
+	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -109,9 +114,44 @@ func Run(ctx context.Context, cfg Config) {
 		case <-tick.C:
 		}
 		if err := h.look(ctx); ctx.Err() == nil {
-			h.cfg.Failing.Report("could not compact history", err)
+			h.cfg.Failing.Report(notCompacted, err)
 		}
 	}
+}
+
+const notCompacted = "could not compact history"
+
+// catchUp compacts what was due when the stored state was written, if this member becomes the leader within a time. Otherwise
+// a program that ends before the first look would never compact. The rest waits for that look, so watches that were
+// nearly up to date can resume after a long downtime.
+func (h *compactor) catchUp(ctx context.Context, within time.Duration) (err error) {
+	stored, target := &h.cfg.Stored, kv.Revision(0)
+	if age := uint64(h.cfg.Age.Milliseconds()); h.cfg.Age > 0 {
+		if then := min(stored.TimeMillis, unixMillis(h.cfg.Now())); then > age {
+			target, err = h.cfg.State.RevisionAt(then - age)
+			target = min(target, stored.Revision) - 1 // KeepsEvents may not have been set yet
+		}
+	}
+	target = max(target, h.tooMany(stored))
+	limit, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	for st := h.cfg.State.State(); err == nil && target > st.Compacted; st = h.cfg.State.State() {
+		if h.cfg.Node.Leading() {
+			return h.compact(ctx, target)
+		}
+		if h.cfg.Node.WaitApplied(ctx, limit, st.Index+1) != nil {
+			break
+		}
+	}
+	return err
+}
+
+// tooMany returns the revision up to which st has more history than Revisions, if that is worth a log entry, or 0.
+func (h *compactor) tooMany(st *store.State) kv.Revision {
+	if n := kv.Revision(h.cfg.Revisions); n > 0 && st.Revision-n >= st.Compacted+max(1, n/10) {
+		return st.Revision - n
+	}
+	return 0
 }
 
 // look compacts the history if there is enough of it to justify a log entry.
@@ -133,12 +173,13 @@ func (h *compactor) look(ctx context.Context) error {
 			target--
 		}
 	}
-	if n := kv.Revision(h.cfg.Revisions); n > 0 && st.Revision-n >= st.Compacted+max(1, n/10) {
-		target = max(target, st.Revision-n)
-	}
-	if target <= st.Compacted {
+	if target = max(target, h.tooMany(&st)); target <= st.Compacted {
 		return nil
 	}
+	return h.compact(ctx, target)
+}
+
+func (h *compactor) compact(ctx context.Context, target kv.Revision) error {
 	// The result does not matter, because the next call to look reads the state again.
 	a := h.cfg.Node.Submit(ctx, command.Alone(&command.Op{Kind: command.Compact, Revision: uint64(target)}))
 	if consensus.LostLeadership(a.Err) {

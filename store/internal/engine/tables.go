@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"encoding/binary"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -16,13 +17,19 @@ import (
 // Removing history deletes ranges of old rows. If these deletions shared a table with new rows,
 // that table would overlap with the entire history, and compactions would rewrite it.
 //
-// The values of changes are kept in separate blob files, which compactions neither read nor write.
+// The values of changes are kept in separate blob files, which compactions neither read nor write. A run has its own
+// tables, for the same reasons, and they contain its values.
 func (e *Engine) spanPolicy(k []byte) (policy pebble.SpanPolicy, end []byte, err error) {
-	if bytes.Compare(k, []byte{row.SpaceChange}) < 0 {
+	if len(k) == 0 || k[0] != row.SpaceChange {
 		policy.ValueStoragePolicy = pebble.ValueStorageLowReadLatency
 	}
+	if run := runOf(k); run != row.InPlace {
+		_, end = run.Bounds()
+		return policy, end, nil
+	}
 	kept := e.Removing() + 1
-	for _, end := range [...][]byte{{row.SpaceList}, row.NumberKey(row.SpaceList, kept), {row.SpaceKey}, {row.SpaceChange}, row.NumberKey(row.SpaceChange, kept)} {
+	for _, end := range [...][]byte{{row.SpaceList}, row.NumberKey(row.SpaceList, kept), {row.SpaceKey}, {row.SpaceChange}, row.NumberKey(row.SpaceChange, kept),
+		row.NumberKey(row.SpaceRun, 1)} {
 		if bytes.Compare(k, end) < 0 {
 			return policy, end, nil
 		}
@@ -30,9 +37,17 @@ func (e *Engine) spanPolicy(k []byte) (policy pebble.SpanPolicy, end []byte, err
 	return policy, nil, nil
 }
 
+// runOf returns the run that a key belongs to.
+func runOf(k []byte) row.RunID {
+	if len(k) < row.NumberKeyLen || k[0] != row.SpaceRun {
+		return row.InPlace
+	}
+	return row.RunID(binary.BigEndian.Uint64(k[1:]))
+}
+
 // ordered reports whether a table that begins with k contains rows that were written in order.
 func (e *Engine) ordered(k []byte) bool {
-	return (k[0] == row.SpaceChange || k[0] == row.SpaceList) && bytes.Compare(k, row.NumberKey(k[0], e.Removing()+1)) >= 0
+	return k[0] == row.SpaceRun || (k[0] == row.SpaceChange || k[0] == row.SpaceList) && bytes.Compare(k, row.NumberKey(k[0], e.Removing()+1)) >= 0
 }
 
 // Removing returns the revision up to which history has been or is being removed. It is set before the

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -17,11 +18,20 @@ import (
 
 // Usage describes an engine's files, in bytes on disk.
 type Usage struct {
-	Changes     int64 // the tables of changes, and the values that they refer to
+	Changes     int64 // the tables of changes and runs, and the values that they refer to
 	Obsolete    int64 // deleted and overwritten rows, which a compaction drops
 	Compactable int64 // the tables that this compaction would copy
 	SmallTables int   // the small ones among them, which it would merge
 	Tables      []ChangeTable
+	Kept        []KeptTable // in the order of their revisions
+	// Unused are the bounds of rows that are in tables, although the layout has no use for them. Obsolete includes them.
+	Unused [][2][]byte
+}
+
+// KeptTable is a table of changes that are not settled.
+type KeptTable struct {
+	First, Last uint64 // revisions
+	Own, Values int64  // bytes in the table, and in value files
 }
 
 // ChangeTable is a table of changes that rewriting its segments would replace.
@@ -66,8 +76,17 @@ func revisionOf(bound []byte) uint64 {
 	return binary.BigEndian.Uint64(bound[1:])
 }
 
+// revisionsOf returns the first and the last revision in a table of changes.
+func revisionsOf(t *pebble.SSTableInfo) (first, last uint64) {
+	first, last = revisionOf(t.Smallest.UserKey), revisionOf(t.Largest.UserKey)
+	if t.Largest.IsExclusiveSentinel() && last > first {
+		last--
+	}
+	return first, last
+}
+
 // Usage returns the usage of the files. Segments can be rewritten up to the revision edge.
-func (e *Engine) Usage(edge uint64) (Usage, error) {
+func (e *Engine) Usage(edge uint64, layout *row.Layout) (Usage, error) {
 	var levels [][]pebble.SSTableInfo
 	pinned := pebble.SeqNum(math.MaxUint64)
 	err := e.WhileWell(func() (err error) {
@@ -81,8 +100,49 @@ func (e *Engine) Usage(edge uint64) (Usage, error) {
 		return Usage{}, fmt.Errorf("state: list tables: %w", err)
 	}
 	u := compactionUsage(levels, e.ordered)
-	u.Changes, u.Tables = changeTables(levels, edge, pinned, func(file uint64) int64 { return e.files.size(fmt.Sprintf("%06d.blob", file)) })
+	u.addChanges(levels, edge, pinned, func(file uint64) int64 { return e.files.size(fmt.Sprintf("%06d.blob", file)) })
+	u.addRuns(levels, layout, pinned)
 	return u, nil
+}
+
+// addRuns adds the tables of runs, and finds the tables that the layout has no use for. Usually their deletion is on its way. But
+// an interrupted move leaves a run behind, and the last level may keep what a snapshot needed.
+func (u *Usage) addRuns(levels [][]pebble.SSTableInfo, layout *row.Layout, pinned pebble.SeqNum) {
+	for _, tables := range levels {
+		for i := range tables {
+			t, size := &tables[i], int64(tables[i].Size)
+			var unused [2][]byte
+			if run := runOf(t.Smallest.UserKey); run != row.InPlace {
+				if u.Changes += size; !layout.Uses(run) {
+					unused[0], unused[1] = run.Bounds()
+				}
+			} else if first, last := revisionsOf(t); first > 0 && covers(layout.Within(first, last+1), first, last) {
+				unused = [2][]byte{row.NumberKey(row.SpaceChange, first), row.NumberKey(row.SpaceChange, last+1)}
+				for _, r := range valueRefs(&t.TableInfo) {
+					size += r.bytes
+				}
+			}
+			if unused[0] == nil || t.LargestSeqNum >= pinned {
+				continue
+			}
+			if u.Obsolete += size; size < smallFileBytes {
+				u.SmallTables++
+			}
+			u.Unused = append(u.Unused, unused)
+		}
+	}
+	slices.SortFunc(u.Unused, func(a, b [2][]byte) int { return cmp.Or(bytes.Compare(a[0], b[0]), bytes.Compare(a[1], b[1])) })
+	u.Unused = slices.CompactFunc(u.Unused, func(a, b [2][]byte) bool { return bytes.Equal(a[0], b[0]) && bytes.Equal(a[1], b[1]) })
+}
+
+// covers reports whether consecutive runs have all revisions from first to last.
+func covers(runs []row.Run, first, last uint64) bool {
+	for _, r := range runs {
+		if r.Has(first) {
+			first = r.Next
+		}
+	}
+	return len(runs) > 0 && first > last
 }
 
 // compactionUsage estimates what a compaction would do to all tables that are not ordered.
@@ -117,9 +177,10 @@ func compactionUsage(levels [][]pebble.SSTableInfo, ordered func(first []byte) b
 	return u
 }
 
-// changeTables returns the size of all changes, and the tables that end at or before the revision edge. It leaves out
+// addChanges adds the tables of changes. Tables gets those that end at or before the revision edge. It leaves out
 // those with rows from the sequence number pinned on, because a snapshot may need what these rows replace.
-func changeTables(levels [][]pebble.SSTableInfo, edge uint64, pinned pebble.SeqNum, fileSize func(uint64) int64) (total int64, out []ChangeTable) {
+func (u *Usage) addChanges(levels [][]pebble.SSTableInfo, edge uint64, pinned pebble.SeqNum, fileSize func(uint64) int64) {
+	var out []ChangeTable
 	type valueFile struct {
 		live    int64
 		held    bool // a table that is left out refers to it
@@ -130,19 +191,20 @@ func changeTables(levels [][]pebble.SSTableInfo, edge uint64, pinned pebble.SeqN
 	for level, tables := range levels {
 		for i := range tables {
 			t := &tables[i]
-			if bytes.Compare(t.Largest.UserKey, []byte{row.SpaceChange}) <= 0 {
+			if bytes.Compare(t.Largest.UserKey, []byte{row.SpaceChange}) <= 0 || t.Smallest.UserKey[0] > row.SpaceChange {
 				continue
 			}
-			c := ChangeTable{First: revisionOf(t.Smallest.UserKey), Last: revisionOf(t.Largest.UserKey)}
-			if t.Largest.IsExclusiveSentinel() && c.Last > c.First {
-				c.Last--
-			}
+			var c ChangeTable
+			c.First, c.Last = revisionsOf(t)
 			size, refs, held := int64(t.Size), valueRefs(&t.TableInfo), c.Last > edge || t.LargestSeqNum >= pinned
 			for _, r := range refs {
 				f := files[r.file]
 				files[r.file], size = valueFile{live: f.live + r.bytes, held: f.held || held}, size+r.bytes
 			}
-			if total += size; held {
+			if c.First > edge && t.LargestSeqNum < pinned {
+				u.Kept = append(u.Kept, KeptTable{First: c.First, Last: c.Last, Own: int64(t.Size), Values: size - int64(t.Size)})
+			}
+			if u.Changes += size; held {
 				continue
 			}
 			if size < smallFileBytes {
@@ -169,5 +231,6 @@ func changeTables(levels [][]pebble.SSTableInfo, edge uint64, pinned pebble.SeqN
 			}
 		}
 	}
-	return total, out
+	u.Tables = out
+	slices.SortFunc(u.Kept, func(a, b KeptTable) int { return cmp.Compare(a.First, b.First) })
 }

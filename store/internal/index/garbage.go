@@ -12,9 +12,10 @@ import (
 //
 //   - changes that no reader needs, which the segments count;
 //   - rows that have been deleted or overwritten, until a compaction drops them;
-//   - values that no row refers to, in a value file that other rows keep alive.
+//   - values that no row refers to, in a value file that other rows keep alive;
+//   - runs that the layout does not list.
 //
-// A compaction frees the second kind. Rewriting a segment frees the others.
+// A compaction frees the second and the last kind. Rewriting a segment frees the others.
 
 const (
 	// UsualPart is how much of the state may be garbage while space is not short: a half. With less, each change
@@ -52,14 +53,28 @@ func (x *Index) pieces() (settled []piece, recent int64, edge uint64) {
 	return settled, recent, edge
 }
 
-// share divides a table's waste among the pieces that it overlaps, by their likely part of its rows.
+// pieceAt returns the settled segment that contains rev, and the last revision that is settled.
+func (x *Index) pieceAt(rev uint64) (p piece, edge uint64) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	l := x.mu.segments
+	i := l.at(rev)
+	return piece{segment: l[i], next: l[i+1].first}, l.edge()
+}
+
+// share divides a table's waste among the pieces in place that it overlaps, by their likely part of its rows.
 func share(t *engine.ChangeTable, all []piece) {
 	at := func(rev uint64) int {
 		i, _ := slices.BinarySearchFunc(all, rev+1, func(p piece, end uint64) int { return cmp.Compare(p.next, end) })
 		return i
 	}
-	pieces := all[at(t.First):min(at(t.Last)+1, len(all))]
-	if len(pieces) == 0 || pieces[0].first > t.Last {
+	var pieces []*piece
+	for i := at(t.First); i < len(all) && all[i].first <= t.Last; i++ {
+		if !all[i].moved {
+			pieces = append(pieces, &all[i])
+		}
+	}
+	if len(pieces) == 0 {
 		return
 	}
 	pieces[0].smallFiles += t.SmallFiles
@@ -67,11 +82,11 @@ func share(t *engine.ChangeTable, all []piece) {
 		return float64(p.size()+1) * float64(min(p.next, t.Last+1)-max(p.first, t.First)) / float64(p.next-p.first)
 	}
 	sum := 0.0
-	for i := range pieces {
-		sum += weight(&pieces[i])
+	for _, p := range pieces {
+		sum += weight(p)
 	}
-	for i := range pieces {
-		pieces[i].waste += int64(float64(t.Waste) * weight(&pieces[i]) / sum)
+	for _, p := range pieces {
+		p.waste += int64(float64(t.Waste) * weight(p) / sum)
 	}
 }
 
@@ -83,6 +98,7 @@ const (
 	stepCompact      // compact all tables except those of the history that is kept
 	stepRewrite      // rewrite a piece
 	stepMeasure      // find out how much of a piece is garbage
+	stepGather       // copy history that is kept into fewer files
 )
 
 // collector chooses the steps of one collection. It takes none twice, so a collection always ends.
@@ -90,6 +106,7 @@ type collector struct {
 	part, slack int64
 	rows        int // how many more changes it may measure
 	compacted   bool
+	gathered    uint64          // the history before this revision is not gathered again
 	rewritten   map[uint64]bool // by first revision
 }
 
@@ -149,7 +166,37 @@ func (c *collector) next(settled []piece, recent int64, files engine.Usage) (ste
 	case mostScattered.score > 0 && int64(smallFiles-2*len(settled)) > spareSmallFiles+mostScattered.piece.size()/stepBytes:
 		return c.take(mostScattered.piece)
 	}
+	if p := nextToGather(files.Kept, c.gathered); p != nil {
+		c.gathered = p.next
+		return stepGather, p
+	}
 	return stepNone, nil
+}
+
+const (
+	// gatherGrowth is by how much gathering must enlarge the largest of its tables.
+	gatherGrowth = 8
+	// Tables below tinyTable count as equal. Those from fullTable on, with their values, are large enough.
+	tinyTable, fullTable = 16 << 10, 4 << 20
+	// splitTable is half the size at which a compaction splits a table. Gathering could not make such a table larger.
+	splitTable = 128 << 10
+)
+
+// nextToGather returns revisions from first on whose tables should become one, or nil. Without this, history that is kept
+// for long would have a few files for each flush.
+func nextToGather(kept []engine.KeptTable, first uint64) *piece {
+	sizes := make([]int64, len(kept))
+	for i, t := range kept {
+		if t.First >= first && t.Own < splitTable && t.Own+t.Values < fullTable {
+			sizes[i] = max(tinyTable, t.Own+t.Values)
+		}
+	}
+	from, to := bestMerge(sizes, gatherGrowth, 256, gatherGrowth*fullTable)
+	if from == to {
+		return nil
+	}
+	last := slices.MaxFunc(kept[from:to], func(a, b engine.KeptTable) int { return cmp.Compare(a.Last, b.Last) })
+	return &piece{segment: segment{first: kept[from].First}, next: last.Last + 1}
 }
 
 // take returns the step that rewrites p, or the compaction if p is nil.

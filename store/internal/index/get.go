@@ -65,7 +65,7 @@ func (x *Index) Get(key string, rev uint64) (kv.Item, error) {
 		}
 		item := v.Item(key)
 		x.visits.Add(1)
-		if _, item.Value, err = row.ReadChange(x.db, v.Mod, key); err == nil {
+		if _, item.Value, err = x.layout.Load().ReadChange(x.db, v.Mod, []byte(key)); err == nil {
 			x.read(key, &v, item.Value, rotations)
 			return item, nil
 		}

@@ -143,7 +143,7 @@ func (x *Index) dropSegments() (edge uint64, err error) {
 			}
 			if s.gone == s.changes {
 				x.dropped += s.size()
-				if err := b.DeleteRange(row.NumberKey(row.SpaceChange, s.first), row.NumberKey(row.SpaceChange, (*l)[i+1].first), nil); err != nil {
+				if err := x.deleteChanges(b, &piece{segment: s, next: (*l)[i+1].first}); err != nil {
 					return err
 				}
 			} else if n := len(kept); n == 0 || !x.sizes.join(&kept[n-1], &s) {
@@ -163,6 +163,15 @@ func (x *Index) dropSegments() (edge uint64, err error) {
 		return b.DeleteRange(row.NumberKey(row.SpaceTime, x.cleared), row.NumberKey(row.SpaceTime, edge), nil)
 	})
 	return edge, err
+}
+
+// deleteChanges adds the deletion of all changes in p to b.
+func (x *Index) deleteChanges(b *pebble.Batch, p *piece) error {
+	if p.moved {
+		return x.replaceRuns(b, p)
+	}
+	lower, upper := p.bounds()
+	return b.DeleteRange(lower, upper, nil)
 }
 
 // dropDeleted removes the rows of keys that were deleted at or before revision edge and have not

@@ -9,6 +9,7 @@ import (
 	"github.com/replkv/replkv/internal/base/collection"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/engine"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // views are the open views of an engine that have no snapshot.
@@ -63,7 +64,7 @@ func (x *Index) ReadHeld(h *Hold, fn func(Source) error) error {
 			return err
 		}
 	}
-	return fn(Source{x: x, snap: h.pinned.Load().snap})
+	return fn(Source{x: x, snap: h.pinned.Load().snap, layout: h.pinned.Load().layout})
 }
 
 // protect gives a snapshot to each view that needs history up to a compacted revision. That
@@ -83,7 +84,7 @@ func (x *Index) protect(compacted kv.Revision) error {
 		return nil
 	}
 	return x.writeThen(false, func() {
-		p := &pinned{snap: x.db.NewSnapshot()}
+		p := &pinned{snap: x.db.NewSnapshot(), layout: x.layout.Load()}
 		p.users.Store(1)
 		each(func(v *Hold) {
 			p.users.Add(1)
@@ -96,8 +97,9 @@ func (x *Index) protect(compacted kv.Revision) error {
 
 // pinned is a snapshot that views share.
 type pinned struct {
-	snap  *pebble.Snapshot
-	users atomic.Int64
+	snap   *pebble.Snapshot
+	layout *row.Layout
+	users  atomic.Int64
 }
 
 func (p *pinned) release(e *engine.Engine) {

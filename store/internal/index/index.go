@@ -34,7 +34,8 @@ type Index struct {
 	eng   *engine.Engine
 	db    *pebble.DB // eng.db
 	sizes sizes
-	full  func() // wakes the janitor, which calls Write
+	full  func()       // wakes the janitor, which calls Write
+	room  func() int64 // see Options.Room
 
 	// writing is held while the rows of keys are being written or removed. A walk holds it for reading
 	// while it begins, so that each changed key is either waiting in memory or has its row.
@@ -49,6 +50,8 @@ type Index struct {
 	// changes only while writing is held.
 	indexed atomic.Uint64
 	swept   atomic.Int64 // revision up to which history has been removed
+	// layout changes only while writing is held, together with the segments. Each run is a segment.
+	layout atomic.Pointer[row.Layout]
 
 	// rows and values are buffers for takeRows.
 	rows   []keyRow
@@ -57,6 +60,7 @@ type Index struct {
 	// Only the janitor uses these.
 	cleared uint64 // up to this revision, no rows are left in row.SpaceDeleted and row.SpaceTime
 	dropped int64  // size of the rows that it has deleted since its last flush
+	merge   mergeProgress
 
 	mu struct {
 		sync.RWMutex
@@ -75,6 +79,7 @@ type Index struct {
 type Position struct {
 	Revision  kv.Revision // of the newest change
 	Compacted kv.Revision // history is compacted up to this revision
+	Runs      bool        // the state's format permits runs
 }
 
 // keyRow is a row in row.SpaceKey.
@@ -83,7 +88,7 @@ type keyRow struct{ key, value []byte }
 // New returns an index of e, which must be loaded before use. The index calls full when Write should be called
 // soon. full must not block.
 func New(e *engine.Engine, o Options, full func()) *Index {
-	x := &Index{eng: e, db: e.DB, sizes: o.sizes(), full: full}
+	x := &Index{eng: e, db: e.DB, sizes: o.sizes(), full: full, room: o.Room}
 	x.mu.memory, x.mu.gaps.limit, x.mu.births = newMemory(x.sizes.memory/2), x.sizes.gaps, new(births)
 	x.digests.building = wait.NewLock()
 	runtime.AddCleanup(x, blocks.free, x.mu.allocated) // runs once x is unreachable, so no method of x can still be using the blocks
@@ -216,6 +221,9 @@ func (x *Index) Load(st Position) error {
 	}
 	x.indexed.Store(indexed)
 	if x.mu.segments, err = loadSegments(x.db); err != nil {
+		return err
+	}
+	if err := x.loadRuns(); err != nil {
 		return err
 	}
 	if err := row.EachChange(x.db, indexed+1, math.MaxUint64, x.changeLocked); err != nil {

@@ -68,15 +68,22 @@ func (x *Index) LoadMemo(body []byte, gaps bool) bool {
 var errMemoTooOld = errors.New("too many changes follow the memo")
 
 // catchUp adds the keys that have changed after revision rev to c. A key with a row has its newest change, or is listed
-// as deleted. catchUp reads no values.
+// as deleted. catchUp reads no files of values.
 func (x *Index) catchUp(c *census, rev uint64) (err error) {
 	most := 4 * x.sizes.memoLag(c.saved) // there is no memo while a survey runs
-	for _, space := range [...]byte{row.SpaceChange, row.SpaceDeleted} {
-		for k := range row.Keys(x.db, row.NumberKey(space, rev+1), []byte{space + 1}, &err) {
+	spans := [][2][]byte{{row.NumberKey(row.SpaceChange, rev+1), {row.SpaceChange + 1}}, {row.NumberKey(row.SpaceDeleted, rev+1), {row.SpaceDeleted + 1}}}
+	l := x.layout.Load()
+	for _, run := range append([]row.Run{l.Merge}, l.Runs...) {
+		if lower, upper := run.ID.Bounds(); run.Next > rev+1 { // some of its changes may be older, which does no harm
+			spans = append(spans, [2][]byte{lower, upper})
+		}
+	}
+	for _, span := range spans {
+		for k := range row.Keys(x.db, span[0], span[1], &err) {
 			if hash := filterHash(k[min(len(k), row.NumberKeyLen):]); c.filter.lacks(hash) {
 				c.create(hash)
 			}
-			if space == row.SpaceDeleted {
+			if k[0] == row.SpaceDeleted {
 				c.deleted++
 			} else {
 				c.unsaved++

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
@@ -47,6 +48,9 @@ func (x *Index) Sweep(ctx context.Context) error {
 	if err := x.removeCompacted(ctx); err != nil {
 		return err
 	}
+	if err := x.finishMerge(unpaced(ctx)); err != nil {
+		return err
+	}
 	settled, _, edge := x.pieces()
 	for i := range settled {
 		if p := &settled[i]; p.gone > 0 {
@@ -60,10 +64,15 @@ func (x *Index) Sweep(ctx context.Context) error {
 
 // Collect takes steps until at most 1/part of the state is garbage.
 func (x *Index) Collect(ctx context.Context, part int) error {
+	if l := x.layout.Load(); part > UsualPart && x.merging() && x.merge.held > 0 { // the merge may be waiting for room
+		if err := x.release(unpaced(ctx), l.Within(l.Merge.First, l.Merge.Next)); err != nil {
+			return err
+		}
+	}
 	c := newCollector(part, &x.sizes)
 	for {
 		settled, recent, edge := x.pieces()
-		files, err := x.eng.Usage(edge)
+		files, err := x.eng.Usage(edge, x.layout.Load())
 		if err != nil {
 			return err
 		}
@@ -77,6 +86,8 @@ func (x *Index) Collect(ctx context.Context, part int) error {
 			err = x.measure(ctx, p, edge)
 		case stepRewrite:
 			err = x.replace(ctx, p, edge)
+		case stepGather:
+			err = x.gather(ctx, p.first, p.next)
 		}
 		if err != nil {
 			return err
@@ -84,9 +95,19 @@ func (x *Index) Collect(ctx context.Context, part int) error {
 	}
 }
 
-// replace rewrites a segment, and frees its old files. So the free space that collect needs does not grow with
-// the state.
+// replace copies the needed changes of a segment, and frees its old files. So the free space that collect needs does not
+// grow with the state.
 func (x *Index) replace(ctx context.Context, p *piece, edge uint64) error {
+	if p.moved {
+		return x.replaceRun(unpaced(ctx), p)
+	}
+	if x.permitsRuns() && p.movable() && p.live() > x.sizes.slack/4 { // it would soon be copied again
+		if lasting, err := x.lasting(p, edge); err != nil {
+			return err
+		} else if lasting {
+			return x.move(unpaced(ctx), p, edge)
+		}
+	}
 	if err := x.rewrite(ctx, p, edge); err != nil {
 		return err
 	}
@@ -94,13 +115,60 @@ func (x *Index) replace(ctx context.Context, p *piece, edge uint64) error {
 	return Postponed(x.eng.Compact(ctx, from, to))
 }
 
-// compactRemoved makes Pebble drop the rows that have been deleted or overwritten.
+func (x *Index) replaceRun(pace *pacer, p *piece) error {
+	if err := x.finishMerge(pace); err != nil {
+		return err
+	}
+	now, _ := x.pieceAt(p.first) // that merge may have been its own
+	if now.gone == 0 {
+		return nil
+	}
+	if err := x.beginMerge([]piece{now}); err != nil {
+		return err
+	}
+	return x.finishMerge(pace)
+}
+
+// gather writes the changes from revision first up to next again, so that they take fewer files.
+func (x *Index) gather(ctx context.Context, first, next uint64) error {
+	if _, err := x.copyInPlace(ctx, first, next, nil); err != nil {
+		return err
+	}
+	return Postponed(x.eng.Compact(ctx, row.NumberKey(row.SpaceChange, first), row.NumberKey(row.SpaceChange, next)))
+}
+
+// free returns the space of ranges of rows that have just been deleted. If their size is small, it leaves that to the collector.
+func (x *Index) free(ctx context.Context, size int64, spans ...[2][]byte) error {
+	if size < 1<<20 {
+		x.dropped += size
+		return nil
+	}
+	for _, s := range spans {
+		if err := x.eng.Compact(ctx, s[0], s[1]); err != nil {
+			return Postponed(err)
+		}
+	}
+	return nil
+}
+
+// compactRemoved makes Pebble drop the rows that have been deleted or overwritten, and the runs that the layout does not list.
 func (x *Index) compactRemoved(ctx context.Context) error {
 	if err := x.eng.Flush(); err != nil {
 		return err
 	}
 	x.dropped = 0
-	return Postponed(x.eng.Compact(ctx, []byte{0}, row.NumberKey(row.SpaceChange, x.eng.Removing()+1))) // later changes are all needed
+	files, err := x.eng.Usage(0, x.layout.Load())
+	if err != nil {
+		return err
+	}
+	for _, s := range files.Unused {
+		b := x.db.NewBatch()
+		if err := errors.Join(b.DeleteRange(s[0], s[1], nil), x.eng.Commit(b)); err != nil {
+			return err
+		}
+	}
+	old := [2][]byte{{0}, row.NumberKey(row.SpaceChange, x.eng.Removing()+1)} // later changes are all needed
+	return x.free(ctx, math.MaxInt64, append(files.Unused, old)...)
 }
 
 // FlushDue reports whether enough rows have been removed to be worth a flush. Pebble frees their space only after one.

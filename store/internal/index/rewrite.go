@@ -12,23 +12,30 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file reads the changes of one segment, to measure its garbage or to copy the rest.
+// This file reads the changes of one segment, to measure its garbage or to copy the rest in place.
 
 // samples is how many bytes of a segment measure examines. The error is then about 3% of the segment's size,
 // whatever that is.
 const samples = 256
 
 // measure finds out how much of p is garbage. It picks a byte in each of several equal parts, and looks up the
-// changes that these bytes belong to. It reads no values.
+// changes that these bytes belong to. It reads no files of values.
 func (x *Index) measure(ctx context.Context, p *piece, edge uint64) (err error) {
 	sizeOf := func(k []byte, it *pebble.Iterator) int {
 		value := it.LazyValue()
 		return len(k) - row.NumberKeyLen + value.Len()
 	}
 	lower, upper := p.bounds()
-	var found segment
-	for k, it := range row.Keys(x.db, lower, upper, &err) {
-		found.add(sizeOf(k, it))
+	found := p.segment
+	if l := x.layout.Load(); p.moved && l.Merge.Has(p.first) {
+		return x.finishMerge(unpaced(ctx))
+	} else if p.moved {
+		lower, upper = l.Find(p.first, nil).ID.Bounds()
+	} else {
+		found = segment{}
+		for k, it := range row.Keys(x.db, lower, upper, &err) {
+			found.add(sizeOf(k, it))
+		}
 	}
 	if err != nil {
 		return err
@@ -38,17 +45,25 @@ func (x *Index) measure(ctx context.Context, p *piece, edge uint64) (err error) 
 	pace := newPacer(ctx)
 	taken, dead, next, passed := 0, 0, rng.Float64()*stride, 0.0
 	for k, it := range row.Keys(x.db, lower, upper, &err) {
+		rev, key, err := row.SplitNumberKey(k)
+		size := sizeOf(k, it)
+		if err == nil && p.moved {
+			var b []byte
+			if b, err = row.ReadValue(it); err == nil {
+				rev, b, err = row.SplitRunRow(b)
+			}
+			size = len(key) + len(b)
+		}
+		if err != nil {
+			return err
+		}
 		before := taken
-		for passed += float64(sizeOf(k, it) + rowBytes); taken < samples && next < passed; {
+		for passed += float64(size + rowBytes); taken < samples && next < passed; {
 			taken++
 			next = (float64(taken) + rng.Float64()) * stride
 		}
 		if taken == before {
 			continue
-		}
-		rev, key, err := row.SplitNumberKey(k)
-		if err != nil {
-			return err
 		}
 		gone, err := x.isGone(rev, key, edge)
 		if err = errors.Join(err, pace.rest()); err != nil {
@@ -61,12 +76,12 @@ func (x *Index) measure(ctx context.Context, p *piece, edge uint64) (err error) 
 	if err != nil {
 		return err
 	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	s := &x.mu.segments[x.mu.segments.at(p.first)]
-	s.bytes, s.largest = found.bytes, found.largest
-	s.measured = measurement{gone: s.gone, bytes: s.size() * int64(dead) / samples}
-	return nil
+	return x.change(func(*pebble.Batch) error {
+		s := &x.mu.segments[x.mu.segments.at(p.first)]
+		s.bytes, s.largest, s.changed = found.bytes, found.largest, s.changed || s.moved
+		s.measured = measurement{gone: s.gone, bytes: s.size() * int64(dead) / samples}
+		return nil
+	})
 }
 
 // revisions returns the revision of each change in p.
@@ -119,9 +134,6 @@ func (x *Index) findGone(ctx context.Context, p *piece, edge uint64) (gone []boo
 	return gone, err
 }
 
-// maxRewriteBytes limits the memory of each batch that rewrite commits.
-const maxRewriteBytes = 4 << 20
-
 // rewrite deletes the changes in p that no reader needs, and writes the others again. The next flush stores them
 // in new files, and no row refers to the old ones any more. edge is the last revision that is settled.
 //
@@ -131,43 +143,32 @@ func (x *Index) rewrite(ctx context.Context, p *piece, edge uint64) error {
 	if err != nil {
 		return err
 	}
-	b := x.db.NewBatch()
-	kept := segment{first: p.first, settled: true, changed: true}
-	lower, upper := p.bounds()
-	for k, it := range row.Keys(x.db, lower, upper, &err) {
-		var err error
-		if gone[0] {
-			err = b.Delete(k, nil)
-		} else {
-			var value []byte
-			if value, err = row.ReadValue(it); err == nil {
-				kept.add(len(k) - row.NumberKeyLen + len(value))
-				err = b.Set(k, value, nil)
-			}
-		}
-		if err != nil {
-			return err
-		}
-		gone = gone[1:]
-		if int(b.Count()) < x.sizes.step && b.Len() < maxRewriteBytes {
-			continue
-		}
-		err = errors.Join(x.eng.Commit(b), context.Cause(ctx))
-		b = x.db.NewBatch()
-		if err != nil {
-			return err
-		}
-	}
+	kept, err := x.copyInPlace(ctx, p.first, p.next, gone)
 	if err != nil {
 		return err
 	}
-	if err := x.eng.Commit(b); err != nil {
-		return err
-	}
+	kept.first, kept.settled, kept.changed = p.first, true, true
 	return x.change(func(*pebble.Batch) error {
 		x.mu.segments[x.mu.segments.at(p.first)] = kept
 		return nil
 	})
+}
+
+// copyInPlace writes changes again, and deletes those that are gone. It counts the others. See eachChange for the arguments.
+func (x *Index) copyInPlace(ctx context.Context, first, next uint64, gone []bool) (kept segment, err error) {
+	w := x.newCopier(unpaced(ctx))
+	var k []byte
+	err = x.eachChange(first, next, gone, w.pace, func(rev uint64, key, change []byte) error {
+		if change != nil {
+			kept.add(len(key) + len(change))
+		}
+		k = row.AppendChangeKey(k[:0], rev, key)
+		return w.put(k, change)
+	})
+	if err != nil {
+		return kept, err
+	}
+	return kept, w.end()
 }
 
 // isGone reports whether the change to key at revision rev is no longer needed by any reader after

@@ -26,6 +26,7 @@ type segment struct {
 	gone    int    // number of changes that no reader needs
 	bytes   int    // size of the changes when they were made
 	settled bool   // whether the segment has been compacted and its list processed
+	moved   bool   // whether its changes are in runs: in one, unless they are being merged
 	changed bool   // whether its row still has to be written
 
 	list []byte // the part of the list that has not been written yet
@@ -34,7 +35,8 @@ type segment struct {
 	bits    []uint64
 	unknown bool
 
-	// These exist only in memory, too. They bound the size of the changes that are gone.
+	// These bound the size of the changes that are gone. They are stored only if the segment is moved, because
+	// measuring a run reads all of its values.
 	largest  int // size of the largest change, or 0 if it is not known
 	measured measurement
 }
@@ -179,17 +181,23 @@ func (l segments) take() (out []segment) {
 const (
 	segmentVersion = 1
 	segmentSettled = 1
+	segmentMoved   = 2
 )
 
 // append appends the row of a segment:
 //
-//	version | flags | uvarint changes | uvarint gone | uvarint bytes
+//	version | flags | uvarint changes | uvarint gone | uvarint bytes |
+//	[uvarint largest | uvarint gone when measured | uvarint their bytes]
 func (s *segment) append(dst []byte) []byte {
-	dst = append(dst, segmentVersion, 0)
+	flags, numbers := byte(0), []int{s.changes, s.gone, s.bytes}
 	if s.settled {
-		dst[len(dst)-1] |= segmentSettled
+		flags |= segmentSettled
 	}
-	for _, n := range [...]int{s.changes, s.gone, s.bytes} {
+	if s.moved {
+		flags, numbers = flags|segmentMoved, append(numbers, s.largest, s.measured.gone, int(s.measured.bytes))
+	}
+	dst = append(dst, segmentVersion, flags)
+	for _, n := range numbers {
 		dst = binary.AppendUvarint(dst, uint64(n))
 	}
 	return dst
@@ -200,10 +208,16 @@ func decodeSegment(first uint64, b []byte) (segment, error) {
 	if err != nil {
 		return segment{}, err
 	}
-	if len(rest) > 0 || v[0] > segmentSettled || max(v[1], v[3]) > 1<<62 || v[2] > v[1] {
-		return segment{}, fmt.Errorf("%w: invalid segment row: flags %#x, %d of %d changes removed, %d trailing bytes", kv.ErrCorrupt, v[0], v[2], v[1], len(rest))
+	r, moved := row.Reader{Rest: rest}, v[0] == segmentSettled|segmentMoved
+	var largest, measured, measuredBytes uint64
+	if moved {
+		largest, measured, measuredBytes = r.Uvarint(), r.Uvarint(), r.Uvarint()
 	}
-	return segment{first: first, settled: v[0] == segmentSettled, changes: int(v[1]), gone: int(v[2]), bytes: int(v[3]), unknown: v[2] > 0}, nil
+	if r.Short || len(r.Rest) > 0 || v[0] > segmentSettled && !moved || max(v[1], v[3], largest, measuredBytes) > 1<<62 || v[2] > v[1] || measured > v[2] {
+		return segment{}, fmt.Errorf("%w: invalid segment row: flags %#x, %d of %d changes removed, %d trailing bytes", kv.ErrCorrupt, v[0], v[2], v[1], len(r.Rest))
+	}
+	return segment{first: first, settled: v[0]&segmentSettled != 0, moved: moved, changes: int(v[1]), gone: int(v[2]), bytes: int(v[3]),
+		unknown: v[2] > 0 || moved, largest: int(largest), measured: measurement{int(measured), int64(measuredBytes)}}, nil
 }
 
 // write adds a segment's row and the new part of its list to b. indexed is the revision up to which
@@ -263,15 +277,20 @@ func loadSegments(r pebble.Reader) (l segments, err error) {
 // segment must be very small, because rewrite will have to look up each of its changes.
 func (z *sizes) join(before, s *segment) bool {
 	changes, bytes, gone := before.changes+s.changes, before.bytes+s.bytes, before.gone+s.gone
-	if changes > z.segmentChanges || bytes > z.segmentBytes || gone > 0 && changes > z.segmentChanges/16 {
+	if before.moved || s.moved || changes > z.segmentChanges || bytes > z.segmentBytes || gone > 0 && changes > z.segmentChanges/16 {
 		return false
 	}
-	unsized := before.largest == 0 || s.largest == 0
-	before.changes, before.bytes, before.gone, before.changed = changes, bytes, gone, true
-	before.bits, before.unknown = nil, gone > 0
-	if before.largest = max(before.largest, s.largest); unsized {
-		before.largest = 0
-	}
-	before.measured = measurement{gone: before.measured.gone + s.measured.gone, bytes: before.measured.bytes + s.measured.bytes}
+	before.absorb(s)
 	return true
+}
+
+// absorb extends a settled segment by the next one.
+func (s *segment) absorb(next *segment) {
+	unsized := s.largest == 0 || next.largest == 0
+	s.changes, s.bytes, s.gone, s.changed = s.changes+next.changes, s.bytes+next.bytes, s.gone+next.gone, true
+	s.bits, s.unknown = nil, s.gone > 0 || s.moved
+	if s.largest = max(s.largest, next.largest); unsized {
+		s.largest = 0
+	}
+	s.measured = measurement{gone: s.measured.gone + next.measured.gone, bytes: s.measured.bytes + next.measured.bytes}
 }

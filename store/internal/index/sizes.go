@@ -6,6 +6,8 @@ type Options struct {
 	SmallPieces bool
 	// LaterCacheBytes is the cache of the store that will take over the state, or 0. The filter is made for that one.
 	LaterCacheBytes int64
+	// Room returns by how many bytes the files may grow without harm. Work that only makes reads faster stays within that.
+	Room func() int64
 }
 
 // sizes limits how much is kept in memory and how much work is done in one step. The limits may
@@ -32,16 +34,22 @@ type sizes struct {
 	// step is how many rows are written or removed at a time, so that other writers do not have to
 	// wait for long.
 	step int
+	// sorted is how many bytes are sorted in memory to make a run, and how many one step of a merge copies.
+	sorted int
+	// A merge takes at most fanIn runs. It frees their files whenever it has copied release bytes for each of them.
+	fanIn   int
+	release int64
 }
 
 func (o *Options) sizes() sizes {
 	if o.SmallPieces {
 		return sizes{memory: 8 << 10, filter: 64, gaps: 1 << 10, digests: 4 << 10, changed: 7, most: 14, merged: 3, gap: 2, digest: 8,
-			segmentChanges: 5, segmentBytes: 1000, step: 2}
+			segmentChanges: 5, segmentBytes: 1000, step: 2, sorted: 100, fanIn: 6, release: 30}
 	}
 	cache := int(o.CacheBytes)
 	z := sizes{filter: cache / 8, gaps: gapBytes(cache), digests: min(cache/16, 32<<20), changed: 4 << 10, most: 128 << 10,
-		merged: 256, gap: 32, digest: 2 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, slack: 4 << 20, step: 256}
+		merged: 256, gap: 32, digest: 2 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, slack: 4 << 20, step: 256,
+		sorted: min(max(cache/16, 8<<20), 32<<20), fanIn: 32, release: 16 << 20}
 	more := max(0, int(o.LaterCacheBytes)/8-z.filter)
 	z.filter, z.memory = z.filter+more, cache/4*3-z.digests+more
 	return z

@@ -11,7 +11,8 @@ import (
 type Source struct {
 	x *Index
 	// snap, if set, is read instead of the engine and its memory. It contains the rows of all keys.
-	snap *pebble.Snapshot
+	snap   *pebble.Snapshot
+	layout *row.Layout // of snap
 }
 
 // Source returns the source that reads the engine and its memory.
@@ -23,6 +24,19 @@ func (s Source) Reader() pebble.Reader {
 		return s.snap
 	}
 	return s.x.db
+}
+
+// Layout returns where the changes probably are.
+func (s Source) Layout() *row.Layout {
+	if s.snap != nil {
+		return s.layout
+	}
+	return s.x.layout.Load()
+}
+
+// Changes returns a reader of values, which the caller must close.
+func (s Source) Changes() row.ChangeReader {
+	return row.ChangeReader{From: s.Reader(), Layout: s.Layout()}
 }
 
 // Newest returns the newest version of key.

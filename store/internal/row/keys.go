@@ -11,7 +11,7 @@ import (
 
 // The first byte of every Pebble key is its space. docs/internals/format.md describes the rows.
 const (
-	SpaceMeta     = 0x01          // individual rows: see StateKey, ConfigKey and IndexedKey
+	SpaceMeta     = 0x01          // individual rows: see StateKey and the keys below it
 	SpaceResult   = 0x02          // session id + seq (8 bytes) -> result of that batch
 	SpaceSession  = 0x03          // session id -> session
 	SpaceLease    = 0x04          // lease id (8) -> lease
@@ -26,6 +26,7 @@ const (
 	SpaceTerm     = 0x0d          // term modulo a limit (2) -> how that term began; from format 3 on
 	SpaceKey      = 0x10          // user key -> its newest version, without the value
 	SpaceChange   = 0x20          // revision (8) + user key -> version and value
+	SpaceRun      = 0x30          // run id (8) + user key -> revision, version and value; from format 4 on
 )
 
 func metaKey(name string) []byte { return append([]byte{SpaceMeta}, name...) }
@@ -37,6 +38,10 @@ var (
 	ConfigKey = metaKey("config")
 	// IndexedKey is the key of the revision up to which the rows of the index have been written.
 	IndexedKey = metaKey("indexed")
+	// LayoutKey is the key of the Layout. It exists from format 4 on, once a change has been moved.
+	LayoutKey = metaKey("layout")
+	// MergeKey is the key of the row that says how far a merge of runs has come.
+	MergeKey = metaKey("merge")
 )
 
 // SessionKey returns the key of a session's row.

@@ -29,13 +29,16 @@ func ItemAt(r pebble.Reader, key string, v Version, rev uint64) (item kv.Item, e
 func Clone(b []byte) []byte { return append([]byte{}, b...) }
 
 // ChangeReader reads the values of many changes. Keys that were written one after another have changes that are close
-// together, and one iterator finds those quickly. It looks up the others by themselves, because
+// together, and so have neighbours in a run. An iterator finds those quickly. It looks up the others by themselves, because
 // an iterator would read a block in each level, and not only in the one that has the change.
 type ChangeReader struct {
-	From pebble.Reader
-	it   *pebble.Iterator // nil until it is needed
-	key  []byte           // buffer
-	rev  uint64           // of the previous call to Value
+	From   pebble.Reader
+	Layout *Layout // where to look first
+
+	it, runs *pebble.Iterator // nil until they are needed
+	run      RunID            // the bounds of runs
+	key      []byte           // buffer
+	rev      uint64           // of the previous call to Value
 }
 
 // nearRevisions is about how many changes fit into a block.
@@ -43,12 +46,21 @@ const nearRevisions = 128
 
 // Value returns the value that key was set to at revision rev. The caller owns it.
 func (c *ChangeReader) Value(rev uint64, key []byte) (value []byte, err error) {
-	distance := max(rev, c.rev) - min(rev, c.rev)
-	if c.rev = rev; distance > nearRevisions {
-		_, value, err = ReadChange(c.From, rev, key)
+	run, near := c.Layout.Find(rev, key).ID, max(rev, c.rev)-min(rev, c.rev) <= nearRevisions
+	c.rev = rev
+	var b []byte
+	switch {
+	case run != InPlace:
+		b, err = c.inRun(run, rev, key)
+	case near:
+		b, err = c.Row(rev, key)
+	default:
+		err = ErrNoChange
+	}
+	if errors.Is(err, ErrNoChange) {
+		_, value, err = c.Layout.ReadChange(c.From, rev, key)
 		return value, err
 	}
-	b, err := c.Row(rev, key)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +68,38 @@ func (c *ChangeReader) Value(rev uint64, key []byte) (value []byte, err error) {
 	return Clone(value), err
 }
 
-// Row returns the row of the change to key at revision rev. It is valid until the next call.
+// inRun is like Row, for a change in a run.
+func (c *ChangeReader) inRun(run RunID, rev uint64, key []byte) (b []byte, err error) {
+	defer Unpanic(&err)
+	if run != c.run { // with these bounds, a seek opens no table of another run
+		lower, upper := run.Bounds()
+		if c.runs != nil {
+			c.runs.SetBounds(lower, upper)
+		} else if c.runs, err = c.From.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper}); err != nil {
+			return nil, AsCorrupt(err)
+		}
+		c.run = run
+	}
+	c.key = run.AppendKey(c.key[:0], key)
+	if !c.runs.SeekGE(c.key) || !bytes.Equal(c.runs.Key(), c.key) {
+		return nil, cmp.Or(AsCorrupt(c.runs.Error()), ErrNoChange)
+	}
+	if b, err = ReadValue(c.runs); err != nil {
+		return nil, err
+	}
+	return changeAt(b, rev)
+}
+
+// changeAt returns the change in a row of a run, if it has revision rev.
+func changeAt(b []byte, rev uint64) ([]byte, error) {
+	at, b, err := SplitRunRow(b)
+	if err == nil && at != rev {
+		err = ErrNoChange
+	}
+	return b, err
+}
+
+// Row returns the row of the change to key at revision rev, which must be in place. It is valid until the next call.
 func (c *ChangeReader) Row(rev uint64, key []byte) (b []byte, err error) {
 	defer Unpanic(&err)
 	if c.it == nil {
@@ -72,12 +115,14 @@ func (c *ChangeReader) Row(rev uint64, key []byte) (b []byte, err error) {
 	return ReadValue(c.it)
 }
 
-// Close releases the iterator.
-func (c *ChangeReader) Close() error {
-	if c.it == nil {
-		return nil
+// Close releases the iterators.
+func (c *ChangeReader) Close() (err error) {
+	for _, it := range [...]*pebble.Iterator{c.it, c.runs} {
+		if it != nil {
+			err = errors.Join(err, it.Close())
+		}
 	}
-	return c.it.Close()
+	return err
 }
 
 // Get returns a copy of the value of key, or nil if there is none.
@@ -112,17 +157,49 @@ var ErrNoChange = fmt.Errorf("%w: a change listed in the index is missing", kv.E
 
 // ReadChange reads the change to key at revision rev. The caller owns the value.
 func ReadChange[K []byte | string](r pebble.Reader, rev uint64, key K) (v Version, value []byte, err error) {
+	return (*Layout)(nil).ReadChange(r, rev, []byte(key))
+}
+
+// ReadChange is like the function, but looks first where l has the change. r may have another layout.
+func (l *Layout) ReadChange(r pebble.Reader, rev uint64, key []byte) (v Version, value []byte, err error) {
+	for run := l.Find(rev, key).ID; ; {
+		if v, value, err = readIn(r, run, rev, key); !errors.Is(err, ErrNoChange) {
+			return v, value, err
+		}
+		if l, err = ReadLayout(r); err != nil {
+			return v, nil, err
+		}
+		tried := run
+		if run = l.Find(rev, key).ID; run == tried {
+			return v, nil, fmt.Errorf("state: %q at revision %d: %w", string(key), rev, ErrNoChange)
+		}
+	}
+}
+
+// readIn reads a change from one place.
+func readIn(r pebble.Reader, run RunID, rev uint64, key []byte) (v Version, value []byte, err error) {
 	defer Unpanic(&err)
 	var buf [128]byte
-	b, closer, err := r.Get(AppendChangeKey(buf[:0], rev, key))
+	var k []byte
+	if run == InPlace {
+		k = AppendChangeKey(buf[:0], rev, key)
+	} else {
+		k = run.AppendKey(buf[:0], key)
+	}
+	b, closer, err := r.Get(k)
 	if errors.Is(err, pebble.ErrNotFound) {
-		return v, nil, fmt.Errorf("state: %q at revision %d: %w", key, rev, ErrNoChange)
+		return v, nil, ErrNoChange
 	}
 	if err != nil {
 		return v, nil, fmt.Errorf("state: %w", AsCorrupt(err))
 	}
-	v, value, err = DecodeVersion(b, rev)
-	value = Clone(value)
+	if run != InPlace {
+		b, err = changeAt(b, rev)
+	}
+	if err == nil {
+		v, value, err = DecodeVersion(b, rev)
+		value = Clone(value)
+	}
 	// If the value cannot be read, Get returns an empty value and Close returns the error.
 	if cerr := closer.Close(); cerr != nil {
 		err = fmt.Errorf("state: %w", AsCorrupt(cerr))
