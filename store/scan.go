@@ -137,7 +137,9 @@ func (g *pager) readMissing() (err error) {
 	if err != nil {
 		return err
 	}
-	g.slow = time.Since(began)*time.Duration(readers) > slowValue*time.Duration(len(all))
+	// The first value of a run also pays for its iterator and for the block of its neighbours.
+	telling := len(all) > 1 || g.changes.Layout.Find(all[0].v.Mod, nil).ID == row.InPlace
+	g.slow = telling && time.Since(began)*time.Duration(readers) > slowValue*time.Duration(len(all))
 	for i := range all {
 		if m := &all[i]; m.newest && g.items[m.item].Value != nil {
 			g.fill.Offer(g.items[m.item].Key, &m.v, g.items[m.item].Value)

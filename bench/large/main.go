@@ -32,7 +32,7 @@ type options struct {
 var steps = []struct {
 	name string
 	run  func(*options) error
-}{{"load", loadMember}, {"use", useMember}, {"pebble", usePebble}}
+}{{"load", loadMember}, {"use", useMember}, {"move", moveMember}, {"pebble", usePebble}}
 
 // Main runs the group with its arguments.
 func Main(args []string) (err error) {
@@ -43,7 +43,7 @@ func Main(args []string) (err error) {
 	flags.IntVar(&o.value, "value", 1000, "size of a value in bytes; values are random and do not compress")
 	flags.Int64Var(&o.cache, "cache", 1<<30, "Config.CacheBytes, and Pebble's cache")
 	flags.DurationVar(&o.duration, "duration", 8*time.Second, "duration of each measurement")
-	flags.StringVar(&o.step, "step", "", "run only this step, in -dir itself, and keep its files: load, use or pebble")
+	flags.StringVar(&o.step, "step", "", "run only this step, in -dir itself, and keep its files: load, use, move or pebble")
 	if flags.Parse(args); flags.NArg() > 0 || o.keys < 1 || o.value < 1 {
 		return errors.New("-keys and -value must be positive, and there are no other arguments")
 	}
@@ -74,7 +74,7 @@ func (o *options) runStep() error {
 			return s.run(o)
 		}
 	}
-	return fmt.Errorf("-step must be load, use or pebble, and needs -dir")
+	return fmt.Errorf("-step must be load, use, move or pebble, and needs -dir")
 }
 
 // scatter spreads consecutive numbers over all of uint64, and gather undoes that.

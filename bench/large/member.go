@@ -22,7 +22,8 @@ const patience = 2 * time.Hour
 
 // open opens a member, and waits until it is ready. It founds a cluster unless join is set.
 func (o *options) open(ctx context.Context, id, addr string, join ...string) (*replkv.DB, error) {
-	cfg := replkv.Config{Dir: filepath.Join(o.dir, "replkv", id), ID: id, Addr: addr, Listen: addr, InsecurePeers: true, CacheBytes: o.cache, Join: join}
+	cfg := replkv.Config{Dir: filepath.Join(o.dir, "replkv", id), ID: id, Addr: addr, Listen: addr, InsecurePeers: true, CacheBytes: o.cache, Join: join,
+		HistoryAge: -1} // so that nothing moves before that step
 	if join == nil {
 		cfg.InitialCluster = []replkv.Member{{ID: id, Addr: addr}}
 	}
@@ -98,7 +99,15 @@ func useMember(o *options) (err error) {
 	if err := o.measureNewKeys(ctx, db, "replkv: new keys after the crash", int(time.Now().UnixNano())); err != nil {
 		return err
 	}
-	err = o.measureReads("replkv", func(key string) ([]byte, error) {
+	if err := o.measureMember(ctx, db, "replkv"); err != nil {
+		return err
+	}
+	return o.measureTransfers(ctx, db, addr)
+}
+
+// measureMember measures the reads of a member, and counts its files.
+func (o *options) measureMember(ctx context.Context, db *replkv.DB, name string) error {
+	err := o.measureReads(name, func(key string) ([]byte, error) {
 		item, err := db.Get(ctx, key)
 		return item.Value, err
 	}, func(from string) error {
@@ -109,13 +118,43 @@ func useMember(o *options) (err error) {
 		}
 		return nil
 	})
+	files, _ := filepath.Glob(filepath.Join(o.dir, "replkv", "a", "state", "db-*", "*"))
+	descriptors, _ := os.ReadDir("/proc/self/fd")
+	fmt.Printf("%-34s %8d, and %d descriptors\n", name+": files", len(files), len(descriptors))
+	return err
+}
+
+// calm is how long a member must write next to nothing before moving counts as ended. It looks for work every 20 s.
+const calm = 45 * time.Second
+
+// moveMember compacts the history, waits until the values have moved into key order, and measures the reads again.
+func moveMember(o *options) (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	addr, err := o.firstAddr()
 	if err != nil {
 		return err
 	}
-	files, _ := filepath.Glob(filepath.Join(o.dir, "replkv", "a", "state", "db-*", "*"))
-	descriptors, _ := os.ReadDir("/proc/self/fd")
-	fmt.Printf("%-34s %8d, and %d descriptors\n", "replkv: files", len(files), len(descriptors))
-	return o.measureTransfers(ctx, db, addr)
+	db, err := o.open(ctx, "a", addr)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	if err := db.Compact(ctx, db.Status().Revision); err != nil && !errors.Is(err, replkv.ErrCompacted) {
+		return err
+	}
+	began, size := time.Now(), db.Status().StateBytes
+	cpuBefore, before := load.Spent()
+	ended, cpu, written, peak := began, cpuBefore, before, size
+	for time.Since(ended) < calm {
+		time.Sleep(time.Second)
+		if nowCPU, now := load.Spent(); now > written+1<<20 {
+			ended, cpu, written, peak = time.Now(), nowCPU, now, max(peak, db.Status().StateBytes)
+		}
+	}
+	fmt.Printf("%-34s %8.0f s, CPU %.0f s, %.1f GB written, which is %.1f times the state; it grew by up to %.0f MB\n", "replkv: moving",
+		ended.Sub(began).Seconds(), (cpu - cpuBefore).Seconds(), float64(written-before)/1e9, float64(written-before)/float64(size), float64(peak-size)/1e6)
+	return o.measureMember(ctx, db, "replkv, moved")
 }
 
 // measureTransfers measures how fast an idle member gives away its state.

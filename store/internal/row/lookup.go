@@ -71,6 +71,8 @@ func (c *ChangeReader) Value(rev uint64, key []byte) (value []byte, err error) {
 // inRun is like Row, for a change in a run.
 func (c *ChangeReader) inRun(run RunID, rev uint64, key []byte) (b []byte, err error) {
 	defer Unpanic(&err)
+	c.key = run.AppendKey(c.key[:0], key)
+	next := run == c.run && c.runs.Valid() && c.runs.Next() && bytes.Equal(c.runs.Key(), c.key)
 	if run != c.run { // with these bounds, a seek opens no table of another run
 		lower, upper := run.Bounds()
 		if c.runs != nil {
@@ -80,8 +82,7 @@ func (c *ChangeReader) inRun(run RunID, rev uint64, key []byte) (b []byte, err e
 		}
 		c.run = run
 	}
-	c.key = run.AppendKey(c.key[:0], key)
-	if !c.runs.SeekGE(c.key) || !bytes.Equal(c.runs.Key(), c.key) {
+	if !next && (!c.runs.SeekGE(c.key) || !bytes.Equal(c.runs.Key(), c.key)) {
 		return nil, cmp.Or(AsCorrupt(c.runs.Error()), ErrNoChange)
 	}
 	if b, err = ReadValue(c.runs); err != nil {
