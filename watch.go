@@ -20,6 +20,8 @@ type history struct {
 	failed func(error)
 }
 
+func (h history) State() store.State { return h.dir.State.State() }
+
 func (h history) Changes(q store.ChangesQuery) (store.ChangesPage, error) {
 	if why := h.dir.Denies(condition.Grade.MayApply); why != nil { // otherwise a watch would wait for changes that do not come
 		return store.ChangesPage{}, why

@@ -32,10 +32,17 @@ var ofWatches = []mutant{
 	},
 	{
 		name: "a watcher misses the last change on a page of history",
-		file: "internal/member/watch/watcher.go",
-		old:  "for i := range page.Changes {",
-		new:  "for i := range max(len(page.Changes)-1, min(1, len(page.Changes))) {",
+		file: "internal/member/watch/backlog.go",
+		old:  "b.open(p, read.Changes)",
+		new:  "b.open(p, read.Changes[:max(len(read.Changes)-1, min(1, len(read.Changes)))])",
 		by:   trial{why: watched},
+	},
+	{
+		name: "a watcher misses the changes of a page that was dropped",
+		file: "internal/member/watch/backlog.go",
+		old:  "oldest.dropped = true",
+		new:  "oldest.dropped = false",
+		by:   trial{pkg: "internal/member/watch", run: "^TestCostOfDroppedPages$", why: `want revision \d+`},
 	},
 	{
 		name: "a watch begins one revision late",

@@ -9,8 +9,8 @@
 // the history, which is part of the state, so a watch can continue after a restart, or after a
 // snapshot has been installed, provided that the history still exists.
 //
-// A watcher that is behind keeps one page of history in memory (64 KiB plus one revision). An
-// attached watcher has up to 128 pointers to shared changes, and the changes in all queues take up
-// at most 64 MiB in total. The hub also keeps one page of history in memory (512 KiB plus one
-// revision).
+// A watcher that is behind reads a page of history at a time (64 KiB plus one revision). Apart from
+// the changes that are being delivered, all these pages take up at most 16 MiB. An attached watcher
+// has up to 128 pointers to shared changes, and the changes in all queues take up at most 64 MiB in
+// total. The hub also keeps one page of history in memory (512 KiB plus one revision).
 package watch

@@ -102,6 +102,14 @@ func (w *world) nobodyLeft() {
 	if b := w.hub.bytes.Load(); n != 0 || b != 0 {
 		w.t.Errorf("%d watchers and %d bytes were not released", n, b)
 	}
+	w.wait("the pages to be released", func() bool { // a read may outlast its watcher
+		b := &w.hub.backlog
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.loans.mu.Lock()
+		defer b.loans.mu.Unlock()
+		return b.bytes == 0 && b.pages.Len()+len(b.turns)+len(b.loans.of) == 0
+	})
 }
 
 func (w *world) wait(what string, ok func() bool) {

@@ -13,6 +13,7 @@ import (
 // Source provides the history. *store.Store implements it.
 type Source interface {
 	Changes(q store.ChangesQuery) (store.ChangesPage, error)
+	State() store.State
 }
 
 // Limits bound a hub's memory. Zero fields select the defaults.
@@ -23,6 +24,8 @@ type Limits struct {
 	// PageEvents and PageBytes limit how much history a lagging watcher reads at a time. The hub reads
 	// eight times as much. A single revision may exceed these limits. The defaults are 128 and 64 KiB.
 	PageEvents, PageBytes int
+	// BacklogBytes is the total size of the events that lagging watchers have read ahead. The default is 16 MiB.
+	BacklogBytes int64
 }
 
 func (l Limits) withDefaults() Limits {
@@ -37,6 +40,9 @@ func (l Limits) withDefaults() Limits {
 	def(&l.PageBytes, 64<<10)
 	if l.QueueBytes == 0 {
 		l.QueueBytes = 64 << 20
+	}
+	if l.BacklogBytes == 0 {
+		l.BacklogBytes = 16 << 20
 	}
 	return l
 }
@@ -55,6 +61,8 @@ type Hub struct {
 	src    Source
 	limits Limits
 	wake   chan struct{} // receives a value when there may be work to do; capacity 1
+
+	backlog backlog
 
 	watchers atomic.Int64  // total number of watchers
 	attached atomic.Int64  // copy of len(members), for code that must not wait for mu
@@ -82,7 +90,9 @@ type Hub struct {
 
 // NewHub returns a hub that reads its history from src. It does nothing until Run is called.
 func NewHub(src Source, l Limits) *Hub {
-	return &Hub{src: src, limits: l.withDefaults(), wake: make(chan struct{}, 1), members: map[*Watcher]struct{}{}}
+	l = l.withDefaults()
+	return &Hub{src: src, limits: l, wake: make(chan struct{}, 1), members: map[*Watcher]struct{}{},
+		backlog: backlog{limit: l.BacklogBytes, turns: make(chan struct{}, mostReads)}}
 }
 
 // Published tells the hub that the history has grown. It does not block.

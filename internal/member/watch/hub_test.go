@@ -634,7 +634,8 @@ func TestRandomWatchers(t *testing.T) {
 
 func runRandom(t *testing.T, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 9))
-	w := newWorld(t, Limits{QueueLen: 1 + rng.IntN(8), PageEvents: 1 + rng.IntN(8), QueueBytes: []int64{500, 5000, 1 << 20}[seed%3]})
+	w := newWorld(t, Limits{QueueLen: 1 + rng.IntN(8), PageEvents: 1 + rng.IntN(8), QueueBytes: []int64{500, 5000, 1 << 20}[seed%3],
+		BacklogBytes: []int64{600, 1 << 20}[seed%2]})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	type seen struct {

@@ -34,7 +34,7 @@ func (l *Loop) Add(o Options, deliver func(kv.Change, error) error) (*Watcher, e
 	if err := l.hub.enter(); err != nil {
 		return nil, err
 	}
-	w := &Watcher{loop: l, o: o, pos: o.After, deliver: deliver}
+	w := &Watcher{loop: l, o: o, pos: o.After, window: l.hub.limits.PageBytes, deliver: deliver}
 	l.mu.Lock()
 	if o.Progress > 0 {
 		w.due = time.AfterFunc(w.pace(), w.periodic)

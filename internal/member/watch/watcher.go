@@ -46,7 +46,9 @@ type Watcher struct {
 	deliver func(kv.Change, error) error
 	// Everything up to pos has been delivered. Only the loop uses pos.
 	pos kv.Revision
-	due *time.Timer // requests a progress report when it fires; nil if Options.Progress is 0
+	// window is the size of the next page's keys and values. It shrinks if a page is dropped. Only the loop uses it.
+	window int
+	due    *time.Timer // requests a progress report when it fires; nil if Options.Progress is 0
 
 	// Guarded by hub.mu.
 	after  kv.Revision // the watcher had received everything up to this revision when it attached
@@ -166,10 +168,8 @@ func (w *Watcher) step(ctx, stop context.Context) (more bool, err error) {
 		return false, nil
 	}
 	hub := w.loop.hub
-	q := hub.limits.query(w.pos, w.o.want)
-	q.Keys = w.o.Range
 	due := w.reportDue() // a request that comes later may be for a newer revision than the page has
-	page, err := wait.Offload(ctx, stop, nil, func() (store.ChangesPage, error) { return hub.src.Changes(q) }, nil)
+	p, err := w.read(ctx, stop)
 	if err != nil {
 		if err := ended(ctx, stop); err != nil {
 			return false, err
@@ -177,26 +177,43 @@ func (w *Watcher) step(ctx, stop context.Context) (more bool, err error) {
 		w.Stop()
 		return false, w.deliver(kv.Change{}, err)
 	}
-	for i := range page.Changes {
-		if err := ended(ctx, stop); err != nil {
-			return false, err
-		}
-		if err := w.give(page.Changes[i]); err != nil {
-			return false, err
-		}
+	if whole, err := w.givePage(ctx, stop, p); err != nil || !whole {
+		return err == nil, err
 	}
-	w.pos = page.Through
+	w.pos = p.through
 	if due {
 		if err := w.give(kv.Change{Revision: w.pos, Progress: true}); err != nil {
 			return false, err
 		}
 	}
-	if page.Through < page.Newest {
+	if p.through < p.newest {
 		return true, nil
 	}
 	// attach waits for the hub, which may be waiting for the disk.
 	pos := w.pos
 	return wait.Offload(ctx, stop, nil, func() (bool, error) { return !hub.attach(w, pos), nil }, nil)
+}
+
+// givePage delivers the changes of p, and closes it. whole is false if some were dropped. The next page is then only as
+// large as the part that was delivered, so that a slow watcher reads a change just a few times.
+func (w *Watcher) givePage(ctx, stop context.Context, p *page) (whole bool, err error) {
+	hub, given := w.loop.hub, 0
+	defer hub.backlog.close(p)
+	for len(p.current.Events) > 0 {
+		if err := ended(ctx, stop); err != nil {
+			return false, err
+		}
+		given += int(sizeOf(&p.current)) - eventBytes*len(p.current.Events)
+		if err := w.give(p.current); err != nil {
+			return false, err
+		}
+		if !hub.backlog.advance(p) {
+			w.window = min(given, w.window)
+			return false, nil
+		}
+	}
+	w.window = min(2*w.window, hub.limits.PageBytes)
+	return true, nil
 }
 
 func (w *Watcher) reportDue() bool {
