@@ -9,6 +9,8 @@ import (
 	"errors"
 	"iter"
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/replkv/replkv/internal/bridge"
@@ -45,6 +47,34 @@ func (b bridged) Events(ctx context.Context, rev Revision) ([]Event, error) {
 		return nil, err
 	}
 	return page.Changes[0].Events, nil
+}
+
+func (b bridged) ChangedKeys(ctx context.Context, r Range, after, through Revision, most int) ([]string, bool, error) {
+	keys, err := fromState(ctx, b.db, "ChangedKeys", func() ([]string, error) {
+		found := map[string]bool{}
+		q := store.ChangesQuery{After: after, Keys: r, MaxEvents: 1, MaxBytes: 1, MaxScanned: scanPageBytes}
+		q.Want = func(c store.IndexedChange) store.Wanted {
+			if c.Revision <= through && len(found) <= most {
+				found[string(c.Key)] = true
+			}
+			return store.Skip
+		}
+		for q.After < through && len(found) <= most {
+			page, err := b.db.state.Changes(q)
+			if err != nil {
+				return nil, err
+			}
+			if page.Newest < through {
+				return nil, ErrFutureRevision
+			}
+			q.After = page.Through
+		}
+		return slices.Collect(maps.Keys(found)), nil
+	}, nil)
+	if err != nil || len(keys) > most {
+		return nil, false, err
+	}
+	return keys, true, nil
 }
 
 func (b bridged) Reclaim(ctx context.Context) error {

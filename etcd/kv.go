@@ -148,7 +148,7 @@ func (s *server) read(ctx context.Context, tx *replkv.ReadTx, r *pb.RangeRequest
 		count = int64(len(items))
 		if limit > 0 && len(items) == limit {
 			var rest int64
-			rest, err = scan.count(after(all, items[limit-1].Key))
+			rest, err = s.countAfter(ctx, scan, cmp.Or(replkv.Revision(max(0, r.Revision)), tx.Revision()), all, items[limit-1].Key)
 			count += rest
 		}
 	}
@@ -280,12 +280,12 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 	if err := s.may(ctx, replkv.AccessRead, "RangeStream", all); err != nil {
 		return err
 	}
-	scan := s.past(ctx, cmp.Or(max(0, r.Revision), newest))
+	rev := cmp.Or(max(0, r.Revision), newest)
 	out := &pb.RangeResponse{}
 	if r.CountOnly {
-		out.Count, err = scan.count(all)
+		out.Count, err = s.past(ctx, rev).count(all)
 	} else {
-		out, err = s.stream(scan, all, r, stream)
+		out, err = s.stream(ctx, rev, all, r, stream)
 	}
 	if err != nil {
 		return grpcError(ctx, err)
@@ -296,7 +296,8 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 
 // stream sends all chunks except the last, which it returns. If there is a sort target but no sort
 // order, it sorts each chunk separately, as etcd does.
-func (s *kvServer) stream(scan scanner, all replkv.Range, r *pb.RangeRequest, to grpc.ServerStreamingServer[pb.RangeStreamResponse]) (*pb.RangeResponse, error) {
+func (s *kvServer) stream(ctx context.Context, rev int64, all replkv.Range, r *pb.RangeRequest, to grpc.ServerStreamingServer[pb.RangeStreamResponse]) (*pb.RangeResponse, error) {
+	scan := s.past(ctx, rev)
 	opts := []replkv.ScanOption{replkv.Limit(int(min(max(r.Limit, 0), math.MaxInt32)))}
 	if fetchKeysOnly(r) {
 		opts = append(opts, replkv.KeysOnly())
@@ -331,7 +332,7 @@ func (s *kvServer) stream(scan scanner, all replkv.Range, r *pb.RangeRequest, to
 	finish(out.Kvs)
 	out.Count = count
 	if r.Limit > 0 && count == r.Limit {
-		rest, err := scan.count(after(all, last))
+		rest, err := s.countAfter(ctx, scan, replkv.Revision(rev), all, last)
 		if err != nil {
 			return nil, err
 		}

@@ -131,6 +131,8 @@ type server struct {
 	// filled is set once awaitData has succeeded.
 	filled atomic.Bool
 
+	bookmarks bookmarks
+
 	limitLogged sync.Map // method -> time.Time; see logLimit
 }
 
