@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/blocksum"
 )
 
 // ForEngine wraps fs for the engine in dir. It works around the following problems in Pebble
@@ -53,6 +54,9 @@ import (
 //   - If a compaction finds damaged data, Pebble keeps retrying it forever, without a pause
 //     (compaction.go:2623). Once the damaged function has been called, each read from a table is
 //     delayed by 10 ms. replkv does not call it, because it delays the retries instead.
+//
+//   - Pebble takes many seconds to report a large block whose checksum is wrong. Reads therefore
+//     check such a block first; see package blocksum.
 //
 // As a result, pebble.Open may never return, in which case the directory stays locked until the
 // process exits.
@@ -174,6 +178,9 @@ func (e *forEngine) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) 
 			f = readers.adopt(f, func() (vfs.File, error) { return e.reopen(name) })
 		}
 		f = &readFile{File: f, fs: e, name: name, values: isValues(name)}
+		if slices.Contains(opts, vfs.RandomReadsOption) || slices.Contains(opts, vfs.SequentialReadsOption) { // Pebble will read blocks
+			f = blocksum.File(f)
+		}
 	}
 	if !isValues(name) {
 		return f, named("open", name, err)
