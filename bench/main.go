@@ -11,6 +11,7 @@ import (
 	"github.com/replkv/replkv/bench/big"
 	"github.com/replkv/replkv/bench/failover"
 	"github.com/replkv/replkv/bench/large"
+	"github.com/replkv/replkv/bench/reads"
 	"github.com/replkv/replkv/bench/servers"
 	"github.com/replkv/replkv/bench/shapes"
 	"github.com/replkv/replkv/bench/tables"
@@ -21,6 +22,7 @@ var groups = []struct {
 	run            func(args []string) error
 }{
 	{"shapes", "queues, counters, watches and distant members, against embedded etcd", shapes.Main},
+	{"reads", "the CPU time of Gets and Scans, against plain Pebble and embedded etcd", reads.Main},
 	{"tables", "bulk writes, indexes and package queue", tables.Main},
 	{"archive", "what an archive costs, and how fast data comes back", archive.Main},
 	{"failover", "how long writes stop when the leader is killed or shut down", failover.Main},

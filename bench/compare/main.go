@@ -17,7 +17,7 @@ import (
 )
 
 // systems lists the systems that have a binary under cmd.
-var systems = []string{"replkv", "etcd", "dragonboat", "dragonboatdisk", "handraft", "pebble"}
+var systems = []string{"replkv", "etcd", "dragonboat", "dragonboatdisk", "handraft", "natssync", "nats", "pebble"}
 
 type options struct {
 	systems   []string
@@ -53,7 +53,7 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.format, "format", "table", `"table", or "bench" for benchstat`)
 	f.StringVar(&o.out, "out", "", "append the results to this file, one JSON object per line")
 	f.BoolVar(&o.fresh, "fresh", false, "start a new process and cluster for each workload instead of each round")
-	f.BoolVar(&o.verify, "verify", true, "first check that all systems sync their writes and serve linearizable reads")
+	f.BoolVar(&o.verify, "verify", true, "first check that the systems sync their writes and serve linearizable reads, as far as they claim to")
 	f.DurationVar(&o.settle, "settle", 20*time.Second, "maximum time to wait until the machine is idle before each process is started")
 	f.DurationVar(&o.child.duration, "duration", 0, "duration of each workload (default 4s, steady: 16m)")
 	f.DurationVar(&o.child.history, "history", 0, "how long replkv keeps history (default: the library's default)")

@@ -30,6 +30,9 @@ func printTables(w io.Writer, t *table) {
 		if len(disturbed) > 0 {
 			fmt.Fprintf(w, "  disturbed: processors used by other processes: %s\n", strings.Join(disturbed, ", "))
 		}
+		for _, note := range t.waived(name) {
+			fmt.Fprintf(w, "  %s\n", note)
+		}
 		checks, why := t.judge(name)
 		for _, c := range checks {
 			fmt.Fprintf(w, "  %s\n", c)

@@ -58,7 +58,7 @@ func (t *table) find(workload, system string) *row {
 }
 
 func medians(rs []system.Result) row {
-	of := func(get func(*system.Result) float64) float64 { return median(valuesOf(rs, get)) }
+	of := func(get func(*system.Result) float64) float64 { return load.Median(valuesOf(rs, get)) }
 	out := row{system: rs[0].System, version: rs[0].Version, rounds: len(rs), extra: map[string]float64{}}
 	out.Callers, out.Seconds = rs[0].Callers, rs[0].Seconds
 	for i := range rs {
@@ -93,17 +93,6 @@ func valuesOf(rs []system.Result, get func(*system.Result) float64) []float64 {
 		out = append(out, get(&rs[i]))
 	}
 	return out
-}
-
-// median returns the median of v. If v has an even number of values, that is the mean of the two in
-// the middle.
-func median(v []float64) float64 {
-	if len(v) == 0 {
-		return 0
-	}
-	v = slices.Sorted(slices.Values(v))
-	n := len(v)
-	return (v[(n-1)/2] + v[n/2]) / 2
 }
 
 // A check compares another system's result with its reference result.

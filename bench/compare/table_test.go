@@ -30,18 +30,6 @@ func atReference(workload string, peers float64) (out []system.Result) {
 	return append(out, made(workload, "replkv", 2*51_100)...)
 }
 
-func TestMedian(t *testing.T) {
-	for _, c := range []struct {
-		in   []float64
-		want float64
-	}{{nil, 0}, {[]float64{3}, 3}, {[]float64{9, 1}, 5}, {[]float64{9, 1, 2}, 2}, {[]float64{4, 1, 2, 3}, 2.5}} {
-		before := slices.Clone(c.in)
-		if got := median(c.in); got != c.want || !slices.Equal(before, c.in) {
-			t.Errorf("median of %v is %v", c.in, got)
-		}
-	}
-}
-
 func TestRow(t *testing.T) {
 	r := medians(made("set512", "etcd", 100))
 	if r.OpsPerSecond != 100 || r.P50Micros != 1000 || r.Ops != 50 || r.rounds != 5 || math.Abs(r.spread-1.5) > 1e-9 {

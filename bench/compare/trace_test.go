@@ -39,21 +39,21 @@ func TestTrace(t *testing.T) {
 		}
 	}
 	check := system.SyncCheck{Sets: 2, Majority: 2}
-	if _, err := judgeSyncs(check, sets); err == nil {
+	if _, err := judgeSyncs(check, sets, waiver{}); err == nil {
 		t.Error("a set that only one member synced passed the check")
 	}
 	check.Sets = 1
-	if _, err := judgeSyncs(check, sets); err == nil {
+	if _, err := judgeSyncs(check, sets, waiver{}); err == nil {
 		t.Error("a trace with too many sets passed the check")
 	}
-	if _, err := judgeSyncs(check, sets[:1]); err != nil {
+	if _, err := judgeSyncs(check, sets[:1], waiver{}); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestJudgeLinear(t *testing.T) {
 	good := system.LinearCheck{Writes: 1000, Reads: []int64{500, 500, 500}}
-	if _, err := judgeLinear(good); err != nil {
+	if _, err := judgeLinear(good, waiver{}); err != nil {
 		t.Error(err)
 	}
 	for name, bad := range map[string]system.LinearCheck{
@@ -62,7 +62,7 @@ func TestJudgeLinear(t *testing.T) {
 		"no writes":  {Reads: []int64{500}},
 		"no members": {Writes: 1000},
 	} {
-		if _, err := judgeLinear(bad); err == nil {
+		if _, err := judgeLinear(bad, waiver{}); err == nil {
 			t.Errorf("%s: it passed the check", name)
 		}
 	}

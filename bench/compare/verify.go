@@ -53,13 +53,13 @@ func verifySyncs(ctx context.Context, b binaries, name string, o childOptions) (
 		if len(checks) != 1 {
 			return fmt.Errorf("the check printed %d results, want 1", len(checks))
 		}
-		outcome, err = judgeSyncs(checks[0], readTrace(bytes.Lines(trace)))
+		outcome, err = judgeSyncs(checks[0], readTrace(bytes.Lines(trace)), waivers[name])
 		return err
 	})
 	return outcome, err
 }
 
-func judgeSyncs(c system.SyncCheck, sets []syncedSet) (string, error) {
+func judgeSyncs(c system.SyncCheck, sets []syncedSet, w waiver) (string, error) {
 	if len(sets) != c.Sets {
 		return "", fmt.Errorf("the trace shows %d sets, want %d", len(sets), c.Sets)
 	}
@@ -71,8 +71,12 @@ func judgeSyncs(c system.SyncCheck, sets []syncedSet) (string, error) {
 		}
 	}
 	outcome := fmt.Sprintf("%d sets, one at a time, with %.1f syncs each", c.Sets, float64(syncs)/float64(c.Sets))
-	if short > 0 {
-		return outcome, fmt.Errorf("%d of %d sets were acknowledged before %d members had synced", short, c.Sets, c.Majority)
+	early := fmt.Sprintf("%d of %d sets were acknowledged before %d members had synced", short, c.Sets, c.Majority)
+	switch {
+	case w.syncs:
+		return outcome + "; it promises no sync, and " + early, nil
+	case short > 0:
+		return outcome, errors.New(early)
 	}
 	return fmt.Sprintf("%s, on at least %d member(s)", outcome, c.Majority), nil
 }
@@ -91,15 +95,15 @@ func verifyLinear(ctx context.Context, b binaries, name string, o childOptions) 
 	if len(checks) != 1 {
 		return "", fmt.Errorf("the check printed %d results, want 1", len(checks))
 	}
-	return judgeLinear(checks[0])
+	return judgeLinear(checks[0], waivers[name])
 }
 
 // enoughReads is how many reads on each member are needed for a valid check.
 const enoughReads = 100
 
-func judgeLinear(c system.LinearCheck) (string, error) {
+func judgeLinear(c system.LinearCheck, w waiver) (string, error) {
 	outcome := fmt.Sprintf("%d counted writes, reads by member %v", c.Writes, c.Reads)
-	if c.Stale > 0 {
+	if c.Stale > 0 && !w.linear {
 		return outcome, fmt.Errorf("%d reads were stale: %s", c.Stale, c.Example)
 	}
 	for member, n := range c.Reads {
@@ -109,6 +113,9 @@ func judgeLinear(c system.LinearCheck) (string, error) {
 	}
 	if c.Writes < enoughReads || len(c.Reads) == 0 {
 		return outcome, errors.New("too few writes or reads for a valid check")
+	}
+	if w.linear {
+		return fmt.Sprintf("%s; it promises no linearizable reads, and %d were stale", outcome, c.Stale), nil
 	}
 	return outcome + ", none stale", nil
 }

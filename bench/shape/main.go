@@ -16,7 +16,7 @@ import (
 )
 
 var shapes = map[string]func(*run){
-	"basic": basic, "grow": grow, "cold": cold, "counter": counter, "ycsb": ycsb,
+	"basic": basic, "grow": grow, "counter": counter, "ycsb": ycsb,
 	"queue": queue, "beside": beside, "catchup": catchup, "watches": watches, "space": space,
 }
 

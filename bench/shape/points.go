@@ -56,19 +56,6 @@ func grow(r *run) {
 	}
 }
 
-// cold gets uniformly chosen keys after a restart. Use -intervals to see the caches fill.
-func cold(r *run) {
-	r.fill(r.keys, uuid)
-	if !r.restart() {
-		return
-	}
-	for _, c := range r.crowds() {
-		r.report(c.label, r.loop(c.label, c.callers, func(ctx context.Context, me *load.Caller) error {
-			return r.get(ctx, c.at(me.Index), me.Rand.IntN(r.keys))
-		}))
-	}
-}
-
 // counter changes one key with Set, with an atomic add, and with Update. It reports which part of the
 // calls the slowest member got, and checks the sum.
 func counter(r *run) {

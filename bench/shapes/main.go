@@ -13,13 +13,13 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
-	"time"
+
+	"github.com/replkv/replkv/bench/binaries"
 )
 
 var flags = flag.NewFlagSet("shapes", flag.ExitOnError)
@@ -49,7 +49,7 @@ func run(ctx context.Context, systems []string, library string, names, extra []s
 		return err
 	}
 	defer os.RemoveAll(bin)
-	if err := build(ctx, bin, systems, library); err != nil {
+	if err := binaries.Build(ctx, bin, systems, library); err != nil {
 		return fmt.Errorf("build: %w", err)
 	}
 	var failed []error // a shape that fails is a result, so the others still run
@@ -61,7 +61,7 @@ func run(ctx context.Context, systems []string, library string, names, extra []s
 				continue
 			}
 			fmt.Printf("# go -C bench run ./cmd/%s shape %s\n", system, strings.Join(args, " "))
-			if err := execute(ctx, filepath.Join(bin, system), append([]string{"shape"}, args...)...); err != nil {
+			if err := binaries.Run(ctx, filepath.Join(bin, system), append([]string{"shape"}, args...)...); err != nil {
 				failed = append(failed, fmt.Errorf("%s %s: %w", system, args[0], err))
 			}
 		}
@@ -83,37 +83,4 @@ func runsOf(names []string) (runs []string, err error) {
 		}
 	}
 	return runs, nil
-}
-
-// build builds the systems into bin. For another library, it uses a changed copy of go.mod.
-func build(ctx context.Context, bin string, systems []string, library string) error {
-	args := []string{"build", "-o", bin}
-	if library != "" {
-		for _, name := range []string{"go.mod", "go.sum"} {
-			text, err := os.ReadFile(name)
-			if err == nil {
-				err = os.WriteFile(filepath.Join(bin, name), text, 0o644)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		modfile := "-modfile=" + filepath.Join(bin, "go.mod")
-		if err := execute(ctx, "go", "mod", "edit", modfile, "-replace", "github.com/replkv/replkv="+library); err != nil {
-			return err
-		}
-		args = append(args, modfile, "-mod=mod")
-	}
-	for _, system := range systems {
-		args = append(args, "./cmd/"+system)
-	}
-	return execute(ctx, "go", args...)
-}
-
-func execute(ctx context.Context, program string, args ...string) error {
-	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // so that it deletes its data
-	cmd.WaitDelay = time.Minute
-	return cmd.Run()
 }

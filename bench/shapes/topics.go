@@ -24,8 +24,6 @@ var topics = []topic{
 	{"reads", []string{
 		"basic -keys 200 -ops get -value 65536",
 		"basic -keys 20 -ops get -value 1048576 -callers 16",
-		"cold -members 1 -keys 3000000 -duration 20s -intervals 5",
-		"replkv: cold -members 1 -keys 3000000 -duration 20s -intervals 5 -cache 134217728",
 	}},
 	{"space", []string{"space -members 1 -keys 200000 -duration 60s"}},
 	{"crowded", []string{

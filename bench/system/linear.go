@@ -79,7 +79,10 @@ func linear(s System, d time.Duration, emit func(any) error) error {
 					fail(err)
 					return
 				}
-				got, err := strconv.ParseInt(string(v), 10, 64)
+				got := int64(-1) // a missing counter is older than any value
+				if v != nil {
+					got, err = strconv.ParseInt(string(v), 10, 64)
+				}
 				if err != nil {
 					fail(err)
 					return

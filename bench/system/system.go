@@ -6,7 +6,8 @@ import (
 	"net"
 )
 
-// A KV is one way to access a system. Its methods may be called concurrently.
+// A KV is one way to access a system. Its methods may be called concurrently. compare/waivers.go lists the systems
+// that guarantee less than this.
 type KV interface {
 	// Set returns once a majority of the members have synced the write and it is visible to Get.
 	Set(ctx context.Context, key string, value []byte) error

@@ -62,6 +62,12 @@ func (w Workload) Lasts(d time.Duration) time.Duration {
 	return cmp.Or(d, 4*time.Second)
 }
 
+// Writes reports whether the workload writes.
+func (w Workload) Writes() bool { return w.Does == sets || w.Does == mixed }
+
+// Reads reports whether the workload reads.
+func (w Workload) Reads() bool { return w.Does != sets }
+
 // WorkloadNames returns the names of all workloads.
 func WorkloadNames() []string {
 	var out []string

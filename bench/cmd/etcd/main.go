@@ -1,9 +1,10 @@
 // Command etcd measures embedded etcd: three servers in one process, accessed through v3client
 // within the process and through clientv3 over TCP.
-// With the arguments "shape NAME", it runs a shape instead of the workloads.
+// With the arguments "shape NAME", it runs a shape instead of the workloads. It also serves the group reads.
 package main
 
 import (
+	"github.com/replkv/replkv/bench/reader"
 	"github.com/replkv/replkv/bench/shape"
 	"github.com/replkv/replkv/bench/system"
 )
@@ -11,6 +12,10 @@ import (
 func main() {
 	if shape.Requested() {
 		shape.Main("etcd", openPeers)
+		return
+	}
+	if reader.Requested() {
+		reader.Main("etcd", openSingle)
 		return
 	}
 	system.Main("etcd", "go.etcd.io/etcd/server/v3", open)

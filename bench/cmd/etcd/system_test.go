@@ -3,6 +3,7 @@ package main
 import (
 	"testing"
 
+	"github.com/replkv/replkv/bench/reader/readertest"
 	"github.com/replkv/replkv/bench/shape/shapetest"
 	"github.com/replkv/replkv/bench/system/systemtest"
 )
@@ -10,3 +11,5 @@ import (
 func TestSystem(t *testing.T) { systemtest.Run(t, open) }
 
 func TestShapes(t *testing.T) { shapetest.Run(t, openPeers) }
+
+func TestReader(t *testing.T) { readertest.Run(t, openSingle) }

@@ -1,5 +1,5 @@
 // Command pebble measures a single Pebble store that syncs every write, but does not replicate it.
-// The result is an upper bound for the other systems.
+// The result is an upper bound for the other systems. It also serves the group reads.
 package main
 
 import (
@@ -7,10 +7,17 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/bench/reader"
 	"github.com/replkv/replkv/bench/system"
 )
 
-func main() { system.Main("pebble", "github.com/cockroachdb/pebble/v2", open) }
+func main() {
+	if reader.Requested() {
+		reader.Main("pebble", openSingle)
+		return
+	}
+	system.Main("pebble", "github.com/cockroachdb/pebble/v2", open)
+}
 
 type store struct{ db *pebble.DB }
 

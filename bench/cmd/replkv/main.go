@@ -1,8 +1,9 @@
 // Command replkv measures this library with its default settings: three stores in one process.
-// With the arguments "shape NAME", it runs a shape instead of the workloads.
+// With the arguments "shape NAME", it runs a shape instead of the workloads. It also serves the group reads.
 package main
 
 import (
+	"github.com/replkv/replkv/bench/reader"
 	"github.com/replkv/replkv/bench/shape"
 	"github.com/replkv/replkv/bench/system"
 )
@@ -10,6 +11,10 @@ import (
 func main() {
 	if shape.Requested() {
 		shape.Main("replkv", openPeers)
+		return
+	}
+	if reader.Requested() {
+		reader.Main("replkv", openSingle)
 		return
 	}
 	system.Main("replkv", "github.com/replkv/replkv", open)

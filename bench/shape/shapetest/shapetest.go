@@ -18,7 +18,7 @@ func Run(t *testing.T, open shape.Open) {
 		"basic -members 3 -rtt 2ms -on follower": "set on=follower",
 		"counter -members 3 -on all":             "update on=all",
 		"grow":                                   "keys=110",
-		"cold -intervals 2":                      "part=2",
+		"basic -ops get -intervals 2":            "part=2",
 		"ycsb":                                   "F on=leader",
 		"queue":                                  "lock passed=100",
 		"beside":                                 "scan_every=5ms",

@@ -14,7 +14,12 @@ import (
 
 // Run opens a cluster, writes on the leader, and reads on every member and over TCP. It takes
 // several seconds, and is skipped with -short.
-func Run(t *testing.T, open func(dir string) (system.System, error)) {
+func Run(t *testing.T, open func(dir string) (system.System, error)) { run(t, open, false) }
+
+// RunStale is Run for a system whose reads may be stale. It repeats each read until it sees the write.
+func RunStale(t *testing.T, open func(dir string) (system.System, error)) { run(t, open, true) }
+
+func run(t *testing.T, open func(dir string) (system.System, error), stale bool) {
 	if testing.Short() {
 		t.Skip("opens a cluster")
 	}
@@ -30,12 +35,22 @@ func Run(t *testing.T, open func(dir string) (system.System, error)) {
 	}()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+	want := func(where, value string, get func(context.Context, string) ([]byte, error)) {
+		t.Helper()
+		got, err := get(ctx, "key")
+		for stale && err == nil && string(got) != value { // ends with ctx
+			got, err = get(ctx, "key")
+		}
+		if err != nil || string(got) != value {
+			t.Errorf("on %s: %q, %v; want %q", where, got, err, value)
+		}
+	}
 	if err := s.Set(ctx, "key", []byte("value")); err != nil {
 		t.Fatal(err)
 	}
-	want(t, "the leader", "value")(s.Get(ctx, "key"))
+	want("the leader", "value", s.Get)
 	for i := range s.Readers() {
-		want(t, fmt.Sprint("member ", i), "value")(s.GetAny(ctx, i, "key"))
+		want(fmt.Sprint("member ", i), "value", func(ctx context.Context, key string) ([]byte, error) { return s.GetAny(ctx, i, key) })
 	}
 	if v, err := s.Get(ctx, "missing"); err == nil && v != nil {
 		t.Errorf("Get of a missing key returned %q", v)
@@ -57,14 +72,5 @@ func Run(t *testing.T, open func(dir string) (system.System, error)) {
 	if err := kv.Set(ctx, "key", []byte("changed")); err != nil {
 		t.Fatal(err)
 	}
-	want(t, "the client", "changed")(kv.Get(ctx, "key"))
-}
-
-func want(t *testing.T, where, value string) func([]byte, error) {
-	return func(got []byte, err error) {
-		t.Helper()
-		if err != nil || string(got) != value {
-			t.Errorf("on %s: %q, %v; want %q", where, got, err, value)
-		}
-	}
+	want("the client", "changed", kv.Get)
 }
