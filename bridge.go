@@ -29,8 +29,10 @@ type (
 
 func (c *Config) edges() *hook.Edges { return hook.EdgesIn(&c.edgeSlot) }
 
-// bridged implements bridge.Store.
+// bridged implements bridge.Store and bridge.Changes.
 type bridged struct{ db *DB }
+
+var _ bridge.Changes = bridged{}
 
 func (b bridged) Logger() *slog.Logger { return b.db.log }
 

@@ -40,9 +40,6 @@ type Store interface {
 	// Events returns the events at a revision that this member has applied, with their previous items. Unlike
 	// a watch, it does not count towards Config.MaxWatches.
 	Events(ctx context.Context, rev kv.Revision) ([]kv.Event, error)
-	// ChangedKeys returns the keys in r that were set or deleted after one revision, up to and including another that this
-	// member has applied. ok is false if there are more than most.
-	ChangedKeys(ctx context.Context, r kv.Range, after, through kv.Revision, most int) (keys []string, ok bool, err error)
 	// Reclaim removes the compacted history from this member's files, and returns when the space is free.
 	Reclaim(ctx context.Context) error
 	// Ready returns the verdict as an error if the probe /readyz of DB.HealthHandler fails.
@@ -64,6 +61,16 @@ type Store interface {
 	// Freeze returns this member's current state. It needs no quorum.
 	Freeze(ctx context.Context) (Frozen, error)
 }
+
+// Changes is a further part of each Store. It is separate, because an interface of a release must not gain methods.
+type Changes interface {
+	// ChangedKeys returns the keys in r that were set or deleted after one revision, up to and including another that this
+	// member has applied. ok is false if there are more than most.
+	ChangedKeys(ctx context.Context, r kv.Range, after, through kv.Revision, most int) (keys []string, ok bool, err error)
+}
+
+// ChangesOf returns that part of s.
+func ChangesOf(s Store) Changes { return s.(Changes) }
 
 // Frozen is a state that neither writes nor compactions change. It keeps old files on disk until Close.
 type Frozen interface {
