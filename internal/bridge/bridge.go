@@ -62,6 +62,16 @@ type Store interface {
 	Freeze(ctx context.Context) (Frozen, error)
 }
 
+// Changes is a further part of each Store. It is separate, because an interface of a release must not gain methods.
+type Changes interface {
+	// ChangedKeys returns the keys in r that were set or deleted after one revision, up to and including another that this
+	// member has applied. ok is false if there are more than most.
+	ChangedKeys(ctx context.Context, r kv.Range, after, through kv.Revision, most int) (keys []string, ok bool, err error)
+}
+
+// ChangesOf returns that part of s.
+func ChangesOf(s Store) Changes { return s.(Changes) }
+
 // Frozen is a state that neither writes nor compactions change. It keeps old files on disk until Close.
 type Frozen interface {
 	Revision() kv.Revision
