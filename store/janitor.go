@@ -33,6 +33,8 @@ type janitor struct {
 	surveying atomic.Bool
 	hadRound  atomic.Bool
 
+	arranged kv.Revision // the newest revision when arrange last began; only keepHistory uses it
+
 	// Only keepHistory uses these. They describe the engine eng.
 	last struct {
 		eng       weak.Pointer[database]
@@ -178,9 +180,11 @@ func (j *janitor) keepHistory() {
 // arrange takes a step of index.Arrange. It returns when to take the next one, or nil if that can wait for a round.
 func (j *janitor) arrange() <-chan time.Time {
 	began, before, stepped := time.Now(), j.s.State().Revision, false
+	brisk := before == j.arranged
+	j.arranged = before
 	err := j.with(j.ctx, func(ctx context.Context, e *database) (err error) {
 		if e.damage.Load() == nil {
-			stepped, err = e.index.Arrange(ctx)
+			stepped, err = e.index.Arrange(ctx, brisk)
 		}
 		return err
 	})

@@ -30,7 +30,7 @@ import (
 func arrangeSteps(ctx context.Context, x *index.Index, steps int, after func() error) error {
 	_, err := x.Remove(ctx, x.Compacted(), true)
 	for more := true; more && err == nil && steps > 0; steps-- {
-		if more, err = x.Arrange(ctx); err == nil && after != nil {
+		if more, err = x.Arrange(ctx, false); err == nil && after != nil {
 			err = after()
 		}
 	}

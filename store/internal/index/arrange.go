@@ -24,12 +24,16 @@ const (
 )
 
 // Arrange takes one step toward having the lasting values in few runs. It reports whether there was one to take.
-func (x *Index) Arrange(ctx context.Context) (bool, error) {
+// If there are no writers to wait for it, brisk lets it use most of a processor.
+func (x *Index) Arrange(ctx context.Context, brisk bool) (bool, error) {
 	if !x.permitsRuns() {
 		return false, nil
 	}
 	settled, _, edge := x.pieces()
 	room, pace := x.room(), newPacer(ctx)
+	if brisk {
+		pace.ratio = 1.0 / 8
+	}
 	mayMerge := room > 4*x.sizes.release
 	if x.merging() {
 		if !mayMerge {
