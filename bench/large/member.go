@@ -144,16 +144,17 @@ func moveMember(o *options) (err error) {
 		return err
 	}
 	began, size := time.Now(), db.Status().StateBytes
-	cpuBefore, before := load.Spent()
-	ended, cpu, written, peak := began, cpuBefore, before, size
+	before := load.Spent()
+	ended, last, peak := began, before, size
 	for time.Since(ended) < calm {
 		time.Sleep(time.Second)
-		if nowCPU, now := load.Spent(); now > written+1<<20 {
-			ended, cpu, written, peak = time.Now(), nowCPU, now, max(peak, db.Status().StateBytes)
+		if now := load.Spent(); now.Since(last).Written > 1<<20 {
+			ended, last, peak = time.Now(), now, max(peak, db.Status().StateBytes)
 		}
 	}
+	cost := last.Since(before)
 	fmt.Printf("%-34s %8.0f s, CPU %.0f s, %.1f GB written, which is %.1f times the state; it grew by up to %.0f MB\n", "replkv: moving",
-		ended.Sub(began).Seconds(), (cpu - cpuBefore).Seconds(), float64(written-before)/1e9, float64(written-before)/float64(size), float64(peak-size)/1e6)
+		ended.Sub(began).Seconds(), cost.CPU.Seconds(), float64(cost.Written)/1e9, float64(cost.Written)/float64(size), float64(peak-size)/1e6)
 	return o.measureMember(ctx, db, "replkv, moved")
 }
 

@@ -30,12 +30,6 @@ func usage() used {
 	return u
 }
 
-// Spent returns the CPU time that the process has used, and the bytes that it has written to disk.
-func Spent() (cpu time.Duration, written int64) {
-	u := usage()
-	return u.cpu, u.written
-}
-
 // resetPeak resets the peak of the resident memory. If the platform does not support this, the
 // reported peak is the highest value since the process started.
 func resetPeak() { _ = os.WriteFile("/proc/self/clear_refs", []byte("5"), 0) }
