@@ -37,6 +37,27 @@ var ofInterruptions = []mutant{
 		by:   trial{pkg: "store", run: "^TestRunsAgain$", why: `rows that were not removed`},
 	},
 	{
+		name: "a merge frees keys that it has not copied",
+		file: "store/internal/index/merge.go",
+		old:  "r.ID.AppendKey(nil, []byte(x.merge.next))}",
+		new:  `r.ID.AppendKey(nil, []byte(x.merge.next+"9"))}`,
+		by:   trial{pkg: "store", run: "^TestWritesDuringMerge$", why: `a change listed in the index is missing`},
+	},
+	{
+		name: "a merge forgets its counts at a restart",
+		file: "store/internal/index/move.go",
+		old:  "		x.merge, err = decodeMergeProgress(b)\n",
+		new:  "		x.merge, err = decodeMergeProgress(b)\n		x.merge.kept = segment{}\n",
+		by:   trial{pkg: "store", run: "^TestWritesDuringMerge$", why: `changes to keep`},
+	},
+	{
+		name: "a saved filter lacks the keys that have moved since",
+		file: "store/internal/index/memo.go",
+		old:  "run.Next > rev+1 {",
+		new:  "run.First > rev+1 {",
+		by:   trial{pkg: "store", run: "^TestMemoKnowsMovedKeys$", why: `key \d+: .*not found`},
+	},
+	{
 		name: "a truncation of the log that runs again loses the earlier entries",
 		file: "store/raftlog/log.go",
 		old:  "n >= 0 && begins[n] >= c.begins",
