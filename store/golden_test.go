@@ -109,6 +109,7 @@ func TestGoldenRuns(t *testing.T) {
 	g.add("key of the layout", row.LayoutKey)
 	g.add("key of the merge", row.MergeKey)
 	g.add("change in run 300", row.RunID(300).AppendKey(nil, []byte("k\x00")))
+	g.add("sample of run 300", row.RunID(300).SampleKey([]byte("k\x00")))
 	l := goldenLayout()
 	g.add("layout", l.Append(nil))
 	if back, err := row.DecodeLayout(l.Append(nil)); err != nil || !reflect.DeepEqual(back, l) {

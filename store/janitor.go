@@ -214,7 +214,7 @@ func collect(ctx context.Context, e *database) error {
 	if e.damage.Load() != nil {
 		return nil
 	}
-	return e.index.Collect(ctx, index.UsualPart)
+	return e.index.Collect(ctx)
 }
 
 // round does the work that further writes would cause, in case none arrive. It removes history that has waited for

@@ -32,11 +32,15 @@ func (s *Store) Swept() kv.Revision {
 
 // SetRoom tells the store by how many bytes its files can grow before writes must be refused. Moving values into key order
 // needs some space for a while, and waits if there is too little. Without a call, there is no limit.
-func (s *Store) SetRoom(bytes int64) { s.spare.Store(&bytes) }
+func (s *Store) SetRoom(bytes int64) {
+	size, _ := s.Size() // it fails only if the store does no more work
+	s.mostBytes.Store(new(min(bytes, math.MaxInt64-size) + size))
+}
 
-func (s *Store) room() int64 {
-	if bytes := s.spare.Load(); bytes != nil {
-		return *bytes
+// room returns what is left of the room for an engine.
+func (s *Store) room(e *database) int64 {
+	if most := s.mostBytes.Load(); most != nil {
+		return *most - e.Size()
 	}
 	return math.MaxInt64
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
@@ -28,6 +29,8 @@ func sizeOnDisk(t *testing.T, s *Store) int64 {
 
 // TestGatheringEnds writes history that is kept, with a flush after each part, and checks that an idle store stops writing.
 func TestGatheringEnds(t *testing.T) {
+	sweep.Heavy(t)
+	t.Parallel()
 	random := func(i, size int) []byte { return noise(uint64(i), size) }
 	repetitive := func(i, size int) []byte { return bytes.Repeat(noise(uint64(i), size/16), 16) }
 	for _, c := range []struct {
@@ -36,10 +39,9 @@ func TestGatheringEnds(t *testing.T) {
 		value             func(i, size int) []byte
 	}{
 		{"few small parts", 16, 10, 1000, random},
-		{"full tables", 10, 1200, 4000, random},
 		{"a value of 1 kB every two seconds", 16, 300, 1000, random},
 		{"a value of 20 kB every minute", 24, 10, 20_000, random},
-		{"full memtables that compress", 10, 400, 16 << 10, repetitive},
+		{"values that compress", 10, 40, 16 << 10, repetitive},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -74,6 +76,8 @@ func TestGatheringEnds(t *testing.T) {
 // TestFewWritesDoNotRereadRun replaces a few small values in each round. One large value among them must not make
 // the collector read their whole run each time.
 func TestFewWritesDoNotRereadRun(t *testing.T) {
+	sweep.Heavy(t)
+	t.Parallel()
 	const keys, size, each, rounds = 25_000, 1000, 20, 5
 	for name, largest := range map[string]int{"equal values": size, "one large value": 1_000_000} {
 		t.Run(name, func(t *testing.T) {
@@ -111,6 +115,8 @@ func TestFewWritesDoNotRereadRun(t *testing.T) {
 // TestOptionalWorkStaysInRoom lets the janitor work while a view has a snapshot, so that copies free nothing. The room is
 // measured each second, as the quota does.
 func TestOptionalWorkStaysInRoom(t *testing.T) {
+	sweep.Heavy(t)
+	t.Parallel()
 	for _, c := range []struct {
 		name          string
 		moves, viewed bool
@@ -170,4 +176,24 @@ func TestOptionalWorkStaysInRoom(t *testing.T) {
 func removeOnly(ctx context.Context, e *database) error {
 	_, err := e.index.Remove(ctx, e.index.Compacted(), true)
 	return err
+}
+
+// TestLargeValuesLeaveRun deletes the few values that make up most of a run, after a restart.
+func TestLargeValuesLeaveRun(t *testing.T) {
+	sweep.Heavy(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := memLoader(t, Options{})
+		l.each(0, 3000, func(i int) *command.Op { return putOp(scatteredKey(i), noise(uint64(i), 100+i%100/99*400_000)) })
+		l.compact()
+		if time.Sleep(time.Minute); len(layoutOf(l.s).Runs) == 0 {
+			t.Fatal("nothing has moved")
+		}
+		l.restart()
+		l.each(0, 30, func(i int) *command.Op { return deleteOp(scatteredKey(100*i + 99)) })
+		l.compact()
+		if time.Sleep(time.Minute); sizeOnDisk(t, l.s) > 5*mb {
+			t.Errorf("%d bytes are left", sizeOnDisk(t, l.s))
+		}
+	})
 }

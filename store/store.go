@@ -31,10 +31,10 @@ type Store struct {
 	// store has been closed, and must then not delete the files of a store that was opened later.
 	nonce string
 
-	eng   atomic.Pointer[database] // nil once closed
-	state atomic.Pointer[State]    // state as of the last committed batch
-	looks atomic.Int64             // operations applied, and rows that they read; see Progress
-	spare atomic.Pointer[int64]    // see SetRoom
+	eng       atomic.Pointer[database] // nil once closed
+	state     atomic.Pointer[State]    // state as of the last committed batch
+	looks     atomic.Int64             // operations applied, and rows that they read; see Progress
+	mostBytes atomic.Pointer[int64]    // the size and the room at the last SetRoom
 
 	// apply serializes Apply, Advance and Install, and guards the applier.
 	apply struct {
@@ -228,7 +228,7 @@ func (s *Store) load(eng *database) (c contents, err error) {
 	}
 	eng.state = c.state
 	o := s.opts.index()
-	o.Room = s.room
+	o.Room = func() int64 { return s.room(eng) }
 	eng.index = index.New(&eng.Engine, o, func() { s.janitor.look() })
 	return c, eng.index.Load(c.state.position())
 }

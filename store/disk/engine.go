@@ -164,8 +164,12 @@ func (e *forEngine) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 		}
 		f = &valueFile{newBufferedFile(f), e.fatal}
 	case isTable(base):
-		writing.Add(1)
-		f = &tableFile{File: newBufferedFile(f), closing: &e.closing, flush: c == flushCategory}
+		counted := int32(0)
+		if f.Fd() != vfs.InvalidFd { // in virtual time, the sleep of yield would never end during a write stall
+			counted = 1
+		}
+		writing.Add(counted)
+		f = &tableFile{File: newBufferedFile(f), counted: counted, closing: &e.closing, flush: c == flushCategory}
 	}
 	return f, nil
 }

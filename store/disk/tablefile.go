@@ -29,6 +29,7 @@ func (f *bufferedFile) SyncData() error             { return cmp.Or(f.w.Flush(),
 // tableFile is a table that is being written by a flush or a compaction.
 type tableFile struct {
 	vfs.File
+	counted int32        // what it has added to writing
 	closing *atomic.Bool // set when the engine is being closed
 	flush   bool
 }
@@ -71,6 +72,6 @@ func restIfFull(err error, closing *atomic.Bool) {
 }
 
 func (f *tableFile) Close() error {
-	writing.Add(-1)
+	writing.Add(-f.counted)
 	return f.File.Close()
 }

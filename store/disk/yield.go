@@ -36,7 +36,7 @@ func (w *yieldingWriter) AddKey(key []byte) {
 	}
 }
 
-// writing is the number of tables that all engines in this process are currently writing.
+// writing is the number of tables that all engines in this process are currently writing to real files.
 var writing atomic.Int32
 
 // yield lets other goroutines run. Gosched is not enough if tables are being written on all

@@ -31,7 +31,7 @@ type Usage struct {
 // KeptTable is a table of changes that are not settled.
 type KeptTable struct {
 	First, Last uint64 // revisions
-	Own, Values int64  // bytes in the table, and in value files
+	Bytes       int64  // as a compaction counts them: with the table's values before compression
 }
 
 // ChangeTable is a table of changes that rewriting its segments would replace.
@@ -49,6 +49,7 @@ const smallFileBytes = 64 << 10
 type valueRef struct {
 	file  uint64
 	bytes int64
+	raw   int64 // the same before compression
 }
 
 // valueRefs returns what a table refers to. Pebble exports the files, but not the bytes. If a later version keeps
@@ -60,10 +61,11 @@ func valueRefs(t *pebble.TableInfo) (refs []valueRef) {
 	}
 	for i := range list.Len() {
 		file, size := list.Index(i).FieldByName("FileID"), list.Index(i).FieldByName("EstimatedPhysicalSize")
-		if !file.CanUint() || !size.CanUint() {
+		raw := list.Index(i).FieldByName("ValueSize")
+		if !file.CanUint() || !size.CanUint() || !raw.CanUint() {
 			return nil
 		}
-		refs = append(refs, valueRef{file.Uint(), int64(size.Uint())})
+		refs = append(refs, valueRef{file.Uint(), int64(size.Uint()), int64(raw.Uint())})
 	}
 	return refs
 }
@@ -202,7 +204,11 @@ func (u *Usage) addChanges(levels [][]pebble.SSTableInfo, edge uint64, pinned pe
 				files[r.file], size = valueFile{live: f.live + r.bytes, held: f.held || held}, size+r.bytes
 			}
 			if c.First > edge && t.LargestSeqNum < pinned {
-				u.Kept = append(u.Kept, KeptTable{First: c.First, Last: c.Last, Own: int64(t.Size), Values: size - int64(t.Size)})
+				kept := KeptTable{First: c.First, Last: c.Last, Bytes: int64(t.Size)}
+				for _, r := range refs {
+					kept.Bytes += r.raw
+				}
+				u.Kept = append(u.Kept, kept)
 			}
 			if u.Changes += size; held {
 				continue

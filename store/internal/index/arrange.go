@@ -2,7 +2,10 @@ package index
 
 import (
 	"context"
+	"errors"
 	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -30,7 +33,7 @@ func (x *Index) Arrange(ctx context.Context, brisk bool) (bool, error) {
 		return false, nil
 	}
 	settled, _, edge := x.pieces()
-	room, pace := x.room(), newPacer(ctx)
+	room, pace := x.spare(), newPacer(ctx)
 	if brisk {
 		pace.ratio = 1.0 / 8
 	}
@@ -54,6 +57,14 @@ func (x *Index) Arrange(ctx context.Context, brisk bool) (bool, error) {
 		return true, x.beginMerge(runs)
 	}
 	return false, nil
+}
+
+// spare returns how much space work may take that could also wait. While a view has a snapshot, a copy frees nothing.
+func (x *Index) spare() int64 {
+	if x.views.snapshots.Load() > 0 {
+		return 0
+	}
+	return x.room()
 }
 
 func (x *Index) permitsRuns() bool {
@@ -105,29 +116,36 @@ func (x *Index) nextToMove(settled []piece, edge uint64) (oldest *piece, err err
 // lasting reports whether the needed changes of a piece in place are likely to stay needed: whether at least three quarters
 // have not been replaced in the history that is kept. The others are left to die where they are.
 func (x *Index) lasting(p *piece, edge uint64) (_ bool, err error) {
-	newest, replaced := 0, 0
-	span := p.next - p.first
-	for i, n := uint64(0), min(span, probes); i < n && err == nil; i++ {
-		for k := range row.Keys(x.db, row.NumberKey(row.SpaceChange, p.first+i*(span/n)), row.NumberKey(row.SpaceChange, p.next), &err) {
-			rev, key, err := row.SplitNumberKey(k)
-			if err != nil {
-				return false, err
-			}
-			v, err := x.Newest(key)
-			if err != nil {
-				return false, err
-			}
-			if v.Mod == rev && v.Live() {
-				newest++
-			} else if gone, err := x.isGone(rev, key, edge); err != nil {
-				return false, err
-			} else if !gone {
-				replaced++
-			}
-			break
+	lower, upper := p.bounds()
+	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	if err != nil {
+		return false, row.AsCorrupt(err)
+	}
+	defer func() { err = errors.Join(err, row.AsCorrupt(it.Close())) }()
+	newest, replaced, stride := 0, 0, (p.next-p.first)/probes
+	for i, ok := uint64(1), it.First(); ok && i <= probes; i++ {
+		rev, key, err := row.SplitNumberKey(it.Key())
+		if err != nil {
+			return false, err
+		}
+		v, err := x.Newest(key)
+		if err != nil {
+			return false, err
+		}
+		if v.Mod == rev && v.Live() {
+			newest++
+		} else if gone, err := x.isGone(rev, key, edge); err != nil {
+			return false, err
+		} else if !gone {
+			replaced++
+		}
+		if next := p.first + i*stride; next > rev {
+			ok = it.SeekGE(row.NumberKey(row.SpaceChange, next))
+		} else {
+			ok = it.Next()
 		}
 	}
-	return newest >= 3*replaced, err
+	return newest >= 3*replaced, nil
 }
 
 // nextToMerge returns consecutive pieces whose runs should be merged, if there are any.

@@ -59,9 +59,9 @@ func TestMergesAreFew(t *testing.T) {
 }
 
 func TestNextToGather(t *testing.T) {
-	tables := func(n int, own, values int64) (out []engine.KeptTable) {
+	tables := func(n int, bytes int64) (out []engine.KeptTable) {
 		for i := range uint64(n) {
-			out = append(out, engine.KeptTable{First: 10*i + 1, Last: 10*i + 10, Own: own, Values: values})
+			out = append(out, engine.KeptTable{First: 10*i + 1, Last: 10*i + 10, Bytes: bytes})
 		}
 		return out
 	}
@@ -71,11 +71,11 @@ func TestNextToGather(t *testing.T) {
 		first uint64
 		next  uint64 // 0 for none
 	}{
-		{"few", tables(7, 1000, 300), 0, 0},
-		{"many", tables(9, 1000, 300), 0, 91},
-		{"already tried", tables(9, 1000, 300), 91, 0},
-		{"with large files of values", tables(9, 1000, fullTable), 0, 0},
-		{"as large as a compaction makes them", tables(9, 2*splitTable, 0), 0, 0},
+		{"few", tables(7, 1000), 0, 0},
+		{"many", tables(9, 1000), 0, 91},
+		{"too many", tables(99, 1000), 0, 10*mostGathered + 1},
+		{"already tried", tables(9, 1000), 91, 0},
+		{"as large as a compaction makes them", tables(9, 2*splitTable), 0, 0},
 	} {
 		if p := nextToGather(c.kept, c.first); (p == nil) != (c.next == 0) || p != nil && (p.first != 1 || p.next != c.next) {
 			t.Errorf("%s: %+v", c.name, p)

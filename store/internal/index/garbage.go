@@ -103,18 +103,20 @@ const (
 
 // collector chooses the steps of one collection. It takes none twice, so a collection always ends.
 type collector struct {
-	part, slack int64
-	rows        int // how many more changes it may measure
-	compacted   bool
-	gathered    uint64          // the history before this revision is not gathered again
-	rewritten   map[uint64]bool // by first revision
+	part, slack    int64
+	rows           int // how many more changes it may measure
+	segmentChanges int
+	compacted      bool
+	gathered       uint64          // the history before this revision is not gathered again
+	rewritten      map[uint64]bool // by first revision
 }
 
 // newCollector returns a collector that tolerates garbage up to 1/part of the state. The slack of a small
 // state shrinks faster than that, because a quota can be smaller than the usual slack.
 func newCollector(part int, z *sizes) *collector {
 	n := int64(min(max(part, 1), 1<<16))
-	return &collector{part: n, slack: z.slack * UsualPart * UsualPart / (n * n), rows: 4 * z.segmentChanges, rewritten: map[uint64]bool{}}
+	return &collector{part: n, slack: z.slack * UsualPart * UsualPart / (n * n), rows: 4 * z.segmentChanges, segmentChanges: z.segmentChanges,
+		rewritten: map[uint64]bool{}}
 }
 
 const (
@@ -159,7 +161,7 @@ func (c *collector) next(settled []piece, recent int64, files engine.Usage) (ste
 	case richest.score > 0 && tooMuch(garbage+garbage/16): // the margin spares changes of similar sizes a measurement
 		return c.take(richest.piece)
 	case vaguest.score > 0 && c.rows > 0 && tooMuch(garbage+doubt):
-		c.rows -= vaguest.piece.changes
+		c.rows -= min(vaguest.piece.changes, c.segmentChanges) // a run is not read
 		return stepMeasure, vaguest.piece
 	case !c.compacted && int64(files.SmallTables) > spareSmallFiles+files.Compactable/stepBytes:
 		return c.take(nil)
@@ -174,29 +176,26 @@ func (c *collector) next(settled []piece, recent int64, files engine.Usage) (ste
 }
 
 const (
-	// gatherGrowth is by how much gathering must enlarge the largest of its tables.
-	gatherGrowth = 8
-	// Tables below tinyTable count as equal. Those from fullTable on, with their values, are large enough.
-	tinyTable, fullTable = 16 << 10, 4 << 20
 	// splitTable is half the size at which a compaction splits a table. Gathering could not make such a table larger.
 	splitTable = 128 << 10
+	// These limit how many tables are gathered at once.
+	fewestGathered, mostGathered = 8, 32
 )
 
 // nextToGather returns revisions from first on whose tables should become one, or nil. Without this, history that is kept
 // for long would have a few files for each flush.
 func nextToGather(kept []engine.KeptTable, first uint64) *piece {
-	sizes := make([]int64, len(kept))
-	for i, t := range kept {
-		if t.First >= first && t.Own < splitTable && t.Own+t.Values < fullTable {
-			sizes[i] = max(tinyTable, t.Own+t.Values)
+	small := func(t engine.KeptTable) bool { return t.First >= first && t.Bytes < splitTable }
+	for from, to := 0, 0; from < len(kept); from = to + 1 {
+		for to = from; to < min(len(kept), from+mostGathered) && small(kept[to]); {
+			to++
+		}
+		if to-from >= fewestGathered {
+			last := slices.MaxFunc(kept[from:to], func(a, b engine.KeptTable) int { return cmp.Compare(a.Last, b.Last) })
+			return &piece{segment: segment{first: kept[from].First}, next: last.Last + 1}
 		}
 	}
-	from, to := bestMerge(sizes, gatherGrowth, 256, gatherGrowth*fullTable)
-	if from == to {
-		return nil
-	}
-	last := slices.MaxFunc(kept[from:to], func(a, b engine.KeptTable) int { return cmp.Compare(a.Last, b.Last) })
-	return &piece{segment: segment{first: kept[from].First}, next: last.Last + 1}
+	return nil
 }
 
 // take returns the step that rewrites p, or the compaction if p is nil.

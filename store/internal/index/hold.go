@@ -8,7 +8,6 @@ import (
 
 	"github.com/replkv/replkv/internal/base/collection"
 	"github.com/replkv/replkv/kv"
-	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -17,6 +16,8 @@ type views struct {
 	sync.Mutex
 	open map[*Hold]struct{}
 	peak collection.Peak
+
+	snapshots atomic.Int64 // that the other views have
 }
 
 // Hold keeps history readable for an open view. The zero value is ready for Admit.
@@ -53,7 +54,7 @@ func (x *Index) Dismiss(h *Hold) {
 	views.open = collection.ShrinkMap(views.open, &views.peak)
 	delete(views.open, h)
 	views.Unlock()
-	h.pinned.Load().release(x.eng)
+	h.pinned.Load().release(x)
 }
 
 // ReadHeld calls fn with a source that has the history that h keeps. If h gets a snapshot meanwhile, fn may have
@@ -86,12 +87,13 @@ func (x *Index) protect(compacted kv.Revision) error {
 	return x.writeThen(false, func() {
 		p := &pinned{snap: x.db.NewSnapshot(), layout: x.layout.Load()}
 		p.users.Store(1)
+		x.views.snapshots.Add(1)
 		each(func(v *Hold) {
 			p.users.Add(1)
 			v.pinned.Store(p)
 			delete(x.views.open, v)
 		})
-		p.release(x.eng)
+		p.release(x)
 	})
 }
 
@@ -102,8 +104,9 @@ type pinned struct {
 	users  atomic.Int64
 }
 
-func (p *pinned) release(e *engine.Engine) {
+func (p *pinned) release(x *Index) {
 	if p != nil && p.users.Add(-1) == 0 {
-		e.ReleaseSnapshot(p.snap)
+		x.eng.ReleaseSnapshot(p.snap)
+		x.views.snapshots.Add(-1)
 	}
 }

@@ -58,9 +58,10 @@ type Index struct {
 	values []byte
 
 	// Only the janitor uses these.
-	cleared uint64 // up to this revision, no rows are left in row.SpaceDeleted and row.SpaceTime
-	dropped int64  // size of the rows that it has deleted since its last flush
-	merge   mergeProgress
+	cleared  uint64 // up to this revision, no rows are left in row.SpaceDeleted and row.SpaceTime
+	dropped  int64  // size of the rows that it has deleted since its last flush
+	merge    mergeProgress
+	gathered uint64 // gathering the history before this revision has failed to save files
 
 	mu struct {
 		sync.RWMutex

@@ -75,9 +75,9 @@ func (x *Index) beginMerge(pieces []piece) error {
 	})
 }
 
-// finishMerge takes the remaining steps of the merge, if there is one.
-func (x *Index) finishMerge(pace *pacer) error {
-	for x.merging() {
+// finishMerge takes the remaining steps of the merge, if there is one, and subtracts them from steps. It stops when that is 0.
+func (x *Index) finishMerge(pace *pacer, steps *int) error {
+	for ; x.merging() && *steps > 0; *steps-- {
 		if err := x.mergeStep(pace); err != nil {
 			return err
 		}
@@ -141,8 +141,11 @@ func (x *Index) copyRuns(pace *pacer, p *piece, old []row.Run, edge uint64) (don
 			err = w.skip()
 		} else {
 			m.kept.add(len(key) + len(h.change))
+			if sample, chosen := sampleRow(into, p.live(), h.rev, key, len(key)+len(h.change)); chosen {
+				err = w.b.Set(sample.key, sample.value, nil)
+			}
 			k = into.AppendKey(k[:0], key)
-			err = w.put(k, h.row)
+			err = cmp.Or(err, w.put(k, h.row))
 		}
 		if err == nil {
 			err = in.advance()

@@ -3,6 +3,7 @@ package index
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -50,6 +51,11 @@ func (x *Index) move(pace *pacer, p *piece, edge uint64) error {
 	err = x.change(func(b *pebble.Batch) error {
 		i := x.mu.segments.at(p.first)
 		x.mu.segments = slices.Replace(x.mu.segments, i, i+1, s.segments...)
+		for _, r := range s.samples {
+			if err := b.Set(r.key, r.value, nil); err != nil {
+				return err
+			}
+		}
 		if err := x.setLayout(b, x.layout.Load().Replace(p.first, p.next, s.runs...)); err != nil {
 			return err
 		}
@@ -68,6 +74,7 @@ type sorter struct {
 
 	segments []segment // the last one is being collected
 	runs     []row.Run // those that have been written
+	samples  []keyRow  // of those runs
 	rows     []keyRow  // with user keys
 	buf      []byte
 }
@@ -98,16 +105,21 @@ func (s *sorter) end(next uint64) error {
 	slices.SortFunc(s.rows, func(a, b keyRow) int { return bytes.Compare(a.key, b.key) })
 	w := s.x.newCopier(s.pace)
 	var k []byte
+	whole := &s.segments[len(s.segments)-1]
 	for i, r := range s.rows {
 		if i > 0 && bytes.Equal(r.key, s.rows[i-1].key) {
 			return fmt.Errorf("%w: two compacted changes to %q seem to be needed", kv.ErrCorrupt, r.key)
+		}
+		rev, change, _ := row.SplitRunRow(r.value) // add has encoded it
+		if sample, chosen := sampleRow(id, whole.size(), rev, r.key, len(r.key)+len(change)); chosen {
+			s.samples = append(s.samples, sample)
 		}
 		k = id.AppendKey(k[:0], r.key)
 		if err := w.put(k, r.value); err != nil {
 			return err
 		}
 	}
-	s.runs = append(s.runs, row.Run{ID: id, First: s.segments[len(s.segments)-1].first, Next: next})
+	s.runs = append(s.runs, row.Run{ID: id, First: whole.first, Next: next})
 	return w.flush()
 }
 
@@ -126,7 +138,8 @@ func (x *Index) replaceRuns(b *pebble.Batch, p *piece, runs ...row.Run) error {
 			continue
 		}
 		lower, upper := r.ID.Bounds()
-		if err := b.DeleteRange(lower, upper, nil); err != nil {
+		first, next := r.ID.SampleBounds()
+		if err := errors.Join(b.DeleteRange(lower, upper, nil), b.DeleteRange(first, next, nil)); err != nil {
 			return err
 		}
 	}

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -21,7 +23,7 @@ func (x *Index) Reclaim(ctx context.Context, part int) error {
 	if err := x.removeCompacted(ctx); err != nil {
 		return err
 	}
-	return x.Collect(ctx, part)
+	return x.collect(ctx, part, math.MaxInt)
 }
 
 func (x *Index) reclaimAll(ctx context.Context) error {
@@ -31,7 +33,7 @@ func (x *Index) reclaimAll(ctx context.Context) error {
 	if err := x.compactRemoved(ctx); err != nil {
 		return err
 	}
-	if err := x.Collect(ctx, strictPart); err != nil {
+	if err := x.collect(ctx, strictPart, math.MaxInt); err != nil {
 		return err
 	}
 	return x.eng.AwaitDeletions(ctx)
@@ -48,13 +50,14 @@ func (x *Index) Sweep(ctx context.Context) error {
 	if err := x.removeCompacted(ctx); err != nil {
 		return err
 	}
-	if err := x.finishMerge(unpaced(ctx)); err != nil {
+	steps := math.MaxInt
+	if err := x.finishMerge(unpaced(ctx), &steps); err != nil {
 		return err
 	}
 	settled, _, edge := x.pieces()
 	for i := range settled {
 		if p := &settled[i]; p.gone > 0 {
-			if err := x.replace(ctx, p, edge); err != nil {
+			if err := x.replace(ctx, p, edge, &steps); err != nil {
 				return err
 			}
 		}
@@ -62,14 +65,19 @@ func (x *Index) Sweep(ctx context.Context) error {
 	return nil
 }
 
-// Collect takes steps until at most 1/part of the state is garbage.
-func (x *Index) Collect(ctx context.Context, part int) error {
+// Collect takes steps until at most 1/UsualPart of the state is garbage. It leaves most of a long merge to later calls, so that
+// history is removed meanwhile.
+func (x *Index) Collect(ctx context.Context) error { return x.collect(ctx, UsualPart, 16) }
+
+// collect takes steps until at most 1/part of the state is garbage, or the rest would take more than mergeSteps steps of a merge.
+func (x *Index) collect(ctx context.Context, part, mergeSteps int) error {
 	if l := x.layout.Load(); part > UsualPart && x.merging() && x.merge.held > 0 { // the merge may be waiting for room
 		if err := x.release(unpaced(ctx), l.Within(l.Merge.First, l.Merge.Next)); err != nil {
 			return err
 		}
 	}
 	c := newCollector(part, &x.sizes)
+	c.gathered = x.gathered
 	for {
 		settled, recent, edge := x.pieces()
 		files, err := x.eng.Usage(edge, x.layout.Load())
@@ -77,6 +85,9 @@ func (x *Index) Collect(ctx context.Context, part int) error {
 			return err
 		}
 		files.Obsolete += x.dropped
+		if x.spare() < 2*mostGathered*splitTable {
+			files.Kept = nil
+		}
 		switch step, p := c.next(settled, recent, files); step {
 		case stepNone:
 			return nil
@@ -85,7 +96,7 @@ func (x *Index) Collect(ctx context.Context, part int) error {
 		case stepMeasure:
 			err = x.measure(ctx, p, edge)
 		case stepRewrite:
-			err = x.replace(ctx, p, edge)
+			err = x.replace(ctx, p, edge, &mergeSteps)
 		case stepGather:
 			err = x.gather(ctx, p.first, p.next)
 		}
@@ -96,10 +107,10 @@ func (x *Index) Collect(ctx context.Context, part int) error {
 }
 
 // replace copies the needed changes of a segment, and frees its old files. So the free space that collect needs does not
-// grow with the state.
-func (x *Index) replace(ctx context.Context, p *piece, edge uint64) error {
+// grow with the state. See finishMerge for steps.
+func (x *Index) replace(ctx context.Context, p *piece, edge uint64, steps *int) error {
 	if p.moved {
-		return x.replaceRun(unpaced(ctx), p)
+		return x.replaceRun(unpaced(ctx), p, steps)
 	}
 	if x.permitsRuns() && p.movable() && p.live() > x.sizes.slack/4 { // it would soon be copied again
 		if lasting, err := x.lasting(p, edge); err != nil {
@@ -115,8 +126,8 @@ func (x *Index) replace(ctx context.Context, p *piece, edge uint64) error {
 	return Postponed(x.eng.Compact(ctx, from, to))
 }
 
-func (x *Index) replaceRun(pace *pacer, p *piece) error {
-	if err := x.finishMerge(pace); err != nil {
+func (x *Index) replaceRun(pace *pacer, p *piece, steps *int) error {
+	if err := x.finishMerge(pace, steps); err != nil || x.merging() {
 		return err
 	}
 	now, _ := x.pieceAt(p.first) // that merge may have been its own
@@ -126,7 +137,7 @@ func (x *Index) replaceRun(pace *pacer, p *piece) error {
 	if err := x.beginMerge([]piece{now}); err != nil {
 		return err
 	}
-	return x.finishMerge(pace)
+	return x.finishMerge(pace, steps)
 }
 
 // gather writes the changes from revision first up to next again, so that they take fewer files.
@@ -134,7 +145,14 @@ func (x *Index) gather(ctx context.Context, first, next uint64) error {
 	if _, err := x.copyInPlace(ctx, first, next, nil); err != nil {
 		return err
 	}
-	return Postponed(x.eng.Compact(ctx, row.NumberKey(row.SpaceChange, first), row.NumberKey(row.SpaceChange, next)))
+	if err := x.eng.Compact(ctx, row.NumberKey(row.SpaceChange, first), row.NumberKey(row.SpaceChange, next)); err != nil {
+		return Postponed(err)
+	}
+	files, err := x.eng.Usage(first-1, x.layout.Load())
+	if again := nextToGather(slices.DeleteFunc(files.Kept, func(t engine.KeptTable) bool { return t.Last >= next }), first); again != nil {
+		x.gathered = next // Pebble has split them again
+	}
+	return err
 }
 
 // free returns the space of ranges of rows that have just been deleted. If their size is small, it leaves that to the collector.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -12,77 +11,7 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file reads the changes of one segment, to measure its garbage or to copy the rest in place.
-
-// samples is how many bytes of a segment measure examines. The error is then about 3% of the segment's size,
-// whatever that is.
-const samples = 256
-
-// measure finds out how much of p is garbage. It picks a byte in each of several equal parts, and looks up the
-// changes that these bytes belong to. It reads no files of values.
-func (x *Index) measure(ctx context.Context, p *piece, edge uint64) (err error) {
-	sizeOf := func(k []byte, it *pebble.Iterator) int {
-		value := it.LazyValue()
-		return len(k) - row.NumberKeyLen + value.Len()
-	}
-	lower, upper := p.bounds()
-	found := p.segment
-	if l := x.layout.Load(); p.moved && l.Merge.Has(p.first) {
-		return x.finishMerge(unpaced(ctx))
-	} else if p.moved {
-		lower, upper = l.Find(p.first, nil).ID.Bounds()
-	} else {
-		found = segment{}
-		for k, it := range row.Keys(x.db, lower, upper, &err) {
-			found.add(sizeOf(k, it))
-		}
-	}
-	if err != nil {
-		return err
-	}
-	// Evenly spaced bytes could all hit the same kind of change.
-	rng, stride := rand.New(rand.NewPCG(p.first, uint64(p.gone))), float64(found.size())/samples
-	pace := newPacer(ctx)
-	taken, dead, next, passed := 0, 0, rng.Float64()*stride, 0.0
-	for k, it := range row.Keys(x.db, lower, upper, &err) {
-		rev, key, err := row.SplitNumberKey(k)
-		size := sizeOf(k, it)
-		if err == nil && p.moved {
-			var b []byte
-			if b, err = row.ReadValue(it); err == nil {
-				rev, b, err = row.SplitRunRow(b)
-			}
-			size = len(key) + len(b)
-		}
-		if err != nil {
-			return err
-		}
-		before := taken
-		for passed += float64(size + rowBytes); taken < samples && next < passed; {
-			taken++
-			next = (float64(taken) + rng.Float64()) * stride
-		}
-		if taken == before {
-			continue
-		}
-		gone, err := x.isGone(rev, key, edge)
-		if err = errors.Join(err, pace.rest()); err != nil {
-			return err
-		}
-		if gone {
-			dead += taken - before
-		}
-	}
-	if err != nil {
-		return err
-	}
-	return x.change(func(*pebble.Batch) error {
-		s := &x.mu.segments[x.mu.segments.at(p.first)]
-		s.bytes, s.largest, s.changed = found.bytes, found.largest, s.changed || s.moved
-		s.measured = measurement{gone: s.gone, bytes: s.size() * int64(dead) / samples}
-		return nil
-	})
-}
+// This file finds the changes of one segment that are gone, and copies the others in place.
 
 // revisions returns the revision of each change in p.
 func (x *Index) revisions(p *piece) (revs []uint64, err error) {

@@ -35,8 +35,7 @@ type segment struct {
 	bits    []uint64
 	unknown bool
 
-	// These bound the size of the changes that are gone. They are stored only if the segment is moved, because
-	// measuring a run reads all of its values.
+	// These exist only in memory, too. They bound the size of the changes that are gone.
 	largest  int // size of the largest change, or 0 if it is not known
 	measured measurement
 }
@@ -186,18 +185,16 @@ const (
 
 // append appends the row of a segment:
 //
-//	version | flags | uvarint changes | uvarint gone | uvarint bytes |
-//	[uvarint largest | uvarint gone when measured | uvarint their bytes]
+//	version | flags | uvarint changes | uvarint gone | uvarint bytes
 func (s *segment) append(dst []byte) []byte {
-	flags, numbers := byte(0), []int{s.changes, s.gone, s.bytes}
+	dst = append(dst, segmentVersion, 0)
 	if s.settled {
-		flags |= segmentSettled
+		dst[len(dst)-1] |= segmentSettled
 	}
 	if s.moved {
-		flags, numbers = flags|segmentMoved, append(numbers, s.largest, s.measured.gone, int(s.measured.bytes))
+		dst[len(dst)-1] |= segmentMoved
 	}
-	dst = append(dst, segmentVersion, flags)
-	for _, n := range numbers {
+	for _, n := range [...]int{s.changes, s.gone, s.bytes} {
 		dst = binary.AppendUvarint(dst, uint64(n))
 	}
 	return dst
@@ -208,16 +205,11 @@ func decodeSegment(first uint64, b []byte) (segment, error) {
 	if err != nil {
 		return segment{}, err
 	}
-	r, moved := row.Reader{Rest: rest}, v[0] == segmentSettled|segmentMoved
-	var largest, measured, measuredBytes uint64
-	if moved {
-		largest, measured, measuredBytes = r.Uvarint(), r.Uvarint(), r.Uvarint()
+	moved := v[0] == segmentSettled|segmentMoved
+	if len(rest) > 0 || v[0] > segmentSettled && !moved || max(v[1], v[3]) > 1<<62 || v[2] > v[1] {
+		return segment{}, fmt.Errorf("%w: invalid segment row: flags %#x, %d of %d changes removed, %d trailing bytes", kv.ErrCorrupt, v[0], v[2], v[1], len(rest))
 	}
-	if r.Short || len(r.Rest) > 0 || v[0] > segmentSettled && !moved || max(v[1], v[3], largest, measuredBytes) > 1<<62 || v[2] > v[1] || measured > v[2] {
-		return segment{}, fmt.Errorf("%w: invalid segment row: flags %#x, %d of %d changes removed, %d trailing bytes", kv.ErrCorrupt, v[0], v[2], v[1], len(r.Rest))
-	}
-	return segment{first: first, settled: v[0]&segmentSettled != 0, moved: moved, changes: int(v[1]), gone: int(v[2]), bytes: int(v[3]),
-		unknown: v[2] > 0 || moved, largest: int(largest), measured: measurement{int(measured), int64(measuredBytes)}}, nil
+	return segment{first: first, settled: v[0] != 0, moved: moved, changes: int(v[1]), gone: int(v[2]), bytes: int(v[3]), unknown: v[2] > 0 || moved}, nil
 }
 
 // write adds a segment's row and the new part of its list to b. indexed is the revision up to which

@@ -14,9 +14,9 @@ func TestSegmentRow(t *testing.T) {
 }
 
 func TestMovedSegmentRow(t *testing.T) {
-	s := segment{first: 300, changes: 5, gone: 2, bytes: 1000, settled: true, moved: true, unknown: true, largest: 300, measured: measurement{1, 70}}
+	s := segment{first: 300, changes: 5, gone: 2, bytes: 1000, settled: true, moved: true, unknown: true}
 	b := s.append(nil)
-	if back, err := decodeSegment(300, b); err != nil || string(b) != "\x01\x03\x05\x02\xe8\x07\xac\x02\x01\x46" || !reflect.DeepEqual(back, s) {
+	if back, err := decodeSegment(300, b); err != nil || string(b) != "\x01\x03\x05\x02\xe8\x07" || !reflect.DeepEqual(back, s) {
 		t.Errorf("%x came back as %+v, %v", b, back, err)
 	}
 }

@@ -38,6 +38,16 @@ func (id RunID) Bounds() (lower, upper []byte) {
 	return NumberKey(SpaceRun, uint64(id)), NumberKey(SpaceRun, uint64(id)+1)
 }
 
+// SampleKey returns the key of the row that makes the run's change to key one of its samples.
+func (id RunID) SampleKey(key []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(metaKey("sample"), uint64(id)), key...)
+}
+
+// SampleBounds returns the bounds of the run's samples.
+func (id RunID) SampleBounds() (lower, upper []byte) {
+	return id.SampleKey(nil), (id + 1).SampleKey(nil)
+}
+
 // SplitRunRow returns the revision in a row of a run, and the rest. That is the row which the change had in place.
 func SplitRunRow(b []byte) (rev uint64, change []byte, err error) {
 	rev, n := binary.Uvarint(b)
