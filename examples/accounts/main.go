@@ -82,10 +82,10 @@ func (s *service) run(ctx context.Context, l net.Listener) error {
 	if err := errors.Join(s.db.Ready(ctx), s.accounts.Build(ctx)); err != nil {
 		return errors.Join(err, l.Close(), s.db.Close())
 	}
-	srv := &http.Server{Handler: s.routes(), ReadHeaderTimeout: 10 * time.Second}
+	srv := &http.Server{Handler: s.routes(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute}
 	running, fail := context.WithCancelCause(ctx)
 	var parts sync.WaitGroup
-	parts.Go(func() { fail(srv.Serve(l)) })
+	parts.Go(func() { fail(srv.Serve(replkv.LimitListener(l, 0))) })
 	parts.Go(func() { fail(s.welcome.Work(running, 8, s.greet)) })
 	parts.Go(func() { fail(s.reports.Work(running, 1, s.count)) })
 	parts.Go(func() { fail(s.reports.Every(running, "count", time.Minute, struct{}{})) })

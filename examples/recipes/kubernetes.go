@@ -18,8 +18,8 @@ func InPod(getenv func(string) string) replkv.Config {
 
 // RunPod answers the probes until ctx is done, or the store stops. End ctx on SIGTERM.
 func RunPod(ctx context.Context, db *replkv.DB, probes net.Listener) error {
-	server := &http.Server{Handler: db.HealthHandler(), ReadHeaderTimeout: 5 * time.Second}
-	go server.Serve(probes)
+	server := &http.Server{Handler: db.HealthHandler(), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 5 * time.Minute}
+	go server.Serve(replkv.LimitListener(probes, 128))
 	defer server.Close()
 	select {
 	case <-db.Done():

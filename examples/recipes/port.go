@@ -10,7 +10,7 @@ import (
 
 // OnePort returns an HTTP server that passes gRPC calls to calls and all other requests to pages.
 func OnePort(calls *grpc.Server, pages http.Handler) *http.Server {
-	srv := &http.Server{Protocols: new(http.Protocols), ReadHeaderTimeout: 10 * time.Second}
+	srv := &http.Server{Protocols: new(http.Protocols), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute}
 	srv.Protocols.SetHTTP1(true)
 	srv.Protocols.SetHTTP2(true)
 	srv.Protocols.SetUnencryptedHTTP2(true) // for gRPC without TLS

@@ -72,6 +72,15 @@ type Changes interface {
 // ChangesOf returns that part of s.
 func ChangesOf(s Store) Changes { return s.(Changes) }
 
+// Admission is a further part of each Store.
+type Admission interface {
+	// RequireAddIf is like Store.RequireAdd, but the leader calls required at each join. An error refuses that attempt.
+	RequireAddIf(required func(context.Context) (bool, error))
+}
+
+// AdmissionOf returns that part of s.
+func AdmissionOf(s Store) Admission { return s.(Admission) }
+
 // Frozen is a state that neither writes nor compactions change. It keeps old files on disk until Close.
 type Frozen interface {
 	Revision() kv.Revision

@@ -8,6 +8,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/serve/netlimit"
 	"github.com/replkv/replkv/statuspage"
 )
 
@@ -63,6 +64,12 @@ func (p *Page) Serve(db *replkv.DB, serving func(what, url string)) (stop func()
 	return ServeHTTP("status page", p.addr, LocalOnly(statuspage.New(db, p.Options)), serving)
 }
 
+// IdleTimeout is how long an HTTP connection may wait for its next request. It ends no response that is still being sent.
+const IdleTimeout = 5 * time.Minute
+
+// mostWebConnections limits each port of ServeHTTP. Callers need no login there, and must not take the store's descriptors.
+const mostWebConnections = 128
+
 // ServeHTTP serves h until stop is called, and passes its URL to serving. If addr is "", it does nothing.
 func ServeHTTP(what, addr string, h http.Handler, serving func(what, url string)) (stop func(), err error) {
 	if addr == "" {
@@ -73,8 +80,8 @@ func ServeHTTP(what, addr string, h http.Handler, serving func(what, url string)
 		return nil, fmt.Errorf("%s: %w", what, err)
 	}
 	serving(what, "http://"+l.Addr().String())
-	srv := &http.Server{Handler: h, ReadHeaderTimeout: 5 * time.Second}
-	go srv.Serve(l)
+	srv := &http.Server{Handler: h, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: IdleTimeout, ConnState: netlimit.HTTPState}
+	go srv.Serve(netlimit.New(l, min(mostWebConnections, netlimit.DefaultLimit()/2)))
 	return func() { srv.Close(); l.Close() }, nil
 }
 

@@ -83,9 +83,7 @@ func (o *options) serve(ctx context.Context, log *slog.Logger, notifySocket stri
 		return err
 	}
 	n.onClose(func() { n.db.Close() })
-	if o.requireAdd {
-		bridge.Of(n.db).RequireAdd()
-	}
+	bridge.AdmissionOf(bridge.Of(n.db)).RequireAddIf(n.requiresAdd)
 	stopPage, err := o.page.Serve(n.db, func(what, url string) { log.Info("serving the "+what, "url", url) })
 	if err != nil {
 		return err
@@ -116,6 +114,15 @@ func (o *options) serve(ctx context.Context, log *slog.Logger, notifySocket stri
 	}
 }
 
+// requiresAdd reports whether only members that an operator has added may join. With authentication, the cluster's token must
+// not be enough, because it has a public default, and a member receives all data.
+func (n *node) requiresAdd(ctx context.Context) (bool, error) {
+	if n.requireAdd {
+		return true, nil
+	}
+	return etcd.AuthEnabled(ctx, n.db)
+}
+
 func (n *node) onClose(f func()) { n.closers = append(n.closers, f) }
 
 func (n *node) close() {
@@ -144,7 +151,7 @@ func (n *node) configure(ctx, life context.Context) (cfg replkv.Config, err erro
 		return cfg, err
 	}
 	n.roster, err = roster.Load(roster.Config{Dir: n.dir, Log: n.log, Listen: n.listenPeer.List[0], Dial: n.dialer(life, dialTLS),
-		Check: func(u endpoint.URL) error { return n.checkPeerSchemes(u) }, MaxLearners: n.maxLearners, Name: n.name, RequireAdd: n.requireAdd})
+		Check: func(u endpoint.URL) error { return n.checkPeerSchemes(u) }, MaxLearners: n.maxLearners, Name: n.name, RequireAdd: n.requireAdd, ClusterRequiresAdd: n.requiresAdd})
 	if err != nil {
 		return cfg, err
 	}
@@ -247,7 +254,7 @@ func (n *node) intercept(ctx context.Context, request any, info *grpc.UnaryServe
 }
 
 func (n *node) serveWeb(l *side, h http.Handler) *http.Server {
-	web := &http.Server{Handler: h, ReadHeaderTimeout: stopTime, ConnContext: markTLS, ConnState: netlimit.HTTPState}
+	web := &http.Server{Handler: h, ReadHeaderTimeout: stopTime, IdleTimeout: cli.IdleTimeout, ConnContext: markTLS, ConnState: netlimit.HTTPState}
 	n.onClose(func() { web.Close() })
 	go func() { n.served <- web.Serve(l) }()
 	return web

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -10,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"slices"
 	"strings"
 
@@ -180,6 +182,9 @@ func (o *options) peerConfigs(log *slog.Logger) (server, client *tls.Config, err
 	if t.ca == "" {
 		log.Warn("anyone who can reach the peer port can act as a member; set --peer-trusted-ca-file", "url", o.listenPeer.List.String())
 	}
+	if t.commonNames == "" && len(t.hosts) == 0 && sameFile(t.ca, o.client.ca) {
+		log.Warn("each client's certificate can also act as a member; use a separate authority for peers, or set --peer-cert-allowed-cn", "file", t.ca)
+	}
 	if client, err = o.tls.config(); err != nil {
 		return nil, nil, err
 	}
@@ -197,6 +202,13 @@ func (o *options) peerConfigs(log *slog.Logger) (server, client *tls.Config, err
 		client.RootCAs = files.CAs()
 	}
 	return server, client, nil
+}
+
+// sameFile reports whether two files can be read, and have the same content.
+func sameFile(a, b string) bool {
+	first, err := os.ReadFile(a)
+	second, err2 := os.ReadFile(b)
+	return err == nil && err2 == nil && bytes.Equal(first, second)
 }
 
 // dialer returns the function that connects to other members. A member that listens only with TLS also

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -18,6 +19,7 @@ import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/process"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
@@ -106,4 +108,35 @@ func TestAddedMemberVotesOnceHealthy(t *testing.T) {
 		})
 	}
 	wg.Wait()
+}
+
+// TestAuthenticationRequiresAdd lets a member past the roster's question, as one that does not ask would get.
+func TestAuthenticationRequiresAdd(t *testing.T) {
+	t.Parallel()
+	ctx, a, b := patient(t), newTestMember(t, "a", "http"), newTestMember(t, "b", "http")
+	start(t, a.flags(a.advertise(), "--bcrypt-cost=4")...)
+	c := connect(t, a.client)
+	awaitMembers(t, ctx, c, a.String())
+	must(t)(c.UserAdd(ctx, "root", "x"))
+	must(t)(c.UserGrantRole(ctx, "root", "root"))
+	must(t)(c.AuthEnable(ctx))
+
+	join := b.flags(b.advertise(), "--initial-cluster-state=existing", fmt.Sprintf("--initial-cluster=a=%s,b=%s", a.peer, b.peer))
+	if err := run(ctx, join, noEnv, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), "member add") {
+		t.Errorf("the command joins with: %v", err)
+	}
+
+	var log process.Log
+	db, err := replkv.Open(replkv.Config{Dir: t.TempDir(), ID: "b", Addr: strings.TrimPrefix(b.peer, "http://"), Listen: "127.0.0.1:0", InsecurePeers: true,
+		Join: []string{strings.TrimPrefix(a.peer, "http://")}, ClusterToken: "etcd-cluster", Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	for !strings.Contains(fmt.Sprint(log.String(), db.Err()), "must add it first") {
+		if len(db.Status().Members) > 0 || ctx.Err() != nil {
+			t.Fatalf("the leader has not refused the member: %s", log.String())
+		}
+		time.Sleep(5 * time.Millisecond)
+	}
 }

@@ -30,7 +30,7 @@ func (r *Roster) Join(ctx context.Context, others []replkv.Member, urls endpoint
 	add := fmt.Sprintf("%s member add --peer-urls %s -- %s", etcdctl, bridge.ShellWord(strings.Join(urls.Texts(), ",")), bridge.ShellWord(r.cfg.Name))
 	switch refused := len(response.Members) > 0 && response.TokenHash == [16]byte{}; { // a release without a roster sends neither
 	case id == "" && (response.RequireAdd || r.cfg.RequireAdd):
-		return "", "", fmt.Errorf("the cluster has no member at %s, and --require-member-add is set. With your credentials for etcdctl, run: %s", urls, add)
+		return "", "", fmt.Errorf("the cluster has no member at %s, and authentication is enabled or --require-member-add is set. With your credentials for etcdctl, run: %s", urls, add)
 	case refused && id != "":
 		return "", "", fmt.Errorf("the cluster already has member %s at %s, and another --initial-cluster-token: check --initial-cluster, "+
 			"or run, with your credentials for etcdctl: %s member remove %x && %s", id, urls, etcdctl, Number(id), add)
@@ -67,6 +67,12 @@ func (r *Roster) welcome(ctx context.Context, request message) (message, error) 
 		return message{}, err
 	}
 	response := message{From: r.self.ID, Entries: r.copy(), Members: r.members(), RequireAdd: r.cfg.RequireAdd}
+	if ask := r.cfg.ClusterRequiresAdd; ask != nil { // only for a clear error; the leader decides
+		var err error
+		if response.RequireAdd, err = ask(ctx); err != nil {
+			return message{}, err
+		}
+	}
 	urls, _ := endpoint.ParseList(request.URLs) // invalid URLs belong to no member
 	if hash := bridge.TokenHash(r.self.Token); request.TokenHash == hash || response.Entries[response.Entries.at(response.Members, urls)].awaited() {
 		response.TokenHash = hash

@@ -41,8 +41,22 @@ func (m *members) join(ctx context.Context, req *peerpb.JoinRequest) (after kv.M
 	return after, err
 }
 
-// RequireAdd cancels Config.AdmitAll.
-func (g *Group) RequireAdd() { g.requiresAdd.Store(true) }
+// RequireAddIf cancels Config.AdmitAll for each join at which required returns true.
+func (g *Group) RequireAddIf(required func(context.Context) (bool, error)) {
+	g.requiresAdd.Store(&required)
+}
+
+// checkUnadded returns an error unless a member that no operator has added may join.
+func (g *Group) checkUnadded(ctx context.Context, req *peerpb.JoinRequest) (err error) {
+	refused := !g.cfg.AdmitAll // a certificate proves who the caller is, but not that it may vote in this cluster
+	if required := g.requiresAdd.Load(); !refused && required != nil {
+		refused, err = (*required)(ctx)
+	}
+	if refused {
+		return fmt.Errorf("%w: %s at %s: an operator must add it first, with AddVoter or AddNonvoter", kv.ErrMemberNotFound, req.GetId(), req.GetAddr())
+	}
+	return err
+}
 
 func (m *members) checkJoin(req *peerpb.JoinRequest) error {
 	g, back := m.g, req.GetReturn()
@@ -104,10 +118,10 @@ func (m *members) enter(ctx context.Context, table kv.Membership, req *peerpb.Jo
 	if m.g.manages() {
 		as = asSpare
 	}
-	switch _, in := table.Find(id); {
-	case !in && (!m.g.cfg.AdmitAll || m.g.requiresAdd.Load()): // a certificate proves who the caller is, but not that it may vote in this cluster
-		return table, m.not(fmt.Errorf("%w: %s at %s: an operator must add it first, with AddVoter or AddNonvoter", kv.ErrMemberNotFound, id, req.GetAddr()))
-	case !in:
+	if _, in := table.Find(id); !in {
+		if err := m.g.checkUnadded(ctx, req); err != nil {
+			return table, m.not(err)
+		}
 		return m.add(ctx, table, id, req.GetAddr(), req.GetIncarnation(), as)
 	}
 	err := m.admit(ctx, id, req.GetIncarnation(), false, asNonvoter)

@@ -78,7 +78,7 @@ type Group struct {
 	flush       *wait.Chore   // makes the table of members in the state durable
 	stir        chan struct{} // wakes the promoter
 
-	requiresAdd atomic.Bool
+	requiresAdd atomic.Pointer[func(context.Context) (bool, error)]
 	table       atomic.Pointer[kv.Membership] // the latest result of Configured
 	named       atomic.Bool                   // the identity has the state's lineage, or is about to
 	sessions    atomic.Uint64                 // how many sessions OpenSession has proposed
