@@ -108,7 +108,7 @@ does not hold; 6 the change may have been made, completely or in part.`,
 			if !cmd.Runnable() { // otherwise, a misspelled subcommand would print the help and succeed
 				cmd.RunE = func(cmd *cobra.Command, args []string) error {
 					if len(args) > 0 {
-						return badUsage("%s has no command %q", cmd.CommandPath(), args[0])
+						return badUsage("%s has no command %q", cmd.CommandPath(), cli.HideSecrets(args[0], args))
 					}
 					return cmd.Help()
 				}
@@ -134,7 +134,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	case err == nil:
 		return 0
 	case !a.parsed:
-		for text := range strings.SplitSeq("replkv: "+err.Error(), "\n") { // cobra's suggestions take several lines
+		for text := range strings.SplitSeq("replkv: "+cli.HideSecrets(err.Error(), args), "\n") { // cobra's suggestions take several lines
 			fmt.Fprintln(errOut, escaped(strings.ReplaceAll(text, "\t", "  ")))
 		}
 		fmt.Fprintf(errOut, "See: %s --help\n", cmd.CommandPath())

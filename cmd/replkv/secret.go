@@ -87,7 +87,10 @@ func secretFlag(flags *pflag.FlagSet) func() (sharedSecret, error) {
 
 // secretFileError leaves out a name that may be the secret itself.
 func secretFileError(name string, err error) error {
-	if _, notSecret := secret.Parse(name); notSecret == nil && errors.Is(err, os.ErrNotExist) && filepath.Base(name) == name {
+	_, notSecret := secret.Parse(name)
+	_, noFile := os.Lstat(input.File(name))
+	dir := filepath.Dir(input.File(name))
+	if _, noDir := os.Stat(dir); notSecret == nil && noFile != nil && !errors.Is(noFile, os.ErrPermission) && (noDir != nil || dir == filepath.Dir(dir)) {
 		return badUsage("--secret-file: no such file; the flag takes the name of a file, and %s takes the secret itself", secretVariable)
 	}
 	return badUsage("--secret-file: %v", err)

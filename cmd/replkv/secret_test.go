@@ -67,9 +67,22 @@ func TestSecretOperatesAnEmbeddedStore(t *testing.T) {
 	call(t, exitUsage, "cannot be combined", "serve", "--ca", file, "--secret-file", file)
 	call(t, exitUsage, "asks for TLS", "status", "-e", "https://"+addr)
 
-	mistaken := secret.Generate()
-	if out := call(t, exitUsage, "name of a file", "status", "--secret-file", mistaken); strings.Contains(out, mistaken) {
-		t.Errorf("the error contains the secret: %s", out)
+}
+
+func TestMistakesPrintNoSecret(t *testing.T) {
+	t.Parallel()
+	for _, mistaken := range []string{secret.Generate(), "q83vEjRWeJ/rze8SNFZ4kKvN7xI0VniQq83vEjRWeJA=", strings.Repeat("0123456789", 30)} {
+		for want, args := range map[string][]string{
+			"name of a file":  {"status", "--secret-file", mistaken},
+			"unknown command": {"serve", mistaken},
+			"has no command":  {"member", mistaken},
+			"--endpoints":     {"status", "-e", "ann:" + mistaken + "@127.0.0.1:1"},
+			"a user":          {"status", "-e", "ann:" + mistaken + "@localhost"},
+		} {
+			if out := call(t, exitUsage, want, args...); strings.Contains(out, mistaken[:16]) {
+				t.Errorf("the error contains the secret: %s", out)
+			}
+		}
 	}
 }
 

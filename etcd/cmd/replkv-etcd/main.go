@@ -21,6 +21,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/cli"
 )
 
 func main() {
@@ -33,7 +34,7 @@ func main() {
 	}
 	if err != nil {
 		stderr := backlog.NewWriter(os.Stderr)
-		fmt.Fprintln(stderr, "replkv-etcd:", err)
+		fmt.Fprintln(stderr, "replkv-etcd:", cli.HidePasswords(err.Error()))
 		stderr.Flush()
 		os.Exit(1)
 	}

@@ -39,6 +39,7 @@ func isIP(text string) bool {
 
 var (
 	plainHost = regexp.MustCompile(`^[A-Za-z0-9_.:-]*$`)
+	login     = regexp.MustCompile(`^([A-Za-z]+://)?[^/:@]+:([^/@]|/[^/]).*@`)
 	digits    = regexp.MustCompile(`^[0-9]+$`)
 )
 
@@ -46,6 +47,9 @@ var (
 // address may be written as a URL without a path, and HasTLSScheme then reports whether it asks for TLS.
 func Addr(text string) (string, error) {
 	addr := Bare(text)
+	if login.MatchString(addr) {
+		return "", errors.New("the address contains a user and a password, which are not supported: write it as host:port")
+	}
 	if scheme, rest, ok := strings.Cut(addr, "://"); ok {
 		if !slices.Contains([]string{"http", "https", "tcp", "grpc", "grpcs"}, strings.ToLower(scheme)) {
 			return "", fmt.Errorf("%q has the unknown scheme %q: write it as host:port", text, scheme)
