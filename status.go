@@ -62,6 +62,8 @@ type Status struct {
 	// CertificateExpires is when the certificate that this member presents to its peers expires. It is
 	// zero if there is no certificate, and with Config.Secret.
 	CertificateExpires time.Time
+	// CertificateWarning is how long before that the warnings begin: a quarter of its lifetime, but at most 30 days.
+	CertificateWarning time.Duration
 
 	// Failing lists the background work, such as snapshots, that has kept failing for 10 s or more.
 	// It is retried.
@@ -148,7 +150,7 @@ func (db *DB) status() (Status, *health.Facts) {
 	if leads {
 		s.LastContact = now
 	}
-	s.CertificateExpires, _ = db.certificate.Expiry()
+	s.CertificateExpires, s.CertificateWarning = db.certificate.Expiry()
 	members := db.node.Configuration().Servers
 	for _, m := range members {
 		n := db.group.Peer(string(m.ID))

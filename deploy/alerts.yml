@@ -4,7 +4,10 @@ groups:
     rules:
       - alert: ReplkvNoLeader
         expr: |
-          max by (job) (replkv_has_leader) == 0 or absent(replkv_has_leader)
+          max by (job) (replkv_has_leader) == 0
+            or max by (job) (up{job=~"replkv.*"}) == 0
+            or (max by (job) (max_over_time(replkv_has_leader[1d])) unless max by (job) (replkv_has_leader))
+            or absent(replkv_has_leader)
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "No leader"}
@@ -61,6 +64,7 @@ groups:
       - alert: ReplkvCertificateIsAboutToExpire
         expr: |
           replkv_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+            unless replkv_certificate_warning_timestamp_seconds > time()
         labels: {severity: warning}
         annotations: {summary: "A certificate is about to expire"}
       - alert: ReplkvArchiveLags

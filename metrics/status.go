@@ -80,6 +80,12 @@ var statusFamilies = []statusFamily{
 				emit(float64(v.CertificateExpires.Unix()))
 			}
 		}},
+	{"replkv_certificate_warning_timestamp_seconds", "When the member begins to warn about that expiry, in Unix time.", nil,
+		func(v view, emit func(float64, ...string)) {
+			if !v.CertificateExpires.IsZero() {
+				emit(float64(v.CertificateExpires.Add(-v.CertificateWarning).Unix()))
+			}
+		}},
 	gauge("replkv_membership_index", "Log entry of the newest membership change that the member has applied.",
 		func(v view) float64 { return float64(v.MembershipIndex) }),
 	{"replkv_members", "Number of voters and non-voters in the cluster.", []string{"suffrage"}, members},

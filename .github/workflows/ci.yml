@@ -17,7 +17,8 @@ jobs:
           fetch-depth: 0 # some steps compare with earlier releases
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: "1.26" # its newest patch; go.mod names only the oldest that works
+          check-latest: true
           cache-dependency-path: "**/go.sum"
       - uses: mamba-org/setup-micromamba@v2 # .ci/run installs an S3 server with it
       - run: echo "$(dirname "$MAMBA_EXE")" >> "$GITHUB_PATH"
@@ -28,7 +29,8 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: "1.26" # its newest patch; go.mod names only the oldest that works
+          check-latest: true
       - run: |
           for module in . cmd/replkv etcd offsite; do
             (cd $module && go run golang.org/x/vuln/cmd/govulncheck@v1.1.4 ./...)

@@ -20,7 +20,8 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: "1.26" # its newest patch; go.mod names only the oldest that works
+          check-latest: true
           cache-dependency-path: "**/go.sum"
       - run: .ci/run ${{ matrix.steps }}
         if: matrix.steps != 'chaos'

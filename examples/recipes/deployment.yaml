@@ -2,8 +2,9 @@
 # Replace the image and the bucket, and create the secret once:
 #
 #   replkv secret cluster.secret
-#   kubectl create secret generic store --from-file=secret=cluster.secret --from-file=credentials=$HOME/.aws/credentials
+#   kubectl create secret generic store --from-file=secret=cluster.secret --from-file=credentials=bucket.credentials
 #
+# bucket.credentials has the format of ~/.aws/credentials, but only one key, which can use nothing but this bucket.
 # Give each namespace its own path in the bucket. docs/recipes.md says how to scale, and how to run one replica alone.
 #
 # If the first deploy had a wrong image, correct it, and then delete the ReplicaSet with the wrong one. Its pods are in
@@ -47,7 +48,10 @@ spec:
       tolerations: # a pod on a dead node is replaced after 30 s instead of 300, because it has no volume to wait for
         - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
         - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
-      securityContext:
+      securityContext: # with that of the container, this meets the Pod Security Standard "restricted"
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile: {type: RuntimeDefault}
         fsGroup: 65532 # lets an unprivileged user write to the directory
       topologySpreadConstraints:
         - maxSkew: 1
@@ -85,6 +89,12 @@ spec:
             - name: REPLKV_ZONE
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          resources: # see docs/sizing.md; the cache takes an eighth of the limit
+            requests: {cpu: 250m, memory: 1Gi, ephemeral-storage: 10Gi}
+            limits: {memory: 1Gi}
           ports:
             - {name: members, containerPort: 7000}
             - {name: probes, containerPort: 8080}

@@ -46,7 +46,10 @@ spec:
       labels: {app: app}
     spec:
       terminationGracePeriodSeconds: 30 # for db.Shutdown
-      securityContext:
+      securityContext: # with that of the container, this meets the Pod Security Standard "restricted"
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile: {type: RuntimeDefault}
         fsGroup: 65532 # lets an unprivileged user write to the volume
         fsGroupChangePolicy: OnRootMismatch
       affinity:
@@ -79,6 +82,12 @@ spec:
             - name: REPLKV_ZONE
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          resources: # see docs/sizing.md; the cache takes an eighth of the limit
+            requests: {cpu: 250m, memory: 1Gi}
+            limits: {memory: 1Gi}
           ports:
             - {name: members, containerPort: 7000}
             - {name: probes, containerPort: 8080}
