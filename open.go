@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -23,6 +24,7 @@ import (
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/feed"
 	"github.com/replkv/replkv/internal/member/lease"
+	"github.com/replkv/replkv/internal/member/linked"
 	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/session"
@@ -119,6 +121,9 @@ func (db *DB) open() (err error) {
 	}
 	db.countInsecure(1)
 	db.run(stored)
+	if info, _ := debug.ReadBuildInfo(); linked.Untested(info) != "" {
+		db.log.Warn("replkv has not been tested with the versions in this program", "modules", linked.Untested(info))
+	}
 	db.log.Info("store opened", "version", version(), "cluster", fmt.Sprintf("%x", db.group.Cluster()), "revision", db.state.State().Revision,
 		"format", db.group.Format(), "addr", db.group.Addr(), "dir", db.cfg.Dir)
 	return nil
@@ -301,6 +306,7 @@ func (db *DB) run(stored store.State) {
 			KeepsEvents: db.keepsAgedEvents.Load, Now: db.cfg.edges().Now, Stored: stored, State: db.state, Node: db.node, Failing: db.failing})
 	})
 	db.background(func() { db.watches.Run(db.ctx) })
+	db.background(func() { db.failing.Retry(db.ctx, "Close may never return", db.node.CheckFutures) })
 	db.background(db.quota.Run)
 	db.background(db.quota.Reclaim)
 	db.background(func() {

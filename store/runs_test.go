@@ -1,5 +1,7 @@
 package store
 
+//lint:file-ignore SA1019 replkv itself may use these names
+
 import (
 	"context"
 	"errors"

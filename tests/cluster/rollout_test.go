@@ -162,7 +162,7 @@ func TestVotesSpreadOverZones(t *testing.T) {
 		}
 		c.WaitReady()
 		c.Lead(0)
-		c.settles(0, "m0 m1 m2 (m3)") // two zones permit nothing better
+		c.settles(0, "m0 m1 m2 (m3)")         // two zones permit nothing better
 		c.in.Delay(0, 4, 20*time.Millisecond) // otherwise m4 could join and get its vote in the same instant
 		c.deploy(4)
 		c.says(0, "one zone")

@@ -73,8 +73,8 @@ var ofSnapshots = []mutant{
 	{
 		name: "installing a snapshot does not clear the cache",
 		file: "store/store.go",
-		old:  "eng.index = index.New(&eng.Engine, s.opts.index(), func() { s.janitor.look() })",
-		new:  "eng.index = index.New(&eng.Engine, s.opts.index(), func() { s.janitor.look() })\n\tif old := s.eng.Load(); old != nil {\n\t\teng.index.TestHooks().TakeCacheOf(old.index)\n\t}",
+		old:  "eng.index = index.New(&eng.Engine, o, func() { s.janitor.look() })",
+		new:  "eng.index = index.New(&eng.Engine, o, func() { s.janitor.look() })\n\tif old := s.eng.Load(); old != nil {\n\t\teng.index.TestHooks().TakeCacheOf(old.index)\n\t}",
 		by:   trial{profile: "partitions", why: differ + "|" + stale},
 	},
 	{

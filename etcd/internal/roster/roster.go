@@ -10,6 +10,7 @@ package roster
 import (
 	"bytes"
 	"context"
+	"crypto/fips140"
 	"crypto/sha1"
 	"encoding/binary"
 	"errors"
@@ -97,7 +98,10 @@ func (r *Roster) path() string { return filepath.Join(r.cfg.Dir, FileName) }
 
 // ID returns the ID that etcd gives to a founding member.
 func ID(urls endpoint.List, token string) string {
-	sum := sha1.Sum([]byte(strings.Join(slices.Sorted(slices.Values(urls.Texts())), "") + token))
+	var sum [sha1.Size]byte
+	fips140.WithoutEnforcement(func() { // the ID is only a name, and protects nothing
+		sum = sha1.Sum([]byte(strings.Join(slices.Sorted(slices.Values(urls.Texts())), "") + token))
+	})
 	return fmt.Sprintf("%016x", binary.BigEndian.Uint64(sum[:]))
 }
 

@@ -5,6 +5,7 @@ package consensus
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"reflect"
 	"slices"
@@ -206,11 +207,27 @@ func (n *Node) Shutdown() error {
 // endWithRaft makes the future return raft.ErrRaftShutdown once raft has shut down. raft v1.7.3 never
 // completes some futures that are pending at that time, because it does not set their ShutdownCh.
 func (n *Node) endWithRaft(future raft.Future) {
+	if f := shutdownField(future); f.IsValid() {
+		f.Set(reflect.ValueOf(n.down))
+	}
+}
+
+// shutdownField returns the field ShutdownCh of a future, or the zero Value.
+func shutdownField(future raft.Future) reflect.Value {
 	if v := reflect.Indirect(reflect.ValueOf(future)); v.Kind() == reflect.Struct {
-		if f := v.FieldByName("ShutdownCh"); f.CanSet() && f.Type() == reflect.TypeOf(n.down) {
-			f.Set(reflect.ValueOf(n.down))
+		if f := v.FieldByName("ShutdownCh"); f.CanSet() && f.Type() == reflect.TypeFor[chan struct{}]() {
+			return f
 		}
 	}
+	return reflect.Value{}
+}
+
+// CheckFutures returns an error if endWithRaft has no effect with the version of raft in this program.
+func (n *Node) CheckFutures() error {
+	if !shutdownField(n.Raft().GetConfiguration()).IsValid() {
+		return errors.New("the futures of this version of raft have no field ShutdownCh; build with the version that replkv requires")
+	}
+	return nil
 }
 
 // Bootstrap writes the first entry of a new cluster to the empty log.

@@ -40,7 +40,8 @@ type Engine struct {
 	files        *meter
 	manifestSums *manifestSums
 	scheduler    *disk.Scheduler
-	removing     atomic.Uint64 // see Removing
+	removing     atomic.Uint64                // see Removing
+	onBackground func(what string, err error) // see Options
 }
 
 // Flush makes everything that has been committed durable. It does not wait for an engine that has failed.

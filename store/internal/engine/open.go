@@ -53,6 +53,7 @@ func (e *Engine) Open(dir string, o Options) error {
 	failed := &failure{report: func(err error) { stop(); o.OnError(err) }, ch: make(chan struct{})}
 	fs, opened, _, closing := disk.ForEngine(e.manifestSums, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
 	work := newBackground(e.scheduler, o.OnBackground)
+	e.onBackground = o.OnBackground
 	e.failed, e.closing = failed, func() { closing(); work.close() }
 	opts := &pebble.Options{
 		FS:                 fs,

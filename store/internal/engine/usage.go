@@ -70,6 +70,22 @@ func valueRefs(t *pebble.TableInfo) (refs []valueRef) {
 	return refs
 }
 
+// checkValueRefs returns an error if valueRefs cannot read a type of tables.
+func checkValueRefs(table reflect.Type) error {
+	list, ok := table.FieldByName("blobReferences")
+	ok = ok && list.Type.Kind() == reflect.Slice && list.Type.Elem().Kind() == reflect.Struct
+	for _, name := range [...]string{"FileID", "EstimatedPhysicalSize", "ValueSize"} {
+		var f reflect.StructField
+		if ok {
+			f, ok = list.Type.Elem().FieldByName(name)
+		}
+		if ok = ok && reflect.Zero(f.Type).CanUint(); !ok {
+			return fmt.Errorf("the tables of this version of Pebble have no field blobReferences.%s; build with the version that replkv requires", name)
+		}
+	}
+	return nil
+}
+
 // revisionOf returns the revision of a table's bound, which may lie outside of row.SpaceChange.
 func revisionOf(bound []byte) uint64 {
 	if bound[0] != row.SpaceChange || len(bound) < row.NumberKeyLen {
@@ -89,6 +105,9 @@ func revisionsOf(t *pebble.SSTableInfo) (first, last uint64) {
 
 // Usage returns the usage of the files. Segments can be rewritten up to the revision edge.
 func (e *Engine) Usage(edge uint64, layout *row.Layout) (Usage, error) {
+	if err := checkValueRefs(reflect.TypeFor[pebble.TableInfo]()); err != nil { // each time, so that it stays listed
+		e.onBackground("state: garbage in the files of values is not freed", err)
+	}
 	var levels [][]pebble.SSTableInfo
 	pinned := pebble.SeqNum(math.MaxUint64)
 	err := e.WhileWell(func() (err error) {
