@@ -7,10 +7,10 @@ import (
 	"io"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge"
-	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/upkeep/timeline"
 	"github.com/replkv/replkv/kv"
@@ -68,7 +68,7 @@ func (db *DB) Backup(ctx context.Context, w io.Writer, opts ...ReadOption) (Back
 		if info, err = backupInfo(s); err != nil {
 			return err
 		}
-		db.log.Info("backup started", "revision", info.Revision, "bytes", info.Bytes, "by", call.Origin(ctx))
+		audit.Write(ctx, db.log, audit.Bulk, "backup started", "revision", info.Revision, "bytes", info.Bytes)
 		return write(w)
 	})
 	if err != nil {

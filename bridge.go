@@ -10,9 +10,11 @@ import (
 	"iter"
 	"log/slog"
 	"maps"
+	"net"
 	"slices"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/upkeep/health"
@@ -34,7 +36,23 @@ type bridged struct{ db *DB }
 
 var _ bridge.Changes = bridged{}
 
+var _ = [1]struct{}{}[bridge.ManyKeys-audit.ManyKeys] // they are equal; package bridge must not import gRPC
+
 func (b bridged) Logger() *slog.Logger { return b.db.log }
+
+func (b bridged) Administered(ctx context.Context, message string, args ...any) {
+	b.db.audit.Record(ctx, audit.Admin, message, args...)
+}
+
+func (b bridged) Refused(ctx context.Context, message string, args ...any) {
+	b.db.audit.Record(ctx, audit.Refused, message, args...)
+}
+
+func (b bridged) Bulk(ctx context.Context, message string, args ...any) {
+	b.db.audit.Record(ctx, audit.Bulk, message, args...)
+}
+
+func (b bridged) Handshake(from net.Addr, err error) { b.db.audit.Handshake(from, err) }
 
 func (b bridged) LiveBytes() int64 { return b.db.state.MeasuredSize() }
 

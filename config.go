@@ -87,7 +87,12 @@ type Config struct {
 	//
 	// Secret may contain several secrets, separated by commas or line ends. The member uses the first and
 	// accepts all, so that a secret can be replaced one member at a time (docs/security.md).
+	//
+	// To give a client fewer rights, issue it a credential with "replkv secret issue".
 	Secret string
+	// RefusedCredentials names a file that lists the names of credentials, one per line. This member refuses them, and closes
+	// their connections. The file must exist, and is read again every second. Set it on all members.
+	RefusedCredentials string
 
 	// Addr is the address, host:port, at which peers reach this member. A member without Addr and Peers is
 	// the only one in its cluster and does not use the network. You can reopen it with an Addr later,

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/failing"
@@ -26,6 +27,7 @@ import (
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/member/watch"
 	"github.com/replkv/replkv/internal/member/write"
+	"github.com/replkv/replkv/internal/serve/gate"
 	"github.com/replkv/replkv/internal/serve/service"
 	"github.com/replkv/replkv/internal/upkeep/certificate"
 	"github.com/replkv/replkv/internal/upkeep/integrity"
@@ -41,6 +43,8 @@ type DB struct {
 
 	cfg    Config
 	log    *slog.Logger
+	audit  *audit.Log
+	gate   *gate.Gate // nil without a secret
 	dir    *datadir.Dir
 	state  *store.Store // dir.State
 	trans  *transport.Transport

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/consensus"
@@ -123,7 +124,10 @@ func (db *DB) scrubStatus() ScrubStatus { return ScrubStatus(db.keeper.ScrubStat
 // Scrub returns ErrCorrupt if a file is damaged or if members differ. The member in question then repairs itself
 // if it can; see docs/damage.md. Scrub needs no quorum: if a member cannot be compared, it returns nil, and
 // Status.Comparison.Unknown says why. While a dispute is open, it returns ErrCorrupt even if the running members agree.
-func (db *DB) Scrub(ctx context.Context) error { return db.keep(ctx, "Scrub", db.keeper.Scrub) }
+func (db *DB) Scrub(ctx context.Context) error {
+	audit.Write(ctx, db.log, audit.Admin, "scrub requested")
+	return db.keep(ctx, "Scrub", db.keeper.Scrub)
+}
 
 // AcceptData ends a dispute that the members cannot decide, because one that has differed is lost or stopped. That member
 // may have had the only right data, so check the data first; see docs/damage.md. AcceptData cannot be undone.
@@ -134,7 +138,9 @@ func (db *DB) AcceptData(ctx context.Context) error {
 	if err := db.await(ctx, "AcceptData", &kv.ReadOptions{}); err != nil { // a member that is cut off may not know of the dispute
 		return err
 	}
-	return db.keep(ctx, "AcceptData", db.keeper.Accept)
+	err := db.keep(ctx, "AcceptData", db.keeper.Accept)
+	audit.Write(ctx, db.log, audit.Admin, "acceptance of the data requested", "error", err)
+	return err
 }
 
 // keep makes a call on the keeper, which may take long. It ends when the store stops.

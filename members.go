@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -89,7 +89,7 @@ func (db *DB) changeMembers(ctx context.Context, op string, req *peerpb.ChangeRe
 		err = db.calls.Failed(ctx, op, OutcomeOf(err), err)
 	}
 	if req.Kind != peerpb.ChangeKind_CHANGE_MEMBERS {
-		db.log.Info("membership change requested", "change", op, "peer", req.Id, "addr", req.Addr, "by", call.Origin(ctx), "error", err)
+		audit.Write(ctx, db.log, audit.Admin, "membership change requested", "change", op, "peer", req.Id, "addr", req.Addr, "error", err)
 	}
 	return table, err
 }
@@ -114,7 +114,7 @@ func (db *DB) Upgrade(ctx context.Context) error {
 	if err != nil {
 		err = db.calls.Failed(ctx, "Upgrade", OutcomeOf(err), err)
 	}
-	db.log.Info("upgrade requested", "by", call.Origin(ctx), "format", db.group.Format(), "error", err)
+	audit.Write(ctx, db.log, audit.Admin, "upgrade requested", "format", db.group.Format(), "error", err)
 	return err
 }
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/peerlist"
@@ -63,10 +63,14 @@ func open(cfg Config) (_ *DB, err error) {
 			backlog.Flush(cfg.Logger)
 		}
 	}()
+	guard, err := cfg.gate()
+	if err != nil {
+		return nil, fmt.Errorf("replkv: Open: %w", err)
+	}
 	if err := cfg.restoreEmpty(); err != nil {
 		return nil, fmt.Errorf("replkv: Open %s: %w", cfg.Dir, err)
 	}
-	db := &DB{cfg: cfg, log: cfg.Logger, began: time.Now(), failing: failing.NewBoard(cfg.Logger),
+	db := &DB{cfg: cfg, log: cfg.Logger, began: time.Now(), failing: failing.NewBoard(cfg.Logger), audit: audit.New(cfg.Logger), gate: guard,
 		gone: make(chan struct{}), backups: make(chan struct{}, maxBackups), leaseLists: make(chan struct{}, maxLeaseLists)}
 	db.door = bridge.NewDoor(bridged{db})
 	db.ctx, db.cancel = context.WithCancelCause(context.Background())
@@ -177,6 +181,9 @@ func (db *DB) openTransport() (err error) {
 		CheckVote: func(last uint64) error { return db.group.CheckVote(last) },
 		CastVote: func(ctx context.Context, candidate string, req *raft.RequestVoteRequest) bool {
 			return db.node.CastVote(ctx, candidate, req)
+		},
+		Refused: func(ctx context.Context, err error) {
+			db.audit.Record(ctx, audit.Refused, "call as a member refused", "error", err)
 		},
 		Condition:      db.condition,
 		CheckLeader:    func(term uint64) error { return db.node.CheckLeader(term) },
@@ -326,15 +333,15 @@ func (db *DB) run(stored store.State) {
 		}
 	})
 	db.background(func() { db.fsm.log.Run(db.ctx, db.failing, db.fsm.take) })
+	db.background(func() { db.audit.Run(db.ctx) })
 	if db.listener == nil {
 		return
 	}
-	opts := []grpc.ServerOption{grpc.ForceServerCodecV2(transport.Codec{})}
-	if db.cfg.PeerTLS != nil {
-		opts = append(opts, grpc.Creds(credentials.NewTLS(db.cfg.peerTLS().Listener())))
+	if db.gate != nil {
+		db.runGate()
 	}
-	db.server = grpc.NewServer(append(opts, ServerOptions()...)...)
-	if err := errors.Join(db.trans.Register(db.server), db.serveSecretHolders()); err != nil {
+	var err error
+	if db.server, err = db.newServer(); err != nil {
 		db.log.Error("could not register the services", "error", err) // cannot happen: this server has no other services
 	}
 	db.background(func() {

@@ -9,6 +9,7 @@ import (
 	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/internal/serve/gate"
 )
 
 // This file works out who a member is, and where it listens, from the settings that are the same on all machines.
@@ -99,6 +100,8 @@ func (c *Config) waits() bool { return c.Peers != "" && len(c.InitialCluster) > 
 // useSecret fills in the fields that follow from Secret.
 func (c *Config) useSecret() error {
 	switch {
+	case c.Secret == "" && c.RefusedCredentials != "":
+		return fmt.Errorf("%w: RefusedCredentials is set, but there are no credentials without Secret", ErrInvalidConfig)
 	case c.Secret == "":
 		return nil
 	case c.Addr == "":
@@ -113,6 +116,22 @@ func (c *Config) useSecret() error {
 	c.PeerTLS, c.PeerCAs = authorities.Member(c.ID), authorities.Pool
 	c.listenByDefault() // the application's server has no certificate from the secret
 	return nil
+}
+
+// gate returns the guard of the member's port, or nil if it has no secret.
+func (c *Config) gate() (*gate.Gate, error) {
+	if c.Secret == "" {
+		return nil, nil
+	}
+	authorities, err := secret.Parse(c.Secret)
+	if err != nil {
+		return nil, err
+	}
+	g, err := gate.New(authorities, c.ID, c.RefusedCredentials)
+	if err != nil {
+		return nil, fmt.Errorf("%w: RefusedCredentials: %w", ErrInvalidConfig, err)
+	}
+	return g, nil
 }
 
 func (c *Config) listenByDefault() {

@@ -12,14 +12,16 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/dial"
-	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/internal/serve/gate"
 	"github.com/replkv/replkv/internal/serve/netlimit"
 	"github.com/replkv/replkv/internal/serve/service"
 	verdict "github.com/replkv/replkv/internal/upkeep/health"
@@ -118,13 +120,31 @@ func (db *DB) countInsecure(delta int64) {
 	}
 }
 
-// serveSecretHolders mounts the data and admin services on the DB's own server, which with a secret
-// accepts connections only from its holders.
-func (db *DB) serveSecretHolders() error {
-	if db.cfg.Secret == "" {
-		return nil
+// newServer returns the server for the store's own listener. With a secret, it also serves clients and operators.
+func (db *DB) newServer() (*grpc.Server, error) {
+	opts := []grpc.ServerOption{grpc.ForceServerCodecV2(transport.Codec{})}
+	switch {
+	case db.gate != nil:
+		opts = append(opts, grpc.Creds(audit.Handshakes(db.gate.Credentials(), db.audit.Handshake)))
+	case db.cfg.PeerTLS != nil:
+		opts = append(opts, grpc.Creds(audit.Handshakes(credentials.NewTLS(db.cfg.peerTLS().Listener()), db.audit.Handshake)))
 	}
-	return errors.Join(db.RegisterClient(db.server, LongLeases()), db.RegisterAdmin(db.server))
+	s := grpc.NewServer(append(opts, ServerOptions()...)...)
+	if err := db.trans.Register(s); err != nil || db.gate == nil {
+		return s, err
+	}
+	guarded := func(o *service.Options) {
+		o.Authorize, o.Trusts, o.AskForBatches = db.gate.Authorize, gate.Trusts, true
+	}
+	return s, errors.Join(db.RegisterClient(s, guarded, LongLeases()), db.RegisterAdmin(s, guarded))
+}
+
+// runGate starts the work that locks out the holders of credentials.
+func (db *DB) runGate() {
+	db.background(func() { db.gate.Run(db.ctx, db.audit) })
+	db.background(func() {
+		db.gate.Reread(db.ctx, func(err error) { db.failing.Report("could not read the refused credentials", err) })
+	})
 }
 
 // ServiceOption is an option for RegisterClient and RegisterAdmin.
@@ -175,7 +195,7 @@ func (db *DB) RegisterAdmin(s grpc.ServiceRegistrar, opts ...ServiceOption) erro
 				return err
 			}
 		}
-		return db.group.RefuseRemoved(ctx, db.cfg.peerTLS().IDs(call.Certificate(ctx)), a)
+		return db.group.RefuseRemoved(ctx, db.cfg.peerTLS().IDs(audit.Certificate(ctx)), a)
 	}
 	if err := service.RegisterAdmin(s, serviceBackend{db}, o); err != nil {
 		return fmt.Errorf("replkv: RegisterAdmin: %w", err)
@@ -184,7 +204,7 @@ func (db *DB) RegisterAdmin(s grpc.ServiceRegistrar, opts ...ServiceOption) erro
 }
 
 func (db *DB) serviceOptions(opts []ServiceOption) service.Options {
-	o := service.Options{Admins: &db.admins}
+	o := service.Options{Admins: &db.admins, Audit: db.audit}
 	for _, opt := range opts {
 		opt(&o)
 	}

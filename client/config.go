@@ -33,6 +33,9 @@ type Config struct {
 	TLS *tls.Config
 	// Secret is the members' replkv.Config.Secret, for members that have one. It gives full access. As there,
 	// it may contain several secrets: the client uses the first, and accepts members that use any.
+	//
+	// It can also be a credential from "replkv secret issue", which gives fewer rights. Of several credentials, the
+	// client uses the one that expires last among those that a member accepts.
 	Secret string
 	// Insecure disables encryption. Exactly one of TLS, Secret and Insecure is required.
 	Insecure bool
@@ -74,11 +77,11 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("%w: WatchTimeout %v is negative", kv.ErrInvalidConfig, c.WatchTimeout)
 	}
 	if c.Secret != "" {
-		authorities, err := secret.Parse(c.Secret)
+		caller, err := secret.ParseCaller(c.Secret)
 		if err != nil {
 			return c, fmt.Errorf("%w: Secret: %w", kv.ErrInvalidConfig, err)
 		}
-		c.TLS = authorities.Operator()
+		c.TLS = caller.TLS
 	}
 	c.RequestTimeout = min(cmp.Or(c.RequestTimeout, 10*time.Second), maxTimeout)
 	c.WatchTimeout = min(max(cmp.Or(c.WatchTimeout, c.RequestTimeout/2), 3*kv.MinProgress), maxTimeout)

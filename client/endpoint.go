@@ -12,6 +12,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/base/secret"
 )
 
 // Proxies allow about 100 streams on a connection, and further calls wait. So the connection for calls carries only a few
@@ -21,10 +22,11 @@ const mainStreams, sideStreams = 8, 96
 // endpoint is one address. That may be a member's, or lead to any member through a balancer, so a new connection may
 // work where an old one does not.
 type endpoint struct {
-	addr  string
-	tls   bool
-	proxy string // see dial.Proxy
-	opts  []grpc.DialOption
+	addr       string
+	tls        bool
+	credential *secret.Rights // nil unless the client has one
+	proxy      string         // see dial.Proxy
+	opts       []grpc.DialOption
 
 	worked atomic.Bool // see mayReturn
 	lostAt atomic.Pointer[time.Time]
@@ -39,6 +41,9 @@ type endpoint struct {
 
 func newEndpoint(addr string, cfg *Config, opts []grpc.DialOption) (e *endpoint, err error) {
 	e = &endpoint{addr: addr, tls: cfg.TLS != nil, opts: opts}
+	if caller, err := secret.ParseCaller(cfg.Secret); err == nil {
+		e.credential = caller.Rights
+	}
 	if len(cfg.DialOptions) == 0 { // those may have a dialer
 		e.proxy = dial.Proxy(addr)
 	}

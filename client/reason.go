@@ -44,7 +44,11 @@ func (l *link) unreachable(ctx context.Context) *errUnreachable {
 	defer cancel()
 	_, err := l.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, replkvv1.KV_Revision_FullMethodName)
 	why := dial.ParseReason(status.Convert(err).Message())
-	out := l.e.explain(reason(why, l.e.tls), why)
+	text := reason(why, l.e.tls)
+	if l.e.credential != nil && (why.Kind == dial.Closed || why.Kind == dial.RefusedCertificate) {
+		text = l.e.credential.WhyRefused(time.Now()) + " (" + why.Text + ")"
+	}
+	out := l.e.explain(text, why)
 	l.why.Store(out)
 	return out
 }

@@ -67,6 +67,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerSt
 	if err := s.mayOperate(ctx, "Snapshot"); err != nil {
 		return err
 	}
+	s.audit.Bulk(ctx, "snapshot of all data started", s.user(ctx)...)
 	return grpcError(ctx, s.snapshot(ctx, stream.Send))
 }
 

@@ -262,6 +262,9 @@ func (w *watchStream) create(r *pb.WatchCreateRequest) error {
 		one.permit, err = w.guard.permit(w.ctx, one.keys)
 		denied = grpcError(w.ctx, err)
 	}
+	if w.auditRefusal(w.ctx, "Watch", r, denied); denied == nil && isAll(one.keys) {
+		w.auditRead(w.ctx, "Watch", one.keys)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	refusal := ""

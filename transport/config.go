@@ -128,6 +128,9 @@ type Config struct {
 	DiskFull     func() bool
 	HearDiskFull func(id string)
 
+	// Refused, if set, is told of each call whose caller could not prove that it is a member. It must not block.
+	Refused func(ctx context.Context, err error)
+
 	Timeouts Timeouts
 	Logger   *slog.Logger // default: no logging
 }

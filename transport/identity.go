@@ -140,6 +140,14 @@ func (t *Transport) authenticate(ctx context.Context) (Identity, error) {
 	if t.ctx.Err() != nil {
 		return Identity{}, errClosed()
 	}
+	id, err := t.caller(ctx)
+	if err != nil && t.cfg.Refused != nil {
+		t.cfg.Refused(ctx, errors.New(status.Convert(err).Message()))
+	}
+	return id, err
+}
+
+func (t *Transport) caller(ctx context.Context) (Identity, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	id, present, err := t.parseIdentity(md)
 	switch {

@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [exhaustive, life, soak, chaos, fuzz, stress, slowrace, mutants, replay darwin rivals]
+        steps: [exhaustive, life, soak, chaos, fuzz, stress, slowrace, mutants, replay darwin rivals, manifests]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -23,6 +23,8 @@ jobs:
           go-version: "1.26" # its newest patch; go.mod names only the oldest that works
           check-latest: true
           cache-dependency-path: "**/go.sum"
+      - uses: mamba-org/setup-micromamba@v2
+      - run: echo "$(dirname "$MAMBA_EXE")" >> "$GITHUB_PATH"
       - run: .ci/run ${{ matrix.steps }}
         if: matrix.steps != 'chaos'
       - run: sudo env "PATH=$PATH" .ci/run chaos # needs root

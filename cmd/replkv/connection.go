@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -99,7 +100,7 @@ func (c *connection) tls(names ...string) (*tls.Config, error) {
 	case s.text != "" && (c.ca != "" || c.cert != "" || c.key != "" || c.insecure):
 		return nil, badUsage("%s cannot be combined with --ca, --cert, --key or --insecure", s.source)
 	case s.text != "":
-		return s.authorities.Operator(), nil
+		return s.caller.TLS, nil
 	}
 	if c.ca == "" {
 		if c.https {
@@ -234,6 +235,10 @@ func (c *connection) ask(ctx context.Context, addr, id string) (*replkvv1.Status
 	}
 	if lacksService(err) {
 		return nil, whatIsServed(ctx, addr, conn)
+	}
+	s, _ := c.secret()
+	if why := dial.ReasonOf(err).Kind; s.caller.Rights != nil && (why == dial.RefusedCertificate || why == dial.Closed) {
+		return nil, errors.New(s.caller.Rights.WhyRefused(time.Now()))
 	}
 	return nil, err
 }

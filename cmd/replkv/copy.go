@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -86,7 +87,7 @@ The cluster's own history does not know that time, so such keys are left out and
 
 func historyRecords(ctx context.Context, db kv.KV, keys kv.Range, rev kv.Revision) iter.Seq2[record, error] {
 	return func(yield func(record, error) bool) {
-		for item, err := range db.Scan(ctx, keys, kv.AtRevision(rev)) {
+		for item, err := range db.Scan(audit.AsExport(ctx), keys, kv.AtRevision(rev)) {
 			if !yield(record{key: item.Key, value: item.Value, lease: item.Lease}, err) {
 				return
 			}

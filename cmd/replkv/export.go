@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -41,11 +42,17 @@ end before the cluster compacts that revision (serve --history).`,
 			out, shown := &app{out: buffered}, a.progress("export", 0)
 			defer shown.done()
 			var left map[kv.LeaseID]time.Duration
+			eachLease := false // the caller may not list all leases
 			origin := db.origin(ctx)
 			n, expired := 0, 0
-			for item, err := range db.Scan(ctx, kv.Prefix(append(args, "")[0]), kv.AtRevision(kv.Revision(revision))) {
+			for item, err := range db.Scan(audit.AsExport(ctx), kv.Prefix(append(args, "")[0]), kv.AtRevision(kv.Revision(revision))) {
 				if err == nil && item.Lease != 0 && left == nil {
-					left, err = remainingTimes(ctx, db)
+					if left, err = remainingTimes(ctx, db); errors.Is(err, kv.ErrPermissionDenied) {
+						err, eachLease = nil, true
+					}
+				}
+				if _, known := left[item.Lease]; err == nil && eachLease && item.Lease != 0 && !known {
+					err = addRemainingTime(ctx, db, item.Lease, left)
 				}
 				if err != nil {
 					return errors.Join(fmt.Errorf("the export is incomplete after %d keys: %w", n, err), buffered.Flush())
@@ -89,4 +96,15 @@ func remainingTimes(ctx context.Context, db kv.Lessor) (map[kv.LeaseID]time.Dura
 		left[l.ID] = l.Remaining
 	}
 	return left, err
+}
+
+// addRemainingTime adds a lease to left, unless it has ended.
+func addRemainingTime(ctx context.Context, db kv.Lessor, id kv.LeaseID, left map[kv.LeaseID]time.Duration) error {
+	info, err := db.TimeToLive(ctx, id)
+	if err == nil {
+		left[id] = info.Remaining
+	} else if errors.Is(err, kv.ErrLeaseNotFound) {
+		return nil
+	}
+	return err
 }

@@ -30,6 +30,7 @@ type member struct {
 	id, addr, listen, dir, token string
 	peers, join, operators       []string
 	cert, key, ca, clientCA, crl string
+	refused                      string // the file of --refused-credentials
 	secret                       func() (sharedSecret, error)
 	voters                       int
 	insecure                     bool
@@ -108,8 +109,11 @@ func (m *member) secure(cfg *replkv.Config) (err error) {
 	case s.text != "" && (given || m.insecure):
 		return badUsage("%s cannot be combined with --ca, --cert, --key, --client-ca, --crl, --operators or --insecure", s.source)
 	case s.text != "":
-		cfg.Secret = s.text
-		return nil
+		cfg.Secret, cfg.RefusedCredentials = s.text, m.refused
+		_, err := s.authorities()
+		return err
+	case m.refused != "":
+		return badUsage("--refused-credentials needs %s", giveSecret)
 	case given && m.voters != 0:
 		return badUsage("--voters needs %s, or --insecure: with certificates, only an operator may add members", giveSecret)
 	case slices.Contains(m.operators, ""):

@@ -15,13 +15,14 @@ import (
 )
 
 func (a *app) secretCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use: "secret [FILE]", Args: cobra.MaximumNArgs(1),
 		Short: "Generate a secret for a cluster",
 		Long: `Generate a secret for a cluster. Print it, or write it to a new file that only you can read.
 
 Give the same secret to all members and to the commands that manage them, with --secret-file or
-in the variable REPLKV_SECRET. Every holder of the secret has full access.`,
+in the variable REPLKV_SECRET. Every holder of the secret has full access. Give clients a credential
+from "replkv secret issue" instead.`,
 		Example: `  replkv secret cluster.secret
   export REPLKV_SECRET=$(replkv secret)`,
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -36,6 +37,8 @@ in the variable REPLKV_SECRET. Every holder of the secret has full access.`,
 			}
 		},
 	}
+	cmd.AddCommand(a.issueCommand())
+	return cmd
 }
 
 // writeSecret never replaces a file, because that may be the only copy of a cluster's secret.
@@ -57,17 +60,26 @@ const secretVariable = "REPLKV_SECRET"
 // giveSecret is part of the advice to a caller without credentials.
 const giveSecret = "--secret-file or " + secretVariable
 
-// sharedSecret is the secret that a command was given.
+// sharedSecret is the secret or the credential that a command was given.
 type sharedSecret struct {
-	text        string // "" if there is none
-	source      string // for errors
-	authorities *secret.Authorities
+	text   string // "" if there is none
+	source string // for errors
+	caller secret.Caller
+}
+
+// authorities returns an error if s is a credential.
+func (s sharedSecret) authorities() (*secret.Authorities, error) {
+	a, err := secret.Parse(s.text)
+	if err != nil {
+		return nil, badUsage("%s: %v", s.source, err)
+	}
+	return a, nil
 }
 
 // secretFlag adds --secret-file. It returns a function that reads the secret. That happens only once,
 // because the file may be a pipe.
 func secretFlag(flags *pflag.FlagSet) func() (sharedSecret, error) {
-	file := flags.String("secret-file", "", "`file` with the cluster's secret, from replkv secret; enables TLS (default $"+secretVariable+")")
+	file := flags.String("secret-file", "", "`file` with the cluster's secret, or for clients a credential; enables TLS (default $"+secretVariable+")")
 	return sync.OnceValues(func() (s sharedSecret, err error) {
 		s = sharedSecret{text: os.Getenv(secretVariable), source: secretVariable}
 		if *file != "" {
@@ -78,7 +90,7 @@ func secretFlag(flags *pflag.FlagSet) func() (sharedSecret, error) {
 		} else if s.text == "" {
 			return s, nil
 		}
-		if s.authorities, err = secret.Parse(s.text); err != nil {
+		if s.caller, err = secret.ParseCaller(s.text); err != nil {
 			return s, badUsage("%s: %v", s.source, err)
 		}
 		return s, nil
@@ -88,6 +100,9 @@ func secretFlag(flags *pflag.FlagSet) func() (sharedSecret, error) {
 // secretFileError leaves out a name that may be the secret itself.
 func secretFileError(name string, err error) error {
 	_, notSecret := secret.Parse(name)
+	if errors.Is(notSecret, secret.ErrCredential) {
+		notSecret = nil
+	}
 	_, noFile := os.Lstat(input.File(name))
 	dir := filepath.Dir(input.File(name))
 	if _, noDir := os.Stat(dir); notSecret == nil && noFile != nil && !errors.Is(noFile, os.ErrPermission) && (noDir != nil || dir == filepath.Dir(dir)) {

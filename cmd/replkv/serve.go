@@ -18,14 +18,17 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	grpchealth "google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/cli"
 	"github.com/replkv/replkv/metrics"
 )
@@ -54,7 +57,8 @@ Without --voters, an operator manages the members with "replkv member". --join t
 a running cluster, and only matters while the directory is empty. With certificates, an operator must
 first add each new member.
 
-With a secret, every holder of it is a member and an operator, and the port serves no other caller.
+With a secret, every holder of it is a member and an operator, and the port serves only them and the
+holders of credentials from "replkv secret issue".
 
 With certificates, clients need one, too. A client with a certificate from --ca has full access,
 unless --operators names others or the certificate is that of a removed member. Such clients, and
@@ -87,6 +91,7 @@ The flags can also be in a file for --config, which restore and recover read as 
 	flags.StringVar(&m.clientCA, "client-ca", "", "`file` of another authority, for clients that must not administer the cluster")
 	flags.StringSliceVar(&m.operators, "operators", nil, "only certificates from --ca with one of these common or DNS `names` may administer the cluster")
 	flags.StringVar(&m.crl, "crl", "", "`file` with revocation lists for members and clients; reloaded when it changes")
+	flags.StringVar(&m.refused, "refused-credentials", "", "`file` with names of credentials to lock out, one per line; read again when it changes")
 	flags.BoolVar(&o.longLeases, "long-leases", false, "let clients use leases of more than 30 days")
 	flags.Var(addrFlag{addr: &o.metrics}, "metrics", "`host:port` to serve /metrics on for Prometheus, and /livez and /readyz for probes")
 	o.page.Define(sharedFlags{flags})
@@ -145,13 +150,11 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	}
 	defer l.Close()
 	o.page.Record(&cfg)
-	opts := replkv.ServerOptions()
+	var creds credentials.TransportCredentials
 	if m.peerTLS != nil {
-		creds, err := m.serverCredentials()
-		if err != nil {
+		if creds, err = m.serverCredentials(); err != nil {
 			return err
 		}
-		opts = append(opts, grpc.Creds(creds))
 	}
 	if files, _ := os.ReadDir(cfg.Dir); len(files) == 0 && len(cfg.Join) == 0 && cfg.Peers == "" && !cfg.Archive.RestoreEmpty {
 		m.log.Warn("the directory is empty, so a new cluster will be started; to join an existing one, use --join", "dir", cfg.Dir)
@@ -177,6 +180,10 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	}
 	defer stopPage()
 
+	opts := replkv.ServerOptions()
+	if creds != nil {
+		opts = append(opts, grpc.Creds(audit.Handshakes(creds, bridge.AuditorOf(bridge.Of(db)).Handshake)))
+	}
 	srv, status, served := grpc.NewServer(opts...), grpchealth.NewServer(), make(chan error, 1)
 	defer srv.Stop()
 	if cfg.Listener == nil {

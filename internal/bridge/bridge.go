@@ -9,6 +9,7 @@ import (
 	"errors"
 	"iter"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/replkv/replkv/kv"
@@ -80,6 +81,25 @@ type Admission interface {
 
 // AdmissionOf returns that part of s.
 func AdmissionOf(s Store) Admission { return s.(Admission) }
+
+// Auditor is a further part of each Store. It writes the audit log, whose lines name the caller of ctx. A message must be a
+// constant, and no argument may contain a value or a password.
+type Auditor interface {
+	// Administered logs a change to the cluster or its users.
+	Administered(ctx context.Context, message string, args ...any)
+	// Refused logs a call that was not allowed, at a limited rate.
+	Refused(ctx context.Context, message string, args ...any)
+	// Bulk logs that many keys were read or deleted, at a limited rate.
+	Bulk(ctx context.Context, message string, args ...any)
+	// Handshake logs the error of a server's TLS handshake, at a limited rate.
+	Handshake(from net.Addr, err error)
+}
+
+// AuditorOf returns that part of s.
+func AuditorOf(s Store) Auditor { return s.(Auditor) }
+
+// ManyKeys is how many keys a call must return to be logged with Auditor.Bulk.
+const ManyKeys = 1000
 
 // Frozen is a state that neither writes nor compactions change. It keeps old files on disk until Close.
 type Frozen interface {

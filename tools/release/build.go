@@ -2,6 +2,7 @@ package main
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"os"
 	"path"
@@ -12,7 +13,7 @@ import (
 	"github.com/replkv/replkv/tools/internal/repo"
 )
 
-// build writes the commands for all targets, the license and the checksums to out.
+// build writes the commands for all targets, the licence, those of their dependencies and the checksums to out.
 //
 // It builds with go install from a local proxy. So the programs are those that users would build,
 // and they contain the version of each module.
@@ -28,6 +29,7 @@ func build(source, version string, targets []string, work, out string) error {
 		return err
 	}
 	var sums strings.Builder
+	var programs []string
 	keep := func(from, name string, mode os.FileMode) error {
 		content, err := os.ReadFile(from)
 		if err != nil {
@@ -51,12 +53,20 @@ func build(source, version string, targets []string, work, out string) error {
 			if err != nil {
 				return err
 			}
-			if err := keep(filepath.Join(bin, c.Name+ext), fmt.Sprintf("%s_%s_%s_%s%s", c.Name, version, goos, goarch, ext), 0o755); err != nil {
+			name := fmt.Sprintf("%s_%s_%s_%s%s", c.Name, version, goos, goarch, ext)
+			if err := keep(filepath.Join(bin, c.Name+ext), name, 0o755); err != nil {
 				return err
 			}
+			programs = append(programs, filepath.Join(out, name))
 		}
 	}
-	if err := keep(filepath.Join(source, "LICENSE"), "LICENSE", 0o644); err != nil {
+	text, err := notices(filepath.Join(work, "modules"), programs)
+	if err != nil {
+		return err
+	}
+	const noticesFile = "THIRD_PARTY_NOTICES"
+	if err := errors.Join(os.WriteFile(filepath.Join(work, noticesFile), []byte(text), 0o644),
+		keep(filepath.Join(work, noticesFile), noticesFile, 0o644), keep(filepath.Join(source, "LICENSE"), "LICENSE", 0o644)); err != nil {
 		return err
 	}
 	return os.WriteFile(filepath.Join(out, "SHA256SUMS"), []byte(sums.String()), 0o644)

@@ -51,6 +51,13 @@ func TestInstall(t *testing.T) {
 			if out := mustRun(t, dir, nil, "./"+c.Name+" --version"); !strings.Contains(out, version) {
 				t.Errorf("--version printed %q, want %s", out, version)
 			}
+			cache := strings.TrimSpace(mustRun(t, dir, env, "go env GOMODCACHE"))
+			text, err := notices(cache, []string{filepath.Join(dir, c.Name)})
+			for _, want := range []string{"==== github.com/hashicorp/raft v", "Mozilla Public License, version 2.0", "---- NOTICE", "The Go Authors"} {
+				if !strings.Contains(text, want) {
+					t.Errorf("the notices lack %q: %v", want, err)
+				}
+			}
 		})
 	}
 }

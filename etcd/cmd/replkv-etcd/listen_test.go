@@ -118,7 +118,7 @@ func TestSharedPort(t *testing.T) {
 	for begin, served := range map[string]bool{"GET": true, "PRI": false} {
 		client, server := net.Pipe()
 		go io.WriteString(client, begin)
-		if _, _, err := recognize(&portConn{Conn: server, port: l.ports[0]}, nil); (err == nil) != served {
+		if _, _, err := recognize(&portConn{Conn: server, port: l.ports[0]}, nil, nil); (err == nil) != served {
 			t.Errorf("%s in plain text: %v", begin, err)
 		}
 		client.Close()

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -190,7 +191,7 @@ func (n *node) servePeers() error {
 		return err
 	}
 	n.roster.Register(n.peerServer)
-	grpcSide, webSide := split(replkv.LimitListener(n.peers.start(), 0), n.peerTLS, peerPatience)
+	grpcSide, webSide := split(replkv.LimitListener(n.peers.start(), 0), n.peerTLS, peerPatience, n.failedHandshake)
 	go func() { n.served <- n.peerServer.Serve(grpcSide) }()
 	n.serveWeb(webSide, peerHandler(n.db, n.roster))
 	return nil
@@ -213,10 +214,10 @@ func (n *node) serveClients(ctx context.Context) error {
 
 	limited := netlimit.New(n.clients.start(), 0)
 	limited.MostUnread, limited.Burst = max(limited.MostUnread, memory()/4), max(limited.Burst, memory()/8) // etcd has no limits
-	grpcSide, webSide := split(limited, n.clientTLS, stopTime)
+	grpcSide, webSide := split(limited, n.clientTLS, stopTime, n.failedHandshake)
 	go func() { n.served <- n.server.Serve(grpcSide) }()
 	n.clientWeb = n.serveWeb(webSide, n.web.handler(monitoring, gw))
-	_, scrapeSide := split(replkv.LimitListener(n.scrapes.start(), mostScrapers), n.clientTLS, stopTime)
+	_, scrapeSide := split(replkv.LimitListener(n.scrapes.start(), mostScrapers), n.clientTLS, stopTime, n.failedHandshake)
 	n.serveWeb(scrapeSide, monitoring)
 	return nil
 }
@@ -251,6 +252,10 @@ func (n *node) intercept(ctx context.Context, request any, info *grpc.UnaryServe
 		}
 	}
 	return next(ctx, request)
+}
+
+func (n *node) failedHandshake(from net.Addr, err error) {
+	bridge.AuditorOf(bridge.Of(n.db)).Handshake(from, err)
 }
 
 func (n *node) serveWeb(l *side, h http.Handler) *http.Server {

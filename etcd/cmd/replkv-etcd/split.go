@@ -13,8 +13,8 @@ import (
 )
 
 // split serves gRPC and HTTP/1.1 on the same ports, as etcd does. l must accept from listeners. A connection
-// has the given time to send its first bytes.
-func split(l net.Listener, cfg *tls.Config, patience time.Duration) (http2, http1 *side) {
+// has the given time to send its first bytes. failed gets the errors of TLS handshakes.
+func split(l net.Listener, cfg *tls.Config, patience time.Duration, failed func(net.Addr, error)) (http2, http1 *side) {
 	closed, once := make(chan struct{}), sync.Once{}
 	closeAll := func() error {
 		once.Do(func() { close(closed) })
@@ -32,7 +32,7 @@ func split(l net.Listener, cfg *tls.Config, patience time.Duration) (http2, http
 			}
 			go func() {
 				raw.SetDeadline(time.Now().Add(patience))
-				conn, protocol, err := recognize(raw, cfg)
+				conn, protocol, err := recognize(raw, cfg, failed)
 				if err != nil {
 					raw.Close()
 					return
@@ -51,7 +51,7 @@ func split(l net.Listener, cfg *tls.Config, patience time.Duration) (http2, http
 
 // recognize handles TLS, and returns the protocol of a connection if its port serves it. The first byte of TLS
 // is 22, and the first bytes of HTTP/2 are PRI.
-func recognize(conn net.Conn, cfg *tls.Config) (*peeked, protocols, error) {
+func recognize(conn net.Conn, cfg *tls.Config, failed func(net.Addr, error)) (*peeked, protocols, error) {
 	p := conn.LocalAddr().(*port)
 	secure, serves := p.secure != 0, p.plain
 	if secure && p.plain != 0 {
@@ -62,7 +62,12 @@ func recognize(conn net.Conn, cfg *tls.Config) (*peeked, protocols, error) {
 		conn, secure = first, begin[0] == 22
 	}
 	if secure {
-		conn, serves = tls.Server(conn, cfg), p.secure
+		secured := tls.Server(conn, cfg)
+		if err := secured.Handshake(); err != nil {
+			failed(conn.RemoteAddr(), err)
+			return nil, 0, err
+		}
+		conn, serves = secured, p.secure
 	}
 	out, begin, err := peek(conn, 3)
 	protocol := servesHTTP

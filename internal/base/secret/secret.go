@@ -1,5 +1,6 @@
 // Package secret turns a cluster's shared secret into ordinary mutual TLS. Every holder of the secret
-// derives the same certificate authority from it, and issues its own certificate in memory.
+// derives the same certificate authority from it, and issues its own certificate in memory. A holder can also
+// issue credentials, which give a client fewer rights.
 package secret
 
 import (
@@ -13,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,19 +35,30 @@ func Generate() string {
 // Authorities are the certificate authorities of one or more secrets. The first one issues certificates,
 // and all are trusted.
 type Authorities struct {
-	issuer *x509.Certificate
-	key    ed25519.PrivateKey
-	pool   *x509.CertPool
+	derived []derived
+	pool    *x509.CertPool // of the members' authorities
+	callers *x509.CertPool // also of those for credentials
+}
+
+// derived are the authorities of one secret.
+type derived struct{ members, credentials authority }
+
+type authority struct {
+	cert *x509.Certificate
+	key  ed25519.PrivateKey
 }
 
 // Parse reads one or more secrets, which commas, spaces or line ends separate. Lines that begin with #
-// are comments. Errors never quote the text.
+// are comments. It returns ErrCredential for a credential. Errors never quote the text.
 func Parse(text string) (*Authorities, error) {
 	secrets, err := split(text)
 	if err != nil {
 		return nil, err
 	}
-	a := &Authorities{pool: x509.NewCertPool()}
+	if slices.ContainsFunc(secrets, isCredential) {
+		return nil, ErrCredential
+	}
+	a := &Authorities{pool: x509.NewCertPool(), callers: x509.NewCertPool()}
 	for i, secret := range secrets {
 		name := "the secret"
 		if len(secrets) > 1 {
@@ -57,13 +70,17 @@ func Parse(text string) (*Authorities, error) {
 		case len(secret) < MinLength:
 			return nil, fmt.Errorf("%s is shorter than %d characters, so it could be guessed; generate one with: replkv secret", name, MinLength)
 		}
-		cert, key, err := derive(secret)
-		if err != nil {
+		var d derived
+		if d.members, err = deriveForMembers(secret); err != nil {
 			return nil, err
 		}
-		if a.pool.AddCert(cert); i == 0 {
-			a.issuer, a.key = cert, key
+		if d.credentials, err = deriveForCredentials(secret); err != nil {
+			return nil, err
 		}
+		a.derived = append(a.derived, d)
+		a.pool.AddCert(d.members.cert)
+		a.callers.AddCert(d.members.cert)
+		a.callers.AddCert(d.credentials.cert)
 	}
 	return a, nil
 }
@@ -87,22 +104,29 @@ func split(text string) ([]string, error) {
 	return secrets, nil
 }
 
-// Every certificate is valid from always to forever, so that a wrong clock does no harm.
+// Except for credentials, every certificate is valid from always to forever, so that a wrong clock does no harm.
 var always, forever = time.Unix(0, 0), time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 
-// derive returns the authority of a secret. Members of different releases must get the same key and
+// membersAuthority is the common name of the authority of members and operators.
+const membersAuthority = "replkv secret"
+
+// deriveForMembers returns the authority of a secret. Members of different releases must get the same key and
 // the same subject, so neither may ever change.
-func derive(secret string) (*x509.Certificate, ed25519.PrivateKey, error) {
-	seed, err := hkdf.Key(sha256.New, []byte(secret), nil, "replkv authority v1", ed25519.SeedSize)
+func deriveForMembers(secret string) (authority, error) {
+	return derive(secret, "replkv authority v1", func(ed25519.PublicKey) pkix.Name { return pkix.Name{CommonName: membersAuthority} })
+}
+
+func derive(secret, purpose string, subject func(ed25519.PublicKey) pkix.Name) (authority, error) {
+	seed, err := hkdf.Key(sha256.New, []byte(secret), nil, purpose, ed25519.SeedSize)
 	if err != nil {
-		return nil, nil, err
+		return authority{}, err
 	}
 	key := ed25519.NewKeyFromSeed(seed)
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "replkv secret"},
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: subject(key.Public().(ed25519.PublicKey)),
 		NotBefore: always, NotAfter: forever,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign}
 	cert, err := sign(template, template, key, key)
-	return cert, key, err
+	return authority{cert, key}, err
 }
 
 // sign returns a certificate for the owner's key.
@@ -114,5 +138,5 @@ func sign(template, issuer *x509.Certificate, owner, issuerKey ed25519.PrivateKe
 	return x509.ParseCertificate(der)
 }
 
-// Pool returns the certificates of the authorities. It is always the same pool.
+// Pool returns the certificates of the members' authorities. It is always the same pool.
 func (a *Authorities) Pool() *x509.CertPool { return a.pool }

@@ -18,32 +18,47 @@ var (
 // Member returns the configuration of a member, both as a server and as a client. As a server, it
 // completes a handshake only with holders of a secret.
 func (a *Authorities) Member(id string) *tls.Config {
-	own := &issued{by: a, template: x509.Certificate{Subject: pkix.Name{CommonName: id}, DNSNames: []string{id},
+	own := &issued{by: a.derived[0].members, template: x509.Certificate{Subject: pkix.Name{CommonName: id}, DNSNames: []string{id},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}}
-	cfg := a.client(own)
+	cfg := client(a.pool, own.forServer)
 	cfg.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return own.get() }
 	cfg.ClientAuth, cfg.ClientCAs, cfg.SessionTicketsDisabled = tls.RequireAndVerifyClientCert, a.pool, true
 	return cfg
 }
 
-// Operator returns the configuration of a client that is not a member. It accepts any member as its server.
-func (a *Authorities) Operator() *tls.Config {
-	return a.client(&issued{by: a, template: x509.Certificate{Subject: pkix.Name{CommonName: "operator"},
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}})
+// Server is like Member as a server, but also accepts the credentials that admit returns no error for. So it must
+// check each call: see RightsOf.
+func (a *Authorities) Server(id string, admit func(*Rights) error) *tls.Config {
+	cfg := a.Member(id)
+	cfg.ClientCAs = a.callers
+	cfg.VerifyPeerCertificate = func(_ [][]byte, verified [][]*x509.Certificate) error {
+		if rights := RightsOf(verified[0][0]); rights != nil {
+			return admit(rights)
+		}
+		return nil
+	}
+	return cfg
 }
 
-func (a *Authorities) client(own *issued) *tls.Config {
+// Operator returns the configuration of a client that is not a member. It accepts any member as its server.
+func (a *Authorities) Operator() *tls.Config {
+	own := &issued{by: a.derived[0].members, template: x509.Certificate{Subject: pkix.Name{CommonName: "operator"},
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}}
+	return client(a.pool, own.forServer)
+}
+
+func client(members *x509.CertPool, own func(*tls.CertificateRequestInfo) (*tls.Certificate, error)) *tls.Config {
 	return &tls.Config{
 		MinVersion:           tls.VersionTLS13,
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own.get() },
+		GetClientCertificate: own,
 		// crypto/tls would look for the host's name in the certificate, which has only the member's ID.
 		InsecureSkipVerify:    true,
-		VerifyPeerCertificate: a.verifyServer,
+		VerifyPeerCertificate: func(raw [][]byte, verified [][]*x509.Certificate) error { return verifyServer(members, raw, verified) },
 	}
 }
 
 // verifyServer checks that a member has issued the server's certificate.
-func (a *Authorities) verifyServer(raw [][]byte, verified [][]*x509.Certificate) error {
+func verifyServer(members *x509.CertPool, raw [][]byte, verified [][]*x509.Certificate) error {
 	if len(verified) > 0 { // this side is the server, and crypto/tls has verified the client
 		return nil
 	}
@@ -54,11 +69,11 @@ func (a *Authorities) verifyServer(raw [][]byte, verified [][]*x509.Certificate)
 	if err != nil {
 		return err
 	}
-	_, err = cert.Verify(x509.VerifyOptions{Roots: a.pool, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+	_, err = cert.Verify(x509.VerifyOptions{Roots: members, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
 	switch {
 	case !errors.As(err, new(x509.UnknownAuthorityError)):
 		return err
-	case cert.Issuer.CommonName == a.issuer.Subject.CommonName:
+	case cert.Issuer.CommonName == membersAuthority:
 		return ErrOtherSecret
 	}
 	return ErrNoSecret
@@ -67,12 +82,14 @@ func (a *Authorities) verifyServer(raw [][]byte, verified [][]*x509.Certificate)
 // issued is a certificate that is made when it is first needed. It never expires: its owner could issue another at any
 // time, so an end would protect nothing, and would make members depend on each other's clocks.
 type issued struct {
-	by       *Authorities
+	by       authority
 	template x509.Certificate
 
 	mu   sync.Mutex // protects cert
 	cert *tls.Certificate
 }
+
+func (r *issued) forServer(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return r.get() }
 
 func (r *issued) get() (*tls.Certificate, error) {
 	r.mu.Lock()
@@ -86,7 +103,7 @@ func (r *issued) get() (*tls.Certificate, error) {
 	}
 	template := r.template
 	template.NotBefore, template.NotAfter, template.KeyUsage = always, forever, x509.KeyUsageDigitalSignature
-	leaf, err := sign(&template, r.by.issuer, key, r.by.key)
+	leaf, err := sign(&template, r.by.cert, key, r.by.key)
 	if err != nil {
 		return nil, err
 	}

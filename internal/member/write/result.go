@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
-	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -96,7 +96,7 @@ func TxnResult(res command.OpResult, err error) (kv.TxnResult, error) {
 // Compacted logs a compaction that succeeded, or adds the revisions to its error.
 func (w *Writer) Compacted(ctx context.Context, rev kv.Revision, err error) error {
 	if err == nil {
-		w.cfg.Logger.Info("history compacted", "revision", rev, "by", call.Origin(ctx))
+		audit.Write(ctx, w.cfg.Logger, audit.Admin, "history compacted", "revision", rev)
 	}
 	if errors.Is(err, kv.ErrCompacted) {
 		// If this member has not applied the earlier compaction yet, its state contains a lower revision.

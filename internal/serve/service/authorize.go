@@ -11,6 +11,7 @@ import (
 	"time"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
@@ -22,17 +23,35 @@ import (
 type authorized struct {
 	b   Backend
 	ask func(context.Context, kv.Access) error
+
+	// See Options.
+	trusts        func(context.Context) bool
+	askForBatches bool
+	log           *audit.Log
 }
 
 var _ Backend = (*authorized)(nil)
 
 // may returns an error unless the application allows the access.
 func (a *authorized) may(ctx context.Context, kind kv.AccessKind, op string, ranges ...kv.Range) error {
-	if err := a.ask(ctx, kv.Access{Kind: kind, Op: op, Ranges: ranges}); err != nil {
-		return &kv.Error{Op: op, Outcome: kv.OutcomeNotDone, Err: fmt.Errorf("%w: %w", kv.ErrPermissionDenied, err)}
+	access := kv.Access{Kind: kind, Op: op, Ranges: ranges}
+	if err := a.ask(ctx, access); err != nil {
+		return denied(ctx, a.log, access, err)
 	}
 	return nil
 }
+
+// denied logs a refusal, and returns the error for the caller.
+func denied(ctx context.Context, log *audit.Log, a kv.Access, why error) error {
+	args := []any{"op", a.Op, "needs", a.Kind}
+	if len(a.Ranges) == 1 {
+		args = append(args, "keys", a.Ranges[0])
+	}
+	log.Record(ctx, audit.Refused, "call refused", append(args, "error", why)...)
+	return refusal(a.Op, fmt.Errorf("%w: %w", kv.ErrPermissionDenied, why))
+}
+
+func (a *authorized) trusted(ctx context.Context) bool { return a.trusts != nil && a.trusts(ctx) }
 
 func (a *authorized) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
 	if err := a.may(ctx, kv.AccessRead, "Get", kv.Key(key)); err != nil {
@@ -48,8 +67,8 @@ func (a *authorized) ReadMany(ctx context.Context, keys []string, fn func(kv.Ite
 	for i, k := range keys {
 		ranges[i] = kv.Key(k)
 	}
-	refusal := a.may(ctx, kv.AccessRead, "GetMany", ranges...)
-	if refusal == nil {
+	why := a.ask(ctx, kv.Access{Kind: kv.AccessRead, Op: "GetMany", Ranges: ranges})
+	if why == nil {
 		return a.b.ReadMany(ctx, keys, fn)
 	}
 	refusals, permitted := make([]error, len(keys)), []string(nil)
@@ -59,7 +78,7 @@ func (a *authorized) ReadMany(ctx context.Context, keys []string, fn func(kv.Ite
 		}
 	}
 	if len(permitted) == 0 {
-		return refusal
+		return refusal("GetMany", fmt.Errorf("%w: %w", kv.ErrPermissionDenied, why))
 	}
 	i := 0 // index of the key for the next result
 	refuse := func() bool {
@@ -227,6 +246,9 @@ func (a *authorized) KeepAliveOnce(ctx context.Context, id kv.LeaseID) (time.Dur
 // requires the same access. Otherwise, a client could attach a key that the lease's owner may not
 // write, and the owner could then neither revoke the lease nor keep it alive.
 func (a *authorized) mayLease(ctx context.Context, op string, id kv.LeaseID) error {
+	if a.trusted(ctx) {
+		return nil
+	}
 	info, err := a.b.TimeToLive(ctx, id, kv.WithKeys())
 	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) { // the lease may be created by an earlier operation in the same batch
 		return err
@@ -266,7 +288,10 @@ func (a *authorized) OpenSession(ctx context.Context) (session.RemoteID, error) 
 
 // Write refuses individual operations, and executes the rest of the batch.
 func (a *authorized) Write(ctx context.Context, b *session.RemoteBatch) ([]session.RemoteResult, error) {
-	if !slices.ContainsFunc(b.Writes, func(w session.RemoteWrite) bool { return w.Refused == nil }) { // decide would not ask, but the batch is still written to the log
+	if a.trusted(ctx) {
+		return a.b.Write(ctx, b)
+	}
+	if a.askForBatches || !slices.ContainsFunc(b.Writes, func(w session.RemoteWrite) bool { return w.Refused == nil }) { // decide would not ask, but the batch is still written to the log
 		if err := a.may(ctx, kv.AccessWrite, "Write"); err != nil {
 			return nil, err
 		}

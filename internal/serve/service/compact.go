@@ -3,13 +3,13 @@ package service
 import (
 	"context"
 	"errors"
-	"fmt"
 	"reflect"
 	"sync"
 
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
@@ -34,7 +34,7 @@ func (a *Admins) add(s grpc.ServiceRegistrar, o Options) {
 }
 
 // mayCompact returns an error unless the Cluster service on s would let the caller compact.
-func (a *Admins) mayCompact(ctx context.Context, s grpc.ServiceRegistrar) error {
+func (a *Admins) mayCompact(ctx context.Context, s grpc.ServiceRegistrar, log *audit.Log) error {
 	var found any
 	if a != nil && identifiable(s) {
 		found, _ = a.options.Load(s)
@@ -46,7 +46,7 @@ func (a *Admins) mayCompact(ctx context.Context, s grpc.ServiceRegistrar) error 
 		err = o.Authorize(ctx, kv.Access{Kind: kv.AccessAdmin, Op: "Compact"})
 	}
 	if err != nil {
-		return refusal("Compact", fmt.Errorf("%w: %w", kv.ErrPermissionDenied, err))
+		return denied(ctx, log, kv.Access{Kind: kv.AccessAdmin, Op: "Compact"}, err)
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
@@ -70,6 +71,13 @@ const maxMessageBytes = 4<<20 - 64<<10
 type Options struct {
 	// Authorize allows or refuses each call. If it is nil, all calls are allowed.
 	Authorize func(context.Context, kv.Access) error
+	// Trusts, if set, reports whether Authorize allows this caller everything. That saves reading the keys of its leases.
+	Trusts func(context.Context) bool
+	// AskForBatches asks Authorize for the keyless write "Write" before each batch. Otherwise, a batch is written to the log
+	// even if each of its operations is refused.
+	AskForBatches bool
+	// Audit receives refusals and bulk access. It may be nil.
+	Audit *audit.Log
 	// LongLeases allows TTLs above kv.MaxLeaseTTL.
 	LongLeases bool
 	// Admins connects Register with RegisterAdmin for the same backend. If it is nil, the KV service
@@ -87,7 +95,7 @@ func Register(s grpc.ServiceRegistrar, b Backend, o Options) error {
 		return err
 	}
 	register(s, replkvv1.KV_ServiceDesc, &kvServer{b: b, cluster: clusterServer{b: unchecked},
-		mayCompact: func(ctx context.Context) error { return o.Admins.mayCompact(ctx, s) }})
+		mayCompact: func(ctx context.Context) error { return o.Admins.mayCompact(ctx, s, o.Audit) }})
 	register(s, replkvv1.Lease_ServiceDesc, &leaseServer{b: b, lists: make(chan struct{}, maxLeaseLists)})
 	register(s, replkvv1.TextKV_ServiceDesc, &textServer{b: b})
 	return nil
@@ -108,11 +116,12 @@ func prepare(s grpc.ServiceRegistrar, b Backend, o Options, names []string) (Bac
 	if s == nil || b == nil {
 		return nil, fmt.Errorf("%w: the server and the backend must not be nil", kv.ErrInvalidArgument)
 	}
+	b = bulk{b, o.Audit}
 	if !o.LongLeases {
 		b = shortLeases{b}
 	}
 	if o.Authorize != nil {
-		b = &authorized{b: b, ask: o.Authorize}
+		b = &authorized{b: b, ask: o.Authorize, trusts: o.Trusts, askForBatches: o.AskForBatches, log: o.Audit}
 	}
 	return b, dial.CheckUnregistered(s, names...)
 }

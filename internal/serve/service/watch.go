@@ -38,10 +38,16 @@ func (s *kvServer) Watch(req *replkvv1.WatchRequest, stream grpc.ServerStreaming
 		}
 		opts = append(opts, kv.AfterRevision(after))
 	}
+	b := s.b
+	if a, ok := b.(*authorized); ok { // the first message tells the client that its watch has begun
+		if b, err = a.b, a.may(ctx, kv.AccessRead, "Watch", r); err != nil {
+			return notDone("Watch", err)
+		}
+	}
 	if err := stream.Send(&replkvv1.WatchResponse{Revision: int64(after), Progress: true}); err != nil {
 		return err
 	}
-	for c, err := range s.b.Watch(ctx, r, opts...) {
+	for c, err := range b.Watch(ctx, r, opts...) {
 		if err == nil {
 			err = ctx.Err()
 		}

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/replkv/replkv"
+)
+
+func TestCredentials(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := filepath.Join(dir, "secret")
+	call(t, 0, "", "secret", file)
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	issue := func(name string, flags ...string) (path, credential string) {
+		var out, log bytes.Buffer
+		if code := run(t.Context(), append([]string{"secret", "issue", name, "--secret-file", file}, flags...), strings.NewReader(""), &out, &log); code != 0 {
+			t.Fatalf("exit code %d: %s", code, &log)
+		}
+		path = filepath.Join(dir, name)
+		if err := os.WriteFile(path, out.Bytes(), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path, strings.TrimSpace(out.String())
+	}
+	billing, credential := issue("billing", "--write", "billing/", "--read", "config/", "--expires", "90d")
+	monitor, _ := issue("monitor", "--status")
+	lost, _ := issue("lost", "--status", "--write-all")
+	refused := filepath.Join(dir, "refused")
+	if err := os.WriteFile(refused, []byte("lost\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	l, addr := listenLocally(t)
+	db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: string(text), RefusedCredentials: refused, Listener: l, ElectionTimeout: 100 * time.Millisecond})
+	if err := db.Ready(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := db.Set(t.Context(), "billing/brief", nil, replkv.TTL(time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		file, line string
+		code       int
+		want       string
+	}{
+		{billing, "set billing/k v", 0, ""},
+		{billing, "export billing/", 0, `"ttl"`},
+		{billing, "set config/k v", exitUsage, `may write only below ["billing/"]`},
+		{billing, "status", exitUsage, "without --status"},
+		{monitor, "check", 0, ""},
+		{monitor, "member ls", 0, addr},
+		{monitor, "get billing/k", exitUsage, "may not read"},
+		{monitor, "backup " + filepath.Join(dir, "backup"), exitUsage, "needs the secret"},
+		{lost, "status", exitNoQuorum, "may refuse that name"},
+	} {
+		call(t, c.code, c.want, append(strings.Fields(c.line), "-e", addr, "--secret-file", c.file)...)
+	}
+	for want, args := range map[string][]string{
+		"only clients can use": {"serve", "--dir", filepath.Join(dir, "data"), "--secret-file", billing},
+		"this is a credential": {"secret", "issue", "more", "--status", "--secret-file", billing},
+		"name of a file":       {"status", "--secret-file", credential},
+		"allow nothing":        {"secret", "issue", "a", "--secret-file", file},
+		"--write-all":          {"secret", "issue", "a", "--write", "", "--secret-file", file},
+		"not a pattern":        {"secret", "issue", "a", "--read", "a/*", "--secret-file", file},
+		"at least 1s":          {"secret", "issue", "a", "--status", "--expires", "0", "--secret-file", file},
+		"1 to 63":              {"secret", "issue", "A b", "--status", "--secret-file", file},
+	} {
+		if out := call(t, exitUsage, want, args...); strings.Contains(out, credential[30:60]) {
+			t.Errorf("the error contains the credential: %s", out)
+		}
+	}
+}

@@ -1,0 +1,101 @@
+package secret
+
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+// Rights are what the holder of a credential may do.
+type Rights struct {
+	Name    string
+	Expires time.Time
+	// Read and Write are prefixes of keys. "" stands for all keys. Write includes reading.
+	Read, Write []string
+	Status      bool
+}
+
+// statusOps are the calls that Status allows. None of them returns a key or changes anything.
+var statusOps = []string{"Status", "Members", "Revision"}
+
+// Allow returns an error unless the rights cover the access. It does not look at Expires.
+func (r *Rights) Allow(a kv.Access) error {
+	var prefixes []string
+	switch {
+	case r.Status && len(a.Ranges) == 0 && slices.Contains(statusOps, a.Op):
+		return nil
+	case a.Kind == kv.AccessRead:
+		prefixes = slices.Concat(r.Read, r.Write)
+	case a.Kind == kv.AccessWrite:
+		prefixes = r.Write
+	case slices.Contains(statusOps, a.Op):
+		return fmt.Errorf("the credential %s was issued without --status", r.Name)
+	default:
+		return fmt.Errorf("the credential %s may not administer the cluster; that needs the secret", r.Name)
+	}
+	if len(prefixes) == 0 {
+		return fmt.Errorf("the credential %s may not %v", r.Name, a.Kind)
+	}
+	for _, keys := range a.Ranges {
+		if !slices.ContainsFunc(prefixes, func(p string) bool { return kv.Prefix(p).Covers(keys) }) {
+			// It names no key of the call, because those of a lease are not the caller's to know.
+			return fmt.Errorf("the credential %s may %v only below %q", r.Name, a.Kind, prefixes)
+		}
+	}
+	return nil
+}
+
+// WhyRefused explains to the holder why a member has closed its connection in the handshake, which tells no reason.
+func (r *Rights) WhyRefused(now time.Time) string {
+	if now.After(r.Expires) {
+		return r.Expired().Error()
+	}
+	return fmt.Sprintf("the member did not accept the credential %s: it may refuse that name, or run a release before v0.3.0; its log says why", r.Name)
+}
+
+// Expired returns the error for a use after Expires.
+func (r *Rights) Expired() error {
+	return fmt.Errorf("the credential %s expired at %s", r.Name, r.Expires.UTC().Format(time.RFC3339))
+}
+
+// CheckName returns an error unless name can be that of a credential.
+func CheckName(name string) error {
+	if name == "" || len(name) > 63 || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789._-") != "" {
+		return errors.New("the name of a credential has 1 to 63 characters of a-z, 0-9, '.', '_' and '-'")
+	}
+	return nil
+}
+
+// A certificate has its rights in a URI such as replkv:rights?write=billing%2F&status=true. A parameter can only grant
+// something, so a release that does not know one may ignore it. A restriction needs a new authority.
+const rightsScheme, rightsPath = "replkv", "rights"
+
+func (r *Rights) uri() *url.URL {
+	query := url.Values{"read": r.Read, "write": r.Write}
+	if r.Status {
+		query.Set("status", "true")
+	}
+	return &url.URL{Scheme: rightsScheme, Opaque: rightsPath, RawQuery: query.Encode()}
+}
+
+// RightsOf returns the rights in a certificate that has been verified by Authorities.Server. It returns nil
+// for a holder of the secret, who may do everything.
+func RightsOf(cert *x509.Certificate) *Rights {
+	if cert.Issuer.CommonName == membersAuthority {
+		return nil
+	}
+	r := &Rights{Name: cert.Subject.CommonName, Expires: cert.NotAfter}
+	for _, u := range cert.URIs {
+		if u.Scheme == rightsScheme && u.Opaque == rightsPath {
+			query := u.Query()
+			r.Read, r.Write, r.Status = query["read"], query["write"], query.Get("status") == "true"
+		}
+	}
+	return r
+}

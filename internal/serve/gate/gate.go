@@ -1,0 +1,164 @@
+// Package gate guards the port of a member that has a secret. Holders of the secret may do everything there. The holder of a
+// credential may do what it grants, until it expires or its name is refused.
+package gate
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+
+	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/kv"
+)
+
+// interval is how often the connections and the file of refused names are checked.
+const interval = time.Second
+
+// Gate is safe for concurrent use.
+type Gate struct {
+	server  *tls.Config
+	file    string // of refused names, or ""
+	refused atomic.Pointer[[]string]
+
+	mu    sync.Mutex
+	conns map[*conn]bool // of holders of credentials
+	first chan struct{}  // gets an element when conns is no longer empty
+}
+
+// New returns the Gate of the member id. It refuses the names in a file, unless that is "".
+func New(a *secret.Authorities, id, file string) (*Gate, error) {
+	g := &Gate{file: file, conns: map[*conn]bool{}, first: make(chan struct{}, 1)}
+	g.server = a.Server(id, g.admits)
+	var names []string
+	var err error
+	if file != "" {
+		names, err = readNames(file)
+	}
+	g.refused.Store(&names)
+	return g, err
+}
+
+// Trusts reports whether the caller holds the secret.
+func Trusts(ctx context.Context) bool {
+	cert := audit.Certificate(ctx)
+	return cert != nil && secret.RightsOf(cert) == nil
+}
+
+// Authorize allows or refuses a call on a connection that has passed Credentials.
+func (g *Gate) Authorize(ctx context.Context, a kv.Access) error {
+	cert := audit.Certificate(ctx)
+	if cert == nil {
+		return errors.New("the caller has no certificate")
+	}
+	rights := secret.RightsOf(cert)
+	if rights == nil {
+		return nil
+	}
+	if err := g.admits(rights); err != nil {
+		return err
+	}
+	return rights.Allow(a)
+}
+
+func (g *Gate) admits(r *secret.Rights) error {
+	switch {
+	case time.Now().After(r.Expires):
+		return r.Expired()
+	case slices.Contains(*g.refused.Load(), r.Name):
+		return fmt.Errorf("the credential %s is on the list of refused names", r.Name)
+	}
+	return nil
+}
+
+// Run closes the connections whose credential is no longer admitted, until ctx is done.
+func (g *Gate) Run(ctx context.Context, log *audit.Log) {
+	for {
+		g.mu.Lock()
+		conns := slices.Collect(maps.Keys(g.conns))
+		g.mu.Unlock()
+		for _, c := range conns {
+			if err := g.admits(c.rights); err != nil {
+				g.forget(c)
+				c.raw.Close() // closing TLS would wait for a caller that does not read
+				log.Record(peer.NewContext(ctx, c.peer), audit.Refused, "connection closed", "error", err)
+			}
+		}
+		var tick <-chan time.Time
+		if len(conns) > 0 {
+			tick = time.After(interval)
+		}
+		select {
+		case <-tick:
+		case <-g.first:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (g *Gate) forget(c *conn) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(g.conns, c)
+}
+
+// conn is a connection of the holder of a credential.
+type conn struct {
+	net.Conn
+	raw    net.Conn
+	peer   *peer.Peer
+	rights *secret.Rights
+	gate   *Gate
+}
+
+func (c *conn) Close() error {
+	c.gate.forget(c)
+	return c.Conn.Close()
+}
+
+// Credentials returns the credentials for the member's server.
+func (g *Gate) Credentials() credentials.TransportCredentials {
+	return tracking{credentials.NewTLS(g.server), g}
+}
+
+type tracking struct {
+	credentials.TransportCredentials
+	gate *Gate
+}
+
+func (t tracking) Clone() credentials.TransportCredentials {
+	return tracking{t.TransportCredentials.Clone(), t.gate}
+}
+
+func (t tracking) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	secured, auth, err := t.TransportCredentials.ServerHandshake(raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	rights := secret.RightsOf(auth.(credentials.TLSInfo).State.PeerCertificates[0])
+	if rights == nil {
+		return secured, auth, nil
+	}
+	g := t.gate
+	c := &conn{secured, raw, &peer.Peer{Addr: raw.RemoteAddr(), AuthInfo: auth}, rights, g}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.conns[c] = true; len(g.conns) == 1 {
+		select {
+		case g.first <- struct{}{}:
+		default:
+		}
+	}
+	return c, auth, nil
+}

@@ -1,0 +1,116 @@
+package service
+
+import (
+	"context"
+	"iter"
+
+	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/kv"
+)
+
+// bulk is a Backend that logs the calls that read or delete many keys.
+type bulk struct {
+	Backend
+	log *audit.Log
+}
+
+func (b bulk) read(ctx context.Context, op string, r kv.Range) {
+	b.log.Record(ctx, audit.Bulk, "range read", "op", op, "keys", r)
+}
+
+func (b bulk) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error] {
+	items := b.Backend.Scan(ctx, r, opts...)
+	if audit.IsExport(ctx) {
+		b.log.Record(ctx, audit.Bulk, "range exported", "keys", r)
+		return items
+	}
+	if r.Covers(kv.All()) {
+		b.read(ctx, "Scan", r)
+		return items
+	}
+	return func(yield func(kv.Item, error) bool) {
+		n := 0
+		for item, err := range items {
+			if n++; n == audit.ManyKeys {
+				b.read(ctx, "Scan", r)
+			}
+			if !yield(item, err) {
+				return
+			}
+		}
+	}
+}
+
+func (b bulk) Watch(ctx context.Context, r kv.Range, opts ...kv.WatchOption) iter.Seq2[kv.Change, error] {
+	if r.Covers(kv.All()) {
+		b.read(ctx, "Watch", r)
+	}
+	return b.Backend.Watch(ctx, r, opts...)
+}
+
+func (b bulk) DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
+	res, err := b.Backend.DeleteRange(ctx, r, opts...)
+	b.deleted(ctx, "DeleteRange", r, res.Deleted, err)
+	return res, err
+}
+
+// deleted logs the deletion of a range, unless it is certain that no key was deleted.
+func (b bulk) deleted(ctx context.Context, op string, r kv.Range, n int64, err error) {
+	switch _, single := r.Single(); {
+	case single:
+	case err == nil && n > 0:
+		b.log.Record(ctx, audit.Bulk, "range deleted", "op", op, "keys", r, "deleted", n)
+	case err != nil && kv.OutcomeOf(err) != kv.OutcomeNotDone:
+		b.log.Record(ctx, audit.Bulk, "range perhaps deleted", "op", op, "keys", r, "error", err)
+	}
+}
+
+func (b bulk) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
+	res, err := b.Backend.Txn(ctx, t)
+	b.txn(ctx, &t, &res, err)
+	return res, err
+}
+
+// txn logs the steps that have run. After an error, that may be those of either branch.
+func (b bulk) txn(ctx context.Context, t *kv.Txn, res *kv.TxnResult, err error) {
+	for i, branch := range [...][]kv.Op{t.Then, t.Else} {
+		if err == nil && (res == nil || res.Succeeded != (i == 0)) {
+			continue
+		}
+		for j := range branch {
+			var step kv.OpResult
+			if err == nil && j < len(res.Results) {
+				step = res.Results[j]
+			}
+			switch op := &branch[j]; {
+			case op.Txn != nil:
+				b.txn(ctx, op.Txn, step.Txn, err)
+			case op.Kind == kv.OpDelete:
+				b.deleted(ctx, "Txn", op.Range, step.Count, err)
+			case len(step.Items) >= audit.ManyKeys || len(step.Items) > 0 && op.Range.Covers(kv.All()):
+				b.read(ctx, "Txn", op.Range)
+			}
+		}
+	}
+}
+
+func (b bulk) Write(ctx context.Context, batch *session.RemoteBatch) ([]session.RemoteResult, error) {
+	results, err := b.Backend.Write(ctx, batch)
+	for i := range batch.Writes {
+		w := &batch.Writes[i]
+		if w.Refused != nil || w.Op != "DeleteRange" && w.Op != "Txn" {
+			continue
+		}
+		res := session.RemoteResult{Err: err}
+		if err == nil && i < len(results) {
+			res = results[i]
+		}
+		if w.Op == "Txn" {
+			b.txn(ctx, &w.Txn, &res.Txn, res.Err)
+		} else {
+			b.deleted(ctx, w.Op, w.Range, res.Deleted, res.Err)
+		}
+	}
+	return results, err
+}
