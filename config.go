@@ -272,6 +272,17 @@ func (c *Config) peerTLS() certificate.Settings {
 // localID is the ID of a member without a network.
 const localID = "local"
 
+// Validate returns the ErrInvalidConfig that Open would return for these settings. It changes nothing, and works while the member
+// runs. With Peers, it must run on the member's machine, unless ID or Addr is set. Open can still refuse settings that do not fit the directory.
+func (c Config) Validate() error {
+	c.Logger = nil
+	c, err := c.withDefaults()
+	if err == nil {
+		_, err = c.gate()
+	}
+	return err
+}
+
 // withDefaults validates c and fills in its defaults.
 func (c Config) withDefaults() (Config, error) {
 	bad := func(format string, args ...any) (Config, error) {

@@ -125,7 +125,7 @@ func TestSameVersions(t *testing.T) {
 		return out
 	}
 	want := versions(".")
-	for _, module := range []string{"bench", "cmd/replkv", "etcd", "offsite", "otel", "tests/importer", "tests/sim", "transport/interop"} {
+	for _, module := range []string{"bench", "cmd/replkv", "contrib/certmagic", "contrib/gocron", "contrib/scs", "examples/webapp", "etcd", "offsite", "otel", "tests/importer", "tests/sim", "transport/interop"} {
 		for path, version := range versions(module) {
 			if want[path] != "" && want[path] != version {
 				t.Errorf("%s/go.mod requires %s %s, but the library requires %s", module, path, version, want[path])

@@ -14,7 +14,7 @@ import (
 // one. A program may combine them with a later release of this module. Commands are built with the release that they require.
 func TestLibrariesUseTheBridge(t *testing.T) {
 	bridged := 0
-	for _, dir := range []string{"etcd", "otel", "offsite"} {
+	for _, dir := range []string{"etcd", "otel", "offsite", "contrib"} {
 		err := filepath.WalkDir(filepath.Join(root, dir), func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err
@@ -24,10 +24,10 @@ func TestLibrariesUseTheBridge(t *testing.T) {
 				return err
 			}
 			for _, spec := range file.Imports {
-				if name, _ := strconv.Unquote(spec.Path.Value); name == module+"/internal/bridge" {
+				if name, _ := strconv.Unquote(spec.Path.Value); name == module+"/internal/bridge" && dir != "contrib" {
 					bridged++
 				} else if strings.HasPrefix(name, module+"/internal/") {
-					t.Errorf("%s imports %s: add what it needs to internal/bridge", path, name)
+					t.Errorf("%s imports %s: add what it needs to internal/bridge, or for contrib to the public API", path, name)
 				}
 			}
 			return nil

@@ -44,6 +44,17 @@ func TestInstall(t *testing.T) {
 	t.Run("etcd", func(t *testing.T) {
 		application(t, "etcd", `"github.com/replkv/replkv/etcd"; "google.golang.org/grpc"`, `err = etcd.Register(db, grpc.NewServer(), etcd.Options{})`)
 	})
+	for _, adapter := range []struct{ name, imports, body string }{
+		{"certmagic", "", `err = replkvcertmagic.New(db).Store(ctx, "file", nil)`},
+		{"caddy", "", `_ = replkvcaddy.Module{}.CaddyModule()`},
+		{"scs", `"time"`, `err = replkvscs.New(db).Commit("token", nil, time.Now())`},
+		{"gocron", "", `err = replkvgocron.NewElector(db).IsLeader(ctx)`},
+	} {
+		t.Run(adapter.name, func(t *testing.T) {
+			module := "contrib/" + adapter.name
+			application(t, module, fmt.Sprintf("%q\n%s", path.Join(repo.Library, module), adapter.imports), adapter.body)
+		})
+	}
 	for _, c := range repo.Commands {
 		t.Run(c.Name, func(t *testing.T) {
 			dir := t.TempDir()

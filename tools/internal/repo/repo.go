@@ -14,7 +14,7 @@ import (
 const Library = "github.com/replkv/replkv"
 
 // Modules lists the directories of the public modules. The library is first.
-var Modules = []string{".", "cmd/replkv", "etcd", "otel", "offsite"}
+var Modules = []string{".", "cmd/replkv", "etcd", "otel", "offsite", "contrib/certmagic", "contrib/caddy", "contrib/scs", "contrib/gocron"}
 
 // Command is a program that is part of a release.
 type Command struct {

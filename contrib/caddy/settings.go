@@ -1,0 +1,129 @@
+package replkvcaddy
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/caddyserver/caddy/v2"
+	"github.com/caddyserver/caddy/v2/caddyconfig/caddyfile"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/offsite"
+)
+
+// texts returns the settings that are text, by their names in a Caddyfile.
+func (m *Module) texts() map[string]*string {
+	return map[string]*string{"peers": &m.Peers, "join": &m.Join, "endpoints": &m.Endpoints, "secret": &m.Secret, "prefix": &m.Prefix,
+		"id": &m.ID, "dir": &m.Dir, "listen": &m.Listen, "archive": &m.Archive, "encrypt_to": &m.EncryptTo}
+}
+
+// UnmarshalCaddyfile implements caddyfile.Unmarshaler. The settings have the same names as in JSON.
+func (m *Module) UnmarshalCaddyfile(d *caddyfile.Dispenser) error {
+	if d.Next(); d.NextArg() {
+		return d.Err("the settings of replkv belong in a block")
+	}
+	seen := map[string]bool{}
+	for d.NextBlock(0) {
+		name, args := d.Val(), d.RemainingArgs()
+		text := m.texts()[name]
+		switch isList := name == "peers" || name == "endpoints" || name == "secret"; {
+		case text == nil && name != "voters":
+			return d.Errf("replkv has no setting %.20q", name)
+		case seen[name]:
+			return d.Errf("%s is set twice", name)
+		case len(args) == 0 || len(args) > 1 && !isList:
+			return d.Errf("%s needs one value", name)
+		case text != nil:
+			for i := range args[1:] {
+				args[i] = strings.TrimSuffix(args[i], ",")
+			}
+			*text = strings.Join(args, ",")
+		default:
+			var err error
+			if m.Voters, err = strconv.Atoi(args[0]); err != nil || m.Voters < 1 {
+				return d.Errf("voters must be a positive number, but is %q", args[0])
+			}
+		}
+		seen[name] = true
+	}
+	return nil
+}
+
+// settings are those of a Module, with defaults and without placeholders. The Module keeps its placeholders, so that no log shows the secret.
+type settings Module
+
+func (m Module) settings(r *caddy.Replacer) (settings, error) {
+	m.key, m.cluster = "", nil
+	for name, text := range m.texts() {
+		var err error
+		if *text, err = r.ReplaceOrErr(*text, true, true); err != nil {
+			return settings{}, fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	ways := 0
+	for _, way := range []string{m.Peers, m.Join, m.Endpoints} {
+		ways += min(len(way), 1)
+	}
+	switch {
+	case ways != 1:
+		return settings{}, errors.New("set exactly one of peers, join and endpoints")
+	case m.Secret == "":
+		return settings{}, errors.New("secret is missing; generate one with: replkv secret")
+	case m.Endpoints != "" && (m.ID+m.Dir+m.Listen+m.Archive != "" || m.Voters != 0):
+		return settings{}, errors.New("with endpoints there is no member here, so leave out id, dir, listen, voters and archive")
+	case m.EncryptTo != "" && m.Archive == "":
+		return settings{}, errors.New("encrypt_to needs archive")
+	}
+	m.Prefix = cmp.Or(m.Prefix, "caddy/")
+	if m.Endpoints != "" {
+		return settings(m), nil
+	}
+	var err error
+	m.Dir, err = filepath.Abs(cmp.Or(m.Dir, filepath.Join(caddy.AppDataDir(), "replkv")))
+	return settings(m), err
+}
+
+// identity is the same for configurations that must share a member or a client.
+func (s settings) identity() string {
+	return cmp.Or(s.Dir, strings.Join([]string{s.Endpoints, s.Secret, s.Prefix}, "\x00"))
+}
+
+// member returns the configuration of the embedded member.
+func (s settings) member() (cfg replkv.Config, err error) {
+	cfg = replkv.Config{Dir: s.Dir, ID: s.ID, Peers: s.Peers, Listen: s.Listen, Secret: s.Secret, Voters: cmp.Or(s.Voters, 3), Logger: logger,
+		CacheBytes: 32 << 20} // certificates are small, and Caddy has its own cache
+	if s.Join != "" {
+		cfg.Join = []string{s.Join}
+	}
+	if s.Archive != "" {
+		if cfg.Archive.Bucket, err = offsite.Open(s.Archive); err != nil {
+			return cfg, fmt.Errorf("archive: %w", err)
+		}
+	}
+	if s.EncryptTo != "" {
+		keys, err := offsite.ParseAge(s.EncryptTo)
+		if err == nil && len(keys.Recipients) == 0 {
+			err = errors.New("give the public key, which begins with age1")
+		}
+		if err != nil {
+			return cfg, fmt.Errorf("encrypt_to: %w", err)
+		}
+		cfg.Archive.Cipher = keys
+	}
+	return cfg, cfg.Validate()
+}
+
+// client returns the configuration for reaching the members from outside.
+func (s settings) client() client.Config {
+	cfg := client.Config{Secret: s.Secret}
+	for _, entry := range strings.FieldsFunc(cmp.Or(s.Endpoints, s.Peers, s.Join), func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) {
+		cfg.Endpoints = append(cfg.Endpoints, entry[strings.IndexByte(entry, '=')+1:])
+	}
+	return cfg
+}

@@ -1,0 +1,179 @@
+package replkvcertmagic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/caddyserver/certmagic"
+
+	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/kv"
+)
+
+// ErrLockLost means that a lock could not be renewed in time, so another server may hold it.
+var ErrLockLost = errors.New("the lock was lost")
+
+// lockConfig has the time for which a dead holder blocks the others. It is long enough for the election of a leader.
+var lockConfig = concurrency.LockConfig{TTL: 8 * time.Second}
+
+// These are certmagic's names of locks. If they change, writes are only no longer guarded.
+const issueLock, cleanLock = "issue_cert_", "storage_clean"
+
+// locks are those of one Storage. Callers with the same name take turns here, so that Unlock cannot release another's lock.
+type locks struct {
+	mu   sync.Mutex // also protects the fields of each lock
+	held map[string]*lock
+}
+
+type lock struct {
+	*concurrency.Lock               // nil while it is being acquired
+	free              chan struct{} // closed by Unlock
+	reported          bool          // RenewLockLease has returned its loss
+}
+
+// claim returns a new entry for a name. If there is one already, it returns that and false.
+func (l *locks) claim(name string) (*lock, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if other := l.held[name]; other != nil {
+		return other, false
+	}
+	l.held[name] = &lock{free: make(chan struct{})}
+	return l.held[name], true
+}
+
+// settle records the result of an attempt to acquire a claimed lock, which is nil after a failure.
+func (l *locks) settle(name string, acquired *concurrency.Lock) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if entry := l.held[name]; acquired != nil {
+		entry.Lock = acquired
+	} else {
+		close(entry.free)
+		delete(l.held, name)
+	}
+}
+
+func (l *locks) holdsAny() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, entry := range l.held {
+		if entry.Lock != nil && entry.Err() == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// guards returns the conditions for a write to certificates/ISSUER/SITE/...: the locks under which certmagic has decided on it must still be held.
+func (l *locks) guards(file string, deletes bool) (guards []kv.Compare) {
+	parts := strings.Split(file, "/")
+	if len(parts) < 3 || parts[0] != "certificates" {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for name, entry := range l.held {
+		site, issues := strings.CutPrefix(name, issueLock)
+		if entry.Lock != nil && (issues && certmagic.StorageKeys.Safe(site) == parts[2] || deletes && name == cleanLock) {
+			guards = append(guards, entry.IsOwner())
+		}
+	}
+	return guards
+}
+
+func lockName(name string) string { return "locks/" + url.PathEscape(name) }
+
+// Lock waits for a lock, and for the quorum. If its holder dies, a lock is free after 8 s.
+func (s *Storage) Lock(ctx context.Context, name string) error {
+	for other, own := s.locks.claim(name); !own; other, own = s.locks.claim(name) {
+		select {
+		case <-other.free:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	var acquired *concurrency.Lock
+	err := s.quorum.await(ctx, func(ctx context.Context) (err error) {
+		acquired, err = concurrency.Acquire(ctx, s.store, lockName(name), lockConfig)
+		return err
+	})
+	s.locks.settle(name, acquired)
+	return err
+}
+
+// TryLock returns false if another caller holds the lock. Without a quorum, it returns an error.
+func (s *Storage) TryLock(ctx context.Context, name string) (bool, error) {
+	if _, own := s.locks.claim(name); !own {
+		return false, nil
+	}
+	acquired, err := concurrency.TryAcquire(ctx, s.store, lockName(name), lockConfig)
+	s.locks.settle(name, acquired)
+	if errors.Is(err, concurrency.ErrLocked) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// Unlock releases a lock. That of a lost lock succeeds, too.
+func (s *Storage) Unlock(ctx context.Context, name string) error {
+	s.locks.mu.Lock()
+	entry := s.locks.held[name]
+	if entry == nil || entry.Lock == nil {
+		s.locks.mu.Unlock()
+		return fmt.Errorf("lock %q: %w", name, concurrency.ErrNotHeld)
+	}
+	held := entry.Lock
+	delete(s.locks.held, name)
+	s.locks.mu.Unlock()
+	defer close(entry.free)
+	if err := held.Release(ctx); !errors.Is(err, concurrency.ErrSessionEnded) {
+		return err
+	}
+	return nil
+}
+
+// RenewLockLease ignores the duration, because a lock is renewed until Unlock. It returns ErrLockLost if that has failed.
+//
+// After that error, certmagic calls it again for weeks, and never Lock. So each further call tries to take the lock again.
+// certmagic then checks whether its work is still needed.
+func (s *Storage) RenewLockLease(ctx context.Context, name string, _ time.Duration) error {
+	s.locks.mu.Lock()
+	entry := s.locks.held[name]
+	var seen lock
+	if entry != nil {
+		seen = *entry
+	}
+	s.locks.mu.Unlock()
+	if seen.Lock == nil {
+		return fmt.Errorf("lock %q: %w", name, concurrency.ErrNotHeld)
+	}
+	if seen.Err() == nil {
+		if res, err := s.store.Txn(ctx, kv.Txn{If: []kv.Compare{seen.IsOwner()}}); err != nil || res.Succeeded {
+			return err
+		}
+	}
+	var again *concurrency.Lock
+	if seen.reported {
+		seen.Release(ctx) // its key may still stand in the way; if this fails, so does the next step
+		again, _ = concurrency.TryAcquire(ctx, s.store, lockName(name), lockConfig)
+	}
+	s.locks.mu.Lock()
+	unlocked := s.locks.held[name] != entry
+	if entry.reported = again == nil; again != nil {
+		entry.Lock = again
+	}
+	s.locks.mu.Unlock()
+	if again != nil && unlocked {
+		again.Release(ctx)
+	}
+	if again == nil || unlocked {
+		return fmt.Errorf("lock %q: %w", name, ErrLockLost)
+	}
+	return nil
+}
