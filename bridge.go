@@ -52,6 +52,10 @@ func (b bridged) Bulk(ctx context.Context, message string, args ...any) {
 	b.db.audit.Record(ctx, audit.Bulk, message, args...)
 }
 
+func (bridged) WithUser(ctx context.Context, name func() string) context.Context {
+	return audit.WithUser(ctx, name)
+}
+
 func (b bridged) Handshake(from net.Addr, err error) { b.db.audit.Handshake(from, err) }
 
 func (b bridged) LiveBytes() int64 { return b.db.state.MeasuredSize() }

@@ -276,7 +276,7 @@ func (db *DB) newNode() *consensus.Node {
 func (db *DB) newGroup() *membership.Group {
 	return membership.New(membership.Config{
 		ID: db.cfg.ID, Addr: db.cfg.Addr, First: db.cfg.InitialCluster, Join: db.cfg.Join, Wait: db.cfg.waits(),
-		AdmitAll: db.cfg.InsecurePeers || db.cfg.Secret != "", OwnDial: db.cfg.Dial != nil,
+		Audit: db.audit, AdmitAll: db.cfg.InsecurePeers || db.cfg.Secret != "", OwnDial: db.cfg.Dial != nil,
 		ElectionTimeout: db.cfg.ElectionTimeout, RequestTimeout: db.cfg.RequestTimeout, Release: db.cfg.release(), AutoUpgrade: db.cfg.AutoUpgrade, ReplaceAfter: db.cfg.ReplaceAfter,
 		Dir: db.dir, Peers: db.trans, Node: db.node, Logger: db.log, Failing: db.failing,
 		Voters: db.cfg.Voters, AvoidLeading: db.cfg.AvoidLeading, Zone: db.cfg.Zone, Names: db.names(), FindAddr: peerlist.IsUnknown(db.cfg.Addr), Revival: db.newRevival(),

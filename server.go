@@ -134,9 +134,9 @@ func (db *DB) newServer() (*grpc.Server, error) {
 		return s, err
 	}
 	guarded := func(o *service.Options) {
-		o.Authorize, o.Trusts, o.AskForBatches = db.gate.Authorize, gate.Trusts, true
+		o.Authorize, o.Trusts = db.gate.Authorize, gate.Trusts
 	}
-	return s, errors.Join(db.RegisterClient(s, guarded, LongLeases()), db.RegisterAdmin(s, guarded))
+	return s, errors.Join(db.RegisterClient(s, guarded), db.RegisterAdmin(s, guarded))
 }
 
 // runGate starts the work that locks out the holders of credentials.

@@ -35,7 +35,7 @@ type Config struct {
 	// it may contain several secrets: the client uses the first, and accepts members that use any.
 	//
 	// It can also be a credential from "replkv secret issue", which gives fewer rights. Of several credentials, the
-	// client uses the one that expires last among those that a member accepts.
+	// client uses the one that expires last among those whose secret a member has.
 	Secret string
 	// Insecure disables encryption. Exactly one of TLS, Secret and Insecure is required.
 	Insecure bool

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -21,16 +22,19 @@ var administration = []string{"AuthEnable", "AuthDisable", "UserAdd", "UserDelet
 	"RoleAdd", "RoleDelete", "RoleGrantPermission", "RoleRevokePermission", "MemberAdd", "MemberRemove", "MemberUpdate", "MemberPromote", "MoveLeader", "Defragment"}
 
 // auditCall returns the function to call with the outcome of a call.
-func (s *server) auditCall(ctx context.Context, op string, request any) func(response any, err error) {
+func (s *server) auditCall(ctx context.Context, op string, request any, user func() string) func(response any, err error) {
 	alarm, _ := request.(*pb.AlarmRequest)
 	if !slices.Contains(administration, op) && alarm.GetAction() == pb.AlarmRequest_GET {
 		return func(response any, err error) {
 			if !s.auditRefusal(ctx, op, request, err) {
-				s.auditBulk(ctx, op, request, response, err)
+				if n := s.auditBulk(ctx, op, request, response, err); n >= bridge.ManyKeys {
+					s.audit.Bulk(ctx, "many keys read", "op", op, "count", n)
+				}
 			}
 		}
 	}
-	args := slices.Concat([]any{"op", op}, subject(request), s.user(ctx)) // the call may end the caller's token
+	user() // the call may end the caller's token
+	args := append([]any{"op", op}, subject(request)...)
 	return func(_ any, err error) {
 		if !s.auditRefusal(ctx, op, request, err) {
 			s.audit.Administered(ctx, "administration requested", append(args, "error", err)...)
@@ -49,18 +53,33 @@ func (s *server) auditRefusal(ctx context.Context, op string, request any, err e
 		(op != "Authenticate" || why.Code() != codes.Unknown) { // as for a user without a password
 		return false
 	}
-	s.audit.Refused(ctx, "call refused", slices.Concat([]any{"op", op}, subject(request), s.user(ctx), []any{"error", why.Message()})...)
+	s.audit.Refused(ctx, "call refused", slices.Concat([]any{"op", op}, subject(request), []any{"error", why.Message()})...)
 	return true
 }
 
-// user returns the attribute that names the caller's user, if it has one.
-func (s *server) user(ctx context.Context) []any {
-	if u, err := s.guard.users(context.WithoutCancel(ctx), replkv.Local()); err == nil && u.IsAuthEnabled() {
-		if caller, err := u.caller(ctx); err == nil {
-			return []any{"user", caller.Username}
+// beginCall prepares the context of a call. user returns the name of its caller, or "". It looks that up only once.
+func (s *server) beginCall(ctx context.Context) (_ context.Context, user func() string) {
+	ctx = s.guard.expiry.beginCall(ctx)
+	user = sync.OnceValue(func() string {
+		u, err := s.guard.users(context.WithoutCancel(ctx), replkv.Local())
+		if err != nil || !u.IsAuthEnabled() {
+			return ""
 		}
+		if caller, err := u.caller(ctx); err == nil {
+			return caller.Username
+		}
+		return ""
+	})
+	return s.audit.WithUser(ctx, user), user
+}
+
+// beginOperation is like beginCall for replkv's admin service, which also accepts a password in place of a token.
+func (s *server) beginOperation(ctx context.Context) context.Context {
+	if name, _, given := basicAuth(ctx); given {
+		return s.audit.WithUser(ctx, func() string { return name })
 	}
-	return nil
+	ctx, _ = s.beginCall(ctx)
+	return ctx
 }
 
 // subject returns the attributes for what a request is about. It names each field, so that none can be a password or a value.
@@ -104,24 +123,27 @@ type ranged interface {
 func isAll(keys replkv.Range) bool { return keys.Covers(keyRange([]byte{0}, []byte{0})) }
 
 func (s *server) auditRead(ctx context.Context, op string, keys replkv.Range) {
-	s.audit.Bulk(ctx, "range read", append([]any{"op", op, "keys", keys}, s.user(ctx)...)...)
+	s.audit.Bulk(ctx, "range read", "op", op, "keys", keys)
 }
 
 // auditBulk logs a call that has read or deleted many keys. After an error, a deletion may still take effect, in either branch.
-func (s *server) auditBulk(ctx context.Context, op string, request, response any, err error) {
+// It returns how many keys the call has read that have no line of their own.
+func (s *server) auditBulk(ctx context.Context, op string, request, response any, err error) (read int) {
 	switch r := request.(type) {
 	case *pb.RangeRequest:
 		res, _ := response.(*pb.RangeResponse)
 		if n := len(res.GetKvs()); n >= bridge.ManyKeys || n > 0 && isAll(keyRange(r.Key, r.RangeEnd)) {
 			s.auditRead(ctx, op, keyRange(r.Key, r.RangeEnd))
+		} else {
+			read = n
 		}
 	case *pb.DeleteRangeRequest:
 		switch res, _ := response.(*pb.DeleteRangeResponse); {
 		case len(r.RangeEnd) == 0:
 		case res.GetDeleted() > 0:
-			s.audit.Bulk(ctx, "range deleted", slices.Concat([]any{"op", op, "deleted", res.Deleted}, subject(r), s.user(ctx))...)
+			s.audit.Bulk(ctx, "range deleted", slices.Concat([]any{"op", op, "deleted", res.Deleted}, subject(r))...)
 		case err != nil && status.Code(err) != codes.InvalidArgument:
-			s.audit.Bulk(ctx, "range perhaps deleted", slices.Concat([]any{"op", op, "error", err}, subject(r), s.user(ctx))...)
+			s.audit.Bulk(ctx, "range perhaps deleted", slices.Concat([]any{"op", op, "error", err}, subject(r))...)
 		}
 	case *pb.TxnRequest:
 		res, _ := response.(*pb.TxnResponse)
@@ -136,13 +158,14 @@ func (s *server) auditBulk(ctx context.Context, op string, request, response any
 				}
 				switch {
 				case step.GetRequestRange() != nil:
-					s.auditBulk(ctx, op, step.GetRequestRange(), done.GetResponseRange(), err)
+					read += s.auditBulk(ctx, op, step.GetRequestRange(), done.GetResponseRange(), err)
 				case step.GetRequestDeleteRange() != nil:
 					s.auditBulk(ctx, op, step.GetRequestDeleteRange(), done.GetResponseDeleteRange(), err)
 				case step.GetRequestTxn() != nil:
-					s.auditBulk(ctx, op, step.GetRequestTxn(), done.GetResponseTxn(), err)
+					read += s.auditBulk(ctx, op, step.GetRequestTxn(), done.GetResponseTxn(), err)
 				}
 			}
 		}
 	}
+	return read
 }

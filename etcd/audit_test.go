@@ -31,12 +31,12 @@ func TestAuditLog(t *testing.T) {
 		{"root", hidden, "Auth/AuthEnable", &pb.AuthEnableRequest{}, `op=AuthEnable .*audit=admin`},
 		{"carol", hidden + "?", "KV/Range", &pb.RangeRequest{Key: []byte("k")}, `op=Authenticate name=carol .*audit=refused`},
 		{"carol", hidden, "KV/Put", &pb.PutRequest{Key: []byte("k"), Value: []byte(hidden)}, `op=Put keys=.*k.* user=carol .*audit=refused`},
-		{"carol", hidden, "Auth/AuthDisable", &pb.AuthDisableRequest{}, `op=AuthDisable user=carol .*audit=refused`},
+		{"carol", hidden, "Auth/AuthDisable", &pb.AuthDisableRequest{}, `op=AuthDisable .*user=carol .*audit=refused`},
 		{"root", hidden, "KV/Put", &pb.PutRequest{Key: []byte("k"), Value: []byte(hidden)}, ``},
 		{"root", hidden, "KV/Range", &pb.RangeRequest{Key: all, RangeEnd: all}, `range read.* user=root .*audit=bulk`},
 		{"root", hidden, "KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestDeleteRange{
 			RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}}}}}, `op=Txn deleted=1 .* user=root .*audit=bulk`},
-		{"root", hidden, "Auth/AuthDisable", &pb.AuthDisableRequest{}, `op=AuthDisable user=root .*audit=admin`},
+		{"root", hidden, "Auth/AuthDisable", &pb.AuthDisableRequest{}, `op=AuthDisable .*user=root .*audit=admin`},
 	}
 	for _, s := range steps {
 		c.call(ctx, s.user, s.password, s.method, s.request)

@@ -51,8 +51,8 @@ func (r registrar) RegisterService(d *grpc.ServiceDesc, service any) {
 		desc.Methods[i].Handler = func(service any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
 			return m.Handler(service, ctx, decode, func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 				call := func(ctx context.Context, req any) (resp any, err error) {
-					ctx = r.guard.expiry.beginCall(ctx)
-					done := r.auditCall(ctx, m.MethodName, req)
+					ctx, user := r.beginCall(ctx)
+					done := r.auditCall(ctx, m.MethodName, req, user)
 					defer func() { done(resp, err) }()
 					err = r.authorized(ctx, m.MethodName, func(ctx context.Context) (err error) {
 						resp, err = r.unary(ctx, req, next)
@@ -72,7 +72,7 @@ func (r registrar) RegisterService(d *grpc.ServiceDesc, service any) {
 	}
 	for i, s := range d.Streams {
 		desc.Streams[i].Handler = func(service any, stream grpc.ServerStream) error {
-			ctx := r.guard.expiry.beginCall(stream.Context())
+			ctx, _ := r.beginCall(stream.Context())
 			err := r.authorized(ctx, s.StreamName, func(ctx context.Context) error {
 				return r.logLimit(s.StreamName, r.stream(service, streamWith{stream, ctx}, s.Handler))
 			})

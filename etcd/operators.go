@@ -68,7 +68,7 @@ func basicAuth(ctx context.Context) (name, password string, given bool) {
 var operations = []string{"Status", "Members", "Scrub", "AcceptData", "Backup", "Upgrade"}
 
 func registerOperators(srv *server, s grpc.ServiceRegistrar) error {
-	return srv.db.RegisterAdmin(operatorRegistrar{s, srv.guard}, replkv.Authorize(srv.authorizeOperator))
+	return srv.db.RegisterAdmin(operatorRegistrar{s, srv}, replkv.Authorize(srv.authorizeOperator))
 }
 
 func (s *server) authorizeOperator(ctx context.Context, a replkv.Access) (err error) {
@@ -89,11 +89,11 @@ func (s *server) authorizeOperator(ctx context.Context, a replkv.Access) (err er
 	return nil
 }
 
-// operatorRegistrar makes streams check the caller again before they send anything. A backup may have waited for data
+// operatorRegistrar names the caller's user for the audit log. It makes streams check the caller again before they send anything. A backup may have waited for data
 // that is newer than the users at the first check.
 type operatorRegistrar struct {
 	grpc.ServiceRegistrar
-	guard *guard
+	srv *server
 }
 
 // GetServiceInfo lets RegisterAdmin notice that the server has its service already.
@@ -106,10 +106,15 @@ func (r operatorRegistrar) GetServiceInfo() map[string]grpc.ServiceInfo {
 
 func (r operatorRegistrar) RegisterService(d *grpc.ServiceDesc, service any) {
 	desc := *d
-	desc.Streams = slices.Clone(d.Streams)
+	desc.Methods, desc.Streams = slices.Clone(d.Methods), slices.Clone(d.Streams)
+	for i, m := range d.Methods {
+		desc.Methods[i].Handler = func(service any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+			return m.Handler(service, r.srv.beginOperation(ctx), decode, interceptor)
+		}
+	}
 	for i, s := range d.Streams {
 		desc.Streams[i].Handler = func(service any, stream grpc.ServerStream) error {
-			return s.Handler(service, &recheckedStream{ServerStream: stream, guard: r.guard})
+			return s.Handler(service, &recheckedStream{ServerStream: streamWith{stream, r.srv.beginOperation(stream.Context())}, guard: r.srv.guard})
 		}
 	}
 	r.ServiceRegistrar.RegisterService(&desc, service)

@@ -67,7 +67,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerSt
 	if err := s.mayOperate(ctx, "Snapshot"); err != nil {
 		return err
 	}
-	s.audit.Bulk(ctx, "snapshot of all data started", s.user(ctx)...)
+	s.audit.Bulk(ctx, "snapshot of all data started")
 	return grpcError(ctx, s.snapshot(ctx, stream.Send))
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/tlsfiles"
 )
 
@@ -236,11 +237,19 @@ func (c *connection) ask(ctx context.Context, addr, id string) (*replkvv1.Status
 	if lacksService(err) {
 		return nil, whatIsServed(ctx, addr, conn)
 	}
-	s, _ := c.secret()
-	if why := dial.ReasonOf(err).Kind; s.caller.Rights != nil && (why == dial.RefusedCertificate || why == dial.Closed) {
-		return nil, errors.New(s.caller.Rights.WhyRefused(time.Now()))
+	if r, why := c.rights(), dial.ReasonOf(err).Kind; r != nil && (why == dial.RefusedCertificate || why == dial.Closed) {
+		if time.Now().After(r.Expires) { // this must not look like an outage
+			return nil, badUsage("%v", r.Expired())
+		}
+		return nil, errors.New(r.WhyRefused(time.Now()))
 	}
 	return nil, err
+}
+
+// rights returns those of the credential, or nil if the command has none.
+func (c *connection) rights() *secret.Rights {
+	s, _ := c.secret()
+	return s.caller.Rights
 }
 
 // reason returns why a call has failed, in a text that fits in a table.

@@ -42,14 +42,15 @@ end before the cluster compacts that revision (serve --history).`,
 			out, shown := &app{out: buffered}, a.progress("export", 0)
 			defer shown.done()
 			var left map[kv.LeaseID]time.Duration
-			eachLease := false // the caller may not list all leases
+			eachLease := db.rights() != nil // a credential may not list all leases
+			if eachLease {
+				left = map[kv.LeaseID]time.Duration{}
+			}
 			origin := db.origin(ctx)
 			n, expired := 0, 0
 			for item, err := range db.Scan(audit.AsExport(ctx), kv.Prefix(append(args, "")[0]), kv.AtRevision(kv.Revision(revision))) {
 				if err == nil && item.Lease != 0 && left == nil {
-					if left, err = remainingTimes(ctx, db); errors.Is(err, kv.ErrPermissionDenied) {
-						err, eachLease = nil, true
-					}
+					left, err = remainingTimes(ctx, db)
 				}
 				if _, known := left[item.Lease]; err == nil && eachLease && item.Lease != 0 && !known {
 					err = addRemainingTime(ctx, db, item.Lease, left)
@@ -82,6 +83,9 @@ end before the cluster compacts that revision (serve --history).`,
 
 // origin identifies the cluster whose leases an export refers to. It is "" for a caller that may not read the status.
 func (c *cluster) origin(ctx context.Context) string {
+	if r := c.rights(); r != nil && !r.Status { // the member would log a refusal
+		return ""
+	}
 	s, _ := c.Status(ctx)
 	if lineage := s.GetLineage(); lineage != nil {
 		return hex.EncodeToString(lineage)

@@ -103,7 +103,8 @@ func build(t *testing.T) string {
 	root, err := filepath.Abs("../..")
 	check(t, err)
 	args := append([]string{"run", "github.com/caddyserver/xcaddy/cmd/xcaddy@v0.4.5"}, strings.Fields(fromREADME(t, `(?m)^xcaddy (build .*)$`))...)
-	for _, dir := range []string{"", "/offsite", "/contrib/certmagic", "/contrib/caddy"} {
+	args[len(args)-1] += "=" + root + "/contrib/caddy"
+	for _, dir := range []string{"", "/offsite", "/contrib/certmagic"} {
 		args = append(args, "--replace", "github.com/replkv/replkv"+dir+"="+root+dir)
 	}
 	version := mustRun(t, exec.Command("go", "list", "-m", "-f", "{{.Version}}", "github.com/caddyserver/caddy/v2"))

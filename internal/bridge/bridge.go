@@ -91,6 +91,8 @@ type Auditor interface {
 	Refused(ctx context.Context, message string, args ...any)
 	// Bulk logs that many keys were read or deleted, at a limited rate.
 	Bulk(ctx context.Context, message string, args ...any)
+	// WithUser adds the attribute "user" to the lines of ctx, also to those of the store's own methods, unless name returns "".
+	WithUser(ctx context.Context, name func() string) context.Context
 	// Handshake logs the error of a server's TLS handshake, at a limited rate.
 	Handshake(from net.Addr, err error)
 }

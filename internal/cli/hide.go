@@ -1,17 +1,11 @@
 package cli
 
 import (
-	"regexp"
 	"strings"
 
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/base/secret"
 )
-
-// password matches the user and the password before a host.
-var password = regexp.MustCompile(`([^\s"'/@:,=]+):(?:[^\s"/@]|/[^\s"/@])[^\s"]*@`)
-
-// HidePasswords replaces the passwords in the addresses that a message quotes.
-func HidePasswords(message string) string { return password.ReplaceAllString(message, "$1:[hidden]@") }
 
 // HideSecrets prepares a message about a wrong command line for logs. It hides passwords, and each argument that may be a
 // cluster's secret.
@@ -28,5 +22,5 @@ func HideSecrets(message string, args []string) string {
 			}
 		}
 	}
-	return HidePasswords(message)
+	return input.HidePasswords(message)
 }

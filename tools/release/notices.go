@@ -22,7 +22,7 @@ notices follow. The source of each module, including those under the Mozilla Pub
 `
 
 // legal matches the names of the files that a licence may require us to pass on.
-var legal = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents|unlicense)([-_.].*)?$`)
+var legal = regexp.MustCompile(`(?i)^(licen[cs]e|copying|copyright|notice|patents|unlicense)([-_.].*)?$`)
 
 // notices returns the licences and notices of everything that is linked into some programs. cache is the module cache that they were built with.
 func notices(cache string, programs []string) (string, error) {
@@ -46,8 +46,9 @@ func notices(cache string, programs []string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	patents, _ := os.ReadFile(filepath.Join(goroot, "PATENTS")) // some distributions leave it out
 	var out strings.Builder
-	fmt.Fprintf(&out, "%s\n==== Go\nhttps://go.dev/dl/\n\n%s", noticesHeader, ofGo)
+	fmt.Fprintf(&out, "%s\n==== Go\nhttps://go.dev/dl/\n\n%s\n%s", noticesHeader, ofGo, patents)
 	for _, name := range slices.Sorted(maps.Keys(linked)) {
 		path, err := module.EscapePath(linked[name].Path)
 		if err != nil {

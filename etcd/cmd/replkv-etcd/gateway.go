@@ -13,8 +13,11 @@ import (
 	lockgw "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb/gw"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/replkv/replkv/internal/base/audit"
 )
 
 // gateway returns a handler that serves etcd's API as JSON, and a function that closes it. The
@@ -28,7 +31,10 @@ func gateway(s *grpc.Server) (http.Handler, func() error, error) {
 		return nil, nil, err
 	}
 	go s.Serve(l)
-	mux := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.HTTPBodyMarshaler{Marshaler: &runtime.JSONPb{
+	caller := runtime.WithMetadata(func(_ context.Context, r *http.Request) metadata.MD {
+		return metadata.Pairs(audit.RelayHeader, r.RemoteAddr)
+	})
+	mux := runtime.NewServeMux(caller, runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.HTTPBodyMarshaler{Marshaler: &runtime.JSONPb{
 		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
 		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
 	}}))

@@ -21,7 +21,6 @@ import (
 
 	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/input"
-	"github.com/replkv/replkv/internal/cli"
 )
 
 func main() {
@@ -34,7 +33,7 @@ func main() {
 	}
 	if err != nil {
 		stderr := backlog.NewWriter(os.Stderr)
-		fmt.Fprintln(stderr, "replkv-etcd:", cli.HidePasswords(err.Error()))
+		fmt.Fprintln(stderr, "replkv-etcd:", input.HidePasswords(err.Error()))
 		stderr.Flush()
 		os.Exit(1)
 	}

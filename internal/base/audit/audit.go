@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/input"
 )
 
 // Kind is the value of the attribute "audit".
@@ -42,11 +44,19 @@ func Write(ctx context.Context, log *slog.Logger, kind Kind, message string, arg
 	if kind == Refused {
 		level = slog.LevelWarn
 	}
-	line := append(slices.Clone(args), "by", By(ctx), "audit", string(kind))
+	line := slices.Clone(args)
+	if user, ok := ctx.Value(userKey{}).(func() string); ok && user() != "" {
+		line = append(line, "user", user())
+	}
+	line = append(line, "by", By(ctx), "audit", string(kind))
 	for i, arg := range line {
 		switch arg.(type) {
-		case string, error, fmt.Stringer:
-			if text := fmt.Sprint(arg); len(text) > longestText {
+		case string, error, fmt.Stringer: // a handler for JSON would not call String
+			text := fmt.Sprint(arg)
+			if i > 0 && line[i-1] != "keys" { // a key such as user:ann@host is no address
+				text = input.HidePasswords(text)
+			}
+			if line[i] = text; len(text) > longestText {
 				line[i] = text[:longestText] + "..."
 			}
 		}

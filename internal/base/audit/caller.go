@@ -10,6 +10,16 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
+// RelayHeader has the address of the caller for whom a gateway in this process makes a call.
+const RelayHeader = "replkv-relayed-for"
+
+type userKey struct{}
+
+// WithUser adds the attribute "user" to the lines of ctx, unless name returns "".
+func WithUser(ctx context.Context, name func() string) context.Context {
+	return context.WithValue(ctx, userKey{}, name)
+}
+
 // By describes where a request comes from: the application itself, or a remote client,
 // identified by its address and certificate.
 func By(ctx context.Context) string {
@@ -18,6 +28,11 @@ func By(ctx context.Context) string {
 		return "application"
 	}
 	name := p.Addr.String()
+	if p.Addr.Network() == "bufconn" { // only the process itself can use a connection in memory
+		if relayed := metadata.ValueFromIncomingContext(ctx, RelayHeader); len(relayed) > 0 {
+			name = relayed[len(relayed)-1] // the caller can add earlier ones
+		}
+	}
 	if cert := Certificate(ctx); cert != nil {
 		name = fmt.Sprintf("%s (%s)", name, cert.Subject)
 	}

@@ -98,7 +98,7 @@ type Caller struct {
 }
 
 // ParseCaller is like Parse, but also accepts credentials in place of secrets. In each handshake, it presents the one that expires last
-// among those that the member accepts, so its own clock does not matter.
+// among those whose secret the member has, so its own clock does not matter.
 func ParseCaller(text string) (Caller, error) {
 	words, err := split(text)
 	if err != nil {

@@ -84,10 +84,13 @@ func (r *Rights) uri() *url.URL {
 	return &url.URL{Scheme: rightsScheme, Opaque: rightsPath, RawQuery: query.Encode()}
 }
 
+// IsHolder reports whether a certificate that Authorities.Server has verified is from a holder of the secret.
+func IsHolder(cert *x509.Certificate) bool { return cert.Issuer.CommonName == membersAuthority }
+
 // RightsOf returns the rights in a certificate that has been verified by Authorities.Server. It returns nil
 // for a holder of the secret, who may do everything.
 func RightsOf(cert *x509.Certificate) *Rights {
-	if cert.Issuer.CommonName == membersAuthority {
+	if IsHolder(cert) {
 		return nil
 	}
 	r := &Rights{Name: cert.Subject.CommonName, Expires: cert.NotAfter}

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/consensus"
@@ -52,6 +53,7 @@ type Config struct {
 	Peers   *transport.Transport
 	Node    *consensus.Node
 	Logger  *slog.Logger
+	Audit   *audit.Log
 	Failing *failing.Board
 
 	// Ctx is canceled when the member stops.

@@ -3,9 +3,11 @@ package membership
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -42,7 +44,12 @@ func (g *Group) Hello(context.Context) (*peerpb.HelloResponse, error) {
 }
 
 // Join asks the leader to add a member that does not belong to a cluster yet.
-func (g *Group) Join(ctx context.Context, from transport.Identity, req *peerpb.JoinRequest) (*peerpb.JoinResponse, error) {
+func (g *Group) Join(ctx context.Context, from transport.Identity, req *peerpb.JoinRequest) (_ *peerpb.JoinResponse, err error) {
+	defer func() {
+		if errors.Is(err, kv.ErrMemberNotFound) || errors.Is(err, kv.ErrWrongCluster) || errors.Is(err, kv.ErrRemoved) {
+			g.cfg.Audit.Record(ctx, audit.Refused, "member not admitted", "peer", req.GetId(), "addr", req.GetAddr(), "error", err)
+		}
+	}()
 	cluster, token := g.Cluster(), g.cfg.Dir.Identity.Token()
 	switch {
 	case cluster == [16]byte{}:
@@ -66,7 +73,7 @@ func (g *Group) Join(ctx context.Context, from transport.Identity, req *peerpb.J
 	if err != nil {
 		return nil, err
 	}
-	g.cfg.Logger.Info("member admitted", "peer", req.GetId(), "addr", req.GetAddr())
+	audit.Write(ctx, g.cfg.Logger, audit.Admin, "member admitted", "peer", req.GetId(), "addr", req.GetAddr())
 	return &peerpb.JoinResponse{Cluster: cluster[:], Index: table.Index, Members: message(table), AwaitsVoters: g.lacksVoters() != nil && g.standing.get().Restored}, nil
 }
 

@@ -5,6 +5,7 @@ package gate
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"maps"
@@ -30,6 +31,7 @@ type Gate struct {
 	server  *tls.Config
 	file    string // of refused names, or ""
 	refused atomic.Pointer[[]string]
+	rights  sync.Map // the *secret.Rights for the *x509.Certificate of each connection, because each operation of a batch needs them
 
 	mu    sync.Mutex
 	conns map[*conn]bool // of holders of credentials
@@ -52,7 +54,7 @@ func New(a *secret.Authorities, id, file string) (*Gate, error) {
 // Trusts reports whether the caller holds the secret.
 func Trusts(ctx context.Context) bool {
 	cert := audit.Certificate(ctx)
-	return cert != nil && secret.RightsOf(cert) == nil
+	return cert != nil && secret.IsHolder(cert)
 }
 
 // Authorize allows or refuses a call on a connection that has passed Credentials.
@@ -61,9 +63,13 @@ func (g *Gate) Authorize(ctx context.Context, a kv.Access) error {
 	if cert == nil {
 		return errors.New("the caller has no certificate")
 	}
-	rights := secret.RightsOf(cert)
-	if rights == nil {
+	if secret.IsHolder(cert) {
 		return nil
+	}
+	kept, _ := g.rights.Load(cert)
+	rights, ok := kept.(*secret.Rights)
+	if !ok {
+		rights = secret.RightsOf(cert)
 	}
 	if err := g.admits(rights); err != nil {
 		return err
@@ -111,6 +117,7 @@ func (g *Gate) forget(c *conn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.conns, c)
+	g.rights.Delete(c.cert)
 }
 
 // conn is a connection of the holder of a credential.
@@ -118,6 +125,7 @@ type conn struct {
 	net.Conn
 	raw    net.Conn
 	peer   *peer.Peer
+	cert   *x509.Certificate
 	rights *secret.Rights
 	gate   *Gate
 }
@@ -146,12 +154,14 @@ func (t tracking) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	if err != nil {
 		return nil, nil, err
 	}
-	rights := secret.RightsOf(auth.(credentials.TLSInfo).State.PeerCertificates[0])
+	cert := auth.(credentials.TLSInfo).State.PeerCertificates[0]
+	rights := secret.RightsOf(cert)
 	if rights == nil {
 		return secured, auth, nil
 	}
 	g := t.gate
-	c := &conn{secured, raw, &peer.Peer{Addr: raw.RemoteAddr(), AuthInfo: auth}, rights, g}
+	c := &conn{secured, raw, &peer.Peer{Addr: raw.RemoteAddr(), AuthInfo: auth}, cert, rights, g}
+	g.rights.Store(cert, rights)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.conns[c] = true; len(g.conns) == 1 {

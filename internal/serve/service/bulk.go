@@ -15,6 +15,9 @@ type bulk struct {
 	log *audit.Log
 }
 
+// isAll reports whether a range has all keys. No key is empty.
+func isAll(r kv.Range) bool { return r.Covers(kv.From("\x00")) }
+
 func (b bulk) read(ctx context.Context, op string, r kv.Range) {
 	b.log.Record(ctx, audit.Bulk, "range read", "op", op, "keys", r)
 }
@@ -25,7 +28,7 @@ func (b bulk) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.
 		b.log.Record(ctx, audit.Bulk, "range exported", "keys", r)
 		return items
 	}
-	if r.Covers(kv.All()) {
+	if isAll(r) {
 		b.read(ctx, "Scan", r)
 		return items
 	}
@@ -42,8 +45,19 @@ func (b bulk) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.
 	}
 }
 
+func (b bulk) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool) error {
+	b.readMany(ctx, "GetMany", len(keys))
+	return b.Backend.ReadMany(ctx, keys, fn)
+}
+
+func (b bulk) readMany(ctx context.Context, op string, n int) {
+	if n >= audit.ManyKeys {
+		b.log.Record(ctx, audit.Bulk, "many keys read", "op", op, "count", n)
+	}
+}
+
 func (b bulk) Watch(ctx context.Context, r kv.Range, opts ...kv.WatchOption) iter.Seq2[kv.Change, error] {
-	if r.Covers(kv.All()) {
+	if isAll(r) {
 		b.read(ctx, "Watch", r)
 	}
 	return b.Backend.Watch(ctx, r, opts...)
@@ -68,12 +82,13 @@ func (b bulk) deleted(ctx context.Context, op string, r kv.Range, n int64, err e
 
 func (b bulk) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
 	res, err := b.Backend.Txn(ctx, t)
-	b.txn(ctx, &t, &res, err)
+	b.readMany(ctx, "Txn", b.txn(ctx, &t, &res, err))
 	return res, err
 }
 
-// txn logs the steps that have run. After an error, that may be those of either branch.
-func (b bulk) txn(ctx context.Context, t *kv.Txn, res *kv.TxnResult, err error) {
+// txn logs the steps that have run. After an error, that may be those of either branch. It returns how many keys the
+// steps have read that have no line of their own.
+func (b bulk) txn(ctx context.Context, t *kv.Txn, res *kv.TxnResult, err error) (read int) {
 	for i, branch := range [...][]kv.Op{t.Then, t.Else} {
 		if err == nil && (res == nil || res.Succeeded != (i == 0)) {
 			continue
@@ -85,14 +100,17 @@ func (b bulk) txn(ctx context.Context, t *kv.Txn, res *kv.TxnResult, err error) 
 			}
 			switch op := &branch[j]; {
 			case op.Txn != nil:
-				b.txn(ctx, op.Txn, step.Txn, err)
+				read += b.txn(ctx, op.Txn, step.Txn, err)
 			case op.Kind == kv.OpDelete:
 				b.deleted(ctx, "Txn", op.Range, step.Count, err)
-			case len(step.Items) >= audit.ManyKeys || len(step.Items) > 0 && op.Range.Covers(kv.All()):
+			case len(step.Items) >= audit.ManyKeys || len(step.Items) > 0 && isAll(op.Range):
 				b.read(ctx, "Txn", op.Range)
+			default:
+				read += len(step.Items)
 			}
 		}
 	}
+	return read
 }
 
 func (b bulk) Write(ctx context.Context, batch *session.RemoteBatch) ([]session.RemoteResult, error) {
@@ -107,7 +125,7 @@ func (b bulk) Write(ctx context.Context, batch *session.RemoteBatch) ([]session.
 			res = results[i]
 		}
 		if w.Op == "Txn" {
-			b.txn(ctx, &w.Txn, &res.Txn, res.Err)
+			b.readMany(ctx, w.Op, b.txn(ctx, &w.Txn, &res.Txn, res.Err))
 		} else {
 			b.deleted(ctx, w.Op, w.Range, res.Deleted, res.Err)
 		}

@@ -71,11 +71,9 @@ const maxMessageBytes = 4<<20 - 64<<10
 type Options struct {
 	// Authorize allows or refuses each call. If it is nil, all calls are allowed.
 	Authorize func(context.Context, kv.Access) error
-	// Trusts, if set, reports whether Authorize allows this caller everything. That saves reading the keys of its leases.
+	// Trusts, if set, reports whether Authorize allows this caller everything, which saves reading the keys of its leases. Only such callers
+	// get long leases. The others are held to rules that would break the existing users of Authorize: see authorized.confined.
 	Trusts func(context.Context) bool
-	// AskForBatches asks Authorize for the keyless write "Write" before each batch. Otherwise, a batch is written to the log
-	// even if each of its operations is refused.
-	AskForBatches bool
 	// Audit receives refusals and bulk access. It may be nil.
 	Audit *audit.Log
 	// LongLeases allows TTLs above kv.MaxLeaseTTL.
@@ -118,10 +116,10 @@ func prepare(s grpc.ServiceRegistrar, b Backend, o Options, names []string) (Bac
 	}
 	b = bulk{b, o.Audit}
 	if !o.LongLeases {
-		b = shortLeases{b}
+		b = shortLeases{b, o.Trusts}
 	}
 	if o.Authorize != nil {
-		b = &authorized{b: b, ask: o.Authorize, trusts: o.Trusts, askForBatches: o.AskForBatches, log: o.Audit}
+		b = &authorized{b: b, ask: o.Authorize, trusts: o.Trusts, log: o.Audit}
 	}
 	return b, dial.CheckUnregistered(s, names...)
 }

@@ -130,7 +130,7 @@ func TestAuditLogHidesPasswordsInURLs(t *testing.T) {
 	}
 }
 
-// The attempt of part 1 of issue 69 must leave a trace at the leader.
+// An attempt to join without being added must leave a trace at the leader.
 func TestAuditLogHasRefusedJoins(t *testing.T) {
 	a, ctx, b := startAudited(t), patient(t), newTestMember(t, "b", "http")
 	before := len(a.log.String())

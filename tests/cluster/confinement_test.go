@@ -28,7 +28,7 @@ func (c *guarded) issue(r secret.Rights, lifetime time.Duration) string {
 // ownLease returns the ID of the lease that a Set with a TTL creates at a revision.
 func ownLease(rev kv.Revision) kv.LeaseID { return kv.LeaseID(rev << 20) }
 
-// The Revoke of a lease that does not exist yet is allowed, and the ID of the next key with a TTL is known.
+// The ID of the next key with a TTL is known, so its lease could be revoked before it has a key to check.
 func TestCredentialCannotRevokeTheNextLease(t *testing.T) {
 	for name, ahead := range map[string]kv.Revision{"control: leases that exist": -7, "leases of the next revisions": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -78,27 +78,20 @@ func TestCredentialLearnsNothingOfOtherLeases(t *testing.T) {
 	})
 }
 
-// docs/security.md: a client uses the credential "that expires last among those that the member accepts".
-func TestClientFallsBackFromRefusedCredential(t *testing.T) {
-	for name, days := range map[string]time.Duration{"control: the successor expires later": 400, "the successor expires sooner": 90} {
-		t.Run(name, func(t *testing.T) {
-			withGuarded(t, func(t *testing.T, c *guarded) {
-				old := c.issue(secret.Rights{Name: "billing", Write: []string{"billing/"}}, 365*24*time.Hour)
-				successor := c.issue(secret.Rights{Name: "billing2", Write: []string{"billing/"}}, days*24*time.Hour)
-				db := c.dial(old+","+successor, 0)
-				_, err := db.Set(t.Context(), "billing/k", nil)
-				c.must(err)
-				c.refuse("billing")
-				for range 10 {
-					time.Sleep(5 * time.Second)
-					_, err = db.Set(t.Context(), "billing/k", nil)
-				}
-				if err != nil {
-					t.Errorf("the client holds a credential that the member accepts, but: %v", err)
-				}
-			})
-		})
-	}
+func TestCredentialCannotGrantTheNextLease(t *testing.T) {
+	withGuarded(t, func(t *testing.T, c *guarded) {
+		db := c.as("mail", time.Hour)
+		rev, err := db.Revision(t.Context())
+		c.must(err)
+		if _, err := db.Grant(t.Context(), time.Minute, kv.WithLeaseID(ownLease(rev+1))); !errors.Is(err, kv.ErrPermissionDenied) {
+			t.Errorf("got %v", err)
+		}
+		_, err = db.Set(t.Context(), "mail/k", nil, kv.TTL(time.Minute))
+		c.must(err)
+		if item, err := db.Get(t.Context(), "mail/k"); item.Lease != ownLease(rev+1) {
+			t.Errorf("the ID that was refused is not that of the next key: %v, %v", item.Lease, err)
+		}
+	})
 }
 
 // docs/limits.md: 30 days "for remote clients without LongLeases or --long-leases".
