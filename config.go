@@ -30,19 +30,14 @@ import (
 	"github.com/replkv/replkv/store/raftlog"
 )
 
-// Config configures a member. Fields that are zero take the documented defaults. Open copies the
-// Config.
+// Config configures a member. A store with one member needs only Dir. A cluster also needs Voters, Secret, and either Peers or Join.
+// Fields that are zero take the documented defaults. Open copies the Config.
 type Config struct {
+	// --- The five settings that most programs need ---
+
 	// Dir is the member's data directory. Open creates and locks it. It belongs to exactly one member
 	// of one cluster. Never replace it with a copy. Required.
 	Dir string
-	// ID identifies the member within its cluster: 1 to 63 characters of [a-z0-9.-]. Required with
-	// Addr, unless Peers or Voters is set.
-	ID string
-	// ClusterToken distinguishes clusters that have the same InitialCluster, such as staging and
-	// production. All members need the same token, and it must never change.
-	ClusterToken string
-
 	// Peers lists all members, including this one: "a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000".
 	// The same list works on every machine, can stay in the configuration, and can grow. It replaces
 	// InitialCluster and Join.
@@ -55,6 +50,14 @@ type Config struct {
 	// If Dir is empty and a listed member has data, this member asks to join it. A new cluster is founded
 	// only once every listed member answers that it is empty and has the same list.
 	Peers string
+	// Join replaces Peers if the members come and go. With Voters, it is a name that stands for all replicas, such as "app.internal:7000".
+	//
+	// Without Voters, it lists addresses of members of a running cluster. If Dir is empty, this member keeps asking
+	// them for admission until an operator has called AddVoter or AddNonvoter. It then receives the
+	// data, and becomes a voter once it has caught up. With Secret or InsecurePeers, no operator is needed.
+	// After that, Join merely helps to find the other members. A member with Addr and an empty Dir
+	// needs Peers, InitialCluster or Join.
+	Join []string
 	// Voters makes the cluster manage its own members, and keep this many voters. Set it on all members, together
 	// with Secret or InsecurePeers, and with either Peers or a name in Join that stands for all replicas:
 	//
@@ -71,12 +74,6 @@ type Config struct {
 	// joins again by itself. An existing cluster needs format 3. See docs/membership.md.
 	// Default 0: an operator manages the members.
 	Voters int
-	// AvoidLeading makes this member pass the leadership on to a voter without this setting. It leads
-	// only while no such voter is up to date. Set it on a small third machine that serves two large ones.
-	AvoidLeading bool
-	// Zone names the place that this member shares its failures with, such as an availability zone or a rack, in at
-	// most 63 printable characters. With Voters, the leader spreads the votes over the zones. Default: unknown.
-	Zone string
 	// Secret secures the cluster in place of PeerTLS. Generate it with the command "replkv secret". It must
 	// be random, and at least 32 characters long. The members derive a certificate authority from it, and
 	// use mutual TLS 1.3.
@@ -90,10 +87,29 @@ type Config struct {
 	//
 	// To give a client fewer rights, issue it a credential with "replkv secret issue".
 	Secret string
-	// RefusedCredentials names a file that lists the names of credentials, one per line. This member refuses them, and closes
-	// their connections. The file must exist, and is read again every second. Set it on all members.
-	RefusedCredentials string
 
+	// --- Logging and backups ---
+
+	// Logger receives messages for operators. Nothing is logged by default.
+	//
+	// The store waits at most 10 ms for it. If it is slower, up to 10,000 lines wait in memory, in their
+	// order, and older ones are dropped and counted. Close waits up to 5 s for these lines, but only
+	// 1 s for a logger that blocks.
+	Logger *slog.Logger
+	// Events is notified of elections, membership changes, snapshots and stalls.
+	Events EventListener
+	// Archive makes the leader copy every change to a directory or to S3, from where RestoreArchive can restore
+	// any revision or time. The archive never holds up the store. Status.Archive shows how far it lags.
+	Archive archive.Config
+
+	// --- Names and addresses ---
+
+	// ID identifies the member within its cluster: 1 to 63 characters of [a-z0-9.-]. Required with
+	// Addr, unless Peers or Voters is set.
+	ID string
+	// ClusterToken distinguishes clusters that have the same InitialCluster, such as staging and
+	// production. All members need the same token, and it must never change.
+	ClusterToken string
 	// Addr is the address, host:port, at which peers reach this member. A member without Addr and Peers is
 	// the only one in its cluster and does not use the network. You can reopen it with an Addr later,
 	// so that other members can join. Wildcard addresses such as 0.0.0.0 are rejected. A new address
@@ -110,17 +126,36 @@ type Config struct {
 	// PeerDialOptions are additional options for connections to peers.
 	PeerDialOptions []grpc.DialOption
 
+	// --- Members ---
+
+	// Zone names the place that this member shares its failures with, such as an availability zone or a rack, in at
+	// most 63 printable characters. With Voters, the leader spreads the votes over the zones. Default: unknown.
+	Zone string
+	// AvoidLeading makes this member pass the leadership on to a voter without this setting. It leads
+	// only while no such voter is up to date. Set it on a small third machine that serves two large ones.
+	AvoidLeading bool
+	// ReplaceAfter makes the leader replace a voter that has not answered it for this long. The leader
+	// promotes a spare (AsSpare) that has caught up, and then removes the voter permanently. Choose a
+	// time that is longer than any restart, and set it on all members that can become the leader.
+	// Default 0: never. Minimum three election timeouts.
+	//
+	// With Voters, the default is 30 s, silent spares are removed after the same time, and no such removal
+	// is permanent.
+	ReplaceAfter time.Duration
+	// AutoUpgrade raises the cluster's format as soon as all members run a release that knows a newer
+	// one, as Upgrade does. There is then no way back to the previous release. Set it on all members
+	// that can become the leader.
+	AutoUpgrade bool
 	// InitialCluster lists the cluster's founding members, including this one. It must be the same on
 	// all of them. It is used to create a cluster only if Dir is empty. After that, it merely helps to
 	// find the other members.
 	InitialCluster []Member
-	// Join lists addresses of members of a running cluster. If Dir is empty, this member keeps asking
-	// them for admission until an operator has called AddVoter or AddNonvoter. It then receives the
-	// data, and becomes a voter once it has caught up. With Secret or InsecurePeers, no operator is needed.
-	// After that, Join merely helps to find the other members. A member with Addr and an empty Dir
-	// needs Peers, InitialCluster or Join.
-	Join []string
 
+	// --- Access, and certificates in place of a secret ---
+
+	// RefusedCredentials names a file that lists the names of credentials, one per line. This member refuses them, and closes
+	// their connections. The file must exist, and is read again every second. Set it on all members.
+	RefusedCredentials string
 	// PeerTLS secures the traffic between members. A member uses its certificate both as a client and
 	// as a server, and the certificate's DNS names must include the member's ID (see PeerID). Required
 	// with Addr, unless Secret or InsecurePeers is set. With GetCertificate and GetClientCertificate,
@@ -146,18 +181,41 @@ type Config struct {
 	// verify callers: PeerCAs, PeerID, and ClientCAs in PeerTLS.
 	InsecurePeers bool
 
-	// LogStore opens raft's log in a directory inside Dir. It must be the same every time the
-	// directory is opened. The default is store/raftlog.
-	LogStore func(dir string) (LogStore, error)
+	// --- History and limits ---
 
-	// Logger receives messages for operators. Nothing is logged by default.
+	// HistoryAge is how long earlier revisions remain readable. It must be the same on all members
+	// that can become the leader. A negative value keeps the history forever. Default 10 minutes,
+	// minimum 1 s.
+	HistoryAge time.Duration
+	// HistoryRevisions limits how many earlier revisions remain readable, for stores with so many
+	// writes that HistoryAge alone would keep too much. Up to 10% more may be kept. Default 0: no
+	// limit.
+	HistoryRevisions int64
+	// CompactionInterval is how often the leader compacts the history that exceeds HistoryAge or
+	// HistoryRevisions. That history stays readable until then. Default 10 s, or a tenth of HistoryAge
+	// if that is shorter. Minimum 100 ms.
+	CompactionInterval time.Duration
+	// QuotaBytes limits the size of the state on disk. Once the leader's files have reached it, writes
+	// that make the state grow fail with ErrQuota on all members. Reads, deletions, Compact, Revoke,
+	// keep-alives and membership changes still work. Writes are accepted again once the state is 1/32
+	// below the limit. Set it on all members that can become the leader.
 	//
-	// The store waits at most 10 ms for it. If it is slower, up to 10,000 lines wait in memory, in their
-	// order, and older ones are dropped and counted. Close waits up to 5 s for these lines, but only
-	// 1 s for a logger that blocks.
-	Logger *slog.Logger
-	// Events is notified of elections, membership changes, snapshots and stalls.
-	Events EventListener
+	// The leader checks the size once a second, so the limit can be exceeded. See docs/limits.md.
+	// Default 0: no limit. Minimum 1 MiB.
+	QuotaBytes int64
+	// These limits apply to writes made through this member. Data that was written under other limits
+	// can still be read and deleted, so members can be reconfigured one at a time.
+	MaxKeyBytes   int // default 4096, maximum 64 KiB
+	MaxValueBytes int // default 1 MiB, maximum 3 MiB
+	MaxTxnOps     int // limit on the keys that a DeleteRange deletes, the steps of a Txn, and the reads and writes of an Update; default 10,000, maximum 100,000
+	// MaxWatches limits the watches on this member. Further ones fail with ErrOverloaded. Default 16,384.
+	MaxWatches int
+	// MaxInFlightBytes limits the total size of the writes waiting on this member. The same limit
+	// applies separately to writes that other members have forwarded to it. Writes above the limit
+	// fail with ErrOverloaded. Default 64 MiB.
+	MaxInFlightBytes int64
+
+	// --- Timing ---
 
 	// ElectionTimeout is how long a follower waits for its leader, and a candidate for votes, before
 	// an election begins. The actual time is up to twice as long. Set it to at least 1.5 times the
@@ -174,20 +232,12 @@ type Config struct {
 	// RequestTimeout applies to calls whose context has no deadline. It does not limit the body of
 	// a Scan loop. Default 10 s.
 	RequestTimeout time.Duration
+	// ScrubInterval is how often this member searches its files for damage (DB.Scrub). A restart does not
+	// put the next scrub off by more than 10 minutes. A negative value turns regular scrubs off. Default 24 hours.
+	ScrubInterval time.Duration
 
-	// These limits apply to writes made through this member. Data that was written under other limits
-	// can still be read and deleted, so members can be reconfigured one at a time.
-	MaxKeyBytes   int // default 4096, maximum 64 KiB
-	MaxValueBytes int // default 1 MiB, maximum 3 MiB
-	MaxTxnOps     int // limit on the keys that a DeleteRange deletes, the steps of a Txn, and the reads and writes of an Update; default 10,000, maximum 100,000
+	// --- Memory and disk ---
 
-	// MaxWatches limits the watches on this member. Further ones fail with ErrOverloaded. Default 16,384.
-	MaxWatches int
-
-	// MaxInFlightBytes limits the total size of the writes waiting on this member. The same limit
-	// applies separately to writes that other members have forwarded to it. Writes above the limit
-	// fail with ErrOverloaded. Default 64 MiB.
-	MaxInFlightBytes int64
 	// CacheBytes limits how much of the state is kept in memory: memtables, blocks of its files, and
 	// recently used keys and values. The default is an eighth of the memory of the machine or container,
 	// after subtracting GOMEMLIMIT, but at least 128 MiB and at most 4 GiB. docs/sizing.md describes
@@ -204,50 +254,9 @@ type Config struct {
 	// writes. By default, the limit is 32 MiB/s while the member has callers, and there is none while it is
 	// idle. Minimum 1 MiB/s.
 	SnapshotRateBytes int64
-
-	// HistoryAge is how long earlier revisions remain readable. It must be the same on all members
-	// that can become the leader. A negative value keeps the history forever. Default 10 minutes,
-	// minimum 1 s.
-	HistoryAge time.Duration
-	// HistoryRevisions limits how many earlier revisions remain readable, for stores with so many
-	// writes that HistoryAge alone would keep too much. Up to 10% more may be kept. Default 0: no
-	// limit.
-	HistoryRevisions int64
-	// CompactionInterval is how often the leader compacts the history that exceeds HistoryAge or
-	// HistoryRevisions. That history stays readable until then. Default 10 s, or a tenth of HistoryAge
-	// if that is shorter. Minimum 100 ms.
-	CompactionInterval time.Duration
-
-	// QuotaBytes limits the size of the state on disk. Once the leader's files have reached it, writes
-	// that make the state grow fail with ErrQuota on all members. Reads, deletions, Compact, Revoke,
-	// keep-alives and membership changes still work. Writes are accepted again once the state is 1/32
-	// below the limit. Set it on all members that can become the leader.
-	//
-	// The leader checks the size once a second, so the limit can be exceeded. See docs/limits.md.
-	// Default 0: no limit. Minimum 1 MiB.
-	QuotaBytes int64
-
-	// ScrubInterval is how often this member searches its files for damage (DB.Scrub). A restart does not
-	// put the next scrub off by more than 10 minutes. A negative value turns regular scrubs off. Default 24 hours.
-	ScrubInterval time.Duration
-
-	// ReplaceAfter makes the leader replace a voter that has not answered it for this long. The leader
-	// promotes a spare (AsSpare) that has caught up, and then removes the voter permanently. Choose a
-	// time that is longer than any restart, and set it on all members that can become the leader.
-	// Default 0: never. Minimum three election timeouts.
-	//
-	// With Voters, the default is 30 s, silent spares are removed after the same time, and no such removal
-	// is permanent.
-	ReplaceAfter time.Duration
-
-	// AutoUpgrade raises the cluster's format as soon as all members run a release that knows a newer
-	// one, as Upgrade does. There is then no way back to the previous release. Set it on all members
-	// that can become the leader.
-	AutoUpgrade bool
-
-	// Archive makes the leader copy every change to a directory or to S3, from where RestoreArchive can restore
-	// any revision or time. The archive never holds up the store. Status.Archive shows how far it lags.
-	Archive archive.Config
+	// LogStore opens raft's log in a directory inside Dir. It must be the same every time the
+	// directory is opened. The default is store/raftlog.
+	LogStore func(dir string) (LogStore, error)
 
 	edgeSlot // see bridge.go
 }

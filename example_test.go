@@ -2,6 +2,7 @@ package replkv_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log"
@@ -189,19 +190,20 @@ func Example_threeMembers() {
 	defer remove()
 	ctx := context.Background()
 
-	var members []replkv.Member
-	var listeners []net.Listener
-	for _, id := range []string{"a", "b", "c"} {
+	ids := []string{"a", "b", "c"}
+	var peers []string
+	var listeners []net.Listener // only so that the system chooses the ports
+	for _, id := range ids {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		check(err)
-		listeners = append(listeners, l)
-		members = append(members, replkv.Member{ID: id, Addr: l.Addr().String()})
+		listeners, peers = append(listeners, l), append(peers, id+"="+l.Addr().String())
 	}
+	secret := rand.Text() + rand.Text()
 	var dbs []*replkv.DB
-	for i, m := range members {
+	for i, id := range ids {
 		db, err := replkv.Open(replkv.Config{
-			Dir: filepath.Join(dir, m.ID), ID: m.ID, Addr: m.Addr, Listener: listeners[i],
-			InitialCluster: members, InsecurePeers: true, // loopback only; use PeerTLS otherwise
+			Dir: filepath.Join(dir, id), Peers: strings.Join(peers, ","), Voters: 3, Secret: secret,
+			ID: id, Listener: listeners[i],
 		})
 		check(err)
 		defer db.Close()
@@ -351,6 +353,31 @@ func ExampleAuthorize() {
 	// Output:
 	// <nil>
 	// true
+}
+
+// Get returns ErrNotFound for a key that does not exist. Deleting such a key is no error.
+func ExampleDB_Delete() {
+	dir, remove := tempDir()
+	defer remove()
+	ctx := context.Background()
+	db, err := replkv.Open(replkv.Config{Dir: dir})
+	check(err)
+	defer db.Close()
+
+	_, err = db.Set(ctx, "users/ann", []byte("admin"))
+	check(err)
+	item, err := db.Get(ctx, "users/ann") // ErrNotFound if there is no such key
+	check(err)
+	fmt.Println(string(item.Value))
+	for item, err := range db.Scan(ctx, replkv.Prefix("users/")) { // in the order of the keys
+		check(err)
+		fmt.Println(item.Key)
+	}
+	_, err = db.Delete(ctx, "users/ann")
+	check(err)
+	// Output:
+	// admin
+	// users/ann
 }
 
 // A scan sees a single revision. The loop body may write to the store without affecting the scan.

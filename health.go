@@ -42,6 +42,8 @@ type Health struct {
 	// Advice says what an operator should do about it. It also names the directories in Status.Repair.Kept,
 	// even if State is Healthy.
 	Advice string
+	// Link is the address of the section of the manual that explains Advice, or "" if there is no advice.
+	Link string
 }
 
 func (h Health) String() string {

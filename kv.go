@@ -30,16 +30,17 @@ type (
 	// See [kv.Format].
 	Format = kv.Format
 	// LeaseID identifies a lease.
-	// See [kv.LeaseID].
+	// See [kv.LeaseID], and its method [kv.LeaseID.Validate].
 	LeaseID = kv.LeaseID
 	// LeaseInfo describes a lease.
 	// See [kv.LeaseInfo].
 	LeaseInfo = kv.LeaseInfo
 	// Range is a range of keys. See Key, Prefix, Between, From and All.
-	// See [kv.Range].
+	// See [kv.Range], and its methods [kv.Range.After], [kv.Range.Before], [kv.Range.Bounds], [kv.Range.Contains],
+	// [kv.Range.Covers], [kv.Range.IsZero], [kv.Range.Single] and [kv.Range.Validate].
 	Range = kv.Range
 	// Access describes a remote call, so that the function passed to Authorize can allow or refuse it.
-	// See [kv.Access].
+	// See [kv.Access], and its method [kv.Access.Within].
 	Access = kv.Access
 	// AccessKind tells whether a call reads, writes or administers the store.
 	// See [kv.AccessKind].
@@ -93,20 +94,20 @@ type (
 	// See [kv.Member].
 	Member = kv.Member
 	// Membership lists the members of the cluster.
-	// See [kv.Membership].
+	// See [kv.Membership], and its methods [kv.Membership.Find] and [kv.Membership.Voters].
 	Membership = kv.Membership
 	// MemberOption is an option for a membership change.
 	// See [kv.MemberOption].
 	MemberOption = kv.MemberOption
 	// Txn is a transaction: comparisons, the operations to run if all of them hold, and the operations
 	// to run otherwise.
-	// See [kv.Txn].
+	// See [kv.Txn], and its methods [kv.Txn.ReadOnly], [kv.Txn.Size] and [kv.Txn.Validate].
 	Txn = kv.Txn
 	// TxnResult is the result of a Txn.
 	// See [kv.TxnResult].
 	TxnResult = kv.TxnResult
 	// Compare is a comparison in a Txn.
-	// See [kv.Compare].
+	// See [kv.Compare], and its method [kv.Compare.Holds].
 	Compare = kv.Compare
 	// Op is an operation in a Txn.
 	// See [kv.Op].
@@ -115,25 +116,29 @@ type (
 	// See [kv.OpResult].
 	OpResult = kv.OpResult
 	// ReadTx is passed to the function that View runs. It can only read.
-	// See [kv.ReadTx].
+	// See [kv.ReadTx], and its methods [kv.ReadTx.End], [kv.ReadTx.For], [kv.ReadTx.Get], [kv.ReadTx.Revision], [kv.ReadTx.Scan]
+	// and [kv.ReadTx.Sub].
 	ReadTx = kv.ReadTx
 	// Tx is passed to the function that Update runs. It can read and write.
-	// See [kv.Tx].
+	// See [kv.Tx], and its methods [kv.Tx.Changes], [kv.Tx.Delete], [kv.Tx.DeleteRange], [kv.Tx.End], [kv.Tx.For], [kv.Tx.Get],
+	// [kv.Tx.Require], [kv.Tx.Revision], [kv.Tx.Scan], [kv.Tx.Set], [kv.Tx.Sub] and [kv.Tx.Txn].
 	Tx = kv.Tx
 	// Table stores values of a single Go type under keys with a common prefix.
-	// See [kv.Table].
+	// See [kv.Table], and its methods [kv.Table.At], [kv.Table.Count], [kv.Table.Decode], [kv.Table.Delete], [kv.Table.Get],
+	// [kv.Table.In], [kv.Table.Mirror], [kv.Table.OpenMirror], [kv.Table.Page], [kv.Table.Scan], [kv.Table.Set], [kv.Table.SetOp],
+	// [kv.Table.Watch] and [kv.Table.WatchSnapshot].
 	Table[T any] = kv.Table[T]
 	// ListEntry is a key, or a group of keys, that List has found.
 	// See [kv.ListEntry].
 	ListEntry = kv.ListEntry
 	// Mirror is a copy of a Table in memory.
-	// See [kv.Mirror].
+	// See [kv.Mirror], and its methods [kv.Mirror.All], [kv.Mirror.AsOf], [kv.Mirror.Await], [kv.Mirror.Close] and [kv.Mirror.Get].
 	Mirror[T any] = kv.Mirror[T]
 	// TableTx is a Table inside an Update.
-	// See [kv.TableTx].
+	// See [kv.TableTx], and its methods [kv.TableTx.Delete], [kv.TableTx.Get], [kv.TableTx.Scan] and [kv.TableTx.Set].
 	TableTx[T any] = kv.TableTx[T]
 	// TableView is a Table inside a View.
-	// See [kv.TableView].
+	// See [kv.TableView], and its methods [kv.TableView.Get] and [kv.TableView.Scan].
 	TableView[T any] = kv.TableView[T]
 	// TableChange is a Change to a Table.
 	// See [kv.TableChange].
@@ -145,19 +150,25 @@ type (
 	// See [kv.Entry].
 	Entry[T any] = kv.Entry[T]
 	// IndexedTable is a Table whose records can also be found by their contents.
-	// See [kv.IndexedTable].
+	// See [kv.IndexedTable], and its methods [kv.IndexedTable.At], [kv.IndexedTable.Build], [kv.IndexedTable.BulkWriter],
+	// [kv.IndexedTable.Count], [kv.IndexedTable.Delete], [kv.IndexedTable.DropIndex], [kv.IndexedTable.Find],
+	// [kv.IndexedTable.Get], [kv.IndexedTable.In], [kv.IndexedTable.Lookup], [kv.IndexedTable.Page], [kv.IndexedTable.Rebuild],
+	// [kv.IndexedTable.Scan], [kv.IndexedTable.Set], [kv.IndexedTable.Verify] and [kv.IndexedTable.Watch].
 	IndexedTable[T any] = kv.IndexedTable[T]
 	// Index declares an index of an IndexedTable.
 	// See [kv.Index].
 	Index[T any] = kv.Index[T]
 	// IndexedTx is an IndexedTable inside an Update.
-	// See [kv.IndexedTx].
+	// See [kv.IndexedTx], and its methods [kv.IndexedTx.Delete], [kv.IndexedTx.Find], [kv.IndexedTx.Get], [kv.IndexedTx.Lookup],
+	// [kv.IndexedTx.Scan] and [kv.IndexedTx.Set].
 	IndexedTx[T any] = kv.IndexedTx[T]
 	// IndexedView is an IndexedTable inside a View.
-	// See [kv.IndexedView].
+	// See [kv.IndexedView], and its methods [kv.IndexedView.Find], [kv.IndexedView.Get], [kv.IndexedView.Lookup] and
+	// [kv.IndexedView.Scan].
 	IndexedView[T any] = kv.IndexedView[T]
 	// IndexedWriter loads any number of records into an IndexedTable.
-	// See [kv.IndexedWriter].
+	// See [kv.IndexedWriter], and its methods [kv.IndexedWriter.Counts], [kv.IndexedWriter.Delete], [kv.IndexedWriter.Flush] and
+	// [kv.IndexedWriter.Set].
 	IndexedWriter[T any] = kv.IndexedWriter[T]
 	// IndexProblem is a difference between a table and one of its indexes.
 	// See [kv.IndexProblem].
@@ -166,7 +177,8 @@ type (
 	// See [kv.UniqueError].
 	UniqueError = kv.UniqueError
 	// BulkWriter writes any number of keys in batches.
-	// See [kv.BulkWriter].
+	// See [kv.BulkWriter], and its methods [kv.BulkWriter.Counts], [kv.BulkWriter.Delete], [kv.BulkWriter.Flush] and
+	// [kv.BulkWriter.Set].
 	BulkWriter = kv.BulkWriter
 	// BulkCounts counts the writes of a bulk writer that are complete.
 	// See [kv.BulkCounts].

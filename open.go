@@ -128,8 +128,11 @@ func (db *DB) open() (err error) {
 	if info, _ := debug.ReadBuildInfo(); linked.Untested(info) != "" {
 		db.log.Warn("replkv has not been tested with the versions in this program", "modules", linked.Untested(info))
 	}
-	db.log.Info("store opened", "version", version(), "cluster", fmt.Sprintf("%x", db.group.Cluster()), "revision", db.state.State().Revision,
-		"format", db.group.Format(), "addr", db.group.Addr(), "dir", db.cfg.Dir)
+	about := []any{"version", version(), "cluster", fmt.Sprintf("%x", db.group.Cluster()), "revision", db.state.State().Revision}
+	if used { // a new member has the format of its cluster a moment later
+		about = append(about, "format", db.group.Format())
+	}
+	db.log.Info("store opened", append(about, "addr", db.group.Addr(), "dir", db.cfg.Dir)...)
 	return nil
 }
 

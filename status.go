@@ -179,7 +179,7 @@ func (db *DB) status() (Status, *health.Facts) {
 		s.Members[i].Down = f.Down(&f.Members[i])
 	}
 	v := health.Judge(f)
-	s.Health = Health{State: HealthState(v.State), Reason: v.Reason, Cause: HealthCause(v.Cause), Advice: v.Advice}
+	s.Health = Health{State: HealthState(v.State), Reason: v.Reason, Cause: HealthCause(v.Cause), Advice: v.Advice, Link: health.TopicOf(v, f).Link()}
 	return s, f
 }
 

@@ -1,4 +1,4 @@
-# Alerting rules for Prometheus. The section "Alerts" of docs/monitoring.md says what to do about each.
+# Alerting rules for Prometheus. Each links to the section of docs/troubleshooting.md that says what to do.
 groups:
   - name: replkv
     rules:
@@ -10,7 +10,9 @@ groups:
             or absent(replkv_has_leader)
         for: 30s
         labels: {severity: critical}
-        annotations: {summary: "No leader"}
+        annotations:
+          summary: "No leader"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#no-quorum"
       - alert: ReplkvNextFailureStopsTheCluster
         expr: |
           (
@@ -20,80 +22,108 @@ groups:
           and on (job, member) replkv_role{role="leader"} == 1
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The next failure stops the cluster"}
+        annotations:
+          summary: "The next failure stops the cluster"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#a-member-is-down"
       - alert: ReplkvMemberDown
         expr: |
           up{job=~"replkv.*"} == 0 or replkv_role{role="stopped"} == 1
         for: 2m
         labels: {severity: warning}
-        annotations: {summary: "Member down"}
+        annotations:
+          summary: "Member down"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#a-member-is-down"
       - alert: ReplkvDamagedFiles
         expr: |
           replkv_damaged == 1 or replkv_differs == 1
         for: 15m
         labels: {severity: critical}
-        annotations: {summary: "Damage that is not repaired"}
+        annotations:
+          summary: "Damage that is not repaired"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#a-member-has-damaged-files"
       - alert: ReplkvRepaired
         expr: |
           delta(replkv_repairs[1h]) > 0 or replkv_kept_states > 0
         labels: {severity: warning}
-        annotations: {summary: "A member was repaired"}
+        annotations:
+          summary: "A member was repaired"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#a-member-has-damaged-files"
       - alert: ReplkvQuota
         expr: |
           max by (job) (replkv_quota_exceeded) == 1
         labels: {severity: critical}
-        annotations: {summary: "Quota"}
+        annotations:
+          summary: "Quota"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#the-quota-is-exceeded"
       - alert: ReplkvWritesAreSlow
         expr: |
           histogram_quantile(0.99, sum by (job, le) (rate(replkv_write_duration_seconds_bucket[5m]))) > 0.5
             or sum by (job) (rate(replkv_overloaded_total[5m])) > 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Writes are slow"}
+        annotations:
+          summary: "Writes are slow"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#writes-are-slow"
       - alert: ReplkvSlowDisk
         expr: |
           histogram_quantile(0.99, sum by (job, member, le) (rate(replkv_log_sync_duration_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "Slow disk"}
+        annotations:
+          summary: "Slow disk"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#writes-are-slow"
       - alert: ReplkvFrequentElections
         expr: |
           max by (job) (increase(replkv_leader_changes_total[15m])) > 3
         labels: {severity: warning}
-        annotations: {summary: "Frequent elections"}
+        annotations:
+          summary: "Frequent elections"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#the-leader-keeps-changing"
       - alert: ReplkvCertificateIsAboutToExpire
         expr: |
           replkv_certificate_expiry_timestamp_seconds - time() < 7 * 86400
             unless replkv_certificate_warning_timestamp_seconds > time()
         labels: {severity: warning}
-        annotations: {summary: "A certificate is about to expire"}
+        annotations:
+          summary: "A certificate is about to expire"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#a-certificate-expires"
       - alert: ReplkvArchiveLags
         expr: |
           replkv_archive_lag_seconds > 60
         for: 5m
         labels: {severity: critical}
-        annotations: {summary: "The archive lags"}
+        annotations:
+          summary: "The archive lags"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#the-archive-lags"
       - alert: ReplkvMemberIsNotAllowedToVote
         expr: |
           replkv_may_vote == 0 and on (job, member) replkv_role{role="stopped"} == 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "A member is not allowed to vote"}
+        annotations:
+          summary: "A member is not allowed to vote"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#a-member-is-catching-up-or-not-ready"
       - alert: ReplkvNotHealthy
         expr: |
           replkv_health{state="healthy"} == 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Not healthy"}
+        annotations:
+          summary: "Not healthy"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#other-messages"
       - alert: ReplkvDisk
         expr: |
           replkv_disk{state="ok"} == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "Disk"}
+        annotations:
+          summary: "Disk"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#a-disk-is-full-or-stalled"
       - alert: ReplkvMemberDoesNotCatchUp
         expr: |
           replkv_peer_lag_entries > 10000 and deriv(replkv_peer_lag_entries[10m]) >= 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "A member does not catch up"}
+        annotations:
+          summary: "A member does not catch up"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#a-member-is-catching-up-or-not-ready"

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/input"
 )
 
@@ -19,8 +20,9 @@ const (
 // Recorder keeps the last 100 events of a store in memory for the status page. The zero value is
 // ready to use. Each store needs its own Recorder.
 type Recorder struct {
-	mu     sync.Mutex // protects events
-	events []event    // oldest first
+	mu     sync.Mutex      // protects the fields below
+	events []event         // oldest first
+	down   map[string]bool // the members whose latest event says so
 }
 
 // event is something that happened to a store.
@@ -95,6 +97,29 @@ func (r *Recorder) add(e event) {
 		r.events = r.events[1:]
 	}
 	r.events = append(r.events, e)
+}
+
+// notice records which members have gone down or come back since the last status. Without a leader, a member
+// that has not been asked is not Down, so only a leader's knowledge brings one back.
+func (r *Recorder) notice(s *replkv.Status) {
+	var news []event
+	r.mu.Lock()
+	down := map[string]bool{}
+	for _, m := range s.Members {
+		switch was := r.down[m.ID]; {
+		case m.Down && !was:
+			news = append(news, event{Text: "member " + m.ID + " went down", Why: dial.ReasonOf(m.LastError).Text, Bad: true})
+		case !m.Down && was && s.LeaderID != "" && (s.Role != "leader" || m.LastError == nil) && s.Health.Cause != replkv.CauseElection:
+			news = append(news, event{Text: "member " + m.ID + " came back"})
+			continue
+		}
+		down[m.ID] = m.Down || r.down[m.ID]
+	}
+	r.down = down
+	r.mu.Unlock()
+	for _, e := range news {
+		r.add(e)
+	}
 }
 
 // newest returns the last n events, newest first.

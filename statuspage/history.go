@@ -36,8 +36,8 @@ type history struct {
 	points []point    // oldest first
 }
 
-// run adds a point every 2 seconds until the store stops.
-func (h *history) run(db *replkv.DB) {
+// run adds a point every 2 seconds until the store stops. It also shows each status to events, which may be nil.
+func (h *history) run(db *replkv.DB, events *Recorder) {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
 	before := newSample(db)
@@ -49,7 +49,9 @@ func (h *history) run(db *replkv.DB) {
 		}
 		now := newSample(db)
 		h.add(newPoint(&before, &now))
-		before = now
+		if before = now; events != nil {
+			events.notice(&now.Status)
+		}
 	}
 }
 

@@ -43,7 +43,7 @@ var pages = template.Must(template.New("").Funcs(template.FuncMap{
 // For the charts, New starts a goroutine that reads db's counters every 2 seconds until db stops.
 func New(db *replkv.DB, o Options) http.Handler {
 	p := &page{db: db, Options: o}
-	go p.history.run(db)
+	go p.history.run(db, o.Events)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", p.serveStatus)
 	mux.HandleFunc("GET /points", p.servePoints)

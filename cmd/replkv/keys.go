@@ -105,7 +105,7 @@ func (a *app) setCommand() *cobra.Command {
 	var absent bool
 	var ifRevision int64
 	var cmd *cobra.Command
-	cmd = withClient(patience, &cobra.Command{Use: "set KEY [VALUE]", Short: "Set a key, and print the revision", Args: cobra.RangeArgs(1, 2),
+	cmd = withClient(patience, &cobra.Command{Use: "set KEY [VALUE]", Aliases: []string{"put"}, Short: "Set a key, and print the revision", Args: cobra.RangeArgs(1, 2),
 		Long:    "Set a key, and print the revision. Without VALUE, the value is read from stdin. Exit code 5 if a condition does not hold.",
 		Example: "  replkv set greeting hello\n  replkv set config < config.json\n  replkv set lock me --if-absent"},
 		func(ctx context.Context, db *cluster, args []string) error {
@@ -150,7 +150,7 @@ func (a *app) changed(deleted int64, rev kv.Revision) error {
 
 func (a *app) delCommand() *cobra.Command {
 	var prefix bool
-	cmd := withClient(patience, &cobra.Command{Use: "del KEY", Short: "Delete a key, or all keys with a prefix", Args: cobra.ExactArgs(1),
+	cmd := withClient(patience, &cobra.Command{Use: "del KEY", Aliases: []string{"delete"}, Short: "Delete a key, or all keys with a prefix", Args: cobra.ExactArgs(1),
 		Long:    "Delete a key, and print the revision. Exit code 4 if there was nothing to delete.",
 		Example: "  replkv del greeting\n  replkv del --prefix sessions/"},
 		func(ctx context.Context, db *cluster, args []string) error {

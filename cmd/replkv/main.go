@@ -95,7 +95,7 @@ does not hold; 6 the change may have been made, completely or in part.`,
 		commands  []*cobra.Command
 	}{
 		{"run", "Run a member:", []*cobra.Command{a.serveCommand(), a.secretCommand()}},
-		{"health", "Manage a cluster:", []*cobra.Command{a.statusCommand(), a.checkCommand(), a.memberCommand(), a.compactCommand(),
+		{"health", "Manage a cluster:", []*cobra.Command{a.statusCommand(), a.checkCommand(), a.memberCommand(), a.membersCommand(), a.compactCommand(),
 			a.scrubCommand(), a.acceptCommand(), a.upgradeCommand(), a.benchCommand(), a.debugCommand()}},
 		{"backup", "Back up, and recover from the loss of a majority:", []*cobra.Command{a.backupCommand(), a.verifyCommand(), a.restoreCommand(),
 			a.archiveCommand(), a.copyCommand(), a.inspectCommand(), a.recoverCommand()}},
@@ -114,6 +114,7 @@ does not hold; 6 the change may have been made, completely or in part.`,
 				}
 			}
 			root.AddCommand(cmd)
+			nameArguments(cmd)
 		}
 	}
 	return root

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/upkeep/health"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -57,8 +59,8 @@ commands can be repeated.`,
 		})
 	add.Flags().BoolVar(&nonvoter, "nonvoter", false, "it receives the data, but does not vote until it is promoted")
 	add.Flags().BoolVar(&spare, "spare", false, "like --nonvoter, but the leader may promote it to replace a dead voter; see serve --replace-after")
-	cmd.AddCommand(add, a.replaceCommand(),
-		a.memberChange(patience, &cobra.Command{Use: "ls", Args: cobra.NoArgs,
+	cmd.AddCommand(add, a.replaceCommand(), a.leaderCommand(),
+		a.memberChange(patience, &cobra.Command{Use: "ls", Aliases: []string{"list"}, Args: cobra.NoArgs,
 			Short:   "List the members",
 			Example: "  replkv member ls"},
 			func(ctx context.Context, db *cluster, _ []string) (kv.Membership, error) {
@@ -70,14 +72,14 @@ commands can be repeated.`,
 			func(ctx context.Context, db *cluster, args []string) (kv.Membership, error) {
 				return db.Promote(ctx, args[0])
 			}),
-		a.memberChange(patience, &cobra.Command{Use: "rm ID", Args: cobra.ExactArgs(1),
+		a.memberChange(patience, &cobra.Command{Use: "rm ID", Aliases: []string{"remove"}, Args: cobra.ExactArgs(1),
 			Short:   "Remove a member permanently; its directory is never accepted again",
 			Example: "  replkv member rm 4"},
 			func(ctx context.Context, db *cluster, args []string) (kv.Membership, error) {
 				return db.Remove(ctx, args[0])
 			}),
 		a.memberChange(patience, &cobra.Command{Use: "lead [ID]", Args: cobra.MaximumNArgs(1),
-			Short:   "Make another member the leader",
+			Short:   "Make another member the leader; \"member leader\" shows who it is",
 			Example: "  replkv member lead 2\n  replkv member lead     # any other voter"},
 			func(ctx context.Context, db *cluster, args []string) (kv.Membership, error) {
 				if err := db.TransferLeadership(ctx, append(args, "")[0]); err != nil {
@@ -85,6 +87,34 @@ commands can be repeated.`,
 				}
 				return db.Members(ctx)
 			}))
+	return cmd
+}
+
+// membersCommand is "member ls" under the name that Consul has for it.
+func (a *app) membersCommand() *cobra.Command {
+	return a.memberChange(patience, &cobra.Command{Use: "members", Args: cobra.NoArgs, Short: "List the members, like member ls", Example: "  replkv members"},
+		func(ctx context.Context, db *cluster, _ []string) (kv.Membership, error) { return db.Members(ctx) })
+}
+
+func (a *app) leaderCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "leader", Args: cobra.NoArgs, Short: "Print the ID of the leader",
+		Long: "Print the ID of the leader. The exit code is 2 if no leader has a quorum.", Example: "  replkv member leader"}
+	c := connects(cmd, patience)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		r, err := c.report(cmd.Context())
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(r.Members, func(m *health.Row) bool { return m.ID == r.Leader })
+		if i < 0 || r.Health == health.ClusterNoQuorum {
+			return fmt.Errorf("%w: %s", kv.ErrNoLeader, r.Summary)
+		}
+		if a.json {
+			return a.printJSON(memberRow{r.Leader, r.Members[i].Address, r.Members[i].Voter})
+		}
+		_, err = fmt.Fprintln(a.out, cell(r.Leader))
+		return err
+	}
 	return cmd
 }
 

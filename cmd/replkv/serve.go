@@ -99,6 +99,7 @@ The flags can also be in a file for --config, which restore and recover read as 
 	addTuning(flags, &o.tuning)
 	o.archive.Define(sharedFlags{flags})
 	flags.StringVar(&level, "log-level", "info", "`level` of the log on stderr: debug, info, warn or error")
+	groupFlags(cmd, serveFlagGroups)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var l slog.Level
 		if err := l.UnmarshalText([]byte(level)); err != nil {
@@ -156,7 +157,8 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 			return err
 		}
 	}
-	if files, _ := os.ReadDir(cfg.Dir); len(files) == 0 && len(cfg.Join) == 0 && cfg.Peers == "" && !cfg.Archive.RestoreEmpty {
+	files, _ := os.ReadDir(cfg.Dir)
+	if len(files) == 0 && len(cfg.Join) == 0 && cfg.Peers == "" && !cfg.Archive.RestoreEmpty {
 		m.log.Warn("the directory is empty, so a new cluster will be started; to join an existing one, use --join", "dir", cfg.Dir)
 	}
 	if cfg.Secret != "" {
@@ -192,7 +194,7 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 		}
 		go func() { served <- srv.Serve(replkv.LimitListener(l, 0)) }()
 	}
-	go a.announce(db, cfg)
+	go a.announce(db, cfg, len(files) == 0)
 	select {
 	case <-ctx.Done():
 	case <-db.Done():
@@ -223,8 +225,8 @@ func (m *member) register(db *replkv.DB, srv *grpc.Server, status *grpchealth.Se
 }
 
 // announce prints a line once the member is ready. If an operator needs to add the member first, it
-// prints the command for doing so.
-func (a *app) announce(db *replkv.DB, cfg replkv.Config) {
+// prints the command for doing so. At its first start, it also suggests what to try.
+func (a *app) announce(db *replkv.DB, cfg replkv.Config, first bool) {
 	if cfg.PeerTLS != nil && cfg.Peers == "" && len(db.Status().Members) == 0 {
 		fmt.Fprintf(a.out, "member %s is waiting to be added. Run: %s\n", cfg.ID, suggest("member add", cfg.ID, cfg.Addr))
 	}
@@ -233,6 +235,29 @@ func (a *app) announce(db *replkv.DB, cfg replkv.Config) {
 	}
 	notifySystemd(cfg.Logger, "READY=1")
 	fmt.Fprintf(a.out, "member %s is ready at %s, data in %s\n", cfg.ID, cell(cmp.Or(db.Status().Addr, "an address that it does not know yet")), line(cfg.Dir))
+	if addr := db.Status().Addr; first && addr != "" {
+		fmt.Fprintln(a.out, "try in another terminal:", firstSteps(addr, cfg))
+	}
+}
+
+// firstSteps returns commands for a member that has just begun. Only a store that is alone is likely to be an experiment.
+func firstSteps(addr string, cfg replkv.Config) string {
+	var reach string
+	if addr != defaultAddr {
+		reach = flagWords("endpoints", addr)
+	}
+	switch {
+	case cfg.Secret != "":
+		reach += " --secret-file ..."
+	case cfg.PeerTLS != nil:
+		reach += " --ca ... --cert ... --key ..."
+	case !loopback(hostOf(addr)):
+		reach += " --insecure"
+	}
+	if cfg.Peers != "" || len(cfg.Join) > 0 || len(cfg.InitialCluster) > 1 {
+		return "replkv status" + reach
+	}
+	return "replkv set greeting hello" + reach + " && replkv status" + reach
 }
 
 // stop closes the store first, because this ends the streams that GracefulStop waits for.

@@ -149,6 +149,9 @@ func (r *report) print(w io.Writer, colour bool) error {
 		}
 	}
 	_, err := fmt.Fprintln(w, "next:", escaped(r.Next))
+	if err == nil && r.See != "" {
+		_, err = fmt.Fprintln(w, "see: ", r.See)
+	}
 	return err
 }
 

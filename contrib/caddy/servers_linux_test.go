@@ -109,10 +109,20 @@ func build(t *testing.T) string {
 	}
 	version := mustRun(t, exec.Command("go", "list", "-m", "-f", "{{.Version}}", "github.com/caddyserver/caddy/v2"))
 	cmd := exec.Command("go", args...)
-	cmd.Dir, cmd.Env = bin, append(os.Environ(), "CADDY_VERSION="+strings.TrimSpace(version))
+	cmd.Dir, cmd.Env = bin, append(os.Environ(), "CADDY_VERSION="+strings.TrimSpace(version),
+		"GOPROXY="+listOneVersion(t)+","+strings.TrimSpace(mustRun(t, exec.Command("go", "env", "GOPROXY"))))
 	mustRun(t, cmd)
 	mustRun(t, exec.Command("go", "-C", root+"/cmd/replkv", "build", "-o", bin, "."))
 	return bin
+}
+
+// listOneVersion returns a proxy that knows a version of this module. xcaddy asks for the newest one even if it is replaced, and the checkout is not published.
+func listOneVersion(t *testing.T) string {
+	proxy := t.TempDir()
+	dir := filepath.Join(proxy, "github.com/replkv/replkv/contrib/caddy/@v")
+	check(t, os.MkdirAll(dir, 0o755))
+	check(t, errors.Join(os.WriteFile(dir+"/list", []byte("v0.0.1\n"), 0o644), os.WriteFile(dir+"/v0.0.1.info", []byte(`{"Version": "v0.0.1"}`), 0o644)))
+	return "file://" + proxy
 }
 
 // server is a Caddy with a home of its own.

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"crypto/rand"
 	"errors"
 	"net"
 	"path/filepath"
+	"strings"
 
 	"github.com/replkv/replkv"
 )
@@ -12,15 +14,16 @@ const size = 3
 
 // cluster consists of three members, which would normally run on separate machines.
 type cluster struct {
-	dir   string
-	table []replkv.Member
-	dbs   [size]*replkv.DB // nil after the member has been killed
+	dir    string
+	secret string
+	table  []replkv.Member
+	dbs    [size]*replkv.DB // nil after the member has been killed
 }
 
 // startCluster opens all members. It creates the listeners first, because the operating system
-// chooses the ports, and InitialCluster must contain the resulting addresses.
+// chooses the ports, and Peers must contain the resulting addresses.
 func startCluster(dir string) (*cluster, error) {
-	c := &cluster{dir: dir}
+	c := &cluster{dir: dir, secret: rand.Text() + rand.Text()}
 	var listeners [size]net.Listener
 	for i := range size {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -40,13 +43,17 @@ func startCluster(dir string) (*cluster, error) {
 
 // open opens member i. The member takes ownership of the listener.
 func (c *cluster) open(i int, l net.Listener) (err error) {
+	var peers []string
+	for _, m := range c.table {
+		peers = append(peers, m.ID+"="+m.Addr)
+	}
 	c.dbs[i], err = replkv.Open(replkv.Config{
-		Dir:            filepath.Join(c.dir, c.table[i].ID),
-		ID:             c.table[i].ID,
-		Addr:           c.table[i].Addr,
-		Listener:       l,
-		InitialCluster: c.table,
-		InsecurePeers:  true, // loopback only; use PeerTLS otherwise
+		Dir:    filepath.Join(c.dir, c.table[i].ID),
+		Peers:  strings.Join(peers, ","),
+		Voters: size,
+		Secret: c.secret,
+
+		ID: c.table[i].ID, Listener: l, // on its own machine, a member finds both by itself
 	})
 	return err
 }

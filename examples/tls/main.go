@@ -15,6 +15,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/replkv/replkv"
 )
@@ -64,18 +65,19 @@ func run(ctx context.Context, out io.Writer) (err error) {
 // configuration.
 func open(dir string, credentials func(*replkv.Config) error) ([]*replkv.DB, error) {
 	var listeners []net.Listener
-	var members []replkv.Member
-	for _, id := range []string{"a", "b", "c"} {
+	var peers []string
+	ids := []string{"a", "b", "c"}
+	for _, id := range ids {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			return nil, err
 		}
 		listeners = append(listeners, l)
-		members = append(members, replkv.Member{ID: id, Addr: l.Addr().String()})
+		peers = append(peers, id+"="+l.Addr().String())
 	}
 	var dbs []*replkv.DB
-	for i, m := range members {
-		cfg := replkv.Config{Dir: filepath.Join(dir, m.ID), ID: m.ID, Addr: m.Addr, Listener: listeners[i], InitialCluster: members}
+	for i, id := range ids {
+		cfg := replkv.Config{Dir: filepath.Join(dir, id), Peers: strings.Join(peers, ","), ID: id, Listener: listeners[i]}
 		if err := credentials(&cfg); err != nil {
 			return nil, errors.Join(err, closeAll(dbs))
 		}

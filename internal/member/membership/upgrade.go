@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -94,6 +95,10 @@ func (m *members) raise(ctx context.Context, table kv.Membership, format kv.Form
 	if m.g.Format() >= format {
 		return nil
 	}
+	level := slog.LevelInfo
+	if m.g.Founding() { // a new cluster has no older release to go back to
+		level = slog.LevelDebug
+	}
 	a := m.g.cfg.Node.Submit(ctx, command.Alone(&command.Op{Kind: command.Raise, Format: format, ConfigIndex: table.Index}))
 	if a.Err != nil {
 		return a.Err
@@ -101,7 +106,7 @@ func (m *members) raise(ctx context.Context, table kv.Membership, format kv.Form
 	if a.Result.Ops[0].Status != command.OK {
 		return notYet{"the members have changed"}
 	}
-	m.g.cfg.Logger.Info("format raised; releases that do not know it cannot use this cluster or its data", "format", format)
+	m.g.cfg.Logger.Log(ctx, level, "format raised; releases that do not know it cannot use this cluster or its data", "format", format)
 	return nil
 }
 

@@ -65,16 +65,16 @@ func (b bulk) Watch(ctx context.Context, r kv.Range, opts ...kv.WatchOption) ite
 
 func (b bulk) DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
 	res, err := b.Backend.DeleteRange(ctx, r, opts...)
-	b.deleted(ctx, "DeleteRange", r, res.Deleted, err)
+	b.deleted(ctx, "DeleteRange", r, res.Deleted, res.Revision, err)
 	return res, err
 }
 
 // deleted logs the deletion of a range, unless it is certain that no key was deleted.
-func (b bulk) deleted(ctx context.Context, op string, r kv.Range, n int64, err error) {
+func (b bulk) deleted(ctx context.Context, op string, r kv.Range, n int64, rev kv.Revision, err error) {
 	switch _, single := r.Single(); {
 	case single:
 	case err == nil && n > 0:
-		b.log.Record(ctx, audit.Bulk, "range deleted", "op", op, "keys", r, "deleted", n)
+		b.log.Record(ctx, audit.Bulk, "range deleted", "op", op, "keys", r, "deleted", n, "revision", rev)
 	case err != nil && kv.OutcomeOf(err) != kv.OutcomeNotDone:
 		b.log.Record(ctx, audit.Bulk, "range perhaps deleted", "op", op, "keys", r, "error", err)
 	}
@@ -82,13 +82,13 @@ func (b bulk) deleted(ctx context.Context, op string, r kv.Range, n int64, err e
 
 func (b bulk) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
 	res, err := b.Backend.Txn(ctx, t)
-	b.readMany(ctx, "Txn", b.txn(ctx, &t, &res, err))
+	b.readMany(ctx, "Txn", b.txn(ctx, &t, &res, res.Revision, err))
 	return res, err
 }
 
 // txn logs the steps that have run. After an error, that may be those of either branch. It returns how many keys the
 // steps have read that have no line of their own.
-func (b bulk) txn(ctx context.Context, t *kv.Txn, res *kv.TxnResult, err error) (read int) {
+func (b bulk) txn(ctx context.Context, t *kv.Txn, res *kv.TxnResult, rev kv.Revision, err error) (read int) {
 	for i, branch := range [...][]kv.Op{t.Then, t.Else} {
 		if err == nil && (res == nil || res.Succeeded != (i == 0)) {
 			continue
@@ -100,9 +100,9 @@ func (b bulk) txn(ctx context.Context, t *kv.Txn, res *kv.TxnResult, err error) 
 			}
 			switch op := &branch[j]; {
 			case op.Txn != nil:
-				read += b.txn(ctx, op.Txn, step.Txn, err)
+				read += b.txn(ctx, op.Txn, step.Txn, rev, err)
 			case op.Kind == kv.OpDelete:
-				b.deleted(ctx, "Txn", op.Range, step.Count, err)
+				b.deleted(ctx, "Txn", op.Range, step.Count, rev, err)
 			case len(step.Items) >= audit.ManyKeys || len(step.Items) > 0 && isAll(op.Range):
 				b.read(ctx, "Txn", op.Range)
 			default:
@@ -125,9 +125,9 @@ func (b bulk) Write(ctx context.Context, batch *session.RemoteBatch) ([]session.
 			res = results[i]
 		}
 		if w.Op == "Txn" {
-			b.readMany(ctx, w.Op, b.txn(ctx, &w.Txn, &res.Txn, res.Err))
+			b.readMany(ctx, w.Op, b.txn(ctx, &w.Txn, &res.Txn, res.Txn.Revision, res.Err))
 		} else {
-			b.deleted(ctx, w.Op, w.Range, res.Deleted, res.Err)
+			b.deleted(ctx, w.Op, w.Range, res.Deleted, res.Revision, res.Err)
 		}
 	}
 	return results, err

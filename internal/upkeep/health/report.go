@@ -33,6 +33,7 @@ type Report struct {
 	Members     []*Row         `json:"members"`
 	Archive     *ArchiveReport `json:"archive,omitempty"`
 	Next        string         `json:"next"`
+	See         string         `json:"see,omitempty"` // the section of the manual that belongs to Next
 
 	Now      time.Time `json:"-"` // according to the leader's clock, like the times above
 	Electing bool      `json:"-"` // a majority responds, so there may be a leader soon
@@ -55,27 +56,30 @@ func (s *Survey) Report() *Report {
 	r := &Report{Now: s.Now, Health: ClusterNoQuorum, Cluster: ClusterText(table.GetCluster()), Members: []*Row{}}
 	switch {
 	case table == nil:
-		r.Summary, r.Next = s.unanswered()
+		var topic Topic
+		r.Summary, r.Next, topic = s.unanswered()
+		r.See = topic.Link()
 	case len(table.GetMembers()) > 0:
 		s.clusterOf(table).report(r, table)
 	case sendsVerdict(table) && !table.GetAwaitsAdd():
-		r.Summary, r.Next = table.GetHealthReason(), table.GetHealthAdvice()
+		r.Summary, r.Next, r.See = table.GetHealthReason(), table.GetHealthAdvice(), verdictOf(table).topic().Link()
 	default:
 		r.Summary = fmt.Sprintf("member %s has not joined a cluster yet", table.GetId())
 		r.Next = "on a member of the cluster, run: " + s.either(s.Suggest("member add", table.GetId(), table.GetAddress()), "etcdctl member add NAME --peer-urls URL")
+		r.See = TopicJoin.Link()
 	}
 	return r
 }
 
 // unanswered explains why no member answers.
-func (s *Survey) unanswered() (summary, next string) {
+func (s *Survey) unanswered() (summary, next string, topic Topic) {
 	var why []string
 	kinds := map[dial.Kind]bool{}
 	for _, addr := range slices.Sorted(maps.Keys(s.Failures)) {
 		why = append(why, addr+": "+s.Failures[addr].Text)
 		kinds[s.Failures[addr].Kind] = true
 	}
-	switch next = "start the members, or use --endpoints to name one that is running"; {
+	switch topic = TopicSecret; {
 	case kinds[dial.OtherSecret]:
 		next = "give the cluster's secret with " + s.GiveSecret
 	case kinds[dial.RefusedCertificate]:
@@ -84,8 +88,10 @@ func (s *Survey) unanswered() (summary, next string) {
 		next = "give the kind of credentials that the members use"
 	case kinds[dial.BadCertificate]:
 		next = "check your --ca and --server-name, and the members' certificates"
+	default:
+		next, topic = "start the members, or use --endpoints to name one that is running", TopicNoAnswer
 	}
-	return "no member answers: " + strings.Join(why, "; "), next
+	return "no member answers: " + strings.Join(why, "; "), next, topic
 }
 
 func (c *cluster) report(r *Report, table *replkvv1.StatusResponse) {
@@ -120,9 +126,9 @@ func (c *cluster) report(r *Report, table *replkvv1.StatusResponse) {
 	// A leader that confirms reads may still be unable to commit or to apply writes.
 	acting := cmp.Or(leader, c.newest(func(res *replkvv1.StatusResponse) bool { return res.GetRole() == "leader" && c.follows(res.GetId()) }))
 	if v := verdictOf(acting); v.State == Unavailable {
-		r.Health, r.Summary, r.Next = ClusterNoQuorum, v.Reason+"; "+r.Summary, v.Advice
+		r.Health, r.Summary, r.Next, r.See = ClusterNoQuorum, v.Reason+"; "+r.Summary, v.Advice, v.topic().Link()
 	} else if r.Health == ClusterHealthy && v.State != Healthy {
-		r.Health, r.Summary, r.Next = ClusterDegraded, v.Reason, v.Advice
+		r.Health, r.Summary, r.Next, r.See = ClusterDegraded, v.Reason, v.Advice, v.topic().Link()
 	}
 	c.addArchive(r)
 	if len(c.rivals) > 0 {
@@ -131,6 +137,7 @@ func (c *cluster) report(r *Report, table *replkvv1.StatusResponse) {
 		}
 		r.Summary += "; another cluster also accepts writes: " + strings.Join(c.rivals, ", ")
 		r.Next = "decide which cluster is the right one, and stop the members of the other. Clients may be writing to both"
+		r.See = TopicTwoClusters.Link()
 	}
 }
 
@@ -147,11 +154,12 @@ func (r *Report) notServing(v Voters) {
 			voters = append(voters, m.absent)
 		}
 	}
-	r.Health, r.Electing = ClusterNoQuorum, v.HasQuorum()
+	r.Health, r.Electing, r.See = ClusterNoQuorum, v.HasQuorum(), topicOfOutage(voters).Link()
 	r.Summary, r.Next = fmt.Sprintf("%v, %d are needed", v, v.Quorum()), forQuorum(voters, !r.Electing)
 	if r.Electing {
 		r.Summary = fmt.Sprintf("%v, but there is no leader", v)
 		r.Next = strings.TrimSuffix("run this again in a few seconds. If there is still no leader, check that the members can reach each other; "+r.Next, "; ")
+		r.See = TopicNetwork.Link()
 	}
 }
 
@@ -188,11 +196,11 @@ func (r *Report) serving(v Voters, managed bool, either func(replkv, etcd string
 	}
 	switch {
 	case worst != nil:
-		r.Next = worst.advice
+		r.Next, r.See = worst.advice, worst.topic.Link()
 	case r.Kept() != "":
-		r.Next = r.Kept()
+		r.Next, r.See = r.Kept(), TopicDamage.Link()
 	case r.upgradeAdvice() != "":
-		r.Next = r.upgradeAdvice()
+		r.Next, r.See = r.upgradeAdvice(), TopicOther.Link()
 	case v.All < 3 && managed:
 		r.Next = "nothing. " + ForFewVoters + " replicas with --voters 3"
 	case v.All < 3 && len(r.Members) > v.All:
@@ -247,7 +255,7 @@ func (c *cluster) addArchive(r *Report) {
 	for _, res := range c.sorted() {
 		if leader != nil && r.Health == ClusterHealthy && res.GetArchive() != nil {
 			r.Health, r.Summary = ClusterDegraded, fmt.Sprintf("nothing is archived, because the leader %s has no archive, unlike member %s", r.Leader, res.GetId())
-			r.Next = "start all members with the same --archive"
+			r.Next, r.See = "start all members with the same --archive", TopicArchive.Link()
 		}
 	}
 }

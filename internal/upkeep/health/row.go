@@ -34,12 +34,13 @@ type Row struct {
 	Kept               []string   `json:"kept,omitempty"` // see replkv.RepairStatus
 
 	advice  string // what to do about the problem
+	topic   Topic
 	absent  absent // unless it is Up
 	refuses bool   // the problem is that writes are refused
 }
 
-func (row *Row) problem(text, advice string, args ...any) {
-	row.Problem, row.advice = text, fmt.Sprintf(advice, args...)
+func (row *Row) problem(topic Topic, text, advice string, args ...any) {
+	row.topic, row.Problem, row.advice = topic, text, fmt.Sprintf(advice, args...)
 }
 
 // row describes a member. peer is nil if there is no information from the leader.
@@ -76,7 +77,7 @@ func (c *cluster) row(m *replkvv1.Member, peer *replkvv1.PeerState, r *Report) *
 		c.down(row, peer)
 	case peer != nil && !heard:
 		row.Up, row.Role, row.absent = false, "cut off", c.absent(row, c.seenFault(row.ID), c.serves())
-		row.problem("the leader cannot reach it: "+dial.ParseReason(peer.GetLastError()).Text, "%s", cmp.Or(c.seenFault(row.ID).advice(row.ID, row.Address),
+		row.problem(cmp.Or(topicOfFault[row.absent.fault], TopicNetwork), "the leader cannot reach it: "+dial.ParseReason(peer.GetLastError()).Text, "%s", cmp.Or(c.seenFault(row.ID).advice(row.ID, row.Address),
 			fmt.Sprintf("check the network and the certificates between %s and %s", r.Leader, row.ID)))
 	default:
 		c.running(row, own, peer, r)
@@ -117,7 +118,7 @@ func (c *cluster) stopped(row *Row, own *replkvv1.StatusResponse) {
 		err = kv.ErrCorrupt
 	}
 	row.absent = c.absent(row, "", voters.HasQuorum() || !row.Voter)
-	row.problem(own.GetError(), "%s", row.absent.whenStopped(err, "see: "+c.either("replkv", "replkv-etcd")+" restore --help"))
+	row.problem(TopicDown, own.GetError(), "%s", row.absent.whenStopped(err, "see: "+c.either("replkv", "replkv-etcd")+" restore --help"))
 }
 
 func (c *cluster) absent(row *Row, fault Fault, quorum bool) absent {
@@ -136,9 +137,9 @@ func (c *cluster) down(row *Row, peer *replkvv1.PeerState) {
 	case c.managed() && peer.GetSpare() && fault == "":
 		row.Problem = "it will be removed unless it returns: " + text
 	case own == FaultCertificate:
-		row.problem(text, "correct the certificate of %s, or your --ca. Members load new files without a restart", row.ID)
+		row.problem(TopicSecret, text, "correct the certificate of %s, or your --ca. Members load new files without a restart", row.ID)
 	default:
-		row.problem(text, "%s", row.absent.whenDown())
+		row.problem(row.absent.topic(), text, "%s", row.absent.whenDown())
 	}
 }
 
@@ -149,22 +150,22 @@ func (c *cluster) running(row *Row, own *replkvv1.StatusResponse, peer *replkvv1
 	row.refuses = v.Cause == CauseQuota
 	switch lacks := disk.Resource(own.GetDiskLacks()); {
 	case v.Cause == CauseDamage, v.Cause == CauseDifference:
-		row.problem(v.Reason, "%s", v.Advice)
+		row.problem(v.topic(), v.Reason, "%s", v.Advice)
 	case v.Cause == CauseQuota && fullDisk != nil:
 		id, lacks := fullDisk.GetId(), disk.Resource(fullDisk.GetDiskLacks())
-		row.problem("writes are refused: the disk of "+id+" is "+full(lacks), "%s%s", makeRoom(lacks, id), lead)
+		row.problem(TopicDisk, "writes are refused: the disk of "+id+" is "+full(lacks), "%s%s", makeRoom(lacks, id), lead)
 	case v.Cause == CauseQuota:
-		row.problem("writes are refused: the quota is exceeded", "delete keys, then run: %s", c.either("replkv compact", "etcdctl compact REVISION"))
+		row.problem(TopicQuota, "writes are refused: the quota is exceeded", "delete keys, then run: %s", c.either("replkv compact", "etcdctl compact REVISION"))
 	case v.Cause == CauseDisk && lacks != "":
-		row.problem("its disk is "+diskText(own.GetDisk(), lacks), "%s%s", makeRoom(lacks, row.ID), lead)
+		row.problem(TopicDisk, "its disk is "+diskText(own.GetDisk(), lacks), "%s%s", makeRoom(lacks, row.ID), lead)
 	case v.Cause == CauseDisk:
-		row.problem("its disk is "+own.GetDisk(), "check for a full or slow disk on %s%s", row.ID, lead)
+		row.problem(TopicDisk, "its disk is "+own.GetDisk(), "check for a full or slow disk on %s%s", row.ID, lead)
 	case r.Leader != "" && isOwn(v):
-		row.problem(v.Reason, "%s", v.Advice)
+		row.problem(v.topic(), v.Reason, "%s", v.Advice)
 	case r.Leader != "" && !own.GetReady(), isBehind(c.leader(), peer):
-		row.problem("it is catching up", "wait until %s has caught up; run: replkv status --watch", row.ID)
+		row.problem(TopicBehind, "it is catching up", "wait until %s has caught up; run: replkv status --watch", row.ID)
 	case row.CertificateExpires != nil && row.CertificateExpires.Sub(r.Now) < c.Expiry:
-		row.problem("its certificate expires soon", "renew the certificate of %s", row.ID)
+		row.problem(TopicCertificate, "its certificate expires soon", "renew the certificate of %s", row.ID)
 	}
 }
 
