@@ -20,6 +20,7 @@ import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/serve/gate"
 	"github.com/replkv/replkv/internal/serve/netlimit"
@@ -134,9 +135,17 @@ func (db *DB) newServer() (*grpc.Server, error) {
 		return s, err
 	}
 	guarded := func(o *service.Options) {
-		o.Authorize, o.Trusts = db.gate.Authorize, gate.Trusts
+		o.Authorize, o.Trusts = db.authorizeCredential, gate.Trusts
 	}
 	return s, errors.Join(db.RegisterClient(s, guarded), db.RegisterAdmin(s, guarded))
+}
+
+// authorizeCredential lets a credential write only from format 4 on. Below it, the leases of other callers' keys can be predicted, and revoked in advance.
+func (db *DB) authorizeCredential(ctx context.Context, a Access) error {
+	if err := db.gate.Authorize(ctx, a); err != nil || a.Kind != AccessWrite || gate.Trusts(ctx) {
+		return err
+	}
+	return db.writer.NeedFormat(ctx, command.Format4)
 }
 
 // runGate starts the work that locks out the holders of credentials.

@@ -170,7 +170,8 @@ type applier struct {
 	batch  *pebble.Batch // nil for read-only transactions
 	config []byte        // set by a configuration entry in the open batch
 	over   overlay
-	ops    []command.Op // buffer for batchOps
+	ops    []command.Op      // buffer for batchOps
+	writer command.SessionID // of the batch that is being applied
 
 	chain   hash.Hash
 	scratch []byte   // encoded effects that have not been written to chain yet
@@ -367,6 +368,7 @@ func (a *applier) batchOps(b *command.Batch) (*command.BatchResult, error) {
 		var r command.OpResult
 		var err error
 		if noRoom < maxNoRoom || !op.Returns() {
+			a.writer = b.Session
 			r, err = a.op(op, b.Session != command.NoSession)
 		} else {
 			err = errNoRoom

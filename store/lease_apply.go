@@ -1,6 +1,8 @@
 package store
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"maps"
 	"slices"
@@ -193,11 +195,26 @@ func (a *applier) leaseAfter(before *row.Version, lease, ttl uint64, keep bool, 
 	}
 	// This id is available unless a user has chosen it for a lease. The next candidate is
 	// pseudo-random, so that a user cannot slow down many Sets by occupying consecutive ids.
-	id = (rev<<20 + sub) & command.MaxLeaseID
+	id = a.ownLeaseID(rev, sub)
 	for id == 0 || a.hasLease(kv.LeaseID(id)) {
 		id = (id*0x9e3779b97f4a7c15 + 1) & command.MaxLeaseID
 	}
 	return id, ttl
+}
+
+// ownLeaseID returns the first candidate for the ID of a key's own lease. From format 4 on, it depends on the writer's session, which no
+// other caller knows. Otherwise a caller could have a Revoke of that ID authorized while the lease has no key yet. The high bits
+// follow the revision, so that the rows of new leases lie together.
+func (a *applier) ownLeaseID(rev, sub uint64) uint64 {
+	if a.st.Format() < command.Format4 || a.writer == command.NoSession {
+		return (rev<<20 + sub) & command.MaxLeaseID
+	}
+	var input [32]byte
+	copy(input[:], a.writer[:])
+	binary.BigEndian.PutUint64(input[16:], rev)
+	binary.BigEndian.PutUint64(input[24:], sub)
+	sum := sha256.Sum256(input[:])
+	return (rev>>10<<40 | binary.BigEndian.Uint64(sum[:])>>24) & command.MaxLeaseID
 }
 
 // moveLease detaches a key from one lease and attaches it to another. 0 means no lease. If ttl is

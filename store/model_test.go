@@ -349,6 +349,9 @@ func randomScript(rng *rand.Rand, entries int) *script {
 		if op := map[uint64]*command.Op{raiseAt: raiseOp, runsAt: runsOp}[index]; op != nil {
 			raws = append(raws, command.Alone(op))
 			wants = append(wants, &command.BatchResult{Status: command.Applied, Ops: []command.OpResult{m.apply(op)}})
+			if op == runsOp {
+				m.Session = testSession[:]
+			}
 		}
 		for range 1 + rng.IntN(3) {
 			if lastRaw != nil && rng.IntN(8) == 0 { // a retry must return the same result and have no effect

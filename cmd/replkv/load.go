@@ -250,12 +250,6 @@ func (l *loader) leaseFor(ctx context.Context, r record) (kv.LeaseID, error) {
 		return r.lease, err
 	}
 	_, err := l.db.Grant(ctx, r.ttl, kv.WithLeaseID(r.lease))
-	if errors.Is(err, kv.ErrPermissionDenied) { // a credential may not choose the ID
-		if _, err := l.db.TimeToLive(ctx, r.lease); err != nil {
-			return l.db.Grant(ctx, r.ttl)
-		}
-		err = kv.ErrConflict
-	}
 	switch {
 	case !errors.Is(err, kv.ErrConflict):
 		return r.lease, err

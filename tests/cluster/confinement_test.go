@@ -25,10 +25,10 @@ func (c *guarded) issue(r secret.Rights, lifetime time.Duration) string {
 	return text
 }
 
-// ownLease returns the ID of the lease that a Set with a TTL creates at a revision.
+// ownLease returns the ID of the lease that a Set with a TTL creates at a revision, below format 4.
 func ownLease(rev kv.Revision) kv.LeaseID { return kv.LeaseID(rev << 20) }
 
-// The ID of the next key with a TTL is known, so its lease could be revoked before it has a key to check.
+// If the ID of the next key with a TTL were known, its lease could be revoked before it has a key to check.
 func TestCredentialCannotRevokeTheNextLease(t *testing.T) {
 	for name, ahead := range map[string]kv.Revision{"control: leases that exist": -7, "leases of the next revisions": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -62,36 +62,31 @@ func TestCredentialCannotRevokeTheNextLease(t *testing.T) {
 	}
 }
 
-func TestCredentialLearnsNothingOfOtherLeases(t *testing.T) {
+func TestCredentialCannotPredictLeases(t *testing.T) {
 	withGuarded(t, func(t *testing.T, c *guarded) {
-		ctx, reader := t.Context(), c.dial(c.issue(secret.Rights{Name: "reader", Read: []string{"public/"}}, time.Hour), 0)
-		_, err := c.as("billing", time.Hour).Set(ctx, "billing/login", nil, kv.TTL(17*time.Minute))
-		c.must(err)
-		rev, err := reader.Revision(ctx)
-		c.must(err)
-		if _, err := reader.TimeToLive(ctx, ownLease(rev), kv.WithKeys()); !errors.Is(err, kv.ErrPermissionDenied) {
-			t.Fatalf("control: %v", err)
+		var ids []kv.LeaseID
+		for _, db := range []kv.KV{c.as("mail", time.Hour), c.DB(0), c.DB(0), c.DB(0)} {
+			key := fmt.Sprint("mail/", len(ids))
+			rev, err := db.Set(t.Context(), key, nil, kv.TTL(time.Minute))
+			c.must(err)
+			item, err := db.Get(t.Context(), key)
+			if ids = append(ids, item.Lease); err != nil || item.Lease == ownLease(rev) {
+				t.Errorf("the lease at revision %d is %d, %v", rev, item.Lease, err)
+			}
 		}
-		if info, err := reader.TimeToLive(ctx, ownLease(rev)); err == nil {
-			t.Errorf("a reader of public/ learns of a key below billing/: %+v", info)
+		if ids[3]-ids[2] == ids[2]-ids[1] {
+			t.Errorf("the leases of one writer follow a pattern: %v", ids)
 		}
 	})
 }
 
-func TestCredentialCannotGrantTheNextLease(t *testing.T) {
+func TestCredentialWritesNeedFormat4(t *testing.T) {
 	withGuarded(t, func(t *testing.T, c *guarded) {
-		db := c.as("mail", time.Hour)
-		rev, err := db.Revision(t.Context())
-		c.must(err)
-		if _, err := db.Grant(t.Context(), time.Minute, kv.WithLeaseID(ownLease(rev+1))); !errors.Is(err, kv.ErrPermissionDenied) {
+		_, err := c.as("mail", time.Hour).Set(t.Context(), "mail/k", nil)
+		if !errors.Is(err, kv.ErrPermissionDenied) || !strings.Contains(err.Error(), "replkv upgrade") {
 			t.Errorf("got %v", err)
 		}
-		_, err = db.Set(t.Context(), "mail/k", nil, kv.TTL(time.Minute))
-		c.must(err)
-		if item, err := db.Get(t.Context(), "mail/k"); item.Lease != ownLease(rev+1) {
-			t.Errorf("the ID that was refused is not that of the next key: %v, %v", item.Lease, err)
-		}
-	})
+	}, (*Cluster).runOld)
 }
 
 // docs/limits.md: 30 days "for remote clients without LongLeases or --long-leases".

@@ -28,7 +28,7 @@ type guarded struct {
 	refused string
 }
 
-func withGuarded(t *testing.T, test func(*testing.T, *guarded)) {
+func withGuarded(t *testing.T, test func(*testing.T, *guarded), prepare ...func(*Cluster)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := &guarded{&listed{secret: secret.Generate()}, new(lines), filepath.Join(t.TempDir(), "refused")}
@@ -36,6 +36,9 @@ func withGuarded(t *testing.T, test func(*testing.T, *guarded)) {
 			cfg.Addr, cfg.InitialCluster, cfg.Join, cfg.InsecurePeers = "", nil, nil, false
 			cfg.Peers, cfg.Secret, cfg.RefusedCredentials, cfg.Logger = peers(0), c.secret, c.refused, slog.New(slog.NewTextHandler(c.log, nil))
 		}))
+		for _, p := range prepare {
+			p(c.Cluster)
+		}
 		c.refuse("")
 		c.start(0)
 		test(t, c)

@@ -108,6 +108,9 @@ func text(res any, err error) string {
 func itemsText(items []kv.Item) string {
 	var b strings.Builder
 	for _, it := range items {
+		if it.Lease >= 1<<20 { // a key's own lease has an ID that nobody can predict; the model in package store knows the session, and checks it
+			it.Lease = -1
+		}
 		fmt.Fprintf(&b, "{%q=%q create %d mod %d version %d lease %d}", it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease)
 	}
 	return b.String()

@@ -53,7 +53,7 @@ func Write(ctx context.Context, log *slog.Logger, kind Kind, message string, arg
 		switch arg.(type) {
 		case string, error, fmt.Stringer: // a handler for JSON would not call String
 			text := fmt.Sprint(arg)
-			if i > 0 && line[i-1] != "keys" { // a key such as user:ann@host is no address
+			if i > 0 && (line[i-1] == "addr" || line[i-1] == "urls" || line[i-1] == "error") {
 				text = input.HidePasswords(text)
 			}
 			if line[i] = text; len(text) > longestText {

@@ -12,7 +12,6 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/audit"
-	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
@@ -52,10 +51,6 @@ func denied(ctx context.Context, log *audit.Log, a kv.Access, why error) error {
 }
 
 func (a *authorized) trusted(ctx context.Context) bool { return a.trusts != nil && a.trusts(ctx) }
-
-// confined reports whether the caller holds a credential. Such a caller needs the right to write for each batch, because even one
-// whose operations are all refused is written to the log. It is also kept away from the leases of keys with a TTL, whose IDs can be predicted.
-func (a *authorized) confined(ctx context.Context) bool { return a.trusts != nil && !a.trusts(ctx) }
 
 func (a *authorized) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
 	if err := a.may(ctx, kv.AccessRead, "Get", kv.Key(key)); err != nil {
@@ -225,23 +220,10 @@ func (a *authorized) Revision(ctx context.Context, opts ...kv.ReadOption) (kv.Re
 }
 
 func (a *authorized) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantOption) (kv.LeaseID, error) {
-	var o kv.GrantOptions
-	for _, opt := range opts {
-		opt.ApplyGrant(&o)
-	}
-	if err := a.mayGrant(ctx, o.ID); err != nil {
+	if err := a.may(ctx, kv.AccessWrite, "Grant"); err != nil {
 		return 0, err
 	}
 	return a.b.Grant(ctx, ttl, opts...)
-}
-
-// mayGrant refuses a confined caller an ID that a key with a TTL may get later. Otherwise it could have two Revokes allowed, of which the first frees the ID.
-func (a *authorized) mayGrant(ctx context.Context, id kv.LeaseID) error {
-	err := a.may(ctx, kv.AccessWrite, "Grant")
-	if err == nil && id != 0 && id&verbs.GrantedBit == 0 && a.confined(ctx) {
-		err = denied(ctx, a.log, kv.Access{Kind: kv.AccessWrite, Op: "Grant"}, errors.New("a credential may not choose this ID; leave out WithLeaseID"))
-	}
-	return err
 }
 
 func (a *authorized) Revoke(ctx context.Context, id kv.LeaseID) error {
@@ -262,20 +244,15 @@ func (a *authorized) KeepAliveOnce(ctx context.Context, id kv.LeaseID) (time.Dur
 // lease ends, and any client that can read one of them knows the lease's ID. Attaching another key
 // requires the same access. Otherwise, a client could attach a key that the lease's owner may not
 // write, and the owner could then neither revoke the lease nor keep it alive.
-//
-// It returns ErrLeaseNotFound for a lease that does not exist, because another caller's key may get that ID before the operation is applied.
 func (a *authorized) mayLease(ctx context.Context, op string, id kv.LeaseID) error {
 	if a.trusted(ctx) {
 		return nil
 	}
 	info, err := a.b.TimeToLive(ctx, id, kv.WithKeys())
-	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {
+	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) { // the lease may be created by an earlier operation in the same batch
 		return err
 	}
-	if denial := a.may(ctx, kv.AccessWrite, op, keyRanges(info.Keys)...); denial != nil || err == nil {
-		return denial
-	}
-	return refusal(op, kv.ErrLeaseNotFound)
+	return a.may(ctx, kv.AccessWrite, op, keyRanges(info.Keys)...)
 }
 
 func keyRanges(keys []string) []kv.Range {
@@ -291,28 +268,7 @@ func (a *authorized) TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.L
 	if err := a.may(ctx, kv.AccessRead, "TimeToLive", keyRanges(info.Keys)...); err != nil { // also after an error, which reveals whether the lease exists
 		return kv.LeaseInfo{}, err
 	}
-	if err == nil && len(info.Keys) == 0 && a.confined(ctx) {
-		err = a.mayKnowLease(ctx, id)
-	}
-	if err != nil {
-		return kv.LeaseInfo{}, err
-	}
-	return info, nil
-}
-
-// mayKnowLease returns an error if a lease has keys, and the caller may read none of them.
-func (a *authorized) mayKnowLease(ctx context.Context, id kv.LeaseID) error {
-	info, err := a.b.TimeToLive(ctx, id, kv.WithKeys())
-	access := kv.Access{Kind: kv.AccessRead, Op: "TimeToLive"}
-	for _, key := range info.Keys {
-		if access.Ranges = []kv.Range{kv.Key(key)}; a.ask(ctx, access) == nil {
-			return nil
-		}
-	}
-	if err != nil || len(info.Keys) == 0 {
-		return err
-	}
-	return a.may(ctx, access.Kind, access.Op, access.Ranges...)
+	return info, err
 }
 
 func (a *authorized) Leases(ctx context.Context) ([]kv.LeaseInfo, error) {
@@ -334,7 +290,8 @@ func (a *authorized) Write(ctx context.Context, b *session.RemoteBatch) ([]sessi
 	if a.trusted(ctx) {
 		return a.b.Write(ctx, b)
 	}
-	if a.confined(ctx) || !slices.ContainsFunc(b.Writes, func(w session.RemoteWrite) bool { return w.Refused == nil }) { // decide would not ask, but the batch is still written to the log
+	// A batch is written to the log even if all its operations are refused.
+	if a.trusts != nil || !slices.ContainsFunc(b.Writes, func(w session.RemoteWrite) bool { return w.Refused == nil }) { // decide would not ask, but the batch is still written to the log
 		if err := a.may(ctx, kv.AccessWrite, "Write"); err != nil {
 			return nil, err
 		}
@@ -351,15 +308,10 @@ func (a *authorized) decide(ctx context.Context, writes []session.RemoteWrite) {
 		}
 	}
 	leases := a.leaseAnswers(ctx, writes)
-	var granted []kv.LeaseID // by this batch, which may then attach keys to them
 	for i := range writes {
 		w := &writes[i]
-		if w.Op == "Grant" && w.Refused == nil {
-			granted = append(granted, w.Lease)
-		}
 		for _, use := range leaseUses(w) {
-			err := leases[use]
-			if err != nil && (!errors.Is(err, kv.ErrLeaseNotFound) || use.op == "Revoke" || !slices.Contains(granted, use.id)) {
+			if err := leases[use]; err != nil {
 				w.Refused = err
 				break
 			}
@@ -448,7 +400,7 @@ func (a *authorized) mayWrite(ctx context.Context, w *session.RemoteWrite) error
 	case "Txn":
 		return a.mayTxn(ctx, &w.Txn)
 	case "Grant":
-		return a.mayGrant(ctx, w.Lease)
+		return a.may(ctx, kv.AccessWrite, w.Op)
 	case "Revoke":
 		return nil // decide uses leaseAnswers for these
 	case "Compact":

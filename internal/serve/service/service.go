@@ -72,7 +72,7 @@ type Options struct {
 	// Authorize allows or refuses each call. If it is nil, all calls are allowed.
 	Authorize func(context.Context, kv.Access) error
 	// Trusts, if set, reports whether Authorize allows this caller everything, which saves reading the keys of its leases. Only such callers
-	// get long leases. The others are held to rules that would break the existing users of Authorize: see authorized.confined.
+	// get long leases. The others need the keyless write "Write" for each batch, which existing functions for Authorize may not expect.
 	Trusts func(context.Context) bool
 	// Audit receives refusals and bulk access. It may be nil.
 	Audit *audit.Log

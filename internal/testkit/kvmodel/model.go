@@ -4,6 +4,8 @@ package kvmodel
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
 	"maps"
 	"math/big"
 	"slices"
@@ -21,6 +23,7 @@ type Model struct {
 	Leases    map[kv.LeaseID]bool // the leases that exist
 	Own       map[kv.LeaseID]Own  // the leases that belong to keys with a TTL
 	LeaseKeys int                 // maximum number of keys per lease; 0 means no limit
+	Session   []byte              // of the writer, from format 4 on; the IDs of own leases depend on it
 }
 
 // Own is a lease that was created by a Set with a TTL. It ends when it has no keys left.
@@ -95,6 +98,10 @@ func (m *Model) LeaseOf(key string, rev kv.Revision, lease kv.LeaseID, keep bool
 	before.Rev = rev - 1
 	if lease = it.Lease; m.Own[lease].TTL == 0 || len(before.On(lease)) != 1 {
 		lease = kv.LeaseID(rev)<<20 + kv.LeaseID(len(m.Order[rev]))
+		if m.Session != nil {
+			sum := sha256.Sum256(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(slices.Clone(m.Session), uint64(rev)), uint64(len(m.Order[rev]))))
+			lease = kv.LeaseID(rev/1024)<<40 + kv.LeaseID(binary.BigEndian.Uint64(append([]byte{0, 0, 0}, sum[:5]...)))
+		}
 	}
 	m.Leases[lease], m.Own[lease] = true, Own{ttl, rev}
 	return lease
