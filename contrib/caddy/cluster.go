@@ -10,6 +10,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/client"
 	replkvcertmagic "github.com/replkv/replkv/contrib/certmagic"
+	"github.com/replkv/replkv/kv"
 )
 
 const (
@@ -22,65 +23,65 @@ type cluster struct {
 	settings settings
 	config   replkv.Config // zero with Endpoints
 
+	storage *replkvcertmagic.Storage
+
 	life      context.Context // of the calls
 	interrupt context.CancelFunc
 	once      sync.Once // starts the supervision
 
-	mu      sync.Mutex // protects the fields below
-	db      *replkv.DB
-	client  *client.Client
-	current *replkvcertmagic.Storage            // over db while that runs, and otherwise over client; nil before the first call
-	locks   map[string]*replkvcertmagic.Storage // where each lock is held
+	mu     sync.Mutex // protects the fields below
+	tried  bool       // to open the member
+	db     *replkv.DB
+	client *client.Client
 }
 
 func newCluster(s settings) (c *cluster, err error) {
-	c = &cluster{settings: s, locks: map[string]*replkvcertmagic.Storage{}}
+	c = &cluster{settings: s}
 	if s.Endpoints == "" {
 		c.config, err = s.member()
 	} else {
-		err = c.dial()
+		c.tried = true
+		c.client, err = client.Dial(s.client())
 	}
 	if err != nil {
 		return nil, err
 	}
 	c.life, c.interrupt = context.WithCancel(context.Background())
+	c.storage = replkvcertmagic.New(replkv.SubStore(switching{c}, s.Prefix))
 	return c, nil
 }
 
-func (c *cluster) dial() (err error) {
-	if c.client == nil {
-		if c.client, err = client.Dial(c.settings.client()); err != nil {
-			return err
-		}
-	}
-	c.current = replkvcertmagic.New(replkv.SubStore(c.client, c.settings.Prefix))
-	return nil
-}
-
 func (c *cluster) open() (err error) {
-	if c.db, err = replkv.Open(c.config); err == nil {
-		c.current = replkvcertmagic.New(replkv.SubStore(c.db, c.settings.Prefix))
-	}
+	c.tried = true
+	c.db, err = replkv.Open(c.config)
 	return err
 }
 
-// storage returns the storage for a call. If another process has the member's directory or port, this is a
-// command beside a running server, and becomes a client.
-func (c *cluster) storage() (*replkvcertmagic.Storage, error) {
+// store returns the member, which it opens at the first call. Without one, it returns a client of all members.
+func (c *cluster) store() (_ kv.Store, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.life.Err() != nil {
 		return nil, replkv.ErrClosed
 	}
-	if c.current != nil {
-		return c.current, nil
+	if !c.tried {
+		switch err := c.open(); {
+		case errors.Is(err, replkv.ErrDirLocked), errors.Is(err, syscall.EADDRINUSE): // a command beside a running server
+			logger.Info("the member is running in another process, so this one is a client", "reason", err)
+		case err != nil && c.settings.Join == "" && len(c.settings.client().Endpoints) == 1: // there is no other to wait for
+			c.tried = false
+			return nil, err
+		case err != nil:
+			logger.Error("this server's member cannot start, so it uses the others", "error", err)
+		}
 	}
-	err := c.open()
-	if errors.Is(err, replkv.ErrDirLocked) || errors.Is(err, syscall.EADDRINUSE) {
-		logger.Info("the member is running in another process, so this one is a client", "reason", err)
-		err = c.dial()
+	if c.db != nil && c.db.Err() == nil {
+		return c.db, nil
 	}
-	return c.current, err
+	if c.client == nil {
+		c.client, err = client.Dial(c.settings.client())
+	}
+	return c.client, err
 }
 
 // supervise starts the member, and starts it again whenever it has stopped. Meanwhile, the calls go to the other members.
@@ -113,22 +114,19 @@ func (c *cluster) revive() error {
 	case c.db != nil:
 		stopped := c.db
 		c.db = nil
-		return errors.Join(stopped.Err(), c.dial(), stopped.Close())
+		return errors.Join(stopped.Err(), stopped.Close())
 	}
 	return c.open()
 }
 
 // Destruct implements caddy.Destructor.
 func (c *cluster) Destruct() (err error) {
+	brief, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	c.storage.ReleaseLocks(brief) // Caddy would unlock them only after the member has stopped; otherwise they expire
 	c.interrupt()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	brief, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	for name, s := range c.locks { // Caddy would release them only after the member has stopped
-		s.Unlock(brief, name)
-	}
-	clear(c.locks)
 	if c.client != nil {
 		err = c.client.Close()
 	}

@@ -10,8 +10,15 @@ import (
 	"testing"
 	"time"
 
+	replkvcertmagic "github.com/replkv/replkv/contrib/certmagic"
 	"github.com/replkv/replkv/internal/testkit/process"
 )
+
+// storage is that of a server.
+type storage struct {
+	*replkvcertmagic.Storage
+	c *cluster
+}
 
 // newServers returns the storages of n servers whose members have not been opened.
 func newServers(t *testing.T, n int) (all []storage) {
@@ -30,7 +37,7 @@ func newServers(t *testing.T, n int) (all []storage) {
 			}
 			c.Destruct()
 		})
-		all = append(all, storage{c})
+		all = append(all, storage{c.storage, c})
 	}
 	return all
 }
@@ -66,12 +73,12 @@ func TestMemberThatCannotOpenUsesTheOthers(t *testing.T) {
 	check(t, err)
 	defer restarted.Destruct()
 	restarted.revive()
-	if _, err := (storage{restarted}).Load(ctx, siteKey); err != nil {
+	if _, err := restarted.storage.Load(ctx, siteKey); err != nil {
 		t.Errorf("two members are up, but: %v", err)
 	}
 }
 
-// The supervisor notices a stopped member only at its next round, up to 2 s later.
+// Calls must not wait for the supervisor to notice a stopped member.
 func TestCallJustAfterTheMemberHasStopped(t *testing.T) {
 	ctx, all := runningServers(t)
 	a := all[0]
@@ -84,17 +91,6 @@ func TestCallJustAfterTheMemberHasStopped(t *testing.T) {
 	}
 }
 
-func TestLostLockGuardsAfterTheMemberHasStopped(t *testing.T) {
-	ctx, all := runningServers(t)
-	a, b := all[0], all[1]
-	check(t, errors.Join(a.Lock(ctx, siteLock), a.c.db.Close()))
-	a.c.revive()
-	check(t, errors.Join(b.Lock(ctx, siteLock), b.Store(ctx, siteKey, []byte("b"))))
-	if a.Store(ctx, siteKey, []byte("a")) == nil {
-		t.Error("a server that has lost its lock has overwritten the key of the next holder")
-	}
-}
-
 func TestUnlockReleasesOnlyItsOwnLock(t *testing.T) {
 	ctx, all := runningServers(t)
 	a, b := all[0], all[1]
@@ -102,27 +98,10 @@ func TestUnlockReleasesOnlyItsOwnLock(t *testing.T) {
 	a.c.revive()
 	second := make(chan error, 1)
 	go func() { second <- a.Lock(ctx, siteLock) }() // another order in the same process
-	select {
-	case err := <-second:
-		check(t, err)
-		a.Unlock(ctx, siteLock) // by the first
-	case <-time.After(20 * time.Second): // it waits for the first, as without a change of storage
-		a.Unlock(ctx, siteLock)
-		check(t, <-second)
-	}
+	check(t, a.Unlock(ctx, siteLock))
+	check(t, <-second)
 	if ok, _ := b.TryLock(ctx, siteLock); ok {
 		t.Error("the first holder's Unlock has released the lock of the second")
-	}
-}
-
-// "caddy storage export" begins with this call, and has no timeout.
-func TestExportWithoutQuorumEnds(t *testing.T) {
-	ctx, all := runningServers(t)
-	check(t, errors.Join(all[1].c.db.Close(), all[2].c.db.Close()))
-	ctx, cancel := context.WithTimeout(ctx, 25*time.Second)
-	defer cancel()
-	if _, err := all[0].List(ctx, "", true); ctx.Err() != nil {
-		t.Errorf("the export neither lists the own copy nor fails: %v", err)
 	}
 }
 

@@ -75,7 +75,7 @@ func (m *Module) Provision(ctx caddy.Context) error {
 	}
 	shared, _, err := pool.LoadOrNew(s.identity(), func() (caddy.Destructor, error) { return newCluster(s) })
 	if err != nil {
-		return err
+		return errors.New(hide(err.Error()))
 	}
 	m.key, m.cluster = s.identity(), shared.(*cluster)
 	if m.cluster.settings != s {
@@ -115,5 +115,5 @@ func (m *Module) CertMagicStorage() (certmagic.Storage, error) {
 	if m.cluster == nil {
 		return nil, errors.New("the storage replkv is not provisioned")
 	}
-	return storage{m.cluster}, nil
+	return m.cluster.storage, nil
 }

@@ -109,7 +109,7 @@ func TestLifeCycle(t *testing.T) {
 		settings.Dir = other
 		beside, err := newCluster(settings)
 		check(t, err)
-		has(storage{beside})
+		has(beside.storage)
 		check(t, beside.Destruct())
 	}
 	_, remote := open("secret {env.REPLKV_SECRET}\nendpoints " + addr)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
@@ -16,6 +17,11 @@ import (
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/offsite"
 )
+
+// longWord matches what may be a secret that stands in the wrong place.
+var longWord = regexp.MustCompile(`[A-Za-z0-9+=_-]{32,}`)
+
+func hide(message string) string { return longWord.ReplaceAllString(message, "[hidden]") }
 
 // texts returns the settings that are text, by their names in a Caddyfile.
 func (m *Module) texts() map[string]*string {
@@ -34,7 +40,7 @@ func (m *Module) UnmarshalCaddyfile(d *caddyfile.Dispenser) error {
 		text := m.texts()[name]
 		switch isList := name == "peers" || name == "endpoints" || name == "secret"; {
 		case text == nil && name != "voters":
-			return d.Errf("replkv has no setting %.20q", name)
+			return d.Errf("replkv has no setting %q", hide(name))
 		case seen[name]:
 			return d.Errf("%s is set twice", name)
 		case len(args) == 0 || len(args) > 1 && !isList:
@@ -47,7 +53,7 @@ func (m *Module) UnmarshalCaddyfile(d *caddyfile.Dispenser) error {
 		default:
 			var err error
 			if m.Voters, err = strconv.Atoi(args[0]); err != nil || m.Voters < 1 {
-				return d.Errf("voters must be a positive number, but is %q", args[0])
+				return d.Errf("voters must be a positive number, but is %q", hide(args[0]))
 			}
 		}
 		seen[name] = true

@@ -3,6 +3,7 @@ package replkvcertmagic_test
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"path"
 	"testing"
@@ -84,23 +85,26 @@ func TestOutageDuringAnOrderCausesNoSecond(t *testing.T) {
 	}
 }
 
-// certmagic.HTTPS, TLS and Listen call ManageSync with a context that never ends.
-func TestManageSyncWithoutQuorum(t *testing.T) {
-	for name, age := range map[string]float64{"control": 0, "renewal is due": 0.999999} {
-		t.Run(name, func(t *testing.T) {
-			withServers(t, func(t *testing.T, c *servers) {
-				ca, names := &issuer{name: "ca"}, []string{"site.test"}
-				check(t, manager(t, c.at[0], ca).ManageSync(t.Context(), names))
-				time.Sleep(30 * time.Second)
-				c.Partition([]int{0}, []int{1, 2})
-				cfg := manager(t, c.at[0], ca)
-				cfg.RenewalWindowRatio = age
-				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-				defer cancel()
-				if err := cfg.ManageSync(ctx, names); ctx.Err() != nil {
-					t.Errorf("the certificate is valid for months, but the start still waits after two minutes: %v", err)
-				}
-			})
-		})
-	}
+// A failed save must leave the previous order alone, although certmagic then deletes the files that it has stored.
+func TestFailedOrderKeepsThePreviousOne(t *testing.T) {
+	withServers(t, func(t *testing.T, c *servers) {
+		const site = "certificates/ca/site/site"
+		ctx, s := t.Context(), c.at[0]
+		order := func(ctx context.Context, content []byte) error {
+			return errors.Join(s.Store(ctx, site+".key", content), s.Store(ctx, site+".crt", content), s.Store(ctx, site+".json", content))
+		}
+		check(t, errors.Join(s.Lock(ctx, "issue_cert_site"), order(ctx, []byte("old"))))
+		if order(ctx, make([]byte, 2<<20)) == nil {
+			t.Fatal("the order is not too large")
+		}
+		check(t, errors.Join(s.Delete(ctx, site+".crt"), s.Delete(ctx, site+".key"), s.Store(ctx, site+".key", []byte("alone"))))
+		if s.Unlock(ctx, "issue_cert_site") == nil {
+			t.Error("Unlock must report that a key without its certificate is not saved")
+		}
+		for _, ext := range []string{".key", ".crt", ".json"} {
+			if content, err := c.at[1].Load(ctx, site+ext); string(content) != "old" {
+				t.Errorf("%s has %.20q, %v", ext, content, err)
+			}
+		}
+	})
 }

@@ -21,7 +21,7 @@ var ErrLockLost = errors.New("the lock was lost")
 // lockConfig has the time for which a dead holder blocks the others. It is long enough for the election of a leader.
 var lockConfig = concurrency.LockConfig{TTL: 8 * time.Second}
 
-// These are certmagic's names of locks. If they change, writes are only no longer guarded.
+// These are certmagic's names of locks. If they change, files are written one by one, and deletions are not guarded.
 const issueLock, cleanLock = "issue_cert_", "storage_clean"
 
 // locks are those of one Storage. Callers with the same name take turns here, so that Unlock cannot release another's lock.
@@ -34,6 +34,7 @@ type lock struct {
 	*concurrency.Lock               // nil while it is being acquired
 	free              chan struct{} // closed by Unlock
 	reported          bool          // RenewLockLease has returned its loss
+	draft, unsaved    draft         // of a site: the order that is being stored, and one that has failed
 }
 
 // claim returns a new entry for a name. If there is one already, it returns that and false.
@@ -70,17 +71,24 @@ func (l *locks) holdsAny() bool {
 	return false
 }
 
-// guards returns the conditions for a write to certificates/ISSUER/SITE/...: the locks under which certmagic has decided on it must still be held.
-func (l *locks) guards(file string, deletes bool) (guards []kv.Compare) {
-	parts := strings.Split(file, "/")
-	if len(parts) < 3 || parts[0] != "certificates" {
-		return nil
+// ofSite returns the lock that is held for a file certificates/ISSUER/SITE/..., or nil. The caller holds mu.
+func (l *locks) ofSite(file string) *lock {
+	if parts := strings.Split(file, "/"); len(parts) >= 3 && parts[0] == "certificates" {
+		for name, entry := range l.held {
+			if site, issues := strings.CutPrefix(name, issueLock); issues && entry.Lock != nil && certmagic.StorageKeys.Safe(site) == parts[2] {
+				return entry
+			}
+		}
 	}
+	return nil
+}
+
+// guards returns the conditions for a deletion below certificates/. After the loss of a lock, certmagic may have decided on it from an outdated copy.
+func (l *locks) guards(file string) (guards []kv.Compare) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for name, entry := range l.held {
-		site, issues := strings.CutPrefix(name, issueLock)
-		if entry.Lock != nil && (issues && certmagic.StorageKeys.Safe(site) == parts[2] || deletes && name == cleanLock) {
+	for _, entry := range []*lock{l.ofSite(file), l.held[cleanLock]} {
+		if entry != nil && entry.Lock != nil && within(file, "certificates") {
 			guards = append(guards, entry.IsOwner())
 		}
 	}
@@ -128,14 +136,34 @@ func (s *Storage) Unlock(ctx context.Context, name string) error {
 		s.locks.mu.Unlock()
 		return fmt.Errorf("lock %q: %w", name, concurrency.ErrNotHeld)
 	}
-	held := entry.Lock
+	held, rest := entry.Lock, entry.draft
 	delete(s.locks.held, name)
 	s.locks.mu.Unlock()
 	defer close(entry.free)
+	return errors.Join(s.saveRest(ctx, rest), release(ctx, held))
+}
+
+func release(ctx context.Context, held *concurrency.Lock) error {
 	if err := held.Release(ctx); !errors.Is(err, concurrency.ErrSessionEnded) {
 		return err
 	}
 	return nil
+}
+
+// ReleaseLocks lets other servers have all locks of this Storage at once. Call it before you close the store. Their holders must still call Unlock.
+func (s *Storage) ReleaseLocks(ctx context.Context) (err error) {
+	var all []*concurrency.Lock
+	s.locks.mu.Lock()
+	for _, entry := range s.locks.held {
+		if entry.Lock != nil {
+			all = append(all, entry.Lock)
+		}
+	}
+	s.locks.mu.Unlock()
+	for _, held := range all {
+		err = errors.Join(err, release(ctx, held))
+	}
+	return err
 }
 
 // RenewLockLease ignores the duration, because a lock is renewed until Unlock. It returns ErrLockLost if that has failed.

@@ -13,6 +13,7 @@ import (
 const (
 	briefPatience  = 250 * time.Millisecond // for a call that can do without the quorum
 	lockedPatience = 2 * time.Second        // for a read under a lock, before it looks whether the lock is lost
+	probePatience  = 10 * time.Second       // for a call that fails without a quorum
 	pause          = 100 * time.Millisecond // between attempts
 )
 
@@ -22,7 +23,7 @@ type quorum struct {
 	missing, probing atomic.Bool
 }
 
-// attempt calls do once. A patience of 0 leaves the limit to the store.
+// attempt calls do once. A patience of 0 leaves the limit to ctx or the store.
 func (q *quorum) attempt(ctx context.Context, patience time.Duration, do func(context.Context) error) error {
 	limited := ctx
 	if patience > 0 {
@@ -45,13 +46,15 @@ func (q *quorum) try(ctx context.Context, do func(context.Context) error) error 
 	if q.probing.CompareAndSwap(false, true) {
 		go func() {
 			defer q.probing.Store(false)
-			q.attempt(context.Background(), 0, func(ctx context.Context) error {
-				_, err := q.store.Revision(ctx)
-				return err
-			})
+			q.attempt(context.Background(), 0, q.probe)
 		}()
 	}
 	return kv.ErrNoLeader
+}
+
+func (q *quorum) probe(ctx context.Context) error {
+	_, err := q.store.Revision(ctx)
+	return err
 }
 
 // await calls do until the cluster has answered, or ctx is done.

@@ -38,6 +38,7 @@ type Storage struct {
 	store  concurrency.Store
 	quorum quorum
 	locks  locks
+	making authorities
 }
 
 var (
@@ -79,21 +80,39 @@ func decode(item kv.Item) (modified time.Time, content []byte, err error) {
 	return modified, content, nil
 }
 
-// Store writes a file. It fails for a certificate whose lock this Storage has lost, so that the files of two orders never mix.
-func (s *Storage) Store(ctx context.Context, name string, content []byte) error {
+// Store writes a file. Under the lock of a site, its key, certificate and metadata reach the other servers together, with the last of them.
+func (s *Storage) Store(ctx context.Context, name string, content []byte) (err error) {
 	if name = clean(name); name == "" {
 		return failed("store", name, fs.ErrInvalid)
 	}
-	value := append([]byte(time.Now().UTC().Format(time.RFC3339Nano)+"\n"), content...)
-	return failed("store", name, s.write(ctx, name, s.locks.guards(name, false), kv.SetOp(files+name, value)))
+	if lock := authorityLock(name); lock != "" {
+		if err := s.mayRenew(ctx, name, lock); err != nil {
+			return failed("store", name, err)
+		}
+		if path.Ext(name) == ".key" {
+			defer s.made(lock)
+		}
+	}
+	switch due := s.locks.collect(name, append([]byte(time.Now().UTC().Format(time.RFC3339Nano)+"\n"), content...)); len(due) {
+	case 0:
+	case 1:
+		err = s.write(ctx, name, nil, due.ops()...)
+	default:
+		err = s.save(ctx, name, due)
+	}
+	return failed("store", name, err)
 }
 
-// Delete removes a file, or a directory with all that it contains. It refuses the root.
+// Delete removes a file, or a directory with all that it contains. It refuses the root, and a certificate after
+// the loss of the lock under which certmagic has decided to delete it.
 func (s *Storage) Delete(ctx context.Context, name string) error {
 	if name = clean(name); name == "" {
 		return failed("delete", name, fs.ErrInvalid)
 	}
-	guards := s.locks.guards(name, true)
+	if s.locks.undoes(name) {
+		return nil
+	}
+	guards := s.locks.guards(name)
 	err := s.write(ctx, name, guards, kv.DeleteOp(kv.Key(files+name)), kv.DeleteOp(kv.Prefix(below(name))))
 	if errors.Is(err, kv.ErrTooLarge) && len(guards) == 0 {
 		if _, err = kv.ClearRange(ctx, s.store, kv.Prefix(below(name))); err == nil {
@@ -142,8 +161,20 @@ func (s *Storage) read(ctx context.Context, name string, hitSuffices bool, do fu
 }
 
 // Load returns the content of a file.
-func (s *Storage) Load(ctx context.Context, name string) (content []byte, err error) {
+func (s *Storage) Load(ctx context.Context, name string) ([]byte, error) {
 	name = clean(name)
+	content, err := s.load(ctx, name)
+	if lock := authorityLock(name); lock != "" && errors.Is(err, fs.ErrNotExist) {
+		return s.loadMissing(ctx, name, lock)
+	}
+	return content, err
+}
+
+func (s *Storage) load(ctx context.Context, name string) (content []byte, err error) {
+	if value := s.locks.heldBack(name); value != nil {
+		_, content, err = decode(kv.Item{Value: bytes.Clone(value)})
+		return content, err
+	}
 	err = s.read(ctx, name, true, func(ctx context.Context, age kv.ReadOption) error {
 		item, err := s.store.Get(ctx, files+name, age)
 		if err == nil {
@@ -157,7 +188,7 @@ func (s *Storage) Load(ctx context.Context, name string) (content []byte, err er
 // Exists reports whether a file or a directory exists. It is also false after an error.
 func (s *Storage) Exists(ctx context.Context, name string) bool {
 	name = clean(name)
-	return name == "" || s.read(ctx, name, true, func(ctx context.Context, age kv.ReadOption) error {
+	return name == "" || s.locks.heldBack(name) != nil || s.read(ctx, name, true, func(ctx context.Context, age kv.ReadOption) error {
 		if _, err := s.store.Get(ctx, files+name, age); !errors.Is(err, kv.ErrNotFound) {
 			return err
 		}
@@ -203,6 +234,11 @@ func (s *Storage) Stat(ctx context.Context, name string) (info certmagic.KeyInfo
 // List returns the files and directories in a directory, in order. A directory exists only while it contains a file.
 func (s *Storage) List(ctx context.Context, name string, recursive bool) (names []string, err error) {
 	name = clean(name)
+	if name == "" { // "caddy storage export" has no timeout, and could not say what it waits for
+		if err := s.quorum.attempt(ctx, probePatience, s.quorum.probe); err != nil {
+			return nil, failed("list", name, err)
+		}
+	}
 	delimiter := "/"
 	if recursive {
 		delimiter = ""

@@ -128,6 +128,9 @@ func TestWithoutQuorum(t *testing.T) {
 		if _, err := s.Load(brief, "pki/new.crt"); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("a miss below pki/ must wait: %v", err)
 		}
+		if _, err := s.List(ctx, "", true); !errors.Is(err, replkv.ErrNoLeader) {
+			t.Errorf("an export must fail: %v", err)
+		}
 		time.AfterFunc(time.Minute, c.Heal)
 		if content, err := s.Load(ctx, "pki/new.crt"); string(content) != "new" {
 			t.Errorf("after the outage: %q, %v", content, err)
@@ -152,7 +155,7 @@ func TestReadsUnderALockAreCurrent(t *testing.T) {
 
 func TestLostLock(t *testing.T) {
 	withServers(t, func(t *testing.T, c *servers) {
-		const name, file = "issue_cert_*.site", "certificates/ca/wildcard_.site/wildcard_.site.key"
+		const name, file = "issue_cert_*.site", "certificates/ca/wildcard_.site/wildcard_.site.json"
 		ctx, first, second := t.Context(), c.at[0], c.at[1]
 		check(t, first.Lock(ctx, name))
 		time.Sleep(time.Minute)
@@ -174,7 +177,7 @@ func TestLostLock(t *testing.T) {
 			t.Error("a server that has lost its lock must read its own copy")
 		}
 		c.Heal()
-		for _, err := range []error{first.Store(ctx, file, []byte("first")), first.Delete(ctx, file), first.RenewLockLease(ctx, name, 0), first.RenewLockLease(ctx, name, 0)} {
+		for _, err := range []error{first.Delete(ctx, file), first.RenewLockLease(ctx, name, 0), first.RenewLockLease(ctx, name, 0)} {
 			if !errors.Is(err, replkvcertmagic.ErrLockLost) {
 				t.Errorf("got %v, want a lost lock", err)
 			}

@@ -42,26 +42,36 @@ func (e *Elector) enter(ctx context.Context) error {
 func (e *Elector) IsLeader(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if err := e.enter(ctx); err != nil {
+	held, err := e.campaign(ctx, nil)
+	if err != nil {
 		return err
 	}
-	defer func() { <-e.turn }()
-	if e.closed {
-		return ErrNotLeader
-	}
-	if e.lock != nil && e.lock.Err() == nil { // a process that was paused may not have noticed the loss yet
-		if res, err := e.store.Txn(ctx, kv.Txn{If: []kv.Compare{e.lock.IsOwner()}}); err != nil || res.Succeeded {
-			return err
-		}
-	}
-	if e.lock != nil {
-		e.lock.Release(ctx) // it is lost, but its key may still stand in the way
-	}
-	var err error
-	if e.lock, err = concurrency.TryAcquire(ctx, e.store, "leader", concurrency.LockConfig{}); errors.Is(err, concurrency.ErrLocked) {
-		return ErrNotLeader
+	// A process that was paused may not have noticed a loss yet. All jobs of a tick ask at once, so this takes no turn.
+	res, err := e.store.Txn(ctx, kv.Txn{If: []kv.Compare{held.IsOwner()}})
+	if err == nil && !res.Succeeded {
+		_, err = e.campaign(ctx, held)
 	}
 	return err
+}
+
+// campaign returns the lock that this replica believes to hold, unless that is lost. Otherwise it tries to get one.
+func (e *Elector) campaign(ctx context.Context, lost *concurrency.Lock) (_ *concurrency.Lock, err error) {
+	if err := e.enter(ctx); err != nil {
+		return nil, err
+	}
+	defer func() { <-e.turn }()
+	switch {
+	case e.closed:
+		return nil, ErrNotLeader
+	case e.lock != nil && e.lock != lost && e.lock.Err() == nil:
+		return e.lock, nil
+	case e.lock != nil:
+		e.lock.Release(ctx) // its key may still stand in the way
+	}
+	if e.lock, err = concurrency.TryAcquire(ctx, e.store, "leader", concurrency.LockConfig{}); errors.Is(err, concurrency.ErrLocked) {
+		err = ErrNotLeader
+	}
+	return e.lock, err
 }
 
 // Close lets another replica lead at once. Call it after the scheduler's Shutdown, and before the store is closed.

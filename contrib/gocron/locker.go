@@ -38,16 +38,16 @@ type Locker struct {
 
 // NewLocker returns a Locker that refuses a job while it runs, and for the given interval after each start. It uses the keys below "started/" and "running/".
 //
-// No tick runs twice while the clocks of the replicas differ by less than the interval. It must be shorter than the time between two
-// ticks; half of that time is a good choice. The store measures it, so no replica's clock takes part.
+// No tick runs twice while the replicas reach it within the interval of each other. That is the skew of their clocks, plus any time that a job waits
+// in gocron's queue. The interval must be shorter than the time between two ticks, and is cut to 29 days. The store measures it while it has a leader.
 func NewLocker(store concurrency.Store, interval time.Duration) *Locker {
-	return &Locker{store, interval}
+	return &Locker{store, min(interval, kv.MaxLeaseTTL-24*time.Hour)}
 }
 
 // Lock returns an error unless this replica may run the job. It never waits for another replica, and at most 5 s for the store.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
-	if l.interval <= 0 || l.interval > kv.MaxLeaseTTL-patience {
-		return nil, fmt.Errorf("%w: the least interval is %v, but must be positive and below 30 days", kv.ErrInvalidArgument, l.interval)
+	if l.interval <= 0 {
+		return nil, fmt.Errorf("%w: the least interval is %v, but must be positive", kv.ErrInvalidArgument, l.interval)
 	}
 	tick := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, patience)

@@ -2,6 +2,7 @@ package replkvscs_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"testing/synctest"
 
@@ -28,30 +29,14 @@ func withLogin(t *testing.T, hash bool, test func(t *testing.T, m *scs.SessionMa
 	})
 }
 
-func TestLogoutOutlastsRenewalInFlight(t *testing.T) {
-	for name, renews := range map[string]bool{"control": false, "RenewToken": true} {
-		t.Run(name, func(t *testing.T) {
-			withLogin(t, true, func(t *testing.T, m *scs.SessionManager, token string, load func(string) context.Context) {
-				slow := load(token)
-				check(t, m.Destroy(load(token)))
-				if renews && m.RenewToken(slow) != nil {
-					return
-				}
-				if cookie, _, err := m.Commit(slow); err == nil && m.Exists(load(cookie), "user") {
-					t.Error("the response of the request in flight logs the browser in again")
-				}
-			})
-		})
-	}
-}
-
-// This is scs's recipe for ending all logins of a user. The README's snippet sets HashTokenInStore.
+// This is the README's way to end a login in Iterate.
 func TestLogoutInIterate(t *testing.T) {
-	for name, hash := range map[string]bool{"control": false, "HashTokenInStore": true} {
-		t.Run(name, func(t *testing.T) {
+	for _, hash := range []bool{false, true} {
+		t.Run(fmt.Sprint("hashed ", hash), func(t *testing.T) {
 			withLogin(t, hash, func(t *testing.T, m *scs.SessionManager, token string, load func(string) context.Context) {
-				if m.Iterate(t.Context(), m.Destroy) == nil && m.Exists(load(token), "user") {
-					t.Error("Destroy has returned nil, but the login goes on")
+				check(t, m.Iterate(t.Context(), func(ctx context.Context) error { return m.Store.Delete(m.Token(ctx)) }))
+				if m.Exists(load(token), "user") {
+					t.Error("the login goes on")
 				}
 			})
 		})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -83,8 +84,15 @@ func (c *Cluster) allUp() {
 	c.WaitReady()
 }
 
+// ownLeaseID matches the lease of a key with a TTL. Nobody can predict its ID. The model in package store knows the writer's session, and checks it.
+var ownLeaseID = regexp.MustCompile(`([Ll]ease[ :])\d{7,}`)
+
 // text formats a result so that it can be compared.
 func text(res any, err error) string {
+	return ownLeaseID.ReplaceAllString(fullText(res, err), "${1}own")
+}
+
+func fullText(res any, err error) string {
 	if err != nil {
 		for _, known := range []error{kv.ErrInvalidArgument, kv.ErrConflict, kv.ErrLeaseNotFound, kv.ErrNotFound, kv.ErrCompacted, kv.ErrFutureRevision,
 			kv.ErrNotInteger, kv.ErrOverflow} {
@@ -108,12 +116,9 @@ func text(res any, err error) string {
 func itemsText(items []kv.Item) string {
 	var b strings.Builder
 	for _, it := range items {
-		if it.Lease >= 1<<20 { // a key's own lease has an ID that nobody can predict; the model in package store knows the session, and checks it
-			it.Lease = -1
-		}
 		fmt.Fprintf(&b, "{%q=%q create %d mod %d version %d lease %d}", it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease)
 	}
-	return b.String()
+	return ownLeaseID.ReplaceAllString(b.String(), "${1}own")
 }
 
 func txnText(res *kv.TxnResult) string {

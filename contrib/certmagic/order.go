@@ -1,0 +1,120 @@
+package replkvcertmagic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+// certmagic saves an order in three calls: SITE.key, SITE.crt and SITE.json. A new key beside an old certificate would keep every server
+// from starting. So under the site's lock, the first two are held back, and all three are written in one transaction.
+
+// lastTry is the time for saving an order whose context has ended, as in a reload.
+const lastTry = 2 * time.Second
+
+// draft has the values of the files that are held back, by name.
+type draft map[string][]byte
+
+func (d draft) ops() (ops []kv.Op) {
+	for _, name := range slices.Sorted(maps.Keys(d)) {
+		ops = append(ops, kv.SetOp(files+name, d[name]))
+	}
+	return ops
+}
+
+// sibling returns the name of the file that differs from name only in its extension.
+func sibling(name, ext string) string { return strings.TrimSuffix(name, path.Ext(name)) + ext }
+
+// collect returns the files to write for a call of Store. That is none if the file is held back.
+func (l *locks) collect(name string, value []byte) draft {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch entry, ext := l.ofSite(name), path.Ext(name); {
+	case entry == nil:
+	case ext == ".key" && len(entry.draft) == 0:
+		entry.draft, entry.unsaved = draft{name: value}, nil
+		return nil
+	case ext == ".crt" && entry.draft[sibling(name, ".key")] != nil:
+		entry.draft[name] = value
+		return nil
+	case ext == ".json" && entry.draft[sibling(name, ".crt")] != nil:
+		whole := entry.draft
+		entry.draft, whole[name] = nil, value
+		return whole
+	case entry.draft[name] != nil:
+		entry.draft[name] = value
+		return nil
+	}
+	return draft{name: value}
+}
+
+// save writes a whole order.
+func (s *Storage) save(ctx context.Context, name string, order draft) error {
+	err := s.write(ctx, name, nil, order.ops()...)
+	if err != nil && ctx.Err() != nil { // the authority has issued the certificate, and limits how many it issues
+		brief, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastTry)
+		defer cancel()
+		err = s.write(brief, name, nil, order.ops()...)
+	}
+	if err != nil {
+		s.locks.mu.Lock()
+		defer s.locks.mu.Unlock()
+		if entry := s.locks.ofSite(name); entry != nil {
+			entry.unsaved = order
+		}
+	}
+	return err
+}
+
+// heldBack returns the value of a file that has been stored, but not written yet.
+func (l *locks) heldBack(name string) []byte {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if entry := l.ofSite(name); entry != nil {
+		return entry.draft[name]
+	}
+	return nil
+}
+
+// undoes reports whether a Delete only takes back a file of an order that could not be saved. The store then still has the
+// previous order, or all of this one.
+func (l *locks) undoes(name string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	entry := l.ofSite(name)
+	if entry == nil {
+		return false
+	}
+	_, unsaved := entry.unsaved[name]
+	delete(entry.unsaved, name)
+	delete(entry.draft, name)
+	return unsaved
+}
+
+// saveRest writes what a caller has left held back at Unlock. A key alone never replaces that of a certificate.
+func (s *Storage) saveRest(ctx context.Context, rest draft) error {
+	var guards []kv.Compare
+	for name := range rest {
+		if len(rest) == 1 {
+			guards = append(guards, kv.Absent(files+sibling(name, ".crt")))
+		}
+	}
+	if len(rest) == 0 {
+		return nil
+	}
+	res, err := s.store.Txn(ctx, kv.Txn{If: guards, Then: rest.ops()})
+	if err == nil && !res.Succeeded {
+		err = errors.New("it does not belong to the stored certificate")
+	}
+	if err != nil {
+		return fmt.Errorf("the key that was stored under the lock is not saved: %w", err)
+	}
+	return nil
+}
