@@ -105,3 +105,20 @@ func TestLimitsAreDocumented(t *testing.T) {
 		}
 	}
 }
+
+func TestEventsOfMembers(t *testing.T) {
+	var r Recorder
+	refused := errors.New("connection refused")
+	for _, step := range []struct {
+		leader string
+		c      replkv.MemberStatus
+	}{{"a", replkv.MemberStatus{}}, {"a", replkv.MemberStatus{Down: true, LastError: refused}}, {"a", replkv.MemberStatus{Down: true}},
+		{"", replkv.MemberStatus{}}, {"a", replkv.MemberStatus{LastError: refused}}, {"a", replkv.MemberStatus{Down: true}}, // an election tells nothing about c
+		{"a", replkv.MemberStatus{}}, {"a", replkv.MemberStatus{}}} {
+		step.c.ID = "c"
+		r.notice(&replkv.Status{Role: "leader", LeaderID: step.leader, Members: []replkv.MemberStatus{step.c}})
+	}
+	if got := r.newest(9); len(got) != 2 || got[0].Text != "member c came back" || got[1].Text != "member c went down" || got[1].Why != refused.Error() {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -1,4 +1,4 @@
-// Command three is the cluster example of the README. Run it on three machines, with the same list of
+// Command three is the whole program for the README's cluster. Run it on three machines, with the same list of
 // members and the same secret.
 package main
 

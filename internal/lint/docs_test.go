@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -13,13 +14,13 @@ import (
 
 // compiledExamples lists the files that must contain the Go code in the documents, so that this
 // code is compiled and run.
-var compiledExamples = []string{"example_test.go", "concurrency/example_test.go", "kv/example_test.go", "queue/example_test.go", "offsite/example_test.go", "examples/embed/main.go", "examples/three/main.go", "examples/recipes/*.go", "replkvtest/example_test.go"}
+var compiledExamples = []string{"example_test.go", "*/example_test.go", "contrib/*/example_test.go", "examples/*/*.go"}
 
-// withCode lists the documents whose Go code must be compiled.
-var withCode = []string{"README.md", "docs/usage.md", "docs/manual-membership.md", "docs/replkvtest.md", "docs/server.md", "docs/recipes.md", "docs/backup.md", "docs/indexes.md", "docs/queue.md"}
-
-// documents lists the pages whose links and names of files are checked.
+// documents lists the pages of the manual. The names of files in them are checked, too.
 var documents = []string{"README.md", "CONTRIBUTING.md", "CHANGELOG.md", "docs/*.md", "docs/internals/*.md"}
+
+// otherPages lists the remaining pages. Their names of files are relative to their own directories.
+var otherPages = []string{"SECURITY.md", "bench/README.md", "etcd/README.md", "otel/README.md", "contrib/*/README.md", "examples/*/README.md", "tests/*/README.md", "tests/sim/*/README.md"}
 
 // glob returns the files that match the patterns. Each pattern must match at least one.
 func glob(t *testing.T, patterns []string) (all []string) {
@@ -39,7 +40,7 @@ func TestDocumentCode(t *testing.T) {
 	for _, name := range glob(t, compiledExamples) {
 		code += readFile(t, name)
 	}
-	for _, name := range withCode {
+	for _, name := range glob(t, slices.Concat(documents, otherPages)) {
 		report(t, checkCode(name, readFile(t, name), code))
 	}
 }
@@ -79,33 +80,67 @@ func TestDocumentsNameFiles(t *testing.T) {
 	}
 }
 
-var (
-	fileName = regexp.MustCompile("`([A-Za-z0-9_./-]+\\.(?:go|proto|md))`")
-	linkTo   = regexp.MustCompile(`\]\(([^)#:]+)(?:#[^)]*)?\)`)
-)
+var fileName = regexp.MustCompile("`([A-Za-z0-9_./-]+\\.(?:go|proto|md))`")
 
-// checkFileNames checks that every file that a document names or links to exists. Names are
-// relative to the root of the repository, but links are relative to the document's directory.
+// checkFileNames checks that every file that a document names exists. Names are relative to the root of the repository.
 func checkFileNames(name, text string, exists func(string) bool) (complaints []string) {
 	for _, m := range fileName.FindAllStringSubmatch(text, -1) {
 		if !exists(m[1]) {
 			complaints = append(complaints, fmt.Sprintf("%s names %s, which does not exist", name, m[1]))
 		}
 	}
-	for _, m := range linkTo.FindAllStringSubmatch(text, -1) {
-		if !exists(filepath.ToSlash(filepath.Join(filepath.Dir(name), m[1]))) {
-			complaints = append(complaints, fmt.Sprintf("%s links to %s, which does not exist", name, m[1]))
-		}
-	}
 	slices.Sort(complaints)
 	return complaints
 }
 
-func TestReadmeListsAllPages(t *testing.T) {
-	readme := readFile(t, "README.md")
+func TestLinksResolve(t *testing.T) {
+	for _, name := range glob(t, slices.Concat(documents, otherPages)) {
+		report(t, checkLinks(name, func(name string) (string, bool) {
+			if info, err := os.Stat(filepath.Join(root, name)); err != nil || info.IsDir() {
+				return "", err == nil
+			}
+			return readFile(t, name), true
+		}))
+	}
+}
+
+var (
+	link      = regexp.MustCompile(`\]\(([^)#: ]*)(?:#([^)]*))?\)`)
+	heading   = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	codeBlock = regexp.MustCompile("(?s)```.*?```")
+	codeSpan  = regexp.MustCompile("`[^`\n]*`")
+	notInIDs  = regexp.MustCompile(`[^\w -]`)
+)
+
+// checkLinks checks that each link of a page leads to a file, and to one of its headings if it has an anchor.
+func checkLinks(name string, read func(string) (string, bool)) (complaints []string) {
+	text, _ := read(name)
+	for _, m := range link.FindAllStringSubmatch(codeSpan.ReplaceAllString(codeBlock.ReplaceAllString(text, ""), "code"), -1) {
+		target, found := text, true
+		if m[1] != "" {
+			target, found = read(path.Join(path.Dir(name), m[1]))
+		}
+		if m[2] != "" {
+			found = slices.ContainsFunc(heading.FindAllStringSubmatch(codeBlock.ReplaceAllString(target, ""), -1), func(h []string) bool {
+				return strings.ReplaceAll(notInIDs.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == m[2]
+			})
+		}
+		if !found {
+			complaints = append(complaints, fmt.Sprintf("%s links to %s, which does not exist", name, m[0][2:len(m[0])-1]))
+		}
+	}
+	return complaints
+}
+
+func TestManualListsAllPages(t *testing.T) {
+	index := readFile(t, "docs/README.md")
 	for _, name := range glob(t, documents) {
-		if name != "README.md" && !strings.Contains(readme, "]("+name+")") {
-			t.Errorf("README.md does not link to %s", name)
+		target, inDocs := strings.CutPrefix(name, "docs/")
+		if !inDocs {
+			target = "../" + name
+		}
+		if path.Base(name) != "README.md" && !strings.Contains(index, "]("+target+")") {
+			t.Errorf("docs/README.md does not link to %s", name)
 		}
 	}
 }
@@ -117,5 +152,9 @@ func TestDocumentsPlanted(t *testing.T) {
 	exists := func(name string) bool { return name == "open.go" || name == "docs/guarantees.md" }
 	report(t, checkFileNames("docs/a.md", "`open.go` and [what](guarantees.md#x)", exists))
 	wantComplaint(t, checkFileNames("docs/a.md", "`close.go`", exists), "names close.go")
-	wantComplaint(t, checkFileNames("README.md", "[what](guarantees.md)", exists), "links to guarantees.md")
+	pages := map[string]string{"docs/a.md": "# A\n[x](b.md#the-tx-type) [y](#a) [z](../c.md)", "docs/b.md": "## The `Tx` type\n[x](a.md#b)", "c.md": "[x](b.md)"}
+	read := func(name string) (string, bool) { text, ok := pages[name]; return text, ok }
+	report(t, checkLinks("docs/a.md", read))
+	wantComplaint(t, checkLinks("docs/b.md", read), "links to a.md#b")
+	wantComplaint(t, checkLinks("c.md", read), "links to b.md")
 }

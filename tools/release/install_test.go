@@ -55,6 +55,7 @@ func TestInstall(t *testing.T) {
 			application(t, module, fmt.Sprintf("%q\n%s", path.Join(repo.Library, module), adapter.imports), adapter.body)
 		})
 	}
+	defer t.Run("tutorial", func(t *testing.T) { followTutorial(t, env) }) // last, because it needs the modules that the others download
 	for _, c := range repo.Commands {
 		t.Run(c.Name, func(t *testing.T) {
 			dir := t.TempDir()
