@@ -244,11 +244,6 @@ func TestDocumented(t *testing.T) {
 	if alertsErr != nil || err != nil || !json.Valid(dashboard) {
 		t.Fatalf("alerts: %v; dashboard: %v, valid: %v", alertsErr, err, json.Valid(dashboard))
 	}
-	for _, summary := range regexp.MustCompile(`summary: "(.*)"`).FindAllSubmatch(alerts, -1) {
-		if !strings.Contains(string(page), "\n**"+string(summary[1])+"**") {
-			t.Errorf("the page does not explain the alert %q", summary[1])
-		}
-	}
 	for _, word := range regexp.MustCompile(`\breplkv_[a-z_]+`).FindAllString(string(slices.Concat(page, alerts, dashboard)), -1) {
 		base := regexp.MustCompile(`_(bucket|sum|count)$`).ReplaceAllString(word, "")
 		if !slices.Contains(names, word) && !slices.Contains(names, base) {

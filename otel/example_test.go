@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	bridge "go.opentelemetry.io/contrib/bridges/prometheus"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/metrics"
+	replkvotel "github.com/replkv/replkv/otel"
 )
 
 // check panics on errors to keep the example short.
@@ -35,7 +37,7 @@ func Example_metrics() {
 	check(err)
 
 	registry := prometheus.NewRegistry()
-	check(registry.Register(metrics.NewCollector(db, nil)))
+	registry.MustRegister(metrics.NewCollector(db, nil))
 	producer := bridge.NewMetricProducer(bridge.WithGatherer(registry))
 	reader := metric.NewManualReader(metric.WithProducer(producer)) // or a PeriodicReader with your exporter
 	provider := metric.NewMeterProvider(metric.WithReader(reader))
@@ -51,4 +53,17 @@ func Example_metrics() {
 		}
 	}
 	// Output: replkv_revision 2
+}
+
+func ExampleNew() {
+	dir, err := os.MkdirTemp("", "replkv-example-")
+	check(err)
+	db, err := replkv.Open(replkv.Config{Dir: dir})
+	check(err)
+	defer func() { check(errors.Join(db.Close(), os.RemoveAll(dir))) }()
+
+	store := replkvotel.New(db, replkvotel.Options{SlowAfter: time.Second})
+	revision, err := store.Set(context.Background(), "username", []byte("admin"))
+	fmt.Println(revision, err)
+	// Output: 2 <nil>
 }

@@ -10,7 +10,6 @@ require github.com/replkv/replkv/offsite v0.1.0
 
 require (
 	github.com/caddyserver/certmagic v0.25.6
-	github.com/miekg/dns v1.1.73
 	github.com/replkv/replkv/contrib/certmagic v0.1.0
 	go.uber.org/zap/exp v0.3.0
 )
@@ -55,6 +54,7 @@ require (
 	github.com/mattn/go-colorable v0.1.15 // indirect
 	github.com/mattn/go-isatty v0.0.24 // indirect
 	github.com/mholt/acmez/v3 v3.1.7 // indirect
+	github.com/miekg/dns v1.1.73 // indirect
 	github.com/minio/crc64nvme v1.1.1 // indirect
 	github.com/minio/md5-simd v1.1.2 // indirect
 	github.com/minio/minio-go/v7 v7.4.1 // indirect

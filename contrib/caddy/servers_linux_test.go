@@ -19,8 +19,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miekg/dns"
-
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
@@ -36,7 +34,6 @@ const authorityConfig = `{
 	tls internal
 	log
 	acme_server {
-		resolvers 127.0.0.8:53
 		challenges http-01
 	}
 }`
@@ -181,22 +178,23 @@ func (s *server) get(roots *x509.CertPool, name string) (string, error) {
 	return response.TLS.PeerCertificates[0].SerialNumber.String(), nil
 }
 
-// startHelpers starts a name server, and the server that allows each name.
+const sites = 20
+
+func site(i int) string { return fmt.Sprintf("site%d.test", i%sites) }
+
+// startHelpers gives the sites their address within the test's namespaces, and starts the server that allows each name.
 func startHelpers(t *testing.T) {
-	packets, err := net.ListenPacket("udp", helpers+":53")
-	check(t, err)
+	hosts, file := challenged+" renewed.test\n", filepath.Join(t.TempDir(), "hosts")
+	for i := range sites {
+		hosts += challenged + " " + site(i) + "\n"
+	}
+	check(t, os.WriteFile(file, []byte(hosts), 0o644))
+	check(t, syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
+	check(t, syscall.Mount(file, "/etc/hosts", "", syscall.MS_BIND, ""))
 	web, err := net.Listen("tcp", helpers+":80")
 	check(t, err)
-	t.Cleanup(func() { packets.Close(); web.Close() })
+	t.Cleanup(func() { web.Close() })
 	go http.Serve(web, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	go dns.ActivateAndServe(nil, packets, dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
-		reply := new(dns.Msg).SetReply(query)
-		if q := query.Question[0]; q.Qtype == dns.TypeA {
-			reply.Answer = append(reply.Answer, &dns.A{Hdr: dns.RR_Header{Name: q.Name, Rrtype: dns.TypeA, Class: dns.ClassINET}, A: net.ParseIP(challenged)})
-		}
-		reply.RecursionAvailable = true
-		w.WriteMsg(reply)
-	}))
 }
 
 func TestThreeServers(t *testing.T) {
@@ -243,8 +241,6 @@ func TestThreeServers(t *testing.T) {
 	healthy()
 
 	t.Log("first handshakes, on all servers at once")
-	const sites = 20
-	site := func(i int) string { return fmt.Sprintf("site%d.test", i%sites) }
 	var serials sync.Map
 	visit := func(s *server, name string) error {
 		serial, err := s.get(roots, name)
