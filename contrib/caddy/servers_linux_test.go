@@ -41,7 +41,7 @@ const authorityConfig = `{
 // serverConfig has the README's block, and two issuers, of which the second is never needed.
 const serverConfig = `{
 	STORAGE
-	admin HOST:2019
+	admin unix/HOME/admin
 	default_bind HOST
 	renew_interval 1s
 	on_demand_tls {
@@ -224,7 +224,7 @@ func TestThreeServers(t *testing.T) {
 	configure := func(s *server, id, more string) {
 		block := strings.ReplaceAll(fromREADME(t, `(?s)(storage replkv \{\n.*?\n\t\})`), "10.0.0.", "127.0.0.")
 		block = strings.Replace(block, "{\n", "{\n\t\tid "+id+"\n", 1)
-		s.configure(strings.NewReplacer("STORAGE", block, "HOST", s.host, "ROOT", rootFile).Replace(serverConfig + more))
+		s.configure(strings.NewReplacer("STORAGE", block, "HOST", s.host, "HOME", s.home, "ROOT", rootFile).Replace(serverConfig + more))
 	}
 	for i, id := range "abc" {
 		s := &server{t: t, host: fmt.Sprint("127.0.0.", i+1), home: t.TempDir()}
