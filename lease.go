@@ -41,13 +41,10 @@ func (db *DB) Grant(ctx context.Context, ttl time.Duration, opts ...GrantOption)
 }
 
 // randomLease returns a random ID. The chance of a collision is negligible.
-func randomLease() (id LeaseID) {
-	for id == 0 {
-		var b [8]byte
-		rand.Read(b[:])
-		id = LeaseID(binary.BigEndian.Uint64(b[:]) & command.MaxLeaseID)
-	}
-	return id
+func randomLease() LeaseID {
+	var b [8]byte
+	rand.Read(b[:])
+	return LeaseID(binary.BigEndian.Uint64(b[:])&command.MaxLeaseID | verbs.DrawnBit)
 }
 
 // Revoke ends a lease and deletes its keys at a single revision. See kv.Lessor.

@@ -46,14 +46,8 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantO
 // randomLease returns a random ID. The chance of a collision is negligible.
 func randomLease() (kv.LeaseID, error) {
 	var b [8]byte
-	for {
-		if _, err := rand.Read(b[:]); err != nil {
-			return 0, err
-		}
-		if id := kv.LeaseID(binary.BigEndian.Uint64(b[:]) & math.MaxInt64); id != 0 {
-			return id, nil
-		}
-	}
+	_, err := rand.Read(b[:])
+	return kv.LeaseID(binary.BigEndian.Uint64(b[:])&math.MaxInt64 | verbs.DrawnBit), err
 }
 
 // Revoke ends a lease and deletes its keys at a single revision. See kv.Lessor.

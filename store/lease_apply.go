@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/internal/base/collection"
+	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
@@ -204,17 +205,18 @@ func (a *applier) leaseAfter(before *row.Version, lease, ttl uint64, keep bool, 
 
 // ownLeaseID returns the first candidate for the ID of a key's own lease. From format 4 on, it depends on the writer's session, which no
 // other caller knows. Otherwise a caller could have a Revoke of that ID authorized while the lease has no key yet. The high bits
-// follow the revision, so that the rows of new leases lie together.
+// follow the revision, so that the rows of new leases lie together. The keys of one transaction get consecutive IDs, because
+// hasLease does not know their leases yet.
 func (a *applier) ownLeaseID(rev, sub uint64) uint64 {
 	if a.st.Format() < command.Format4 || a.writer == command.NoSession {
 		return (rev<<20 + sub) & command.MaxLeaseID
 	}
-	var input [32]byte
+	var input [24]byte
 	copy(input[:], a.writer[:])
 	binary.BigEndian.PutUint64(input[16:], rev)
-	binary.BigEndian.PutUint64(input[24:], sub)
 	sum := sha256.Sum256(input[:])
-	return (rev>>10<<40 | binary.BigEndian.Uint64(sum[:])>>24) & command.MaxLeaseID
+	n := (binary.BigEndian.Uint64(sum[:])>>24 + sub) % (1 << 39)
+	return (rev>>10<<40 | n>>19<<20 | verbs.DrawnBit | n%(1<<19)) & command.MaxLeaseID
 }
 
 // moveLease detaches a key from one lease and attaches it to another. 0 means no lease. If ttl is

@@ -9,8 +9,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// A transaction creates its leases only at its end, so it must notice by itself if two of its keys draw the same ID.
-// In testSession, that first happens at revision 7728, for the changes 6088 and 8633.
+// A transaction creates its leases only at its end, so its keys must not draw their IDs independently.
+// In testSession, hashes of the revision 7728 with the changes 6088 and 8633 are equal.
 func TestKeysOfOneTransactionGetTheirOwnLeases(t *testing.T) {
 	const first, second = 6088, 8633
 	for name, rev := range map[string]kv.Revision{"control": 7727, "equal hashes": 7728} {

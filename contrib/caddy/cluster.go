@@ -32,6 +32,7 @@ type cluster struct {
 	mu     sync.Mutex // protects the fields below
 	tried  bool       // to open the member
 	db     *replkv.DB
+	failed error // of the latest attempt
 	client *client.Client
 }
 
@@ -51,10 +52,15 @@ func newCluster(s settings) (c *cluster, err error) {
 	return c, nil
 }
 
-func (c *cluster) open() (err error) {
+func (c *cluster) open() error {
 	c.tried = true
-	c.db, err = replkv.Open(c.config)
-	return err
+	c.db, c.failed = replkv.Open(c.config)
+	return c.failed
+}
+
+// runsElsewhere reports whether Open has failed because this is a command beside a running server.
+func runsElsewhere(err error) bool {
+	return errors.Is(err, replkv.ErrDirLocked) || errors.Is(err, syscall.EADDRINUSE)
 }
 
 // store returns the member, which it opens at the first call. Without one, it returns a client of all members.
@@ -64,16 +70,18 @@ func (c *cluster) store() (_ kv.Store, err error) {
 	if c.life.Err() != nil {
 		return nil, replkv.ErrClosed
 	}
+	alone := func() bool { return c.settings.Join == "" && len(c.settings.client().Endpoints) == 1 }
 	if !c.tried {
 		switch err := c.open(); {
-		case errors.Is(err, replkv.ErrDirLocked), errors.Is(err, syscall.EADDRINUSE): // a command beside a running server
+		case runsElsewhere(err):
 			logger.Info("the member is running in another process, so this one is a client", "reason", err)
-		case err != nil && c.settings.Join == "" && len(c.settings.client().Endpoints) == 1: // there is no other to wait for
-			c.tried = false
-			return nil, err
-		case err != nil:
+		case err != nil && !alone():
 			logger.Error("this server's member cannot start, so it uses the others", "error", err)
 		}
+	}
+	if c.failed != nil && !runsElsewhere(c.failed) && alone() { // there is no other to wait for
+		c.tried = false
+		return nil, c.failed
 	}
 	if c.db != nil && c.db.Err() == nil {
 		return c.db, nil

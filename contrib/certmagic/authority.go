@@ -1,22 +1,31 @@
 package replkvcertmagic
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"path"
 	"sync"
 	"time"
+
+	"github.com/replkv/replkv/kv"
 )
 
 // Caddy makes the root and the intermediate of its own authority without a lock: if NAME.crt is missing, it stores that file and then NAME.key. Servers that
 // have waited for their first quorum would all do so in the same moment. So the server that gets the miss holds a lock until it has stored the key.
+// Both files are written in one transaction, because no server can start with half of a pair.
 
 // makingTime is how long the others wait for a server that has got the miss.
 const makingTime = 10 * time.Second
 
-// authorities has a timer for each pair of files that this process is expected to make, by the name of its lock.
-type authorities struct{ timers sync.Map }
+// authorities follows the pairs of files that this process makes.
+type authorities struct {
+	timers sync.Map // by the name of a lock that is held after a miss
+	loaded sync.Map // by the name of a certificate: whether it was missing
+	certs  sync.Map // by name: the value of a certificate that waits for its key
+}
 
 // authorityLock returns the lock for a file of an authority, or "" for any other.
 func authorityLock(name string) string {
@@ -53,11 +62,37 @@ func (s *Storage) made(lock string) {
 	}
 }
 
-// mayRenew returns an error if a new certificate of an existing authority would have to wait for the quorum. Caddy renews
-// an intermediate while it starts, and goes on after an error. The check is a read, because a write that times out may still take effect without its key.
-func (s *Storage) mayRenew(ctx context.Context, name, lock string) error {
-	if _, own := s.making.timers.Load(lock); own || path.Base(name) != "intermediate.crt" {
-		return nil
+// pairing returns the certificate that a call of Store completes, and whether the call belongs to a pair at all.
+// Caddy loads a certificate before it makes one. An import does not, and its files are written as they come.
+func (a *authorities) pairing(name string, value []byte) (cert []byte, paired bool) {
+	if path.Ext(name) == ".crt" {
+		if _, paired = a.loaded.Load(name); paired {
+			a.certs.Store(name, value)
+		}
+		return nil, paired
 	}
-	return s.quorum.attempt(ctx, probePatience, s.quorum.probe)
+	held, paired := a.certs.LoadAndDelete(sibling(name, ".crt"))
+	cert, _ = held.([]byte)
+	return cert, paired
+}
+
+// savePair writes a key together with its certificate.
+func (s *Storage) savePair(ctx context.Context, name string, key, cert []byte) error {
+	certName := sibling(name, ".crt")
+	defer s.made(authorityLock(name))
+	t := kv.Txn{Then: draft{name: key, certName: cert}.ops()}
+	if missed, _ := s.making.loaded.Swap(certName, false); missed == true {
+		t.If, t.Else = []kv.Compare{kv.Absent(files + certName)}, []kv.Op{kv.GetOp(kv.Key(files + certName))}
+	}
+	do := func(ctx context.Context) error {
+		res, err := s.store.Txn(ctx, t)
+		if err != nil || res.Succeeded || bytes.Equal(res.Results[0].Items[0].Value, cert) { // the last after an attempt of unknown outcome
+			return err
+		}
+		return fmt.Errorf("%w, and another server has made this certificate; start again to use it", ErrLockLost)
+	}
+	if t.If == nil { // Caddy renews an intermediate while it starts, and goes on after an error
+		return s.quorum.attempt(ctx, probePatience, do)
+	}
+	return s.quorum.await(ctx, do)
 }

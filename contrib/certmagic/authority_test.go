@@ -68,12 +68,11 @@ func TestFirstStartMakesOneRoot(t *testing.T) {
 // Caddy's PKI.Start renews an intermediate in the last fifth of its 7 days. It only logs an error, but it has no timeout.
 func TestRenewalOfAnIntermediateDoesNotBlockAStart(t *testing.T) {
 	withServers(t, func(t *testing.T, c *servers) {
-		const file = "pki/authorities/local/intermediate.crt"
-		check(t, c.at[0].Store(t.Context(), file, []byte("old")))
+		check(t, genIntermediate(t.Context(), c.at[0], "old"))
 		c.Partition([]int{0}, []int{1, 2})
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
-		if err := c.at[0].Store(ctx, file, []byte("new")); ctx.Err() != nil {
+		if err := genIntermediate(ctx, c.at[0], "new"); err == nil || ctx.Err() != nil {
 			t.Errorf("the start still waits after two minutes: %v", err)
 		}
 	})

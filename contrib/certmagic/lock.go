@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/caddyserver/certmagic"
+	"golang.org/x/net/idna"
 
 	"github.com/replkv/replkv/concurrency"
 	"github.com/replkv/replkv/kv"
@@ -26,8 +28,9 @@ const issueLock, cleanLock = "issue_cert_", "storage_clean"
 
 // locks are those of one Storage. Callers with the same name take turns here, so that Unlock cannot release another's lock.
 type locks struct {
-	mu   sync.Mutex // also protects the fields of each lock
-	held map[string]*lock
+	mu      sync.Mutex // also protects the fields of each lock
+	held    map[string]*lock
+	orphans draft // keys that were held back at Unlock, and whose certificates may still follow
 }
 
 type lock struct {
@@ -75,12 +78,20 @@ func (l *locks) holdsAny() bool {
 func (l *locks) ofSite(file string) *lock {
 	if parts := strings.Split(file, "/"); len(parts) >= 3 && parts[0] == "certificates" {
 		for name, entry := range l.held {
-			if site, issues := strings.CutPrefix(name, issueLock); issues && entry.Lock != nil && certmagic.StorageKeys.Safe(site) == parts[2] {
+			if site, issues := strings.CutPrefix(name, issueLock); issues && entry.Lock != nil && directoryOf(site) == parts[2] {
 				return entry
 			}
 		}
 	}
 	return nil
+}
+
+// directoryOf returns the name of a site's directory. certmagic uses Punycode for it, but not for the lock.
+func directoryOf(site string) string {
+	if ascii, err := idna.ToASCII(site); err == nil {
+		site = ascii
+	}
+	return certmagic.StorageKeys.Safe(site)
 }
 
 // guards returns the conditions for a deletion below certificates/. After the loss of a lock, certmagic may have decided on it from an outdated copy.
@@ -138,6 +149,9 @@ func (s *Storage) Unlock(ctx context.Context, name string) error {
 	}
 	held, rest := entry.Lock, entry.draft
 	delete(s.locks.held, name)
+	if len(rest) == 1 {
+		maps.Copy(s.locks.orphans, rest)
+	}
 	s.locks.mu.Unlock()
 	defer close(entry.free)
 	return errors.Join(s.saveRest(ctx, rest), release(ctx, held))

@@ -36,7 +36,11 @@ func sibling(name, ext string) string { return strings.TrimSuffix(name, path.Ext
 func (l *locks) collect(name string, value []byte) draft {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	orphan := l.orphans[sibling(name, ".key")]
+	delete(l.orphans, sibling(name, ".key"))
 	switch entry, ext := l.ofSite(name), path.Ext(name); {
+	case orphan != nil && ext == ".crt":
+		return draft{name: value, sibling(name, ".key"): orphan}
 	case entry == nil:
 	case ext == ".key" && len(entry.draft) == 0:
 		entry.draft, entry.unsaved = draft{name: value}, nil

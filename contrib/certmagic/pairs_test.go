@@ -15,8 +15,11 @@ import (
 
 const interCert, interKey = "pki/authorities/local/intermediate.crt", "pki/authorities/local/intermediate.key"
 
-// genIntermediate makes the calls of the function of that name in Caddy's modules/caddypki/ca.go.
+// genIntermediate makes the calls of the function of that name in Caddy's modules/caddypki/ca.go, and the Load of its start.
 func genIntermediate(ctx context.Context, s certmagic.Storage, maker string) error {
+	if _, err := s.Load(ctx, interCert); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
 	if err := s.Store(ctx, interCert, []byte(maker)); err != nil {
 		return err
 	}
@@ -32,10 +35,10 @@ func wantPair(t *testing.T, s certmagic.Storage, certFile, keyFile string) {
 	}
 }
 
-// hooked calls functions after a certificate has been stored, and after a key has been loaded.
+// hooked calls a function after a certificate has been stored.
 type hooked struct {
 	certmagic.Storage
-	certStored, keyLoaded func()
+	certStored func()
 }
 
 func (s hooked) Store(ctx context.Context, name string, content []byte) error {
@@ -44,14 +47,6 @@ func (s hooked) Store(ctx context.Context, name string, content []byte) error {
 		s.certStored()
 	}
 	return err
-}
-
-func (s hooked) Load(ctx context.Context, name string) ([]byte, error) {
-	content, err := s.Storage.Load(ctx, name)
-	if err == nil && path.Ext(name) == ".key" && s.keyLoaded != nil {
-		s.keyLoaded()
-	}
-	return content, err
 }
 
 // Caddy stores the certificate of its authority first, and takes nothing back if the key fails.
@@ -148,27 +143,6 @@ func TestLateRootReplacesNone(t *testing.T) {
 	}
 }
 
-// certmagic loads the key and the certificate in two calls, without the lock.
-func TestStartDuringARenewalLoadsAPair(t *testing.T) {
-	for name, renews := range map[string]bool{"control": false, "renewal": true} {
-		t.Run(name, func(t *testing.T) {
-			withServers(t, func(t *testing.T, c *servers) {
-				ctx, ca, names := t.Context(), &issuer{name: "ca"}, []string{"site.test"}
-				other := manager(t, c.at[0], ca)
-				check(t, other.ManageSync(ctx, names))
-				renew := sync.OnceFunc(func() {
-					if renews {
-						check(t, other.RenewCertSync(ctx, names[0], true))
-					}
-				})
-				if err := manager(t, hooked{Storage: c.at[1], keyLoaded: renew}, ca).ManageSync(ctx, names); err != nil {
-					t.Error(err)
-				}
-			})
-		})
-	}
-}
-
 // certmagic names the lock as the caller spells the site, and the files in Punycode.
 func TestInterruptedOrderOfAnInternationalName(t *testing.T) {
 	for name, site := range map[string]string{"control": "xn--bcher-kva.test", "Unicode": "bücher.test"} {
@@ -206,4 +180,14 @@ func TestUnlockDuringASaveLeavesAPair(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An import loads nothing first, and may have a certificate without its key.
+func TestImportedAuthorityIsWrittenAtOnce(t *testing.T) {
+	withServers(t, func(t *testing.T, c *servers) {
+		check(t, c.at[0].Store(t.Context(), rootCert, []byte("imported")))
+		if got, err := c.at[1].Load(t.Context(), rootCert); string(got) != "imported" {
+			t.Errorf("%q, %v", got, err)
+		}
+	})
 }

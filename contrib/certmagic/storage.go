@@ -49,7 +49,7 @@ var (
 
 // New returns a Storage that uses the keys below "files/" and "locks/" in a store, such as a *replkv.DB or a *client.Client.
 func New(store concurrency.Store) *Storage {
-	return &Storage{store: store, quorum: quorum{store: store}, locks: locks{held: map[string]*lock{}}}
+	return &Storage{store: store, quorum: quorum{store: store}, locks: locks{held: map[string]*lock{}, orphans: draft{}}}
 }
 
 func (s *Storage) String() string { return "replkv" }
@@ -81,19 +81,20 @@ func decode(item kv.Item) (modified time.Time, content []byte, err error) {
 }
 
 // Store writes a file. Under the lock of a site, its key, certificate and metadata reach the other servers together, with the last of them.
+// So do the certificate and the key of Caddy's own authority.
 func (s *Storage) Store(ctx context.Context, name string, content []byte) (err error) {
 	if name = clean(name); name == "" {
 		return failed("store", name, fs.ErrInvalid)
 	}
-	if lock := authorityLock(name); lock != "" {
-		if err := s.mayRenew(ctx, name, lock); err != nil {
-			return failed("store", name, err)
-		}
-		if path.Ext(name) == ".key" {
-			defer s.made(lock)
+	value := append([]byte(time.Now().UTC().Format(time.RFC3339Nano)+"\n"), content...)
+	if authorityLock(name) != "" {
+		if cert, paired := s.making.pairing(name, value); cert != nil {
+			return failed("store", name, s.savePair(ctx, name, value, cert))
+		} else if paired {
+			return nil
 		}
 	}
-	switch due := s.locks.collect(name, append([]byte(time.Now().UTC().Format(time.RFC3339Nano)+"\n"), content...)); len(due) {
+	switch due := s.locks.collect(name, value); len(due) {
 	case 0:
 	case 1:
 		err = s.write(ctx, name, nil, due.ops()...)
@@ -164,8 +165,13 @@ func (s *Storage) read(ctx context.Context, name string, hitSuffices bool, do fu
 func (s *Storage) Load(ctx context.Context, name string) ([]byte, error) {
 	name = clean(name)
 	content, err := s.load(ctx, name)
-	if lock := authorityLock(name); lock != "" && errors.Is(err, fs.ErrNotExist) {
-		return s.loadMissing(ctx, name, lock)
+	if lock := authorityLock(name); lock != "" {
+		if errors.Is(err, fs.ErrNotExist) {
+			content, err = s.loadMissing(ctx, name, lock)
+		}
+		if missed := errors.Is(err, fs.ErrNotExist); missed || err == nil {
+			s.making.loaded.Store(name, missed)
+		}
 	}
 	return content, err
 }

@@ -201,6 +201,32 @@ func TestBaseDoesNotOvertakeChunks(t *testing.T) {
 	})
 }
 
+// The writes that a new leader finds may be older than MaxLoss, because the election has taken time.
+func TestNewLeaderIsHealthyOnlyWithItsPredecessorsWrites(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := NewCluster(t, 3, archivedTo(b))
+		c.writes(0, "early")
+		c.archived()
+		time.Sleep(time.Minute)
+		b.SetFaults(func(string, string) membucket.Fault { return membucket.Hang })
+		last, next := c.writeRound(1, 10), c.others(c.Leader())[0]
+		c.Lead(next)
+		for range 100 {
+			time.Sleep(10 * time.Millisecond)
+			if s := c.DB(next).Status(); s.Health.State == replkv.Healthy {
+				t.Fatalf("the new leader is healthy with %+v, and the last write has revision %d", s.Archive, last)
+			}
+		}
+		b.SetFaults(nil)
+		time.Sleep(time.Minute)
+		if s := c.DB(next).Status(); s.Health.State != replkv.Healthy || s.Archive.Newest.Revision < last {
+			t.Errorf("the new leader reports %+v and %+v", s.Health, s.Archive)
+		}
+	})
+}
+
 func TestArchiveOutage(t *testing.T) {
 	sweep.Heavy(t)
 	for name, o := range map[string]struct {

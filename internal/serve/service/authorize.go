@@ -12,6 +12,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
@@ -51,6 +52,12 @@ func denied(ctx context.Context, log *audit.Log, a kv.Access, why error) error {
 }
 
 func (a *authorized) trusted(ctx context.Context) bool { return a.trusts != nil && a.trusts(ctx) }
+
+// keptFrom reports whether the caller holds a credential, and a lease's ID may be one that anybody can guess. Such are the
+// IDs that a program has chosen, and those that keys with a TTL got below format 4, which an import grants again.
+func (a *authorized) keptFrom(ctx context.Context, id kv.LeaseID) bool {
+	return id&verbs.DrawnBit == 0 && a.trusts != nil && !a.trusts(ctx)
+}
 
 func (a *authorized) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
 	if err := a.may(ctx, kv.AccessRead, "Get", kv.Key(key)); err != nil {
@@ -248,6 +255,9 @@ func (a *authorized) mayLease(ctx context.Context, op string, id kv.LeaseID) err
 	if a.trusted(ctx) {
 		return nil
 	}
+	if op == "Revoke" && a.keptFrom(ctx, id) { // another caller could attach a key between this check and the end of the lease
+		return denied(ctx, a.log, kv.Access{Kind: kv.AccessWrite, Op: op}, errors.New("a credential can only end a lease with a random ID; delete its keys instead"))
+	}
 	info, err := a.b.TimeToLive(ctx, id, kv.WithKeys())
 	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) { // the lease may be created by an earlier operation in the same batch
 		return err
@@ -268,7 +278,27 @@ func (a *authorized) TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.L
 	if err := a.may(ctx, kv.AccessRead, "TimeToLive", keyRanges(info.Keys)...); err != nil { // also after an error, which reveals whether the lease exists
 		return kv.LeaseInfo{}, err
 	}
+	if err == nil && len(info.Keys) == 0 && a.keptFrom(ctx, id) {
+		if err := a.mayKnowLease(ctx, id); err != nil {
+			return kv.LeaseInfo{}, err
+		}
+	}
 	return info, err
+}
+
+// mayKnowLease returns an error if a lease has keys, and the caller may read none of them.
+func (a *authorized) mayKnowLease(ctx context.Context, id kv.LeaseID) error {
+	info, err := a.b.TimeToLive(ctx, id, kv.WithKeys())
+	if err != nil || len(info.Keys) == 0 {
+		return err
+	}
+	access := kv.Access{Kind: kv.AccessRead, Op: "TimeToLive"}
+	for _, key := range info.Keys {
+		if access.Ranges = []kv.Range{kv.Key(key)}; a.ask(ctx, access) == nil {
+			return nil
+		}
+	}
+	return a.may(ctx, access.Kind, access.Op, access.Ranges...)
 }
 
 func (a *authorized) Leases(ctx context.Context) ([]kv.LeaseInfo, error) {

@@ -99,8 +99,9 @@ func (m *Model) LeaseOf(key string, rev kv.Revision, lease kv.LeaseID, keep bool
 	if lease = it.Lease; m.Own[lease].TTL == 0 || len(before.On(lease)) != 1 {
 		lease = kv.LeaseID(rev)<<20 + kv.LeaseID(len(m.Order[rev]))
 		if m.Session != nil {
-			sum := sha256.Sum256(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(slices.Clone(m.Session), uint64(rev)), uint64(len(m.Order[rev]))))
-			lease = kv.LeaseID(rev/1024)<<40 + kv.LeaseID(binary.BigEndian.Uint64(append([]byte{0, 0, 0}, sum[:5]...)))
+			sum := sha256.Sum256(binary.BigEndian.AppendUint64(slices.Clone(m.Session), uint64(rev)))
+			n := (kv.LeaseID(binary.BigEndian.Uint64(append([]byte{0, 0, 0}, sum[:5]...))) + kv.LeaseID(len(m.Order[rev]))) % (1 << 39)
+			lease = kv.LeaseID(rev/1024)<<40 + (2*(n>>19)+1)<<19 + n%(1<<19)
 		}
 	}
 	m.Leases[lease], m.Own[lease] = true, Own{ttl, rev}

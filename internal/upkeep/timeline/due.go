@@ -16,6 +16,7 @@ var (
 	errUnchecked = errors.New("the archive has not been checked yet")
 	errNoBase    = errors.New("the archive has no base that this cluster's writes follow")
 	errBacklog   = errors.New("the archive does not have the writes since its base yet")
+	errNewLeader = errors.New("the new leader has not seen the writes of the previous one in the archive yet")
 	errDoubted   = errors.New("the newest base may have a wrong value, because members have differed since")
 )
 

@@ -60,6 +60,7 @@ type Report struct {
 // Report does not block.
 func (u *Uploader) Report() Report {
 	st, unproven := u.cfg.State.State(), u.keys.pending(u.key)
+	_, _, leads := u.cfg.Node.Leader()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	r := Report{Alarm: u.worstAlarm(), Exposed: u.exposed, Superseded: supersededBy(u.successor),
@@ -74,6 +75,8 @@ func (u *Uploader) Report() Report {
 		r.Exposed = errDoubted
 	case u.done.at.Before(u.basedAt) && u.lag() > u.cfg.Archive.MaxLoss: // the grace is only for outages
 		r.Exposed = errBacklog
+	case leads && (!u.status.Uploading || u.done.state.Revision == 0 && u.errs[uploadTask] == nil): // it cannot know how old the missing writes are
+		r.Exposed = errNewLeader
 	case unproven && u.cfg.Archive.RestoreEmpty:
 		r.Exposed = errors.New("this member has not tried its keys on the archive yet")
 	}
