@@ -71,7 +71,7 @@ type Config struct {
 	//
 	// Further members become spares, which serve reads and writes. A spare takes the vote of a member
 	// that calls Shutdown, or is silent for ReplaceAfter. A member whose directory is empty or outdated
-	// joins again by itself. An existing cluster needs format 3. See docs/membership.md.
+	// joins again by itself. See docs/membership.md, and docs/upgrading.md for a cluster from an older release.
 	// Default 0: an operator manages the members.
 	Voters int
 	// Secret secures the cluster in place of PeerTLS. Generate it with the command "replkv secret". It must

@@ -48,6 +48,9 @@ const diagnoseTime = 3 * time.Second
 // diagnose asks the members for what gRPC's error does not say: which services they have, or why they have
 // no leader.
 func (c *connection) diagnose(ctx context.Context, err error) error {
+	if errors.Is(err, kv.ErrNoLeader) && strings.Contains(err.Error(), "Config.TLS is not set") {
+		return fmt.Errorf("%w; give the cluster's secret with %s, or its authority with --ca", err, giveSecret)
+	}
 	timedOut := errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, kv.ErrNoLeader)
 	if !timedOut && !lacksService(err) || errors.As(err, new(unfinished)) {
 		return err

@@ -76,6 +76,9 @@ func nameArguments(cmd *cobra.Command) {
 		if err != nil && len(args) < len(required) {
 			return fmt.Errorf("missing %s; the command is: %s %s", strings.Join(required[len(args):], " and "), cmd.Parent().CommandPath(), cmd.Use)
 		}
+		if err != nil && strings.HasPrefix(err.Error(), "accepts ") { // cobra's text for a wrong count
+			return fmt.Errorf("too many arguments; the command is: %s %s", cmd.Parent().CommandPath(), cmd.Use)
+		}
 		return err
 	}
 }

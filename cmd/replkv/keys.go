@@ -148,6 +148,20 @@ func (a *app) changed(deleted int64, rev kv.Revision) error {
 	return err
 }
 
+// deletionSteps remembers the revision of the first DeleteRange, which is where an undo must begin.
+type deletionSteps struct {
+	kv.KV
+	first kv.Revision
+}
+
+func (d *deletionSteps) DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
+	res, err := d.KV.DeleteRange(ctx, r, opts...)
+	if err == nil && d.first == 0 {
+		d.first = res.Revision
+	}
+	return res, err
+}
+
 func (a *app) delCommand() *cobra.Command {
 	var prefix bool
 	cmd := withClient(patience, &cobra.Command{Use: "del KEY", Aliases: []string{"delete"}, Short: "Delete a key, or all keys with a prefix", Args: cobra.ExactArgs(1),
@@ -160,7 +174,10 @@ func (a *app) delCommand() *cobra.Command {
 			case prefix && args[0] == "":
 				return badUsage("an empty prefix would delete every key: delete them by their prefixes")
 			case prefix:
-				res, err = db.ClearRange(ctx, kv.Prefix(args[0]))
+				steps := &deletionSteps{KV: db}
+				if res, err = kv.ClearRange(ctx, steps, kv.Prefix(args[0])); steps.first != res.Revision {
+					fmt.Fprintf(a.err, "the deletion took several revisions; the last one with all keys is %d\n", steps.first-1)
+				}
 				if err != nil && res.Deleted > 0 {
 					err = unfinished{err}
 				}

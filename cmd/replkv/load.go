@@ -109,13 +109,17 @@ func (a *app) load(ctx context.Context, what string, l *loader, records iter.Seq
 	defer cancel()
 	pages, shown := make(chan page), a.progress(what, 0)
 	go readPages(reading, records, pages)
+	started := false
 	for p := range pages {
 		if err = l.write(ctx, p.records); err == nil && p.err != nil {
-			err = fmt.Errorf("%w; everything before that is done", p.err)
+			if err = p.err; started || len(p.records) > 0 {
+				err = fmt.Errorf("%w; everything before that is done", err)
+			}
 		}
 		if err != nil {
 			break
 		}
+		started = true
 		shown.show(l.counts.String)
 	}
 	if shown.done(); l.counts.Written > 0 {

@@ -93,23 +93,31 @@ func TestManualsCommandsWork(t *testing.T) {
 		}
 	}
 	s.run(0, "backup monday.backup")
-	var servers []string
-	for page, lines := range manualLines(t) {
+	var servers, offline []string
+	shell := func(line string) {
+		cmd := exec.Command("bash", "-ec", fmt.Sprintf("replkv() { %s=1 %q \"$@\"; }\n%s", asCommand, self, line))
+		cmd.Dir = s.dir
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("%s: %v\n%s", line, err, out)
+		}
+	}
+	for _, lines := range manualLines(t) {
 		for _, line := range lines {
 			switch {
+			case strings.HasPrefix(line, "replkv recover"):
+				offline = append(offline, line)
 			case needsOthers.MatchString(line):
 			case strings.HasPrefix(line, "replkv serve"):
 				servers = append(servers, strings.TrimPrefix(line, "replkv serve"))
 			default:
-				cmd := exec.Command("bash", "-ec", fmt.Sprintf("replkv() { %s=1 %q \"$@\"; }\n%s", asCommand, self, line))
-				cmd.Dir = s.dir
-				if out, err := cmd.CombinedOutput(); err != nil {
-					t.Errorf("%s: %s: %v\n%s", page, line, err, out)
-				}
+				shell(line)
 			}
 		}
 	}
 	member.stop()
+	for _, line := range offline {
+		shell("cd $(mktemp -d -p .); cp -r ../replkv-data/1 data; echo $REPLKV_SECRET >cluster.secret; echo yes | " + line)
+	}
 	for _, flags := range servers {
 		flags, _, _ = strings.Cut(flags, "#")
 		p := s.start("serve" + flags)

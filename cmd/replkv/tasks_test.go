@@ -203,3 +203,19 @@ func TestProxyIsNamed(t *testing.T) {
 		}
 	}
 }
+
+func TestLargeDeletionIsUndone(t *testing.T) {
+	t.Parallel()
+	s := &script{t: t, dir: t.TempDir()}
+	s.endpoints = s.serve("--addr 127.0.0.1:0 --max-txn-ops 2").addr
+	for i := range 5 {
+		s.run(0, fmt.Sprintf("set many/%d v", i))
+	}
+	s.run(0, "del --prefix many/", "the last one with all keys is 6\n")
+	s.run(0, "copy many/ --revision 6", "5 keys written")
+	s.run(0, "compact")
+	if out := s.run(1, "copy many/ --revision 6", "compacted"); strings.Contains(out, "is done") {
+		t.Errorf("nothing was copied, but: %s", out)
+	}
+	s.run(3, "put a b c", "too many arguments")
+}

@@ -101,6 +101,6 @@ func sweep(ctx context.Context, db *replkv.DB, id string) {
 		case <-lock.Done(): // this member is cut off, and must stop the work
 		case <-ctx.Done():
 		}
-		lock.Release(ctx)
+		lock.Release(context.WithoutCancel(ctx))
 	}
 }

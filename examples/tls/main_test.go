@@ -53,6 +53,7 @@ func TestStrangers(t *testing.T) {
 			t.Parallel() // each case waits for elections
 			dir := t.TempDir()
 			dbs, err := open(dir, func(cfg *replkv.Config) error {
+				foundByMajority(cfg)
 				if cfg.ID == "c" {
 					return stranger.credentials(t.TempDir(), cfg)
 				}
@@ -78,6 +79,15 @@ func TestStrangers(t *testing.T) {
 			}
 		})
 	}
+}
+
+// foundByMajority replaces Peers, with which a new cluster would wait for the stranger.
+func foundByMajority(cfg *replkv.Config) {
+	for peer := range strings.SplitSeq(cfg.Peers, ",") {
+		id, addr, _ := strings.Cut(peer, "=")
+		cfg.InitialCluster = append(cfg.InitialCluster, replkv.Member{ID: id, Addr: addr})
+	}
+	cfg.Peers, cfg.Addr = "", cfg.Listener.Addr().String()
 }
 
 // bare changes a configuration so that the member does not present a certificate.

@@ -1,4 +1,4 @@
-package replkv_test
+package cluster_test
 
 //lint:file-ignore SA1019 replkv itself may use these names
 

@@ -1,6 +1,6 @@
 //go:build unix
 
-package replkv_test
+package cluster_test
 
 import (
 	"bytes"
