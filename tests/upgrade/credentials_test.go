@@ -29,6 +29,7 @@ import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/testkit/process"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
@@ -50,7 +51,10 @@ var (
 	admins  = []string{holder}
 )
 
-// methods has a request for each method, and the callers who may send it. KEY and RANGE are below the prefix, and the lease 7 has
+// lease is 524295, which looks like an ID that Grant has drawn.
+const lease = verbs.DrawnBit + 7
+
+// methods has a request for each method, and the callers who may send it. KEY and RANGE are below the prefix, and the lease has
 // a key there. No request succeeds in changing the members.
 var methods = map[protoreflect.FullName]struct {
 	request string
@@ -76,9 +80,9 @@ var methods = map[protoreflect.FullName]struct {
 	"replkv.v1.TextKV.Delete": {`{"key": "billing/k"}`, writers},
 
 	"replkv.v1.Lease.Grant":      {`{"ttlMs": 60000}`, keyless},
-	"replkv.v1.Lease.Revoke":     {`{"id": 7}`, writers},
-	"replkv.v1.Lease.KeepAlive":  {`{"id": 7}`, writers},
-	"replkv.v1.Lease.TimeToLive": {`{"id": 7, "keys": true}`, readers},
+	"replkv.v1.Lease.Revoke":     {`{"id": 524295}`, writers},
+	"replkv.v1.Lease.KeepAlive":  {`{"id": 524295}`, writers},
+	"replkv.v1.Lease.TimeToLive": {`{"id": 524295, "keys": true}`, readers},
 	"replkv.v1.Lease.Leases":     {`{}`, admins},
 
 	"replkv.v1.Cluster.Status":             {`{}`, []string{monitor, holder}},
@@ -208,10 +212,10 @@ func tryEveryMethod(t *testing.T, addr, text string, knowsCredentials bool) {
 		}
 		for who, conn := range conns {
 			if changed {
-				if _, err := db.Grant(ctx, time.Hour, kv.WithLeaseID(7)); err != nil && !errors.Is(err, kv.ErrConflict) {
+				if _, err := db.Grant(ctx, time.Hour, kv.WithLeaseID(lease)); err != nil && !errors.Is(err, kv.ErrConflict) {
 					t.Fatal(err)
 				}
-				sure(db.Set(ctx, "billing/k", []byte("1"), kv.WithLease(7)))
+				sure(db.Set(ctx, "billing/k", []byte("1"), kv.WithLease(lease)))
 			}
 			var session []byte
 			if strings.Contains(row.request, "SESSION") {
