@@ -40,7 +40,7 @@ var ofInterruptions = []mutant{
 		name: "a merge frees keys that it has not copied",
 		file: "store/internal/index/merge.go",
 		old:  "r.ID.AppendKey(nil, []byte(x.merge.next))}",
-		new:  `r.ID.AppendKey(nil, []byte(x.merge.next+"9"))}`,
+		new:  `r.ID.AppendKey(nil, []byte(x.merge.next[:1]+"\xff"))}`,
 		by:   trial{pkg: "store", run: "^TestWritesDuringMerge$", why: `a change listed in the index is missing`},
 	},
 	{
