@@ -224,7 +224,7 @@ func TestNumbersInFlags(t *testing.T) {
 func TestUsage(t *testing.T) {
 	s := &script{t: t, dir: t.TempDir(), endpoints: "10.0.0.1:7000"}
 	s.run(3, "status --nonsense", "unknown flag", "replkv status --help")
-	s.run(3, "get", "arg")
+	s.run(3, "get", "missing KEY")
 	s.run(3, "member remove 3", `no command "remove"`)
 	s.run(3, "status -o yaml", "neither text nor json")
 	s.run(3, "status", "another host", "--ca")

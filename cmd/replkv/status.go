@@ -148,10 +148,12 @@ func (r *report) print(w io.Writer, colour bool) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintln(w, "next:", escaped(r.Next))
-	if err == nil && r.See != "" {
-		_, err = fmt.Fprintln(w, "see: ", r.See)
+	if r.See != "" {
+		if _, err := fmt.Fprintln(w, "see: ", r.See); err != nil {
+			return err
+		}
 	}
+	_, err := fmt.Fprintln(w, "next:", escaped(r.Next))
 	return err
 }
 

@@ -78,7 +78,7 @@ func (l *locks) holdsAny() bool {
 func (l *locks) ofSite(file string) *lock {
 	if parts := strings.Split(file, "/"); len(parts) >= 3 && parts[0] == "certificates" {
 		for name, entry := range l.held {
-			if site, issues := strings.CutPrefix(name, issueLock); issues && entry.Lock != nil && directoryOf(site) == parts[2] {
+			if site, issues := strings.CutPrefix(name, issueLock); issues && entry.Lock != nil && certmagic.StorageKeys.Safe(site) == parts[2] {
 				return entry
 			}
 		}
@@ -86,12 +86,14 @@ func (l *locks) ofSite(file string) *lock {
 	return nil
 }
 
-// directoryOf returns the name of a site's directory. certmagic uses Punycode for it, but not for the lock.
-func directoryOf(site string) string {
-	if ascii, err := idna.ToASCII(site); err == nil {
-		site = ascii
+// oneSpelling returns the name of a site's lock in Punycode, which certmagic uses for its files, but not for the lock.
+func oneSpelling(name string) string {
+	if site, issues := strings.CutPrefix(name, issueLock); issues {
+		if ascii, err := idna.ToASCII(site); err == nil {
+			return issueLock + ascii
+		}
 	}
-	return certmagic.StorageKeys.Safe(site)
+	return name
 }
 
 // guards returns the conditions for a deletion below certificates/. After the loss of a lock, certmagic may have decided on it from an outdated copy.
@@ -110,6 +112,7 @@ func lockName(name string) string { return "locks/" + url.PathEscape(name) }
 
 // Lock waits for a lock, and for the quorum. If its holder dies, a lock is free after 8 s.
 func (s *Storage) Lock(ctx context.Context, name string) error {
+	name = oneSpelling(name)
 	for other, own := s.locks.claim(name); !own; other, own = s.locks.claim(name) {
 		select {
 		case <-other.free:
@@ -128,6 +131,7 @@ func (s *Storage) Lock(ctx context.Context, name string) error {
 
 // TryLock returns false if another caller holds the lock. Without a quorum, it returns an error.
 func (s *Storage) TryLock(ctx context.Context, name string) (bool, error) {
+	name = oneSpelling(name)
 	if _, own := s.locks.claim(name); !own {
 		return false, nil
 	}
@@ -141,6 +145,7 @@ func (s *Storage) TryLock(ctx context.Context, name string) (bool, error) {
 
 // Unlock releases a lock. That of a lost lock succeeds, too.
 func (s *Storage) Unlock(ctx context.Context, name string) error {
+	name = oneSpelling(name)
 	s.locks.mu.Lock()
 	entry := s.locks.held[name]
 	if entry == nil || entry.Lock == nil {
@@ -185,6 +190,7 @@ func (s *Storage) ReleaseLocks(ctx context.Context) (err error) {
 // After that error, certmagic calls it again for weeks, and never Lock. So each further call tries to take the lock again.
 // certmagic then checks whether its work is still needed.
 func (s *Storage) RenewLockLease(ctx context.Context, name string, _ time.Duration) error {
+	name = oneSpelling(name)
 	s.locks.mu.Lock()
 	entry := s.locks.held[name]
 	var seen lock

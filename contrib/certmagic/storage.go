@@ -81,7 +81,7 @@ func decode(item kv.Item) (modified time.Time, content []byte, err error) {
 }
 
 // Store writes a file. Under the lock of a site, its key, certificate and metadata reach the other servers together, with the last of them.
-// So do the certificate and the key of Caddy's own authority.
+// So do the certificate and the key of Caddy's own authority: once a certificate below pki/authorities/ has been loaded, a new one is written only with its key.
 func (s *Storage) Store(ctx context.Context, name string, content []byte) (err error) {
 	if name = clean(name); name == "" {
 		return failed("store", name, fs.ErrInvalid)

@@ -101,7 +101,7 @@ func parseHelp(name, help string, f facts) (subcommands []string, err error) {
 			for alias := range strings.FieldsSeq(strings.ReplaceAll(line, ",", " ")) {
 				f.add("command %s under the name %s", name, alias)
 			}
-		case strings.HasSuffix(section, "Flags:"):
+		case strings.HasSuffix(section, "Flags:") || cobraFlag.MatchString(line): // serve has headings of its own
 			if m := cobraFlag.FindStringSubmatch(line); m != nil {
 				flags++
 				f.add("flag %s %s%s", name, m[2], withValue[m[3] != ""])

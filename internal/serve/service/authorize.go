@@ -53,11 +53,8 @@ func denied(ctx context.Context, log *audit.Log, a kv.Access, why error) error {
 
 func (a *authorized) trusted(ctx context.Context) bool { return a.trusts != nil && a.trusts(ctx) }
 
-// keptFrom reports whether the caller holds a credential, and a lease's ID may be one that anybody can guess. Such are the
-// IDs that a program has chosen, and those that keys with a TTL got below format 4, which an import grants again.
-func (a *authorized) keptFrom(ctx context.Context, id kv.LeaseID) bool {
-	return id&verbs.DrawnBit == 0 && a.trusts != nil && !a.trusts(ctx)
-}
+// confined reports whether the caller holds a credential.
+func (a *authorized) confined(ctx context.Context) bool { return a.trusts != nil && !a.trusts(ctx) }
 
 func (a *authorized) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
 	if err := a.may(ctx, kv.AccessRead, "Get", kv.Key(key)); err != nil {
@@ -255,8 +252,9 @@ func (a *authorized) mayLease(ctx context.Context, op string, id kv.LeaseID) err
 	if a.trusted(ctx) {
 		return nil
 	}
-	if op == "Revoke" && a.keptFrom(ctx, id) { // another caller could attach a key between this check and the end of the lease
-		return denied(ctx, a.log, kv.Access{Kind: kv.AccessWrite, Op: op}, errors.New("a credential can only end a lease with a random ID; delete its keys instead"))
+	// Keys with a TTL got IDs that anybody can guess below format 4, and an import grants them again. It could attach a key between this check and the end of the lease.
+	if op == "Revoke" && id&verbs.DrawnBit == 0 && a.confined(ctx) {
+		return denied(ctx, a.log, kv.Access{Kind: kv.AccessWrite, Op: op}, errors.New("a credential can only end a lease whose ID has bit 19 set, like those that Grant draws; delete its keys instead"))
 	}
 	info, err := a.b.TimeToLive(ctx, id, kv.WithKeys())
 	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) { // the lease may be created by an earlier operation in the same batch
@@ -278,7 +276,7 @@ func (a *authorized) TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.L
 	if err := a.may(ctx, kv.AccessRead, "TimeToLive", keyRanges(info.Keys)...); err != nil { // also after an error, which reveals whether the lease exists
 		return kv.LeaseInfo{}, err
 	}
-	if err == nil && len(info.Keys) == 0 && a.keptFrom(ctx, id) {
+	if err == nil && len(info.Keys) == 0 && a.confined(ctx) {
 		if err := a.mayKnowLease(ctx, id); err != nil {
 			return kv.LeaseInfo{}, err
 		}

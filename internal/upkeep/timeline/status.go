@@ -75,7 +75,7 @@ func (u *Uploader) Report() Report {
 		r.Exposed = errDoubted
 	case u.done.at.Before(u.basedAt) && u.lag() > u.cfg.Archive.MaxLoss: // the grace is only for outages
 		r.Exposed = errBacklog
-	case leads && (!u.status.Uploading || u.done.state.Revision == 0 && u.errs[uploadTask] == nil): // it cannot know how old the missing writes are
+	case leads && (!u.status.Uploading || u.done.state.Revision < u.inherited && u.errs[uploadTask] == nil): // it cannot know how old the missing writes are
 		r.Exposed = errNewLeader
 	case unproven && u.cfg.Archive.RestoreEmpty:
 		r.Exposed = errors.New("this member has not tried its keys on the archive yet")

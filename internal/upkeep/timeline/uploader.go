@@ -17,6 +17,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
 )
@@ -96,6 +97,8 @@ type Uploader struct {
 	status archive.Status
 	// done is the newest stop of which listings have shown all changes. Its time is when that last held for the whole state.
 	done stop
+	// inherited is the revision at which the member has begun to write.
+	inherited kv.Revision
 	// checked is like done, but a single listing has shown them all.
 	checked      stop
 	checkedIndex uint64 // where the archive has ended in that listing

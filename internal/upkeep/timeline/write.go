@@ -63,8 +63,9 @@ func (u *Uploader) write(ctx context.Context, term uint64) {
 	w := &writer{Uploader: u, term: term, began: time.Now(), generation: u.cfg.Generation(), signs: signer{bucket: &bucket{inner: u.bucket.inner}},
 		stepped: make(chan struct{}, 1), claimed: make(chan struct{}, 1)}
 	ctx, cancel := context.WithCancel(ctx)
+	inherited := u.stops.newest().state.Revision
 	u.update(func(s *archive.Status) {
-		*s, u.alarm = archive.Status{Uploading: w.leads(), Gaps: s.Gaps}, Alarm{}
+		*s, u.alarm, u.inherited = archive.Status{Uploading: w.leads(), Gaps: s.Gaps}, Alarm{}, inherited
 		if u.done = (stop{at: w.began}); !u.memo.Behind.IsZero() && u.memo.Behind.Before(w.began) {
 			u.done.at = u.memo.Behind
 		}
@@ -83,10 +84,20 @@ func (u *Uploader) write(ctx context.Context, term uint64) {
 		more, err := w.step(ctx)
 		w.stepHead.Store(w.head)
 		wait.Wake(w.stepped)
+		pause := u.interval - time.Since(began)
+		if err == nil && w.leads() && len(w.sent) > 0 && u.lacksInherited() { // it is not healthy until a listing shows them
+			pause = min(pause, max(time.Since(w.began), 100*time.Millisecond))
+		}
 		if !u.report(ctx, uploadTask, err) || !more {
-			wait.Pause(ctx, u.wake, u.interval-time.Since(began))
+			wait.Pause(ctx, u.wake, pause)
 		}
 	}
+}
+
+func (u *Uploader) lacksInherited() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.done.state.Revision < u.inherited
 }
 
 // end withdraws what holds only while the member writes.
