@@ -225,7 +225,7 @@ func TestUsage(t *testing.T) {
 	s := &script{t: t, dir: t.TempDir(), endpoints: "10.0.0.1:7000"}
 	s.run(3, "status --nonsense", "unknown flag", "replkv status --help")
 	s.run(3, "get", "missing KEY")
-	s.run(3, "member remove 3", `no command "remove"`)
+	s.run(3, "member evict 3", `no command "evict"`)
 	s.run(3, "status -o yaml", "neither text nor json")
 	s.run(3, "status", "another host", "--ca")
 	s.run(3, "serve --addr 10.0.0.1:7000", "other hosts", "--insecure")
