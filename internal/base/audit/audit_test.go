@@ -33,14 +33,14 @@ func TestFloodHidesNoOtherCaller(t *testing.T) {
 		l := New(slog.New(slog.NewTextHandler(&out, nil)))
 		ctx, stop := context.WithCancel(t.Context())
 		go l.Run(ctx)
-		for range 2 { // the first period ends by itself, and the second when the store stops
+		for round := range 2 { // the first period ends by itself, and the second when the store stops
 			for i := range 1000 {
 				l.Record(caller(fmt.Sprint("stranger", i), false), Refused, "call refused")
 				l.Record(caller("loud", true), Refused, "call refused")
 				l.Record(caller("loud", true), Admin, "member removed")
 			}
 			l.Record(caller("quiet", true), Refused, "call refused", "keys", strings.Repeat("k", 1<<20))
-			if time.Sleep(period / 2); strings.Count(out.String(), "CN=quiet") == 1 {
+			if time.Sleep(period / 2); round == 0 {
 				time.Sleep(period)
 			}
 		}
