@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/queue"
 	"github.com/replkv/replkv/replkvtest"
@@ -46,6 +47,7 @@ func (s metered) Watch(ctx context.Context, r kv.Range, opts ...kv.WatchOption) 
 
 // TestCallsPerJob also checks how long jobs wait for an idle worker, on average.
 func TestCallsPerJob(t *testing.T) {
+	sweep.Heavy(t)
 	for _, c := range []struct {
 		name                         string
 		workers, busy, rounds, burst int

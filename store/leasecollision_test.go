@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
 // A transaction creates its leases only at its end, so its keys must not draw their IDs independently.
 // In testSession, hashes of the revision 7728 with the changes 6088 and 8633 are equal.
 func TestKeysOfOneTransactionGetTheirOwnLeases(t *testing.T) {
+	sweep.Heavy(t)
 	const first, second = 6088, 8633
 	for name, rev := range map[string]kv.Revision{"control": 7727, "equal hashes": 7728} {
 		t.Run(name, func(t *testing.T) {

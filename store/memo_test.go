@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -39,6 +40,7 @@ func wantKeys(t *testing.T, s *Store, keys int) {
 // TestMemoOutlivesItsState checks that a memo serves after a crash and on the receiver of a state, although keys have been
 // created since.
 func TestMemoOutlivesItsState(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewCrashableMem()
 		l := memLoader(t, Options{FS: fs})
@@ -117,6 +119,7 @@ const smallCache = 256 << 10
 
 // TestFilterSurvivesReplace receives a state as a repair does: beside the live one, and with a small cache.
 func TestFilterSurvivesReplace(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		from, to := surveyed(t, Options{}), memLoader(t, Options{})
 		in, err := to.s.Receive(bytes.NewReader(streamFor(t, from.s, to.s)))
@@ -139,6 +142,7 @@ func TestFilterSurvivesReplace(t *testing.T) {
 
 // TestSmallFilterIsReplaced checks that a member with a large cache does not keep the filter of one with a small cache.
 func TestSmallFilterIsReplaced(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		from, to := surveyed(t, Options{CacheBytes: smallCache}), memLoader(t, Options{})
 		install(t, from.s, to.s, streamFor(t, from.s, to.s))

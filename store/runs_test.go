@@ -335,6 +335,7 @@ func TestLostLayoutIsRefused(t *testing.T) {
 
 // TestMemoKnowsMovedKeys crashes when the keys that follow the memo have moved.
 func TestMemoKnowsMovedKeys(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewCrashableMem()
 		l := memLoader(t, Options{FS: fs})

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/caddyserver/certmagic"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // afterKey calls a function once a private key has been stored.
@@ -28,6 +30,7 @@ func (s afterKey) Store(ctx context.Context, name string, content []byte) error 
 
 // certmagic stores the key, the certificate and the metadata in three calls.
 func TestInterruptedRenewalLeavesAPair(t *testing.T) {
+	sweep.Heavy(t)
 	for _, cause := range []string{"control", "control with files and a reload", "reload", "outage"} {
 		t.Run(cause, func(t *testing.T) {
 			withServers(t, func(t *testing.T, c *servers) {
@@ -69,6 +72,7 @@ func (i slowIssuer) Issue(ctx context.Context, request *x509.CertificateRequest)
 
 // Nobody else wants the lock, so the issued certificate could be kept.
 func TestOutageDuringAnOrderCausesNoSecond(t *testing.T) {
+	sweep.Heavy(t)
 	for _, outage := range []time.Duration{2 * time.Second, 7 * time.Second} {
 		t.Run(fmt.Sprint(outage), func(t *testing.T) {
 			withServers(t, func(t *testing.T, c *servers) {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/caddyserver/certmagic"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 const interCert, interKey = "pki/authorities/local/intermediate.crt", "pki/authorities/local/intermediate.key"
@@ -51,6 +53,7 @@ func (s hooked) Store(ctx context.Context, name string, content []byte) error {
 
 // Caddy stores the certificate of its authority first, and takes nothing back if the key fails.
 func TestInterruptedAuthorityLeavesAPair(t *testing.T) {
+	sweep.Heavy(t)
 	for _, pair := range []string{"root", "intermediate"} {
 		for _, cause := range []string{"control", "control with files and a canceled context", "canceled context", "outage"} {
 			t.Run(pair+", "+cause, func(t *testing.T) {
@@ -87,6 +90,7 @@ func TestInterruptedAuthorityLeavesAPair(t *testing.T) {
 // Every server renews the intermediate by its own timer, without a lock. Servers that were started together do so together.
 // Here the first is on a follower, and the second on the leader.
 func TestSimultaneousRenewalsOfAnIntermediate(t *testing.T) {
+	sweep.Heavy(t)
 	for name, apart := range map[string]time.Duration{"control": time.Second, "together": 0} {
 		t.Run(name, func(t *testing.T) {
 			withServers(t, func(t *testing.T, c *servers) {

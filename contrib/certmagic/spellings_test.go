@@ -9,11 +9,14 @@ import (
 	"time"
 
 	"github.com/caddyserver/certmagic"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // certmagic locks a name as it is spelled: in Unicode when a program manages it, and in Punycode when the cache renews it.
 // Here one renewal succeeds while another holds the other lock, and then saves nothing, as after a refusal by the authority.
 func TestRenewalsInTwoSpellingsLeaveAPair(t *testing.T) {
+	sweep.Heavy(t)
 	const ascii = "xn--bcher-kva.test"
 	for name, other := range map[string]string{"control": "other.test", "Unicode": "bücher.test"} {
 		t.Run(name, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/replkv/replkv"
 	replkvcertmagic "github.com/replkv/replkv/contrib/certmagic"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -44,6 +45,7 @@ func withServers(t *testing.T, test func(*testing.T, *servers)) {
 func (c *servers) open(i int) { c.at[i] = replkvcertmagic.New(replkv.SubStore(c.DB(i), "caddy/")) }
 
 func TestLikeFiles(t *testing.T) {
+	sweep.Heavy(t)
 	withServers(t, func(t *testing.T, c *servers) {
 		ctx, files := t.Context(), &certmagic.FileStorage{Path: t.TempDir()}
 		remote := replkvcertmagic.New(replkv.SubStore(c.Client(), "caddy/"))

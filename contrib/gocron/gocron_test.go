@@ -12,6 +12,7 @@ import (
 	"github.com/jonboulle/clockwork"
 
 	replkvgocron "github.com/replkv/replkv/contrib/gocron"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -71,6 +72,7 @@ func killFirst(t *testing.T, option func(c *replkvtest.Cluster, replica int) goc
 }
 
 func TestLockerRunsEachTickOnce(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		runs := killFirst(t, func(c *replkvtest.Cluster, i int) gocron.SchedulerOption {
 			return gocron.WithDistributedLocker(replkvgocron.NewLocker(c.DB(i), interval))

@@ -203,6 +203,7 @@ func TestBaseDoesNotOvertakeChunks(t *testing.T) {
 
 // The writes that a new leader finds may be older than MaxLoss, because the election has taken time.
 func TestNewLeaderIsHealthyOnlyWithItsPredecessorsWrites(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}

@@ -18,6 +18,7 @@ import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -159,6 +160,7 @@ func TestBatchWithUnknownLeaseAnswersItsRetryAlike(t *testing.T) {
 
 // An import with the secret keeps the IDs of leases. Those of keys with a TTL then belong to revisions that a younger cluster has yet to reach.
 func TestCredentialCannotReuseAnImportedLease(t *testing.T) {
+	sweep.Heavy(t)
 	for name, offset := range map[string]kv.LeaseID{"control: another ID": 5, "the ID of a later revision": 0} {
 		t.Run(name, func(t *testing.T) {
 			withListed(t, 3, func(t *testing.T, l *listed) {

@@ -13,6 +13,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -128,6 +129,7 @@ func copyIsRefused(t *testing.T, config func(int, *replkv.Config)) {
 }
 
 func TestRolloutUnderAnotherName(t *testing.T) {
+	sweep.Heavy(t)
 	inProduction(t, func(t *testing.T, c *Cluster, s *nameServer) {
 		const renamed = "renamed:1"
 		running := []string{"m0:1", "m1:1", "m2:1"}

@@ -13,6 +13,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 func archivedRevision(t *testing.T, b archive.Bucket) replkv.Revision {
@@ -25,6 +26,7 @@ func archivedRevision(t *testing.T, b archive.Bucket) replkv.Revision {
 }
 
 func TestShutdownOfAll(t *testing.T) {
+	sweep.Heavy(t)
 	for name, test := range map[string]struct {
 		outage, leaderAfter time.Duration
 		failures            int

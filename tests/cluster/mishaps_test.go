@@ -10,6 +10,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // This file has restores that go wrong in part. The next one must still work.
@@ -41,6 +42,7 @@ func TestAvoidedBaseIsNotCountedOn(t *testing.T) {
 
 // TestSurvivorOfRestoreWithoutData loses a restored cluster before its first chunk, so the next one begins at the same point.
 func TestSurvivorOfRestoreWithoutData(t *testing.T) {
+	sweep.Heavy(t)
 	diskless(t, true, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
 		b.SetFaults(func(verb, name string) membucket.Fault {
 			return map[bool]membucket.Fault{true: membucket.Fail}[verb == "put" && strings.Contains(name, "/log/")]
@@ -69,6 +71,7 @@ func TestSurvivorOfRestoreWithoutData(t *testing.T) {
 
 // TestClaimOfFailedFounding has the bucket fail right after a founder's claim. Then the old members return.
 func TestClaimOfFailedFounding(t *testing.T) {
+	sweep.Heavy(t)
 	diskless(t, true, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
 		var claimed atomic.Bool
 		for i := range 3 {

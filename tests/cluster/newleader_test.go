@@ -9,10 +9,12 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // The predecessor's writes may need several chunks. The first one says nothing about the others.
 func TestNewLeaderIsHealthyOnlyWithItsWholeBacklog(t *testing.T) {
+	sweep.Heavy(t)
 	for name, rounds := range map[string]int{"control: one chunk": 1, "several chunks": 12} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -51,6 +53,7 @@ func TestNewLeaderIsHealthyOnlyWithItsWholeBacklog(t *testing.T) {
 
 // A new leader uploads a chunk even if the archive has every write. If the first listing is late, it looks again only after 2/5 of MaxLoss.
 func TestNewLeaderOfAnArchivedClusterIsHealthySoon(t *testing.T) {
+	sweep.Heavy(t)
 	for name, fault := range map[string]membucket.Fault{"control": membucket.None, "late listings": membucket.Stale} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

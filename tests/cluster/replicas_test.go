@@ -14,6 +14,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -265,6 +266,7 @@ func TestLostDiskWithInitialCluster(t *testing.T) {
 
 // TestTwinWaitsForSilence starts a copy of a member's directory beside the original.
 func TestTwinWaitsForSilence(t *testing.T) {
+	sweep.Heavy(t)
 	for name, how := range map[string]struct {
 		running bool // the copy is made while the member runs
 		leader  int
@@ -380,6 +382,7 @@ func TestNewerDataIsKept(t *testing.T) {
 
 // TestOldDiskOfEarlierFounding covers each way to found a cluster that has the ID of an earlier one, or the same name.
 func TestOldDiskOfEarlierFounding(t *testing.T) {
+	sweep.Heavy(t)
 	for _, how := range []string{"list", "list at format 1", "name"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()

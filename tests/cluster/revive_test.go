@@ -16,6 +16,7 @@ import (
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -57,6 +58,7 @@ func (c *Cluster) loseDisks(members ...int) {
 }
 
 func TestAllDisksAreLost(t *testing.T) {
+	sweep.Heavy(t)
 	for name, byName := range map[string]bool{"a name": true, "a list": false} {
 		t.Run(name, func(t *testing.T) {
 			diskless(t, byName, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
@@ -87,6 +89,7 @@ func TestAllDisksAreLost(t *testing.T) {
 }
 
 func TestNoRestoreBesideHiddenCluster(t *testing.T) {
+	sweep.Heavy(t)
 	diskless(t, true, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
 		isNew := func(addr string) bool { return addr >= "m3" }
 		c.in.Registry.Distort(func(asker string, listed []string) []string {
@@ -106,6 +109,7 @@ func TestNoRestoreBesideHiddenCluster(t *testing.T) {
 }
 
 func TestFoundersWaitForUsableArchive(t *testing.T) {
+	sweep.Heavy(t)
 	diskless(t, true, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
 		b.SetFaults(func(string, string) membucket.Fault { return membucket.Fail })
 		c.loseDisks(0, 1, 2)

@@ -16,6 +16,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -251,6 +252,7 @@ func TestLostClaimsDoNotFork(t *testing.T) {
 
 // TestRequestsPerHour checks the table in docs/backup.md.
 func TestRequestsPerHour(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const share = 30 // of an hour

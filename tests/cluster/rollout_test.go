@@ -15,6 +15,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // These tests act on a replica's answers at once, as an orchestrator does.
@@ -42,6 +43,7 @@ func (c *Cluster) kill(members ...int) {
 }
 
 func TestRolloutWithoutShutdown(t *testing.T) {
+	sweep.Heavy(t)
 	replicas(t, 3, func(t *testing.T, c *Cluster) {
 		for old := range 3 {
 			i := c.surge()
@@ -257,6 +259,7 @@ func TestVotersWithoutEffect(t *testing.T) {
 }
 
 func TestRestartDoesNotMakeANewReplicaReady(t *testing.T) {
+	sweep.Heavy(t)
 	replicas(t, 3, func(t *testing.T, c *Cluster) {
 		c.Lead(2)
 		i := c.deploy(c.in.Add())

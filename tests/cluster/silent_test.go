@@ -13,12 +13,14 @@ import (
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
 
 // TestRestoreBesideSilentAddresses loses three nodes whose addresses stay in the name. One has a write that the archive lacks,
 // and comes back after the restore.
 func TestRestoreBesideSilentAddresses(t *testing.T) {
+	sweep.Heavy(t)
 	diskless(t, true, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
 		b.SetFaults(always("", membucket.Fail))
 		c.writeRound(1, 10)
@@ -89,6 +91,7 @@ func TestNoEmptyClusterOverClaims(t *testing.T) {
 }
 
 func TestSignsThatPileUp(t *testing.T) {
+	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}

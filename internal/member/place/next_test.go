@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -165,6 +166,7 @@ func worlds() (all []world) {
 }
 
 func TestEveryStateOfThree(t *testing.T) {
+	sweep.Heavy(t)
 	seen, n := map[string]bool{}, len(conditions)+1
 	for _, search := range []Search{ByAddress, ByList, ByName} {
 		for choice := range (n - 1) * n * n {
@@ -195,6 +197,7 @@ func TestStatesOfFive(t *testing.T) {
 // TestOneFounding lets replicas found from a name in any order, while they restart, and look-ups and greetings fail. They
 // are too few for two clusters that do not overlap.
 func TestOneFounding(t *testing.T) {
+	sweep.Heavy(t)
 	for seed := range uint64(600) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		voters := 3 + 2*rng.IntN(2)
