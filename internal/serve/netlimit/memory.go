@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -27,20 +26,6 @@ const (
 	// relieveEvery limits how often a listener compares its connections.
 	relieveEvery = 10 * time.Millisecond
 )
-
-// byAddr finds a call's connection by its remote address. This works because gRPC passes on the
-// net.Addr value that it received from the connection, which is a pointer in the case of TCP.
-var byAddr sync.Map // net.Addr -> *conn
-
-func connOf(ctx context.Context) *conn {
-	p, ok := peer.FromContext(ctx)
-	if !ok || p.Addr == nil {
-		return nil
-	}
-	c, _ := byAddr.Load(p.Addr)
-	found, _ := c.(*conn)
-	return found
-}
 
 // Unary counts the messages of unary calls.
 func Unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
@@ -87,8 +72,7 @@ func (s countedStream) SendMsg(m any) error {
 
 // HTTPState is an http.Server's ConnState. It limits the incomplete requests of HTTP/1 like those of gRPC.
 func HTTPState(raw net.Conn, state http.ConnState) {
-	found, _ := byAddr.Load(raw.RemoteAddr())
-	switch c, _ := found.(*conn); {
+	switch c := find(raw.LocalAddr(), raw.RemoteAddr()); {
 	case c == nil:
 	case state == http.StateNew:
 		c.foreign.Store(false)

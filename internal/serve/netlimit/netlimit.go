@@ -64,7 +64,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 	c := &conn{Conn: raw, owner: l, turn: make(chan struct{}, 1)}
 	c.heard.Store(l.now())
-	byAddr.Store(raw.RemoteAddr(), c)
+	c.register()
 	l.mu.Lock()
 	var quiet *conn
 	if len(l.conns) >= l.limit {
@@ -183,7 +183,7 @@ func (c *conn) Close() error {
 	delete(c.owner.conns, c)
 	c.pauseLocked(false)
 	c.owner.mu.Unlock()
-	byAddr.CompareAndDelete(c.Conn.RemoteAddr(), c)
+	c.unregister()
 	c.owner.unread.Add(-c.unread.end())
 	c.owner.unfinished.Add(-c.unfinished.end())
 	return c.Conn.Close()
