@@ -38,7 +38,7 @@ func TestCredentialCannotRevokeTheNextLease(t *testing.T) {
 				var done atomic.Bool
 				var wg sync.WaitGroup
 				wg.Go(func() {
-					for !done.Load() {
+					for n := 0; n < 20*keys && !done.Load(); n++ { // virtual time stands still until this loop ends
 						rev, _ := mail.Revision(ctx)
 						var round sync.WaitGroup
 						for i := range kv.Revision(8) {

@@ -279,6 +279,8 @@ func TestRestartDoesNotMakeANewReplicaReady(t *testing.T) {
 func TestShutdownKeepsTheQuorumDuringAnElection(t *testing.T) {
 	diskless(t, true, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
 		c.Lead(0)
+		c.Delay(1, 2, 20*time.Millisecond) // without a delay, an election may begin and end between two looks
+		c.Delay(2, 1, 20*time.Millisecond)
 		c.kill(0)
 		i := 1
 		c.watch("an election", func() bool { i = 3 - i; return c.DB(i).Status().LeaderID == "" })
