@@ -190,6 +190,7 @@ func TestAuditLog(t *testing.T) {
 			}
 		}
 		c.as("old", -time.Hour).Get(ctx, "old/k")
+		synctest.Wait() // the member logs after it has answered
 		if got := c.log.take("audit=refused", "handshake failed", "CN=old", "expired"); len(got) == 0 {
 			t.Error("an expired credential leaves no line")
 		}
