@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -31,7 +30,7 @@ type Engine struct {
 	depth        atomic.Int32    // number of sublevels in level 0
 	live         atomic.Int64    // size of the files that contain the current data
 	due          atomic.Bool     // whether the two fields above are about to be updated
-	measuring    sync.Mutex      // prevents an older measurement from replacing a newer one
+	measuring    wait.Lock       // prevents an older measurement from replacing a newer one
 	flattened    pebble.TableNum // the table that flatten chose last; guarded by measuring
 	tables       atomic.Int64    // number of tables created by flushes and compactions since the engine was opened
 	failed       *failure

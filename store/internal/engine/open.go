@@ -47,6 +47,7 @@ func (e *Engine) Open(dir string, o Options) error {
 		return fmt.Errorf("open state: %w", err)
 	}
 	e.Dir, e.closed, e.files, e.scheduler = dir, make(chan struct{}), files, disk.NewScheduler()
+	e.measuring = wait.NewLock()
 	e.manifestSums = &manifestSums{FS: files, dir: dir, files: map[string]written{}}
 	running, stop := context.WithCancel(context.Background())
 	e.workers, e.endWorkers = wait.NewPool(running), stop
