@@ -261,6 +261,7 @@ func TestRequestsPerHour(t *testing.T) {
 		c.archived()
 		for _, most := range []struct{ put, list int }{{0, 720}, {1800, 4000}} {
 			time.Sleep(30 * time.Second)
+			synctest.Wait() // a listing at this instant belongs to the time before
 			calls := map[string]int{}
 			b.SetFaults(func(verb, _ string) membucket.Fault { calls[verb] += share; return membucket.None })
 			for range time.Hour / share / time.Second {

@@ -162,13 +162,33 @@ func TestRepairTakesTheLastRoom(t *testing.T) {
 		c := NewCluster(t, 3)
 		c.Lead(0)
 		d := c.starve(2, manifests)
-		c.setNoise(0, "more", 8)
+		// It misses a fixed number of entries. Many more would take the room that the state needs.
+		for n := 0; n == 0 || c.DB(2).Status().LastLogIndex == c.DB(0).Status().LastLogIndex; n++ {
+			if n > 16 {
+				t.Fatal("the member does not stop storing entries")
+			}
+			c.setNoise(0, fmt.Sprint("fill", n), 1)
+			time.Sleep(electionTimeout)
+		}
+		c.setNoise(0, "more", 3)
 		c.says(0, "m2 stores no entries")
 		c.flush(0)
 		c.flush(1)
+		c.Cut(0, 2) // so that the state arrives before the entries
 		d.leave(max(c.DB(0).Status().StateBytes, c.DB(1).Status().StateBytes) + keptForOpen - noiseBytes)
+		c.watch("the state", func() bool { return d.free() < keptForOpen })
+		c.Heal()
+		last := c.DB(0).Status().LastLogIndex
+		c.watch("the entries", func() bool {
+			free := d.free()
+			stored := c.DB(2).Status().LastLogIndex >= last
+			if !stored && free > 2*keptForOpen {
+				t.Fatal("the member has given up the fetched state")
+			}
+			return stored
+		})
 		c.wait("a repair", func() bool { return c.DB(2).Status().Repair.Repairs > 0 })
-		c.finds(2, "more7")
+		c.finds(2, "more2")
 	})
 }
 
