@@ -107,6 +107,26 @@ func replaySeed() uint64 {
 		return 0
 	}
 `},
+	// Goroutines that wake each other share a time slice, and run ahead of the queue. Without its end, they could keep
+	// the goroutine that would stop them from ever running. So the slice is a number of turns.
+	{"runtime/proc.go", "func runqget(pp *p) (gp *g, inheritTime bool) {\n", `// replayTurns counts the turns of the current time slice.
+var replayTurns int
+
+func runqget(pp *p) (gp *g, inheritTime bool) {
+	if next := pp.runnext.ptr(); next != nil && next.bubble != nil && replayTurns >= 10_000 {
+		pp.runnext = 0
+		runqput(pp, next, false)
+	}
+	if gp, inheritTime = replayNextInQueue(pp); gp != nil && gp.bubble != nil {
+		if replayTurns++; !inheritTime {
+			replayTurns = 0
+		}
+	}
+	return gp, inheritTime
+}
+
+func replayNextInQueue(pp *p) (gp *g, inheritTime bool) {
+`},
 	// The scheduler checks its global queue on every 61st turn. While a bubble is running, only count
 	// turns inside bubbles.
 	{"runtime/proc.go", "\tif !inheritTime {\n\t\tmp.p.ptr().schedtick++\n\t}\n",
