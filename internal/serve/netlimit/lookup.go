@@ -3,7 +3,6 @@ package netlimit
 import (
 	"context"
 	"net"
-	"reflect"
 	"sync"
 
 	"google.golang.org/grpc/peer"
@@ -11,53 +10,38 @@ import (
 
 // gRPC tells a call only the two net.Addr values of its connection. This file finds the connection by them.
 
-// byRemote has the connections whose remote address is a pointer, as with TCP and Unix sockets.
+// byRemote has one connection for each remote address. With TCP and Unix sockets, each has its own pointer. In-memory
+// connections may all have the same address.
 var byRemote sync.Map // net.Addr -> *conn
 
-// isPointer reports whether an address identifies its connection. Plain values do not: all in-memory connections of a
-// process may have the same one.
-func isPointer(a net.Addr) bool { return reflect.ValueOf(a).Kind() == reflect.Pointer }
-
-// linkedAddr is the local address of every other connection.
+// linkedAddr is the local address of a connection whose remote address was taken. The others keep the type of theirs,
+// because applications may depend on it.
 type linkedAddr struct {
 	net.Addr
 	conn *conn
 }
 
 func (c *conn) LocalAddr() net.Addr {
-	if isPointer(c.RemoteAddr()) {
-		return c.Conn.LocalAddr()
+	if c.linked {
+		return linkedAddr{c.Conn.LocalAddr(), c}
 	}
-	return linkedAddr{c.Conn.LocalAddr(), c}
-}
-
-func (c *conn) register() {
-	if remote := c.RemoteAddr(); isPointer(remote) {
-		byRemote.Store(remote, c)
-	}
-}
-
-func (c *conn) unregister() {
-	if remote := c.RemoteAddr(); isPointer(remote) {
-		byRemote.CompareAndDelete(remote, c)
-	}
+	return c.Conn.LocalAddr()
 }
 
 // find returns the connection with these addresses, or nil if no Listener has accepted it.
 func find(local, remote net.Addr) *conn {
-	if isPointer(remote) {
-		found, _ := byRemote.Load(remote)
-		c, _ := found.(*conn)
-		return c
+	if linked, ok := local.(linkedAddr); ok {
+		return linked.conn
 	}
-	linked, _ := local.(linkedAddr)
-	return linked.conn
+	found, _ := byRemote.Load(remote)
+	c, _ := found.(*conn)
+	return c
 }
 
 // connOf returns the connection of a call, or nil.
 func connOf(ctx context.Context) *conn {
 	p, ok := peer.FromContext(ctx)
-	if !ok {
+	if !ok || p.Addr == nil {
 		return nil
 	}
 	return find(p.LocalAddr, p.Addr)

@@ -64,7 +64,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 	c := &conn{Conn: raw, owner: l, turn: make(chan struct{}, 1)}
 	c.heard.Store(l.now())
-	c.register()
+	_, c.linked = byRemote.LoadOrStore(raw.RemoteAddr(), c)
 	l.mu.Lock()
 	var quiet *conn
 	if len(l.conns) >= l.limit {
@@ -107,6 +107,7 @@ func (l *Listener) quietestLocked() *conn {
 type conn struct {
 	net.Conn
 	owner   *Listener
+	linked  bool         // see linkedAddr
 	ready   atomic.Bool  // whether the handshake is complete
 	heard   atomic.Int64 // when something was last read
 	begun   atomic.Bool  // whether the first byte has been read
@@ -183,7 +184,7 @@ func (c *conn) Close() error {
 	delete(c.owner.conns, c)
 	c.pauseLocked(false)
 	c.owner.mu.Unlock()
-	c.unregister()
+	byRemote.CompareAndDelete(c.RemoteAddr(), c)
 	c.owner.unread.Add(-c.unread.end())
 	c.owner.unfinished.Add(-c.unfinished.end())
 	return c.Conn.Close()
