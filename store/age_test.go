@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
@@ -63,7 +64,7 @@ func TestStartReadsLittleHistory(t *testing.T) {
 			if _, err := l.s.Flush(); err != nil {
 				t.Fatal(err)
 			}
-			s := openWith(t, Options{FS: mem.CrashClone(vfs.CrashCloneCfg{})})
+			s := openWith(t, Options{FS: memclone.Crash(mem, vfs.CrashCloneCfg{})})
 			defer s.Close()
 			return s.eng.Load().index.TestHooks().Stats().Replay
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/kvmodel"
 	"github.com/replkv/replkv/internal/testkit/sweep"
@@ -501,7 +502,7 @@ func runHistory(t *testing.T, rng *rand.Rand, sc *script, check func(s *Store, m
 				t.Fatalf("after Close the applied index is %d, want %d", durable, next)
 			}
 		case 3: // crash: lose unsynced data, then apply it again
-			fs = fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
+			fs = memclone.Crash(fs, vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
 			s.Close()
 			s = openLimited(t, fs, modelLimits())
 			at := s.State().Index

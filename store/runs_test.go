@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/interrupt"
 	"github.com/replkv/replkv/internal/testkit/sweep"
@@ -350,7 +351,7 @@ func TestMemoKnowsMovedKeys(t *testing.T) {
 			t.Fatal("nothing has moved", err)
 		}
 		crashed := &loader{tb: t}
-		crashed.open(Options{FS: fs.CrashClone(vfs.CrashCloneCfg{})})
+		crashed.open(Options{FS: memclone.Crash(fs, vfs.CrashCloneCfg{})})
 		defer crashed.s.Close()
 		wantFilter(t, crashed.s, 6000)
 	})

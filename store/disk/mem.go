@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/replkv/replkv/internal/base/memclone"
 )
 
 // Mem is a file system in memory that keeps track of what has been synced.
@@ -19,10 +21,10 @@ func NewMem() *Mem { return vfs.NewCrashableMem() }
 // Deprecated: only replkv itself needs it.
 func Crash(fs *Mem, seed uint64) *Mem {
 	rng := rand.New(rand.NewPCG(seed, 0))
-	return fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
+	return memclone.Crash(fs, vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
 }
 
 // CrashHard is like Crash, but the copy contains only what has been synced.
 //
 // Deprecated: only replkv itself needs it.
-func CrashHard(fs *Mem) *Mem { return fs.CrashClone(vfs.CrashCloneCfg{}) }
+func CrashHard(fs *Mem) *Mem { return memclone.Crash(fs, vfs.CrashCloneCfg{}) }
