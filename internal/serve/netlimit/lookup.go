@@ -21,6 +21,14 @@ type linkedAddr struct {
 	conn *conn
 }
 
+// register lets find return c.
+func (c *conn) register() {
+	if inner, ok := c.Conn.(*conn); ok { // the listener is limited twice, and the server uses c
+		byRemote.CompareAndDelete(c.RemoteAddr(), inner)
+	}
+	_, c.linked = byRemote.LoadOrStore(c.RemoteAddr(), c)
+}
+
 func (c *conn) LocalAddr() net.Addr {
 	if c.linked {
 		return linkedAddr{c.Conn.LocalAddr(), c}
@@ -28,7 +36,8 @@ func (c *conn) LocalAddr() net.Addr {
 	return c.Conn.LocalAddr()
 }
 
-// find returns the connection with these addresses, or nil if no Listener has accepted it.
+// find returns the connection with these addresses, or nil. An in-memory connection that no Listener has accepted
+// is mistaken for an accepted one with the same remote address.
 func find(local, remote net.Addr) *conn {
 	if linked, ok := local.(linkedAddr); ok {
 		return linked.conn

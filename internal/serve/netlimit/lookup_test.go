@@ -65,3 +65,28 @@ func TestConnectionsWithEqualAddresses(t *testing.T) {
 		})
 	}
 }
+
+// A member limits Config.Listener, which the application may have limited already.
+func TestListenerLimitedTwice(t *testing.T) {
+	raw, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer raw.Close()
+	client, err := net.Dial("tcp", raw.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	c, err := New(New(raw, 10), 10).Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, ok := c.LocalAddr().(*net.TCPAddr); !ok {
+		t.Errorf("the local address has become a %T", c.LocalAddr())
+	}
+	if find(c.LocalAddr(), c.RemoteAddr()) != c {
+		t.Error("calls are not counted for the outer connection")
+	}
+}

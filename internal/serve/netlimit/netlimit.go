@@ -64,7 +64,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 	c := &conn{Conn: raw, owner: l, turn: make(chan struct{}, 1)}
 	c.heard.Store(l.now())
-	_, c.linked = byRemote.LoadOrStore(raw.RemoteAddr(), c)
+	c.register()
 	l.mu.Lock()
 	var quiet *conn
 	if len(l.conns) >= l.limit {
