@@ -12,6 +12,9 @@ import (
 )
 
 // Crash is like fs.CrashClone(cfg), but cannot deadlock. fs is a *vfs.MemFS, which this package may not import.
+//
+// It waits for a moment in which nothing changes the disk. Members leave such moments, but goroutines that do
+// nothing except write may not.
 func Crash[FS interface{ CrashClone(Cfg) FS }, Cfg any](fs FS, cfg Cfg) FS {
 	mu, ok := field(fs, "cloneMu").(*sync.RWMutex)
 	if !ok { // an application has raised Pebble
