@@ -218,11 +218,12 @@ func (d *distrust) replace(leader, addr string, term uint64) {
 	d.replaced[leader] = replacement{times: d.replaced[leader].times + 1, at: time.Now()}
 }
 
-// relent ends the refusal if the leader has no fault any more. The other followers then may never refuse it, and this
-// member would only cut itself off. A leader that has stepped down sends nothing in its term anyway.
+// relent ends the refusal if the leader has no fault any more, and a majority no longer distrusts it. This member would
+// then only cut itself off. The probe alone is not enough: a refused leader writes nothing, so its slow disk looks cured.
 func (d *distrust) relent() bool {
 	s, r := d.refusal.Load(), &LeaderReport{}
-	if r.Condition, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, s.leader, s.addr); d.fault(r) != nil {
+	r.Condition, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, s.leader, s.addr)
+	if d.fault(r) != nil || d.quorumDistrusts(s.leader, s.term) {
 		return false
 	}
 	d.refusal.Store(nil)

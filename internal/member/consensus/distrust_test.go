@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"maps"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,6 +46,30 @@ func TestRefusalEndsWithTheFault(t *testing.T) {
 		<-time.After(2 * timeout)
 		if err := follower.CheckLeader(term); err != nil {
 			t.Errorf("after the fault: %v", err)
+		}
+	})
+}
+
+// TestMajorityKeepsRefusing has both followers refuse a leader. Its writes then stop, so a slow disk looks cured.
+func TestMajorityKeepsRefusing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNet(t, "a", "b", "c")
+		if _, _, err := n.nodes["a"].Commit(t.Context(), epoch); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		id, addr, _ := n.nodes["a"].Leader()
+		term := n.nodes[id].Raft().CurrentTerm()
+		followers := maps.Clone(n.nodes)
+		delete(followers, id)
+		for _, f := range followers {
+			f.distrust.term.Store(term)
+			f.distrust.refusal.Store(&refusal{id, addr, term, time.Now().Add(f.distrust.takes(timeouts.Refuse))})
+		}
+		for name, f := range followers {
+			if f.distrust.relent() {
+				t.Errorf("%s accepts the leader again, although a majority refuses it", name)
+			}
 		}
 	})
 }
