@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -129,7 +130,7 @@ func (d *distrust) check() {
 	if d.term.Swap(term) != term {
 		n.cfg.Logger.Warn("the leader does not work properly", "leader", id, "fault", fault)
 	}
-	if d.quorumDistrusts(id, term) {
+	if d.quorumDistrusts(n.cfg.Ctx, id, term) {
 		n.cfg.Logger.Warn("replacing the leader, because a majority agrees that it does not work properly", "leader", id, "fault", fault)
 		d.replace(id, addr, term)
 	}
@@ -181,10 +182,10 @@ func (d *distrust) lasts(fault error, asked time.Time) bool {
 
 // quorumDistrusts asks the other followers. The leader does not count, so those that distrust it
 // can elect another one without it.
-func (d *distrust) quorumDistrusts(leader string, term uint64) bool {
+func (d *distrust) quorumDistrusts(ctx context.Context, leader string, term uint64) bool {
 	n, voters := d.node, d.node.Voters()
 	agrees := func(v raft.Server) bool {
-		c, err := n.cfg.Peers.Probe(n.cfg.Ctx, string(v.ID), string(v.Address))
+		c, err := n.cfg.Peers.Probe(ctx, string(v.ID), string(v.Address))
 		return err == nil && c.Distrusts == term
 	}
 	votes := 1
@@ -218,12 +219,15 @@ func (d *distrust) replace(leader, addr string, term uint64) {
 	d.replaced[leader] = replacement{times: d.replaced[leader].times + 1, at: time.Now()}
 }
 
-// relent ends the refusal if the leader has no fault any more, and a majority no longer distrusts it. This member would
-// then only cut itself off. The probe alone is not enough: a refused leader writes nothing, so its slow disk looks cured.
+// relent ends a refusal that would only cut off this member: the leader has no fault any more, and no majority
+// distrusts it. The probe alone is not enough, because a refused leader writes nothing, so its slow disk looks cured.
+// Once a majority refuses a leader, it is therefore replaced even if its fault ends.
 func (d *distrust) relent() bool {
 	s, r := d.refusal.Load(), &LeaderReport{}
 	r.Condition, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, s.leader, s.addr)
-	if d.fault(r) != nil || d.quorumDistrusts(s.leader, s.term) {
+	ctx, cancel := context.WithTimeout(d.node.cfg.Ctx, d.takes(timeouts.Round)) // a silent voter must not prolong the refusal
+	defer cancel()
+	if d.fault(r) != nil || d.quorumDistrusts(ctx, s.leader, s.term) {
 		return false
 	}
 	d.refusal.Store(nil)

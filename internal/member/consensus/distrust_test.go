@@ -1,7 +1,7 @@
 package consensus
 
 import (
-	"maps"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -50,8 +50,8 @@ func TestRefusalEndsWithTheFault(t *testing.T) {
 	})
 }
 
-// TestMajorityKeepsRefusing has both followers refuse a leader. Its writes then stop, so a slow disk looks cured.
-func TestMajorityKeepsRefusing(t *testing.T) {
+// TestRefusalLastsWithItsMajority has both followers refuse a leader that shows no fault.
+func TestRefusalLastsWithItsMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNet(t, "a", "b", "c")
 		if _, _, err := n.nodes["a"].Commit(t.Context(), epoch); err != nil {
@@ -60,16 +60,20 @@ func TestMajorityKeepsRefusing(t *testing.T) {
 		synctest.Wait()
 		id, addr, _ := n.nodes["a"].Leader()
 		term := n.nodes[id].Raft().CurrentTerm()
-		followers := maps.Clone(n.nodes)
-		delete(followers, id)
+		followers := slices.DeleteFunc([]string{"a", "b", "c"}, func(f string) bool { return f == id })
 		for _, f := range followers {
-			f.distrust.term.Store(term)
-			f.distrust.refusal.Store(&refusal{id, addr, term, time.Now().Add(f.distrust.takes(timeouts.Refuse))})
+			d := n.nodes[f].distrust
+			d.term.Store(term)
+			d.refusal.Store(&refusal{id, addr, term, time.Now().Add(d.takes(timeouts.Refuse))})
 		}
-		for name, f := range followers {
-			if f.distrust.relent() {
-				t.Errorf("%s accepts the leader again, although a majority refuses it", name)
-			}
+		d := n.nodes[followers[0]].distrust
+		if d.relent() {
+			t.Fatal("a follower accepts the leader again, although a majority refuses it")
+		}
+		n.silent.Store(followers[1])
+		began := time.Now()
+		if ended := d.relent(); !ended || time.Since(began) > d.takes(timeouts.Round) {
+			t.Errorf("with a silent follower, relent returned %v after %v", ended, time.Since(began))
 		}
 	})
 }

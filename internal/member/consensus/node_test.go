@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/testkit/sweep"
@@ -33,6 +34,7 @@ type network struct {
 	heartbeats, probes atomic.Int64  // requests without entries
 	confirms           atomic.Int64  // Confirm requests
 	hold               chan struct{} // if not nil, probes wait until it is closed
+	silent             atomic.Value  // the ID of a node that does not answer Probe
 }
 
 // newNet starts the nodes of a new cluster.
@@ -166,7 +168,11 @@ func (peers) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.Appe
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-func (p peers) Probe(_ context.Context, id, _ string) (transport.Condition, error) {
+func (p peers) Probe(ctx context.Context, id, _ string) (transport.Condition, error) {
+	if p.net.silent.Load() == id {
+		wait.Pause(ctx, nil, p.net.nodes[id].cfg.ElectionTimeout)
+		return transport.Condition{}, context.DeadlineExceeded
+	}
 	return p.net.nodes[id].Condition(), nil
 }
 
