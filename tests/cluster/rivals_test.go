@@ -259,6 +259,7 @@ func TestRequestsPerHour(t *testing.T) {
 		b := &membucket.Bucket{}
 		c := NewCluster(t, 3, patient(5*time.Second), archivedTo(b))
 		c.archived()
+		c.writeRound(1, 10) // makes the followers read every claim of the start, which they do only once
 		for _, most := range []struct{ put, list int }{{0, 720}, {1800, 4000}} {
 			time.Sleep(30 * time.Second)
 			synctest.Wait() // a listing at this instant belongs to the time before
