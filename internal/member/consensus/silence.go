@@ -26,9 +26,12 @@ func (w *leaderWatch) watchSilence() {
 			return
 		case <-timer.C:
 		}
-		silent := time.Since(w.node.Raft().LastContact())
+		contact := w.node.Raft().LastContact()
+		silent := time.Since(contact)
 		if id, _, self := w.node.Leader(); id == "" || self {
 			silent = 0 // there is no other leader to wait for
+		} else if contact.IsZero() {
+			silent = 0 // a rejected append names the leader, but raft does not count it as contact
 		}
 		if silent >= limit {
 			w.node.lookForLeader()
