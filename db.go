@@ -14,6 +14,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/backlog"
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/verbs"
@@ -67,6 +68,7 @@ type DB struct {
 	watches    *watch.Hub
 	turns      verbs.Turns // for Updates
 	events     *events
+	busy       *busy.Meter
 	failing    *failing.Board
 	counts     counts
 	readers    *wait.Pool    // runs reads that may wait for the disk

@@ -81,7 +81,7 @@ const (
 
 // HealthHandler returns a handler for the probes of Kubernetes and of load balancers. /livez fails
 // with 503 once the store has stopped, so that the process is restarted. /readyz makes a linearizable
-// read. It fails if that takes three election timeouts, and while Status.Health is Unavailable for
+// read. It fails if that takes three election timeouts (up to nine in a busy process), and while Status.Health is Unavailable for
 // another reason than an election. With Config.Voters, a replica that has just joined passes only once
 // the next replica may be stopped (docs/membership.md). The body is the verdict, which names members and directories but
 // contains no data.
@@ -214,7 +214,7 @@ func (j judged) Leader() (string, <-chan struct{}) {
 
 // facts gathers what the verdict depends on. s is complete except for the verdict.
 func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
-	f := &health.Facts{Now: time.Now(), ElectionTimeout: db.cfg.ElectionTimeout, ID: s.ID, Addr: s.Addr, Stopped: s.Err,
+	f := &health.Facts{Now: time.Now(), ElectionTimeout: db.cfg.ElectionTimeout, Allowance: db.busy.Allowance(), ID: s.ID, Addr: s.Addr, Stopped: s.Err,
 		Members: members, JoinsByItself: db.cfg.Secret != "" || db.cfg.waits() || db.cfg.Voters > 0, Leaderless: min(time.Since(s.LastContact), time.Since(db.began)),
 		MayVote: s.MayVote, Committed: db.state.State().CommandTerm >= s.Term, Unapplied: s.CommitIndex - s.AppliedIndex, ReadWait: db.node.ReadWait(),
 		Damage: s.Scrub.Damage, Difference: s.Comparison.Difference, Others: s.Comparison.Others, RepairErr: s.Repair.Err, Kept: s.Repair.Kept,
@@ -274,7 +274,7 @@ func (db *DB) condition() transport.Condition {
 		c.Problem = fmt.Sprintf("member %s has given up the leadership", db.cfg.ID)
 		return c
 	}
-	l := health.Leading{Now: time.Now(), ElectionTimeout: db.cfg.ElectionTimeout, ID: db.cfg.ID, Members: db.peerFacts(db.node.Configuration().Servers),
+	l := health.Leading{Now: time.Now(), ElectionTimeout: db.busy.Allow(db.cfg.ElectionTimeout), ID: db.cfg.ID, Members: db.peerFacts(db.node.Configuration().Servers),
 		LastIndex: db.node.Raft().LastIndex(), Damaged: db.scrubStatus().Damage != nil, Sending: c.Sending > 0, SlowCommits: db.node.SlowCommits(),
 		Wanted: db.group.Wanted(), CrowdedZone: db.group.CrowdedZone()}
 	grade, _ := db.dir.Grade()

@@ -15,7 +15,9 @@ import (
 
 	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/backlog"
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge"
@@ -28,6 +30,7 @@ import (
 	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/internal/member/watch"
 	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/internal/upkeep/certificate"
@@ -72,6 +75,7 @@ func open(cfg Config) (_ *DB, err error) {
 	}
 	db := &DB{cfg: cfg, log: cfg.Logger, began: time.Now(), failing: failing.NewBoard(cfg.Logger), audit: audit.New(cfg.Logger), gate: guard,
 		gone: make(chan struct{}), backups: make(chan struct{}, maxBackups), leaseLists: make(chan struct{}, maxLeaseLists)}
+	db.busy = busy.NewMeter(timeouts.MostAllowance.Of(cfg.ElectionTimeout), timeouts.TurnMemory.Of(cfg.ElectionTimeout), cfg.edges().Turn)
 	db.door = bridge.NewDoor(bridged{db})
 	db.ctx, db.cancel = context.WithCancelCause(context.Background())
 	if err := db.open(); err != nil {
@@ -176,7 +180,7 @@ func (c *Config) dataDir() datadir.Config {
 func (db *DB) openTransport() (err error) {
 	addr := cmp.Or(db.cfg.Addr, datadir.LocalAddr)
 	id := db.dir.Identity.Claim()
-	db.trans, err = transport.New(transport.Config{
+	cfg := transport.Config{
 		ID: db.cfg.ID, Addr: addr,
 		Cluster: db.dir.Identity.Cluster(), Incarnation: id.Incarnation, Since: id.Since, Starts: membership.Starts(id.Starts), Release: db.cfg.release(),
 		Resolve:   func(id string) (string, bool) { return db.group.Resolve(id) },
@@ -201,7 +205,9 @@ func (db *DB) openTransport() (err error) {
 			// Calls have their own deadlines. This timeout ends requests that no longer have a
 			// waiting caller.
 			Request: max(db.cfg.RequestTimeout, time.Minute)},
-	})
+	}
+	*hidden.Of(&cfg) = db.busy
+	db.trans, err = transport.New(cfg)
 	return err
 }
 
@@ -247,7 +253,7 @@ func (db *DB) parts() {
 		return db.counts.applied.Load() + db.counts.reads.Load() + db.node.Counts.ReadIndexes.Load()
 	}, Waiting: db.node.Committing}
 	db.fsm = db.newFSM(feed.NewSendRate(db.cfg.SnapshotRateBytes, demand))
-	db.keeper = integrity.New(integrity.Config{ID: db.cfg.ID, ElectionTimeout: db.cfg.ElectionTimeout, ScrubInterval: db.cfg.ScrubInterval,
+	db.keeper = integrity.New(integrity.Config{ID: db.cfg.ID, ElectionTimeout: db.cfg.ElectionTimeout, ScrubInterval: db.cfg.ScrubInterval, Busy: db.busy,
 		Dir: db.dir, Node: db.node, Peers: db.group, States: db.trans, FSM: db.fsm, SendRate: db.fsm.rate, Demand: demand, Failing: db.failing, Logger: db.log})
 	db.fsm.published()
 }
@@ -271,7 +277,7 @@ func (db *DB) newNode() *consensus.Node {
 		ID: db.cfg.ID, Alone: db.cfg.Addr == "",
 		ElectionTimeout: db.cfg.ElectionTimeout, HeartbeatInterval: db.cfg.HeartbeatInterval, RequestTimeout: db.cfg.RequestTimeout,
 		QueueBytes: db.cfg.MaxInFlightBytes, TrailingLogBytes: db.cfg.TrailingLogBytes, TrailingLogs: db.cfg.edges().TrailingLogs,
-		Peers: db.trans, Log: db.dir.Log, State: db.state, Dir: db.dir, Now: db.cfg.edges().Now, Logger: db.log,
+		Peers: db.trans, Log: db.dir.Log, State: db.state, Dir: db.dir, Busy: db.busy, Now: db.cfg.edges().Now, Logger: db.log,
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal})
 }
 
@@ -281,7 +287,7 @@ func (db *DB) newGroup() *membership.Group {
 		ID: db.cfg.ID, Addr: db.cfg.Addr, First: db.cfg.InitialCluster, Join: db.cfg.Join, Wait: db.cfg.waits(),
 		Audit: db.audit, AdmitAll: db.cfg.InsecurePeers || db.cfg.Secret != "", OwnDial: db.cfg.Dial != nil,
 		ElectionTimeout: db.cfg.ElectionTimeout, RequestTimeout: db.cfg.RequestTimeout, Release: db.cfg.release(), AutoUpgrade: db.cfg.AutoUpgrade, ReplaceAfter: db.cfg.ReplaceAfter,
-		Dir: db.dir, Peers: db.trans, Node: db.node, Logger: db.log, Failing: db.failing,
+		Dir: db.dir, Peers: db.trans, Node: db.node, Busy: db.busy, Logger: db.log, Failing: db.failing,
 		Voters: db.cfg.Voters, AvoidLeading: db.cfg.AvoidLeading, Zone: db.cfg.Zone, Names: db.names(), FindAddr: peerlist.IsUnknown(db.cfg.Addr), Revival: db.newRevival(),
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal, Reopen: func() { db.session.Reopen() }, Tried: func() bool { return db.keeper.Tried() }})
 }

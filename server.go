@@ -255,7 +255,7 @@ func (b serviceBackend) Backup(ctx context.Context, w io.Writer, opts ...ReadOpt
 // Status extends DB.Status with the cluster's ID, and whether this member can
 // currently serve a linearizable read.
 func (b serviceBackend) Status(ctx context.Context) (*replkvv1.StatusResponse, error) {
-	patience := b.cfg.ElectionTimeout
+	patience := b.busy.Allow(b.cfg.ElectionTimeout)
 	if end, ok := ctx.Deadline(); ok {
 		patience = min(patience, time.Until(end)/2) // the caller needs the answer most when there is no leader
 	}

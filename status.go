@@ -187,7 +187,7 @@ func (db *DB) disk() string {
 	switch {
 	case db.dir.Log.Err() != nil || db.state.Err() != nil:
 		return "failed"
-	case db.node.Pending() > db.cfg.ElectionTimeout:
+	case db.node.Pending() > db.busy.Allow(db.cfg.ElectionTimeout):
 		return "stalled"
 	case db.quota.DiskFull():
 		return "full"
@@ -249,6 +249,10 @@ type Metrics struct {
 	// the history on disk. No events are lost when this happens.
 	WatchDemotions uint64
 
+	// ProcessorWait is the longest time for which a goroutine has waited for a processor, in the samples of the last four
+	// election timeouts. A call takes a few such waits; see docs/sizing.md.
+	ProcessorWait time.Duration
+
 	// WriteLatency contains the durations of successful writes.
 	WriteLatency Histogram
 	// SyncLatency contains the durations of appends to this member's log.
@@ -274,6 +278,7 @@ func (db *DB) Metrics() Metrics {
 		Batches: db.session.Batches(), Entries: n.Entries.Load(), EntryBytes: n.EntryBytes.Load(), ReadRounds: n.ReadRounds.Load(),
 		TxnConflicts: c.txnConflicts.Load(),
 		Applied:      c.applied.Load(), AppliedBytes: c.appliedBytes.Load(),
+		ProcessorWait:  db.busy.Turn(),
 		WatchDemotions: db.watches.Demotions(),
 		LeaderChanges:  c.leaderChanges.Load(), SnapshotsTaken: c.snapshotsTaken.Load(), SnapshotsSent: c.snapshotsSent.Load(),
 		SnapshotsInstalled: c.snapshotsInstalled.Load(),

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
@@ -14,6 +15,9 @@ import (
 // callPatience is how long a call may take before the client checks whether its link still
 // works. The check itself may take just as long.
 const callPatience = time.Second
+
+// mostAllowance limits how much longer a busy process waits before it takes a link for broken.
+const mostAllowance = 4 * time.Second
 
 // firstResend is how long a brief call through the only endpoint may wait while probes are answered at once. A proxy
 // sends each call to any member, so that call may be with one that is cut off.
@@ -34,11 +38,9 @@ func (c *Client) attempt(ctx context.Context, h *hold, patience, resend time.Dur
 	end, limited := ctx.Deadline()
 	check := time.AfterFunc(patience, func() {
 		for ; ctx.Err() == nil; wait.Pause(ctx, nil, callPatience) {
-			var better *endpoint
-			switch probed := time.Now(); {
-			case !l.works(ctx, patience):
-				better = c.leave(ctx, l, patience, false)
-			case resend > 0 && time.Since(began) >= resend && time.Since(probed) < callPatience/4 && (!limited || time.Until(end) > 2*time.Since(began)):
+			probed := time.Now()
+			better, works := c.leaveIfSilent(ctx, l, patience)
+			if works && resend > 0 && time.Since(began) >= resend && time.Since(probed) < callPatience/4 && (!limited || time.Until(end) > 2*time.Since(began)) {
 				better = l.e
 			}
 			if better != nil {
@@ -54,6 +56,26 @@ func (c *Client) attempt(ctx context.Context, h *hold, patience, resend time.Dur
 	}
 	return silent.better, &kv.Error{Outcome: err.Outcome, Err: silent.error}
 }
+
+// leaveIfSilent probes l. Unless that works within patience, it looks for a better link, as leave does. A late answer ends
+// the search, because the others are then no faster.
+func (c *Client) leaveIfSilent(ctx context.Context, l *link, patience time.Duration) (better *endpoint, works bool) {
+	allowed := patience + busy.MeasureAllowance(mostAllowance)
+	search, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	probed := make(chan struct{})
+	go func() {
+		defer close(probed)
+		if l.works(search, 3*allowed) {
+			end(errLinkWorks)
+		}
+	}()
+	wait.Pause(search, probed, (patience+allowed)/2)
+	better = c.leave(search, l, allowed, false)
+	return better, better == nil && context.Cause(search) == errLinkWorks
+}
+
+var errLinkWorks = errors.New("the link has answered a probe")
 
 // silentError is the reason given when a call on a link that no longer works is canceled.
 type silentError struct {

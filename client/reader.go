@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -112,7 +112,7 @@ func (r *reader) send() {
 			return
 		}
 		r.ask(gets)
-		runtime.Gosched() // let callers that have just received a result queue their next Get
+		busy.Yield() // let callers that have just received a result queue their next Get
 	}
 }
 

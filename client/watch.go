@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
@@ -75,7 +77,7 @@ func (w *watch) run(ctx context.Context, yield func(kv.Change, error) bool) erro
 		case w.c.closed.Load() || ctx.Err() != nil || !resumable(broken) || time.Since(w.heard) > 3*w.c.timeout:
 			return w.c.callError(ctx, "Watch", reads, broken)
 		case broken.Err == errSilent || gone(broken):
-			w.c.leave(ctx, s.hold.link, callPatience, gone(broken))
+			w.c.leave(ctx, s.hold.link, callPatience+busy.MeasureAllowance(mostAllowance), gone(broken))
 		}
 		w.pause.Pause(ctx)
 	}
@@ -88,10 +90,19 @@ func resumable(err *kv.Error) bool {
 
 // watchStream is a stream from one endpoint.
 type watchStream struct {
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	hold   *hold
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	hold     *hold
+	received atomic.Uint64 // messages
 	grpc.ServerStreamingClient[replkvv1.WatchResponse]
+}
+
+// cancelUnlessLate cancels a silent stream. A busy process first gives the next message some more time.
+func (s *watchStream) cancelUnlessLate(cause error) {
+	before := s.received.Load()
+	if wait.Pause(s.ctx, nil, busy.MeasureAllowance(mostAllowance)); s.received.Load() == before {
+		s.cancel(cause)
+	}
 }
 
 // open finds an endpoint that starts serving the watch. It gives up after RequestTimeout.
@@ -179,7 +190,7 @@ func (w *watch) follow(s *watchStream, yield func(kv.Change, error) bool) *kv.Er
 // change receives one change, which may span several messages. If the stream ends partway through,
 // the partial change is discarded, and the next stream sends the whole change again.
 func (w *watch) change(s *watchStream) (kv.Change, error) {
-	stall := wait.CancelOnStall(s.cancel, w.c.silence, errSilent)
+	stall := wait.CancelOnStall(s.cancelUnlessLate, w.c.silence, errSilent)
 	defer stall.Stop()
 	var c kv.Change
 	for {
@@ -188,6 +199,7 @@ func (w *watch) change(s *watchStream) (kv.Change, error) {
 			return c, err
 		}
 		stall.Progress()
+		s.received.Add(1)
 		w.pause.Reset()
 		w.heard = time.Now()
 		c.Revision, c.Progress = kv.Revision(msg.GetRevision()), msg.GetProgress()

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/flight"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
@@ -187,7 +187,7 @@ func (w *writer) send() {
 			answered := w.settle(b)
 			b.cancel()
 			w.landed(b, answered, time.Since(began))
-			runtime.Gosched() // let callers that have just received their results queue their next writes
+			busy.Yield() // let callers that have just received their results queue their next writes
 		case more:
 			w.openSession()
 		default:

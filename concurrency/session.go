@@ -147,35 +147,56 @@ func (s *Session) stop() {
 }
 
 // keepAlive renews the lease until the session ends. If renewals fail, it ends the session s.margin
-// before the lease can expire.
+// before the lease can expire. An attempt that is late goes on beside the next one, because either may succeed.
 func (s *Session) keepAlive(renewed time.Time) {
 	overdue := time.AfterFunc(time.Until(renewed.Add(s.ttl-s.margin)), func() { s.end(errNotRenewed) })
 	defer overdue.Stop()
-	next := renewed.Add((s.ttl - s.margin) / 3)
+	interval := (s.ttl - s.margin) / 3
+	next := time.NewTimer(time.Until(renewed.Add(interval)))
+	defer next.Stop()
+	results := make(chan renewal)
 	for {
-		wait(s.ctx, time.Until(next))
-		if s.ctx.Err() != nil {
+		select {
+		case <-s.ctx.Done():
 			return
-		}
-		asked := time.Now() // taken before the call, because the response may take any amount of time
-		ttl, err := s.renew()
-		switch {
-		case err == nil:
-			overdue.Reset(time.Until(asked.Add(ttl - s.margin)))
-			next = asked.Add((ttl - s.margin) / 3)
-		case errors.Is(err, kv.ErrLeaseNotFound):
-			s.end(err)
-		default: // the lease may still exist, so try again until the overdue timer ends the session
-			next = time.Now().Add(retryPause)
+		case <-next.C:
+			s.background.Go(func() { s.renew(2*interval, results) })
+			next.Reset(interval)
+		case r := <-results:
+			switch {
+			case errors.Is(r.err, kv.ErrLeaseNotFound):
+				s.end(r.err)
+			case r.asked.Before(renewed): // a later attempt has succeeded
+			case r.err == nil:
+				renewed = r.asked
+				overdue.Reset(time.Until(renewed.Add(r.ttl - s.margin)))
+				if due := time.Until(renewed.Add((r.ttl - s.margin) / 3)); due > 0 || r.ttl != s.ttl { // otherwise that attempt has begun
+					next.Reset(due)
+				}
+			default: // the lease may still exist, so try again until the overdue timer ends the session
+				next.Reset(retryPause)
+			}
 		}
 	}
 }
 
-// renew makes one attempt, with a timeout that leaves time for further attempts.
-func (s *Session) renew() (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, (s.ttl-s.margin)/3)
+// renewal is the result of an attempt to renew the lease.
+type renewal struct {
+	asked time.Time // taken before the call, because the response may take any amount of time
+	ttl   time.Duration
+	err   error
+}
+
+// renew makes one attempt.
+func (s *Session) renew(timeout time.Duration, results chan<- renewal) {
+	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
-	return s.store.KeepAliveOnce(ctx, s.lease)
+	r := renewal{asked: time.Now()}
+	r.ttl, r.err = s.store.KeepAliveOnce(ctx, s.lease)
+	select {
+	case results <- r:
+	case <-s.ctx.Done():
+	}
 }
 
 // within returns a context that also ends with the session.

@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"hash"
 	"maps"
-	"runtime"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/collection"
 	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/command"
@@ -409,7 +409,7 @@ func (a *applier) looked() {
 	if a.batch != nil {
 		a.s.looks.Add(1)
 	} else if a.reads++; a.reads%yieldEvery == 0 {
-		runtime.Gosched()
+		busy.Yield()
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/flight"
 )
 
@@ -24,6 +25,7 @@ import (
 // so needs no pipeline of its own. After any failure, it finds out what the follower has.
 type ahead struct {
 	fresh time.Duration // how long a response from the follower or a request from raft remains valid
+	busy  *busy.Meter   // lengthens fresh; may be nil
 	link  *link
 	trip  flight.RoundTrip
 
@@ -67,6 +69,9 @@ func newAhead(fresh time.Duration, l *link) *ahead {
 	return a
 }
 
+// stale reports whether a response or a request of that time is no longer valid.
+func (a *ahead) stale(at time.Time) bool { return time.Since(at) > a.busy.Allow(a.fresh) }
+
 // SendAhead sends entries to every follower that has all preceding entries, while this member
 // writes them to its own log. commit is the index of a committed entry. SendAhead does not block.
 // It retains the entries, so the caller must not modify them.
@@ -86,7 +91,7 @@ func (a *ahead) add(commit uint64, entries []*raft.Log, size int) (start bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	first, last := entries[0], entries[len(entries)-1]
-	if a.term != first.Term || a.term != last.Term || a.index == 0 || time.Since(a.askedAt) > a.fresh {
+	if a.term != first.Term || a.term != last.Term || a.index == 0 || a.stale(a.askedAt) {
 		return false
 	}
 	if len(a.queue) > 0 && a.queue[len(a.queue)-1].Index+1 != first.Index {
@@ -134,7 +139,7 @@ func (a *ahead) committed(index, term uint64) {
 		a.commit, a.owed = max(a.commit, index), true
 		return
 	}
-	if a.term != term || a.index > index || time.Since(a.askedAt) > a.fresh {
+	if a.term != term || a.index > index || a.stale(a.askedAt) {
 		return
 	}
 	if !a.news {
@@ -318,7 +323,7 @@ func (a *ahead) forgetLocked() {
 // if no entries are left. Requests that raft repeats are returned unchanged.
 func (a *ahead) unanswered(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	n := len(req.Entries)
-	if n == 0 || a.term != req.Term || req.Entries[0].Index > a.index || req.Entries[n-1].Index <= a.asked || time.Since(a.answered) > a.fresh {
+	if n == 0 || a.term != req.Term || req.Entries[0].Index > a.index || req.Entries[n-1].Index <= a.asked || a.stale(a.answered) {
 		return req
 	}
 	n = upTo(req.Entries, a.index)

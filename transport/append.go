@@ -27,7 +27,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	if isHeartbeat(args) {
 		return t.raftCall("heartbeat", id, target, laneControl, t.cfg.Timeouts.Heartbeat, func(ctx context.Context, cc *grpc.ClientConn) error {
 			began := time.Now()
-			m, err := pb.NewRaftTransportClient(cc).AppendEntries(ctx, encodeAppendRequest(args))
+			m, err := pb.NewRaftTransportClient(cc).AppendEntries(ctx, promptIfBusy(encodeAppendRequest(args)))
 			if err == nil {
 				p.ahead.trip.Note(time.Since(began))
 				err = t.credible(m.GetTerm(), m.GetLastLog())

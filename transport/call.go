@@ -38,7 +38,7 @@ func (p *peer) call(ctx context.Context, id string, l lane, timeout time.Duratio
 	if err != nil {
 		return nil, err
 	}
-	rctx, cancel := context.WithTimeout(ctx, timeout)
+	rctx, cancel := context.WithTimeout(ctx, p.t.busy.Allow(timeout))
 	defer cancel()
 	err = rpc(p.t.outgoing(rctx, id), c.ClientConn)
 	answered := err == nil || rctx.Err() == nil
@@ -73,7 +73,7 @@ func (t *Transport) raftError(what string, id raft.ServerID, err error) error {
 // RequestVote implements raft.Transport.
 func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	return t.raftCall("RequestVote", id, target, laneControl, t.cfg.Timeouts.Vote, func(ctx context.Context, cc *grpc.ClientConn) error {
-		m, err := pb.NewRaftTransportClient(cc).RequestVote(ctx, encodeVoteRequest(args))
+		m, err := pb.NewRaftTransportClient(cc).RequestVote(ctx, promptIfBusy(encodeVoteRequest(args)))
 		if err == nil {
 			err = t.credible(m.GetTerm(), 0)
 		}
@@ -87,7 +87,7 @@ func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 // RequestPreVote implements raft.WithPreVote.
 func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	return t.raftCall("RequestPreVote", id, target, laneControl, t.cfg.Timeouts.Vote, func(ctx context.Context, cc *grpc.ClientConn) error {
-		m, err := pb.NewRaftTransportClient(cc).RequestPreVote(ctx, encodePreVoteRequest(args))
+		m, err := pb.NewRaftTransportClient(cc).RequestPreVote(ctx, promptIfBusy(encodePreVoteRequest(args)))
 		if err == nil {
 			err = t.credible(m.GetTerm(), 0)
 		}
@@ -113,7 +113,7 @@ func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args
 // request, so the response is valid for every read that arrived before the call.
 func (t *Transport) Confirm(ctx context.Context, id, addr string, term uint64) (currentTerm uint64, voter bool, err error) {
 	err = t.call(ctx, id, addr, laneControl, t.cfg.Timeouts.Confirm, func(ctx context.Context, cc *grpc.ClientConn) error {
-		m, err := peerpb.NewPeerClient(cc).Confirm(ctx, &peerpb.ConfirmRequest{Term: term})
+		m, err := peerpb.NewPeerClient(cc).Confirm(ctx, promptIfBusy(&peerpb.ConfirmRequest{Term: term}))
 		currentTerm, voter = m.GetTerm(), m.GetVoter()
 		return cmp.Or(err, t.credible(currentTerm, 0))
 	})
@@ -125,7 +125,7 @@ func (t *Transport) Confirm(ctx context.Context, id, addr string, term uint64) (
 func (t *Transport) ReadIndex(ctx context.Context, id, addr string, confirmed uint64) (index, term uint64, err error) {
 	over := false
 	err = t.call(ctx, id, addr, laneControl, t.cfg.Timeouts.Request, func(ctx context.Context, cc *grpc.ClientConn) error {
-		m, err := peerpb.NewPeerClient(cc).ReadIndex(ctx, &peerpb.ReadIndexRequest{DiskFull: t.cfg.DiskFull(), Term: confirmed})
+		m, err := peerpb.NewPeerClient(cc).ReadIndex(ctx, promptIfBusy(&peerpb.ReadIndexRequest{DiskFull: t.cfg.DiskFull(), Term: confirmed}))
 		index, term, over = m.GetIndex(), m.GetTerm(), m.GetOverQuota()
 		return cmp.Or(err, t.credible(term, index))
 	})
@@ -155,7 +155,7 @@ func (t *Transport) Forward(ctx context.Context, id, addr string, batch []byte) 
 	defer p.forwards(len(batch))()
 	over, began := false, time.Now()
 	defer func() {
-		if err != nil && ctx.Err() != nil && time.Since(began) > t.cfg.Timeouts.Confirm {
+		if err != nil && ctx.Err() != nil && time.Since(began) > t.busy.Allow(t.cfg.Timeouts.Confirm) {
 			p.stuck.Store(true)
 			p.redial(laneLog, p.current(laneLog))
 		}
@@ -170,7 +170,7 @@ func (t *Transport) Forward(ctx context.Context, id, addr string, batch []byte) 
 		}()
 	}
 	err = t.call(ctx, id, addr, laneLog, timeout, func(ctx context.Context, cc *grpc.ClientConn) error {
-		m, err := peerpb.NewPeerClient(cc).Forward(ctx, &peerpb.ForwardRequest{Batch: batch})
+		m, err := peerpb.NewPeerClient(cc).Forward(ctx, promptIfBusy(&peerpb.ForwardRequest{Batch: batch}))
 		result, index, over = m.GetResult(), m.GetIndex(), m.GetOverQuota()
 		return err
 	})

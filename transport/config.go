@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
 
+	"github.com/replkv/replkv/internal/base/busy"
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -133,7 +135,12 @@ type Config struct {
 
 	Timeouts Timeouts
 	Logger   *slog.Logger // default: no logging
+
+	busyMeter
 }
+
+// busyMeter lengthens the Timeouts while the process is busy. Only replkv sets it.
+type busyMeter = hidden.Field[*busy.Meter]
 
 // Timeouts limit the duration of RPCs. Zero means the default. An RPC also ends when the caller's
 // ctx is done.

@@ -18,6 +18,7 @@ type conn struct {
 	*grpc.ClientConn
 	connectTimeout time.Duration // for each attempt, including the handshakes
 	appending      atomic.Int32  // appends that wait for their response
+	received       atomic.Bool   // bytes have arrived since the last missed deadline
 
 	// Guarded by peer.mu:
 	misses  int       // consecutive missed deadlines
@@ -74,10 +75,18 @@ func (c *conn) Close() {
 	_ = c.ClientConn.Close() // fails only if it is already closed
 }
 
-// rawConn removes itself from its owner when gRPC closes it.
+// rawConn tells its owner when bytes arrive, and when gRPC closes it.
 type rawConn struct {
 	net.Conn
 	owner *conn
+}
+
+func (r *rawConn) Read(b []byte) (int, error) {
+	n, err := r.Conn.Read(b)
+	if n > 0 {
+		r.owner.received.Store(true)
+	}
+	return n, err
 }
 
 func (r *rawConn) Close() error {

@@ -5,6 +5,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/replkv/replkv/internal/base/busy"
 )
 
 // promptBytes is the minimum size of a message that gRPC writes immediately. For smaller messages,
@@ -31,7 +33,15 @@ func prompt[M proto.Message](m M) M {
 	return m
 }
 
-// padded reports whether messages of this type pass through prompt.
+// promptIfBusy pads a message only if gRPC's yield would take long. m may be a nil pointer.
+func promptIfBusy[M proto.Message](m M) M {
+	if busy.Now() && m.ProtoReflect().IsValid() {
+		prompt(m)
+	}
+	return m
+}
+
+// padded reports whether messages of this type often pass through prompt.
 func padded(m proto.Message) bool {
 	switch m.(type) {
 	case *pb.AppendEntriesRequest, *pb.AppendEntriesResponse:

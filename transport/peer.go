@@ -108,6 +108,7 @@ func (t *Transport) peer(id, addr string) (*peer, error) {
 	if !ok {
 		p = &peer{t: t, id: id, unnamed: unnamed}
 		p.ahead = newAhead(t.cfg.Timeouts.Heartbeat/4, &p.link)
+		p.ahead.busy = t.busy
 		p.ahead.late = time.AfterFunc(commitDelay, p.sendLate)
 		t.mu.peers[id] = p
 		gone = t.forgetLocked(now)
@@ -335,10 +336,12 @@ func (p *peer) redial(l lane, c *conn) bool {
 }
 
 // missed records that an RPC on c exceeded its own deadline, as opposed to a shorter one in the
-// caller's ctx. It closes c after limit consecutive misses.
+// caller's ctx. It closes c after limit consecutive misses between which nothing has arrived.
 func (p *peer) missed(l lane, c *conn, limit int) {
 	p.mu.Lock()
-	c.misses++
+	if c.misses++; c.received.Swap(false) { // the answers are late, but the connection works
+		c.misses = 1
+	}
 	reset := c.misses >= limit && p.mu.conns[l] == c
 	if reset {
 		p.bePatientLocked(l, c)

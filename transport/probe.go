@@ -42,7 +42,7 @@ func (t *Transport) Probe(ctx context.Context, id, addr string) (c Condition, er
 	if p.probesLog.Load() && !batch.recent() {
 		l = laneLog
 	}
-	small, cancel := context.WithTimeout(ctx, t.cfg.Timeouts.Confirm)
+	small, cancel := context.WithTimeout(ctx, t.busy.Allow(t.cfg.Timeouts.Confirm))
 	defer cancel()
 	err = t.call(small, id, addr, l, 2*t.cfg.Timeouts.Confirm, func(ctx context.Context, cc *grpc.ClientConn) error {
 		m, err := peerpb.NewPeerClient(cc).Confirm(ctx, &peerpb.ConfirmRequest{Probe: true})

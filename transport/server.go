@@ -33,7 +33,8 @@ func (s raftServer) AppendEntries(ctx context.Context, m *pb.AppendEntriesReques
 	}
 	ctx, cancel := s.t.bound(ctx)
 	defer cancel(context.Canceled)
-	return s.t.appendEntries(ctx, id, m)
+	resp, err := s.t.appendEntries(ctx, id, m)
+	return promptIfBusy(resp), err
 }
 
 func (s raftServer) RequestVote(ctx context.Context, m *pb.RequestVoteRequest) (*pb.RequestVoteResponse, error) {
@@ -48,7 +49,7 @@ func (s raftServer) RequestVote(ctx context.Context, m *pb.RequestVoteRequest) (
 	if resp.Granted && s.t.cfg.CastVote != nil {
 		resp.Granted = s.t.cfg.CastVote(ctx, candidate, decodeVoteRequest(m))
 	}
-	return encodeVoteResponse(resp), nil
+	return promptIfBusy(encodeVoteResponse(resp)), nil
 }
 
 func (s raftServer) RequestPreVote(ctx context.Context, m *pb.RequestPreVoteRequest) (*pb.RequestPreVoteResponse, error) {
@@ -56,7 +57,7 @@ func (s raftServer) RequestPreVote(ctx context.Context, m *pb.RequestPreVoteRequ
 	if err != nil {
 		return nil, err
 	}
-	return encodePreVoteResponse(resp), nil
+	return promptIfBusy(encodePreVoteResponse(resp)), nil
 }
 
 func (s raftServer) TimeoutNow(ctx context.Context, m *pb.TimeoutNowRequest) (*pb.TimeoutNowResponse, error) {
@@ -142,7 +143,7 @@ func (t *Transport) appendEntries(ctx context.Context, id Identity, m *pb.Append
 // A follower whose disk hangs stops by itself, and a leader that cannot commit is noticed by Probe.
 func (t *Transport) heartbeat(ctx context.Context, cmd *raft.AppendEntriesRequest) (*pb.AppendEntriesResponse, error) {
 	for {
-		attempt, cancel := context.WithTimeout(ctx, t.cfg.Timeouts.Heartbeat/4)
+		attempt, cancel := context.WithTimeout(ctx, t.busy.Allow(t.cfg.Timeouts.Heartbeat)/4)
 		resp, err := submit[*raft.AppendEntriesResponse](attempt, t, cmd, nil)
 		late := attempt.Err() != nil && ctx.Err() == nil
 		cancel()
@@ -279,7 +280,7 @@ func (s peerServer) Confirm(ctx context.Context, m *peerpb.ConfirmRequest) (resp
 		}
 		return err
 	})
-	return resp, err
+	return promptIfBusy(resp), err
 }
 
 func (s peerServer) ReadIndex(ctx context.Context, m *peerpb.ReadIndexRequest) (resp *peerpb.ReadIndexResponse, err error) {
@@ -291,7 +292,7 @@ func (s peerServer) ReadIndex(ctx context.Context, m *peerpb.ReadIndexRequest) (
 		resp = &peerpb.ReadIndexResponse{Index: index, Term: term, OverQuota: s.t.cfg.OverQuota()}
 		return err
 	})
-	return resp, err
+	return promptIfBusy(resp), err
 }
 
 func (s peerServer) Forward(ctx context.Context, m *peerpb.ForwardRequest) (resp *peerpb.ForwardResponse, err error) {
@@ -303,7 +304,7 @@ func (s peerServer) Forward(ctx context.Context, m *peerpb.ForwardRequest) (resp
 		}
 		return err
 	})
-	return resp, err
+	return promptIfBusy(resp), err
 }
 
 // Hello also responds to members of other clusters.
@@ -337,7 +338,7 @@ func (s peerServer) Leases(ctx context.Context, m *peerpb.LeasesRequest) (resp *
 		resp, err = h.Leases(ctx, m)
 		return err
 	})
-	return resp, err
+	return promptIfBusy(resp), err
 }
 
 // stranger serves a caller from any cluster, provided that it has a valid certificate.

@@ -82,7 +82,7 @@ func (p *peer) openStream() (*appendStream, error) {
 	// followers at the same time.
 	st := &appendStream{conn: c, until: time.Now().Add(streamAge - rand.N(streamAge/8)), sending: wait.NewLock(), users: 1}
 	st.ctx, st.cancel = context.WithCancelCause(p.t.ctx)
-	st.deadline = wait.CancelOnStall(st.cancel, p.t.cfg.Timeouts.Append, errDeadline)
+	st.deadline = wait.CancelOnStall(st.cancel, p.t.busy.Allow(p.t.cfg.Timeouts.Append), errDeadline)
 	st.rpc, err = pb.NewRaftTransportClient(c).AppendEntriesPipeline(p.t.outgoing(st.ctx, p.id))
 	if err != nil {
 		err = p.failStream(st, err)

@@ -9,14 +9,17 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // Transport implements raft.Transport over gRPC. Create it with New, register it on a gRPC server,
 // pass it to raft.NewRaft, and finally call Close. It is safe for concurrent use.
 type Transport struct {
-	cfg Config
+	cfg  Config
+	busy *busy.Meter // may be nil
 
 	// self is sent with every RPC and with most responses. It is only replaced while mu is held.
 	self     atomic.Pointer[self]
@@ -57,7 +60,7 @@ func New(cfg Config) (*Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &Transport{cfg: cfg, rpcs: make(chan raft.RPC)}
+	t := &Transport{cfg: cfg, busy: *hidden.Of(&cfg), rpcs: make(chan raft.RPC)}
 	t.ctx, t.stop = context.WithCancelCause(context.Background())
 	t.senders = wait.NewPool(t.ctx)
 	if cfg.Dial == nil {

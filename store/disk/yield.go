@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/replkv/replkv/internal/base/busy"
 )
 
 // Yielding returns a filter policy that makes flushes and compactions pause while they write
@@ -42,10 +44,10 @@ var writing atomic.Int32
 // yield lets other goroutines run. Gosched is not enough if tables are being written on all
 // processors: as long as any goroutine is ready to run, Go checks for network events only every 10
 // ms, and each message between members could be delayed by that long. A sleeping goroutine does not
-// count as ready.
+// count as ready. In a busy process, it does not pause: the engine would get almost no time.
 func yield() {
-	if int(writing.Load()) < runtime.GOMAXPROCS(0) {
-		runtime.Gosched()
+	if int(writing.Load()) < runtime.GOMAXPROCS(0) || busy.Now() {
+		busy.Yield()
 		return
 	}
 	<-time.After(20 * time.Microsecond)

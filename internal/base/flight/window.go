@@ -8,6 +8,8 @@ package flight
 import (
 	"math"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/busy"
 )
 
 const (
@@ -124,7 +126,9 @@ func (w *Window) End(f Flight, network time.Duration) {
 		w.latency += (took - w.latency) / 8
 	}
 	// network/work flights would just keep the workers busy. Twice as many make up for uneven arrivals.
-	network = min(network, w.latency)
+	if network = min(network, w.latency); busy.Now() { // nothing works on a flight that waits for a processor either
+		network = max(network, w.latency*7/8)
+	}
 	w.extra = int(min(2*network/max(w.latency-network, leastWork), MaxExtra))
 }
 

@@ -1,15 +1,11 @@
 package consensus
 
 import (
-	"time"
-
-	"github.com/hashicorp/raft"
-
 	"github.com/replkv/replkv/store/raftlog"
 )
 
 // This file keeps a member that may not vote from electing itself. While it replays the log, its newest configuration
-// may be an old one in which it was the only voter. raft then sends no request that the transport could refuse.
+// may be an old one in which it was the only voter. raft then sends no request that the transport could refuse. See also retime.
 
 // voteStore is the stable store that raft uses. raft counts no vote that it could not store, not even its own.
 type voteStore struct {
@@ -25,28 +21,6 @@ func (s voteStore) SetUint64(key []byte, value uint64) error {
 		}
 	}
 	return s.Guard.SetUint64(key, value)
-}
-
-// endless is a timeout that never ends, and that raft can still double.
-const endless = 100 * 365 * 24 * time.Hour
-
-// limitCampaigns stops raft's timers while this is a sole voter that may not vote. Each campaign would raise its term,
-// and raft makes the real leader step down once for each term that a member is ahead. A member that has had no leader
-// since its start still campaigns once.
-func (n *Node) limitCampaigns() {
-	n.retiming.Lock()
-	defer n.retiming.Unlock()
-	c := n.Raft().ReloadableConfig()
-	stopped := c.ElectionTimeout == endless
-	if c.HeartbeatTimeout, c.ElectionTimeout = n.timeouts(); n.voter.MayVote() != nil && n.soleVoter() {
-		c.HeartbeatTimeout, c.ElectionTimeout = endless, endless
-	}
-	if stopped == (c.ElectionTimeout == endless) {
-		return
-	}
-	if n.reload(c); n.Raft().State() == raft.Candidate {
-		n.wakeRaftLocked()
-	}
 }
 
 // soleVoter reports whether this member is the only voter in the latest configuration.

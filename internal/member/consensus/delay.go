@@ -20,7 +20,7 @@ const slowestLink = 256 << 10
 // largeSend is the number of bytes from which their size may explain a delay.
 const largeSend = 16 << 10
 
-// delays measures how long this member holds up writes: by its disk, by pauses of its process, by
+// delays measures how long this member holds up writes: by its disk, by pauses of its process, by waits for a processor, by
 // its state machine, and on the leader by entries that do not reach the followers.
 type delays struct {
 	node        *Node
@@ -74,11 +74,18 @@ func (d *delays) run() {
 	n := d.node
 	period := n.cfg.ElectionTimeout / time.Duration(len(d.recent))
 	var committing, applying standstill
-	latency := commitLatency{limit: n.cfg.ElectionTimeout}
-	for n.cfg.Ctx.Err() == nil {
+	var latency commitLatency
+	peaks := peakLog{log: n.cfg.Logger, long: timeouts.LongTurn.Of(n.cfg.ElectionTimeout), lasting: timeouts.LogPeak.Of(n.cfg.ElectionTimeout)}
+	for {
 		due := time.Now().Add(period)
-		wait.Pause(n.cfg.Ctx, nil, period)
-		delay := time.Since(due)
+		if wait.Pause(n.cfg.Ctx, nil, period) != nil {
+			return
+		}
+		delay := max(time.Since(due), n.cfg.Busy.Sample())
+		n.retime()
+		n.log.reportStall()
+		peaks.note(n.cfg.Busy.Turn())
+		latency.limit = n.patience()
 		commit, applied := n.Raft().CommitIndex(), n.cfg.State.State().Index
 		// Before the first command of a term, the commit index may be a no-op, which is never applied.
 		delay = max(delay, applying.since(applied, applied < commit && n.cfg.State.State().CommandTerm == n.Raft().CurrentTerm()))

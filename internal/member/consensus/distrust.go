@@ -18,7 +18,7 @@ import (
 
 const (
 	// A leader is slow if it delays writes by at least an eighth of the election timeout, at least
-	// harmlessDelay, and slowerBy times as much as this member would.
+	// harmlessDelay, and slowerBy times as much as this member would. A busy member also grants it the allowance.
 	harmlessDelay = 100 * time.Millisecond
 	slowerBy      = 4
 	maxDoublings  = 6
@@ -157,7 +157,7 @@ func (d *distrust) fault(r *LeaderReport) error {
 		return nil
 	}
 	delay, own := r.Delay, d.node.delays.expected()
-	if delay < max(harmlessDelay, d.takes(timeouts.SlowLeader), slowerBy*own) {
+	if delay < max(harmlessDelay, d.takes(timeouts.SlowLeader), slowerBy*own, d.node.cfg.Busy.Allowance()+own) {
 		return nil
 	}
 	return fmt.Errorf("it delays writes by %v, and this member by %v", delay, own.Round(time.Millisecond))
@@ -169,7 +169,7 @@ func (d *distrust) lasts(fault error, asked time.Time) bool {
 		if d.wellSince = (time.Time{}); d.faultySince.IsZero() {
 			d.faultySince = asked
 		}
-		return time.Since(d.faultySince) >= d.takes(timeouts.Distrust)<<d.doublings
+		return time.Since(d.faultySince) >= d.node.cfg.Busy.Allow(d.takes(timeouts.Distrust)<<d.doublings)
 	}
 	if d.faultySince = (time.Time{}); d.wellSince.IsZero() {
 		d.wellSince = asked
@@ -205,7 +205,7 @@ func (n *Node) otherFollowers(voters []raft.Server, leader string) []raft.Server
 func (d *distrust) replace(leader, addr string, term uint64) {
 	afterTrust := d.doublings == 0
 	d.doublings = min(d.doublings+1, maxDoublings)
-	d.refusal.Store(&refusal{leader, addr, term, time.Now().Add(d.takes(timeouts.Refuse))})
+	d.refusal.Store(&refusal{leader, addr, term, time.Now().Add(timeouts.Refuse.Of(d.node.patience()))})
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for id, r := range d.replaced {
@@ -225,7 +225,7 @@ func (d *distrust) replace(leader, addr string, term uint64) {
 func (d *distrust) relent() bool {
 	s, r := d.refusal.Load(), &LeaderReport{}
 	r.Condition, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, s.leader, s.addr)
-	ctx, cancel := context.WithTimeout(d.node.cfg.Ctx, d.takes(timeouts.Round)) // a silent voter must not prolong the refusal
+	ctx, cancel := context.WithTimeout(d.node.cfg.Ctx, d.node.cfg.Busy.Allow(d.takes(timeouts.Round))) // a silent voter must not prolong the refusal
 	defer cancel()
 	if d.fault(r) != nil || d.quorumDistrusts(ctx, s.leader, s.term) {
 		return false
@@ -274,10 +274,10 @@ func (n *Node) CheckCandidate(id string) error {
 	r, ok := d.replaced[id]
 	d.mu.Unlock()
 	if ok && time.Since(r.at) < d.takes(timeouts.Probation) &&
-		time.Since(n.Raft().LastContact()) < d.takes(r.delay()) {
+		time.Since(n.Raft().LastContact()) < n.cfg.Busy.Allow(d.takes(r.delay())) {
 		return errReplaced
 	}
-	if d.successors.doubts(id) && time.Since(n.Raft().LastContact()) < d.takes(timeouts.CampaignDelay) {
+	if d.successors.doubts(id) && time.Since(n.Raft().LastContact()) < n.cfg.Busy.Allow(d.takes(timeouts.CampaignDelay)) {
 		return errDoubted
 	}
 	return nil

@@ -75,7 +75,7 @@ func (w *leaderWatch) run() {
 		}
 		w.current() // cancels the requests to a former leader
 		w.node.observer.Looked()
-		w.node.limitCampaigns()
+		w.node.retime()
 		if t != epoch && w.node.Raft().State() == raft.Leader {
 			epoch = t
 			w.proposeEpoch(t)
@@ -137,7 +137,7 @@ func (w *leaderWatch) changed(before, now string, oldTerm, term uint64) {
 func (w *leaderWatch) handingOver(leader string) bool {
 	n := w.node
 	if handed := w.handed.Load(); leader == n.cfg.ID {
-		return handed != nil && time.Since(*handed) < n.cfg.ElectionTimeout
+		return handed != nil && time.Since(*handed) < n.patience()
 	}
 	return leader != "" && (w.asked.Load() || time.Since(n.Raft().LastContact()) < 5*n.cfg.HeartbeatInterval)
 }

@@ -3,13 +3,12 @@ package consensus
 import (
 	"bytes"
 	"errors"
-	"runtime"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
 )
@@ -26,6 +25,8 @@ type watchedLog struct {
 	// base is the last entry covered by the state that was opened or installed. It is committed, so no
 	// leader can have a different entry at that index.
 	base atomic.Pointer[raft.Log]
+
+	stalled time.Duration // of the slow write that has been reported, or 0; only used by reportStall
 }
 
 // rebase records that the log now continues from st.
@@ -82,7 +83,7 @@ func (l *watchedLog) StoreLogs(entries []*raft.Log) error {
 	// member is the leader now, it must have created these entries itself.
 	if r := l.node.Raft(); r != nil && r.State() == raft.Leader && r.CurrentTerm() == entries[0].Term {
 		l.node.cfg.Peers.SendAhead(r.CommitIndex(), entries)
-		runtime.Gosched() // otherwise, the goroutines that send them may have to wait for the sync below
+		busy.Yield() // otherwise, the goroutines that send them may have to wait for the sync below
 	}
 	err := l.Guard.StoreLogs(entries)
 	l.node.delays.stored(time.Since(began))
@@ -98,28 +99,18 @@ func (l *watchedLog) pending() time.Duration {
 	return 0
 }
 
-// watch reports slow writes until the store stops.
-func (l *watchedLog) watch() {
-	limit := l.node.cfg.ElectionTimeout
-	tick := time.NewTicker(timeouts.Round.Of(limit))
-	defer tick.Stop()
-	for stalled := time.Duration(0); ; {
-		select {
-		case <-l.node.cfg.Ctx.Done():
-			return
-		case <-tick.C:
-		}
-		switch p := l.pending(); {
-		case p > limit && stalled == 0:
-			stalled = p
-			l.node.cfg.Logger.Warn("slow write to the raft log", "so far", p)
-			l.node.observer.Stalled(p, false)
-		case p > limit:
-			stalled = p
-		case stalled > 0:
-			l.node.cfg.Logger.Info("slow write to the raft log has finished", "took at least", stalled)
-			l.node.observer.Stalled(stalled, true)
-			stalled = 0
-		}
+// reportStall reports when a write has become slow, and when it has finished. One goroutine must call it regularly.
+func (l *watchedLog) reportStall() {
+	switch p, limit := l.pending(), l.node.patience(); {
+	case p > limit && l.stalled == 0:
+		l.stalled = p
+		l.node.cfg.Logger.Warn("slow write to the raft log", "so far", p)
+		l.node.observer.Stalled(p, false)
+	case p > limit, l.stalled > 0 && p > l.stalled: // the limit may have grown during the write
+		l.stalled = p
+	case l.stalled > 0:
+		l.node.cfg.Logger.Info("slow write to the raft log has finished", "took at least", l.stalled)
+		l.node.observer.Stalled(l.stalled, true)
+		l.stalled = 0
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/flight"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -34,6 +35,7 @@ type Config struct {
 	Log    *raftlog.Guard
 	State  State
 	Dir    Dir
+	Busy   *busy.Meter      // the node takes its samples
 	Now    func() time.Time // returns the time for log entries
 	Logger *slog.Logger
 
@@ -136,13 +138,8 @@ func (n *Node) Start(m Machine, v Voter, o Observer) error {
 	})
 }
 
-// timeouts returns raft's usual timeouts.
-func (n *Node) timeouts() (heartbeat, election time.Duration) {
-	if n.cfg.Alone { // raft's leader wakes up once per timeout, even without peers. electSelf does not wait for it.
-		return time.Second, time.Second
-	}
-	return 10 * n.cfg.HeartbeatInterval, n.cfg.ElectionTimeout // raft's leader waits at least a tenth of the first between heartbeats
-}
+// patience returns how long a peer may take to answer a request.
+func (n *Node) patience() time.Duration { return n.cfg.Busy.Allow(n.cfg.ElectionTimeout) }
 
 // replay reapplies entries that had been applied before a crash, but whose effects were lost from
 // the state. raft would apply them only once there is a leader, and local reads would miss them
@@ -178,11 +175,10 @@ func (n *Node) Run() {
 	}
 	if !n.cfg.Alone {
 		n.cfg.Go(n.leader.watchSilence)
-		n.cfg.Go(n.delays.run)
 		n.cfg.Go(n.distrust.run)
 	}
 	n.cfg.Go(n.reads.run)
-	n.cfg.Go(n.log.watch)
+	n.cfg.Go(n.delays.run)
 	workers := entriesInFlight
 	if !n.cfg.Alone {
 		workers += flight.MaxExtra

@@ -3,13 +3,11 @@ package consensus
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
-
-	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/internal/base/busy"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -176,19 +174,55 @@ func (r *reads) barrier(ctx, limit context.Context) error {
 	return r.node.applied.wait(ctx, limit, b.index)
 }
 
-// run runs the rounds, one at a time.
+const (
+	// roundsInFlight limits the rounds that overlap.
+	roundsInFlight = 16
+	// leastRoundGap keeps rounds from overlapping in a local network, where few large ones are cheapest.
+	leastRoundGap = 100 * time.Microsecond
+)
+
+// roundGap returns how soon a round may follow one that has not ended, or 0 if it may not. Readers then wait for only a
+// part of the time that the earlier round spends in the network, or waiting for processors.
+func (n *Node) roundGap() time.Duration {
+	gap := n.NetworkTime() / 8
+	if busy.Now() {
+		gap = max(gap, n.cfg.Busy.Turn()/4)
+	}
+	if gap < leastRoundGap || n.cfg.Alone {
+		return 0
+	}
+	return gap
+}
+
+// run runs the rounds.
 func (r *reads) run() {
 	defer r.close()
+	ctx, flying := r.node.cfg.Ctx, make(chan struct{}, roundsInFlight)
+	var rounds sync.WaitGroup
+	defer rounds.Wait()
 	for {
 		select {
 		case <-r.wake:
-		case <-r.node.cfg.Ctx.Done():
+		case <-ctx.Done():
 			return
 		}
-		r.settle()
-		if b := r.take(); b != nil {
-			r.node.Counts.ReadRounds.Add(1)
+		flying <- struct{}{} // all rounds end with ctx
+		r.gather()
+		b := r.take()
+		if b == nil {
+			<-flying
+			continue
+		}
+		r.node.Counts.ReadRounds.Add(1)
+		round := func() {
 			r.end(b, r.round(b))
+			<-flying
+		}
+		if gap := r.node.roundGap(); gap == 0 {
+			round()
+		} else {
+			rounds.Go(round)
+			wait.Pause(ctx, b.done, gap)
 		}
 	}
 }
@@ -213,10 +247,10 @@ func (r *reads) close() {
 	}
 }
 
-// settle yields as long as more readers keep joining, because readers that have just received their
+// gather yields briefly while more readers keep joining, because readers that have just received their
 // results usually read again.
-func (r *reads) settle() {
-	session.Settle(func() int {
+func (r *reads) gather() {
+	busy.Gather(func() int {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if r.next == nil {
@@ -269,167 +303,4 @@ func (r *reads) gone(b *readBatch) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return b.ended
-}
-
-// confirmer confirms that this member is still the leader by asking the other voters. raft's
-// VerifyLeader is not sufficient, because it also counts responses to requests sent before the
-// call.
-type confirmer struct {
-	node *Node
-
-	mu sync.Mutex // guards the fields below
-	// round counts the read batches. Each request records the current round, and the response counts
-	// for all rounds up to that one.
-	round uint64
-	peers map[string]*confirmPeer
-	acked chan struct{} // closed and replaced on each response
-}
-
-// confirmPeer sends a voter one request at a time, so a dead peer costs one pending request rather
-// than one per round.
-type confirmPeer struct {
-	id    string
-	wake  chan struct{}      // capacity 1
-	stop  context.CancelFunc // called when the peer is no longer a voter
-	addr  string             // this and the fields below are guarded by confirmer.mu
-	stamp uint64             // round up to which the latest response counts
-	term  uint64             // term in the latest response
-	voter bool               // whether the peer is a voter, according to its latest response
-}
-
-func (c *confirmer) init(node *Node) {
-	c.node, c.peers, c.acked = node, make(map[string]*confirmPeer), make(chan struct{})
-}
-
-// confirm waits until a quorum of voters has confirmed the leader's term. It returns that term, and
-// the commit index at the time of the call.
-func (c *confirmer) confirm(ctx context.Context) (index, term uint64, err error) {
-	n := c.node
-	voters, index, term, err := c.unconfirmed()
-	if err != nil {
-		return 0, 0, err
-	}
-	round := c.begin(voters)
-	timeout := time.NewTimer(n.cfg.ElectionTimeout)
-	defer timeout.Stop()
-	for {
-		acked, yes, stale := c.count(voters, round, term)
-		switch {
-		case stale:
-			return 0, 0, fmt.Errorf("%w: term %d has ended", kv.ErrNoLeader, term)
-		case yes > len(voters)/2:
-			return index, term, nil
-		}
-		select {
-		case <-acked:
-		case <-timeout.C:
-			return 0, 0, fmt.Errorf("%w: only %d of %d voters confirmed the leader of term %d", kv.ErrNoLeader, yes, len(voters), term)
-		case <-ctx.Done():
-			return 0, 0, kv.Ended(ctx)
-		}
-	}
-}
-
-// unconfirmed returns this member's term as the leader, and the voters and the commit index in that
-// term. They may be stale until a quorum of these voters has confirmed the term.
-func (c *confirmer) unconfirmed() (voters []raft.Server, index, term uint64, err error) {
-	n := c.node
-	term = n.Raft().CurrentTerm()
-	if st := n.cfg.State.State(); st.CommandTerm != term {
-		return nil, 0, 0, fmt.Errorf("%w: the leader of term %d is not ready yet", kv.ErrNoLeader, term)
-	}
-	voters, index = n.Voters(), n.Raft().CommitIndex()
-	if !n.Leads(term) { // the voters may be those of a later term
-		return nil, 0, 0, kv.ErrNoLeader
-	}
-	return voters, index, term, nil
-}
-
-// begin starts a round and wakes the goroutines that ask the other voters.
-func (c *confirmer) begin(voters []raft.Server) uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.round++
-	c.keepLocked(voters)
-	for _, v := range voters {
-		if string(v.ID) == c.node.cfg.ID {
-			continue
-		}
-		p := c.peers[string(v.ID)]
-		if p == nil {
-			p = &confirmPeer{id: string(v.ID), wake: make(chan struct{}, 1)}
-			ctx, stop := context.WithCancel(c.node.cfg.Ctx)
-			p.stop, c.peers[p.id] = stop, p
-			c.node.cfg.Go(func() { c.ask(ctx, p) })
-		}
-		p.addr = string(v.Address)
-		select {
-		case p.wake <- struct{}{}:
-		default:
-		}
-	}
-	return c.round
-}
-
-// keepLocked removes all peers except the given voters. A concurrent round that uses an older
-// configuration may then be missing a response, in which case it is retried.
-func (c *confirmer) keepLocked(voters []raft.Server) {
-	for id, p := range c.peers {
-		if !contains(voters, id) {
-			p.stop()
-			delete(c.peers, id)
-		}
-	}
-}
-
-// count returns how many voters, including this member, have confirmed the term in this round, and
-// whether any of them has seen a newer term.
-func (c *confirmer) count(voters []raft.Server, round, term uint64) (acked <-chan struct{}, yes int, stale bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, v := range voters {
-		if string(v.ID) == c.node.cfg.ID {
-			yes++
-			continue
-		}
-		if p := c.peers[string(v.ID)]; p != nil && p.stamp >= round {
-			if p.term > term {
-				stale = true
-			}
-			if p.term == term && p.voter {
-				yes++
-			}
-		}
-	}
-	return c.acked, yes, stale
-}
-
-// ask sends a peer one Confirm per round, until ctx is done.
-func (c *confirmer) ask(ctx context.Context, p *confirmPeer) {
-	for {
-		select {
-		case <-p.wake:
-		case <-ctx.Done():
-			return
-		}
-		c.mu.Lock()
-		stamp, addr := c.round, p.addr // both must be read before the request is sent
-		c.mu.Unlock()
-		term, voter, err := c.node.cfg.Peers.Confirm(ctx, p.id, addr, c.node.Raft().CurrentTerm())
-		c.node.observer.Reached(p.id, err)
-		if err == nil {
-			c.answer(p, stamp, term, voter)
-		}
-	}
-}
-
-func (c *confirmer) answer(p *confirmPeer, stamp, term uint64, voter bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if stamp < p.stamp {
-		return
-	}
-	p.stamp, p.term, p.voter = stamp, term, voter
-	close(c.acked)
-	c.acked = make(chan struct{})
 }

@@ -4,8 +4,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
@@ -15,10 +13,10 @@ import (
 // On its own, raft only checks once every one to two heartbeat timeouts. It may take three timeouts
 // to notice a dead leader, and a majority has to notice before a new leader can be elected.
 func (w *leaderWatch) watchSilence() {
-	timeout := 10 * w.node.cfg.HeartbeatInterval
-	patience := func() time.Duration { return timeout + rand.N(timeout/2) }
-	limit := patience()
-	timer := time.NewTimer(limit)
+	usual, _ := w.node.timeouts()
+	share := rand.Float64() / 2 // of the timeout, by which this member waits longer
+	limit := func(timeout time.Duration) time.Duration { return timeout + time.Duration(share*float64(timeout)) }
+	timer := time.NewTimer(limit(usual))
 	defer timer.Stop()
 	for {
 		select {
@@ -33,14 +31,16 @@ func (w *leaderWatch) watchSilence() {
 		} else if contact.IsZero() {
 			silent = 0 // a rejected append names the leader, but raft does not count it as contact
 		}
-		if silent >= limit {
+		w.node.retime()
+		timeout := w.node.silence()
+		if silent >= limit(timeout) {
 			w.node.lookForLeader()
 			silent = 0
 		}
 		if silent < timeout {
-			limit = patience()
+			share = rand.Float64() / 2
 		}
-		timer.Reset(limit - silent)
+		timer.Reset(min(limit(timeout)-silent, limit(usual))) // a peak may end before that
 	}
 }
 
@@ -54,28 +54,5 @@ func (n *Node) electSelf() {
 	wait.Pause(n.cfg.Ctx, nil, pause)
 	if n.cfg.Ctx.Err() == nil && n.voter.MayVote() == nil {
 		n.lookForLeader()
-	}
-}
-
-// lookForLeader makes a follower's main loop check immediately whether the last heartbeat is too old.
-func (n *Node) lookForLeader() {
-	n.retiming.Lock()
-	defer n.retiming.Unlock()
-	n.wakeRaftLocked()
-}
-
-// wakeRaftLocked makes raft's main loop look at its timeouts. That happens only if the heartbeat timeout gets shorter,
-// so it shortens that and then restores it.
-func (n *Node) wakeRaftLocked() {
-	c := n.Raft().ReloadableConfig()
-	shorter := c
-	shorter.HeartbeatTimeout--
-	n.reload(shorter)
-	n.reload(c)
-}
-
-func (n *Node) reload(c raft.ReloadableConfig) {
-	if err := n.Raft().ReloadConfig(c); err != nil {
-		n.cfg.Logger.Error("cannot reload raft's configuration", "error", err) // cannot happen: the timeouts keep their order
 	}
 }

@@ -17,8 +17,9 @@ import (
 // of the log they have. It also blocks raft's vote requests while this member must not vote itself.
 type watchedTransport struct {
 	Peers
-	node   *Node
-	probes sync.Map // the last probe that each follower accepted, by raft.ServerID
+	node     *Node
+	contacts contacts
+	probes   sync.Map // the last probe that each follower accepted, by raft.ServerID
 }
 
 // A probe is an append without entries, which raft sends to an idle follower to tell it the commit
@@ -43,44 +44,31 @@ func (t *watchedTransport) note(id raft.ServerID, err error) {
 
 // AppendEntries retries everything except heartbeats while the follower is unreachable. raft itself
 // backs off for up to 10 s, during which a follower that has come back could not serve reads.
-//
-// AppendEntries does not send a heartbeat if the follower has just accepted a probe. This saves a
-// third of the CPU time of an idle cluster. So raft's VerifyLeader must not be used: it would count
-// the response to an earlier request.
-func (t *watchedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *watchedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (err error) {
 	// Heartbeats contain no log position, and raft repeats them itself.
-	heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
-	if heartbeat && t.probed(id, req.Term) {
-		*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: req.Term, Success: true}
-		return nil
+	if req.PrevLogEntry == 0 && len(req.Entries) == 0 {
+		*resp, err = t.heartbeat(id, to, *req)
+		return err
 	}
 	if slices.ContainsFunc(req.Entries, isPlaceholder) {
 		return raft.ErrLogNotFound
 	}
 	t.fill(req)
 	began := time.Now()
-	err := t.Peers.AppendEntries(id, to, req, resp)
-	t.noteSent(id, err)
-	if err == nil && len(req.Entries) == 0 {
-		t.node.distances.note(string(id), began)
-	} else if err != nil && heartbeat {
-		t.node.distances.lost(string(id))
-	}
+	err = t.send(id, to, req, resp)
 	longest := timeouts.Round.Of(t.node.cfg.ElectionTimeout)
-	for pause := longest / 32; err != nil && !heartbeat && t.wanted(id, to, req.Term); pause = min(2*pause, longest) {
+	for pause := longest / 32; err != nil && t.wanted(id, to, req.Term); pause = min(2*pause, longest) {
 		if NoRoom(err) {
 			if t.awaitRoom(id, to, req); !t.wanted(id, to, req.Term) {
 				break
 			}
 		}
 		hello := t.Hellos(string(id)) // obtained before the attempt, so that no Hello is missed
-		err = t.Peers.AppendEntries(id, to, req, resp)
-		t.noteSent(id, err)
-		if err != nil {
+		if err = t.send(id, to, req, resp); err != nil {
 			wait.Pause(t.node.cfg.Ctx, hello, pause)
 		}
 	}
-	if err != nil || !resp.Success || heartbeat {
+	if err != nil || !resp.Success {
 		return err
 	}
 	matched := req.PrevLogEntry
@@ -91,6 +79,21 @@ func (t *watchedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	}
 	t.node.observer.Matched(string(id), matched, t.node.Raft().LastIndex())
 	return nil
+}
+
+// send makes one request, and records its outcome.
+func (t *watchedTransport) send(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	began := time.Now()
+	err := t.Peers.AppendEntries(id, to, req, resp)
+	t.noteSent(id, err)
+	if len(req.Entries) > 0 { // they may have been sent ahead, and so before began
+		return err
+	}
+	t.contacts.note(id, req.Term, began, err == nil && resp.Term == req.Term)
+	if err == nil {
+		t.node.distances.note(string(id), began)
+	}
+	return err
 }
 
 const (
@@ -164,7 +167,9 @@ func (t *watchedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, 
 	if !t.node.ballot.reserve(req.Term, t.node.cfg.ID) {
 		return errVoted
 	}
+	began := time.Now()
 	err := t.Peers.RequestVote(id, to, req, resp)
+	t.contacts.note(id, req.Term, began, err == nil && resp.Granted)
 	t.note(id, err)
 	return err
 }
@@ -176,7 +181,7 @@ func (t *watchedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 	if err := t.node.voter.MayVote(); err != nil {
 		return err
 	}
-	limit := t.node.cfg.ElectionTimeout // after this, raft starts another election
+	limit := t.node.patience() // after this, raft starts another election
 	stands := func() bool {
 		return t.node.Raft().State() == raft.Candidate && t.node.Raft().CurrentTerm()+1 == req.Term
 	}

@@ -103,7 +103,7 @@ func (m *members) makeRoom(ctx context.Context, table kv.Membership, req *peerpb
 
 // isGone reports whether a member has not answered this leader for a while.
 func (g *Group) isGone(id string) bool {
-	return id != g.cfg.ID && g.peers.get(id).silent(time.Now(), g.takes(timeouts.Gone))
+	return id != g.cfg.ID && g.peers.get(id).silent(time.Now(), g.allows(timeouts.Gone))
 }
 
 // vacate takes its address from a silent member, because an orchestrator has given it to another replica.

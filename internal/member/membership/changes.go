@@ -230,7 +230,7 @@ func (m *members) addVoter(ctx context.Context, table kv.Membership, id, addr st
 	if x, in := table.Find(id); in && x.Addr == addr && !x.Nonvoter {
 		return table, nil
 	} else if !in {
-		hctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
+		hctx, cancel := context.WithTimeout(ctx, m.g.patience())
 		who, _, err := m.g.cfg.Peers.Hello(hctx, addr)
 		for pause := m.g.takes(timeouts.PollPeer); err != nil && !wireerr.Answered(err) && hctx.Err() == nil; { // it may have just been started
 			wait.Pause(hctx, nil, pause)
@@ -294,7 +294,7 @@ func (m *members) promote(ctx context.Context, table kv.Membership, id string) (
 
 // lacks returns why a member cannot become a voter yet, or "" if it can.
 func (m *members) lacks(id string) string {
-	return m.g.peers.get(id).lacks(m.g.knownStart(id), m.g.cfg.Node.Raft().LastIndex(), time.Now(), m.g.cfg.ElectionTimeout)
+	return m.g.peers.get(id).lacks(m.g.knownStart(id), m.g.cfg.Node.Raft().LastIndex(), time.Now(), m.g.patience())
 }
 
 // remove removes a member. If it is not barred, its directory may join again.
@@ -333,7 +333,7 @@ func (m *members) keepsQuorum(ctx context.Context, table kv.Membership, added, r
 	if len(after) == 0 {
 		return m.not(fmt.Errorf("%w: %s is the last voter", kv.ErrUnsafeChange, removed))
 	}
-	ctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.g.patience())
 	defer cancel()
 	term := m.g.cfg.Node.Raft().CurrentTerm()
 	others := slices.DeleteFunc(slices.Clone(after), func(x kv.Member) bool { return x.ID == m.g.cfg.ID })

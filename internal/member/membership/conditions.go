@@ -64,7 +64,7 @@ func (g *Group) Conditions(ctx context.Context) []condition.Peer {
 }
 
 func (g *Group) conditionOf(ctx context.Context, m kv.Member) condition.Peer {
-	ctx, cancel := context.WithTimeout(ctx, g.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, g.patience())
 	defer cancel()
 	p := condition.Peer{Member: m}
 	resp, err := g.Compare(ctx, m, &peerpb.CompareRequest{Stopping: g.standing.get().Stopping})
@@ -78,7 +78,7 @@ func (g *Group) conditionOf(ctx context.Context, m kv.Member) condition.Peer {
 
 func (g *Group) keepsUp(id string) bool {
 	p := g.peers.get(id)
-	return p.keepsUp(time.Now(), g.cfg.ElectionTimeout)
+	return p.keepsUp(time.Now(), g.patience())
 }
 
 // Successor returns the voter that should lead after this member: the fittest that is up to date. It is zero if raft should

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/place"
@@ -29,6 +30,7 @@ type environment struct {
 	names    Names
 	findAddr bool // see Config.FindAddr
 	timeout  time.Duration
+	busy     *busy.Meter
 	cluster  addressBook
 	// spawn runs a check in the background, until the member stops.
 	spawn func(func(context.Context))
@@ -55,7 +57,7 @@ func newEnvironment(cfg *Config, cluster addressBook) *environment {
 	for _, m := range cfg.First {
 		list = append(list, m.Addr)
 	}
-	return &environment{id: cfg.ID, join: cfg.Join, list: list, names: cfg.Names, findAddr: cfg.FindAddr, timeout: cfg.ElectionTimeout, cluster: cluster,
+	return &environment{id: cfg.ID, join: cfg.Join, list: list, names: cfg.Names, findAddr: cfg.FindAddr, timeout: cfg.ElectionTimeout, busy: cfg.Busy, cluster: cluster,
 		spawn: func(check func(context.Context)) { run(func() { check(life) }) }, began: time.Now()}
 }
 
@@ -80,7 +82,7 @@ type lookup struct {
 }
 
 func (e *environment) lookUpEach(ctx context.Context, names []string) []lookup {
-	ctx, cancel := context.WithTimeout(ctx, e.timeout)
+	ctx, cancel := context.WithTimeout(ctx, e.busy.Allow(e.timeout))
 	defer cancel()
 	return wait.All(names, func(name string) (l lookup) {
 		l.addrs, l.err = e.names.LookUp(ctx, name)
@@ -201,7 +203,7 @@ func (e *environment) finishMove(ctx context.Context, id transport.Identity, how
 
 // check returns an error unless m is of this environment. names is called only if this member's own do not stand for it.
 func (e *environment) check(ctx context.Context, m kv.Member, how place.Arrival, names func(context.Context) (*peerpb.Names, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, timeouts.ResolveClaim.Of(e.timeout))
+	ctx, cancel := context.WithTimeout(ctx, timeouts.ResolveClaim.Of(e.busy.Allow(e.timeout)))
 	defer cancel()
 	own := e.lookUpEach(ctx, e.join)
 	if slices.ContainsFunc(own, func(l lookup) bool { return slices.Contains(l.addrs, m.Addr) }) {

@@ -86,7 +86,7 @@ func (t *gate) holds(ctx context.Context) string {
 	case leads:
 		return place.Holds(g.rows(table), g.Wanted(), g.cfg.ID)
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, g.patience())
 	defer cancel()
 	asked := slices.DeleteFunc(table.Members, func(m kv.Member) bool {
 		return m.ID == g.cfg.ID || m.ID != leader && (m.Nonvoter || !self.Nonvoter)
@@ -103,7 +103,7 @@ func (t *gate) holds(ctx context.Context) string {
 	case answers[i].GetJudgesReadiness():
 	case g.peers.get(leader).release.Format >= command.Format4:
 		return "the leader is changing"
-	case self.Nonvoter && time.Since(s.Registered) < g.takes(timeouts.OldLeader):
+	case self.Nonvoter && time.Since(s.Registered) < g.allows(timeouts.OldLeader):
 		return "it has only just caught up"
 	}
 	return ""

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/consensus"
@@ -36,6 +37,7 @@ type Config struct {
 	AdmitAll                        bool // every caller that the transport accepts is an operator, so it may join
 	OwnDial                         bool // see CheckNewAddr
 	ElectionTimeout, RequestTimeout time.Duration
+	Busy                            *busy.Meter
 	Release                         transport.Release // what this member runs
 	ReplaceAfter                    time.Duration
 	AutoUpgrade                     bool
@@ -88,7 +90,7 @@ type Group struct {
 
 // New returns a Group and decides whether the member may vote from the start.
 func New(cfg Config) *Group {
-	g := &Group{cfg: cfg, settings: cfg.settings(), peers: peerTable{log: cfg.Logger, timeout: cfg.ElectionTimeout}, flush: wait.NewChore(), stir: make(chan struct{}, 1)}
+	g := &Group{cfg: cfg, settings: cfg.settings(), peers: peerTable{log: cfg.Logger, timeout: cfg.ElectionTimeout, busy: cfg.Busy}, flush: wait.NewChore(), stir: make(chan struct{}, 1)}
 	g.members, g.environment, g.gate = newMembers(g), newEnvironment(&cfg, g), &gate{g: g}
 	g.standing.now.Store(firstStanding(&cfg))
 	g.introduce()
@@ -106,6 +108,12 @@ func (c *Config) settings() place.Settings {
 }
 
 func (g *Group) takes(n timeouts.Multiple) time.Duration { return n.Of(g.cfg.ElectionTimeout) }
+
+// allows is like takes, for a wait for peers, which is longer in a busy process.
+func (g *Group) allows(n timeouts.Multiple) time.Duration { return g.cfg.Busy.Allow(g.takes(n)) }
+
+// patience returns how long a peer may take to answer a request.
+func (g *Group) patience() time.Duration { return g.allows(1) }
 
 // Addr returns this member's address. It is "" while the member has yet to find it, and without a network.
 func (g *Group) Addr() string { return g.standing.get().Addr }

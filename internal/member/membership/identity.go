@@ -97,7 +97,7 @@ func refusesDirectory(err error) bool {
 
 // ask sends a member a request. It returns that member's reason if it refuses this one's directory.
 func (g *Group) ask(id, addr string) (refusal error) {
-	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.patience())
 	defer cancel()
 	_, _, err := g.cfg.Peers.Confirm(ctx, id, addr, g.cfg.Node.Raft().CurrentTerm())
 	if g.Reached(id, err); refusesDirectory(transport.RefusedAs(err)) {
@@ -111,7 +111,7 @@ func (g *Group) works() bool {
 	if id, _, _ := g.cfg.Node.Leader(); id == "" {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.patience())
 	defer cancel()
 	return g.cfg.Node.Barrier(ctx, g.cfg.Ctx) == nil
 }

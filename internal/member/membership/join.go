@@ -27,7 +27,7 @@ func (g *Group) joinRequest(incarnation [16]byte) *peerpb.JoinRequest {
 
 // askToJoin uses a short timeout, because the next member may respond sooner.
 func (g *Group) askToJoin(addr string, req *peerpb.JoinRequest) (transport.Identity, *peerpb.JoinResponse, error) {
-	ctx, cancel := context.WithTimeout(g.cfg.Ctx, max(g.takes(timeouts.JoinRequest), 2*time.Second))
+	ctx, cancel := context.WithTimeout(g.cfg.Ctx, max(timeouts.JoinRequest.Of(g.patience()), 2*time.Second))
 	defer cancel()
 	return g.cfg.Peers.Join(ctx, addr, req)
 }

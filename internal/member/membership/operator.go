@@ -17,7 +17,7 @@ func (g *Group) RefuseRemoved(ctx context.Context, ids []string, a kv.Access) er
 	if a.Op != "Status" { // Status must answer quickly without a leader
 		// The removal may not have been applied here yet. Without a leader, the local state has to do,
 		// because operators need a backup most of all then.
-		wait, cancel := context.WithTimeout(ctx, g.cfg.ElectionTimeout)
+		wait, cancel := context.WithTimeout(ctx, g.patience())
 		_ = g.cfg.Node.Barrier(wait, g.cfg.Ctx)
 		cancel()
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
@@ -21,6 +22,7 @@ import (
 type peerTable struct {
 	log     *slog.Logger
 	timeout time.Duration // the election timeout
+	busy    *busy.Meter
 
 	mu      sync.Mutex // guards the fields below
 	by      map[string]*peerState
@@ -99,7 +101,7 @@ func (n *peerTable) forget(addr string) {
 func (n *peerTable) progress(id string, matched, last uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.of(id).advance(matched, last, time.Now(), n.timeout)
+	n.of(id).advance(matched, last, time.Now(), n.busy.Allow(n.timeout))
 }
 
 // refuses records that a follower has answered, but has no room for what the leader sends.

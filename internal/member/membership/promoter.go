@@ -228,7 +228,7 @@ func (m *members) moved(ctx context.Context, table kv.Membership, x kv.Member, a
 	}
 	defer m.unlock()
 	if x.ID != m.g.cfg.ID {
-		cctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
+		cctx, cancel := context.WithTimeout(ctx, m.g.patience())
 		_, _, err := m.g.cfg.Peers.Confirm(cctx, x.ID, addr, m.g.cfg.Node.Raft().CurrentTerm())
 		cancel()
 		if err != nil {

@@ -77,7 +77,7 @@ type greeting struct {
 
 // hello greets all addresses at once. That also makes a leader that could not reach this member retry immediately.
 func (g *Group) hello(ctx context.Context, addrs []string) []greeting {
-	ctx, cancel := context.WithTimeout(ctx, g.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, g.patience())
 	defer cancel()
 	return wait.All(addrs, func(addr string) (x greeting) {
 		x.id, x.resp, x.err = g.cfg.Peers.Hello(ctx, addr)
@@ -198,7 +198,7 @@ func (s *discovery) refusalOf(p *place.Peer, since uint64) place.Refusal {
 	if x.Err = withoutOutcome(g.ask(p.ID, p.At)); x.Err != nil || !x.Leads {
 		return x
 	}
-	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.patience())
 	defer cancel()
 	table, err := g.cfg.Peers.Change(ctx, p.ID, p.At, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_MEMBERS})
 	if _, in := TableOf(table).Find(g.cfg.ID); err == nil && !in {

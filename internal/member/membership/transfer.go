@@ -27,7 +27,7 @@ func (m *members) transfer(ctx context.Context, table kv.Membership, to string) 
 	// Do not transfer leadership to an unreachable member, because a failed transfer may block the
 	// next one in raft.
 	if m.g.peers.get(to).err != nil {
-		cctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
+		cctx, cancel := context.WithTimeout(ctx, m.g.patience())
 		err := m.reach(cctx, x)
 		cancel()
 		if err != nil {

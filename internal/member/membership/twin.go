@@ -26,7 +26,7 @@ func (g *Group) checkTwin(id transport.Identity) error {
 			led = g.cfg.Node.Raft().LastContact()
 		}
 	}
-	return g.peers.arrives(id, start, row.Start, led, g.cfg.ElectionTimeout)
+	return g.peers.arrives(id, start, row.Start, led, g.patience())
 }
 
 // arrives records a start of a member, unless it is refused. known is the start in the state, and led is when this member

@@ -132,7 +132,7 @@ type confirmation struct {
 
 // askAll asks every member, including the non-voters and this one.
 func (m *members) askAll(ctx context.Context, table kv.Membership) []confirmation {
-	ctx, cancel := context.WithTimeout(ctx, m.g.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.g.patience())
 	defer cancel()
 	return wait.All(table.Members, func(x kv.Member) confirmation { return m.confirm(ctx, x) })
 }
@@ -170,7 +170,7 @@ func (g *Group) upgradeByItself() {
 				g.cfg.Fatal(err)
 			}
 		} else if g.mayConfirm() {
-			ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.takes(timeouts.Raise)+time.Second)
+			ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.allows(timeouts.Raise)+time.Second)
 			_, err := g.members.step(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_UPGRADE, Format: uint32(newest(g.cfg.Release)), Automatic: true}, false)
 			cancel()
 			if err != nil {

@@ -51,10 +51,10 @@ func (g *Group) rows(table kv.Membership) place.Table {
 		p := g.peers.get(m.ID)
 		r.Zone, r.Fit, r.Stopping, r.Failing = p.condition.Zone, p.condition.Grade.MayBePromoted(), p.stopping, p.err != nil
 		r.Full = p.full
-		r.Unready, r.Behind, r.Gone = g.members.lacks(m.ID), !p.keepsUp(now, g.cfg.ElectionTimeout), p.silent(now, g.takes(timeouts.Gone))
-		if r.Silent = p.silent(now, g.cfg.ReplaceAfter); manages {
+		r.Unready, r.Behind, r.Gone = g.members.lacks(m.ID), !p.keepsUp(now, g.patience()), p.silent(now, g.allows(timeouts.Gone))
+		if r.Silent = r.Gone && p.silent(now, g.cfg.ReplaceAfter); manages {
 			r.Silent = r.Gone && p.unreached(now, g.settings.ReplaceAfter)
-			r.Lagging = !r.Gone && p.lags(now, g.settings.ReplaceAfter)
+			r.Lagging = !r.Gone && p.lags(now, g.settings.ReplaceAfter+timeouts.Steady.Of(g.cfg.Busy.Allowance()))
 		}
 	}
 	return out

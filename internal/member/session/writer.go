@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/flight"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
@@ -283,23 +283,11 @@ func (w *Writer) next(ctx context.Context, sending *sync.WaitGroup) bool {
 // operations. Otherwise, the first of these operations would be sent in a batch of its own. If
 // there is only one caller, the cost is negligible.
 func (w *Writer) settle() {
-	Settle(func() int {
+	busy.Gather(func() int {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		return len(w.queue)
 	})
-}
-
-// Settle yields the processor until count stops increasing.
-func Settle(count func() int) {
-	for before := count(); ; {
-		runtime.Gosched()
-		n := count()
-		if n <= before {
-			return
-		}
-		before = n
-	}
 }
 
 // Reopen makes the writer open a new session, even if nothing is written.

@@ -22,6 +22,14 @@ const (
 	PollLeader  Multiple = 1.0 / 2   // raft may drop the notice of a new leader
 )
 
+// A busy application. Package busy explains turns.
+const (
+	MostAllowance Multiple = 6        // added to a wait for a peer; with Stuck, still less than the default RequestTimeout
+	TurnMemory    Multiple = 4        // answers and reports from the end of a peak arrive after it
+	LongTurn      Multiple = 1.0 / 16 // worth a warning: calls take several times as long
+	LogPeak       Multiple = 5        // more than TurnMemory, so that one long turn is not logged
+)
+
 // Finding a place in the cluster.
 const (
 	GreetAfter   Multiple = 1  // without a leader: the others may have moved

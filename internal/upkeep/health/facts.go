@@ -25,6 +25,7 @@ type Member interface {
 type Facts struct {
 	Now             time.Time
 	ElectionTimeout time.Duration
+	Allowance       time.Duration // see busy.Meter
 
 	ID, Addr string
 	Listens  string // the address of its own listener
@@ -133,4 +134,6 @@ type Certificate struct {
 func (f *Facts) AwaitsAdd() bool { return len(f.Members) == 0 && !f.JoinsByItself }
 
 // takes returns the length of n election timeouts.
-func (f *Facts) takes(n timeouts.Multiple) time.Duration { return n.Of(f.ElectionTimeout) }
+func (f *Facts) takes(n timeouts.Multiple) time.Duration {
+	return n.Of(f.ElectionTimeout) + f.Allowance
+}

@@ -11,7 +11,7 @@ import (
 // Leading is what only a leader knows.
 type Leading struct {
 	Now             time.Time
-	ElectionTimeout time.Duration
+	ElectionTimeout time.Duration // with the allowance of a busy process
 
 	ID          string
 	Members     []Peer

@@ -150,7 +150,7 @@ func (c *comparer) owesData(generation uint64, chains *round) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	incomplete := c.dataUnknown != "" && chains.unknown == ""
-	awaited := c.trial.advance(generation, condition.TrialOf(c.cfg.ID, chains.peers(), chains.dispute), c.cfg.ElectionTimeout)
+	awaited := c.trial.advance(generation, condition.TrialOf(c.cfg.ID, chains.peers(), chains.dispute), c.cfg.allows(1))
 	return (needed || incomplete || awaited) && len(c.busy) == 0 && c.repeats.begin(c.cfg.FSM.Generation(), c.cfg.ElectionTimeout)
 }
 
@@ -247,7 +247,7 @@ func (c *comparer) forget(subject peerpb.Subject, absent []string, majority bool
 
 // notifyMinority asks the other members that differ from the majority to make the same comparison.
 func (c *comparer) notifyMinority(ctx context.Context, r *round) {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.takes(timeouts.Judge))
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.allows(timeouts.Judge))
 	defer cancel()
 	req := sameSubject(r.req)
 	req.Judge = true

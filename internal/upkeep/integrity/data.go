@@ -208,7 +208,7 @@ func (c *comparer) compareLeases(ctx context.Context, skip []string) *round {
 		c.forget(peerpb.Subject_SUBJECT_LEASES, nil, true, func(*difference) bool { return true })
 		return &round{}
 	}
-	limit, cancel := context.WithTimeout(ctx, c.cfg.takes(timeouts.AnswerHash))
+	limit, cancel := context.WithTimeout(ctx, c.cfg.allows(timeouts.AnswerHash))
 	defer cancel()
 	index, err := c.cfg.Node.Append(limit, command.HashLeases())
 	if err != nil {

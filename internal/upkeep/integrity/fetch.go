@@ -116,7 +116,7 @@ func (k *Keeper) receive(ctx context.Context, from condition.Peer, applied uint6
 // awaitRaft waits until raft has taken the entries up to index from the log. Before that, the log may end or
 // differ there, and raft may still need entries that the state would make look dispensable.
 func (k *Keeper) awaitRaft(ctx context.Context, index uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, k.cfg.takes(timeouts.ReachIndex))
+	ctx, cancel := context.WithTimeout(ctx, k.cfg.allows(timeouts.ReachIndex))
 	defer cancel()
 	for k.cfg.Node.Dispatched() < index {
 		if wait.Retry(ctx, nil); ctx.Err() != nil {
@@ -161,7 +161,7 @@ func (k *Keeper) SendState(ctx context.Context, to string, index uint64, w io.Wr
 	default:
 		return fmt.Errorf("%w: the state is being sent already", kv.ErrOverloaded)
 	}
-	limit, cancel := context.WithTimeout(ctx, k.cfg.takes(timeouts.ReachIndex))
+	limit, cancel := context.WithTimeout(ctx, k.cfg.allows(timeouts.ReachIndex))
 	defer cancel()
 	if k.cfg.Node.WaitApplied(limit, limit, index) != nil {
 		return fmt.Errorf("it has not applied entry %d yet", index)

@@ -28,7 +28,7 @@ func (c *comparer) hash(ctx context.Context, req *peerpb.CompareRequest) (hashed
 	if err := c.cfg.Dir.Denies(condition.Grade.MayCompare); err != nil {
 		return hashed{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.takes(timeouts.Hash))
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.allows(timeouts.Hash))
 	defer cancel()
 	if c.cfg.Node.WaitApplied(ctx, ctx, req.GetIndex()) != nil {
 		return hashed{}, fmt.Errorf("it has not applied entry %d yet", req.GetIndex())

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
@@ -30,6 +31,7 @@ import (
 type Config struct {
 	ID              string
 	ElectionTimeout time.Duration
+	Busy            *busy.Meter
 	ScrubInterval   time.Duration // between the ends of two scrubs; negative: only on request and after damage
 	Dir             *datadir.Dir
 	Node            Node
@@ -170,6 +172,11 @@ func (k *Keeper) Serve(ctx context.Context, from string, req *peerpb.CompareRequ
 }
 
 func (c *Config) takes(n timeouts.Multiple) time.Duration { return n.Of(c.ElectionTimeout) }
+
+// allows is like takes, for a wait for peers. Some of these contain others, so all grow in proportion in a busy process.
+func (c *Config) allows(n timeouts.Multiple) time.Duration {
+	return n.Of(c.Busy.Allow(c.ElectionTimeout))
+}
 
 // hear records what the conditions of other members mean for this member's state.
 func (c *Config) hear(peers []condition.Peer) {

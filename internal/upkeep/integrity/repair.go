@@ -237,7 +237,7 @@ func (k *Keeper) tidy() {
 
 // dropLog appends an entry, which begins a new file, and drops the files before it.
 func (k *Keeper) dropLog(ctx context.Context) error {
-	limit, cancel := context.WithTimeout(ctx, k.cfg.takes(timeouts.NewEntry))
+	limit, cancel := context.WithTimeout(ctx, k.cfg.allows(timeouts.NewEntry))
 	defer cancel()
 	index, err := k.cfg.Node.Append(limit, command.Alone(&command.Op{Kind: command.Epoch, Member: []byte(k.cfg.ID)}))
 	if err == nil {

@@ -106,7 +106,7 @@ func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []s
 		err := errors.New("this member has not joined yet")
 		return &round{req: req, own: answer{unknown: err}, absent: []string{c.cfg.ID}, unknown: err.Error()}
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.takes(timeouts.AnswerHash))
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.allows(timeouts.AnswerHash))
 	defer cancel()
 	var took time.Duration
 	answers := wait.All(members, func(m kv.Member) answer {

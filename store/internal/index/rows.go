@@ -5,11 +5,11 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-	"runtime"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -228,7 +228,7 @@ func (x *Index) takeRows(s row.Span, end int) (_ []keyRow, left int) {
 func (x *Index) writeRows(rows []keyRow) error {
 	slices.SortFunc(rows, func(a, b keyRow) int { return bytes.Compare(a.key, b.key) })
 	for part := range slices.Chunk(rows, x.sizes.step) {
-		runtime.Gosched() // lets writers commit in between
+		busy.Yield() // lets writers commit in between
 		b := x.db.NewBatch()
 		for _, r := range part {
 			if err := b.Set(r.key, r.value, nil); err != nil {

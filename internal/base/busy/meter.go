@@ -1,0 +1,88 @@
+package busy
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// requestTurns is twice the turns that a request and its answer need if both processes are busy.
+const requestTurns = 8
+
+// allowance returns how much longer than usual to wait for a peer that is as busy as this process.
+func allowance(turn, most time.Duration) time.Duration {
+	if turn < longTurn {
+		return 0
+	}
+	return min(requestTurns*turn, most)
+}
+
+// MeasureAllowance is like Meter.Allowance, for a caller that rarely needs it. It waits for a turn.
+func MeasureAllowance(most time.Duration) time.Duration { return allowance(process.measure(), most) }
+
+// Meter knows a member's recent turns. A nil Meter allows nothing. It is safe for concurrent use.
+type Meter struct {
+	most, memory time.Duration
+	measure      func() time.Duration
+
+	sampling atomic.Pointer[time.Time] // when the sample in progress began, or nil
+
+	mu      sync.Mutex // guards the field below
+	longest []sample   // each is older and longer than the next
+}
+
+type sample struct {
+	turn time.Duration
+	at   time.Time
+}
+
+// NewMeter returns a Meter that allows at most most, and forgets a turn after memory. measure replaces the real
+// measurement unless it is nil.
+func NewMeter(most, memory time.Duration, measure func() time.Duration) *Meter {
+	if measure == nil {
+		measure = process.measure
+	}
+	return &Meter{most: most, memory: memory, measure: measure}
+}
+
+// Sample waits for one turn, and returns it. One goroutine must call it regularly.
+func (m *Meter) Sample() time.Duration {
+	m.sampling.Store(new(time.Now()))
+	defer m.sampling.Store(nil)
+	turn := m.measure()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	kept := m.longest[:0]
+	for _, s := range m.longest {
+		if s.turn > turn && time.Since(s.at) < m.memory {
+			kept = append(kept, s)
+		}
+	}
+	m.longest = append(kept, sample{turn, time.Now()})
+	return turn
+}
+
+// Turn returns the longest recent turn. One that has not ended counts too, so that the start of a peak is noticed early.
+func (m *Meter) Turn() (turn time.Duration) {
+	if began := m.sampling.Load(); began != nil {
+		turn = time.Since(*began)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.longest) > 0 {
+		turn = max(turn, m.longest[0].turn)
+	}
+	return turn
+}
+
+// Allowance returns how much longer than usual to wait for a peer. It is 0 unless the process is busy.
+func (m *Meter) Allowance() time.Duration {
+	if m == nil {
+		return 0
+	}
+	return allowance(m.Turn(), m.most)
+}
+
+// Allow adds the allowance to the time that a peer has for an answer. It is not for a limit that a user has set, or on
+// which a guarantee depends.
+func (m *Meter) Allow(timeout time.Duration) time.Duration { return timeout + m.Allowance() }
