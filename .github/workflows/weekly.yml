@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [exhaustive, life, soak, chaos, fuzz, stress, slowrace, mutants, replay darwin rivals, manifests caddy]
+        steps: [exhaustive, life, peak, soak, chaos, fuzz, stress, slowrace, mutants, replay darwin rivals, manifests caddy]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -8,9 +8,12 @@ import (
 )
 
 // Probe returns an error with the verdict, unless /readyz passes at an address.
-func Probe(addr string) error {
+func Probe(addr string) error { return ProbePath(addr, "/readyz") }
+
+// ProbePath is like Probe, for the probe at path.
+func ProbePath(addr, path string) error {
 	kubelet := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := kubelet.Get("http://" + addr + "/readyz")
+	resp, err := kubelet.Get("http://" + addr + path)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,6 @@
+// Package peak runs a cluster in real time, while the application keeps all processors of every member busy.
+//
+// The test only runs on Linux, and with REPLKV_PEAK set to the length of the peak:
+//
+//	REPLKV_PEAK=1m go test -v ./tests/peak
+package peak
