@@ -20,7 +20,7 @@ import (
 const (
 	processors     = 2
 	busyGoroutines = 32
-	// leastTurn is the mean wait for a processor that proves the peak. Slices of 10 ms give three times as much.
+	// leastTurn is the mean wait for a processor that proves the peak. The usual wait is about 300 ms.
 	leastTurn = 50 * time.Millisecond
 )
 
