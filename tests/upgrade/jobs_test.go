@@ -13,8 +13,11 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// TestQueueBesideFormat3 passes jobs back and forth between workers of v0.2.0 and of this release.
-func TestQueueBesideFormat3(t *testing.T) {
+func TestQueueBesideFormat3(t *testing.T) { shareQueue(t, format3) }
+func TestQueueBesideFormat4(t *testing.T) { shareQueue(t, format4) }
+
+// shareQueue passes jobs back and forth between workers of an earlier release and of this one.
+func shareQueue(t *testing.T, commit string) {
 	if os.Getenv("REPLKV_UPGRADE") == "" {
 		t.Skip("set REPLKV_UPGRADE=1 to run this test")
 	}
@@ -23,7 +26,7 @@ func TestQueueBesideFormat3(t *testing.T) {
 	db := replkvtest.Open(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*patience)
 	defer cancel()
-	old := startProgram(t, db, "jobs", format3)
+	old := startProgram(t, db, "jobs", commit)
 	q := queue.Queue[string]{Store: db, Prefix: "q/", MaxAttempts: 2, Backoff: func(int) time.Duration { return 0 }}
 	want := func(got, want string) {
 		t.Helper()
@@ -82,11 +85,14 @@ func TestQueueBesideFormat3(t *testing.T) {
 		return errors.Join(tx.Set("q/values/E", []byte(`"e"`)), tx.Set("q/waiting/ready/20000101T000000.000000000/E", []byte(`{"attempts":1,"alone":true,"waits":1}`)))
 	})
 	must(t, err)
-	want(old("hold"), "e#2")
-
-	// It may have had neighbours there, so this release gives the job one more attempt.
-	revoke()
-	want(work(finish), "e#3")
+	if commit == format3 {
+		// The job may have had neighbours there, so this release gives it one more attempt.
+		want(old("hold"), "e#2")
+		revoke()
+		want(work(finish), "e#3")
+	} else {
+		want(old("finish"), "e#2")
+	}
 	for _, prefix := range []string{"q/values/", "q/waiting/", "q/running/", "q/dead/"} {
 		if n, err := db.Count(ctx, kv.Prefix(prefix)); n != 0 || err != nil {
 			t.Errorf("%d keys are left below %s, %v", n, prefix, err)

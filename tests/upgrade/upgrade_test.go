@@ -58,12 +58,22 @@ func TestRollingUpgrade(t *testing.T) {
 	op.until(healthy, next, "check")
 }
 
-func TestBesideFormat2(t *testing.T) { runBeside(t, format2) }
-func TestBesideFormat3(t *testing.T) { runBeside(t, format3) }
+func TestBesideFormat2(t *testing.T) { raiseFormat(runBeside(t, format2)) }
+func TestBesideFormat3(t *testing.T) { raiseFormat(runBeside(t, format3)) }
+
+// TestBesideFormat4 has no format to raise, so a member can still go back after all have been upgraded.
+func TestBesideFormat4(t *testing.T) {
+	op := runBeside(t, format4)
+	c := op.members[2]
+	op.restart(c, op.next)
+	op.until(raised, op.next, "upgrade")
+	op.restart(c, op.old)
+	op.checkLoads()
+}
 
 // runBeside runs members of an earlier release beside those of this one. Each kind leads, and compares all members' data.
-// Then it raises the format.
-func runBeside(t *testing.T, commit string) {
+// In the end, only the last member runs the earlier release.
+func runBeside(t *testing.T, commit string) *operator {
 	op := startRollout(t, commit)
 	a, b, c := op.members[0], op.members[1], op.members[2]
 	op.restart(a, op.next)
@@ -75,6 +85,12 @@ func runBeside(t *testing.T, commit string) {
 	op.restart(a, op.old)
 	op.until(healthy, op.next, "check")
 	op.restart(a, op.next)
+	return op
+}
+
+// raiseFormat upgrades the last member and raises the format, which the earlier release must then refuse.
+func raiseFormat(op *operator) {
+	a, c := op.members[0], op.members[2]
 	op.refused("unknown to c", op.next, "upgrade", "-e", a.Addr)
 	op.restart(c, op.next)
 	op.until(raised, op.next, "upgrade")

@@ -10,10 +10,13 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// TestRolloutWithVoters replaces the replicas of the release of format 3 with empty ones of this release, and those with
+func TestRolloutWithVotersFromFormat3(t *testing.T) { rollOutWithVoters(t, format3) }
+func TestRolloutWithVotersFromFormat4(t *testing.T) { rollOutWithVoters(t, format4) }
+
+// rollOutWithVoters replaces the replicas of an earlier release with empty ones of this release, and those with
 // empty ones of the earlier release again. Like a Deployment, it stops an old replica as soon as a new one passes /readyz.
-func TestRolloutWithVoters(t *testing.T) {
-	op := newOperator(t, format3)
+func rollOutWithVoters(t *testing.T, commit string) {
+	op := newOperator(t, commit)
 	c, err := process.NewCluster(t.TempDir(), strings.Fields("a b c d e f g h i")...)
 	if err != nil {
 		t.Fatal(err)
