@@ -63,6 +63,9 @@ const (
 	countGrown      = "clusters grown from one member"
 	countReplaysCut = "first members cut off in the early log"
 
+	countPeaks        = "peaks in which every member is late"
+	countLastingPeaks = "lasting peaks without another fault"
+
 	countFoundings = "foundings by replicas"
 	countRejoined  = "outdated directories that joined again"
 	countHandedOn  = "voters made spares"
@@ -106,7 +109,7 @@ var sometimes = []string{
 
 // often lists events that must have happened after only a few seeds.
 var often = []string{workload.CountDone, workload.CountUnknown, workload.CountUnknownOn, workload.CountConflicts, countElections, countSnapshots, countLost, countAgain, workload.CountRevisions,
-	countSieges, countHealthy, countRotFound, countArchiveFaults, countArchivePoints, countLifetimes}
+	countSieges, countHealthy, countRotFound, countArchiveFaults, countArchivePoints, countLifetimes, countPeaks, countLastingPeaks}
 
 // All events in often must have happened after SomeSeeds seeds, and those in sometimes after
 // ManySeeds.

@@ -37,6 +37,7 @@ type nemesis struct {
 
 	duplicates *duplicates
 	rollout    *rollout
+	late       *lateness
 	names      staleNames
 }
 
@@ -104,6 +105,7 @@ func newNemesis(r *run) *nemesis {
 	n := &nemesis{r: r, c: r.c, rng: r.cfg.random(streamNemesis), damaged: -1, lags: -1, changes: make(chan func(), 1), winners: make(chan int),
 		duplicates: newDuplicates(r)}
 	n.rollout = &rollout{n: n, rng: r.cfg.random(streamRollout), old: map[int]bool{}}
+	n.late = &lateness{n: n, rng: r.cfg.random(streamPeaks), delays: map[[2]string]time.Duration{}}
 	return n
 }
 
@@ -129,16 +131,19 @@ func (n *nemesis) edges(i int, e *hook.Edges) {
 	if e.TrailingLogs = n.r.plan.entries; v.eager {
 		v.eager, e.TrailingLogs = false, 0 // so that the member truncates its log even if the leader does not
 	}
+	e.Turn = n.late.turn
 	e.Now = func() time.Time { return time.Now().Add(time.Duration(v.step.Load())) }
 }
 
 // usual returns the disk's normal behavior. A sync takes some time, and data written during a sync
 // may be lost.
 func (n *nemesis) usual() faultfs.Fault {
-	if n.r.plan.sync == 0 {
+	return func(o faultfs.Op) error {
+		if d := n.r.plan.sync + n.late.turn(); d > 0 && slowable(o) {
+			pause(context.Background(), d)
+		}
 		return nil
 	}
-	return faultfs.Slow(n.r.plan.sync, slowable)
 }
 
 // network sets the delay of each network path.
@@ -155,7 +160,7 @@ func (n *nemesis) network() {
 
 func (n *nemesis) path(from, to int, delay, jitter time.Duration) {
 	a, b := n.c.Members[from].Host(), n.c.Members[to].Host()
-	n.c.Net.Delay(a, b, delay)
+	n.late.setDelay(a, b, delay)
 	n.c.Net.Jitter(a, b, jitter)
 }
 
@@ -163,6 +168,7 @@ func (n *nemesis) path(from, to int, delay, jitter time.Duration) {
 func (n *nemesis) run(ctx context.Context) {
 	n.duplicates.repeatStates(n.r.plan.profile.has("duplicate"))
 	n.rollout.schedule()
+	n.late.schedule()
 	for {
 		next := time.Now().Add(time.Duration(300+n.rng.IntN(3000)) * time.Millisecond)
 		for n.wait(ctx, next) {
@@ -358,6 +364,7 @@ func (n *nemesis) start(i int) error {
 func (n *nemesis) heal() error {
 	n.c.Net.Heal()
 	n.onWinner = nil
+	n.late.end()
 	n.rollout.end()
 	const patience = 10 * time.Minute
 	for began := time.Now(); len(n.pending) > 0 || n.changing; { // ending one fault may schedule the end of another

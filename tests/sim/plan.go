@@ -27,6 +27,7 @@ type plan struct {
 	resets    bool          // a proxy resets their calls
 	rollout   bool          // the cluster begins with the old release and is upgraded
 	grows     bool          // the cluster begins with one member
+	late      bool          // every member is late at times
 	workloads []string
 }
 
@@ -55,6 +56,7 @@ const (
 	streamLedger
 	streamLayers
 	streamResets
+	streamPeaks
 )
 
 func newPlan(cfg Config) (plan, error) {
@@ -104,6 +106,7 @@ func newPlan(cfg Config) (plan, error) {
 	}
 	p.rollout = rng.IntN(3) == 0
 	p.grows = rng.IntN(4) == 0
+	p.late = rng.IntN(3) == 0
 	layers := cfg.random(streamLayers)
 	p.resets = layers.IntN(3) > 0
 	for _, name := range workload.Layers() {
@@ -117,8 +120,8 @@ func newPlan(cfg Config) (plan, error) {
 func pick[T any](rng *rand.Rand, of ...T) T { return of[rng.IntN(len(of))] }
 
 func (p *plan) String() string {
-	return fmt.Sprintf("%d members, faults %q, election %v, snapshot after %d bytes, trailing %d bytes and %d entries, history %v, delay <%v, sync %v, pause <%v, remote clients %v, resets %v, rollout %v, grows %v, workloads %v",
-		p.members, p.profile.name, p.election, p.snapshot, p.trailing, p.entries, p.history, p.delay, p.sync, p.pause, p.remote, p.remote && p.resets, p.rollout, p.grows, p.workloads)
+	return fmt.Sprintf("%d members, faults %q, election %v, snapshot after %d bytes, trailing %d bytes and %d entries, history %v, delay <%v, sync %v, pause <%v, remote clients %v, resets %v, rollout %v, grows %v, late %v, workloads %v",
+		p.members, p.profile.name, p.election, p.snapshot, p.trailing, p.entries, p.history, p.delay, p.sync, p.pause, p.remote, p.remote && p.resets, p.rollout, p.grows, p.late, p.workloads)
 }
 
 // configure sets the parameters that all members have in common.

@@ -163,6 +163,9 @@ func (r *run) inside() (err error) {
 		return fmt.Errorf("leases under changing leaders: %w", err)
 	}
 	r.nemesis.besiege()
+	if r.plan.late {
+		r.nemesis.late.checkAlone()
+	}
 	if err := r.c.CheckEqual(); err != nil { // before a repair can hide a difference
 		return err
 	}
