@@ -75,6 +75,10 @@ type Status struct {
 	Archive    archive.Status
 	Health     Health
 	Err        error // the error that stopped the store; nil while the store is running
+
+	// ProcessorWait is the longest time for which a goroutine has waited for a processor, in the samples of the last four
+	// election timeouts. A call takes a few such waits; see docs/sizing.md.
+	ProcessorWait time.Duration
 }
 
 // Failure describes background work that keeps failing.
@@ -178,6 +182,7 @@ func (db *DB) status() (Status, *health.Facts) {
 	for i := range s.Members {
 		s.Members[i].Down = f.Down(&f.Members[i])
 	}
+	s.ProcessorWait = db.busy.Turn()
 	v := health.Judge(f)
 	s.Health = Health{State: HealthState(v.State), Reason: v.Reason, Cause: HealthCause(v.Cause), Advice: v.Advice, Link: health.TopicOf(v, f).Link()}
 	return s, f
@@ -249,10 +254,6 @@ type Metrics struct {
 	// the history on disk. No events are lost when this happens.
 	WatchDemotions uint64
 
-	// ProcessorWait is the longest time for which a goroutine has waited for a processor, in the samples of the last four
-	// election timeouts. A call takes a few such waits; see docs/sizing.md.
-	ProcessorWait time.Duration
-
 	// WriteLatency contains the durations of successful writes.
 	WriteLatency Histogram
 	// SyncLatency contains the durations of appends to this member's log.
@@ -278,7 +279,6 @@ func (db *DB) Metrics() Metrics {
 		Batches: db.session.Batches(), Entries: n.Entries.Load(), EntryBytes: n.EntryBytes.Load(), ReadRounds: n.ReadRounds.Load(),
 		TxnConflicts: c.txnConflicts.Load(),
 		Applied:      c.applied.Load(), AppliedBytes: c.appliedBytes.Load(),
-		ProcessorWait:  db.busy.Turn(),
 		WatchDemotions: db.watches.Demotions(),
 		LeaderChanges:  c.leaderChanges.Load(), SnapshotsTaken: c.snapshotsTaken.Load(), SnapshotsSent: c.snapshotsSent.Load(),
 		SnapshotsInstalled: c.snapshotsInstalled.Load(),

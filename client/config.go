@@ -47,6 +47,7 @@ type Config struct {
 	// another endpoint. Members send at least three messages in that time, even if nothing has
 	// changed. The default is half of RequestTimeout. Allow at least 0.3 ms
 	// for each watch that a member may have, because it sends at most 5,000 such messages per second.
+	// A process that keeps all its processors busy waits up to 4 s longer.
 	WatchTimeout time.Duration
 	// DialOptions are added to the client's own options, for example per-call credentials,
 	// interceptors, or a dialer. They cannot enable gRPC's retries, because the client itself retries

@@ -27,6 +27,7 @@ var statusFamilies = []statusFamily{
 		func(v view) string { return string(v.Health.State) }, string(replkv.Healthy), string(replkv.Degraded), string(replkv.Unavailable)),
 	gauge("replkv_format", "Format of the cluster.", func(v view) float64 { return float64(v.Format) }),
 	gauge("replkv_has_leader", "Whether the member knows a leader.", func(v view) float64 { return truth(v.LeaderID != "") }),
+	gauge("replkv_processor_wait_seconds", "Longest recent wait of a goroutine for a processor.", func(v view) float64 { return v.ProcessorWait.Seconds() }),
 	gauge("replkv_term", "Raft's term.", func(v view) float64 { return float64(v.Term) }),
 	gauge("replkv_commit_index", "Newest log entry that the member knows to be committed.",
 		func(v view) float64 { return float64(v.CommitIndex) }),

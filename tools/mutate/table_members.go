@@ -11,7 +11,7 @@ var ofMembers = []mutant{
 	},
 	{
 		name: "a member that may not vote keeps raising its term",
-		file: "internal/member/consensus/abstain.go",
+		file: "internal/member/consensus/timers.go",
 		old:  "n.voter.MayVote() != nil && n.soleVoter()",
 		new:  "n.voter.MayVote() != nil && false",
 		by:   trial{pkg: "tests/cluster", run: "^TestFirstMemberDoesNotLeadAgain$", why: `it is the candidate of term`},

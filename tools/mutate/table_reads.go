@@ -4,14 +4,14 @@ package main
 var ofReads = []mutant{
 	{
 		name: "reads are served before the term's epoch has been applied",
-		file: "internal/member/consensus/reads.go",
+		file: "internal/member/consensus/confirm.go",
 		old:  "st.CommandTerm != term {",
 		new:  "st.CommandTerm > term {",
 		by:   trial{pkg: "internal/member/consensus", run: "^TestNoReadIndexBeforeEpoch$", why: `the leader has answered`},
 	},
 	{
 		name: "reads are served without confirmation by a quorum",
-		file: "internal/member/consensus/reads.go",
+		file: "internal/member/consensus/confirm.go",
 		old:  "case yes > len(voters)/2:",
 		new:  "case yes > 0:",
 		by:   trial{profile: "partitions", why: stale},
@@ -32,14 +32,14 @@ var ofReads = []mutant{
 	},
 	{
 		name: "a confirmation from the previous round counts",
-		file: "internal/member/consensus/reads.go",
+		file: "internal/member/consensus/confirm.go",
 		old:  "p != nil && p.stamp >= round {",
 		new:  "p != nil && p.stamp+1 >= round {",
 		by:   trial{pkg: "internal/member/consensus", run: "^TestStaleConfirmIgnored$", why: `in round \d+: \d yes`},
 	},
 	{
 		name: "a confirmation counts for the round in which it arrives",
-		file: "internal/member/consensus/reads.go",
+		file: "internal/member/consensus/confirm.go",
 		old:  "p.stamp, p.term, p.voter = stamp, term, voter",
 		new:  "p.stamp, p.term, p.voter = c.round, term, voter",
 		by:   trial{pkg: "internal/member/consensus", run: "^TestStaleConfirmIgnored$", why: `in round \d+: \d yes`},

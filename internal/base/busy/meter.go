@@ -1,9 +1,12 @@
 package busy
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // requestTurns is twice the turns that a request and its answer need if both processes are busy.
@@ -25,7 +28,7 @@ type Meter struct {
 	most, memory time.Duration
 	measure      func() time.Duration
 
-	sampling atomic.Pointer[time.Time] // when the sample in progress began, or nil
+	sampling atomic.Pointer[time.Time] // when the sample in progress is or was due, or nil
 
 	mu      sync.Mutex // guards the field below
 	longest []sample   // each is older and longer than the next
@@ -45,10 +48,16 @@ func NewMeter(most, memory time.Duration, measure func() time.Duration) *Meter {
 	return &Meter{most: most, memory: memory, measure: measure}
 }
 
-// Sample waits for one turn, and returns it. One goroutine must call it regularly.
-func (m *Meter) Sample() time.Duration {
-	m.sampling.Store(new(time.Now()))
+// Sample pauses, and then waits for one turn. It returns the turn, or by how much the pause was too long if that is more.
+// One goroutine must call it in a loop.
+func (m *Meter) Sample(ctx context.Context, pause time.Duration) (delay time.Duration, err error) {
+	due := time.Now().Add(pause)
+	m.sampling.Store(&due)
 	defer m.sampling.Store(nil)
+	if err := wait.Pause(ctx, nil, pause); err != nil {
+		return 0, err
+	}
+	late := time.Since(due) // not remembered, because the whole process may have been suspended
 	turn := m.measure()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -59,13 +68,13 @@ func (m *Meter) Sample() time.Duration {
 		}
 	}
 	m.longest = append(kept, sample{turn, time.Now()})
-	return turn
+	return max(late, turn), nil
 }
 
-// Turn returns the longest recent turn. One that has not ended counts too, so that the start of a peak is noticed early.
+// Turn returns the longest recent turn. A sample that is overdue counts too, so that the start of a peak is noticed early.
 func (m *Meter) Turn() (turn time.Duration) {
-	if began := m.sampling.Load(); began != nil {
-		turn = time.Since(*began)
+	if due := m.sampling.Load(); due != nil {
+		turn = max(0, time.Since(*due))
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/flight"
-	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
@@ -77,11 +76,10 @@ func (d *delays) run() {
 	var latency commitLatency
 	peaks := peakLog{log: n.cfg.Logger, long: timeouts.LongTurn.Of(n.cfg.ElectionTimeout), lasting: timeouts.LogPeak.Of(n.cfg.ElectionTimeout)}
 	for {
-		due := time.Now().Add(period)
-		if wait.Pause(n.cfg.Ctx, nil, period) != nil {
+		delay, err := n.cfg.Busy.Sample(n.cfg.Ctx, period)
+		if err != nil {
 			return
 		}
-		delay := max(time.Since(due), n.cfg.Busy.Sample())
 		n.retime()
 		n.log.reportStall()
 		peaks.note(n.cfg.Busy.Turn())

@@ -35,7 +35,7 @@ type Config struct {
 	Log    *raftlog.Guard
 	State  State
 	Dir    Dir
-	Busy   *busy.Meter      // the node takes its samples
+	Busy   *busy.Meter      // the node takes its samples; nil allows nothing
 	Now    func() time.Time // returns the time for log entries
 	Logger *slog.Logger
 
@@ -87,6 +87,9 @@ type Node struct {
 
 // New returns a Node.
 func New(cfg Config) *Node {
+	if cfg.Busy == nil {
+		cfg.Busy = busy.NewMeter(0, 0, nil)
+	}
 	n := &Node{cfg: cfg, down: make(chan struct{})}
 	n.leader = newLeaderWatch(n)
 	n.entries = newEntryQueue(n)

@@ -1,0 +1,84 @@
+package busy
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const ms = time.Millisecond
+
+// turnsOf returns a scheduler whose turns take d for some time, and then no time.
+func turnsOf(d, lasting time.Duration) *scheduler {
+	end := time.Now().Add(lasting)
+	return &scheduler{turn: func() time.Duration {
+		if time.Now().After(end) {
+			return 0
+		}
+		time.Sleep(d)
+		return d
+	}}
+}
+
+func TestGatherEndsAlthoughCallersKeepArriving(t *testing.T) {
+	for _, turn := range []time.Duration{ms / 10, 5 * ms, 200 * ms} {
+		synctest.Test(t, func(t *testing.T) {
+			began, callers := time.Now(), 0
+			turnsOf(turn, time.Minute).gather(func() int { callers++; return callers })
+			if took := time.Since(began); took < gatherTime || took > gatherTime+turn {
+				t.Errorf("with turns of %v, it took %v", turn, took)
+			}
+			time.Sleep(time.Hour)
+		})
+	}
+}
+
+func TestOnlyTheFirstYieldOfAPeakWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := turnsOf(200*ms, time.Minute)
+		s.yield()
+		for range 59 {
+			time.Sleep(time.Second)
+			if began := time.Now(); s.yield() || time.Since(began) > 0 {
+				t.Fatalf("it yielded for %v", time.Since(began))
+			}
+		}
+		if time.Sleep(2 * time.Second); !s.yield() {
+			t.Error("it does not yield after the peak")
+		}
+	})
+}
+
+func TestObserverEndsWithoutUsers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := turnsOf(200*ms, time.Hour)
+		s.yield()
+		if time.Sleep(time.Minute); s.peak.Load() != nil {
+			t.Error("it still observes")
+		}
+	})
+}
+
+func TestAllowance(t *testing.T) {
+	for turn, want := range map[time.Duration]time.Duration{0: 0, 9 * ms: 0, 10 * ms: 80 * ms, 300 * ms: 2400 * ms, time.Hour: 6000 * ms} {
+		if got := allowance(turn, 6*time.Second); got != want {
+			t.Errorf("a turn of %v allows %v, want %v", turn, got, want)
+		}
+	}
+}
+
+func TestMeterFollowsAPeak(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := NewMeter(time.Minute, 4*time.Second, turnsOf(500*ms, ms).turn)
+		go m.Sample(t.Context(), 0)
+		if time.Sleep(100 * ms); m.Turn() != 100*ms {
+			t.Errorf("during the first long turn: %v", m.Turn())
+		}
+		for second, want := range []time.Duration{500 * ms, 500 * ms, 500 * ms, 500 * ms, 0} {
+			time.Sleep(time.Second)
+			if m.Sample(t.Context(), 0); m.Turn() != want {
+				t.Errorf("after %d s: %v, want %v", second+1, m.Turn(), want)
+			}
+		}
+	})
+}

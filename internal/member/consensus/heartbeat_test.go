@@ -1,0 +1,35 @@
+package consensus
+
+import (
+	"testing"
+	"time"
+)
+
+func TestContactCountsForItsTermAndFromItsRequest(t *testing.T) {
+	type outcome struct {
+		term    uint64
+		age     time.Duration
+		follows bool
+	}
+	for name, c := range map[string]struct {
+		outcomes []outcome
+		want     bool
+	}{
+		"no answer":                      {nil, false},
+		"a recent answer":                {[]outcome{{2, time.Minute, true}}, true},
+		"an answer to an old request":    {[]outcome{{2, 2 * time.Hour, true}}, false},
+		"an earlier term":                {[]outcome{{1, 0, true}}, false},
+		"a late one of an earlier term":  {[]outcome{{2, 2 * time.Hour, true}, {1, 0, true}}, false},
+		"a later term":                   {[]outcome{{2, 0, true}, {3, 0, true}}, false},
+		"a later request has failed":     {[]outcome{{2, 0, false}, {2, time.Minute, true}}, false},
+		"only an earlier one has failed": {[]outcome{{2, 0, true}, {2, time.Minute, false}}, true},
+	} {
+		var all contacts
+		for _, o := range c.outcomes {
+			all.note("b", o.term, time.Now().Add(-o.age), o.follows)
+		}
+		if got := all.within(time.Hour, "b", 2); got != c.want || all.within(time.Hour, "c", 2) {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}

@@ -1,0 +1,192 @@
+package cluster_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/store/disk/faultfs"
+)
+
+// longestTurn is the wait for a processor up to which docs/sizing.md says that the defaults hold.
+const longestTurn = 500 * time.Millisecond
+
+// guests is the README's cluster, in applications that can be busy.
+type guests struct {
+	*Cluster
+	turns [3]atomic.Int64
+	disks func(int) *faultfs.FS
+}
+
+func withGuests(t *testing.T, test func(t *testing.T, c *guests)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &guests{}
+		var faults Option
+		faults, c.disks = withFaults()
+		c.Cluster = NewCluster(t, len(c.turns), faults, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
+			cfg.Peers, cfg.InitialCluster = peerlist.Format(cfg.InitialCluster...), nil
+			cfg.Voters, cfg.InsecurePeers, cfg.Secret = 3, false, "k3Jq8ZpW1xVb7Nc5Rt2Ym9Ld4Hs6Fg0AeUoIiXzQwPl"
+		}), func(in *Cluster) {
+			in.edges = func(i int, e *hook.Edges) {
+				e.Turn = func() time.Duration { return time.Duration(c.turns[i].Load()) }
+			}
+		})
+		c.Quiesce()
+		time.Sleep(10 * time.Second) // all members are admitted, and have connected to each other
+		test(t, c)
+		c.Heal()
+		c.busy(0, 0, 1, 2)
+	})
+}
+
+// busy makes members wait a turn for each sync, and for each message that they send or receive.
+func (c *guests) busy(turn time.Duration, members ...int) {
+	for _, i := range members {
+		c.turns[i].Store(int64(turn))
+		c.disks(i).SetFault(faultfs.Slow(turn, faultfs.Of(faultfs.Sync, "/log/")))
+	}
+	for from := range c.turns {
+		for to := range c.turns {
+			c.in.Delay(from, to, time.Duration(c.turns[from].Load()+c.turns[to].Load()))
+		}
+	}
+}
+
+// replaces checks that another member leads within a time.
+func (c *guests) replaces(leader int, within time.Duration) {
+	c.t.Helper()
+	err := c.in.Await(within, func() bool {
+		now, ok := c.in.LeaderNow()
+		return ok && now != leader
+	})
+	if err != nil {
+		c.t.Errorf("the leader was not replaced within %v", within)
+	}
+}
+
+// serves checks that nothing fails for a minute after begin.
+func (c *guests) serves(t *testing.T, begin func()) {
+	ctx, term := t.Context(), c.DB(0).Status().Term
+	var calls sync.WaitGroup
+	for i := range c.Len() {
+		db := c.DB(i)
+		lock, err := concurrency.Acquire(ctx, db, db.Status().ID, concurrency.LockConfig{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		calls.Go(func() {
+			for end := time.Now().Add(time.Minute); time.Now().Before(end); {
+				time.Sleep(time.Second)
+				if _, err := db.Set(ctx, "k", nil); err != nil {
+					t.Error(err)
+				}
+				probe := httptest.NewRecorder()
+				if db.HealthHandler().ServeHTTP(probe, httptest.NewRequest("GET", "/readyz", nil)); probe.Code != http.StatusOK {
+					t.Errorf("member %d is not ready: %s", i, probe.Body)
+				}
+			}
+			if err := lock.Err(); err != nil {
+				t.Errorf("member %d has lost its lock: %v", i, err)
+			}
+			lock.Release(ctx)
+		})
+	}
+	begin()
+	if calls.Wait(); c.DB(0).Status().Term != term {
+		t.Errorf("the term rose from %d to %d", term, c.DB(0).Status().Term)
+	}
+}
+
+func TestPeakOnAllMembers(t *testing.T) {
+	withGuests(t, func(t *testing.T, c *guests) {
+		c.serves(t, func() { c.busy(longestTurn, 0, 1, 2) })
+		if wait := c.DB(0).Status().ProcessorWait; wait != longestTurn {
+			t.Errorf("Status says %v", wait)
+		}
+	})
+}
+
+func TestPeakOnTheFollowers(t *testing.T) {
+	withGuests(t, func(t *testing.T, c *guests) {
+		c.serves(t, func() { c.busy(300*time.Millisecond, (c.Leader()+1)%3, (c.Leader()+2)%3) })
+	})
+}
+
+func TestLeaderThatAloneIsBusyIsReplaced(t *testing.T) {
+	withGuests(t, func(t *testing.T, c *guests) {
+		leader := c.Leader()
+		c.busy(200*time.Millisecond, leader)
+		c.replaces(leader, 10*time.Second)
+	})
+}
+
+func TestSilentLeaderIsReplacedInAPeak(t *testing.T) {
+	withGuests(t, func(t *testing.T, c *guests) {
+		leader := c.Leader()
+		c.busy(300*time.Millisecond, 0, 1, 2)
+		time.Sleep(5 * time.Second)
+		c.in.Net.Isolate(c.in.At(leader).Host())
+		c.replaces(leader, time.Minute) // votes may be split
+	})
+}
+
+func TestAllowanceEndsWithThePeak(t *testing.T) {
+	withGuests(t, func(t *testing.T, c *guests) {
+		c.busy(longestTurn, 0, 1, 2)
+		time.Sleep(5 * time.Second)
+		c.busy(0, 0, 1, 2)
+		time.Sleep(10 * time.Second)
+		leader := c.Leader()
+		c.in.Net.Isolate(c.in.At(leader).Host())
+		time.Sleep(1600 * time.Millisecond)
+		for i := range c.Len() {
+			if s := c.DB(i).Status(); s.LeaderID == c.in.At(leader).ID {
+				t.Errorf("member %d still takes it for the leader", i)
+			}
+		}
+	})
+}
+
+func TestBusyLeaderThatHearsNothing(t *testing.T) {
+	withGuests(t, func(t *testing.T, c *guests) {
+		leader := c.Leader()
+		db := c.DB(leader)
+		lease, err := db.Grant(t.Context(), time.Hour)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.busy(300*time.Millisecond, 0, 1, 2)
+		time.Sleep(5 * time.Second)
+		c.in.Cut((leader+1)%3, leader)
+		c.in.Cut((leader+2)%3, leader)
+		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second) // the allowance and an election timeout
+		defer cancel()
+		var calls sync.WaitGroup
+		for name, call := range map[string]func() (any, error){
+			"read":       func() (any, error) { return db.GetMany(ctx, "k") },
+			"write":      func() (any, error) { return db.Set(ctx, "k", nil) },
+			"keep-alive": func() (any, error) { return db.KeepAliveOnce(ctx, lease) },
+		} {
+			calls.Go(func() {
+				if _, err := call(); err == nil {
+					t.Errorf("a %s has succeeded", name)
+				}
+			})
+		}
+		calls.Wait()
+		if s := db.Status(); s.Role == "leader" || s.Health.State != replkv.Unavailable {
+			t.Errorf("it is the %s, and %v", s.Role, s.Health)
+		}
+		c.replaces(leader, time.Minute)
+	})
+}
