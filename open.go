@@ -243,7 +243,7 @@ func (db *DB) parts() {
 			db.events.quota(QuotaEvent{Exceeded: exceeded, StateBytes: bytes, QuotaBytes: db.cfg.QuotaBytes})
 		}})
 	db.session = session.New(session.Config{MaxQueued: db.cfg.MaxInFlightBytes, FullBatch: consensus.MaxEntryBytes, MaxBatch: db.cfg.writeLimits().BatchBytes(),
-		Open: db.group.OpenSession, Commit: db.node.Commit, Ended: db.node.Ended, NetworkTime: db.node.NetworkTime})
+		Open: db.group.OpenSession, Commit: db.node.Commit, Ended: db.node.Ended, NetworkTime: db.node.NetworkTime, Busy: db.busy})
 	db.writer = write.New(write.Config{Limits: db.cfg.writeLimits(), RemoteBytes: db.cfg.MaxInFlightBytes,
 		Calls: db.calls, Dir: db.dir, Node: db.node, Session: db.session, Group: db.group, Quota: db.quota, Logger: db.log})
 	db.watches = watch.NewHub(history{db.dir, db.diskFailed}, watch.Limits{Watchers: db.cfg.MaxWatches})

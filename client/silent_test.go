@@ -131,3 +131,18 @@ func TestReturnToRecoveredEndpoint(t *testing.T) {
 		stopA()
 	})
 }
+
+func TestLateServerKeepsItsCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, a, b, stopA := two(t)
+		a.Before = func(ctx context.Context, op string) error {
+			return wait.Pause(ctx, nil, map[string]time.Duration{"Count": 5 * time.Second, "Revision": 1200 * time.Millisecond}[op])
+		}
+		b.Before = func(ctx context.Context, _ string) error { return wait.Pause(ctx, nil, 900*time.Millisecond) }
+		if _, err := c.Count(t.Context(), kv.All()); err != nil || b.Calls("Count") > 0 {
+			t.Errorf("%v, and %d calls at a server that is hardly faster", err, b.Calls("Count"))
+		}
+		c.Close()
+		stopA()
+	})
+}

@@ -38,7 +38,7 @@ func (p *peer) call(ctx context.Context, id string, l lane, timeout time.Duratio
 	if err != nil {
 		return nil, err
 	}
-	rctx, cancel := context.WithTimeout(ctx, p.t.busy.Allow(timeout))
+	rctx, cancel := p.t.busy.WithTimeout(ctx, timeout, c.trips())
 	defer cancel()
 	err = rpc(p.t.outgoing(rctx, id), c.ClientConn)
 	answered := err == nil || rctx.Err() == nil
@@ -49,6 +49,8 @@ func (p *peer) call(ctx context.Context, id string, l lane, timeout time.Duratio
 	if status.Code(err) == codes.Canceled && rctx.Err() == nil {
 		// The caller did not cancel, so the connection must have been closed during the call.
 		err = status.Error(codes.Unavailable, "connection closed")
+	} else if status.Code(err) == codes.Canceled && context.Cause(rctx) == context.DeadlineExceeded {
+		err = status.FromContextError(context.DeadlineExceeded).Err()
 	}
 	return c, err
 }
@@ -155,7 +157,7 @@ func (t *Transport) Forward(ctx context.Context, id, addr string, batch []byte) 
 	defer p.forwards(len(batch))()
 	over, began := false, time.Now()
 	defer func() {
-		if err != nil && ctx.Err() != nil && time.Since(began) > t.busy.Allow(t.cfg.Timeouts.Confirm) {
+		if err != nil && ctx.Err() != nil && time.Since(began) > t.busy.Allow(t.cfg.Timeouts.Confirm) && !p.current(laneLog).passedSince(began.Add(t.cfg.Timeouts.Confirm/4)) {
 			p.stuck.Store(true)
 			p.redial(laneLog, p.current(laneLog))
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 )
 
 // A conn is a ClientConn that closes quickly. gRPC's own Close waits up to five seconds to send a
@@ -16,15 +17,17 @@ import (
 // closed because it is broken. conn therefore closes the underlying connection first.
 type conn struct {
 	*grpc.ClientConn
-	connectTimeout time.Duration // for each attempt, including the handshakes
-	appending      atomic.Int32  // appends that wait for their response
-	received       atomic.Bool   // bytes have arrived since the last missed deadline
+	connectTimeout time.Duration             // for each attempt, including the handshakes
+	appending      atomic.Int32              // appends that wait for their response
+	received       atomic.Bool               // bytes have arrived since the last missed deadline
+	passed         atomic.Pointer[time.Time] // when the latest probe that was answered began; may be nil
 
 	// Guarded by peer.mu:
-	misses  int       // consecutive missed deadlines
-	users   int       // RPCs in progress
-	retired bool      // close once the last RPC has ended
-	begun   time.Time // when it was created
+	misses   int       // consecutive missed deadlines
+	missedAt time.Time // of the latest that was counted
+	users    int       // RPCs in progress
+	retired  bool      // close once the last RPC has ended
+	begun    time.Time // when it was created
 	// expires is when the first of the connection's two certificates expires. renewAt is when the
 	// connection should be replaced. Both are zero without TLS.
 	expires, renewAt time.Time
@@ -48,6 +51,22 @@ func (c *conn) open(addr string, dial func(context.Context, string) (net.Conn, e
 	})}, opts...)
 	c.ClientConn, err = grpc.NewClient("passthrough:///"+url.PathEscape(addr), opts...)
 	return err
+}
+
+// connectTrips is the number of round trips of a request that includes the handshakes of TCP and TLS.
+const connectTrips = 3
+
+// trips returns how many allowances of a busy process a request on c needs. c may be nil.
+func (c *conn) trips() int {
+	if c != nil && c.GetState() == connectivity.Ready {
+		return 1
+	}
+	return connectTrips
+}
+
+// passedSince reports whether a probe has come through that began after t, so that nothing sent at t blocks c. c may be nil.
+func (c *conn) passedSince(t time.Time) bool {
+	return c != nil && c.passed.Load() != nil && c.passed.Load().After(t)
 }
 
 func (c *conn) track(raw net.Conn) (net.Conn, error) {

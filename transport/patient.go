@@ -20,17 +20,11 @@ const (
 // dialer returns the function with which c dials.
 func (p *peer) dialer(l lane, c *conn) func(context.Context, string) (net.Conn, error) {
 	return func(attempt context.Context, addr string) (net.Conn, error) {
-		bePatient := func() {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			p.bePatientLocked(l, c)
-		}
-		if p.t.busy.Allowance() > connectTimeout/2 { // the handshakes will probably take too long
-			go bePatient()
-		}
 		context.AfterFunc(attempt, func() { // gRPC ends the context after the handshakes
 			if deadline, ok := attempt.Deadline(); ok && !time.Now().Before(deadline) {
-				bePatient()
+				p.mu.Lock()
+				defer p.mu.Unlock()
+				p.bePatientLocked(l, c)
 			}
 		})
 		return p.t.cfg.Dial(attempt, addr)

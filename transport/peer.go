@@ -108,7 +108,7 @@ func (t *Transport) peer(id, addr string) (*peer, error) {
 	if !ok {
 		p = &peer{t: t, id: id, unnamed: unnamed}
 		p.ahead = newAhead(t.cfg.Timeouts.Heartbeat/4, &p.link)
-		p.ahead.busy = t.busy
+		p.ahead.busy, p.ahead.window.Busy = t.busy, t.busy
 		p.ahead.late = time.AfterFunc(commitDelay, p.sendLate)
 		t.mu.peers[id] = p
 		gone = t.forgetLocked(now)
@@ -210,7 +210,7 @@ func (p *peer) connLocked(l lane) (c, idle *conn, err error) {
 	switch {
 	case c == nil:
 		if c, p.mu.next[l] = p.mu.next[l], nil; c == nil {
-			c, err = p.dialLocked(l, connectTimeout)
+			c, err = p.dialLocked(l, connectTimeout+connectTrips*p.t.busy.Allowance())
 		}
 		p.mu.conns[l] = c
 		return c, nil, err
@@ -339,8 +339,11 @@ func (p *peer) redial(l lane, c *conn) bool {
 // caller's ctx. It closes c after limit consecutive misses between which nothing has arrived.
 func (p *peer) missed(l lane, c *conn, limit int) {
 	p.mu.Lock()
-	if c.misses++; c.received.Swap(false) { // the answers are late, but the connection works
-		c.misses = 1
+	if c.received.Swap(false) { // the answers are late, but the connection works
+		c.misses = 0
+	}
+	if c.misses == 0 || time.Since(c.missedAt) >= p.t.cfg.Timeouts.Heartbeat/4 { // requests that overlap miss their deadlines together
+		c.misses, c.missedAt = c.misses+1, time.Now()
 	}
 	reset := c.misses >= limit && p.mu.conns[l] == c
 	if reset {

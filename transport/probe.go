@@ -42,7 +42,8 @@ func (t *Transport) Probe(ctx context.Context, id, addr string) (c Condition, er
 	if p.probesLog.Load() && !batch.recent() {
 		l = laneLog
 	}
-	small, cancel := context.WithTimeout(ctx, t.busy.Allow(t.cfg.Timeouts.Confirm))
+	used, began := p.current(l), time.Now()
+	small, cancel := t.busy.WithTimeout(ctx, t.cfg.Timeouts.Confirm, used.trips())
 	defer cancel()
 	err = t.call(small, id, addr, l, 2*t.cfg.Timeouts.Confirm, func(ctx context.Context, cc *grpc.ClientConn) error {
 		m, err := peerpb.NewPeerClient(cc).Confirm(ctx, &peerpb.ConfirmRequest{Probe: true})
@@ -51,6 +52,9 @@ func (t *Transport) Probe(ctx context.Context, id, addr string) (c Condition, er
 		return err
 	})
 	if err = peerError(err); err == nil {
+		if used != nil {
+			used.passed.Store(&began)
+		}
 		p.probesLog.Store(l != laneLog)
 		if p.stuck.Load() {
 			err = p.checkLargePackets(ctx, addr)

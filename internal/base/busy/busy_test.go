@@ -1,6 +1,7 @@
 package busy
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -81,4 +82,18 @@ func TestMeterFollowsAPeak(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestTimeoutCoversAPeakThatBeginsLater(t *testing.T) {
+	for turn, want := range map[time.Duration]time.Duration{0: time.Second, 250 * ms: 3 * time.Second, time.Hour: 7 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			m, began := NewMeter(6*time.Second, time.Hour, func() time.Duration { return turn }), time.Now()
+			ctx, cancel := m.WithTimeout(t.Context(), time.Second, 1)
+			defer cancel()
+			m.Sample(ctx, 900*ms)
+			if <-ctx.Done(); time.Since(began) != want || context.Cause(ctx) != context.DeadlineExceeded {
+				t.Errorf("with turns of %v: %v after %v", turn, context.Cause(ctx), time.Since(began))
+			}
+		})
+	}
 }

@@ -42,9 +42,6 @@ type sample struct {
 // NewMeter returns a Meter that allows at most most, and forgets a turn after memory. measure replaces the real
 // measurement unless it is nil.
 func NewMeter(most, memory time.Duration, measure func() time.Duration) *Meter {
-	if measure == nil {
-		measure = process.measure
-	}
 	return &Meter{most: most, memory: memory, measure: measure}
 }
 
@@ -58,7 +55,11 @@ func (m *Meter) Sample(ctx context.Context, pause time.Duration) (delay time.Dur
 		return 0, err
 	}
 	late := time.Since(due) // not remembered, because the whole process may have been suspended
-	turn := m.measure()
+	measure := m.measure
+	if measure == nil {
+		measure = process.measure
+	}
+	turn := measure()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	kept := m.longest[:0]
@@ -84,6 +85,14 @@ func (m *Meter) Turn() (turn time.Duration) {
 	return turn
 }
 
+// Now is like the function Now, but follows a replaced measurement.
+func (m *Meter) Now() bool {
+	if m == nil || m.measure == nil {
+		return Now()
+	}
+	return m.Turn() >= longTurn
+}
+
 // Allowance returns how much longer than usual to wait for a peer. It is 0 unless the process is busy.
 func (m *Meter) Allowance() time.Duration {
 	if m == nil {
@@ -95,3 +104,37 @@ func (m *Meter) Allowance() time.Duration {
 // Allow adds the allowance to the time that a peer has for an answer. It is not for a limit that a user has set, or on
 // which a guarantee depends.
 func (m *Meter) Allow(timeout time.Duration) time.Duration { return timeout + m.Allowance() }
+
+// WithTimeout returns a context that ends after timeout and the allowance for some round trips. It reads the allowance when
+// the time is up, so it also covers a peak that begins meanwhile. Its cause is then context.DeadlineExceeded, but its
+// error may be context.Canceled, and its Deadline is the latest possible one.
+func (m *Meter) WithTimeout(ctx context.Context, timeout time.Duration, trips int) (context.Context, context.CancelFunc) {
+	if m == nil {
+		return context.WithTimeout(ctx, timeout)
+	}
+	end := time.Now().Add(timeout)
+	ctx, cancel := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(timeout, func() {
+		for ctx.Err() == nil {
+			left := time.Until(end) + time.Duration(trips)*m.Allowance()
+			if left <= 0 {
+				cancel(context.DeadlineExceeded)
+			}
+			wait.Pause(ctx, nil, min(left, timeout))
+		}
+	})
+	return endsBy{ctx, end.Add(time.Duration(trips) * m.most)}, func() { timer.Stop(); cancel(nil) }
+}
+
+// endsBy reports a deadline for a context that will be canceled by then.
+type endsBy struct {
+	context.Context
+	end time.Time
+}
+
+func (c endsBy) Deadline() (time.Time, bool) {
+	if end, ok := c.Context.Deadline(); ok && end.Before(c.end) {
+		return end, true
+	}
+	return c.end, true
+}

@@ -40,6 +40,8 @@ type Window struct {
 	Bytes int64
 	// Wake is called on a goroutine of its own when a flight that Due has held back is due.
 	Wake func()
+	// Busy may be nil.
+	Busy *busy.Meter
 
 	flights, bytes int
 	extra          int           // flights allowed beyond Base
@@ -57,15 +59,23 @@ type Flight struct {
 	bytes int
 }
 
+// beyondBase returns how many further flights are allowed. Nothing works on one that waits for a processor either.
+func (w *Window) beyondBase() int {
+	if w.Busy.Now() {
+		return MaxExtra
+	}
+	return w.extra
+}
+
 // Wide reports whether the window allows more than its base.
-func (w *Window) Wide() bool { return w.extra > 0 }
+func (w *Window) Wide() bool { return w.beyondBase() > 0 }
 
 // Room reports whether another flight may begin.
 func (w *Window) Room() bool {
 	if w.flights < w.Base {
 		return true
 	}
-	extra := w.extra
+	extra := w.beyondBase()
 	if w.bytes >= w.flights*largeFlight {
 		extra *= largeFactor
 	}
@@ -100,7 +110,7 @@ func (w *Window) Begin(bytes int) Flight {
 	w.bytes += bytes
 	// A late flight lets the next one be as much earlier, up to one gap. So flights that another window
 	// has already spread out pass without waiting again.
-	gap := w.latency / time.Duration(w.extra+1)
+	gap := w.latency / time.Duration(w.beyondBase()+1)
 	w.due = now.Add(gap - min(max(now.Sub(w.due), 0), gap))
 	return Flight{now, bytes}
 }
@@ -126,9 +136,7 @@ func (w *Window) End(f Flight, network time.Duration) {
 		w.latency += (took - w.latency) / 8
 	}
 	// network/work flights would just keep the workers busy. Twice as many make up for uneven arrivals.
-	if network = min(network, w.latency); busy.Now() { // nothing works on a flight that waits for a processor either
-		network = max(network, w.latency*7/8)
-	}
+	network = min(network, w.latency)
 	w.extra = int(min(2*network/max(w.latency-network, leastWork), MaxExtra))
 }
 

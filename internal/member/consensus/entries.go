@@ -73,7 +73,7 @@ type Answer struct {
 
 func newEntryQueue(node *Node) *entryQueue {
 	q := &entryQueue{node: node, most: maxEntryBatches}
-	q.window = flight.Window{Base: entriesInFlight, Wake: func() {
+	q.window = flight.Window{Base: entriesInFlight, Busy: node.cfg.Busy, Wake: func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		q.signalLocked()

@@ -185,7 +185,7 @@ const (
 // part of the time that the earlier round spends in the network, or waiting for processors.
 func (n *Node) roundGap() time.Duration {
 	gap := n.NetworkTime() / 8
-	if busy.Now() {
+	if n.cfg.Busy.Now() {
 		gap = max(gap, n.cfg.Busy.Turn()/4)
 	}
 	if gap < leastRoundGap || n.cfg.Alone {

@@ -34,6 +34,8 @@ type Config struct {
 	Ended func(ctx, limit context.Context) error
 	// NetworkTime returns how much of a commit's time is spent in the network. It may be nil.
 	NetworkTime func() time.Duration
+	// Busy may be nil.
+	Busy *busy.Meter
 }
 
 // Writer combines the operations of concurrent callers into numbered batches that belong to a
@@ -114,7 +116,7 @@ func New(cfg Config) *Writer {
 	}
 	w := &Writer{cfg: cfg, wake: make(chan struct{}, 1), open: make(map[uint64]*openBatch)}
 	// The leader's queue has the same limit as this one, and must hold the batches of all members.
-	w.window = flight.Window{Base: batchesInFlight, Bytes: cfg.MaxQueued / 16, Wake: func() {
+	w.window = flight.Window{Base: batchesInFlight, Busy: cfg.Busy, Bytes: cfg.MaxQueued / 16, Wake: func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.signalLocked()
