@@ -210,6 +210,7 @@ func (b bridged) Insides() hook.Insides {
 			m, _ := db.state.Member(o.cfg.ID)
 			return m.Start == o.dir.Identity.Present
 		},
+		Halt:     db.fatal,
 		Founding: db.group.Unfinished,
 		Promotes: func(id string) bool {
 			m, _ := db.state.Member(id)

@@ -1,16 +1,26 @@
 package replkv
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"net"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/internal/member/write"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/transport"
+	"github.com/replkv/replkv/transport/memnet"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
@@ -90,4 +100,216 @@ func TestChangeByUnknownMember(t *testing.T) {
 	if _, err := db.peers.Change(t.Context(), transport.Identity{From: "x"}, req); !errors.Is(err, ErrMemberNotFound) {
 		t.Errorf("got %v", err)
 	}
+}
+
+// openFuzzed opens a single member that accepts requests from a network, in a synctest
+// bubble.
+func openFuzzed(t *testing.T) *DB {
+	t.Helper()
+	n := memnet.New()
+	l, err := n.Listen("a:1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	v, err := Open(hook.WithEdges(Config{Dir: "data", ID: "a", Addr: "a:1", Listener: l, Dial: n.Dialer("a"), InsecurePeers: true, CacheBytes: 1 << 20,
+		InitialCluster: []Member{{ID: "a", Addr: "a:1"}}}, hook.Edges{FS: disk.NewMem()}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v
+}
+
+var (
+	fuzzFrom    = transport.Identity{From: "b"}
+	fuzzSession = command.SessionID{1, 2, 3}
+	// fuzzIncarnation is a placeholder for the incarnation (the ID of the member's directory), which
+	// real peers know. fuzzPeer replaces it with the actual one.
+	fuzzIncarnation = [16]byte([]byte("incarnation-of-a"))
+	fuzzSeparator   = []byte("\xfe\xfd")
+)
+
+// The first byte of a request selects one of these kinds.
+const (
+	fuzzForward   = iota // an encoded batch, sent as is
+	fuzzOps              // one operation in the open session or, with fuzzTwo, two operations
+	fuzzNoSession        // one or two operations outside of any session
+	fuzzChange
+	fuzzJoin // with fuzzTwo, using the correct token and name
+	fuzzLeases
+	fuzzConfirm
+	fuzzHello
+	fuzzMethods
+	fuzzTwo = 0x80
+)
+
+// fuzzPeer passes one request to the member, as the transport would. seq is the latest sequence
+// number in the session.
+func fuzzPeer(ctx context.Context, t *testing.T, db *DB, how byte, b []byte, seq *uint64) error {
+	h := &db.peers
+	incarnation, token := db.dir.Identity.Claim().Incarnation, db.dir.Identity.Token()
+	b = bytes.ReplaceAll(b, fuzzIncarnation[:], incarnation[:])
+	n := 1 + int(how>>7)
+	message := func(m proto.Message, call func() (proto.Message, error)) error {
+		if proto.Unmarshal(b, m) != nil {
+			return nil
+		}
+		return answered(call())
+	}
+	switch how & ^byte(fuzzTwo) % fuzzMethods {
+	case fuzzForward:
+		return fuzzForwarded(ctx, t, h, b)
+	case fuzzOps:
+		*seq++
+		return fuzzForwarded(ctx, t, h, append(command.AppendBatchHeader(nil, fuzzSession, *seq, *seq-1, n), b...))
+	case fuzzNoSession:
+		return fuzzForwarded(ctx, t, h, append(command.AppendBatchHeader(nil, command.NoSession, 0, 0, n), b...))
+	case fuzzChange:
+		m := &peerpb.ChangeRequest{}
+		return message(m, func() (proto.Message, error) { return h.Change(ctx, fuzzFrom, m) })
+	case fuzzJoin:
+		m := &peerpb.JoinRequest{}
+		return message(m, func() (proto.Message, error) {
+			from := fuzzFrom
+			if how&fuzzTwo > 0 {
+				m.Token, from.From = token[:], m.GetId()
+			}
+			return h.Join(ctx, from, m)
+		})
+	case fuzzLeases:
+		m := &peerpb.LeasesRequest{}
+		return message(m, func() (proto.Message, error) {
+			out, err := h.Leases(ctx, m)
+			if err == nil && len(out.GetLeases()) != len(m.GetIds()) {
+				t.Fatalf("%d answers for %d leases", len(out.GetLeases()), len(m.GetIds()))
+			}
+			return out, err
+		})
+	case fuzzConfirm:
+		term, voter, err := h.Confirm(ctx, uint64(how))
+		if term == 0 || !voter {
+			t.Fatalf("Confirm returned term %d, voter %v", term, voter)
+		}
+		_, _, err2 := h.ReadIndex(ctx, transport.Identity{From: "b"}, uint64(how))
+		return errors.Join(err, err2)
+	}
+	return answered(h.Hello(ctx))
+}
+
+// answered checks that a response can be encoded.
+func answered(m proto.Message, err error) error {
+	if err == nil {
+		_, err = proto.Marshal(m)
+	}
+	return err
+}
+
+// fuzzForwarded forwards a batch and checks that an accepted batch has a result for each
+// operation.
+func fuzzForwarded(ctx context.Context, t *testing.T, h *membership.Handler, raw []byte) error {
+	out, index, err := h.Forward(ctx, fuzzFrom, bytes.Clone(raw))
+	if err != nil {
+		return err
+	}
+	b, err := command.DecodeBatch(raw)
+	if err != nil {
+		t.Fatal(err)
+	}
+	res, err := command.DecodeResult(out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if index == 0 || res.Status == command.Applied && len(res.Ops) != b.Len() {
+		t.Fatalf("entry %d: %d operations, results %+v", index, b.Len(), res)
+	}
+	return nil
+}
+
+// FuzzPeer checks that a leader responds to every request from other members and keeps working. Any
+// error in a response must be one that can be sent over the network. Applying a batch that has
+// passed its checks must not stop the member.
+func FuzzPeer(f *testing.F) {
+	add := func(parts ...[]byte) { f.Add(bytes.Join(parts, fuzzSeparator)) }
+	set := command.AppendOp(nil, &command.Op{Kind: command.Set, Key: []byte("k"), Value: []byte("v")})
+	for _, op := range []*command.Op{
+		{Kind: command.Set, Key: []byte("a"), Value: []byte("2"), Conditional: true, IfRevision: 2}, {Kind: command.Set, Key: []byte("a"), Lease: 7},
+		{Kind: command.Delete, Key: []byte("k"), ReturnPrev: true}, {Kind: command.DeleteRange, Open: true, Key: []byte("a"), ReturnPrev: true},
+		{Kind: command.Grant, Lease: 7, TTL: 1000}, {Kind: command.Revoke, Lease: 7}, {Kind: command.Renew, Lease: 7, TTL: 1000, Generation: 2, Term: 1},
+		{Kind: command.Epoch, Member: []byte("b")}, {Kind: command.Compact, Revision: 2},
+		{Kind: command.Admit, Member: []byte("b"), Incarnation: [16]byte{1}, Fresh: true},
+		{Kind: command.OpenSession, Session: command.SessionID{9}}, {Kind: command.OpenSession, Session: command.SessionID{9}, Member: []byte("b"), Ordinal: 1,
+			Incarnation: [16]byte{1}, Since: 1, Starts: []command.Start{{Number: 1, Boot: 1}}},
+		{Kind: command.OpenSession, Session: command.SessionID{9}, Member: []byte("a"), Ordinal: 1,
+			Incarnation: fuzzIncarnation, Since: 1, Starts: []command.Start{{Number: 2, Boot: 1}}},
+		{Kind: command.Txn, Txn: &kv.Txn{If: []kv.Compare{kv.Exists("k"), kv.Unchanged(kv.Prefix("x"), 2), kv.ValueIs("k", []byte("v"))},
+			Then: []kv.Op{kv.SetOp("c", []byte("3")), kv.SetOp("d", nil), kv.GetOp(kv.All()), kv.DeleteOp(kv.Prefix("k")), kv.TxnOp(kv.Txn{Then: []kv.Op{kv.GetOp(kv.Key("still"))}})},
+			Else: []kv.Op{kv.GetOp(kv.All()), kv.DeleteOp(kv.All())}}},
+	} {
+		b := command.AppendOp(nil, op)
+		add(append([]byte{fuzzForward}, append(command.AppendBatchHeader(nil, fuzzSession, 1, 0, 1), b...)...), append([]byte{fuzzOps}, set...),
+			append([]byte{fuzzOps}, b...), append([]byte{fuzzOps | fuzzTwo}, append(bytes.Clone(set), b...)...), append([]byte{fuzzNoSession}, b...))
+	}
+	ask := func(how byte, m proto.Message) []byte {
+		b, err := proto.Marshal(m)
+		if err != nil {
+			f.Fatal(err)
+		}
+		return append([]byte{how}, b...)
+	}
+	join := &peerpb.JoinRequest{Id: "b", Addr: "b:1", Incarnation: make([]byte, 16)}
+	for kind := range peerpb.ChangeKind_name {
+		change := func(id string) []byte {
+			return ask(fuzzChange, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind(kind), Id: id, Addr: "b:1"})
+		}
+		add(change(""), change("a"), change("b"), ask(fuzzChange, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_ADD_NONVOTER, Id: "b", Addr: "b:1"}),
+			change("a"), change("b"), []byte{fuzzHello})
+	}
+	add(ask(fuzzChange, &peerpb.ChangeRequest{Join: join}), ask(fuzzJoin, join), ask(fuzzJoin|fuzzTwo, join), []byte{fuzzConfirm})
+	add(append([]byte{fuzzOps}, command.AppendOp(nil, &command.Op{Kind: command.Grant, Lease: 7, TTL: 1000})...),
+		ask(fuzzLeases, &peerpb.LeasesRequest{Ids: []int64{7, -1, 0}, KeepAlive: true}), ask(fuzzLeases, &peerpb.LeasesRequest{}))
+	f.Fuzz(func(t *testing.T, in []byte) {
+		parts := bytes.Split(in, fuzzSeparator)
+		if len(in) > 4<<10 || len(parts) > 8 {
+			return // longer inputs do not find anything new
+		}
+		synctest.Test(t, func(t *testing.T) {
+			db := openFuzzed(t)
+			defer func() {
+				if err := db.Close(); err != nil {
+					t.Error(err)
+				}
+			}()
+			if err := db.Ready(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			goesOn := func() {
+				t.Helper()
+				rev, err := db.Set(t.Context(), "still", []byte("here"))
+				if err != nil {
+					t.Fatal(err)
+				}
+				if it, err := db.Get(t.Context(), "still"); err != nil || it.ModRevision != rev {
+					t.Fatalf("%+v, %v, after Set at %d", it, err, rev)
+				}
+			}
+			goesOn() // after this, the member has announced itself
+			open := append(command.AppendBatchHeader(nil, command.NoSession, 0, 0, 1),
+				command.AppendOp(nil, &command.Op{Kind: command.OpenSession, Session: fuzzSession})...)
+			if err := fuzzForwarded(t.Context(), t, &db.peers, open); err != nil {
+				t.Fatal(err)
+			}
+			seq := uint64(0)
+			for _, part := range parts {
+				if len(part) == 0 {
+					continue
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				err := fuzzPeer(ctx, t, db, part[0], part[1:], &seq)
+				cancel()
+				if back := wireerr.FromStatus(wireerr.ToStatus(err)); OutcomeOf(back) != OutcomeOf(err) {
+					t.Fatalf("%v (%v) arrives as %v (%v)", err, OutcomeOf(err), back, OutcomeOf(back))
+				}
+			}
+			goesOn()
+		})
+	})
 }

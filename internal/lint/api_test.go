@@ -33,13 +33,13 @@ func TestAPI(t *testing.T) {
 			fmt.Fprintf(&b, "%s: %s\n", strings.TrimPrefix(pkg, path.Dir(module)+"/"), line)
 		}
 	}
-	file := filepath.Join(root, "api.txt")
+	file := filepath.Join(root, "internal/lint/api.txt")
 	if *update {
 		if err := os.WriteFile(file, []byte(b.String()), 0o666); err != nil {
 			t.Fatal(err)
 		}
 	}
-	want, got := strings.Split(readFile(t, "api.txt"), "\n"), strings.Split(b.String(), "\n")
+	want, got := strings.Split(readFile(t, "internal/lint/api.txt"), "\n"), strings.Split(b.String(), "\n")
 	for _, line := range want {
 		if !slices.Contains(got, line) {
 			t.Errorf("removed from the public API: %s", line)

@@ -17,10 +17,10 @@ import (
 var compiledExamples = []string{"example_test.go", "*/example_test.go", "contrib/*/example_test.go", "examples/*/*.go"}
 
 // documents lists the pages of the manual. The names of files in them are checked, too.
-var documents = []string{"README.md", "CONTRIBUTING.md", "CHANGELOG.md", "docs/*.md", "docs/internals/*.md"}
+var documents = []string{"README.md", ".github/CONTRIBUTING.md", "CHANGELOG.md", "docs/*.md", "docs/internals/*.md"}
 
 // otherPages lists the remaining pages. Their names of files are relative to their own directories.
-var otherPages = []string{"SECURITY.md", "bench/README.md", "etcd/README.md", "otel/README.md", "contrib/*/README.md", "examples/*/README.md", "tests/*/README.md", "tests/sim/*/README.md"}
+var otherPages = []string{".github/SECURITY.md", "bench/README.md", "etcd/README.md", "otel/README.md", "contrib/*/README.md", "examples/*/README.md", "tests/*/README.md", "tests/sim/*/README.md"}
 
 // glob returns the files that match the patterns. Each pattern must match at least one.
 func glob(t *testing.T, patterns []string) (all []string) {

@@ -3,7 +3,7 @@
 //
 //	go -C tools run ./release v0.1.0
 //
-// CONTRIBUTING.md describes the steps before and after it.
+// .github/CONTRIBUTING.md describes the steps before and after it.
 package main
 
 import (

@@ -94,6 +94,8 @@ type Insides struct {
 	Snapshot func()
 	// Installed returns the number of snapshots installed since Open.
 	Installed func() int
+	// Halt stops the store in the same way as a disk error.
+	Halt func(error)
 	// FirstIndex returns the index of the oldest entry in the log.
 	FirstIndex func() uint64
 	// Leaks describes any of the store's resources that still exist after Close, or returns "" if

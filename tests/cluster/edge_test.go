@@ -1,12 +1,15 @@
-package replkv_test
+package cluster_test
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -278,7 +281,9 @@ func TestDirectories(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newer := replkv.NewerIdentityForTest(good)
+	newer := slices.Clone(good[:len(good)-4])
+	newer[8] = 0xff // the version
+	newer = binary.LittleEndian.AppendUint32(newer, crc32.Checksum(newer, crc32.MakeTable(crc32.Castagnoli)))
 	damaged := append([]byte{}, good...)
 	damaged[20] ^= 1
 	for _, c := range []struct {

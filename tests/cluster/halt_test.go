@@ -1,4 +1,4 @@
-package replkv_test
+package cluster_test
 
 import (
 	"context"
@@ -19,6 +19,7 @@ import (
 
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
@@ -63,7 +64,7 @@ func stopsUnderRemoteCalls(t *testing.T, leader bool) {
 		}
 	}
 	time.Sleep(time.Second) // give all calls time to block
-	replkv.FatalForTest(db, syscall.ENOSPC)
+	hook.Inspect(db).Halt(syscall.ENOSPC)
 	wg.Wait()
 	for name, call := range calls {
 		wantErrClosed(t, name+", afterwards", call, true)

@@ -1,4 +1,4 @@
-package replkv
+package cluster_test
 
 import (
 	"context"
@@ -17,18 +17,19 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // scrubbed is a single store with values that do not compress.
 type scrubbed struct {
-	*DB
+	*replkv.DB
 	t   *testing.T
-	cfg Config
+	cfg replkv.Config
 }
 
 func newScrubbed(t *testing.T) *scrubbed {
-	s := &scrubbed{t: t, cfg: Config{Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}
+	s := &scrubbed{t: t, cfg: replkv.Config{Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}
 	s.open()
 	for i := range 100 {
 		if err := s.put(i); err != nil {
@@ -60,7 +61,7 @@ func (s *scrubbed) open() {
 	if s.DB != nil {
 		s.Close()
 	}
-	db, err := Open(s.cfg)
+	db, err := replkv.Open(s.cfg)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -103,7 +104,7 @@ func (s *scrubbed) wantHealthy() {
 	s.t.Helper()
 	until(s.t, "the store does not become healthy", func() bool {
 		status := s.Status()
-		return status.Health.State == Healthy && status.Scrub.Damage == nil && !status.Scrub.Passed.IsZero()
+		return status.Health.State == replkv.Healthy && status.Scrub.Damage == nil && !status.Scrub.Passed.IsZero()
 	})
 }
 
@@ -111,7 +112,7 @@ func (s *scrubbed) wantDamaged(name string) {
 	s.t.Helper()
 	until(s.t, "the verdict does not name "+name, func() bool {
 		health := s.Status().Health
-		return health.State == Degraded && strings.Contains(health.Reason, filepath.Base(name))
+		return health.State == replkv.Degraded && strings.Contains(health.Reason, filepath.Base(name))
 	})
 }
 
@@ -124,7 +125,7 @@ func TestScrubFindsFlips(t *testing.T) {
 		for range 10 {
 			at := random.IntN(len(s.read(name)) / 2)
 			s.flip(name, at)
-			if err := s.Scrub(t.Context()); !errors.Is(err, ErrCorrupt) || errors.Is(err, ErrClosed) {
+			if err := s.Scrub(t.Context()); !errors.Is(err, replkv.ErrCorrupt) || errors.Is(err, replkv.ErrClosed) {
 				t.Fatalf("byte %d of %s is wrong: %v", at, name, err)
 			}
 			s.wantDamaged(name)
@@ -164,14 +165,14 @@ func TestDamageSurvivesRestarts(t *testing.T) {
 	s.wantDamaged(name)
 	for range 2 {
 		s.open()
-		if health := s.Status().Health; health.State == Healthy {
+		if health := s.Status().Health; health.State == replkv.Healthy {
 			t.Fatal("healthy on a damaged file")
 		}
 		s.wantDamaged(name)
 	}
 	failed := 0
 	for i := range 100 {
-		if _, err := s.Get(t.Context(), fmt.Sprint("key", i)); errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrNoLeader) {
+		if _, err := s.Get(t.Context(), fmt.Sprint("key", i)); errors.Is(err, replkv.ErrCorrupt) && !errors.Is(err, replkv.ErrNoLeader) {
 			failed++
 		} else if err != nil {
 			t.Fatal(err)
@@ -181,7 +182,7 @@ func TestDamageSurvivesRestarts(t *testing.T) {
 		t.Errorf("%d of 100 keys cannot be read; the store has stopped with %v", failed, s.Err())
 	}
 	s.Close()
-	if info, err := Inspect(s.cfg); err != nil || !strings.Contains(info.Damage, filepath.Base(name)) {
+	if info, err := replkv.Inspect(s.cfg); err != nil || !strings.Contains(info.Damage, filepath.Base(name)) {
 		t.Errorf("Inspect: %+v, %v", info, err)
 	}
 	s.flip(name, 100_000)
@@ -198,15 +199,15 @@ func TestSingleStoreRepairsItself(t *testing.T) {
 	s := newScrubbed(t)
 	s.flip(s.largest("log/0*"), 1000)
 	s.flip(s.largest("identity"), 20)
-	if err := s.Scrub(t.Context()); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("Scrub: %v, want ErrCorrupt", err)
+	if err := s.Scrub(t.Context()); !errors.Is(err, replkv.ErrCorrupt) {
+		t.Errorf("Scrub: %v, want replkv.ErrCorrupt", err)
 	}
 	s.wantHealthy()
 	s.open()
 	if err := s.Scrub(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if n, err := s.Count(t.Context(), All()); n != 100 || err != nil {
+	if n, err := s.Count(t.Context(), replkv.All()); n != 100 || err != nil {
 		t.Errorf("%d keys, %v", n, err)
 	}
 }
@@ -237,8 +238,8 @@ func TestScrubDuringCompactions(t *testing.T) {
 func TestScrubAfterClose(t *testing.T) {
 	s := newScrubbed(t)
 	s.Close()
-	if err := s.Scrub(t.Context()); !errors.Is(err, ErrClosed) {
-		t.Errorf("Scrub: %v, want ErrClosed", err)
+	if err := s.Scrub(t.Context()); !errors.Is(err, replkv.ErrClosed) {
+		t.Errorf("Scrub: %v, want replkv.ErrClosed", err)
 	}
 }
 
@@ -251,20 +252,22 @@ func TestSingleStoreServesWhatVerifies(t *testing.T) {
 		s.flip(s.largest("state/db-*/*.blob"), 100_000)
 		s.open()
 		for i := 0; i < 100 && s.Status().Repair.Refusal == nil; i++ {
-			if _, err := s.Txn(t.Context(), Txn{If: []Compare{ValueIs(fmt.Sprint("key", i), nil)}, Then: []Op{SetOp("never", nil)}}); err != nil && OutcomeOf(err) != OutcomeUnknown {
+			if _, err := s.Txn(t.Context(), replkv.Txn{If: []replkv.Compare{replkv.ValueIs(fmt.Sprint("key", i), nil)}, Then: []replkv.Op{replkv.SetOp("never", nil)}}); err != nil && replkv.OutcomeOf(err) != replkv.OutcomeUnknown {
 				t.Fatal(err)
 			}
 		}
 		for range 2 {
-			until(t, "the store has not halted", func() bool { return s.Status().Health.Cause == CauseDamage && s.Status().Health.State == Unavailable })
-			if _, err := s.Set(t.Context(), "k", nil); !errors.Is(err, ErrCorrupt) || OutcomeOf(err) != OutcomeNotDone {
+			until(t, "the store has not halted", func() bool {
+				return s.Status().Health.Cause == replkv.CauseDamage && s.Status().Health.State == replkv.Unavailable
+			})
+			if _, err := s.Set(t.Context(), "k", nil); !errors.Is(err, replkv.ErrCorrupt) || replkv.OutcomeOf(err) != replkv.OutcomeNotDone {
 				t.Errorf("Set: %v", err)
 			}
 			read := 0
 			for i := range 100 {
 				if _, err := s.Get(t.Context(), fmt.Sprint("key", i)); err == nil {
 					read++
-				} else if !errors.Is(err, ErrCorrupt) {
+				} else if !errors.Is(err, replkv.ErrCorrupt) {
 					t.Fatal(err)
 				}
 			}
@@ -274,4 +277,16 @@ func TestSingleStoreServesWhatVerifies(t *testing.T) {
 			s.open()
 		}
 	})
+}
+
+// until waits until ok returns true. If that takes too long, the test fails with the given problem.
+func until(t *testing.T, problem string, ok func() bool) {
+	t.Helper()
+	tick := time.NewTicker(50 * time.Millisecond)
+	defer tick.Stop()
+	for end := time.Now().Add(30 * time.Second); !ok(); <-tick.C {
+		if time.Now().After(end) {
+			t.Fatal(problem)
+		}
+	}
 }

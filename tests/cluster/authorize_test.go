@@ -1,4 +1,4 @@
-package replkv_test
+package cluster_test
 
 import (
 	"context"
