@@ -97,7 +97,6 @@ func (c *Cluster) holds(items []replkv.Item) {
 // backup must contain the same data and accept new writes. A revision that a client remembers from
 // the old cluster must not match any revision of the new one.
 func TestBackupRestore(t *testing.T) {
-	sweep.Heavy(t)
 	for _, n := range []int{1, 3} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -23,7 +23,6 @@ import (
 // wrongLeader runs a test on voters whose logs are too short for a new replica. Member 0 leads, and has a wrong balance.
 // The key sorts after that many others.
 func wrongLeader(t *testing.T, voters, keys int, test func(t *testing.T, c *Cluster), opts ...Option) {
-	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := assemble(t, voters, opts...)
@@ -157,6 +156,7 @@ func (c *Cluster) callers(i int, pause time.Duration) (stop func()) {
 }
 
 func TestRolloutKeepsTheRightValue(t *testing.T) {
+	sweep.Heavy(t)
 	for name, r := range map[string]struct {
 		old       []int
 		killFirst bool
@@ -187,6 +187,7 @@ func TestRolloutKeepsTheRightValue(t *testing.T) {
 }
 
 func TestOnlyReadinessWaitsForTheComparison(t *testing.T) {
+	sweep.Heavy(t)
 	wrongLeader(t, 3, 20_000, func(t *testing.T, c *Cluster) {
 		defer c.callers(1, 20*time.Millisecond)()
 		c.scrap(2)
@@ -209,6 +210,7 @@ func TestOnlyReadinessWaitsForTheComparison(t *testing.T) {
 
 // TestReadinessWaitsForFiveMinutes has a comparison that never gets through, and a restart in the middle of the wait.
 func TestReadinessWaitsForFiveMinutes(t *testing.T) {
+	sweep.Heavy(t)
 	noItems := grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if r, ok := req.(*peerpb.CompareRequest); ok && r.GetSubject() == peerpb.Subject_SUBJECT_ITEMS {
 			return errors.New("lost")
@@ -231,6 +233,7 @@ func TestReadinessWaitsForFiveMinutes(t *testing.T) {
 }
 
 func TestDisputeOutlastsAllMembers(t *testing.T) {
+	sweep.Heavy(t)
 	wrongLeader(t, 3, 0, func(t *testing.T, c *Cluster) {
 		c.dispute()
 		if err := c.DB(0).AcceptData(t.Context()); !errors.Is(err, replkv.ErrCorrupt) {
@@ -279,6 +282,7 @@ func TestDisputeOutlastsAllMembers(t *testing.T) {
 
 // TestDisputeOutlastsItsFinder kills the only member that has seen the difference, as soon as it has.
 func TestDisputeOutlastsItsFinder(t *testing.T) {
+	sweep.Heavy(t)
 	wrongLeader(t, 3, 0, func(t *testing.T, c *Cluster) {
 		c.Crash(1)
 		if err := c.DB(2).Scrub(t.Context()); !errors.Is(err, replkv.ErrCorrupt) {
@@ -298,6 +302,7 @@ func TestDisputeOutlastsItsFinder(t *testing.T) {
 }
 
 func TestMissingMemberReturnsToTheDispute(t *testing.T) {
+	sweep.Heavy(t)
 	for name, needsSnapshot := range map[string]bool{"with its own state": false, "as a copy": true} {
 		t.Run(name, func(t *testing.T) {
 			wrongLeader(t, 3, 0, func(t *testing.T, c *Cluster) {
@@ -329,6 +334,7 @@ func TestMissingMemberReturnsToTheDispute(t *testing.T) {
 
 // TestAnotherDifferenceDoesNotEndTheDispute lets the two sides of a dispute outvote a member on a key in another slice.
 func TestAnotherDifferenceDoesNotEndTheDispute(t *testing.T) {
+	sweep.Heavy(t)
 	wrongLeader(t, 3, 1500, func(t *testing.T, c *Cluster) {
 		c.dispute()
 		c.plant(0, "account/0")
@@ -344,6 +350,7 @@ func TestAnotherDifferenceDoesNotEndTheDispute(t *testing.T) {
 
 // TestRestartsKeepTheRightValue restarts one follower after the other. Each has missed so much that it gets a snapshot.
 func TestRestartsKeepTheRightValue(t *testing.T) {
+	sweep.Heavy(t)
 	wrongLeader(t, 3, 20_000, func(t *testing.T, c *Cluster) {
 		defer c.callers(0, 20*time.Millisecond)()
 		for _, i := range []int{2, 1} {

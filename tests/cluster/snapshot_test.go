@@ -52,7 +52,6 @@ func (c *Cluster) outrun(away int, missed uint64) {
 // TestCatchUpBySnapshot checks that a member that was away for too long to catch up from the log
 // receives a snapshot while writes continue.
 func TestCatchUpBySnapshot(t *testing.T) {
-	sweep.Heavy(t)
 	for _, crash := range []bool{false, true} {
 		t.Run(fmt.Sprintf("crash=%v", crash), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -72,6 +72,16 @@ func goOn(t *testing.T, db *replkv.DB) {
 	sameLines(t, "items without a lease", describe(t, db).Items, want)
 }
 
+// TestEachFormatOpens is the quick tier's sample of the fixtures.
+func TestEachFormatOpens(t *testing.T) {
+	eachFixture(t, func(t *testing.T, d *data, format int, kind string) {
+		with(t, d.onDisk(t, "data", kind), func(db *replkv.DB) {
+			wantFormat(t, db, format)
+			d.compareCurrent(t, db)
+		})
+	}, "closed")
+}
+
 func TestSingleStores(t *testing.T) {
 	sweep.Heavy(t)
 	eachFixture(t, func(t *testing.T, d *data, format int, kind string) {

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build full && linux
 
 package hostile
 
@@ -22,6 +22,7 @@ import (
 
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/testkit/process"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 const members = 3
@@ -68,9 +69,7 @@ func startIn(t *testing.T, dir string, env ...string) *cluster {
 // launch starts a cluster's members. If dir is "", it creates a directory.
 func launch(t *testing.T, dir string, env []string) *cluster {
 	t.Helper()
-	if os.Getenv(runEnv) == "" {
-		t.Skip("set REPLKV_HOSTILE=1 to attack real processes for two minutes")
-	}
+	sweep.Alone(t, "measures how long other clients wait")
 	c := &cluster{t: t, env: env, dir: dir}
 	if dir == "" {
 		var err error
@@ -188,9 +187,6 @@ type bounds struct {
 	files  int           // by how many a member's open descriptors may grow
 	usual  time.Duration // how long the neighbour's calls may take, except for the slowest tenth
 }
-
-// runEnv enables the tests.
-const runEnv = "REPLKV_HOSTILE"
 
 // slowest limits how long any of the neighbour's calls may take.
 const slowest = 10 * time.Second

@@ -5,7 +5,7 @@
 // withstand the attack if the neighbour is served, no member uses more memory or descriptors than
 // the test allows, and the cluster is healthy afterwards.
 //
-// The tests only run with REPLKV_HOSTILE=1, and take two minutes.
+// ".ci/run hostile" runs the tests, which take two minutes.
 //
 // Some tests also mention what the attack would cost without the protection.
 package hostile

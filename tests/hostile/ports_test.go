@@ -1,4 +1,4 @@
-//go:build linux
+//go:build full && linux
 
 package hostile
 
@@ -20,6 +20,7 @@ import (
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/testkit/process"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // commandFiles is how many descriptors a command may open.
@@ -58,9 +59,7 @@ func TestEveryPortOfReplkvEtcd(t *testing.T) {
 }
 
 func reserve(t *testing.T, n int) (addrs []string) {
-	if os.Getenv(runEnv) == "" {
-		t.Skip("set REPLKV_HOSTILE=1 to run this test")
-	}
+	sweep.Alone(t, "measures how long other clients wait")
 	for range n {
 		addr, err := process.ReserveAddr()
 		if err != nil {

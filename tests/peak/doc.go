@@ -2,5 +2,5 @@
 //
 // The test only runs on Linux, and with REPLKV_PEAK set to the length of the peak:
 //
-//	REPLKV_PEAK=1m go test -v ./tests/peak
+//	REPLKV_PEAK=1m go test -tags full -v ./tests/peak
 package peak

@@ -1,6 +1,11 @@
 package sweep
 
-import "os"
+import (
+	"os"
+	"runtime/debug"
+	"slices"
+	"strings"
+)
 
 // A Test is the part of testing.T and testing.F that a tier needs.
 type Test interface {
@@ -17,11 +22,22 @@ func Alone(t Test, why string) {
 	}
 }
 
-// Heavy skips a test under the race detector unless REPLKV_HEAVY is set, as it is in the weekly run. It is for tests that
-// take more than about a second there.
+// Heavy keeps a test out of the quick tier. It runs with the build tag "full", in an exhaustive run, and when -run
+// selects it. It is for tests that take more than about a second under the race detector. CI finds them by this call
+// in the body of the Test function.
 func Heavy(t Test) {
 	t.Helper()
-	if Race && os.Getenv("REPLKV_HEAVY") == "" {
-		t.Skipf("slow under the race detector; set REPLKV_HEAVY=1")
+	selected := slices.ContainsFunc(os.Args, func(arg string) bool { return strings.HasPrefix(arg, "-test.run") })
+	if !full() && !Exhaustive() && !selected {
+		t.Skipf("not in the quick tier; use -tags full")
 	}
+}
+
+// full reports whether the build has the tag "full". With a constant in a tagged file, each tier would compile all
+// tests again.
+func full() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool {
+		return s.Key == "-tags" && slices.Contains(strings.Split(s.Value, ","), "full")
+	})
 }
