@@ -31,6 +31,7 @@ type place struct {
 	// These fields belong to the goroutine that acquires the place, and later to the goroutine that
 	// gives it up.
 	doubt   bool        // an attempt to enter may still take effect, or an earlier process may already have entered
+	first   bool        // the queue was empty when it entered
 	gateRev kv.Revision // last known ModRevision of gate; 0 if it does not exist
 
 	leaving bool          // protected by s.mu; whether the place is being given up
@@ -58,19 +59,22 @@ func (p *place) created(at kv.Revision) {
 	p.mod.Store(int64(at))
 }
 
-// enter writes the key.
+// enter writes the key. The same transaction finds out whether that is the only one, so a free lock needs no read.
 func (p *place) enter(ctx context.Context, value []byte) error {
+	peek := kv.GetOp(p.q.keys())
+	peek.Limit, peek.KeysOnly = 2, true
 	for {
 		set := kv.SetOp(p.key, value)
 		set.Lease = p.s.lease
 		res, err := p.s.store.Txn(ctx, kv.Txn{
 			If:   []kv.Compare{kv.Absent(p.key), kv.RevisionIs(p.gate, p.gateRev)},
-			Then: []kv.Op{set},
+			Then: []kv.Op{set, peek},
 			Else: []kv.Op{kv.GetOp(kv.Key(p.key)), kv.GetOp(kv.Key(p.gate))},
 		})
 		switch {
-		case err == nil && res.Succeeded:
+		case res.Succeeded && (err == nil || errors.Is(err, kv.ErrResultDropped) && res.Revision > 0):
 			p.created(res.Revision)
+			p.first = len(res.Results) == 2 && len(res.Results[1].Items) == 1 && !res.Results[1].More
 			return nil
 		case err == nil:
 			there, err := p.refused(res)
@@ -136,6 +140,9 @@ func (p *place) await(ctx context.Context) error {
 // look returns the key of the place ahead of this one, and the revision at which it was read. The
 // key is empty if this place is first in the queue.
 func (p *place) look(ctx context.Context) (ahead string, rev kv.Revision, err error) {
+	if p.first {
+		return "", kv.Revision(p.owner.Load()), nil
+	}
 	err = p.s.store.View(ctx, func(tx *kv.ReadTx) error {
 		it, err := p.q.ahead(tx, p.key, kv.Revision(p.owner.Load()))
 		ahead, rev = it.Key, tx.Revision()

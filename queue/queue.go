@@ -73,6 +73,13 @@ type options struct {
 	window time.Duration
 }
 
+func optionsOf(opts []Option) (o options) {
+	for _, opt := range opts {
+		opt(&o)
+	}
+	return o
+}
+
 // Delay makes a job wait for d before it runs.
 func Delay(d time.Duration) Option { return func(o *options) { o.delay = d } }
 
@@ -86,14 +93,35 @@ func Dedup(key string, window time.Duration) Option {
 // Enqueue adds a job and returns its ID. If the outcome of a failed call is unknown, calling it again
 // may add the job twice, unless you use Dedup.
 func (q Queue[T]) Enqueue(ctx context.Context, value T, opts ...Option) (id string, err error) {
-	_, err = q.Store.Update(ctx, func(tx *kv.Tx) error {
-		id, err = q.EnqueueIn(tx, value, opts...)
-		return err
-	})
+	if o := optionsOf(opts); o.dedup {
+		_, err = q.Store.Update(ctx, func(tx *kv.Tx) error {
+			id, err = q.EnqueueIn(tx, value, opts...)
+			return err
+		})
+	} else {
+		id = newID()
+		err = q.addUnread(ctx, id, value, o.delay)
+	}
 	if err != nil {
 		return "", err
 	}
 	return id, nil
+}
+
+// addUnread adds a job without the round trip in which an Update catches up with the cluster.
+func (q Queue[T]) addUnread(ctx context.Context, id string, value T, delay time.Duration) error {
+	if err := q.validate(); err != nil {
+		return err
+	}
+	set, err := q.values().SetOp(id, value)
+	if err != nil {
+		return err
+	}
+	res, err := q.Store.Txn(ctx, kv.Txn{Then: []kv.Op{set, kv.SetOp(q.Prefix+waitingKey(id, delay), nil)}})
+	if errors.Is(err, kv.ErrResultDropped) && res.Revision > 0 {
+		return nil
+	}
+	return err
 }
 
 // EnqueueIn adds a job when tx commits. tx must belong to an Update of a store that contains the queue; see kv.Tx.For. Each run of the
@@ -103,10 +131,7 @@ func (q Queue[T]) EnqueueIn(tx *kv.Tx, value T, opts ...Option) (id string, err 
 }
 
 func (q Queue[T]) add(tx *kv.Tx, id string, value T, opts ...Option) (string, error) {
-	var o options
-	for _, opt := range opts {
-		opt(&o)
-	}
+	o := optionsOf(opts)
 	if err := q.validate(); err != nil {
 		return "", err
 	}
