@@ -5,6 +5,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"time"
 
 	"github.com/replkv/replkv/internal/base/busy"
 )
@@ -13,6 +14,10 @@ import (
 // gRPC's writer first yields to all other goroutines in case there is more to write (grpc-go's
 // loopyWriter, minBatchSize). A commit might then have to wait for another entry to be applied.
 const promptBytes = 1000
+
+// loadedGap is the time between two appends below which a follower may still be applying the first when it answers the
+// second. Only then is its answer worth padding.
+const loadedGap = 20 * time.Millisecond
 
 // padNumber is a field number that no message uses, so receivers ignore the field.
 const padNumber = 1999

@@ -72,6 +72,7 @@ func (st *servedStream) end(why error) error {
 }
 
 func (st *servedStream) loop(ctx context.Context) error {
+	var stored time.Time // when entries were last answered
 	for {
 		m, err := st.rpc.Recv()
 		if err != nil {
@@ -84,7 +85,13 @@ func (st *servedStream) loop(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := st.rpc.Send(prompt(resp)); err != nil {
+		if len(m.Entries) > 0 {
+			if time.Since(stored) < loadedGap {
+				prompt(resp)
+			}
+			stored = time.Now()
+		}
+		if err := st.rpc.Send(promptIfBusy(resp)); err != nil {
 			return err
 		}
 		st.state.Store(streamIdle)

@@ -107,7 +107,10 @@ func (p *peer) send(st *appendStream, req *pb.AppendEntriesRequest) sentAppend {
 		st.deadline.Progress()
 	}
 	p.mu.Unlock()
-	s.err = st.rpc.Send(prompt(req))
+	if len(req.Entries) > 0 {
+		prompt(req)
+	}
+	s.err = st.rpc.Send(promptIfBusy(req))
 	return s
 }
 
