@@ -220,7 +220,8 @@ type Config struct {
 	// ElectionTimeout is how long a follower waits for its leader, and a candidate for votes, before
 	// an election begins. The actual time is up to twice as long. Set it to at least 1.5 times the
 	// longest pause of the process or the network, or there will be unnecessary elections. The followers
-	// also replace a leader that has been far slower than they are for three timeouts. Default 1 s.
+	// also replace a leader that has been far slower than they are for three timeouts. They do not wait
+	// for a leader whose machine refuses their connections. Default 1 s.
 	ElectionTimeout time.Duration
 	// HeartbeatInterval is how often a leader contacts its followers. A leader steps down after ten
 	// intervals without answers. The default and the maximum are a tenth of ElectionTimeout.

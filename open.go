@@ -21,6 +21,7 @@ import (
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
@@ -278,6 +279,7 @@ func (db *DB) newNode() *consensus.Node {
 		ElectionTimeout: db.cfg.ElectionTimeout, HeartbeatInterval: db.cfg.HeartbeatInterval, RequestTimeout: db.cfg.RequestTimeout,
 		QueueBytes: db.cfg.MaxInFlightBytes, TrailingLogBytes: db.cfg.TrailingLogBytes, TrailingLogs: db.cfg.edges().TrailingLogs,
 		Peers: db.trans, Log: db.dir.Log, State: db.state, Dir: db.dir, Busy: db.busy, Now: db.cfg.edges().Now, Logger: db.log,
+		Vacancy: *hidden.Of(db.trans), Will: func() vacancy.Will { return db.group.Will() },
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal})
 }
 

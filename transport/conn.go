@@ -18,6 +18,7 @@ import (
 type conn struct {
 	*grpc.ClientConn
 	connectTimeout time.Duration             // for each attempt, including the handshakes
+	lost           func()                    // called when an underlying connection has ended, unless Close has ended it
 	appending      atomic.Int32              // appends that wait for their response
 	received       atomic.Bool               // bytes have arrived since the last missed deadline
 	passed         atomic.Pointer[time.Time] // when the latest probe that was answered began; may be nil
@@ -66,7 +67,7 @@ func (c *conn) trips() int {
 
 // passedSince reports whether a probe has come through that began after t, so that nothing sent at t blocks c. c may be nil.
 func (c *conn) passedSince(t time.Time) bool {
-	return c != nil && c.passed.Load() != nil && c.passed.Load().After(t)
+	return c != nil && after(c.passed.Load(), t)
 }
 
 func (c *conn) track(raw net.Conn) (net.Conn, error) {
@@ -110,7 +111,11 @@ func (r *rawConn) Read(b []byte) (int, error) {
 
 func (r *rawConn) Close() error {
 	r.owner.mu.Lock()
+	_, open := r.owner.mu.raw[r]
 	delete(r.owner.mu.raw, r)
 	r.owner.mu.Unlock()
+	if open {
+		r.owner.lost()
+	}
 	return r.Conn.Close()
 }

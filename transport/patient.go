@@ -27,7 +27,10 @@ func (p *peer) dialer(l lane, c *conn) func(context.Context, string) (net.Conn, 
 				p.bePatientLocked(l, c)
 			}
 		})
-		return p.t.cfg.Dial(attempt, addr)
+		began := time.Now()
+		raw, err := p.t.cfg.Dial(attempt, addr)
+		p.dialed(began, err)
+		return raw, err
 	}
 }
 

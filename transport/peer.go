@@ -70,6 +70,9 @@ type peer struct {
 	probesLog  atomic.Bool                // the next probe uses laneLog
 	stuck      atomic.Bool                // a request on laneLog was stuck, and no large one has passed since
 	forwarding atomic.Pointer[largeBatch] // the latest one; may be nil
+	// lost is when the peer last ended or refused a connection. dialRefused is when the latest dial began, if it was
+	// refused. Both may be nil.
+	lost, dialRefused atomic.Pointer[time.Time]
 
 	mu struct {
 		sync.Mutex // never held across an RPC
@@ -123,6 +126,13 @@ func (t *Transport) peer(id, addr string) (*peer, error) {
 		p.close()
 	}
 	return p, nil
+}
+
+// known returns the peer with this id, or nil if no RPC has been sent to it.
+func (t *Transport) known(id string) *peer {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mu.peers[id]
 }
 
 // forgetLocked removes peers that are no longer used. It runs whenever a peer is added, which keeps
@@ -263,7 +273,7 @@ func (p *peer) retireLocked(old *conn) (idle *conn) {
 }
 
 func (p *peer) dialLocked(l lane, timeout time.Duration) (*conn, error) {
-	c := &conn{begun: time.Now(), connectTimeout: timeout}
+	c := &conn{begun: time.Now(), connectTimeout: timeout, lost: p.connectionLost}
 	if err := c.open(p.mu.addr, p.dialer(l, c), p.t.dialOptions(p, c)); err != nil {
 		return nil, fmt.Errorf("dial %s at %s: %w", p.id, p.mu.addr, err)
 	}
@@ -361,9 +371,7 @@ func (p *peer) missed(l lane, c *conn, limit int) {
 // Hello when they start, and repeatedly while they do not know the leader. Hellos returns nil if no
 // RPC has been sent to the member yet.
 func (t *Transport) Hellos(id string) <-chan struct{} {
-	t.mu.Lock()
-	p := t.mu.peers[id]
-	t.mu.Unlock()
+	p := t.known(id)
 	if p == nil {
 		return nil
 	}
@@ -382,9 +390,7 @@ func (t *Transport) greeted(id Identity) {
 	if id.To = t.cfg.ID; len(id.Starts) == 0 || t.checkIdentity(id) != nil {
 		return
 	}
-	t.mu.Lock()
-	p := t.mu.peers[id.From]
-	t.mu.Unlock()
+	p := t.known(id.From)
 	if p == nil {
 		return
 	}

@@ -41,6 +41,9 @@ func (s raftServer) RequestVote(ctx context.Context, m *pb.RequestVoteRequest) (
 	var candidate string
 	resp, err := serve[*raft.RequestVoteResponse](ctx, s.t, m, m.GetTerm(), m.GetLastLogIndex(), func(id Identity, m *pb.RequestVoteRequest) (*raft.RequestVoteRequest, error) {
 		candidate = cmp.Or(id.From, string(m.GetRpcHeader().GetId())) // a plain Jille node has no identity
+		if m.GetLeadershipTransfer() {                                // it will probably win
+			s.t.vacancy.Prepare(id.From)
+		}
 		return s.t.validVote(id, m)
 	})
 	if err != nil {
@@ -206,6 +209,8 @@ func submit[Resp any](ctx context.Context, t *Transport, cmd any, r io.Reader) (
 	if ctx.Err() != nil { // otherwise, the select below might still pass the command on
 		return resp, t.ended(ctx)
 	}
+	t.submitting.RLock()
+	defer t.submitting.RUnlock()
 	answer := make(chan raft.RPCResponse, 1) // buffered, so that raft never blocks
 	select {
 	case t.rpcs <- raft.RPC{Command: cmd, Reader: r, RespChan: answer}:
@@ -269,11 +274,14 @@ type peerServer struct {
 }
 
 func (s peerServer) Confirm(ctx context.Context, m *peerpb.ConfirmRequest) (resp *peerpb.ConfirmResponse, err error) {
-	err = s.handle(ctx, func(ctx context.Context, h Handler, _ Identity) error {
+	err = s.handle(ctx, func(ctx context.Context, h Handler, from Identity) error {
 		term, voter, err := h.Confirm(ctx, m.GetTerm())
 		resp = &peerpb.ConfirmResponse{Term: term, Voter: voter}
 		if m.GetProbe() {
 			s.t.addCondition(resp)
+		}
+		if m.GetVacancy() && err == nil {
+			s.t.vacancy.addReport(from.From, resp)
 		}
 		if len(m.ProtoReflect().GetUnknown()) >= sampleBytes {
 			resp.ProtoReflect().SetUnknown(padOf(packetBytes))

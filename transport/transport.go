@@ -29,6 +29,11 @@ type Transport struct {
 	// rpcs is the channel returned by Consumer. It is unbuffered, so an RPC has either been received
 	// by raft or still belongs to its handler, which returns once the sender is gone.
 	rpcs chan raft.RPC
+	// submitting is held for reading while a request waits for raft. No writer ever waits for it.
+	submitting sync.RWMutex
+
+	vacancy vacancyPeers
+	vacancyField
 
 	registered atomic.Bool                  // Register has succeeded
 	installing atomic.Pointer[installation] // the latest snapshot that raft has started to read
@@ -62,6 +67,8 @@ func New(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{cfg: cfg, busy: *hidden.Of(&cfg), rpcs: make(chan raft.RPC)}
 	t.ctx, t.stop = context.WithCancelCause(context.Background())
+	t.vacancy = vacancyPeers{t: t, lost: make(chan struct{}, 1)}
+	*hidden.Of(t) = &t.vacancy
 	t.senders = wait.NewPool(t.ctx)
 	if cfg.Dial == nil {
 		t.cfg.Dial = dial.New(t.ctx).Dial

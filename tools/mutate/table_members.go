@@ -3,6 +3,13 @@ package main
 // Only members that are eligible may vote.
 var ofMembers = []mutant{
 	{
+		name: "an election begins on one follower's word",
+		file: "internal/bridge/vacancy/vacancy.go",
+		old:  "votes > voters/2",
+		new:  "votes > 0",
+		by:   trial{pkg: "tests/cluster", run: "^TestWorkingLeaderOutlastsBrokenConnections$", why: `a working leader was deposed`},
+	},
+	{
 		name: "a member that may not vote elects itself as the sole voter",
 		file: "internal/member/consensus/abstain.go",
 		old:  "if string(key) == keyRaftVoteTerm {",

@@ -45,6 +45,13 @@ var ofReads = []mutant{
 		by:   trial{pkg: "internal/member/consensus", run: "^TestStaleConfirmIgnored$", why: `in round \d+: \d yes`},
 	},
 	{
+		name: "a read joins a round that began before it",
+		file: "internal/member/consensus/reads.go",
+		old:  "r.next = nil\n\treturn b",
+		new:  "return b",
+		by:   trial{pkg: "tests/cluster", run: "^TestOverlappingReads$", why: `a round that began before it`},
+	},
+	{
 		name: "a read does not wait until its index has been applied",
 		file: "internal/member/consensus/reads.go",
 		old:  "return r.node.applied.wait(ctx, limit, b.index)",

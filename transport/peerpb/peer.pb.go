@@ -154,7 +154,8 @@ func (Subject) EnumDescriptor() ([]byte, []int) {
 type ConfirmRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	Probe         bool                   `protobuf:"varint,2,opt,name=probe,proto3" json:"probe,omitempty"` // also return the fields of the response that follow voter
+	Probe         bool                   `protobuf:"varint,2,opt,name=probe,proto3" json:"probe,omitempty"`     // also return the fields of the response that follow voter, up to grade
+	Vacancy       bool                   `protobuf:"varint,3,opt,name=vacancy,proto3" json:"vacancy,omitempty"` // also return those that follow grade
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -203,6 +204,13 @@ func (x *ConfirmRequest) GetProbe() bool {
 	return false
 }
 
+func (x *ConfirmRequest) GetVacancy() bool {
+	if x != nil {
+		return x.Vacancy
+	}
+	return false
+}
+
 type ConfirmResponse struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Term           uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
@@ -213,8 +221,13 @@ type ConfirmResponse struct {
 	Down           []string               `protobuf:"bytes,50,rep,name=down,proto3" json:"down,omitempty"`                                           // from the leader: the members that do not answer it
 	SendingBytes   uint64                 `protobuf:"varint,51,opt,name=sending_bytes,json=sendingBytes,proto3" json:"sending_bytes,omitempty"`      // from the leader: how much it is sending, if that causes the delay
 	Grade          uint32                 `protobuf:"varint,52,opt,name=grade,proto3" json:"grade,omitempty"`                                        // from the leader: its condition.Grade; v0.1.0 sends none
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// A vacancy.Report. Releases before v0.4.0 send none.
+	Will          uint32 `protobuf:"varint,53,opt,name=will,proto3" json:"will,omitempty"`
+	LeaderGone    bool   `protobuf:"varint,54,opt,name=leader_gone,json=leaderGone,proto3" json:"leader_gone,omitempty"`
+	LogTerm       uint64 `protobuf:"varint,55,opt,name=log_term,json=logTerm,proto3" json:"log_term,omitempty"`
+	LogIndex      uint64 `protobuf:"varint,56,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConfirmResponse) Reset() {
@@ -299,6 +312,34 @@ func (x *ConfirmResponse) GetSendingBytes() uint64 {
 func (x *ConfirmResponse) GetGrade() uint32 {
 	if x != nil {
 		return x.Grade
+	}
+	return 0
+}
+
+func (x *ConfirmResponse) GetWill() uint32 {
+	if x != nil {
+		return x.Will
+	}
+	return 0
+}
+
+func (x *ConfirmResponse) GetLeaderGone() bool {
+	if x != nil {
+		return x.LeaderGone
+	}
+	return false
+}
+
+func (x *ConfirmResponse) GetLogTerm() uint64 {
+	if x != nil {
+		return x.LogTerm
+	}
+	return 0
+}
+
+func (x *ConfirmResponse) GetLogIndex() uint64 {
+	if x != nil {
+		return x.LogIndex
 	}
 	return 0
 }
@@ -1856,10 +1897,11 @@ var File_transport_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1btransport/peerpb/peer.proto\x12\x0ereplkv.peer.v1\":\n" +
+	"\x1btransport/peerpb/peer.proto\x12\x0ereplkv.peer.v1\"T\n" +
 	"\x0eConfirmRequest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
-	"\x05probe\x18\x02 \x01(\bR\x05probe\"\xe8\x01\n" +
+	"\x05probe\x18\x02 \x01(\bR\x05probe\x12\x18\n" +
+	"\avacancy\x18\x03 \x01(\bR\avacancy\"\xd5\x02\n" +
 	"\x0fConfirmResponse\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05voter\x18\x02 \x01(\bR\x05voter\x12\x19\n" +
@@ -1868,7 +1910,12 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\aproblem\x18\x05 \x01(\tR\aproblem\x12\x12\n" +
 	"\x04down\x182 \x03(\tR\x04down\x12#\n" +
 	"\rsending_bytes\x183 \x01(\x04R\fsendingBytes\x12\x14\n" +
-	"\x05grade\x184 \x01(\rR\x05grade\"C\n" +
+	"\x05grade\x184 \x01(\rR\x05grade\x12\x12\n" +
+	"\x04will\x185 \x01(\rR\x04will\x12\x1f\n" +
+	"\vleader_gone\x186 \x01(\bR\n" +
+	"leaderGone\x12\x19\n" +
+	"\blog_term\x187 \x01(\x04R\alogTerm\x12\x1b\n" +
+	"\tlog_index\x188 \x01(\x04R\blogIndex\"C\n" +
 	"\x10ReadIndexRequest\x12\x1b\n" +
 	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"\\\n" +

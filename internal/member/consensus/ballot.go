@@ -93,6 +93,7 @@ func (n *Node) CastVote(ctx context.Context, candidate string, req *raft.Request
 	if candidate == "" || n.cfg.Peers.DecodePeer(req.Addr) == n.cfg.Peers.LocalAddr() {
 		return false
 	}
+	n.prepare(candidate)
 	granted := make(chan bool, 1)
 	n.cfg.Go(func() { granted <- n.ballot.cast(candidate, req) })
 	select {

@@ -98,9 +98,14 @@ func (w *leaderWatch) changed(before, now string, oldTerm, term uint64) {
 	e := Election{At: time.Now(), Term: term, LeaderID: now}
 	asked := now != "" && w.asked.Swap(false) // a member that is asked to take over sees no leader at first, so remember the request until there is one
 	again := now != "" && now == w.led.LeaderID && term == w.led.Term
+	gone := w.led.Term > 0 && w.node.gone.term.Load() == w.led.Term && !asked && !w.asked.Load()
 	switch self := w.node.cfg.ID; {
 	case again:
 		e.Reason = "contact with the leader was restored"
+	case gone && now == "" && before != "":
+		e.Reason = "lost contact with the leader " + before + ", whose process has ended"
+	case gone && now == self:
+		e.Reason = fmt.Sprintf("elected after the leader of term %d ended", w.led.Term)
 	case now == "" && w.handingOver(before),
 		now == "" && before == "" && w.last().Planned && term == w.led.Term+1: // raft forgets the leader before it raises the term
 		e.Reason, e.Planned = "leadership is being transferred", true

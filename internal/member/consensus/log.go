@@ -25,6 +25,8 @@ type watchedLog struct {
 	// base is the last entry covered by the state that was opened or installed. It is committed, so no
 	// leader can have a different entry at that index.
 	base atomic.Pointer[raft.Log]
+	// stored is the position of the entry that was stored last, or nil.
+	stored atomic.Pointer[position]
 
 	stalled time.Duration // of the slow write that has been reported, or 0; only used by reportStall
 }
@@ -73,6 +75,20 @@ func (l *watchedLog) last() (raft.Log, error) {
 	return entry, err
 }
 
+// position identifies an entry.
+type position struct{ Term, Index uint64 }
+
+func (l *watchedLog) noteStored(entry *raft.Log) { l.stored.Store(&position{entry.Term, entry.Index}) }
+
+// end is like last, but needs no disk. It may miss a deletion, so no vote may depend on it.
+func (l *watchedLog) end() position {
+	base := l.base.Load()
+	if stored := l.stored.Load(); stored != nil && stored.Index > base.Index {
+		return *stored
+	}
+	return position{base.Term, base.Index}
+}
+
 func (l *watchedLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
 func (l *watchedLog) StoreLogs(entries []*raft.Log) error {
@@ -86,6 +102,9 @@ func (l *watchedLog) StoreLogs(entries []*raft.Log) error {
 		busy.Yield() // otherwise, the goroutines that send them may have to wait for the sync below
 	}
 	err := l.Guard.StoreLogs(entries)
+	if err == nil {
+		l.noteStored(entries[len(entries)-1])
+	}
 	l.node.delays.stored(time.Since(began))
 	l.node.observer.Stored(began)
 	return err

@@ -17,6 +17,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/flight"
+	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
@@ -38,6 +39,10 @@ type Config struct {
 	Busy   *busy.Meter      // the node takes its samples; nil allows nothing
 	Now    func() time.Time // returns the time for log entries
 	Logger *slog.Logger
+
+	// Vacancy lets the node replace a leader at once when its process has ended. It needs Will. Both may be nil.
+	Vacancy vacancy.Peers
+	Will    func() vacancy.Will
 
 	// Ctx is canceled when the member stops. Calls made after that return its cause.
 	Ctx context.Context
@@ -76,6 +81,7 @@ type Node struct {
 	delays             *delays
 	distances          *distances
 	distrust           *distrust
+	gone               *goneWatch
 	applied, revisions waitList
 	down               chan struct{} // closed once raft has shut down
 
@@ -99,6 +105,9 @@ func New(cfg Config) *Node {
 	n.delays = &delays{node: n}
 	n.distances = &distances{node: n, trips: map[string]*flight.RoundTrip{}}
 	n.distrust = &distrust{node: n, replaced: map[string]replacement{}}
+	if n.gone = (&goneWatch{node: n, peers: cfg.Vacancy}); cfg.Vacancy != nil {
+		cfg.Vacancy.Answer(n.gone.report)
+	}
 	n.Rebase(cfg.State.State())
 	n.Applied(cfg.State.State())
 	return n
@@ -131,6 +140,9 @@ func (n *Node) Start(m Machine, v Voter, o Observer) error {
 		}
 		if err := n.replay(); err != nil {
 			return err
+		}
+		if last, err := n.log.last(); err == nil { // otherwise raft reports it
+			n.log.noteStored(&last)
 		}
 		r, err := raft.NewRaft(c, n.machine, n.log, voteStore{n.cfg.Log, v}, n.machine, &watchedTransport{Peers: n.cfg.Peers, node: n})
 		if err == nil {
@@ -179,6 +191,9 @@ func (n *Node) Run() {
 	if !n.cfg.Alone {
 		n.cfg.Go(n.leader.watchSilence)
 		n.cfg.Go(n.distrust.run)
+	}
+	if !n.cfg.Alone && n.cfg.Vacancy != nil {
+		n.cfg.Go(n.gone.run)
 	}
 	n.cfg.Go(n.reads.run)
 	n.cfg.Go(n.delays.run)

@@ -185,6 +185,9 @@ const (
 // part of the time that the earlier round spends in the network, or waiting for processors.
 func (n *Node) roundGap() time.Duration {
 	gap := n.NetworkTime() / 8
+	if _, _, self := n.Leader(); !self {
+		gap /= 2 // a read travels half as far as a write
+	}
 	if n.cfg.Busy.Now() {
 		gap = max(gap, n.cfg.Busy.Turn()/4)
 	}

@@ -167,6 +167,7 @@ func (t *watchedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, 
 	if !t.node.ballot.reserve(req.Term, t.node.cfg.ID) {
 		return errVoted
 	}
+	t.node.prepare(string(id))
 	began := time.Now()
 	err := t.Peers.RequestVote(id, to, req, resp)
 	t.contacts.note(id, req.Term, began, err == nil && resp.Granted)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/datadir"
@@ -96,6 +97,17 @@ func (g *Group) Successor() kv.Member {
 		return fit[0].Member
 	}
 	return kv.Member{}
+}
+
+// Will says whether this member would take the place of a leader that is gone.
+func (g *Group) Will() vacancy.Will {
+	switch {
+	case g.MayVote() != nil, !g.cfg.Node.IsVoter(g.cfg.ID), g.standing.get().Stopping, g.cfg.Dir.Denies(condition.Grade.MayLead) != nil:
+		return vacancy.Declines
+	case g.cfg.AvoidLeading:
+		return vacancy.Reluctant
+	}
+	return vacancy.Willing
 }
 
 // Resign transfers leadership to another voter if this member is the leader and another voter

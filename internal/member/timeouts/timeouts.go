@@ -70,8 +70,9 @@ const (
 
 // Replacing a leader that does not work.
 const (
-	SlowLeader Multiple = 1.0 / 8 // the least delay of writes that counts as a fault
-	SlowWrite  Multiple = 1.0 / 4 // a write to the log that predicts the next one
+	NextCandidate Multiple = 1.0 / 8 // for a leader that is gone: the voter before this one may have noticed that later
+	SlowLeader    Multiple = 1.0 / 8 // the least delay of writes that counts as a fault
+	SlowWrite     Multiple = 1.0 / 4 // a write to the log that predicts the next one
 	// Distrust is how long a fault must last: longer than a pause that heartbeats survive. It doubles with each leader that
 	// is replaced in a row, because the fault may not be the leaders'.
 	Distrust Multiple = 3

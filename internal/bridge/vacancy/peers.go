@@ -1,0 +1,24 @@
+package vacancy
+
+import (
+	"context"
+	"time"
+)
+
+// Peers is what the transport does for a member that fills a vacancy. It is not part of that package's API.
+type Peers interface {
+	// Lost receives a value when a peer has ended or refused a connection.
+	Lost() <-chan struct{}
+	// LostSince reports whether this peer has done so after a time.
+	LostSince(id string, t time.Time) bool
+	// RefusedSince reports whether the latest attempt to connect to a peer was refused, and began after a time.
+	RefusedSince(id string, t time.Time) bool
+	// Ask probes a member for its report.
+	Ask(ctx context.Context, id, addr string) (Report, error)
+	// Answer sets the function that answers Ask. It must not block, and must be set before requests arrive.
+	Answer(report func(asker string) Report)
+	// Prepare begins to open the connection that carries entries and writes to a peer.
+	Prepare(id string)
+	// Campaign makes raft campaign without a pre-vote, unless may returns false. raft handles no request between the two.
+	Campaign(ctx context.Context, may func() bool) bool
+}
