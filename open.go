@@ -232,14 +232,14 @@ func (db *DB) unapplied() int64 {
 func (db *DB) parts() {
 	db.events = newEvents(&db.cfg.Events, db.failing)
 	db.node = db.newNode()
-	db.turns.Leads = db.node.Leading
+	db.turns.Leads, db.turns.Busy = db.node.Leading, db.busy
 	db.group = db.newGroup()
 	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans, db.failing, db.leaseChanged)
 	db.peers = membership.NewHandler(db.group, db.leases, write.MostBatchBytes)
 	db.readers = wait.NewPool(db.ctx)
 	db.certificate = certificate.NewWatch(db.cfg.ID, db.cfg.peerTLS(), db.log, db.failing)
 	db.calls = call.New(db.ctx, db.cfg.RequestTimeout, db.cfg.Addr == "", leaders{db.node, db.group, db.trans, db.certificate, db.cfg.Addr == ""})
-	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Logger: db.log, Failing: db.failing, Ctx: db.ctx,
+	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Busy: db.busy, Logger: db.log, Failing: db.failing, Ctx: db.ctx,
 		OnChange: func(exceeded bool, bytes int64) {
 			db.events.quota(QuotaEvent{Exceeded: exceeded, StateBytes: bytes, QuotaBytes: db.cfg.QuotaBytes})
 		}})

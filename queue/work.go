@@ -171,7 +171,7 @@ func (w *worker[T]) holdLease(ctx context.Context, session *concurrency.Session)
 	w.lose()
 	interval := w.q.leaseTTL() / 3
 	for pause := retryPause; sleep(ctx, pause); {
-		try, cancel := context.WithTimeout(ctx, interval)
+		try, cancel := context.WithTimeout(ctx, 2*interval) // a late answer is as good
 		_, err := w.q.Store.KeepAliveOnce(try, w.lease)
 		cancel()
 		switch {

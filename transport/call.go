@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -74,7 +75,8 @@ func (t *Transport) raftError(what string, id raft.ServerID, err error) error {
 
 // RequestVote implements raft.Transport.
 func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return t.raftCall("RequestVote", id, target, laneControl, t.cfg.Timeouts.Vote, func(ctx context.Context, cc *grpc.ClientConn) error {
+	timeout := t.cfg.Timeouts.Vote + (busy.VoteTrips-1)*t.busy.Allowance() // each call gets one allowance
+	return t.raftCall("RequestVote", id, target, laneControl, timeout, func(ctx context.Context, cc *grpc.ClientConn) error {
 		m, err := pb.NewRaftTransportClient(cc).RequestVote(ctx, promptIfBusy(encodeVoteRequest(args)))
 		if err == nil {
 			err = t.credible(m.GetTerm(), 0)

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -11,9 +12,12 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/concurrency"
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
@@ -62,12 +66,16 @@ func (c *guests) busy(turn time.Duration, members ...int) {
 	}
 }
 
-// replaces checks that another member leads within a time.
+// replaces checks that another member leads, and commits a write, within a time.
 func (c *guests) replaces(leader int, within time.Duration) {
 	c.t.Helper()
 	err := c.in.Await(within, func() bool {
 		now, ok := c.in.LeaderNow()
-		return ok && now != leader
+		if !ok || now == leader {
+			return false
+		}
+		_, err := c.DB(now).Set(c.t.Context(), "k", nil)
+		return err == nil
 	})
 	if err != nil {
 		c.t.Errorf("the leader was not replaced within %v", within)
@@ -189,4 +197,76 @@ func TestBusyLeaderThatHearsNothing(t *testing.T) {
 		}
 		c.replaces(leader, time.Minute)
 	})
+}
+
+func TestSuccessorLastsInAPeak(t *testing.T) {
+	withGuests(t, func(t *testing.T, c *guests) {
+		leader, term := c.Leader(), c.DB(0).Status().Term
+		c.busy(longestTurn, 0, 1, 2)
+		time.Sleep(5 * time.Second)
+		c.in.Crash(leader)
+		c.replaces(leader, 40*time.Second)
+		if now := c.DB((leader + 1) % 3).Status().Term; now != term+1 {
+			t.Errorf("the term rose from %d to %d", term, now)
+		}
+	})
+}
+
+func TestFollowerUpdatesASharedKeyInAPeak(t *testing.T) {
+	withGuests(t, func(t *testing.T, c *guests) {
+		leader := c.Leader()
+		c.busy(150*time.Millisecond, 0, 1, 2)
+		time.Sleep(5 * time.Second)
+		var callers sync.WaitGroup
+		for _, i := range []int{leader, (leader + 1) % 3} {
+			callers.Go(func() {
+				for end := time.Now().Add(time.Minute); time.Now().Before(end); {
+					_, err := c.DB(i).Update(t.Context(), func(tx *replkv.Tx) error {
+						tx.Get("k") // only the conflict matters
+						return tx.Set("k", nil)
+					})
+					if err != nil {
+						t.Errorf("member %d: %v", i, err)
+					}
+				}
+			})
+		}
+		callers.Wait()
+	})
+}
+
+// The last two replicas have no volumes, so neither may take the other one's late answer for its absence.
+func TestShutdownKeepsTheQuorumInAPeak(t *testing.T) {
+	t.Parallel()
+	for _, deadline := range []time.Duration{time.Second, 25 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			var turn atomic.Int64
+			bucket := &membucket.Bucket{}
+			c := assemble(t, 3, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
+				cfg.Archive = archive.Config{Bucket: bucket, RestoreEmpty: true}
+			}))
+			c.in.Registry = new(cluster.Registry)
+			c.edges = func(_ int, e *hook.Edges) { e.Turn = func() time.Duration { return time.Duration(turn.Load()) } }
+			for i := range 3 {
+				c.in.Registry.List(c.in.At(i).Addr, true)
+				c.Restart(i)
+			}
+			c.WaitReady()
+			c.Lead(0)
+			time.Sleep(10 * time.Second)
+			c.retire(2)
+			turn.Store(int64(300 * time.Millisecond))
+			c.in.Delay(0, 1, 600*time.Millisecond)
+			c.in.Delay(1, 0, 600*time.Millisecond)
+			time.Sleep(10 * time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), deadline)
+			defer cancel()
+			began := time.Now()
+			if err := c.DB(1).Shutdown(ctx); !errors.Is(err, replkv.ErrNoSuccessor) || time.Since(began) > deadline+100*time.Millisecond {
+				t.Errorf("with a deadline of %v: %v after %v", deadline, err, time.Since(began))
+			}
+			c.in.At(1).Down, c.in.At(1).Out = true, true
+			c.kill(0)
+		})
+	}
 }

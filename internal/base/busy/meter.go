@@ -12,6 +12,9 @@ import (
 // requestTurns is twice the turns that a request and its answer need if both processes are busy.
 const requestTurns = 8
 
+// VoteTrips is how many allowances a vote needs, because each of its syncs may cost a turn too.
+const VoteTrips = 2
+
 // allowance returns how much longer than usual to wait for a peer that is as busy as this process.
 func allowance(turn, most time.Duration) time.Duration {
 	if turn < longTurn {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
@@ -30,12 +31,12 @@ func (t *Turns) Applied(txn *kv.Txn, succeeded bool, member string, own bool) {
 	for i := range txn.If {
 		if c := &txn.If[i]; c.Target == kv.TargetUnchanged {
 			from, _, _ := c.Range.Bounds()
-			t.at(from).applied(succeeded, member, own)
+			t.at(from).applied(succeeded, member, own, t.Busy)
 		}
 	}
 }
 
-func (t *turn) applied(succeeded bool, member string, own bool) {
+func (t *turn) applied(succeeded bool, member string, own bool, meter *busy.Meter) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
@@ -57,7 +58,7 @@ func (t *turn) applied(succeeded bool, member string, own bool) {
 		if t.owed == nil || !now.Before(t.until) { // forgets members that did not try again in time
 			t.owed, t.beaten = make(chan struct{}), map[string]bool{}
 		}
-		t.beaten[member], t.until = true, now.Add(courtesy)
+		t.beaten[member], t.until = true, now.Add(courtesy+2*meter.Allowance()) // for the result, and for the next commit
 	}
 }
 

@@ -20,11 +20,13 @@ const retryPause = 100 * time.Millisecond
 // returns true for that error. over may be nil.
 func KeepAlive(ctx, stop context.Context, patience time.Duration, once func(context.Context) (time.Duration, error), over func(error) bool) error {
 	for {
+		asked := time.Now()
 		wait, err := attemptKeepAlive(ctx, patience, once)
 		switch {
 		case err == nil:
 			wait /= 3
 			patience = min(patience, 2*wait)
+			wait -= time.Since(asked) // the lease may have been renewed long before the answer
 		case ctx.Err() != nil && !errors.Is(err, ctx.Err()):
 			return &kv.Error{Op: "KeepAlive", Outcome: kv.OutcomeOf(err), Err: fmt.Errorf("%w: %w", kv.Ended(ctx), err)}
 		case ctx.Err() != nil || final(err) || over != nil && over(err):

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
@@ -37,6 +38,8 @@ type Store struct {
 type Turns struct {
 	// Leads reports whether this process is the leader. It may be nil.
 	Leads func() bool
+	// Busy lengthens the waits for other Updates. It may be nil.
+	Busy *busy.Meter
 
 	of [256]turn
 }
@@ -60,7 +63,7 @@ type turn struct {
 const patience = 2 * time.Second
 
 // take waits for the caller's turn, and returns the function that ends it.
-func (t *turn) take(ctx context.Context) (give func()) {
+func (t *turn) take(ctx context.Context, limit time.Duration) (give func()) {
 	t.mu.Lock()
 	if !t.taken {
 		t.taken = true
@@ -70,7 +73,7 @@ func (t *turn) take(ctx context.Context) (give func()) {
 	mine := make(chan struct{})
 	t.queue = append(t.queue, mine)
 	t.mu.Unlock()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	select {
 	case <-mine:
@@ -142,7 +145,7 @@ func Update(ctx context.Context, s Store, turns *Turns, limits kv.TxLimits, fn f
 		}
 		conflict()
 		if turn := turns.at(first(txn)); run == 0 {
-			give = turn.take(ctx)
+			give = turn.take(ctx, turns.Busy.Allow(patience))
 		} else if !turn.amongMembers() {
 			pause(ctx, run)
 		}

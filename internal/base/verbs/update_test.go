@@ -62,7 +62,7 @@ func TestTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var turn turn
 		ctx, cancel := context.WithCancel(t.Context())
-		give := turn.take(ctx)
+		give := turn.take(ctx, patience)
 		var order []int
 		var wg sync.WaitGroup
 		for i := range 3 {
@@ -71,7 +71,7 @@ func TestTurns(t *testing.T) {
 				if i != 1 {
 					mine = t.Context()
 				}
-				defer turn.take(mine)()
+				defer turn.take(mine, patience)()
 				if i != 1 {
 					order = append(order, i)
 				}
@@ -85,9 +85,9 @@ func TestTurns(t *testing.T) {
 		if !slices.Equal(order, []int{0, 2}) || turn.taken || len(turn.queue) > 0 {
 			t.Errorf("order %v, then %+v", order, &turn)
 		}
-		give = turn.take(t.Context())
+		give = turn.take(t.Context(), patience)
 		began := time.Now()
-		turn.take(t.Context())()
+		turn.take(t.Context(), patience)()
 		if took := time.Since(began); took != patience || !turn.taken {
 			t.Errorf("waited %v for the turn", took)
 		}

@@ -23,9 +23,10 @@ type goneWatch struct {
 	peers vacancy.Peers
 	// found is this member's report while it finds its leader gone. It does not follow the log, so that all
 	// members rank the same reports.
-	found atomic.Pointer[vacancy.Report]
-	term  atomic.Uint64 // the latest term whose leader it has found gone, unless that was wrong
-	stood uint64        // the latest term in which it has campaigned; only used by run
+	found    atomic.Pointer[vacancy.Report]
+	term     atomic.Uint64 // the latest term whose leader it has found gone, unless that was wrong
+	checking atomic.Bool   // check is running
+	stood    uint64        // the latest term in which it has campaigned; only used by run
 }
 
 // voteSyncs is how many syncs a candidate may make before it has asked all voters.
@@ -42,7 +43,7 @@ func (g *goneWatch) run() {
 		l, leadership := n.leader.current()
 		e := n.LastElection()
 		if l.ID != "" && !l.Self && l.ID == e.LeaderID && e.Term > g.stood && n.IsVoter(n.cfg.ID) && g.peers.LostSince(l.ID, time.Now().Add(-n.patience())) {
-			ctx, cancel := context.WithTimeout(leadership, n.patience()) // then raft's own timeout applies
+			ctx, cancel := context.WithTimeout(leadership, n.campaignTime()) // then raft's own timeout applies
 			g.check(ctx, l, e)
 			cancel()
 		}
@@ -52,6 +53,8 @@ func (g *goneWatch) run() {
 // check campaigns if the leader is gone, and it is this member's turn.
 func (g *goneWatch) check(ctx context.Context, l Leader, e Election) {
 	n := g.node
+	g.checking.Store(true)
+	defer g.checking.Store(false)
 	if !g.isGone(ctx, l, e) {
 		return
 	}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/base/busy"
 )
 
 // This file keeps a busy leader in office. raft sends a heartbeat only after the answer to the one before, and steps down
@@ -20,24 +22,29 @@ type contacts struct {
 type contact struct {
 	asked   time.Time
 	follows bool // the member has answered, and takes this one for the leader of the term
+	vote    bool // the request was for its vote
 }
 
-// note records the outcome of a request that this member has sent at asked, as the leader or candidate of term.
-func (c *contacts) note(id raft.ServerID, term uint64, asked time.Time, follows bool) {
+// note records the outcome of a request that this member has sent as the leader or candidate of term.
+func (c *contacts) note(id raft.ServerID, term uint64, outcome contact) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if term > c.term || c.newest == nil {
 		c.term, c.newest = term, map[raft.ServerID]contact{}
 	}
-	if term == c.term && !asked.Before(c.newest[id].asked) {
-		c.newest[id] = contact{asked, follows}
+	if term == c.term && !outcome.asked.Before(c.newest[id].asked) {
+		c.newest[id] = outcome
 	}
 }
 
 // within reports whether the member has accepted a request of term that is less than d old, and no later one has failed.
+// A vote may be older, because it must last until the answer to the first heartbeat.
 func (c *contacts) within(d time.Duration, id raft.ServerID, term uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.newest[id].vote {
+		d *= busy.VoteTrips + 1
+	}
 	return term == c.term && c.newest[id].follows && time.Since(c.newest[id].asked) < d
 }
 

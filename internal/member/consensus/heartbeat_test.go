@@ -26,7 +26,7 @@ func TestContactCountsForItsTermAndFromItsRequest(t *testing.T) {
 	} {
 		var all contacts
 		for _, o := range c.outcomes {
-			all.note("b", o.term, time.Now().Add(-o.age), o.follows)
+			all.note("b", o.term, contact{asked: time.Now().Add(-o.age), follows: o.follows})
 		}
 		if got := all.within(time.Hour, "b", 2); got != c.want || all.within(time.Hour, "c", 2) {
 			t.Errorf("%s: got %v", name, got)

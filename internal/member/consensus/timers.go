@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/base/busy"
 )
 
 // This file sets raft's timers while it runs.
@@ -22,7 +24,16 @@ func (n *Node) timeouts() (heartbeat, election time.Duration) {
 // silence returns how long a follower waits for a heartbeat. That travels only one way, so it gets half the allowance.
 func (n *Node) silence() time.Duration {
 	heartbeat, _ := n.timeouts()
+	if n.gone.checking.Load() { // that election avoids a split vote, which is costly in a busy process
+		return heartbeat + busy.VoteTrips*n.cfg.Busy.Allowance()
+	}
 	return heartbeat + n.cfg.Busy.Allowance()/2
+}
+
+// campaignTime returns the least time after which raft starts another election.
+func (n *Node) campaignTime() time.Duration {
+	_, election := n.timeouts()
+	return election + busy.VoteTrips*n.cfg.Busy.Allowance()
 }
 
 // retime adapts raft's timers to the member's role, and to how busy its process is.
@@ -35,18 +46,17 @@ func (n *Node) retime() {
 	defer n.retiming.Unlock()
 	old, state := n.Raft().ReloadableConfig(), n.Raft().State()
 	c := old
-	c.HeartbeatTimeout, c.ElectionTimeout = n.timeouts()
-	switch extra := n.silence() - c.HeartbeatTimeout; {
+	usual, _ := n.timeouts()
+	c.HeartbeatTimeout, c.ElectionTimeout = n.silence(), n.campaignTime()
+	switch {
 	case n.voter.MayVote() != nil && n.soleVoter():
-		c.HeartbeatTimeout, c.ElectionTimeout = endless, endless
-	case state == raft.Leader: // a longer HeartbeatTimeout would make its heartbeats rarer
-		c.ElectionTimeout += extra // limits a transfer of the leadership
-	case state == raft.Candidate && extra > 0 && old.ElectionTimeout != endless:
-		extra = max(extra, old.ElectionTimeout-c.ElectionTimeout) // each shorter timeout would start its timer over
-		fallthrough
-	default:
-		c.HeartbeatTimeout, c.ElectionTimeout = c.HeartbeatTimeout+extra, c.ElectionTimeout+extra
+		c.HeartbeatTimeout = endless
+	case state == raft.Leader: // a longer HeartbeatTimeout would make its heartbeats rarer; the other one limits a transfer
+		c.HeartbeatTimeout, c.ElectionTimeout = usual, n.patience()
+	case state == raft.Candidate && c.HeartbeatTimeout > usual && old.HeartbeatTimeout != endless:
+		c.HeartbeatTimeout = max(c.HeartbeatTimeout, old.HeartbeatTimeout) // each shorter one would start its timer over
 	}
+	c.ElectionTimeout = max(c.ElectionTimeout, c.HeartbeatTimeout) // raft demands that
 	if c == old {
 		return
 	}

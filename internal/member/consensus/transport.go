@@ -89,7 +89,7 @@ func (t *watchedTransport) send(id raft.ServerID, to raft.ServerAddress, req *ra
 	if len(req.Entries) > 0 { // they may have been sent ahead, and so before began
 		return err
 	}
-	t.contacts.note(id, req.Term, began, err == nil && resp.Term == req.Term)
+	t.contacts.note(id, req.Term, contact{asked: began, follows: err == nil && resp.Term == req.Term})
 	if err == nil {
 		t.node.distances.note(string(id), began)
 	}
@@ -170,7 +170,7 @@ func (t *watchedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, 
 	t.node.prepare(string(id))
 	began := time.Now()
 	err := t.Peers.RequestVote(id, to, req, resp)
-	t.contacts.note(id, req.Term, began, err == nil && resp.Granted)
+	t.contacts.note(id, req.Term, contact{asked: began, follows: err == nil && resp.Granted, vote: true})
 	t.note(id, err)
 	return err
 }
@@ -182,7 +182,7 @@ func (t *watchedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 	if err := t.node.voter.MayVote(); err != nil {
 		return err
 	}
-	limit := t.node.patience() // after this, raft starts another election
+	limit := t.node.patience()
 	stands := func() bool {
 		return t.node.Raft().State() == raft.Candidate && t.node.Raft().CurrentTerm()+1 == req.Term
 	}
@@ -195,7 +195,7 @@ func (t *watchedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 			// this member voted for itself now, the vote might be split.
 			wait.Pause(t.node.cfg.Ctx, nil, timeouts.PollPeer.Of(limit))
 		}
-		if err != nil || resp.Granted || resp.Term > req.Term || !stands() || time.Since(began) > limit {
+		if err != nil || resp.Granted || resp.Term > req.Term || !stands() || time.Since(began) > t.node.campaignTime() {
 			return err
 		}
 		wait.Pause(t.node.cfg.Ctx, nil, pause/2+rand.N(pause))

@@ -37,7 +37,7 @@ func (e notYet) Error() string { return e.why }
 func (m *members) change(ctx context.Context, req *peerpb.ChangeRequest) (kv.Membership, error) {
 	var patience <-chan time.Time
 	if end, ok := ctx.Deadline(); ok {
-		t := time.NewTimer(time.Until(end) - m.g.takes(timeouts.AnswerEarly))
+		t := time.NewTimer(time.Until(end) - m.g.takes(timeouts.AnswerEarly) - min(m.g.cfg.Busy.Allowance(), time.Until(end)/2))
 		defer t.Stop()
 		patience = t.C
 	}

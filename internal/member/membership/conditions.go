@@ -151,7 +151,7 @@ func (g *Group) TimeToLeave() time.Duration {
 
 // Succeeded reports whether another member leads that is not stopping, and has applied all that this one has.
 func (g *Group) Succeeded(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, g.takes(timeouts.Succession))
+	ctx, cancel := context.WithTimeout(ctx, g.allows(timeouts.Succession))
 	defer cancel()
 	id, addr, self := g.cfg.Node.Leader()
 	if id == "" || self {

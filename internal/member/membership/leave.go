@@ -77,11 +77,14 @@ func (g *Group) Leave(ctx context.Context) error {
 
 // dutyNow asks all members instead of the leader. A quorum that is lost already is no duty, unless this member was held to keep it.
 func (g *Group) dutyNow(ctx context.Context, held bool) place.Duty {
-	ctx, cancel := context.WithTimeout(ctx, g.takes(timeouts.LastLook))
+	look, cancel := context.WithTimeout(ctx, g.allows(timeouts.LastLook))
 	defer cancel()
-	rows, answers := g.askRows(ctx, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))
+	rows, answers := g.askRows(look, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))
 	for i := range rows { // only the leader knows who refuses entries, so its objection stands while that is possible
 		rows[i].Full = held && condition.Decode(answers[i]).Grade.NeedsRepair()
+		if rows[i].Gone && ctx.Err() != nil && g.cfg.Busy.Allowance() > 0 && g.peers.get(rows[i].ID).err == nil { // it had no time to answer
+			rows[i].Gone, rows[i].Stopping = false, g.peers.get(rows[i].ID).stopping
+		}
 	}
 	rows = append(rows, place.Row{ID: g.cfg.ID, Voter: g.cfg.Node.IsVoter(g.cfg.ID), Stopping: true})
 	return place.DutyOf(rows, g.cfg.Voters, g.cfg.ID, g.settings.Restores && (held || rows.HasQuorum()))
@@ -92,7 +95,7 @@ func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 	end, limited := ctx.Deadline()
 	if limited {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, end.Add(-min(g.takes(timeouts.Resign), time.Until(end)/2)))
+		ctx, cancel = context.WithDeadline(ctx, end.Add(-min(g.allows(timeouts.Resign), time.Until(end)/2)))
 		defer cancel()
 	}
 	ctx, alone := context.WithCancel(ctx)
@@ -106,7 +109,7 @@ func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 	})
 	req := &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_LEAVE, Id: g.cfg.ID}
 	for began, leaderless := time.Now(), 0; ; wait.Pause(ctx, nil, g.takes(timeouts.PollMemory)) {
-		patience := g.takes(timeouts.Gone)
+		patience := g.allows(timeouts.Gone)
 		left := keepQuorumFor - time.Since(began)
 		if req.KeepsQuorum = g.settings.Restores && (limited || left > 0); req.KeepsQuorum && !limited {
 			patience = min(patience, left+g.takes(timeouts.AnswerEarly))

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
@@ -31,6 +32,7 @@ type Config struct {
 	Bytes   int64 // limit on the size of the state; 0 means none
 	Dir     *datadir.Dir
 	Node    *consensus.Node
+	Busy    *busy.Meter
 	Logger  *slog.Logger
 	Failing *failing.Board
 	Ctx     context.Context // canceled when the member stops
@@ -262,7 +264,7 @@ func (q *Quota) ask() {
 		return
 	}
 	if _, _, leads := q.cfg.Node.Leader(); !leads {
-		ctx, cancel := context.WithTimeout(q.cfg.Ctx, measureEvery)
+		ctx, cancel := context.WithTimeout(q.cfg.Ctx, q.cfg.Busy.Allow(measureEvery))
 		defer cancel()
 		q.cfg.Node.ReadIndex(ctx) // the transport passes the leader's report to Hear
 	}
