@@ -8,8 +8,7 @@ import (
 	"os"
 
 	"github.com/replkv/replkv/bench/archive"
-	"github.com/replkv/replkv/bench/big"
-	"github.com/replkv/replkv/bench/failover"
+	"github.com/replkv/replkv/bench/guest"
 	"github.com/replkv/replkv/bench/large"
 	"github.com/replkv/replkv/bench/reads"
 	"github.com/replkv/replkv/bench/servers"
@@ -21,13 +20,12 @@ var groups = []struct {
 	name, measures string
 	run            func(args []string) error
 }{
-	{"shapes", "queues, counters, watches and distant members, against embedded etcd", shapes.Main},
+	{"guest", "round trips, failover, a busy application and the idle cost, against etcd and NATS", guest.Main},
+	{"shapes", "queues, counters and watches, against embedded etcd", shapes.Main},
 	{"reads", "the CPU time of Gets and Scans, against plain Pebble and embedded etcd", reads.Main},
 	{"tables", "bulk writes, indexes and package queue", tables.Main},
 	{"archive", "what an archive costs, and how fast data comes back", archive.Main},
-	{"failover", "how long writes stop when the leader is killed or shut down", failover.Main},
-	{"big", "snapshots, new members and restarts with much data", big.Main},
-	{"large", "one member with 20 GB, against a plain Pebble", large.Main},
+	{"large", "snapshots, new members, restarts and reads with much data", large.Main},
 	{"servers", "replkv-etcd against etcd, each as three processes", servers.Main},
 }
 

@@ -21,8 +21,12 @@ import (
 const patience = 2 * time.Hour
 
 // open opens a member, and waits until it is ready. It founds a cluster unless join is set.
-func (o *options) open(ctx context.Context, id, addr string, join ...string) (*replkv.DB, error) {
-	cfg := replkv.Config{Dir: filepath.Join(o.dir, "replkv", id), ID: id, Addr: addr, Listen: addr, InsecurePeers: true, CacheBytes: o.cache, Join: join,
+func (o *options) open(ctx context.Context, id string, join ...string) (*replkv.DB, error) {
+	addr, err := o.addrOf(id)
+	if err != nil {
+		return nil, err
+	}
+	cfg := replkv.Config{Dir: filepath.Join(o.dir, "replkv", id), ID: id, Addr: addr, Listen: addr, InsecurePeers: true, CacheBytes: int64(o.cache), Join: join,
 		HistoryAge: -1} // so that nothing moves before that step
 	if join == nil {
 		cfg.InitialCluster = []replkv.Member{{ID: id, Addr: addr}}
@@ -37,9 +41,9 @@ func (o *options) open(ctx context.Context, id, addr string, join ...string) (*r
 	return db, nil
 }
 
-// firstAddr returns the address of the first member, which must be the same in each step.
-func (o *options) firstAddr() (string, error) {
-	path := filepath.Join(o.dir, "addr")
+// addrOf returns the address of a member, which must be the same in each step.
+func (o *options) addrOf(id string) (string, error) {
+	path := filepath.Join(o.dir, "addr-"+id)
 	if b, err := os.ReadFile(path); !errors.Is(err, fs.ErrNotExist) {
 		return string(b), err
 	}
@@ -50,7 +54,7 @@ func (o *options) firstAddr() (string, error) {
 // measureNewKeys sets the keys from number first on.
 func (o *options) measureNewKeys(ctx context.Context, db *replkv.DB, name string, first int) error {
 	var n atomic.Int64
-	return o.measure(name, writers, func(*rand.Rand) error {
+	return o.measure(name, setters, func(*rand.Rand) error {
 		i := first + int(n.Add(1))
 		_, err := db.Set(ctx, key(i), o.valueOf(i))
 		return err
@@ -61,23 +65,13 @@ func (o *options) measureNewKeys(ctx context.Context, db *replkv.DB, name string
 func loadMember(o *options) error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	addr, err := o.firstAddr()
+	db, err := o.open(ctx, "a")
 	if err != nil {
 		return err
 	}
-	db, err := o.open(ctx, "a", addr)
-	if err != nil {
+	if err := fill(db, o); err != nil {
 		return err
 	}
-	began := time.Now()
-	err = load.Each(ctx, writers, o.keys, func(ctx context.Context, i int, _ *rand.Rand) error {
-		_, err := db.Set(ctx, key(i), o.valueOf(i))
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	fmt.Printf("%-34s %8.0f/s\n", "replkv: load", float64(o.keys)/time.Since(began).Seconds())
 	return o.measureNewKeys(ctx, db, "replkv: new keys before a crash", 1<<40)
 }
 
@@ -85,12 +79,8 @@ func loadMember(o *options) error {
 func useMember(o *options) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	addr, err := o.firstAddr()
-	if err != nil {
-		return err
-	}
 	began := time.Now()
-	db, err := o.open(ctx, "a", addr)
+	db, err := o.open(ctx, "a")
 	if err != nil {
 		return err
 	}
@@ -102,7 +92,7 @@ func useMember(o *options) (err error) {
 	if err := o.measureMember(ctx, db, "replkv"); err != nil {
 		return err
 	}
-	return o.measureTransfers(ctx, db, addr)
+	return o.measureTransfers(ctx, db)
 }
 
 // measureMember measures the reads of a member, and counts its files.
@@ -131,11 +121,7 @@ const calm = 45 * time.Second
 func moveMember(o *options) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	addr, err := o.firstAddr()
-	if err != nil {
-		return err
-	}
-	db, err := o.open(ctx, "a", addr)
+	db, err := o.open(ctx, "a")
 	if err != nil {
 		return err
 	}
@@ -159,7 +145,7 @@ func moveMember(o *options) (err error) {
 }
 
 // measureTransfers measures how fast an idle member gives away its state.
-func (o *options) measureTransfers(ctx context.Context, db *replkv.DB, addr string) error {
+func (o *options) measureTransfers(ctx context.Context, db *replkv.DB) error {
 	began := time.Now()
 	info, err := db.Backup(ctx, io.Discard)
 	if err != nil {
@@ -170,12 +156,8 @@ func (o *options) measureTransfers(ctx context.Context, db *replkv.DB, addr stri
 		fmt.Printf("%-34s %8.0f MiB/s, %.1f GB in %.0f s\n", name, float64(info.Bytes)/(1<<20)/took, float64(info.Bytes)/1e9, took)
 	}
 	report("replkv: backup")
-	own, err := process.ReserveAddr()
-	if err != nil {
-		return err
-	}
 	began = time.Now()
-	second, err := o.open(ctx, "b", own, addr)
+	second, err := o.open(ctx, "b", db.Status().Addr)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 // usePebble measures the reference. It is Pebble's best case: the keys are loaded in order, so each is in one table, next
 // to its value.
 func usePebble(o *options) (err error) {
-	opts := &pebble.Options{DisableWAL: true, CacheSize: o.cache, MemTableSize: 64 << 20, MaxOpenFiles: 10_000, Logger: quiet{pebble.DefaultLogger}}
+	opts := &pebble.Options{DisableWAL: true, CacheSize: int64(o.cache), MemTableSize: 64 << 20, MaxOpenFiles: 10_000, Logger: quiet{pebble.DefaultLogger}}
 	opts.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	db, err := pebble.Open(filepath.Join(o.dir, "pebble"), opts)
 	if err != nil {
@@ -43,12 +43,12 @@ func usePebble(o *options) (err error) {
 
 // fill loads the keys, unless an earlier run of the step has.
 func (o *options) fill(db *pebble.DB) error {
-	sorted := make([]uint64, o.keys)
+	sorted := make([]uint64, o.keys())
 	for i := range sorted {
 		sorted[i] = uint64(i) * scatter
 	}
 	slices.Sort(sorted)
-	if _, closer, err := db.Get([]byte(key(int(sorted[o.keys-1] * gather)))); err == nil {
+	if _, closer, err := db.Get([]byte(key(int(sorted[o.keys()-1] * gather)))); err == nil {
 		return closer.Close()
 	}
 	for _, n := range sorted {

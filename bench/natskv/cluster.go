@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/replkv/replkv/bench/guest"
 	"github.com/replkv/replkv/bench/system"
 )
 
@@ -58,39 +59,69 @@ func (c *cluster) start(dir string, synced bool) error {
 		return err
 	}
 	for i, addr := range addrs {
-		own, err := net.ResolveTCPAddr("tcp", addr)
-		if err != nil {
+		if err := c.add(guest.Place{Index: i, Addrs: addrs, Listen: addr, Dir: system.MemberDir(dir, i)}, synced); err != nil {
 			return err
-		}
-		o := &server.Options{ServerName: fmt.Sprint("m", i), Host: own.IP.String(), Port: server.RANDOM_PORT, NoSigs: true,
-			JetStream: true, StoreDir: system.MemberDir(dir, i), SyncAlways: synced,
-			Cluster: server.ClusterOpts{Name: "bench", Host: own.IP.String(), Port: own.Port}}
-		for _, route := range addrs {
-			o.Routes = append(o.Routes, &url.URL{Scheme: "nats", Host: route})
-		}
-		s, err := server.NewServer(o)
-		if err != nil {
-			return err
-		}
-		s.Start()
-		if c.servers = append(c.servers, s); !s.ReadyForConnections(time.Minute) {
-			return fmt.Errorf("server %d has not started", i)
 		}
 	}
 	return nil
 }
 
-// createBucket creates the bucket, waits until all servers have it, and connects to each.
-func (c *cluster) createBucket(ctx context.Context) error {
-	js, err := c.connect("", nats.InProcessServer(c.servers[0]))
+// add starts one server.
+func (c *cluster) add(p guest.Place, synced bool) error {
+	own, err := net.ResolveTCPAddr("tcp", p.Listen)
 	if err != nil {
 		return err
 	}
-	err = retry(ctx, func(ctx context.Context) error {
-		_, err := js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: bucketName, Replicas: system.Members})
+	o := &server.Options{ServerName: fmt.Sprint("m", p.Index), Host: own.IP.String(), Port: server.RANDOM_PORT, NoSigs: true,
+		JetStream: true, StoreDir: p.Dir, SyncAlways: synced,
+		Cluster: server.ClusterOpts{Name: "bench", Host: own.IP.String(), Port: own.Port, Advertise: p.Addrs[p.Index]}}
+	for _, route := range p.Addrs {
+		o.Routes = append(o.Routes, &url.URL{Scheme: "nats", Host: route})
+	}
+	s, err := server.NewServer(o)
+	if err != nil {
+		return err
+	}
+	s.Start()
+	if c.servers = append(c.servers, s); !s.ReadyForConnections(time.Minute) {
+		return fmt.Errorf("server %d has not started", p.Index)
+	}
+	return nil
+}
+
+// Main is the main function of a command.
+func Main(name string, synced bool) {
+	if !guest.Requested() {
+		system.Main(name, Module, func(dir string) (system.System, error) { return open(dir, synced) })
+		return
+	}
+	guest.Serve(func(p guest.Place) (m guest.Member, err error) {
+		c := &cluster{}
+		if err = c.add(p, synced); err == nil {
+			m.KV, err = c.declare(context.Background())
+		}
+		m.Leads = func() bool { return c.servers[0].JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, streamName) }
+		m.Stop = func() { c.Close() }
+		return m, err
+	})
+}
+
+// declare creates the bucket unless it exists.
+func (c *cluster) declare(ctx context.Context) (b bucket, err error) {
+	js, err := c.connect("", nats.InProcessServer(c.servers[0]))
+	if err != nil {
+		return b, err
+	}
+	err = retry(ctx, func(ctx context.Context) (err error) {
+		b.kv, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: bucketName, Replicas: system.Members})
 		return err
 	})
-	if err != nil {
+	return b, err
+}
+
+// createBucket creates the bucket, waits until all servers have it, and connects to each.
+func (c *cluster) createBucket(ctx context.Context) error {
+	if _, err := c.declare(ctx); err != nil {
 		return fmt.Errorf("create the bucket: %w", err)
 	}
 	if err := retry(ctx, c.findLeader); err != nil {

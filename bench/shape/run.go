@@ -63,7 +63,7 @@ func (r *run) start() bool {
 	r.data = load.NewData(0, r.value)
 	r.peers, err = system.NewPeers(r.dir, r.members)
 	for i := 0; i < len(r.peers) && err == nil && r.rtt > 0; i++ {
-		r.peers[i].Addr, err = delay(r.ctx, r.peers[i].Addr, r.rtt)
+		r.peers[i].Addr, err = system.Delay(r.ctx, "127.0.0.1:0", r.peers[i].Addr, r.rtt)
 	}
 	return r.check(err) && r.reopen()
 }

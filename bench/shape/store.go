@@ -1,5 +1,5 @@
 // Package shape measures a store on the kinds of work that users bring: queues, counters, watches,
-// large values, distant members, and stores that have grown old. cmd/replkv and cmd/etcd implement
+// large values, and stores that have grown old. cmd/replkv and cmd/etcd implement
 // its interfaces, and command shapes runs both in turns.
 package shape
 

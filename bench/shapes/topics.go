@@ -19,7 +19,6 @@ var topics = []topic{
 		"ycsb -rtt 2ms -on all -ops F -duration 4s",
 	}},
 	{"catchup", []string{"catchup -members 1 -callers 1,100"}},
-	{"distant", []string{"basic -rtt 20ms -keys 1000 -ops set -on leader,follower -callers 200 -think 200ms -duration 4s"}},
 	{"bulky", []string{"basic -rtt 20ms -keys 200 -ops set -value 65536 -duration 4s"}},
 	{"reads", []string{
 		"basic -keys 200 -ops get -value 65536",

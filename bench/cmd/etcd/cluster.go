@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/url"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
 
+	"github.com/replkv/replkv/bench/guest"
 	"github.com/replkv/replkv/bench/system"
 )
 
@@ -140,4 +142,18 @@ func (k kv) Get(ctx context.Context, key string) ([]byte, error) {
 		return nil, err
 	}
 	return res.Kvs[0].Value, nil
+}
+
+// openGuest starts one server. Its peers use TLS, as replkv's do.
+func openGuest(p guest.Place) (guest.Member, error) {
+	cfg := config(&system.Peer{Name: fmt.Sprint("m", p.Index), Dir: p.Dir, Addr: p.Addrs[p.Index]},
+		fmt.Sprintf("m0=https://%s,m1=https://%s,m2=https://%s", p.Addrs[0], p.Addrs[1], p.Addrs[2]), p.Listen, "127.0.0.1:0")
+	cfg.ListenPeerUrls[0].Scheme, cfg.AdvertisePeerUrls[0].Scheme = "https", "https"
+	cfg.PeerAutoTLS, cfg.SelfSignedCertValidity, cfg.LogLevel = true, 1, "panic"
+	e, err := embed.StartEtcd(cfg)
+	if err != nil {
+		return guest.Member{}, err
+	}
+	<-e.Server.ReadyNotify()
+	return guest.Member{KV: store{kv{v3client.New(e.Server)}}, Leads: func() bool { return e.Server.Leader() == e.Server.MemberID() }, Stop: e.Close}, nil
 }

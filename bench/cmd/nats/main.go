@@ -1,9 +1,6 @@
 // Command nats measures the key-value store of NATS JetStream with its defaults: three servers in one process.
 package main
 
-import (
-	"github.com/replkv/replkv/bench/natskv"
-	"github.com/replkv/replkv/bench/system"
-)
+import "github.com/replkv/replkv/bench/natskv"
 
-func main() { system.Main("nats", natskv.Module, natskv.Open) }
+func main() { natskv.Main("nats", false) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/bench/guest"
 	"github.com/replkv/replkv/bench/system"
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/kv"
@@ -144,4 +146,15 @@ func (r remote) Set(ctx context.Context, key string, value []byte) error {
 func (r remote) Get(ctx context.Context, key string) ([]byte, error) {
 	item, err := r.kv.Get(ctx, key)
 	return item.Value, err
+}
+
+// openGuest opens one member as the README does.
+func openGuest(p guest.Place) (guest.Member, error) {
+	db, err := replkv.Open(replkv.Config{Dir: p.Dir, ID: fmt.Sprint("m", p.Index), Listen: p.Listen,
+		Peers: fmt.Sprintf("m0=%s,m1=%s,m2=%s", p.Addrs[0], p.Addrs[1], p.Addrs[2]), Voters: 3, Secret: p.Secret})
+	if err != nil {
+		return guest.Member{}, err
+	}
+	ctx := context.Background()
+	return guest.Member{KV: store{remote{db}, db}, Leads: func() bool { return db.Status().Role == "leader" }, Stop: func() { db.Shutdown(ctx) }}, db.Ready(ctx)
 }

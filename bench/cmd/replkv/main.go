@@ -1,14 +1,19 @@
 // Command replkv measures this library with its default settings: three stores in one process.
-// With the arguments "shape NAME", it runs a shape instead of the workloads. It also serves the group reads.
+// With the arguments "shape NAME", it runs a shape instead of the workloads. It also serves the groups reads and guest.
 package main
 
 import (
+	"github.com/replkv/replkv/bench/guest"
 	"github.com/replkv/replkv/bench/reader"
 	"github.com/replkv/replkv/bench/shape"
 	"github.com/replkv/replkv/bench/system"
 )
 
 func main() {
+	if guest.Requested() {
+		guest.Serve(openGuest)
+		return
+	}
 	if shape.Requested() {
 		shape.Main("replkv", openPeers)
 		return

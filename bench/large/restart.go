@@ -1,4 +1,4 @@
-package big
+package large
 
 import (
 	"fmt"

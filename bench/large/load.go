@@ -1,10 +1,9 @@
-package big
+package large
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -15,15 +14,12 @@ import (
 	"github.com/replkv/replkv/bench/load"
 )
 
-// key returns key number i. The keys are spread over the whole key space.
-func key(i int) string { return fmt.Sprintf("key-%016x", uint64(i)*0x9e3779b97f4a7c15) }
-
 // fill sets each of the o.keys() keys once.
 func fill(db *replkv.DB, o *options) error {
 	began := time.Now()
-	err := load.Each(context.Background(), 512, o.keys(), func(ctx context.Context, i int, rng *rand.Rand) error {
+	err := load.Each(context.Background(), setters, o.keys(), func(ctx context.Context, i int, _ *rand.Rand) error {
 		for {
-			_, err := db.Set(ctx, key(i), o.data.Value(rng))
+			_, err := db.Set(ctx, key(i), o.valueOf(i))
 			if !errors.Is(err, replkv.ErrOverloaded) {
 				return err
 			}

@@ -1,4 +1,4 @@
-package big
+package large
 
 import (
 	"bufio"
@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/bench/child"
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
@@ -86,7 +85,7 @@ type ready struct {
 
 func (p *subprocess) start() (r ready, err error) {
 	began := time.Now()
-	if p.proc, err = (child.Member{ID: p.id, Table: p.table, Dir: filepath.Join(p.o.dir, "three", p.id)}).Start(); err != nil {
+	if p.proc, err = (childMember{ID: p.id, Table: p.table, Dir: filepath.Join(p.o.dir, "three", p.id)}).Start(); err != nil {
 		return r, err
 	}
 	line, err := p.line()

@@ -1,5 +1,4 @@
-// Package child runs members in processes of their own, by starting the benchmark's program again.
-package child
+package large
 
 import (
 	"flag"
@@ -12,21 +11,21 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// Member says which member a process runs. It is zero in the parent.
-type Member struct {
+// childMember says which member a process runs. It is zero in the parent.
+type childMember struct {
 	ID, Dir string
 	Table   string // id=addr of the founders, separated by commas
 }
 
-// Register defines the flags through which Start passes a Member to the child.
-func (m *Member) Register(flags *flag.FlagSet) {
+// Register defines the flags through which Start passes a childMember to the child.
+func (m *childMember) Register(flags *flag.FlagSet) {
 	flags.StringVar(&m.ID, "member", "", "internal: the ID of the member that this process runs")
 	flags.StringVar(&m.Dir, "member-dir", "", "internal: its directory")
 	flags.StringVar(&m.Table, "member-table", "", "internal: id=addr of the founders")
 }
 
 // Start runs the member. The child gets all arguments of this process, which must end with flags, and then extra.
-func (m Member) Start(extra ...string) (*process.Process, error) {
+func (m childMember) Start(extra ...string) (*process.Process, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -37,7 +36,7 @@ func (m Member) Start(extra ...string) (*process.Process, error) {
 }
 
 // Config completes cfg for the member.
-func (m Member) Config(cfg replkv.Config) replkv.Config {
+func (m childMember) Config(cfg replkv.Config) replkv.Config {
 	cfg.ID, cfg.Dir, cfg.InsecurePeers = m.ID, m.Dir, true
 	for pair := range strings.SplitSeq(m.Table, ",") {
 		id, addr, _ := strings.Cut(pair, "=")

@@ -1,4 +1,4 @@
-package shape
+package system
 
 import (
 	"bytes"
@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// delay returns the address of a proxy for target, which delays each direction by half of rtt and
+// Delay returns the address of a proxy for target, which delays each direction by half of rtt and
 // does not limit the bandwidth. It accepts connections until ctx is done.
-func delay(ctx context.Context, target string, rtt time.Duration) (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+func Delay(ctx context.Context, listen, target string, rtt time.Duration) (string, error) {
+	l, err := net.Listen("tcp", listen)
 	if err != nil {
 		return "", err
 	}
