@@ -68,6 +68,7 @@ func askAtWinnersAddress(t *testing.T, asked string) {
 	}
 	lost[winner].drop("AppendEntries")
 	lost[voter].drop("Vote")
+	c.in.Net.Isolate(c.in.At(old).Host()) // so that only a member whose pre-votes arrive can campaign
 	c.Crash(old)
 	if asked == "the winner" { // its campaign must fail, so that its log stays as short as the others
 		lost[winner].drop("RequestVote")
@@ -79,6 +80,7 @@ func askAtWinnersAddress(t *testing.T, asked string) {
 	}
 	term := c.DB(winner).Status().Term
 	c.Crash(winner)
+	c.Heal()
 	lost[winner].drop("Vote")
 	first, second := c.in.Members[old].Addr, c.in.Members[winner].Addr
 	c.Move(old, second)
