@@ -59,7 +59,7 @@ func (w *writer) settle(b *sentBatch) bool {
 		if lost {
 			w.lose(b)
 		}
-		if b.ctx.Err() != nil || !again && (lost || e.Outcome != kv.OutcomeUnknown || !unavailable(e) && !resolvable(e)) {
+		if b.ctx.Err() != nil || lockedOut(e) || !again && (lost || e.Outcome != kv.OutcomeUnknown || !unavailable(e) && !resolvable(e)) {
 			w.answer(b, nil, e)
 			return false
 		}
@@ -165,6 +165,7 @@ func restore(raw []byte) *kv.Error {
 	if !ok { // the status has the code OK
 		return &kv.Error{Err: fmt.Errorf("%w: the response has an error without a code", kv.ErrCorrupt)}
 	}
+	markDismissal(e)
 	return e
 }
 

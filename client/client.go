@@ -100,7 +100,7 @@ const readyPause = 100 * time.Millisecond
 
 // Ready waits until the cluster responds. Use it if the members may still be starting, because
 // other calls fail once they have tried all endpoints. If ctx is done first, the error also says
-// why the last attempt failed.
+// why the last attempt failed. It does not wait if the members refuse the credential.
 func (c *Client) Ready(ctx context.Context) error {
 	for {
 		_, err := c.Revision(ctx)
@@ -108,7 +108,7 @@ func (c *Client) Ready(ctx context.Context) error {
 		if !ok {
 			return err
 		}
-		if e.Op = "Ready"; ctx.Err() != nil || c.closed.Load() || !unavailable(e) {
+		if e.Op = "Ready"; ctx.Err() != nil || c.closed.Load() || !unavailable(e) || lockedOut(e) {
 			return e
 		}
 		select {

@@ -10,11 +10,11 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/resolver"
 
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/kv"
 )
@@ -93,7 +93,7 @@ func (c Config) withDefaults() (Config, error) {
 func (c *Config) dialOptions() []grpc.DialOption {
 	creds := insecure.NewCredentials()
 	if c.TLS != nil {
-		creds = credentials.NewTLS(c.TLS) // NewTLS clones it
+		creds = dial.TLS(c.TLS) // it makes a clone
 	}
 	// By default, gRPC waits up to 2 minutes before it tries to reconnect.
 	patience := connectPatience

@@ -31,6 +31,8 @@
 //
 // If a proxy breaks a call off, or a member is stopping, the client tries again with a growing pause, for up to
 // Config.RequestTimeout. Unauthenticated, PermissionDenied, Unimplemented and a refused certificate end a call.
+// If the members refuse a credential, for example because it has expired, the error matches both
+// kv.ErrPermissionDenied and kv.ErrNoLeader.
 //
 // Every write takes effect at most once. The client numbers its writes within a session that the
 // whole cluster knows, so it can safely resend a write, to any endpoint, until it knows the

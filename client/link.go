@@ -49,6 +49,9 @@ func (l *link) connect(ctx context.Context, patience time.Duration) *errUnreacha
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	if l.failed() {
+		if l.e.credential != nil {
+			l.unreachable(caller) // records the reason for callers that give up during the wait
+		}
 		// The state changes only when an attempt succeeds, and the next attempt starts within half a
 		// second. gRPC's ResetConnectBackoff would start one immediately, but it has a data race that can
 		// crash the process.
@@ -60,6 +63,9 @@ func (l *link) connect(ctx context.Context, patience time.Duration) *errUnreacha
 		state := l.conn.GetState()
 		switch state {
 		case connectivity.Ready:
+			if l.why.Load() != nil {
+				l.why.Store(nil) // an old refusal says nothing about the next outage
+			}
 			return nil
 		case connectivity.TransientFailure, connectivity.Shutdown:
 			return l.unreachable(caller)

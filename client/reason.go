@@ -12,6 +12,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 )
@@ -20,6 +21,8 @@ import (
 type errUnreachable struct {
 	text    string
 	refused bool // one side does not accept the other's certificate
+	// denied is true if the refusal is about the client's credential, and expired if that has also ended by the client's clock.
+	denied, expired bool
 }
 
 // noAnswer returns the reason for a connection that is still being made.
@@ -31,7 +34,8 @@ func (e *endpoint) explain(text string, why dial.Reason) *errUnreachable {
 	if e.proxy != "" && why.Kind.MayBeProxy() {
 		text = dial.ThroughProxy(e.proxy, text)
 	}
-	return &errUnreachable{e.addr + ": " + text, why.Refuses()}
+	denied := e.credential != nil && why.Refuses() && why.MayBeCredential()
+	return &errUnreachable{text: e.addr + ": " + text, refused: why.Refuses(), denied: denied, expired: denied && time.Now().After(e.credential.Expires)}
 }
 
 // unreachable returns the reason why the last connection attempt failed. gRPC reports it only when
@@ -45,7 +49,7 @@ func (l *link) unreachable(ctx context.Context) *errUnreachable {
 	_, err := l.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, replkvv1.KV_Revision_FullMethodName)
 	why := dial.ParseReason(status.Convert(err).Message())
 	text := reason(why, l.e.tls)
-	if l.e.credential != nil && (why.Kind == dial.Closed || why.Kind == dial.RefusedCertificate) {
+	if l.e.credential != nil && why.MayBeCredential() {
 		text = l.e.credential.WhyRefused(time.Now()) + " (" + why.Text + ")"
 	}
 	out := l.e.explain(text, why)
@@ -53,14 +57,56 @@ func (l *link) unreachable(ctx context.Context) *errUnreachable {
 	return out
 }
 
-// refusal is the error of a call whose endpoints have all refused a certificate, or shown one that is refused. Trying
+// unreached returns the error of a call that has tried some of n endpoints, and has reached none. One refusal
+// proves little, because that member may be in another step of a rotation, or have a wrong clock.
+func unreached(tried []*errUnreachable, n int) error {
+	refusals, denied, expired := 0, false, false
+	for _, why := range tried {
+		if why.refused {
+			refusals++
+		}
+		denied, expired = denied || why.denied, expired || why.expired
+	}
+	err := fmt.Errorf("%w: %s", kv.ErrNoLeader, describe(tried))
+	switch {
+	case len(tried) < n || refusals <= n/2 && !expired:
+		return err
+	case denied:
+		return refusal{fmt.Errorf("%w: %s", kv.ErrPermissionDenied, describe(tried))}
+	}
+	return refusal{err}
+}
+
+// refusal is the error of a call whose endpoints have refused a certificate, or shown one that is refused. Trying
 // again does not help, and packages that retry find that out through the method Permanent.
 type refusal struct{ error }
 
-func (r refusal) Unwrap() error { return r.error }
-func (refusal) Permanent() bool { return true }
+func (r refusal) Unwrap() error      { return r.error }
+func (refusal) Is(target error) bool { return target == kv.ErrNoLeader }
+func (refusal) Permanent() bool      { return true }
 
 func permanent(err error) bool { return errors.As(err, new(refusal)) }
+
+// dismissal is the answer of a member that no longer admits the credential, and is about to close the connection. It is not
+// permanent, because the other members may still accept it.
+type dismissal string
+
+func (d dismissal) Error() string { return string(d) }
+func (dismissal) Is(target error) bool {
+	return target == kv.ErrPermissionDenied || target == kv.ErrNoLeader
+}
+
+// markDismissal converts the cause of e if that is a dismissal.
+func markDismissal(e *kv.Error) bool {
+	is := secret.NotAdmitted(e.Err)
+	if is {
+		e.Err = dismissal(e.Err.Error())
+	}
+	return is
+}
+
+// lockedOut reports whether the members refuse the client's credential.
+func lockedOut(err error) bool { return permanent(err) && errors.Is(err, kv.ErrPermissionDenied) }
 
 // reason replaces error texts from gRPC and crypto/tls that would not help the user.
 func reason(why dial.Reason, tls bool) string {
@@ -83,6 +129,9 @@ func reason(why dial.Reason, tls bool) string {
 // with no other meaning then counts as a break, because each proxy words that in its own way.
 func decode(ctx context.Context, err error, began bool) *kv.Error {
 	out := *wireerr.FromStatus(err).(*kv.Error) // always a *kv.Error here
+	if markDismissal(&out) {
+		return &out
+	}
 	s, isStatus := status.FromError(err)
 	if !isStatus || wireerr.Answered(&out) || ctx.Err() != nil {
 		return &out

@@ -152,6 +152,9 @@ func (t *turn) result(ctx context.Context) *kv.Error {
 	case t.doubt && last.Outcome == kv.OutcomeNotDone:
 		last.Outcome = kv.OutcomeUnknown
 	}
+	if err := t.c.notReached(ctx, t.unreachable); lockedOut(err) { // that is why the connection was closed
+		return &kv.Error{Outcome: last.Outcome, Err: err}
+	}
 	if gone(last) && len(t.unreachable) > 0 && !t.c.closed.Load() {
 		return &kv.Error{Outcome: last.Outcome, Err: fmt.Errorf("%w: %s; another endpoint returned: %v", kv.ErrNoLeader, describe(t.unreachable), last.Err)}
 	}
@@ -220,11 +223,7 @@ func (c *Client) notReached(ctx context.Context, unreachable []*errUnreachable) 
 	case len(unreachable) == 0: // ctx was done before the first attempt
 		return ended(ctx)
 	}
-	err := fmt.Errorf("%w: %s", kv.ErrNoLeader, describe(unreachable))
-	if len(unreachable) == len(*c.endpoints.Load()) && !slices.ContainsFunc(unreachable, func(why *errUnreachable) bool { return !why.refused }) {
-		return refusal{err}
-	}
-	return err
+	return unreached(unreachable, len(*c.endpoints.Load()))
 }
 
 func describe(unreachable []*errUnreachable) string {

@@ -122,7 +122,7 @@ func (w *watch) open(ctx context.Context) (s *watchStream, err error) {
 			if w.pause.Pause(limit); limit.Err() == nil {
 				continue
 			}
-		} else if limit.Err() != nil && ctx.Err() == nil && vague(e) {
+		} else if limit.Err() != nil && ctx.Err() == nil && vague(e) && !permanent(e) {
 			e.Err = fmt.Errorf("%w: no endpoint started the watch within %v", kv.ErrNoLeader, w.c.timeout)
 		}
 		return nil, w.c.callError(ctx, "Watch", reads, e) // ctx may have been canceled during the pause

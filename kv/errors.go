@@ -13,7 +13,8 @@ var (
 	ErrClosed     = errors.New("store is closed") // not a result, because ctx may have ended for this reason
 	ErrNoLeader   = newResult("no leader")
 	ErrOverloaded = newResult("overloaded")
-	// ErrPermissionDenied means that the application's Authorize function refused the call.
+	// ErrPermissionDenied means that the application's Authorize function refused the call, or that a client's
+	// credential does not allow it. If the members refuse the credential's connections, the error also matches ErrNoLeader.
 	ErrPermissionDenied = newResult("permission denied")
 	ErrOutcomeUnknown   = newResult("outcome unknown")
 	ErrCompacted        = newResult("revision has been compacted")
@@ -87,7 +88,7 @@ func (e *Error) Error() string {
 	if e.Op != "" {
 		b.WriteString(e.Op + ": ")
 	}
-	b.WriteString(e.Err.Error())
+	b.WriteString(strings.TrimPrefix(strings.TrimPrefix(e.Err.Error(), b.String()), "replkv: ")) // the cause may be an Error too
 	if e.LeaderID != "" && e.leaderMatters() {
 		fmt.Fprintf(&b, " (leader %s at %s)", e.LeaderID, e.LeaderAddr)
 	}

@@ -14,12 +14,13 @@ var httpStatuses = []struct {
 	{404, []error{ErrNotFound, ErrLeaseNotFound, ErrMemberNotFound}},
 	{409, []error{ErrConflict, ErrNotInteger, ErrOverflow, ErrUnsafeChange}},
 	{400, []error{ErrInvalidArgument, ErrFutureRevision}},
+	{503, []error{ErrNoLeader}}, // the service's own credential may have expired, which is not the fault of its caller
 	{403, []error{ErrPermissionDenied}},
 	{410, []error{ErrCompacted}},
 	{413, []error{ErrTooLarge}},
 	{429, []error{ErrOverloaded}},
 	{507, []error{ErrQuota}},
-	{503, []error{ErrNoLeader, ErrClosed, ErrRemoved, ErrTxnTooOld, ErrSessionNotFound, ErrIndexNotReady, ErrUnknownIndex, ErrUpgradeNeeded}},
+	{503, []error{ErrClosed, ErrRemoved, ErrTxnTooOld, ErrSessionNotFound, ErrIndexNotReady, ErrUnknownIndex, ErrUpgradeNeeded}},
 }
 
 // HTTPStatus returns the status with which a web service should answer after a call has returned err.

@@ -13,6 +13,9 @@ var lasting = []error{kv.ErrClosed, kv.ErrRemoved, kv.ErrPermissionDenied, kv.Er
 	kv.ErrWrongCluster}
 
 func isLasting(err error) bool {
+	if errors.Is(err, kv.ErrPermissionDenied) && errors.Is(err, kv.ErrNoLeader) { // other members may accept the credential
+		return isRefusal(err)
+	}
 	return slices.ContainsFunc(lasting, func(e error) bool { return errors.Is(err, e) }) || isRefusal(err)
 }
 

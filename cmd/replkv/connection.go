@@ -16,7 +16,6 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
@@ -79,7 +78,11 @@ func withClient(timeout time.Duration, cmd *cobra.Command, do func(context.Conte
 		if err != nil {
 			return err
 		}
-		db, err := client.Dial(client.Config{Endpoints: c.endpoints, TLS: t, Insecure: t == nil, RequestTimeout: c.timeout, DialOptions: c.login()})
+		cfg := client.Config{Endpoints: c.endpoints, TLS: t, Insecure: t == nil, RequestTimeout: c.timeout, DialOptions: c.login()}
+		if s, _ := c.secret(); s.text != "" { // the client can then explain why a credential is refused
+			cfg.TLS, cfg.Secret = nil, s.text
+		}
+		db, err := client.Dial(cfg)
 		if err != nil {
 			return err
 		}
@@ -215,7 +218,7 @@ func (c *connection) dial(addr, id string) (*grpc.ClientConn, error) {
 	}
 	creds := insecure.NewCredentials()
 	if t != nil {
-		creds = credentials.NewTLS(t)
+		creds = dial.TLS(t)
 	}
 	return grpc.NewClient(dial.Target(addr), append(c.login(), grpc.WithTransportCredentials(creds))...)
 }
@@ -237,14 +240,17 @@ func (c *connection) ask(ctx context.Context, addr, id string) (*replkvv1.Status
 	if lacksService(err) {
 		return nil, whatIsServed(ctx, addr, conn)
 	}
-	if r, why := c.rights(), dial.ReasonOf(err).Kind; r != nil && (why == dial.RefusedCertificate || why == dial.Closed) {
+	if r, why := c.rights(), dial.ReasonOf(err); r != nil && why.MayBeCredential() {
 		if time.Now().After(r.Expires) { // this must not look like an outage
 			return nil, badUsage("%v", r.Expired())
 		}
-		return nil, errors.New(r.WhyRefused(time.Now()))
+		return nil, notAccepted{errors.New(r.WhyRefused(time.Now()))}
 	}
 	return nil, err
 }
+
+// notAccepted is the error for a credential that has not expired, but that a member refuses.
+type notAccepted struct{ error }
 
 // rights returns those of the credential, or nil if the command has none.
 func (c *connection) rights() *secret.Rights {
@@ -254,6 +260,9 @@ func (c *connection) rights() *secret.Rights {
 
 // reason returns why a call has failed, in a text that fits in a table.
 func reason(err error) dial.Reason {
+	if errors.As(err, new(notAccepted)) {
+		return dial.Reason{Kind: dial.RefusedCertificate, Text: err.Error()}
+	}
 	why := dial.ReasonOf(err)
 	switch why.Kind {
 	case dial.Closed:

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,7 +35,7 @@ logs. To lock it out before it expires, add the name to the file of "replkv serv
 	flags.BoolVar(&readAll, "read-all", false, "allow reading and watching all keys")
 	flags.BoolVar(&writeAll, "write-all", false, "allow reading and writing all keys")
 	flags.BoolVar(&rights.Status, "status", false, "allow reading the status and the list of members")
-	durationVar(flags, &lifetime, "expires", 365*24*time.Hour, "how long the credential is valid")
+	durationVar(flags, &lifetime, "expires", secret.DefaultLifetime, "how long the credential is valid")
 	cmd.RunE = func(_ *cobra.Command, args []string) (err error) {
 		if rights.Read, err = prefixes("read", rights.Read, readAll); err != nil {
 			return err
@@ -61,6 +62,11 @@ logs. To lock it out before it expires, add the name to the file of "replkv serv
 		text, err := authorities.Issue(rights)
 		if err != nil {
 			return badUsage("%v", err)
+		}
+		for _, prefix := range slices.Concat(rights.Read, rights.Write) {
+			if strings.Contains(prefix, ",") {
+				fmt.Fprintf(a.err, "warning: %q is one prefix, including its comma; for several, repeat --read or --write\n", prefix)
+			}
 		}
 		if a.json {
 			return a.printJSON(map[string]any{"credential": text, "name": rights.Name, "expires": rights.Expires})

@@ -64,7 +64,8 @@ func (a *app) root() *cobra.Command {
 		Short: "Run a member of a replkv cluster, and manage the cluster",
 		Long: `replkv runs a member of a replicated key-value store, and manages its cluster.
 
-Every flag can also be set by an environment variable, for example --endpoints by REPLKV_ENDPOINTS.
+Every flag can also be set by an environment variable, for example --endpoints by REPLKV_ENDPOINTS,
+unless its help says otherwise.
 
 Exit codes: 0 done; 1 failed, nothing was changed; 2 no quorum, or no member can be
 reached; 3 wrong command line, or not permitted; 4 no such key or member; 5 a condition
@@ -232,7 +233,8 @@ func explain(err error) (code int, advice string) {
 		return exitUsage, "replkv archive ls shows the timelines; choose one with --timeline"
 	case errors.Is(err, archive.ErrNoPoint):
 		return exitFailed, "replkv archive ls shows what can be restored"
-	case errors.As(err, &usage), errors.Is(err, kv.ErrInvalidConfig), errors.Is(err, kv.ErrInvalidArgument), errors.Is(err, kv.ErrPermissionDenied):
+	case errors.As(err, &usage), errors.Is(err, kv.ErrInvalidConfig), errors.Is(err, kv.ErrInvalidArgument),
+		errors.Is(err, kv.ErrPermissionDenied) && !errors.Is(err, kv.ErrOutcomeUnknown):
 		return exitUsage, ""
 	case errors.Is(err, kv.ErrNotFound), errors.Is(err, kv.ErrMemberNotFound):
 		return exitNotFound, ""

@@ -33,6 +33,11 @@ func (r Reason) Refuses() bool {
 	return r.Kind == OtherSecret || r.Kind == NoSecret || r.Kind == BadCertificate || r.Kind == RefusedCertificate && strings.Contains(r.Text, "certificate")
 }
 
+// MayBeCredential reports whether the caller's credential can be the cause.
+func (r Reason) MayBeCredential() bool {
+	return r.Kind == Closed || r.Kind == RefusedCertificate || r.Kind == OtherSecret
+}
+
 // MayBeProxy reports whether a proxy on the way can be the cause. The other kinds show that the server has been reached.
 func (k Kind) MayBeProxy() bool { return k == Other || k == NoAnswer }
 

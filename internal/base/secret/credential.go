@@ -14,6 +14,7 @@ import (
 	"hash/crc32"
 	"slices"
 	"strings"
+	"time"
 )
 
 // A credential is a key and a certificate from a second authority, which members trust only for clients. Its text is
@@ -48,6 +49,9 @@ func (a *Authorities) Issue(r Rights) (string, error) {
 	}
 	if r.Expires.After(forever) {
 		r.Expires = forever
+	}
+	if r.Issued.IsZero() {
+		r.Issued = time.Now()
 	}
 	var out []string
 	for _, d := range a.derived {

@@ -42,6 +42,7 @@ func TestAuthorityOfCredentialsNeverChanges(t *testing.T) {
 
 func TestCredentialKeepsItsRights(t *testing.T) {
 	want := Rights{Name: "a.b_c-1", Expires: time.Date(2099, 1, 2, 3, 4, 5, 0, time.UTC), Read: []string{"", "a b&status=true#"}, Write: []string{"\xff\x00ü,;/"}}
+	want.Issued = want.Expires.Add(-time.Hour)
 	text := issue(t, one, want)
 	for _, saved := range []string{text, "\ufeff# billing\r\n\"" + text + "\"\r\n"} {
 		if got := caller(t, saved).Rights; !reflect.DeepEqual(*got, want) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +17,7 @@ import (
 type Rights struct {
 	Name    string
 	Expires time.Time
+	Issued  time.Time // zero in a credential from v0.3.0
 	// Read and Write are prefixes of keys. "" stands for all keys. Write includes reading.
 	Read, Write []string
 	Status      bool
@@ -56,12 +58,36 @@ func (r *Rights) WhyRefused(now time.Time) string {
 	if now.After(r.Expires) {
 		return r.Expired().Error()
 	}
-	return fmt.Sprintf("the member did not accept the credential %s: it may refuse that name, or run a release before v0.3.0; its log says why", r.Name)
+	return fmt.Sprintf("the member did not accept the credential %s: it may refuse that name, lack the secret that issued it, or run a release before v0.3.0; its log says why", r.Name)
 }
 
 // Expired returns the error for a use after Expires.
 func (r *Rights) Expired() error {
 	return fmt.Errorf("the credential %s expired at %s", r.Name, r.Expires.UTC().Format(time.RFC3339))
+}
+
+// Listed returns the error for a credential whose name is refused.
+func (r *Rights) Listed() error {
+	return fmt.Errorf("the credential %s is on the list of refused names", r.Name)
+}
+
+var notAdmitted = regexp.MustCompile(`the credential \S+ (expired at \S+|is on the list of refused names)$`)
+
+// NotAdmitted reports whether a member's error ends in that of Expired or Listed, which a client gets only as text.
+func NotAdmitted(err error) bool {
+	return errors.Is(err, kv.ErrPermissionDenied) && notAdmitted.MatchString(err.Error())
+}
+
+// DefaultLifetime is how long a credential is valid by default.
+const DefaultLifetime = 365 * 24 * time.Hour
+
+// Ending reports whether the last tenth of the credential's life has begun.
+func (r *Rights) Ending(now time.Time) bool {
+	life := DefaultLifetime
+	if !r.Issued.IsZero() {
+		life = r.Expires.Sub(r.Issued)
+	}
+	return r.Expires.Sub(now) <= life/10
 }
 
 // CheckName returns an error unless name can be that of a credential.
@@ -72,14 +98,17 @@ func CheckName(name string) error {
 	return nil
 }
 
-// A certificate has its rights in a URI such as replkv:rights?write=billing%2F&status=true. A parameter can only grant
-// something, so a release that does not know one may ignore it. A restriction needs a new authority.
+// A certificate has its rights in a URI such as replkv:rights?write=billing%2F&status=true. No parameter restricts
+// anything, so a release that does not know one may ignore it. A restriction needs a new authority.
 const rightsScheme, rightsPath = "replkv", "rights"
 
 func (r *Rights) uri() *url.URL {
 	query := url.Values{"read": r.Read, "write": r.Write}
 	if r.Status {
 		query.Set("status", "true")
+	}
+	if !r.Issued.IsZero() { // in NotBefore, it would make a member with a slow clock refuse the credential
+		query.Set("issued", r.Issued.UTC().Format(time.RFC3339))
 	}
 	return &url.URL{Scheme: rightsScheme, Opaque: rightsPath, RawQuery: query.Encode()}
 }
@@ -98,6 +127,7 @@ func RightsOf(cert *x509.Certificate) *Rights {
 		if u.Scheme == rightsScheme && u.Opaque == rightsPath {
 			query := u.Query()
 			r.Read, r.Write, r.Status = query["read"], query["write"], query.Get("status") == "true"
+			r.Issued, _ = time.Parse(time.RFC3339, query.Get("issued"))
 		}
 	}
 	return r
