@@ -22,6 +22,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/internal/member/write"
@@ -104,15 +105,16 @@ type Config struct {
 
 	// --- Names and addresses ---
 
-	// ID identifies the member within its cluster: 1 to 63 characters of [a-z0-9.-]. Required with
-	// Addr, unless Peers or Voters is set.
+	// ID identifies the member within its cluster: 1 to 63 characters of [a-z0-9.-]. The default is the ID
+	// that Dir has, or "local" for a new store without Addr. A new member with Addr needs one, unless Peers or Voters is set.
 	ID string
 	// ClusterToken distinguishes clusters that have the same InitialCluster, such as staging and
-	// production. All members need the same token, and it must never change.
+	// production. All members need the same token, and it must never change. A store without Addr may leave it out.
 	ClusterToken string
 	// Addr is the address, host:port, at which peers reach this member. A member without Addr and Peers is
 	// the only one in its cluster and does not use the network. You can reopen it with an Addr later,
-	// so that other members can join. Wildcard addresses such as 0.0.0.0 are rejected. A new address
+	// so that other members can join, and without one again while it has no other members.
+	// Wildcard addresses such as 0.0.0.0 are rejected. A new address
 	// must have a host name or IP address and a numeric port. With Dial, both parts may consist of
 	// letters, digits and the characters _ . / @ + -.
 	Addr string
@@ -279,7 +281,7 @@ func (c *Config) peerTLS() certificate.Settings {
 	return certificate.Settings{TLS: c.PeerTLS, CAs: c.PeerCAs, ID: c.PeerID, Insecure: c.InsecurePeers}
 }
 
-// localID is the ID of a member without a network.
+// localID is the default ID of a new member without a network.
 const localID = "local"
 
 // Validate returns the ErrInvalidConfig that Open would return for these settings. It changes nothing, and works while the member
@@ -318,12 +320,18 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Addr == "" {
 		if c.Listen != "" || c.Listener != nil || len(c.InitialCluster) > 0 || len(c.Join) > 0 {
-			return bad("Listen, Listener, InitialCluster and Join need an Addr")
+			return bad("Listen, Listener, InitialCluster and Join need an Addr; %s", c.portAdvice())
 		}
 		c.InitialCluster = nil
-		if c.ID == "" {
-			c.ID = localID
-		}
+	}
+	if c.ID == "" {
+		c.ID = datadir.OwnerID(c.edges().FS, c.Dir)
+	}
+	switch {
+	case c.Addr == "":
+		setDefault(&c.ID, localID)
+	case c.ID == "":
+		return bad("ID is empty, and a new member with an Addr needs one; %s", c.portAdvice())
 	}
 	if err := peerlist.CheckID(c.ID); err != nil {
 		return bad("ID: %w", err)
@@ -367,6 +375,9 @@ func (c *Config) checkNetwork() error {
 		return fmt.Errorf("%w: set either Listen or Listener, not both", ErrInvalidConfig)
 	}
 	if err := c.peerTLS().Validate(c.Addr); err != nil {
+		if c.PeerTLS == nil && !c.InsecurePeers {
+			return fmt.Errorf("%w. %s", err, emptySecret)
+		}
 		return err
 	}
 	if len(c.InitialCluster) > 0 && len(c.Join) > 0 {

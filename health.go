@@ -56,27 +56,28 @@ type HealthCause string
 
 // These are the kinds of problems.
 const (
-	CauseStopped     HealthCause = "stopped"     // see Status.Err
-	CauseStopping    HealthCause = "stopping"    // Shutdown has been called
-	CauseNotReady    HealthCause = "not ready"   // this new replica serves calls, but the next one must not be stopped yet
-	CauseFormat      HealthCause = "format"      // Config.Voters has no effect at the cluster's format
-	CauseNotJoined   HealthCause = "not joined"  // this member belongs to no cluster yet
-	CauseAddress     HealthCause = "address"     // this member cannot listen, or does not know its own address
-	CauseElection    HealthCause = "election"    // the leader is changing
-	CauseNoQuorum    HealthCause = "no quorum"   // too few voters answer
-	CauseNoLeader    HealthCause = "no leader"   // enough voters answer, but they elect no leader
-	CauseUnreachable HealthCause = "unreachable" // this member cannot reach the leader
-	CauseSlow        HealthCause = "slow"        // the leader holds up writes
-	CauseDamage      HealthCause = "damage"      // see Status.Scrub and Status.Repair
-	CauseDifference  HealthCause = "difference"  // see Status.Comparison
-	CauseQuota       HealthCause = "quota"       // see Status.QuotaExceeded
-	CauseDisk        HealthCause = "disk"        // see Status.Disk
-	CauseMember      HealthCause = "member"      // another member reports a problem, usually the leader about a follower
-	CauseCatchingUp  HealthCause = "catching up" // this member lacks entries
-	CauseFailing     HealthCause = "failing"     // see Status.Failing
-	CauseCertificate HealthCause = "certificate" // see Status.CertificateExpires
-	CauseArchive     HealthCause = "archive"     // see Status.Archive
-	CauseLeases      HealthCause = "leases"      // Status.Leases is near its limit, or has reached it
+	CauseStopped     HealthCause = "stopped"      // see Status.Err
+	CauseStopping    HealthCause = "stopping"     // Shutdown has been called
+	CauseNotReady    HealthCause = "not ready"    // this new replica serves calls, but the next one must not be stopped yet
+	CauseFormat      HealthCause = "format"       // Config.Voters has no effect at the cluster's format
+	CauseNotJoined   HealthCause = "not joined"   // this member belongs to no cluster yet
+	CauseAddress     HealthCause = "address"      // this member cannot listen, or does not know its own address
+	CauseElection    HealthCause = "election"     // the leader is changing
+	CauseNoQuorum    HealthCause = "no quorum"    // too few voters answer
+	CauseNoLeader    HealthCause = "no leader"    // enough voters answer, but they elect no leader
+	CauseUnreachable HealthCause = "unreachable"  // this member cannot reach the leader
+	CauseSlow        HealthCause = "slow"         // the leader holds up writes
+	CauseDamage      HealthCause = "damage"       // see Status.Scrub and Status.Repair
+	CauseDifference  HealthCause = "difference"   // see Status.Comparison
+	CauseQuota       HealthCause = "quota"        // see Status.QuotaExceeded
+	CauseDisk        HealthCause = "disk"         // see Status.Disk
+	CauseMember      HealthCause = "member"       // another member reports a problem, usually the leader about a follower
+	CauseTwoClusters HealthCause = "two clusters" // members in Config.Peers or Config.Join belong to another cluster
+	CauseCatchingUp  HealthCause = "catching up"  // this member lacks entries
+	CauseFailing     HealthCause = "failing"      // see Status.Failing
+	CauseCertificate HealthCause = "certificate"  // see Status.CertificateExpires
+	CauseArchive     HealthCause = "archive"      // see Status.Archive
+	CauseLeases      HealthCause = "leases"       // Status.Leases is near its limit, or has reached it
 )
 
 // HealthHandler returns a handler for the probes of Kubernetes and of load balancers. /livez fails
@@ -238,7 +239,7 @@ func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 		f.NotJoined, f.Refused = db.calls.NoLeader(), place.Refused
 	}
 	f.Pending, f.Unlocated, f.Held, f.Stopping = place.Pending, place.Unlocated, place.Held, place.Stopping
-	f.VotersIdle, f.Managed = place.VotersIdle, db.group.Wanted() > 0
+	f.VotersIdle, f.Managed, f.Foreign = place.VotersIdle, db.group.Wanted() > 0, place.Foreign
 	if db.late != nil {
 		f.Unbound = db.late.Err()
 	}

@@ -169,7 +169,7 @@ func (c *Config) dataDir() datadir.Config {
 	if c.Addr == "" {
 		first = []Member{{ID: c.ID, Addr: datadir.LocalAddr}}
 	}
-	return datadir.Config{FS: c.edges().FS, Dir: c.Dir, ID: c.ID, Addr: c.Addr, Token: c.ClusterToken, First: first, Join: c.Join, Wait: c.waits(), Managed: c.Voters > 0, Archived: c.Archive.Bucket != nil,
+	return datadir.Config{FS: c.edges().FS, Dir: c.Dir, ID: c.ID, Addr: c.Addr, Token: c.ClusterToken, First: first, Join: c.Join, Listed: c.Peers != "", Wait: c.waits(), Managed: c.Voters > 0, Archived: c.Archive.Bucket != nil,
 		Logger: c.Logger, Founding: !c.edges().Format1, Failpoint: c.edges().Failpoint,
 		LogStore: func(dir string) (raftlog.Store, error) { return c.LogStore(dir) },
 		State:    store.Options{CacheBytes: c.CacheBytes, SmallPieces: c.edges().SmallPieces},

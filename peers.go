@@ -1,6 +1,7 @@
 package replkv
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -61,6 +62,8 @@ func (c *Config) useVoters() (err error) {
 		return nil
 	case c.Voters < 0 || c.Voters > membership.MaxMembers:
 		return bad("Voters %d is not between 0 and %d", c.Voters, membership.MaxMembers)
+	case c.Secret == "" && !c.InsecurePeers && c.PeerTLS == nil:
+		return bad("Voters needs Secret. %s", emptySecret)
 	case c.Secret == "" && !c.InsecurePeers:
 		return bad("Voters needs Secret or InsecurePeers: with certificates, only an operator may add members")
 	case c.Addr == "" && len(c.Join) == 0:
@@ -97,6 +100,13 @@ func (c *Config) useVoters() (err error) {
 // waits reports whether an empty directory must hear from other members before it belongs to a cluster.
 func (c *Config) waits() bool { return c.Peers != "" && len(c.InitialCluster) > 1 }
 
+const emptySecret = `Secret is empty: generate one with "replkv secret", and give it to every member. If the program reads it from a variable such as REPLKV_SECRET, export that`
+
+// portAdvice is for settings that give a store only part of what a port needs.
+func (c *Config) portAdvice() string {
+	return datadir.PortAdvice(cmp.Or(c.ID, datadir.OwnerID(c.edges().FS, c.Dir), localID), c.Addr)
+}
+
 // useSecret fills in the fields that follow from Secret.
 func (c *Config) useSecret() error {
 	switch {
@@ -105,7 +115,7 @@ func (c *Config) useSecret() error {
 	case c.Secret == "":
 		return nil
 	case c.Addr == "":
-		return fmt.Errorf("%w: Secret is set, but Peers and Addr are empty, so the store would not use the network", ErrInvalidConfig)
+		return fmt.Errorf("%w: Secret is set, but Peers and Addr are empty, so the store would not use the network; %s", ErrInvalidConfig, c.portAdvice())
 	case c.PeerTLS != nil || c.PeerCAs != nil || c.PeerID != nil || c.InsecurePeers:
 		return fmt.Errorf("%w: Secret cannot be combined with PeerTLS, PeerCAs, PeerID or InsecurePeers", ErrInvalidConfig)
 	}
@@ -127,7 +137,7 @@ func (c *Config) gate() (*gate.Gate, error) {
 	if err != nil {
 		return nil, err
 	}
-	g, err := gate.New(authorities, c.ID, c.RefusedCredentials)
+	g, err := gate.New(authorities, c.ID, c.RefusedCredentials, c.Logger)
 	if err != nil {
 		return nil, fmt.Errorf("%w: RefusedCredentials: %w", ErrInvalidConfig, err)
 	}

@@ -64,6 +64,9 @@ type Status struct {
 	CertificateExpires time.Time
 	// CertificateWarning is how long before that the warnings begin: a quarter of its lifetime, but at most 30 days.
 	CertificateWarning time.Duration
+	// ExpiringCredentials has the names and expiry times of the credentials that clients have used on this member in the last tenth
+	// of their life. A name stays for 25 hours after that use, or until a renewed credential has taken its place.
+	ExpiringCredentials map[string]time.Time
 
 	// Failing lists the background work, such as snapshots, that has kept failing for 10 s or more.
 	// It is retried.
@@ -155,6 +158,9 @@ func (db *DB) status() (Status, *health.Facts) {
 		s.LastContact = now
 	}
 	s.CertificateExpires, s.CertificateWarning = db.certificate.Expiry()
+	if db.gate != nil {
+		s.ExpiringCredentials = db.gate.Expiring()
+	}
 	members := db.node.Configuration().Servers
 	for _, m := range members {
 		n := db.group.Peer(string(m.ID))

@@ -87,6 +87,13 @@ groups:
         annotations:
           summary: "A certificate is about to expire"
           runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#a-certificate-expires"
+      - alert: ReplkvCredentialIsAboutToExpire
+        expr: |
+          replkv_credential_expiry_timestamp_seconds > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A credential is about to expire"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#a-credential-expires"
       - alert: ReplkvArchiveLags
         expr: |
           replkv_archive_lag_seconds > 60

@@ -169,6 +169,13 @@ tests:
       - {series: 'replkv_certificate_warning_timestamp_seconds{job="replkv",member="a"}', values: 0x30}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="ReplkvCertificateIsAboutToExpire",alertstate="firing"})', eval_time: 20m, exp_samples: []}
+  - name: "CredentialIsAboutToExpire: until it is renewed"
+    interval: 1m
+    input_series:
+      - {series: 'replkv_credential_expiry_timestamp_seconds{job="replkv",member="a",credential="billing"}', values: 86400x10 stale}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="ReplkvCredentialIsAboutToExpire",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="ReplkvCredentialIsAboutToExpire",alertstate="firing"})', eval_time: 20m, exp_samples: []}
   - name: "ArchiveLags: two minutes"
     interval: 1m
     input_series:

@@ -46,7 +46,8 @@ func leader() *fake {
 		ID: "a", Addr: "a:1", Role: "leader", Format: 2, Health: replkv.Health{State: replkv.Degraded}, LeaderID: "a", LeaderAddr: "a:1", Term: 7,
 		Scrub: replkv.ScrubStatus{Passed: fixed, Damage: replkv.ErrCorrupt}, CommitIndex: 90, AppliedIndex: 89, LastLogIndex: 91, LastContact: fixed,
 		Revision: 60, CompactedRevision: 1, Leases: 5, StateBytes: 4096, Watchers: 3, LogBytes: 2048, QuotaBytes: 1 << 20, QuotaExceeded: true, Disk: "ok", MembershipIndex: 55, MayVote: true, CertificateWarning: time.Hour, CertificateExpires: fixed,
-		Archive: archive.Status{Enabled: true, Uploading: true, Lag: 1500 * time.Millisecond, Gaps: 1, Newest: archive.Point{Revision: 58}, Base: archive.Point{Revision: 40, Time: fixed}},
+		ExpiringCredentials: map[string]time.Time{"billing": fixed},
+		Archive:             archive.Status{Enabled: true, Uploading: true, Lag: 1500 * time.Millisecond, Gaps: 1, Newest: archive.Point{Revision: 58}, Base: archive.Point{Revision: 40, Time: fixed}},
 		Members: []replkv.MemberStatus{
 			{Member: replkv.Member{ID: "a", Addr: "a:1"}, LastContact: fixed},
 			{Member: replkv.Member{ID: "b", Addr: "b:1"}, LastContact: before(1500 * time.Millisecond), MatchIndex: 91},

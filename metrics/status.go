@@ -87,6 +87,12 @@ var statusFamilies = []statusFamily{
 				emit(float64(v.CertificateExpires.Add(-v.CertificateWarning).Unix()))
 			}
 		}},
+	{"replkv_credential_expiry_timestamp_seconds", "When a credential expires that is in use in the last tenth of its life, in Unix time.", []string{"credential"},
+		func(v view, emit func(float64, ...string)) {
+			for name, at := range v.ExpiringCredentials {
+				emit(float64(at.Unix()), name)
+			}
+		}},
 	gauge("replkv_membership_index", "Log entry of the newest membership change that the member has applied.",
 		func(v view) float64 { return float64(v.MembershipIndex) }),
 	{"replkv_members", "Number of voters and non-voters in the cluster.", []string{"suffrage"}, members},

@@ -24,3 +24,6 @@ func lockFile(name string) (io.Closer, error) {
 	}
 	return l, err
 }
+
+// shareFile also excludes other readers on these systems.
+func shareFile(name string) (io.Closer, error) { return lockFile(name) }

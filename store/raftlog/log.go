@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/gate"
@@ -160,7 +161,7 @@ func (l *Log) list() ([]*segment, error) {
 			found = append(found, s)
 		case strings.HasPrefix(name, sparePrefix):
 			l.spares = append(l.spares, name)
-		case name == "lost+found", strings.HasPrefix(name, "."): // the file system's own, such as .nfs0001
+		case input.IsStray(name), strings.HasPrefix(name, "."): // the file system's own, such as .nfs0001
 		case name != "LOCK":
 			return nil, fmt.Errorf("%w: unexpected file %s: use the LogStore that the directory was created with", kv.ErrInvalidConfig, name)
 		}

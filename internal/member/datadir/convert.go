@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -79,18 +80,10 @@ func (d *Dir) prepareConversion() error {
 
 func (d *Dir) prepare(old *stopped, engine string) error {
 	c := d.cfg
-	config := old.state.Config
-	if old.state.State.Index == 0 && old.last > 0 {
-		var l raft.Log
-		if err := old.log.GetLog(1, &l); err != nil {
-			return err
-		}
-		config = l.Data
-	}
-	if config != nil {
-		members, err := DecodeConfiguration(config)
+	if c.Addr == "" && d.Identity.begun() {
+		r, err := old.roster()
 		if err == nil {
-			err = c.checkAddr(members)
+			err = c.checkSingle(d.Identity.get(), r)
 		}
 		if err != nil {
 			return err
@@ -219,7 +212,7 @@ func (c *Config) finishConversion(dir string) error {
 	switch {
 	case slices.Contains(names, stagedName):
 		for _, n := range names {
-			if n != stagedName && n != "lost+found" && !strings.HasPrefix(n, ".") {
+			if n != stagedName && !input.IsStray(n) && !strings.HasPrefix(n, ".") {
 				if err := fs.RemoveAll(fs.PathJoin(dir, n)); err != nil {
 					return err
 				}

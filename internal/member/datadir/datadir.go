@@ -35,6 +35,8 @@ type Config struct {
 	First  []kv.Member
 	Join   []string
 	Logger *slog.Logger
+	// Listed is true if First comes from Peers.
+	Listed bool
 	// Wait keeps an empty directory from founding the cluster of First when it is opened. The member
 	// later either calls Dir.Found or joins a cluster.
 	Wait bool
@@ -456,24 +458,4 @@ func (d *Dir) genesis() error {
 	}
 	// No other directory can have voted if there is only one member, or if this one has promised itself (see FoundPromised).
 	return d.Identity.begin(len(c.Servers) == 1 || d.Identity.Lineage() != [16]byte{})
-}
-
-// checkAddr returns an error if Addr is empty but this member has previously been opened with an
-// Addr. Addr may change, because members tell each other their addresses. A store that was created
-// without an Addr can be given one later, and other members can then join it.
-func (d *Dir) checkAddr() error {
-	c, err := d.configuration()
-	if err != nil {
-		return err
-	}
-	return d.cfg.checkAddr(c)
-}
-
-func (c *Config) checkAddr(members raft.Configuration) error {
-	for _, s := range members.Servers {
-		if string(s.ID) == c.ID && s.Address != LocalAddr && c.Addr == "" {
-			return fmt.Errorf("%w: directory %s belongs to a member at %s: set Addr", kv.ErrInvalidConfig, c.Dir, s.Address)
-		}
-	}
-	return nil
 }

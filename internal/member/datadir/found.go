@@ -143,7 +143,7 @@ type fill func(dir string, o store.Options) (*store.Store, store.StreamInfo, err
 // found creates a directory with a state provided by f.
 func (c *Config) found(f fill) (info store.StreamInfo, err error) {
 	if len(c.Join) > 0 || len(c.First) == 0 {
-		return info, fmt.Errorf("%w: if Addr is set, set InitialCluster to the members of the new cluster and leave Join empty", kv.ErrInvalidConfig)
+		return info, fmt.Errorf("%w: if Addr is set, set Peers or InitialCluster to the members of the new cluster and leave Join empty", kv.ErrInvalidConfig)
 	}
 	c.Dir = disk.Resolve(c.FS, c.Dir)
 	if err := disk.MkdirAll(c.FS, c.Dir); err != nil {
@@ -184,8 +184,8 @@ func (c *Config) beginFounding() error {
 		}
 	}
 	for _, n := range names {
-		if n != "LOCK" && n != "lost+found" {
-			return fmt.Errorf("%w: directory %s contains %q, but must be empty", kv.ErrInvalidConfig, c.Dir, n)
+		if !IsHarmless(n) {
+			return fmt.Errorf("%w: directory %s contains %q, but must be empty: choose another Dir (--dir), or move this one away", kv.ErrInvalidConfig, c.Dir, n)
 		}
 	}
 	return disk.Mark(c.FS, c.path(foundingName))

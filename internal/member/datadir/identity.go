@@ -309,7 +309,7 @@ func newRecord(cfg *Config) (d record, err error) {
 		}
 	}
 	if len(cfg.First) == 0 && len(cfg.Join) == 0 {
-		return d, fmt.Errorf("%w: directory %s is empty: set InitialCluster or Join", kv.ErrInvalidConfig, cfg.Dir)
+		return d, fmt.Errorf("%w: directory %s is empty: set InitialCluster or Join, or Peers %q for a store with one member", kv.ErrInvalidConfig, cfg.Dir, cfg.ID+"="+cfg.Addr)
 	}
 	d = record{id: cfg.ID, token: secret.TokenHash(cfg.Token)}
 	_, err = rand.Read(d.incarnation[:])
@@ -331,10 +331,11 @@ func (c *Config) makeIdentity(source store.StreamInfo, st store.State) error {
 // refused the directory.
 func (d *record) check(cfg *Config) error {
 	if d.id != cfg.ID {
-		return fmt.Errorf("%w: directory %s belongs to member %q, not %q", kv.ErrInvalidConfig, cfg.Dir, d.id, cfg.ID)
+		return cfg.errOtherID(d.id)
 	}
-	if d.token != secret.TokenHash(cfg.Token) {
-		return fmt.Errorf("%w: directory %s was created with a different ClusterToken", kv.ErrWrongCluster, cfg.Dir)
+	// A store without a network meets no other cluster, so it may leave its token out.
+	if d.token != secret.TokenHash(cfg.Token) && (cfg.Token != "" || cfg.Addr != "") {
+		return fmt.Errorf("%w: directory %s was created with a different ClusterToken (--cluster-token): give that token, or none if it had none", kv.ErrWrongCluster, cfg.Dir)
 	}
 	switch d.refused {
 	case Removed:
@@ -346,7 +347,7 @@ func (d *record) check(cfg *Config) error {
 		return nil
 	}
 	if interrupted := cfg.Wait && d.cluster == foundersID(cfg); d.cluster != d.newCluster(cfg) && !interrupted { // see Dir.Found
-		return fmt.Errorf("%w: directory %s was created with different Peers, or a different InitialCluster or Join", kv.ErrWrongCluster, cfg.Dir)
+		return fmt.Errorf("%w: directory %s was created with different Peers, or a different InitialCluster or Join, and has no data yet: use those settings, or choose another Dir (--dir)", kv.ErrWrongCluster, cfg.Dir)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package datadir
 import (
 	"fmt"
 
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -36,8 +37,7 @@ func IsMemberFile(name string) bool {
 	return name == identityName || name == stateName || name == floorName || name == foundingName
 }
 
-// IsHarmless reports whether a directory with a file of this name still counts as empty. New file systems
-// contain lost+found.
+// IsHarmless reports whether a directory with a file of this name still counts as empty.
 func IsHarmless(name string) bool {
-	return name == "LOCK" || name == identityName+".tmp" || name == "lost+found"
+	return name == "LOCK" || name == identityName+".tmp" || input.IsStray(name)
 }

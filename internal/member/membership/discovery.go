@@ -108,6 +108,7 @@ func (s *discovery) take(step place.Step) {
 	case place.CheckGate:
 		g.gate.check(g.cfg.Ctx)
 	case place.ReportOthers:
+		g.standing.change(func(st *place.Standing) { st.Foreign = step.Why })
 		g.cfg.Failing.Report("replicas belong to different histories", step.Why)
 	}
 	if err != nil && g.cfg.Ctx.Err() == nil {

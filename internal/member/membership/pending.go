@@ -22,6 +22,7 @@ import (
 type Report struct {
 	Unlocated error // why the member does not know its address
 	Refused   error // why its latest attempt to join has failed
+	Foreign   error // which of the members that it expects belong to another cluster
 	// Pending is why it serves no writes, although it belongs to a cluster. It wraps no other error.
 	Pending  error
 	Held     string // why it is not ready yet, although it serves calls
@@ -37,6 +38,9 @@ func (g *Group) Report() Report {
 		VotersIdle: g.cfg.Voters > 0 && s.Unconfirmed == "" && g.Format() < command.Format3 && g.cfg.Dir.State.State().CommandTerm > 0 && !g.Unfinished()}
 	if g.cfg.FindAddr && s.Addr == "" && s.Unlocated == nil {
 		r.Unlocated = fmt.Errorf("it is looking up %s", strings.Join(g.cfg.Join, ", "))
+	}
+	if g.settings.Search == place.ByList || s.Foreign != nil && len(g.Members()) < g.cfg.Voters { // a name may have a stale record for a moment
+		r.Foreign = s.Foreign
 	}
 	if s.Out != nil {
 		r.Pending = fmt.Errorf("the directory of %s is outdated, and has not joined again yet: %v", g.cfg.ID, cmp.Or(s.Refused, errors.New("it is asking the leader")))

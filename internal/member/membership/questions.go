@@ -9,6 +9,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
@@ -166,7 +167,7 @@ func (s *discovery) met(addr string, x greeting) {
 	for _, m := range membersOf(x.resp.GetMembers()) {
 		// This address was reported by another member, so only use it if nothing better is known.
 		listed, _ := members.Find(m.ID)
-		if _, known := g.peers.resolve(m.ID); !known && m.ID != g.cfg.ID && listed.Addr != m.Addr {
+		if _, known := g.peers.resolve(m.ID); !known && m.ID != g.cfg.ID && listed.Addr != m.Addr && m.Addr != datadir.LocalAddr {
 			g.peers.foundAt(m.ID, m.Addr)
 		}
 	}

@@ -141,7 +141,10 @@ func (g *Group) self() *place.Member {
 	if m.Search == place.ByList && m.Cluster == [16]byte{} {
 		m.ListCluster = id.Foundable()
 	}
-	for _, x := range m.Members {
+	for i, x := range m.Members {
+		if x.Addr == datadir.LocalAddr { // a former single store has yet to record its address
+			m.Members[i].Addr = ""
+		}
 		if addr, ok := g.peers.resolve(x.ID); ok {
 			m.Reported = append(m.Reported, addr)
 		}

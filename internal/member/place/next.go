@@ -44,7 +44,7 @@ const (
 	Stop         // because of Step.Why, and mark nothing
 	Abandon      // stop, and begin empty at the next start
 	CheckGate    // find out whether this new replica is ready
-	ReportOthers // Step.Why says whether another history runs under the same name
+	ReportOthers // Step.Why says whether another history runs under the same name, or in the same list
 )
 
 // Asks reports whether Next must be called again after the step.
@@ -297,24 +297,61 @@ func (r *round) atRest() Step {
 	switch {
 	case r.Gate == GateClosed && r.Held != "":
 		return Step{Action: CheckGate}
+	case r.Search == ByList:
+		return r.scanList()
 	case r.Search != ByName || r.Now.Sub(r.notes.scanned) < r.takes(timeouts.ScanName):
 		return Step{Action: Rest}
 	case r.Leads && r.answers.Name == nil:
 		return Step{Action: LookUp}
 	case r.Leads:
-		strangers := slices.DeleteFunc(r.answers.unasked(r.Addr, r.answers.Name.Addrs), func(addr string) bool {
-			return slices.ContainsFunc(r.Members, func(m kv.Member) bool { return m.Addr == addr })
-		})
-		if len(strangers) > 0 {
+		if strangers := r.strangers(r.answers.Name.Addrs); len(strangers) > 0 {
 			return Step{Action: Greet, Addrs: strangers}
 		}
 	}
 	r.notes.scanned = r.Now
-	for _, p := range only(r.answers.Peers, func(p *Peer) bool { return p.joined() && p.HasData && !r.related(p) }) {
+	for _, p := range only(r.answers.Peers, r.foreign) {
 		return Step{Action: ReportOthers, Why: fmt.Errorf("%s at %s has the data of another founding, with another lineage; stop the replicas of the wrong one, and empty their directories", p.ID, p.At)}
 	}
 	return Step{Action: ReportOthers}
 }
+
+// scanList looks for listed members that belong to another cluster, such as former single stores.
+func (r *round) scanList() Step {
+	every := timeouts.ScanName
+	if len(r.Members) < len(r.List) {
+		every = timeouts.ScanList
+	}
+	var listed, others []string
+	for _, m := range r.List {
+		listed = append(listed, m.Addr)
+	}
+	switch strangers := r.strangers(listed); {
+	case r.Now.Sub(r.notes.scanned) < r.takes(every):
+		return Step{Action: Rest}
+	case len(strangers) > 0:
+		return Step{Action: Greet, Addrs: strangers}
+	}
+	r.notes.scanned = r.Now
+	for _, p := range only(r.answers.Peers, r.foreign) {
+		others = append(others, p.ID+" at "+p.At)
+	}
+	switch {
+	case others != nil:
+		return Step{Action: ReportOthers, Why: fmt.Errorf("the listed members belong to different clusters: another cluster than that of %s runs on %s", r.ID, strings.Join(others, " and on "))}
+	case r.Foreign != nil:
+		return Step{Action: ReportOthers}
+	}
+	return Step{Action: Rest}
+}
+
+// strangers returns those of addrs that belong to no member, and have not been greeted yet.
+func (r *round) strangers(addrs []string) []string {
+	return slices.DeleteFunc(r.answers.unasked(r.Addr, addrs), func(addr string) bool {
+		return slices.ContainsFunc(r.Members, func(m kv.Member) bool { return m.Addr == addr })
+	})
+}
+
+func (r *round) foreign(p *Peer) bool { return p.joined() && p.HasData && !r.related(p) }
 
 // greetAll returns a step until every address at which there may be a member has been greeted.
 func (r *round) greetAll() (_ Step, due bool) {

@@ -75,6 +75,7 @@ type Standing struct {
 	Suspected   bool      // a peer has refused its directory, so it must ask the others
 	Doubt, Out  error     // the refusals behind these states
 	Stopping    bool
+	Foreign     error // see ReportOthers
 
 	// Restored is true while the cluster has come from an archive, and has never had all its voters. Complete is true
 	// once a new cluster has had them.

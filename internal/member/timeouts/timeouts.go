@@ -38,6 +38,7 @@ const (
 	JoinRequest  Multiple = 4  // the leader commits several entries, but the next address may answer sooner
 	JoinAgain    Multiple = 2  // after a refusal that only an operator ends; each attempt costs an entry
 	KeepPromise  Multiple = 10 // the founders of that promise may still be writing the first entry
+	ScanList     Multiple = 2  // a greeting of listed members that have not joined, while an operator is likely to wait for them
 	ScanName     Multiple = 10 // a look-up and a greeting of strangers, only to find a second founding
 	TwinProof    Multiple = 2  // the last answers of a process may arrive after its crash
 	ResolveClaim Multiple = 2  // two look-ups and greetings; less than JoinRequest

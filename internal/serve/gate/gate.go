@@ -7,7 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
+	"log/slog"
 	"maps"
 	"net"
 	"slices"
@@ -33,14 +33,16 @@ type Gate struct {
 	refused atomic.Pointer[[]string]
 	rights  sync.Map // the *secret.Rights for the *x509.Certificate of each connection, because each operation of a batch needs them
 
+	expiring expiring
+
 	mu    sync.Mutex
 	conns map[*conn]bool // of holders of credentials
 	first chan struct{}  // gets an element when conns is no longer empty
 }
 
 // New returns the Gate of the member id. It refuses the names in a file, unless that is "".
-func New(a *secret.Authorities, id, file string) (*Gate, error) {
-	g := &Gate{file: file, conns: map[*conn]bool{}, first: make(chan struct{}, 1)}
+func New(a *secret.Authorities, id, file string, log *slog.Logger) (*Gate, error) {
+	g := &Gate{file: file, conns: map[*conn]bool{}, first: make(chan struct{}, 1), expiring: expiring{log: log, byName: map[string]lateUse{}}}
 	g.server = a.Server(id, g.admits)
 	var names []string
 	var err error
@@ -82,7 +84,7 @@ func (g *Gate) admits(r *secret.Rights) error {
 	case time.Now().After(r.Expires):
 		return r.Expired()
 	case slices.Contains(*g.refused.Load(), r.Name):
-		return fmt.Errorf("the credential %s is on the list of refused names", r.Name)
+		return r.Listed()
 	}
 	return nil
 }
@@ -98,6 +100,8 @@ func (g *Gate) Run(ctx context.Context, log *audit.Log) {
 				g.forget(c)
 				c.raw.Close() // closing TLS would wait for a caller that does not read
 				log.Record(peer.NewContext(ctx, c.peer), audit.Refused, "connection closed", "error", err)
+			} else {
+				g.expiring.use(c.rights)
 			}
 		}
 		var tick <-chan time.Time
@@ -162,6 +166,7 @@ func (t tracking) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	g := t.gate
 	c := &conn{secured, raw, &peer.Peer{Addr: raw.RemoteAddr(), AuthInfo: auth}, cert, rights, g}
 	g.rights.Store(cert, rights)
+	g.expiring.use(rights)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.conns[c] = true; len(g.conns) == 1 {

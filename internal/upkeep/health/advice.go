@@ -57,6 +57,9 @@ func advice(cause Cause, f *Facts) string {
 		return "check for a full or slow disk, and transfer leadership to another member"
 	case CauseMember:
 		return cmp.Or(forOthers(f), investigate)
+	case CauseTwoClusters:
+		return "clusters are never merged, so choose the one to keep; save the keys of the others with \"replkv export\", " +
+			"stop their members, move their directories away, and start them again"
 	case CauseCatchingUp:
 		return fmt.Sprintf("wait until member %s has caught up", f.ID)
 	case CauseFailing:

@@ -40,6 +40,7 @@ var topicOfCause = map[Cause]Topic{
 	CauseNotJoined: TopicJoin, CauseAddress: TopicJoin, CauseElection: TopicElections, CauseNoQuorum: TopicNoQuorum,
 	CauseNoLeader: TopicNetwork, CauseUnreachable: TopicNetwork, CauseSlow: TopicSlow, CauseDamage: TopicDamage, CauseDifference: TopicDifference,
 	CauseQuota: TopicQuota, CauseDisk: TopicDisk, CauseCertificate: TopicCertificate, CauseArchive: TopicArchive, CauseLeases: TopicLeases,
+	CauseTwoClusters: TopicTwoClusters,
 }
 
 var topicOfFault = map[Fault]Topic{

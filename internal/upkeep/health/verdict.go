@@ -44,6 +44,7 @@ const (
 	CauseQuota       Cause = "quota"
 	CauseDisk        Cause = "disk"
 	CauseMember      Cause = "member"
+	CauseTwoClusters Cause = "two clusters"
 	CauseCatchingUp  Cause = "catching up"
 	CauseFailing     Cause = "failing"
 	CauseCertificate Cause = "certificate"
@@ -138,6 +139,8 @@ func worst(f *Facts) Verdict {
 		return degraded(CauseDamage, "member %s has damaged files: %v", f.ID, f.Damage)
 	case f.Difference != nil:
 		return degraded(CauseDifference, "%v", f.Difference)
+	case f.Foreign != nil:
+		return degraded(CauseTwoClusters, "%v", f.Foreign)
 	case AboutRoom(leader.Problem):
 		return degraded(CauseMember, "%s", leader.Problem)
 	case f.Others != "":

@@ -1,0 +1,118 @@
+package disk
+
+import (
+	"crypto/rand"
+	"errors"
+	"io"
+	iofs "io/fs"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/replkv/replkv/internal/base/input"
+)
+
+// Shadow returns a file system whose directory root has the files of dir, and that keeps all changes in memory. It writes
+// nothing to dir. Until the lock is closed, no store can open dir, but other shadows can.
+//
+// Deprecated: only replkv itself needs it.
+func Shadow(dir, root string) (_ FS, lock io.Closer, err error) {
+	if lock, err = Lock(sharing{Default}, dir); errors.Is(err, iofs.ErrNotExist) {
+		lock = io.NopCloser(nil) // a new file might belong to another user than the store
+	} else if err != nil {
+		return nil, nil, err
+	}
+	s := shadow{vfs.NewMem(), rand.Text()}
+	if err := s.add(dir, root); err != nil {
+		return nil, nil, errors.Join(err, lock.Close())
+	}
+	return s, lock, nil
+}
+
+type sharing struct{ FS }
+
+func (sharing) Lock(name string) (io.Closer, error) { return shareFile(name) }
+
+// shadow has a stub in memory for each real file, with the mark and the real path. So listing, linking, renaming and
+// removing need no code here.
+type shadow struct {
+	FS
+	mark string
+}
+
+const maxStubBytes = 8 << 10
+
+// add creates the stubs for a real file or directory.
+func (s shadow) add(path, name string) error {
+	info, err := Default.Stat(path)
+	if err != nil {
+		return err
+	}
+	if !info.IsDir() {
+		return s.fill(name, strings.NewReader(s.mark+path))
+	}
+	names, err := Default.List(path)
+	err = errors.Join(err, s.MkdirAll(name, dirMode))
+	for _, n := range names {
+		if err == nil && !input.IsStray(n) {
+			err = s.add(Default.PathJoin(path, n), s.PathJoin(name, n))
+		}
+	}
+	return err
+}
+
+func (s shadow) fill(name string, r io.Reader) error {
+	f, err := s.Create(name, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, r)
+	return errors.Join(err, f.Close())
+}
+
+// target returns the real path if name is a stub.
+func (s shadow) target(name string) (path string, stub bool) {
+	b, _ := ReadFile(s.FS, name, maxStubBytes) // a stub is always readable
+	return strings.CutPrefix(string(b), s.mark)
+}
+
+func (s shadow) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	if path, stub := s.target(name); stub {
+		return Default.Open(path, opts...)
+	}
+	return s.FS.Open(name, opts...)
+}
+
+func (s shadow) Stat(name string) (vfs.FileInfo, error) {
+	if path, stub := s.target(name); stub {
+		return Default.Stat(path)
+	}
+	return s.FS.Stat(name)
+}
+
+func (s shadow) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+	if err := s.load(name); err != nil {
+		return nil, err
+	}
+	return s.FS.OpenReadWrite(name, c, opts...)
+}
+
+func (s shadow) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	if err := s.load(old); err != nil {
+		return nil, err
+	}
+	return s.FS.ReuseForWrite(old, name, c)
+}
+
+// load replaces a stub with a copy of its file.
+func (s shadow) load(name string) error {
+	path, stub := s.target(name)
+	if !stub {
+		return nil
+	}
+	f, err := Default.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.fill(name, f), f.Close())
+}
