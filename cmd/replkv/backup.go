@@ -24,7 +24,7 @@ import (
 func (a *app) backupCommand() *cobra.Command {
 	var local bool
 	var keys cli.Keys
-	cmd := withClient(patience, &cobra.Command{
+	cmd := withData(&cobra.Command{
 		Use: "backup FILE", Args: cobra.ExactArgs(1),
 		Short: "Write all data to a file without stopping the cluster",
 		Long: `Write all data, as of one revision, to a file. The cluster keeps working. The file gets its name
@@ -33,7 +33,7 @@ With --encrypt-to, only the checksums are verified, because no plain text may re
 		Example: `  replkv backup monday.backup
   replkv backup monday.backup.age --encrypt-to age1...
   replkv backup --local last-resort.backup -e 10.0.0.2:7000 --insecure   # without a quorum`,
-	}, func(ctx context.Context, db *cluster, args []string) error {
+	}, func(ctx context.Context, db readable, args []string) error {
 		var opts []kv.ReadOption
 		if local {
 			opts = append(opts, kv.Local())
@@ -68,8 +68,8 @@ With --encrypt-to, only the checksums are verified, because no plain text may re
 			return write(plain(a.out), 0)
 		}
 		total := int64(0) // estimate, for showing the remaining time
-		if terminal(a.err) {
-			if r, err := db.report(ctx); err == nil {
+		if members, ok := db.(*cluster); ok && terminal(a.err) {
+			if r, err := members.report(ctx); err == nil {
 				for _, m := range r.Members {
 					total = max(total, m.StateBytes)
 				}
@@ -217,6 +217,8 @@ func (a *app) showFounded(cfg replkv.Config, got restored) error {
 	notes := "If your members have --voters, start all of them with their usual flags instead of the command below\n"
 	if len(cfg.InitialCluster) > 1 || strings.Contains(cfg.Peers, ",") {
 		notes += "The new cluster has all members of --peers, so restore each of them from the same data\n"
+	} else {
+		notes += "A program that sets only Config.Dir can open the directory as it is\n"
 	}
 	if got.archiveFlags != "" {
 		notes += "Never in a drill, and only if the old cluster is gone for good, continue its archive: add" + got.archiveFlags + "\n"

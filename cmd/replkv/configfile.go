@@ -23,11 +23,20 @@ func completeFlags(cmd *cobra.Command) error {
 	return errors.Join(fromEnvironment(cmd.Flags()), fromFile(cmd))
 }
 
+// noVariable is the annotation of a flag that the environment does not set.
+const noVariable = "no variable"
+
+// onlyOnCommandLine is for a flag whose variable scripts may have set for another command.
+func onlyOnCommandLine(f *pflag.Flag) {
+	f.Annotations = map[string][]string{noVariable: {}}
+	f.Usage += "; counts only on the command line"
+}
+
 // fromEnvironment uses environment variables to set the flags that the command line leaves out.
 func fromEnvironment(flags *pflag.FlagSet) (err error) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		name := "REPLKV_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
-		if literal, ok := os.LookupEnv(name); ok && !f.Changed && err == nil {
+		if literal, ok := os.LookupEnv(name); ok && !f.Changed && f.Annotations[noVariable] == nil && err == nil {
 			value := input.Bare(literal)
 			if f.Value.Type() == "stringSlice" { // quotes protect the commas in an entry
 				value = strings.TrimSpace(literal)

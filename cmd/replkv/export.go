@@ -31,18 +31,19 @@ func wholeTTL(left time.Duration) time.Duration {
 
 func (a *app) exportCommand() *cobra.Command {
 	var revision int64
-	cmd := withClient(patience, &cobra.Command{Use: "export [PREFIX]", Args: cobra.MaximumNArgs(1),
+	cmd := withData(&cobra.Command{Use: "export [PREFIX]", Args: cobra.MaximumNArgs(1),
 		Short: "Print keys and values as JSON, for import",
 		Long: `Print keys and values as of one revision, one JSON object per line, as ls --values -o json does.
 Keys with a lease also have "ttl", the seconds that are left, "leaseText" and "cluster". The export must
 end before the cluster compacts that revision (serve --history).`,
 		Example: "  replkv export > data.jsonl\n  replkv export jobs/ --revision 1200"},
-		func(ctx context.Context, db *cluster, args []string) error {
+		func(ctx context.Context, db readable, args []string) error {
 			buffered := bufio.NewWriterSize(a.out, 256<<10)
 			out, shown := &app{out: buffered}, a.progress("export", 0)
 			defer shown.done()
 			var left map[kv.LeaseID]time.Duration
-			eachLease := db.rights() != nil // a credential may not list all leases
+			members, _ := db.(*cluster)
+			eachLease := members != nil && members.rights() != nil // a credential may not list all leases
 			if eachLease {
 				left = map[kv.LeaseID]time.Duration{}
 			}
@@ -53,7 +54,7 @@ end before the cluster compacts that revision (serve --history).`,
 					left, err = remainingTimes(ctx, db)
 				}
 				if _, known := left[item.Lease]; err == nil && eachLease && item.Lease != 0 && !known {
-					err = addRemainingTime(ctx, db, item.Lease, left)
+					err = addRemainingTime(ctx, members, item.Lease, left)
 				}
 				if err != nil {
 					return errors.Join(fmt.Errorf("the export is incomplete after %d keys: %w", n, err), buffered.Flush())
@@ -93,7 +94,11 @@ func (c *cluster) origin(ctx context.Context) string {
 	return hex.EncodeToString(s.GetCluster())
 }
 
-func remainingTimes(ctx context.Context, db kv.Lessor) (map[kv.LeaseID]time.Duration, error) {
+type leaseLister interface {
+	Leases(context.Context) ([]kv.LeaseInfo, error)
+}
+
+func remainingTimes(ctx context.Context, db leaseLister) (map[kv.LeaseID]time.Duration, error) {
 	leases, err := db.Leases(ctx)
 	left := make(map[kv.LeaseID]time.Duration, len(leases))
 	for _, l := range leases {

@@ -9,6 +9,7 @@ import (
 	"iter"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -73,10 +74,10 @@ func takesQuotedKey(cmd *cobra.Command) {
 
 func (a *app) getCommand() *cobra.Command {
 	var at int64
-	cmd := withClient(patience, &cobra.Command{Use: "get KEY", Short: "Print the value of a key", Args: cobra.ExactArgs(1),
+	cmd := withData(&cobra.Command{Use: "get KEY", Short: "Print the value of a key", Args: cobra.ExactArgs(1),
 		Long:    "Print the value of a key. A pipe or a file receives it unchanged. On a terminal, a newline follows, and a value\nthat is not printable or begins with a quote is quoted as in Go. Exit code 4 if there is no such key.",
-		Example: "  replkv get greeting\n  replkv get greeting --revision 2"},
-		func(ctx context.Context, db *cluster, args []string) error {
+		Example: "  replkv get greeting\n  replkv get greeting --revision 2\n  replkv get greeting --dir data"},
+		func(ctx context.Context, db readable, args []string) error {
 			var opts []kv.GetOption
 			if at > 0 {
 				opts = append(opts, kv.AtRevision(kv.Revision(at)))
@@ -104,10 +105,11 @@ func (a *app) getCommand() *cobra.Command {
 func (a *app) setCommand() *cobra.Command {
 	var absent bool
 	var ifRevision int64
+	var ttl time.Duration
 	var cmd *cobra.Command
 	cmd = withClient(patience, &cobra.Command{Use: "set KEY [VALUE]", Aliases: []string{"put"}, Short: "Set a key, and print the revision", Args: cobra.RangeArgs(1, 2),
 		Long:    "Set a key, and print the revision. Without VALUE, the value is read from stdin. Exit code 5 if a condition does not hold.",
-		Example: "  replkv set greeting hello\n  replkv set config < config.json\n  replkv set lock me --if-absent"},
+		Example: "  replkv set greeting hello\n  replkv set config < config.json\n  replkv set lock me --if-absent --ttl 1m"},
 		func(ctx context.Context, db *cluster, args []string) error {
 			var opts []kv.SetOption
 			switch {
@@ -117,6 +119,9 @@ func (a *app) setCommand() *cobra.Command {
 				opts = append(opts, kv.IfAbsent())
 			case cmd.Flags().Changed("if-revision"):
 				opts = append(opts, kv.IfRevision(kv.Revision(ifRevision)))
+			}
+			if ttl != 0 {
+				opts = append(opts, kv.TTL(ttl))
 			}
 			value := []byte(args[len(args)-1])
 			if len(args) == 1 {
@@ -131,6 +136,8 @@ func (a *app) setCommand() *cobra.Command {
 			}
 			return a.changed(0, rev)
 		})
+	durationVar(cmd.Flags(), &ttl, "ttl", 0, "the key expires after this `duration`")
+	onlyOnCommandLine(cmd.Flags().Lookup("ttl"))
 	cmd.Flags().BoolVar(&absent, "if-absent", false, "only if the key is absent")
 	countVar(cmd.Flags(), &ifRevision, "if-revision", 0, "only if the key was last set at this `revision`; 0: only if it is absent")
 	return cmd
@@ -209,10 +216,10 @@ func (a *app) lsCommand() *cobra.Command {
 	var limit int
 	var at int64
 	var delimiter string
-	cmd := withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List keys", Args: cobra.MaximumNArgs(1),
+	cmd := withData(&cobra.Command{Use: "ls [PREFIX]", Short: "List keys", Args: cobra.MaximumNArgs(1),
 		Long:    "List keys in order, one per line. Keys and values that are not printable or begin with a quote are quoted as in Go.",
 		Example: "  replkv ls jobs/\n  replkv ls --delimiter /           # like a directory: a/b and a/c give one line, a/\n  replkv ls --values --limit 10\n  replkv ls jobs/ --revision 1200   # the keys at an earlier revision"},
-		func(ctx context.Context, db *cluster, args []string) error {
+		func(ctx context.Context, db readable, args []string) error {
 			opts := []kv.ScanOption{kv.Limit(limit)}
 			if at > 0 {
 				opts = append(opts, kv.AtRevision(kv.Revision(at)))

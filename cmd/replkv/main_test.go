@@ -22,6 +22,7 @@ const asCommand = "REPLKV_TEST_AS_COMMAND"
 
 func TestMain(m *testing.M) {
 	runIfHelper()
+	runIfProgram()
 	if os.Getenv(asCommand) != "" {
 		main()
 	}

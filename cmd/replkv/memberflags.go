@@ -34,6 +34,7 @@ type member struct {
 	secret                       func() (sharedSecret, error)
 	voters                       int
 	insecure                     bool
+	serves                       bool // it opens a directory, whereas restore and recover create one
 	https                        bool // an address asks for TLS
 
 	flags   *pflag.FlagSet
@@ -46,7 +47,7 @@ func isMember(cmd *cobra.Command) *member {
 	flags := cmd.Flags()
 	m := &member{addr: defaultAddr, flags: flags, secret: secretFlag(flags)}
 	flags.String("config", "", "`file` with flags of serve, one \"name = value\" per line; the command line and the environment override it")
-	flags.StringVar(&m.id, "id", "", "`name` of the member in its cluster: 1 to 63 of a-z, 0-9, dot and hyphen (default 1; with --voters and --join, the host name)")
+	flags.StringVar(&m.id, "id", "", "`name` of the member in its cluster: 1 to 63 of a-z, 0-9, dot and hyphen (default 1, or that of a single store in --dir; with --voters and --join, the host name)")
 	flags.Var(addrFlag{&m.addr, &m.https}, "addr", "`host:port` at which members and clients reach this member")
 	flags.StringVar(&m.dir, "dir", "", "data `directory` (default replkv-data/ID)")
 	flags.StringVar(&m.token, "cluster-token", "", "`text` that distinguishes clusters with the same members, such as staging and production")
@@ -68,6 +69,7 @@ func (m *member) config() (replkv.Config, error) { return m.configFrom(replkv.Co
 // configFrom is like config, and takes all other settings from cfg.
 func (m *member) configFrom(cfg replkv.Config) (replkv.Config, error) {
 	m.id = strings.ToLower(strings.TrimSpace(m.id))
+	named := m.id != ""
 	if len(m.peers) > 0 && len(m.join) > 0 {
 		return replkv.Config{}, badUsage("give either --peers or --join, not both")
 	}
@@ -83,8 +85,13 @@ func (m *member) configFrom(cfg replkv.Config) (replkv.Config, error) {
 	if m.id == "" && len(m.join) > 0 {
 		return replkv.Config{}, badUsage("--join needs --id: a name that no other member has")
 	}
-	id := cmp.Or(m.id, "1")
-	cfg.ID, cfg.Addr, cfg.Dir, cfg.ClusterToken = id, m.addr, cmp.Or(m.dir, filepath.Join("replkv-data", id)), m.token
+	if m.serves && !named {
+		if err := m.findOwnData(); err != nil {
+			return replkv.Config{}, err
+		}
+	}
+	id := cmp.Or(m.id, defaultID)
+	cfg.ID, cfg.Addr, cfg.Dir, cfg.ClusterToken = id, m.addr, cmp.Or(m.dir, filepath.Join(defaultParent, id)), m.token
 	cfg.Peers, cfg.Join, cfg.Voters, cfg.Logger = complete, m.join, m.voters, m.log
 	if len(m.join) == 0 && complete == "" {
 		cfg.InitialCluster = append([]replkv.Member{{ID: id, Addr: m.addr}}, others...)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
@@ -156,7 +157,7 @@ no data. Otherwise:
 			return err
 		}
 		m.id = cmp.Or(m.id, best.ID)
-		if i := slices.IndexFunc(best.info.Members, func(x replkv.Member) bool { return x.ID == m.id }); i >= 0 && !cmd.Flags().Changed("addr") {
+		if i := slices.IndexFunc(best.info.Members, func(x replkv.Member) bool { return x.ID == m.id && x.Addr != datadir.LocalAddr }); i >= 0 && !cmd.Flags().Changed("addr") {
 			m.addr = best.info.Members[i].Addr
 		}
 		cfg, err := m.config()

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -84,6 +85,7 @@ The flags can also be in a file for --config, which restore and recover read as 
   replkv serve --config /etc/replkv/member.conf`,
 	}
 	m := isMember(cmd)
+	m.serves = true
 	m.hasPeers(cmd)
 	flags := cmd.Flags()
 	flags.Var(addrFlag{&m.listen, &m.https}, "listen", "`host:port` to listen on, such as :7000 (default that of --addr)")
@@ -158,6 +160,7 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 		}
 	}
 	files, _ := os.ReadDir(cfg.Dir)
+	files = slices.DeleteFunc(files, func(f os.DirEntry) bool { return input.IsStray(f.Name()) })
 	if len(files) == 0 && len(cfg.Join) == 0 && cfg.Peers == "" && !cfg.Archive.RestoreEmpty {
 		m.log.Warn("the directory is empty, so a new cluster will be started; to join an existing one, use --join", "dir", cfg.Dir)
 	}
