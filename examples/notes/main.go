@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"log/slog"
 	"net/http"
 	"os"
 	"os/signal"
@@ -18,12 +19,12 @@ import (
 )
 
 func main() {
-	id := flag.String("id", "solo", "name of this member")
+	id := flag.String("id", "a", "name of this member")
 	peers := flag.String("peers", "", "all members of the cluster")
 	addr := flag.String("http", "127.0.0.1:8001", "address of the web service")
 	flag.Parse()
 
-	cfg := replkv.Config{Dir: "data/" + *id, ID: *id}
+	cfg := replkv.Config{Dir: "data/" + *id, ID: *id, Logger: slog.Default()}
 	if *peers != "" {
 		cfg.Peers, cfg.Voters, cfg.Secret = *peers, 3, os.Getenv("REPLKV_SECRET")
 	}
