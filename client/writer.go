@@ -166,9 +166,11 @@ func (w *writer) leave(p *pendingWrite) written {
 	} else if b.waiting--; b.waiting == 0 {
 		b.cancel()
 	}
-	switch {
+	switch why := w.c.notReached(p.ctx, w.c.unreachable()); {
 	case b == nil || b.req == nil:
-		return written{err: &kv.Error{Outcome: kv.OutcomeNotDone, Err: w.c.notReached(p.ctx, w.c.unreachable())}}
+		return written{err: &kv.Error{Outcome: kv.OutcomeNotDone, Err: why}}
+	case lockedOut(why): // the last attempt may still be waiting for a member that is down
+		return written{err: &kv.Error{Outcome: kv.OutcomeUnknown, Err: why}}
 	case b.last != nil:
 		e := *b.last
 		e.Outcome = kv.OutcomeUnknown
