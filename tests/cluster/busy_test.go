@@ -14,7 +14,6 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/concurrency"
-	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
@@ -37,10 +36,7 @@ func withGuests(t *testing.T, test func(t *testing.T, c *guests)) {
 		c := &guests{}
 		var faults Option
 		faults, c.disks = withFaults()
-		c.Cluster = NewCluster(t, len(c.turns), faults, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
-			cfg.Peers, cfg.InitialCluster = peerlist.Format(cfg.InitialCluster...), nil
-			cfg.Voters, cfg.InsecurePeers, cfg.Secret = 3, false, "k3Jq8ZpW1xVb7Nc5Rt2Ym9Ld4Hs6Fg0AeUoIiXzQwPl"
-		}), func(in *Cluster) {
+		c.Cluster = NewCluster(t, len(c.turns), faults, patient(time.Second), func(in *Cluster) {
 			in.edges = func(i int, e *hook.Edges) {
 				e.Turn = func() time.Duration { return time.Duration(c.turns[i].Load()) }
 			}

@@ -20,7 +20,7 @@ import (
 // not be OutcomeNotDone, because the member will become a voter once it has caught up.
 func TestCanceledAddVoterOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, manual)
 		lead := c.Leader()
 		for _, by := range []int{lead, (lead + 1) % 3} {
 			id, gone := c.stray(t)
@@ -66,7 +66,7 @@ func (c *Cluster) stray(t *testing.T) (id string, stop func()) {
 // the other member will become the leader.
 func TestCanceledTransferOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, manual)
 		lead := c.Leader()
 		to := (lead + 1) % 3
 		delay := func(d time.Duration) {
@@ -92,7 +92,7 @@ func TestCanceledTransferOutcome(t *testing.T) {
 // voter or is about to become one.
 func TestAddNonvoterAlreadyVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, manual)
 		lead := c.Leader()
 		refused := func(id, addr string) {
 			t.Helper()
@@ -142,7 +142,7 @@ func TestAddMemberWithoutAddr(t *testing.T) {
 // unreachable.
 func TestRefusingMemberReachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, manual)
 		lead := c.Leader()
 		other := (lead + 1) % 3
 		if _, err := c.DB(other).Remove(t.Context(), "nobody"); !errors.Is(err, replkv.ErrMemberNotFound) {
@@ -164,7 +164,7 @@ func TestLeaderNoticedLate(t *testing.T) {
 		const latency = electionTimeout / 20
 		var slow atomic.Bool
 		logging := make(chan struct{})
-		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
+		c := NewCluster(t, 3, manual, WithConfig(func(i int, cfg *replkv.Config) {
 			cfg.Logger = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 				if i == 0 && a.Value.String() == "new leader" && slow.Swap(false) {
 					close(logging)

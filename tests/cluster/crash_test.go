@@ -156,7 +156,7 @@ func TestCrashBootstrap(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
 	crashPoints(t, stride(17, 41), func(t *testing.T, k int) (int, bool) {
-		c := assemble(t, 3)
+		c := assemble(t, 3, manual)
 		d := c.doom(0, k)
 		if err := c.in.Open(0); err != nil && d.left.Load() == nil {
 			t.Fatal(err)
@@ -167,6 +167,27 @@ func TestCrashBootstrap(t *testing.T) {
 		d.alive("the member to be ready", func() bool { return c.DB(0) != nil && c.DB(0).Status().Revision >= 4 })
 		n, died := d.after()
 		c.WaitReady()
+		c.has("k", 3)
+		return n, died
+	})
+}
+
+// TestCrashFounding is like TestCrashBootstrap with Peers, where the others may have to wait for the crashed member.
+func TestCrashFounding(t *testing.T) {
+	sweep.Heavy(t)
+	t.Parallel()
+	crashPoints(t, stride(17, 41), func(t *testing.T, k int) (int, bool) {
+		c := assemble(t, 3)
+		d := c.doom(0, k)
+		if err := c.in.Open(0); err != nil && d.left.Load() == nil {
+			t.Fatal(err)
+		}
+		c.Restart(1)
+		c.Restart(2)
+		d.alive("the member to be healthy", func() bool { return c.DB(0) != nil && c.DB(0).Status().Health.State == replkv.Healthy })
+		n, died := d.after()
+		c.WaitReady()
+		c.sets(1, "k", 3, 10)
 		c.has("k", 3)
 		return n, died
 	})
@@ -252,7 +273,7 @@ func TestCrashJoin(t *testing.T) {
 }
 
 func crashJoin(t *testing.T, leaderDies bool, k int) (int, bool) {
-	c := assemble(t, 3)
+	c := assemble(t, 3, manual)
 	d := c.doom(0, -1)
 	mem, host := c.in.Members[0].FS, c.in.Members[0].Host()
 	for i := range 3 {

@@ -21,7 +21,7 @@ func TestConcurrentLargeResults(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := replkvtest.NewCluster(t, 3)
+		c := NewCluster(t, 3)
 		servers := fronts(t, c)
 		cl, err := client.Dial(through(servers[0]))
 		if err != nil {

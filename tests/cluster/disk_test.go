@@ -227,7 +227,7 @@ func TestWatching(t *testing.T) {
 				return slow
 			}
 		}
-		c := NewCluster(t, 3, slowSyncs, WithConfig(func(i int, cfg *replkv.Config) {
+		c := NewCluster(t, 3, manual, slowSyncs, WithConfig(func(i int, cfg *replkv.Config) {
 			tinyLogs(i, cfg)
 			tell := func(format string, args ...any) { events[i] <- fmt.Sprintf(format, args...) }
 			cfg.Events = replkv.EventListener{

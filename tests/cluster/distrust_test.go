@@ -69,13 +69,13 @@ type ailing struct {
 	disks func(int) *faultfs.FS
 }
 
-func newAiling(t *testing.T, members int) ailing {
+func newAiling(t *testing.T, members int, opts ...Option) ailing {
 	c := ailing{hole: &blackHole{}}
 	var faults Option
 	faults, c.disks = withFaults()
-	c.Cluster = NewCluster(t, members, faults, WithConfig(func(i int, cfg *replkv.Config) {
+	c.Cluster = NewCluster(t, members, append(opts, faults, WithConfig(func(i int, cfg *replkv.Config) {
 		cfg.ElectionTimeout, cfg.PeerDialOptions = time.Second, c.hole.options(i)
-	}))
+	}))...)
 	c.Quiesce()
 	t.Cleanup(func() {
 		c.lift()

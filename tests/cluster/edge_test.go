@@ -97,7 +97,7 @@ func TestBadArguments(t *testing.T) {
 // them, and that ClearRange has no such limit.
 func TestDeleteLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxTxnOps = 10 }))
+		c := NewCluster(t, 1, WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxTxnOps = 10 }))
 		db, ctx := c.DB(0), t.Context()
 		for i := range 25 {
 			if _, err := db.Set(ctx, fmt.Sprintf("k%02d", i), []byte("v")); err != nil {
@@ -172,7 +172,7 @@ func TestClosed(t *testing.T) {
 func TestNoQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := replkvtest.NewCluster(t, 3, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.RequestTimeout = 1500 * time.Millisecond }))
+		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.RequestTimeout = 1500 * time.Millisecond }))
 		c.Crash(1)
 		c.Crash(2)
 		began := time.Now()
@@ -196,7 +196,7 @@ func TestNoQuorum(t *testing.T) {
 // ErrOutcomeUnknown if the write was already part of a batch.
 func TestExpiredWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := replkvtest.NewCluster(t, 3)
+		c := NewCluster(t, 3)
 		lead := c.Leader()
 		c.Partition([]int{lead})
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
@@ -431,7 +431,7 @@ func (s spent) Err() error {
 // OutcomeNotDone, even if that is the outcome of its last transaction.
 func TestClearRangeCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxTxnOps = 1 }))
+		c := NewCluster(t, 1, WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxTxnOps = 1 }))
 		db, ctx := c.DB(0), t.Context()
 		for i := range 3 {
 			if _, err := db.Set(ctx, fmt.Sprint("k", i), nil); err != nil {

@@ -15,7 +15,7 @@ func TestFirstMemberDoesNotLeadAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		again := false
-		c := NewCluster(t, 1, WithConfig(func(i int, cfg *replkv.Config) {
+		c := NewCluster(t, 1, manual, WithConfig(func(i int, cfg *replkv.Config) {
 			if cfg.TrailingLogBytes = 1; i == 0 && again { // appends have only a few entries
 				cfg.InitialCluster, cfg.Join = nil, []string{"m1:1"}
 			}
@@ -61,7 +61,7 @@ func TestFirstMemberDoesNotLeadAgain(t *testing.T) {
 func TestCommandFollowsEachChange(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 2)
+		c := NewCluster(t, 2, manual)
 		c.Join()
 		c.settles(0, "m0 m1 m2")
 		c.Quiesce()

@@ -22,7 +22,6 @@ import (
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/testkit/sweep"
-	"github.com/replkv/replkv/replkvtest"
 )
 
 // TestHaltDuringRemoteCalls checks that a member that stops because of a disk error returns
@@ -38,7 +37,7 @@ func TestHaltDuringRemoteCalls(t *testing.T) {
 }
 
 func stopsUnderRemoteCalls(t *testing.T, leader bool) {
-	c := replkvtest.NewCluster(t, 3, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) {
+	c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) {
 		cfg.ElectionTimeout = 10 * time.Second // long enough that calls are still waiting for the other members when the store stops
 	}))
 	victim := c.Leader()

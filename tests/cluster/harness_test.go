@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/replkvtest"
@@ -26,6 +27,7 @@ type Cluster struct {
 	edges  func(i int, e *hook.Edges)
 
 	electionTimeout time.Duration
+	manual          bool
 }
 
 type Option func(*Cluster)
@@ -40,7 +42,26 @@ func patient(electionTimeout time.Duration) Option {
 	return func(c *Cluster) { c.electionTimeout = electionTimeout }
 }
 
-// NewCluster is like replkvtest.NewCluster.
+// manual selects InitialCluster, Join and InsecurePeers, without Voters. It is for tests of that way to found a cluster,
+// and for those in which an operator manages the members.
+func manual(c *Cluster) { c.manual = true }
+
+const clusterSecret = "k3Jq8ZpW1xVb7Nc5Rt2Ym9Ld4Hs6Fg0AeUoIiXzQwPl"
+
+// asInReadme gives member i Peers, Voters and Secret, unless the test has chosen another mode.
+func (c *Cluster) asInReadme(i int, cfg *replkv.Config) {
+	if c.manual || c.in.Registry != nil || !cfg.InsecurePeers || cfg.Voters > 0 || cfg.Peers != "" {
+		return
+	}
+	var list []replkv.Member
+	for _, m := range c.in.Members[:max(c.in.Founded, i+1)] {
+		list = append(list, replkv.Member{ID: m.ID, Addr: m.Addr})
+	}
+	cfg.InitialCluster, cfg.Join, cfg.InsecurePeers = nil, nil, false
+	cfg.Peers, cfg.Voters, cfg.Secret = peerlist.Format(list...), c.in.Founded, clusterSecret
+}
+
+// NewCluster is like replkvtest.NewCluster, but its members have the README's settings by default.
 func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	t.Helper()
 	c := assemble(t, n, opts...)
@@ -61,6 +82,7 @@ func assemble(t testing.TB, n int, opts ...Option) *Cluster {
 		if c.config != nil {
 			c.config(i, cfg)
 		}
+		c.asInReadme(i, cfg)
 	}
 	c.in.Edges = func(i int, e *hook.Edges) {
 		if c.wrap != nil {

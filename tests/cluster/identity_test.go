@@ -62,7 +62,7 @@ func (c *Cluster) writes(by int, key string) {
 // may join.
 func TestWipedMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, manual)
 		c.writes(0, "before")
 		c.knows(0, 2) // until then, the others could not tell the old directory from a new one
 		c.knows(1, 2)
@@ -97,7 +97,7 @@ func TestWipedVoterDoesNotElect(t *testing.T) {
 }
 
 func wipedVoter(t *testing.T, end func(c *Cluster, i int)) {
-	c := NewCluster(t, 3)
+	c := NewCluster(t, 3, manual)
 	leader := c.Leader()
 	behind, wiped := (leader+1)%3, (leader+2)%3
 	c.writes(leader, "all know")
@@ -130,7 +130,7 @@ func wipedVoter(t *testing.T, end func(c *Cluster, i int)) {
 // itself is accepted as the member, and the other is refused.
 func TestCopiedDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, manual)
 		c.writes(0, "k")
 		c.Stop(2)
 		copied := disk.Crash(c.in.Members[2].FS, 0) // everything has been synced
@@ -161,7 +161,7 @@ func (c *Cluster) knows(by, i int) {
 // another member sees it.
 func TestRolledBackDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, manual)
 		c.writes(0, "old")
 		c.Stop(2)
 		backup := disk.Crash(c.in.Members[2].FS, 0)
@@ -187,7 +187,7 @@ func TestRolledBackDirectory(t *testing.T) {
 // TestSecondProcess checks that a second process cannot open the same directory.
 func TestSecondProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 1)
+		c := NewCluster(t, 1, manual)
 		_, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", ID: "m0", Addr: "other:1", InsecurePeers: true}, hook.Edges{FS: c.in.Members[0].FS}))
 		if !errors.Is(err, replkv.ErrDirLocked) {
 			t.Fatal(err)
@@ -201,7 +201,7 @@ func TestSecondProcess(t *testing.T) {
 // affect the running cluster.
 func TestOtherCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
+		c := NewCluster(t, 3, manual, WithConfig(func(i int, cfg *replkv.Config) {
 			cfg.ClusterToken = "right"
 			if i >= 3 {
 				cfg.ClusterToken = "wrong"
@@ -231,7 +231,7 @@ func TestOtherCluster(t *testing.T) {
 // old configuration.
 func TestFoundersMeetRunningCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 1)
+		c := NewCluster(t, 1, manual)
 		c.writes(0, "k")
 		i, j := c.in.Add(), c.in.Add()
 		c.in.Members[i].Out, c.in.Members[j].Out = true, true
@@ -249,7 +249,7 @@ func TestFoundersMeetRunningCluster(t *testing.T) {
 // the member was down when it was removed, and even if its ID is in use again.
 func TestRemovedDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, manual)
 		c.writes(0, "k")
 		c.knows(0, 2)
 		c.Crash(2)

@@ -120,7 +120,7 @@ func TestMembershipUnderLoad(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		told := true // whether the members are configured with each other's addresses
-		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
+		c := NewCluster(t, 3, manual, WithConfig(func(i int, cfg *replkv.Config) {
 			smallLogs(i, cfg)
 			if !told {
 				cfg.InitialCluster, cfg.Join = nil, nil
@@ -194,7 +194,7 @@ func (l *load) moveAll(by int) {
 // quorum is refused, even if there are enough non-voters to take the place of the missing voters.
 func TestNonvotersDoNotCountForQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, manual)
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		i := c.in.Add()
@@ -221,7 +221,7 @@ func TestNonvotersDoNotCountForQuorum(t *testing.T) {
 // unreachable member a voter, is refused with an explanation and has no effect.
 func TestUnsafeChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, manual)
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		leader := c.Leader()
@@ -304,7 +304,7 @@ func TestUnsafeChanges(t *testing.T) {
 // later. The latter must remain a non-voter until it is promoted.
 func TestAddVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, manual)
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		i := c.in.Add()
@@ -342,7 +342,7 @@ func TestChangesAskMemberThatIsComingBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := NewCluster(t, 3)
+				c := NewCluster(t, 3, manual)
 				leader := c.Leader()
 				back, other := (leader+1)%3, (leader+2)%3
 				c.Stop(back)

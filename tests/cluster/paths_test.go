@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestPathChangesMeaning opens a store by a path that then leads to another directory. The store
@@ -25,6 +26,7 @@ func TestPathChangesMeaning(t *testing.T) {
 			return "data"
 		},
 		"symbolic link": func(t *testing.T, target string) string {
+			sweep.WineLacks(t, "symbolic links")
 			link := filepath.Join(filepath.Dir(target), "current")
 			os.Remove(link)
 			if err := os.Symlink(target, link); err != nil {

@@ -14,7 +14,6 @@ import (
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
-	"github.com/replkv/replkv/replkvtest"
 )
 
 const quotaBytes = 2 << 20
@@ -22,7 +21,7 @@ const quotaBytes = 2 << 20
 // quotas is a cluster with a small quota. It takes snapshots often, so that the memtables are
 // flushed to files.
 type quotas struct {
-	*replkvtest.Cluster
+	*Cluster
 	t       *testing.T
 	value   []byte // incompressible
 	n       int    // keys written
@@ -32,7 +31,7 @@ type quotas struct {
 func newQuotas(t *testing.T) *quotas {
 	q := &quotas{t: t, value: make([]byte, 20_000)}
 	rand.NewChaCha8([32]byte{}).Read(q.value)
-	q.Cluster = replkvtest.NewCluster(t, 3, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) {
+	q.Cluster = NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) {
 		cfg.QuotaBytes = quotaBytes
 		cfg.SnapshotLogBytes, cfg.TrailingLogBytes = 128<<10, 64<<10
 		cfg.Events.QuotaExceeded = func(e replkv.QuotaEvent) {

@@ -56,7 +56,7 @@ func (f *front) start(t *testing.T, db *replkv.DB) {
 func (f *front) stop() { f.srv.Stop(); <-f.done }
 
 // fronts starts a front for each member.
-func fronts(t *testing.T, c *replkvtest.Cluster) (out []*front) {
+func fronts(t *testing.T, c *Cluster) (out []*front) {
 	t.Helper()
 	network := memnet.New()
 	for i := range c.Len() {
@@ -82,7 +82,7 @@ func through(fronts ...*front) client.Config {
 func TestRemoteWritesExactlyOnce(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := replkvtest.NewCluster(t, 3)
+		c := NewCluster(t, 3)
 		for i := range 3 { // so that writes take time, and some are in progress at any moment
 			c.Delay(i, (i+1)%3, time.Millisecond)
 			c.Delay((i+1)%3, i, time.Millisecond)
@@ -185,7 +185,7 @@ func setOf(key string, n int) *replkvv1.WriteOperation {
 // the batch is applied only once and that all copies receive the same results, including refusals.
 func TestSameBatchToAllMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := replkvtest.NewCluster(t, 3, replkvtest.WithConfig(func(i int, cfg *replkv.Config) {
+		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
 			cfg.MaxValueBytes = 1024 << i // the members have different limits, so they refuse different values
 		}))
 		servers := fronts(t, c)
@@ -369,7 +369,7 @@ func TestIdleSession(t *testing.T) {
 // of its clients' waiting writes.
 func TestRemoteWritesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := replkvtest.NewCluster(t, 3, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxInFlightBytes = 4 << 20 }))
+		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxInFlightBytes = 4 << 20 }))
 		servers := fronts(t, c)
 		lonely := (c.Leader() + 1) % 3
 		k := kvClient(t, servers[lonely])

@@ -452,7 +452,7 @@ func oldDiskReturns(t *testing.T, how string) {
 func TestFoundersYieldToUnheardData(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, manual)
 		c.in.MayDiffer = true
 		c.writes(2, "old")
 		c.knows(2, 0)

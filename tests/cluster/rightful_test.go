@@ -59,7 +59,7 @@ func TestDataLossRemembered(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		opt, disks := withFaults()
-		c := NewCluster(t, 3, opt)
+		c := NewCluster(t, 3, manual, opt)
 		leader := c.Leader()
 		liar, behind := (leader+1)%3, (leader+2)%3
 		c.writes(leader, "all know")
@@ -110,7 +110,7 @@ func TestBelowFloorTwice(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := NewCluster(t, 3)
+				c := NewCluster(t, 3, manual)
 				c.writes(0, "k")
 				c.Stop(2)
 				harm(t, c.in.Members[2].FS)
@@ -150,7 +150,7 @@ func editFloor(t *testing.T, fs disk.FS, change func(*raftlog.FloorState)) {
 func TestLaggardAcceptsNewDirectory(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 4)
+		c := NewCluster(t, 4, manual)
 		c.writes(0, "k")
 		c.allKnow()
 		leader := c.Leader()
@@ -175,7 +175,7 @@ func TestLaggardAcceptsNewDirectory(t *testing.T) {
 func TestLaggardContact(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 4)
+		c := NewCluster(t, 4, manual)
 		c.writes(0, "k")
 		c.allKnow()
 		leader := c.Leader()
@@ -195,7 +195,7 @@ func TestContactRemoved(t *testing.T) {
 	for range 4 {
 		synctest.Test(t, func(t *testing.T) {
 			contact := ""
-			c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
+			c := NewCluster(t, 3, manual, WithConfig(func(i int, cfg *replkv.Config) {
 				if i == 3 {
 					cfg.Join = []string{contact, "m0:1", "m1:1", "m2:1"}
 				}
@@ -221,7 +221,7 @@ func TestUnreachableJoiner(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		wrong := true
-		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
+		c := NewCluster(t, 3, manual, WithConfig(func(i int, cfg *replkv.Config) {
 			if i == 3 && wrong {
 				cfg.Addr = "nowhere:1"
 			}
@@ -243,7 +243,7 @@ func TestUnreachableJoiner(t *testing.T) {
 func TestBootstrapCountsMembersOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c *Cluster
-		c = assemble(t, 5, WithConfig(func(i int, cfg *replkv.Config) {
+		c = assemble(t, 5, manual, WithConfig(func(i int, cfg *replkv.Config) {
 			for j := range cfg.InitialCluster {
 				if cfg.InitialCluster[j].ID == "m1" {
 					cfg.InitialCluster[j].Addr = "m1.local:1"
@@ -283,7 +283,7 @@ func TestBootstrapCountsMembersOnce(t *testing.T) {
 // because the voter has the data.
 func TestNonvoterBesideOneVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 1)
+		c := NewCluster(t, 1, manual)
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		i := c.in.Add()
@@ -304,7 +304,7 @@ func TestNonvoterBesideOneVoter(t *testing.T) {
 // on the second attempt, and that the error explains what to do.
 func TestOnlyVoterBelowFloor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 1)
+		c := NewCluster(t, 1, manual)
 		c.writes(0, "k")
 		c.Stop(0)
 		editFloor(t, c.in.Members[0].FS, func(s *raftlog.FloorState) { s.Index += 5 })
@@ -325,7 +325,7 @@ func TestOnlyVoterBelowFloor(t *testing.T) {
 // started learns that it was removed.
 func TestRemovedBeforeFirstStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := assemble(t, 3)
+		c := assemble(t, 3, manual)
 		c.Restart(0)
 		c.Restart(1)
 		c.WaitReady()
@@ -344,7 +344,7 @@ func TestRemovedBeforeFirstStart(t *testing.T) {
 func TestAddVoterGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lost := true
-		c := NewCluster(t, 3, WithConfig(func(i int, cfg *replkv.Config) {
+		c := NewCluster(t, 3, manual, WithConfig(func(i int, cfg *replkv.Config) {
 			if i == 3 && lost {
 				cfg.Join = []string{"nobody:1"}
 			}
@@ -371,7 +371,7 @@ func TestAddVoterGivesUp(t *testing.T) {
 // though they know only the old addresses.
 func TestSwapAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3)
+		c := NewCluster(t, 3, manual)
 		c.writes(0, "k")
 		for i := range 3 {
 			c.Stop(i)

@@ -51,7 +51,7 @@ func TestSpareReplacesDeadVoter(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) { cfg.ReplaceAfter = replaceAfter }))
+		c := NewCluster(t, 3, manual, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) { cfg.ReplaceAfter = replaceAfter }))
 		c.addNonvoter()
 		c.addNonvoter(replkv.AsSpare())
 		c.Crash(0)
@@ -70,7 +70,7 @@ func TestSpareReplacesDeadVoter(t *testing.T) {
 
 func TestSparesAreOffByDefault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3, patient(time.Second))
+		c := NewCluster(t, 3, manual, patient(time.Second))
 		c.addNonvoter(replkv.AsSpare())
 		c.Crash(0)
 		c.wantRoles(time.Minute, "m0 m1 m2 (m3 spare)")
@@ -81,7 +81,7 @@ func TestSparesAreOffByDefault(t *testing.T) {
 func TestNewLeaderFinishesReplacement(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.ReplaceAfter = replaceAfter }))
+		c := NewCluster(t, 3, manual, WithConfig(func(_ int, cfg *replkv.Config) { cfg.ReplaceAfter = replaceAfter }))
 		c.addNonvoter(replkv.AsSpare())
 		c.addNonvoter(replkv.AsSpare())
 		c.Crash(0)

@@ -28,7 +28,7 @@ func TestRefoundedClusterGetsOwnTimeline(t *testing.T) {
 		b := &membucket.Bucket{}
 		var clusters []*Cluster
 		for keys := range 2 {
-			c := NewCluster(t, 1, archivedTo(b))
+			c := NewCluster(t, 1, manual, archivedTo(b))
 			c.writeRound(keys+1, 10)
 			c.archived()
 			clusters = append(clusters, c)
@@ -45,7 +45,7 @@ func TestRefoundedClusterGetsOwnTimeline(t *testing.T) {
 func TestArchiveOutlivesItsMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
-		c := NewCluster(t, 1, archivedTo(b))
+		c := NewCluster(t, 1, manual, archivedTo(b))
 		c.archived()
 		added := c.in.Add()
 		if err := c.in.Open(added); err != nil {

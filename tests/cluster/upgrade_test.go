@@ -26,7 +26,7 @@ type mixed struct {
 
 // newMixed starts a cluster of three founders. The listed members are old until they are upgraded.
 func newMixed(t *testing.T, old []int, opts ...Option) mixed {
-	c := mixed{assemble(t, 3, opts...), map[int]bool{}}
+	c := mixed{assemble(t, 3, append(opts, manual)...), map[int]bool{}}
 	for _, i := range old {
 		c.old[i] = true
 	}
@@ -121,7 +121,7 @@ func TestRollingUpgrade(t *testing.T) {
 
 func TestNewClusterRaisesItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := assemble(t, 3)
+		c := assemble(t, 3, manual)
 		c.Restart(0)
 		c.Restart(1)
 		c.WaitReady()

@@ -95,7 +95,7 @@ func TestTransferIsNoOutage(t *testing.T) {
 // TestDeadMembers follows the verdicts while first the leader dies, and then its successor.
 func TestDeadMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newAiling(t, 3)
+		c := newAiling(t, 3, manual)
 		old := c.Leader()
 		c.Crash(old)
 		leader := c.Leader()

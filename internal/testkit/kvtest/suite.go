@@ -16,6 +16,11 @@ import (
 // and register a cleanup that closes it. The store's limits must not exceed the constants in this
 // package.
 func Run(t *testing.T, open func(t *testing.T) kv.KV) {
+	Each(t, func(t *testing.T, test func(*testing.T, kv.KV)) { test(t, open(t)) })
+}
+
+// Each calls run in a subtest for each test of Run. It lets the caller use virtual time.
+func Each(t *testing.T, run func(t *testing.T, test func(*testing.T, kv.KV))) {
 	for name, test := range map[string]func(*testing.T, kv.KV){
 		"SetAndGet":      setAndGet,
 		"BinaryKeys":     binaryKeys,
@@ -58,7 +63,7 @@ func Run(t *testing.T, open func(t *testing.T) kv.KV) {
 		"WatchOwnership": watchOwnership,
 		"WatchSnapshot":  watchSnapshot,
 	} {
-		t.Run(name, func(t *testing.T) { test(t, open(t)) })
+		t.Run(name, func(t *testing.T) { run(t, test) })
 	}
 }
 

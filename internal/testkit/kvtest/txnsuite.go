@@ -97,10 +97,9 @@ func txnValidation(t *testing.T, s kv.KV) {
 		"unknown target": {kv.Txn{If: []kv.Compare{{Range: kv.All(), Target: 77, Is: kv.Equal}}, Then: []kv.Op{ok}}, kv.ErrInvalidArgument},
 		"zero compare":   {kv.Txn{If: []kv.Compare{{}}, Then: []kv.Op{ok}}, kv.ErrInvalidArgument},
 	} {
-		t.Run(name, func(t *testing.T) {
-			_, err := s.Txn(t.Context(), c.txn)
-			want(t, err, c.want)
-		})
+		t.Log(name) // virtual time allows no subtests
+		_, err := s.Txn(t.Context(), c.txn)
+		want(t, err, c.want)
 	}
 	if rev, err := s.Revision(t.Context()); err != nil || rev != 1 {
 		t.Errorf("revision %d, %v", rev, err)

@@ -324,7 +324,8 @@ func watchInvalid(t *testing.T, s kv.KV) {
 		"from the future":    {kv.All(), opts(kv.FromRevision(4)), kv.ErrFutureRevision},
 		"the last revision":  {kv.All(), opts(kv.AfterRevision(1<<63 - 1)), kv.ErrFutureRevision},
 	} {
-		t.Run(name, func(t *testing.T) { want(t, endsWith(t.Context(), s, c.r, c.opts...), c.want) })
+		t.Log(name) // virtual time allows no subtests
+		want(t, endsWith(t.Context(), s, c.r, c.opts...), c.want)
 	}
 	for _, err := range kv.WatchSnapshot(t.Context(), s, kv.All(), kv.AfterRevision(1)) {
 		want(t, err, kv.ErrInvalidArgument)

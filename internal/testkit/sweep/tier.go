@@ -2,6 +2,7 @@ package sweep
 
 import (
 	"os"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -40,4 +41,15 @@ func full() bool {
 	return ok && slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool {
 		return s.Key == "-tags" && slices.Contains(strings.Split(s.Value, ","), "full")
 	})
+}
+
+// Wine reports whether the test runs under .ci/wine.
+func Wine() bool { return runtime.GOOS == "windows" && os.Getenv("WINEPREFIX") != "" }
+
+// WineLacks skips a test under Wine, which lacks something that the test needs.
+func WineLacks(t Test, what string) {
+	t.Helper()
+	if Wine() {
+		t.Skipf("Wine lacks %s", what)
+	}
 }
