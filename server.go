@@ -8,7 +8,6 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -65,7 +64,7 @@ func (db *DB) listen(patient bool) (err error) {
 		case patient && dial.MayComeLate(err):
 			db.log.Warn("cannot listen yet; trying again", "error", err)
 			db.listener, err = dial.ListenLate(db.cfg.Listen, err), nil
-		case errors.Is(err, syscall.EADDRNOTAVAIL):
+		case dial.LacksAddress(err):
 			err = fmt.Errorf("%w: this machine does not have that address; check that it is member %s, or set the address to listen on", err, db.cfg.ID)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 func TestBuckets(t *testing.T) {
@@ -51,6 +52,7 @@ func TestDirRemovesAbandonedFiles(t *testing.T) {
 }
 
 func TestDirFollowsLinks(t *testing.T) {
+	sweep.WineLacks(t, "symbolic links")
 	root, elsewhere := t.TempDir(), t.TempDir()
 	if err := os.Symlink(elsewhere, filepath.Join(root, "a")); err != nil {
 		t.Skip(err)

@@ -23,6 +23,20 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2 # .ci/run installs an S3 server with it
       - run: echo "$(dirname "$MAMBA_EXE")" >> "$GITHUB_PATH"
       - run: .ci/run
+  quick:
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          check-latest: true
+      - run: go test ./...
   vulnerabilities:
     runs-on: ubuntu-latest
     steps:

@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [exhaustive, life, peak, soak, chaos, fuzz, stress, slowrace, mutants, replay darwin rivals, manifests caddy]
+        steps: [exhaustive, life, peak, soak, chaos, fuzz, stress, slowrace, mutants, wine arm64, replay darwin rivals, manifests caddy]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -26,6 +26,6 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: echo "$(dirname "$MAMBA_EXE")" >> "$GITHUB_PATH"
       - run: .ci/run ${{ matrix.steps }}
-        if: matrix.steps != 'chaos'
-      - run: sudo env "PATH=$PATH" .ci/run chaos # needs root
-        if: matrix.steps == 'chaos'
+        if: matrix.steps != 'chaos' && matrix.steps != 'wine arm64'
+      - run: sudo env "PATH=$PATH" .ci/run ${{ matrix.steps }} # these need root
+        if: matrix.steps == 'chaos' || matrix.steps == 'wine arm64'

@@ -60,7 +60,8 @@ func (c *cluster) open() error {
 
 // runsElsewhere reports whether Open has failed because this is a command beside a running server.
 func runsElsewhere(err error) bool {
-	return errors.Is(err, replkv.ErrDirLocked) || errors.Is(err, syscall.EADDRINUSE)
+	const inUseOnWindows = syscall.Errno(10048) // WSAEADDRINUSE
+	return errors.Is(err, replkv.ErrDirLocked) || errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, inUseOnWindows)
 }
 
 // store returns the member, which it opens at the first call. Without one, it returns a client of all members.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -128,4 +129,10 @@ func TestLifeCycle(t *testing.T) {
 	again, err := replkv.Open(c.config)
 	check(t, err)
 	check(t, again.Close())
+}
+
+func TestPortInUseOnWindows(t *testing.T) {
+	if err := os.NewSyscallError("bind", syscall.Errno(10048)); !runsElsewhere(err) {
+		t.Errorf("%v is not taken for a running server", err)
+	}
 }

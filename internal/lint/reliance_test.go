@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/replkv/replkv/internal/member/linked"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 func TestTestedVersions(t *testing.T) {
@@ -22,6 +23,7 @@ func TestTestedVersions(t *testing.T) {
 
 // TestTextsOfDependencies checks that the names and messages that replkv recognizes are still in the source of its dependencies.
 func TestTextsOfDependencies(t *testing.T) {
+	sweep.WineLacks(t, "a go command")
 	found := func(file, pattern, format string) (texts []string) {
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(readFile(t, file), -1) {
 			texts = append(texts, strings.Replace(format, "%s", m[1], 1))

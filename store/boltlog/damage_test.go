@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 	"time"
 
@@ -22,7 +23,14 @@ import (
 // filled returns the directory of a closed log that contains entries 1-100.
 func filled(t *testing.T) string {
 	t.Helper()
-	dir := t.TempDir()
+	dir, err := os.MkdirTemp("", "boltlog")
+	check(t, err)
+	t.Cleanup(func() {
+		// If damage makes bolt panic, the file stays mapped. Windows cannot delete it until the process exits.
+		if err := os.RemoveAll(dir); runtime.GOOS != "windows" {
+			check(t, err)
+		}
+	})
 	l := open(t, dir)
 	check(t, errors.Join(l.StoreLogs(logtest.Entries(1, 100, 1)), l.SetUint64([]byte("CurrentTerm"), 9), l.Close()))
 	return dir
@@ -150,6 +158,9 @@ func TestDamagedStable(t *testing.T) {
 // TestFault shrinks the file while it is mapped into memory, so that reading from the map causes a
 // fault. This must not end the process, and Close must not wait for bolt's locks.
 func TestFault(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows does not let a mapped file shrink")
+	}
 	dir := t.TempDir()
 	l := open(t, dir)
 	for first := uint64(1); first < 2000; first += 100 {
@@ -195,4 +206,5 @@ func TestCloseBounded(t *testing.T) {
 	wantError(t, l.Close(), raftlog.ErrStalled)
 	wantError(t, l.GetLog(1, new(raft.Log)), raftlog.ErrClosed)
 	leave()
+	check(t, boltlog.CloseFile(l)) // Windows cannot delete an open file
 }

@@ -8,3 +8,6 @@ func Occupy(l *Log) (leave func()) {
 
 // BreakDisk makes every later write fail. Reads still work.
 func BreakDisk(l *Log) error { return l.file.os.Close() }
+
+// CloseFile closes the file that a stalled Close has left open.
+func CloseFile(l *Log) error { return l.closeFile() }

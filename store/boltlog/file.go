@@ -14,6 +14,7 @@ import (
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/oserr"
 )
 
 // fileName is the name that hashicorp's own programs use.
@@ -146,8 +147,9 @@ func writeEmpty(path string, lockTimeout time.Duration) error {
 	return errors.Join(f.Set(formatKey, encodeFormat(formatVersion)), f.Close())
 }
 
+// removeFile removes a temporary name. Windows refuses while another Open uses the file, so a later Open removes it.
 func removeFile(path string) error {
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) && !oserr.Locked(err) {
 		return err
 	}
 	return nil

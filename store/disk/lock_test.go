@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -17,7 +18,7 @@ func TestLockUnderOtherNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	names := []string{dir, "data"}
-	if os.Symlink("data", "link") == nil { // Windows requires a privilege
+	if os.Symlink("data", "link") == nil && !sweep.Wine() { // Windows requires a privilege, and Wine creates no link
 		names = append(names, "link")
 	}
 	l, err := Lock(Default, dir)

@@ -4,9 +4,9 @@ package scenario
 
 import (
 	"context"
-	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -81,14 +81,15 @@ func (c *cluster) stop() {
 	if c.t.Failed() {
 		return
 	}
+	var wg sync.WaitGroup
 	for _, n := range c.nodes {
-		n.Signal(os.Interrupt)
+		wg.Go(func() {
+			if err := n.Stop(); err != nil {
+				c.t.Errorf("node %s did not exit cleanly: %v", n.ID, err)
+			}
+		})
 	}
-	for _, n := range c.nodes {
-		if err := n.Wait(); err != nil {
-			c.t.Errorf("node %s did not exit cleanly: %v", n.ID, err)
-		}
-	}
+	wg.Wait()
 }
 
 // awaitOutput waits until a node has written text.

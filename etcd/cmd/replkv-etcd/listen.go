@@ -63,13 +63,15 @@ func (l *listeners) bind(flag string, urls endpoint.List, serves protocols) erro
 	return nil
 }
 
+const refusedOnWindows = syscall.Errno(10061) // WSAECONNREFUSED
+
 // listen replaces a socket that a killed process has left behind, but no other file.
 func listen(u endpoint.URL) (net.Listener, error) {
 	if info, err := os.Lstat(u.Target); u.Unix && err == nil && info.Mode()&fs.ModeSocket != 0 {
 		conn, err := net.DialTimeout("unix", u.Target, stopTime)
 		if err == nil {
 			conn.Close()
-		} else if errors.Is(err, syscall.ECONNREFUSED) {
+		} else if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, refusedOnWindows) {
 			os.Remove(u.Target)
 		}
 	}

@@ -15,7 +15,13 @@ import (
 // does not have the address yet, or cannot look up its name.
 func MayComeLate(err error) bool {
 	_, lookUp := errors.AsType[*net.DNSError](err)
-	return lookUp || errors.Is(err, syscall.EADDRNOTAVAIL)
+	return lookUp || LacksAddress(err)
+}
+
+// LacksAddress reports whether listening has failed because the machine does not have the address.
+func LacksAddress(err error) bool {
+	const onWindows = syscall.Errno(10049) // WSAEADDRNOTAVAIL
+	return errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, onWindows)
 }
 
 // listenEvery is the pause between two attempts to listen.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -38,5 +39,22 @@ func TestLate(t *testing.T) {
 				t.Errorf("%s: Accept returns %v, and Err %v", name, err, l.Err())
 			}
 		})
+	}
+}
+
+func TestErrorsOfWindows(t *testing.T) {
+	if err := (&net.OpError{Op: "listen", Err: os.NewSyscallError("bind", syscall.Errno(10049))}); !MayComeLate(err) {
+		t.Errorf("a member gives up after %v", err)
+	}
+	for _, text := range []string{
+		"wsarecv: An existing connection was forcibly closed by the remote host.",
+		"wsasend: An established connection was aborted by the software in your host machine.",
+	} {
+		if got := ParseReason(text).Kind; got != Closed {
+			t.Errorf("%q has kind %d", text, got)
+		}
+	}
+	if got := ParseReason("dial tcp 127.0.0.1:1: connectex: No connection").Text; got != "No connection" {
+		t.Errorf("the reason is %q", got)
 	}
 }

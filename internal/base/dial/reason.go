@@ -65,10 +65,10 @@ var (
 	// connection matches the error of a failed connection. Its group is the cause, in a quoted string.
 	connection = regexp.MustCompile(`^.*connection error: desc = "(?:transport: )?(?:Error while dialing: |authentication handshake failed: )?(.*)"$`)
 	call       = regexp.MustCompile(`^.*rpc error: code = \w+ desc = `)
-	dialing    = regexp.MustCompile(`^dial tcp(?: \S+)?: (?:connect: )?`)
+	dialing    = regexp.MustCompile(`^dial tcp(?: \S+)?: (?:connect: |connectex: )?`)
 	// With TLS 1.3, a caller learns that its certificate is refused only after it has completed its
 	// handshake, and a write may fail before that.
-	closed = regexp.MustCompile(`server preface|broken pipe|connection reset`)
+	closed = regexp.MustCompile(`server preface|broken pipe|connection reset|forcibly closed|connection was aborted`) // the last two on Windows
 )
 
 // brokenOff matches gRPC's errors for a stream that was reset or cut short, and for a proxy's own page about a failure. A

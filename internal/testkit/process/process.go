@@ -3,6 +3,7 @@ package process
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -78,9 +79,13 @@ func (p *Process) Wait() error {
 	return p.err
 }
 
-// Stop interrupts the process, and returns the result of Wait.
+// Stop interrupts the process, and returns the result of Wait. Windows cannot interrupt a process. There, Stop kills it,
+// and returns an error only if it had already failed.
 func (p *Process) Stop() error {
-	p.Signal(os.Interrupt)
+	if err := p.Signal(os.Interrupt); errors.Is(err, errors.ErrUnsupported) {
+		p.Kill()
+		return nil
+	}
 	return p.Wait()
 }
 

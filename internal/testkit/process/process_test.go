@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"os/signal"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +16,9 @@ const echoEnv = "REPLKV_TEST_ECHO"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(echoEnv) != "" {
+		interrupted := make(chan os.Signal, 1)
+		signal.Notify(interrupted, os.Interrupt) // a job in the background of a shell would ignore it
+		go func() { <-interrupted; os.Exit(0) }()
 		fmt.Fprint(os.Stderr, "echoing")
 		io.Copy(os.Stdout, os.Stdin)
 		return
@@ -53,6 +57,18 @@ func TestSilentProcessIsKilled(t *testing.T) {
 	p := startEcho(t)
 	if _, err := p.Line(10 * time.Millisecond); err == nil || p.Wait() == nil {
 		t.Errorf("Line returned %v, and Wait %v", err, p.Wait())
+	}
+}
+
+func TestStopEndsProcess(t *testing.T) {
+	p := startEcho(t)
+	fmt.Fprintln(p.In, "running")
+	if _, err := p.Line(time.Minute); err != nil {
+		t.Fatal(err)
+	}
+	late := time.AfterFunc(time.Minute, p.Kill)
+	if err := p.Stop(); !late.Stop() || err != nil {
+		t.Errorf("Stop has not ended the process: %v", err)
 	}
 }
 

@@ -3,6 +3,8 @@ package faultfs_test
 import (
 	"errors"
 	"io"
+	"os"
+	"runtime"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -70,7 +72,11 @@ func TestCount(t *testing.T) {
 				t.Errorf("ReadAt = %q, %v", got, err)
 			}
 			check(t, f.Close())
-			check(t, fs.Link(file("a"), file("b")))
+			err = fs.Link(file("a"), file("b"))
+			if runtime.GOOS == "windows" && errors.Is(err, errors.ErrUnsupported) { // disk.Default refuses links there
+				err = os.Link(file("a"), file("b"))
+			}
+			check(t, err)
 			check(t, fs.Rename(file("b"), file("c")))
 			f, err = fs.ReuseForWrite(file("c"), file("d"), vfs.WriteCategoryUnspecified)
 			check(t, err)
