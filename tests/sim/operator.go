@@ -214,7 +214,7 @@ func (o *operator) work() error {
 		return err
 	}
 	r.cover.add(countSeconds, int(time.Since(r.log.began).Seconds()))
-	return o.c.CheckEqual()
+	return errors.Join(o.c.CheckEqual(), r.awaitHealth())
 }
 
 // act does one of the deeds now and then. A deed returns "" if it is not possible at the moment.

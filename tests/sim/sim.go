@@ -172,6 +172,9 @@ func (r *run) inside() (err error) {
 	if err := r.nemesis.rot(); err != nil {
 		return err
 	}
+	if err := r.awaitHealth(); err != nil {
+		return err
+	}
 	if err := r.c.CheckEqual(); err != nil {
 		return err
 	}
@@ -181,6 +184,23 @@ func (r *run) inside() (err error) {
 	}
 	r.cover.add(countSeconds, int(time.Since(r.log.began).Seconds()))
 	return nil
+}
+
+// awaitHealth returns an error unless the verdicts and probes of all members become good by themselves.
+func (r *run) awaitHealth() error {
+	const within = 2 * time.Minute
+	for end := time.Now().Add(within); ; pause(context.Background(), r.plan.election) {
+		var err error
+		for _, i := range r.c.Up() {
+			err = errors.Join(err, cluster.CheckHealthy(r.c.DB(i)))
+		}
+		if err == nil {
+			return nil
+		}
+		if time.Now().After(end) {
+			return fmt.Errorf("%v after the last fault: %w", within, err)
+		}
+	}
 }
 
 // open starts the cluster, and waits until it is ready.
