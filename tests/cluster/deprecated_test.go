@@ -1,5 +1,7 @@
 package cluster_test
 
+//lint:file-ignore SA1019 these tests are about deprecated names
+
 import (
 	"context"
 	"errors"
