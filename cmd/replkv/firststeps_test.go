@@ -214,6 +214,21 @@ func TestDefaultDirectory(t *testing.T) {
 	}
 }
 
+func TestDamagedDefaultDirectory(t *testing.T) {
+	t.Parallel()
+	s := &script{t: t, dir: t.TempDir()}
+	for _, id := range []string{defaultID, "other"} {
+		db, err := replkv.Open(replkv.Config{Dir: filepath.Join(s.dir, defaultParent, id), ID: id})
+		s.must(err)
+		s.must(db.Close())
+	}
+	identity := filepath.Join(defaultParent, defaultID, "identity")
+	s.write(identity, "damaged")
+	s.run(1, "serve --addr 127.0.0.1:0", "corrupt")
+	s.must(os.Remove(filepath.Join(s.dir, identity)))
+	s.run(3, "serve --addr 127.0.0.1:0", "contains")
+}
+
 func TestExpiredCredential(t *testing.T) {
 	t.Parallel()
 	s, shared := &script{t: t, dir: t.TempDir()}, secret.Generate()

@@ -32,6 +32,9 @@ func (m *member) findOwnData() error {
 		}
 		return nil
 	}
+	if !isEmptyDir(dir) {
+		return nil // Open reports what is wrong with it
+	}
 	dirs, fitting, err := m.unusedDirs()
 	switch {
 	case err != nil || len(dirs) == 0:
@@ -43,6 +46,15 @@ func (m *member) findOwnData() error {
 	m.id, m.dir = fitting, dirs[0]
 	m.log.Info("using the data that this member has stored under another ID", "id", m.id, "dir", m.dir)
 	return nil
+}
+
+// isEmptyDir reports whether dir is missing, or certainly has no data.
+func isEmptyDir(dir string) bool {
+	files, err := os.ReadDir(dir)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	return !slices.ContainsFunc(files, func(f os.DirEntry) bool { return !datadir.IsHarmless(f.Name()) })
 }
 
 // unusedDirs returns the default directories that are neither locked nor those of other listed members. fitting is the ID in
