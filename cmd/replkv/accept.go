@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 )
 
@@ -32,7 +31,7 @@ Exit code: 0 no dispute is open any more; 1 the running members differ, or could
 		members, leader := s.Table().GetMembers(), s.Table().GetLeaderId()
 		i := slices.IndexFunc(members, func(m *replkvv1.Member) bool { return m.GetId() == leader })
 		if i < 0 {
-			return fmt.Errorf("%w: start a majority of the voters first", replkv.ErrNoLeader)
+			return s.errNoLeader("start a majority of the voters first")
 		}
 		conn, err := c.dial(members[i].GetAddress(), leader)
 		if err != nil {

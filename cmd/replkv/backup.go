@@ -51,7 +51,7 @@ With --encrypt-to, only the checksums are verified, because no plain text may re
 			defer p.done()
 			plain := func(w io.Writer) error {
 				_, err := db.Backup(ctx, io.MultiWriter(w, p), opts...)
-				if !local && (errors.Is(err, kv.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded)) {
+				if !local && !errors.Is(err, kv.ErrPermissionDenied) && (errors.Is(err, kv.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded)) {
 					return fmt.Errorf("%w (--local backs up one member, and needs no quorum)", err)
 				}
 				return err

@@ -243,6 +243,17 @@ func TestExpiredCredential(t *testing.T) {
 	for _, line := range []string{"get k", "set k v", "ls", "watch", "status", "check", "member ls", "scrub"} {
 		s.run(3, line+" --secret-file expired", "the credential app expired at")
 	}
+	if out := s.run(3, "backup all.backup --secret-file expired", "expired at"); strings.Contains(out, "--local") {
+		t.Errorf("the advice does not help: %s", out)
+	}
+	a, err = secret.Parse(secret.Generate())
+	s.must(err)
+	text, err = a.Issue(secret.Rights{Name: "app", Status: true, Expires: time.Now().Add(time.Hour)})
+	s.must(err)
+	s.write("refused", text)
+	for _, line := range []string{"status", "scrub", "accept"} {
+		s.run(2, line+" --secret-file refused", "did not accept the credential app")
+	}
 	if code, _ := explain(&kv.Error{Outcome: kv.OutcomeUnknown, Err: kv.ErrPermissionDenied}); code != exitUnknown {
 		t.Errorf("a write in doubt has exit code %d", code)
 	}

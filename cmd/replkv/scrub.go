@@ -92,7 +92,7 @@ func (c *connection) scrubTargets(ctx context.Context, ids []string) ([]*replkvv
 	}
 	members := s.Table().GetMembers()
 	if len(members) == 0 {
-		return nil, fmt.Errorf("%w: no member of a cluster answers", replkv.ErrNoLeader)
+		return nil, s.errNoLeader("no member of a cluster answers")
 	}
 	for _, id := range ids {
 		if !slices.ContainsFunc(members, func(m *replkvv1.Member) bool { return m.GetId() == id }) {

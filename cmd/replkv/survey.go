@@ -12,6 +12,7 @@ import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/upkeep/health"
+	"github.com/replkv/replkv/kv"
 )
 
 // survey contains the members' responses to a status request.
@@ -29,6 +30,14 @@ func newSurvey(expiry time.Duration) *survey {
 
 // report judges the responses.
 func (s *survey) report() *report { return &report{s.Report()} }
+
+// errNoLeader returns an ErrNoLeader with this text, or with the reasons if the command has been refused.
+func (s *survey) errNoLeader(text string) error {
+	if len(s.Answers) == 0 && slices.ContainsFunc(slices.Collect(maps.Values(s.Failures)), func(why dial.Reason) bool { return why.Kind == dial.RefusedCertificate }) {
+		text = s.report().Summary
+	}
+	return fmt.Errorf("%w: %s", kv.ErrNoLeader, text)
+}
 
 // survey asks the endpoints for their status, and then every other member that they know of.
 func (c *connection) survey(ctx context.Context) (*survey, error) {
