@@ -33,7 +33,7 @@ var ofBackups = []mutant{
 	{
 		name: "a writer does not compare the archive with its log",
 		file: "internal/upkeep/timeline/own.go",
-		old:  "case sealOf(&entry) == seal:",
+		old:  "case catalog.SealOf(&entry) == seal:",
 		new:  "case true:",
 		by:   trial{pkg: "tests/cluster", run: "^TestDiskThatWasSetBackBranches$", why: `want degraded`},
 	},
@@ -41,7 +41,7 @@ var ofBackups = []mutant{
 		name: "the status counts chunks that no listing has shown",
 		file: "internal/upkeep/timeline/check.go",
 		old:  "if w.plan == nil || !whole && len(w.sent) == 0 {",
-		new:  "for ; w.plan != nil && len(w.sent) > 0; w.sent = w.sent[1:] {\nw.plan.extend(w.sent[0].object)\nw.advanced(w.sent[0].after)\n}\nif true {",
+		new:  "for ; w.plan != nil && len(w.sent) > 0; w.sent = w.sent[1:] {\nw.plan.Extend(w.sent[0].object)\nw.advanced(w.sent[0].after)\n}\nif true {",
 		by:   trial{pkg: "tests/cluster", run: "^TestLagComesFromListingsAndSurvivesRestart$", why: `want degraded|after a restart`},
 	},
 	{
@@ -61,7 +61,7 @@ var ofBackups = []mutant{
 	{
 		name: "a cluster is healthy although its archive has no base",
 		file: "internal/upkeep/timeline/review.go",
-		old:  "if u.exposed = p.exposure(); p",
+		old:  "if u.exposed = p.Exposure(); p",
 		new:  "if u.exposed = nil; p",
 		by:   trial{profile: "diskless", seed: 3, why: `is lost although the verdict was healthy|in vain for a member that serves|does not start`},
 	},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
 // This file keeps empty replicas from restoring beside a cluster that they cannot see. A sign of life is an object with
@@ -20,8 +21,6 @@ import (
 const (
 	aliveDir  = "alive/"
 	signEvery = 10 * time.Second
-	// Silence is how long founders wait after the last sign of life.
-	Silence = 30 * time.Second
 	// signPatience limits the upload of a sign, so that one which hangs leaves time for others.
 	signPatience = 5 * time.Second
 	// listSignsEvery is how often founders look for signs.
@@ -35,7 +34,7 @@ func signName() string { return aliveDir + rand.Text() }
 func putSign(ctx context.Context, b *bucket, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, signPatience)
 	defer cancel()
-	return b.putBytes(ctx, name, mark)
+	return b.putBytes(ctx, name, catalog.Mark)
 }
 
 // listSigns returns up to most names. It has no limit of time, because signs pile up in a bucket that refuses to delete.
@@ -103,7 +102,7 @@ func (w *writer) leaveSigns(ctx context.Context) {
 func (w *writer) isCurrent() bool {
 	all, _ := w.knownClaims()
 	own := w.Status().Timeline
-	return !all.retired[own] && (w.leads() || own != "" && w.Report().Superseded == nil)
+	return !all.Retired[own] && (w.leads() || own != "" && w.Report().Superseded == nil)
 }
 
 // sweepSigns deletes the signs of others, and raises an alarm if too many cannot be deleted.
@@ -113,9 +112,9 @@ func (w *writer) sweepSigns(ctx context.Context) {
 		if pause = time.Minute; err != nil {
 			continue
 		}
-		var pile Alarm
+		var pile catalog.Alarm
 		if err := w.signs.tidy(ctx, names); err != nil && len(names) == mostSigns {
-			pile = Alarm{fmt.Errorf("%d or more signs of life have piled up in the archive, and slow down a restore: %w", mostSigns, err),
+			pile = catalog.Alarm{fmt.Errorf("%d or more signs of life have piled up in the archive, and slow down a restore: %w", mostSigns, err),
 				"allow the members to delete below " + aliveDir + " in the archive, or add a lifecycle rule that does so after a day"}
 		} else if len(names) < mostSigns {
 			pause = longestPruneInterval
@@ -149,14 +148,14 @@ func (s *listener) heard(ctx context.Context) error {
 // awaitSilence returns once all listings for the given time have shown no new sign. It tells why it waits.
 func (s *listener) awaitSilence(ctx context.Context, silence time.Duration, waits func(error)) error {
 	s.heard(ctx) // old signs, and errors, count below
-	waits(fmt.Errorf("it restores from the archive once that has shown no sign of life for %v", Silence))
+	waits(fmt.Errorf("it restores from the archive once that has shown no sign of life for %v", catalog.Silence))
 	for end := time.Now().Add(silence); ; {
 		if err := wait.Pause(ctx, nil, listSignsEvery); err != nil {
 			return err
 		}
 		began := time.Now()
 		if err := s.heard(ctx); err != nil {
-			waits(fmt.Errorf("it restores from the archive after %v of silence, but: %w", Silence, err))
+			waits(fmt.Errorf("it restores from the archive after %v of silence, but: %w", catalog.Silence, err))
 			end = time.Now().Add(silence)
 		} else if !began.Before(end) {
 			return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/store"
 )
 
@@ -25,15 +26,15 @@ const standInAfter = 10 * time.Second
 func (w *writer) standInForBase(ctx context.Context) error {
 	index, own := w.cfg.State.State().Index, w.lineageOf(w.claim.Timeline)
 	switch {
-	case w.plan != nil && (!w.plan.doubted() || index <= w.plan.timeline.doubt || w.basing != nil):
+	case w.plan != nil && (!w.plan.Doubted() || index <= w.plan.Timeline.Doubt || w.basing != nil):
 	case w.basing != nil:
 		_, p, err := w.review(ctx, w.claim)
-		if err == nil && p != nil && p.index >= index { // another member has been quicker
+		if err == nil && p != nil && p.Index >= index { // another member has been quicker
 			w.reset()
 		}
 		return err
 	case w.cfg.Failing.Pause(string(baseTask)) > 0:
-	case !w.alone.Load() && time.Since(w.began) < standInAfter || w.plan == nil && own.furthest() != nil && own.furthest().index >= index:
+	case !w.alone.Load() && time.Since(w.began) < standInAfter || w.plan == nil && own.Furthest() != nil && own.Furthest().Index >= index:
 		if w.plan == nil {
 			w.claim = nil // another member may have added one
 		}
@@ -52,12 +53,12 @@ func (w *writer) startBase(ctx context.Context) {
 		w.hold.allow(size)
 		w.hold.from(w.stops.newest().state.Index)
 	}
-	done, own := make(chan *object, 1), w.claim
+	done, own := make(chan *catalog.Object, 1), w.claim
 	ctx, cancel := context.WithCancel(ctx)
 	w.basing, w.cancelBase = done, cancel
 	w.stepHead.Store(w.head)
 	w.jobs.Go(func() {
-		var added *object
+		var added *catalog.Object
 		defer func() { // a log that has failed ends the goroutine
 			cancel()
 			if done <- added; added != nil {
@@ -65,7 +66,7 @@ func (w *writer) startBase(ctx context.Context) {
 			}
 		}()
 		if o, err := w.uploadBase(ctx, own, w.awaitChunks); w.report(ctx, baseTask, err) {
-			w.cfg.Logger.Info("base added to the archive", "timeline", own.Timeline, "revision", o.revision, "bytes", o.size)
+			w.cfg.Logger.Info("base added to the archive", "timeline", own.Timeline, "revision", o.Revision, "bytes", o.Size)
 			added = o
 		}
 	})
@@ -73,10 +74,10 @@ func (w *writer) startBase(ctx context.Context) {
 
 // awaitChunks waits until the chunks have reached a base, or cannot go on. Whoever reads the archive continues it
 // from the newest base that has a checksum, so a base that overtook the chunks would leave a gap.
-func (w *writer) awaitChunks(ctx context.Context, o *object) error {
-	w.awaited.Store(o.index)
+func (w *writer) awaitChunks(ctx context.Context, o *catalog.Object) error {
+	w.awaited.Store(o.Index)
 	for poked := false; ; poked = true {
-		if head := w.stepHead.Load(); head == nil || head.index >= o.index {
+		if head := w.stepHead.Load(); head == nil || head.Index >= o.Index {
 			return nil
 		}
 		if !poked {
@@ -92,15 +93,15 @@ func (w *writer) awaitChunks(ctx context.Context, o *object) error {
 
 // uploadBase uploads a backup, reads it back, and stores its checksum once ready has returned. The backup verifies
 // each of the state's files before it writes it.
-func (u *Uploader) uploadBase(ctx context.Context, own *claim, ready func(context.Context, *object) error) (o *object, err error) {
+func (u *Uploader) uploadBase(ctx context.Context, own *catalog.Claim, ready func(context.Context, *catalog.Object) error) (o *catalog.Object, err error) {
 	var sum []byte
 	err = u.cfg.Backup(ctx, func(info store.StreamInfo, write func(io.Writer) error) (err error) {
 		var entry raft.Log
 		if err := u.cfg.Log.GetLog(info.State.Index, &entry); err != nil {
 			return fmt.Errorf("read the newest entry of the base: %w", err)
 		}
-		o = newObject(own.Timeline, base, u.key, info.State, &entry)
-		o.name, o.size = o.makeName(), info.Bytes
+		o = catalog.NewObject(own.Timeline, catalog.Base, u.key, info.State, &entry)
+		o.Name, o.Size = o.MakeName(), info.Bytes
 		if err = u.raiseLayout(ctx, own, o); err == nil {
 			sum, err = u.baseBucket.putBase(ctx, o, write)
 		}
@@ -112,7 +113,7 @@ func (u *Uploader) uploadBase(ctx context.Context, own *claim, ready func(contex
 	if err != nil {
 		return nil, err
 	}
-	o.modified = time.Now()
+	o.Modified = time.Now()
 	if err := ready(ctx, o); err != nil {
 		return nil, err
 	}
@@ -123,7 +124,7 @@ func (u *Uploader) uploadBase(ctx context.Context, own *claim, ready func(contex
 }
 
 // putRestored adds a base of a state that has been replayed up to the end of an object.
-func (b *bucket) putRestored(ctx context.Context, end *object, state *store.Store, cluster [16]byte) (err error) {
+func (b *bucket) putRestored(ctx context.Context, end *catalog.Object, state *store.Store, cluster [16]byte) (err error) {
 	c, err := state.Checkpoint()
 	if err != nil {
 		return err
@@ -131,9 +132,9 @@ func (b *bucket) putRestored(ctx context.Context, end *object, state *store.Stor
 	defer func() { err = errors.Join(err, c.Close()) }()
 	stream := c.Reader(cluster)
 	defer stream.Close()
-	o := newObject(end.timeline, base, keyOf(b.cipher), c.State, &raft.Log{AppendedAt: end.at.time()})
-	o.seal, o.size = end.seal, c.Info(cluster).Bytes
-	o.name, b = o.makeName(), &bucket{inner: b.inner, cipher: b.cipher, slow: baseDoublings}
+	o := catalog.NewObject(end.Timeline, catalog.Base, catalog.KeyOf(b.cipher), c.State, &raft.Log{AppendedAt: end.At.Time()})
+	o.Seal, o.Size = end.Seal, c.Info(cluster).Bytes
+	o.Name, b = o.MakeName(), &bucket{inner: b.inner, cipher: b.cipher, slow: baseDoublings}
 	sum, err := b.putBase(ctx, o, func(w io.Writer) error {
 		_, err := io.Copy(w, stream)
 		return err
@@ -148,42 +149,42 @@ func (b *bucket) putRestored(ctx context.Context, end *object, state *store.Stor
 }
 
 // putBase stores the backup that write writes, and returns the SHA-256 of the object.
-func (b *bucket) putBase(ctx context.Context, o *object, write func(io.Writer) error) ([]byte, error) {
+func (b *bucket) putBase(ctx context.Context, o *catalog.Object, write func(io.Writer) error) ([]byte, error) {
 	sent := sha256.New()
-	err := b.put(ctx, o.name, o.size, func(w io.Writer) error {
+	err := b.put(ctx, o.Name, o.Size, func(w io.Writer) error {
 		return b.encrypt(io.MultiWriter(sent, w), func(w io.Writer) error { return new(encoder).compress(w, o, write) })
 	})
 	return sent.Sum(nil), err
 }
 
 // readBack deletes a base unless it has this SHA-256.
-func (b *bucket) readBack(ctx context.Context, o *object, sum []byte) error {
-	stored, d := sha256.New(), b.get(ctx, o.name)
+func (b *bucket) readBack(ctx context.Context, o *catalog.Object, sum []byte) error {
+	stored, d := sha256.New(), b.get(ctx, o.Name)
 	defer d.close()
 	_, err := io.CopyBuffer(stored, d, make([]byte, bufferBytes))
 	if err == nil && !bytes.Equal(stored.Sum(nil), sum) {
-		err = fmt.Errorf("%s differs from what was sent", o.name)
+		err = fmt.Errorf("%s differs from what was sent", o.Name)
 	}
 	if err != nil {
-		b.delete(ctx, o.name) // if this fails too, pruning deletes it
+		b.delete(ctx, o.Name) // if this fails too, pruning deletes it
 	}
 	return err
 }
 
-func (b *bucket) putChecksum(ctx context.Context, o *object, sum []byte) error {
-	return b.putBytes(ctx, o.name+checksumSuffix, fmt.Appendf(nil, "%x  %s\n", sum, path.Base(o.name)))
+func (b *bucket) putChecksum(ctx context.Context, o *catalog.Object, sum []byte) error {
+	return b.putBytes(ctx, o.Name+catalog.ChecksumSuffix, fmt.Appendf(nil, "%x  %s\n", sum, path.Base(o.Name)))
 }
 
 // awaitListing waits until a listing shows a base and its checksum.
-func (u *Uploader) awaitListing(ctx context.Context, o *object) error {
+func (u *Uploader) awaitListing(ctx context.Context, o *catalog.Object) error {
 	for began, pause := time.Now(), 100*time.Millisecond; ; pause = min(2*pause, time.Second) {
-		found := indexClaims(nil).contents(o.timeline)
-		err := u.baseBucket.list(ctx, o.timeline+basesDir, o.name[:len(o.name)-1], found.add)
-		if slices.ContainsFunc(found.usableBases(), func(listed *object) bool { return listed.name == o.name }) {
+		found := catalog.IndexClaims(nil).Contents(o.Timeline)
+		err := u.baseBucket.list(ctx, o.Timeline+catalog.BasesDir, o.Name[:len(o.Name)-1], found.Add)
+		if slices.ContainsFunc(found.UsableBases(), func(listed *catalog.Object) bool { return listed.Name == o.Name }) {
 			return nil
 		}
 		if time.Since(began) > checkInterval || wait.Pause(ctx, nil, pause) != nil {
-			return cmp.Or(err, fmt.Errorf("%s was stored, but is not listed", o.name))
+			return cmp.Or(err, fmt.Errorf("%s was stored, but is not listed", o.Name))
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -32,49 +33,49 @@ func (w *writer) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if all.retired[own.Timeline] {
+	if all.Retired[own.Timeline] {
 		w.entered(own.Timeline)
-		return retiredAlarm(own.Timeline).Err
+		return catalog.RetiredAlarm(own.Timeline).Err
 	}
-	if w.key == noKey && !w.cfg.Archive.Unencrypted {
+	if w.key == catalog.NoKey && !w.cfg.Archive.Unencrypted {
 		if err := checkPlain(ctx, w.reader, all, tip, own.Origin); err != nil {
 			return err
 		}
 	}
-	empty := tip.furthest() == nil
+	empty := tip.Furthest() == nil
 	if empty && w.leads() {
 		if own, err = w.claimEmpty(ctx, all, own); err != nil || own == nil {
 			return err
 		}
 	}
-	if end := tip.furthest(); !empty && w.leads() {
+	if end := tip.Furthest(); !empty && w.leads() {
 		//lint:ignore SA1019 replkv itself may use it
-		if sum, err := w.cfg.State.ChainAt(end.index); err == nil && chainOf(sum[:]) != end.chain {
-			w.distrust(end.index)
+		if sum, err := w.cfg.State.ChainAt(end.Index); err == nil && catalog.ChainOf(sum[:]) != end.Chain {
+			w.distrust(end.Index)
 		}
 	}
 	c, p, err := w.review(ctx, own)
 	if err != nil {
 		return err
 	}
-	t := c.listed[own.Timeline]
+	t := c.Listed[own.Timeline]
 	if p == nil && w.leads() && (w.missed || !empty) {
-		w.cfg.Logger.Warn("the archive has lost an object; adding a new base", "problem", t.missing(t.stretches()))
+		w.cfg.Logger.Warn("the archive has lost an object; adding a new base", "problem", t.Missing(t.Stretches()))
 		if w.missed {
 			w.update(func(s *archive.Status) { s.Gaps++ })
 		}
 	}
 	w.claim, w.missed, w.examined = own, false, map[string]bool{}
 	w.log = w.restored().logAfter(own.Origin, w.cfg.Log)
-	for _, o := range tip.objects() {
-		w.examined[o.name] = true
+	for _, o := range tip.Objects() {
+		w.examined[o.Name] = true
 	}
 	if foreign, err := w.hasForeign(ctx, t); err != nil || foreign { // it has appeared between the two listings
 		w.claim = nil
 		return cmp.Or(err, errors.New("a copy of this cluster has begun to write into its timeline"))
 	}
 	if p != nil {
-		if w.head = p.end(); w.head.kind == base { // the writes during its upload may be missing
+		if w.head = p.End(); w.head.Kind == catalog.Base { // the writes during its upload may be missing
 			w.update(func(*archive.Status) { w.basedAt = time.Now() })
 		}
 	}
@@ -86,7 +87,7 @@ func (w *writer) begin(ctx context.Context) error {
 }
 
 // findOwn returns the claim and the contents of the timeline that this cluster continues or begins.
-func (w *writer) findOwn(ctx context.Context, all claims) (*claim, *contents, error) {
+func (w *writer) findOwn(ctx context.Context, all catalog.Claims) (*catalog.Claim, *catalog.Contents, error) {
 	if w.leads() && w.cfg.Directories() == nil { // no claim might match, so this would begin another timeline
 		return nil, nil, errors.New("the cluster has not recorded the directories of a majority of its voters yet")
 	}
@@ -100,7 +101,7 @@ func (w *writer) findOwn(ctx context.Context, all claims) (*claim, *contents, er
 	}
 	h := w.history(w.leads())
 	x, ok := h.choose(candidates, w.remembered())
-	own := &claim{Timeline: digest("timeline", witnesses, w.term), Origin: w.restored().origin}
+	own := &catalog.Claim{Timeline: catalog.Digest("timeline", witnesses, w.term), Origin: w.restored().Origin}
 	if name := w.jointTimeline(own.Origin); name != "" {
 		own.Timeline = name
 	}
@@ -109,7 +110,7 @@ func (w *writer) findOwn(ctx context.Context, all claims) (*claim, *contents, er
 		return x.claim, x.tip, nil
 	case !w.leads():
 		if name := w.remembered(); x == nil && name != "" && own.Origin.Timeline != "" { // the next restore has deleted its claim
-			w.update(func(*archive.Status) { w.successor = all.successor(&contents{name: name, origin: own.Origin}) })
+			w.update(func(*archive.Status) { w.successor = all.Successor(&catalog.Contents{Name: name, Origin: own.Origin}) })
 		}
 		return nil, nil, errNotClaimed
 	case x != nil:
@@ -117,42 +118,42 @@ func (w *writer) findOwn(ctx context.Context, all claims) (*claim, *contents, er
 		w.cfg.Logger.Warn("this cluster's log does not continue its timeline, so its disks were copied or set back; beginning a branch",
 			"timeline", x.claim.Timeline, "branch", own.Timeline)
 	}
-	return own, all.contents(own.Timeline), nil
+	return own, all.Contents(own.Timeline), nil
 }
 
 // jointTimeline returns the name that every leader of a restored cluster gives its timeline, or "" if there is no such name.
 // With it, the first writes need not wait until a listing has shown the claim.
-func (w *writer) jointTimeline(o origin) string {
+func (w *writer) jointTimeline(o catalog.Origin) string {
 	lineage := w.cfg.State.State().Lineage()
-	if !o.joins() || lineage == [16]byte{} {
+	if !o.Joins() || lineage == [16]byte{} {
 		return ""
 	}
-	return digest("timeline", lineage, o.Timeline, o.Joint)
+	return catalog.Digest("timeline", lineage, o.Timeline, o.Joint)
 }
 
 // claimEmpty claims a timeline that has no data. It returns nil if it has withdrawn the claim, because a late listing has hidden
 // that of an earlier leader. A listing that shows this leader's claim shows that one, too.
-func (w *writer) claimEmpty(ctx context.Context, all claims, c *claim) (*claim, error) {
+func (w *writer) claimEmpty(ctx context.Context, all catalog.Claims, c *catalog.Claim) (*catalog.Claim, error) {
 	witnesses := w.witnesses()
-	if len(all.inUse()) > 0 && c.name == "" && c.Origin.Timeline == "" {
+	if len(all.InUse()) > 0 && c.Name == "" && c.Origin.Timeline == "" {
 		w.cfg.Logger.Warn("the archive contains another cluster; a restore will have to name the timeline", "timeline", c.Timeline)
 	}
 	err := w.putClaim(ctx, *c)
 	own := w.claim
-	if w.claim = nil; err != nil || len(all.of(witnesses)) > 0 || c.Timeline == w.jointTimeline(c.Origin) {
+	if w.claim = nil; err != nil || len(all.Of(witnesses)) > 0 || c.Timeline == w.jointTimeline(c.Origin) {
 		return own, err
 	}
 	for began, pause := time.Now(), 100*time.Millisecond; ; pause = min(2*pause, time.Second) {
 		all, err := w.claims(ctx)
 		switch {
-		case !all.has(own.name):
-		case len(all.of(witnesses)) > 1:
-			return nil, w.bucket.delete(ctx, own.name)
+		case !all.Has(own.Name):
+		case len(all.Of(witnesses)) > 1:
+			return nil, w.bucket.delete(ctx, own.Name)
 		default:
 			return own, nil
 		}
 		if time.Since(began) > checkInterval || wait.Pause(ctx, nil, pause) != nil {
-			return nil, cmp.Or(err, fmt.Errorf("%s was stored, but is not listed", own.name))
+			return nil, cmp.Or(err, fmt.Errorf("%s was stored, but is not listed", own.Name))
 		}
 	}
 }
@@ -170,27 +171,27 @@ func (w *writer) claimOutdated() bool {
 	c, st, witnesses := w.claim, w.cfg.State.State(), w.witnesses()
 	all, listedAt := w.knownClaims()
 	if st.Format() >= command.Format4 && st.Lineage() != [16]byte{} { // all members look for that, so a join needs no claim
-		witnesses = []string{witness(st.Lineage())}
+		witnesses = []string{catalog.Witness(st.Lineage())}
 	}
-	lost := !all.shows(c) && (time.Since(w.claimAt) > 2*checkInterval || listedAt.After(w.claimAt) && slices.Contains(all.damaged, c.name))
-	challenged := listedAt.Sub(w.claimAt) > checkInterval/2 && all.challenged(c.Timeline)
-	return lost || challenged || !c.names(witnesses) || c.Origin.Timeline == "" && w.restored().Timeline != "" || c.Retention != w.retention(c.Retention) ||
+	lost := !all.Shows(c) && (time.Since(w.claimAt) > 2*checkInterval || listedAt.After(w.claimAt) && slices.Contains(all.Damaged, c.Name))
+	challenged := listedAt.Sub(w.claimAt) > checkInterval/2 && all.Challenged(c.Timeline)
+	return lost || challenged || !c.Names(witnesses) || c.Origin.Timeline == "" && w.restored().Timeline != "" || c.Retention != w.retention(c.Retention) ||
 		c.Version < layoutFor(st.Format())
 }
 
 // putClaim claims a timeline, and confirms that this member was still the leader afterwards. So every later
 // leader finds this claim, and none of a higher term names another timeline.
-func (w *writer) putClaim(ctx context.Context, c claim) error {
+func (w *writer) putClaim(ctx context.Context, c catalog.Claim) error {
 	st, cluster := w.cfg.State.State(), w.cfg.Cluster()
-	c.Term, c.Witnesses, c.Origin = w.term, w.witnesses(), cmp.Or(c.Origin, w.restored().origin) // only members that were restored know the origin
+	c.Term, c.Witnesses, c.Origin = w.term, w.witnesses(), cmp.Or(c.Origin, w.restored().Origin) // only members that were restored know the origin
 	c.Retention, c.Version, c.Index, c.Seal = w.retention(c.Retention), layoutFor(st.Format()), 0, 0
-	if c.Reach = datadir.ReachOf(st); c.Origin.joins() {
+	if c.Reach = datadir.ReachOf(st); c.Origin.Joins() {
 		c.Cluster, c.First = cluster[:], kv.Revision(hidden.Of(&st).FirstRevision)
 	}
 	if entry := new(raft.Log); w.cfg.Log.GetLog(st.Index, entry) == nil {
-		c.Index, c.Seal = st.Index, sealOf(entry)
+		c.Index, c.Seal = st.Index, catalog.SealOf(entry)
 	}
-	if err := c.put(ctx, w.bucket); err != nil {
+	if err := putClaim(ctx, w.bucket, &c); err != nil {
 		return err
 	}
 	if err := w.confirm(ctx); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
 // A call that makes no progress is given up. The patience doubles each time that happens, because a slow link
@@ -251,3 +252,11 @@ func (d *download) end(err error) error {
 }
 
 func (d *download) close() { d.end(nil) }
+
+func putClaim(ctx context.Context, b *bucket, c *catalog.Claim) error {
+	content, err := c.Encode()
+	if err != nil {
+		return err
+	}
+	return b.putBytes(ctx, c.Name, content)
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -21,31 +22,31 @@ func draw(t *testing.T, b *membucket.Bucket, began time.Time, drawing string) {
 	for part := range strings.SplitSeq(drawing, ", ") {
 		head, objects, isTimeline := strings.Cut(part, ":")
 		if !isTimeline {
-			b.Write(claimsDir+part, mark)
+			b.Write(catalog.ClaimsDir+part, catalog.Mark)
 			continue
 		}
 		name, from, _ := strings.Cut(head, "<")
-		c := &claim{Timeline: name, Term: 1, Retention: 50 * time.Hour}
+		c := &catalog.Claim{Timeline: name, Term: 1, Retention: 50 * time.Hour}
 		if parent, at, ok := strings.Cut(from, "@"); ok {
-			j := joint{Cut: strings.HasSuffix(at, "/")}
+			j := catalog.Joint{Cut: strings.HasSuffix(at, "/")}
 			if _, err := fmt.Sscan(strings.TrimSuffix(at, "/"), &j.Index); err != nil {
 				t.Fatal(err)
 			}
-			c.Origin = origin{Timeline: parent, Point: archive.Point{Revision: kv.Revision(j.Index)}, Joint: j}
+			c.Origin = catalog.Origin{Timeline: parent, Point: archive.Point{Revision: kv.Revision(j.Index)}, Joint: j}
 		}
-		if err := c.put(t.Context(), &bucket{inner: b}); err != nil {
+		if err := putClaim(t.Context(), &bucket{inner: b}, c); err != nil {
 			t.Fatal(err)
 		}
 		objects, doubt, _ := strings.Cut(objects, "doubt@")
 		if index := uint64(0); doubt != "" {
 			fmt.Sscan(doubt, &index)
-			b.Write(doubtName(name, index), mark)
+			b.Write(catalog.DoubtName(name, index), catalog.Mark)
 		}
 		put(t, b, name, began, objects)
 	}
 }
 
-func drawn(t *testing.T, drawing string, d depth) *catalog {
+func drawn(t *testing.T, drawing string, d depth) *catalog.Catalog {
 	b := &membucket.Bucket{}
 	draw(t, b, noon, drawing)
 	c, err := readCatalog(t.Context(), &bucket{inner: b}, d)
@@ -84,24 +85,24 @@ func TestPlansAcrossJoints(t *testing.T) {
 		{name: "nor does a rival", archive: "a: 1 2-4, b<a@4: 5-7 7, a_b.continued, a_b.rivals", refusal: "several branches"},
 		{name: "a retired link", archive: "a: 1, b<a@1: 2-3, c<b@3: 4-5 5, a_b.continued, b_c.continued, b.retired", want: "5"},
 		{name: "a claim without data", archive: "a:", refusal: "replkv archive retire ARCHIVE a"},
-		{name: "a retired claim without data", archive: "a:, a.retired", refusal: errNoData.Error()},
+		{name: "a retired claim without data", archive: "a:, a.retired", refusal: catalog.ErrNoData.Error()},
 	} {
 		for _, d := range []depth{everything, newestOnly} {
 			if c.revision != 0 && d == newestOnly {
 				continue
 			}
-			var p *plan
+			var p *catalog.Plan
 			all, src := drawn(t, c.archive, d), archive.Source{Revision: c.revision}
-			tip, err := all.branch(src)
+			tip, err := all.Branch(src)
 			if err == nil {
-				if p, _ = planFor(all.lineage(tip), src, nil); p == nil {
-					err = noPoint(all.lineage(tip), src, nil)
+				if p, _ = catalog.PlanFor(all.Lineage(tip), src, nil); p == nil {
+					err = catalog.NoPoint(all.Lineage(tip), src, nil)
 				}
 			}
-			if err != nil && (c.refusal == "" || !strings.Contains(err.Error(), c.refusal) || IsEmpty(err) != (c.refusal == errNoData.Error())) {
+			if err != nil && (c.refusal == "" || !strings.Contains(err.Error(), c.refusal) || IsEmpty(err) != (c.refusal == catalog.ErrNoData.Error())) {
 				t.Errorf("%s, everything %v: %v", c.name, d, err)
-			} else if err == nil && words(p.objects()...) != c.want {
-				t.Errorf("%s, everything %v: the plan is %q", c.name, d, words(p.objects()...))
+			} else if err == nil && words(p.Objects()...) != c.want {
+				t.Errorf("%s, everything %v: the plan is %q", c.name, d, words(p.Objects()...))
 			}
 		}
 	}
@@ -109,10 +110,10 @@ func TestPlansAcrossJoints(t *testing.T) {
 
 func TestSettledClaimsAreNotRead(t *testing.T) {
 	c := drawn(t, "a: 1, b<a@1: 2-3, c<b@3: 4-5 5, d<c@5: 6-7, a_b.continued, b_c.continued", newestOnly)
-	if len(c.claims.list) != 2 || len(c.timelines) != 2 {
-		t.Errorf("it has read %d claims, and %d timelines", len(c.claims.list), len(c.timelines))
+	if len(c.Claims.List) != 2 || len(c.Timelines) != 2 {
+		t.Errorf("it has read %d claims, and %d timelines", len(c.Claims.List), len(c.Timelines))
 	}
-	if tip, err := c.branch(archive.Source{Timeline: "a", Continuations: true}); err != nil || tip.name != "d" {
+	if tip, err := c.Branch(archive.Source{Timeline: "a", Continuations: true}); err != nil || tip.Name != "d" {
 		t.Errorf("the continuation of a settled timeline: %v, %v", tip, err)
 	}
 }
@@ -121,43 +122,43 @@ func TestSettledClaimsAreNotRead(t *testing.T) {
 func TestWhatIsDue(t *testing.T) {
 	for _, c := range []struct {
 		archive string
-		change  func(*basePolicy)
+		change  func(*catalog.BasePolicy)
 		exposed error
 		due     bool
 	}{
-		{archive: "t:", exposed: errNoBase, due: true},
+		{archive: "t:", exposed: catalog.ErrNoBase, due: true},
 		{archive: "t: 1 2-4"},
-		{archive: "t: 1 2-4 7-8", exposed: errNoBase, due: true},
-		{archive: "t: 1 2-4 doubt@1", exposed: errDoubted, due: true},
-		{archive: "t: 1 2-4 4 doubt@4", exposed: errDoubted, due: true},
+		{archive: "t: 1 2-4 7-8", exposed: catalog.ErrNoBase, due: true},
+		{archive: "t: 1 2-4 doubt@1", exposed: catalog.ErrDoubted, due: true},
+		{archive: "t: 1 2-4 4 doubt@4", exposed: catalog.ErrDoubted, due: true},
 		{archive: "t: 1 2-5 5 doubt@4"},
 		{archive: "a: 1 2-4, t<a@4:"},
 		{archive: "a: 1 2-4, t<a@4: 5-6"},
-		{archive: "a: 1 2-4, t<a@4: 5-6 doubt@6", exposed: errDoubted, due: true},
-		{archive: "a: 1 2-3, t<a@4:", exposed: errNoBase, due: true},
+		{archive: "a: 1 2-4, t<a@4: 5-6 doubt@6", exposed: catalog.ErrDoubted, due: true},
+		{archive: "a: 1 2-3, t<a@4:", exposed: catalog.ErrNoBase, due: true},
 		{archive: "a: 1 2-4, t<a@3: 4-6", due: true},
 		{archive: "a: 1 2-4, t<a@4: 5-6, a_t.rivals", due: true},
 		{archive: "a: 1, b<a@1: 2-3, t<b@3: 4-5"},
 		{archive: "a: 1, b<a@1: 2-3, c<b@3: 4-5, t<c@5: 6-7", due: true},
-		{archive: "a: 1 2-4, t<a@4: 5-6", change: func(b *basePolicy) { b.key = 1 }, due: true},
-		{archive: "t: 1 2-4", change: func(b *basePolicy) { b.format++ }, due: true},
-		{archive: "a: 1 2-4, t<a@4: 5-6 7-8", change: func(b *basePolicy) { b.limits.leastReplay = 2 }, due: true},
-		{archive: "t: 1 2-4", change: func(b *basePolicy) { b.now = b.now.Add(25 * time.Hour) }, due: true},
-		{archive: "t: 1", change: func(b *basePolicy) { b.now = b.now.Add(25 * time.Hour) }},
-		{archive: "t: 1 2-4", change: func(b *basePolicy) { b.retention, b.now = time.Hour, b.now.Add(31*time.Minute) }, due: true},
+		{archive: "a: 1 2-4, t<a@4: 5-6", change: func(b *catalog.BasePolicy) { b.Key = 1 }, due: true},
+		{archive: "t: 1 2-4", change: func(b *catalog.BasePolicy) { b.Format++ }, due: true},
+		{archive: "a: 1 2-4, t<a@4: 5-6 7-8", change: func(b *catalog.BasePolicy) { b.LeastReplay = 2 }, due: true},
+		{archive: "t: 1 2-4", change: func(b *catalog.BasePolicy) { b.Now = b.Now.Add(25 * time.Hour) }, due: true},
+		{archive: "t: 1", change: func(b *catalog.BasePolicy) { b.Now = b.Now.Add(25 * time.Hour) }},
+		{archive: "t: 1 2-4", change: func(b *catalog.BasePolicy) { b.Retention, b.Now = time.Hour, b.Now.Add(31*time.Minute) }, due: true},
 	} {
 		b := &membucket.Bucket{}
 		draw(t, b, noon, c.archive)
-		all, err := (&reader{bucket: &bucket{inner: b}}).lineage(t.Context(), catalogOf(t, b).claims, "t")
+		all, err := (&reader{bucket: &bucket{inner: b}}).lineage(t.Context(), catalogOf(t, b).Claims, "t")
 		if err != nil {
 			t.Fatal(err)
 		}
-		policy := basePolicy{limits: limits{leastCost: 1, leastReplay: 100}, now: time.Now()}
+		policy := catalog.BasePolicy{LeastCost: 1, LeastReplay: 100, Now: time.Now()}
 		if c.change != nil {
 			c.change(&policy)
 		}
-		p := planNewest(all.listed["t"])
-		if exposed, due := p.exposure(), policy.due(all.claims, p); !errors.Is(exposed, c.exposed) || due != c.due {
+		p := catalog.PlanNewest(all.Listed["t"])
+		if exposed, due := p.Exposure(), policy.Due(all.Claims, p); !errors.Is(exposed, c.exposed) || due != c.due {
 			t.Errorf("%s: the exposure is %v, and due is %v", c.archive, exposed, due)
 		}
 	}
@@ -183,7 +184,7 @@ func TestSuccessors(t *testing.T) {
 				time.Sleep(time.Minute)
 			}
 			c := catalogOf(t, b)
-			if got := c.claims.successor(cmp.Or(c.listed["t"], c.claims.contents("t"))); got != want {
+			if got := c.Claims.Successor(cmp.Or(c.Listed["t"], c.Claims.Contents("t"))); got != want {
 				t.Errorf("%s: got %q", drawing, got)
 			}
 		})
@@ -213,10 +214,10 @@ func TestPruneAcrossJoints(t *testing.T) {
 			time.Sleep(90 * time.Hour)
 			put(t, b, "t", began, c.recent)
 			for range 2 { // the second run must find nothing more
-				err := prune(t.Context(), &reader{bucket: &bucket{inner: b}}, catalogOf(t, b).claims.newest["t"], 50*time.Hour)
-				marks := slices.Concat(b.Names(continuedSuffix), b.Names(retiredSuffix), b.Names(doubtSuffix))
+				err := prune(t.Context(), &reader{bucket: &bucket{inner: b}}, catalogOf(t, b).Claims.Newest["t"], 50*time.Hour)
+				marks := slices.Concat(b.Names(catalog.ContinuedSuffix), b.Names(catalog.RetiredSuffix), b.Names(catalog.DoubtSuffix))
 				slices.Sort(marks)
-				if got := strings.ReplaceAll(strings.Join(marks, " "), claimsDir, ""); err != nil || left(t, b) != c.want || got != c.marks {
+				if got := strings.ReplaceAll(strings.Join(marks, " "), catalog.ClaimsDir, ""); err != nil || left(t, b) != c.want || got != c.marks {
 					t.Errorf("%s: %v; left are %q and the marks %q", c.name, err, left(t, b), got)
 				}
 			}
@@ -228,15 +229,15 @@ func TestOldClaimsAreDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
 		draw(t, b, time.Now(), "a: 1 2-4, unused<a@4:, unfinished<a@4: 5?, stranger:, t<a@4: 5-6")
-		b.Write(claimsDir+"t_0_damaged.json", mark)
+		b.Write(catalog.ClaimsDir+"t_0_damaged.json", catalog.Mark)
 		time.Sleep(time.Minute)
 		draw(t, b, time.Now(), "starting<a@4:")
-		own := *catalogOf(t, b).claims.newest["t"]
+		own := *catalogOf(t, b).Claims.Newest["t"]
 		own.Index++
-		if err := errors.Join(own.put(t.Context(), &bucket{inner: b}), prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &own, time.Hour)); err != nil {
+		if err := errors.Join(putClaim(t.Context(), &bucket{inner: b}, &own), prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &own, time.Hour)); err != nil {
 			t.Fatal(err)
 		}
-		if all := catalogOf(t, b).claims; strings.Join(all.open(), " ") != "a starting stranger t unfinished" || len(all.files["t"]) != 1 || !all.has(own.name) {
+		if all := catalogOf(t, b).Claims; strings.Join(all.Open(), " ") != "a starting stranger t unfinished" || len(all.Files["t"]) != 1 || !all.Has(own.Name) {
 			t.Errorf("left are %q", b.Names(".json"))
 		}
 	})
@@ -251,8 +252,8 @@ func TestBaseBeforeDoubtedOne(t *testing.T) {
 		"t: 1 2-4 4 5-6 doubt@3":                     "4 5-6",
 		"a: 1 2-4, t<a@4: 5-6 6 7-8 doubt@7":         "1 2-4 5-6 7-8",
 	} {
-		if p, err := new(restore).choose(t.Context(), drawn(t, drawing, everything), newFlaws()); err != nil || words(p.objects()...) != want {
-			t.Errorf("%s: got %q and %v", drawing, words(p.objects()...), err)
+		if p, err := new(restore).choose(t.Context(), drawn(t, drawing, everything), newFlaws()); err != nil || words(p.Objects()...) != want {
+			t.Errorf("%s: got %q and %v", drawing, words(p.Objects()...), err)
 		}
 	}
 }
@@ -262,12 +263,12 @@ func TestLeaderOvertakesFounder(t *testing.T) {
 		b := &membucket.Bucket{}
 		draw(t, b, noon, "t: 1 2-4")
 		time.Sleep(time.Minute)
-		founder := &claim{Timeline: "b", Origin: origin{Timeline: "t", Point: archive.Point{Revision: 4}}}
-		if err := founder.put(t.Context(), &bucket{inner: b}); err != nil {
+		founder := &catalog.Claim{Timeline: "b", Origin: catalog.Origin{Timeline: "t", Point: archive.Point{Revision: 4}}}
+		if err := putClaim(t.Context(), &bucket{inner: b}, founder); err != nil {
 			t.Fatal(err)
 		}
 		for _, successor := range []string{"b", ""} {
-			if c := catalogOf(t, b); c.claims.successor(c.find("t")) != successor || c.claims.challenged("t") != (successor != "") || len(c.claims.descendants("t")) > 0 {
+			if c := catalogOf(t, b); c.Claims.Successor(c.Find("t")) != successor || c.Claims.Challenged("t") != (successor != "") || len(c.Claims.Descendants("t")) > 0 {
 				t.Errorf("want the successor %q, and no rival", successor)
 			}
 			time.Sleep(time.Minute)

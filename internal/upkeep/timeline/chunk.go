@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -36,27 +37,27 @@ type logReader interface {
 
 // describeChunk returns the chunk that leads from head to the state st. It reads the entries, because the
 // name tells their times.
-func describeChunk(head *object, st store.State, key keyID, log logReader) (*object, error) {
+func describeChunk(head *catalog.Object, st store.State, key catalog.KeyID, log logReader) (*catalog.Object, error) {
 	var entry raft.Log
 	if err := log.GetLog(st.Index, &entry); err != nil {
 		return nil, err
 	}
-	o := newObject(head.timeline, chunk, key, st, &entry)
-	o.first = head.index + 1
-	for i, before := o.first, head.at; i <= o.index; i++ {
+	o := catalog.NewObject(head.Timeline, catalog.Chunk, key, st, &entry)
+	o.First = head.Index + 1
+	for i, before := o.First, head.At; i <= o.Index; i++ {
 		if err := log.GetLog(i, &entry); err != nil {
 			return nil, err
 		}
-		at := timeOf(&entry)
-		o.earliest, o.latest, o.back = min(o.earliest, at), max(o.latest, at), max(o.back, time.Duration(before-at))
-		o.size, before = o.size+int64(len(entry.Data))+entryOverhead, at
+		at := catalog.TimeOf(&entry)
+		o.Earliest, o.Latest, o.Back = min(o.Earliest, at), max(o.Latest, at), max(o.Back, time.Duration(before-at))
+		o.Size, before = o.Size+int64(len(entry.Data))+entryOverhead, at
 	}
-	o.name = o.makeName()
+	o.Name = o.MakeName()
 	return o, nil
 }
 
 // writeChunk writes the entries of o. previous is the seal of the entry before them.
-func writeChunk(w io.Writer, o *object, previous uint64, log logReader) error {
+func writeChunk(w io.Writer, o *catalog.Object, previous uint64, log logReader) error {
 	be, sum := binary.BigEndian, crc32.New(castagnoli)
 	summed := io.MultiWriter(sum, w)
 	write := func(head, data []byte) error {
@@ -65,14 +66,14 @@ func writeChunk(w io.Writer, o *object, previous uint64, log logReader) error {
 		_, err3 := w.Write(sum.Sum(head[:0]))
 		return errors.Join(err1, err2, err3)
 	}
-	head := be.AppendUint64(append(be.AppendUint16([]byte(chunkMagic), uint16(len(o.name))), o.name...), previous)
+	head := be.AppendUint64(append(be.AppendUint16([]byte(chunkMagic), uint16(len(o.Name))), o.Name...), previous)
 	err := write(head, nil)
 	var l raft.Log
-	for i := o.first; i <= o.index && err == nil; i++ {
+	for i := o.First; i <= o.Index && err == nil; i++ {
 		if err := log.GetLog(i, &l); err != nil {
 			return err
 		}
-		head = be.AppendUint32(be.AppendUint64(be.AppendUint64(append(head[:0], byte(l.Type)), l.Term), uint64(timeOf(&l))), uint32(len(l.Data)))
+		head = be.AppendUint32(be.AppendUint64(be.AppendUint64(append(head[:0], byte(l.Type)), l.Term), uint64(catalog.TimeOf(&l))), uint32(len(l.Data)))
 		err = write(head, l.Data)
 	}
 	return err
@@ -82,14 +83,14 @@ func writeChunk(w io.Writer, o *object, previous uint64, log logReader) error {
 type chunkReader struct {
 	previous uint64 // seal of the entry before the first
 
-	o    *object
+	o    *catalog.Object
 	r    *bufio.Reader
 	sum  uint32
 	next uint64
 }
 
-func readChunk(r io.Reader, o *object) (*chunkReader, error) {
-	c := &chunkReader{o: o, r: bufio.NewReaderSize(r, int(min(4*o.size, bufferBytes))), next: o.first}
+func readChunk(r io.Reader, o *catalog.Object) (*chunkReader, error) {
+	c := &chunkReader{o: o, r: bufio.NewReaderSize(r, int(min(4*o.Size, bufferBytes))), next: o.First}
 	head, err := c.read(len(chunkMagic) + 2)
 	if err != nil {
 		return nil, err
@@ -102,7 +103,7 @@ func readChunk(r io.Reader, o *object) (*chunkReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	if name := string(rest[:n]); name != o.name {
+	if name := string(rest[:n]); name != o.Name {
 		return nil, fmt.Errorf("%w: it has the content of %q", kv.ErrCorrupt, name)
 	}
 	c.previous = binary.BigEndian.Uint64(rest[n:])
@@ -137,7 +138,7 @@ func (c *chunkReader) readChecked(n int) ([]byte, error) {
 // each calls fn with every entry, and checks that the chunk ends after the last one.
 func (c *chunkReader) each(fn func(*raft.Log) error) error {
 	be := binary.BigEndian
-	for ; c.next <= c.o.index; c.next++ {
+	for ; c.next <= c.o.Index; c.next++ {
 		head, err := c.read(entryHead)
 		if err != nil {
 			return err
@@ -146,7 +147,7 @@ func (c *chunkReader) each(fn func(*raft.Log) error) error {
 		if n > maxEntryBytes {
 			return fmt.Errorf("%w: entry %d has a length of %d bytes", kv.ErrCorrupt, c.next, n)
 		}
-		l := &raft.Log{Index: c.next, Type: raft.LogType(head[0]), Term: be.Uint64(head[1:]), AppendedAt: unixNanos(be.Uint64(head[9:])).time()}
+		l := &raft.Log{Index: c.next, Type: raft.LogType(head[0]), Term: be.Uint64(head[1:]), AppendedAt: catalog.UnixNanos(be.Uint64(head[9:])).Time()}
 		if l.Data, err = c.readChecked(int(n)); err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -18,17 +19,17 @@ const window = 1 << 20
 // layoutFor returns the version of the claim that must be stored before an object of this format.
 func layoutFor(format kv.Format) int {
 	if format >= command.Format3 {
-		return compressedLayout
+		return catalog.CompressedLayout
 	}
-	return plainLayout
+	return catalog.PlainLayout
 }
 
 // encoder compresses one object at a time. Its zero value is ready for use.
 type encoder struct{ zstd *zstd.Encoder }
 
 // compress calls write with a writer that compresses to w, if the layout of o allows that.
-func (e *encoder) compress(w io.Writer, o *object, write func(io.Writer) error) (err error) {
-	if layoutFor(o.format) < compressedLayout {
+func (e *encoder) compress(w io.Writer, o *catalog.Object, write func(io.Writer) error) (err error) {
+	if layoutFor(o.Format) < catalog.CompressedLayout {
 		return write(w)
 	}
 	if e.zstd == nil {
@@ -69,10 +70,10 @@ func Decompress(r io.Reader) (io.Reader, error) {
 
 // raiseLayout stores own with a higher version if o needs one. The leader's next step does so too, but the format may
 // have been raised since its last one.
-func (u *Uploader) raiseLayout(ctx context.Context, own *claim, o *object) error {
+func (u *Uploader) raiseLayout(ctx context.Context, own *catalog.Claim, o *catalog.Object) error {
 	raised := *own
-	if raised.Version = layoutFor(o.format); raised.Version <= own.Version {
+	if raised.Version = layoutFor(o.Format); raised.Version <= own.Version {
 		return nil
 	}
-	return raised.put(ctx, u.bucket)
+	return putClaim(ctx, u.bucket, &raised)
 }

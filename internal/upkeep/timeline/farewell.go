@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -141,8 +142,8 @@ func (f *Farewell) Err() error {
 	why := cmp.Or(supersededBy(f.u.successor), f.u.lastFailure)
 	// After a crash, only a leader can tell whether the end of the log was applied and acknowledged before.
 	switch last := &f.u.atOpen; {
-	case !shown && (f.u.exposed == errDoubted || f.u.memo.Doubt != 0):
-		return fmt.Errorf("in the archive, %w: %v", errDoubted, cmp.Or(why, errors.New("a new one has not finished")))
+	case !shown && (f.u.exposed == catalog.ErrDoubted || f.u.memo.Doubt != 0):
+		return fmt.Errorf("in the archive, %w: %v", catalog.ErrDoubted, cmp.Or(why, errors.New("a new one has not finished")))
 	case !shown:
 		return fmt.Errorf("the archive lacks writes up to revision %d, or has not shown them: %v", own.state.Revision, cmp.Or(why, errors.New("the member has stopped before that")))
 	case max(own.state.Index, f.u.checkedIndex) < last.Index && own.state.CommandTerm <= last.Term:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
 // A follower looks for a change in the archive once that is older than MaxLoss by firstLook, and then at every
@@ -81,7 +82,7 @@ func (f *follower) judge(now time.Time, end archive.Point, err error) {
 			f.covered = end.Time
 		}
 		f.seen, f.awaited = f.awaited, stop{}
-		f.update(func(*archive.Status) { f.memo.Behind, f.alarm, f.followed = time.Time{}, Alarm{}, end.Revision })
+		f.update(func(*archive.Status) { f.memo.Behind, f.alarm, f.followed = time.Time{}, catalog.Alarm{}, end.Revision })
 	case !now.Before(f.lookAt):
 		f.from = 0
 		if err == nil {
@@ -90,7 +91,7 @@ func (f *follower) judge(now time.Time, end archive.Point, err error) {
 		f.noteLag()
 		f.update(func(*archive.Status) {
 			if err == nil && age >= f.cfg.Archive.MaxLoss+followerGrace {
-				f.alarm = Alarm{fmt.Errorf("the archive that this member sees lacks revision %d after %v", f.awaited.state.Revision, age.Round(time.Second)),
+				f.alarm = catalog.Alarm{fmt.Errorf("the archive that this member sees lacks revision %d after %v", f.awaited.state.Revision, age.Round(time.Second)),
 					"if the leader's archive is fine, this member has another one: give all members the same bucket, or mount the shared directory"}
 			}
 		})
@@ -116,15 +117,15 @@ func (f *follower) look(ctx context.Context, reviews bool) (end archive.Point, e
 	if err != nil {
 		return end, err
 	}
-	own, p := &claim{}, (*plan)(nil)
+	own, p := &catalog.Claim{}, (*catalog.Plan)(nil)
 	x, ok := f.history(false).choose(candidates, f.remembered())
 	if x != nil && ok && x.certain() {
 		own = x.claim
-		f.keys.need(x.tip.chunks, false)
-		if o := x.tip.furthest(); o != nil {
-			end, f.from = o.point(), min(o.index, max(x.proven, 1))
-			f.hold.from(o.index)
-			f.update(func(s *archive.Status) { s.Timeline, f.memo.Timeline = o.timeline, o.timeline })
+		f.keys.need(x.tip.Chunks, false)
+		if o := x.tip.Furthest(); o != nil {
+			end, f.from = o.Point(), min(o.Index, max(x.proven, 1))
+			f.hold.from(o.Index)
+			f.update(func(s *archive.Status) { s.Timeline, f.memo.Timeline = o.Timeline, o.Timeline })
 		}
 	}
 	if !reviews || own.Timeline == "" && f.cfg.Directories() == nil { // a claim may name only directories

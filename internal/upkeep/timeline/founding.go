@@ -6,11 +6,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
 // restored is what a restore leaves in the member's directory.
 type restored struct {
-	origin
+	catalog.Origin
 	// Founding is the first configuration of the restored cluster.
 	Founding []byte `json:"founding,omitempty"`
 }
@@ -33,8 +34,8 @@ type foundedLog struct {
 }
 
 // logAfter returns the log from which the chunks of a timeline with this origin are made.
-func (r restored) logAfter(o origin, log logReader) logReader {
-	if !o.joins() || r.Timeline != o.Timeline || r.Joint != o.Joint {
+func (r restored) logAfter(o catalog.Origin, log logReader) logReader {
+	if !o.Joins() || r.Timeline != o.Timeline || r.Joint != o.Joint {
 		return log
 	}
 	return foundedLog{log, r}

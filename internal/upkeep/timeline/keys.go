@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
 // keyProof proves that a member with RestoreEmpty can read what a restore needs. It reads the beginning of one object for
@@ -20,21 +21,21 @@ type keyProof struct {
 	changed chan struct{}
 
 	mu      sync.Mutex // protects the fields below
-	proven  map[keyID]bool
-	samples map[keyID]*object // for the keys that are needed and not proven
+	proven  map[catalog.KeyID]bool
+	samples map[catalog.KeyID]*catalog.Object // for the keys that are needed and not proven
 }
 
 // need records objects that a restore needs. all is true if it needs no others.
-func (k *keyProof) need(objects []*object, all bool) {
+func (k *keyProof) need(objects []*catalog.Object, all bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	before := len(k.samples)
 	if all || k.samples == nil {
-		k.samples = map[keyID]*object{}
+		k.samples = map[catalog.KeyID]*catalog.Object{}
 	}
 	for _, o := range objects {
-		if !k.proven[o.key] {
-			k.samples[o.key] = o
+		if !k.proven[o.Key] {
+			k.samples[o.Key] = o
 		}
 	}
 	if len(k.samples) != before {
@@ -43,11 +44,11 @@ func (k *keyProof) need(objects []*object, all bool) {
 }
 
 // pending reports whether a restore needs a key other than own that has not been proven.
-func (k *keyProof) pending(own keyID) bool {
+func (k *keyProof) pending(own catalog.KeyID) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for key := range k.samples {
-		if key != own && key != noKey {
+		if key != own && key != catalog.NoKey {
 			return true
 		}
 	}
@@ -78,17 +79,17 @@ func (k *keyProof) try(ctx context.Context) (failed error) {
 			return err
 		})
 		if failed = errors.Join(failed, err); err == nil {
-			k.prove(o.key)
+			k.prove(o.Key)
 		}
 	}
 	return failed
 }
 
-func (k *keyProof) prove(key keyID) {
+func (k *keyProof) prove(key catalog.KeyID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.proven == nil {
-		k.proven = map[keyID]bool{}
+		k.proven = map[catalog.KeyID]bool{}
 	}
 	k.proven[key] = true
 	delete(k.samples, key)
@@ -100,7 +101,7 @@ func decryptsOwn(b *bucket) error {
 		return nil
 	}
 	var sealed bytes.Buffer
-	if err := b.encrypt(&sealed, func(w io.Writer) error { _, err := w.Write(mark); return err }); err != nil {
+	if err := b.encrypt(&sealed, func(w io.Writer) error { _, err := w.Write(catalog.Mark); return err }); err != nil {
 		return err
 	}
 	r, err := b.cipher.Decrypt(&sealed)
@@ -114,9 +115,9 @@ func decryptsOwn(b *bucket) error {
 }
 
 // keyAlarm returns an alarm if the proof has failed for lack of a key.
-func keyAlarm(proof error) Alarm {
+func keyAlarm(proof error) catalog.Alarm {
 	if !errors.Is(proof, errNoKey) {
-		return Alarm{}
+		return catalog.Alarm{}
 	}
-	return Alarm{fmt.Errorf("this member could not restore itself: %w", proof), "give it a secret key for the public ones, with --identity or in Archive.Cipher"}
+	return catalog.Alarm{fmt.Errorf("this member could not restore itself: %w", proof), "give it a secret key for the public ones, with --identity or in Archive.Cipher"}
 }

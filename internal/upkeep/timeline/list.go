@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
 // List describes the timelines of an archive. The one with the newest data is last.
@@ -14,29 +15,29 @@ func List(ctx context.Context, from archive.Bucket) (out []archive.Timeline, err
 	if err != nil {
 		return nil, err
 	}
-	for _, t := range c.timelines {
-		t.dropEmpty()
+	for _, t := range c.Timelines {
+		t.DropEmpty()
 	}
-	c.link()
-	continued := c.continued()
-	for _, t := range c.timelines {
-		stretches, base := t.stretches(), last(t.usableBases())
-		if base == nil && t.parent != nil {
-			base = t.parent.root().base
+	c.Link()
+	continued := c.Continued()
+	for _, t := range c.Timelines {
+		stretches, base := t.Stretches(), catalog.Last(t.UsableBases())
+		if base == nil && t.Parent != nil {
+			base = t.Parent.Root().Base
 		}
-		d := archive.Timeline{Name: t.name, Parent: t.origin.Timeline, Origin: t.origin.Point, Continued: continued[t], Spans: []archive.Span{},
-			Retired: c.claims.retired[t.name], Rivals: c.claims.rivalsOf(t.name),
-			Base: base.point(), ClockJumps: t.clockJumps(), Bytes: t.bytes, Encrypted: cmp.Or(base, t.furthest()).key != noKey}
+		d := archive.Timeline{Name: t.Name, Parent: t.Origin.Timeline, Origin: t.Origin.Point, Continued: continued[t], Spans: []archive.Span{},
+			Retired: c.Claims.Retired[t.Name], Rivals: c.Claims.RivalsOf(t.Name),
+			Base: base.Point(), ClockJumps: t.ClockJumps(), Bytes: t.Bytes, Encrypted: cmp.Or(base, t.Furthest()).Key != catalog.NoKey}
 		for _, s := range stretches {
-			d.Spans = append(d.Spans, s.span())
+			d.Spans = append(d.Spans, s.Span())
 		}
-		if missing := t.missing(stretches); missing != "" {
+		if missing := t.Missing(stretches); missing != "" {
 			d.Problems = append(d.Problems, missing)
-		} else if planNewest(t).doubted() {
-			d.Problems = append(d.Problems, errDoubted.Error())
+		} else if catalog.PlanNewest(t).Doubted() {
+			d.Problems = append(d.Problems, catalog.ErrDoubted.Error())
 		}
-		for _, name := range c.claims.damaged {
-			if strings.HasPrefix(name, claimsDir+t.name) {
+		for _, name := range c.Claims.Damaged {
+			if strings.HasPrefix(name, catalog.ClaimsDir+t.Name) {
 				d.Problems = append(d.Problems, name+" is damaged")
 			}
 		}

@@ -12,31 +12,32 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
 
 // unusableError means that an object is of no use, however often it is read.
 type unusableError struct {
-	object *object
+	object *catalog.Object
 	err    error
 }
 
-func (e *unusableError) Error() string { return fmt.Sprintf("%s: %v", e.object.name, e.err) }
+func (e *unusableError) Error() string { return fmt.Sprintf("%s: %v", e.object.Name, e.err) }
 func (e *unusableError) Unwrap() error { return e.err }
 
 var errNoKey = errors.New("cannot be decrypted")
 
 // opened is an object that is being read.
 type opened struct {
-	object   *object
+	object   *catalog.Object
 	download *download
 	ahead    []byte // its beginning, which has been downloaded already
 	plain    io.Reader
 	err      error // of decryption
 }
 
-func (b *bucket) open(ctx context.Context, o *object) *opened {
-	return &opened{object: o, download: b.get(ctx, o.name)}
+func (b *bucket) open(ctx context.Context, o *catalog.Object) *opened {
+	return &opened{object: o, download: b.get(ctx, o.Name)}
 }
 
 func (o *opened) Read(p []byte) (n int, err error) {
@@ -52,7 +53,7 @@ func (b *bucket) read(o *opened, fn func(io.Reader) error) (err error) {
 	defer o.download.close()
 	o.plain = io.MultiReader(bytes.NewReader(o.ahead), o.download)
 	switch {
-	case o.object.key == noKey:
+	case o.object.Key == catalog.NoKey:
 	case b.cipher == nil:
 		err = fmt.Errorf("%w: no key was given (--identity, or Source.Cipher)", errNoKey)
 	default:
@@ -100,8 +101,8 @@ func (b *bucket) readEntries(o *opened, begin func(*chunkReader) error, fn func(
 }
 
 // entries returns an entryReader.
-func (b *bucket) entries(ctx context.Context) entryReader {
-	return func(o *object, fn func(*raft.Log)) error {
+func (b *bucket) entries(ctx context.Context) catalog.EntryReader {
+	return func(o *catalog.Object, fn func(*raft.Log)) error {
 		return b.readEntries(b.open(ctx, o), func(*chunkReader) error { return nil }, func(l *raft.Log) error {
 			fn(l)
 			return nil
@@ -116,7 +117,7 @@ const (
 )
 
 // openAhead opens the objects one after another, and downloads the beginnings of the next ones meanwhile.
-func (b *bucket) openAhead(ctx context.Context, objects []*object) iter.Seq[*opened] {
+func (b *bucket) openAhead(ctx context.Context, objects []*catalog.Object) iter.Seq[*opened] {
 	return func(yield func(*opened) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		var wg sync.WaitGroup
@@ -133,7 +134,7 @@ func (b *bucket) openAhead(ctx context.Context, objects []*object) iter.Seq[*ope
 				o, done := b.open(ctx, objects[0]), make(chan *opened, 1)
 				queue = append(queue, done)
 				wg.Go(func() {
-					o.ahead = make([]byte, min(o.object.size, aheadBytes))
+					o.ahead = make([]byte, min(o.object.Size, aheadBytes))
 					n, _ := io.ReadFull(o.download, o.ahead) // the next Read returns the same error
 					o.ahead = o.ahead[:n]
 					done <- o

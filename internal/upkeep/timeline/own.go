@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
 // This file finds a cluster's own timeline. Copies of its disks have the same directories and the same lineage, but each
@@ -35,7 +37,7 @@ func (h history) of(index, seal uint64) kinship {
 		return foreign
 	case index == 0 || index > h.applied || h.log.GetLog(index, &entry) != nil:
 		return unknown
-	case sealOf(&entry) == seal:
+	case catalog.SealOf(&entry) == seal:
 		return ours
 	}
 	return foreign
@@ -43,28 +45,25 @@ func (h history) of(index, seal uint64) kinship {
 
 // candidate is a timeline that has been claimed for a member's directories.
 type candidate struct {
-	claim   *claim
-	tip     *contents
+	claim   *catalog.Claim
+	tip     *catalog.Contents
 	is      kinship
-	proven  uint64  // the newest entry that is known to be in both
-	foreign *object // the one that begins earliest, or nil
+	proven  uint64          // the newest entry that is known to be in both
+	foreign *catalog.Object // the one that begins earliest, or nil
 }
-
-// objects returns those of a timeline that a restore may use.
-func (c *contents) objects() []*object { return slices.Concat(c.usableBases(), c.chunks) }
 
 // examine compares a candidate with the log.
 func (h history) examine(x *candidate) {
 	c, tip := x.claim, x.tip
-	if tip.furthest() == nil {
+	if tip.Furthest() == nil {
 		x.is, x.proven = h.of(c.Index, c.Seal), c.Index
 	}
-	for _, o := range tip.objects() {
-		switch is := h.of(o.index, o.seal); {
-		case is == foreign && (x.foreign == nil || o.first < x.foreign.first):
+	for _, o := range tip.Objects() {
+		switch is := h.of(o.Index, o.Seal); {
+		case is == foreign && (x.foreign == nil || o.First < x.foreign.First):
 			x.is, x.foreign = foreign, o
 		case is == ours:
-			x.is, x.proven = max(x.is, ours), max(x.proven, o.index)
+			x.is, x.proven = max(x.is, ours), max(x.proven, o.Index)
 		}
 	}
 }
@@ -73,7 +72,7 @@ func (h history) examine(x *candidate) {
 // is the member's previous result. The cluster must leave that timeline unless ok is true.
 func choose(all []*candidate, remembered string) (x *candidate, ok bool) {
 	// A leader follows the newest claim, so an older one without data has been overruled.
-	all = slices.DeleteFunc(slices.Clone(all), func(x *candidate) bool { return x.tip.furthest() == nil && x.is != ours && x != all[0] })
+	all = slices.DeleteFunc(slices.Clone(all), func(x *candidate) bool { return x.tip.Furthest() == nil && x.is != ours && x != all[0] })
 	for _, y := range all {
 		if y.is == ours && (x == nil || x.unused() && !y.unused() || x.unused() == y.unused() && y.proven > x.proven) {
 			x = y
@@ -96,48 +95,48 @@ func (h history) choose(all []*candidate, remembered string) (x *candidate, ok b
 }
 
 // certain reports whether no later leader will prefer another timeline. The first claim of a new cluster may still be overruled.
-func (x *candidate) certain() bool { return x.tip.furthest() != nil || x.claim.Origin.Timeline != "" }
+func (x *candidate) certain() bool { return x.tip.Furthest() != nil || x.claim.Origin.Timeline != "" }
 
 // unused reports whether nothing speaks for a timeline but its claim.
-func (x *candidate) unused() bool { return x.tip.furthest() == nil && !x.claim.Split }
+func (x *candidate) unused() bool { return x.tip.Furthest() == nil && !x.claim.Split }
 
 // maxTaken keeps a claim below maxClaimBytes.
 const maxTaken = 10_000
 
 // split returns the claim of a timeline that branches off before the first foreign object of x.
-func (h history) split(x *candidate, witnesses []string, term uint64) *claim {
-	c := &claim{Split: true, Origin: origin{Timeline: x.claim.Timeline, Line: x.claim.Origin.Line}, Retention: x.claim.Retention}
-	other := cmp.Or(x.foreign, &object{})
-	for _, o := range x.tip.objects() {
+func (h history) split(x *candidate, witnesses []string, term uint64) *catalog.Claim {
+	c := &catalog.Claim{Split: true, Origin: catalog.Origin{Timeline: x.claim.Timeline, Line: x.claim.Origin.Line}, Retention: x.claim.Retention}
+	other := cmp.Or(x.foreign, &catalog.Object{})
+	for _, o := range x.tip.Objects() {
 		switch {
-		case h.of(o.index, o.seal) != ours:
-		case o.index >= other.first && len(c.Took) < maxTaken:
-			c.Took = append(c.Took, o.seal)
-		case o.index < other.first && o.revision > c.Origin.Revision:
-			c.Origin.Point = o.point()
+		case h.of(o.Index, o.Seal) != ours:
+		case o.Index >= other.First && len(c.Took) < maxTaken:
+			c.Took = append(c.Took, o.Seal)
+		case o.Index < other.First && o.Revision > c.Origin.Revision:
+			c.Origin.Point = o.Point()
 		}
 	}
-	c.Timeline = digest("timeline", witnesses, term, x.claim.Timeline, other.name) // a retry gets the same name, but the copy does not
+	c.Timeline = catalog.Digest("timeline", witnesses, term, x.claim.Timeline, other.Name) // a retry gets the same name, but the copy does not
 	return c
 }
 
 // candidates lists the timelines that have been claimed for these witnesses. Of the one that the member remembers, it leaves
 // out the chunks that end before from.
-func (u *Uploader) candidates(ctx context.Context, all claims, witnesses []string, from uint64) (out []*candidate, err error) {
-	own, remembered := all.of(witnesses), u.remembered()
-	unclaimed := remembered != "" && !all.claimed(remembered) // the archive has lost the claims
+func (u *Uploader) candidates(ctx context.Context, all catalog.Claims, witnesses []string, from uint64) (out []*candidate, err error) {
+	own, remembered := all.Of(witnesses), u.remembered()
+	unclaimed := remembered != "" && !all.Claimed(remembered) // the archive has lost the claims
 	if unclaimed {
-		own = append(own, &claim{Timeline: remembered, Origin: u.restored().origin})
+		own = append(own, &catalog.Claim{Timeline: remembered, Origin: u.restored().Origin})
 	}
 	for _, c := range own {
 		x, after := &candidate{claim: c}, from
 		if c.Timeline != remembered {
 			after = 0
 		}
-		if x.tip, err = u.reader.tip(ctx, all, c.Timeline, after, anyIndex); err != nil {
+		if x.tip, err = u.reader.tip(ctx, all, c.Timeline, after, catalog.AnyIndex); err != nil {
 			return nil, err
 		}
-		if c.name != "" || x.tip.furthest() != nil {
+		if c.Name != "" || x.tip.Furthest() != nil {
 			out = append(out, x)
 		}
 	}

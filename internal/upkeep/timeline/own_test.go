@@ -10,6 +10,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -32,10 +33,10 @@ func TestChoose(t *testing.T) {
 		var all []*candidate
 		for word := range strings.FieldsSeq(c.candidates) {
 			name, is, _ := strings.Cut(word, ":")
-			x := &candidate{claim: &claim{Timeline: name}, tip: &contents{chunks: []*object{{}}}, proven: uint64(strings.Count(is, "+")),
+			x := &candidate{claim: &catalog.Claim{Timeline: name}, tip: &catalog.Contents{Chunks: []*catalog.Object{{}}}, proven: uint64(strings.Count(is, "+")),
 				is: map[string]kinship{"ours": ours, "foreign": foreign}[strings.TrimRight(is, "+-")]}
 			if strings.HasSuffix(is, "-") {
-				x.tip.chunks = nil
+				x.tip.Chunks = nil
 			}
 			all = append(all, x)
 		}
@@ -54,19 +55,19 @@ func TestSplit(t *testing.T) {
 	own, other := logAt(t, 0, 1, 2, 3, 4, 5, 6), logAt(t, 0, 1, 2, 3, 14, 15)
 	_, tip := stored(t, own)
 	_, copied := stored(t, other)
-	tip.chunks = append(tip.chunks, last(copied.chunks))
-	tip.sort()
-	x := &candidate{claim: &claim{Timeline: "t"}, tip: tip}
+	tip.Chunks = append(tip.Chunks, catalog.Last(copied.Chunks))
+	tip.Sort()
+	x := &candidate{claim: &catalog.Claim{Timeline: "t"}, tip: tip}
 	h := history{log: own, applied: 7, complete: true}
-	if h.examine(x); x.is != foreign || x.foreign.index != 6 {
+	if h.examine(x); x.is != foreign || x.foreign.Index != 6 {
 		t.Fatalf("%+v", x)
 	}
 	c := h.split(x, []string{"d"}, 2)
-	if c.Origin.Revision != 4 || !slices.Equal(c.Took, []uint64{last(tip.chunks).seal}) || c.Timeline == "t" {
+	if c.Origin.Revision != 4 || !slices.Equal(c.Took, []uint64{catalog.Last(tip.Chunks).Seal}) || c.Timeline == "t" {
 		t.Errorf("%+v", c)
 	}
 	for name, h := range map[string]history{"lags": {log: own, applied: 4}, "has truncated its log": {log: raft.NewInmemStore(), applied: 7, complete: true}} {
-		if is := h.of(x.foreign.index, x.foreign.seal); is != unknown {
+		if is := h.of(x.foreign.Index, x.foreign.Seal); is != unknown {
 			t.Errorf("a member that %s finds %v", name, is)
 		}
 	}
@@ -104,10 +105,10 @@ func TestBranches(t *testing.T) {
 			putOrigin(t, b, child, o.parent, o.rev)
 		}
 		for name := range strings.FieldsSeq(c.marks) {
-			b.Write(claimsDir+name, mark)
+			b.Write(catalog.ClaimsDir+name, catalog.Mark)
 		}
-		got, err := catalogOf(t, b).branch(archive.Source{Timeline: c.line, Continuations: true})
-		if !errors.Is(err, c.err) || IsEmpty(err) || err == nil && got.name != c.want {
+		got, err := catalogOf(t, b).Branch(archive.Source{Timeline: c.line, Continuations: true})
+		if !errors.Is(err, c.err) || IsEmpty(err) || err == nil && got.Name != c.want {
 			t.Errorf("%+v: got %+v and %v", c, got, err)
 		}
 	}

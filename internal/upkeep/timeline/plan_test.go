@@ -10,6 +10,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -18,49 +19,49 @@ import (
 func put(t *testing.T, b *membucket.Bucket, timeline string, began time.Time, objects string) {
 	for word := range strings.FieldsSeq(objects) {
 		from, to, isChunk := strings.Cut(strings.TrimRight(word, "?!"), "-")
-		o := &object{timeline: timeline, kind: chunk}
+		o := &catalog.Object{Timeline: timeline, Kind: catalog.Chunk}
 		if !isChunk {
-			o.kind, to = base, from
+			o.Kind, to = catalog.Base, from
 		}
 		var errs [2]error
-		o.first, errs[0] = strconv.ParseUint(from, 10, 64)
-		o.index, errs[1] = strconv.ParseUint(to, 10, 64)
+		o.First, errs[0] = strconv.ParseUint(from, 10, 64)
+		o.Index, errs[1] = strconv.ParseUint(to, 10, 64)
 		if err := errors.Join(errs[:]...); err != nil {
 			t.Fatal(err)
 		}
-		o.revision, o.at = kv.Revision(o.index), nanos(began.Add(time.Duration(o.index)*time.Hour))
-		o.earliest, o.latest = o.at, o.at
+		o.Revision, o.At = kv.Revision(o.Index), catalog.Nanos(began.Add(time.Duration(o.Index)*time.Hour))
+		o.Earliest, o.Latest = o.At, o.At
 		if !strings.HasSuffix(word, "!") {
-			b.Write(o.makeName(), mark)
+			b.Write(o.MakeName(), catalog.Mark)
 		}
 		if !isChunk && !strings.HasSuffix(word, "?") {
-			b.Write(o.makeName()+checksumSuffix, mark)
+			b.Write(o.MakeName()+catalog.ChecksumSuffix, catalog.Mark)
 		}
 	}
 }
 
 // putOrigin claims a timeline that was restored from a revision of parent, if that is not "".
 func putOrigin(t *testing.T, b *membucket.Bucket, timeline, parent string, rev kv.Revision) {
-	c := &claim{Timeline: timeline, Term: 1, Origin: origin{Timeline: parent, Point: archive.Point{Revision: rev}}}
-	if err := c.put(t.Context(), &bucket{inner: b}); err != nil {
+	c := &catalog.Claim{Timeline: timeline, Term: 1, Origin: catalog.Origin{Timeline: parent, Point: archive.Point{Revision: rev}}}
+	if err := putClaim(t.Context(), &bucket{inner: b}, c); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // words is the reverse of put.
-func words(objects ...*object) string {
+func words(objects ...*catalog.Object) string {
 	var out []string
 	for _, o := range objects {
-		if o.kind == base {
-			out = append(out, fmt.Sprint(o.index))
+		if o.Kind == catalog.Base {
+			out = append(out, fmt.Sprint(o.Index))
 		} else {
-			out = append(out, fmt.Sprintf("%d-%d", o.first, o.index))
+			out = append(out, fmt.Sprintf("%d-%d", o.First, o.Index))
 		}
 	}
 	return strings.Join(out, " ")
 }
 
-func catalogOf(t *testing.T, b *membucket.Bucket) *catalog {
+func catalogOf(t *testing.T, b *membucket.Bucket) *catalog.Catalog {
 	c, err := readCatalog(t.Context(), &bucket{inner: b}, everything)
 	if err != nil {
 		t.Fatal(err)
@@ -71,18 +72,18 @@ func catalogOf(t *testing.T, b *membucket.Bucket) *catalog {
 // planned returns the timeline and the objects that a restore would read, or why it cannot. Revision 0 is the newest point.
 func planned(t *testing.T, b *membucket.Bucket, timeline string, rev kv.Revision) (string, error) {
 	c, src := catalogOf(t, b), archive.Source{Timeline: timeline, Revision: rev}
-	tip, err := c.branch(src)
+	tip, err := c.Branch(src)
 	if err != nil {
 		return "", err
 	}
-	p, err := planFor(c.lineage(tip), src, nil)
+	p, err := catalog.PlanFor(c.Lineage(tip), src, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if p == nil {
-		return "", noPoint(c.lineage(tip), src, nil)
+		return "", catalog.NoPoint(c.Lineage(tip), src, nil)
 	}
-	return p.timeline.name + ": " + words(append([]*object{p.base}, p.chunks...)...), nil
+	return p.Timeline.Name + ": " + words(append([]*catalog.Object{p.Base}, p.Chunks...)...), nil
 }
 
 func TestPlans(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
 const (
@@ -46,24 +47,24 @@ func (w *writer) startPruning(ctx context.Context) {
 }
 
 // prune does the chores of the leader with the claim own.
-func prune(ctx context.Context, r *reader, own *claim, retention time.Duration) error {
+func prune(ctx context.Context, r *reader, own *catalog.Claim, retention time.Duration) error {
 	e, err := readExpiry(ctx, r, own, retention)
 	if err != nil {
 		return err
 	}
-	todo := e.chores()
-	for _, name := range todo.marks {
-		if err := r.putBytes(ctx, name, mark); err != nil {
+	todo := e.Chores()
+	for _, name := range todo.Marks {
+		if err := r.putBytes(ctx, name, catalog.Mark); err != nil {
 			return err
 		}
 	}
-	if err := r.deleteAll(ctx, todo.delete); err != nil {
+	if err := r.deleteAll(ctx, todo.Delete); err != nil {
 		return err
 	}
-	for _, c := range todo.cuts {
-		chunks, err := chunksUpTo(ctx, r.bucket, c.name, c.index)
+	for _, c := range todo.Cuts {
+		chunks, err := chunksUpTo(ctx, r.bucket, c.Name, c.Index)
 		if err == nil { // the bases go first, so that the archive never offers a point whose chunks are gone
-			err = r.deleteAll(ctx, slices.Concat(c.baseNames(todo.keep), slices.DeleteFunc(chunks, func(name string) bool { return todo.keep[name] }), c.after))
+			err = r.deleteAll(ctx, slices.Concat(c.BaseNames(todo.Keep), slices.DeleteFunc(chunks, func(name string) bool { return todo.Keep[name] }), c.After))
 		}
 		if err != nil {
 			return err
@@ -73,51 +74,51 @@ func prune(ctx context.Context, r *reader, own *claim, retention time.Duration) 
 }
 
 // readExpiry lists what an expiry needs. Of the settled timelines, that is those that may be old enough to go.
-func readExpiry(ctx context.Context, r *reader, own *claim, retention time.Duration) (*expiry, error) {
-	e, found := &expiry{own: own, retention: retention, now: time.Now()}, map[string]*contents{}
+func readExpiry(ctx context.Context, r *reader, own *catalog.Claim, retention time.Duration) (*catalog.Expiry, error) {
+	e, found := &catalog.Expiry{Own: own, Retention: retention, Now: time.Now()}, map[string]*catalog.Contents{}
 	all, err := r.claims(ctx)
 	if err != nil {
 		return nil, err
 	}
-	e.shown, all = all.shows(own), all.withOwn(own)
+	e.Shown, all = all.Shows(own), all.WithOwn(own)
 	// A listing is used again, unless a joint needs an older base than it begins with.
-	get := func(all claims, name string, latestBase uint64) (t *contents, err error) {
+	get := func(all catalog.Claims, name string, latestBase uint64) (t *catalog.Contents, err error) {
 		if t = found[name]; t == nil {
-			t, err = r.tip(ctx, all, name, 0, anyIndex)
+			t, err = r.tip(ctx, all, name, 0, catalog.AnyIndex)
 			found[name] = t
 		}
-		if err == nil && t.baseUpTo(latestBase) != t.baseUpTo(anyIndex) {
+		if err == nil && t.BaseUpTo(latestBase) != t.BaseUpTo(catalog.AnyIndex) {
 			return r.tip(ctx, all, name, 0, latestBase)
 		}
 		return t, err
 	}
-	for _, name := range append(all.claimedWith(func(name string) bool { return !all.settled[name] && name != own.Timeline }), own.Timeline) {
-		lineage := map[string]*contents{}
+	for _, name := range append(all.ClaimedWith(func(name string) bool { return !all.Settled[name] && name != own.Timeline }), own.Timeline) {
+		lineage := map[string]*catalog.Contents{}
 		if all, err = r.ascend(ctx, all, name, get, lineage); err != nil {
 			return nil, err
 		}
-		if c := catalogWith(all, lineage); c.find(name) != nil {
-			if p := planNewest(c.find(name)); p != nil {
-				e.needed = append(e.needed, p)
+		if c := catalog.New(all, lineage); c.Find(name) != nil {
+			if p := catalog.PlanNewest(c.Find(name)); p != nil {
+				e.Needed = append(e.Needed, p)
 			}
 		}
 	}
-	for _, o := range slices.Backward(all.ancestry(own.Timeline)) {
+	for _, o := range slices.Backward(all.Ancestry(own.Timeline)) {
 		if retention < 0 {
 			break
 		}
 		if all, err = r.include(ctx, all, o.Timeline); err != nil {
 			return nil, err
 		}
-		t, err := get(all, o.Timeline, anyIndex)
+		t, err := get(all, o.Timeline, catalog.AnyIndex)
 		if err != nil {
 			return nil, err
 		}
-		if end := t.furthest(); end != nil && end.modified.After(e.now.Add(-retention)) {
+		if end := t.Furthest(); end != nil && end.Modified.After(e.Now.Add(-retention)) {
 			break
 		}
 	}
-	e.c = catalogWith(all, found)
+	e.Catalog = catalog.New(all, found)
 	return e, nil
 }
 
@@ -134,14 +135,14 @@ func (b *bucket) deleteAll(ctx context.Context, names []string) error {
 // server has shown that it lists in order.
 func chunksUpTo(ctx context.Context, b *bucket, timeline string, index uint64) (names []string, err error) {
 	before, later := "", 0
-	err = b.list(ctx, timeline+chunksDir, "", func(listed archive.Object) error {
+	err = b.list(ctx, timeline+catalog.ChunksDir, "", func(listed archive.Object) error {
 		if listed.Name < before {
 			later = math.MinInt
 		}
 		before = listed.Name
-		switch o := parseObject(listed); {
-		case o != nil && o.index <= index:
-			names = append(names, o.name)
+		switch o := catalog.ParseObject(listed); {
+		case o != nil && o.Index <= index:
+			names = append(names, o.Name)
 		case later == orderProof:
 			return errEnough
 		default:

@@ -10,14 +10,15 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/testkit/interrupt"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
 
 // left describes an archive, such as "t: 1 6 2-4 5-7".
 func left(t *testing.T, b *membucket.Bucket) string {
 	var out []string
-	for _, c := range catalogOf(t, b).timelines {
-		out = append(out, c.name+": "+words(slices.Concat(c.bases, c.chunks)...))
+	for _, c := range catalogOf(t, b).Timelines {
+		out = append(out, c.Name+": "+words(slices.Concat(c.Bases, c.Chunks)...))
 	}
 	return strings.Join(out, ", ")
 }
@@ -52,7 +53,7 @@ func TestPrune(t *testing.T) {
 			time.Sleep(10 * time.Hour)
 			if c.parent != "" {
 				put(t, b, "parent", began, c.parent)
-				if err := (&claim{Timeline: "parent", Term: 1, Retention: c.parentKeeps}).put(t.Context(), &bucket{inner: b}); err != nil {
+				if err := putClaim(t.Context(), &bucket{inner: b}, &catalog.Claim{Timeline: "parent", Term: 1, Retention: c.parentKeeps}); err != nil {
 					t.Fatal(err)
 				}
 				putOrigin(t, b, "t", "parent", c.from)
@@ -61,7 +62,7 @@ func TestPrune(t *testing.T) {
 			time.Sleep(90 * time.Hour)
 			put(t, b, "t", began, c.recent)
 			time.Sleep(c.wait)
-			if err := prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &claim{Timeline: "t", Term: 1}, 50*time.Hour); err != nil || left(t, b) != c.want {
+			if err := prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &catalog.Claim{Timeline: "t", Term: 1}, 50*time.Hour); err != nil || left(t, b) != c.want {
 				t.Errorf("%s: %v; left are %q, want %q", c.name, err, left(t, b), c.want)
 			}
 		})
@@ -94,15 +95,15 @@ func TestRunsAgain(t *testing.T) {
 			interrupt.Sweep(t, 1, func(t *testing.T, steps *interrupt.Steps) interrupt.Job {
 				b, began := &membucket.Bucket{}, time.Now()
 				time.Sleep(10 * time.Hour)
-				var from origin
+				var from catalog.Origin
 				for _, a := range append(slices.Clone(c.ancestors), ancestor{name: "t", objects: c.old, keeps: keeps}) {
 					put(t, b, a.name, began, a.objects)
 					for term := range uint64(2) {
-						if err := (&claim{Timeline: a.name, Term: term + 1, Retention: a.keeps, Origin: from}).put(t.Context(), &bucket{inner: b}); err != nil {
+						if err := putClaim(t.Context(), &bucket{inner: b}, &catalog.Claim{Timeline: a.name, Term: term + 1, Retention: a.keeps, Origin: from}); err != nil {
 							t.Fatal(err)
 						}
 					}
-					from = origin{Timeline: a.name, Point: archive.Point{Revision: a.end}}
+					from = catalog.Origin{Timeline: a.name, Point: archive.Point{Revision: a.end}}
 				}
 				time.Sleep(90 * time.Hour)
 				put(t, b, "t", began, "8-99")
@@ -118,10 +119,10 @@ func TestRunsAgain(t *testing.T) {
 							}
 							return membucket.None
 						})
-						return prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &claim{Timeline: "t", Term: 2}, keeps)
+						return prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &catalog.Claim{Timeline: "t", Term: 2}, keeps)
 					},
 					Between: func() {
-						if s := catalogOf(t, b).find("t").stretches(); len(s) != 1 || s[0].end().index != 99 {
+						if s := catalogOf(t, b).Find("t").Stretches(); len(s) != 1 || s[0].End().Index != 99 {
 							t.Errorf("after the interruption, left are %q", left(t, b))
 						}
 						if _, err := planned(t, b, "", 0); err != nil {
@@ -134,7 +135,7 @@ func TestRunsAgain(t *testing.T) {
 					},
 					Data: func() map[string]string {
 						var claimed []string
-						for _, c := range catalogOf(t, b).claims.list {
+						for _, c := range catalogOf(t, b).Claims.List {
 							claimed = append(claimed, c.Timeline)
 						}
 						slices.Sort(claimed)

@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -24,59 +24,59 @@ import (
 // reader lists an archive and reads its claims. It is safe for concurrent use.
 type reader struct {
 	*bucket
-	latest atomic.Pointer[claims] // the result of index, which rarely changes
-	based  sync.Map               // the names of timelines with a joint that have had a base
+	latest atomic.Pointer[catalog.Claims] // the result of index, which rarely changes
+	based  sync.Map                       // the names of timelines with a joint that have had a base
 
 	mu    sync.Mutex
-	known map[string]*claim // by name; a claim never changes
+	known map[string]*catalog.Claim // by name; a claim never changes
 }
 
 // index lists the claims. If the whole bucket is missing, the error matches fs.ErrNotExist.
-func (r *reader) index(ctx context.Context) (claims, error) {
+func (r *reader) index(ctx context.Context) (catalog.Claims, error) {
 	before := r.latest.Load()
 	if before == nil {
-		before = new(indexClaims(nil))
+		before = new(catalog.IndexClaims(nil))
 	}
-	listed := make([]archive.Object, 0, len(before.listed)+1)
-	err := r.list(ctx, claimsDir, "", func(o archive.Object) error {
+	listed := make([]archive.Object, 0, len(before.Listed)+1)
+	err := r.list(ctx, catalog.ClaimsDir, "", func(o archive.Object) error {
 		listed = append(listed, o)
 		return nil
 	})
-	if sortByName(listed); slices.Equal(listed, before.listed) {
+	if catalog.SortByName(listed); slices.Equal(listed, before.Listed) {
 		return *before, err
 	}
-	all := indexClaims(listed)
+	all := catalog.IndexClaims(listed)
 	r.latest.Store(&all)
 	return all, err
 }
 
 // claims is like index, and reads the claims of the open timelines.
-func (r *reader) claims(ctx context.Context) (claims, error) {
+func (r *reader) claims(ctx context.Context) (catalog.Claims, error) {
 	all, err := r.index(ctx)
 	if err != nil {
 		return all, err
 	}
 	r.mu.Lock()
-	maps.DeleteFunc(r.known, func(name string, _ *claim) bool { return !all.has(name) })
+	maps.DeleteFunc(r.known, func(name string, _ *catalog.Claim) bool { return !all.Has(name) })
 	r.mu.Unlock()
-	return r.include(ctx, all, all.open()...)
+	return r.include(ctx, all, all.Open()...)
 }
 
 // include returns all with the claims of further timelines.
-func (r *reader) include(ctx context.Context, all claims, timelines ...string) (claims, error) {
-	timelines = slices.DeleteFunc(slices.Clone(timelines), func(name string) bool { return all.read[name] || !all.claimed(name) })
+func (r *reader) include(ctx context.Context, all catalog.Claims, timelines ...string) (catalog.Claims, error) {
+	timelines = slices.DeleteFunc(slices.Clone(timelines), func(name string) bool { return all.Read[name] || !all.Claimed(name) })
 	if len(timelines) == 0 {
 		return all, nil
 	}
 	var files []archive.Object
 	for _, name := range timelines {
-		files = append(files, all.files[name]...)
+		files = append(files, all.Files[name]...)
 	}
 	type result struct {
-		claim *claim
+		claim *catalog.Claim
 		err   error
 	}
-	var list []*claim
+	var list []*catalog.Claim
 	var damaged []string
 	for some := range slices.Chunk(files, aheadObjects) {
 		for i, got := range wait.All(some, func(o archive.Object) (got result) {
@@ -93,12 +93,12 @@ func (r *reader) include(ctx context.Context, all claims, timelines ...string) (
 			}
 		}
 	}
-	return all.with(timelines, list, damaged), nil
+	return all.With(timelines, list, damaged), nil
 }
 
 var errDamagedClaim = errors.New("the claim is damaged")
 
-func (r *reader) claim(ctx context.Context, name string) (*claim, error) {
+func (r *reader) claim(ctx context.Context, name string) (*catalog.Claim, error) {
 	r.mu.Lock()
 	c := r.known[name]
 	r.mu.Unlock()
@@ -107,77 +107,74 @@ func (r *reader) claim(ctx context.Context, name string) (*claim, error) {
 	}
 	d := r.get(ctx, name)
 	defer d.close()
-	content, err := io.ReadAll(io.LimitReader(d, maxClaimBytes))
-	switch c = (&claim{name: name}); {
+	content, err := io.ReadAll(io.LimitReader(d, catalog.MaxClaimBytes))
+	switch c = (&catalog.Claim{Name: name}); {
 	case err != nil:
 		return nil, err
-	case json.Unmarshal(content, c) != nil || c.nameFor(content) != name:
+	case json.Unmarshal(content, c) != nil || c.NameFor(content) != name:
 		return nil, errDamagedClaim
-	case c.Version > jointLayout:
-		return nil, fmt.Errorf("%w: %s has version %d, but this release supports %d", kv.ErrFormatTooNew, name, c.Version, jointLayout)
+	case c.Version > catalog.JointLayout:
+		return nil, fmt.Errorf("%w: %s has version %d, but this release supports %d", kv.ErrFormatTooNew, name, c.Version, catalog.JointLayout)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.known == nil {
-		r.known = map[string]*claim{}
+		r.known = map[string]*catalog.Claim{}
 	}
 	r.known[name] = c
 	return c, nil
 }
 
-// anyIndex puts no limit on the base that a plan begins with.
-const anyIndex = math.MaxUint64
-
 // tip lists all bases of a timeline. Of its chunks, it lists those that end at from or later, and after the newest base up
 // to the index latestBase.
-func (r *reader) tip(ctx context.Context, all claims, timeline string, from, latestBase uint64) (*contents, error) {
-	if from == 0 && all.originOf(timeline).joins() {
-		if t, err := r.withoutBase(ctx, all.contents(timeline)); t != nil || err != nil {
+func (r *reader) tip(ctx context.Context, all catalog.Claims, timeline string, from, latestBase uint64) (*catalog.Contents, error) {
+	if from == 0 && all.OriginOf(timeline).Joins() {
+		if t, err := r.withoutBase(ctx, all.Contents(timeline)); t != nil || err != nil {
 			return t, err
 		}
 	}
-	t := all.contents(timeline)
-	if err := r.list(ctx, timeline+basesDir, "", t.add); err != nil {
+	t := all.Contents(timeline)
+	if err := r.list(ctx, timeline+catalog.BasesDir, "", t.Add); err != nil {
 		return nil, err
 	}
-	t.sort()
-	t.dropEmpty()
-	if b := t.baseUpTo(latestBase); b != nil {
-		from = max(from, b.index+1)
+	t.Sort()
+	t.DropEmpty()
+	if b := t.BaseUpTo(latestBase); b != nil {
+		from = max(from, b.Index+1)
 	}
-	err := r.list(ctx, timeline+chunksDir, chunksFrom(timeline, from), t.add)
-	t.sort()
-	t.dropEmpty()
+	err := r.list(ctx, timeline+catalog.ChunksDir, catalog.ChunksFrom(timeline, from), t.Add)
+	t.Sort()
+	t.DropEmpty()
 	return t, err
 }
 
 // withoutBase fills t with a single listing. It returns nil if the timeline has a base, because most chunks may then be needless.
-func (r *reader) withoutBase(ctx context.Context, t *contents) (*contents, error) {
-	if _, based := r.based.Load(t.name); based {
+func (r *reader) withoutBase(ctx context.Context, t *catalog.Contents) (*catalog.Contents, error) {
+	if _, based := r.based.Load(t.Name); based {
 		return nil, nil
 	}
-	err := r.list(ctx, t.name+"/", "", func(o archive.Object) error {
-		if t.add(o); len(t.checksums) > 0 {
+	err := r.list(ctx, t.Name+"/", "", func(o archive.Object) error {
+		if t.Add(o); len(t.Checksums) > 0 {
 			return errEnough
 		}
 		return nil
 	})
-	if len(t.checksums) > 0 {
-		r.based.Store(t.name, true)
+	if len(t.Checksums) > 0 {
+		r.based.Store(t.Name, true)
 		return nil, err
 	}
-	t.sort()
-	t.dropEmpty()
+	t.Sort()
+	t.DropEmpty()
 	return t, err
 }
 
 // source returns at least what reader.tip would, with a from of 0.
-type source func(all claims, timeline string, latestBase uint64) (*contents, error)
+type source func(all catalog.Claims, timeline string, latestBase uint64) (*catalog.Contents, error)
 
 // ascend adds a timeline to found, with the ancestors that its newest point needs.
-func (r *reader) ascend(ctx context.Context, all claims, timeline string, get source, found map[string]*contents) (_ claims, err error) {
+func (r *reader) ascend(ctx context.Context, all catalog.Claims, timeline string, get source, found map[string]*catalog.Contents) (_ catalog.Claims, err error) {
 	passed := map[string]bool{}
-	for latestBase := uint64(anyIndex); !passed[timeline]; {
+	for latestBase := uint64(catalog.AnyIndex); !passed[timeline]; {
 		if all, err = r.include(ctx, all, timeline); err != nil {
 			return all, err
 		}
@@ -185,24 +182,24 @@ func (r *reader) ascend(ctx context.Context, all claims, timeline string, get so
 		if err != nil {
 			return all, err
 		}
-		if found[timeline], passed[timeline] = t, true; t.origin.joins() && t.baseUpTo(latestBase) == nil {
-			timeline, latestBase = t.origin.Timeline, t.origin.Joint.latestBase()
+		if found[timeline], passed[timeline] = t, true; t.Origin.Joins() && t.BaseUpTo(latestBase) == nil {
+			timeline, latestBase = t.Origin.Timeline, t.Origin.Joint.LatestBase()
 		}
 	}
 	return all, nil
 }
 
 // lineage returns a catalog with what the newest point of one timeline needs.
-func (r *reader) lineage(ctx context.Context, all claims, timeline string) (*catalog, error) {
-	found := map[string]*contents{}
-	all, err := r.ascend(ctx, all, timeline, func(all claims, name string, latestBase uint64) (*contents, error) {
+func (r *reader) lineage(ctx context.Context, all catalog.Claims, timeline string) (*catalog.Catalog, error) {
+	found := map[string]*catalog.Contents{}
+	all, err := r.ascend(ctx, all, timeline, func(all catalog.Claims, name string, latestBase uint64) (*catalog.Contents, error) {
 		t, err := r.tip(ctx, all, name, 0, latestBase)
 		if errors.Is(err, fs.ErrNotExist) {
-			return all.contents(name), nil
+			return all.Contents(name), nil
 		}
 		return t, err
 	}, found)
-	return catalogWith(all, found), err
+	return catalog.New(all, found), err
 }
 
 // listing has the objects of a whole archive, by the first part of their names.
@@ -227,38 +224,38 @@ const (
 )
 
 // catalog returns the catalog that a restore goes by.
-func (r *reader) catalog(ctx context.Context, l listing, d depth) (_ *catalog, err error) {
-	all := indexClaims(l[strings.TrimSuffix(claimsDir, "/")])
-	wanted := func(name string) bool { return d == everything || !all.settled[name] }
-	if all, err = r.include(ctx, all, all.claimedWith(wanted)...); err != nil {
+func (r *reader) catalog(ctx context.Context, l listing, d depth) (_ *catalog.Catalog, err error) {
+	all := catalog.IndexClaims(l[strings.TrimSuffix(catalog.ClaimsDir, "/")])
+	wanted := func(name string) bool { return d == everything || !all.Settled[name] }
+	if all, err = r.include(ctx, all, all.ClaimedWith(wanted)...); err != nil {
 		return nil, err
 	}
-	found := map[string]*contents{}
-	get := func(all claims, name string, _ uint64) (*contents, error) {
+	found := map[string]*catalog.Contents{}
+	get := func(all catalog.Claims, name string, _ uint64) (*catalog.Contents, error) {
 		if found[name] != nil {
 			return found[name], nil
 		}
-		t := all.contents(name)
+		t := all.Contents(name)
 		for _, o := range l[name] {
-			t.add(o)
+			t.Add(o)
 		}
-		t.sort()
+		t.Sort()
 		return t, nil
 	}
 	for name := range l {
-		if wanted(name) && found[name] == nil && name+"/" != claimsDir {
+		if wanted(name) && found[name] == nil && name+"/" != catalog.ClaimsDir {
 			if all, err = r.ascend(ctx, all, name, get, found); err != nil {
 				return nil, err
 			}
 		}
 	}
-	c := catalogWith(all, found)
-	c.trustUnverified()
+	c := catalog.New(all, found)
+	c.TrustUnverified()
 	return c, nil
 }
 
 // readCatalog lists a whole archive.
-func readCatalog(ctx context.Context, b *bucket, d depth) (*catalog, error) {
+func readCatalog(ctx context.Context, b *bucket, d depth) (*catalog.Catalog, error) {
 	r := &reader{bucket: b}
 	l, err := r.listing(ctx)
 	if err != nil {
@@ -270,7 +267,7 @@ func readCatalog(ctx context.Context, b *bucket, d depth) (*catalog, error) {
 // hasData reports whether a timeline has a base or a chunk.
 func (r *reader) hasData(ctx context.Context, timeline string) (found bool, err error) {
 	err = r.list(ctx, timeline+"/", "", func(o archive.Object) error {
-		if found = parseObject(o) != nil; found {
+		if found = catalog.ParseObject(o) != nil; found {
 			return errEnough
 		}
 		return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -29,7 +30,7 @@ func Restore(ctx context.Context, cfg datadir.Config, src archive.Source) (archi
 
 // RestoreOwn is like Restore, for a member with RestoreEmpty. It may add a base to the archive.
 func RestoreOwn(ctx context.Context, cfg datadir.Config, own archive.Config) (archive.Restored, error) {
-	r := &restore{src: sourceOf(own), into: cfg.Rebuild, warn: warnTo(cfg.Logger), writes: true}
+	r := &restore{src: catalog.SourceOf(own), into: cfg.Rebuild, warn: warnTo(cfg.Logger), writes: true}
 	err := r.run(ctx)
 	return r.reached, err
 }
@@ -41,19 +42,14 @@ func Verify(ctx context.Context, cfg datadir.Config, src archive.Source) (archiv
 	switch err := r.run(ctx); {
 	case err != nil || flaw == nil:
 		return r.reached, err
-	case errors.Is(flaw, errDoubted):
+	case errors.Is(flaw, catalog.ErrDoubted):
 		return r.reached, fmt.Errorf("%w: %v can be restored, but %v", kv.ErrCorrupt, r.reached.Point, flaw)
 	}
 	return r.reached, fmt.Errorf("%w: %v can be restored, but only by avoiding %v", kv.ErrCorrupt, r.reached.Point, flaw)
 }
 
 // IsEmpty reports whether an error of Restore means that the archive was listed, and that no cluster has used it.
-func IsEmpty(err error) bool { return errors.Is(err, errNoData) }
-
-// sourceOf returns what a member with RestoreEmpty restores.
-func sourceOf(cfg archive.Config) archive.Source {
-	return archive.Source{Bucket: cfg.Bucket, Cipher: cfg.Cipher, Timeline: cfg.Timeline, Continuations: true}
-}
+func IsEmpty(err error) bool { return errors.Is(err, catalog.ErrNoData) }
 
 func warnTo(log *slog.Logger) func(error) {
 	return func(err error) { log.Warn("the restore has met a problem in the archive", "error", err) }
@@ -69,7 +65,7 @@ type restore struct {
 	bucket *bucket
 	// These are the results.
 	reached archive.Restored
-	origin  origin
+	origin  catalog.Origin
 	reach   datadir.Reach
 }
 
@@ -82,14 +78,14 @@ func (r *restore) run(ctx context.Context) error {
 		return err
 	}
 	d, flaws := everything, newFlaws()
-	if wantsNewest(r.src) {
+	if catalog.WantsNewest(r.src) {
 		d = newestOnly
 	}
 	c, err := in.catalog(ctx, listed, d)
 	for err == nil {
-		var p *plan
+		var p *catalog.Plan
 		if p, err = r.choose(ctx, c, flaws); p != nil {
-			err = r.follow(ctx, c, p, flaws.first == nil && !p.doubted())
+			err = r.follow(ctx, c, p, flaws.first == nil && !p.Doubted())
 		}
 		unusable, ok := errors.AsType[*unusableError](err)
 		switch {
@@ -112,19 +108,19 @@ func (r *restore) run(ctx context.Context) error {
 }
 
 // choose returns a plan that avoids the flaws.
-func (r *restore) choose(ctx context.Context, c *catalog, f *flaws) (*plan, error) {
-	c.avoid(f.names())
-	tip, err := c.branch(r.src)
+func (r *restore) choose(ctx context.Context, c *catalog.Catalog, f *flaws) (*catalog.Plan, error) {
+	c.Avoid(f.names())
+	tip, err := c.Branch(r.src)
 	if err != nil {
 		return nil, err
 	}
-	p, err := planFor(c.lineage(tip), r.src, r.bucket.entries(ctx))
+	p, err := catalog.PlanFor(c.Lineage(tip), r.src, r.bucket.entries(ctx))
 	if err == nil && p == nil {
-		err = noPoint(c.lineage(tip), r.src, f.first)
+		err = catalog.NoPoint(c.Lineage(tip), r.src, f.first)
 	}
-	if err == nil && f.first == nil && wantsNewest(r.src) && p.doubted() { // the base before it is more likely to be right
-		c.avoid(map[string]bool{p.root().base.name: true})
-		if older := planNewest(tip); older != nil && !older.replacedBy(p.root().base) {
+	if err == nil && f.first == nil && catalog.WantsNewest(r.src) && p.Doubted() { // the base before it is more likely to be right
+		c.Avoid(map[string]bool{p.Root().Base.Name: true})
+		if older := catalog.PlanNewest(tip); older != nil && !older.ReplacedBy(p.Root().Base) {
 			p = older
 		}
 	}
@@ -139,10 +135,10 @@ const mostBases = 8
 
 // flaws are the objects that a restore avoids.
 type flaws struct {
-	first    *unusableError
+	first    error
 	unusable map[string]bool
 	// The chunk suspect has had another hash chain after each of these bases.
-	suspect *object
+	suspect *catalog.Object
 	bases   map[string]bool
 }
 
@@ -156,17 +152,17 @@ func (f *flaws) names() map[string]bool {
 
 // add records why the plan p has failed. If a hash chain does not match, the base is the first suspect, because a wrong
 // value in it shows only when an entry uses it. p may be nil.
-func (f *flaws) add(e *unusableError, p *plan, warn func(error)) {
-	if f.first = cmp.Or(f.first, e); p == nil || !errors.Is(e, errOtherChain) {
-		f.unusable[e.object.name] = true
+func (f *flaws) add(e *unusableError, p *catalog.Plan, warn func(error)) {
+	if f.first = cmp.Or(f.first, error(e)); p == nil || !errors.Is(e, errOtherChain) {
+		f.unusable[e.object.Name] = true
 		warn(e)
 		return
 	}
-	base := p.root().base
-	if f.suspect, f.bases[base.name] = cmp.Or(f.suspect, e.object), true; len(f.bases) == mostBases {
+	base := p.Root().Base
+	if f.suspect, f.bases[base.Name] = cmp.Or(f.suspect, e.object), true; len(f.bases) == mostBases {
 		f.acquitBases()
 	}
-	warn(fmt.Errorf("%s or %w", base.name, e))
+	warn(fmt.Errorf("%s or %w", base.Name, e))
 }
 
 // acquitBases blames the suspect once no base is left to try. It returns false if there is none.
@@ -174,58 +170,58 @@ func (f *flaws) acquitBases() bool {
 	if f.suspect == nil {
 		return false
 	}
-	f.unusable[f.suspect.name], f.suspect = true, nil
+	f.unusable[f.suspect.Name], f.suspect = true, nil
 	clear(f.bases)
 	return true
 }
 
 // dropUndecryptable marks the newest bases as unusable until the cipher has a key for one, so that no
 // error offers points that need another key.
-func (r *restore) dropUndecryptable(ctx context.Context, c *catalog, f *flaws) {
-	tip, _ := c.branch(r.src)
-	for _, t := range c.lineage(tip) {
-		for _, o := range slices.Backward(t.usableBases()) {
+func (r *restore) dropUndecryptable(ctx context.Context, c *catalog.Catalog, f *flaws) {
+	tip, _ := c.Branch(r.src)
+	for _, t := range c.Lineage(tip) {
+		for _, o := range slices.Backward(t.UsableBases()) {
 			if !errors.Is(r.bucket.read(r.bucket.open(ctx, o), func(io.Reader) error { return nil }), errNoKey) {
 				return
 			}
-			f.unusable[o.name] = true
+			f.unusable[o.Name] = true
 		}
 	}
 }
 
 // follow fills the target by one plan. Unless that is sound, the restored cluster gets no joint: its own plan would lead
 // through the objects that this one has avoided.
-func (r *restore) follow(ctx context.Context, c *catalog, p *plan, sound bool) error {
+func (r *restore) follow(ctx context.Context, c *catalog.Catalog, p *catalog.Plan, sound bool) error {
 	return r.into(func(dir string, o store.Options) (datadir.Rebuilt, error) {
-		out, end, err := p.replay(ctx, r.bucket, dir, o)
+		out, end, err := replayPlan(ctx, p, r.bucket, dir, o)
 		if err != nil {
 			return out, err
 		}
 		st := out.State.State()
-		if own := c.claims.newest[p.timeline.name]; p.parent != nil && own != nil {
+		if own := c.Claims.Newest[p.Timeline.Name]; p.Parent != nil && own != nil {
 			copy(out.Source.Cluster[:], own.Cluster)
 		}
-		r.reached = archive.Restored{Timeline: p.timeline.name, Cluster: out.Source.Cluster, ClockJumps: p.timeline.clockJumps(),
-			Point: archive.Point{Revision: st.Revision, Time: end.at.time()}}
-		r.origin, r.reach = origin{Timeline: p.timeline.name, Point: r.reached.Point}, c.reach(time.Now())
+		r.reached = archive.Restored{Timeline: p.Timeline.Name, Cluster: out.Source.Cluster, ClockJumps: p.Timeline.ClockJumps(),
+			Point: archive.Point{Revision: st.Revision, Time: end.at.Time()}}
+		r.origin, r.reach = catalog.Origin{Timeline: p.Timeline.Name, Point: r.reached.Point}, c.Reach(time.Now())
 		if st.Format() >= command.Format4 && sound {
 			r.origin.Joint = end.applied
 		}
-		if wantsNewest(r.src) {
+		if catalog.WantsNewest(r.src) {
 			if r.src.Continuations {
 				r.origin.Line = r.src.Timeline
 			}
-			if p.doubted() {
-				r.warn(errDoubted)
+			if p.Doubted() {
+				r.warn(catalog.ErrDoubted)
 			}
 		}
-		if r.writes && len(p.legs()) >= baseJoints { // short lives collect no garbage, and each founding adds files to the next base
+		if r.writes && len(p.Legs()) >= catalog.BaseJoints { // short lives collect no garbage, and each founding adds files to the next base
 			brief, cancel := context.WithTimeout(ctx, tidyPatience)
 			defer cancel()
 			out.State.Reclaim(brief, usualGarbage) // a failure that matters stops the state
 		}
-		if r.writes && sound && len(p.legs()) > mostJoints {
-			if err := r.bucket.putRestored(ctx, p.end(), out.State, out.Source.Cluster); err != nil {
+		if r.writes && sound && len(p.Legs()) > catalog.MostJoints {
+			if err := r.bucket.putRestored(ctx, p.End(), out.State, out.Source.Cluster); err != nil {
 				r.warn(fmt.Errorf("add a base: %w", err))
 			}
 		}

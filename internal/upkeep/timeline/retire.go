@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -16,16 +17,16 @@ func Retire(ctx context.Context, in archive.Bucket, names []string) error {
 		return err
 	}
 	for _, name := range names {
-		if err := c.knows(name); err != nil {
+		if err := c.Knows(name); err != nil {
 			return err
 		}
-		c.claims.retired[name] = true
+		c.Claims.Retired[name] = true
 	}
-	if len(c.timelines) > 0 && len(c.branches()) == 0 {
+	if len(c.Timelines) > 0 && len(c.Branches()) == 0 {
 		return fmt.Errorf("%w: no branch would be left to restore; if another cluster has just begun one, wait for its first base", kv.ErrInvalidArgument)
 	}
 	for _, name := range names {
-		if err := b.putBytes(ctx, retiredName(name), mark); err != nil {
+		if err := b.putBytes(ctx, catalog.RetiredName(name), catalog.Mark); err != nil {
 			return err
 		}
 	}
@@ -38,12 +39,12 @@ func Reinstate(ctx context.Context, in archive.Bucket, names []string) error {
 	c, err := readCatalog(ctx, b, everything)
 	for _, name := range names {
 		if err == nil {
-			err = c.knows(name)
+			err = c.Knows(name)
 		}
 	}
 	for _, name := range names {
 		if err == nil {
-			err = b.delete(ctx, retiredName(name))
+			err = b.delete(ctx, catalog.RetiredName(name))
 		}
 	}
 	return err

@@ -6,23 +6,24 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
 // review lists what a restore of the cluster's newest point would read, and returns that plan, which may be nil. It also
 // delivers the member's doubt. own is the cluster's claim, which a listing may not show yet.
-func (u *Uploader) review(ctx context.Context, own *claim) (*catalog, *plan, error) {
+func (u *Uploader) review(ctx context.Context, own *catalog.Claim) (*catalog.Catalog, *catalog.Plan, error) {
 	all, _ := u.knownClaims()
-	c, err := u.reader.lineage(ctx, all.withOwn(own), own.Timeline)
+	c, err := u.reader.lineage(ctx, all.WithOwn(own), own.Timeline)
 	if err != nil {
 		return nil, nil, err
 	}
-	t := c.listed[own.Timeline]
-	p, doubt := planNewest(t), u.doubt()
-	if t.doubt < doubt && (p == nil || p.root().base.index <= doubt) {
-		if err := u.bucket.putBytes(ctx, doubtName(t.name, doubt), mark); err != nil {
+	t := c.Listed[own.Timeline]
+	p, doubt := catalog.PlanNewest(t), u.doubt()
+	if t.Doubt < doubt && (p == nil || p.Root().Base.Index <= doubt) {
+		if err := u.bucket.putBytes(ctx, catalog.DoubtName(t.Name, doubt), catalog.Mark); err != nil {
 			return nil, nil, err
 		}
-		t.doubt = doubt
+		t.Doubt = doubt
 	}
 	u.update(func(*archive.Status) { u.told = max(u.told, doubt) })
 	return c, p, nil
@@ -30,16 +31,16 @@ func (u *Uploader) review(ctx context.Context, own *claim) (*catalog, *plan, err
 
 // conclude publishes what follows from the plan for the cluster's newest point. p is nil if there is none, or if the
 // cluster's writes cannot follow it.
-func (u *Uploader) conclude(own *claim, p *plan) {
+func (u *Uploader) conclude(own *catalog.Claim, p *catalog.Plan) {
 	if p != nil {
-		u.keys.need(p.objects(), true)
+		u.keys.need(p.Objects(), true)
 	}
 	u.update(func(*archive.Status) {
-		if u.exposed = p.exposure(); p != nil && p.root().base.index > u.memo.Doubt {
+		if u.exposed = p.Exposure(); p != nil && p.Root().Base.Index > u.memo.Doubt {
 			u.memo.Doubt = 0
 		}
 		u.excusedUntil = time.Time{}
-		restored := own.Origin.Timeline != "" && !own.Origin.joins() && !own.Split
+		restored := own.Origin.Timeline != "" && !own.Origin.Joins() && !own.Split
 		u.unbased, u.looked = p == nil && (u.unbased || restored && !u.looked), true
 	})
 }

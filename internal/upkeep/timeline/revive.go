@@ -14,6 +14,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/store"
 )
 
@@ -42,13 +43,13 @@ func (r *Reviver) Revive(ctx context.Context, waits func(error)) (*store.Store, 
 		}
 		waits(why)
 	}
-	for pause, silence := time.Second, Silence; ; pause = min(2*pause, longestRevivePause) {
+	for pause, silence := time.Second, catalog.Silence; ; pause = min(2*pause, longestRevivePause) {
 		state, err := r.attempt(ctx, s, silence, tell)
 		if err == nil || ctx.Err() != nil {
 			return state, err
 		}
 		if errors.Is(err, errAlive) { // two groups of founders must not keep meeting
-			silence = Silence + rand.N(Silence)
+			silence = catalog.Silence + rand.N(catalog.Silence)
 		}
 		failed = Unrestored(err)
 		r.Logger.Warn("could not restore from the archive", "error", err)
@@ -64,13 +65,13 @@ func (r *Reviver) Revive(ctx context.Context, waits func(error)) (*store.Store, 
 func (r *Reviver) Used(ctx context.Context) (used bool, err error) {
 	in := &reader{bucket: &bucket{inner: r.Archive.Bucket}}
 	all, err := in.index(ctx)
-	for _, name := range slices.Concat(all.open(), slices.Collect(maps.Keys(all.settled))) {
+	for _, name := range slices.Concat(all.Open(), slices.Collect(maps.Keys(all.Settled))) {
 		if err == nil && !used {
 			used, err = in.hasData(ctx, name)
 		}
 	}
-	if err == nil && !used && !IsEmpty(all.withoutData()) {
-		err = all.withoutData()
+	if err == nil && !used && !IsEmpty(all.WithoutData()) {
+		err = all.WithoutData()
 	}
 	if err != nil {
 		return false, Unrestored(err)
@@ -91,7 +92,7 @@ func (r *Reviver) attempt(ctx context.Context, s *listener, silence time.Duratio
 	case err != nil:
 		return nil, err
 	case used:
-		if err := checkBranch(ctx, s.bucket, sourceOf(r.Archive)); err != nil {
+		if err := checkBranch(ctx, s.bucket, catalog.SourceOf(r.Archive)); err != nil {
 			return nil, err
 		}
 	default: // a cluster may leave its first sign before its claim
@@ -103,19 +104,19 @@ func (r *Reviver) attempt(ctx context.Context, s *listener, silence time.Duratio
 		return nil, err
 	}
 	waits(errors.New("it is restoring from the archive"))
-	job := &restore{src: sourceOf(r.Archive), warn: warnTo(r.Logger), writes: true, into: func(build datadir.Build) (err error) {
+	job := &restore{src: catalog.SourceOf(r.Archive), warn: warnTo(r.Logger), writes: true, into: func(build datadir.Build) (err error) {
 		state, err = r.Prepare(build)
 		return err
 	}}
-	next := &claim{Witnesses: []string{witness(r.Directory)}, Retention: r.Archive.Retention}
+	next := &catalog.Claim{Witnesses: []string{catalog.Witness(r.Directory)}, Retention: r.Archive.Retention}
 	err = s.exclusively(ctx, func(ctx context.Context) error {
 		if err := job.run(ctx); err != nil {
 			return err
 		}
 		// Whichever member leads first, it continues the timeline. The index prefers this claim to those of earlier attempts.
-		next.Timeline = digest("timeline", next.Witnesses, job.origin.Timeline, job.origin.Revision, job.origin.Joint)
+		next.Timeline = catalog.Digest("timeline", next.Witnesses, job.origin.Timeline, job.origin.Revision, job.origin.Joint)
 		next.Origin, next.Reach, next.Index = job.origin, job.reach, job.origin.Joint.Index
-		return next.put(ctx, s.bucket)
+		return putClaim(ctx, s.bucket, next)
 	})
 	switch {
 	case IsEmpty(err):
@@ -123,10 +124,10 @@ func (r *Reviver) attempt(ctx context.Context, s *listener, silence time.Duratio
 	case err == nil:
 		r.Logger.Info("restored from the archive", "timeline", job.reached.Timeline, "revision", job.reached.Revision, "time", job.reached.Time)
 		return state, nil
-	case next.name != "": // it would keep a living member without a leader from archiving
+	case next.Name != "": // it would keep a living member without a leader from archiving
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		s.bucket.delete(ctx, next.name) // if this fails, that cluster's next leader overtakes it
+		s.bucket.delete(ctx, next.Name) // if this fails, that cluster's next leader overtakes it
 	}
 	if state != nil {
 		err = errors.Join(err, r.Discard(state))
@@ -141,7 +142,7 @@ func checkBranch(ctx context.Context, b *bucket, src archive.Source) (refusal er
 		if err != nil {
 			return err
 		}
-		if _, refusal = c.branch(src); refusal == nil {
+		if _, refusal = c.Branch(src); refusal == nil {
 			break
 		}
 	}

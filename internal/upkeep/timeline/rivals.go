@@ -10,6 +10,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
 // This file notices rivals: clusters that write into the same archive while this one runs. It needs no clock, because it
@@ -22,9 +23,9 @@ const censusAfter = 10 * time.Minute
 // rivalWatch is what a leader has seen of the other timelines.
 type rivalWatch struct {
 	*Uploader
-	all      claims               // of the previous look
-	tips     map[string]*contents // as of the latest listing of each; nil before the first look
-	appeared map[string]bool      // the timelines that have been claimed since the first look
+	all      catalog.Claims               // of the previous look
+	tips     map[string]*catalog.Contents // as of the latest listing of each; nil before the first look
+	appeared map[string]bool              // the timelines that have been claimed since the first look
 	// Timelines that are at rest are listed again at allAt. The time between those listings doubles.
 	allAt    time.Time
 	allEvery time.Duration
@@ -56,8 +57,8 @@ func (w *rivalWatch) look(ctx context.Context, own string) error {
 	if err != nil {
 		return err
 	}
-	marked, err := w.markRivals(ctx, all, own, append(all.descendants(own), catalogWith(all, tips).moved(w.tips, w.appeared, own)...))
-	alarm := catalogWith(marked, tips).alarm(own, w.cfg.Archive)
+	marked, err := w.markRivals(ctx, all, own, append(all.Descendants(own), catalog.New(all, tips).Moved(w.tips, w.appeared, own)...))
+	alarm := catalog.New(marked, tips).Alarm(own, w.cfg.Archive)
 	w.update(func(*archive.Status) { w.alarm = alarm })
 	if err == nil {
 		w.all, w.tips = all, tips
@@ -66,17 +67,17 @@ func (w *rivalWatch) look(ctx context.Context, own string) error {
 }
 
 // others returns the timelines that a restore would look at: the open ones, and those that have data without a claim.
-func (w *rivalWatch) others(ctx context.Context, all claims) ([]string, error) {
+func (w *rivalWatch) others(ctx context.Context, all catalog.Claims) ([]string, error) {
 	var unclaimed []string
 	for name, t := range w.tips {
-		if t.furthest() != nil {
+		if t.Furthest() != nil {
 			unclaimed = append(unclaimed, name)
 		}
 	}
 	if w.cfg.Archive.RestoreEmpty && !time.Now().Before(w.censusAt) {
 		found := map[string]bool{}
 		err := w.bucket.list(ctx, "", "", func(o archive.Object) error {
-			if name, _, _ := strings.Cut(o.Name, "/"); !found[name] && !all.claimed(name) && strings.Count(o.Name, "/") > 1 {
+			if name, _, _ := strings.Cut(o.Name, "/"); !found[name] && !all.Claimed(name) && strings.Count(o.Name, "/") > 1 {
 				found[name], unclaimed = true, append(unclaimed, name)
 			}
 			return nil
@@ -86,37 +87,37 @@ func (w *rivalWatch) others(ctx context.Context, all claims) ([]string, error) {
 		}
 		w.censusAt = time.Now().Add(longestPruneInterval)
 	}
-	names := append(all.open(), slices.DeleteFunc(unclaimed, func(name string) bool { return all.claimed(name) || all.settled[name] })...)
+	names := append(all.Open(), slices.DeleteFunc(unclaimed, func(name string) bool { return all.Claimed(name) || all.Settled[name] })...)
 	slices.Sort(names)
 	return slices.Compact(names), nil
 }
 
 // readTips returns the contents of own and of these timelines. It takes those of the plan from the writer's check, and those at
 // rest from the previous look, unless they are due.
-func (w *rivalWatch) readTips(ctx context.Context, all claims, own string, names []string) (tips map[string]*contents, err error) {
-	if !all.sameNames(w.all) {
+func (w *rivalWatch) readTips(ctx context.Context, all catalog.Claims, own string, names []string) (tips map[string]*catalog.Contents, err error) {
+	if !all.SameNames(w.all) {
 		w.allAt, w.allEvery = time.Time{}, checkInterval
 	}
 	due, branches := !time.Now().Before(w.allAt), map[string]bool{}
-	for _, t := range catalogWith(all, w.tips).branches() {
-		branches[t.name] = true
+	for _, t := range catalog.New(all, w.tips).Branches() {
+		branches[t.Name] = true
 	}
-	tips = map[string]*contents{own: cmp.Or(w.lineageOf(own), all.contents(own))}
+	tips = map[string]*catalog.Contents{own: cmp.Or(w.lineageOf(own), all.Contents(own))}
 	for _, name := range names {
 		before := w.tips[name]
-		if w.tips != nil && all.claimed(name) && !w.all.claimed(name) && before == nil {
+		if w.tips != nil && all.Claimed(name) && !w.all.Claimed(name) && before == nil {
 			w.appeared[name] = true
 		}
-		ancestor := before != nil && all.continues(own, before)
-		active := !ancestor && branches[name] || w.appeared[name] && before != nil && before.furthest() == nil
+		ancestor := before != nil && all.Continues(own, before)
+		active := !ancestor && branches[name] || w.appeared[name] && before != nil && before.Furthest() == nil
 		switch checked := w.lineageOf(name); {
 		case name == own:
 		case checked != nil:
 			tips[name] = checked
-		case before != nil && (all.retired[name] || !due && !active):
+		case before != nil && (all.Retired[name] || !due && !active):
 			tips[name] = before
 		default:
-			if tips[name], err = w.reader.tip(ctx, all, name, 0, anyIndex); err != nil {
+			if tips[name], err = w.reader.tip(ctx, all, name, 0, catalog.AnyIndex); err != nil {
 				return nil, err
 			}
 		}
@@ -128,13 +129,13 @@ func (w *rivalWatch) readTips(ctx context.Context, all claims, own string, names
 }
 
 // markRivals records that own has these rivals. It returns the claims with them, even if that fails.
-func (u *Uploader) markRivals(ctx context.Context, all claims, own string, rivals []string) (_ claims, err error) {
-	all.rivals = maps.Clone(all.rivals)
+func (u *Uploader) markRivals(ctx context.Context, all catalog.Claims, own string, rivals []string) (_ catalog.Claims, err error) {
+	all.Rivals = maps.Clone(all.Rivals)
 	for _, name := range rivals {
-		if p := pairOf(own, name); !all.rivals[p] && !all.retired[name] && !all.retired[own] {
-			if all.rivals[p] = true; err == nil {
+		if p := catalog.PairOf(own, name); !all.Rivals[p] && !all.Retired[name] && !all.Retired[own] {
+			if all.Rivals[p] = true; err == nil {
 				u.cfg.Logger.Warn("another cluster writes into the archive", "timeline", own, "rival", name)
-				err = u.bucket.putBytes(ctx, p.markName(), mark)
+				err = u.bucket.putBytes(ctx, p.MarkName(), catalog.Mark)
 			}
 		}
 	}
@@ -149,7 +150,7 @@ func (u *Uploader) markSuccessors(ctx context.Context) {
 	}
 	all, err := u.claims(ctx)
 	if err == nil {
-		_, err = u.markRivals(ctx, all, s.Timeline, all.descendants(s.Timeline))
+		_, err = u.markRivals(ctx, all, s.Timeline, all.Descendants(s.Timeline))
 	}
 	u.report(ctx, rivalTask, err)
 }

@@ -8,16 +8,11 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
 
 // This file tells the member's verdict what the uploader has seen.
-
-// Alarm is a reason why a restore would not give this cluster's data, and that needs an operator.
-type Alarm struct {
-	Err    error // nil if there is none
-	Advice string
-}
 
 // view is what a member has concluded from its latest looks at the archive.
 type view struct {
@@ -28,27 +23,27 @@ type view struct {
 	// unbased is true for a cluster that was restored without a joint, until it has had a base. looked is true once the member
 	// has tried to find that out.
 	unbased, looked bool
-	alarm           Alarm
-	pile            Alarm  // of signs of life
-	told            uint64 // the member's doubt, as far as the archive has it
-	successor       string // see claims.successor; only a member without a leader looks for one
+	alarm           catalog.Alarm
+	pile            catalog.Alarm // of signs of life
+	told            uint64        // the member's doubt, as far as the archive has it
+	successor       string        // see claims.successor; only a member without a leader looks for one
 	// lineage has the contents of the timelines that the plan crosses, as the latest complete check has listed them.
-	lineage map[string]*contents
+	lineage map[string]*catalog.Contents
 }
 
 // firstView returns what a member may assume until it has looked at the archive.
-func firstView(m memo, o origin) view {
+func firstView(m memo, o catalog.Origin) view {
 	fresh := m.Timeline == ""
-	v := view{wasExposed: m.Exposed, unbased: m.Unbased || fresh && o.Timeline != "" && !o.joins(), looked: !fresh || o.Timeline != ""}
-	if m.Exposed || fresh && !o.joins() { // a restore has just read the way to its joint
-		v.exposed = errUnchecked
+	v := view{wasExposed: m.Exposed, unbased: m.Unbased || fresh && o.Timeline != "" && !o.Joins(), looked: !fresh || o.Timeline != ""}
+	if m.Exposed || fresh && !o.Joins() { // a restore has just read the way to its joint
+		v.exposed = catalog.ErrUnchecked
 	}
 	return v
 }
 
 // Report is what a member's verdict needs beside the Status.
 type Report struct {
-	Alarm Alarm
+	Alarm catalog.Alarm
 	// Exposed is why a restore would not give this cluster's data, until the cluster has dealt with that by itself.
 	Exposed error
 	// Withholds is true if the member must not be ready yet.
@@ -72,11 +67,11 @@ func (u *Uploader) Report() Report {
 	switch {
 	case r.Exposed != nil:
 	case u.memo.Doubt != 0 || u.cfg.Dir.HasDiffered():
-		r.Exposed = errDoubted
+		r.Exposed = catalog.ErrDoubted
 	case u.done.at.Before(u.basedAt) && u.lag() > u.cfg.Archive.MaxLoss: // the grace is only for outages
-		r.Exposed = errBacklog
+		r.Exposed = catalog.ErrBacklog
 	case leads && (!u.status.Uploading || u.done.state.Revision < u.inherited && u.errs[uploadTask] == nil): // it cannot know how old the missing writes are
-		r.Exposed = errNewLeader
+		r.Exposed = catalog.ErrNewLeader
 	case unproven && u.cfg.Archive.RestoreEmpty:
 		r.Exposed = errors.New("this member has not tried its keys on the archive yet")
 	}
@@ -93,13 +88,13 @@ func supersededBy(timeline string) error {
 }
 
 // worstAlarm must be called with u.mu held.
-func (u *Uploader) worstAlarm() Alarm {
-	for _, a := range []Alarm{u.alarm, keyAlarm(u.errs[proofTask]), u.pile} {
+func (u *Uploader) worstAlarm() catalog.Alarm {
+	for _, a := range []catalog.Alarm{u.alarm, keyAlarm(u.errs[proofTask]), u.pile} {
 		if a.Err != nil {
 			return a
 		}
 	}
-	return Alarm{}
+	return catalog.Alarm{}
 }
 
 // Status does not block.
@@ -118,7 +113,7 @@ func (u *Uploader) Status() archive.Status {
 }
 
 // lineageOf returns a timeline of the plan as the latest whole check has listed it, or nil.
-func (u *Uploader) lineageOf(timeline string) *contents {
+func (u *Uploader) lineageOf(timeline string) *catalog.Contents {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.lineage[timeline]

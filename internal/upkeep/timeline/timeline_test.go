@@ -13,6 +13,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -33,29 +34,29 @@ func logAt(t *testing.T, seconds ...int) raft.LogStore {
 }
 
 // stored returns a timeline with a base at the first entry, and chunks of three entries.
-func stored(t *testing.T, log raft.LogStore) (*membucket.Bucket, *contents) {
+func stored(t *testing.T, log raft.LogStore) (*membucket.Bucket, *catalog.Contents) {
 	b := &membucket.Bucket{}
 	var first raft.Log
 	if err := log.GetLog(1, &first); err != nil {
 		t.Fatal(err)
 	}
-	head := newObject("t", base, noKey, store.State{Index: 1, Revision: 1}, &first)
-	b.Write(head.makeName(), []byte{})
-	b.Write(head.makeName()+checksumSuffix, []byte{})
-	for end, _ := log.LastIndex(); head.index < end; {
-		index := min(head.index+3, end)
-		o, err := describeChunk(head, store.State{Index: index, Revision: kv.Revision(index)}, noKey, log)
+	head := catalog.NewObject("t", catalog.Base, catalog.NoKey, store.State{Index: 1, Revision: 1}, &first)
+	b.Write(head.MakeName(), []byte{})
+	b.Write(head.MakeName()+catalog.ChecksumSuffix, []byte{})
+	for end, _ := log.LastIndex(); head.Index < end; {
+		index := min(head.Index+3, end)
+		o, err := describeChunk(head, store.State{Index: index, Revision: kv.Revision(index)}, catalog.NoKey, log)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var content bytes.Buffer
-		if err := writeChunk(&content, o, head.seal, log); err != nil {
+		if err := writeChunk(&content, o, head.Seal, log); err != nil {
 			t.Fatal(err)
 		}
-		b.Write(o.name, content.Bytes())
+		b.Write(o.Name, content.Bytes())
 		head = o
 	}
-	c, err := (&reader{bucket: &bucket{inner: b}}).tip(t.Context(), indexClaims(nil), "t", 0, anyIndex)
+	c, err := (&reader{bucket: &bucket{inner: b}}).tip(t.Context(), catalog.IndexClaims(nil), "t", 0, catalog.AnyIndex)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,12 +76,12 @@ func TestTimesWithWrongClocks(t *testing.T) {
 	} {
 		b, contents := stored(t, logAt(t, c.seconds...))
 		for second, want := range c.want {
-			p, err := planTime(contents, nanos(noon.Add(time.Duration(second)*time.Second)), (&bucket{inner: b}).entries(t.Context()))
-			if err != nil || p == nil && want != 0 || p != nil && p.index != want {
+			p, err := catalog.PlanTime(contents, catalog.Nanos(noon.Add(time.Duration(second)*time.Second)), (&bucket{inner: b}).entries(t.Context()))
+			if err != nil || p == nil && want != 0 || p != nil && p.Index != want {
 				t.Errorf("%s: second %d gives %+v with the error %v, want entry %d", name, second, p, err, want)
 			}
 		}
-		if jumps := contents.clockJumps(); len(jumps) != c.jumps || c.jumps > 0 && jumps[0].Back < (year-100)*time.Second {
+		if jumps := contents.ClockJumps(); len(jumps) != c.jumps || c.jumps > 0 && jumps[0].Back < (year-100)*time.Second {
 			t.Errorf("%s: the jumps are %v", name, jumps)
 		}
 	}
@@ -88,7 +89,7 @@ func TestTimesWithWrongClocks(t *testing.T) {
 
 func TestEveryDamageOfChunkIsFound(t *testing.T) {
 	b, c := stored(t, logAt(t, 0, 1, 2, 3))
-	o := c.chunks[0]
+	o := c.Chunks[0]
 	read := func(content []byte) error {
 		r, err := readChunk(bytes.NewReader(content), o)
 		if err != nil {
@@ -96,13 +97,13 @@ func TestEveryDamageOfChunkIsFound(t *testing.T) {
 		}
 		return r.each(func(*raft.Log) error { return nil })
 	}
-	if err := read(b.Read(o.name)); err != nil {
+	if err := read(b.Read(o.Name)); err != nil {
 		t.Fatal(err)
 	}
-	for i := range int(o.size) {
-		flipped := b.Read(o.name)
+	for i := range int(o.Size) {
+		flipped := b.Read(o.Name)
 		flipped[i] ^= 0x80
-		for _, err := range []error{read(flipped), read(b.Read(o.name)[:i])} {
+		for _, err := range []error{read(flipped), read(b.Read(o.Name)[:i])} {
 			if !errors.Is(err, kv.ErrCorrupt) && !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Errorf("damage at byte %d: %v", i, err)
 			}
@@ -111,14 +112,14 @@ func TestEveryDamageOfChunkIsFound(t *testing.T) {
 }
 
 func TestNames(t *testing.T) {
-	want := &object{timeline: "t", kind: chunk, key: 0xf1, first: 9, index: 123456, revision: 77, format: 2, chain: 1 << 63, seal: 0xe1,
-		at: 50, earliest: 20, latest: 90, back: 70, nonce: 0xabc,
-		name: "t/log/0000000000000012/00000000000000123456_9_77_2_50_30_40_70_8000000000000000_00000000000000e1_000000f1_00000abc.chunk.enc"}
-	if got := parseObject(archive.Object{Name: want.name}); !reflect.DeepEqual(got, want) {
+	want := &catalog.Object{Timeline: "t", Kind: catalog.Chunk, Key: 0xf1, First: 9, Index: 123456, Revision: 77, Format: 2, Chain: 1 << 63, Seal: 0xe1,
+		At: 50, Earliest: 20, Latest: 90, Back: 70, Nonce: 0xabc,
+		Name: "t/log/0000000000000012/00000000000000123456_9_77_2_50_30_40_70_8000000000000000_00000000000000e1_000000f1_00000abc.chunk.enc"}
+	if got := catalog.ParseObject(archive.Object{Name: want.Name}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	for _, name := range []string{"", "t", "t/log/notes.txt", want.name + "~", "x/" + want.name, want.name[:40]} {
-		if o := parseObject(archive.Object{Name: name}); o != nil {
+	for _, name := range []string{"", "t", "t/log/notes.txt", want.Name + "~", "x/" + want.Name, want.Name[:40]} {
+		if o := catalog.ParseObject(archive.Object{Name: name}); o != nil {
 			t.Errorf("%q is taken for %+v", name, o)
 		}
 	}
@@ -128,9 +129,9 @@ func TestNames(t *testing.T) {
 func TestChunkOfAnotherLogIsRefused(t *testing.T) {
 	b, c := stored(t, logAt(t, 0, 1, 2, 3))
 	for _, index := range []uint64{1, 2} {
-		r := &replay{plan: &plan{}, index: index, seal: 42}
+		r := &replay{plan: &catalog.Plan{}, index: index, seal: 42}
 		in := &bucket{inner: b}
-		if err := r.chunk(t.Context(), in, in.open(t.Context(), c.chunks[0])); !errors.Is(err, errForeign) {
+		if err := r.chunk(t.Context(), in, in.open(t.Context(), c.Chunks[0])); !errors.Is(err, errForeign) {
 			t.Errorf("after entry %d: %v", index, err)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
@@ -80,7 +81,7 @@ type Uploader struct {
 	bucket     *bucket
 	baseBucket *bucket
 	reader     *reader
-	key        keyID
+	key        catalog.KeyID
 	limits     limits
 	interval   time.Duration
 	stops      stops
@@ -108,8 +109,8 @@ type Uploader struct {
 	basedAt      time.Time // when a base has last been listed that no chunks could accompany
 	view
 	memo     memo
-	known    claims    // from the latest listing
-	listedAt time.Time // when that began
+	known    catalog.Claims // from the latest listing
+	listedAt time.Time      // when that began
 }
 
 // task is a kind of work, named by what a failure of it means.
@@ -129,8 +130,8 @@ const (
 func New(cfg Config) *Uploader {
 	u := &Uploader{cfg: cfg, bucket: &bucket{inner: cfg.Archive.Bucket, cipher: cfg.Archive.Cipher}, interval: cfg.Archive.MaxLoss / 5 * 2,
 		limits: limits{chunk: 4 << 20, hold: 1 << 30, leastCost: 32 << 10, leastReplay: 256 << 20},
-		wake:   make(chan struct{}, 1), errs: map[task]error{}, known: indexClaims(nil)}
-	u.baseBucket, u.key = &bucket{inner: u.bucket.inner, cipher: u.bucket.cipher, slow: baseDoublings}, keyOf(cfg.Archive.Cipher)
+		wake:   make(chan struct{}, 1), errs: map[task]error{}, known: catalog.IndexClaims(nil)}
+	u.baseBucket, u.key = &bucket{inner: u.bucket.inner, cipher: u.bucket.cipher, slow: baseDoublings}, catalog.KeyOf(cfg.Archive.Cipher)
 	u.reader, u.keys = &reader{bucket: u.bucket}, keyProof{bucket: u.bucket, changed: make(chan struct{}, 1)}
 	if cfg.SmallPieces {
 		u.limits = limits{chunk: 4 << 10, hold: 64 << 10, leastCost: 4 << 10, leastReplay: 64 << 10}
@@ -143,7 +144,7 @@ func New(cfg Config) *Uploader {
 	if last, err := cfg.Log.LastIndex(); err == nil && last > 1 && cfg.Log.GetLog(last, &u.atOpen) == nil {
 		u.atOpen.Data = nil
 	}
-	u.view = firstView(u.memo, u.restored().origin)
+	u.view = firstView(u.memo, u.restored().Origin)
 	return u
 }
 
@@ -227,16 +228,16 @@ func (u *Uploader) standIn(ctx context.Context) {
 // witnesses returns what a claim records about the cluster. It is empty until this member knows one.
 func (u *Uploader) witnesses() (out []string) {
 	for _, id := range u.cfg.Directories() {
-		out = append(out, witness(id))
+		out = append(out, catalog.Witness(id))
 	}
 	if lineage := u.cfg.State.State().Lineage(); lineage != [16]byte{} {
-		out = append(out, witness(lineage))
+		out = append(out, catalog.Witness(lineage))
 	}
 	return out
 }
 
 // claims is like reader.claims, but accepts a bucket that has not been created yet.
-func (u *Uploader) claims(ctx context.Context) (claims, error) {
+func (u *Uploader) claims(ctx context.Context) (catalog.Claims, error) {
 	began := time.Now()
 	all, err := u.reader.claims(ctx)
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
@@ -248,7 +249,7 @@ func (u *Uploader) claims(ctx context.Context) (claims, error) {
 	return all, err
 }
 
-func (u *Uploader) knownClaims() (all claims, listedAt time.Time) {
+func (u *Uploader) knownClaims() (all catalog.Claims, listedAt time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.known, u.listedAt

@@ -14,6 +14,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -31,25 +32,25 @@ type writer struct {
 	encoder    encoder       // for chunks
 	claimed    chan struct{} // wakes watchRivals
 
-	claim   *claim    // nil until the archive has been read
-	claimAt time.Time // when it was stored
-	log     logReader // of the claim's timeline
+	claim   *catalog.Claim // nil until the archive has been read
+	claimAt time.Time      // when it was stored
+	log     logReader      // of the claim's timeline
 	// plan is the way to the newest point, as far as listings have shown it. It is nil if only a new base can go on.
-	plan *plan
+	plan *catalog.Plan
 	sent []sent // the chunks after it
 	// head is the object that the next chunk continues, unless plan is nil. uploaded is the state there, or zero if this writer
 	// does not know it.
-	head     *object
+	head     *catalog.Object
 	uploaded stop
 	examined map[string]bool // the names of objects that are known not to be foreign
 	// missed is true from a listing that has lacked an object until the writer has looked again.
 	missed bool
 
-	stepHead atomic.Pointer[object] // head after the latest step, for the base in progress
-	awaited  atomic.Uint64          // the index of that base, which the chunks must reach even if nothing has changed
-	stepped  chan struct{}          // receives a value after each step
+	stepHead atomic.Pointer[catalog.Object] // head after the latest step, for the base in progress
+	awaited  atomic.Uint64                  // the index of that base, which the chunks must reach even if nothing has changed
+	stepped  chan struct{}                  // receives a value after each step
 
-	basing     chan *object // receives the outcome of the base in progress, nil for a failure; nil if there is none
+	basing     chan *catalog.Object // receives the outcome of the base in progress, nil for a failure; nil if there is none
 	cancelBase func()
 	pruning    chan struct{}
 	pruneAt    time.Time
@@ -65,7 +66,7 @@ func (u *Uploader) write(ctx context.Context, term uint64) {
 	ctx, cancel := context.WithCancel(ctx)
 	inherited := u.stops.newest().state.Revision
 	u.update(func(s *archive.Status) {
-		*s, u.alarm, u.inherited = archive.Status{Uploading: w.leads(), Gaps: s.Gaps}, Alarm{}, inherited
+		*s, u.alarm, u.inherited = archive.Status{Uploading: w.leads(), Gaps: s.Gaps}, catalog.Alarm{}, inherited
 		if u.done = (stop{at: w.began}); !u.memo.Behind.IsZero() && u.memo.Behind.Before(w.began) {
 			u.done.at = u.memo.Behind
 		}
@@ -109,7 +110,7 @@ func (w *writer) end() {
 		if w.lag() > 0 { // the member may soon lead again
 			w.memo.Behind = w.done.at
 		}
-		*s, w.alarm, w.pile, w.lineage = archive.Status{Timeline: s.Timeline, Gaps: s.Gaps}, Alarm{}, Alarm{}, nil
+		*s, w.alarm, w.pile, w.lineage = archive.Status{Timeline: s.Timeline, Gaps: s.Gaps}, catalog.Alarm{}, catalog.Alarm{}, nil
 		if !w.stopping.Load() {
 			w.checked, w.successor = stop{}, ""
 		}
@@ -127,7 +128,7 @@ func (w *writer) step(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	all, _ := w.knownClaims()
-	if w.collect(); w.claim != nil && all.retired[w.claim.Timeline] {
+	if w.collect(); w.claim != nil && all.Retired[w.claim.Timeline] {
 		w.reset()
 	}
 	if g := w.cfg.Generation(); g != w.generation && w.leads() { // it has been repaired
@@ -163,24 +164,24 @@ func (w *writer) step(ctx context.Context) (more bool, err error) {
 func (w *writer) keepUp(ctx context.Context, works bool) error {
 	all, _ := w.knownClaims()
 	st := w.cfg.State.State()
-	policy := basePolicy{key: w.key, format: st.Format(), retention: w.cfg.Archive.Retention, limits: w.limits, now: time.Now()}
+	policy := catalog.BasePolicy{Key: w.key, Format: st.Format(), Retention: w.cfg.Archive.Retention, LeastCost: w.limits.leastCost, LeastReplay: w.limits.leastReplay, Now: time.Now()}
 	switch {
 	case w.basing != nil:
-	case !policy.due(all.withOwn(w.claim), w.plan):
+	case !policy.Due(all.WithOwn(w.claim), w.plan):
 		w.report(ctx, baseTask, nil) // one that has failed may have turned out to be unnecessary
 	case w.cfg.Failing.Pause(string(baseTask)) > 0:
 	default:
-		if w.plan != nil && st.Index <= w.plan.timeline.doubt { // a base of this state would be in doubt, too
+		if w.plan != nil && st.Index <= w.plan.Timeline.Doubt { // a base of this state would be in doubt, too
 			if _, err := w.cfg.Node.Append(ctx, command.Alone(&command.Op{Kind: command.Epoch, Member: []byte(w.cfg.ID)})); err != nil {
 				return err
 			}
 		}
 		w.startBase(ctx)
 	}
-	if w.pruning == nil && w.plan != nil && w.plan.end().kind != inherited && works && !time.Now().Before(w.pruneAt) {
+	if w.pruning == nil && w.plan != nil && w.plan.End().Kind != catalog.Inherited && works && !time.Now().Before(w.pruneAt) {
 		w.startPruning(ctx)
 	}
-	w.untidy.Store(w.pruning != nil || w.basing != nil && w.plan != nil && w.plan.parent != nil)
+	w.untidy.Store(w.pruning != nil || w.basing != nil && w.plan != nil && w.plan.Parent != nil)
 	return nil
 }
 
@@ -204,17 +205,17 @@ func (w *writer) collect() {
 }
 
 // rebase begins the plan with a base that a listing has shown.
-func (w *writer) rebase(o *object) {
-	p := &plan{timeline: &contents{name: o.timeline}, base: o, index: o.index}
+func (w *writer) rebase(o *catalog.Object) {
+	p := &catalog.Plan{Timeline: &catalog.Contents{Name: o.Timeline}, Base: o, Index: o.Index}
 	if old := w.plan; old == nil {
 		w.head = o
 		w.update(func(*archive.Status) { w.basedAt = time.Now() })
 	} else {
-		p.timeline = old.timeline
-		for _, c := range old.chunks {
-			p.extend(c)
+		p.Timeline = old.Timeline
+		for _, c := range old.Chunks {
+			p.Extend(c)
 		}
-		if old.parent != nil { // its ancestors can be settled
+		if old.Parent != nil { // its ancestors can be settled
 			w.pruneAt = time.Time{}
 		}
 	}
@@ -223,22 +224,22 @@ func (w *writer) rebase(o *object) {
 }
 
 // adopt publishes a plan, which may be nil.
-func (w *writer) adopt(p *plan) {
+func (w *writer) adopt(p *catalog.Plan) {
 	w.plan = p
 	if w.conclude(w.claim, p); p == nil {
 		w.head, w.sent, w.uploaded = nil, nil, stop{}
 		return
 	}
-	w.update(func(s *archive.Status) { s.Base = p.root().base.point() })
+	w.update(func(s *archive.Status) { s.Base = p.Root().Base.Point() })
 	w.advanced(stop{})
 }
 
 // advanced publishes the end of the plan. m is the state there, or zero if that is not known.
 func (w *writer) advanced(m stop) {
-	end := w.plan.end()
-	w.hold.from(min(end.index, w.head.index))
+	end := w.plan.End()
+	w.hold.from(min(end.Index, w.head.Index))
 	w.update(func(s *archive.Status) {
-		if s.Newest = end.point(); !m.at.IsZero() {
+		if s.Newest = end.Point(); !m.at.IsZero() {
 			w.done = m
 		}
 	})
@@ -267,7 +268,7 @@ func (w *writer) mayAdd(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if !w.leads() || time.Since(listedAt) > Silence-signPatience {
+	if !w.leads() || time.Since(listedAt) > catalog.Silence-signPatience {
 		if all, err = w.claims(ctx); err != nil {
 			return err
 		}
@@ -283,16 +284,16 @@ func (w *writer) mayAdd(ctx context.Context) (err error) {
 }
 
 // successorIn returns the result of claims.successor, and publishes it unless the member leads.
-func (w *writer) successorIn(all claims) string {
-	own := &contents{name: w.claim.Timeline, origin: w.claim.Origin}
-	if listed := w.lineageOf(own.name); w.plan != nil && w.plan.end().kind != inherited {
-		own.chunks = []*object{w.plan.end()}
-	} else if listed != nil && listed.furthest() != nil {
+func (w *writer) successorIn(all catalog.Claims) string {
+	own := &catalog.Contents{Name: w.claim.Timeline, Origin: w.claim.Origin}
+	if listed := w.lineageOf(own.Name); w.plan != nil && w.plan.End().Kind != catalog.Inherited {
+		own.Chunks = []*catalog.Object{w.plan.End()}
+	} else if listed != nil && listed.Furthest() != nil {
 		own = listed
 	} else if len(w.sent) > 0 {
-		own.chunks = []*object{w.head}
+		own.Chunks = []*catalog.Object{w.head}
 	}
-	successor := all.successor(own)
+	successor := all.Successor(own)
 	if !w.leads() {
 		w.update(func(*archive.Status) { w.successor = successor })
 	}
@@ -301,10 +302,10 @@ func (w *writer) successorIn(all claims) string {
 
 // uploadChunk uploads the entries after the head, if they have changed anything. more is true if some are left.
 func (w *writer) uploadChunk(ctx context.Context) (more bool, err error) {
-	newest, m := w.stops.newest(), w.stops.after(w.head.index)
+	newest, m := w.stops.newest(), w.stops.after(w.head.Index)
 	more = m.state.Index < newest.state.Index
-	unchanged := w.uploaded.hasChangesOf(newest) && w.head.revision == newest.state.Revision && w.head.index >= w.awaited.Load()
-	if !more && (unchanged || m.state.Index <= w.head.index) {
+	unchanged := w.uploaded.hasChangesOf(newest) && w.head.Revision == newest.state.Revision && w.head.Index >= w.awaited.Load()
+	if !more && (unchanged || m.state.Index <= w.head.Index) {
 		if w.uploaded = m; len(w.sent) == 0 {
 			w.advanced(m)
 		}
@@ -318,16 +319,16 @@ func (w *writer) uploadChunk(ctx context.Context) (more bool, err error) {
 		err = w.raiseLayout(ctx, w.claim, o)
 	}
 	if err == nil {
-		err = w.bucket.put(ctx, o.name, o.size, func(to io.Writer) error {
+		err = w.bucket.put(ctx, o.Name, o.Size, func(to io.Writer) error {
 			return w.bucket.encrypt(to, func(to io.Writer) error {
-				return w.encoder.compress(to, o, func(to io.Writer) error { return writeChunk(to, o, w.head.seal, w.log) })
+				return w.encoder.compress(to, o, func(to io.Writer) error { return writeChunk(to, o, w.head.Seal, w.log) })
 			})
 		})
 	}
 	switch {
 	case errors.Is(err, raft.ErrLogNotFound):
 		if w.leads() {
-			w.cfg.Logger.Warn("the log no longer has the entries that the archive needs; it gets a gap and a new base", "after", w.head.point())
+			w.cfg.Logger.Warn("the log no longer has the entries that the archive needs; it gets a gap and a new base", "after", w.head.Point())
 			w.update(func(s *archive.Status) { s.Gaps++ })
 		}
 		w.adopt(nil)

@@ -1,8 +1,7 @@
-package timeline
+package catalog
 
 import (
 	"cmp"
-	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -16,21 +15,21 @@ import (
 )
 
 const (
-	claimsDir     = "timelines/"
-	maxClaimBytes = 1 << 20
+	ClaimsDir     = "timelines/"
+	MaxClaimBytes = 1 << 20
 	// These are the versions of claims.
-	plainLayout, compressedLayout, jointLayout = 1, 2, 3
+	PlainLayout, CompressedLayout, JointLayout = 1, 2, 3
 )
 
-// claim is a leader's statement that a timeline belongs to its cluster.
-type claim struct {
+// Claim is a leader's statement that a timeline belongs to its cluster.
+type Claim struct {
 	Version  int    `json:"version"`
 	Timeline string `json:"timeline"`
 	Term     uint64 `json:"term"`
 	// Witnesses are hashes of the members' directories and of the lineage. Each of those is random and belongs to one
 	// cluster for life, whereas a cluster that is founded again has the same ID as before.
 	Witnesses []string `json:"witnesses"`
-	Origin    origin   `json:"origin,omitzero"`
+	Origin    Origin   `json:"origin,omitzero"`
 	// Split is true if the cluster has left the timeline of its origin, because a copy of it writes there. Took has the
 	// seals of the objects there that belong to this cluster's log, and not to the copy's.
 	Split bool     `json:"split,omitzero"`
@@ -46,68 +45,68 @@ type claim struct {
 	Cluster []byte      `json:"cluster,omitempty"`
 	First   kv.Revision `json:"first,omitzero"`
 
-	name string
+	Name string `json:"-"`
 }
 
-// origin is the point of an archive from which a cluster was restored.
-type origin struct {
+// Origin is the point of an archive from which a cluster was restored.
+type Origin struct {
 	Timeline string `json:"timeline"`
 	archive.Point
 	// Line is the timeline whose continuations the restore was told to follow, if any. It outlasts that timeline.
 	Line  string `json:"line,omitempty"`
-	Joint joint  `json:"joint,omitzero"`
+	Joint Joint  `json:"joint,omitzero"`
 }
 
-// joint is the last entry that a restore has applied. The chunks of the restored cluster follow it, so they need no base of
+// Joint is the last entry that a restore has applied. The chunks of the restored cluster follow it, so they need no base of
 // their own. It is zero below format 4, and for a split.
-type joint struct {
+type Joint struct {
 	Index uint64 `json:"index"`
 	Seal  uint64 `json:"seal,string"`
 	// Cut is true if the entry was applied only up to the origin's revision.
 	Cut bool `json:"cut,omitzero"`
 }
 
-func (o origin) joins() bool { return o.Joint.Index != 0 }
+func (o Origin) Joins() bool { return o.Joint.Index != 0 }
 
-// latestBase returns the highest index of a base from which a restore can get to the joint.
-func (j joint) latestBase() uint64 {
+// LatestBase returns the highest index of a base from which a restore can get to the joint.
+func (j Joint) LatestBase() uint64 {
 	if j.Cut {
 		return j.Index - 1
 	}
 	return j.Index
 }
 
-// digest returns a short name that is as random as its parts.
-func digest(parts ...any) string {
+// Digest returns a short name that is as random as its parts.
+func Digest(parts ...any) string {
 	sum := sha256.Sum256(fmt.Appendln(nil, parts...))
 	return hex.EncodeToString(sum[:8])
 }
 
-func witness(id [16]byte) string { return digest("witness", id) } // the word is part of the archive's format
+func Witness(id [16]byte) string { return Digest("witness", id) } // the word is part of the archive's format
 
-// put stores the claim. Its name ends with a digest of its content.
-func (c *claim) put(ctx context.Context, b *bucket) error {
-	if c.Version = max(c.Version, plainLayout); c.Origin.joins() {
-		c.Version = max(c.Version, jointLayout)
+// Encode returns the content of the claim, and sets its name, which ends with a digest of that.
+func (c *Claim) Encode() ([]byte, error) {
+	if c.Version = max(c.Version, PlainLayout); c.Origin.Joins() {
+		c.Version = max(c.Version, JointLayout)
 	}
 	content, err := json.Marshal(c)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	c.name = c.nameFor(content)
-	return b.putBytes(ctx, c.name, content)
+	c.Name = c.NameFor(content)
+	return content, nil
 }
 
-func (c *claim) nameFor(content []byte) string {
-	return fmt.Sprintf("%s%s_%d_%s.json", claimsDir, c.Timeline, c.Term, digest(string(content)))
+func (c *Claim) NameFor(content []byte) string {
+	return fmt.Sprintf("%s%s_%d_%s.json", ClaimsDir, c.Timeline, c.Term, Digest(string(content)))
 }
 
 // compare orders claims by age.
-func (c *claim) compare(d *claim) int {
+func (c *Claim) compare(d *Claim) int {
 	return cmp.Or(cmp.Compare(c.Term, d.Term), cmp.Compare(c.Index, d.Index), cmp.Compare(len(c.Witnesses), len(d.Witnesses)))
 }
 
-// names reports whether the claim has all of these witnesses.
-func (c *claim) names(witnesses []string) bool {
+// Names reports whether the claim has all of these witnesses.
+func (c *Claim) Names(witnesses []string) bool {
 	return !slices.ContainsFunc(witnesses, func(w string) bool { return !slices.Contains(c.Witnesses, w) })
 }
