@@ -172,6 +172,7 @@ func (c *Config) dataDir() datadir.Config {
 	return datadir.Config{FS: c.edges().FS, Dir: c.Dir, ID: c.ID, Addr: c.Addr, Token: c.ClusterToken, First: first, Join: c.Join, Listed: c.Peers != "", Wait: c.waits(), Managed: c.Voters > 0, Archived: c.Archive.Bucket != nil,
 		Logger: c.Logger, Founding: !c.edges().Format1, Failpoint: c.edges().Failpoint,
 		LogStore: func(dir string) (raftlog.Store, error) { return c.LogStore(dir) },
+		Quota:    c.QuotaBytes,
 		State:    store.Options{CacheBytes: c.CacheBytes, SmallPieces: c.edges().SmallPieces},
 		Guard:    raftlog.GuardOptions{TrailingBytes: c.TrailingLogBytes, Deadline: c.WriteDeadline}}
 }

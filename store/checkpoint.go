@@ -172,10 +172,11 @@ func (c *Checkpoint) Close() error {
 	if c.stopped {
 		return nil
 	}
+	err := c.s.opts.FS.RemoveAll(c.dir)
 	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
 	c.s.mu.checkpoints--
-	c.s.mu.Unlock()
-	return c.s.opts.FS.RemoveAll(c.dir)
+	return err
 }
 
 // Info describes the stream returned by Reader.

@@ -3,6 +3,8 @@ package store
 import (
 	"sync/atomic"
 
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/index"
 )
@@ -26,6 +28,11 @@ type database struct {
 
 // openDatabase opens the engine in dir, without an index. It calls report if the engine fails or finds damaged data.
 func openDatabase(dir string, o Options, readOnly bool, report func(*database, error)) (*database, error) {
+	if *hidden.Of(&o) != nil {
+		if bytes := diskOf(o.FS, o.FS.PathDir(dir)); bytes.Total > 0 { // memtables are flushed after writes have been refused
+			o.MemTableBytes = min(o.MemTableBytes, max(1<<20, margin.Reserve(bytes.Total)/4))
+		}
+	}
 	e := &database{origin: newOrigin()}
 	err := e.Open(dir, engine.Options{FS: o.FS, Logger: o.Logger, CacheBytes: o.CacheBytes, MemTableBytes: o.MemTableBytes,
 		ReadOnly: readOnly, OnBackground: o.OnBackground, OnError: func(err error) { report(e, err) }})

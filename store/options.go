@@ -7,6 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/index"
@@ -55,7 +57,11 @@ type Options struct {
 
 	limits          limits // default: formatLimits
 	laterCacheBytes int64  // see index.Options
+	ownLimits
 }
+
+// ownLimits is set for the stores of replkv itself.
+type ownLimits = hidden.Field[*margin.Limits]
 
 func (o Options) withDefaults() Options {
 	o.FS = cmp.Or(o.FS, disk.Default)

@@ -3,15 +3,21 @@ package store
 import (
 	"context"
 	"math"
+	"time"
 
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/internal/index"
 )
 
 // This file lets callers ask the janitor to remove history and to free disk space.
 
 // Reclaim frees disk space until at most 1/part of the state is garbage. The store does this by itself for
 // a part of 2, so Reclaim is needed only if space is short. If part is 0, Reclaim removes all compacted
-// history, and also waits for the files to be deleted.
+// history, and also waits for the files to be deleted. If there is too little room for the copies that this takes, the
+// error says why.
 func (s *Store) Reclaim(ctx context.Context, part int) error {
 	return s.janitor.ask(ctx, func(ctx context.Context, e *database) error { return e.index.Reclaim(ctx, part) })
 }
@@ -37,10 +43,30 @@ func (s *Store) SetRoom(bytes int64) {
 	s.mostBytes.Store(new(min(bytes, math.MaxInt64-size) + size))
 }
 
-// room returns what is left of the room for an engine.
-func (s *Store) room(e *database) int64 {
+// room gathers the facts for the rule that limits copies.
+func (s *Store) room(e *database, opened time.Time) index.Room {
+	r := index.Room{Quota: math.MaxInt64, Spare: math.MaxInt64, Free: math.MaxInt64, Uptime: math.MaxInt64}
+	s.mu.Lock()
+	r.Linked = s.mu.checkpoints > 0
+	s.mu.Unlock()
 	if most := s.mostBytes.Load(); most != nil {
-		return *most - e.Size()
+		r.Quota = *most - e.Size()
 	}
-	return math.MaxInt64
+	own := *hidden.Of(&s.opts)
+	if own == nil {
+		r.Spare = r.Quota // SetRoom does not say which of the two it means
+		return r
+	}
+	if r.Uptime = time.Since(opened); own.Quota > 0 {
+		r.Quota = min(r.Quota, own.Quota-e.Size())
+	}
+	if bytes := diskOf(s.opts.FS, s.dir); bytes.Total > 0 {
+		r.Free, r.Spare = bytes.Free, bytes.Free-margin.Reserve(bytes.Total)
+	}
+	return r
+}
+
+func diskOf(fs disk.FS, dir string) disk.Limit {
+	bytes, _ := disk.Limits(fs, dir)
+	return bytes
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -227,8 +228,8 @@ func (s *Store) load(eng *database) (c contents, err error) {
 		return c, err
 	}
 	eng.state = c.state
-	o := s.opts.index()
-	o.Room = func() int64 { return s.room(eng) }
+	o, opened := s.opts.index(), time.Now()
+	o.Room = func() index.Room { return s.room(eng, opened) }
 	eng.index = index.New(&eng.Engine, o, func() { s.janitor.look() })
 	return c, eng.index.Load(c.state.position())
 }

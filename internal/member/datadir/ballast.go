@@ -7,6 +7,9 @@ import (
 	iofs "io/fs"
 	"strconv"
 
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/margin"
+	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -37,9 +40,15 @@ func (d *Dir) Room() (Room, bool) { return d.cfg.room() }
 func (c *Config) room() (Room, bool) {
 	bytes, inodes := disk.Limits(c.FS, c.Dir)
 	return Room{
-		Supply{bytes, min(bytes.Total/4, 512<<20), min(bytes.Total/10, 128<<20)},
+		Supply{bytes, margin.Reserve(bytes.Total), min(bytes.Total/10, 128<<20)},
 		Supply{inodes, min(inodes.Total/4, 1024), min(inodes.Total/10, 32)},
 	}, bytes.Total > 0 || inodes.Total > 0
+}
+
+// limited makes a state keep to the reserve and the quota when it copies its own rows.
+func (c *Config) limited(o store.Options) store.Options {
+	*hidden.Of(&o) = &margin.Limits{Quota: c.Quota}
+	return o
 }
 
 // dropBallast deletes the ballast of a resource that has run out, so that the store can be opened.

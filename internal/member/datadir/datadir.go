@@ -57,6 +57,8 @@ type Config struct {
 	Guard raftlog.GuardOptions
 	// Failpoint makes the named step fail in a test. It may be nil.
 	Failpoint func(name string) error
+	// Quota limits the size of the state. 0 means no limit.
+	Quota int64
 }
 
 func (c *Config) path(name string) string { return c.FS.PathJoin(c.Dir, name) }
@@ -194,7 +196,7 @@ func (d *Dir) open() (err error) {
 
 func (d *Dir) stateOptions() store.Options {
 	c := d.cfg
-	o := c.State
+	o := c.limited(c.State)
 	//lint:ignore SA1019 replkv itself may use it
 	o.FS, o.Logger = keepingFS{disk.CountSyncs(c.FS, &d.syncs), c}, c.Logger
 	if c.Repairs {

@@ -92,6 +92,7 @@ func (e *Engine) Open(dir string, o Options) error {
 		// the key does not exist. Compared to 16 KiB blocks, this increased conditional writes from 43k/s
 		// to 63k/s.
 		opts.Levels[i].BlockSize = 4 << 10
+		opts.Levels[i].BlockSizeThreshold = 1    // a large value begins a block, so that its small neighbours are read without it
 		opts.Levels[i].IndexBlockSize = 64 << 10 // so that most tables have one level of index, and a read needs one block less
 		opts.Levels[i].FilterPolicy = disk.Yielding(bloom.FilterPolicy(10))
 		opts.Levels[i].FilterType = pebble.TableFilter

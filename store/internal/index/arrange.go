@@ -33,38 +33,30 @@ func (x *Index) Arrange(ctx context.Context, brisk bool) (bool, error) {
 		return false, nil
 	}
 	settled, _, edge := x.pieces()
-	room, pace := x.spare(), newPacer(ctx)
+	room, pace := x.room(), newPacer(ctx)
 	if brisk {
 		pace.ratio = 1.0 / 8
 	}
-	mayMerge := room > 4*x.sizes.release
+	budget := room.budget(toTidy)
 	if x.merging() {
-		if !mayMerge {
+		if p, _ := x.pieceAt(x.layout.Load().Merge.First); budget <= min(p.live(), x.sizes.mergeRoom()) {
 			return false, nil
 		}
-		return true, x.mergeStep(pace)
+		return true, x.mergeStep(pace, budget)
 	}
 	p, err := x.nextToMove(settled, edge)
 	switch {
 	case err != nil:
 		return false, err
-	case p != nil && room > 2*p.live():
+	case p != nil && p.live() < budget && room.outlasts(p.live()):
 		return true, x.move(pace, p, edge)
-	case p != nil || !mayMerge:
-		return false, nil
+	case budget > x.sizes.mergeRoom():
+		budget = largestRun
 	}
-	if runs := nextToMerge(settled, x.sizes.fanIn); len(runs) > 0 {
+	if runs := nextToMerge(settled, x.sizes.fanIn, budget); len(runs) > 0 {
 		return true, x.beginMerge(runs)
 	}
 	return false, nil
-}
-
-// spare returns how much space work may take that could also wait. While a view has a snapshot, a copy frees nothing.
-func (x *Index) spare() int64 {
-	if x.views.snapshots.Load() > 0 {
-		return 0
-	}
-	return x.room()
 }
 
 func (x *Index) permitsRuns() bool {
@@ -149,14 +141,14 @@ func (x *Index) lasting(p *piece, edge uint64) (_ bool, err error) {
 }
 
 // nextToMerge returns consecutive pieces whose runs should be merged, if there are any.
-func nextToMerge(settled []piece, fanIn int) []piece {
+func nextToMerge(settled []piece, fanIn int, limit int64) []piece {
 	sizes := make([]int64, len(settled))
 	for i := range settled {
 		if settled[i].moved {
 			sizes[i] = max(1, settled[i].live())
 		}
 	}
-	from, to := bestMerge(sizes, runGrowth, fanIn, largestRun)
+	from, to := bestMerge(sizes, runGrowth, fanIn, limit)
 	return settled[from:to]
 }
 

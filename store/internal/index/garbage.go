@@ -2,6 +2,7 @@ package index
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/replkv/replkv/store/internal/engine"
@@ -106,6 +107,7 @@ type collector struct {
 	part, slack    int64
 	rows           int // how many more changes it may measure
 	segmentChanges int
+	tidyBudget     int64 // see Room.budget
 	compacted      bool
 	gathered       uint64          // the history before this revision is not gathered again
 	rewritten      map[uint64]bool // by first revision
@@ -116,7 +118,7 @@ type collector struct {
 func newCollector(part int, z *sizes) *collector {
 	n := int64(min(max(part, 1), 1<<16))
 	return &collector{part: n, slack: z.slack * UsualPart * UsualPart / (n * n), rows: 4 * z.segmentChanges, segmentChanges: z.segmentChanges,
-		rewritten: map[uint64]bool{}}
+		tidyBudget: math.MaxInt64, rewritten: map[uint64]bool{}}
 }
 
 const (
@@ -153,7 +155,9 @@ func (c *collector) next(settled []piece, recent int64, files engine.Usage) (ste
 		vaguest.offer(p, float64(most-likely))
 		if !c.rewritten[p.first] {
 			richest.offer(p, float64(freed)/float64(kept+stepBytes))
-			mostScattered.offer(p, float64(p.smallFiles-2))
+			if kept <= c.tidyBudget {
+				mostScattered.offer(p, float64(p.smallFiles-2))
+			}
 		}
 	}
 	tooMuch := func(n int64) bool { return n > c.slack && n*(c.part-1) > live-(n-garbage) }
@@ -163,7 +167,7 @@ func (c *collector) next(settled []piece, recent int64, files engine.Usage) (ste
 	case vaguest.score > 0 && c.rows > 0 && tooMuch(garbage+doubt):
 		c.rows -= min(vaguest.piece.changes, c.segmentChanges) // a run is not read
 		return stepMeasure, vaguest.piece
-	case !c.compacted && int64(files.SmallTables) > spareSmallFiles+files.Compactable/stepBytes:
+	case !c.compacted && files.Compactable <= c.tidyBudget && int64(files.SmallTables) > spareSmallFiles+files.Compactable/stepBytes:
 		return c.take(nil)
 	case mostScattered.score > 0 && int64(smallFiles-2*len(settled)) > spareSmallFiles+mostScattered.piece.size()/stepBytes:
 		return c.take(mostScattered.piece)

@@ -78,32 +78,45 @@ func (x *Index) beginMerge(pieces []piece) error {
 // finishMerge takes the remaining steps of the merge, if there is one, and subtracts them from steps. It stops when that is 0.
 func (x *Index) finishMerge(pace *pacer, steps *int) error {
 	for ; x.merging() && *steps > 0; *steps-- {
-		if err := x.mergeStep(pace); err != nil {
+		room := x.room()
+		p, _ := x.pieceAt(x.layout.Load().Merge.First)
+		if err := room.mayFree(mergeTakes(room, p.live()-int64(x.merge.kept.bytes))); err != nil {
+			return err
+		}
+		if err := x.mergeStep(pace, room.budget(toFree)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// mergeStep continues the merge.
-func (x *Index) mergeStep(pace *pacer) error {
+// mergeTakes returns the least room for a merge that has left bytes to copy.
+func mergeTakes(room Room, left int64) int64 {
+	if room.held() {
+		return left
+	}
+	return min(left, maxCopyBytes)
+}
+
+// mergeStep continues the merge. It copies up to half of the budget, and leaves the rest for freeing the old files.
+func (x *Index) mergeStep(pace *pacer, budget int64) error {
 	l := x.layout.Load()
 	p, edge := x.pieceAt(l.Merge.First)
 	old := l.Within(p.first, p.next)
-	done, err := x.copyRuns(pace, &p, old, edge)
+	done, err := x.copyRuns(pace, &p, old, edge, int(min(int64(x.sizes.sorted), max(budget/2, maxCopyBytes))))
 	switch {
 	case err != nil:
 		return err
 	case done:
 		return x.endMerge(pace, &p, old)
-	case int64(x.merge.held) >= min(int64(len(old))*x.sizes.release, x.room()/4):
+	case int64(x.merge.held) >= min(int64(len(old))*x.sizes.release, x.room().budget(toTidy)/2):
 		return x.release(pace, old)
 	}
 	return nil
 }
 
-// copyRuns copies the next changes from the old runs of p to the new one. It reports whether none are left.
-func (x *Index) copyRuns(pace *pacer, p *piece, old []row.Run, edge uint64) (done bool, err error) {
+// copyRuns copies the next size bytes of changes from the old runs of p to the new one. It reports whether none are left.
+func (x *Index) copyRuns(pace *pacer, p *piece, old []row.Run, edge uint64, size int) (done bool, err error) {
 	in, err := openRuns(x.db, old, x.merge.next)
 	defer func() { err = errors.Join(err, in.close()) }()
 	if err != nil {
@@ -121,7 +134,7 @@ func (x *Index) copyRuns(pace *pacer, p *piece, old []row.Run, edge uint64) (don
 		x.merge = m
 		return b.Set(row.MergeKey, m.append(nil), nil)
 	}
-	for until := m.held + x.sizes.sorted; len(in.heads) > 0 && m.held < until; {
+	for until := m.held + size; len(in.heads) > 0 && m.held < until; {
 		// Of the changes to one key, only the last can be needed, because all of them are compacted.
 		key = append(key[:0], in.first().key...)
 		for in.repeats() {

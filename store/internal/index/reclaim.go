@@ -1,6 +1,7 @@
 package index
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,8 @@ func (x *Index) Reclaim(ctx context.Context, part int) error {
 }
 
 func (x *Index) reclaimAll(ctx context.Context) error {
-	if err := x.Sweep(ctx); err != nil {
+	var skipped error
+	if err := exceptNoRoom(x.Sweep(ctx), &skipped); err != nil {
 		return err
 	}
 	if err := x.compactRemoved(ctx); err != nil {
@@ -36,7 +38,7 @@ func (x *Index) reclaimAll(ctx context.Context) error {
 	if err := x.collect(ctx, strictPart, math.MaxInt); err != nil {
 		return err
 	}
-	return x.eng.AwaitDeletions(ctx)
+	return cmp.Or(x.eng.AwaitDeletions(ctx), skipped)
 }
 
 // removeCompacted settles the history exactly up to the compacted revision.
@@ -51,33 +53,37 @@ func (x *Index) Sweep(ctx context.Context) error {
 		return err
 	}
 	steps := math.MaxInt
-	if err := x.finishMerge(unpaced(ctx), &steps); err != nil {
+	var skipped error
+	if err := exceptNoRoom(x.finishMerge(unpaced(ctx), &steps), &skipped); err != nil {
 		return err
 	}
 	settled, _, edge := x.pieces()
 	for i := range settled {
 		if p := &settled[i]; p.gone > 0 {
-			if err := x.replace(ctx, p, edge, &steps); err != nil {
+			if err := exceptNoRoom(x.replace(ctx, p, edge, &steps), &skipped); err != nil {
 				return err
 			}
 		}
 	}
-	return nil
+	return skipped
 }
 
 // Collect takes steps until at most 1/UsualPart of the state is garbage. It leaves most of a long merge to later calls, so that
 // history is removed meanwhile.
-func (x *Index) Collect(ctx context.Context) error { return x.collect(ctx, UsualPart, 16) }
+func (x *Index) Collect(ctx context.Context) error {
+	return exceptNoRoom(x.collect(ctx, UsualPart, 16), new(error)) // the next round tries again
+}
 
 // collect takes steps until at most 1/part of the state is garbage, or the rest would take more than mergeSteps steps of a merge.
 func (x *Index) collect(ctx context.Context, part, mergeSteps int) error {
-	if l := x.layout.Load(); part > UsualPart && x.merging() && x.merge.held > 0 { // the merge may be waiting for room
+	if l := x.layout.Load(); part > UsualPart && x.merging() && x.merge.held > 0 && !x.room().held() { // the merge may be waiting for room
 		if err := x.release(unpaced(ctx), l.Within(l.Merge.First, l.Merge.Next)); err != nil {
 			return err
 		}
 	}
 	c := newCollector(part, &x.sizes)
 	c.gathered = x.gathered
+	var skipped error
 	for {
 		settled, recent, edge := x.pieces()
 		files, err := x.eng.Usage(edge, x.layout.Load())
@@ -85,12 +91,12 @@ func (x *Index) collect(ctx context.Context, part, mergeSteps int) error {
 			return err
 		}
 		files.Obsolete += x.dropped
-		if x.spare() < 2*mostGathered*splitTable {
+		if c.tidyBudget = x.room().budget(toTidy); c.tidyBudget < mostGathered*splitTable {
 			files.Kept = nil
 		}
 		switch step, p := c.next(settled, recent, files); step {
 		case stepNone:
-			return nil
+			return skipped
 		case stepCompact:
 			err = x.compactRemoved(ctx)
 		case stepMeasure:
@@ -100,7 +106,7 @@ func (x *Index) collect(ctx context.Context, part, mergeSteps int) error {
 		case stepGather:
 			err = x.gather(ctx, p.first, p.next)
 		}
-		if err != nil {
+		if err := exceptNoRoom(err, &skipped); err != nil {
 			return err
 		}
 	}
@@ -112,7 +118,11 @@ func (x *Index) replace(ctx context.Context, p *piece, edge uint64, steps *int) 
 	if p.moved {
 		return x.replaceRun(unpaced(ctx), p, steps)
 	}
-	if x.permitsRuns() && p.movable() && p.live() > x.sizes.slack/4 { // it would soon be copied again
+	room := x.room()
+	if err := x.mayRewrite(room, p); err != nil {
+		return err
+	}
+	if x.permitsRuns() && room.outlasts(p.live()) && p.movable() && p.live() > x.sizes.slack/4 { // it would soon be copied again
 		if lasting, err := x.lasting(p, edge); err != nil {
 			return err
 		} else if lasting {
@@ -126,6 +136,19 @@ func (x *Index) replace(ctx context.Context, p *piece, edge uint64, steps *int) 
 	return Postponed(x.eng.Compact(ctx, from, to))
 }
 
+// mayRewrite applies the rule for room to a piece in place. Segments count bytes before compression, so it looks at the
+// files before it refuses.
+func (x *Index) mayRewrite(room Room, p *piece) error {
+	if room.mayFree(p.live()) == nil {
+		return nil
+	}
+	settled, rows, _ := x.pieces()
+	for i := range settled {
+		rows += settled[i].size()
+	}
+	return room.mayFree(int64(float64(p.live()) * min(1, float64(x.eng.Size())/float64(rows+1))))
+}
+
 func (x *Index) replaceRun(pace *pacer, p *piece, steps *int) error {
 	if err := x.finishMerge(pace, steps); err != nil || x.merging() {
 		return err
@@ -133,6 +156,10 @@ func (x *Index) replaceRun(pace *pacer, p *piece, steps *int) error {
 	now, _ := x.pieceAt(p.first) // that merge may have been its own
 	if now.gone == 0 {
 		return nil
+	}
+	room := x.room()
+	if err := room.mayFree(mergeTakes(room, now.live())); err != nil {
+		return err
 	}
 	if err := x.beginMerge([]piece{now}); err != nil {
 		return err
@@ -178,6 +205,11 @@ func (x *Index) compactRemoved(ctx context.Context) error {
 	files, err := x.eng.Usage(0, x.layout.Load())
 	if err != nil {
 		return err
+	}
+	if room := x.room(); room.held() { // otherwise, Pebble frees each table soon after it has copied it
+		if err := room.mayFree(files.Compactable - files.Obsolete); err != nil {
+			return err
+		}
 	}
 	for _, s := range files.Unused {
 		b := x.db.NewBatch()

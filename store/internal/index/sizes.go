@@ -6,8 +6,8 @@ type Options struct {
 	SmallPieces bool
 	// LaterCacheBytes is the cache of the store that will take over the state, or 0. The filter is made for that one.
 	LaterCacheBytes int64
-	// Room returns by how many bytes the files may grow without harm. Work that only makes reads faster stays within that.
-	Room func() int64
+	// Room returns the present room. The index sets its field Viewed.
+	Room func() Room
 }
 
 // sizes limits how much is kept in memory and how much work is done in one step. The limits may
@@ -54,6 +54,9 @@ func (o *Options) sizes() sizes {
 	z.filter, z.memory = z.filter+more, cache/4*3-z.digests+more
 	return z
 }
+
+// mergeRoom is enough for a merge of any size, because that frees the old files as it goes.
+func (z *sizes) mergeRoom() int64 { return 2 * z.release }
 
 // SegmentChanges returns the number of changes at which a segment ends.
 func (x *Index) SegmentChanges() int { return x.sizes.segmentChanges }
