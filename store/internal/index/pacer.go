@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
@@ -23,7 +24,7 @@ func unpaced(ctx context.Context) *pacer { return &pacer{ctx: ctx} }
 
 // rest sleeps if the loop has worked for a while. It returns the cause once the context is done.
 func (p *pacer) rest() error {
-	if worked := time.Since(p.began); worked >= time.Millisecond && p.ratio > 0 {
+	if worked := time.Since(p.began); worked >= time.Millisecond && p.ratio > 0 && !busy.Now() { // in a peak, Go shares out the processors
 		wait.Pause(p.ctx, nil, time.Duration(p.ratio*float64(min(worked, 50*time.Millisecond))))
 		p.began = time.Now()
 	}
