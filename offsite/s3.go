@@ -222,7 +222,11 @@ func (b *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[arc
 }
 
 func (b *s3Bucket) Delete(ctx context.Context, name string) error {
-	return b.explain(b.client.RemoveObject(ctx, b.bucket, b.prefix+name, minio.RemoveObjectOptions{}))
+	err := b.client.RemoveObject(ctx, b.bucket, b.prefix+name, minio.RemoveObjectOptions{})
+	if minio.ToErrorResponse(err).Code == minio.NoSuchKey { // Google's storage, unlike S3, minds that
+		return nil
+	}
+	return b.explain(err)
 }
 
 // explain adds the bucket, and the code by which S3's documentation knows the error.

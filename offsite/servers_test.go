@@ -134,3 +134,15 @@ func TestCredentialsFileInHome(t *testing.T) {
 		t.Errorf("%q, %v", v.AccessKeyID, err)
 	}
 }
+
+func TestDeletionOfMissingObject(t *testing.T) {
+	for code, fails := range map[string]bool{"NoSuchKey": false, "NoSuchBucket": true} {
+		b := mocked(t, "https://s3.invalid", func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusNotFound)
+			fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", code)
+		})
+		if err := b.Delete(t.Context(), "name"); (err != nil) != fails {
+			t.Errorf("%s: %v", code, err)
+		}
+	}
+}

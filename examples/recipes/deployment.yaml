@@ -5,10 +5,12 @@
 #   kubectl create secret generic store --from-file=secret=cluster.secret --from-file=credentials=bucket.credentials
 #
 # bucket.credentials has the format of ~/.aws/credentials, but only one key, which can use nothing but this bucket.
-# Give each namespace its own path in the bucket. docs/recipes.md says how to scale, and how to run one replica alone.
+# The path in the bucket is the namespace. An existing cluster must keep the path that it has, or it starts empty.
+# docs/recipes.md says how to scale, and how to run one replica alone.
 #
 # If the first deploy had a wrong image, correct it, and then delete the ReplicaSet with the wrong one. Its pods are in
 # the name and never answer, so no cluster is founded, and the rollout waits forever. Deleted singly, they come back.
+# Do the same after a wrong bucket, because those pods never agree to a founding.
 apiVersion: v1
 kind: Service
 metadata:
@@ -45,7 +47,10 @@ spec:
       labels: {app: store}
     spec:
       terminationGracePeriodSeconds: 30
-      tolerations: # a pod on a dead node is replaced after 30 s instead of 300, because it has no volume to wait for
+      # A pod on a dead node is replaced after 30 s instead of 300, because it has no volume to wait for. The price: if two
+      # nodes are away for about 80 s, their directories are deleted, and there is no quorum until you delete all pods.
+      # Remove these if your nodes can be away together.
+      tolerations:
         - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
         - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
       securityContext: # with that of the container, this meets the Pod Security Standard "restricted"
@@ -57,6 +62,9 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
+          # While there are only two nodes, two voters get the same one, and stay there. This prevents that, but
+          # also a founding or a restore on two nodes:
+          # minDomains: 3
           matchLabelKeys: [pod-template-hash]
           labelSelector:
             matchLabels: {app: store}
@@ -77,9 +85,12 @@ spec:
             - --dir=/data/replkv
             - --metrics=:8080
             - --secret-file=/secrets/secret
-            - --archive=s3://bucket/prod?region=eu-west-1&credentials-file=/secrets/credentials
+            - --archive=s3://bucket/$(NAMESPACE)?region=eu-west-1&credentials-file=/secrets/credentials
             - --archive-restore
           env:
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
             # The token keeps the clusters of two namespaces apart. A token must never change, so an existing
             # cluster keeps the one that it has. If it has none, leave this variable out.
             - name: REPLKV_CLUSTER_TOKEN
