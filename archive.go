@@ -12,6 +12,7 @@ import (
 	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/internal/upkeep/timeline"
 	"github.com/replkv/replkv/store"
 )
@@ -78,6 +79,8 @@ func VerifyArchive(ctx context.Context, from archive.Source, tempDir string) (re
 // RetireTimelines records that timelines have been given up, for example those of a drill or of a copied disk. A restore
 // then takes them only if it names them, their rivals are healthy again, and a cluster that still writes one stops
 // archiving. Nothing is deleted. It returns ErrInvalidArgument if a name is unknown, or if no branch would be left.
+//
+// If another branch remains, it also retires the timelines from which only these clusters have come back through RestoreEmpty.
 func RetireTimelines(ctx context.Context, b archive.Bucket, names ...string) error {
 	return changeTimelines(ctx, "RetireTimelines", timeline.Retire, b, names)
 }
@@ -87,11 +90,11 @@ func ReinstateTimelines(ctx context.Context, b archive.Bucket, names ...string) 
 	return changeTimelines(ctx, "ReinstateTimelines", timeline.Reinstate, b, names)
 }
 
-func changeTimelines(ctx context.Context, op string, change func(context.Context, archive.Bucket, []string) error, b archive.Bucket, names []string) error {
+func changeTimelines(ctx context.Context, op string, change func(context.Context, archive.Bucket, []string) (catalog.Retirement, error), b archive.Bucket, names []string) error {
 	if b == nil {
 		return fmt.Errorf("replkv: %s: %w: the bucket is nil", op, ErrInvalidArgument)
 	}
-	if err := change(ctx, b, names); err != nil {
+	if _, err := change(ctx, b, names); err != nil {
 		return fmt.Errorf("replkv: %s: %w", op, err)
 	}
 	return nil

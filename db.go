@@ -219,6 +219,9 @@ func (db *DB) fatal(err error) {
 // Close stops the store immediately and releases all resources. Calls in progress return ErrClosed.
 // To avoid an election, call Shutdown instead. It is safe to call Close more than once.
 //
+// Close does not wait for the archive. If the directory does not outlast the process, as with Archive.RestoreEmpty, call
+// Shutdown, or the last writes are lost.
+//
 // If this is the only voter and there are leases, Close first commits the time that they have left. It
 // waits at most a second for that.
 //

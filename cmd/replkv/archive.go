@@ -13,6 +13,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/cli"
+	"github.com/replkv/replkv/internal/upkeep/timeline"
 	"github.com/replkv/replkv/offsite"
 )
 
@@ -139,17 +140,24 @@ func (a *app) retireCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		change, done, names := replkv.RetireTimelines, "retired", args[1:]
+		change, done, names := timeline.Retire, "retired", args[1:]
 		if *undo {
-			change, done = replkv.ReinstateTimelines, "reinstated"
+			change, done = timeline.Reinstate, "reinstated"
 		}
-		if err := change(cmd.Context(), b, names...); err != nil {
+		r, err := change(cmd.Context(), b, names)
+		if err != nil {
 			return err
 		}
-		if a.json {
-			return a.printJSON(map[string][]string{done: names})
+		names = append(names, r.Earlier...)
+		result, text := map[string][]string{done: names}, done+" "+escaped(strings.Join(names, ", "))
+		if len(r.Undecided) > 0 {
+			result["undecided"] = r.Undecided
+			text += "\nthe timelines that they continued are a branch again; if those are not the ones to keep, run: replkv archive retire ARCHIVE " + escaped(strings.Join(r.Undecided, " "))
 		}
-		_, err = fmt.Fprintln(a.out, done, escaped(strings.Join(names, ", ")))
+		if a.json {
+			return a.printJSON(result)
+		}
+		_, err = fmt.Fprintln(a.out, text)
 		return err
 	}
 	return cmd

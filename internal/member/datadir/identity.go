@@ -394,6 +394,9 @@ func (d record) claim() store.Claim {
 
 func (i *Identity) begun() bool { return i.get().begun }
 
+// HasLost reports whether the directory is known to lack something that it once had.
+func (i *Identity) HasLost() bool { return i.get().lost }
+
 // AtOrigin reports whether this member's log has never grown beyond the one that its cluster began
 // with, in which case it has not acknowledged anything. last is the last index in its log.
 func (i *Identity) AtOrigin(last uint64) bool {

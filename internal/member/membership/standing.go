@@ -136,7 +136,7 @@ func (g *Group) self() *place.Member {
 	id := g.cfg.Dir.Identity
 	claim, token := id.Claim(), id.Token()
 	m := &place.Member{Settings: g.settings, Standing: *g.standing.get(), Facts: place.Facts{Now: time.Now(), Token: token[:],
-		Process: processOf(claim.Incarnation, Starts(claim.Starts)), Cluster: g.Cluster(), Lineage: g.Lineage(), HasData: g.Running(), Blank: g.blank(),
+		Process: processOf(claim.Incarnation, Starts(claim.Starts)), Cluster: g.Cluster(), Lineage: g.Lineage(), HasData: g.Running(), Blank: g.blank(), Bare: g.newestIndex() == 0 && !id.HasLost(),
 		Members: datadir.Members(g.cfg.Node.Configuration())}}
 	if m.Search == place.ByList && m.Cluster == [16]byte{} {
 		m.ListCluster = id.Foundable()
@@ -166,6 +166,9 @@ func (g *Group) Running() bool {
 }
 
 // blank reports whether this directory has at most the first entry, which all histories of a cluster share.
-func (g *Group) blank() bool {
-	return max(g.cfg.Node.Raft().LastIndex(), g.cfg.Dir.FloorIndex, g.cfg.Dir.State.State().Index) <= 1
+func (g *Group) blank() bool { return g.newestIndex() <= 1 }
+
+// newestIndex returns the newest entry that this directory is known to have had.
+func (g *Group) newestIndex() uint64 {
+	return max(g.cfg.Node.Raft().LastIndex(), g.cfg.Dir.FloorIndex, g.cfg.Dir.State.State().Index)
 }

@@ -276,3 +276,12 @@ func (r *round) leftAlone() bool {
 	alone := !r.HasData && founders <= r.Voters/2 && founders+len(strangers) >= r.Voters
 	return since(&r.notes.alone, alone, r.Now) > r.ReplaceAfter
 }
+
+// givesWay reports whether this member has joined a cluster that has long been gone, and has received nothing from it. The other
+// replicas would otherwise take it for a survivor, and never restore.
+func (r *round) givesWay() bool {
+	survives := func(p Peer) bool { return r.related(&p) && (len(p.Members) > 0 || p.Leader.ID != "") }
+	others := r.others()
+	gone := r.Bare && r.Restores && r.Leader == "" && len(others) > 0 && !slices.ContainsFunc(others, survives)
+	return since(&r.notes.bare, gone, r.Now) > r.ReplaceAfter
+}

@@ -74,6 +74,7 @@ type Notes struct {
 	founders []Peer    // of its promise
 	agreed   time.Time // since when all replicas agree on a founding that it has not promised itself to
 	alone    time.Time // since when it is a founder whose fellows are gone
+	bare     time.Time // since when it has joined a cluster that is gone
 
 	inquired time.Time
 	verdict  verdict // of that inquiry
@@ -283,6 +284,8 @@ func (r *round) inCluster(state State) Step {
 	switch {
 	case (inquires || r.Unconfirmed != "") && r.leftAlone():
 		return Step{Action: Abandon, Why: errors.New("the other founders of this cluster are gone, and it never had data: start this member again")}
+	case r.givesWay():
+		return Step{Action: Abandon, Why: errors.New("the cluster was gone before this member received anything: start it again, so that the replicas restore from the archive")}
 	case inquires:
 		return r.inquire(lost)
 	case r.Unconfirmed != "":

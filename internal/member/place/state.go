@@ -110,6 +110,7 @@ type Facts struct {
 	ListCluster [16]byte
 	HasData     bool // it has ever had more data than its cluster began with
 	Blank       bool // it has at most the first entry, which all histories of a cluster share
+	Bare        bool // it has never had a state or an entry
 
 	Members  []kv.Member // in the newest configuration
 	Reported []string    // further addresses that members have reported

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/codec/command"
 )
 
 // This file decides what the other timelines of an archive mean for a cluster.
@@ -38,9 +39,9 @@ func (c *Catalog) Alarm(own string, cfg archive.Config) Alarm {
 	}
 	if rivals := strings.Join(c.Claims.RivalsOf(own), " "); rivals != "" {
 		return Alarm{fmt.Errorf("%w: this cluster writes %s, and another cluster or a copy of its disks has written %s", archive.ErrFork, own, rivals),
-			"compare the branches with replkv archive ls, and stop the other cluster if it runs; if this is the one to keep, run: replkv archive retire ARCHIVE " + rivals}
+			"compare the branches with replkv archive ls, and stop the other cluster if it runs; if this is the one to keep, run: replkv archive retire ARCHIVE " + c.toRetire(own, c.Claims.RivalsOf(own))}
 	}
-	if !cfg.RestoreEmpty || c.Find(own) == nil {
+	if c.Find(own) == nil {
 		return Alarm{}
 	}
 	t, err := c.Branch(SourceOf(cfg))
@@ -58,7 +59,30 @@ func (c *Catalog) Alarm(own string, cfg archive.Config) Alarm {
 		}
 	}
 	if cfg.Timeline == "" || errors.Is(err, archive.ErrFork) {
-		advice = "if this is the cluster to keep, run: replkv archive retire ARCHIVE " + strings.Join(others, " ")
+		advice = "if this is the cluster to keep, run: replkv archive retire ARCHIVE " + c.toRetire(own, others)
+		if lost := c.lostBefore(c.Find(own)); lost != "" {
+			advice = "this cluster began empty, although the archive has older data. If that was intended, give it an archive of its own. " +
+				"Otherwise stop it, move its directories away, and run: replkv restore ARCHIVE --timeline " + lost
+		}
 	}
 	return Alarm{fmt.Errorf("this member could not restore its timeline %s: %w", own, err), advice}
+}
+
+// toRetire lists other branches with all that would follow them, so that one command leaves only own.
+func (c *Catalog) toRetire(own string, branches []string) string {
+	stays := append(c.continuedAncestors(own), own)
+	return strings.Join(c.withPredecessors(branches, stays), " ")
+}
+
+// lostBefore returns the newest branch that had ended when the cluster of own was founded without data, or "".
+func (c *Catalog) lostBefore(own *Contents) (name string) {
+	if own.Origin.Timeline != "" || own.revision() >= command.FoundingGap || len(own.Objects()) == 0 { // each restore adds that gap
+		return ""
+	}
+	for _, t := range c.Branches() {
+		if t != own && t.Furthest().At < own.Objects()[0].At && !c.Claims.descends(t.Name, own.Name) {
+			name = t.Name
+		}
+	}
+	return name
 }

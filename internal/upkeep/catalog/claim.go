@@ -55,6 +55,8 @@ type Origin struct {
 	// Line is the timeline whose continuations the restore was told to follow, if any. It outlasts that timeline.
 	Line  string `json:"line,omitempty"`
 	Joint Joint  `json:"joint,omitzero"`
+	// Self is true if the cluster has restored itself, with RestoreEmpty. Releases before v0.4.0 do not record that.
+	Self bool `json:"self,omitzero"`
 }
 
 // Joint is the last entry that a restore has applied. The chunks of the restored cluster follow it, so they need no base of

@@ -305,3 +305,10 @@ func (all Claims) retentionOf(timeline string) time.Duration {
 	}
 	return newest.Retention
 }
+
+// Concerning returns the timelines in use that may have what a restore of line, or of any branch if that is "", would take.
+func (all Claims) Concerning(line string) []string {
+	return slices.DeleteFunc(all.InUse(), func(name string) bool {
+		return line != "" && name != line && all.OriginOf(name).Line != line && !all.descends(name, line)
+	})
+}

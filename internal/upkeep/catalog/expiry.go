@@ -165,8 +165,14 @@ func (e *Expiry) cutLineage(out *Chores, lineage []*Contents, cutoff time.Time) 
 	for j := len(lineage) - 1; j > i && lineage[j] != nil; j-- {
 		t := lineage[j]
 		// A timeline that stays, for example because its retention is not known, would become a branch again without its child.
-		if parent := t.Origin.Timeline; j == len(lineage)-1 && !all.Retired[parent] && e.Catalog.Find(parent) != nil && all.Continues(t.Name, e.Catalog.Find(parent)) {
-			out.Marks = append(out.Marks, RetiredName(parent))
+		if j == len(lineage)-1 {
+			stranded, known := e.Catalog.stranded(t.Name)
+			if !known {
+				break
+			}
+			for _, name := range stranded {
+				out.Marks = append(out.Marks, RetiredName(name))
+			}
 		}
 		whole := Cut{Contents: t, Index: math.MaxUint64}
 		if !t.keepsAny(out.Keep) {

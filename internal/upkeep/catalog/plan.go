@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -174,6 +175,8 @@ func PlanFor(lineage []Ancestor, src archive.Source, entries EntryReader) (p *Pl
 		case !src.Time.IsZero():
 			if i == 0 || !src.Time.After(t.limit.Time) {
 				p, err = PlanTime(t.Contents, Nanos(src.Time), entries)
+			} else if child := lineage[i-1]; t.revision() <= t.limit.Revision && child.beginsAfter(src.Time) {
+				p = child.Parent // nothing has changed between the two
 			}
 		default:
 			return PlanNewest(t.Contents), nil
@@ -183,6 +186,12 @@ func PlanFor(lineage []Ancestor, src archive.Source, entries EntryReader) (p *Pl
 		}
 	}
 	return p, err
+}
+
+// beginsAfter reports whether the first entry after the joint is known, and is later than at.
+func (c *Contents) beginsAfter(at time.Time) bool {
+	s := c.Stretches()
+	return len(s) > 0 && s[0].bases[0].Kind == Inherited && at.Before(s[0].Span().From.Time)
 }
 
 // spansOf returns what a lineage can restore, oldest first.

@@ -29,6 +29,9 @@ func advice(cause Cause, f *Facts) string {
 	case CauseElection:
 		return "wait, because an election takes a few seconds"
 	case CauseNoQuorum:
+		if f.Archive.Restores {
+			return forQuorum(f.absentVoters(), true) + ". Or delete all replicas with their directories: new ones restore from the archive, without the writes that it lacks"
+		}
 		return forQuorum(f.absentVoters(), true)
 	case CauseNoLeader:
 		if f.Listens != "" && f.Listens != f.Addr {

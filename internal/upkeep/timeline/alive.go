@@ -1,6 +1,7 @@
 package timeline
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/archive"
@@ -126,10 +128,17 @@ func (w *writer) sweepSigns(ctx context.Context) {
 	}
 }
 
-// listener looks for signs of life.
+// listener looks for signs of life. A cluster without RestoreEmpty leaves none, so its claims and uploads count too.
 type listener struct {
-	bucket *bucket
-	known  map[string]bool
+	*reader
+	line     string                 // see archive.Config.Timeline
+	founding atomic.Pointer[string] // the timeline that this member claims, or nil
+	known    map[string]bool        // the names of signs and claims
+	ends     map[string]uint64      // the newest entry of each timeline
+}
+
+func newListener(cfg archive.Config) *listener {
+	return &listener{reader: &reader{bucket: &bucket{inner: cfg.Bucket}}, line: cfg.Timeline, known: map[string]bool{}, ends: map[string]uint64{}}
 }
 
 var errAlive = errors.New("a cluster that this member cannot see has left a sign of life in the archive")
@@ -142,7 +151,43 @@ func (s *listener) heard(ctx context.Context) error {
 			s.known[name], err = true, errAlive
 		}
 	}
+	if written := s.written(ctx); err == nil || errors.Is(written, errAlive) {
+		return written
+	}
 	return err
+}
+
+// written returns errAlive if a timeline has a claim or an entry that it has not seen before.
+func (s *listener) written(ctx context.Context) error {
+	all, err := s.claims(ctx)
+	if err != nil {
+		return err
+	}
+	own := s.founding.Load()
+	names := slices.DeleteFunc(all.Concerning(s.line), func(name string) bool { return own != nil && name == *own })
+	type end struct {
+		index uint64
+		err   error
+	}
+	var alive error
+	for i, end := range wait.All(names, func(name string) end {
+		t, err := s.tip(ctx, all, name, s.ends[name]+1, catalog.AnyIndex)
+		if err != nil || t.Furthest() == nil {
+			return end{err: err}
+		}
+		return end{index: t.Furthest().Index}
+	}) {
+		name := names[i]
+		grown := end.index > s.ends[name]
+		s.ends[name], err = max(s.ends[name], end.index), cmp.Or(err, end.err)
+		for _, claim := range all.Files[name] {
+			grown, s.known[claim.Name] = grown || !s.known[claim.Name], true
+		}
+		if grown {
+			alive = fmt.Errorf("%w: it writes the timeline %s", errAlive, name)
+		}
+	}
+	return cmp.Or(alive, err)
 }
 
 // awaitSilence returns once all listings for the given time have shown no new sign. It tells why it waits.

@@ -17,7 +17,7 @@ import (
 )
 
 // draw stores an archive such as "a: 1 2-4, b<a@4: 5-7, a_b.continued". There, b has a joint at entry 4 of a. With "@4/", that
-// entry is cut. See put for the objects. A timeline's "doubt@3" is a mark, and so is each part without a colon.
+// entry is cut, and "<<" is a self-restore. See put for the objects. A timeline's "doubt@3" is a mark, and so is each part without a colon.
 func draw(t *testing.T, b *membucket.Bucket, began time.Time, drawing string) {
 	for part := range strings.SplitSeq(drawing, ", ") {
 		head, objects, isTimeline := strings.Cut(part, ":")
@@ -26,13 +26,14 @@ func draw(t *testing.T, b *membucket.Bucket, began time.Time, drawing string) {
 			continue
 		}
 		name, from, _ := strings.Cut(head, "<")
+		from, self := strings.CutPrefix(from, "<")
 		c := &catalog.Claim{Timeline: name, Term: 1, Retention: 50 * time.Hour}
 		if parent, at, ok := strings.Cut(from, "@"); ok {
 			j := catalog.Joint{Cut: strings.HasSuffix(at, "/")}
 			if _, err := fmt.Sscan(strings.TrimSuffix(at, "/"), &j.Index); err != nil {
 				t.Fatal(err)
 			}
-			c.Origin = catalog.Origin{Timeline: parent, Point: archive.Point{Revision: kv.Revision(j.Index)}, Joint: j}
+			c.Origin = catalog.Origin{Timeline: parent, Point: archive.Point{Revision: kv.Revision(j.Index)}, Joint: j, Self: self}
 		}
 		if err := putClaim(t.Context(), &bucket{inner: b}, c); err != nil {
 			t.Fatal(err)

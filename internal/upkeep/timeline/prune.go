@@ -103,12 +103,14 @@ func readExpiry(ctx context.Context, r *reader, own *catalog.Claim, retention ti
 			}
 		}
 	}
-	for _, o := range slices.Backward(all.Ancestry(own.Timeline)) {
-		if retention < 0 {
-			break
-		}
+	for ancestry, i := all.Ancestry(own.Timeline), 1; retention >= 0 && i <= len(ancestry); i++ {
+		o := ancestry[len(ancestry)-i]
 		if all, err = r.include(ctx, all, o.Timeline); err != nil {
 			return nil, err
+		}
+		if longer := all.Ancestry(own.Timeline); len(longer) > len(ancestry) { // its claim has shown older ones
+			ancestry, i = longer, 0
+			continue
 		}
 		t, err := get(all, o.Timeline, catalog.AnyIndex)
 		if err != nil {

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -200,68 +199,6 @@ func (r *reader) lineage(ctx context.Context, all catalog.Claims, timeline strin
 		return t, err
 	}, found)
 	return catalog.New(all, found), err
-}
-
-// listing has the objects of a whole archive, by the first part of their names.
-type listing map[string][]archive.Object
-
-func (r *reader) listing(ctx context.Context) (listing, error) {
-	l := listing{}
-	return l, r.list(ctx, "", "", func(o archive.Object) error {
-		if dir, _, _ := strings.Cut(o.Name, "/"); dir+"/" != aliveDir {
-			l[dir] = append(l[dir], o)
-		}
-		return nil
-	})
-}
-
-// depth says which timelines a catalog has.
-type depth bool
-
-const (
-	newestOnly depth = false // the open ones, and what their newest points need
-	everything depth = true
-)
-
-// catalog returns the catalog that a restore goes by.
-func (r *reader) catalog(ctx context.Context, l listing, d depth) (_ *catalog.Catalog, err error) {
-	all := catalog.IndexClaims(l[strings.TrimSuffix(catalog.ClaimsDir, "/")])
-	wanted := func(name string) bool { return d == everything || !all.Settled[name] }
-	if all, err = r.include(ctx, all, all.ClaimedWith(wanted)...); err != nil {
-		return nil, err
-	}
-	found := map[string]*catalog.Contents{}
-	get := func(all catalog.Claims, name string, _ uint64) (*catalog.Contents, error) {
-		if found[name] != nil {
-			return found[name], nil
-		}
-		t := all.Contents(name)
-		for _, o := range l[name] {
-			t.Add(o)
-		}
-		t.Sort()
-		return t, nil
-	}
-	for name := range l {
-		if wanted(name) && found[name] == nil && name+"/" != catalog.ClaimsDir {
-			if all, err = r.ascend(ctx, all, name, get, found); err != nil {
-				return nil, err
-			}
-		}
-	}
-	c := catalog.New(all, found)
-	c.TrustUnverified()
-	return c, nil
-}
-
-// readCatalog lists a whole archive.
-func readCatalog(ctx context.Context, b *bucket, d depth) (*catalog.Catalog, error) {
-	r := &reader{bucket: b}
-	l, err := r.listing(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return r.catalog(ctx, l, d)
 }
 
 // hasData reports whether a timeline has a base or a chunk.

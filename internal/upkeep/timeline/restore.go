@@ -30,7 +30,7 @@ func Restore(ctx context.Context, cfg datadir.Config, src archive.Source) (archi
 
 // RestoreOwn is like Restore, for a member with RestoreEmpty. It may add a base to the archive.
 func RestoreOwn(ctx context.Context, cfg datadir.Config, own archive.Config) (archive.Restored, error) {
-	r := &restore{src: catalog.SourceOf(own), into: cfg.Rebuild, warn: warnTo(cfg.Logger), writes: true}
+	r := &restore{src: catalog.SourceOf(own), into: cfg.Rebuild, warn: warnTo(cfg.Logger), own: true}
 	err := r.run(ctx)
 	return r.reached, err
 }
@@ -57,10 +57,10 @@ func warnTo(log *slog.Logger) func(error) {
 
 // restore is one restore.
 type restore struct {
-	src    archive.Source
-	into   func(datadir.Build) error // the place that it fills
-	warn   func(error)
-	writes bool // it may add a base
+	src  archive.Source
+	into func(datadir.Build) error // the place that it fills
+	warn func(error)
+	own  bool // a cluster restores itself, and may add a base
 
 	bucket *bucket
 	// These are the results.
@@ -69,22 +69,20 @@ type restore struct {
 	reach   datadir.Reach
 }
 
-// run tries plans until one works. It reads the claims of settled timelines only if it finds no plan without them.
+// run tries plans until one works. It lists old chunks, and reads the claims of settled timelines, only if it finds no plan without them.
 func (r *restore) run(ctx context.Context) error {
 	r.bucket = &bucket{inner: r.src.Bucket, cipher: r.src.Cipher}
 	in := &reader{bucket: r.bucket}
-	listed, err := in.listing(ctx)
-	if err != nil {
-		return err
-	}
 	d, flaws := everything, newFlaws()
 	if catalog.WantsNewest(r.src) {
 		d = newestOnly
 	}
-	c, err := in.catalog(ctx, listed, d)
+	c, err := in.catalog(ctx, d)
 	for err == nil {
 		var p *catalog.Plan
-		if p, err = r.choose(ctx, c, flaws); p != nil {
+		if p, err = r.choose(ctx, c, flaws); d == newestOnly && p.Doubted() {
+			err = archive.ErrNoPoint // the way from the base before it has not been listed
+		} else if p != nil {
 			err = r.follow(ctx, c, p, flaws.first == nil && !p.Doubted())
 		}
 		unusable, ok := errors.AsType[*unusableError](err)
@@ -99,7 +97,7 @@ func (r *restore) run(ctx context.Context) error {
 			}
 		case d == newestOnly && (errors.Is(err, archive.ErrNoPoint) || errors.Is(err, archive.ErrFork)):
 			d = everything
-			c, err = in.catalog(ctx, listed, d)
+			c, err = in.catalog(ctx, d)
 		default:
 			return err
 		}
@@ -203,7 +201,7 @@ func (r *restore) follow(ctx context.Context, c *catalog.Catalog, p *catalog.Pla
 		}
 		r.reached = archive.Restored{Timeline: p.Timeline.Name, Cluster: out.Source.Cluster, ClockJumps: p.Timeline.ClockJumps(),
 			Point: archive.Point{Revision: st.Revision, Time: end.at.Time()}}
-		r.origin, r.reach = catalog.Origin{Timeline: p.Timeline.Name, Point: r.reached.Point}, c.Reach(time.Now())
+		r.origin, r.reach = catalog.Origin{Timeline: p.Timeline.Name, Point: r.reached.Point, Self: r.own}, c.Reach(time.Now())
 		if st.Format() >= command.Format4 && sound {
 			r.origin.Joint = end.applied
 		}
@@ -215,12 +213,12 @@ func (r *restore) follow(ctx context.Context, c *catalog.Catalog, p *catalog.Pla
 				r.warn(catalog.ErrDoubted)
 			}
 		}
-		if r.writes && len(p.Legs()) >= catalog.BaseJoints { // short lives collect no garbage, and each founding adds files to the next base
+		if r.own && len(p.Legs()) >= catalog.BaseJoints { // short lives collect no garbage, and each founding adds files to the next base
 			brief, cancel := context.WithTimeout(ctx, tidyPatience)
 			defer cancel()
 			out.State.Reclaim(brief, usualGarbage) // a failure that matters stops the state
 		}
-		if r.writes && sound && len(p.Legs()) > catalog.MostJoints {
+		if r.own && sound && len(p.Legs()) > catalog.MostJoints {
 			if err := r.bucket.putRestored(ctx, p.End(), out.State, out.Source.Cluster); err != nil {
 				r.warn(fmt.Errorf("add a base: %w", err))
 			}

@@ -2,50 +2,38 @@ package timeline
 
 import (
 	"context"
-	"fmt"
+	"slices"
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/upkeep/catalog"
-	"github.com/replkv/replkv/kv"
 )
 
 // Retire marks timelines as given up. It changes nothing if one is unknown, or if nothing would be left to restore.
-func Retire(ctx context.Context, in archive.Bucket, names []string) error {
+func Retire(ctx context.Context, in archive.Bucket, names []string) (r catalog.Retirement, err error) {
 	b := &bucket{inner: in}
 	c, err := readCatalog(ctx, b, everything)
-	if err != nil {
-		return err
+	if err == nil {
+		r, err = c.Retire(names)
 	}
-	for _, name := range names {
-		if err := c.Knows(name); err != nil {
-			return err
-		}
-		c.Claims.Retired[name] = true
-	}
-	if len(c.Timelines) > 0 && len(c.Branches()) == 0 {
-		return fmt.Errorf("%w: no branch would be left to restore; if another cluster has just begun one, wait for its first base", kv.ErrInvalidArgument)
-	}
-	for _, name := range names {
-		if err := b.putBytes(ctx, catalog.RetiredName(name), catalog.Mark); err != nil {
-			return err
+	for _, name := range slices.Backward(slices.Concat(names, r.Earlier)) { // so that an interruption leaves no new branch
+		if err == nil {
+			err = b.putBytes(ctx, catalog.RetiredName(name), catalog.Mark)
 		}
 	}
-	return nil
+	return r, err
 }
 
 // Reinstate undoes Retire.
-func Reinstate(ctx context.Context, in archive.Bucket, names []string) error {
+func Reinstate(ctx context.Context, in archive.Bucket, names []string) (r catalog.Retirement, err error) {
 	b := &bucket{inner: in}
 	c, err := readCatalog(ctx, b, everything)
-	for _, name := range names {
-		if err == nil {
-			err = c.Knows(name)
-		}
+	if err == nil {
+		r.Earlier, err = c.Reinstate(names)
 	}
-	for _, name := range names {
+	for _, name := range slices.Concat(names, r.Earlier) {
 		if err == nil {
 			err = b.delete(ctx, catalog.RetiredName(name))
 		}
 	}
-	return err
+	return r, err
 }

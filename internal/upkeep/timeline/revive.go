@@ -35,7 +35,7 @@ const longestRevivePause = time.Minute
 // Revive returns the newest state once no cluster leaves signs of life, or nil if no cluster has used the archive. It keeps
 // trying until ctx is done, and tells why it waits.
 func (r *Reviver) Revive(ctx context.Context, waits func(error)) (*store.Store, error) {
-	s := &listener{bucket: &bucket{inner: r.Archive.Bucket}, known: map[string]bool{}}
+	s := newListener(r.Archive)
 	var failed error
 	tell := func(why error) {
 		if failed != nil {
@@ -104,7 +104,7 @@ func (r *Reviver) attempt(ctx context.Context, s *listener, silence time.Duratio
 		return nil, err
 	}
 	waits(errors.New("it is restoring from the archive"))
-	job := &restore{src: catalog.SourceOf(r.Archive), warn: warnTo(r.Logger), writes: true, into: func(build datadir.Build) (err error) {
+	job := &restore{src: catalog.SourceOf(r.Archive), warn: warnTo(r.Logger), own: true, into: func(build datadir.Build) (err error) {
 		state, err = r.Prepare(build)
 		return err
 	}}
@@ -116,6 +116,7 @@ func (r *Reviver) attempt(ctx context.Context, s *listener, silence time.Duratio
 		// Whichever member leads first, it continues the timeline. The index prefers this claim to those of earlier attempts.
 		next.Timeline = catalog.Digest("timeline", next.Witnesses, job.origin.Timeline, job.origin.Revision, job.origin.Joint)
 		next.Origin, next.Reach, next.Index = job.origin, job.reach, job.origin.Joint.Index
+		s.founding.Store(&next.Timeline)
 		return putClaim(ctx, s.bucket, next)
 	})
 	switch {
