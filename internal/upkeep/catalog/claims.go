@@ -50,6 +50,7 @@ type Claims struct {
 	Damaged []string          // names
 }
 
+// SortByName sorts a listing, which an archive may return in any order.
 func SortByName(listed []archive.Object) {
 	slices.SortFunc(listed, func(a, b archive.Object) int { return strings.Compare(a.Name, b.Name) })
 }

@@ -116,8 +116,8 @@ func (w *writer) sweepSigns(ctx context.Context) {
 		}
 		var pile catalog.Alarm
 		if err := w.signs.tidy(ctx, names); err != nil && len(names) == mostSigns {
-			pile = catalog.Alarm{fmt.Errorf("%d or more signs of life have piled up in the archive, and slow down a restore: %w", mostSigns, err),
-				"allow the members to delete below " + aliveDir + " in the archive, or add a lifecycle rule that does so after a day"}
+			pile = catalog.Alarm{Err: fmt.Errorf("%d or more signs of life have piled up in the archive, and slow down a restore: %w", mostSigns, err),
+				Advice: "allow the members to delete below " + aliveDir + " in the archive, or add a lifecycle rule that does so after a day"}
 		} else if len(names) < mostSigns {
 			pause = longestPruneInterval
 		}

@@ -91,8 +91,8 @@ func (f *follower) judge(now time.Time, end archive.Point, err error) {
 		f.noteLag()
 		f.update(func(*archive.Status) {
 			if err == nil && age >= f.cfg.Archive.MaxLoss+followerGrace {
-				f.alarm = catalog.Alarm{fmt.Errorf("the archive that this member sees lacks revision %d after %v", f.awaited.state.Revision, age.Round(time.Second)),
-					"if the leader's archive is fine, this member has another one: give all members the same bucket, or mount the shared directory"}
+				f.alarm = catalog.Alarm{Err: fmt.Errorf("the archive that this member sees lacks revision %d after %v", f.awaited.state.Revision, age.Round(time.Second)),
+					Advice: "if the leader's archive is fine, this member has another one: give all members the same bucket, or mount the shared directory"}
 			}
 		})
 	}

@@ -119,5 +119,5 @@ func keyAlarm(proof error) catalog.Alarm {
 	if !errors.Is(proof, errNoKey) {
 		return catalog.Alarm{}
 	}
-	return catalog.Alarm{fmt.Errorf("this member could not restore itself: %w", proof), "give it a secret key for the public ones, with --identity or in Archive.Cipher"}
+	return catalog.Alarm{Err: fmt.Errorf("this member could not restore itself: %w", proof), Advice: "give it a secret key for the public ones, with --identity or in Archive.Cipher"}
 }
