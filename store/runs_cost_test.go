@@ -197,3 +197,26 @@ func TestLargeValuesLeaveRun(t *testing.T) {
 		}
 	})
 }
+
+// TestMergeEndsInTightRoom gives a merge little more room than it needs to begin.
+func TestMergeEndsInTightRoom(t *testing.T) {
+	sweep.Heavy(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := memLoader(t, Options{CacheBytes: 16 * mb})
+		const keys = 1250
+		for n := range 5 {
+			l.each(n*keys, (n+1)*keys, func(i int) *command.Op { return putOp(scatteredKey(i), noise(uint64(i), 4000)) })
+			l.compact()
+			sizeOnDisk(t, l.s)
+			l.s.SetRoom(20 * mb) // enough to move, but not to merge
+			time.Sleep(time.Minute)
+		}
+		before := len(layoutOf(l.s).Runs)
+		l.s.SetRoom(52 * mb)
+		time.Sleep(10 * time.Minute)
+		if after := layoutOf(l.s); len(after.Runs) >= before {
+			t.Errorf("%d of %d runs are left; the merge is %v", len(after.Runs), before, after.Merge)
+		}
+	})
+}

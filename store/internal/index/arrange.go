@@ -39,7 +39,9 @@ func (x *Index) Arrange(ctx context.Context, brisk bool) (bool, error) {
 	}
 	budget := room.budget(toTidy)
 	if x.merging() {
-		if p, _ := x.pieceAt(x.layout.Load().Merge.First); budget <= min(p.live(), x.sizes.mergeRoom()) {
+		// Going on takes less room than beginning, because the merge's own copies have lowered the budget.
+		p, _ := x.pieceAt(x.layout.Load().Merge.First)
+		if left := max(0, p.live()-int64(x.merge.kept.bytes)); budget <= min(left, x.sizes.mergeRoom()/2) {
 			return false, nil
 		}
 		return true, x.mergeStep(pace, budget)
