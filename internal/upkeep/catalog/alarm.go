@@ -79,6 +79,9 @@ func (c *Catalog) lostBefore(own *Contents) (name string) {
 	if own.Origin.Timeline != "" || own.revision() >= command.FoundingGap || len(own.Objects()) == 0 { // each restore adds that gap
 		return ""
 	}
+	if retention := c.Claims.retentionOf(own.Name); retention > 0 && own.oldBase(own.Furthest().Modified.Add(-retention)) != nil {
+		return "" // its beginning may have been pruned
+	}
 	for _, t := range c.Branches() {
 		if t != own && t.Furthest().At < own.Objects()[0].At && !c.Claims.descends(t.Name, own.Name) {
 			name = t.Name

@@ -85,3 +85,25 @@ func TestFoundersHearWritersWithoutSigns(t *testing.T) {
 		})
 	}
 }
+
+// The oldest base of a pruned timeline does not say when its cluster began.
+func TestOldClusterIsNotToldToRestoreAStranger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		draw(t, b, time.Now(), "t: 1 2-10 10 11-100, drill: 5")
+		check := func(when string) {
+			if got := catalogOf(t, b).Alarm("t", archive.Config{}).Advice; !strings.HasSuffix(got, "retire ARCHIVE drill") {
+				t.Errorf("%s pruning: %s", when, got)
+			}
+		}
+		check("before")
+		began := time.Now()
+		time.Sleep(101 * time.Hour)
+		put(t, b, "t", began, "101-101")
+		own := catalogOf(t, b).Claims.Newest["t"]
+		if err := prune(t.Context(), &reader{bucket: &bucket{inner: b}}, own, own.Retention); err != nil {
+			t.Fatal(err)
+		}
+		check("after")
+	})
+}
