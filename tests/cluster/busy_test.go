@@ -234,15 +234,16 @@ func TestFollowerUpdatesASharedKeyInAPeak(t *testing.T) {
 // The last two replicas have no volumes, so neither may take the other one's late answer for its absence.
 func TestShutdownKeepsTheQuorumInAPeak(t *testing.T) {
 	t.Parallel()
-	for _, deadline := range []time.Duration{time.Second, 25 * time.Second} {
+	const peak = 300 * time.Millisecond
+	for _, test := range []struct{ deadline, ownTurn time.Duration }{{time.Second, peak}, {25 * time.Second, peak}, {5 * time.Second, 0}, {25 * time.Second, 0}} {
 		synctest.Test(t, func(t *testing.T) {
-			var turn atomic.Int64
+			var turns [3]atomic.Int64
 			bucket := &membucket.Bucket{}
 			c := assemble(t, 3, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
 				cfg.Archive = archive.Config{Bucket: bucket, RestoreEmpty: true}
 			}))
 			c.in.Registry = new(cluster.Registry)
-			c.edges = func(_ int, e *hook.Edges) { e.Turn = func() time.Duration { return time.Duration(turn.Load()) } }
+			c.edges = func(i int, e *hook.Edges) { e.Turn = func() time.Duration { return time.Duration(turns[i].Load()) } }
 			for i := range 3 {
 				c.in.Registry.List(c.in.At(i).Addr, true)
 				c.Restart(i)
@@ -251,15 +252,16 @@ func TestShutdownKeepsTheQuorumInAPeak(t *testing.T) {
 			c.Lead(0)
 			time.Sleep(10 * time.Second)
 			c.retire(2)
-			turn.Store(int64(300 * time.Millisecond))
-			c.in.Delay(0, 1, 600*time.Millisecond)
-			c.in.Delay(1, 0, 600*time.Millisecond)
+			turns[0].Store(int64(peak))
+			turns[1].Store(int64(test.ownTurn))
+			c.in.Delay(0, 1, peak+test.ownTurn)
+			c.in.Delay(1, 0, peak+test.ownTurn)
 			time.Sleep(10 * time.Second)
-			ctx, cancel := context.WithTimeout(t.Context(), deadline)
+			ctx, cancel := context.WithTimeout(t.Context(), test.deadline)
 			defer cancel()
 			began := time.Now()
-			if err := c.DB(1).Shutdown(ctx); !errors.Is(err, replkv.ErrNoSuccessor) || time.Since(began) > deadline+100*time.Millisecond {
-				t.Errorf("with a deadline of %v: %v after %v", deadline, err, time.Since(began))
+			if err := c.DB(1).Shutdown(ctx); !errors.Is(err, replkv.ErrNoSuccessor) || time.Since(began) > test.deadline+100*time.Millisecond {
+				t.Errorf("with a deadline of %v and a turn of %v: %v after %v", test.deadline, test.ownTurn, err, time.Since(began))
 			}
 			c.in.At(1).Down, c.in.At(1).Out = true, true
 			c.kill(0)

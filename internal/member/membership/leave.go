@@ -80,10 +80,13 @@ func (g *Group) dutyNow(ctx context.Context, held bool) place.Duty {
 	look, cancel := context.WithTimeout(ctx, g.allows(timeouts.LastLook))
 	defer cancel()
 	rows, answers := g.askRows(look, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))
+	leader, _, _ := g.cfg.Node.Leader()
+	// The others may be busy although this process is not, so a silent one may need this vote, and cannot replace it.
+	late := look.Err() != nil && (held || leader != "") || ctx.Err() != nil && g.cfg.Busy.Allowance() > 0
 	for i := range rows { // only the leader knows who refuses entries, so its objection stands while that is possible
 		rows[i].Full = held && condition.Decode(answers[i]).Grade.NeedsRepair()
-		if rows[i].Gone && ctx.Err() != nil && g.cfg.Busy.Allowance() > 0 && g.peers.get(rows[i].ID).err == nil { // it had no time to answer
-			rows[i].Gone, rows[i].Stopping = false, g.peers.get(rows[i].ID).stopping
+		if rows[i].Gone && late && g.peers.get(rows[i].ID).err == nil { // it had no time to answer
+			rows[i].Gone, rows[i].Full, rows[i].Stopping = false, true, g.peers.get(rows[i].ID).stopping
 		}
 	}
 	rows = append(rows, place.Row{ID: g.cfg.ID, Voter: g.cfg.Node.IsVoter(g.cfg.ID), Stopping: true})
