@@ -57,6 +57,12 @@ func isEmptyDir(dir string) bool {
 	return !slices.ContainsFunc(files, func(f os.DirEntry) bool { return !datadir.IsHarmless(f.Name()) })
 }
 
+// hasMemberFiles reports whether a member has used dir, even if its identity is lost.
+func hasMemberFiles(dir string) bool {
+	files, _ := os.ReadDir(dir)
+	return slices.ContainsFunc(files, func(f os.DirEntry) bool { return datadir.IsMemberFile(f.Name()) })
+}
+
 // unusedDirs returns the default directories that are neither locked nor those of other listed members. fitting is the ID in
 // one that these flags could have created, or "".
 func (m *member) unusedDirs() (dirs []string, fitting string, err error) {
@@ -68,7 +74,7 @@ func (m *member) unusedDirs() (dirs []string, fitting string, err error) {
 	for _, e := range entries {
 		dir := filepath.Join(defaultParent, e.Name())
 		owner, err := datadir.ReadOwner(disk.Default, dir)
-		if input.IsStray(e.Name()) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) ||
+		if input.IsStray(e.Name()) || errors.Is(err, fs.ErrNotExist) && !hasMemberFiles(dir) || errors.Is(err, syscall.ENOTDIR) ||
 			slices.ContainsFunc(listed, func(x kv.Member) bool { return x.ID != m.id && x.ID == cmp.Or(owner.ID, e.Name()) }) {
 			continue
 		}
