@@ -270,7 +270,7 @@ var ErrNoSuccessor = membership.ErrNoSuccessor
 // spare that is catching up until shortly before ctx's deadline. Allow 25 s, because several voters may
 // stop at once. With Archive.RestoreEmpty, it also waits that long for a successor if a member that is not
 // stopping would otherwise lose the quorum, or for 25 s without a deadline. It returns ErrNoSuccessor if
-// either wait fails.
+// either wait fails, or if it cannot confirm in time that the others keep their quorum.
 func (db *DB) Shutdown(ctx context.Context) error {
 	db.group.Stop()
 	db.session.Close()

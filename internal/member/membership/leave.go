@@ -82,11 +82,13 @@ func (g *Group) dutyNow(ctx context.Context, held bool) place.Duty {
 	rows, answers := g.askRows(look, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))
 	leader, _, _ := g.cfg.Node.Leader()
 	// The others may be busy although this process is not, so a silent one may need this vote, and cannot replace it.
-	late := look.Err() != nil && (held || leader != "") || ctx.Err() != nil && g.cfg.Busy.Allowance() > 0
+	hurried := ctx.Err() != nil && g.cfg.Busy.Allowance() > 0
+	late := hurried || look.Err() != nil && (held || leader != "")
 	for i := range rows { // only the leader knows who refuses entries, so its objection stands while that is possible
 		rows[i].Full = held && condition.Decode(answers[i]).Grade.NeedsRepair()
 		if rows[i].Gone && late && g.peers.get(rows[i].ID).err == nil { // it had no time to answer
 			rows[i].Gone, rows[i].Full, rows[i].Stopping = false, true, g.peers.get(rows[i].ID).stopping
+			rows[i].Fit = rows[i].Fit && (held || hurried) // silence alone makes no spare a successor
 		}
 	}
 	rows = append(rows, place.Row{ID: g.cfg.ID, Voter: g.cfg.Node.IsVoter(g.cfg.ID), Stopping: true})
