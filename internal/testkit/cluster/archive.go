@@ -34,14 +34,25 @@ func RestoreArchive(ctx context.Context, from archive.Source) (r Restored, err e
 		return r, fmt.Errorf("open the restored store: %w", err)
 	}
 	defer func() { err = errors.Join(err, CloseAndCheck(db)) }()
-	for item, err := range db.Scan(ctx, replkv.All(), replkv.Local()) { // before any lease can expire
-		if err != nil {
-			return r, err
-		}
-		r.Items = append(r.Items, item)
+	r.Items, err = localItems(ctx, db)       // before any lease can expire
+	if errors.Is(err, replkv.ErrCompacted) { // the first leader has raised the revision meanwhile, which happens once
+		r.Items, err = localItems(ctx, db)
+	}
+	if err != nil {
+		return r, err
 	}
 	r.Leases, err = db.Leases(ctx)
 	return r, err
+}
+
+func localItems(ctx context.Context, db *replkv.DB) (items []replkv.Item, err error) {
+	for item, err := range db.Scan(ctx, replkv.All(), replkv.Local()) {
+		if err != nil {
+			return nil, err
+		}
+		items = append(items, item)
+	}
+	return items, nil
 }
 
 // RestoreArchive writes a point of an archive to member i's disk. The member must be new and down.
