@@ -57,6 +57,7 @@ type Options struct {
 
 	limits          limits // default: formatLimits
 	laterCacheBytes int64  // see index.Options
+	//lint:ignore U1000 hidden.Of reaches it
 	ownLimits
 }
 

@@ -136,6 +136,7 @@ type Config struct {
 	Timeouts Timeouts
 	Logger   *slog.Logger // default: no logging
 
+	//lint:ignore U1000 hidden.Of reaches it
 	busyMeter
 }
 

@@ -33,6 +33,7 @@ type Transport struct {
 	submitting sync.RWMutex
 
 	vacancy vacancyPeers
+	//lint:ignore U1000 hidden.Of reaches it
 	vacancyField
 
 	registered atomic.Bool                  // Register has succeeded
