@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
 )
@@ -128,6 +129,9 @@ func newGate(f *kvtest.Fake) *gate {
 // fill makes all senders wait at the gate. The returned function waits for them to finish.
 func (g *gate) fill(t *testing.T, c *Client) (wait func()) {
 	t.Helper()
+	c.writes.mu.Lock()
+	c.writes.window.Busy = busy.NewMeter(time.Second, time.Second, func() time.Duration { return 0 }) // a busy process has more senders
+	c.writes.mu.Unlock()
 	var wg sync.WaitGroup
 	for i := range batchesInFlight {
 		wg.Go(func() {
