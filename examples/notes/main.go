@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 	"time"
 
@@ -38,7 +39,8 @@ func main() {
 		log.Fatal(err)
 	}
 	go watch(ctx, db)
-	go sweep(ctx, db, *id)
+	var sweeping sync.WaitGroup
+	sweeping.Go(func() { sweep(ctx, db, *id) })
 	go func() { log.Fatal(http.ListenAndServe(*addr, routes(db))) }()
 
 	select {
@@ -46,7 +48,8 @@ func main() {
 		log.Fatal(db.Err())
 	case <-ctx.Done():
 	}
-	leave, cancel := context.WithTimeout(context.Background(), 25*time.Second)
+	sweeping.Wait() // without its Release, the next holder would wait for the TTL
+	leave, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	if err := db.Shutdown(leave); err != nil {
 		log.Print(err)
@@ -92,9 +95,10 @@ func watch(ctx context.Context, db *replkv.DB) {
 
 // sweep stands for work that only one member may do at a time.
 func sweep(ctx context.Context, db *replkv.DB, id string) {
-	for ; ctx.Err() == nil; time.Sleep(time.Second) {
+	for ctx.Err() == nil {
 		lock, err := concurrency.Acquire(ctx, db, "locks/sweeper", concurrency.LockConfig{TTL: 5 * time.Second})
 		if err != nil {
+			time.Sleep(100 * time.Millisecond)
 			continue
 		}
 		log.Printf("%s is the sweeper", id)
