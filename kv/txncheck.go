@@ -5,6 +5,8 @@ import (
 	"maps"
 	"math"
 	"slices"
+
+	"github.com/replkv/replkv/internal/base/opkind"
 )
 
 // MaxTxnDepth limits how deeply transactions can be nested. It is part of the log format.
@@ -21,7 +23,8 @@ func (t *Txn) Validate() error {
 func (t *Txn) ReadOnly() bool {
 	for _, branch := range [][]Op{t.Then, t.Else} {
 		for i := range branch {
-			if op := &branch[i]; op.Kind != OpGet && (op.Kind != OpTxn || op.Txn == nil || !op.Txn.ReadOnly()) {
+			op := &branch[i]
+			if row := opkind.OfStep(op.Kind); !row.Known() || row.Writes() || op.Kind == OpTxn && (op.Txn == nil || !op.Txn.ReadOnly()) {
 				return false
 			}
 		}
@@ -105,12 +108,12 @@ func validateBranch(ops []Op, depth int) (touched, error) {
 			return out, fmt.Errorf("operation %d: %w", i, err)
 		}
 		var inner touched
-		switch op.Kind {
-		case OpSet, OpAdd:
+		switch row := opkind.OfStep(op.Kind); {
+		case row.Puts != opkind.Nothing:
 			inner.puts = map[string]bool{op.Range.from: true}
-		case OpDelete:
+		case row.Deletes:
 			inner.deletes = []Range{op.Range}
-		case OpTxn:
+		case op.Kind == OpTxn:
 			var err error
 			if inner, err = op.Txn.validate(depth + 1); err != nil {
 				return out, fmt.Errorf("operation %d: %w", i, err)
@@ -174,7 +177,8 @@ func (op *Op) validate() error {
 		}
 		return nil
 	}
-	if op.Kind < OpSet || op.Kind > OpAdd {
+	row := opkind.OfStep(op.Kind)
+	if !row.Known() {
 		return fmt.Errorf("%w: unknown operation %d", ErrInvalidArgument, op.Kind)
 	}
 	if err := op.Range.Validate(); err != nil {
@@ -183,7 +187,7 @@ func (op *Op) validate() error {
 	switch {
 	case op.Range == Key(""):
 		return fmt.Errorf("%w: the key is empty", ErrInvalidArgument)
-	case (op.Kind == OpSet || op.Kind == OpAdd) && op.Range != Key(op.Range.from):
+	case row.Puts != opkind.Nothing && op.Range != Key(op.Range.from):
 		return fmt.Errorf("%w: cannot put %v, because it is not a single key", ErrInvalidArgument, op.Range)
 	case op.Limit < 0 || op.Limit > math.MaxInt32:
 		return fmt.Errorf("%w: limit %d is negative or too large", ErrInvalidArgument, op.Limit)

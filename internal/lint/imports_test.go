@@ -76,11 +76,11 @@ var importRules = []importRule{
 
 	{
 		why: "processes that do not embed the store also use kv, so it must not add dependencies",
-		in:  []string{"kv"}, only: []string{"std", "./kv", "./tuple"},
+		in:  []string{"kv"}, only: []string{"std", "./kv", "./tuple", "./internal/base/opkind"},
 	},
 	{
-		why: "kv imports tuple",
-		in:  []string{"tuple"}, only: []string{"std"},
+		why: "kv imports these",
+		in:  []string{"tuple", "internal/base/opkind"}, only: []string{"std"},
 	},
 	{
 		why: "a bucket or a cipher must not need the engine",
@@ -140,7 +140,7 @@ var importRules = []importRule{
 	},
 	{
 		why: "package command may only encode and decode",
-		in:  []string{"internal/codec/command"}, only: []string{"std", "./kv", "./internal/codec/command"},
+		in:  []string{"internal/codec/command"}, only: []string{"std", "./kv", "./internal/base/opkind", "./internal/codec/command"},
 	},
 	{
 		why:   "test helpers would add package testing, and its flags, to the application",

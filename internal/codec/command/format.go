@@ -1,8 +1,7 @@
 package command
 
 import (
-	"time"
-
+	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -39,39 +38,17 @@ const (
 // Needs returns the lowest format in which op is valid. Members do not propose op in a lower one,
 // and apply refuses it there.
 func (op *Op) Needs() kv.Format {
+	format := kv.Format(opkind.OfCommand(op.Kind).Format)
+	if op.Kind == Txn {
+		for step := range Steps(op.Txn) {
+			format = max(format, kv.Format(opkind.OfStep(step.Kind).Format))
+		}
+	}
 	switch {
-	case op.Kind == Name, op.Kind == Bar, op.Kind == Admit && op.AsSpare:
-		return Format3
-	case op.Kind == Spare, op.Kind == Add,
-		(op.Kind == Set || op.Kind == Grant) && op.TTL > MaxLeaseTTL,
-		op.Kind == Txn && (LongestTTL(op.Txn) > kv.MaxLeaseTTL || adds(op.Txn)):
-		return Format2
+	case op.Kind == Admit && op.AsSpare:
+		return max(format, Format3)
+	case (op.Kind == Set || op.Kind == Grant) && op.TTL > MaxLeaseTTL, op.Kind == Txn && LongestTTL(op.Txn) > kv.MaxLeaseTTL:
+		return max(format, Format2)
 	}
-	return Format1
-}
-
-// LongestTTL returns the longest TTL in any branch of t.
-func LongestTTL(t *kv.Txn) (ttl time.Duration) {
-	for _, branch := range [...][]kv.Op{t.Then, t.Else} {
-		for i := range branch {
-			if op := &branch[i]; op.Txn != nil {
-				ttl = max(ttl, LongestTTL(op.Txn))
-			} else {
-				ttl = max(ttl, op.TTL)
-			}
-		}
-	}
-	return ttl
-}
-
-// adds reports whether any branch of t contains a kv.OpAdd.
-func adds(t *kv.Txn) bool {
-	for _, branch := range [...][]kv.Op{t.Then, t.Else} {
-		for i := range branch {
-			if op := &branch[i]; op.Kind == kv.OpAdd || op.Txn != nil && adds(op.Txn) {
-				return true
-			}
-		}
-	}
-	return false
+	return format
 }

@@ -305,7 +305,7 @@ func TestNewerVersions(t *testing.T) {
 	op := AppendOp(nil, &Op{Kind: Delete, Key: []byte("k")})
 	newerOp, newerKind := bytes.Clone(op), bytes.Clone(op)
 	newerOp[1]++
-	newerKind[0] = byte(len(kindNames))
+	newerKind[0] = 255
 	envelope := AppendEnvelope(nil, Envelope{})
 	envelope[0]++
 	result := AppendResult(nil, &BatchResult{Status: Applied})

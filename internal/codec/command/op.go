@@ -5,10 +5,11 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/kv"
 )
 
-// Kind is a kind of operation. The numbers are part of the format.
+// Kind is a kind of operation. The numbers are part of the format. Each needs a row in package opkind.
 type Kind uint8
 
 const (
@@ -30,16 +31,9 @@ const (
 	Bar         Kind = 17 // keeps a member's present and earlier directories out once it is removed
 )
 
-var kindNames = [...]string{Set: "Set", Delete: "Delete", DeleteRange: "DeleteRange", Epoch: "Epoch", OpenSession: "OpenSession",
-	Compact: "Compact", Admit: "Admit", Txn: "Txn", Grant: "Grant", Revoke: "Revoke", Renew: "Renew", Raise: "Raise", Spare: "Spare", Add: "Add",
-	Name: "Name", Bar: "Bar"}
-
-// known reports whether this version of the code supports k.
-func (k Kind) known() bool { return int(k) < len(kindNames) && kindNames[k] != "" }
-
 func (k Kind) String() string {
-	if k.known() {
-		return kindNames[k]
+	if row := opkind.OfCommand(k); row.Known() {
+		return row.Name
 	}
 	return fmt.Sprintf("Kind(%d)", uint8(k))
 }
@@ -302,7 +296,7 @@ func decodeOp(d *decoder, op *Op) error {
 	if d.err != nil {
 		return fmt.Errorf("%w: operation: %v", kv.ErrCorrupt, d.err)
 	}
-	if !op.Kind.known() || version != opVersion {
+	if !opkind.OfCommand(op.Kind).Known() || version != opVersion {
 		return fmt.Errorf("%w: unknown operation %v, version %d", kv.ErrFormatTooNew, op.Kind, version)
 	}
 	op.decodeBody(&body)

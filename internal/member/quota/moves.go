@@ -3,6 +3,8 @@ package quota
 import (
 	"slices"
 
+	"github.com/replkv/replkv/internal/base/opkind"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -12,7 +14,7 @@ const movedBytes, movedKeyBytes = 256, 64
 // moves reports whether a transaction puts only small keys that replace others. A queue does that to work off its backlog,
 // which is what frees the space. A branch may have one put, and must begin by deleting a key whose revision is a condition.
 func moves(t *kv.Txn) bool {
-	if Puts(&kv.Txn{Then: t.Else}) {
+	if otherwise := (command.Op{Kind: command.Txn, Txn: &kv.Txn{Then: t.Else}}); otherwise.Grows() {
 		return false
 	}
 	freed := ""
@@ -31,10 +33,12 @@ func moves(t *kv.Txn) bool {
 				return false
 			}
 			freed = ""
-		case kv.OpAdd:
-			return false
 		case kv.OpTxn:
 			if !moves(op.Txn) {
+				return false
+			}
+		default:
+			if opkind.OfStep(op.Kind).Grows {
 				return false
 			}
 		}

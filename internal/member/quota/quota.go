@@ -96,33 +96,9 @@ func New(cfg Config) *Quota {
 	return q
 }
 
-// grows reports whether an operation may make the state grow.
-func grows(op *command.Op) bool {
-	switch op.Kind {
-	case command.Set, command.Add, command.Grant:
-		return true
-	case command.Txn:
-		return Puts(op.Txn)
-	}
-	return false
-}
-
-// Puts reports whether any branch of a transaction may put a key. Which branch is executed is not
-// known until the transaction is applied.
-func Puts(t *kv.Txn) bool {
-	for _, branch := range [][]kv.Op{t.Then, t.Else} {
-		for i := range branch {
-			if op := &branch[i]; op.Kind == kv.OpSet || op.Kind == kv.OpAdd || op.Kind == kv.OpTxn && Puts(op.Txn) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 // Admit returns an error if the quota is exceeded and the operation may make the state grow.
 func (q *Quota) Admit(op *command.Op) error {
-	if !q.Exceeded.Load() && q.told.Load() == 0 || !grows(op) {
+	if !q.Exceeded.Load() && q.told.Load() == 0 || !op.Grows() {
 		return nil
 	}
 	if op.Kind == command.Txn && q.short.Load() == nil && moves(op.Txn) {

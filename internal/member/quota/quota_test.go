@@ -42,7 +42,7 @@ func TestGrows(t *testing.T) {
 		"a kind from a later version": {&command.Op{Kind: 200}, false},
 		"Txn with only a test":        {&command.Op{Kind: command.Txn, Txn: &kv.Txn{If: []kv.Compare{kv.Exists("k")}}}, false},
 	} {
-		if got := grows(c.op); got != c.want {
+		if got := c.op.Grows(); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/kv"
@@ -133,30 +134,27 @@ func (l Limits) Txn(t *kv.Txn) (command.Op, error) {
 
 // checkTxn checks the sizes of all keys and values.
 func (l Limits) checkTxn(t *kv.Txn) error {
-	for i := range t.If {
-		if err := CheckRange(t.If[i].Range); err != nil {
+	err := checkComparisons(t)
+	for op := range command.Steps(t) {
+		switch key, _, _ := op.Range.Bounds(); {
+		case err != nil:
 			return err
+		case op.Kind == kv.OpTxn:
+			err = checkComparisons(op.Txn)
+		case opkind.OfStep(op.Kind).Puts == opkind.Value:
+			err = l.checkPut(key, op.Value)
+		case opkind.OfStep(op.Kind).Puts == opkind.Number:
+			err = l.checkPut(key, nil)
+		default:
+			err = CheckRange(op.Range)
 		}
 	}
-	for _, branch := range [][]kv.Op{t.Then, t.Else} {
-		for i := range branch {
-			var err error
-			switch op := &branch[i]; {
-			case op.Kind == kv.OpTxn:
-				err = l.checkTxn(op.Txn)
-			case op.Kind == kv.OpSet:
-				key, _, _ := op.Range.Bounds()
-				err = l.checkPut(key, op.Value)
-			case op.Kind == kv.OpAdd:
-				key, _, _ := op.Range.Bounds()
-				err = l.checkPut(key, nil)
-			default:
-				err = CheckRange(op.Range)
-			}
-			if err != nil {
-				return err
-			}
-		}
+	return err
+}
+
+func checkComparisons(t *kv.Txn) (err error) {
+	for i := range t.If {
+		err = cmp.Or(err, CheckRange(t.If[i].Range))
 	}
-	return nil
+	return err
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/consensus"
-	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -190,5 +189,5 @@ func (w *Writer) written(ctx context.Context, b *session.RemoteBatch, res *comma
 
 // writeGrows reports whether an operation that has not been encoded yet makes the state grow.
 func writeGrows(x *session.RemoteWrite) bool {
-	return x.Op == "Set" || x.Op == "Add" || x.Op == "Grant" || x.Op == "Txn" && quota.Puts(&x.Txn)
+	return x.Op == "Set" || x.Op == "Add" || x.Op == "Grant" || x.Op == "Txn" && (&command.Op{Kind: command.Txn, Txn: &x.Txn}).Grows()
 }

@@ -12,7 +12,9 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
@@ -174,22 +176,23 @@ func (a *authorized) mayTxn(ctx context.Context, t *kv.Txn) error {
 }
 
 func txnRanges(t *kv.Txn) (reads, writes []kv.Range) {
-	for _, c := range t.If {
-		reads = append(reads, c.Range)
+	compares := func(t *kv.Txn) {
+		for _, c := range t.If {
+			reads = append(reads, c.Range)
+		}
 	}
-	for _, branch := range [][]kv.Op{t.Then, t.Else} {
-		for _, op := range branch {
-			if op.Txn != nil {
-				r, w := txnRanges(op.Txn)
-				reads, writes = append(reads, r...), append(writes, w...)
-				continue
-			}
-			if op.Kind != kv.OpGet {
-				writes = append(writes, op.Range)
-			}
-			if op.Kind == kv.OpGet || op.Kind == kv.OpAdd || op.ReturnPrev {
-				reads = append(reads, op.Range)
-			}
+	compares(t)
+	for op := range command.Steps(t) {
+		if op.Kind == kv.OpTxn {
+			compares(op.Txn)
+			continue
+		}
+		row := opkind.OfStep(op.Kind)
+		if row.Writes() {
+			writes = append(writes, op.Range)
+		}
+		if row.Reads || op.ReturnPrev {
+			reads = append(reads, op.Range)
 		}
 	}
 	return reads, writes
@@ -386,7 +389,7 @@ func (a *authorized) leaseAnswers(ctx context.Context, writes []session.RemoteWr
 
 // leaseUses returns the leases that a write revokes or attaches keys to, or nil if the write has
 // already been refused.
-func leaseUses(w *session.RemoteWrite) []leaseUse {
+func leaseUses(w *session.RemoteWrite) (uses []leaseUse) {
 	switch {
 	case w.Refused != nil:
 	case (w.Op == "Set" || w.Op == "Add") && w.Set.Lease != 0:
@@ -394,22 +397,13 @@ func leaseUses(w *session.RemoteWrite) []leaseUse {
 	case w.Op == "Revoke":
 		return []leaseUse{{w.Op, w.Lease}}
 	case w.Op == "Txn":
-		return txnLeases(nil, &w.Txn)
-	}
-	return nil
-}
-
-func txnLeases(out []leaseUse, t *kv.Txn) []leaseUse {
-	for _, branch := range [][]kv.Op{t.Then, t.Else} {
-		for i := range branch {
-			if op := &branch[i]; op.Txn != nil {
-				out = txnLeases(out, op.Txn)
-			} else if op.Lease != 0 {
-				out = append(out, leaseUse{"Txn", op.Lease})
+		for op := range command.Steps(&w.Txn) {
+			if op.Lease != 0 {
+				uses = append(uses, leaseUse{w.Op, op.Lease})
 			}
 		}
 	}
-	return out
+	return uses
 }
 
 // mayWrite asks for access to the keys that a write reads or changes.

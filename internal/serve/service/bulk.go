@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
@@ -101,7 +102,7 @@ func (b bulk) txn(ctx context.Context, t *kv.Txn, res *kv.TxnResult, rev kv.Revi
 			switch op := &branch[j]; {
 			case op.Txn != nil:
 				read += b.txn(ctx, op.Txn, step.Txn, rev, err)
-			case op.Kind == kv.OpDelete:
+			case opkind.OfStep(op.Kind).Deletes:
 				b.deleted(ctx, "Txn", op.Range, step.Count, rev, err)
 			case len(step.Items) >= audit.ManyKeys || len(step.Items) > 0 && isAll(op.Range):
 				b.read(ctx, "Txn", op.Range)
