@@ -390,7 +390,7 @@ func testQuotaOfOne(t *testing.T, limit int64) {
 		t.Fatal(err)
 	}
 	seq := uint64(0)
-	set := func(key string) session.RemoteWrite { return session.RemoteWrite{Op: "Set", Key: key} }
+	set := func(key string) session.RemoteWrite { return session.RemoteWrite{Kind: command.Set, Key: key} }
 	batchOf := func(ws ...session.RemoteWrite) *session.RemoteBatch {
 		seq++
 		return &session.RemoteBatch{Session: id, Seq: seq, LowWater: seq - 1, Writes: ws}
@@ -451,8 +451,8 @@ func testQuotaOfOne(t *testing.T, limit int64) {
 	n := 0
 	over(func() bool {
 		n++
-		refused = batchOf(set(fmt.Sprintf("c%d", n)), session.RemoteWrite{Op: "Delete", Key: "a"}, session.RemoteWrite{Op: "Grant", Lease: LeaseID(n), TTL: time.Hour},
-			session.RemoteWrite{Op: "Txn", Txn: kv.Txn{Then: []kv.Op{kv.SetOp("d", nil)}}})
+		refused = batchOf(set(fmt.Sprintf("c%d", n)), session.RemoteWrite{Kind: command.Delete, Key: "a"}, session.RemoteWrite{Kind: command.Grant, Lease: LeaseID(n), TTL: time.Hour},
+			session.RemoteWrite{Kind: command.Txn, Txn: kv.Txn{Then: []kv.Op{kv.SetOp("d", nil)}}})
 		res := write(refused)
 		if res[1].Err != nil {
 			t.Fatalf("Delete: %v", res[1].Err)

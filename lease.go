@@ -2,8 +2,6 @@ package replkv
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -25,7 +23,7 @@ func (db *DB) Grant(ctx context.Context, ttl time.Duration, opts ...GrantOption)
 	}
 	id, err := o.ID, kv.ValidateLeaseTTL(ttl)
 	if id == 0 {
-		id = randomLease()
+		id = verbs.DrawLeaseID()
 	}
 	if err == nil {
 		err = id.Validate()
@@ -38,13 +36,6 @@ func (db *DB) Grant(ctx context.Context, ttl time.Duration, opts ...GrantOption)
 		return 0, err
 	}
 	return id, nil
-}
-
-// randomLease returns a random ID. The chance of a collision is negligible.
-func randomLease() LeaseID {
-	var b [8]byte
-	rand.Read(b[:])
-	return LeaseID(binary.BigEndian.Uint64(b[:])&command.MaxLeaseID | verbs.DrawnBit)
 }
 
 // Revoke ends a lease and deletes its keys at a single revision. See kv.Lessor.

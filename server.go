@@ -334,5 +334,9 @@ func (b serviceBackend) OpenSession(ctx context.Context) (session.RemoteID, erro
 
 // Write implements service.Backend.
 func (b serviceBackend) Write(ctx context.Context, w *session.RemoteBatch) ([]session.RemoteResult, error) {
+	if x := &w.Writes[0]; w.Single() && x.Kind == command.Txn && x.Refused == nil { // one that only reads needs no entry in the log
+		res, err := b.Txn(ctx, x.Txn)
+		return []session.RemoteResult{{DeleteResult: DeleteResult{Revision: res.Revision}, Txn: res, Err: err}}, nil
+	}
 	return b.writer.Write(ctx, w)
 }

@@ -2,11 +2,8 @@ package client
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"io"
-	"math"
 	"time"
 
 	"google.golang.org/grpc"
@@ -27,7 +24,7 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantO
 	}
 	id, err := o.ID, kv.ValidateLeaseTTL(ttl)
 	if err == nil && id == 0 {
-		id, err = randomLease()
+		id = verbs.DrawLeaseID()
 	}
 	if err == nil {
 		err = id.Validate()
@@ -41,13 +38,6 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantO
 		return 0, err
 	}
 	return id, nil
-}
-
-// randomLease returns a random ID. The chance of a collision is negligible.
-func randomLease() (kv.LeaseID, error) {
-	var b [8]byte
-	_, err := rand.Read(b[:])
-	return kv.LeaseID(binary.BigEndian.Uint64(b[:])&math.MaxInt64 | verbs.DrawnBit), err
 }
 
 // Revoke ends a lease and deletes its keys at a single revision. See kv.Lessor.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/sweep"
+	"github.com/replkv/replkv/replkvtest"
 )
 
 // scrubbed is a single store with values that do not compress.
@@ -251,17 +252,28 @@ func TestSingleStoreServesWhatVerifies(t *testing.T) {
 		s.Close()
 		s.flip(s.largest("state/db-*/*.blob"), 100_000)
 		s.open()
+		connected := replkvtest.Client(t, s.DB)
+		if _, err := connected.Set(t.Context(), "opens a session", nil); err != nil {
+			t.Fatal(err)
+		}
 		for i := 0; i < 100 && s.Status().Repair.Refusal == nil; i++ {
 			if _, err := s.Txn(t.Context(), replkv.Txn{If: []replkv.Compare{replkv.ValueIs(fmt.Sprint("key", i), nil)}, Then: []replkv.Op{replkv.SetOp("never", nil)}}); err != nil && replkv.OutcomeOf(err) != replkv.OutcomeUnknown {
 				t.Fatal(err)
 			}
 		}
-		for range 2 {
+		for restarts := range 2 {
 			until(t, "the store has not halted", func() bool {
 				return s.Status().Health.Cause == replkv.CauseDamage && s.Status().Health.State == replkv.Unavailable
 			})
-			if _, err := s.Set(t.Context(), "k", nil); !errors.Is(err, replkv.ErrCorrupt) || replkv.OutcomeOf(err) != replkv.OutcomeNotDone {
-				t.Errorf("Set: %v", err)
+			callers := map[string]replkv.KV{"the DB": s.DB, "a new client": replkvtest.Client(t, s.DB)}
+			if restarts == 0 {
+				callers["a client with a session"] = connected
+			}
+			for name, caller := range callers {
+				began := time.Now()
+				if _, err := caller.Set(t.Context(), "k", nil); !errors.Is(err, replkv.ErrCorrupt) || replkv.OutcomeOf(err) != replkv.OutcomeNotDone || time.Since(began) >= s.cfg.RequestTimeout {
+					t.Errorf("Set through %s, after %v: %v", name, time.Since(began), err)
+				}
 			}
 			read := 0
 			for i := range 100 {

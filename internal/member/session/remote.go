@@ -3,6 +3,7 @@ package session
 import (
 	"time"
 
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -15,19 +16,23 @@ const MaxRemoteWrites = 4096
 // RemoteID identifies a client's session.
 type RemoteID [16]byte
 
-// RemoteBatch is a group of writes that are applied exactly once.
+// RemoteBatch is a group of writes that are applied exactly once. An RPC with a single write is a batch of one, which has
+// no session and no number.
 type RemoteBatch struct {
 	Session       RemoteID
 	Seq, LowWater uint64
 	Writes        []RemoteWrite
 }
 
+// Single reports whether the batch stands for an RPC with a single write.
+func (b *RemoteBatch) Single() bool { return b.Seq == 0 }
+
 // RemoteWrite is one operation in a batch.
 type RemoteWrite struct {
-	Op       string // "Set", "Add", "Delete", "DeleteRange", "Txn", "Grant", "Revoke" or "Compact"
-	Key      string // for Set, Add and Delete
-	Value    []byte // for Set
-	Delta    int64  // for Add
+	Kind     command.Kind // 0 if the request has no operation
+	Key      string       // for Set, Add and Delete
+	Value    []byte       // for Set
+	Delta    int64        // for Add
 	Range    kv.Range
 	Set      kv.SetOptions // for Set and Add
 	Delete   kv.DeleteOptions
@@ -38,6 +43,14 @@ type RemoteWrite struct {
 	// Refused is set if the write is invalid. The write still keeps its place in the batch, so that a
 	// retry on another member returns the same results.
 	Refused error
+}
+
+// Name returns the name of the call, for errors and for Authorize.
+func (w *RemoteWrite) Name() string {
+	if w.Kind == 0 {
+		return "Write"
+	}
+	return w.Kind.String()
 }
 
 // RemoteResult is the result of a RemoteWrite.

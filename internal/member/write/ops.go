@@ -8,6 +8,7 @@ import (
 	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -68,6 +69,32 @@ func (l Limits) checkPut(key string, value []byte) error {
 		return fmt.Errorf("%w: the value is %d bytes long; the limit is %d bytes", kv.ErrTooLarge, len(value), l.ValueBytes)
 	}
 	return nil
+}
+
+// remote checks a remote client's write, and returns its operation.
+func (l Limits) remote(x *session.RemoteWrite) (command.Op, error) {
+	if x.Refused != nil {
+		return command.Op{}, x.Refused
+	}
+	switch x.Kind {
+	case command.Set:
+		return l.Set(x.Key, x.Value, &x.Set)
+	case command.Add:
+		return l.Add(x.Key, x.Delta, &x.Set)
+	case command.Delete:
+		return l.Delete(x.Key, &x.Delete)
+	case command.DeleteRange:
+		return l.DeleteRange(x.Range, &x.Delete)
+	case command.Txn:
+		return l.Txn(&x.Txn)
+	case command.Grant:
+		return Grant(x.Lease, x.TTL), nil
+	case command.Revoke:
+		return command.Op{Kind: command.Revoke, Lease: uint64(x.Lease)}, nil
+	case command.Compact:
+		return command.Op{Kind: command.Compact, Revision: uint64(x.Revision)}, nil
+	}
+	return command.Op{}, fmt.Errorf("%w: clients cannot send the operation %v", kv.ErrInvalidArgument, x.Kind)
 }
 
 // Set checks the arguments of that call, and returns its operation.

@@ -23,7 +23,7 @@ import (
 // a late copy of the command could revive an evicted session, and old copies of its batches would
 // be accepted again.
 func (w *Writer) OpenSession(ctx context.Context) (id session.RemoteID, err error) {
-	if err := w.cfg.Calls.Check(ctx); err != nil {
+	if err := w.accepts(ctx, 1); err != nil {
 		return id, w.cfg.Calls.Wrap("OpenSession", kv.OutcomeNotDone, err)
 	}
 	ctx, cancel := w.cfg.Calls.Deadline(ctx)
@@ -53,9 +53,12 @@ func (w *Writer) OpenSession(ctx context.Context) (id session.RemoteID, err erro
 	return id, w.cfg.Calls.Failed(ctx, "OpenSession", kv.OutcomeNotDone, err)
 }
 
-// Write commits a batch from a remote client's session.
+// Write commits a remote client's batch.
 func (w *Writer) Write(ctx context.Context, b *session.RemoteBatch) ([]session.RemoteResult, error) {
-	if err := w.cfg.Calls.Check(ctx); err != nil {
+	if b.Single() {
+		return []session.RemoteResult{w.single(ctx, &b.Writes[0])}, nil
+	}
+	if err := w.accepts(ctx, len(b.Writes)); err != nil {
 		return nil, w.cfg.Calls.Wrap("Write", kv.OutcomeNotDone, err)
 	}
 	raw := w.encode(ctx, b)
@@ -89,6 +92,16 @@ func (w *Writer) Write(ctx context.Context, b *session.RemoteBatch) ([]session.R
 	return w.written(ctx, b, res, began), nil
 }
 
+// single commits the write of an RPC that has only one. This member's own session makes it happen at most once.
+func (w *Writer) single(ctx context.Context, x *session.RemoteWrite) session.RemoteResult {
+	op, err := w.cfg.Limits.remote(x)
+	if err != nil {
+		return session.RemoteResult{Err: w.cfg.Calls.Wrap(x.Name(), kv.OutcomeNotDone, err)}
+	}
+	res, err := w.Do(ctx, x.Name(), &op)
+	return w.result(ctx, x, &res, err)
+}
+
 // admit limits the total size of the batches in progress from remote clients, on followers as well
 // as on the leader.
 func (w *Writer) admit(n int64) error {
@@ -104,39 +117,13 @@ func (w *Writer) admit(n int64) error {
 // that apply refuses it too. The batch is proposed anyway: if another member has already accepted
 // it, the client receives the original result.
 func (w *Writer) encode(ctx context.Context, b *session.RemoteBatch) []byte {
-	var tooLow error // remembered, so that a batch waits for the format only once
+	var tooLow error
 	raw := command.AppendBatchHeader(nil, command.SessionID(b.Session), b.Seq, b.LowWater, len(b.Writes))
 	for i := range b.Writes {
 		x := &b.Writes[i]
-		var op command.Op
-		err := x.Refused
-		switch {
-		case err != nil:
-		case x.Op == "Set":
-			op, err = w.cfg.Limits.Set(x.Key, x.Value, &x.Set)
-		case x.Op == "Add":
-			op, err = w.cfg.Limits.Add(x.Key, x.Delta, &x.Set)
-		case x.Op == "Delete":
-			op, err = w.cfg.Limits.Delete(x.Key, &x.Delete)
-		case x.Op == "Txn":
-			op, err = w.cfg.Limits.Txn(&x.Txn)
-		case x.Op == "Grant":
-			op = Grant(x.Lease, x.TTL)
-		case x.Op == "Revoke":
-			op = command.Op{Kind: command.Revoke, Lease: uint64(x.Lease)}
-		case x.Op == "Compact":
-			op = command.Op{Kind: command.Compact, Revision: uint64(x.Revision)}
-		default:
-			op, err = w.cfg.Limits.DeleteRange(x.Range, &x.Delete)
-		}
+		op, err := w.cfg.Limits.remote(x)
 		if err == nil {
-			err = w.cfg.Quota.Admit(&op)
-		}
-		if err == nil && op.Needs() > w.cfg.Group.Format() {
-			if tooLow == nil {
-				tooLow = w.NeedFormat(ctx, op.Needs())
-			}
-			err = tooLow
+			err = w.check(ctx, &op, &tooLow)
 		}
 		if err != nil {
 			x.Refused, op = err, command.Op{Kind: command.Delete}
@@ -156,38 +143,34 @@ func (w *Writer) written(ctx context.Context, b *session.RemoteBatch, res *comma
 		} else {
 			w.Counts.Failed.Add(1)
 		}
-		if r.Status == command.Invalid && x.Refused != nil {
-			out[i].Err = w.cfg.Calls.Wrap(x.Op, kv.OutcomeNotDone, x.Refused)
-			continue
-		}
-		if r.Status == command.Invalid && writeGrows(x) {
+		switch {
+		case r.Status == command.Invalid && x.Refused != nil:
+			out[i].Err = w.cfg.Calls.Wrap(x.Name(), kv.OutcomeNotDone, x.Refused)
+		case r.Status == command.Invalid && (&command.Op{Kind: x.Kind, Txn: &x.Txn}).Grows():
 			// This member considers the operation valid. Most likely, another member refused it earlier
 			// because of the quota.
-			out[i].Err = w.cfg.Calls.Wrap(x.Op, kv.OutcomeNotDone, fmt.Errorf("%w, or the write exceeded another limit on the member that first received the batch", kv.ErrQuota))
-			continue
+			out[i].Err = w.cfg.Calls.Wrap(x.Name(), kv.OutcomeNotDone, fmt.Errorf("%w, or the write exceeded another limit on the member that first received the batch", kv.ErrQuota))
+		default:
+			out[i] = w.result(ctx, x, r, w.statusError(x.Name(), r))
 		}
-		err := w.statusError(x.Op, r)
-		if x.Op == "Compact" {
-			out[i].Err = w.Compacted(ctx, x.Revision, err)
-			continue
-		}
-		if x.Op == "Txn" {
-			out[i].Txn, out[i].Err = TxnResult(*r, err)
-			out[i].Revision = out[i].Txn.Revision
-			continue
-		}
-		if x.Op == "Add" {
-			if out[i].Err = err; err == nil {
-				out[i].Sum, out[i].Revision = r.Sum(), kv.Revision(r.Revision)
-			}
-			continue
-		}
-		out[i].DeleteResult, out[i].Err = DeleteResult(*r, err)
 	}
 	return out
 }
 
-// writeGrows reports whether an operation that has not been encoded yet makes the state grow.
-func writeGrows(x *session.RemoteWrite) bool {
-	return x.Op == "Set" || x.Op == "Add" || x.Op == "Grant" || x.Op == "Txn" && (&command.Op{Kind: command.Txn, Txn: &x.Txn}).Grows()
+// result converts the result of a remote client's write. err is the error for its status.
+func (w *Writer) result(ctx context.Context, x *session.RemoteWrite, r *command.OpResult, err error) (out session.RemoteResult) {
+	switch x.Kind {
+	case command.Compact:
+		out.Err = w.Compacted(ctx, x.Revision, err)
+	case command.Txn:
+		out.Txn, out.Err = TxnResult(*r, err)
+		out.Revision = out.Txn.Revision
+	case command.Add:
+		if out.Err = err; err == nil {
+			out.Sum, out.Revision = r.Sum(), kv.Revision(r.Revision)
+		}
+	default:
+		out.DeleteResult, out.Err = DeleteResult(*r, err)
+	}
+	return out
 }

@@ -3,7 +3,6 @@
 package write
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/flight"
+	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/condition"
@@ -63,16 +63,40 @@ type Writer struct {
 // New returns a Writer. It has no goroutines.
 func New(cfg Config) *Writer { return &Writer{cfg: cfg} }
 
+// accepts returns an error if this member accepts no write at all. n is the number of writes that then count as failed.
+func (w *Writer) accepts(ctx context.Context, n int) error {
+	if err := w.cfg.Calls.Check(ctx); err != nil {
+		return err
+	}
+	err := w.cfg.Dir.Denies(condition.Grade.MayWrite)
+	if err != nil {
+		w.Counts.Failed.Add(uint64(n))
+	}
+	return err
+}
+
+// check returns an error if op must not reach the log. tooLow remembers that the format is too low, so that the
+// operations of one batch wait for it only once.
+func (w *Writer) check(ctx context.Context, op *command.Op, tooLow *error) error {
+	if !opkind.OfCommand(op.Kind).Known() {
+		return fmt.Errorf("%w: unknown operation %v", kv.ErrInvalidArgument, op.Kind)
+	}
+	needs := op.Needs()
+	if err := w.cfg.Quota.Admit(op); err != nil || needs <= command.Format1 || needs <= w.cfg.Group.Format() {
+		return err
+	}
+	if *tooLow == nil {
+		*tooLow = w.NeedFormat(ctx, needs)
+	}
+	return *tooLow
+}
+
 // Do commits an operation of this member, and converts its status to an error. name is that of the call.
 func (w *Writer) Do(ctx context.Context, name string, op *command.Op) (command.OpResult, error) {
-	if err := w.cfg.Calls.Check(ctx); err != nil {
+	if err := w.accepts(ctx, 1); err != nil {
 		return command.OpResult{}, w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, err)
 	}
-	if err := cmp.Or(w.cfg.Dir.Denies(condition.Grade.MayWrite), w.cfg.Quota.Admit(op)); err != nil {
-		w.Counts.Failed.Add(1)
-		return command.OpResult{}, w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, err)
-	}
-	if err := w.NeedFormat(ctx, op.Needs()); err != nil {
+	if err := w.check(ctx, op, new(error)); err != nil {
 		w.Counts.Failed.Add(1)
 		return command.OpResult{}, w.cfg.Calls.Failed(ctx, name, kv.OutcomeNotDone, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/call"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -44,6 +45,23 @@ func TestLimits(t *testing.T) {
 	} {
 		if !errors.Is(c.got, c.want) {
 			t.Errorf("%s: %v, want %v", name, c.got, c.want)
+		}
+	}
+}
+
+// TestKindWithoutARow checks that such an operation never reaches the log, where it would stop every member.
+func TestKindWithoutARow(t *testing.T) {
+	const unknown = 200
+	l := Limits{KeyBytes: 10, ValueBytes: 10, TxnOps: 10}
+	_, step := l.Txn(&kv.Txn{Else: []kv.Op{kv.TxnOp(kv.Txn{Then: []kv.Op{{Kind: unknown, Range: kv.Key("k")}}})}})
+	_, remote := l.remote(&session.RemoteWrite{Kind: command.Raise})
+	for name, err := range map[string]error{
+		"a step":                       step,
+		"a command":                    New(Config{}).check(t.Context(), &command.Op{Kind: unknown}, new(error)),
+		"a command that is a member's": remote,
+	} {
+		if !errors.Is(err, kv.ErrInvalidArgument) {
+			t.Errorf("%s: %v, want ErrInvalidArgument", name, err)
 		}
 	}
 }

@@ -103,64 +103,6 @@ func (a *authorized) ReadMany(ctx context.Context, keys []string, fn func(kv.Ite
 	})
 }
 
-func (a *authorized) Set(ctx context.Context, key string, value []byte, opts ...kv.SetOption) (kv.Revision, error) {
-	var o kv.SetOptions
-	for _, opt := range opts {
-		opt.ApplySet(&o)
-	}
-	w := []session.RemoteWrite{{Op: "Set", Key: key, Set: o}}
-	if a.decide(ctx, w); w[0].Refused != nil {
-		return 0, w[0].Refused
-	}
-	return a.b.Set(ctx, key, value, opts...)
-}
-
-func (a *authorized) Add(ctx context.Context, key string, delta int64, opts ...kv.SetOption) (int64, error) {
-	w := []session.RemoteWrite{{Op: "Add", Key: key}}
-	for _, opt := range opts {
-		opt.ApplySet(&w[0].Set)
-	}
-	if a.decide(ctx, w); w[0].Refused != nil {
-		return 0, w[0].Refused
-	}
-	return a.b.Add(ctx, key, delta, opts...)
-}
-
-func (a *authorized) Delete(ctx context.Context, key string, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
-	if err := a.mayDelete(ctx, "Delete", kv.Key(key), opts...); err != nil {
-		return kv.DeleteResult{}, err
-	}
-	return a.b.Delete(ctx, key, opts...)
-}
-
-func (a *authorized) DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
-	if err := a.mayDelete(ctx, "DeleteRange", r, opts...); err != nil {
-		return kv.DeleteResult{}, err
-	}
-	return a.b.DeleteRange(ctx, r, opts...)
-}
-
-// mayDelete asks for write access, and also for read access if the call returns the deleted items.
-func (a *authorized) mayDelete(ctx context.Context, op string, r kv.Range, opts ...kv.DeleteOption) error {
-	var o kv.DeleteOptions
-	for _, opt := range opts {
-		opt.ApplyDelete(&o)
-	}
-	err := a.may(ctx, kv.AccessWrite, op, r)
-	if err == nil && o.ReturnPrev {
-		err = a.may(ctx, kv.AccessRead, op, r)
-	}
-	return err
-}
-
-func (a *authorized) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
-	w := []session.RemoteWrite{{Op: "Txn", Txn: t}}
-	if a.decide(ctx, w); w[0].Refused != nil {
-		return kv.TxnResult{}, w[0].Refused
-	}
-	return a.b.Txn(ctx, t)
-}
-
 // mayTxn asks for access to everything that any branch of the transaction might read or write.
 func (a *authorized) mayTxn(ctx context.Context, t *kv.Txn) error {
 	reads, writes := txnRanges(t)
@@ -224,20 +166,6 @@ func (a *authorized) Revision(ctx context.Context, opts ...kv.ReadOption) (kv.Re
 		return 0, err
 	}
 	return a.b.Revision(ctx, opts...)
-}
-
-func (a *authorized) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantOption) (kv.LeaseID, error) {
-	if err := a.may(ctx, kv.AccessWrite, "Grant"); err != nil {
-		return 0, err
-	}
-	return a.b.Grant(ctx, ttl, opts...)
-}
-
-func (a *authorized) Revoke(ctx context.Context, id kv.LeaseID) error {
-	if err := a.mayLease(ctx, "Revoke", id); err != nil {
-		return err
-	}
-	return a.b.Revoke(ctx, id)
 }
 
 func (a *authorized) KeepAliveOnce(ctx context.Context, id kv.LeaseID) (time.Duration, error) {
@@ -318,11 +246,12 @@ func (a *authorized) OpenSession(ctx context.Context) (session.RemoteID, error) 
 
 // Write refuses individual operations, and executes the rest of the batch.
 func (a *authorized) Write(ctx context.Context, b *session.RemoteBatch) ([]session.RemoteResult, error) {
-	if a.trusted(ctx) {
+	switch {
+	case b.Single():
+	case a.trusted(ctx):
 		return a.b.Write(ctx, b)
-	}
-	// A batch is written to the log even if all its operations are refused.
-	if a.trusts != nil || !slices.ContainsFunc(b.Writes, func(w session.RemoteWrite) bool { return w.Refused == nil }) { // decide would not ask, but the batch is still written to the log
+	case a.trusts != nil || !slices.ContainsFunc(b.Writes, func(w session.RemoteWrite) bool { return w.Refused == nil }):
+		// decide would not ask if all operations are refused, but the batch is still written to the log.
 		if err := a.may(ctx, kv.AccessWrite, "Write"); err != nil {
 			return nil, err
 		}
@@ -392,14 +321,14 @@ func (a *authorized) leaseAnswers(ctx context.Context, writes []session.RemoteWr
 func leaseUses(w *session.RemoteWrite) (uses []leaseUse) {
 	switch {
 	case w.Refused != nil:
-	case (w.Op == "Set" || w.Op == "Add") && w.Set.Lease != 0:
-		return []leaseUse{{w.Op, w.Set.Lease}}
-	case w.Op == "Revoke":
-		return []leaseUse{{w.Op, w.Lease}}
-	case w.Op == "Txn":
+	case w.Set.Lease != 0:
+		return []leaseUse{{w.Name(), w.Set.Lease}}
+	case w.Kind == command.Revoke:
+		return []leaseUse{{w.Name(), w.Lease}}
+	case w.Kind == command.Txn:
 		for op := range command.Steps(&w.Txn) {
 			if op.Lease != 0 {
-				uses = append(uses, leaseUse{w.Op, op.Lease})
+				uses = append(uses, leaseUse{w.Name(), op.Lease})
 			}
 		}
 	}
@@ -408,27 +337,27 @@ func leaseUses(w *session.RemoteWrite) (uses []leaseUse) {
 
 // mayWrite asks for access to the keys that a write reads or changes.
 func (a *authorized) mayWrite(ctx context.Context, w *session.RemoteWrite) error {
-	switch w.Op {
-	case "Set", "Add", "Delete", "DeleteRange":
+	switch row := opkind.OfCommand(w.Kind); {
+	case row.Writes():
 		r := w.Range
-		if w.Op != "DeleteRange" {
+		if w.Kind != command.DeleteRange {
 			r = kv.Key(w.Key)
 		}
-		err := a.may(ctx, kv.AccessWrite, w.Op, r)
-		if err == nil && (w.Op == "Add" || w.Delete.ReturnPrev || w.Set.Prev != nil) {
-			err = a.may(ctx, kv.AccessRead, w.Op, r)
+		err := a.may(ctx, kv.AccessWrite, row.Name, r)
+		if err == nil && (row.Reads || w.Delete.ReturnPrev || w.Set.Prev != nil) {
+			err = a.may(ctx, kv.AccessRead, row.Name, r)
 		}
 		return err
-	case "Txn":
+	case w.Kind == command.Txn:
 		return a.mayTxn(ctx, &w.Txn)
-	case "Grant":
-		return a.may(ctx, kv.AccessWrite, w.Op)
-	case "Revoke":
+	case w.Kind == command.Grant:
+		return a.may(ctx, kv.AccessWrite, row.Name)
+	case w.Kind == command.Revoke:
 		return nil // decide uses leaseAnswers for these
-	case "Compact":
+	case w.Kind == command.Compact:
 		return nil // decideCompacts has asked the Authorize of the Cluster service
 	}
-	return a.may(ctx, kv.AccessAdmin, w.Op)
+	return a.may(ctx, kv.AccessAdmin, w.Name())
 }
 
 func (a *authorized) Compact(ctx context.Context, rev kv.Revision) error {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/opkind"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
@@ -64,12 +65,6 @@ func (b bulk) Watch(ctx context.Context, r kv.Range, opts ...kv.WatchOption) ite
 	return b.Backend.Watch(ctx, r, opts...)
 }
 
-func (b bulk) DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
-	res, err := b.Backend.DeleteRange(ctx, r, opts...)
-	b.deleted(ctx, "DeleteRange", r, res.Deleted, res.Revision, err)
-	return res, err
-}
-
 // deleted logs the deletion of a range, unless it is certain that no key was deleted.
 func (b bulk) deleted(ctx context.Context, op string, r kv.Range, n int64, rev kv.Revision, err error) {
 	switch _, single := r.Single(); {
@@ -79,12 +74,6 @@ func (b bulk) deleted(ctx context.Context, op string, r kv.Range, n int64, rev k
 	case err != nil && kv.OutcomeOf(err) != kv.OutcomeNotDone:
 		b.log.Record(ctx, audit.Bulk, "range perhaps deleted", "op", op, "keys", r, "error", err)
 	}
-}
-
-func (b bulk) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
-	res, err := b.Backend.Txn(ctx, t)
-	b.readMany(ctx, "Txn", b.txn(ctx, &t, &res, res.Revision, err))
-	return res, err
 }
 
 // txn logs the steps that have run. After an error, that may be those of either branch. It returns how many keys the
@@ -118,17 +107,17 @@ func (b bulk) Write(ctx context.Context, batch *session.RemoteBatch) ([]session.
 	results, err := b.Backend.Write(ctx, batch)
 	for i := range batch.Writes {
 		w := &batch.Writes[i]
-		if w.Refused != nil || w.Op != "DeleteRange" && w.Op != "Txn" {
+		if w.Refused != nil || w.Kind != command.DeleteRange && w.Kind != command.Txn {
 			continue
 		}
 		res := session.RemoteResult{Err: err}
 		if err == nil && i < len(results) {
 			res = results[i]
 		}
-		if w.Op == "Txn" {
-			b.readMany(ctx, w.Op, b.txn(ctx, &w.Txn, &res.Txn, res.Txn.Revision, res.Err))
+		if w.Kind == command.Txn {
+			b.readMany(ctx, w.Name(), b.txn(ctx, &w.Txn, &res.Txn, res.Txn.Revision, res.Err))
 		} else {
-			b.deleted(ctx, w.Op, w.Range, res.Deleted, res.Revision, res.Err)
+			b.deleted(ctx, w.Name(), w.Range, res.Deleted, res.Revision, res.Err)
 		}
 	}
 	return results, err

@@ -10,6 +10,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
@@ -63,7 +64,7 @@ func (s *kvServer) decideCompacts(ctx context.Context, writes []session.RemoteWr
 	asked := false
 	var answer error
 	for i := range writes {
-		if w := &writes[i]; w.Op == "Compact" && w.Refused == nil {
+		if w := &writes[i]; w.Kind == command.Compact && w.Refused == nil {
 			if !asked {
 				asked, answer = true, s.mayCompact(ctx)
 			}

@@ -48,32 +48,6 @@ func grantID(id int64) (kv.LeaseID, error) {
 	return kv.LeaseID(id), kv.LeaseID(id).Validate()
 }
 
-func (s *leaseServer) Grant(ctx context.Context, req *replkvv1.GrantRequest) (*replkvv1.GrantResponse, error) {
-	ttl, err := leaseTTL(req.GetTtlMs())
-	if err != nil {
-		return nil, notDone("Grant", err)
-	}
-	id, err := grantID(req.GetId())
-	if err != nil {
-		return nil, notDone("Grant", err)
-	}
-	if id, err = s.b.Grant(ctx, ttl, kv.WithLeaseID(id)); err != nil {
-		return nil, writeError("Grant", err)
-	}
-	return &replkvv1.GrantResponse{Id: int64(id)}, nil
-}
-
-func (s *leaseServer) Revoke(ctx context.Context, req *replkvv1.RevokeRequest) (*replkvv1.RevokeResponse, error) {
-	id := kv.LeaseID(req.GetId())
-	if err := id.Validate(); err != nil {
-		return nil, notDone("Revoke", err)
-	}
-	if err := s.b.Revoke(ctx, id); err != nil {
-		return nil, writeError("Revoke", err)
-	}
-	return &replkvv1.RevokeResponse{}, nil
-}
-
 func (s *leaseServer) KeepAlive(ctx context.Context, req *replkvv1.KeepAliveRequest) (*replkvv1.KeepAliveResponse, error) {
 	id := kv.LeaseID(req.GetId())
 	if err := id.Validate(); err != nil {

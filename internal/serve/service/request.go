@@ -103,18 +103,6 @@ func compactRevision(rev int64) error {
 	return nil
 }
 
-func deleteOptions(c *replkvv1.Condition, returnPrev bool) ([]kv.DeleteOption, error) {
-	var out []kv.DeleteOption
-	cond, err := condition(c)
-	if cond != nil {
-		out = append(out, cond)
-	}
-	if returnPrev {
-		out = append(out, kv.ReturnPrev())
-	}
-	return out, err
-}
-
 // ifIndex returns the condition of a membership change, if it has one.
 func ifIndex(index *uint64) []kv.MemberOption {
 	if index == nil {

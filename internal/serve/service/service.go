@@ -27,18 +27,11 @@ import (
 // backend has been closed, they must return kv.ErrClosed, which clients receive as UNAVAILABLE.
 type Backend interface {
 	kv.Cluster
-	kv.Adder
 	Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error)
-	Set(ctx context.Context, key string, value []byte, opts ...kv.SetOption) (kv.Revision, error)
-	Delete(ctx context.Context, key string, opts ...kv.DeleteOption) (kv.DeleteResult, error)
-	DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteOption) (kv.DeleteResult, error)
-	Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error)
 	Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error]
 	Watch(ctx context.Context, r kv.Range, opts ...kv.WatchOption) iter.Seq2[kv.Change, error]
 	Count(ctx context.Context, r kv.Range, opts ...kv.ReadOption) (int64, error)
 	Revision(ctx context.Context, opts ...kv.ReadOption) (kv.Revision, error)
-	Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantOption) (kv.LeaseID, error)
-	Revoke(ctx context.Context, id kv.LeaseID) error
 	KeepAliveOnce(ctx context.Context, id kv.LeaseID) (time.Duration, error)
 	TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.LeaseOption) (kv.LeaseInfo, error)
 	Leases(ctx context.Context) ([]kv.LeaseInfo, error)
@@ -61,6 +54,7 @@ type Backend interface {
 	OpenSession(ctx context.Context) (session.RemoteID, error)
 	// Write executes a batch exactly once, even if it is called again with the same batch, and returns
 	// a result for each operation. It returns kv.ErrSessionNotFound if the session no longer exists.
+	// All writes of clients take this path; see RemoteBatch.Single.
 	Write(ctx context.Context, b *session.RemoteBatch) ([]session.RemoteResult, error)
 }
 

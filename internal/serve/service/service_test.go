@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
 )
@@ -158,8 +159,8 @@ func (plainBackend) Get(context.Context, string, ...kv.GetOption) (kv.Item, erro
 	return kv.Item{}, kv.ErrOverloaded
 }
 
-func (plainBackend) Set(context.Context, string, []byte, ...kv.SetOption) (kv.Revision, error) {
-	return 0, kv.ErrOverloaded
+func (plainBackend) Write(context.Context, *session.RemoteBatch) ([]session.RemoteResult, error) {
+	return nil, kv.ErrOverloaded
 }
 
 func TestAfterClose(t *testing.T) {

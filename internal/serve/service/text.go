@@ -19,12 +19,8 @@ type textServer struct {
 }
 
 func (s *textServer) Set(ctx context.Context, req *replkvv1.TextSetRequest) (*replkvv1.TextSetResponse, error) {
-	k, err := key([]byte(req.GetKey()))
-	if err != nil {
-		return nil, notDone("Set", err)
-	}
-	if _, err := s.b.Set(ctx, k, []byte(req.GetValue())); err != nil {
-		return nil, writeError("Set", err)
+	if _, err := single(ctx, s.b, setOf(&replkvv1.SetRequest{Key: []byte(req.GetKey()), Value: []byte(req.GetValue())})); err != nil {
+		return nil, err
 	}
 	return &replkvv1.TextSetResponse{Success: true}, nil
 }
@@ -46,12 +42,8 @@ func (s *textServer) Get(ctx context.Context, req *replkvv1.TextGetRequest) (*re
 
 // Delete succeeds even if the key does not exist.
 func (s *textServer) Delete(ctx context.Context, req *replkvv1.TextDeleteRequest) (*replkvv1.TextDeleteResponse, error) {
-	k, err := key([]byte(req.GetKey()))
-	if err != nil {
-		return nil, notDone("Delete", err)
-	}
-	if _, err := s.b.Delete(ctx, k); err != nil {
-		return nil, writeError("Delete", err)
+	if _, err := single(ctx, s.b, deleteOf(&replkvv1.DeleteRequest{Key: []byte(req.GetKey())})); err != nil {
+		return nil, err
 	}
 	return &replkvv1.TextDeleteResponse{Success: true}, nil
 }

@@ -1,48 +1,12 @@
 package service
 
 import (
-	"context"
 	"fmt"
 	"math"
-
-	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/kv"
 )
-
-func (s *kvServer) Txn(ctx context.Context, req *replkvv1.TxnRequest) (*replkvv1.TxnResponse, error) {
-	t, err := txnOf(req)
-	if err != nil {
-		return nil, notDone("Txn", err)
-	}
-	res, err := s.b.Txn(ctx, t)
-	if err != nil {
-		return nil, writeError("Txn", err)
-	}
-	out := txnToProto(&res)
-	if n := proto.Size(out); n > maxMessageBytes {
-		return nil, writeError("Txn", txnDropped(&res, n))
-	}
-	return out, nil
-}
-
-// txnDropped returns the error for a transaction that was executed, but whose response does not fit
-// into a message.
-func txnDropped(res *kv.TxnResult, n int) error {
-	return &kv.Error{Op: "Txn", Outcome: kv.OutcomeDone,
-		Err: fmt.Errorf("%w: applied at revision %d, with a response of %d bytes; the limit is %d bytes", kv.ErrResultDropped, res.Revision, n, maxMessageBytes)}
-}
-
-// txnOf converts a transaction. It also checks everything that Validate could no longer detect
-// after the conversion.
-func txnOf(req *replkvv1.TxnRequest) (kv.Txn, error) {
-	t, err := txn(req, 1)
-	if err != nil {
-		return kv.Txn{}, err
-	}
-	return t, t.Validate()
-}
 
 func txn(req *replkvv1.TxnRequest, depth int) (t kv.Txn, err error) {
 	if depth > kv.MaxTxnDepth {
@@ -107,10 +71,7 @@ func txnToProto(res *kv.TxnResult) *replkvv1.TxnResponse {
 	out := &replkvv1.TxnResponse{Succeeded: res.Succeeded, Revision: int64(res.Revision)}
 	for i := range res.Results {
 		r := &res.Results[i]
-		m := &replkvv1.OperationResult{More: r.More, Count: r.Count, Sum: r.Sum}
-		for j := range r.Items {
-			m.Items = append(m.Items, itemToProto(&r.Items[j]))
-		}
+		m := &replkvv1.OperationResult{More: r.More, Count: r.Count, Sum: r.Sum, Items: itemsToProto(r.Items)}
 		if r.Txn != nil {
 			m.Txn = txnToProto(r.Txn)
 		}

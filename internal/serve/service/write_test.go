@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
@@ -260,8 +261,8 @@ func FuzzBatchOf(f *testing.F) {
 			t.Errorf("got %+v", b)
 		}
 		for _, w := range b.Writes {
-			keyed := w.Op == "Set" || w.Op == "Add" || w.Op == "Delete"
-			if w.Op == "" || w.Refused == nil && keyed && w.Key == "" || w.Op == "Write" && w.Refused == nil {
+			keyed := w.Name() == "Set" || w.Name() == "Add" || w.Name() == "Delete"
+			if !opkind.OfCommand(w.Kind).Known() && w.Refused == nil || w.Refused == nil && keyed && w.Key == "" {
 				t.Errorf("got %+v", w)
 			}
 		}

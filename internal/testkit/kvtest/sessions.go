@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
@@ -73,6 +74,9 @@ func (f *Fake) OpenSession(ctx context.Context) (id session.RemoteID, err error)
 // Write implements service.Backend. Before is called with "Write" and can make the whole batch
 // fail. The individual operations are also counted as calls.
 func (f *Fake) Write(ctx context.Context, b *session.RemoteBatch) ([]session.RemoteResult, error) {
+	if b.Single() {
+		return []session.RemoteResult{f.write(ctx, &b.Writes[0])}, nil
+	}
 	err := f.begin(ctx, "Write")
 	f.mu.Unlock()
 	if err != nil {
@@ -109,7 +113,7 @@ func (f *Fake) once(b *session.RemoteBatch) ([]session.RemoteResult, error) {
 	}
 	done := &doneBatch{writes: b.Writes}
 	for i := range b.Writes {
-		done.results = append(done.results, f.write(&b.Writes[i]))
+		done.results = append(done.results, f.write(context.WithValue(context.Background(), inBatch{}, true), &b.Writes[i]))
 	}
 	s.batches[b.Seq] = done
 	for s.low < b.LowWater {
@@ -126,31 +130,30 @@ func (o allOf) ApplySet(to *kv.SetOptions) { *to = kv.SetOptions(o) }
 
 func same(a, b session.RemoteWrite) bool {
 	a.Set.Prev, b.Set.Prev = nil, nil
-	return a.Op == b.Op && a.Key == b.Key && bytes.Equal(a.Value, b.Value) && a.Range == b.Range && a.Set == b.Set && a.Delete == b.Delete &&
+	return a.Kind == b.Kind && a.Key == b.Key && bytes.Equal(a.Value, b.Value) && a.Range == b.Range && a.Set == b.Set && a.Delete == b.Delete &&
 		a.Delta == b.Delta && a.Lease == b.Lease && a.TTL == b.TTL && reflect.DeepEqual(a.Txn, b.Txn)
 }
 
-// write executes a single operation. It cannot be interrupted.
-func (f *Fake) write(w *session.RemoteWrite) (r session.RemoteResult) {
-	ctx := context.WithValue(context.Background(), inBatch{}, true)
+// write executes a single operation.
+func (f *Fake) write(ctx context.Context, w *session.RemoteWrite) (r session.RemoteResult) {
 	switch {
 	case w.Refused != nil:
-		r.Err = fail(w.Op, w.Refused)
-	case w.Op == "Set":
+		r.Err = fail(w.Name(), w.Refused)
+	case w.Kind == command.Set:
 		r.Revision, r.Err = f.Set(ctx, w.Key, w.Value, allOf(w.Set))
 		if w.Set.Prev != nil && w.Set.Prev.Key != "" {
 			r.Prev = []kv.Item{*w.Set.Prev}
 		}
-	case w.Op == "Add":
+	case w.Kind == command.Add:
 		r.Sum, r.Err = f.Add(ctx, w.Key, w.Delta, allOf(w.Set))
-	case w.Op == "Txn":
+	case w.Kind == command.Txn:
 		r.Txn, r.Err = f.Txn(ctx, w.Txn)
 		r.Revision = r.Txn.Revision
-	case w.Op == "Grant":
+	case w.Kind == command.Grant:
 		_, r.Err = f.Grant(ctx, w.TTL, kv.WithLeaseID(w.Lease))
-	case w.Op == "Revoke":
+	case w.Kind == command.Revoke:
 		r.Err = f.Revoke(ctx, w.Lease)
-	case w.Op == "Compact":
+	case w.Kind == command.Compact:
 		r.Err = f.Compact(ctx, w.Revision)
 	default:
 		var opts []kv.DeleteOption
@@ -160,7 +163,7 @@ func (f *Fake) write(w *session.RemoteWrite) (r session.RemoteResult) {
 		if w.Delete.ReturnPrev {
 			opts = append(opts, kv.ReturnPrev())
 		}
-		if w.Op == "Delete" {
+		if w.Kind == command.Delete {
 			r.DeleteResult, r.Err = f.Delete(ctx, w.Key, opts...)
 		} else {
 			r.DeleteResult, r.Err = f.DeleteRange(ctx, w.Range, opts...)
