@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/consensus"
@@ -18,6 +19,7 @@ import (
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/transport"
+	"github.com/replkv/replkv/transport/peerpb"
 )
 
 // HealthState is a verdict on a member and its cluster.
@@ -233,7 +235,9 @@ func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 	if s.Role == "leader" {
 		report = consensus.LeaderReport{Condition: db.condition()}
 	}
-	f.Leader = health.Leader{ID: s.LeaderID, Err: report.Err, Grade: condition.Grade(report.Grade), Delay: report.Delay, Problem: report.Problem, Down: report.Down}
+	code := *hidden.Of(&report.Condition)
+	problem := health.Problem{Kind: health.ProblemKind(code.GetKind()), Member: code.GetMember(), Text: report.Problem}
+	f.Leader = health.Leader{ID: s.LeaderID, Err: report.Err, Grade: condition.Grade(report.Grade), Delay: report.Delay, Problem: problem.WithKind(), Down: report.Down}
 	place := db.group.Report()
 	if len(members) == 0 {
 		f.NotJoined, f.Refused = db.calls.NoLeader(), place.Refused
@@ -262,7 +266,7 @@ func (db *DB) peerFacts(members []raft.Server) []health.Peer {
 		p := db.group.Peer(string(m.ID))
 		row, _ := db.state.Member(string(m.ID))
 		out[i] = health.Peer{ID: string(m.ID), Addr: string(m.Address), Voter: m.Suffrage == raft.Voter, Spare: m.Suffrage != raft.Voter && row.Spare,
-			Err: p.Err, Refusal: transport.RefusedAs(p.Err), Contact: p.Contact, Called: p.Called, Matched: p.Matched, Followed: p.Followed, Full: p.Full}
+			Peer: p, Refusal: transport.RefusedAs(p.Err)}
 	}
 	return out
 }
@@ -273,14 +277,18 @@ func (db *DB) condition() transport.Condition {
 	if _, _, self := db.node.Leader(); !self {
 		// Only a member that takes this one for the leader reads this. A nonvoter may do so for three election timeouts.
 		c.Problem = fmt.Sprintf("member %s has given up the leadership", db.cfg.ID)
+		*hidden.Of(&c) = &peerpb.ProblemCode{Kind: uint32(health.ProblemOther)}
 		return c
 	}
 	l := health.Leading{Now: time.Now(), ElectionTimeout: db.busy.Allow(db.cfg.ElectionTimeout), ID: db.cfg.ID, Members: db.peerFacts(db.node.Configuration().Servers),
 		LastIndex: db.node.Raft().LastIndex(), Damaged: db.scrubStatus().Damage != nil, Sending: c.Sending > 0, SlowCommits: db.node.SlowCommits(),
 		Wanted: db.group.Wanted(), CrowdedZone: db.group.CrowdedZone()}
 	grade, _ := db.dir.Grade()
-	c.Problem, c.Down = l.Report()
-	c.Grade = uint8(grade)
+	problem, down := l.Report()
+	c.Problem, c.Down, c.Grade = problem.Text, down, uint8(grade)
+	if problem.Text != "" {
+		*hidden.Of(&c) = &peerpb.ProblemCode{Kind: uint32(problem.Kind), Member: problem.Member}
+	}
 	return c
 }
 

@@ -116,7 +116,7 @@ var ofMembers = []mutant{
 	},
 	{
 		name: "a copy of a running directory takes the member's place",
-		file: "internal/member/membership/twin.go",
+		file: "internal/member/tracker/table.go",
 		old:  "if start == known || ",
 		new:  "if true || ",
 		by:   trial{pkg: "tests/cluster", run: "^TestTwinWaitsForSilence$/running", why: `a write through|replkv: Set`},

@@ -222,10 +222,11 @@ type ConfirmResponse struct {
 	SendingBytes   uint64                 `protobuf:"varint,51,opt,name=sending_bytes,json=sendingBytes,proto3" json:"sending_bytes,omitempty"`      // from the leader: how much it is sending, if that causes the delay
 	Grade          uint32                 `protobuf:"varint,52,opt,name=grade,proto3" json:"grade,omitempty"`                                        // from the leader: its condition.Grade; v0.1.0 sends none
 	// A vacancy.Report. Releases before v0.4.0 send none.
-	Will          uint32 `protobuf:"varint,53,opt,name=will,proto3" json:"will,omitempty"`
-	LeaderGone    bool   `protobuf:"varint,54,opt,name=leader_gone,json=leaderGone,proto3" json:"leader_gone,omitempty"`
-	LogTerm       uint64 `protobuf:"varint,55,opt,name=log_term,json=logTerm,proto3" json:"log_term,omitempty"`
-	LogIndex      uint64 `protobuf:"varint,56,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"`
+	Will          uint32       `protobuf:"varint,53,opt,name=will,proto3" json:"will,omitempty"`
+	LeaderGone    bool         `protobuf:"varint,54,opt,name=leader_gone,json=leaderGone,proto3" json:"leader_gone,omitempty"`
+	LogTerm       uint64       `protobuf:"varint,55,opt,name=log_term,json=logTerm,proto3" json:"log_term,omitempty"`
+	LogIndex      uint64       `protobuf:"varint,56,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"`
+	ProblemCode   *ProblemCode `protobuf:"bytes,57,opt,name=problem_code,json=problemCode,proto3" json:"problem_code,omitempty"` // set with problem; releases before v0.4.0 send none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -344,6 +345,65 @@ func (x *ConfirmResponse) GetLogIndex() uint64 {
 	return 0
 }
 
+func (x *ConfirmResponse) GetProblemCode() *ProblemCode {
+	if x != nil {
+		return x.ProblemCode
+	}
+	return nil
+}
+
+type ProblemCode struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`    // a health.ProblemKind
+	Member        string                 `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"` // the member that it is about, for some kinds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProblemCode) Reset() {
+	*x = ProblemCode{}
+	mi := &file_transport_peerpb_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProblemCode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProblemCode) ProtoMessage() {}
+
+func (x *ProblemCode) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_peerpb_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProblemCode.ProtoReflect.Descriptor instead.
+func (*ProblemCode) Descriptor() ([]byte, []int) {
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ProblemCode) GetKind() uint32 {
+	if x != nil {
+		return x.Kind
+	}
+	return 0
+}
+
+func (x *ProblemCode) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
 type ReadIndexRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	DiskFull      bool                   `protobuf:"varint,1,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"` // the caller's disk is nearly full
@@ -354,7 +414,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[2]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -366,7 +426,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[2]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -379,7 +439,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{2}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReadIndexRequest) GetDiskFull() bool {
@@ -407,7 +467,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[3]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -419,7 +479,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[3]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -432,7 +492,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{3}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -465,7 +525,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[4]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -477,7 +537,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[4]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -490,7 +550,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{4}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ForwardRequest) GetBatch() []byte {
@@ -511,7 +571,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[5]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +583,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[5]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +596,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{5}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ForwardResponse) GetResult() []byte {
@@ -568,7 +628,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[6]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -580,7 +640,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[6]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -593,7 +653,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{6}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 type HelloResponse struct {
@@ -611,7 +671,7 @@ type HelloResponse struct {
 
 func (x *HelloResponse) Reset() {
 	*x = HelloResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[7]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -623,7 +683,7 @@ func (x *HelloResponse) String() string {
 func (*HelloResponse) ProtoMessage() {}
 
 func (x *HelloResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[7]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -636,7 +696,7 @@ func (x *HelloResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
 func (*HelloResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{7}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *HelloResponse) GetLeaderId() string {
@@ -699,7 +759,7 @@ type Names struct {
 
 func (x *Names) Reset() {
 	*x = Names{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[8]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +771,7 @@ func (x *Names) String() string {
 func (*Names) ProtoMessage() {}
 
 func (x *Names) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[8]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +784,7 @@ func (x *Names) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Names.ProtoReflect.Descriptor instead.
 func (*Names) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Names) GetNames() []string {
@@ -756,7 +816,7 @@ type Readiness struct {
 
 func (x *Readiness) Reset() {
 	*x = Readiness{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[9]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -768,7 +828,7 @@ func (x *Readiness) String() string {
 func (*Readiness) ProtoMessage() {}
 
 func (x *Readiness) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[9]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -781,7 +841,7 @@ func (x *Readiness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Readiness.ProtoReflect.Descriptor instead.
 func (*Readiness) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Readiness) GetVoters() uint32 {
@@ -830,7 +890,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[10]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -842,7 +902,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[10]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -855,7 +915,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Member) GetId() string {
@@ -897,7 +957,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[11]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +969,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[11]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +982,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *JoinRequest) GetToken() []byte {
@@ -993,7 +1053,7 @@ type Return struct {
 
 func (x *Return) Reset() {
 	*x = Return{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[12]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1005,7 +1065,7 @@ func (x *Return) String() string {
 func (*Return) ProtoMessage() {}
 
 func (x *Return) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[12]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1018,7 +1078,7 @@ func (x *Return) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Return.ProtoReflect.Descriptor instead.
 func (*Return) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Return) GetLineage() []byte {
@@ -1054,7 +1114,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[13]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1126,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[13]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1139,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *JoinResponse) GetCluster() []byte {
@@ -1130,7 +1190,7 @@ type ChangeRequest struct {
 
 func (x *ChangeRequest) Reset() {
 	*x = ChangeRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[14]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1142,7 +1202,7 @@ func (x *ChangeRequest) String() string {
 func (*ChangeRequest) ProtoMessage() {}
 
 func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[14]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1155,7 +1215,7 @@ func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangeRequest) GetKind() ChangeKind {
@@ -1238,7 +1298,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[15]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1310,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[15]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1323,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ChangeResponse) GetIndex() uint64 {
@@ -1290,7 +1350,7 @@ type LeasesRequest struct {
 
 func (x *LeasesRequest) Reset() {
 	*x = LeasesRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1302,7 +1362,7 @@ func (x *LeasesRequest) String() string {
 func (*LeasesRequest) ProtoMessage() {}
 
 func (x *LeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[16]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1315,7 +1375,7 @@ func (x *LeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasesRequest.ProtoReflect.Descriptor instead.
 func (*LeasesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{16}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LeasesRequest) GetIds() []int64 {
@@ -1341,7 +1401,7 @@ type LeasesResponse struct {
 
 func (x *LeasesResponse) Reset() {
 	*x = LeasesResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1413,7 @@ func (x *LeasesResponse) String() string {
 func (*LeasesResponse) ProtoMessage() {}
 
 func (x *LeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[17]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1426,7 @@ func (x *LeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasesResponse.ProtoReflect.Descriptor instead.
 func (*LeasesResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{17}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LeasesResponse) GetLeases() []*LeaseState {
@@ -1387,7 +1447,7 @@ type LeaseState struct {
 
 func (x *LeaseState) Reset() {
 	*x = LeaseState{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1399,7 +1459,7 @@ func (x *LeaseState) String() string {
 func (*LeaseState) ProtoMessage() {}
 
 func (x *LeaseState) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[18]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1412,7 +1472,7 @@ func (x *LeaseState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseState.ProtoReflect.Descriptor instead.
 func (*LeaseState) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{18}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LeaseState) GetTtlMs() int64 {
@@ -1453,7 +1513,7 @@ type CompareRequest struct {
 
 func (x *CompareRequest) Reset() {
 	*x = CompareRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1465,7 +1525,7 @@ func (x *CompareRequest) String() string {
 func (*CompareRequest) ProtoMessage() {}
 
 func (x *CompareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[19]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1478,7 +1538,7 @@ func (x *CompareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareRequest.ProtoReflect.Descriptor instead.
 func (*CompareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{19}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CompareRequest) GetSubject() Subject {
@@ -1557,7 +1617,7 @@ type Dispute struct {
 
 func (x *Dispute) Reset() {
 	*x = Dispute{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1569,7 +1629,7 @@ func (x *Dispute) String() string {
 func (*Dispute) ProtoMessage() {}
 
 func (x *Dispute) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[20]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1582,7 +1642,7 @@ func (x *Dispute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dispute.ProtoReflect.Descriptor instead.
 func (*Dispute) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{20}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Dispute) GetNumber() uint64 {
@@ -1644,7 +1704,7 @@ type CompareResponse struct {
 
 func (x *CompareResponse) Reset() {
 	*x = CompareResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +1716,7 @@ func (x *CompareResponse) String() string {
 func (*CompareResponse) ProtoMessage() {}
 
 func (x *CompareResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[21]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +1729,7 @@ func (x *CompareResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareResponse.ProtoReflect.Descriptor instead.
 func (*CompareResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{21}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CompareResponse) GetHash() []byte {
@@ -1814,7 +1874,7 @@ type FetchStateRequest struct {
 
 func (x *FetchStateRequest) Reset() {
 	*x = FetchStateRequest{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[22]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1826,7 +1886,7 @@ func (x *FetchStateRequest) String() string {
 func (*FetchStateRequest) ProtoMessage() {}
 
 func (x *FetchStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[22]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1839,7 +1899,7 @@ func (x *FetchStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchStateRequest.ProtoReflect.Descriptor instead.
 func (*FetchStateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{22}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FetchStateRequest) GetIndex() uint64 {
@@ -1858,7 +1918,7 @@ type FetchStateResponse struct {
 
 func (x *FetchStateResponse) Reset() {
 	*x = FetchStateResponse{}
-	mi := &file_transport_peerpb_peer_proto_msgTypes[23]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1870,7 +1930,7 @@ func (x *FetchStateResponse) String() string {
 func (*FetchStateResponse) ProtoMessage() {}
 
 func (x *FetchStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_peerpb_peer_proto_msgTypes[23]
+	mi := &file_transport_peerpb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1883,7 +1943,7 @@ func (x *FetchStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchStateResponse.ProtoReflect.Descriptor instead.
 func (*FetchStateResponse) Descriptor() ([]byte, []int) {
-	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{23}
+	return file_transport_peerpb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FetchStateResponse) GetData() []byte {
@@ -1901,7 +1961,7 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\x0eConfirmRequest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05probe\x18\x02 \x01(\bR\x05probe\x12\x18\n" +
-	"\avacancy\x18\x03 \x01(\bR\avacancy\"\xd5\x02\n" +
+	"\avacancy\x18\x03 \x01(\bR\avacancy\"\x95\x03\n" +
 	"\x0fConfirmResponse\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05voter\x18\x02 \x01(\bR\x05voter\x12\x19\n" +
@@ -1915,7 +1975,11 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\vleader_gone\x186 \x01(\bR\n" +
 	"leaderGone\x12\x19\n" +
 	"\blog_term\x187 \x01(\x04R\alogTerm\x12\x1b\n" +
-	"\tlog_index\x188 \x01(\x04R\blogIndex\"C\n" +
+	"\tlog_index\x188 \x01(\x04R\blogIndex\x12>\n" +
+	"\fproblem_code\x189 \x01(\v2\x1b.replkv.peer.v1.ProblemCodeR\vproblemCode\"9\n" +
+	"\vProblemCode\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
+	"\x06member\x18\x02 \x01(\tR\x06member\"C\n" +
 	"\x10ReadIndexRequest\x12\x1b\n" +
 	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"\\\n" +
@@ -2081,72 +2145,74 @@ func file_transport_peerpb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_transport_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_transport_peerpb_peer_proto_goTypes = []any{
 	(ChangeKind)(0),            // 0: replkv.peer.v1.ChangeKind
 	(Subject)(0),               // 1: replkv.peer.v1.Subject
 	(*ConfirmRequest)(nil),     // 2: replkv.peer.v1.ConfirmRequest
 	(*ConfirmResponse)(nil),    // 3: replkv.peer.v1.ConfirmResponse
-	(*ReadIndexRequest)(nil),   // 4: replkv.peer.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),  // 5: replkv.peer.v1.ReadIndexResponse
-	(*ForwardRequest)(nil),     // 6: replkv.peer.v1.ForwardRequest
-	(*ForwardResponse)(nil),    // 7: replkv.peer.v1.ForwardResponse
-	(*HelloRequest)(nil),       // 8: replkv.peer.v1.HelloRequest
-	(*HelloResponse)(nil),      // 9: replkv.peer.v1.HelloResponse
-	(*Names)(nil),              // 10: replkv.peer.v1.Names
-	(*Readiness)(nil),          // 11: replkv.peer.v1.Readiness
-	(*Member)(nil),             // 12: replkv.peer.v1.Member
-	(*JoinRequest)(nil),        // 13: replkv.peer.v1.JoinRequest
-	(*Return)(nil),             // 14: replkv.peer.v1.Return
-	(*JoinResponse)(nil),       // 15: replkv.peer.v1.JoinResponse
-	(*ChangeRequest)(nil),      // 16: replkv.peer.v1.ChangeRequest
-	(*ChangeResponse)(nil),     // 17: replkv.peer.v1.ChangeResponse
-	(*LeasesRequest)(nil),      // 18: replkv.peer.v1.LeasesRequest
-	(*LeasesResponse)(nil),     // 19: replkv.peer.v1.LeasesResponse
-	(*LeaseState)(nil),         // 20: replkv.peer.v1.LeaseState
-	(*CompareRequest)(nil),     // 21: replkv.peer.v1.CompareRequest
-	(*Dispute)(nil),            // 22: replkv.peer.v1.Dispute
-	(*CompareResponse)(nil),    // 23: replkv.peer.v1.CompareResponse
-	(*FetchStateRequest)(nil),  // 24: replkv.peer.v1.FetchStateRequest
-	(*FetchStateResponse)(nil), // 25: replkv.peer.v1.FetchStateResponse
+	(*ProblemCode)(nil),        // 4: replkv.peer.v1.ProblemCode
+	(*ReadIndexRequest)(nil),   // 5: replkv.peer.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),  // 6: replkv.peer.v1.ReadIndexResponse
+	(*ForwardRequest)(nil),     // 7: replkv.peer.v1.ForwardRequest
+	(*ForwardResponse)(nil),    // 8: replkv.peer.v1.ForwardResponse
+	(*HelloRequest)(nil),       // 9: replkv.peer.v1.HelloRequest
+	(*HelloResponse)(nil),      // 10: replkv.peer.v1.HelloResponse
+	(*Names)(nil),              // 11: replkv.peer.v1.Names
+	(*Readiness)(nil),          // 12: replkv.peer.v1.Readiness
+	(*Member)(nil),             // 13: replkv.peer.v1.Member
+	(*JoinRequest)(nil),        // 14: replkv.peer.v1.JoinRequest
+	(*Return)(nil),             // 15: replkv.peer.v1.Return
+	(*JoinResponse)(nil),       // 16: replkv.peer.v1.JoinResponse
+	(*ChangeRequest)(nil),      // 17: replkv.peer.v1.ChangeRequest
+	(*ChangeResponse)(nil),     // 18: replkv.peer.v1.ChangeResponse
+	(*LeasesRequest)(nil),      // 19: replkv.peer.v1.LeasesRequest
+	(*LeasesResponse)(nil),     // 20: replkv.peer.v1.LeasesResponse
+	(*LeaseState)(nil),         // 21: replkv.peer.v1.LeaseState
+	(*CompareRequest)(nil),     // 22: replkv.peer.v1.CompareRequest
+	(*Dispute)(nil),            // 23: replkv.peer.v1.Dispute
+	(*CompareResponse)(nil),    // 24: replkv.peer.v1.CompareResponse
+	(*FetchStateRequest)(nil),  // 25: replkv.peer.v1.FetchStateRequest
+	(*FetchStateResponse)(nil), // 26: replkv.peer.v1.FetchStateResponse
 }
 var file_transport_peerpb_peer_proto_depIdxs = []int32{
-	12, // 0: replkv.peer.v1.HelloResponse.members:type_name -> replkv.peer.v1.Member
-	11, // 1: replkv.peer.v1.HelloResponse.readiness:type_name -> replkv.peer.v1.Readiness
-	10, // 2: replkv.peer.v1.HelloResponse.names:type_name -> replkv.peer.v1.Names
-	14, // 3: replkv.peer.v1.JoinRequest.return:type_name -> replkv.peer.v1.Return
-	10, // 4: replkv.peer.v1.JoinRequest.names:type_name -> replkv.peer.v1.Names
-	12, // 5: replkv.peer.v1.JoinResponse.members:type_name -> replkv.peer.v1.Member
-	0,  // 6: replkv.peer.v1.ChangeRequest.kind:type_name -> replkv.peer.v1.ChangeKind
-	13, // 7: replkv.peer.v1.ChangeRequest.join:type_name -> replkv.peer.v1.JoinRequest
-	12, // 8: replkv.peer.v1.ChangeResponse.members:type_name -> replkv.peer.v1.Member
-	20, // 9: replkv.peer.v1.LeasesResponse.leases:type_name -> replkv.peer.v1.LeaseState
-	1,  // 10: replkv.peer.v1.CompareRequest.subject:type_name -> replkv.peer.v1.Subject
-	22, // 11: replkv.peer.v1.CompareRequest.recorded:type_name -> replkv.peer.v1.Dispute
-	22, // 12: replkv.peer.v1.CompareResponse.recorded:type_name -> replkv.peer.v1.Dispute
-	2,  // 13: replkv.peer.v1.Peer.Confirm:input_type -> replkv.peer.v1.ConfirmRequest
-	4,  // 14: replkv.peer.v1.Peer.ReadIndex:input_type -> replkv.peer.v1.ReadIndexRequest
-	6,  // 15: replkv.peer.v1.Peer.Forward:input_type -> replkv.peer.v1.ForwardRequest
-	8,  // 16: replkv.peer.v1.Peer.Hello:input_type -> replkv.peer.v1.HelloRequest
-	13, // 17: replkv.peer.v1.Peer.Join:input_type -> replkv.peer.v1.JoinRequest
-	16, // 18: replkv.peer.v1.Peer.Change:input_type -> replkv.peer.v1.ChangeRequest
-	18, // 19: replkv.peer.v1.Peer.Leases:input_type -> replkv.peer.v1.LeasesRequest
-	21, // 20: replkv.peer.v1.Peer.Compare:input_type -> replkv.peer.v1.CompareRequest
-	24, // 21: replkv.peer.v1.Peer.FetchState:input_type -> replkv.peer.v1.FetchStateRequest
-	3,  // 22: replkv.peer.v1.Peer.Confirm:output_type -> replkv.peer.v1.ConfirmResponse
-	5,  // 23: replkv.peer.v1.Peer.ReadIndex:output_type -> replkv.peer.v1.ReadIndexResponse
-	7,  // 24: replkv.peer.v1.Peer.Forward:output_type -> replkv.peer.v1.ForwardResponse
-	9,  // 25: replkv.peer.v1.Peer.Hello:output_type -> replkv.peer.v1.HelloResponse
-	15, // 26: replkv.peer.v1.Peer.Join:output_type -> replkv.peer.v1.JoinResponse
-	17, // 27: replkv.peer.v1.Peer.Change:output_type -> replkv.peer.v1.ChangeResponse
-	19, // 28: replkv.peer.v1.Peer.Leases:output_type -> replkv.peer.v1.LeasesResponse
-	23, // 29: replkv.peer.v1.Peer.Compare:output_type -> replkv.peer.v1.CompareResponse
-	25, // 30: replkv.peer.v1.Peer.FetchState:output_type -> replkv.peer.v1.FetchStateResponse
-	22, // [22:31] is the sub-list for method output_type
-	13, // [13:22] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	4,  // 0: replkv.peer.v1.ConfirmResponse.problem_code:type_name -> replkv.peer.v1.ProblemCode
+	13, // 1: replkv.peer.v1.HelloResponse.members:type_name -> replkv.peer.v1.Member
+	12, // 2: replkv.peer.v1.HelloResponse.readiness:type_name -> replkv.peer.v1.Readiness
+	11, // 3: replkv.peer.v1.HelloResponse.names:type_name -> replkv.peer.v1.Names
+	15, // 4: replkv.peer.v1.JoinRequest.return:type_name -> replkv.peer.v1.Return
+	11, // 5: replkv.peer.v1.JoinRequest.names:type_name -> replkv.peer.v1.Names
+	13, // 6: replkv.peer.v1.JoinResponse.members:type_name -> replkv.peer.v1.Member
+	0,  // 7: replkv.peer.v1.ChangeRequest.kind:type_name -> replkv.peer.v1.ChangeKind
+	14, // 8: replkv.peer.v1.ChangeRequest.join:type_name -> replkv.peer.v1.JoinRequest
+	13, // 9: replkv.peer.v1.ChangeResponse.members:type_name -> replkv.peer.v1.Member
+	21, // 10: replkv.peer.v1.LeasesResponse.leases:type_name -> replkv.peer.v1.LeaseState
+	1,  // 11: replkv.peer.v1.CompareRequest.subject:type_name -> replkv.peer.v1.Subject
+	23, // 12: replkv.peer.v1.CompareRequest.recorded:type_name -> replkv.peer.v1.Dispute
+	23, // 13: replkv.peer.v1.CompareResponse.recorded:type_name -> replkv.peer.v1.Dispute
+	2,  // 14: replkv.peer.v1.Peer.Confirm:input_type -> replkv.peer.v1.ConfirmRequest
+	5,  // 15: replkv.peer.v1.Peer.ReadIndex:input_type -> replkv.peer.v1.ReadIndexRequest
+	7,  // 16: replkv.peer.v1.Peer.Forward:input_type -> replkv.peer.v1.ForwardRequest
+	9,  // 17: replkv.peer.v1.Peer.Hello:input_type -> replkv.peer.v1.HelloRequest
+	14, // 18: replkv.peer.v1.Peer.Join:input_type -> replkv.peer.v1.JoinRequest
+	17, // 19: replkv.peer.v1.Peer.Change:input_type -> replkv.peer.v1.ChangeRequest
+	19, // 20: replkv.peer.v1.Peer.Leases:input_type -> replkv.peer.v1.LeasesRequest
+	22, // 21: replkv.peer.v1.Peer.Compare:input_type -> replkv.peer.v1.CompareRequest
+	25, // 22: replkv.peer.v1.Peer.FetchState:input_type -> replkv.peer.v1.FetchStateRequest
+	3,  // 23: replkv.peer.v1.Peer.Confirm:output_type -> replkv.peer.v1.ConfirmResponse
+	6,  // 24: replkv.peer.v1.Peer.ReadIndex:output_type -> replkv.peer.v1.ReadIndexResponse
+	8,  // 25: replkv.peer.v1.Peer.Forward:output_type -> replkv.peer.v1.ForwardResponse
+	10, // 26: replkv.peer.v1.Peer.Hello:output_type -> replkv.peer.v1.HelloResponse
+	16, // 27: replkv.peer.v1.Peer.Join:output_type -> replkv.peer.v1.JoinResponse
+	18, // 28: replkv.peer.v1.Peer.Change:output_type -> replkv.peer.v1.ChangeResponse
+	20, // 29: replkv.peer.v1.Peer.Leases:output_type -> replkv.peer.v1.LeasesResponse
+	24, // 30: replkv.peer.v1.Peer.Compare:output_type -> replkv.peer.v1.CompareResponse
+	26, // 31: replkv.peer.v1.Peer.FetchState:output_type -> replkv.peer.v1.FetchStateResponse
+	23, // [23:32] is the sub-list for method output_type
+	14, // [14:23] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_transport_peerpb_peer_proto_init() }
@@ -2160,7 +2226,7 @@ func file_transport_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_peerpb_peer_proto_rawDesc), len(file_transport_peerpb_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -9,6 +9,10 @@
 // keeps it from appending either, as long as its disk has room.
 package condition
 
+import (
+	"fmt"
+)
+
 // Grade says how fit a member is. Lower is fitter.
 type Grade uint8
 
@@ -113,4 +117,12 @@ func (f *Facts) Grade() (Grade, error) {
 		return Flawed, f.EarlierDamage
 	}
 	return Well, nil
+}
+
+// Denies returns an error if may does not accept the grade.
+func (c Condition) Denies(may func(Grade) bool) error {
+	if may(c.Grade) {
+		return nil
+	}
+	return fmt.Errorf("it is %v: %v", c.Grade, c.Why)
 }

@@ -103,12 +103,12 @@ func (m *members) makeRoom(ctx context.Context, table kv.Membership, req *peerpb
 
 // isGone reports whether a member has not answered this leader for a while.
 func (g *Group) isGone(id string) bool {
-	return id != g.cfg.ID && g.peers.get(id).silent(time.Now(), g.allows(timeouts.Gone))
+	return id != g.cfg.ID && g.peers.Get(id).Silent(time.Now(), g.allows(timeouts.Gone))
 }
 
 // vacate takes its address from a silent member, because an orchestrator has given it to another replica.
 func (m *members) vacate(ctx context.Context, table kv.Membership, x kv.Member) (kv.Membership, error) {
-	m.g.peers.foundAt(x.ID, "")
+	m.g.peers.FoundAt(x.ID, "")
 	return m.list(ctx, table, x, placeholder(x.ID))
 }
 
@@ -130,6 +130,6 @@ func (m *members) enter(ctx context.Context, table kv.Membership, req *peerpb.Jo
 	} else if err != nil {
 		return table, err
 	}
-	m.g.peers.foundAt(id, req.GetAddr())
+	m.g.peers.FoundAt(id, req.GetAddr())
 	return table, nil
 }

@@ -294,7 +294,7 @@ func (m *members) promote(ctx context.Context, table kv.Membership, id string) (
 
 // lacks returns why a member cannot become a voter yet, or "" if it can.
 func (m *members) lacks(id string) string {
-	return m.g.peers.get(id).lacks(m.g.knownStart(id), m.g.cfg.Node.Raft().LastIndex(), time.Now(), m.g.patience())
+	return m.g.peers.Get(id).Lacks(m.g.knownStart(id), m.g.cfg.Node.Raft().LastIndex(), time.Now(), m.g.patience())
 }
 
 // remove removes a member. If it is not barred, its directory may join again.

@@ -3,7 +3,6 @@ package membership
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -29,8 +28,8 @@ func (g *Group) Members() []kv.Member { return datadir.Members(g.cfg.Node.Config
 func (g *Group) Compare(ctx context.Context, m kv.Member, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error) {
 	//lint:ignore SA1019 replkv itself may use it
 	resp, err := g.cfg.Peers.Compare(ctx, m.ID, m.Addr, req)
-	if g.peers.polled(m.ID, err == nil || wireerr.Answered(err) && transport.RefusedAs(err) == nil); err == nil {
-		g.peers.reports(m.ID, condition.Decode(resp))
+	if g.peers.Polled(m.ID, err == nil || wireerr.Answered(err) && transport.RefusedAs(err) == nil); err == nil {
+		g.peers.Reports(m.ID, condition.Decode(resp))
 	}
 	return resp, err
 }
@@ -78,8 +77,8 @@ func (g *Group) conditionOf(ctx context.Context, m kv.Member) condition.Peer {
 }
 
 func (g *Group) keepsUp(id string) bool {
-	p := g.peers.get(id)
-	return p.keepsUp(time.Now(), g.patience())
+	p := g.peers.Get(id)
+	return p.KeepsUp(time.Now(), g.patience())
 }
 
 // Successor returns the voter that should lead after this member: the fittest that is up to date. It is zero if raft should
@@ -87,9 +86,9 @@ func (g *Group) keepsUp(id string) bool {
 func (g *Group) Successor() kv.Member {
 	var peers []condition.Peer
 	for _, m := range g.Members() {
-		if x := g.peers.get(m.ID); m.ID != g.cfg.ID {
-			x.condition.Stopping = x.stopping
-			peers = append(peers, condition.Peer{Member: m, Condition: x.condition, Err: x.err, Ready: g.keepsUp(m.ID)})
+		if x := g.peers.Get(m.ID); m.ID != g.cfg.ID {
+			x.Condition.Stopping = x.Stopping
+			peers = append(peers, condition.Peer{Member: m, Condition: x.Condition, Err: x.Err, Ready: g.keepsUp(m.ID)})
 		}
 	}
 	// raft chooses the longest log, which is better as long as all voters are willing.
@@ -128,14 +127,6 @@ func (g *Group) Resign(ctx context.Context) error {
 	case <-g.cfg.Ctx.Done():
 		return nil
 	}
-}
-
-// unfit returns an error if may does not accept a member's grade.
-func unfit(c condition.Condition, may func(condition.Grade) bool) error {
-	if may(c.Grade) {
-		return nil
-	}
-	return fmt.Errorf("it is %v: %v", c.Grade, c.Why)
 }
 
 // TimeToLeave returns how long this member may need to hand over its leadership and its vote.

@@ -92,21 +92,11 @@ func (t *gate) holds(ctx context.Context) string {
 		return m.ID == g.cfg.ID || m.ID != leader && (m.Nonvoter || !self.Nonvoter)
 	})
 	rows, answers := g.askRows(ctx, asked)
-	i := slices.IndexFunc(asked, func(m kv.Member) bool { return m.ID == leader })
-	switch missing := place.Missing(rows); {
-	case i >= 0 && answers[i].GetHolds() != "":
-		return answers[i].GetHolds()
-	case i < 0 || answers[i] == nil:
-		return "the leader does not answer"
-	case missing != "" && self.Nonvoter:
-		return missing
-	case answers[i].GetJudgesReadiness():
-	case g.peers.get(leader).release.Format >= command.Format4:
-		return "the leader is changing"
-	case self.Nonvoter && time.Since(s.Registered) < g.allows(timeouts.OldLeader):
-		return "it has only just caught up"
+	word := place.LeaderWord{Judges: g.peers.Get(leader).Release.Format >= command.Format4}
+	if i := slices.IndexFunc(asked, func(m kv.Member) bool { return m.ID == leader }); i >= 0 {
+		word.Answered, word.Judged, word.Holds = answers[i] != nil, answers[i].GetJudgesReadiness(), answers[i].GetHolds()
 	}
-	return ""
+	return place.FollowerHolds(word, rows, !self.Nonvoter, time.Since(s.Registered) < g.allows(timeouts.OldLeader))
 }
 
 // succeeds reports whether this member may take the place of another replica.
@@ -138,7 +128,7 @@ func (g *Group) askRows(ctx context.Context, members []kv.Member) (place.Table, 
 func (g *Group) Annotate(to string, req *peerpb.CompareRequest, resp *peerpb.CompareResponse) {
 	resp.Stopping, resp.AvoidsLeading, resp.Zone = g.standing.get().Stopping, g.cfg.AvoidLeading, g.cfg.Zone
 	if req.GetStopping() && g.isMember(to) {
-		g.peers.stops(to)
+		g.peers.Stops(to)
 		wait.Wake(g.stir)
 	}
 	if req.GetSubject() != peerpb.Subject_SUBJECT_NONE || !g.cfg.Node.Leading() {

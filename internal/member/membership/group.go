@@ -23,6 +23,7 @@ import (
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/member/tracker"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -75,7 +76,7 @@ type Group struct {
 	cfg         Config
 	settings    place.Settings
 	standing    standing
-	peers       peerTable
+	peers       *tracker.Table
 	members     *members
 	environment *environment
 	gate        *gate
@@ -90,7 +91,7 @@ type Group struct {
 
 // New returns a Group and decides whether the member may vote from the start.
 func New(cfg Config) *Group {
-	g := &Group{cfg: cfg, settings: cfg.settings(), peers: peerTable{log: cfg.Logger, timeout: cfg.ElectionTimeout, busy: cfg.Busy}, flush: wait.NewChore(), stir: make(chan struct{}, 1)}
+	g := &Group{cfg: cfg, settings: cfg.settings(), peers: tracker.New(cfg.Logger, cfg.ElectionTimeout, cfg.Busy), flush: wait.NewChore(), stir: make(chan struct{}, 1)}
 	g.members, g.environment, g.gate = newMembers(g), newEnvironment(&cfg, g), &gate{g: g}
 	g.standing.now.Store(firstStanding(&cfg))
 	g.introduce()
@@ -182,7 +183,7 @@ func (g *Group) Configured() (kv.Membership, error) {
 		return table, err
 	}
 	old := g.table.Swap(&kv.Membership{Index: table.Index, Members: slices.Clone(table.Members)})
-	g.peers.keep(table.Members, func(id string) bool {
+	g.peers.Keep(table.Members, func(id string) bool {
 		if old == nil {
 			return false
 		}
@@ -210,38 +211,25 @@ func (g *Group) Flushing() bool { return g.flush.Pending() }
 
 // Elected discards what is known about the followers' logs, because that is only valid within one
 // term.
-func (g *Group) Elected() { g.peers.newLeadership() }
+func (g *Group) Elected() { g.peers.Elected() }
 
 // Matched records that a follower's log matches the leader's up to index matched. last is the index
 // of the leader's newest entry.
-func (g *Group) Matched(id string, matched, last uint64) { g.peers.progress(id, matched, last) }
+func (g *Group) Matched(id string, matched, last uint64) { g.peers.Advance(id, matched, last) }
 
 // Full records that a follower has refused entries or a snapshot for lack of space.
-func (g *Group) Full(id string) { g.peers.refuses(id) }
+func (g *Group) Full(id string) { g.peers.Refuses(id) }
 
 // Resolve returns the address that a member has reported for itself.
-func (g *Group) Resolve(id string) (addr string, ok bool) { return g.peers.resolve(id) }
-
-// Peer is what this member knows about another member.
-type Peer struct {
-	Err      error     // error from the latest request to the peer
-	Contact  time.Time // when the peer last responded
-	Matched  uint64    // on the leader: index of the newest entry that the peer is known to have
-	Followed time.Time // on the leader: when the peer last accepted an append, or this member began to lead
-	// Release is what the peer has last reported. It is zero if the peer has not been heard from.
-	Release transport.Release
-	// Called is when the peer last called this member since requests to it have begun to fail.
-	Called time.Time
-	Full   bool // on the leader: the peer refuses entries for lack of space
-}
+func (g *Group) Resolve(id string) (addr string, ok bool) { return g.peers.Resolve(id) }
 
 // Peer returns what this member knows about another member.
-func (g *Group) Peer(id string) Peer {
-	x := g.peers.get(id)
+func (g *Group) Peer(id string) tracker.Peer {
+	x := g.peers.Get(id)
 	if id == g.cfg.ID {
-		x.release = transport.Release{Format: newest(g.cfg.Release), Version: g.cfg.Release.Version}
+		x.Release = transport.Release{Format: newest(g.cfg.Release), Version: g.cfg.Release.Version}
 	}
-	return Peer{x.err, x.contact, x.matched, x.followed, x.release, x.called, x.full}
+	return x
 }
 
 // wrap returns err with the given outcome, which replaces any outcome that err already has.

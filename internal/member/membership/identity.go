@@ -51,11 +51,11 @@ func (g *Group) CheckPeer(id transport.Identity) error {
 	if err := g.checkTwin(id); err != nil {
 		return err
 	}
-	g.peers.runs(id.From, id.Release)
+	g.peers.Runs(id.From, id.Release)
 	if err := g.checkRelease(id.From, id.Release); err != nil {
 		return err
 	}
-	if id.Addr != "" && g.peers.foundAt(id.From, id.Addr) {
+	if id.Addr != "" && g.peers.FoundAt(id.From, id.Addr) {
 		g.cfg.Logger.Debug("found a member", "id", id.From, "addr", id.Addr)
 	}
 	return nil
@@ -82,9 +82,9 @@ func (g *Group) related(id transport.Identity) bool {
 func (g *Group) Reached(id string, err error) {
 	why := transport.RefusedAs(err)
 	if wireerr.Answered(err) && why == nil && !errors.Is(err, kv.ErrClosed) {
-		g.peers.note(id, nil)
+		g.peers.Note(id, nil)
 	} else {
-		g.peers.note(id, err)
+		g.peers.Note(id, err)
 	}
 	if refusesDirectory(why) {
 		g.standing.change(func(s *place.Standing) { s.Suspected = true })

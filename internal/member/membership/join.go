@@ -86,7 +86,7 @@ func (s *discovery) join(addrs []string, unclear error) {
 		if waits { // the peer's entry is for the outcome of Hello
 			s.notAdmitted(err)
 		} else {
-			g.peers.note(addr, err)
+			g.peers.Note(addr, err)
 		}
 		failed = errors.Join(failed, fmt.Errorf("%s: %w", addr, err))
 		if errors.Is(err, kv.ErrUnsafeChange) { // from the leader, so the others would say the same
@@ -124,7 +124,7 @@ func (s *discovery) joined(from transport.Identity, resp *peerpb.JoinResponse) {
 	g.introduce()
 	for _, m := range resp.GetMembers() {
 		if m.GetId() != g.cfg.ID {
-			g.peers.foundAt(m.GetId(), m.GetAddr())
+			g.peers.FoundAt(m.GetId(), m.GetAddr())
 		}
 	}
 	g.cfg.Logger.Info("joined the cluster", "through", from.From, "members", len(resp.GetMembers()))

@@ -22,12 +22,8 @@ import (
 // ErrNoSuccessor is described by replkv.ErrNoSuccessor.
 var ErrNoSuccessor = errors.New("the member has stopped with its vote")
 
-const (
-	// awaitElections is how many of its attempts a stopping member spends on waiting for a leader.
-	awaitElections = 3
-	// keepQuorumFor is how long a member without a deadline keeps the quorum. It fits into Kubernetes' grace period.
-	keepQuorumFor = 25 * time.Second
-)
+// keepQuorumFor is how long a member without a deadline keeps the quorum. It fits into Kubernetes' grace period.
+const keepQuorumFor = 25 * time.Second
 
 // Stop makes this member say that it is stopping. It tells all members, because any of them may lead next.
 func (g *Group) Stop() {
@@ -44,7 +40,7 @@ func (g *Group) Stop() {
 
 // leave records on the leader that a member is stopping. It returns notYet while that member should keep running.
 func (m *members) leave(table kv.Membership, req *peerpb.ChangeRequest) error {
-	m.g.peers.stops(req.GetId())
+	m.g.peers.Stops(req.GetId())
 	if duty := place.DutyOf(m.g.rows(table), m.g.Wanted(), req.GetId(), req.GetKeepsQuorum()); duty != place.NoDuty {
 		return notYet{fmt.Sprintf("%s must keep running, because %v", req.GetId(), duty)}
 	}
@@ -86,8 +82,8 @@ func (g *Group) dutyNow(ctx context.Context, held bool) place.Duty {
 	late := hurried || look.Err() != nil && (held || leader != "")
 	for i := range rows { // only the leader knows who refuses entries, so its objection stands while that is possible
 		rows[i].Full = held && condition.Decode(answers[i]).Grade.NeedsRepair()
-		if rows[i].Gone && late && g.peers.get(rows[i].ID).err == nil { // it had no time to answer
-			rows[i].Gone, rows[i].Full, rows[i].Stopping = false, true, g.peers.get(rows[i].ID).stopping
+		if rows[i].Gone && late && g.peers.Get(rows[i].ID).Err == nil { // it had no time to answer
+			rows[i].Gone, rows[i].Full, rows[i].Stopping = false, true, g.peers.Get(rows[i].ID).Stopping
 			rows[i].Fit = rows[i].Fit && (held || hurried) // silence alone makes no spare a successor
 		}
 	}
@@ -113,7 +109,8 @@ func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 		}
 	})
 	req := &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_LEAVE, Id: g.cfg.ID}
-	for began, leaderless := time.Now(), 0; ; wait.Pause(ctx, nil, g.takes(timeouts.PollMemory)) {
+	var farewell place.Farewell
+	for began := time.Now(); ; wait.Pause(ctx, nil, g.takes(timeouts.PollMemory)) {
 		patience := g.allows(timeouts.Gone)
 		left := keepQuorumFor - time.Since(began)
 		if req.KeepsQuorum = g.settings.Restores && (limited || left > 0); req.KeepsQuorum && !limited {
@@ -123,30 +120,27 @@ func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 		_, err := g.Ask(attempt, req)
 		cancel()
 		if err == nil {
-			return held, req.KeepsQuorum == g.settings.Restores
+			return farewell.Held, req.KeepsQuorum == g.settings.Restores
 		}
-		if waits := errors.Is(err, kv.ErrUnsafeChange); waits || ctx.Err() == nil && g.works() {
-			held, leaderless = held || waits, 0
-		} else {
-			leaderless++
-		}
-		if ctx.Err() != nil || g.cfg.Ctx.Err() != nil || leaderless > awaitElections || leaderless > 0 && !g.mayElect() {
+		told := errors.Is(err, kv.ErrUnsafeChange)
+		again := farewell.Retries(told, !told && ctx.Err() == nil && g.works(), g.mayElect())
+		if !again || ctx.Err() != nil || g.cfg.Ctx.Err() != nil {
 			if g.anyStays() {
 				g.cfg.Logger.Warn("stopping without a successor", "error", err)
 			}
-			return held, false
+			return farewell.Held, false
 		}
 	}
 }
 
 // anyStays reports whether another member has not said goodbye.
 func (g *Group) anyStays() bool {
-	return slices.ContainsFunc(g.Members(), func(m kv.Member) bool { return m.ID != g.cfg.ID && !g.peers.get(m.ID).stopping })
+	return slices.ContainsFunc(g.Members(), func(m kv.Member) bool { return m.ID != g.cfg.ID && !g.peers.Get(m.ID).Stopping })
 }
 
 // mayElect reports whether a majority of the voters may be running.
 func (g *Group) mayElect() bool {
 	voters := g.cfg.Node.Voters()
-	up := slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return g.peers.get(string(v.ID)).err != nil })
+	up := slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return g.peers.Get(string(v.ID)).Err != nil })
 	return len(up) > len(voters)/2
 }

@@ -74,7 +74,7 @@ func (m *members) name(ctx context.Context, table kv.Membership) error {
 func (m *members) foundersFormat(ctx context.Context, table kv.Membership) kv.Format {
 	format := newest(m.g.cfg.Release)
 	for _, a := range m.askAll(ctx, table) {
-		format = min(format, cmp.Or(a.release.Format, m.g.peers.get(a.id).release.Format, format))
+		format = min(format, cmp.Or(a.release.Format, m.g.peers.Get(a.id).Release.Format, format))
 	}
 	return max(format, command.Format3)
 }

@@ -55,7 +55,7 @@ func (g *Group) Report() Report {
 
 // NoLeader returns the error for a call that did not find a leader in time.
 func (g *Group) NoLeader() error {
-	text, cause := g.peers.notReached()
+	text, cause := g.peers.NotReached()
 	why := cmp.Or(g.Report().Pending, g.MayVote())
 	if waits := g.standing.get().Waits; waits != nil && !g.Joined() {
 		why = waits

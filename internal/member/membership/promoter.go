@@ -152,7 +152,7 @@ func (s *promoter) avoidLeading(table kv.Membership) {
 		return
 	}
 	for _, m := range table.Members {
-		if m.Nonvoter || m.ID == g.cfg.ID || g.members.lacks(m.ID) != "" || g.peers.get(m.ID).condition.AvoidsLeading {
+		if m.Nonvoter || m.ID == g.cfg.ID || g.members.lacks(m.ID) != "" || g.peers.Get(m.ID).Condition.AvoidsLeading {
 			continue
 		}
 		if p := g.conditionOf(g.cfg.Ctx, m); p.Err == nil && p.Willing() {
@@ -204,7 +204,7 @@ func (g *Group) reportedAddr(id string) (addr string, known bool) {
 	if id == g.cfg.ID {
 		return g.Addr(), g.Addr() != ""
 	}
-	return g.peers.resolve(id)
+	return g.peers.Resolve(id)
 }
 
 // store lists a member under addr, and reports whether that has succeeded.

@@ -95,7 +95,7 @@ func (s *discovery) greet(addrs []string) {
 			s.unanswered(addr, began, x.err)
 			continue
 		}
-		g.peers.forget(addr)
+		g.peers.Forget(addr)
 		s.answers.Peers, s.identities[addr] = append(s.answers.Peers, x.peer(addr)), x.id
 		if g.Joined() && x.id.From != g.cfg.ID {
 			s.met(addr, x)
@@ -108,7 +108,7 @@ func (s *discovery) greet(addrs []string) {
 func (s *discovery) displaced(addr, by string) {
 	g := s.g
 	for _, m := range g.Members() {
-		if m.ID != by && m.ID != g.cfg.ID && g.addrOf(m) == addr && g.peers.get(m.ID).err == nil && !g.cfg.Node.IsVoter(g.cfg.ID) {
+		if m.ID != by && m.ID != g.cfg.ID && g.addrOf(m) == addr && g.peers.Get(m.ID).Err == nil && !g.cfg.Node.IsVoter(g.cfg.ID) {
 			g.ask(m.ID, addr)
 		}
 	}
@@ -136,8 +136,8 @@ func (s *discovery) unanswered(addr string, began time.Time, err error) {
 		return // replicas come and go
 	}
 	// raft's own requests tell more, but a non-voter makes none.
-	if p := g.peers.get(name); p.contact.IsZero() || p.err == nil && p.contact.Before(began) {
-		g.peers.note(name, err)
+	if p := g.peers.Get(name); p.Contact.IsZero() || p.Err == nil && p.Contact.Before(began) {
+		g.peers.Note(name, err)
 	}
 }
 
@@ -147,7 +147,7 @@ func (s *discovery) met(addr string, x greeting) {
 	switch {
 	case x.id.Cluster != g.Cluster():
 		if x.id.Cluster != [16]byte{} && (g.cfg.Names == nil || g.isMember(id)) {
-			g.peers.note(id, fmt.Errorf("%w: %s at %s belongs to another cluster", kv.ErrWrongCluster, id, addr))
+			g.peers.Note(id, fmt.Errorf("%w: %s at %s belongs to another cluster", kv.ErrWrongCluster, id, addr))
 		}
 		return
 	case !g.related(x.id):
@@ -157,18 +157,18 @@ func (s *discovery) met(addr string, x greeting) {
 		return
 	}
 	if err := g.CheckPeer(x.id); err != nil {
-		g.peers.note(id, err)
+		g.peers.Note(id, err)
 		return
 	}
-	if g.peers.get(id).err != nil && g.isMember(id) && !g.cfg.Node.IsVoter(g.cfg.ID) {
+	if g.peers.Get(id).Err != nil && g.isMember(id) && !g.cfg.Node.IsVoter(g.cfg.ID) {
 		g.ask(id, addr) // no other request would show that it is back
 	}
 	members := kv.Membership{Members: g.Members()}
 	for _, m := range membersOf(x.resp.GetMembers()) {
 		// This address was reported by another member, so only use it if nothing better is known.
 		listed, _ := members.Find(m.ID)
-		if _, known := g.peers.resolve(m.ID); !known && m.ID != g.cfg.ID && listed.Addr != m.Addr && m.Addr != datadir.LocalAddr {
-			g.peers.foundAt(m.ID, m.Addr)
+		if _, known := g.peers.Resolve(m.ID); !known && m.ID != g.cfg.ID && listed.Addr != m.Addr && m.Addr != datadir.LocalAddr {
+			g.peers.FoundAt(m.ID, m.Addr)
 		}
 	}
 }

@@ -145,7 +145,7 @@ func (g *Group) self() *place.Member {
 		if x.Addr == datadir.LocalAddr { // a former single store has yet to record its address
 			m.Members[i].Addr = ""
 		}
-		if addr, ok := g.peers.resolve(x.ID); ok {
+		if addr, ok := g.peers.Resolve(x.ID); ok {
 			m.Reported = append(m.Reported, addr)
 		}
 	}

@@ -26,7 +26,7 @@ func (m *members) transfer(ctx context.Context, table kv.Membership, to string) 
 	}
 	// Do not transfer leadership to an unreachable member, because a failed transfer may block the
 	// next one in raft.
-	if m.g.peers.get(to).err != nil {
+	if m.g.peers.Get(to).Err != nil {
 		cctx, cancel := context.WithTimeout(ctx, m.g.patience())
 		err := m.reach(cctx, x)
 		cancel()
@@ -36,7 +36,7 @@ func (m *members) transfer(ctx context.Context, table kv.Membership, to string) 
 	}
 	if to == "" {
 		x = m.g.Successor()
-	} else if err := unfit(m.g.conditionOf(ctx, x).Condition, condition.Grade.MayLead); err != nil {
+	} else if err := m.g.conditionOf(ctx, x).Denies(condition.Grade.MayLead); err != nil {
 		return m.not(fmt.Errorf("%w: %s cannot lead: %v", kv.ErrUnsafeChange, to, err))
 	}
 	select {

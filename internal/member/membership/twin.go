@@ -1,12 +1,9 @@
 package membership
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/member/timeouts"
-	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 )
 
@@ -26,30 +23,5 @@ func (g *Group) checkTwin(id transport.Identity) error {
 			led = g.cfg.Node.Raft().LastContact()
 		}
 	}
-	return g.peers.arrives(id, start, row.Start, led, g.patience())
-}
-
-// arrives records a start of a member, unless it is refused. known is the start in the state, and led is when this member
-// last heard from that member as its leader.
-func (n *peerTable) arrives(id transport.Identity, start, known command.Start, led time.Time, timeout time.Duration) error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	x := n.of(id.From)
-	if x.contact.After(led) {
-		led = x.contact
-	}
-	if start == known || x.start != known || x.addr == "" || id.Addr == x.addr || time.Since(led) > timeout {
-		if x.start != start && x.start != (command.Start{}) {
-			x.stopping = false
-		}
-		x.start = start
-		return nil
-	}
-	if x.twin != start {
-		x.twin, x.twinSince = start, time.Now()
-	}
-	if led.Sub(x.twinSince) > timeouts.TwinProof.Of(timeout) {
-		return fmt.Errorf("%w: %s still runs at %s, so this directory is a copy", kv.ErrStaleIdentity, id.From, x.addr)
-	}
-	return fmt.Errorf("%s has just answered at %s", id.From, x.addr)
+	return g.peers.Arrives(id, start, row.Start, led, g.patience())
 }

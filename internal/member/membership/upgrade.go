@@ -14,6 +14,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/member/tracker"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -165,7 +166,7 @@ func (g *Group) upgradeByItself() {
 	mayFound := func() bool { return g.cfg.Wait && g.cfg.Dir.Identity.Claim().Since == 0 }
 	for g.Format() < newest(g.cfg.Release) && (g.cfg.AutoUpgrade || mayFound() || g.Founding()) && g.cfg.Ctx.Err() == nil {
 		leadership := g.cfg.Node.Leadership()
-		if g.anyPeer(func(p peerState) bool { return p.release.Format == command.Format1 }) {
+		if g.anyPeer(func(p tracker.Peer) bool { return p.Release.Format == command.Format1 }) {
 			if err := g.cfg.Dir.Identity.EndFounding(); err != nil { // remembered, because that member may be removed later
 				g.cfg.Fatal(err)
 			}
@@ -185,12 +186,12 @@ func (g *Group) upgradeByItself() {
 // raising the format. Asking such a member over and over would delay other changes.
 func (g *Group) mayConfirm() bool {
 	_, _, self := g.cfg.Node.Leader()
-	return self && !g.anyPeer(func(p peerState) bool {
-		return p.err != nil || p.release.Format != 0 && p.release.Format <= g.Format()
+	return self && !g.anyPeer(func(p tracker.Peer) bool {
+		return p.Err != nil || p.Release.Format != 0 && p.Release.Format <= g.Format()
 	})
 }
 
 // anyPeer reports whether is returns true for another member.
-func (g *Group) anyPeer(is func(peerState) bool) bool {
-	return slices.ContainsFunc(g.cfg.Node.Configuration().Servers, func(m raft.Server) bool { return is(g.peers.get(string(m.ID))) })
+func (g *Group) anyPeer(is func(tracker.Peer) bool) bool {
+	return slices.ContainsFunc(g.cfg.Node.Configuration().Servers, func(m raft.Server) bool { return is(g.peers.Get(string(m.ID))) })
 }

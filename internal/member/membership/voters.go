@@ -48,13 +48,13 @@ func (g *Group) rows(table kv.Membership) place.Table {
 			r.Self, r.Fit, r.Zone, r.Stopping = true, true, g.cfg.Zone, g.standing.get().Stopping
 			continue
 		}
-		p := g.peers.get(m.ID)
-		r.Zone, r.Fit, r.Stopping, r.Failing = p.condition.Zone, p.condition.Grade.MayBePromoted(), p.stopping, p.err != nil
-		r.Full = p.full
-		r.Unready, r.Behind, r.Gone = g.members.lacks(m.ID), !p.keepsUp(now, g.patience()), p.silent(now, g.allows(timeouts.Gone))
-		if r.Silent = r.Gone && p.silent(now, g.cfg.ReplaceAfter); manages {
-			r.Silent = r.Gone && p.unreached(now, g.settings.ReplaceAfter)
-			r.Lagging = !r.Gone && p.lags(now, g.settings.ReplaceAfter+timeouts.Steady.Of(g.cfg.Busy.Allowance()))
+		p := g.peers.Get(m.ID)
+		r.Zone, r.Fit, r.Stopping, r.Failing = p.Condition.Zone, p.Condition.Grade.MayBePromoted(), p.Stopping, p.Err != nil
+		r.Full = p.Full
+		r.Unready, r.Behind, r.Gone = g.members.lacks(m.ID), !p.KeepsUp(now, g.patience()), p.Silent(now, g.allows(timeouts.Gone))
+		if r.Silent = r.Gone && p.Silent(now, g.cfg.ReplaceAfter); manages {
+			r.Silent = r.Gone && p.Unreached(now, g.settings.ReplaceAfter)
+			r.Lagging = !r.Gone && p.Lags(now, g.settings.ReplaceAfter+timeouts.Steady.Of(g.cfg.Busy.Allowance()))
 		}
 	}
 	return out

@@ -49,6 +49,33 @@ func Holds(t Table, want int, id string) string {
 	return ""
 }
 
+// LeaderWord is what a new member that does not lead has learned about Holds by asking.
+type LeaderWord struct {
+	Answered bool
+	Judged   bool   // the answer has the result of Holds
+	Holds    string // that result
+	Judges   bool   // the leader's release sends the result as long as it leads
+}
+
+// FollowerHolds is Holds for such a member. asked are the members that it has asked. fresh is true if it has registered too
+// recently for a leader of format 3 to have filled a vacancy.
+func FollowerHolds(w LeaderWord, asked Table, votes, fresh bool) string {
+	switch missing := Missing(asked); {
+	case w.Holds != "":
+		return w.Holds
+	case !w.Answered:
+		return "the leader does not answer"
+	case missing != "" && !votes:
+		return missing
+	case w.Judged:
+	case w.Judges:
+		return "the leader is changing"
+	case !votes && fresh:
+		return "it has only just caught up"
+	}
+	return ""
+}
+
 // Missing names a voter that does not answer, stores no entries or is stopping, or returns "".
 func Missing(t Table) string {
 	for _, r := range t.voters() {
@@ -101,4 +128,24 @@ func DutyOf(t Table, want int, id string, diskless bool) Duty {
 		return KeepQuorum
 	}
 	return NoDuty
+}
+
+// awaitElections is how many of its attempts a stopping member spends on waiting for a leader.
+const awaitElections = 3
+
+// Farewell counts a stopping member's failed attempts to get the leader's permission.
+type Farewell struct {
+	Held       bool // a leader has told it to wait
+	leaderless int  // attempts in a row without a leader
+}
+
+// Retries notes an attempt, and reports whether another is worthwhile. told is true if the leader has answered with a
+// Duty, led if the cluster still works, and mayElect if a majority of the voters may be running.
+func (f *Farewell) Retries(told, led, mayElect bool) bool {
+	if told || led {
+		f.Held, f.leaderless = f.Held || told, 0
+		return true
+	}
+	f.leaderless++
+	return mayElect && f.leaderless <= awaitElections
 }

@@ -141,7 +141,7 @@ func forOthers(f *Facts) string {
 	if !f.Leader.Grade.MayApply() {
 		return fmt.Sprintf("start all members, so that another one can lead, and repair member %s", f.Leader.ID)
 	}
-	if AboutRoom(f.Leader.Problem) {
+	if f.Leader.Problem.aboutRoom() {
 		return forOthersRoom(f)
 	}
 	for i := range f.Members {
@@ -153,10 +153,10 @@ func forOthers(f *Facts) string {
 			return f.absent(p).whenDown()
 		}
 	}
-	switch {
-	case strings.HasPrefix(f.Leader.Problem, fewVoters):
+	switch f.Leader.Problem.Kind {
+	case ProblemFewVoters:
 		return "wait for a member that is catching up, or start more replicas"
-	case strings.HasPrefix(f.Leader.Problem, oneZone):
+	case ProblemOneZone:
 		return "wait until the leader has moved a vote; if it does not, check the spares in the other zones"
 	}
 	return ""

@@ -6,6 +6,7 @@ import (
 
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/member/tracker"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -83,7 +84,7 @@ type Leader struct {
 	Err     error           // why this member cannot reach it
 	Grade   condition.Grade // 0 if its release reports none
 	Delay   time.Duration   // for how long it holds up writes
-	Problem string          // see Leading.Report
+	Problem Problem
 	Down    []string
 }
 
@@ -92,15 +93,8 @@ type Peer struct {
 	ID, Addr string
 	Voter    bool
 	Spare    bool
-	Err      error     // of the latest request to it
-	Refusal  error     // set if that error is a refusal of this member's identity
-	Contact  time.Time // when it last responded
-	Called   time.Time // when it last called this member since requests to it have begun to fail
-
-	// Only the leader knows these.
-	Matched  uint64    // the newest entry that it is known to have
-	Followed time.Time // when it last accepted an append, or this member began to lead
-	Full     bool      // it refuses entries for lack of space
+	Refusal  error // set if Err is a refusal of this member's identity
+	tracker.Peer
 }
 
 // Archive describes a member's uploads.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/member/tracker"
 )
 
 // Releases of format 1 send no verdict, so a report judges them by what they do send.
@@ -36,5 +37,5 @@ func isDown(leader *replkvv1.StatusResponse, peer *replkvv1.PeerState, now time.
 
 // isBehind reports whether a member lacks too many entries, if the leader sends no verdict on that.
 func isBehind(leader *replkvv1.StatusResponse, peer *replkvv1.PeerState) bool {
-	return !sendsVerdict(leader) && peer.GetLag() > maxLag
+	return !sendsVerdict(leader) && peer.GetLag() > tracker.FarBehindEntries
 }

@@ -3,7 +3,6 @@ package health
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/replkv/replkv/store/disk"
 )
@@ -18,19 +17,8 @@ type Shortage struct {
 	Deletable []string
 }
 
-const (
-	// storesNothing follows the ID of a member that refuses entries, in its own reason and in the leader's problem.
-	storesNothing = " stores no entries, because it waits for a repair and its disk is full"
-	// fewStore begins the problem of a cluster that cannot commit without such members.
-	fewStore = "too few voters store entries"
-)
-
-// AboutRoom reports whether a reason or a problem names a member that refuses entries.
-func AboutRoom(text string) bool { return strings.Contains(text, storesNothing) }
-
-// roomProblem returns the leader's problem with followers that refuse entries, or "". down lists those that do not answer.
-func (l *Leading) roomProblem(down []string) string {
-	var problem string
+// roomProblem returns the leader's problem with followers that refuse entries, if any. down lists those that do not answer.
+func (l *Leading) roomProblem(down []string) (problem Problem) {
 	var storing Voters
 	for i := range l.Members {
 		p := &l.Members[i]
@@ -38,12 +26,12 @@ func (l *Leading) roomProblem(down []string) string {
 		if p.Voter {
 			storing.Add(answers && !p.Full)
 		}
-		if answers && p.Full && (problem == "" || p.Voter) {
-			problem = "member " + p.ID + storesNothing
+		if answers && p.Full && (problem.Text == "" || p.Voter) {
+			problem = Problem{ProblemNoRoom, p.ID, "member " + p.ID + storesNothing}
 		}
 	}
-	if problem != "" && !storing.HasQuorum() {
-		return fmt.Sprintf("%s, %d of %d: %s", fewStore, storing.Up, storing.All, problem)
+	if problem.Text != "" && !storing.HasQuorum() {
+		problem.Kind, problem.Text = ProblemFewStore, fmt.Sprintf("%s, %d of %d: %s", fewStore, storing.Up, storing.All, problem.Text)
 	}
 	return problem
 }
@@ -63,9 +51,7 @@ func forOwnRoom(f *Facts) string {
 
 // forOthersRoom says what to do about the result of roomProblem.
 func forOthersRoom(f *Facts) string {
-	before, _, _ := strings.Cut(f.Leader.Problem, storesNothing)
-	_, id, _ := strings.Cut(before, "member ")
-	text := makeRoom(disk.Bytes, "member "+id) + "; its own advice names the directory, and what you can delete there"
+	text := makeRoom(disk.Bytes, "member "+f.Leader.Problem.Member) + "; its own advice names the directory, and what you can delete there"
 	if len(f.Leader.Down) > 0 {
 		text += ". Also start " + list(f.Leader.Down) + " again"
 	}

@@ -67,6 +67,8 @@ func TopicOf(v Verdict, f *Facts) Topic {
 	switch {
 	case v.Cause == CauseQuota && f.Lacks != "":
 		return TopicDisk
+	case v.Cause == CauseMember && v.Reason == f.Leader.Problem.Text && f.Leader.Problem.aboutRoom():
+		return TopicDamage
 	case v.Cause == CauseNoQuorum:
 		return topicOfOutage(f.absentVoters())
 	case v.Cause == CauseMember && t == TopicOther:

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/member/tracker"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -71,8 +71,6 @@ func (v Verdict) String() string {
 }
 
 const (
-	// maxLag is how many entries a member may lack.
-	maxLag = 10_000
 	// archiveGrace is by how much the archive's lag may exceed its MaxLoss without needing attention.
 	archiveGrace = 25 * time.Second
 	// certificateNotice is the longest time before its expiry for which a certificate needs attention.
@@ -126,8 +124,8 @@ func worst(f *Facts) Verdict {
 		return unavailable(CauseUnreachable, "member %s cannot reach the leader %s", f.ID, leader.ID)
 	case !leader.Grade.MayApply():
 		return unavailable(CauseMember, "the leader %s cannot apply writes, because its state is %s", leader.ID, leader.Grade)
-	case strings.HasPrefix(leader.Problem, fewStore):
-		return unavailable(CauseMember, "%s", leader.Problem)
+	case leader.Problem.Kind == ProblemFewStore:
+		return unavailable(CauseMember, "%s", leader.Problem.Text)
 	case leader.Delay >= f.takes(timeouts.Stuck):
 		return unavailable(CauseSlow, "writes have been held up for %v", delay)
 	case f.ReadWait >= f.takes(timeouts.Stuck), f.ReadWait > 0 && f.ReadErr != nil:
@@ -141,8 +139,8 @@ func worst(f *Facts) Verdict {
 		return degraded(CauseDifference, "%v", f.Difference)
 	case f.Foreign != nil:
 		return degraded(CauseTwoClusters, "%v", f.Foreign)
-	case AboutRoom(leader.Problem):
-		return degraded(CauseMember, "%s", leader.Problem)
+	case leader.Problem.Kind == ProblemNoRoom:
+		return degraded(CauseMember, "%s", leader.Problem.Text)
 	case f.Others != "":
 		return degraded(CauseMember, "%s", f.Others)
 	case f.QuotaExceeded && f.Lacks != "":
@@ -159,9 +157,9 @@ func worst(f *Facts) Verdict {
 		return degraded(CauseSlow, "writes are held up for %v", delay)
 	case f.Held != "" && f.MayVote:
 		return degraded(CauseNotReady, "member %s is not ready, because the next replica must not be stopped yet: %s", f.ID, f.Held)
-	case leader.Problem != "":
-		return degraded(CauseMember, "%s", leader.Problem)
-	case !f.MayVote, f.Unapplied > maxLag:
+	case leader.Problem.Text != "":
+		return degraded(CauseMember, "%s", leader.Problem.Text)
+	case !f.MayVote, f.Unapplied > tracker.FarBehindEntries:
 		return degraded(CauseCatchingUp, "member %s is catching up", f.ID)
 	case !f.Committed:
 		return degraded(CauseElection, "member %s has not seen the leader %s commit a write yet", f.ID, leader.ID)

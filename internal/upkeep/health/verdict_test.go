@@ -25,7 +25,9 @@ func well() *Facts {
 	f := &Facts{Now: now, ElectionTimeout: time.Second, ID: "a", Addr: "a:1", Leader: Leader{ID: "a", Grade: condition.Well},
 		MayVote: true, Committed: true, Grade: condition.Well, Disk: "ok"}
 	for _, id := range []string{"a", "b", "c"} {
-		f.Members = append(f.Members, Peer{ID: id, Addr: id + ":1", Voter: true, Contact: now, Followed: now, Matched: 1})
+		p := Peer{ID: id, Addr: id + ":1", Voter: true}
+		p.Contact, p.Followed, p.Matched = now, now, 1
+		f.Members = append(f.Members, p)
 	}
 	return f
 }
@@ -100,7 +102,7 @@ func TestJudge(t *testing.T) {
 		"c is down":              {func(f *Facts) { f.lose(errRefused); f.lead() }, Degraded, CauseMember, "c does not follow", "start member c again"},
 		"c is down, with Voters": {func(f *Facts) { f.lose(errRefused); f.lead(); f.Managed = true }, Degraded, CauseMember, "c does not", "wait until a spare"},
 		"stopping":               {func(f *Facts) { f.Stopping = true }, Unavailable, CauseStopping, "shutting down", "wait"},
-		"held":                   {func(f *Facts) { f.Held, f.Leader.Problem = "why", "other" }, Degraded, CauseNotReady, "stopped yet: why", "stop no other"},
+		"held":                   {func(f *Facts) { f.Held, f.Leader.Problem = "why", otherProblem("other") }, Degraded, CauseNotReady, "stopped yet: why", "stop no other"},
 		"idle Voters":            {func(f *Facts) { f.VotersIdle = true }, Degraded, CauseFormat, "no effect", "replkv upgrade"},
 		"c has died recently":    {func(f *Facts) { f.lose(errRefused).Called = now.Add(-3 * time.Second); f.lead() }, Degraded, CauseMember, "c does not", "start member c again"},
 		"c has another secret": {func(f *Facts) { f.lose(errOtherSecret); f.lead() },

@@ -1,0 +1,61 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Problem is the worst problem that a leader tells its followers. It is zero if there is none.
+type Problem struct {
+	Kind   ProblemKind
+	Member string // for ProblemNoRoom and ProblemFewStore: one that refuses entries
+	Text   string
+}
+
+// ProblemKind is what a follower's verdict and advice depend on. It treats a kind that it does not know as ProblemOther.
+type ProblemKind uint32
+
+// These numbers are part of the protocol between members.
+const (
+	ProblemOther     ProblemKind = 1
+	ProblemNoRoom    ProblemKind = 2 // a member refuses entries, because it waits for a repair and its disk is full
+	ProblemFewStore  ProblemKind = 3 // the cluster cannot commit without such members
+	ProblemFewVoters ProblemKind = 4 // the cluster has fewer voters than it wants
+	ProblemOneZone   ProblemKind = 5 // it would not survive the loss of a zone, although it could
+)
+
+// Releases before v0.4.0 send no kind, and look for these words in the text. So the words must never change.
+const (
+	storesNothing = " stores no entries, because it waits for a repair and its disk is full"
+	fewStore      = "too few voters store entries"
+	fewVoters     = "too few members vote"
+	oneZone       = "one zone holds a majority of the votes"
+)
+
+func otherProblem(format string, args ...any) Problem {
+	return Problem{Kind: ProblemOther, Text: fmt.Sprintf(format, args...)}
+}
+
+// WithKind completes the problem of a leader that has sent only its text.
+func (p Problem) WithKind() Problem {
+	switch before, _, room := strings.Cut(p.Text, storesNothing); {
+	case p.Kind != 0 || p.Text == "":
+	case room:
+		_, p.Member, _ = strings.Cut(before, "member ")
+		if p.Kind = ProblemNoRoom; strings.HasPrefix(p.Text, fewStore) {
+			p.Kind = ProblemFewStore
+		}
+	case strings.HasPrefix(p.Text, fewVoters):
+		p.Kind = ProblemFewVoters
+	case strings.HasPrefix(p.Text, oneZone):
+		p.Kind = ProblemOneZone
+	default:
+		p.Kind = ProblemOther
+	}
+	return p
+}
+
+func (p Problem) aboutRoom() bool { return p.Kind == ProblemNoRoom || p.Kind == ProblemFewStore }
+
+// AboutRoom reports whether the reason of a verdict, as the command and the page get it, names a member that refuses entries.
+func AboutRoom(reason string) bool { return strings.Contains(reason, storesNothing) }
