@@ -97,8 +97,8 @@ var importRules = []importRule{
 		never: []string{grpcModule, "./transport", "./api", "./internal/codec", "./internal/member", "./internal/serve", "./internal/upkeep", "./internal/bridge", "./internal/testkit"},
 	},
 	{
-		why:   "only one directory may use the engine, so that it can be replaced; files of format 0 are Pebble's in any case",
-		but:   []string{"store", "internal/codec/format0"},
+		why:   "only one directory may use the engine, so that it can be replaced; files of format 0 are Pebble's in any case, and so is the interface of a file system",
+		but:   []string{"store", "internal/codec/format0", "internal/member/shadow"},
 		never: []string{pebbleModule},
 	},
 	{

@@ -24,6 +24,3 @@ func lockFile(name string) (io.Closer, error) {
 	}
 	return l, err
 }
-
-// shareFile also excludes other readers on these systems.
-func shareFile(name string) (io.Closer, error) { return lockFile(name) }

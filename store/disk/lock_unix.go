@@ -20,27 +20,10 @@ func lockFile(name string) (io.Closer, error) {
 	if err = lockOpenFile(f.Fd()); err == nil {
 		return fileLock{f}, nil
 	}
-	return nil, notLocked(f, err)
-}
-
-// shareFile takes a lock that conflicts only with lockFile. It needs no right to write, and belongs to the process.
-func shareFile(name string) (io.Closer, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	if err = syscall.FcntlFlock(f.Fd(), syscall.F_SETLK, &syscall.Flock_t{Type: syscall.F_RDLCK}); err != nil {
-		return nil, notLocked(f, err)
-	}
-	return f, nil
-}
-
-// notLocked closes a file that could not be locked, and completes the error.
-func notLocked(f *os.File, err error) error {
 	if errors.Is(err, syscall.EACCES) { // POSIX allows either number for a conflict
 		err = syscall.EAGAIN
 	}
-	return errors.Join(&os.PathError{Op: "lock", Path: f.Name(), Err: err}, f.Close())
+	return nil, errors.Join(&os.PathError{Op: "lock", Path: name, Err: err}, f.Close())
 }
 
 type fileLock struct{ f *os.File }

@@ -7,13 +7,13 @@ import (
 	"io"
 	"log/slog"
 
+	"github.com/replkv/replkv/internal/member/shadow"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
-	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/raftlog"
 )
 
-// Reader is the directory of a stopped single store. It is opened on a disk.Shadow, so no file changes.
+// Reader is the directory of a stopped single store. It is opened on a shadow, so no file changes.
 type Reader struct {
 	cfg     Config
 	stopped *stopped
@@ -25,8 +25,7 @@ func OpenReader(dir string) (_ *Reader, err error) {
 	r := &Reader{cfg: Config{Dir: "store", Logger: slog.New(slog.DiscardHandler)}}
 	c := &r.cfg
 	c.LogStore = func(dir string) (raftlog.Store, error) { return raftlog.Open(dir, raftlog.Options{FS: c.FS}) }
-	//lint:ignore SA1019 replkv itself may use it
-	if c.FS, r.lock, err = disk.Shadow(dir, c.Dir); err != nil {
+	if c.FS, r.lock, err = shadow.Open(dir, c.Dir); err != nil {
 		return nil, err
 	}
 	if r.stopped, err = c.openStopped(c.Dir); err != nil {

@@ -1,4 +1,5 @@
-package disk
+// Package shadow lets a reader open the directory of a stopped store without changing a file.
+package shadow
 
 import (
 	"crypto/rand"
@@ -10,14 +11,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/store/disk"
 )
 
-// Shadow returns a file system whose directory root has the files of dir, and that keeps all changes in memory. It writes
+// Open returns a file system whose directory root has the files of dir, and that keeps all changes in memory. It writes
 // nothing to dir. Until the lock is closed, no store can open dir, but other shadows can.
-//
-// Deprecated: only replkv itself needs it.
-func Shadow(dir, root string) (_ FS, lock io.Closer, err error) {
-	if lock, err = Lock(sharing{Default}, dir); errors.Is(err, iofs.ErrNotExist) {
+func Open(dir, root string) (_ vfs.FS, lock io.Closer, err error) {
+	if lock, err = disk.Lock(sharing{disk.Default}, dir); errors.Is(err, iofs.ErrNotExist) {
 		lock = io.NopCloser(nil) // a new file might belong to another user than the store
 	} else if err != nil {
 		return nil, nil, err
@@ -29,14 +29,13 @@ func Shadow(dir, root string) (_ FS, lock io.Closer, err error) {
 	return s, lock, nil
 }
 
-type sharing struct{ FS }
-
-func (sharing) Lock(name string) (io.Closer, error) { return shareFile(name) }
+// sharing takes a shared lock where the system has one. Elsewhere it also excludes other readers.
+type sharing struct{ vfs.FS }
 
 // shadow has a stub in memory for each real file, with the mark and the real path. So listing, linking, renaming and
 // removing need no code here.
 type shadow struct {
-	FS
+	vfs.FS
 	mark string
 }
 
@@ -44,18 +43,18 @@ const maxStubBytes = 8 << 10
 
 // add creates the stubs for a real file or directory.
 func (s shadow) add(path, name string) error {
-	info, err := Default.Stat(path)
+	info, err := disk.Default.Stat(path)
 	if err != nil {
 		return err
 	}
 	if !info.IsDir() {
 		return s.fill(name, strings.NewReader(s.mark+path))
 	}
-	names, err := Default.List(path)
-	err = errors.Join(err, s.MkdirAll(name, dirMode))
+	names, err := disk.Default.List(path)
+	err = errors.Join(err, s.MkdirAll(name, 0o700))
 	for _, n := range names {
 		if err == nil && !input.IsStray(n) {
-			err = s.add(Default.PathJoin(path, n), s.PathJoin(name, n))
+			err = s.add(disk.Default.PathJoin(path, n), s.PathJoin(name, n))
 		}
 	}
 	return err
@@ -72,20 +71,20 @@ func (s shadow) fill(name string, r io.Reader) error {
 
 // target returns the real path if name is a stub.
 func (s shadow) target(name string) (path string, stub bool) {
-	b, _ := ReadFile(s.FS, name, maxStubBytes) // a stub is always readable
+	b, _ := disk.ReadFile(s.FS, name, maxStubBytes) // a stub is always readable
 	return strings.CutPrefix(string(b), s.mark)
 }
 
 func (s shadow) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if path, stub := s.target(name); stub {
-		return Default.Open(path, opts...)
+		return disk.Default.Open(path, opts...)
 	}
 	return s.FS.Open(name, opts...)
 }
 
 func (s shadow) Stat(name string) (vfs.FileInfo, error) {
 	if path, stub := s.target(name); stub {
-		return Default.Stat(path)
+		return disk.Default.Stat(path)
 	}
 	return s.FS.Stat(name)
 }
@@ -110,7 +109,7 @@ func (s shadow) load(name string) error {
 	if !stub {
 		return nil
 	}
-	f, err := Default.Open(path)
+	f, err := disk.Default.Open(path)
 	if err != nil {
 		return err
 	}
