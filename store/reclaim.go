@@ -38,6 +38,8 @@ func (s *Store) Swept() kv.Revision {
 
 // SetRoom tells the store by how many bytes its files can grow before writes must be refused. Moving values into key order
 // needs some space for a while, and waits if there is too little. Without a call, there is no limit.
+//
+// Deprecated: only replkv itself needs it.
 func (s *Store) SetRoom(bytes int64) {
 	size, _ := s.Size() // it fails only if the store does no more work
 	s.mostBytes.Store(new(min(bytes, math.MaxInt64-size) + size))

@@ -23,6 +23,8 @@ func (s *Store) Removed(id string) (bool, error) {
 
 // RemovedAt returns the index of the log entry that last barred a member, or 0. The directories that had the ID
 // before that entry must stay out.
+//
+// Deprecated: only replkv itself needs it.
 func (s *Store) RemovedAt(id string) (index uint64, err error) {
 	e, err := s.acquire()
 	if err != nil {

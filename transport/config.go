@@ -131,6 +131,8 @@ type Config struct {
 	HearDiskFull func(id string)
 
 	// Refused, if set, is told of each call whose caller could not prove that it is a member. It must not block.
+	//
+	// Deprecated: only replkv itself needs it.
 	Refused func(ctx context.Context, err error)
 
 	Timeouts Timeouts

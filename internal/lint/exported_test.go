@@ -23,18 +23,19 @@ import (
 // storage engines, their file system, and raft's logger.
 var hidden = regexp.MustCompile(`^(github\.com/cockroachdb/pebble|go\.etcd\.io/bbolt|github\.com/hashicorp/(go-hclog|raft-boltdb))(/|$)`)
 
-// private reports whether a package is excluded from the public API, either because users cannot
-// import it, or because we do not promise to keep it compatible.
+// private reports whether a package is outside the promise to keep programs working.
 func private(path string) bool {
-	dir := strings.TrimPrefix(strings.TrimPrefix(path, module), "/")
-	first, _, _ := strings.Cut(dir, "/")
-	return slices.Contains([]string{"store", "transport", "internal", "cmd", "examples", "bench", "tools"}, first)
+	dirs := strings.Split(strings.TrimPrefix(path, module+"/"), "/")
+	return slices.Contains(dirs, "internal") || slices.Contains([]string{"cmd", "examples", "bench", "tests", "tools"}, dirs[0])
 }
 
 func TestExported(t *testing.T) {
 	sweep.Heavy(t)
 	paths, imports := compiled(t)
 	for _, path := range paths {
+		if matchImport("./store", path) || matchImport("./transport", path) {
+			continue // they are the engines' wrappers
+		}
 		p, err := imports.Import(path)
 		if err != nil {
 			t.Fatal(err)

@@ -38,6 +38,7 @@ type Room struct {
 func (d *Dir) Room() (Room, bool) { return d.cfg.room() }
 
 func (c *Config) room() (Room, bool) {
+	//lint:ignore SA1019 replkv itself may use it
 	bytes, inodes := disk.Limits(c.FS, c.Dir)
 	return Room{
 		Supply{bytes, margin.Reserve(bytes.Total), min(bytes.Total/10, 128<<20)},

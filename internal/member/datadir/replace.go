@@ -27,6 +27,7 @@ func (d *Dir) Receive(r io.Reader) (*store.Store, error) {
 		return nil, err
 	}
 	in, err := d.State.Receive(r)
+	//lint:ignore SA1019 replkv itself may use it
 	if d.intake.unfitted.Store(disk.Full(err)); err != nil {
 		return nil, err
 	}
