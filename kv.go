@@ -254,39 +254,39 @@ const (
 
 // Errors that the store returns. Test for them with errors.Is.
 var (
-	ErrNotFound          = kv.ErrNotFound
-	ErrClosed            = kv.ErrClosed
-	ErrNoLeader          = kv.ErrNoLeader
-	ErrOverloaded        = kv.ErrOverloaded
-	ErrPermissionDenied  = kv.ErrPermissionDenied
-	ErrOutcomeUnknown    = kv.ErrOutcomeUnknown
-	ErrCompacted         = kv.ErrCompacted
-	ErrFutureRevision    = kv.ErrFutureRevision
-	ErrTooLarge          = kv.ErrTooLarge
-	ErrInvalidArgument   = kv.ErrInvalidArgument
-	ErrInvalidConfig     = kv.ErrInvalidConfig
-	ErrConflict          = kv.ErrConflict
-	ErrLeaseNotFound     = kv.ErrLeaseNotFound
-	ErrQuota             = kv.ErrQuota
-	ErrRemoved           = kv.ErrRemoved
-	ErrWrongCluster      = kv.ErrWrongCluster
-	ErrMemberNotFound    = kv.ErrMemberNotFound
-	ErrUnsafeChange      = kv.ErrUnsafeChange
-	ErrStaleIdentity     = kv.ErrStaleIdentity
-	ErrFormatTooNew      = kv.ErrFormatTooNew
-	ErrUpgradeNeeded     = kv.ErrUpgradeNeeded
-	ErrDirLocked         = kv.ErrDirLocked
-	ErrCorrupt           = kv.ErrCorrupt
-	ErrAlreadyRegistered = kv.ErrAlreadyRegistered
-	ErrSessionNotFound   = kv.ErrSessionNotFound
-	ErrResultDropped     = kv.ErrResultDropped
-	ErrTxnTooOld         = kv.ErrTxnTooOld
-	ErrNotInteger        = kv.ErrNotInteger
-	ErrOverflow          = kv.ErrOverflow
-	ErrUnknownIndex      = kv.ErrUnknownIndex
-	ErrIndexNotReady     = kv.ErrIndexNotReady
-	ErrInvalidCursor     = kv.ErrInvalidCursor
-	ErrUndecodable       = kv.ErrUndecodable
+	ErrNotFound          = kv.ErrNotFound          // the key does not exist
+	ErrClosed            = kv.ErrClosed            // the store is closed, or has stopped; see DB.Err
+	ErrNoLeader          = kv.ErrNoLeader          // this member knows no leader, usually for lack of a quorum
+	ErrOverloaded        = kv.ErrOverloaded        // too many calls, watches or leases; try again later
+	ErrPermissionDenied  = kv.ErrPermissionDenied  // Authorize has refused the call, or the credential does not allow it
+	ErrOutcomeUnknown    = kv.ErrOutcomeUnknown    // the write may have taken effect, or may still do so
+	ErrCompacted         = kv.ErrCompacted         // the revision is no longer in the history; see CompactedError
+	ErrFutureRevision    = kv.ErrFutureRevision    // the revision does not exist yet
+	ErrTooLarge          = kv.ErrTooLarge          // a key, value, range or transaction exceeds a limit
+	ErrInvalidArgument   = kv.ErrInvalidArgument   // the call is wrong in itself, so repeating it does not help
+	ErrInvalidConfig     = kv.ErrInvalidConfig     // the settings are wrong, or do not fit the directory
+	ErrConflict          = kv.ErrConflict          // a condition does not hold, or what was to be created exists
+	ErrLeaseNotFound     = kv.ErrLeaseNotFound     // the lease has ended, or has never existed
+	ErrQuota             = kv.ErrQuota             // the quota or a disk is full; deletions still work
+	ErrRemoved           = kv.ErrRemoved           // this member was removed from its cluster
+	ErrWrongCluster      = kv.ErrWrongCluster      // the directory or a peer belongs to another cluster or history
+	ErrMemberNotFound    = kv.ErrMemberNotFound    // the cluster has no member with that ID
+	ErrUnsafeChange      = kv.ErrUnsafeChange      // the change of the members or the format is not safe at the moment
+	ErrStaleIdentity     = kv.ErrStaleIdentity     // the directory is a copy or empty, but the cluster knows another for its ID
+	ErrFormatTooNew      = kv.ErrFormatTooNew      // a newer release has written the data
+	ErrUpgradeNeeded     = kv.ErrUpgradeNeeded     // the call needs a higher format than the cluster's; see DB.Upgrade
+	ErrDirLocked         = kv.ErrDirLocked         // another store has the directory open
+	ErrCorrupt           = kv.ErrCorrupt           // data is damaged, or members differ
+	ErrAlreadyRegistered = kv.ErrAlreadyRegistered // the gRPC server has that service already
+	ErrSessionNotFound   = kv.ErrSessionNotFound   // a remote client's session has ended; package client opens another
+	ErrResultDropped     = kv.ErrResultDropped     // the write has taken effect, but its result was too large to return
+	ErrTxnTooOld         = kv.ErrTxnTooOld         // a View or Update has taken longer than 10 s
+	ErrNotInteger        = kv.ErrNotInteger        // Add has found a value that is not a decimal int64
+	ErrOverflow          = kv.ErrOverflow          // the sum of an Add would not fit into an int64
+	ErrUnknownIndex      = kv.ErrUnknownIndex      // the store enforces a unique index that this program does not declare
+	ErrIndexNotReady     = kv.ErrIndexNotReady     // the index has not been built yet
+	ErrInvalidCursor     = kv.ErrInvalidCursor     // the cursor of a page is damaged, or belongs to another query
+	ErrUndecodable       = kv.ErrUndecodable       // a stored value cannot be decoded into the table's type
 )
 
 // OutcomeOf returns the outcome of a write that returned err. It returns OutcomeUnknown for errors

@@ -78,7 +78,13 @@ func readOptions[O interface{ ApplyGet(*kv.ReadOptions) }](opts []O) kv.ReadOpti
 	return o
 }
 
-// Get returns the item stored under key, or ErrNotFound. See KV.
+// Get returns the item stored under key: its value, revisions and lease. The value belongs to the caller. Get sees every
+// write that has returned, on any member. The options [Local], [AtLeast] and [MaxStaleness] trade that for speed, and
+// [AtRevision] reads the past.
+//
+// It returns ErrNotFound if the key does not exist, ErrInvalidArgument if the key is empty, and ErrCompacted or
+// ErrFutureRevision for a revision outside the history. Without a quorum, it waits until ctx is done or
+// Config.RequestTimeout has passed.
 func (db *DB) Get(ctx context.Context, key string, opts ...GetOption) (Item, error) {
 	o := readOptions(opts)
 	if err := write.CheckKey(key); err != nil {
@@ -91,7 +97,10 @@ func (db *DB) Get(ctx context.Context, key string, opts ...GetOption) (Item, err
 	return db.getLocal(ctx, key, o.Revision)
 }
 
-// GetMany returns the items for those keys that exist. See KV.
+// GetMany returns the items for those keys that exist, by key. A missing key is no error. Like [DB.Get], it sees every
+// write that has returned, but the items may be from different revisions. [DB.View] reads several at one revision.
+//
+// If a key is empty, it returns ErrInvalidArgument and no items.
 func (db *DB) GetMany(ctx context.Context, keys ...string) (map[string]Item, error) {
 	out := make(map[string]Item, len(keys))
 	var failed error
@@ -150,7 +159,9 @@ func (db *DB) diskFailed(err error) {
 	}
 }
 
-// Revision returns the revision that a read with the same options would see. See KV.
+// Revision returns the revision that a read with the same options would see. Without options, that is the current
+// revision, which includes every write that has returned. With [AtRevision], it returns ErrCompacted or
+// ErrFutureRevision unless that revision can be read.
 func (db *DB) Revision(ctx context.Context, opts ...ReadOption) (Revision, error) {
 	o := readOptions(opts)
 	if err := db.await(ctx, "Revision", &o); err != nil {
@@ -166,7 +177,8 @@ func (db *DB) Revision(ctx context.Context, opts ...ReadOption) (Revision, error
 	return o.Revision, nil
 }
 
-// Count returns the number of keys in r. See KV.
+// Count returns the number of keys in r, at one revision. It visits each of them, so its time grows with the result. It
+// has the options of [DB.Get], and the errors of [DB.Scan].
 func (db *DB) Count(ctx context.Context, r Range, opts ...ReadOption) (n int64, err error) {
 	scan := []ScanOption{KeysOnly()}
 	for _, opt := range opts {
@@ -190,9 +202,12 @@ const (
 	scanPageBytes  = 64 << 10
 )
 
-// Scan yields the items in r in key order, all read at the same revision. Scan holds no lock while
-// the loop body runs, so the body may write to the store. Each loop over the result is a new scan.
-// See KV.
+// Scan yields the items in r in key order, all read at the same revision. Each loop over the result is a new scan. It
+// holds no lock while the loop body runs, so the body may write to the store. Its options are [Limit], [Reverse],
+// [KeysOnly], [ReadAt], and those of [DB.Get].
+//
+// An error is yielded in the last pair. It is ErrInvalidArgument if r ends before it begins, and ErrCompacted if the
+// history of the revision is removed before the scan has ended. An empty range is no error.
 func (db *DB) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Item, error] {
 	var o kv.ScanOptions
 	for _, opt := range opts {

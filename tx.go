@@ -18,8 +18,11 @@ import (
 // since the call began.
 const maxTxnAge = 10 * time.Second
 
-// View runs fn on the state at one revision and returns fn's error unchanged. It returns
-// ErrTxnTooOld if fn takes longer than 10 s. See KV.
+// View runs fn once on the state at one revision, and returns fn's error unchanged. That state includes every write that
+// has returned, unless an option of [DB.Get] selects another. fn blocks no writer, and must not use the ReadTx after it
+// has returned.
+//
+// View returns ErrTxnTooOld if fn takes longer than 10 s.
 func (db *DB) View(ctx context.Context, fn func(*ReadTx) error, opts ...ReadOption) error {
 	ctx, cancel := db.calls.Deadline(ctx)
 	defer cancel()
@@ -34,7 +37,6 @@ func (db *DB) View(ctx context.Context, fn func(*ReadTx) error, opts ...ReadOpti
 // OutcomeOf cannot tell from it that nothing was written: check errors.Is(err, ErrOutcomeUnknown)
 // instead. Update returns ErrTooLarge if fn reads and writes more than Config.MaxTxnOps keys and
 // ranges, or more bytes than fit into a log entry, and ErrTxnTooOld if fn takes longer than 10 s.
-// See KV.
 func (db *DB) Update(ctx context.Context, fn func(*Tx) error) (Revision, error) {
 	ctx, cancel := db.calls.Deadline(ctx)
 	defer cancel()
@@ -126,7 +128,13 @@ func (s *snapshot) Scan(ctx context.Context, r Range, o kv.ScanOptions) iter.Seq
 	}
 }
 
-// Txn runs a transaction. See the type Txn and KV.
+// Txn runs the steps in t.Then if all comparisons in t.If hold, and otherwise those in t.Else. All its changes have one
+// revision. A comparison that does not hold is no error: TxnResult.Succeeded says which branch has run, and
+// TxnResult.Results has a result for each of its steps.
+//
+// If a step fails, as with ErrLeaseNotFound or ErrNotInteger, no step has an effect. Txn returns ErrInvalidArgument if a
+// branch puts a key twice, or puts and deletes it. It returns ErrTooLarge if t has more than Config.MaxTxnOps
+// comparisons and steps, or reads or returns too much. It can also fail like [DB.Set].
 func (db *DB) Txn(ctx context.Context, t Txn) (TxnResult, error) {
 	op, err := db.cfg.writeLimits().Txn(&t)
 	if err != nil {

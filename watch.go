@@ -33,9 +33,13 @@ func (h history) Changes(q store.ChangesQuery) (store.ChangesPage, error) {
 	return page, err
 }
 
-// Watch yields the changes in r in order, each exactly once. If a start revision is given, it works
-// on any member that has that revision. If not, it needs a leader. At most Config.MaxWatches can run
-// at a time. See KV.
+// Watch yields the changes in r in order, each exactly once, until the loop ends or ctx is done. A Change has all events
+// of one revision. The watch starts with the first write after the loop begins, which needs a leader. With
+// [AfterRevision] or [FromRevision], it works on any member that has that revision. Further options are [WithPrevious],
+// [OnlyPuts], [OnlyDeletes] and [WithProgress]. A slow loop body misses nothing, and delays no other watch.
+//
+// An error is yielded in the last pair. It is a *CompactedError if history was removed before it was delivered,
+// ErrOverloaded if Config.MaxWatches are running, ErrNoLeader, ErrClosed, or the error of ctx.
 func (db *DB) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.Seq2[Change, error] {
 	return db.watch(ctx, watch.Options{Range: r, WatchOptions: kv.WatchOptionsOf(opts)})
 }

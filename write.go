@@ -20,7 +20,13 @@ func setOptions(opts []SetOption) kv.SetOptions {
 	return o
 }
 
-// Set stores value under key and returns the new revision. See KV.
+// Set stores a copy of value under key, and returns the new revision. When it returns nil, the write is on the disks of
+// a majority. [IfRevision] and [IfAbsent] make it conditional, and [ReturnPrevTo] returns the replaced item. [TTL] and
+// [WithLease] let the key expire. A Set without one of them or [KeepLease] makes the key permanent.
+//
+// It returns ErrConflict if a condition does not hold, ErrLeaseNotFound if the lease has ended, ErrInvalidArgument if
+// the key is empty, ErrTooLarge above Config.MaxKeyBytes or Config.MaxValueBytes, and ErrQuota if the store is full.
+// After a timeout or the loss of a leader, the write may still take effect. [OutcomeOf] tells these cases apart.
 func (db *DB) Set(ctx context.Context, key string, value []byte, opts ...SetOption) (Revision, error) {
 	o := setOptions(opts)
 	op, err := db.cfg.writeLimits().Set(key, value, &o)
@@ -32,7 +38,12 @@ func (db *DB) Set(ctx context.Context, key string, value []byte, opts ...SetOpti
 	return res.Revision, err
 }
 
-// Delete deletes key. See KV.
+// Delete deletes key. A missing key is no error: DeleteResult.Deleted is then 0, and the revision stays the same.
+// [IfRevision] makes the deletion conditional, and [ReturnPrev] returns the deleted item in DeleteResult.Prev. Delete
+// also works while the store is full.
+//
+// It returns ErrConflict if the condition does not hold, and ErrInvalidArgument if the key is empty. After a timeout or
+// the loss of a leader, the deletion may still take effect. [OutcomeOf] tells these cases apart.
 func (db *DB) Delete(ctx context.Context, key string, opts ...DeleteOption) (DeleteResult, error) {
 	var o kv.DeleteOptions
 	for _, opt := range opts {
@@ -45,8 +56,12 @@ func (db *DB) Delete(ctx context.Context, key string, opts ...DeleteOption) (Del
 	return write.DeleteResult(db.writer.Do(ctx, "Delete", &op))
 }
 
-// DeleteRange deletes all keys in r at a single revision. If r contains more than Config.MaxTxnOps
-// keys, it deletes nothing and returns ErrTooLarge. ClearRange has no such limit. See KV.
+// DeleteRange deletes all keys in r at a single revision, and returns their number in DeleteResult.Deleted. [ReturnPrev]
+// also returns the items. If they are too large for that, they are deleted, and the error is ErrResultDropped.
+//
+// If r contains more than Config.MaxTxnOps keys, it deletes nothing and returns ErrTooLarge. [DB.ClearRange] has no such
+// limit. It returns ErrInvalidArgument for a condition, and if r ends before it begins. It can also fail like
+// [DB.Delete].
 func (db *DB) DeleteRange(ctx context.Context, r Range, opts ...DeleteOption) (DeleteResult, error) {
 	var o kv.DeleteOptions
 	for _, opt := range opts {
