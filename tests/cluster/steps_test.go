@@ -1,0 +1,36 @@
+package cluster_test
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/opkind"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/replkvtest"
+)
+
+// TestEveryStep takes each step in the table of operations through the codec, apply and the client's protocol.
+func TestEveryStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		for name, store := range map[string]kv.KV{"embedded": db, "remote": replkvtest.Client(t, db)} {
+			for kind := range kv.OpKind(255) {
+				row := opkind.OfStep(kind)
+				if !row.Known() || kind == kv.OpTxn {
+					continue
+				}
+				op := kv.Op{Kind: kind, Range: kv.Key(name + row.Name), Value: []byte("1")}
+				before := db.Status().Revision
+				res, err := store.Txn(t.Context(), kv.Txn{Then: []kv.Op{op}})
+				if puts := row.Puts != opkind.Nothing; err != nil || (res.Revision > before) != puts {
+					t.Errorf("%s %s: revision %d after %d: %v; see docs/internals/operations.md", name, row.Name, res.Revision, before, err)
+				}
+				if _, err := store.Txn(t.Context(), kv.Txn{Then: []kv.Op{op, op}}); errors.Is(err, replkv.ErrInvalidArgument) != (row.Puts != opkind.Nothing) {
+					t.Errorf("%s %s twice: %v", name, row.Name, err)
+				}
+			}
+		}
+	})
+}
