@@ -13,7 +13,7 @@ import (
 // State is a member's place in the cluster.
 type State uint8
 
-// docs/internals/cluster.md draws these states.
+// docs/internals/members.md draws these states.
 const (
 	Empty     State = iota
 	Promised        // it has promised itself to a founding, on its disk
