@@ -16,6 +16,8 @@ type database struct {
 	index  *index.Index
 	origin origin
 	memos  atomic.Int64 // how often the memo has been saved
+	// stepBytes limits memtables and segments, which must fit into the reserve after writes have been refused. 0 means no limit.
+	stepBytes int64
 	// state is the state as of the newest committed batch. The index's lock guards it: it changes only in the
 	// callback of Publish, and views read it in the callback of Admit.
 	state State
@@ -28,12 +30,13 @@ type database struct {
 
 // openDatabase opens the engine in dir, without an index. It calls report if the engine fails or finds damaged data.
 func openDatabase(dir string, o Options, readOnly bool, report func(*database, error)) (*database, error) {
+	e := &database{origin: newOrigin()}
 	if *hidden.Of(&o) != nil {
-		if bytes := diskOf(o.FS, o.FS.PathDir(dir)); bytes.Total > 0 { // memtables are flushed after writes have been refused
-			o.MemTableBytes = min(o.MemTableBytes, max(1<<20, margin.Reserve(bytes.Total)/4))
+		if bytes := diskOf(o.FS, o.FS.PathDir(dir)); bytes.Total > 0 {
+			e.stepBytes = max(1<<20, margin.Reserve(bytes.Total)/4)
+			o.MemTableBytes = min(o.MemTableBytes, e.stepBytes)
 		}
 	}
-	e := &database{origin: newOrigin()}
 	err := e.Open(dir, engine.Options{FS: o.FS, Logger: o.Logger, CacheBytes: o.CacheBytes, MemTableBytes: o.MemTableBytes,
 		ReadOnly: readOnly, OnBackground: o.OnBackground, OnError: func(err error) { report(e, err) }})
 	if err != nil {

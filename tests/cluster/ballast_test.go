@@ -28,17 +28,18 @@ type sharedDisk struct {
 	left atomic.Int64
 }
 
-func newSharedDisk(mem *disk.Mem) (*sharedDisk, disk.FS) {
-	const total = 100 << 30
+func newSharedDisk(mem *disk.Mem) (*sharedDisk, disk.FS) { return newSizedDisk(mem, 100<<30) }
+
+func newSizedDisk(mem *disk.Mem, total int64) (*sharedDisk, disk.FS) {
 	d := &sharedDisk{mem: mem}
 	d.left.Store(total)
-	free := func() int64 { return d.left.Load() - d.used("data") }
+	free := func() int64 { return d.left.Load() - d.used("data") + d.linked() }
 	full := faultfs.New(d.mem)
 	full.SetFault(faultfs.Fail(syscall.ENOSPC, func(o faultfs.Op) bool {
 		return o.Is(faultfs.Write, "") && free() <= 0 || o.Is(faultfs.Syncs, "") && free() < 0 // the last write may have been too long
 	}))
 	return d, statFS{lacking(full, faultfs.Preallocate, syscall.EOPNOTSUPP), func() (vfs.DiskUsage, error) {
-		return vfs.DiskUsage{TotalBytes: total, AvailBytes: uint64(max(0, free()))}, nil
+		return vfs.DiskUsage{TotalBytes: uint64(total), AvailBytes: uint64(max(0, free()))}, nil
 	}}
 }
 
@@ -55,6 +56,27 @@ func (d *sharedDisk) used(name string) (n int64) {
 	for _, child := range names {
 		n += d.used(path.Join(name, child))
 	}
+	return n
+}
+
+// linked returns the size of the files in checkpoints that are hard links to files of the state.
+func (d *sharedDisk) linked() (n int64) {
+	seen := map[string]bool{}
+	var walk func(dir string)
+	walk = func(dir string) {
+		names, _ := d.mem.List(dir)
+		for _, name := range names {
+			switch ext := path.Ext(name); {
+			case ext != ".sst" && ext != ".blob":
+				walk(path.Join(dir, name))
+			case seen[name]:
+				n += d.used(path.Join(dir, name))
+			default:
+				seen[name] = true
+			}
+		}
+	}
+	walk("data/state")
 	return n
 }
 

@@ -47,6 +47,9 @@ func (x *Index) Arrange(ctx context.Context, brisk bool) (bool, error) {
 		return true, x.mergeStep(pace, budget)
 	}
 	p, err := x.nextToMove(settled, edge)
+	if p != nil && p.live() < budget {
+		err = x.measureIfTight(ctx, p, edge, budget)
+	}
 	switch {
 	case err != nil:
 		return false, err

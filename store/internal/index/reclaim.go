@@ -119,6 +119,9 @@ func (x *Index) replace(ctx context.Context, p *piece, edge uint64, steps *int) 
 		return x.replaceRun(unpaced(ctx), p, steps)
 	}
 	room := x.room()
+	if err := x.measureIfTight(ctx, p, edge, room.budget(toFree)); err != nil {
+		return err
+	}
 	if err := x.mayRewrite(room, p); err != nil {
 		return err
 	}
@@ -134,6 +137,17 @@ func (x *Index) replace(ctx context.Context, p *piece, edge uint64, steps *int) 
 	}
 	from, to := p.bounds()
 	return Postponed(x.eng.Compact(ctx, from, to))
+}
+
+// measureIfTight measures p, unless it would fit into the budget even if its garbage were tiny. The estimate of p.live is far too
+// low if many of the changes that are gone are deletions.
+func (x *Index) measureIfTight(ctx context.Context, p *piece, edge uint64, budget int64) error {
+	if p.gone == p.measured.gone || p.size()-p.measured.bytes < budget {
+		return nil
+	}
+	err := x.measure(ctx, p, edge)
+	*p, _ = x.pieceAt(p.first)
+	return err
 }
 
 // mayRewrite applies the rule for room to a piece in place. Segments count bytes before compression, so it looks at the

@@ -1,11 +1,18 @@
 package index
 
+import (
+	"cmp"
+	"math"
+)
+
 // Options configures an index. See the fields of the same names in store.Options.
 type Options struct {
 	CacheBytes  int64
 	SmallPieces bool
 	// LaterCacheBytes is the cache of the store that will take over the state, or 0. The filter is made for that one.
 	LaterCacheBytes int64
+	// SegmentBytes lowers the size of a segment, which is what a step copies to free space. 0 means no limit.
+	SegmentBytes int64
 	// Room returns the present room. The index sets its field Viewed.
 	Room func() Room
 }
@@ -50,6 +57,7 @@ func (o *Options) sizes() sizes {
 	z := sizes{filter: cache / 8, gaps: gapBytes(cache), digests: min(cache/16, 32<<20), changed: 4 << 10, most: 128 << 10,
 		merged: 256, gap: 32, digest: 2 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, slack: 4 << 20, step: 256,
 		sorted: min(max(cache/16, 8<<20), 32<<20), fanIn: 32, release: 16 << 20}
+	z.segmentBytes = int(min(int64(z.segmentBytes), cmp.Or(o.SegmentBytes, math.MaxInt64)))
 	more := max(0, int(o.LaterCacheBytes)/8-z.filter)
 	z.filter, z.memory = z.filter+more, cache/4*3-z.digests+more
 	return z
