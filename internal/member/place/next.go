@@ -91,6 +91,9 @@ type round struct {
 func Next(m *Member, n Notes, a *Answers) (Step, Notes) {
 	r := &round{m, n, a}
 	since(&r.notes.leaderless, m.Leader == "", m.Now)
+	if m.Leader != "" { // a member at rest does not ask whether its cluster is gone
+		r.notes.bare = time.Time{}
+	}
 	step := r.next()
 	return step, r.notes
 }
