@@ -59,8 +59,11 @@ func TestWorkingLeaderOutlastsBrokenConnections(t *testing.T) {
 					}
 					time.Sleep(2 * time.Second)
 				}
-				if c.refused.Store(nil); c.DB(0).Status().Term != term {
-					t.Error("a working leader was deposed")
+				c.refused.Store(nil)
+				for i := range test.voters { // a deposed leader keeps its term while its successor cannot reach it
+					if c.DB(i).Status().Term != term {
+						t.Fatal("a working leader was deposed")
+					}
 				}
 			})
 		})

@@ -7,7 +7,7 @@ var ofMembers = []mutant{
 		file: "internal/bridge/vacancy/vacancy.go",
 		old:  "votes > voters/2",
 		new:  "votes > 0",
-		by:   trial{pkg: "internal/bridge/vacancy", run: "^TestRank$", why: `the other still has its leader`},
+		by:   trial{pkg: "tests/cluster", run: "^TestWorkingLeaderOutlastsBrokenConnections$", why: `a working leader was deposed`},
 	},
 	{
 		name: "a member that may not vote elects itself as the sole voter",
