@@ -291,6 +291,11 @@ const leaseLooks = 64
 // leaseAnswers returns the result of mayLease for each use of a lease. It reads the leases
 // concurrently, because each read takes a round trip to the leader.
 func (a *authorized) leaseAnswers(ctx context.Context, writes []session.RemoteWrite) map[leaseUse]error {
+	if len(writes) == 1 { // on the caller's goroutine, where an interceptor can recover from a panic of Authorize
+		if uses := leaseUses(&writes[0]); len(uses) == 1 {
+			return map[leaseUse]error{uses[0]: a.mayLease(ctx, uses[0].op, uses[0].id)}
+		}
+	}
 	var mu sync.Mutex // guards answers
 	answers := map[leaseUse]error{}
 	seen := map[leaseUse]bool{}

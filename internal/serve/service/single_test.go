@@ -51,3 +51,16 @@ func TestSingleWritesAsk(t *testing.T) {
 	want("Set write 1")(text.Set(ctx, &replkvv1.TextSetRequest{Key: "k"}))
 	want("Delete write 1")(text.Delete(ctx, &replkvv1.TextDeleteRequest{Key: "k"}))
 }
+
+func TestPanicOfAuthorizeReachesTheHandler(t *testing.T) {
+	b, err := prepare(grpc.NewServer(), kvtest.NewFake(), Options{Authorize: func(context.Context, kv.Access) error { panic("a bug") }}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if recover() == nil {
+			t.Error("Authorize was not asked")
+		}
+	}()
+	(&leaseServer{b: b}).Revoke(t.Context(), &replkvv1.RevokeRequest{Id: 7})
+}
