@@ -94,12 +94,12 @@ func TestShortLivesGetBase(t *testing.T) {
 func TestRestoreInsideEntryIsContinued(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
-		old := NewCluster(t, 1, manual, archivedTo(b))
+		old := NewCluster(t, 1, archivedTo(b))
 		old.archived()
 		inside, first := old.writeRound(8, 10)-2, old.archived().Timeline
 		old.Stop(0)
 		b.SetFaults(noBases)
-		c := assemble(t, 1, manual, archivedTo(b))
+		c := assemble(t, 1, archivedTo(b))
 		if err := c.in.RestoreArchive(0, archive.Source{Bucket: b, Revision: inside}); err != nil {
 			t.Fatal(err)
 		}
@@ -118,7 +118,7 @@ func TestNoBaseIsNotHealthy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
 		b.SetFaults(noBases)
-		c := NewCluster(t, 3, manual, slow, archivedTo(b))
+		c := NewCluster(t, 3, slow, archivedTo(b))
 		for i := range 3 {
 			c.within(i, replkv.Degraded, "has no base")
 		}
@@ -132,7 +132,7 @@ func TestNoBaseIsNotHealthy(t *testing.T) {
 func TestRestoreBelowFormat4WaitsForBase(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
-		c := assemble(t, 1, manual, WithConfig(func(_ int, cfg *replkv.Config) { cfg.Archive = archive.Config{Bucket: b, RestoreEmpty: true} }))
+		c := assemble(t, 1, WithConfig(func(_ int, cfg *replkv.Config) { cfg.Archive = archive.Config{Bucket: b, RestoreEmpty: true} }))
 		c.edges = func(_ int, e *hook.Edges) { e.Format1 = true }
 		c.Restart(0)
 		c.archived()
@@ -164,7 +164,7 @@ func TestKeysOfTheWholePlan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
 		a := archive.Config{Bucket: b, Cipher: shifted(1), RestoreEmpty: true}
-		c := NewCluster(t, 1, manual, slow, WithConfig(func(_ int, cfg *replkv.Config) { cfg.Archive = a }))
+		c := NewCluster(t, 1, slow, WithConfig(func(_ int, cfg *replkv.Config) { cfg.Archive = a }))
 		c.archived()
 		c.Stop(0)
 		b.SetFaults(noBases)

@@ -28,7 +28,7 @@ func TestRefoundedClusterGetsOwnTimeline(t *testing.T) {
 		b := &membucket.Bucket{}
 		var clusters []*Cluster
 		for keys := range 2 {
-			c := NewCluster(t, 1, manual, archivedTo(b))
+			c := NewCluster(t, 1, archivedTo(b))
 			c.writeRound(keys+1, 10)
 			c.archived()
 			clusters = append(clusters, c)
