@@ -280,7 +280,7 @@ var (
 	ErrAlreadyRegistered = kv.ErrAlreadyRegistered // the gRPC server has that service already
 	ErrSessionNotFound   = kv.ErrSessionNotFound   // a remote client's session has ended; package client opens another
 	ErrResultDropped     = kv.ErrResultDropped     // the write has taken effect, but its result was too large to return
-	ErrTxnTooOld         = kv.ErrTxnTooOld         // a View or Update has taken longer than 10 s
+	ErrTxnTooOld         = kv.ErrTxnTooOld         // the function of a View or Update has read after more than 10 s
 	ErrNotInteger        = kv.ErrNotInteger        // Add has found a value that is not a decimal int64
 	ErrOverflow          = kv.ErrOverflow          // the sum of an Add would not fit into an int64
 	ErrUnknownIndex      = kv.ErrUnknownIndex      // the store enforces a unique index that this program does not declare

@@ -83,8 +83,8 @@ func readOptions[O interface{ ApplyGet(*kv.ReadOptions) }](opts []O) kv.ReadOpti
 // [AtRevision] reads the past.
 //
 // It returns ErrNotFound if the key does not exist, ErrInvalidArgument if the key is empty, and ErrCompacted or
-// ErrFutureRevision for a revision outside the history. Without a quorum, it waits until ctx is done or
-// Config.RequestTimeout has passed.
+// ErrFutureRevision for a revision outside the history. Without a quorum, it waits until ctx is done, or for
+// Config.RequestTimeout if ctx has no deadline.
 func (db *DB) Get(ctx context.Context, key string, opts ...GetOption) (Item, error) {
 	o := readOptions(opts)
 	if err := write.CheckKey(key); err != nil {

@@ -22,7 +22,7 @@ const maxTxnAge = 10 * time.Second
 // has returned, unless an option of [DB.Get] selects another. fn blocks no writer, and must not use the ReadTx after it
 // has returned.
 //
-// View returns ErrTxnTooOld if fn takes longer than 10 s.
+// Reads in fn fail after 10 s: with ErrTxnTooOld, or with a timeout if ctx or Config.RequestTimeout has ended.
 func (db *DB) View(ctx context.Context, fn func(*ReadTx) error, opts ...ReadOption) error {
 	ctx, cancel := db.calls.Deadline(ctx)
 	defer cancel()
@@ -36,7 +36,7 @@ func (db *DB) View(ctx context.Context, fn func(*ReadTx) error, opts ...ReadOpti
 // fn returns an error or panics, nothing is written. Update returns fn's error unchanged, so
 // OutcomeOf cannot tell from it that nothing was written: check errors.Is(err, ErrOutcomeUnknown)
 // instead. Update returns ErrTooLarge if fn reads and writes more than Config.MaxTxnOps keys and
-// ranges, or more bytes than fit into a log entry, and ErrTxnTooOld if fn takes longer than 10 s.
+// ranges, or more bytes than fit into a log entry. Reads in fn fail after 10 s, as in [DB.View].
 func (db *DB) Update(ctx context.Context, fn func(*Tx) error) (Revision, error) {
 	ctx, cancel := db.calls.Deadline(ctx)
 	defer cancel()

@@ -38,8 +38,9 @@ func (h history) Changes(q store.ChangesQuery) (store.ChangesPage, error) {
 // [AfterRevision] or [FromRevision], it works on any member that has that revision. Further options are [WithPrevious],
 // [OnlyPuts], [OnlyDeletes] and [WithProgress]. A slow loop body misses nothing, and delays no other watch.
 //
-// An error is yielded in the last pair. It is a *CompactedError if history was removed before it was delivered,
-// ErrOverloaded if Config.MaxWatches are running, ErrNoLeader, ErrClosed, or the error of ctx.
+// An error is yielded in the last pair. Among them are a *CompactedError if history was removed before it was
+// delivered, ErrFutureRevision for a start that does not exist yet, ErrInvalidArgument if r ends before it begins,
+// ErrOverloaded if Config.MaxWatches are running, ErrNoLeader, ErrClosed, and the error of ctx.
 func (db *DB) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.Seq2[Change, error] {
 	return db.watch(ctx, watch.Options{Range: r, WatchOptions: kv.WatchOptionsOf(opts)})
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"fmt"
 	"iter"
 	"maps"
 	"math"
@@ -151,10 +152,12 @@ func (t *txnRun) step(op *kv.Op, res *kv.OpResult) error {
 		return t.get(op, res)
 	case kv.OpDelete:
 		return t.delete(op, res)
+	case kv.OpTxn:
+		inner, err := t.run(op.Txn)
+		res.Txn = &inner
+		return err
 	}
-	inner, err := t.run(op.Txn)
-	res.Txn = &inner
-	return err
+	return fmt.Errorf("%w: apply does not know step %d of a transaction", kv.ErrFormatTooNew, op.Kind)
 }
 
 func (t *txnRun) set(op *kv.Op, res *kv.OpResult) error {

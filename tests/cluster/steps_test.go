@@ -1,12 +1,14 @@
 package cluster_test
 
 import (
+	"bytes"
 	"errors"
 	"testing"
 	"testing/synctest"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/opkind"
+	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -29,6 +31,25 @@ func TestEveryStep(t *testing.T) {
 				}
 				if _, err := store.Txn(t.Context(), kv.Txn{Then: []kv.Op{op, op}}); errors.Is(err, replkv.ErrInvalidArgument) != (row.Puts != opkind.Nothing) {
 					t.Errorf("%s %s twice: %v", name, row.Name, err)
+				}
+			}
+		}
+	})
+}
+
+// TestEveryStepLimitsItsValue repeats a large step on one key. The member's limit sees only what each step carries.
+func TestEveryStepLimitsItsValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, large := replkvtest.Open(t), bytes.Repeat([]byte("1"), 1<<20)
+		for kind := range kv.OpKind(255) {
+			if row := opkind.OfStep(kind); row.Puts == opkind.Value {
+				for range write.MostValueBytes/len(large) + 1 {
+					if _, err := db.Txn(t.Context(), kv.Txn{Then: []kv.Op{{Kind: kind, Range: kv.Key(row.Name), Value: large}}}); err != nil && !errors.Is(err, kv.ErrTooLarge) {
+						t.Fatal(err)
+					}
+				}
+				if item, err := db.Get(t.Context(), row.Name); err != nil || len(item.Value) > write.MostValueBytes {
+					t.Errorf("%s has made a value of %d bytes, so it needs a limit in store/txn.go: %v", row.Name, len(item.Value), err)
 				}
 			}
 		}
