@@ -82,12 +82,12 @@ func (a *authorities) pairing(name string, value []byte) (cert []byte, paired bo
 func (s *Storage) savePair(ctx context.Context, name string, key, cert []byte) error {
 	certName := sibling(name, ".crt")
 	defer s.made(authorityLock(name))
-	t := kv.Txn{Then: draft{name: key, certName: cert}.ops()}
+	var t kv.Txn
 	if missed, _ := s.making.loaded.Swap(certName, false); missed == true {
 		t.If, t.Else = []kv.Compare{kv.Absent(files + certName)}, []kv.Op{kv.GetOp(kv.Key(files + certName))}
 	}
 	do := func(ctx context.Context) error {
-		res, err := s.store.Txn(ctx, t)
+		res, err := s.commit(ctx, t, draft{name: key, certName: cert})
 		if err != nil || res.Succeeded || bytes.Equal(res.Results[0].Items[0].Value, cert) { // the last after an attempt of unknown outcome
 			return err
 		}

@@ -2,12 +2,14 @@ package replkvcertmagic
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/caddyserver/certmagic"
@@ -23,14 +25,13 @@ var ErrLockLost = errors.New("the lock was lost")
 // lockConfig has the time for which a dead holder blocks the others. It is long enough for the election of a leader.
 var lockConfig = concurrency.LockConfig{TTL: 8 * time.Second}
 
-// These are certmagic's names of locks. If they change, files are written one by one, and deletions are not guarded.
-const issueLock, cleanLock = "issue_cert_", "storage_clean"
-
 // locks are those of one Storage. Callers with the same name take turns here, so that Unlock cannot release another's lock.
 type locks struct {
 	mu      sync.Mutex // also protects the fields of each lock
 	held    map[string]*lock
 	orphans draft // keys that were held back at Unlock, and whose certificates may still follow
+
+	hadECH atomic.Bool // echLock has been held, so the server has started
 }
 
 type lock struct {
@@ -38,6 +39,9 @@ type lock struct {
 	free              chan struct{} // closed by Unlock
 	reported          bool          // RenewLockLease has returned its loss
 	draft, unsaved    draft         // of a site: the order that is being stored, and one that has failed
+
+	hello *tls.ClientHelloInfo // the handshake that has taken the lock, or nil
+	least kv.Revision          // older versions in memory may lack the writes of the previous holder
 }
 
 // claim returns a new entry for a name. If there is one already, it returns that and false.
@@ -52,26 +56,40 @@ func (l *locks) claim(name string) (*lock, bool) {
 }
 
 // settle records the result of an attempt to acquire a claimed lock, which is nil after a failure.
-func (l *locks) settle(name string, acquired *concurrency.Lock) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if entry := l.held[name]; acquired != nil {
-		entry.Lock = acquired
+func (s *Storage) settle(ctx context.Context, name string, acquired *concurrency.Lock) {
+	s.locks.mu.Lock()
+	defer s.locks.mu.Unlock()
+	if entry := s.locks.held[name]; acquired != nil {
+		entry.Lock, entry.hello, entry.least = acquired, handshake(ctx), s.firstUnder(acquired)
 	} else {
 		close(entry.free)
-		delete(l.held, name)
+		delete(s.locks.held, name)
 	}
 }
 
-func (l *locks) holdsAny() bool {
+// firstUnder returns the lowest revision of a version that was read under a lock that has just been acquired.
+func (s *Storage) firstUnder(acquired *concurrency.Lock) kv.Revision {
+	newest, _ := s.memory.revisions()
+	return max(kv.Revision(acquired.Token()), newest+1)
+}
+
+// cover reports whether the caller of a read may hold a lock. A handshake holds only those that it has taken, and the holder of a
+// site's lock reads no other site. If the caller may have lost the lock of the file's site, least is that of the lock.
+func (l *locks) cover(ctx context.Context, file string) (held bool, least kv.Revision) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, entry := range l.held {
-		if entry.Lock != nil && entry.Err() == nil {
-			return true
+	hello, site := handshake(ctx), l.ofSite(file)
+	for name, entry := range l.held {
+		switch {
+		case entry.Lock == nil, hello != nil && hello != entry.hello:
+		case entry != site && serving(file) && strings.HasPrefix(name, issueLock):
+		case entry.Err() == nil:
+			return true, 0
+		case entry == site:
+			least = entry.least
 		}
 	}
-	return false
+	return false, least
 }
 
 // ofSite returns the lock that is held for a file certificates/ISSUER/SITE/..., or nil. The caller holds mu.
@@ -111,8 +129,12 @@ func (l *locks) guards(file string) (guards []kv.Compare) {
 func lockName(name string) string { return "locks/" + url.PathEscape(name) }
 
 // Lock waits for a lock, and for the quorum. If its holder dies, a lock is free after 8 s.
+//
+// Caddy takes two locks under a mutex that reloads or handshakes need: that of the cleaner, and after its start that of ECH.
+// Without a quorum, these fail after 5 s.
 func (s *Storage) Lock(ctx context.Context, name string) error {
 	name = oneSpelling(name)
+	defer s.watch("lock", name)()
 	for other, own := s.locks.claim(name); !own; other, own = s.locks.claim(name) {
 		select {
 		case <-other.free:
@@ -121,11 +143,18 @@ func (s *Storage) Lock(ctx context.Context, name string) error {
 		}
 	}
 	var acquired *concurrency.Lock
-	err := s.quorum.await(ctx, func(ctx context.Context) (err error) {
+	call := s.quorum.await
+	if name == cleanLock || name == echLock && s.locks.hadECH.Load() {
+		call = s.quorum.once
+	}
+	err := call(ctx, func(ctx context.Context) (err error) {
 		acquired, err = concurrency.Acquire(ctx, s.store, lockName(name), lockConfig)
 		return err
 	})
-	s.locks.settle(name, acquired)
+	if name == echLock && err == nil {
+		s.locks.hadECH.Store(true)
+	}
+	s.settle(ctx, name, acquired)
 	return err
 }
 
@@ -135,8 +164,9 @@ func (s *Storage) TryLock(ctx context.Context, name string) (bool, error) {
 	if _, own := s.locks.claim(name); !own {
 		return false, nil
 	}
+	defer s.watch("trylock", name)()
 	acquired, err := concurrency.TryAcquire(ctx, s.store, lockName(name), lockConfig)
-	s.locks.settle(name, acquired)
+	s.settle(ctx, name, acquired)
 	if errors.Is(err, concurrency.ErrLocked) {
 		return false, nil
 	}
@@ -159,6 +189,7 @@ func (s *Storage) Unlock(ctx context.Context, name string) error {
 	}
 	s.locks.mu.Unlock()
 	defer close(entry.free)
+	defer s.watch("unlock", name)()
 	return errors.Join(s.saveRest(ctx, rest), release(ctx, held))
 }
 
@@ -214,7 +245,7 @@ func (s *Storage) RenewLockLease(ctx context.Context, name string, _ time.Durati
 	s.locks.mu.Lock()
 	unlocked := s.locks.held[name] != entry
 	if entry.reported = again == nil; again != nil {
-		entry.Lock = again
+		entry.Lock, entry.least = again, s.firstUnder(again)
 	}
 	s.locks.mu.Unlock()
 	if again != nil && unlocked {

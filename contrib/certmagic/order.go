@@ -19,12 +19,19 @@ import (
 // lastTry is the time for saving an order whose context has ended, as in a reload.
 const lastTry = 2 * time.Second
 
-// draft has the values of the files that are held back, by name.
+// draft has the values of files, by name. A nil value stands for a deletion, which is that of a directory if the name ends with a slash.
 type draft map[string][]byte
 
 func (d draft) ops() (ops []kv.Op) {
 	for _, name := range slices.Sorted(maps.Keys(d)) {
-		ops = append(ops, kv.SetOp(files+name, d[name]))
+		switch {
+		case d[name] != nil:
+			ops = append(ops, kv.SetOp(files+name, d[name]))
+		case strings.HasSuffix(name, "/"):
+			ops = append(ops, kv.DeleteOp(kv.Prefix(files+name)))
+		default:
+			ops = append(ops, kv.DeleteOp(kv.Key(files+name)))
+		}
 	}
 	return ops
 }
@@ -61,11 +68,11 @@ func (l *locks) collect(name string, value []byte) draft {
 
 // save writes a whole order.
 func (s *Storage) save(ctx context.Context, name string, order draft) error {
-	err := s.write(ctx, name, nil, order.ops()...)
+	err := s.write(ctx, name, nil, order)
 	if err != nil && ctx.Err() != nil { // the authority has issued the certificate, and limits how many it issues
 		brief, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastTry)
 		defer cancel()
-		err = s.write(brief, name, nil, order.ops()...)
+		err = s.write(brief, name, nil, order)
 	}
 	if err != nil {
 		s.locks.mu.Lock()
@@ -113,7 +120,7 @@ func (s *Storage) saveRest(ctx context.Context, rest draft) error {
 	if len(rest) == 0 {
 		return nil
 	}
-	res, err := s.store.Txn(ctx, kv.Txn{If: guards, Then: rest.ops()})
+	res, err := s.commit(ctx, kv.Txn{If: guards}, rest)
 	if err == nil && !res.Succeeded {
 		err = errors.New("it does not belong to the stored certificate")
 	}

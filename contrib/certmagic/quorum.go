@@ -4,61 +4,101 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/replkv/replkv/kv"
 )
 
 const (
-	briefPatience  = 250 * time.Millisecond // for a call that can do without the quorum
+	briefPatience  = 250 * time.Millisecond // for a call that can do without an answer
+	copyPatience   = 2 * time.Second        // for a member's copy, unless a handshake may be waiting
 	lockedPatience = 2 * time.Second        // for a read under a lock, before it looks whether the lock is lost
-	probePatience  = 10 * time.Second       // for a call that fails without a quorum
+	failPatience   = 5 * time.Second        // for the election of a leader, in a call that may fail
+	probePatience  = 10 * time.Second       // for an export, and for Caddy's intermediates
+	failureAge     = time.Second            // after which a failure says nothing about the store, unless a probe is running
 	pause          = 100 * time.Millisecond // between attempts
 )
 
-// quorum remembers whether the cluster has answered the latest call, so that only the first of many reads waits for it.
-type quorum struct {
-	store            kv.KV
-	missing, probing atomic.Bool
+// source is the quorum, or a member's copy. It remembers for how long it has been silent, so that many calls in a row wait only once.
+type source struct {
+	store kv.KV
+	age   kv.ReadOption
+
+	mu            sync.Mutex // protects the fields below
+	err           error      // of the latest call, or nil if that was answered
+	since, failed time.Time  // the start of the first failed call, and the end of the latest
+	probing       bool
 }
 
 // attempt calls do once. A patience of 0 leaves the limit to ctx or the store.
-func (q *quorum) attempt(ctx context.Context, patience time.Duration, do func(context.Context) error) error {
+func (q *source) attempt(ctx context.Context, patience time.Duration, do func(context.Context) error) error {
 	limited := ctx
 	if patience > 0 {
 		var cancel context.CancelFunc
 		limited, cancel = context.WithTimeout(ctx, patience)
 		defer cancel()
 	}
+	began := time.Now()
 	err := do(limited)
-	if ctx.Err() == nil {
-		q.missing.Store(temporary(err))
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch {
+	case ctx.Err() != nil:
+	case !temporary(err):
+		q.err = nil
+	case q.err == nil || !q.probing && began.Sub(q.failed) > failureAge:
+		q.err, q.since, q.failed = err, began, time.Now()
+	default:
+		q.err, q.failed = err, time.Now()
 	}
 	return err
 }
 
-// try is a brief attempt. While the quorum is missing, it fails at once, and looks for the quorum in the background.
-func (q *quorum) try(ctx context.Context, do func(context.Context) error) error {
-	if !q.missing.Load() {
-		return q.attempt(ctx, briefPatience, do)
+// try is an attempt that ends once the source has been silent for the given time. It then probes the source in the background.
+func (q *source) try(ctx context.Context, patience time.Duration, do func(context.Context) error) error {
+	q.mu.Lock()
+	err := q.err
+	if err != nil && (q.probing || time.Since(q.failed) <= failureAge) {
+		patience -= time.Since(q.since)
 	}
-	if q.probing.CompareAndSwap(false, true) {
+	q.mu.Unlock()
+	if patience > 0 {
+		err = q.attempt(ctx, patience, do)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.err != nil && !q.probing {
+		q.probing = true
 		go func() {
-			defer q.probing.Store(false)
 			q.attempt(context.Background(), 0, q.probe)
+			q.mu.Lock()
+			defer q.mu.Unlock()
+			q.probing = false
 		}()
 	}
-	return kv.ErrNoLeader
-}
-
-func (q *quorum) probe(ctx context.Context) error {
-	_, err := q.store.Revision(ctx)
 	return err
 }
 
-// await calls do until the cluster has answered, or ctx is done.
-func (q *quorum) await(ctx context.Context, do func(context.Context) error) error {
+func (q *source) probe(ctx context.Context) error {
+	_, err := q.store.Revision(ctx, q.age)
+	return err
+}
+
+// once calls do if the source answers a probe soon. Its error is never temporary.
+func (q *source) once(ctx context.Context, do func(context.Context) error) error {
+	err := q.try(ctx, failPatience, q.probe)
+	if err == nil {
+		err = q.attempt(ctx, 0, do)
+	}
+	if temporary(err) {
+		return final{err}
+	}
+	return err
+}
+
+// await calls do until the source has answered, or ctx is done.
+func (q *source) await(ctx context.Context, do func(context.Context) error) error {
 	return repeat(ctx, func(ctx context.Context) error { return q.attempt(ctx, 0, do) })
 }
 
@@ -79,11 +119,37 @@ func repeat(ctx context.Context, do func(context.Context) error) error {
 	}
 }
 
+// final is an error that ends repeat.
+type final struct{ error }
+
+func (e final) Unwrap() error { return e.error }
+func (final) Permanent() bool { return true }
+
 // temporary reports whether a later attempt may succeed.
 func temporary(err error) bool {
-	var refusal interface{ Permanent() bool } // of a client's secret or credential
+	var refusal interface{ Permanent() bool } // also of a client's secret or credential
 	if errors.As(err, &refusal) && refusal.Permanent() || errors.Is(err, kv.ErrClosed) {
 		return false
 	}
 	return errors.Is(err, kv.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kv.ErrOverloaded) || errors.Is(err, kv.ErrOutcomeUnknown)
+}
+
+// budget limits a series of reads to a quarter of the time. certmagic loads every certificate that is due under one lock of
+// its cache, so answers that are each in time can still add up to minutes.
+type budget struct {
+	mu     sync.Mutex
+	repaid time.Time // when the time that was spent no longer counts
+}
+
+func (b *budget) exhausted() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Until(b.repaid) > 4*briefPatience
+}
+
+func (b *budget) charge(began time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	debt := max(b.repaid.Sub(began), 0) + 4*time.Since(began)
+	b.repaid = began.Add(min(debt, 8*briefPatience))
 }

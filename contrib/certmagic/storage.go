@@ -6,11 +6,12 @@
 //
 // # Without a quorum
 //
-// A server that embeds a member keeps serving from that member's copy. Reads below certificates/ and ocsp/ answer from it, also with
-// [fs.ErrNotExist], because certmagic gives up on any other error. Other reads answer only if the copy has the file, because Caddy
-// would overwrite its root after a false miss. All else waits until the quorum is back or its context is done.
+// A Storage keeps the files that it has read or written in memory. If the store does not answer in time, reads use a member's copy or
+// that memory, whichever is newer. So a server keeps serving its sites, and reads its own writes. Reads below certificates/ and ocsp/
+// then also answer with [fs.ErrNotExist], because certmagic gives up on any other error. Other reads answer only with a file that exists,
+// because Caddy would overwrite its root after a false miss. Most other calls wait until the quorum is back or their context is done.
 //
-// While a Storage holds a lock, its reads are linearizable. So use one Storage for each store in a process.
+// The reads of a caller that holds a lock are linearizable. So use one Storage for each store in a process.
 package replkvcertmagic
 
 import (
@@ -19,9 +20,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/caddyserver/certmagic"
@@ -35,10 +38,16 @@ const files = "files/"
 
 // Storage is safe for concurrent use.
 type Storage struct {
-	store  concurrency.Store
-	quorum quorum
-	locks  locks
-	making authorities
+	// Logger is told why a call waits for long, and when reads do without the store. The default is [slog.Default]. Set it before the first call.
+	Logger *slog.Logger
+
+	store        concurrency.Store
+	quorum, copy source
+	budget       budget
+	memory       memory
+	locks        locks
+	making       authorities
+	logged       sync.Map // by the kind of a line: when it was last logged
 }
 
 var (
@@ -49,7 +58,8 @@ var (
 
 // New returns a Storage that uses the keys below "files/" and "locks/" in a store, such as a *replkv.DB or a *client.Client.
 func New(store concurrency.Store) *Storage {
-	return &Storage{store: store, quorum: quorum{store: store}, locks: locks{held: map[string]*lock{}, orphans: draft{}}}
+	return &Storage{store: store, quorum: source{store: store, age: kv.MaxStaleness(0)}, copy: source{store: store, age: kv.Local()},
+		locks: locks{held: map[string]*lock{}, orphans: draft{}}}
 }
 
 func (s *Storage) String() string { return "replkv" }
@@ -86,6 +96,7 @@ func (s *Storage) Store(ctx context.Context, name string, content []byte) (err e
 	if name = clean(name); name == "" {
 		return failed("store", name, fs.ErrInvalid)
 	}
+	defer s.watch("store", name)()
 	value := append([]byte(time.Now().UTC().Format(time.RFC3339Nano)+"\n"), content...)
 	if authorityLock(name) != "" {
 		if cert, paired := s.making.pairing(name, value); cert != nil {
@@ -97,7 +108,7 @@ func (s *Storage) Store(ctx context.Context, name string, content []byte) (err e
 	switch due := s.locks.collect(name, value); len(due) {
 	case 0:
 	case 1:
-		err = s.write(ctx, name, nil, due.ops()...)
+		err = s.write(ctx, name, nil, due)
 	default:
 		err = s.save(ctx, name, due)
 	}
@@ -113,57 +124,50 @@ func (s *Storage) Delete(ctx context.Context, name string) error {
 	if s.locks.undoes(name) {
 		return nil
 	}
-	guards := s.locks.guards(name)
-	err := s.write(ctx, name, guards, kv.DeleteOp(kv.Key(files+name)), kv.DeleteOp(kv.Prefix(below(name))))
+	defer s.watch("delete", name)()
+	guards, gone := s.locks.guards(name), draft{name: nil, name + "/": nil}
+	err := s.write(ctx, name, guards, gone)
 	if errors.Is(err, kv.ErrTooLarge) && len(guards) == 0 {
 		if _, err = kv.ClearRange(ctx, s.store, kv.Prefix(below(name))); err == nil {
-			err = s.write(ctx, name, nil, kv.DeleteOp(kv.Key(files+name)))
+			err = s.write(ctx, name, nil, gone)
 		}
 	}
 	return failed("delete", name, err)
 }
 
-// write applies ops if the guards hold.
-func (s *Storage) write(ctx context.Context, name string, guards []kv.Compare, ops ...kv.Op) error {
+// write applies changes if the guards hold.
+func (s *Storage) write(ctx context.Context, name string, guards []kv.Compare, changes draft) error {
 	do := func(ctx context.Context) error {
-		res, err := s.store.Txn(ctx, kv.Txn{If: guards, Then: ops})
+		res, err := s.commit(ctx, kv.Txn{If: guards}, changes)
 		if err == nil && !res.Succeeded {
 			return ErrLockLost
 		}
 		return err
 	}
-	if within(name, "ocsp") { // only a cache, which certmagic writes while it loads a certificate
-		return s.quorum.try(ctx, do)
+	switch {
+	case within(name, "ocsp"): // only a cache, which certmagic writes while it loads a certificate
+		return s.quorum.try(ctx, briefPatience, do)
+	case name == lastClean, len(guards) > 0: // the guards do not outlast an outage
+		return s.quorum.once(ctx, do)
 	}
 	return s.quorum.await(ctx, do)
 }
 
-// read calls do with the options of a linearizable read, or with those for the member's own copy. That copy's
-// answer counts below certificates/ and ocsp/, and otherwise only if it is a hit and hitSuffices is set.
-func (s *Storage) read(ctx context.Context, name string, hitSuffices bool, do func(context.Context, kv.ReadOption) error) error {
-	anyAnswer := within(name, "certificates") || within(name, "ocsp")
-	current := func(ctx context.Context) error { return do(ctx, kv.MaxStaleness(0)) }
-	if !anyAnswer && !hitSuffices {
-		return s.quorum.await(ctx, current)
+// commit runs t with the changes as its Then. Every write of a file goes through it, so that memory has them all.
+func (s *Storage) commit(ctx context.Context, t kv.Txn, changes draft) (kv.TxnResult, error) {
+	t.Then = changes.ops()
+	seen, _ := s.memory.revisions()
+	res, err := s.store.Txn(ctx, t)
+	if err == nil && res.Succeeded {
+		s.memory.record(changes, res.Revision, seen, true)
 	}
-	return repeat(ctx, func(ctx context.Context) error {
-		if s.locks.holdsAny() {
-			return s.quorum.attempt(ctx, lockedPatience, current)
-		}
-		err := s.quorum.try(ctx, current)
-		if !temporary(err) {
-			return err
-		}
-		if err := do(ctx, kv.Local()); err == nil || anyAnswer && errors.Is(err, kv.ErrNotFound) {
-			return err
-		}
-		return s.quorum.attempt(ctx, 0, current)
-	})
+	return res, err
 }
 
 // Load returns the content of a file.
 func (s *Storage) Load(ctx context.Context, name string) ([]byte, error) {
 	name = clean(name)
+	defer s.watch("load", name)()
 	content, err := s.load(ctx, name)
 	if lock := authorityLock(name); lock != "" {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -177,24 +181,36 @@ func (s *Storage) Load(ctx context.Context, name string) ([]byte, error) {
 }
 
 func (s *Storage) load(ctx context.Context, name string) (content []byte, err error) {
-	if value := s.locks.heldBack(name); value != nil {
-		_, content, err = decode(kv.Item{Value: bytes.Clone(value)})
-		return content, err
+	n := need{content: true}
+	// A handshake loads only a certificate that its server lacks, so it may wait. After a false miss of a wildcard, it would order one.
+	if within(name, "ocsp") || serving(name) && handshake(ctx) == nil {
+		n.unknown = kv.ErrNotFound
 	}
-	err = s.read(ctx, name, true, func(ctx context.Context, age kv.ReadOption) error {
-		item, err := s.store.Get(ctx, files+name, age)
-		if err == nil {
-			_, content, err = decode(item)
-		}
-		return err
-	})
+	value, err := s.value(ctx, name, n)
+	if err == nil {
+		_, content, err = decode(kv.Item{Key: files + name, Value: bytes.Clone(value)})
+	}
 	return content, failed("load", name, err)
 }
 
 // Exists reports whether a file or a directory exists. It is also false after an error.
+//
+// If neither the store nor a copy answers during a handshake, it is true for the files of a certificate that this Storage has
+// never read. certmagic then asks about a certificate in its cache, and would hold up the handshake for a new order.
 func (s *Storage) Exists(ctx context.Context, name string) bool {
-	name = clean(name)
-	return name == "" || s.locks.heldBack(name) != nil || s.read(ctx, name, true, func(ctx context.Context, age kv.ReadOption) error {
+	if name = clean(name); name == "" {
+		return true
+	}
+	defer s.watch("exists", name)()
+	var n need
+	isFile := bundle(name) != nil
+	if !isFile || serving(name) && handshake(ctx) != nil {
+		n.unknown = errUnknown
+	}
+	if _, err := s.value(ctx, name, n); err == nil || isFile {
+		return err == nil || err == errUnknown
+	}
+	return s.readDir(ctx, name, false, func(ctx context.Context, age kv.ReadOption) error {
 		if _, err := s.store.Get(ctx, files+name, age); !errors.Is(err, kv.ErrNotFound) {
 			return err
 		}
@@ -209,13 +225,21 @@ func (s *Storage) Exists(ctx context.Context, name string) bool {
 func (s *Storage) Stat(ctx context.Context, name string) (info certmagic.KeyInfo, err error) {
 	key := name
 	name = clean(name)
-	err = s.read(ctx, name, true, func(ctx context.Context, age kv.ReadOption) error {
+	defer s.watch("stat", name)()
+	describe := func(value []byte) error {
+		modified, content, err := decode(kv.Item{Key: files + name, Value: value})
+		info = certmagic.KeyInfo{Key: key, Modified: modified, Size: int64(len(content)), IsTerminal: true}
+		return err
+	}
+	if value, err := s.value(ctx, name, need{unknown: errUnknown}); err == nil {
+		err = describe(value)
+		return info, failed("stat", name, err)
+	}
+	err = s.readDir(ctx, name, false, func(ctx context.Context, age kv.ReadOption) error {
 		info = certmagic.KeyInfo{Key: key}
 		item, err := s.store.Get(ctx, files+name, age)
 		if err == nil {
-			modified, content, err := decode(item)
-			info.Modified, info.Size, info.IsTerminal = modified, int64(len(content)), true
-			return err
+			return describe(item.Value)
 		} else if !errors.Is(err, kv.ErrNotFound) {
 			return err
 		}
@@ -238,8 +262,10 @@ func (s *Storage) Stat(ctx context.Context, name string) (info certmagic.KeyInfo
 }
 
 // List returns the files and directories in a directory, in order. A directory exists only while it contains a file.
+// Without a quorum, it waits only below acme/ and ech/. Elsewhere, it fails after 5 s if no member's copy can answer.
 func (s *Storage) List(ctx context.Context, name string, recursive bool) (names []string, err error) {
 	name = clean(name)
+	defer s.watch("list", name)()
 	if name == "" { // "caddy storage export" has no timeout, and could not say what it waits for
 		if err := s.quorum.attempt(ctx, probePatience, s.quorum.probe); err != nil {
 			return nil, failed("list", name, err)
@@ -249,7 +275,7 @@ func (s *Storage) List(ctx context.Context, name string, recursive bool) (names 
 	if recursive {
 		delimiter = ""
 	}
-	err = s.read(ctx, name, false, func(ctx context.Context, age kv.ReadOption) error {
+	err = s.readDir(ctx, name, true, func(ctx context.Context, age kv.ReadOption) error {
 		names = nil
 		for entry, err := range kv.List(ctx, s.store, below(name), delimiter, age, kv.KeysOnly()) {
 			if err != nil {

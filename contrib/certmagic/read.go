@@ -1,0 +1,140 @@
+package replkvcertmagic
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+var (
+	errUnknown = errors.New("the store does not answer, and this process has not read the file")
+	errBehind  = errors.New("the member's copy lacks a write of this process")
+)
+
+// need says what a caller of value does without an answer from the store.
+type need struct {
+	unknown error // is returned for a file that memory lacks; nil makes the call wait
+	content bool  // the caller decides by the content, and not only by the existence
+}
+
+// value returns a file's value, or kv.ErrNotFound. It brings memory as far up to date as the store allows in time, and answers from there.
+func (s *Storage) value(ctx context.Context, name string, n need) (value []byte, err error) {
+	if value := s.locks.heldBack(name); value != nil {
+		return value, nil
+	}
+	current := func(ctx context.Context) error { return s.fetch(ctx, name, &s.quorum) }
+	err = repeat(ctx, func(ctx context.Context) error {
+		held, least := s.locks.cover(ctx, name)
+		if held {
+			return s.quorum.attempt(ctx, lockedPatience, current)
+		}
+		err := s.refresh(ctx, name, least == 0)
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		v := s.memory.get(name)
+		outdated := v.rev < least // an old certificate or a miss from before the lock would cause a second order
+		switch {
+		case outdated && n.content && v.value != nil:
+			return ErrLockLost
+		case v.value != nil, serving(name) && v.rev > 0 && !outdated:
+			s.warn("the store does not answer in time, so reads use this server's copy or memory", "file", name, "error", err)
+			return nil
+		case !temporary(err):
+			return err
+		case n.unknown != nil:
+			return n.unknown
+		case loadMayFail(name):
+			return s.quorum.once(ctx, current)
+		}
+		return s.quorum.attempt(ctx, 0, current)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if value = s.memory.get(name).value; value == nil {
+		return nil, kv.ErrNotFound
+	}
+	return value, nil
+}
+
+// refresh fetches a file from the quorum, or otherwise from a member's copy. It returns the error of the quorum.
+// If optional is set, it may leave a known certificate as it is.
+func (s *Storage) refresh(ctx context.Context, name string, optional bool) error {
+	patience := copyPatience
+	known := serving(name) && s.memory.get(name).rev > 0
+	if known && optional {
+		if s.budget.exhausted() {
+			return ctx.Err()
+		}
+		defer s.budget.charge(time.Now())
+	}
+	if known || within(name, "ocsp") || handshake(ctx) != nil {
+		patience = briefPatience
+	}
+	err := s.quorum.try(ctx, briefPatience, func(ctx context.Context) error { return s.fetch(ctx, name, &s.quorum) })
+	if temporary(err) {
+		s.copy.try(ctx, patience, func(ctx context.Context) error { return s.fetch(ctx, name, &s.copy) })
+	}
+	return err
+}
+
+// fetch reads a file into memory. It reads the whole bundle at one revision, so that memory never has a key beside another's certificate.
+// The copy of a member that has not joined or been restored has the revision 0, and leaves the file unknown.
+func (s *Storage) fetch(ctx context.Context, name string, from *source) error {
+	values, keys := bundle(name), kv.Prefix(files+sibling(name, "."))
+	if values == nil {
+		values, keys = draft{name: nil}, kv.Key(files+name)
+	}
+	var rev, seen kv.Revision
+	if from == &s.quorum {
+		seen, _ = s.memory.revisions()
+	}
+	for item, err := range s.store.Scan(ctx, keys, from.age, kv.ReadAt(&rev)) {
+		if err != nil {
+			return err
+		}
+		values[strings.TrimPrefix(item.Key, files)] = append([]byte{}, item.Value...)
+	}
+	s.memory.record(values, rev, seen, false)
+	return nil
+}
+
+// readDir calls do with the options of a linearizable read, or with those for a member's copy that has this process's writes.
+// That copy's answer counts below certificates/ and ocsp/, and otherwise only if it is a hit and the call is not a list.
+func (s *Storage) readDir(ctx context.Context, name string, list bool, do func(context.Context, kv.ReadOption) error) error {
+	current := func(ctx context.Context) error { return do(ctx, s.quorum.age) }
+	local := func(ctx context.Context) error {
+		rev, err := s.store.Revision(ctx, kv.Local())
+		if err != nil {
+			return err
+		}
+		if _, written := s.memory.revisions(); rev < max(written, 1) {
+			return errBehind
+		}
+		return do(ctx, kv.AtLeast(rev)) // a client may ask another member
+	}
+	return repeat(ctx, func(ctx context.Context) error {
+		if held, _ := s.locks.cover(ctx, name); held {
+			if err := s.quorum.attempt(ctx, lockedPatience, s.quorum.probe); err != nil {
+				return err
+			}
+			return s.quorum.attempt(ctx, 0, current)
+		}
+		if serving(name) || !list {
+			if err := s.quorum.try(ctx, briefPatience, current); !temporary(err) {
+				return err
+			}
+			if err := s.copy.try(ctx, copyPatience, local); err == nil || serving(name) && errors.Is(err, kv.ErrNotFound) {
+				return err
+			}
+		}
+		if list && !listMustWait(name) {
+			return s.quorum.once(ctx, current)
+		}
+		return s.quorum.attempt(ctx, 0, current)
+	})
+}
