@@ -123,7 +123,7 @@ func (v *replicas) obstacle() string {
 	}
 	switch {
 	case v.self.Voters < FewestFounders:
-		return fmt.Sprintf("no replica has data, and founding a cluster from a name needs at least %d voters%s", FewestFounders, v.toRunAlone())
+		return fmt.Sprintf("no replica has data, and founding a cluster from a name needs at least %d voters%s", FewestFounders, v.toRunFewer())
 	case v.unlisted != nil:
 		return strings.Join(append([]string{v.unlisted.Error()}, v.silent...), ", ")
 	case len(v.silent) > 0 && !disregards(v.self.Archive, v.self.Voters, len(ids), len(v.silent)):
@@ -132,7 +132,7 @@ func (v *replicas) obstacle() string {
 	case !v.listed:
 		return "the name does not stand for this replica yet"
 	case len(ids) < v.self.Voters:
-		return fmt.Sprintf("the name stands for %d of %d replicas%s", len(ids), v.self.Voters, v.toRunAlone())
+		return fmt.Sprintf("the name stands for %d of %d replicas%s", len(ids), v.self.Voters, v.toRunFewer())
 	}
 	return ""
 }
@@ -152,11 +152,15 @@ func restoreRule(archive Archive, voters int) string {
 	return fmt.Sprintf("; a restore begins once %d founders answer and at most %d do not", voters, voters/2)
 }
 
-func (v *replicas) toRunAlone() string {
-	if len(v.others) > 0 {
-		return ""
+// toRunFewer completes the reason why a name stands for too few replicas.
+func (v *replicas) toRunFewer() string {
+	switch len(v.others) {
+	case 0:
+		return "; to run one replica alone, leave out Join and Voters (--join, --voters)"
+	case 1:
+		return "; to run only two replicas, list them in Peers instead of Join, and set Voters to 2 (--peers, --voters)"
 	}
-	return "; to run one replica alone, leave out Join and Voters (--join, --voters)"
+	return ""
 }
 
 func (v *replicas) allPromised(founders []Peer) bool {

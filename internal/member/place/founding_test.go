@@ -35,10 +35,15 @@ func TestFounding(t *testing.T) {
 		"one is silent":           {func(v *replicas) { v.silent = []string{"e:1 does not answer"} }, false, "", "e:1"},
 		"this one is not listed":  {func(v *replicas) { v.listed = false }, false, "", "not stand for this replica"},
 		"too few":                 {func(v *replicas) { v.others = v.others[:1] }, false, "", "2 of 3"},
-		"another number":          {func(v *replicas) { v.others[1].Voters = 5 }, false, "", "c wants 5 voters"},
-		"another token":           {func(v *replicas) { v.others[1].Token = []byte{1} }, false, "", "token"},
-		"the same ID":             {func(v *replicas) { v.others[1].ID = "a" }, false, "", "two replicas have the ID a"},
-		"a single voter":          {func(v *replicas) { v.self.Voters, v.others = 1, nil }, false, "", "at least 3 voters"},
+		"only two":                {func(v *replicas) { v.others = v.others[:1] }, false, "", "list them in Peers"},
+		"two that want two": {func(v *replicas) {
+			v.others = v.others[:1]
+			v.self.Voters, v.others[0].Voters = 2, 2
+		}, false, "", "list them in Peers"},
+		"another number": {func(v *replicas) { v.others[1].Voters = 5 }, false, "", "c wants 5 voters"},
+		"another token":  {func(v *replicas) { v.others[1].Token = []byte{1} }, false, "", "token"},
+		"the same ID":    {func(v *replicas) { v.others[1].ID = "a" }, false, "", "two replicas have the ID a"},
+		"a single voter": {func(v *replicas) { v.self.Voters, v.others = 1, nil }, false, "", "at least 3 voters"},
 		"another founding": {func(v *replicas) {
 			v.others[0].Cluster, v.others[0].Members, v.others[0].Lineage = other, []kv.Member{{}}, other
 		}, false, "", "b is founding"},

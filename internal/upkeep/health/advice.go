@@ -155,7 +155,7 @@ func forOthers(f *Facts) string {
 	}
 	switch f.Leader.Problem.Kind {
 	case ProblemFewVoters:
-		return "wait for a member that is catching up, or start more replicas"
+		return "wait for a member that is catching up, or start more replicas; to run with fewer, set Voters (--voters) to their number"
 	case ProblemOneZone:
 		return "wait until the leader has moved a vote; if it does not, check the spares in the other zones"
 	}
