@@ -34,6 +34,9 @@ type repetition struct {
 // processes agree. Of the periods that began while no process ran, only the latest gets a job. A new name gets its first job
 // when the next period begins, or at once with an Interval.
 //
+// Repeat cannot tell that a name's schedule has changed, and goes on from the last period of the old one. If a nightly job
+// has run at 01:00, and you move it to 02:00 at 04:00, it runs again at once. To avoid that, give the new schedule a new name.
+//
 // Repeat returns kv.ErrInvalidArgument when the schedule has no further period.
 func (q Queue[T]) Repeat(ctx context.Context, name string, s Schedule, value T, opts ...RepeatOption) error {
 	r := repetition{name: name, schedule: s}

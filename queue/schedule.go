@@ -3,6 +3,7 @@ package queue
 import "time"
 
 // Schedule says when the periods of Repeat begin. The schedules of most cron libraries implement it.
+// Give a changed schedule a new name, or it may add a job at once: see [Queue.Repeat].
 type Schedule interface {
 	// Next returns the first beginning after t, or the zero time if there is none. t is in UTC, so a schedule for a local
 	// time must know its location. Next is called by the goroutine of Repeat, any number of times, and must give
