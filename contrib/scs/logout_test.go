@@ -3,8 +3,11 @@ package replkvscs_test
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/alexedwards/scs/v2"
 
@@ -27,6 +30,39 @@ func withLogin(t *testing.T, hash bool, test func(t *testing.T, m *scs.SessionMa
 		check(t, err)
 		test(t, m, token, load)
 	})
+}
+
+// The README names this logout, and the way around it.
+func TestRenewTokenBesideASlowRequest(t *testing.T) {
+	for name, saves := range map[string]bool{"LoadAndSave": true, "Load": false} {
+		t.Run(name, func(t *testing.T) {
+			withLogin(t, true, func(t *testing.T, m *scs.SessionManager, token string, load func(string) context.Context) {
+				m.IdleTimeout, m.Cookie.Name = time.Hour, "session"
+				browse := func(h http.Handler) {
+					r, w := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
+					r.AddCookie(&http.Cookie{Name: "session", Value: token})
+					h.ServeHTTP(w, r)
+					for _, cookie := range w.Result().Cookies() {
+						token = cookie.Value
+					}
+				}
+				renew := m.LoadAndSave(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { check(t, m.RenewToken(r.Context())) }))
+				var slow http.Handler = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+					ctx, err := m.Load(r.Context(), token)
+					if check(t, err); !m.Exists(ctx, "user") {
+						t.Error("the slow request has no session")
+					}
+					browse(renew)
+				})
+				if saves {
+					slow = m.LoadAndSave(slow)
+				}
+				if browse(slow); m.Exists(load(token), "user") == saves {
+					t.Errorf("want logged out = %v", saves)
+				}
+			})
+		})
+	}
 }
 
 // This is the README's way to end a login in Iterate.
