@@ -49,6 +49,13 @@ func TestCallers(t *testing.T) {
 		store := func(name string) call { return func(ctx context.Context) error { return s.Store(ctx, name, nil) } }
 		lock := func(name string) call { return func(ctx context.Context) error { return s.Lock(ctx, name) } }
 		handshake := func(do call) call { return func(ctx context.Context) error { return do(inHandshake(ctx)) } }
+		withDeadline := func(do call) call {
+			return func(ctx context.Context) error {
+				ctx, cancel := context.WithTimeout(ctx, time.Hour)
+				defer cancel()
+				return do(ctx)
+			}
+		}
 		withCopy := func(with, without string) string {
 			if !o.hasCopy {
 				return without
@@ -74,6 +81,7 @@ func TestCallers(t *testing.T) {
 			{"maintenance, after an order", load(stored), "hit", brief},
 			{"maintenance, for another issuer", load(otherIssuer), "miss", 3 * brief},
 			{"a start", load(unread), withCopy("hit", "miss"), 3 * brief},
+			{"a program with a deadline", withDeadline(load(unread)), withCopy("hit", "waits"), brief},
 			{"a handshake with a due certificate", handshake(exists(loaded)), "hit", brief},
 			{"the same, from another Storage", handshake(exists(unread)), "hit", brief},
 			{"a handshake with an evicted certificate", handshake(load(loaded)), "hit", brief},
@@ -98,7 +106,8 @@ func TestCallers(t *testing.T) {
 			{"a plug-in", list("rate_limit"), "error", soon},
 		} {
 			time.Sleep(12 * time.Second) // so that this call does not profit from the failure of the previous one
-			limited, cancel := context.WithTimeout(ctx, 25*time.Second)
+			limited, cancel := context.WithCancel(ctx) // as in Caddy, it has no deadline
+			time.AfterFunc(25*time.Second, cancel)
 			began, got := time.Now(), "error"
 			err := row.do(limited)
 			switch {

@@ -182,8 +182,8 @@ func (s *Storage) Load(ctx context.Context, name string) ([]byte, error) {
 
 func (s *Storage) load(ctx context.Context, name string) (content []byte, err error) {
 	n := need{content: true}
-	// A handshake loads only a certificate that its server lacks, so it may wait. After a false miss of a wildcard, it would order one.
-	if within(name, "ocsp") || serving(name) && handshake(ctx) == nil {
+	// Maintenance must not wait, and has no deadline. A handshake loads only a certificate that its server lacks, and would order one after a miss.
+	if _, limited := ctx.Deadline(); within(name, "ocsp") || serving(name) && handshake(ctx) == nil && !limited {
 		n.unknown = kv.ErrNotFound
 	}
 	value, err := s.value(ctx, name, n)
