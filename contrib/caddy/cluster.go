@@ -3,7 +3,9 @@ package replkvcaddy
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -29,10 +31,13 @@ type cluster struct {
 	interrupt context.CancelFunc
 	once      sync.Once // starts the supervision
 
+	latest  atomic.Pointer[replkv.DB] // the member that was opened last, even if it has stopped
+	opening sync.Mutex                // held while the member opens or closes, which may hang with its disk; taken before mu
+
 	mu     sync.Mutex // protects the fields below
 	tried  bool       // to open the member
-	db     *replkv.DB
-	failed error // of the latest attempt
+	db     *replkv.DB // changes only under both mutexes
+	failed error      // of the latest attempt
 	client *client.Client
 }
 
@@ -49,13 +54,48 @@ func newCluster(s settings) (c *cluster, err error) {
 	}
 	c.life, c.interrupt = context.WithCancel(context.Background())
 	c.storage = replkvcertmagic.New(replkv.SubStore(switching{c}, s.Prefix))
+	c.storage.Logger = logger
 	return c, nil
 }
 
+// open starts the member. The caller holds opening.
 func (c *cluster) open() error {
-	c.tried = true
-	c.db, c.failed = replkv.Open(c.config)
-	return c.failed
+	db, err := replkv.Open(c.config)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.tried, c.db, c.failed = true, db, err; err == nil {
+		c.latest.Store(db)
+	}
+	return err
+}
+
+func (c *cluster) hasTried() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.tried
+}
+
+// alone reports whether there is no other member to ask.
+func (c *cluster) alone() bool {
+	return c.settings.Join == "" && len(c.settings.client().Endpoints) == 1
+}
+
+// openFirst opens the member at the first call. Calls wait for that attempt, but not for those of the supervision after it.
+func (c *cluster) openFirst() {
+	if c.hasTried() {
+		return
+	}
+	c.opening.Lock()
+	defer c.opening.Unlock()
+	if c.hasTried() || c.life.Err() != nil {
+		return
+	}
+	switch err := c.open(); {
+	case runsElsewhere(err):
+		logger.Info("the member is running in another process, so this one is a client", "reason", err)
+	case err != nil && !c.alone():
+		logger.Error("this server's member cannot start, so it uses the others", "error", err)
+	}
 }
 
 // runsElsewhere reports whether Open has failed because this is a command beside a running server.
@@ -64,24 +104,19 @@ func runsElsewhere(err error) bool {
 	return errors.Is(err, replkv.ErrDirLocked) || errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, inUseOnWindows)
 }
 
-// store returns the member, which it opens at the first call. Without one, it returns a client of all members.
+// store returns the member. Without one, it returns a client of all members.
 func (c *cluster) store() (_ kv.Store, err error) {
+	c.openFirst()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.life.Err() != nil {
 		return nil, replkv.ErrClosed
 	}
-	alone := func() bool { return c.settings.Join == "" && len(c.settings.client().Endpoints) == 1 }
-	if !c.tried {
-		switch err := c.open(); {
-		case runsElsewhere(err):
-			logger.Info("the member is running in another process, so this one is a client", "reason", err)
-		case err != nil && !alone():
-			logger.Error("this server's member cannot start, so it uses the others", "error", err)
+	if c.failed != nil && !runsElsewhere(c.failed) && c.alone() {
+		c.tried = c.latest.Load() != nil // the supervision may not have begun, so the next call tries again
+		if c.settings.ArchiveRestore {   // the archive may come back, and certmagic gives up on a site after a lasting error
+			return nil, fmt.Errorf("%w: this server's member cannot start: %w", kv.ErrNoLeader, c.failed)
 		}
-	}
-	if c.failed != nil && !runsElsewhere(c.failed) && alone() { // there is no other to wait for
-		c.tried = false
 		return nil, c.failed
 	}
 	if c.db != nil && c.db.Err() == nil {
@@ -99,6 +134,9 @@ func (c *cluster) supervise() {
 		return
 	}
 	c.once.Do(func() {
+		if s := c.settings; s.Voters == 0 && s.Peers != "" && len(s.client().Endpoints) == 2 {
+			logger.Warn(`peers lists two servers, but the cluster wants three voters and stays degraded; add "voters 2" on both servers, or a third server`)
+		}
 		go func() {
 			for reported := ""; c.life.Err() == nil; {
 				if err := c.revive(); err != nil && err.Error() != reported {
@@ -115,14 +153,16 @@ func (c *cluster) supervise() {
 }
 
 func (c *cluster) revive() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.opening.Lock()
+	defer c.opening.Unlock()
 	switch {
 	case c.life.Err() != nil || c.db != nil && c.db.Err() == nil:
 		return nil
 	case c.db != nil:
+		c.mu.Lock()
 		stopped := c.db
 		c.db = nil
+		c.mu.Unlock()
 		return errors.Join(stopped.Err(), stopped.Close())
 	}
 	return c.open()
@@ -135,10 +175,12 @@ func (c *cluster) Destruct() (err error) {
 	c.storage.ReleaseLocks(brief) // Caddy would unlock them only after the member has stopped; otherwise they expire
 	c.interrupt()
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	if c.client != nil {
 		err = c.client.Close()
 	}
+	c.mu.Unlock()
+	c.opening.Lock()
+	defer c.opening.Unlock()
 	if c.db != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), stopTime)
 		defer cancel()

@@ -82,11 +82,13 @@ func TestMemberThatCannotOpenUsesTheOthers(t *testing.T) {
 func TestCallJustAfterTheMemberHasStopped(t *testing.T) {
 	ctx, all := runningServers(t)
 	a := all[0]
+	const unread = "unread" // a has no memory of it
+	check(t, all[1].Store(ctx, unread, nil))
 	a.c.supervise()
 	time.Sleep(100 * time.Millisecond)
 	check(t, a.c.db.Close())
-	exists := a.Exists(ctx, siteKey)
-	if _, err := a.Load(ctx, siteKey); err != nil || !exists {
+	exists := a.Exists(ctx, unread)
+	if _, err := a.Load(ctx, unread); err != nil || !exists {
 		t.Errorf("two members are up, but Exists is %v, and Load returns %v", exists, err)
 	}
 }

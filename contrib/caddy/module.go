@@ -4,7 +4,7 @@
 //	{
 //		storage replkv {
 //			peers a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000
-//			secret {env.REPLKV_SECRET}
+//			secret {file./etc/caddy/replkv.secret}
 //		}
 //	}
 //
@@ -48,6 +48,10 @@ type Module struct {
 	Archive string `json:"archive,omitempty"`
 	// EncryptTo is a public key of age, for the archive.
 	EncryptTo string `json:"encrypt_to,omitempty"`
+	// ArchiveRestore restores the newest data from Archive if the directories of all servers are empty.
+	ArchiveRestore bool `json:"archive_restore,omitempty"`
+	// Identity is the file with the secret key for EncryptTo. ArchiveRestore needs it for an encrypted archive.
+	Identity string `json:"identity,omitempty"`
 
 	key     string // in the pool
 	cluster *cluster
@@ -73,16 +77,16 @@ func (m *Module) Provision(ctx caddy.Context) error {
 	if err != nil {
 		return err
 	}
-	shared, _, err := pool.LoadOrNew(s.identity(), func() (caddy.Destructor, error) { return newCluster(s) })
+	shared, _, err := pool.LoadOrNew(s.poolKey(), func() (caddy.Destructor, error) { return newCluster(s) })
 	if err != nil {
 		return errors.New(hide(err.Error()))
 	}
-	m.key, m.cluster = s.identity(), shared.(*cluster)
+	m.key, m.cluster = s.poolKey(), shared.(*cluster)
 	if m.cluster.settings != s {
 		return fmt.Errorf("the member in %s is running with other settings; restart Caddy to change them", s.Dir)
 	}
 	go m.cluster.startWith(ctx)
-	return nil
+	return registerMetrics(ctx.GetMetricsRegistry())
 }
 
 // startWith keeps the member running once the configuration of ctx is the active one. Caddy tells only its apps of that.
@@ -115,5 +119,5 @@ func (m *Module) CertMagicStorage() (certmagic.Storage, error) {
 	if m.cluster == nil {
 		return nil, errors.New("the storage replkv is not provisioned")
 	}
-	return m.cluster.storage, nil
+	return newImporting(m.cluster), nil
 }

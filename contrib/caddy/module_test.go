@@ -58,7 +58,11 @@ func TestMistakes(t *testing.T) {
 		"dir a b":                      "one value",
 		"voters 0":                     "positive",
 		"endpoints a:1\nid a" + secret: "no member here",
-		peers + secret + "\narchive /tmp\nencrypt_to x": "encrypt_to",
+		peers + secret + "\narchive /tmp\nencrypt_to x":                  "encrypt_to",
+		peers + secret + "\narchive_restore":                             "needs archive",
+		peers + secret + "\narchive_restore no":                          "takes no value",
+		peers + secret + "\narchive /tmp\nidentity key":                  "add encrypt_to",
+		peers + secret + "\narchive /tmp\narchive_restore\nencrypt_to x": "needs identity",
 	} {
 		if _, err := provision(t, lines); !strings.Contains(fmt.Sprint(err), want) || strings.Contains(err.Error(), testSecret) {
 			t.Errorf("%q: got %v, want %q", lines, err, want)
@@ -119,11 +123,12 @@ func TestLifeCycle(t *testing.T) {
 	// A member that has stopped is started again.
 	c.supervise()
 	check(t, db.Close())
-	for end := time.Now().Add(time.Minute); !s.Exists(ctx, "pki/root"); time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(time.Minute); c.latest.Load() == db; time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("the member has not come back")
 		}
 	}
+	check(t, s.Store(ctx, "pki/root", []byte("root")))
 
 	check(t, second.Cleanup())
 	again, err := replkv.Open(c.config)

@@ -15,8 +15,10 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/client"
-	"github.com/replkv/replkv/offsite"
 )
+
+// defaultDir is the member's directory within Caddy's directory for data.
+const defaultDir = "replkv"
 
 // longWord matches what may be a secret that stands in the wrong place.
 var longWord = regexp.MustCompile(`[A-Za-z0-9+=_-]{32,}`)
@@ -26,7 +28,7 @@ func hide(message string) string { return longWord.ReplaceAllString(message, "[h
 // texts returns the settings that are text, by their names in a Caddyfile.
 func (m *Module) texts() map[string]*string {
 	return map[string]*string{"peers": &m.Peers, "join": &m.Join, "endpoints": &m.Endpoints, "secret": &m.Secret, "prefix": &m.Prefix,
-		"id": &m.ID, "dir": &m.Dir, "listen": &m.Listen, "archive": &m.Archive, "encrypt_to": &m.EncryptTo}
+		"id": &m.ID, "dir": &m.Dir, "listen": &m.Listen, "archive": &m.Archive, "encrypt_to": &m.EncryptTo, "identity": &m.Identity}
 }
 
 // UnmarshalCaddyfile implements caddyfile.Unmarshaler. The settings have the same names as in JSON.
@@ -39,10 +41,14 @@ func (m *Module) UnmarshalCaddyfile(d *caddyfile.Dispenser) error {
 		name, args := d.Val(), d.RemainingArgs()
 		text := m.texts()[name]
 		switch isList := name == "peers" || name == "endpoints" || name == "secret"; {
-		case text == nil && name != "voters":
+		case text == nil && name != "voters" && name != "archive_restore":
 			return d.Errf("replkv has no setting %q", hide(name))
 		case seen[name]:
 			return d.Errf("%s is set twice", name)
+		case name == "archive_restore":
+			if m.ArchiveRestore = true; len(args) > 0 {
+				return d.Err("archive_restore takes no value")
+			}
 		case len(args) == 0 || len(args) > 1 && !isList:
 			return d.Errf("%s needs one value", name)
 		case text != nil:
@@ -85,18 +91,24 @@ func (m Module) settings(r *caddy.Replacer) (settings, error) {
 		return settings{}, errors.New("with endpoints there is no member here, so leave out id, dir, listen, voters and archive")
 	case m.EncryptTo != "" && m.Archive == "":
 		return settings{}, errors.New("encrypt_to needs archive")
+	case m.ArchiveRestore && m.Archive == "":
+		return settings{}, errors.New("archive_restore needs archive")
+	case m.ArchiveRestore && m.EncryptTo != "" && m.Identity == "":
+		return settings{}, errors.New("archive_restore needs identity, the file with the secret key, to read an encrypted archive")
+	case m.Identity != "" && m.EncryptTo == "":
+		return settings{}, errors.New("identity only decrypts; add encrypt_to, or the archive would not be encrypted")
 	}
 	m.Prefix = cmp.Or(m.Prefix, "caddy/")
 	if m.Endpoints != "" {
 		return settings(m), nil
 	}
 	var err error
-	m.Dir, err = filepath.Abs(cmp.Or(m.Dir, filepath.Join(caddy.AppDataDir(), "replkv")))
+	m.Dir, err = filepath.Abs(cmp.Or(m.Dir, filepath.Join(caddy.AppDataDir(), defaultDir)))
 	return settings(m), err
 }
 
-// identity is the same for configurations that must share a member or a client.
-func (s settings) identity() string {
+// poolKey is the same for configurations that must share a member or a client.
+func (s settings) poolKey() string {
 	return cmp.Or(s.Dir, strings.Join([]string{s.Endpoints, s.Secret, s.Prefix}, "\x00"))
 }
 
@@ -107,20 +119,8 @@ func (s settings) member() (cfg replkv.Config, err error) {
 	if s.Join != "" {
 		cfg.Join = []string{s.Join}
 	}
-	if s.Archive != "" {
-		if cfg.Archive.Bucket, err = offsite.Open(s.Archive); err != nil {
-			return cfg, fmt.Errorf("archive: %w", err)
-		}
-	}
-	if s.EncryptTo != "" {
-		keys, err := offsite.ParseAge(s.EncryptTo)
-		if err == nil && len(keys.Recipients) == 0 {
-			err = errors.New("give the public key, which begins with age1")
-		}
-		if err != nil {
-			return cfg, fmt.Errorf("encrypt_to: %w", err)
-		}
-		cfg.Archive.Cipher = keys
+	if cfg.Archive, err = s.archive(); err != nil {
+		return cfg, err
 	}
 	return cfg, cfg.Validate()
 }
