@@ -1,293 +1,68 @@
 package replkvcaddy
 
 import (
-	"crypto/tls"
-	"crypto/x509"
-	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
+	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"filippo.io/age"
+
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// The test runs in a network of its own. The servers are at 127.0.0.1 to 127.0.0.3, and every name stands for the second.
-const authority, helpers, challenged = "127.0.0.9", "127.0.0.8", "127.0.0.2"
-
-const authorityConfig = `{
-	admin off
-	default_bind 127.0.0.9
-	skip_install_trust
-}
-127.0.0.9 {
-	tls internal
-	log
-	acme_server {
-		challenges http-01
-	}
-}`
-
-// serverConfig has the README's block, and two issuers, of which the second is never needed.
-const serverConfig = `{
-	STORAGE
-	admin unix/HOME/admin
-	default_bind HOST
-	renew_interval 1s
-	on_demand_tls {
-		ask http://127.0.0.8/
-	}
-}
-(issuers) {
-	issuer acme https://127.0.0.9/acme/local/directory {
-		trusted_roots ROOT
-	}
-	issuer acme https://127.0.0.9/acme/other/directory {
-		trusted_roots ROOT
-	}
-}
-https:// {
-	tls {
-		import issuers
-		on_demand
-	}
-	respond hello
-}
-`
-
-// renewedSite is renewed about 10 s after each order: a certificate lasts 12 hours, and begins a minute in the past.
-const renewedSite = `renewed.test {
-	tls {
-		import issuers
-		renewal_window_ratio 0.9984
-	}
-	respond hello
-}`
-
-// fromREADME returns the first group of a pattern.
-func fromREADME(t *testing.T, pattern string) string {
-	text, err := os.ReadFile("README.md")
-	check(t, err)
-	found := regexp.MustCompile(pattern).FindSubmatch(text)
-	if found == nil {
-		t.Fatalf("README.md lacks %s", pattern)
-	}
-	return string(found[1])
-}
-
-func mustRun(t *testing.T, cmd *exec.Cmd) string {
-	t.Helper()
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, out)
-	}
-	return string(out)
-}
-
-// build runs the README's command with the modules of this checkout. It returns a directory with caddy and replkv.
-func build(t *testing.T) string {
-	bin := t.TempDir()
-	root, err := filepath.Abs("../..")
-	check(t, err)
-	args := append([]string{"run", "github.com/caddyserver/xcaddy/cmd/xcaddy@v0.4.5"}, strings.Fields(fromREADME(t, `(?m)^xcaddy (build .*)$`))...)
-	args[len(args)-1] += "=" + root + "/contrib/caddy"
-	for _, dir := range []string{"", "/offsite", "/contrib/certmagic"} {
-		args = append(args, "--replace", "github.com/replkv/replkv"+dir+"="+root+dir)
-	}
-	version := mustRun(t, exec.Command("go", "list", "-m", "-f", "{{.Version}}", "github.com/caddyserver/caddy/v2"))
-	cmd := exec.Command("go", args...)
-	cmd.Dir, cmd.Env = bin, append(os.Environ(), "CADDY_VERSION="+strings.TrimSpace(version),
-		"GOPROXY="+listOneVersion(t)+","+strings.TrimSpace(mustRun(t, exec.Command("go", "env", "GOPROXY"))))
-	mustRun(t, cmd)
-	mustRun(t, exec.Command("go", "-C", root+"/cmd/replkv", "build", "-o", bin, "."))
-	return bin
-}
-
-// listOneVersion returns a proxy that knows a version of this module. xcaddy asks for the newest one even if it is replaced, and the checkout is not published.
-func listOneVersion(t *testing.T) string {
-	proxy := t.TempDir()
-	dir := filepath.Join(proxy, "github.com/replkv/replkv/contrib/caddy/@v")
-	check(t, os.MkdirAll(dir, 0o755))
-	check(t, errors.Join(os.WriteFile(dir+"/list", []byte("v0.0.1\n"), 0o644), os.WriteFile(dir+"/v0.0.1.info", []byte(`{"Version": "v0.0.1"}`), 0o644)))
-	return "file://" + proxy
-}
-
-// server is a Caddy with a home of its own.
-type server struct {
-	*process.Process
-	t          *testing.T
-	host, home string
-	up         atomic.Bool
-}
-
-func (s *server) command(args ...string) *exec.Cmd {
-	cmd := exec.Command("caddy", args...)
-	cmd.Dir, cmd.Env = s.home, append(os.Environ(), "HOME="+s.home, "XDG_DATA_HOME="+s.home, "XDG_CONFIG_HOME="+s.home)
-	return cmd
-}
-
-func (s *server) configure(text string) {
-	check(s.t, os.WriteFile(filepath.Join(s.home, "Caddyfile"), []byte(text), 0o600))
-}
-
-func (s *server) start() {
-	p, err := process.Start(s.command("run"))
-	check(s.t, err)
-	s.Process = p
-	s.t.Cleanup(func() {
-		if p.Kill(); s.t.Failed() {
-			text := p.Log.String()
-			s.t.Logf("%s:\n%s", s.host, text[max(0, len(text)-4000):])
-		}
-	})
-	await(s.t, s.host+" to start", func() bool { return strings.Contains(p.Log.String(), "serving initial configuration") })
-}
-
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(90 * time.Second); !done(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain for %s", what)
-		}
-	}
-}
-
-// get requests a site on a new connection, and returns the serial number of its certificate.
-func (s *server) get(roots *x509.CertPool, name string) (string, error) {
-	browser := http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: name}}}
-	request, _ := http.NewRequest("GET", "https://"+s.host, nil)
-	request.Host = name
-	response, err := browser.Do(request)
-	if err != nil {
-		return "", fmt.Errorf("%s at %s: %w", name, s.host, err)
-	}
-	defer response.Body.Close()
-	if body, _ := io.ReadAll(response.Body); string(body) != "hello" {
-		return "", fmt.Errorf("%s at %s: %s %q", name, s.host, response.Status, body)
-	}
-	return response.TLS.PeerCertificates[0].SerialNumber.String(), nil
-}
-
-const sites = 20
-
-func site(i int) string { return fmt.Sprintf("site%d.test", i%sites) }
-
-// startHelpers gives the sites their address within the test's namespaces, and starts the server that allows each name.
-func startHelpers(t *testing.T) {
-	hosts, file := challenged+" renewed.test\n", filepath.Join(t.TempDir(), "hosts")
-	for i := range sites {
-		hosts += challenged + " " + site(i) + "\n"
-	}
-	check(t, os.WriteFile(file, []byte(hosts), 0o644))
-	check(t, syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
-	check(t, syscall.Mount(file, "/etc/hosts", "", syscall.MS_BIND, ""))
-	web, err := net.Listen("tcp", helpers+":80")
-	check(t, err)
-	t.Cleanup(func() { web.Close() })
-	go http.Serve(web, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-}
-
+// TestThreeServers builds Caddy once, and runs each scenario in a network of its own.
 func TestThreeServers(t *testing.T) {
 	const inside = "REPLKV_CADDY_INSIDE"
-	switch {
-	case os.Getenv("REPLKV_CADDY") == "":
+	if os.Getenv("REPLKV_CADDY") == "" {
 		t.Skip("set REPLKV_CADDY=1 to build and run Caddy")
-	case os.Getenv(inside) == "":
-		process.RunInOwnNetwork(t, func() []string {
-			return []string{inside + "=1", "PATH=" + build(t) + ":" + os.Getenv("PATH"), "REPLKV_SECRET=" + testSecret, "NO_PROXY=*"}
+	}
+	bin := t.TempDir()
+	var built sync.Once
+	for _, scenario := range []struct {
+		name string
+		run  func(*testing.T, *world)
+	}{{"failures", failures}, {"slow", slowDisk}, {"endpoints", storeDown}, {"archive", allDirectoriesLost}, {"move", moveIn}, {"two", twoAndThenThree}} {
+		t.Run(scenario.name, func(t *testing.T) {
+			if os.Getenv(inside) != "" {
+				scenario.run(t, newWorld(t))
+				return
+			}
+			process.RunInOwnNetwork(t, func() []string {
+				built.Do(func() { build(t, bin) })
+				return []string{inside + "=1", "PATH=" + bin + ":" + os.Getenv("PATH"), "REPLKV_SECRET=" + testSecret, "NO_PROXY=*"}
+			})
 		})
-		return
 	}
-	mustRun(t, exec.Command("ip", "link", "set", "lo", "up"))
-	startHelpers(t)
-	ca := &server{t: t, host: authority, home: t.TempDir()}
-	ca.configure(authorityConfig)
-	ca.start()
-	rootFile := filepath.Join(ca.home, "caddy/pki/authorities/local/root.crt")
-	root, err := os.ReadFile(rootFile)
-	check(t, err)
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(root)
-	orders := func() int { return strings.Count(ca.Log.String(), `/finalize"`) }
+}
 
-	var servers []*server
-	configure := func(s *server, id, more string) {
-		block := strings.ReplaceAll(fromREADME(t, `(?s)(storage replkv \{\n.*?\n\t\})`), "10.0.0.", "127.0.0.")
-		block = strings.Replace(block, "{\n", "{\n\t\tid "+id+"\n", 1)
-		s.configure(strings.NewReplacer("STORAGE", block, "HOST", s.host, "HOME", s.home, "ROOT", rootFile).Replace(serverConfig + more))
-	}
-	for i, id := range "abc" {
-		s := &server{t: t, host: fmt.Sprint("127.0.0.", i+1), home: t.TempDir()}
-		configure(s, string(id), "")
-		mustRun(t, s.command("validate"))
-		s.start()
-		s.up.Store(true)
-		servers = append(servers, s)
-	}
-	a, b, c := servers[0], servers[1], servers[2]
-	healthy := func() {
-		await(t, "a healthy cluster", func() bool { return exec.Command("replkv", "check", "-e", "127.0.0.1:7000").Run() == nil })
-	}
-	healthy()
+// renewed waits until a server has another certificate than old for a site.
+func (w *world) renewed(s *server, name, old string) (serial string) {
+	w.t.Helper()
+	await(w.t, "a new certificate for "+name+" at "+s.host, func() bool {
+		serial, _ = s.get(w.roots, name)
+		return serial != "" && serial != old
+	})
+	return serial
+}
+
+func failures(t *testing.T, w *world) {
+	a, b, c := w.servers[0], w.servers[1], w.servers[2]
+	w.startCluster("")
 
 	t.Log("first handshakes, on all servers at once")
-	var serials sync.Map
-	visit := func(s *server, name string) error {
-		serial, err := s.get(roots, name)
-		if err != nil {
-			return err
-		}
-		if first, _ := serials.LoadOrStore(name, serial); first != serial {
-			return fmt.Errorf("%s has two certificates", name)
-		}
-		return nil
+	w.visitAll(w.servers...)
+	w.wantOrders(sites)
+	if !strings.Contains(a.Log.String()+c.Log.String(), "certificate obtained successfully") {
+		t.Fatal("no order was begun by a server that did not get the challenge")
 	}
-	visitAll := func(servers ...*server) {
-		var wg sync.WaitGroup
-		for i := range sites * len(servers) {
-			wg.Go(func() {
-				if err := visit(servers[i/sites], site(i)); err != nil {
-					t.Error(err)
-				}
-			})
-		}
-		if wg.Wait(); t.Failed() {
-			t.FailNow()
-		}
-	}
-	visitAll(servers...)
-	const obtained = "certificate obtained successfully"
-	byOthers := strings.Count(a.Log.String()+c.Log.String(), obtained)
-	await(t, "the authority's log", func() bool { return orders() >= sites })
-	if t.Logf("%d orders, of which %d were begun by a server that did not get the challenge", orders(), byOthers); orders() != sites || byOthers == 0 {
-		t.FailNow()
-	}
-
-	var requests atomic.Int64
-	var stopping atomic.Bool
-	var traffic sync.WaitGroup
-	traffic.Go(func() {
-		for i := 0; !stopping.Load(); i++ {
-			if s := servers[i%3]; s.up.Load() {
-				if err := visit(s, site(i)); err != nil && s.up.Load() {
-					t.Error(err)
-				}
-				requests.Add(1)
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
-	})
-	stopTraffic := func() { stopping.Store(true); traffic.Wait() }
+	requests, stopTraffic := w.traffic(sites)
 	defer stopTraffic()
 
 	t.Log("commands beside a running server, and a reload")
@@ -297,49 +72,247 @@ func TestThreeServers(t *testing.T) {
 	if n := strings.Count(mustRun(t, exec.Command("tar", "tf", a.home+"/all.tar")), ".test.crt\n"); n != sites {
 		t.Errorf("the export has %d certificates", n)
 	}
-	for i, s := range servers {
-		configure(s, string(rune('a'+i)), renewedSite)
-		mustRun(t, s.command("reload"))
+	for _, s := range w.servers {
+		// The site is renewed about 10 s after each order: a certificate lasts 12 hours, and begins a minute in the past.
+		w.configure(s, w.block(threeServers, s, ""), strings.Replace(managedSite, "RATIO", "0.9984", 1))
+		s.reload()
 		if n := strings.Count(s.Log.String(), `"store opened"`); n != 1 {
 			t.Errorf("%s has opened its store %d times", s.host, n)
+		}
+		if text := s.metrics(); !strings.Contains(text, fmt.Sprintf("replkv_has_leader{member=%q}", s.id)) {
+			t.Errorf("after a reload, %s has these metrics:\n%s", s.host, text)
 		}
 	}
 
 	t.Log("a killed server, and a renewal without it")
-	renewed := func(s *server, old string) (serial string) {
-		await(t, "a new certificate at "+s.host, func() bool {
-			serial, _ = s.get(roots, "renewed.test")
-			return serial != "" && serial != old
-		})
-		return serial
-	}
-	first := renewed(a, "")
-	c.up.Store(false)
-	c.Kill()
-	renewed(a, first)
-	renewed(b, first)
+	first := w.renewed(a, "renewed.test", "")
+	c.kill()
+	w.renewed(a, "renewed.test", first)
+	w.renewed(b, "renewed.test", first)
 
 	t.Log("a lost disk")
 	check(t, os.RemoveAll(filepath.Join(c.home, "caddy")))
 	c.start()
-	c.up.Store(true)
-	visitAll(c)
-	healthy()
+	w.visitAll(w.servers...)
+	w.healthy()
 
 	t.Log("a start of one server alone")
 	stopTraffic()
-	for _, s := range servers {
-		check(t, errors.Join(s.Signal(syscall.SIGTERM), s.Wait()))
-		if !strings.Contains(s.Log.String(), `"store closed"`) {
+	for _, s := range w.servers {
+		if s.stop(); !strings.Contains(s.Log.String(), `"store closed"`) {
 			t.Errorf("%s has not shut its member down", s.host)
 		}
 	}
 	began := time.Now()
 	c.start()
-	visitAll(c)
-	if _, err := c.get(roots, "renewed.test"); err != nil {
-		t.Error(err)
-	}
+	w.visitAll(c)
+	w.renewed(c, "renewed.test", "")
 	t.Logf("%d requests meanwhile; alone, a server started and served all sites in %v", requests.Load(), time.Since(began))
-	check(t, errors.Join(c.Signal(syscall.SIGTERM), c.Wait()))
+	c.stop()
+}
+
+// slowDisk lets each sync of a follower take 400 ms, and visits new sites there first.
+func slowDisk(t *testing.T, w *world) {
+	c := w.servers[2]
+	w.startCluster("")
+	mustRun(t, exec.Command("replkv", "member", "lead", "a", "-e", "127.0.0.1:7000"))
+	check(t, w.visit(c, site(0)))
+	strace := background(t, exec.Command("strace", "-f", "-o", os.DevNull, "-e", "trace=fsync,fdatasync",
+		"-e", "inject=fsync,fdatasync:delay_enter=400000", "-p", strconv.Itoa(c.Pid())))
+	await(t, "strace to attach", func() bool { return strings.Contains(strace.Log.String(), "attached") })
+	_, stopTraffic := w.traffic(1)
+	defer stopTraffic()
+	for i := range sites / 4 {
+		check(t, w.visit(c, site(i)))
+	}
+	c.awaitLog("the store does not answer in time")
+	w.visitAll(w.servers...)
+	w.wantOrders(sites)
+}
+
+// storeDown lets all certificates become due while the servers' store hangs, and then is dead.
+func storeDown(t *testing.T, w *world) {
+	const endpoint = "127.0.0.7:7000"
+	startStore := func() *process.Process {
+		return background(t, w.ca.program("replkv", "serve", "--id", "store", "--addr", endpoint, "--dir", "store"))
+	}
+	configure := func(s *server) {
+		w.configure(s, w.local.Replace("storage replkv {\nendpoints "+endpoint+"\nsecret {file./etc/caddy/replkv.secret}\n}"), managedSite)
+	}
+	store := startStore()
+	w.startAuthority("30m")
+	for _, s := range w.servers {
+		configure(s)
+		s.start()
+	}
+	w.visitAll(w.servers...)
+	old := map[string]string{}
+	for _, s := range w.servers {
+		old["renewed.test"] = w.renewed(s, "renewed.test", "")
+	}
+	w.serials.Range(func(name, serial any) bool { old[name.(string)] = serial.(string); return true })
+	w.wantOrders(len(old))
+	w.startAuthority("12h")
+	requests, stopTraffic := w.traffic(sites)
+	defer stopTraffic()
+	served := func() {
+		enough := requests.Load() + 10*sites
+		await(t, "requests for all sites", func() bool { return requests.Load() > enough })
+		for _, s := range w.servers {
+			if serial, err := s.get(w.roots, "renewed.test"); serial != old["renewed.test"] {
+				t.Fatalf("%s has the serial %s: %v", s.host, serial, err)
+			}
+		}
+	}
+
+	check(t, store.Signal(syscall.SIGSTOP))
+	w.ratio = "0.98" // a certificate begins a minute in the past, so one for 30 minutes is due at once, and one for 12 hours after 13 minutes
+	for _, s := range w.servers {
+		configure(s)
+		s.reload()
+	}
+	for _, s := range w.servers {
+		s.awaitLog("queuing for renewal")
+		s.awaitLog("a storage call is waiting for the store's quorum")
+	}
+	served()
+	store.Kill()
+	for _, s := range w.servers {
+		s.reload()
+	}
+	served()
+
+	startStore()
+	for name, serial := range old {
+		for _, s := range w.servers {
+			w.renewed(s, name, serial)
+		}
+	}
+	w.wantOrders(len(old))
+}
+
+// allDirectoriesLost replaces all servers by empty ones, with the README's settings for an encrypted archive.
+func allDirectoriesLost(t *testing.T, w *world) {
+	key, err := age.GenerateX25519Identity()
+	check(t, err)
+	w.ca.write("archive.key", key.String())
+	settings := strings.NewReplacer("s3://bucket/caddy", t.TempDir(), "age1...", key.Recipient().String(), "/run/secrets", w.ca.home).
+		Replace(fromREADME(t, "(?s)## Containers without volumes\n.*?```caddyfile\n(.*?)```"))
+	w.startCluster(settings)
+	w.visitAll(w.servers...)
+	for _, s := range w.servers {
+		w.configure(s, w.block(threeServers, s, settings), managedSite)
+		s.reload()
+	}
+	managed := w.renewed(w.servers[0], "renewed.test", "")
+	w.wantOrders(sites + 1)
+	for _, s := range w.servers {
+		s.stop()
+		check(t, os.RemoveAll(filepath.Join(s.home, "caddy")))
+	}
+	for _, s := range w.servers {
+		s.start()
+	}
+	// These visits arrive before the restore. Under load, it can outlast a browser's patience.
+	var early sync.WaitGroup
+	for i := range sites {
+		early.Go(func() { w.servers[i%3].get(w.roots, site(i)) })
+	}
+	early.Wait()
+	w.healthy() // which also rules out a second branch in the archive
+	w.visitAll(w.servers...)
+	for _, s := range w.servers {
+		if w.renewed(s, "renewed.test", "") != managed {
+			t.Errorf("%s has a new certificate", s.host)
+		}
+	}
+	w.wantOrders(sites + 1)
+}
+
+// moveIn follows the README from Caddy's files to replkv. Two servers load half of the on-demand sites only after the move.
+func moveIn(t *testing.T, w *world) {
+	const heading = "## Moving in"
+	a, b := w.servers[0], w.servers[1]
+	for _, s := range []*server{b, a, w.servers[2]} {
+		w.configure(s, "", managedSite)
+		if s != b {
+			check(t, os.CopyFS(s.home+"/caddy/certificates", os.DirFS(b.home+"/caddy/certificates")))
+		}
+		s.start()
+		w.renewed(s, "renewed.test", "")
+		w.visitAll(b)
+	}
+	w.wantOrders(sites + 1)
+	_, stopTraffic := w.traffic(sites / 2)
+	defer stopTraffic()
+
+	for _, s := range w.servers {
+		mustRun(t, s.program("cp", "Caddyfile", "Caddyfile.old"))
+		w.configure(s, w.block(threeServers, s, ""), managedSite)
+		s.write("Caddyfile.member", "{\nadmin off\npersist_config off\n"+w.block(threeServers, s, "")+"\n}\n")
+		t.Cleanup(func() {
+			if text, err := os.ReadFile(s.home + "/member.pid"); err == nil { // Caddy removes the file when it exits
+				if pid, _ := strconv.Atoi(strings.TrimSpace(string(text))); pid > 0 {
+					syscall.Kill(pid, syscall.SIGKILL)
+				}
+			}
+		})
+		w.step(heading, 2, s)
+	}
+	w.step(heading, 3, a)
+	for _, s := range w.servers {
+		s.reloads.Add(1)
+		w.step(heading, 4, s)
+	}
+	for _, s := range w.servers {
+		w.step(heading, 5, s)
+	}
+	w.visitAll(w.servers...)
+	for _, s := range w.servers {
+		s.awaitLog(`"store opened"`)
+	}
+	w.healthy()
+	if keys := mustRun(t, exec.Command("replkv", "ls", "caddy/files/", "-e", "127.0.0.1:7000")); strings.Count(keys, ".test.crt") != sites+1 || strings.Contains(keys, "files/replkv/") {
+		t.Errorf("the store has these keys:\n%s", keys)
+	}
+	w.wantOrders(sites + 1)
+}
+
+// twoAndThenThree follows the README for two servers, a lost disk, and a third server.
+func twoAndThenThree(t *testing.T, w *world) {
+	const heading = "### A lost disk"
+	a, b, c := w.servers[0], w.servers[1], w.servers[2]
+	for _, s := range []*server{a, b} {
+		w.configure(s, w.block(twoServers, s, ""), "")
+		s.start()
+	}
+	w.healthy()
+	w.visitAll(b, a)
+	_, stopTraffic := w.traffic(sites)
+	defer stopTraffic()
+
+	b.kill()
+	check(t, os.RemoveAll(filepath.Join(b.home, "caddy")))
+	w.step(heading, 1, b)
+	w.step(heading, 2, b)
+	b.start()
+	w.visitAll(b)
+	a.stop()
+	w.step(heading, 3, a)
+	a.start()
+	w.healthy()
+	w.visitAll(a, b)
+
+	for _, s := range []*server{c, a, b} {
+		if w.configure(s, w.block(threeServers, s, ""), ""); s != c {
+			s.stop()
+		}
+		s.start()
+		w.visitAll(s)
+	}
+	w.healthy()
+	if text := a.metrics(); !strings.Contains(text, `replkv_members{member="a",suffrage="voter"} 3`) {
+		t.Errorf("the third server has no vote:\n%s", text)
+	}
+	w.wantOrders(sites)
 }
