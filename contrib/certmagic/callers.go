@@ -25,8 +25,9 @@ func handshake(ctx context.Context) *tls.ClientHelloInfo {
 // serving reports whether handshakes wait for reads of a name. A false miss is harmless there, because certmagic checks again under a lock.
 func serving(name string) bool { return within(name, "certificates") || within(name, "ocsp") }
 
-// loadMayFail reports whether the readers of a file go on after an error, while a reload or a request waits for them.
-func loadMayFail(name string) bool {
+// currentOrNothing reports whether the readers of a file go on after an error, while a reload or a request waits for them.
+// An outdated version is worse than the wait: the token of an earlier order fails a challenge.
+func currentOrNothing(name string) bool {
 	return name == lastClean || path.Base(path.Dir(name)) == "challenge_tokens"
 }
 

@@ -95,9 +95,9 @@ func TestCallers(t *testing.T) {
 			{"the latest account", list("acme/ca/users"), "waits", 0},
 			{"the check before an order", store("rw_test_1"), "waits", 0},
 			{"an order", lock("issue_cert_site"), "waits", 0},
-			{"a challenge", load("acme/ca/challenge_tokens/site.json"), "error", soon},
+			{"a challenge", load("acme/ca/challenge_tokens/site.json"), "error", 2 * soon},
 			{"the cleaner", lock("storage_clean"), "error", soon},
-			{"the cleaner, for its note", load("last_clean.json"), "error", soon},
+			{"the cleaner, for its note", load("last_clean.json"), "error", 2 * soon},
 			{"the cleaner, for its list", list("certificates"), withCopy("hit", "error"), soon},
 			{"the cleaner, at its end", store("last_clean.json"), "error", soon},
 			{"the rotation of ECH", lock("ech_rotation"), "error", soon},
@@ -105,7 +105,7 @@ func TestCallers(t *testing.T) {
 			{"session tickets", lock("stek_check"), "waits", 0},
 			{"a plug-in", list("rate_limit"), "error", soon},
 		} {
-			time.Sleep(12 * time.Second) // so that this call does not profit from the failure of the previous one
+			time.Sleep(12 * time.Second)               // so that this call does not profit from the failure of the previous one
 			limited, cancel := context.WithCancel(ctx) // as in Caddy, it has no deadline
 			time.AfterFunc(25*time.Second, cancel)
 			began, got := time.Now(), "error"
@@ -181,6 +181,33 @@ func TestLostLockTrustsNoEarlierRead(t *testing.T) {
 		time.Sleep(time.Minute)
 		if o.end(); !<-exists {
 			t.Error("the holder would order the certificate again")
+		}
+	})
+}
+
+// One server can have the store back, and order, a moment before the server that gets the challenge.
+func TestChallengeAfterAnOutage(t *testing.T) {
+	withOutages(t, func(t *testing.T, c *servers, s *replkvcertmagic.Storage, o outage) {
+		const token = "acme/ca/challenge_tokens/site.json"
+		ctx := t.Context()
+		check(t, s.Store(ctx, token, []byte("old")))
+		check(t, c.at[1].Store(ctx, token, []byte("new")))
+		o.begin()
+		for range 10 {
+			s.Load(ctx, "ocsp/site")
+			time.Sleep(time.Second)
+		}
+		var content []byte
+		loaded := make(chan error)
+		go func() {
+			var err error
+			content, err = s.Load(ctx, token)
+			loaded <- err
+		}()
+		time.Sleep(100 * time.Millisecond)
+		o.end()
+		if err := <-loaded; string(content) != "new" {
+			t.Errorf("the challenge fails: %q, %v", content, err)
 		}
 	})
 }

@@ -15,7 +15,7 @@ const (
 	copyPatience   = 2 * time.Second        // for a member's copy, unless a handshake may be waiting
 	lockedPatience = 2 * time.Second        // for a read under a lock, before it looks whether the lock is lost
 	failPatience   = 5 * time.Second        // for the election of a leader, in a call that may fail
-	probePatience  = 10 * time.Second       // for an export, and for Caddy's intermediates
+	probePatience  = 10 * time.Second       // for an export, a challenge, and Caddy's intermediates
 	failureAge     = time.Second            // after which a failure says nothing about the store, unless a probe is running
 	pause          = 100 * time.Millisecond // between attempts
 )
@@ -91,10 +91,7 @@ func (q *source) once(ctx context.Context, do func(context.Context) error) error
 	if err == nil {
 		err = q.attempt(ctx, 0, do)
 	}
-	if temporary(err) {
-		return final{err}
-	}
-	return err
+	return giveUp(err)
 }
 
 // await calls do until the source has answered, or ctx is done.
@@ -124,6 +121,13 @@ type final struct{ error }
 
 func (e final) Unwrap() error { return e.error }
 func (final) Permanent() bool { return true }
+
+func giveUp(err error) error {
+	if temporary(err) {
+		return final{err}
+	}
+	return err
+}
 
 // temporary reports whether a later attempt may succeed.
 func temporary(err error) bool {

@@ -31,6 +31,9 @@ func (s *Storage) value(ctx context.Context, name string, n need) (value []byte,
 		if held {
 			return s.quorum.attempt(ctx, lockedPatience, current)
 		}
+		if currentOrNothing(name) {
+			return giveUp(s.quorum.attempt(ctx, probePatience, current))
+		}
 		err := s.refresh(ctx, name, least == 0)
 		if err == nil || ctx.Err() != nil {
 			return err
@@ -47,8 +50,6 @@ func (s *Storage) value(ctx context.Context, name string, n need) (value []byte,
 			return err
 		case n.unknown != nil:
 			return n.unknown
-		case loadMayFail(name):
-			return s.quorum.once(ctx, current)
 		}
 		return s.quorum.attempt(ctx, 0, current)
 	})
