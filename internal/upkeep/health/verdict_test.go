@@ -68,7 +68,9 @@ func TestJudge(t *testing.T) {
 			Degraded, CauseMember, "b stores no entries", "free space on the disk of member b;"},
 		"the quorum needs it": {func(f *Facts) { f.Members[1].Full = true; f.lose(errRefused); f.lead() },
 			Unavailable, CauseMember, "too few voters store entries, 1 of 3: member b", "start c again"},
-		"two members": {func(f *Facts) { f.Members, f.Leader.Problem = f.Members[:2], fewVoters+": 2 of 3" },
+		"two members": {func(f *Facts) {
+			f.Members, f.Leader.Problem = f.Members[:2], Problem{Kind: ProblemFewVoters, Text: "2 of 3"}
+		},
 			Degraded, CauseMember, "2 of 3", "set Voters"},
 		"outvoted": {func(f *Facts) { f.Grade, f.GradeCause = condition.Outvoted, errWhy }, Unavailable, CauseDamage, "repaired: why", "wait until"},
 		"read-only": {func(f *Facts) { f.Grade, f.Members, f.RepairErr = condition.ReadOnly, f.Members[:1], errWhy },
