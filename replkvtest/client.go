@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"strconv"
+	"syscall"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -72,6 +73,11 @@ func clientConfig(n int, member func(i int) *replkv.DB) client.Config {
 
 // connect returns a connection to a new server for db. The server stops when db does.
 func connect(ctx context.Context, db *replkv.DB) (net.Conn, error) {
+	select {
+	case <-db.Done(): // gRPC does not back off after a handshake has succeeded, so it would keep virtual time from passing
+		return nil, syscall.ECONNREFUSED
+	default:
+	}
 	srv := grpc.NewServer(replkv.ServerOptions()...)
 	if err := errors.Join(db.RegisterClient(srv), db.RegisterAdmin(srv)); err != nil {
 		return nil, err
