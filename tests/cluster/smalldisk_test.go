@@ -94,24 +94,31 @@ func TestDeletionDuringBackupOnFullDisk(t *testing.T) {
 	})
 }
 
-// TestDeletionsDoNotHideLiveValues has one segment of 15 MB. Half of its changes are gone, but only a third of its bytes.
-func TestDeletionsDoNotHideLiveValues(t *testing.T) {
+// TestCopyThatDoesNotFitWaits has a segment of 15 MB, of which 10 MB stay. Half of its changes are gone, because the
+// deletions count too, and the store as a whole may compress well.
+func TestCopyThatDoesNotFitWaits(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		d, fs := newSharedDisk(disk.NewMem())
-		db := openAlone(t, fs, replkv.Config{})
-		keys := fillUpTo(t, db, 300)
-		_, err := db.Backup(t.Context(), io.Discard) // flushes the state
-		noErrors(t, err)
-		time.Sleep(5 * time.Second)
-		d.left.Store(d.used("data") + 9_000_000) // enough for half of the segment, and not for two thirds
-		deleteEveryThird(t, db, keys)
-		time.Sleep(time.Minute)
-		noErrors(t, db.Err())
+	for _, compressible := range []int{0, 65} {
+		synctest.Test(t, func(t *testing.T) {
+			d, fs := newSharedDisk(disk.NewMem())
+			db := openAlone(t, fs, replkv.Config{})
+			for i := range compressible {
+				_, err := db.Set(t.Context(), fmt.Sprint("zeros/", i), make([]byte, 1<<20))
+				noErrors(t, err)
+			}
+			keys := fillUpTo(t, db, 300)
+			_, err := db.Backup(t.Context(), io.Discard) // flushes the state
+			noErrors(t, err)
+			time.Sleep(30 * time.Second)
+			d.left.Store(d.used("data") + 9_000_000)
+			deleteEveryThird(t, db, keys)
+			time.Sleep(20 * time.Second)
+			noErrors(t, db.Err())
 
-		before := db.Status().StateBytes
-		d.left.Add(6_000_000)
-		until(t, "nothing is freed, although there is room for it", func() bool { return db.Status().StateBytes < before*3/4 })
-	})
+			before := db.Status().StateBytes
+			d.left.Add(8_000_000)
+			until(t, "nothing is freed, although there is room for it", func() bool { return db.Status().StateBytes < before-4_000_000 })
+		})
+	}
 }

@@ -126,6 +126,22 @@ func (e *Engine) Usage(edge uint64, layout *row.Layout) (Usage, error) {
 	return u, nil
 }
 
+// SizeBetween returns the size of the tables that overlap a range of rows, with the values that they refer to.
+func (e *Engine) SizeBetween(lower, upper []byte) (size int64, err error) {
+	var levels [][]pebble.SSTableInfo
+	err = e.WhileWell(func() (err error) {
+		levels, err = e.DB.SSTables(pebble.WithKeyRangeFilter(lower, upper))
+		return err
+	})
+	for _, t := range slices.Concat(levels...) {
+		size += int64(t.Size)
+		for _, r := range valueRefs(&t.TableInfo) {
+			size += r.bytes
+		}
+	}
+	return size, err
+}
+
 // addRuns adds the tables of runs, and finds the tables that the layout has no use for. Usually their deletion is on its way. But
 // an interrupted move leaves a run behind, and the last level may keep what a snapshot needed.
 func (u *Usage) addRuns(levels [][]pebble.SSTableInfo, layout *row.Layout, pinned pebble.SeqNum) {

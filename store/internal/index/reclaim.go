@@ -118,10 +118,10 @@ func (x *Index) replace(ctx context.Context, p *piece, edge uint64, steps *int) 
 	if p.moved {
 		return x.replaceRun(unpaced(ctx), p, steps)
 	}
-	room := x.room()
-	if err := x.measureIfTight(ctx, p, edge, room.budget(toFree)); err != nil {
+	if err := x.measureIfTight(ctx, p, edge, x.room().budget(toFree)); err != nil {
 		return err
 	}
+	room := x.room()
 	if err := x.mayRewrite(room, p); err != nil {
 		return err
 	}
@@ -151,16 +151,20 @@ func (x *Index) measureIfTight(ctx context.Context, p *piece, edge uint64, budge
 }
 
 // mayRewrite applies the rule for room to a piece in place. Segments count bytes before compression, so it looks at the
-// files before it refuses.
+// piece's own files before it refuses.
 func (x *Index) mayRewrite(room Room, p *piece) error {
-	if room.mayFree(p.live()) == nil {
+	need := p.live()
+	if p.gone < p.changes {
+		need += p.size() / 32 // a measurement only takes samples
+	}
+	if room.mayFree(need) == nil {
 		return nil
 	}
-	settled, rows, _ := x.pieces()
-	for i := range settled {
-		rows += settled[i].size()
+	if err := x.eng.Flush(); err != nil {
+		return err
 	}
-	return room.mayFree(int64(float64(p.live()) * min(1, float64(x.eng.Size())/float64(rows+1))))
+	onDisk, err := x.eng.SizeBetween(p.bounds())
+	return cmp.Or(err, room.mayFree(min(need, onDisk)))
 }
 
 func (x *Index) replaceRun(pace *pacer, p *piece, steps *int) error {
