@@ -11,7 +11,7 @@ import (
 // The names of files and locks tell who calls, and so whether a call may wait, fail or miss. docs/internals/caddy.md has the table.
 
 // These are certmagic's and Caddy's names of locks. If they change, files are written one by one, deletions are not guarded, and more calls wait.
-const issueLock, cleanLock, echLock = "issue_cert_", "storage_clean", "ech_rotation"
+const issueLock, ariLock, cleanLock, echLock = "issue_cert_", "ari_", "storage_clean", "ech_rotation"
 
 // lastClean is the file in which certmagic's cleaner notes its latest run.
 const lastClean = "last_clean.json"

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"path"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -74,7 +75,7 @@ func (s *Storage) firstUnder(acquired *concurrency.Lock) kv.Revision {
 }
 
 // cover reports whether the caller of a read may hold a lock. A handshake holds only those that it has taken, and the holder of a
-// site's lock reads no other site. If the caller may have lost the lock of the file's site, least is that of the lock.
+// site's lock reads no other site. One that updates ARI reads only metadata there. If the caller may have lost the lock of the file's site, least is that of the lock.
 func (l *locks) cover(ctx context.Context, file string) (held bool, least kv.Revision) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -83,6 +84,7 @@ func (l *locks) cover(ctx context.Context, file string) (held bool, least kv.Rev
 		switch {
 		case entry.Lock == nil, hello != nil && hello != entry.hello:
 		case entry != site && serving(file) && strings.HasPrefix(name, issueLock):
+		case serving(file) && path.Ext(file) != ".json" && strings.HasPrefix(name, ariLock):
 		case entry.Err() == nil:
 			return true, 0
 		case entry == site:

@@ -13,7 +13,8 @@ import (
 const (
 	briefPatience  = 250 * time.Millisecond // for a call that can do without an answer
 	copyPatience   = 2 * time.Second        // for a member's copy, unless a handshake may be waiting
-	lockedPatience = 2 * time.Second        // for a read under a lock, before it looks whether the lock is lost
+	lockedPatience = 5 * time.Minute        // for a read under a lock, on a member that may be far behind
+	lockCheck      = 500 * time.Millisecond // how often such a read looks whether the lock is lost
 	failPatience   = 5 * time.Second        // for the election of a leader, in a call that may fail
 	probePatience  = 10 * time.Second       // for an export, a challenge, and Caddy's intermediates
 	failureAge     = time.Second            // after which a failure says nothing about the store, unless a probe is running

@@ -3,6 +3,7 @@ package replkvcertmagic
 import (
 	"context"
 	"errors"
+	"path"
 	"strings"
 	"time"
 
@@ -13,6 +14,9 @@ var (
 	errUnknown = errors.New("the store does not answer, and this process has not read the file")
 	errBehind  = errors.New("the member's copy lacks a write of this process")
 )
+
+// emptyRevision is the revision of a store in which nothing has been written.
+const emptyRevision = 1
 
 // need says what a caller of value does without an answer from the store.
 type need struct {
@@ -29,7 +33,19 @@ func (s *Storage) value(ctx context.Context, name string, n need) (value []byte,
 	err = repeat(ctx, func(ctx context.Context) error {
 		held, least := s.locks.cover(ctx, name)
 		if held {
-			return s.quorum.attempt(ctx, lockedPatience, current)
+			return s.whileHeld(ctx, name, func(ctx context.Context) error {
+				unsaved, err := s.saveIssued(ctx, name)
+				switch {
+				case unsaved == nil && err == nil:
+					return current(ctx)
+				case unsaved != nil && n.content: // maintenance must not wait for room
+					value = unsaved
+					return nil
+				case unsaved != nil: // after a hit, certmagic would load the file without the lock
+					return kv.ErrOverloaded
+				}
+				return err
+			})
 		}
 		if currentOrNothing(name) {
 			return giveUp(s.quorum.attempt(ctx, probePatience, current))
@@ -53,13 +69,34 @@ func (s *Storage) value(ctx context.Context, name string, n need) (value []byte,
 		}
 		return s.quorum.attempt(ctx, 0, current)
 	})
-	if err != nil {
-		return nil, err
+	if err != nil || value != nil {
+		return value, err
 	}
 	if value = s.memory.get(name).value; value == nil {
 		return nil, kv.ErrNotFound
 	}
 	return value, nil
+}
+
+// whileHeld is an attempt that ends, with a temporary error, once no lock covers the name.
+func (s *Storage) whileHeld(ctx context.Context, name string, do func(context.Context) error) error {
+	covered, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		defer cancel()
+		for held := true; held; held, _ = s.locks.cover(ctx, name) {
+			select {
+			case <-covered.Done():
+				return
+			case <-time.After(lockCheck):
+			}
+		}
+	}()
+	err := s.quorum.attempt(covered, lockedPatience, do)
+	if err != nil && covered.Err() != nil && ctx.Err() == nil {
+		return kv.ErrNoLeader
+	}
+	return err
 }
 
 // refresh fetches a file from the quorum, or otherwise from a member's copy. It returns the error of the quorum.
@@ -68,7 +105,8 @@ func (s *Storage) refresh(ctx context.Context, name string, optional bool) error
 	patience := copyPatience
 	known := serving(name) && s.memory.get(name).rev > 0
 	if known && optional {
-		if s.budget.exhausted() {
+		if s.followsOldKey(name) || s.budget.exhausted() {
+			s.noteOldKey(name)
 			return ctx.Err()
 		}
 		defer s.budget.charge(time.Now())
@@ -79,12 +117,27 @@ func (s *Storage) refresh(ctx context.Context, name string, optional bool) error
 	err := s.quorum.try(ctx, briefPatience, func(ctx context.Context) error { return s.fetch(ctx, name, &s.quorum) })
 	if temporary(err) {
 		s.copy.try(ctx, patience, func(ctx context.Context) error { return s.fetch(ctx, name, &s.copy) })
+		s.noteOldKey(name)
 	}
 	return err
 }
 
+// noteOldKey records that a site's key is about to be answered without the quorum. certmagic loads the certificate next,
+// and gives up on the site if a newer one does not match.
+func (s *Storage) noteOldKey(name string) {
+	if path.Ext(name) == ".key" && s.memory.get(name).value != nil {
+		s.oldKeys.Store(sibling(name, ".crt"), time.Now())
+	}
+}
+
+// followsOldKey reports whether name is the certificate for such a key.
+func (s *Storage) followsOldKey(name string) bool {
+	at, noted := s.oldKeys.LoadAndDelete(name)
+	return noted && time.Since(at.(time.Time)) < time.Second
+}
+
 // fetch reads a file into memory. It reads the whole bundle at one revision, so that memory never has a key beside another's certificate.
-// The copy of a member that has not joined or been restored has the revision 0, and leaves the file unknown.
+// The copy of a member that has not joined or been restored has at most emptyRevision, and leaves the file unknown.
 func (s *Storage) fetch(ctx context.Context, name string, from *source) error {
 	values, keys := bundle(name), kv.Prefix(files+sibling(name, "."))
 	if values == nil {
@@ -100,7 +153,9 @@ func (s *Storage) fetch(ctx context.Context, name string, from *source) error {
 		}
 		values[strings.TrimPrefix(item.Key, files)] = append([]byte{}, item.Value...)
 	}
-	s.memory.record(values, rev, seen, false)
+	if from == &s.quorum || rev > emptyRevision {
+		s.memory.record(values, rev, seen, false)
+	}
 	return nil
 }
 
@@ -113,17 +168,14 @@ func (s *Storage) readDir(ctx context.Context, name string, list bool, do func(c
 		if err != nil {
 			return err
 		}
-		if _, written := s.memory.revisions(); rev < max(written, 1) {
+		if _, written := s.memory.revisions(); rev < written || rev <= emptyRevision {
 			return errBehind
 		}
 		return do(ctx, kv.AtLeast(rev)) // a client may ask another member
 	}
 	return repeat(ctx, func(ctx context.Context) error {
 		if held, _ := s.locks.cover(ctx, name); held {
-			if err := s.quorum.attempt(ctx, lockedPatience, s.quorum.probe); err != nil {
-				return err
-			}
-			return s.quorum.attempt(ctx, 0, current)
+			return s.whileHeld(ctx, name, current)
 		}
 		if serving(name) || !list {
 			if err := s.quorum.try(ctx, briefPatience, current); !temporary(err) {

@@ -47,6 +47,8 @@ type Storage struct {
 	memory       memory
 	locks        locks
 	making       authorities
+	oldKeys      sync.Map // by the name of a certificate; see noteOldKey
+	issued       sync.Map // by a site's directory: an *issuedOrder
 	logged       sync.Map // by the kind of a line: when it was last logged
 }
 
@@ -233,6 +235,8 @@ func (s *Storage) Stat(ctx context.Context, name string) (info certmagic.KeyInfo
 	}
 	if value, err := s.value(ctx, name, need{unknown: errUnknown}); err == nil {
 		err = describe(value)
+		return info, failed("stat", name, err)
+	} else if errors.Is(err, kv.ErrNotFound) && bundle(name) != nil { // it is no directory
 		return info, failed("stat", name, err)
 	}
 	err = s.readDir(ctx, name, false, func(ctx context.Context, age kv.ReadOption) error {

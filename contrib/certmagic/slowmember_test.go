@@ -1,0 +1,290 @@
+package replkvcertmagic_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"iter"
+	"path"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/caddyserver/certmagic"
+	"go.uber.org/zap"
+
+	"github.com/replkv/replkv"
+	replkvcertmagic "github.com/replkv/replkv/contrib/certmagic"
+	"github.com/replkv/replkv/kv"
+)
+
+// behind is a follower whose linearizable reads take lag. Writes and leases go to the leader and are fast. It can also be full, or stuck at a revision.
+type behind struct {
+	kv.Store
+	lag, stuck atomic.Int64
+	full       atomic.Bool
+	afterCopy  func()
+}
+
+func (s *behind) wait(ctx context.Context, o kv.ReadOptions) error {
+	if o.Local || o.AtLeast > 0 || s.lag.Load() == 0 {
+		return nil
+	}
+	select {
+	case <-time.After(time.Duration(s.lag.Load())):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (s *behind) Revision(ctx context.Context, opts ...kv.ReadOption) (kv.Revision, error) {
+	if err := s.wait(ctx, options(opts)); err != nil {
+		return 0, err
+	}
+	return s.Store.Revision(ctx, opts...)
+}
+
+func (s *behind) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error] {
+	var o kv.ScanOptions
+	for _, opt := range opts {
+		opt.ApplyScan(&o)
+	}
+	if err := s.wait(ctx, o.ReadOptions); err != nil {
+		return func(yield func(kv.Item, error) bool) { yield(kv.Item{}, err) }
+	}
+	if rev := s.stuck.Load(); rev > 0 && o.Local {
+		opts = append(opts, kv.AtRevision(kv.Revision(rev)))
+		if s.afterCopy != nil {
+			s.afterCopy()
+		}
+	}
+	return s.Store.Scan(ctx, r, opts...)
+}
+
+func (s *behind) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
+	if s.full.Load() && len(t.Then) == 3 {
+		return kv.TxnResult{}, kv.ErrQuota
+	}
+	return s.Store.Txn(ctx, t)
+}
+
+func onBehind(c *servers) (*replkvcertmagic.Storage, *behind) {
+	b := &behind{Store: c.DB(0)}
+	return replkvcertmagic.New(replkv.SubStore(b, "caddy/")), b
+}
+
+func TestReadUnderLockOnFollowerFarBehind(t *testing.T) {
+	for _, lag := range []time.Duration{1900 * time.Millisecond, 2100 * time.Millisecond} {
+		t.Run(fmt.Sprint(lag), func(t *testing.T) {
+			withServers(t, func(t *testing.T, c *servers) {
+				s, b := onBehind(c)
+				check(t, s.Store(t.Context(), rootCert, []byte("root")))
+				b.lag.Store(int64(lag))
+				defer time.Sleep(10 * time.Second)
+				ctx, cancel := context.WithCancel(t.Context())
+				defer time.AfterFunc(2*time.Minute, cancel).Stop()
+				done := make(chan error)
+				go func() {
+					done <- certmagic.CleanStorage(ctx, s, certmagic.CleanStorageOptions{Logger: zap.NewNop(), Interval: time.Hour, ExpiredCerts: true})
+				}()
+				time.Sleep(5 * time.Second)
+				began := time.Now()
+				if _, err := s.Load(ctx, rootCert); err != nil {
+					t.Errorf("a reload's Load of the known root: %v after %v", err, time.Since(began))
+				}
+				if err := <-done; err != nil {
+					t.Errorf("the cleaner: %v after %v", err, time.Since(began))
+				}
+			})
+		})
+	}
+}
+
+// The calls of maintenance for 40 due certificates, under the lock of certmagic's cache.
+func TestMaintenanceBesideAnotherLock(t *testing.T) {
+	for _, lock := range []string{"issue_cert_other", "ari_x"} {
+		t.Run(lock, func(t *testing.T) {
+			withServers(t, func(t *testing.T, c *servers) {
+				s, b := onBehind(c)
+				ctx := t.Context()
+				var names []string
+				for i := range 40 {
+					for _, ext := range []string{".key", ".crt", ".json"} {
+						names = append(names, fmt.Sprintf("certificates/ca/%d/%[1]d%s", i, ext))
+						check(t, s.Store(ctx, names[len(names)-1], nil))
+					}
+				}
+				check(t, s.Lock(ctx, lock))
+				defer time.Sleep(5 * time.Second)
+				defer s.Unlock(ctx, lock)
+				b.lag.Store(int64(400 * time.Millisecond))
+				began := time.Now()
+				for _, name := range names {
+					if lock == "ari_x" && path.Ext(name) == ".json" { // its holder may be the caller
+						continue
+					}
+					_, err := s.Load(ctx, name)
+					check(t, err)
+				}
+				if took := time.Since(began); took > time.Second {
+					t.Errorf("the cache is locked for %v", took)
+				}
+			})
+		})
+	}
+}
+
+type during struct {
+	*issuer
+	then func()
+}
+
+func (i during) Issue(ctx context.Context, r *x509.CertificateRequest) (*certmagic.IssuedCertificate, error) {
+	defer i.then()
+	return i.issuer.Issue(ctx, r)
+}
+
+func TestOutageDuringOnDemandOrder(t *testing.T) {
+	for _, outage := range []time.Duration{time.Minute, 4 * time.Minute} {
+		t.Run(fmt.Sprint(outage), func(t *testing.T) {
+			withServers(t, func(t *testing.T, c *servers) {
+				ca := &issuer{name: "ca"}
+				cfg := manager(t, c.at[0], during{ca, func() {
+					if ca.orders.Load() == 1 {
+						c.Partition()
+						time.AfterFunc(outage, c.Heal)
+					}
+				}})
+				cfg.OnDemand = &certmagic.OnDemandConfig{}
+				hello := &tls.ClientHelloInfo{ServerName: fmt.Sprintf("r%d.test", sites.Add(1))}
+				began := time.Now()
+				cfg.GetCertificateWithContext(t.Context(), hello)
+				time.Sleep(outage + 30*time.Second - time.Since(began))
+				_, err := cfg.GetCertificateWithContext(t.Context(), hello)
+				if n := ca.orders.Load(); err != nil || n != 1 {
+					t.Errorf("%d orders, %v", n, err)
+				}
+			})
+		})
+	}
+}
+
+func TestReloadDuringOutageDuringOrder(t *testing.T) {
+	for _, reload := range []bool{false, true} {
+		t.Run(fmt.Sprint(reload), func(t *testing.T) {
+			withServers(t, func(t *testing.T, c *servers) {
+				ca := &issuer{name: "ca"}
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				cfg := manager(t, c.at[0], during{ca, func() {
+					if ca.orders.Load() == 1 {
+						c.Partition()
+						time.Sleep(3 * time.Second)
+						time.AfterFunc(30*time.Second, c.Heal)
+						if reload {
+							time.AfterFunc(5*time.Second, cancel)
+						}
+					}
+				}})
+				cfg.ObtainCertAsync(ctx, "site.test")
+				check(t, cfg.ObtainCertAsync(t.Context(), "site.test"))
+				if n := ca.orders.Load(); n != 1 {
+					t.Errorf("%d orders", n)
+				}
+			})
+		})
+	}
+}
+
+func TestQuotaFillsDuringOrder(t *testing.T) {
+	for _, full := range []bool{false, true} {
+		t.Run(fmt.Sprint(full), func(t *testing.T) {
+			withServers(t, func(t *testing.T, c *servers) {
+				s, b := onBehind(c)
+				ca := &issuer{name: "ca"}
+				cfg := manager(t, s, during{ca, func() {
+					if ca.orders.Load() == 1 {
+						b.full.Store(full)
+						time.AfterFunc(6*time.Minute, func() { b.full.Store(false) })
+					}
+				}})
+				check(t, cfg.ObtainCertAsync(t.Context(), "site.test"))
+				if n := ca.orders.Load(); n != 1 {
+					t.Errorf("%d orders", n)
+				}
+			})
+		})
+	}
+}
+
+// A server starts with a copy from before a renewal that ended long ago, and catches up between the loads of key and certificate.
+func TestCatchingUpMixesNoPair(t *testing.T) {
+	for _, catchesUp := range []bool{false, true} {
+		t.Run(fmt.Sprint(catchesUp), func(t *testing.T) {
+			withServers(t, func(t *testing.T, c *servers) {
+				ca, ctx, names := &issuer{name: "ca"}, t.Context(), []string{"site.test"}
+				other := manager(t, c.at[1], ca)
+				check(t, other.ManageSync(ctx, names))
+				old, err := c.DB(1).Revision(ctx)
+				check(t, errors.Join(err, other.RenewCertSync(ctx, names[0], true)))
+				time.Sleep(time.Second)
+				s, b := onBehind(c)
+				b.stuck.Store(int64(old))
+				b.lag.Store(int64(time.Second))
+				if catchesUp {
+					b.afterCopy = func() { b.stuck.Store(0) }
+				}
+				if err := manager(t, s, ca).ManageSync(ctx, names); err != nil {
+					t.Errorf("the site is never served: %v", err)
+				}
+				time.Sleep(5 * time.Second)
+			})
+		})
+	}
+}
+
+func TestStatAgreesWithLoad(t *testing.T) {
+	withServers(t, func(t *testing.T, c *servers) {
+		s, o := withLostStore(c)
+		const dir = "certificates/ca/a"
+		check(t, errors.Join(s.Store(t.Context(), dir+"/a.crt", nil), s.Store(t.Context(), dir+"/a.key", nil), s.Delete(t.Context(), dir+"/a.key")))
+		o.begin()
+		defer o.end()
+		for what, do := range map[string]func(context.Context){
+			"Load of the deleted": func(ctx context.Context) { s.Load(ctx, dir+"/a.key") },
+			"Stat of the stored":  func(ctx context.Context) { s.Stat(ctx, dir+"/a.crt") },
+			"Stat of the deleted": func(ctx context.Context) { s.Stat(ctx, dir+"/a.key") },
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+			if do(ctx); ctx.Err() != nil {
+				t.Errorf("%s waits", what)
+			}
+			cancel()
+		}
+	})
+}
+
+func TestUnsavedOrderGivesWayToALaterOne(t *testing.T) {
+	withServers(t, func(t *testing.T, c *servers) {
+		const lock, site = "issue_cert_site", "certificates/ca/site/site"
+		ctx := t.Context()
+		s, b := onBehind(c)
+		b.full.Store(true)
+		check(t, errors.Join(s.Lock(ctx, lock), s.Store(ctx, site+".key", nil), s.Store(ctx, site+".crt", []byte("unsaved"))))
+		if err := s.Store(ctx, site+".json", nil); !errors.Is(err, kv.ErrQuota) {
+			t.Fatalf("the order was not refused: %v", err)
+		}
+		if got, err := s.Load(ctx, site+".crt"); string(got) != "unsaved" {
+			t.Errorf("in a full store: %q, %v", got, err)
+		}
+		b.full.Store(false)
+		check(t, errors.Join(s.Unlock(ctx, lock), c.at[1].Store(ctx, site+".crt", []byte("later")), s.Lock(ctx, lock)))
+		defer s.Unlock(ctx, lock)
+		if got, err := s.Load(ctx, site+".crt"); string(got) != "later" {
+			t.Errorf("got %q, %v", got, err)
+		}
+	})
+}
