@@ -95,15 +95,15 @@ func TestDeletionDuringBackupOnFullDisk(t *testing.T) {
 }
 
 // TestCopyThatDoesNotFitWaits has a segment of 15 MB, of which 10 MB stay. Half of its changes are gone, because the
-// deletions count too, and the store as a whole may compress well.
+// deletions count too. The store as a whole may compress well, and newer writes may wait for a flush.
 func TestCopyThatDoesNotFitWaits(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
-	for _, compressible := range []int{0, 65} {
+	for _, c := range []struct{ compressible, unflushed, free int }{{0, 0, 9}, {65, 0, 9}, {0, 6, 13}} { // in MB
 		synctest.Test(t, func(t *testing.T) {
 			d, fs := newSharedDisk(disk.NewMem())
 			db := openAlone(t, fs, replkv.Config{})
-			for i := range compressible {
+			for i := range c.compressible {
 				_, err := db.Set(t.Context(), fmt.Sprint("zeros/", i), make([]byte, 1<<20))
 				noErrors(t, err)
 			}
@@ -111,13 +111,19 @@ func TestCopyThatDoesNotFitWaits(t *testing.T) {
 			_, err := db.Backup(t.Context(), io.Discard) // flushes the state
 			noErrors(t, err)
 			time.Sleep(30 * time.Second)
-			d.left.Store(d.used("data") + 9_000_000)
+			value, random := make([]byte, 1<<20), rand.NewChaCha8([32]byte{1})
+			for i := range c.unflushed {
+				random.Read(value)
+				_, err := db.Set(t.Context(), fmt.Sprint("late/", i), value)
+				noErrors(t, err)
+			}
+			d.left.Store(d.used("data") + int64(c.free)*1_000_000)
 			deleteEveryThird(t, db, keys)
 			time.Sleep(20 * time.Second)
 			noErrors(t, db.Err())
 
 			before := db.Status().StateBytes
-			d.left.Add(8_000_000)
+			d.left.Add(20_000_000)
 			until(t, "nothing is freed, although there is room for it", func() bool { return db.Status().StateBytes < before-4_000_000 })
 		})
 	}

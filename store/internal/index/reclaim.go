@@ -112,11 +112,19 @@ func (x *Index) collect(ctx context.Context, part, mergeSteps int) error {
 	}
 }
 
+// mostUnflushed is two memtables of the largest default size.
+const mostUnflushed = 64 << 20
+
 // replace copies the needed changes of a segment, and frees its old files. So the free space that collect needs does not
 // grow with the state. See finishMerge for steps.
 func (x *Index) replace(ctx context.Context, p *piece, edge uint64, steps *int) error {
 	if p.moved {
 		return x.replaceRun(unpaced(ctx), p, steps)
+	}
+	if x.room().mayFree(p.size()+mostUnflushed) != nil { // the memtables are written with the copy, so they must count
+		if err := x.eng.Flush(); err != nil {
+			return err
+		}
 	}
 	if err := x.measureIfTight(ctx, p, edge, x.room().budget(toFree)); err != nil {
 		return err
@@ -159,9 +167,6 @@ func (x *Index) mayRewrite(room Room, p *piece) error {
 	}
 	if room.mayFree(need) == nil {
 		return nil
-	}
-	if err := x.eng.Flush(); err != nil {
-		return err
 	}
 	onDisk, err := x.eng.SizeBetween(p.bounds())
 	return cmp.Or(err, room.mayFree(min(need, onDisk)))
