@@ -43,3 +43,11 @@ func bundle(name string) draft {
 	}
 	return all
 }
+
+// opensPair reports whether a file is the first of its bundle that is loaded: the key of a site, or the certificate of an authority.
+func opensPair(name string) bool {
+	if authorityLock(name) != "" {
+		return path.Ext(name) == ".crt"
+	}
+	return path.Ext(name) == ".key" && bundle(name) != nil
+}

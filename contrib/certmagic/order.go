@@ -75,41 +75,38 @@ func (s *Storage) save(ctx context.Context, name string, order draft) error {
 		err = s.write(brief, name, nil, order)
 	}
 	if err != nil {
-		s.issued.Store(path.Dir(name), &issuedOrder{maps.Clone(order), sibling(name, ".crt"), s.memory.get(sibling(name, ".crt")).rev})
 		s.locks.mu.Lock()
 		defer s.locks.mu.Unlock()
 		if entry := s.locks.ofSite(name); entry != nil {
 			entry.unsaved = order
+			if temporary(err) || ctx.Err() != nil {
+				s.issued.Store(path.Dir(name), &issuedOrder{maps.Clone(order), kv.Unchanged(kv.Prefix(files+sibling(name, ".")), max(entry.least-1, 1))})
+			}
 		}
 	}
 	return err
 }
 
-// issuedOrder is an order that could not be saved. The authority limits how many certificates it issues, so it is not dropped.
+// issuedOrder is an order that an outage has kept from being saved. The authority limits how many certificates it issues.
 type issuedOrder struct {
 	files draft
-	cert  string
-	read  kv.Revision // when the holder of the lock last saw the certificate's file
+	// untouched holds if none of them was written or deleted since the order's lock was taken. Otherwise, the order may have been
+	// replaced or revoked, or its key may be compromised.
+	untouched kv.Compare
 }
 
-// saveIssued writes such an order before the holder of the site's lock reads a file, and would order again. It gives way to a
-// certificate that has been stored since. If the store is full, it returns the order's value of the file.
-func (s *Storage) saveIssued(ctx context.Context, name string) (unsaved []byte, err error) {
+// saveIssued writes such an order before the holder of the site's lock reads a file, and would order again.
+func (s *Storage) saveIssued(ctx context.Context, name string) error {
 	found, _ := s.issued.Load(path.Dir(name))
 	order, _ := found.(*issuedOrder)
 	if order == nil || !s.locks.holdsSite(name) {
-		return nil, nil
+		return nil
 	}
-	untouched := kv.Compare{Range: kv.Key(files + order.cert), Target: kv.TargetModRevision, Is: kv.Less, Number: int64(order.read) + 1}
-	_, err = s.commit(ctx, kv.Txn{If: []kv.Compare{untouched}}, order.files)
-	switch {
-	case errors.Is(err, kv.ErrQuota):
-		return order.files[name], nil
-	case temporary(err), err != nil && ctx.Err() != nil:
-		return nil, err
+	if _, err := s.commit(ctx, kv.Txn{If: []kv.Compare{order.untouched}}, order.files); temporary(err) || err != nil && ctx.Err() != nil {
+		return err
 	}
 	s.issued.CompareAndDelete(path.Dir(name), order) // another error would only recur
-	return nil, nil
+	return nil
 }
 
 func (l *locks) holdsSite(name string) bool {

@@ -3,7 +3,6 @@ package replkvcertmagic
 import (
 	"context"
 	"errors"
-	"path"
 	"strings"
 	"time"
 
@@ -34,23 +33,22 @@ func (s *Storage) value(ctx context.Context, name string, n need) (value []byte,
 		held, least := s.locks.cover(ctx, name)
 		if held {
 			return s.whileHeld(ctx, name, func(ctx context.Context) error {
-				unsaved, err := s.saveIssued(ctx, name)
-				switch {
-				case unsaved == nil && err == nil:
-					return current(ctx)
-				case unsaved != nil && n.content: // maintenance must not wait for room
-					value = unsaved
-					return nil
-				case unsaved != nil: // after a hit, certmagic would load the file without the lock
-					return kv.ErrOverloaded
+				if err := s.saveIssued(ctx, name); err != nil {
+					return err
 				}
-				return err
+				return current(ctx)
 			})
 		}
 		if currentOrNothing(name) {
 			return giveUp(s.quorum.attempt(ctx, probePatience, current))
 		}
-		err := s.refresh(ctx, name, least == 0)
+		if least == 0 && s.completesOldPair(name) {
+			return nil
+		}
+		fresh, err := s.refresh(ctx, name, least == 0)
+		if n.content && opensPair(name) {
+			s.notePair(name, fresh)
+		}
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
@@ -69,8 +67,8 @@ func (s *Storage) value(ctx context.Context, name string, n need) (value []byte,
 		}
 		return s.quorum.attempt(ctx, 0, current)
 	})
-	if err != nil || value != nil {
-		return value, err
+	if err != nil {
+		return nil, err
 	}
 	if value = s.memory.get(name).value; value == nil {
 		return nil, kv.ErrNotFound
@@ -101,39 +99,39 @@ func (s *Storage) whileHeld(ctx context.Context, name string, do func(context.Co
 
 // refresh fetches a file from the quorum, or otherwise from a member's copy. It returns the error of the quorum.
 // If optional is set, it may leave a known certificate as it is.
-func (s *Storage) refresh(ctx context.Context, name string, optional bool) error {
+func (s *Storage) refresh(ctx context.Context, name string, optional bool) (fresh bool, err error) {
 	patience := copyPatience
 	known := serving(name) && s.memory.get(name).rev > 0
 	if known && optional {
-		if s.followsOldKey(name) || s.budget.exhausted() {
-			s.noteOldKey(name)
-			return ctx.Err()
+		if s.budget.exhausted() {
+			return false, ctx.Err()
 		}
 		defer s.budget.charge(time.Now())
 	}
 	if known || within(name, "ocsp") || handshake(ctx) != nil {
 		patience = briefPatience
 	}
-	err := s.quorum.try(ctx, briefPatience, func(ctx context.Context) error { return s.fetch(ctx, name, &s.quorum) })
+	err = s.quorum.try(ctx, briefPatience, func(ctx context.Context) error { return s.fetch(ctx, name, &s.quorum) })
 	if temporary(err) {
 		s.copy.try(ctx, patience, func(ctx context.Context) error { return s.fetch(ctx, name, &s.copy) })
-		s.noteOldKey(name)
 	}
-	return err
+	return err == nil, err
 }
 
-// noteOldKey records that a site's key is about to be answered without the quorum. certmagic loads the certificate next,
-// and gives up on the site if a newer one does not match.
-func (s *Storage) noteOldKey(name string) {
-	if path.Ext(name) == ".key" && s.memory.get(name).value != nil {
-		s.oldKeys.Store(sibling(name, ".crt"), time.Now())
+// notePair records whether the first file of a pair was answered without the quorum. The caller loads the other one next,
+// and a newer version of that would not match.
+func (s *Storage) notePair(name string, fresh bool) {
+	if fresh || s.memory.get(name).value == nil {
+		s.oldPairs.Delete(sibling(name, ""))
+	} else {
+		s.oldPairs.Store(sibling(name, ""), time.Now())
 	}
 }
 
-// followsOldKey reports whether name is the certificate for such a key.
-func (s *Storage) followsOldKey(name string) bool {
-	at, noted := s.oldKeys.LoadAndDelete(name)
-	return noted && time.Since(at.(time.Time)) < time.Second
+// completesOldPair reports whether memory should answer, because it has just answered for the first file of that pair.
+func (s *Storage) completesOldPair(name string) bool {
+	at, noted := s.oldPairs.Load(sibling(name, ""))
+	return noted && time.Since(at.(time.Time)) < time.Second && bundle(name) != nil && !opensPair(name) && s.memory.get(name).value != nil
 }
 
 // fetch reads a file into memory. It reads the whole bundle at one revision, so that memory never has a key beside another's certificate.

@@ -20,12 +20,12 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// behind is a follower whose linearizable reads take lag. Writes and leases go to the leader and are fast. It can also be full, or stuck at a revision.
+// behind is a follower whose linearizable reads take lag. Writes and leases go to the leader and are fast. It can also lose orders, or be stuck at a revision.
 type behind struct {
 	kv.Store
-	lag, stuck atomic.Int64
-	full       atomic.Bool
-	afterCopy  func()
+	lag, stuck  atomic.Int64
+	losesOrders atomic.Bool
+	afterCopy   func()
 }
 
 func (s *behind) wait(ctx context.Context, o kv.ReadOptions) error {
@@ -65,8 +65,8 @@ func (s *behind) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) it
 }
 
 func (s *behind) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
-	if s.full.Load() && len(t.Then) == 3 {
-		return kv.TxnResult{}, kv.ErrQuota
+	if s.losesOrders.Load() && len(t.Then) == 3 {
+		return kv.TxnResult{}, kv.ErrNoLeader
 	}
 	return s.Store.Txn(ctx, t)
 }
@@ -199,27 +199,6 @@ func TestReloadDuringOutageDuringOrder(t *testing.T) {
 	}
 }
 
-func TestQuotaFillsDuringOrder(t *testing.T) {
-	for _, full := range []bool{false, true} {
-		t.Run(fmt.Sprint(full), func(t *testing.T) {
-			withServers(t, func(t *testing.T, c *servers) {
-				s, b := onBehind(c)
-				ca := &issuer{name: "ca"}
-				cfg := manager(t, s, during{ca, func() {
-					if ca.orders.Load() == 1 {
-						b.full.Store(full)
-						time.AfterFunc(6*time.Minute, func() { b.full.Store(false) })
-					}
-				}})
-				check(t, cfg.ObtainCertAsync(t.Context(), "site.test"))
-				if n := ca.orders.Load(); n != 1 {
-					t.Errorf("%d orders", n)
-				}
-			})
-		})
-	}
-}
-
 // A server starts with a copy from before a renewal that ended long ago, and catches up between the loads of key and certificate.
 func TestCatchingUpMixesNoPair(t *testing.T) {
 	for _, catchesUp := range []bool{false, true} {
@@ -267,24 +246,63 @@ func TestStatAgreesWithLoad(t *testing.T) {
 	})
 }
 
-func TestUnsavedOrderGivesWayToALaterOne(t *testing.T) {
+func TestUnsavedOrderGivesWayToChanges(t *testing.T) {
+	const lock, site = "issue_cert_site", "certificates/ca/site/site"
+	for name, test := range map[string]struct {
+		change func(context.Context, certmagic.Storage) error
+		want   string
+	}{
+		"none": {func(context.Context, certmagic.Storage) error { return nil }, "unsaved"},
+		"a later order": {func(ctx context.Context, s certmagic.Storage) error {
+			return s.Store(ctx, site+".crt", []byte("later"))
+		}, "later"},
+		"a compromised key": {func(ctx context.Context, s certmagic.Storage) error { return s.Delete(ctx, site+".key") }, "old"},
+		"a revocation":      {func(ctx context.Context, s certmagic.Storage) error { return s.Delete(ctx, path.Dir(site)) }, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withServers(t, func(t *testing.T, c *servers) {
+				ctx := t.Context()
+				s, b := onBehind(c)
+				check(t, errors.Join(s.Store(ctx, site+".key", nil), s.Store(ctx, site+".crt", []byte("old"))))
+				b.losesOrders.Store(true)
+				check(t, errors.Join(s.Lock(ctx, lock), s.Store(ctx, site+".key", nil), s.Store(ctx, site+".crt", []byte("unsaved"))))
+				brief, cancel := context.WithTimeout(ctx, time.Second)
+				defer cancel()
+				if s.Store(brief, site+".json", nil) == nil {
+					t.Fatal("the order was saved")
+				}
+				b.losesOrders.Store(false)
+				check(t, errors.Join(s.Unlock(ctx, lock), test.change(ctx, c.at[1]), s.Lock(ctx, lock)))
+				defer s.Unlock(ctx, lock)
+				if got, err := s.Load(ctx, site+".crt"); string(got) != test.want {
+					t.Errorf("got %q, %v, want %q", got, err, test.want)
+				}
+			})
+		})
+	}
+}
+
+// Caddy does not compare the two files of its intermediate, and loads the certificate first.
+func TestCatchingUpMixesNoIntermediate(t *testing.T) {
 	withServers(t, func(t *testing.T, c *servers) {
-		const lock, site = "issue_cert_site", "certificates/ca/site/site"
+		const pair = "pki/authorities/local/intermediate"
 		ctx := t.Context()
+		write := func(content string) {
+			check(t, errors.Join(c.at[1].Store(ctx, pair+".key", []byte(content)), c.at[1].Store(ctx, pair+".crt", []byte(content))))
+		}
+		write("old")
+		old, err := c.DB(0).Revision(ctx)
+		check(t, err)
+		write("new")
+		c.Quiesce()
 		s, b := onBehind(c)
-		b.full.Store(true)
-		check(t, errors.Join(s.Lock(ctx, lock), s.Store(ctx, site+".key", nil), s.Store(ctx, site+".crt", []byte("unsaved"))))
-		if err := s.Store(ctx, site+".json", nil); !errors.Is(err, kv.ErrQuota) {
-			t.Fatalf("the order was not refused: %v", err)
+		b.stuck.Store(int64(old))
+		b.lag.Store(int64(time.Second))
+		b.afterCopy = func() { b.stuck.Store(0) }
+		cert, _ := s.Load(ctx, pair+".crt")
+		if key, err := s.Load(ctx, pair+".key"); string(cert) != "old" || string(key) != "old" {
+			t.Errorf("the certificate is %q, and the key %q: %v", cert, key, err)
 		}
-		if got, err := s.Load(ctx, site+".crt"); string(got) != "unsaved" {
-			t.Errorf("in a full store: %q, %v", got, err)
-		}
-		b.full.Store(false)
-		check(t, errors.Join(s.Unlock(ctx, lock), c.at[1].Store(ctx, site+".crt", []byte("later")), s.Lock(ctx, lock)))
-		defer s.Unlock(ctx, lock)
-		if got, err := s.Load(ctx, site+".crt"); string(got) != "later" {
-			t.Errorf("got %q, %v", got, err)
-		}
+		time.Sleep(5 * time.Second)
 	})
 }

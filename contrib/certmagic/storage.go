@@ -47,7 +47,7 @@ type Storage struct {
 	memory       memory
 	locks        locks
 	making       authorities
-	oldKeys      sync.Map // by the name of a certificate; see noteOldKey
+	oldPairs     sync.Map // by a name without its extension; see notePair
 	issued       sync.Map // by a site's directory: an *issuedOrder
 	logged       sync.Map // by the kind of a line: when it was last logged
 }
