@@ -17,6 +17,7 @@ import (
 
 	"github.com/replkv/replkv"
 	replkvcertmagic "github.com/replkv/replkv/contrib/certmagic"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -77,6 +78,7 @@ func onBehind(c *servers) (*replkvcertmagic.Storage, *behind) {
 }
 
 func TestReadUnderLockOnFollowerFarBehind(t *testing.T) {
+	sweep.Heavy(t)
 	for _, lag := range []time.Duration{1900 * time.Millisecond, 2100 * time.Millisecond} {
 		t.Run(fmt.Sprint(lag), func(t *testing.T) {
 			withServers(t, func(t *testing.T, c *servers) {
@@ -105,6 +107,7 @@ func TestReadUnderLockOnFollowerFarBehind(t *testing.T) {
 
 // The calls of maintenance for 40 due certificates, under the lock of certmagic's cache.
 func TestMaintenanceBesideAnotherLock(t *testing.T) {
+	sweep.Heavy(t)
 	for _, lock := range []string{"issue_cert_other", "ari_x"} {
 		t.Run(lock, func(t *testing.T) {
 			withServers(t, func(t *testing.T, c *servers) {
@@ -148,6 +151,7 @@ func (i during) Issue(ctx context.Context, r *x509.CertificateRequest) (*certmag
 }
 
 func TestOutageDuringOnDemandOrder(t *testing.T) {
+	sweep.Heavy(t)
 	for _, outage := range []time.Duration{time.Minute, 4 * time.Minute} {
 		t.Run(fmt.Sprint(outage), func(t *testing.T) {
 			withServers(t, func(t *testing.T, c *servers) {
@@ -173,6 +177,7 @@ func TestOutageDuringOnDemandOrder(t *testing.T) {
 }
 
 func TestReloadDuringOutageDuringOrder(t *testing.T) {
+	sweep.Heavy(t)
 	for _, reload := range []bool{false, true} {
 		t.Run(fmt.Sprint(reload), func(t *testing.T) {
 			withServers(t, func(t *testing.T, c *servers) {
