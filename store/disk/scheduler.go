@@ -3,11 +3,14 @@ package disk
 import (
 	"bytes"
 	"context"
+	"io"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // Scheduler starts the compactions of one database, including manual ones.
@@ -18,18 +21,19 @@ import (
 // for a manual compaction, which may therefore wait for the one in progress.
 type Scheduler struct {
 	*pebble.ConcurrencyLimitScheduler
-	ctx    context.Context // canceled by Stop
-	cancel context.CancelFunc
-	tasks  sync.WaitGroup
+	ctx     context.Context // canceled by Stop
+	cancel  context.CancelFunc
+	tasks   sync.WaitGroup
+	closing wait.Lock // held in closeReleased
 
 	mu       sync.Mutex
-	db       *pebble.DB         // nil before Start and after Stop; guarded by mu
-	released []*pebble.Snapshot // not closed yet; guarded by mu
+	db       *pebble.DB  // nil before Start and after Stop; guarded by mu
+	released []io.Closer // snapshots that are not closed yet; guarded by mu
 }
 
 // NewScheduler returns a scheduler for pebble.Options.
 func NewScheduler() *Scheduler {
-	s := &Scheduler{ConcurrencyLimitScheduler: pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()}
+	s := &Scheduler{ConcurrencyLimitScheduler: pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest(), closing: wait.NewLock()}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -86,7 +90,10 @@ func (s *Scheduler) Release(snap *pebble.Snapshot) {
 	s.released = append(s.released, snap)
 }
 
+// closeReleased also waits for the snapshots that another goroutine is closing.
 func (s *Scheduler) closeReleased() {
+	s.closing.Lock()
+	defer s.closing.Unlock()
 	s.mu.Lock()
 	released := s.released
 	s.released = nil

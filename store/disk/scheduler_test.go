@@ -1,10 +1,13 @@
 package disk
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -56,4 +59,37 @@ func TestCompactWorksInSteps(t *testing.T) {
 	if m := db.Metrics(); m.Levels[6].TablesCount != m.Total().TablesCount {
 		t.Errorf("some tables were not compacted:\n%s", m)
 	}
+}
+
+// slowClose is a snapshot whose goroutine has to wait for a processor.
+type slowClose struct{ *pebble.Snapshot }
+
+func (s slowClose) Close() error {
+	time.Sleep(time.Second)
+	return s.Snapshot.Close()
+}
+
+func TestCompactAwaitsReleasedSnapshots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewScheduler()
+		opts := &pebble.Options{FS: vfs.NewMem(), DisableWAL: true, DisableAutomaticCompactions: true}
+		opts.Experimental.CompactionScheduler = s
+		db, err := pebble.Open("", opts)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer db.Close()
+		s.Start(db)
+		defer s.Stop()
+
+		key := []byte("k")
+		err = errors.Join(db.Set(key, nil, pebble.NoSync), db.Flush())
+		s.released = append(s.released, slowClose{db.NewSnapshot()})
+		s.tasks.Go(s.closeReleased)
+		synctest.Wait()
+		err = errors.Join(err, db.Delete(key, pebble.NoSync), db.Flush(), s.Compact(t.Context(), []byte{0}, []byte{0xff}))
+		if n := db.Metrics().Total().TablesCount; n > 0 || err != nil {
+			t.Errorf("%d tables are left of a deleted key: %v", n, err)
+		}
+	})
 }
