@@ -291,12 +291,8 @@ const leaseLooks = 64
 // leaseAnswers returns the result of mayLease for each use of a lease. It reads the leases
 // concurrently, because each read takes a round trip to the leader.
 func (a *authorized) leaseAnswers(ctx context.Context, writes []session.RemoteWrite) map[leaseUse]error {
-	if len(writes) == 1 { // on the caller's goroutine, where an interceptor can recover from a panic of Authorize
-		if uses := leaseUses(&writes[0]); len(uses) == 1 {
-			return map[leaseUse]error{uses[0]: a.mayLease(ctx, uses[0].op, uses[0].id)}
-		}
-	}
-	var mu sync.Mutex // guards answers
+	var mu sync.Mutex // guards answers and panicked
+	var panicked any
 	answers := map[leaseUse]error{}
 	seen := map[leaseUse]bool{}
 	var wg sync.WaitGroup
@@ -309,15 +305,23 @@ func (a *authorized) leaseAnswers(ctx context.Context, writes []session.RemoteWr
 			seen[use] = true
 			room <- struct{}{}
 			wg.Go(func() {
-				err := a.mayLease(ctx, use.op, use.id)
-				mu.Lock()
-				answers[use] = err
-				mu.Unlock()
-				<-room
+				var err error
+				defer func() {
+					mu.Lock()
+					defer mu.Unlock()
+					if p := recover(); p != nil {
+						panicked = p
+					}
+					answers[use] = err
+					<-room
+				}()
+				err = a.mayLease(ctx, use.op, use.id)
 			})
 		}
 	}
-	wg.Wait()
+	if wg.Wait(); panicked != nil {
+		panic(panicked) // on the handler's goroutine, where the application's interceptor can recover
+	}
 	return answers
 }
 

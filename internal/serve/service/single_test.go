@@ -10,6 +10,8 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
 )
@@ -57,10 +59,15 @@ func TestPanicOfAuthorizeReachesTheHandler(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() {
-		if recover() == nil {
-			t.Error("Authorize was not asked")
-		}
-	}()
-	(&leaseServer{b: b}).Revoke(t.Context(), &replkvv1.RevokeRequest{Id: 7})
+	revoke := func(id kv.LeaseID) session.RemoteWrite { return session.RemoteWrite{Kind: command.Revoke, Lease: id} }
+	for _, batch := range []*session.RemoteBatch{{Writes: []session.RemoteWrite{revoke(7)}}, {Seq: 1, Writes: []session.RemoteWrite{revoke(7), revoke(8)}}} {
+		func() {
+			defer func() {
+				if got := recover(); got != "a bug" {
+					t.Errorf("with %d writes, the handler has recovered %v", len(batch.Writes), got)
+				}
+			}()
+			b.Write(t.Context(), batch)
+		}()
+	}
 }
