@@ -30,9 +30,9 @@ func TestBareJoinerGivesWay(t *testing.T) {
 	}
 }
 
-func TestLeaderEndsTheWaitOfBareJoiner(t *testing.T) {
+func TestLeaderEndsTheWaitToGiveUp(t *testing.T) {
 	m := &Member{Settings: Settings{ID: "a", Restores: true}, Facts: Facts{Now: time.Now(), Cluster: [16]byte{1}, Bare: true, Leader: "b"}}
-	if _, notes := Next(m, Notes{bare: m.Now.Add(-time.Second), greeted: true}, &Answers{}); !notes.bare.IsZero() {
+	if _, notes := Next(m, Notes{bare: m.Now, alone: m.Now, greeted: true}, &Answers{}); !notes.bare.IsZero() || !notes.alone.IsZero() {
 		t.Error("the next outage would continue the earlier one")
 	}
 }

@@ -92,7 +92,7 @@ func Next(m *Member, n Notes, a *Answers) (Step, Notes) {
 	r := &round{m, n, a}
 	since(&r.notes.leaderless, m.Leader == "", m.Now)
 	if m.Leader != "" { // a member at rest does not ask whether its cluster is gone
-		r.notes.bare = time.Time{}
+		r.notes.bare, r.notes.alone = time.Time{}, time.Time{}
 	}
 	step := r.next()
 	return step, r.notes
