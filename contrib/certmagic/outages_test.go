@@ -19,6 +19,9 @@ type troubled struct {
 	lag    time.Duration // of a linearizable read, and until the copy has a write
 	silent atomic.Bool   // no read is answered
 
+	losesOrders atomic.Bool  // the transaction that saves an order fails
+	stuck       atomic.Int64 // if not 0, the copy has this revision for one more read
+
 	mu     sync.Mutex
 	writes []write
 }
@@ -29,6 +32,9 @@ type write struct {
 }
 
 func (s *troubled) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
+	if s.losesOrders.Load() && len(t.Then) == 3 {
+		return kv.TxnResult{}, kv.ErrNoLeader
+	}
 	res, err := s.Store.Txn(ctx, t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,6 +59,9 @@ func (s *troubled) await(ctx context.Context, o kv.ReadOptions) (kv.Revision, er
 			}
 		}
 		return 0, nil
+	}
+	if rev := s.stuck.Swap(0); rev > 0 {
+		return kv.Revision(rev), nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,12 +111,19 @@ func (s *troubled) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) 
 	return s.Store.Scan(ctx, r, opts...)
 }
 
+// onTroubled returns the Storage of a member whose linearizable reads take lag.
+func onTroubled(c *servers, lag time.Duration) (*replkvcertmagic.Storage, *troubled) {
+	store := &troubled{Store: c.DB(0), lag: lag}
+	return replkvcertmagic.New(replkv.SubStore(store, "caddy/")), store
+}
+
 // onSlowMember returns the Storage of a member whose disk is slow.
 func onSlowMember(t *testing.T, c *servers, lag time.Duration) *replkvcertmagic.Storage {
 	_, err := c.DB(0).Set(t.Context(), "first", nil) // so that each write has a revision before it
 	check(t, err)
 	t.Cleanup(func() { time.Sleep(2 * lag) }) // for a probe in the background
-	return replkvcertmagic.New(replkv.SubStore(&troubled{Store: c.DB(0), lag: lag}, "caddy/"))
+	s, _ := onTroubled(c, lag)
+	return s
 }
 
 // outage is a way in which a Storage loses its store.

@@ -24,12 +24,12 @@ type need struct {
 }
 
 // value returns a file's value, or kv.ErrNotFound. It brings memory as far up to date as the store allows in time, and answers from there.
-func (s *Storage) value(ctx context.Context, name string, n need) (value []byte, err error) {
+func (s *Storage) value(ctx context.Context, name string, n need) ([]byte, error) {
 	if value := s.locks.heldBack(name); value != nil {
 		return value, nil
 	}
 	current := func(ctx context.Context) error { return s.fetch(ctx, name, &s.quorum) }
-	err = repeat(ctx, func(ctx context.Context) error {
+	err := repeat(ctx, func(ctx context.Context) error {
 		held, least := s.locks.cover(ctx, name)
 		if held {
 			return s.whileHeld(ctx, name, func(ctx context.Context) error {
@@ -70,10 +70,10 @@ func (s *Storage) value(ctx context.Context, name string, n need) (value []byte,
 	if err != nil {
 		return nil, err
 	}
-	if value = s.memory.get(name).value; value == nil {
-		return nil, kv.ErrNotFound
+	if value := s.memory.get(name).value; value != nil {
+		return value, nil
 	}
-	return value, nil
+	return nil, kv.ErrNotFound
 }
 
 // whileHeld is an attempt that ends, with a temporary error, once no lock covers the name.

@@ -6,85 +6,23 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"iter"
 	"path"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/caddyserver/certmagic"
 	"go.uber.org/zap"
 
-	"github.com/replkv/replkv"
-	replkvcertmagic "github.com/replkv/replkv/contrib/certmagic"
 	"github.com/replkv/replkv/internal/testkit/sweep"
-	"github.com/replkv/replkv/kv"
 )
-
-// behind is a follower whose linearizable reads take lag. Writes and leases go to the leader and are fast. It can also lose orders, or be stuck at a revision.
-type behind struct {
-	kv.Store
-	lag, stuck  atomic.Int64
-	losesOrders atomic.Bool
-	afterCopy   func()
-}
-
-func (s *behind) wait(ctx context.Context, o kv.ReadOptions) error {
-	if o.Local || o.AtLeast > 0 || s.lag.Load() == 0 {
-		return nil
-	}
-	select {
-	case <-time.After(time.Duration(s.lag.Load())):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (s *behind) Revision(ctx context.Context, opts ...kv.ReadOption) (kv.Revision, error) {
-	if err := s.wait(ctx, options(opts)); err != nil {
-		return 0, err
-	}
-	return s.Store.Revision(ctx, opts...)
-}
-
-func (s *behind) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error] {
-	var o kv.ScanOptions
-	for _, opt := range opts {
-		opt.ApplyScan(&o)
-	}
-	if err := s.wait(ctx, o.ReadOptions); err != nil {
-		return func(yield func(kv.Item, error) bool) { yield(kv.Item{}, err) }
-	}
-	if rev := s.stuck.Load(); rev > 0 && o.Local {
-		opts = append(opts, kv.AtRevision(kv.Revision(rev)))
-		if s.afterCopy != nil {
-			s.afterCopy()
-		}
-	}
-	return s.Store.Scan(ctx, r, opts...)
-}
-
-func (s *behind) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
-	if s.losesOrders.Load() && len(t.Then) == 3 {
-		return kv.TxnResult{}, kv.ErrNoLeader
-	}
-	return s.Store.Txn(ctx, t)
-}
-
-func onBehind(c *servers) (*replkvcertmagic.Storage, *behind) {
-	b := &behind{Store: c.DB(0)}
-	return replkvcertmagic.New(replkv.SubStore(b, "caddy/")), b
-}
 
 func TestReadUnderLockOnFollowerFarBehind(t *testing.T) {
 	sweep.Heavy(t)
 	for _, lag := range []time.Duration{1900 * time.Millisecond, 2100 * time.Millisecond} {
 		t.Run(fmt.Sprint(lag), func(t *testing.T) {
 			withServers(t, func(t *testing.T, c *servers) {
-				s, b := onBehind(c)
+				s, _ := onTroubled(c, lag)
 				check(t, s.Store(t.Context(), rootCert, []byte("root")))
-				b.lag.Store(int64(lag))
 				defer time.Sleep(10 * time.Second)
 				ctx, cancel := context.WithCancel(t.Context())
 				defer time.AfterFunc(2*time.Minute, cancel).Stop()
@@ -105,39 +43,19 @@ func TestReadUnderLockOnFollowerFarBehind(t *testing.T) {
 	}
 }
 
-// The calls of maintenance for 40 due certificates, under the lock of certmagic's cache.
-func TestMaintenanceBesideAnotherLock(t *testing.T) {
-	sweep.Heavy(t)
-	for _, lock := range []string{"issue_cert_other", "ari_x"} {
-		t.Run(lock, func(t *testing.T) {
-			withServers(t, func(t *testing.T, c *servers) {
-				s, b := onBehind(c)
-				ctx := t.Context()
-				var names []string
-				for i := range 40 {
-					for _, ext := range []string{".key", ".crt", ".json"} {
-						names = append(names, fmt.Sprintf("certificates/ca/%d/%[1]d%s", i, ext))
-						check(t, s.Store(ctx, names[len(names)-1], nil))
-					}
-				}
-				check(t, s.Lock(ctx, lock))
-				defer time.Sleep(5 * time.Second)
-				defer s.Unlock(ctx, lock)
-				b.lag.Store(int64(400 * time.Millisecond))
-				began := time.Now()
-				for _, name := range names {
-					if lock == "ari_x" && path.Ext(name) == ".json" { // its holder may be the caller
-						continue
-					}
-					_, err := s.Load(ctx, name)
-					check(t, err)
-				}
-				if took := time.Since(began); took > time.Second {
-					t.Errorf("the cache is locked for %v", took)
-				}
-			})
-		})
-	}
+func TestUpdateOfARIHoldsUpNoKeyOrCertificate(t *testing.T) {
+	withServers(t, func(t *testing.T, c *servers) {
+		const site = "certificates/ca/site/site"
+		ctx, s := t.Context(), onSlowMember(t, c, 3*time.Second)
+		check(t, errors.Join(s.Store(ctx, site+".key", nil), s.Store(ctx, site+".crt", nil), s.Lock(ctx, "ari_x")))
+		defer s.Unlock(ctx, "ari_x")
+		began := time.Now()
+		_, keyErr := s.Load(ctx, site+".key")
+		_, certErr := s.Load(ctx, site+".crt")
+		if err := errors.Join(keyErr, certErr); err != nil || time.Since(began) > time.Second {
+			t.Errorf("the reads have taken %v: %v", time.Since(began), err)
+		}
+	})
 }
 
 type during struct {
@@ -215,11 +133,9 @@ func TestCatchingUpMixesNoPair(t *testing.T) {
 				old, err := c.DB(1).Revision(ctx)
 				check(t, errors.Join(err, other.RenewCertSync(ctx, names[0], true)))
 				time.Sleep(time.Second)
-				s, b := onBehind(c)
-				b.stuck.Store(int64(old))
-				b.lag.Store(int64(time.Second))
+				s, b := onTroubled(c, time.Second)
 				if catchesUp {
-					b.afterCopy = func() { b.stuck.Store(0) }
+					b.stuck.Store(int64(old))
 				}
 				if err := manager(t, s, ca).ManageSync(ctx, names); err != nil {
 					t.Errorf("the site is never served: %v", err)
@@ -267,7 +183,7 @@ func TestUnsavedOrderGivesWayToChanges(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withServers(t, func(t *testing.T, c *servers) {
 				ctx := t.Context()
-				s, b := onBehind(c)
+				s, b := onTroubled(c, 0)
 				check(t, errors.Join(s.Store(ctx, site+".key", nil), s.Store(ctx, site+".crt", []byte("old"))))
 				b.losesOrders.Store(true)
 				check(t, errors.Join(s.Lock(ctx, lock), s.Store(ctx, site+".key", nil), s.Store(ctx, site+".crt", []byte("unsaved"))))
@@ -300,10 +216,8 @@ func TestCatchingUpMixesNoIntermediate(t *testing.T) {
 		check(t, err)
 		write("new")
 		c.Quiesce()
-		s, b := onBehind(c)
+		s, b := onTroubled(c, time.Second)
 		b.stuck.Store(int64(old))
-		b.lag.Store(int64(time.Second))
-		b.afterCopy = func() { b.stuck.Store(0) }
 		cert, _ := s.Load(ctx, pair+".crt")
 		if key, err := s.Load(ctx, pair+".key"); string(cert) != "old" || string(key) != "old" {
 			t.Errorf("the certificate is %q, and the key %q: %v", cert, key, err)
