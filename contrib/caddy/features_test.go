@@ -13,6 +13,7 @@ import (
 	"filippo.io/age"
 	"github.com/caddyserver/caddy/v2"
 
+	replkvcertmagic "github.com/replkv/replkv/contrib/certmagic"
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
@@ -24,7 +25,32 @@ func sole(t *testing.T) string {
 	return fmt.Sprintf("peers a=%s\nvoters 1\nsecret %s\n", addr, testSecret)
 }
 
+func TestOnlyTheImportGetsAnotherStorage(t *testing.T) {
+	m, err := provision(t, sole(t))
+	check(t, err)
+	for line, ordinary := range map[string]bool{
+		"caddy run --config import":             true,
+		"caddy storage export --output -":       true,
+		"caddy storage import --input -":        false,
+		"caddy storage --config own import -i-": false,
+	} {
+		runAs(t, line)
+		s, err := m.CertMagicStorage()
+		if _, ok := s.(*replkvcertmagic.Storage); ok != ordinary || err != nil {
+			t.Errorf("%s: got %T, %v", line, s, err)
+		}
+	}
+}
+
+// runAs sets the command line until the test ends.
+func runAs(t *testing.T, line string) {
+	args := os.Args
+	t.Cleanup(func() { os.Args = args })
+	os.Args = strings.Fields(line)
+}
+
 func TestImportSkipsTheMembersDirectory(t *testing.T) {
+	runAs(t, "caddy storage import")
 	for _, dir := range []string{"own", ".", ".."} {
 		lines := sole(t)
 		m, err := provision(t, lines+fmt.Sprintf("dir %q", filepath.Join(caddy.AppDataDir(), dir)))

@@ -3,6 +3,7 @@ package replkvcaddy
 import (
 	"context"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -11,12 +12,18 @@ import (
 	replkvcertmagic "github.com/replkv/replkv/contrib/certmagic"
 )
 
-// importing is the storage that Caddy gets. A member's directory lies among Caddy's files by default, so an export of those files includes it.
+// importing is the storage of "caddy storage import". A member's directory lies among Caddy's files by default, so an export of those files includes it.
 // Its files are too large for the store, and are no use there.
 type importing struct {
 	*replkvcertmagic.Storage
 	ownDir string // as a name in Caddy's files. For a directory outside of them, it matches no name
 	notice sync.Once
+}
+
+// isImport reports whether a command line is that of the import. Caddy does not tell a storage what it is for.
+func isImport(args []string) bool {
+	i := slices.Index(args, "storage")
+	return i > 0 && slices.Contains(args[i:], "import")
 }
 
 func newImporting(c *cluster) *importing {
@@ -25,11 +32,9 @@ func newImporting(c *cluster) *importing {
 	return &importing{Storage: c.storage, ownDir: filepath.ToSlash(own)}
 }
 
-// Store differs only while no configuration is running, as in "caddy storage import", which stops at the first error.
+// Store lets the import go on, which stops at the first error.
 func (s *importing) Store(ctx context.Context, name string, content []byte) error {
-	within := func(dir string) bool {
-		return dir != "" && strings.HasPrefix(name, dir+"/") && caddy.ActiveContext().Context == nil
-	}
+	within := func(dir string) bool { return dir != "" && strings.HasPrefix(name, dir+"/") }
 	if within(defaultDir) || within(s.ownDir) {
 		s.notice.Do(func() { logger.Info("the import skips the directory of a member", "file", name) })
 		return nil

@@ -14,6 +14,7 @@ package replkvcaddy
 import (
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/caddyserver/caddy/v2"
@@ -119,5 +120,8 @@ func (m *Module) CertMagicStorage() (certmagic.Storage, error) {
 	if m.cluster == nil {
 		return nil, errors.New("the storage replkv is not provisioned")
 	}
-	return newImporting(m.cluster), nil
+	if isImport(os.Args) {
+		return newImporting(m.cluster), nil
+	}
+	return m.cluster.storage, nil
 }
