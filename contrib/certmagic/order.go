@@ -80,7 +80,7 @@ func (s *Storage) save(ctx context.Context, name string, order draft) error {
 		if entry := s.locks.ofSite(name); entry != nil {
 			entry.unsaved = order
 			if temporary(err) || ctx.Err() != nil {
-				s.issued.Store(path.Dir(name), &issuedOrder{maps.Clone(order), kv.Unchanged(kv.Prefix(files+sibling(name, ".")), max(entry.least-1, 1))})
+				s.issued.Store(path.Dir(name), &issuedOrder{maps.Clone(order), s.pairUntouched(name, max(entry.least-1, 1))})
 			}
 		}
 	}
@@ -90,9 +90,21 @@ func (s *Storage) save(ctx context.Context, name string, order draft) error {
 // issuedOrder is an order that an outage has kept from being saved. The authority limits how many certificates it issues.
 type issuedOrder struct {
 	files draft
-	// untouched holds if none of them was written or deleted since the order's lock was taken. Otherwise, the order may have been
-	// replaced or revoked, or its key may be compromised.
-	untouched kv.Compare
+	// untouched holds if neither the key nor the certificate was written or deleted since the order's lock was taken. Otherwise, the
+	// order may have been replaced or revoked, or its key may be compromised.
+	untouched []kv.Compare
+}
+
+// pairUntouched returns conditions that hold only if the key and the certificate beside a file are as they were at rev.
+func (s *Storage) pairUntouched(name string, rev kv.Revision) (guards []kv.Compare) {
+	for _, file := range []string{sibling(name, ".key"), sibling(name, ".crt")} {
+		if key := files + file; s.memory.get(file).value != nil {
+			guards = append(guards, kv.Exists(key), kv.Compare{Range: kv.Key(key), Target: kv.TargetModRevision, Is: kv.Less, Number: int64(rev) + 1})
+		} else { // only the history shows whether the file came and went
+			guards = append(guards, kv.Unchanged(kv.Key(key), rev))
+		}
+	}
+	return guards
 }
 
 // saveIssued writes such an order before the holder of the site's lock reads a file, and would order again.
@@ -102,8 +114,12 @@ func (s *Storage) saveIssued(ctx context.Context, name string) error {
 	if order == nil || !s.locks.holdsSite(name) {
 		return nil
 	}
-	if _, err := s.commit(ctx, kv.Txn{If: []kv.Compare{order.untouched}}, order.files); temporary(err) || err != nil && ctx.Err() != nil {
+	res, err := s.commit(ctx, kv.Txn{If: order.untouched}, order.files)
+	if temporary(err) || err != nil && ctx.Err() != nil {
 		return err
+	}
+	if err == nil && !res.Succeeded {
+		s.warn("a certificate from before an outage is not saved, because the site's files may have changed since", "file", name)
 	}
 	s.issued.CompareAndDelete(path.Dir(name), order) // another error would only recur
 	return nil

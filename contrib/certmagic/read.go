@@ -30,6 +30,9 @@ func (s *Storage) value(ctx context.Context, name string, n need) ([]byte, error
 	}
 	current := func(ctx context.Context) error { return s.fetch(ctx, name, &s.quorum) }
 	err := repeat(ctx, func(ctx context.Context) error {
+		if authorityLock(name) != "" && s.completesOldPair(name) { // another caller may have taken a lock since the first file
+			return nil
+		}
 		held, least := s.locks.cover(ctx, name)
 		if held {
 			return s.whileHeld(ctx, name, func(ctx context.Context) error {

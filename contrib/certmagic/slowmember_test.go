@@ -173,7 +173,8 @@ func TestUnsavedOrderGivesWayToChanges(t *testing.T) {
 		change func(context.Context, certmagic.Storage) error
 		want   string
 	}{
-		"none": {func(context.Context, certmagic.Storage) error { return nil }, "unsaved"},
+		"none":         {func(context.Context, certmagic.Storage) error { return nil }, "unsaved"},
+		"new metadata": {func(ctx context.Context, s certmagic.Storage) error { return s.Store(ctx, site+".json", nil) }, "unsaved"},
 		"a later order": {func(ctx context.Context, s certmagic.Storage) error {
 			return s.Store(ctx, site+".crt", []byte("later"))
 		}, "later"},
@@ -195,6 +196,8 @@ func TestUnsavedOrderGivesWayToChanges(t *testing.T) {
 				b.losesOrders.Store(false)
 				check(t, errors.Join(s.Unlock(ctx, lock), test.change(ctx, c.at[1]), s.Lock(ctx, lock)))
 				defer s.Unlock(ctx, lock)
+				newest, err := c.DB(0).Revision(ctx)
+				check(t, errors.Join(err, c.DB(0).Compact(ctx, newest))) // as after a long outage
 				if got, err := s.Load(ctx, site+".crt"); string(got) != test.want {
 					t.Errorf("got %q, %v, want %q", got, err, test.want)
 				}
@@ -218,6 +221,8 @@ func TestCatchingUpMixesNoIntermediate(t *testing.T) {
 		c.Quiesce()
 		s, b := onTroubled(c, time.Second)
 		b.stuck.Store(int64(old))
+		time.AfterFunc(100*time.Millisecond, func() { check(t, s.Lock(ctx, "issue_cert_other")) }) // while the first Load waits
+		defer s.Unlock(ctx, "issue_cert_other")
 		cert, _ := s.Load(ctx, pair+".crt")
 		if key, err := s.Load(ctx, pair+".key"); string(cert) != "old" || string(key) != "old" {
 			t.Errorf("the certificate is %q, and the key %q: %v", cert, key, err)
