@@ -51,7 +51,14 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 		w.counts.remove(w.conn, len(w.watches))
 		clear(w.watches)
 	}()
+	panicked := make(chan any, 1)
 	go func() { // ends when Watch returns, because Recv then fails
+		defer func() {
+			if p := recover(); p != nil {
+				panicked <- p
+				cancel(nil)
+			}
+		}()
 		for {
 			r, err := stream.Recv()
 			if errors.Is(err, io.EOF) { // like etcd, keep sending, because the JSON gateway relies on it
@@ -66,7 +73,9 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 			}
 		}
 	}()
-	cancel(w.loop.Run(ctx))
+	if cancel(w.loop.Run(ctx)); len(panicked) > 0 {
+		panic(<-panicked) // on the handler's goroutine, where the application's interceptor can recover
+	}
 	err := grpcError(stream.Context(), context.Cause(ctx))
 	if status.Code(err) == codes.Canceled {
 		return rpctypes.ErrGRPCWatchCanceled

@@ -305,7 +305,7 @@ func (a *authorized) leaseAnswers(ctx context.Context, writes []session.RemoteWr
 			seen[use] = true
 			room <- struct{}{}
 			wg.Go(func() {
-				var err error
+				err := kv.ErrPermissionDenied // unless mayLease returns
 				defer func() {
 					mu.Lock()
 					defer mu.Unlock()
