@@ -39,42 +39,46 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	w := &watchStream{watchServer: s, ctx: ctx, conn: connectionOf(ctx), loop: s.db.NewWatchLoop(), watches: map[int64]*watch{}}
 	w.send = func(r *pb.WatchResponse) error {
-		if ctx.Err() != nil { // Watch may have returned already
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		return stream.Send(r)
 	}
+	var delivering sync.WaitGroup
 	defer func() {
 		cancel(nil)
-		w.mu.Lock() // handle may be sending
+		delivering.Wait()
+		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.counts.remove(w.conn, len(w.watches))
 		clear(w.watches)
 	}()
-	panicked := make(chan any, 1)
+	delivering.Go(func() { cancel(w.loop.Run(ctx)) })
+	requests := make(chan *pb.WatchRequest)
 	go func() { // ends when Watch returns, because Recv then fails
-		defer func() {
-			if p := recover(); p != nil {
-				panicked <- p
-				cancel(nil)
-			}
-		}()
 		for {
 			r, err := stream.Recv()
-			if errors.Is(err, io.EOF) { // like etcd, keep sending, because the JSON gateway relies on it
+			if err != nil {
+				if !errors.Is(err, io.EOF) { // like etcd, keep sending, because the JSON gateway relies on it
+					cancel(err)
+				}
 				return
 			}
-			if err == nil {
-				err = w.handle(r)
-			}
-			if err != nil {
-				cancel(err)
+			select {
+			case requests <- r:
+			case <-ctx.Done():
 				return
 			}
 		}
 	}()
-	if cancel(w.loop.Run(ctx)); len(panicked) > 0 {
-		panic(<-panicked) // on the handler's goroutine, where the application's interceptor can recover
+	for ctx.Err() == nil { // Authorize runs on this goroutine, where an interceptor can recover from its panic
+		select {
+		case r := <-requests:
+			if err := w.handle(r); err != nil {
+				cancel(err)
+			}
+		case <-ctx.Done():
+		}
 	}
 	err := grpcError(stream.Context(), context.Cause(ctx))
 	if status.Code(err) == codes.Canceled {

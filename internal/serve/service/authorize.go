@@ -183,15 +183,24 @@ func (a *authorized) mayLease(ctx context.Context, op string, id kv.LeaseID) err
 	if a.trusted(ctx) {
 		return nil
 	}
+	keys, err := a.leaseKeys(ctx, op, id)
+	if err != nil {
+		return err
+	}
+	return a.may(ctx, kv.AccessWrite, op, keys...)
+}
+
+// leaseKeys returns what mayLease asks about.
+func (a *authorized) leaseKeys(ctx context.Context, op string, id kv.LeaseID) ([]kv.Range, error) {
 	// Keys with a TTL got IDs that anybody can guess below format 4, and an import grants them again. It could attach a key between this check and the end of the lease.
 	if op == "Revoke" && id&verbs.DrawnBit == 0 && a.confined(ctx) {
-		return denied(ctx, a.log, kv.Access{Kind: kv.AccessWrite, Op: op}, errors.New("a credential can only end a lease whose ID has bit 19 set, like those that Grant draws; delete its keys instead"))
+		return nil, denied(ctx, a.log, kv.Access{Kind: kv.AccessWrite, Op: op}, errors.New("a credential can only end a lease whose ID has bit 19 set, like those that Grant draws; delete its keys instead"))
 	}
 	info, err := a.b.TimeToLive(ctx, id, kv.WithKeys())
 	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) { // the lease may be created by an earlier operation in the same batch
-		return err
+		return nil, err
 	}
-	return a.may(ctx, kv.AccessWrite, op, keyRanges(info.Keys)...)
+	return keyRanges(info.Keys), nil
 }
 
 func keyRanges(keys []string) []kv.Range {
@@ -288,39 +297,33 @@ type leaseUse struct {
 // leaseLooks limits how many leases are read concurrently. Each may have 16 MiB of keys.
 const leaseLooks = 64
 
-// leaseAnswers returns the result of mayLease for each use of a lease. It reads the leases
-// concurrently, because each read takes a round trip to the leader.
+// leaseAnswers is mayLease for each use of a lease. It reads the leases concurrently, because each read takes a round trip
+// to the leader. It asks the application on the handler's goroutine, where an interceptor can recover from a panic.
 func (a *authorized) leaseAnswers(ctx context.Context, writes []session.RemoteWrite) map[leaseUse]error {
-	var mu sync.Mutex // guards answers and panicked
-	var panicked any
+	var uses []leaseUse
 	answers := map[leaseUse]error{}
-	seen := map[leaseUse]bool{}
-	var wg sync.WaitGroup
-	room := make(chan struct{}, leaseLooks)
 	for i := range writes {
 		for _, use := range leaseUses(&writes[i]) {
-			if seen[use] {
-				continue
+			if _, seen := answers[use]; !seen {
+				answers[use], uses = nil, append(uses, use)
 			}
-			seen[use] = true
-			room <- struct{}{}
-			wg.Go(func() {
-				err := kv.ErrPermissionDenied // unless mayLease returns
-				defer func() {
-					mu.Lock()
-					defer mu.Unlock()
-					if p := recover(); p != nil {
-						panicked = p
-					}
-					answers[use] = err
-					<-room
-				}()
-				err = a.mayLease(ctx, use.op, use.id)
-			})
 		}
 	}
-	if wg.Wait(); panicked != nil {
-		panic(panicked) // on the handler's goroutine, where the application's interceptor can recover
+	if len(uses) == 0 || a.trusted(ctx) {
+		return nil
+	}
+	for some := range slices.Chunk(uses, leaseLooks) {
+		keys, errs := make([][]kv.Range, len(some)), make([]error, len(some))
+		var reads sync.WaitGroup
+		for i, use := range some {
+			reads.Go(func() { keys[i], errs[i] = a.leaseKeys(ctx, use.op, use.id) })
+		}
+		reads.Wait()
+		for i, use := range some {
+			if answers[use] = errs[i]; errs[i] == nil {
+				answers[use] = a.may(ctx, kv.AccessWrite, use.op, keys[i]...)
+			}
+		}
 	}
 	return answers
 }

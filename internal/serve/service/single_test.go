@@ -3,7 +3,6 @@ package service
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"slices"
 	"testing"
 
@@ -53,17 +52,6 @@ func TestSingleWritesAsk(t *testing.T) {
 	want("Txn write 1")(keys.Txn(ctx, &replkvv1.TxnRequest{Then: []*replkvv1.Operation{{Operation: &replkvv1.Operation_Put{Put: &replkvv1.PutOperation{Key: k}}}}}))
 	want("Set write 1")(text.Set(ctx, &replkvv1.TextSetRequest{Key: "k"}))
 	want("Delete write 1")(text.Delete(ctx, &replkvv1.TextDeleteRequest{Key: "k"}))
-}
-
-func TestAuthorizeWithoutAnAnswerRefuses(t *testing.T) {
-	b, err := prepare(grpc.NewServer(), kvtest.NewFake(), Options{Authorize: func(context.Context, kv.Access) error { runtime.Goexit(); return nil }}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	batch := &session.RemoteBatch{Writes: []session.RemoteWrite{{Kind: command.Revoke, Lease: 7}}}
-	if b.Write(t.Context(), batch); batch.Writes[0].Refused == nil {
-		t.Error("the revocation was passed on")
-	}
 }
 
 func TestPanicOfAuthorizeReachesTheHandler(t *testing.T) {
