@@ -29,6 +29,7 @@ type Options struct {
 	// Authorize allows or refuses each call, like replkv.Authorize. Access.Op is the name of etcd's
 	// method. By default, every call is allowed. A call that involves no keys, such as Status or
 	// Authenticate, has no Ranges. Locks and elections appear as the calls that they are made of.
+	// It must not panic: Watch and Observe call it on goroutines that no interceptor covers.
 	Authorize func(ctx context.Context, a replkv.Access) error
 	// ClientCertAuth makes the common name of a verified client certificate the caller's user, like
 	// etcd's --client-cert-auth. Set it only if every authority that your server trusts may name users:

@@ -39,47 +39,34 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	w := &watchStream{watchServer: s, ctx: ctx, conn: connectionOf(ctx), loop: s.db.NewWatchLoop(), watches: map[int64]*watch{}}
 	w.send = func(r *pb.WatchResponse) error {
-		if ctx.Err() != nil {
+		if ctx.Err() != nil { // Watch may have returned already
 			return context.Cause(ctx)
 		}
 		return stream.Send(r)
 	}
-	var delivering sync.WaitGroup
 	defer func() {
 		cancel(nil)
-		delivering.Wait()
-		w.mu.Lock()
+		w.mu.Lock() // handle may be sending
 		defer w.mu.Unlock()
 		w.counts.remove(w.conn, len(w.watches))
 		clear(w.watches)
 	}()
-	delivering.Go(func() { cancel(w.loop.Run(ctx)) })
-	requests := make(chan *pb.WatchRequest)
 	go func() { // ends when Watch returns, because Recv then fails
 		for {
 			r, err := stream.Recv()
-			if err != nil {
-				if !errors.Is(err, io.EOF) { // like etcd, keep sending, because the JSON gateway relies on it
-					cancel(err)
-				}
+			if errors.Is(err, io.EOF) { // like etcd, keep sending, because the JSON gateway relies on it
 				return
 			}
-			select {
-			case requests <- r:
-			case <-ctx.Done():
+			if err == nil {
+				err = w.handle(r)
+			}
+			if err != nil {
+				cancel(err)
 				return
 			}
 		}
 	}()
-	for ctx.Err() == nil { // Authorize runs on this goroutine, where an interceptor can recover from its panic
-		select {
-		case r := <-requests:
-			if err := w.handle(r); err != nil {
-				cancel(err)
-			}
-		case <-ctx.Done():
-		}
-	}
+	cancel(w.loop.Run(ctx))
 	err := grpcError(stream.Context(), context.Cause(ctx))
 	if status.Code(err) == codes.Canceled {
 		return rpctypes.ErrGRPCWatchCanceled

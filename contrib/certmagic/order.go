@@ -119,7 +119,7 @@ func (s *Storage) saveIssued(ctx context.Context, name string) error {
 		return err
 	}
 	if err == nil && !res.Succeeded {
-		s.warn("a certificate from before an outage is not saved, because the site's files may have changed since", "file", name)
+		s.warn("a certificate from before an outage is not written again, because the site's files may have changed since", "file", name)
 	}
 	s.issued.CompareAndDelete(path.Dir(name), order) // another error would only recur
 	return nil

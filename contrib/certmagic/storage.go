@@ -11,7 +11,8 @@
 // then also answer with [fs.ErrNotExist], because certmagic gives up on any other error. Other reads answer only with a file that exists,
 // because Caddy would overwrite its root after a false miss. Most other calls wait until the quorum is back or their context is done.
 //
-// The reads of a caller that holds a lock are linearizable. So use one Storage for each store in a process.
+// The reads of a caller that holds a lock are linearizable. So use one Storage for each store in a process. The exception is
+// an authority's key, for a second after its certificate was read without the quorum: the two must match.
 package replkvcertmagic
 
 import (
