@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"testing"
 	"time"
@@ -207,6 +208,27 @@ func TestUnsavedOrderGivesWayToChanges(t *testing.T) {
 }
 
 // Caddy does not compare the two files of its intermediate, and loads the certificate first.
+func TestUnsavedFirstOrderGivesWayToARevocation(t *testing.T) {
+	const lock, site = "issue_cert_site", "certificates/ca/site/site"
+	withServers(t, func(t *testing.T, c *servers) {
+		ctx, other := t.Context(), c.at[1]
+		s, b := onTroubled(c, 0)
+		b.losesOrders.Store(true)
+		check(t, errors.Join(s.Lock(ctx, lock), s.Store(ctx, site+".key", nil), s.Store(ctx, site+".crt", []byte("unsaved"))))
+		brief, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		if s.Store(brief, site+".json", nil) == nil {
+			t.Fatal("the order was saved")
+		}
+		b.losesOrders.Store(false)
+		check(t, errors.Join(s.Unlock(ctx, lock), other.Store(ctx, site+".crt", nil), other.Delete(ctx, path.Dir(site)), s.Lock(ctx, lock)))
+		defer s.Unlock(ctx, lock)
+		if got, err := s.Load(ctx, site+".crt"); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("got %q, %v", got, err)
+		}
+	})
+}
+
 func TestCatchingUpMixesNoIntermediate(t *testing.T) {
 	withServers(t, func(t *testing.T, c *servers) {
 		const pair = "pki/authorities/local/intermediate"
