@@ -177,7 +177,7 @@ func (db *DB) Ready(ctx context.Context) error {
 // caughtUp is Ready without the comparison.
 func (db *DB) caughtUp(ctx context.Context) error {
 	for {
-		err := db.await(ctx, "Ready", &kv.ReadOptions{})
+		err := db.readyRead(ctx)
 		if err == nil && db.group.AwaitVoters(ctx) != nil {
 			return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("%v: %w", db.group.Report().Pending, db.node.Ended(ctx, ctx)))
 		}
@@ -191,6 +191,17 @@ func (db *DB) caughtUp(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// readyRead is the linearizable read with which Ready and the probes begin.
+func (db *DB) readyRead(ctx context.Context) error {
+	if err := db.await(ctx, "Ready", &kv.ReadOptions{}); err != nil {
+		return err
+	}
+	if db.group.AwaitFormat(ctx) != nil {
+		return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("the new cluster is still raising its format: %w", db.node.Ended(ctx, ctx)))
+	}
+	return nil
 }
 
 // stop ends all of the DB's calls and goroutines with cause. Only the first call sets the cause.

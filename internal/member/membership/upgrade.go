@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,6 +65,17 @@ func errTooOld(format kv.Format, ids []string) error {
 // Founding reports whether this member has founded an empty cluster that has yet to raise itself.
 func (g *Group) Founding() bool {
 	return g.Format() == command.Format1 && g.cfg.Dir.Identity.Founding()
+}
+
+// AwaitFormat waits until a cluster that was founded from a list has raised its format. All its founders were running a moment
+// ago, and if one is stopped too early, the others stay at format 1. Only the first calls wait, because one may be lost already.
+func (g *Group) AwaitFormat(ctx context.Context) error {
+	for g.cfg.Wait && g.Founding() && time.Since(g.formatAwaited()) < g.allows(timeouts.Raise) {
+		if err := cmp.Or(wait.Pause(ctx, g.cfg.Ctx.Done(), g.takes(timeouts.PollMemory)), context.Cause(g.cfg.Ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // upgrade raises the format once every member has confirmed that it knows the new one.

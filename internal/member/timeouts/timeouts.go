@@ -14,7 +14,7 @@ func (m Multiple) Of(electionTimeout time.Duration) time.Duration {
 
 // How often a member looks again. Each look is cheap, and the pause is short beside what it waits for.
 const (
-	PollMemory  Multiple = 1.0 / 100 // at its own memory, within a change of the members
+	PollMemory  Multiple = 1.0 / 100 // at its own memory, within a change of the members or the format
 	PollWaiting Multiple = 1.0 / 20  // while a call or a campaign waits
 	PollPeer    Multiple = 1.0 / 10  // at a peer that may have just started
 	PollPeers   Multiple = 1.0 / 8   // at all peers, for an upgrade or a handover
