@@ -162,10 +162,12 @@ func (e *stopError) Is(target error) bool { return target == ErrClosed }
 // start much later. If ctx is done while there is no leader, the error matches ErrNoLeader and gives the
 // reason, such as a failed TLS handshake. Config.Logger gets the reason during the wait.
 //
+// With Config.Peers, it also waits for a new cluster to raise its format, for up to two election timeouts (docs/upgrading.md).
+//
 // With Config.Voters, a replica that has just joined also waits until its data has been compared with that of an
 // independent member, for at most 5 minutes (docs/damage.md). It serves calls meanwhile.
 func (db *DB) Ready(ctx context.Context) error {
-	if err := db.caughtUp(ctx); err != nil || !db.group.OnTrial() {
+	if err := db.withFormat(ctx, db.caughtUp); err != nil || !db.group.OnTrial() {
 		return err
 	}
 	if db.group.AwaitTrial(ctx) != nil {
@@ -174,10 +176,10 @@ func (db *DB) Ready(ctx context.Context) error {
 	return db.caughtUp(ctx) // the comparison may have outvoted this member
 }
 
-// caughtUp is Ready without the comparison.
+// caughtUp is Ready without the waits for the format and for the comparison.
 func (db *DB) caughtUp(ctx context.Context) error {
 	for {
-		err := db.readyRead(ctx)
+		err := db.await(ctx, "Ready", &kv.ReadOptions{})
 		if err == nil && db.group.AwaitVoters(ctx) != nil {
 			return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("%v: %w", db.group.Report().Pending, db.node.Ended(ctx, ctx)))
 		}
@@ -193,15 +195,16 @@ func (db *DB) caughtUp(ctx context.Context) error {
 	}
 }
 
-// readyRead is the linearizable read with which Ready and the probes begin.
-func (db *DB) readyRead(ctx context.Context) error {
-	if err := db.await(ctx, "Ready", &kv.ReadOptions{}); err != nil {
+// withFormat calls read. If a new cluster is about to raise its format, it then waits for that, and calls read again,
+// because the quorum may have been lost meanwhile.
+func (db *DB) withFormat(ctx context.Context, read func(context.Context) error) error {
+	if err := read(ctx); err != nil || !db.group.FormatDue() {
 		return err
 	}
 	if db.group.AwaitFormat(ctx) != nil {
-		return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("the new cluster is still raising its format: %w", db.node.Ended(ctx, ctx)))
+		return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("the new cluster waits for all founders to confirm its format: %w", db.node.Ended(ctx, ctx)))
 	}
-	return nil
+	return read(ctx)
 }
 
 // stop ends all of the DB's calls and goroutines with cause. Only the first call sets the cause.

@@ -203,7 +203,9 @@ func (j judged) Facts() *health.Facts {
 	return f
 }
 
-func (j judged) Read(ctx context.Context) error { return j.db.readyRead(ctx) }
+func (j judged) Read(ctx context.Context) error {
+	return j.db.withFormat(ctx, func(ctx context.Context) error { return j.db.await(ctx, "Ready", &kv.ReadOptions{}) })
+}
 
 func (j judged) Admit(ctx context.Context) bool {
 	return (j.db.uploader == nil || !j.db.uploader.Report().Withholds) && j.db.group.Admit(ctx)

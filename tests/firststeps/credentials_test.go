@@ -18,7 +18,7 @@ import (
 func (s *site) client(lifetime time.Duration) *client.Client {
 	a, err := secret.Parse(s.secret)
 	s.must(err)
-	text, err := a.Issue(secret.Rights{Name: "app", Write: []string{""}, Expires: time.Now().Add(lifetime)})
+	text, err := a.Issue(secret.Rights{Name: "app", Write: []string{""}, Status: true, Expires: time.Now().Add(lifetime)})
 	s.must(err)
 	c, err := client.Dial(client.Config{Endpoints: []string{"passthrough:///a:1", "passthrough:///b:1", "passthrough:///c:1"}, Secret: text,
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.net.Dialer("app"))}})

@@ -11,7 +11,7 @@ import (
 )
 
 // found starts three members on a slow network. It returns as soon as one leads, which is before the format has been raised.
-func (s *site) found() (leader, follower *replkv.DB) {
+func (s *site) found() (leader, follower, other *replkv.DB) {
 	var dbs []*replkv.DB
 	ids := []string{"a", "b", "c"}
 	for _, from := range ids {
@@ -25,25 +25,28 @@ func (s *site) found() (leader, follower *replkv.DB) {
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		for i, db := range dbs {
 			if db.Status().Role == "leader" {
-				return db, dbs[(i+1)%len(dbs)]
+				return db, dbs[(i+1)%3], dbs[(i+2)%3]
 			}
 		}
 	}
 	s.Fatal("timed out waiting for a leader")
-	return nil, nil
+	return nil, nil, nil
+}
+
+// readiness has the ways to ask whether a member is ready.
+var readiness = map[string]func(context.Context, *replkv.DB) bool{
+	"Ready": func(ctx context.Context, db *replkv.DB) bool { return db.Ready(ctx) == nil },
+	"readyz": func(ctx context.Context, db *replkv.DB) bool {
+		w := httptest.NewRecorder()
+		db.HealthHandler().ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/readyz", nil))
+		return w.Code == http.StatusOK
+	},
 }
 
 func TestNewClusterMayLoseAMemberOnceItIsReady(t *testing.T) {
-	for name, ready := range map[string]func(context.Context, *replkv.DB) bool{
-		"Ready": func(ctx context.Context, db *replkv.DB) bool { return db.Ready(ctx) == nil },
-		"readyz": func(ctx context.Context, db *replkv.DB) bool {
-			w := httptest.NewRecorder()
-			db.HealthHandler().ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/readyz", nil))
-			return w.Code == http.StatusOK
-		},
-	} {
+	for name, ready := range readiness {
 		run(t, name, func(s *site) {
-			leader, follower := s.found()
+			leader, follower, _ := s.found()
 			s.net.Delay(leader.Status().ID, follower.Status().ID, 200*time.Millisecond) // a read does not need this follower
 			s.await("a ready leader", func() bool { return ready(s.Context(), leader) })
 			s.must(follower.Close())
@@ -54,8 +57,13 @@ func TestNewClusterMayLoseAMemberOnceItIsReady(t *testing.T) {
 
 func TestReadyGivesUpOnAFounderThatIsLost(t *testing.T) {
 	run(t, "before the format is raised", func(s *site) {
-		leader, follower := s.found()
+		leader, follower, _ := s.found()
 		s.must(follower.Close())
+		s.must(errOf(leader.Set(s.Context(), "k", nil)))
+		status, err := s.client(time.Hour).Status(s.Context())
+		if s.must(err); !status.GetReady() {
+			s.Errorf("the status denies that reads work: %v", status)
+		}
 		for _, limit := range []time.Duration{10 * time.Second, 500 * time.Millisecond} { // only the first call waits
 			ctx, cancel := context.WithTimeout(s.Context(), limit)
 			s.must(leader.Ready(ctx))
@@ -65,4 +73,20 @@ func TestReadyGivesUpOnAFounderThatIsLost(t *testing.T) {
 			s.Fatalf("the cluster has format %d, so the founder was lost too late", format)
 		}
 	})
+}
+
+func TestQuorumIsLostWhileReadyWaitsForTheFormat(t *testing.T) {
+	for name, ready := range readiness {
+		run(t, name, func(s *site) {
+			leader, follower, other := s.found()
+			s.must(follower.Close())
+			s.must(errOf(leader.Set(s.Context(), "k", nil)))
+			time.AfterFunc(500*time.Millisecond, func() { other.Close() })
+			ctx, cancel := context.WithTimeout(s.Context(), 5*time.Second)
+			defer cancel()
+			if ready(ctx, leader) {
+				s.Errorf("it is ready, and %v", leader.Status().Health)
+			}
+		})
+	}
 }

@@ -84,7 +84,7 @@ type Group struct {
 	flush       *wait.Chore   // makes the table of members in the state durable
 	stir        chan struct{} // wakes the promoter
 
-	formatAwaited func() time.Time // returns when AwaitFormat first had to wait
+	formatDueSince func() time.Time // returns when FormatDue first held
 
 	requiresAdd atomic.Pointer[func(context.Context) (bool, error)]
 	table       atomic.Pointer[kv.Membership] // the latest result of Configured
@@ -96,7 +96,7 @@ type Group struct {
 func New(cfg Config) *Group {
 	g := &Group{cfg: cfg, settings: cfg.settings(), peers: tracker.New(cfg.Logger, cfg.ElectionTimeout, cfg.Busy), flush: wait.NewChore(), stir: make(chan struct{}, 1)}
 	g.members, g.environment, g.gate = newMembers(g), newEnvironment(&cfg, g), &gate{g: g}
-	g.formatAwaited = sync.OnceValue(time.Now)
+	g.formatDueSince = sync.OnceValue(time.Now)
 	g.standing.now.Store(firstStanding(&cfg))
 	g.introduce()
 	return g

@@ -67,10 +67,15 @@ func (g *Group) Founding() bool {
 	return g.Format() == command.Format1 && g.cfg.Dir.Identity.Founding()
 }
 
-// AwaitFormat waits until a cluster that was founded from a list has raised its format. All its founders were running a moment
-// ago, and if one is stopped too early, the others stay at format 1. Only the first calls wait, because one may be lost already.
+// FormatDue reports whether a cluster that was founded from a list is about to raise its format. If a founder is stopped before
+// that, the others stay at format 1. One may be lost already, so this holds only for a short time after the first call.
+func (g *Group) FormatDue() bool {
+	return g.cfg.Wait && g.Founding() && time.Since(g.formatDueSince()) < g.allows(timeouts.Raise)
+}
+
+// AwaitFormat waits while FormatDue holds.
 func (g *Group) AwaitFormat(ctx context.Context) error {
-	for g.cfg.Wait && g.Founding() && time.Since(g.formatAwaited()) < g.allows(timeouts.Raise) {
+	for g.FormatDue() {
 		if err := cmp.Or(wait.Pause(ctx, g.cfg.Ctx.Done(), g.takes(timeouts.PollMemory)), context.Cause(g.cfg.Ctx)); err != nil {
 			return err
 		}
