@@ -86,8 +86,8 @@ const (
 // with 503 once the store has stopped, so that the process is restarted. /readyz makes a linearizable
 // read. It fails if that takes three election timeouts (up to nine in a busy process), and while Status.Health is Unavailable for
 // another reason than an election. With Config.Voters, a replica that has just joined passes only once
-// the next replica may be stopped (docs/membership.md). The body is the verdict, which names members and directories but
-// contains no data.
+// the next replica may be stopped (docs/membership.md). Like Ready, it waits for a new cluster's format, within the time for
+// the read. The body is the verdict, which names members and directories but contains no data.
 func (db *DB) HealthHandler() http.Handler {
 	answer := func(w http.ResponseWriter, v health.Verdict, passes bool) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
