@@ -168,6 +168,20 @@ func TestStatAgreesWithLoad(t *testing.T) {
 	})
 }
 
+// loseOrder takes the lock, and stores an order that an outage keeps from being saved.
+func loseOrder(t *testing.T, s certmagic.Storage, b *troubled, lock, site string) {
+	t.Helper()
+	ctx := t.Context()
+	b.losesOrders.Store(true)
+	check(t, errors.Join(s.Lock(ctx, lock), s.Store(ctx, site+".key", nil), s.Store(ctx, site+".crt", []byte("unsaved"))))
+	brief, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if s.Store(brief, site+".json", nil) == nil {
+		t.Fatal("the order was saved")
+	}
+	b.losesOrders.Store(false)
+}
+
 func TestUnsavedOrderGivesWayToChanges(t *testing.T) {
 	const lock, site = "issue_cert_site", "certificates/ca/site/site"
 	for name, test := range map[string]struct {
@@ -187,14 +201,7 @@ func TestUnsavedOrderGivesWayToChanges(t *testing.T) {
 				ctx := t.Context()
 				s, b := onTroubled(c, 0)
 				check(t, errors.Join(s.Store(ctx, site+".key", nil), s.Store(ctx, site+".crt", []byte("old"))))
-				b.losesOrders.Store(true)
-				check(t, errors.Join(s.Lock(ctx, lock), s.Store(ctx, site+".key", nil), s.Store(ctx, site+".crt", []byte("unsaved"))))
-				brief, cancel := context.WithTimeout(ctx, time.Second)
-				defer cancel()
-				if s.Store(brief, site+".json", nil) == nil {
-					t.Fatal("the order was saved")
-				}
-				b.losesOrders.Store(false)
+				loseOrder(t, s, b, lock, site)
 				check(t, errors.Join(s.Unlock(ctx, lock), test.change(ctx, c.at[1]), s.Lock(ctx, lock)))
 				defer s.Unlock(ctx, lock)
 				newest, err := c.DB(0).Revision(ctx)
@@ -207,20 +214,12 @@ func TestUnsavedOrderGivesWayToChanges(t *testing.T) {
 	}
 }
 
-// Caddy does not compare the two files of its intermediate, and loads the certificate first.
 func TestUnsavedFirstOrderGivesWayToARevocation(t *testing.T) {
 	const lock, site = "issue_cert_site", "certificates/ca/site/site"
 	withServers(t, func(t *testing.T, c *servers) {
 		ctx, other := t.Context(), c.at[1]
 		s, b := onTroubled(c, 0)
-		b.losesOrders.Store(true)
-		check(t, errors.Join(s.Lock(ctx, lock), s.Store(ctx, site+".key", nil), s.Store(ctx, site+".crt", []byte("unsaved"))))
-		brief, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		if s.Store(brief, site+".json", nil) == nil {
-			t.Fatal("the order was saved")
-		}
-		b.losesOrders.Store(false)
+		loseOrder(t, s, b, lock, site)
 		check(t, errors.Join(s.Unlock(ctx, lock), other.Store(ctx, site+".crt", nil), other.Delete(ctx, path.Dir(site)), s.Lock(ctx, lock)))
 		defer s.Unlock(ctx, lock)
 		if got, err := s.Load(ctx, site+".crt"); !errors.Is(err, fs.ErrNotExist) {
@@ -229,6 +228,7 @@ func TestUnsavedFirstOrderGivesWayToARevocation(t *testing.T) {
 	})
 }
 
+// Caddy does not compare the two files of its intermediate, and loads the certificate first.
 func TestCatchingUpMixesNoIntermediate(t *testing.T) {
 	withServers(t, func(t *testing.T, c *servers) {
 		const pair = "pki/authorities/local/intermediate"
