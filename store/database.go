@@ -16,8 +16,7 @@ type database struct {
 	index  *index.Index
 	origin origin
 	memos  atomic.Int64 // how often the memo has been saved
-	// stepBytes limits memtables and segments, which must fit into the reserve after writes have been refused. 0 means no limit.
-	stepBytes int64
+	step   int64        // the margin.Step of a disk that is smaller than those with the full reserve, or 0
 	// state is the state as of the newest committed batch. The index's lock guards it: it changes only in the
 	// callback of Publish, and views read it in the callback of Admit.
 	state State
@@ -31,13 +30,14 @@ type database struct {
 // openDatabase opens the engine in dir, without an index. It calls report if the engine fails or finds damaged data.
 func openDatabase(dir string, o Options, readOnly bool, report func(*database, error)) (*database, error) {
 	e := &database{origin: newOrigin()}
-	if *hidden.Of(&o) != nil {
-		if bytes := diskOf(o.FS, o.FS.PathDir(dir)); bytes.Total > 0 {
-			e.stepBytes = max(1<<20, margin.Reserve(bytes.Total)/4)
-			o.MemTableBytes = min(o.MemTableBytes, e.stepBytes)
+	var free func() int64
+	if parent := o.FS.PathDir(dir); *hidden.Of(&o) != nil {
+		free = func() int64 { return freeOn(o.FS, parent) }
+		if step := margin.Step(diskOf(o.FS, parent).Total); step < margin.LargestStep {
+			e.step, o.MemTableBytes = step, min(o.MemTableBytes, 2*step)
 		}
 	}
-	err := e.Open(dir, engine.Options{FS: o.FS, Logger: o.Logger, CacheBytes: o.CacheBytes, MemTableBytes: o.MemTableBytes,
+	err := e.Open(dir, engine.Options{FS: o.FS, Logger: o.Logger, CacheBytes: o.CacheBytes, MemTableBytes: o.MemTableBytes, Step: e.step, Free: free,
 		ReadOnly: readOnly, OnBackground: o.OnBackground, OnError: func(err error) { report(e, err) }})
 	if err != nil {
 		return nil, err

@@ -63,7 +63,7 @@ func (s *Store) room(e *database, opened time.Time) index.Room {
 		r.Quota = min(r.Quota, own.Quota-e.Size())
 	}
 	if bytes := diskOf(s.opts.FS, s.dir); bytes.Total > 0 {
-		r.Free, r.Spare = bytes.Free, bytes.Free-margin.Reserve(bytes.Total)
+		r.Free, r.Spare = bytes.Free-margin.Last, bytes.Free-margin.Reserve(bytes.Total)
 	}
 	return r
 }
@@ -72,4 +72,22 @@ func diskOf(fs disk.FS, dir string) disk.Limit {
 	//lint:ignore SA1019 replkv itself may use it
 	bytes, _ := disk.Limits(fs, dir)
 	return bytes
+}
+
+// freeOn returns the free bytes of a disk, or more than anything needs if they are unknown.
+func freeOn(fs disk.FS, dir string) int64 {
+	if bytes := diskOf(fs, dir); bytes.Total > 0 {
+		return bytes.Free
+	}
+	return math.MaxInt64
+}
+
+// Unflushed returns about how much the store has yet to write for the entries that it has applied.
+//
+// Deprecated: only replkv itself needs it.
+func (s *Store) Unflushed() int64 {
+	if e := s.eng.Load(); e != nil {
+		return e.Unflushed()
+	}
+	return 0
 }

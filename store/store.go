@@ -229,7 +229,7 @@ func (s *Store) load(eng *database) (c contents, err error) {
 	}
 	eng.state = c.state
 	o, opened := s.opts.index(), time.Now()
-	o.SegmentBytes, o.Room = eng.stepBytes, func() index.Room { return s.room(eng, opened) }
+	o.Step, o.Room = eng.step, func() index.Room { return s.room(eng, opened) }
 	eng.index = index.New(&eng.Engine, o, func() { s.janitor.look() })
 	return c, eng.index.Load(c.state.position())
 }

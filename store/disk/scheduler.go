@@ -2,6 +2,7 @@ package disk
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
@@ -25,6 +28,8 @@ type Scheduler struct {
 	cancel  context.CancelFunc
 	tasks   sync.WaitGroup
 	closing wait.Lock // held in closeReleased
+	//lint:ignore U1000 hidden.Of reaches it
+	stepBytes
 
 	mu       sync.Mutex
 	db       *pebble.DB  // nil before Start and after Stop; guarded by mu
@@ -124,8 +129,8 @@ func (s *Scheduler) Compact(ctx context.Context, from, to []byte) error {
 }
 
 // stepBytes is the approximate size of the tables in one step of Compact. It must not grow with the state,
-// because the reserve of free space has to cover a step.
-const stepBytes = 16 << 20
+// because the reserve of free space has to cover a step. 0 means margin.LargestStep.
+type stepBytes = hidden.Field[int64]
 
 // steps divides a range of keys into steps, and returns where each of them ends.
 func (s *Scheduler) steps(from, to []byte) (ends [][]byte, err error) {
@@ -141,9 +146,9 @@ func (s *Scheduler) steps(from, to []byte) (ends [][]byte, err error) {
 	}
 	tables := slices.Concat(levels...)
 	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int { return bytes.Compare(a.Smallest.UserKey, b.Smallest.UserKey) })
-	size := uint64(0)
+	size, step := uint64(0), uint64(cmp.Or(*hidden.Of(s), margin.LargestStep))
 	for _, t := range tables {
-		if first := t.Smallest.UserKey; size >= stepBytes && bytes.Compare(from, first) < 0 && bytes.Compare(first, to) < 0 {
+		if first := t.Smallest.UserKey; size >= step && bytes.Compare(from, first) < 0 && bytes.Compare(first, to) < 0 {
 			ends, from, size = append(ends, first), first, 0
 		}
 		size += t.Size

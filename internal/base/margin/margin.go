@@ -8,6 +8,25 @@ func Of(total int64) int64 { return min(total/20, 16<<20) }
 // Reserve returns how much of a disk must be free for a store to grow: a quarter, but at most 512 MiB.
 func Reserve(total int64) int64 { return min(total/4, 512<<20) }
 
+// SmallestDisk is the smallest disk whose reserve covers all writers.
+const SmallestDisk = 64 << 20
+
+// LargestStep is the Step of a disk of 2 GiB or more.
+const LargestStep = 16 << 20
+
+// Step returns the unit in which the writers share the reserve: a 32nd of it. The sizes of memtables, segments, compactions
+// and the log are multiples of it, so they shrink with the disk. docs/internals/storage.md has the table. total is 0 if
+// it is unknown.
+func Step(total int64) int64 {
+	if total == 0 {
+		return LargestStep
+	}
+	return max(Reserve(total), Reserve(SmallestDisk)) / 32
+}
+
+// Last is what a compaction leaves free. Deletions leave half of it, for the entries that are never refused, votes and manifests.
+const Last = 1 << 20
+
 // Limits make a store keep to the reserve and to its quota from its start. They are a hidden field of store.Options.
 type Limits struct {
 	Quota int64 // 0 means none

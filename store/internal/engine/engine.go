@@ -33,6 +33,7 @@ type Engine struct {
 	measuring    wait.Lock       // prevents an older measurement from replacing a newer one
 	flattened    pebble.TableNum // the table that flatten chose last; guarded by measuring
 	tables       atomic.Int64    // number of tables created by flushes and compactions since the engine was opened
+	unflushed    unflushed
 	failed       *failure
 	workers      *wait.Pool // for WhileWell
 	endWorkers   func()
@@ -97,6 +98,7 @@ func (e *Engine) Checkpoint(dir string) error {
 // Commit commits and closes a batch. The caller must not use b afterwards, even after an error. All
 // batches must be committed this way, because a write stall never ends once the engine has failed.
 func (e *Engine) Commit(b *pebble.Batch) error {
+	e.unflushed.committed.Add(int64(b.Len()))
 	return e.WhileWell(func() error {
 		return errors.Join(b.Commit(pebble.NoSync), b.Close()) // explicit, because nil means Sync
 	})

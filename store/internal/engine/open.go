@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
@@ -27,6 +30,10 @@ type Options struct {
 	CacheBytes    int64 // for all caches of the store; the engine takes its share
 	MemTableBytes int64
 	ReadOnly      bool
+	// Step is the margin.Step of the disk, which sets the size of compactions. 0 means that of a large disk.
+	Step int64
+	// Free returns the free space of the disk. If it is not nil, compactions leave enough of it for flushes and the log.
+	Free func() int64
 	// OnBackground is called when background work has failed and will be retried, and with a nil error when
 	// that failure has ended. It must not block.
 	OnBackground func(what string, err error)
@@ -47,12 +54,16 @@ func (e *Engine) Open(dir string, o Options) error {
 		return fmt.Errorf("open state: %w", err)
 	}
 	e.Dir, e.closed, e.files, e.scheduler = dir, make(chan struct{}), files, disk.NewScheduler()
-	e.measuring = wait.NewLock()
+	step := cmp.Or(o.Step, margin.LargestStep)
+	e.measuring, *hidden.Of(e.scheduler) = wait.NewLock(), step
 	e.manifestSums = &manifestSums{FS: files, dir: dir, files: map[string]written{}}
 	running, stop := context.WithCancel(context.Background())
 	e.workers, e.endWorkers = wait.NewPool(running), stop
 	failed := &failure{report: func(err error) { stop(); o.OnError(err) }, ch: make(chan struct{})}
 	fs, opened, _, closing := disk.ForEngine(e.manifestSums, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
+	if o.Free != nil {
+		fs = &rationedFS{FS: fs, room: func() int64 { return o.Free() - e.Unflushed() - margin.Last }}
+	}
 	work := newBackground(e.scheduler, o.OnBackground)
 	e.onBackground = o.OnBackground
 	e.failed, e.closing = failed, func() { closing(); work.close() }
@@ -72,13 +83,15 @@ func (e *Engine) Open(dir string, o Options) error {
 		MemTableStopWritesThreshold: 8, // absorbs a slow flush, which does not depend on the size of the state
 		// With a threshold of 4, compactions of level 0 were smaller but twice as frequent, and the p99
 		// latency of Sets under full load was 50% higher. Thanks to the filters, Gets are still cheap
-		// with a threshold of 16.
-		L0CompactionThreshold: 16,
+		// with a threshold of 16. But that compaction copies all of level 0 and of the next level, which
+		// must fit into the reserve.
+		L0CompactionThreshold: int(min(16, max(4, step>>19))),
+		LBaseMaxBytes:         4 * step,
 		// Write a single table per flush and span instead of several 2 MiB ones. The next level has small
 		// tables, because Pebble adds tables to a compaction of level 0 until it reaches 25 times their
 		// size. It would thus rewrite the tables of changes, which it can otherwise move. Pebble doubles the
 		// size for each further level, so the tables grow with the state.
-		TargetFileSizes: [7]int64{16 << 20, 256 << 10, 4 << 20},
+		TargetFileSizes: [7]int64{step, min(step/4, 256<<10), step / 4},
 		// Apply blocks when level 0 reaches this depth. Well before that, leaders slow down their writes
 		// (see Pressure).
 		L0StopWritesThreshold: StopDepth,
@@ -139,8 +152,10 @@ func (e *Engine) Open(dir string, o Options) error {
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			found(fmt.Errorf("%w: state: %s: %w", kv.ErrCorrupt, i.Path, i.Details))
 		},
+		FlushBegin: func(pebble.FlushInfo) { e.unflushed.began() },
 		// Pebble does not report a failed flush to the call that waits for it.
 		FlushEnd: func(i pebble.FlushInfo) {
+			e.unflushed.ended()
 			if IsErrno(i.Err) {
 				failed.set(fmt.Errorf("state: flush: %w", i.Err))
 			}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/replkv/replkv/store/internal/engine"
 )
 
 // This file has the one rule for all work that copies rows: how many bytes may a step copy now?
@@ -67,9 +69,9 @@ func (r Room) mayFree(bytes int64) error {
 	return fmt.Errorf("%w to copy %d bytes, because %s", errNoRoom, bytes, why)
 }
 
-// exceptNoRoom returns err, unless that is an errNoRoom. It stores such an error in skipped.
+// exceptNoRoom returns err, unless a step or its compaction had no room. It stores such an error in skipped.
 func exceptNoRoom(err error, skipped *error) error {
-	if errors.Is(err, errNoRoom) {
+	if errors.Is(err, errNoRoom) || errors.Is(err, engine.ErrNoRoom) {
 		*skipped = err
 		return nil
 	}

@@ -1,18 +1,13 @@
 package index
 
-import (
-	"cmp"
-	"math"
-)
-
 // Options configures an index. See the fields of the same names in store.Options.
 type Options struct {
 	CacheBytes  int64
 	SmallPieces bool
 	// LaterCacheBytes is the cache of the store that will take over the state, or 0. The filter is made for that one.
 	LaterCacheBytes int64
-	// SegmentBytes lowers the size of a segment, which is what a step copies to free space. 0 means no limit.
-	SegmentBytes int64
+	// Step is the margin.Step of a small disk, or 0. It lowers the sizes of segments, and of the rows that may wait.
+	Step int64
 	// Room returns the present room. The index sets its field Viewed.
 	Room func() Room
 }
@@ -28,9 +23,10 @@ type sizes struct {
 	// most is how many changed keys may wait for their rows, because each walk searches all of them. changed is
 	// how many rows are sorted and written in one step, and the fewest keys that are worth a survey.
 	changed, most int
-	merged        int // how many of these keys a walk takes from memory, instead of writing their rows
-	gap           int // how many steps a gap must save
-	digest        int // how many changes make a digest
+	waitingBytes  int64 // if it is not 0, it limits the changes whose keys wait for their rows, as memory.replay counts them
+	merged        int   // how many of these keys a walk takes from memory, instead of writing their rows
+	gap           int   // how many steps a gap must save
+	digest        int   // how many changes make a digest
 	// A segment ends when it reaches this number of changes or bytes. Segments are removed as a whole,
 	// so if they were larger, space would be freed later. If they were smaller, the overhead would be
 	// higher, because each segment has a row and a list.
@@ -57,7 +53,9 @@ func (o *Options) sizes() sizes {
 	z := sizes{filter: cache / 8, gaps: gapBytes(cache), digests: min(cache/16, 32<<20), changed: 4 << 10, most: 128 << 10,
 		merged: 256, gap: 32, digest: 2 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, slack: 4 << 20, step: 256,
 		sorted: min(max(cache/16, 8<<20), 32<<20), fanIn: 32, release: 16 << 20}
-	z.segmentBytes = int(min(int64(z.segmentBytes), cmp.Or(o.SegmentBytes, math.MaxInt64)))
+	if o.Step > 0 {
+		z.segmentBytes, z.waitingBytes, z.release = int(4*o.Step), 2*o.Step, o.Step
+	}
 	more := max(0, int(o.LaterCacheBytes)/8-z.filter)
 	z.filter, z.memory = z.filter+more, cache/4*3-z.digests+more
 	return z
