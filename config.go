@@ -21,6 +21,7 @@ import (
 
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/backlog"
+	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/quota"
@@ -247,10 +248,10 @@ type Config struct {
 	// how much memory a member uses.
 	CacheBytes int64
 	// SnapshotLogBytes is how large the log grows before a snapshot truncates it. This limits how much
-	// a restart has to replay. Default 64 MiB.
+	// a restart has to replay. Default 64 MiB, or a 32nd of the disk if that is less.
 	SnapshotLogBytes int64
 	// TrailingLogBytes is how much of the log is kept after a snapshot, so that a follower that was
-	// away only briefly does not need a snapshot. Default 16 MiB.
+	// away only briefly does not need a snapshot. Default 16 MiB, or a 128th of the disk if that is less.
 	TrailingLogBytes int64
 	// SnapshotRateBytes limits how many bytes per second this member reads in total for backups, and for
 	// members that need its state. A negative value means no limit, but then sending a snapshot slows down
@@ -443,8 +444,9 @@ func (c Config) limits() (Config, error) {
 	setDefault(&c.MaxWatches, 16<<10)
 	setDefault(&c.MaxInFlightBytes, 64<<20)
 	setDefault(&c.CacheBytes, defaultCacheBytes())
-	setDefault(&c.SnapshotLogBytes, 64<<20)
-	setDefault(&c.TrailingLogBytes, 16<<20)
+	step := margin.Step(datadir.DiskBytes(c.edges().FS, c.Dir))
+	setDefault(&c.SnapshotLogBytes, 4*step)
+	setDefault(&c.TrailingLogBytes, step)
 	setDefault(&c.HistoryAge, 10*time.Minute)
 	setDefault(&c.ScrubInterval, 24*time.Hour)
 	var wrong []string
@@ -486,6 +488,7 @@ func (c Config) limits() (Config, error) {
 	if c.LogStore == nil {
 		c.LogStore = func(dir string) (LogStore, error) {
 			o := raftlog.Options{FS: c.edges().FS, Logger: c.Logger, WriteDeadline: c.WriteDeadline, SegmentBytes: c.edges().SegmentBytes}
+			setDefault(&o.SegmentBytes, step)
 			if c.edges().SmallPieces {
 				o.SegmentBytes = 16 << 10
 			}

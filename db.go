@@ -344,7 +344,7 @@ func (db *DB) teardown() {
 	errs = append(errs, db.trans.Close())
 	db.countInsecure(-1)
 	errs = append(errs, db.waitFor("raft", db.node.Shutdown), db.waitFor("goroutines", func() error { db.wg.Wait(); return nil }))
-	damaged := db.dir.Damage() != nil
+	damaged, stateBytes := db.dir.Damage() != nil, db.dir.StateBytes()
 	err := db.waitFor("state", db.state.Close)
 	if errors.Is(err, store.ErrEngineLeft) {
 		db.mu.Lock()
@@ -355,6 +355,11 @@ func (db *DB) teardown() {
 	if damaged || errors.Is(db.Err(), ErrCorrupt) {
 		if err := db.waitFor("the record of damage", db.dir.RecordDamage); err != nil {
 			db.log.Error("could not record the damage; the next start will not know about it", "error", err)
+		}
+	}
+	if db.Err() == ErrClosed && errors.Join(errs...) == nil {
+		if err := db.waitFor("the spare space", func() error { return db.dir.Shrink(stateBytes) }); err != nil {
+			db.log.Warn("could not give back the space that a closed store does not need", "error", err)
 		}
 	}
 	errs = append(errs, db.dir.Unlock())

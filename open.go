@@ -241,6 +241,7 @@ func (db *DB) parts() {
 	db.certificate = certificate.NewWatch(db.cfg.ID, db.cfg.peerTLS(), db.log, db.failing)
 	db.calls = call.New(db.ctx, db.cfg.RequestTimeout, db.cfg.Addr == "", leaders{db.node, db.group, db.trans, db.certificate, db.cfg.Addr == ""})
 	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Busy: db.busy, Logger: db.log, Failing: db.failing, Ctx: db.ctx,
+		Peer: db.group.Peer, Archived: db.cfg.Archive.Bucket != nil,
 		OnChange: func(exceeded bool, bytes int64) {
 			db.events.quota(QuotaEvent{Exceeded: exceeded, StateBytes: bytes, QuotaBytes: db.cfg.QuotaBytes})
 		}})
@@ -266,7 +267,7 @@ func (db *DB) newFSM(rate *feed.Rate) *fsm {
 		existing = db.dir.Log.BytesFrom(first)
 	}
 	return &fsm{ctx: db.ctx, cfg: &db.cfg, dir: db.dir, node: db.node, events: db.events, counts: &db.counts,
-		group: db.group, leases: db.leases, watches: db.watches, uploader: db.uploader, log: compactor.NewLog(db.cfg.SnapshotLogBytes, existing, db.quota),
+		group: db.group, leases: db.leases, watches: db.watches, uploader: db.uploader, quota: db.quota, log: compactor.NewLog(db.cfg.SnapshotLogBytes, existing, db.quota),
 		feeds: feed.Feeds{Commit: func() uint64 { return db.node.Raft().CommitIndex() }}, rate: rate,
 		applying: wait.NewLock(), generation: &db.generation, watch: consensus.NewApplyWatch(db.state.Progress, func() {
 			db.dir.Log.Fail(fmt.Errorf("%w: applying entries took longer than %v", raftlog.ErrStalled, db.cfg.WriteDeadline))
@@ -328,6 +329,7 @@ func (db *DB) run(stored store.State) {
 	db.background(func() { db.failing.Retry(db.ctx, "Close may never return", db.node.CheckFutures) })
 	db.background(db.quota.Run)
 	db.background(db.quota.Reclaim)
+	db.background(db.quota.TrimLog)
 	db.background(func() {
 		defer db.keeper.Wait()
 		if err := db.keeper.Run(db.ctx); err != nil {

@@ -25,21 +25,25 @@ func ClearRange(ctx context.Context, s KV, r Range) (DeleteResult, error) {
 }
 
 func clearRange(ctx context.Context, s KV, r Range, chunk int) (total DeleteResult, err error) {
-	for {
-		first, last, err := ends(ctx, s, r, chunk)
+	for n := chunk; ; {
+		first, last, err := ends(ctx, s, r, n)
 		if err != nil || last == "" {
 			return total, err
 		}
 		res, err := s.DeleteRange(ctx, Between(first, last+"\x00"))
-		if errors.Is(err, ErrTooLarge) && chunk > 1 {
-			chunk /= 2 // the store's limit is lower, there are more keys now, or the keys are long
+		if errors.Is(err, ErrTooLarge) && n > 1 {
+			n, chunk = n/2, n/2 // the store's limit is lower, there are more keys now, or the keys are long
+			continue
+		}
+		if errors.Is(err, ErrQuota) && n > 1 {
+			n /= 2 // a full disk may have room for fewer deletions
 			continue
 		}
 		if err != nil {
 			return total, err
 		}
 		total.Deleted += res.Deleted
-		total.Revision = res.Revision
+		total.Revision, n = res.Revision, min(2*n, chunk)
 	}
 }
 

@@ -198,6 +198,9 @@ func (a *app) delCommand() *cobra.Command {
 				}
 				a.warnOfIndexes(ctx, db, &touched)
 			}
+			if errors.Is(err, kv.ErrQuota) {
+				return noRoomToDelete{err}
+			}
 			if err != nil {
 				return err
 			}

@@ -204,6 +204,13 @@ type unfinished struct{ error }
 
 func (u unfinished) Unwrap() error { return u.error }
 
+// noRoomToDelete wraps the refusal of a deletion on a full disk.
+type noRoomToDelete struct{ error }
+
+func (n noRoomToDelete) Unwrap() error { return n.error }
+
+const compactFirst = "run \"replkv compact\", which discards the history, wait a few seconds, and run the same command again: it continues where it stopped"
+
 // partial wraps an error that stopped copy or import after some keys.
 type partial struct{ error }
 
@@ -225,6 +232,10 @@ func explain(err error) (code int, advice string) {
 		return exitUnknown, "only the printing failed: check the result before you repeat the command"
 	case errors.As(err, new(cutShort)):
 		return exitUnknown, "check what the command has done before you repeat it"
+	case errors.As(err, new(unfinished)) && errors.Is(err, kv.ErrQuota):
+		return exitUnknown, compactFirst
+	case errors.As(err, new(noRoomToDelete)):
+		return exitFailed, compactFirst
 	case errors.As(err, new(unfinished)):
 		return exitUnknown, "run the same command again: it continues where it stopped"
 	case errors.As(err, new(partial)):

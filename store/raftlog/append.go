@@ -71,7 +71,7 @@ func (l *Log) append(index uint64, b []byte, rows [][]byte) error {
 	l.mu.Lock()
 	damaged := s.damage != nil
 	l.mu.Unlock()
-	if s.end >= l.opts.SegmentBytes || damaged {
+	if s.end >= l.opts.SegmentBytes || l.oversized(s.size) || damaged {
 		err := l.dropMisleadingSpares()
 		if err == nil {
 			s, err = l.begin(first, next)

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/base/hidden"
 )
 
 // Store is the store that a Guard protects. The Guard also uses the following methods if the store
@@ -120,6 +122,8 @@ type Guard struct {
 	sizer  sizer   // nil if the store does not count bytes
 	keeper *keeper // writes the floor; nil if there is none
 	pins   pins
+	//lint:ignore U1000 hidden.Of reaches it
+	trimmer
 	// tornVote is set while the stored candidate may belong to an older vote than the stored term.
 	tornVote atomic.Bool
 
@@ -136,6 +140,7 @@ func NewGuard(store Store, o GuardOptions) *Guard {
 	o = o.withDefaults()
 	g := &Guard{store: store, opts: o, failed: newFailure(o.Logger, o.OnFatal)}
 	g.sizer, _ = store.(sizer)
+	*hidden.Of(g) = g.trim
 	bounded, ok := store.(interface{ WritesBounded() bool })
 	if o.Deadline > 0 && (!ok || !bounded.WritesBounded()) {
 		g.worker = startWorker(g.failed)

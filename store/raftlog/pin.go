@@ -116,15 +116,25 @@ func (g *Guard) BytesFrom(index uint64) int64 {
 func (g *Guard) clamp(first, high uint64) uint64 {
 	high = g.clampBytes(first, high)
 	g.expirePins()
-	g.pins.mu.Lock()
-	defer g.pins.mu.Unlock()
-	for p := range g.pins.held {
+	return g.pins.claim(high)
+}
+
+// claim returns the highest index up to high that no pin protects. The caller may delete the entries up to it.
+func (s *pins) claim(high uint64) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	high = s.unpinnedLocked(high)
+	// Record this before the deletion, so that a concurrent Pin sees it.
+	s.floor = max(s.floor, high+1)
+	return high
+}
+
+func (s *pins) unpinnedLocked(high uint64) uint64 {
+	for p := range s.held {
 		if p.index <= high {
 			high = max(p.index, 1) - 1
 		}
 	}
-	// Record this before the deletion, so that a concurrent Pin sees it.
-	g.pins.floor = max(g.pins.floor, high+1)
 	return high
 }
 

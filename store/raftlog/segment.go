@@ -289,8 +289,12 @@ func (s *segment) erase(f *frame, content []byte) error {
 	return s.file.SyncData()
 }
 
+// oversized reports whether a file is much larger than SegmentBytes, because of a large write or an earlier setting. The log
+// neither continues nor reuses such a file.
+func (l *Log) oversized(bytes int64) bool { return bytes > 2*l.opts.SegmentBytes+int64(len(zeros)) }
+
 // dropMisleadingSpares deletes spare files until the next one can be begun without erase. Otherwise a write that begins a file
-// would need a third sync.
+// would need a third sync. It also deletes oversized ones.
 func (l *Log) dropMisleadingSpares() error {
 	content := appendState(nil, l.stable())
 	for ; len(l.spares) > 0; l.spares = l.spares[:len(l.spares)-1] {
@@ -301,8 +305,9 @@ func (l *Log) dropMisleadingSpares() error {
 		}
 		old := make([]byte, len(content))
 		n, _ := file.ReadAt(old, frameHeadBytes) // erase reports a file that cannot be read
+		size, _ := fileSize(file)
 		file.Close()
-		if !misleads(&frame{kind: frameState}, old[:n], content) {
+		if !misleads(&frame{kind: frameState}, old[:n], content) && !l.oversized(size) {
 			return nil
 		}
 		if err := l.opts.FS.Remove(name); err != nil {
@@ -374,7 +379,7 @@ func (l *Log) remove(segments []*segment) error {
 	}
 	for _, s := range closed {
 		fs, name := l.opts.FS, l.path(s.name())
-		if spare := sparePrefix + s.name(); len(l.spares) < maxSpares && s.end <= 2*l.opts.SegmentBytes {
+		if spare := sparePrefix + s.name(); len(l.spares) < maxSpares && !l.oversized(s.size) {
 			if err := fs.Rename(name, l.path(spare)); err != nil {
 				return l.fail(err)
 			}

@@ -30,12 +30,16 @@ func (n *Node) diverged(format string, args ...any) error {
 func (n *Node) Diverged(evidence error) error { return n.diverged("%v", evidence) }
 
 // CheckAppend returns an error, and stops the member, if an append contradicts a committed entry. It also
-// returns an error if the member has no room for the append.
+// returns an error if the member has no room for the append. It may shorten req; see skipTrimmed.
 func (n *Node) CheckAppend(ctx context.Context, req *raft.AppendEntriesRequest) error {
 	if err := n.roomForAppend(req); err != nil {
 		return err
 	}
-	return n.checkLeaderLog(ctx, req.Term, req.PrevLogEntry, req.PrevLogTerm, req.Entries)
+	if err := n.checkLeaderLog(ctx, req.Term, req.PrevLogEntry, req.PrevLogTerm, req.Entries); err != nil {
+		return err
+	}
+	skipTrimmed(req, n.trimmed.Load())
+	return nil
 }
 
 // CheckSnapshot is like CheckAppend, for the last entry of a snapshot.

@@ -87,6 +87,8 @@ type Node struct {
 
 	retiming sync.Mutex // held while raft's timeouts are changed
 
+	trimmed atomic.Uint64 // the first index of the log after the latest TrimLog, or 0
+
 	divergence  sync.Once
 	divergedErr error // set by divergence
 }

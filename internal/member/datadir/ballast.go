@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	iofs "io/fs"
+	"regexp"
 	"strconv"
 
 	"github.com/replkv/replkv/internal/base/hidden"
@@ -46,15 +47,66 @@ func (c *Config) room() (Room, bool) {
 	}, bytes.Total > 0 || inodes.Total > 0
 }
 
+// DiskBytes returns the size of the disk that has dir, or will have it once it is created. It returns 0 if that is unknown.
+func DiskBytes(fs disk.FS, dir string) int64 {
+	for {
+		if _, err := fs.Stat(dir); !errors.Is(err, iofs.ErrNotExist) || fs.PathDir(dir) == dir {
+			r, _ := (&Config{FS: fs, Dir: dir}).room()
+			return r.Total
+		}
+		dir = fs.PathDir(dir)
+	}
+}
+
+// Unflushed returns about how much the state has yet to write for the entries that it has applied.
+func (d *Dir) Unflushed() int64 {
+	//lint:ignore SA1019 replkv itself may use it
+	return d.State.Unflushed()
+}
+
+// StateBytes returns the size that the state will have after a flush, or 0 if it is closed.
+func (d *Dir) StateBytes() int64 {
+	size, _ := d.State.Size()
+	return size + d.Unflushed()
+}
+
 // limited makes a state keep to the reserve and the quota when it copies its own rows.
 func (c *Config) limited(o store.Options) store.Options {
 	*hidden.Of(&o) = &margin.Limits{Quota: c.Quota}
 	return o
 }
 
-// dropBallast deletes the ballast of a resource that has run out, so that the store can be opened.
-func (c *Config) dropBallast() error {
+// makeRoom frees what a full disk can do without, so that the store can be opened. It must precede the first write, and
+// follow the checks that the directory is this member's. store.Open deletes the temporary files of the state.
+func (c *Config) makeRoom() error {
 	r, _ := c.room()
+	if r.Total > 0 && r.Total < margin.SmallestDisk-margin.SmallestDisk/4 { // the file system takes a part for itself
+		c.Logger.Warn("the disk is smaller than 64 MiB, so the store may stop when it is full", "bytes", r.Total)
+	}
+	if r.Free < r.Reserve || r.Inodes.Free < r.Inodes.Reserve {
+		if err := c.dropSpareLogFiles(); err != nil {
+			return fmt.Errorf("the disk is full, and the spare files of the log cannot be deleted: %w", err)
+		}
+	}
+	return c.dropBallast(r)
+}
+
+// spareLogFile matches the files that package raftlog keeps for reuse. They contain no entries.
+var spareLogFile = regexp.MustCompile(`^spare-\d{8,}-[0-9a-f]{16}\.log$`)
+
+// dropSpareLogFiles must not be called while the log is open.
+func (c *Config) dropSpareLogFiles() (err error) {
+	names, _ := c.FS.List(c.path(logName)) // opening the log reports what is wrong with it
+	for _, name := range names {
+		if spareLogFile.MatchString(name) {
+			err = errors.Join(err, c.FS.Remove(c.FS.PathJoin(c.path(logName), name)))
+		}
+	}
+	return err
+}
+
+// dropBallast deletes the ballast of a resource that has run out.
+func (c *Config) dropBallast(r Room) error {
 	for _, b := range []struct {
 		Supply
 		name string
@@ -77,13 +129,13 @@ func (c *Config) dropBallast() error {
 const inodeBallastName = "ballast-inodes"
 
 const (
-	// minBallast is enough to begin new files, and for a memtable of tiny keys, which take very little
-	// space in the log.
+	// minBallast is enough to begin new files, and for the first deletions.
 	minBallast = 8 << 20
-	// ballastFactor is how much ballast each byte of the state and of the log needs. Open writes the
-	// rows of the log's entries again, a deletion may take more space than its key, and a compaction
-	// copies all of these.
-	ballastFactor = 4
+	// ballastPart is the part of the state that the ballast has in addition, because a compaction copies some of it.
+	ballastPart = 4
+	// A start after a crash writes the rows of the log's newest entries again, which take up to replayFactor times their size.
+	// They were all in memtables, so they do not exceed mostReplayed.
+	replayFactor, mostReplayed = 4, 64 << 20
 	// ballastStep is the smallest amount by which the file grows.
 	ballastStep = 1 << 20
 )
@@ -93,6 +145,9 @@ const (
 func (d *Dir) FitBallast(r Room) error {
 	return errors.Join(d.fitBytes(r.Supply), d.fitInodes(r.Inodes))
 }
+
+// BallastBytes returns the size that FitBallast has given the file. It must not overlap with FitBallast.
+func (d *Dir) BallastBytes() int64 { return d.ballast }
 
 func (d *Dir) fitInodes(s Supply) error {
 	if s.Ballast == 0 || s.Free <= s.Reserve+s.Ballast {
@@ -118,17 +173,31 @@ func (d *Dir) fitInodes(s Supply) error {
 	return nil
 }
 
+// ballastFor returns the size of the file for a state, and for the entries that a start may have to apply again.
+func (s Supply) ballastFor(state, entries int64) int64 {
+	return min(s.Ballast, minBallast+(state/ballastPart+min(replayFactor*entries, mostReplayed))/ballastStep*ballastStep)
+}
+
 func (d *Dir) fitBytes(r Supply) error {
-	if r.Total == 0 {
+	state, err := d.State.Size()
+	if r.Total == 0 || err != nil { // the store is closing
 		return nil
 	}
-	state, err := d.State.Size()
-	if err != nil {
-		return nil // the store is closing
-	}
-	want := min(r.Ballast, minBallast+ballastFactor*(state+d.Log.BytesFrom(0))/ballastStep*ballastStep)
+	want := r.ballastFor(state, d.Log.BytesFrom(d.durableAtOpen+1))
 	// Preallocated space is not part of a file's size, so a file from an earlier start may have any size.
-	tooLarge := cmp.Or(d.ballast, r.Ballast) >= 2*want
+	return d.resizeBallast(r, want, cmp.Or(d.ballast, r.Ballast) >= 2*want)
+}
+
+// Shrink frees what only a running store needs. The state, which has that many bytes, and the log must have been closed.
+func (d *Dir) Shrink(stateBytes int64) error {
+	err := d.cfg.dropSpareLogFiles()
+	if r, _ := d.Room(); d.ballast > r.ballastFor(stateBytes, 0) {
+		err = errors.Join(err, d.resizeBallast(r.Supply, r.ballastFor(stateBytes, 0), true))
+	}
+	return err
+}
+
+func (d *Dir) resizeBallast(r Supply, want int64, tooLarge bool) error {
 	if want <= d.ballast && !tooLarge || r.Free < r.Reserve+want-d.ballast {
 		return nil
 	}

@@ -123,6 +123,8 @@ type Dir struct {
 	scrubbable scrubbableLog // nil for another kind of log
 	ballast    int64         // size that FitBallast has given the file, or 0
 
+	durableAtOpen uint64 // the index of the state when it was opened
+
 	prepared Rebuilt // by the latest Prepare
 
 	// See condition.go.
@@ -162,9 +164,6 @@ func (d *Dir) open() (err error) {
 	if err = d.checkDiverged(); err != nil {
 		return err
 	}
-	if err = c.dropBallast(); err != nil {
-		return err
-	}
 	if err = c.adopt(); err != nil {
 		return err
 	}
@@ -183,6 +182,7 @@ func (d *Dir) open() (err error) {
 	if err != nil {
 		return errors.Join(err, c.abandonConversion())
 	}
+	d.durableAtOpen = d.State.State().Index
 	if err = c.finishConversion(c.Dir); err != nil {
 		return fmt.Errorf("convert the log: %w", err)
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/replkv/replkv/internal/base/margin"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -30,7 +32,17 @@ func (q *Quota) Lacks() disk.Resource {
 
 // measureDisk reports whether the store must stop growing because the disk is nearly full.
 func (q *Quota) measureDisk() bool {
-	r, known := q.cfg.Dir.Room() // if it is unknown, nothing is short, or writes might be refused forever
+	q.applied.Store(0)
+	released, unflushed := q.budget.releasedSoFar(), q.cfg.Dir.Unflushed() // in this order, a write can count twice, but is not missed
+	r, known := q.cfg.Dir.Room()                                           // if it is unknown, nothing is short, or writes might be refused forever
+	r.Free = max(0, r.Free-unflushed)
+	defer func(ballast int64) { // after a refusal is in effect, and the ballast has taken its part
+		r.Free -= q.cfg.Dir.BallastBytes() - ballast
+		q.budget.measured(r.Supply, released)
+	}(q.cfg.Dir.BallastBytes())
+	if q.step.Store(margin.Step(r.Total)); r.Free < r.Reserve+r.Reserve/2 {
+		q.trimming.Ask()
+	}
 	q.pace = measureEvery
 	var short *shortage
 	for _, s := range []datadir.Supply{r.Inodes, r.Supply} {
@@ -68,6 +80,13 @@ func (q *Quota) measureDisk() bool {
 		q.cfg.Failing.Report(noBallast, q.cfg.Dir.FitBallast(r))
 	}
 	return false
+}
+
+// Applied counts the bytes of entries, and has the disk measured early if they are many. It does not block.
+func (q *Quota) Applied(bytes int) {
+	if q.budget.tight.Load() && q.applied.Add(int64(bytes)) > q.step.Load()/4 {
+		wait.Wake(q.remeasure)
+	}
 }
 
 // Room returns by how many bytes the member's files can grow before the disk is nearly full.

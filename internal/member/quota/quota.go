@@ -6,8 +6,8 @@
 // retries must return the same results.
 //
 // The state machine never refuses an operation for lack of space, because the size of the state
-// differs between members. Deletions, Revoke, Compact and the members' own commands are never
-// refused, so that the store can shrink below its limit.
+// differs between members. Revoke, Compact and the members' own commands are never refused, so that
+// the store can shrink below its limit. Deletions are refused only if the disk has no room for them; see budget.go.
 package quota
 
 import (
@@ -24,6 +24,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/tracker"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -36,6 +37,9 @@ type Config struct {
 	Logger  *slog.Logger
 	Failing *failing.Board
 	Ctx     context.Context // canceled when the member stops
+	// Peer and Archived tell who else needs entries of the log.
+	Peer     func(id string) tracker.Peer
+	Archived bool
 	// OnChange is called when this member starts refusing operations, and when it accepts them again.
 	OnChange func(exceeded bool, stateBytes int64)
 }
@@ -58,6 +62,12 @@ type Quota struct {
 	told atomic.Int64 // when the leader's latest report that the quota is exceeded expires, or 0 if there is none
 
 	short atomic.Pointer[shortage] // nil if the disk has enough room for the store to grow
+
+	budget    budget
+	applied   atomic.Int64  // bytes of entries since the latest measurement
+	step      atomic.Int64  // the margin.Step of the disk
+	remeasure chan struct{} // asks Run to measure the disk; capacity 1
+	trimming  *wait.Chore
 
 	full sync.Map // member ID -> time.Time when it last reported that its disk is nearly full
 
@@ -91,13 +101,14 @@ const (
 
 // New returns a Quota and measures the state.
 func New(cfg Config) *Quota {
-	q := &Quota{cfg: cfg, wake: make(chan struct{}, 1), born: time.Now(), asked: make(chan chan struct{}), reclaiming: wait.NewLock()}
+	q := &Quota{cfg: cfg, wake: make(chan struct{}, 1), born: time.Now(), asked: make(chan chan struct{}), reclaiming: wait.NewLock(),
+		remeasure: make(chan struct{}, 1), trimming: wait.NewChore()}
 	q.measure() // before the first call arrives
 	return q
 }
 
-// Admit returns an error if the quota is exceeded and the operation may make the state grow.
-func (q *Quota) Admit(op *command.Op) error {
+// checkGrowth returns an error if the quota is exceeded and the operation may make the state grow.
+func (q *Quota) checkGrowth(op *command.Op) error {
 	if !q.Exceeded.Load() && q.told.Load() == 0 || !op.Grows() {
 		return nil
 	}
@@ -152,6 +163,7 @@ func (q *Quota) Run() {
 		case <-q.cfg.Ctx.Done():
 			return
 		case measured = <-q.asked:
+		case <-q.remeasure:
 		case <-q.wake:
 			if q.shown { // already known, and the timer is running
 				continue
@@ -302,7 +314,12 @@ func (q *Quota) reclaim(ctx context.Context, part int) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	return q.cfg.Dir.State.Reclaim(ctx, part)
+	compacted := q.cfg.Dir.State.State().Compacted
+	err := q.cfg.Dir.State.Reclaim(ctx, part)
+	if ctx.Err() == nil {
+		q.budget.reclaimed(compacted)
+	}
+	return err
 }
 
 // ReclaimNow frees the space of all compacted history, and compares the new size with the quota.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -61,7 +62,9 @@ func (w *Writer) Write(ctx context.Context, b *session.RemoteBatch) ([]session.R
 	if err := w.accepts(ctx, len(b.Writes)); err != nil {
 		return nil, w.cfg.Calls.Wrap("Write", kv.OutcomeNotDone, err)
 	}
-	raw := w.encode(ctx, b)
+	var claim quota.Claim
+	raw := w.encode(ctx, b, &claim)
+	defer w.cfg.Quota.Release(claim)
 	if len(raw) > w.cfg.Limits.BatchBytes() {
 		return nil, w.cfg.Calls.Wrap("Write", kv.OutcomeNotDone, fmt.Errorf("%w: the batch is %d bytes long; the limit is %d bytes", kv.ErrTooLarge, len(raw), w.cfg.Limits.BatchBytes()))
 	}
@@ -116,14 +119,14 @@ func (w *Writer) admit(n int64) error {
 // encode encodes a batch. An operation that this member refuses is replaced with an invalid one, so
 // that apply refuses it too. The batch is proposed anyway: if another member has already accepted
 // it, the client receives the original result.
-func (w *Writer) encode(ctx context.Context, b *session.RemoteBatch) []byte {
+func (w *Writer) encode(ctx context.Context, b *session.RemoteBatch, claim *quota.Claim) []byte {
 	var tooLow error
 	raw := command.AppendBatchHeader(nil, command.SessionID(b.Session), b.Seq, b.LowWater, len(b.Writes))
 	for i := range b.Writes {
 		x := &b.Writes[i]
 		op, err := w.cfg.Limits.remote(x)
 		if err == nil {
-			err = w.check(ctx, &op, &tooLow)
+			err = w.check(ctx, &op, claim, &tooLow)
 		}
 		if err != nil {
 			x.Refused, op = err, command.Op{Kind: command.Delete}

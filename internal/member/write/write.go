@@ -17,6 +17,7 @@ import (
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
@@ -43,7 +44,11 @@ type Group interface {
 }
 
 // A Quota refuses operations for which there is no room. *quota.Quota implements it.
-type Quota interface{ Admit(*command.Op) error }
+type Quota interface {
+	// Admit adds the space that it has set aside for op to claim. Release must follow, once the outcome is known.
+	Admit(ctx context.Context, op *command.Op, claim *quota.Claim) error
+	Release(quota.Claim)
+}
 
 // Counts count operations since the store was opened.
 type Counts struct {
@@ -77,12 +82,12 @@ func (w *Writer) accepts(ctx context.Context, n int) error {
 
 // check returns an error if op must not reach the log. tooLow remembers that the format is too low, so that the
 // operations of one batch wait for it only once.
-func (w *Writer) check(ctx context.Context, op *command.Op, tooLow *error) error {
+func (w *Writer) check(ctx context.Context, op *command.Op, claim *quota.Claim, tooLow *error) error {
 	if !opkind.OfCommand(op.Kind).Known() {
 		return fmt.Errorf("%w: unknown operation %v", kv.ErrInvalidArgument, op.Kind)
 	}
 	needs := op.Needs()
-	if err := w.cfg.Quota.Admit(op); err != nil || needs <= command.Format1 || needs <= w.cfg.Group.Format() {
+	if err := w.cfg.Quota.Admit(ctx, op, claim); err != nil || needs <= command.Format1 || needs <= w.cfg.Group.Format() {
 		return err
 	}
 	if *tooLow == nil {
@@ -96,7 +101,9 @@ func (w *Writer) Do(ctx context.Context, name string, op *command.Op) (command.O
 	if err := w.accepts(ctx, 1); err != nil {
 		return command.OpResult{}, w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, err)
 	}
-	if err := w.check(ctx, op, new(error)); err != nil {
+	var claim quota.Claim
+	defer func() { w.cfg.Quota.Release(claim) }()
+	if err := w.check(ctx, op, &claim, new(error)); err != nil {
 		w.Counts.Failed.Add(1)
 		return command.OpResult{}, w.cfg.Calls.Failed(ctx, name, kv.OutcomeNotDone, err)
 	}

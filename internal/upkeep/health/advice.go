@@ -49,6 +49,9 @@ func advice(cause Cause, f *Facts) string {
 			"if none agree, keep all directories, and recover from the right one; " +
 			"if a member that has differed is lost or wrong, leave it stopped, check the data, and accept it with DB.AcceptData or \"replkv accept\""
 	case CauseQuota:
+		if f.Lacks == disk.Bytes {
+			return makeRoom(f.Lacks, "member "+f.ID) + ", or delete keys and compact the history"
+		}
 		if f.Lacks != "" {
 			return makeRoom(f.Lacks, "member "+f.ID)
 		}

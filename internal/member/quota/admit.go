@@ -1,0 +1,133 @@
+package quota
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/replkv/replkv/internal/base/opkind"
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
+)
+
+// This file finds out how much disk space an operation needs, and claims it.
+
+var errNoRoomToDelete = fmt.Errorf("%w: the disk is too full for this deletion, because deleted keys take space until they leave the history: "+
+	"compact the history or wait for that, delete fewer keys at a time, or free space on the disk", kv.ErrQuota)
+
+// Admit returns an error if the quota or the disk has no room for op. Otherwise it adds the space that op needs to claim. It may
+// wait for operations in progress.
+func (q *Quota) Admit(ctx context.Context, op *command.Op, claim *Claim) error {
+	if err := q.checkGrowth(op); err != nil || !q.budget.tight.Load() {
+		return err
+	}
+	bytes, deletes := q.cost(op), !op.Grows()
+	for bytes > 0 {
+		ok, retry := q.budget.claim(claim, bytes, deletes)
+		switch {
+		case ok:
+			return nil
+		case retry == nil && deletes:
+			return errNoRoomToDelete
+		case retry == nil:
+			return q.refusalOfGrowth()
+		}
+		wait.Wake(q.remeasure)
+		select {
+		case <-retry:
+		case <-ctx.Done():
+			return kv.Ended(ctx)
+		case <-q.cfg.Ctx.Done():
+			return context.Cause(q.cfg.Ctx)
+		}
+	}
+	return nil
+}
+
+// refusalOfGrowth returns the answer to a write that does not fit on this member's disk. A follower leaves it to the leader
+// once the disk counts as full, because the other members may have room.
+func (q *Quota) refusalOfGrowth() error {
+	if _, _, leads := q.cfg.Node.Leader(); !leads && q.cfg.Dir.HasPeers() {
+		return q.Refusal()
+	}
+	return cmp.Or(q.Refusal(), fmt.Errorf("%w: the disk has too little room for a write of this size", kv.ErrQuota))
+}
+
+// Release ends a claim.
+func (q *Quota) Release(c Claim) {
+	if c.bytes > 0 {
+		q.budget.release(c, q.cfg.Dir.State.State().Revision)
+	}
+}
+
+// MayExpire reports whether the disk has room to delete the keys of a lease that a TTL has created. It does not block.
+func (q *Quota) MayExpire(keys, keyBytes uint64) bool {
+	if !q.budget.tight.Load() {
+		return true
+	}
+	var c Claim
+	ok, _ := q.budget.claim(&c, int64(keys*rowBytes+keyCopies*keyBytes), true)
+	q.budget.release(c, q.cfg.Dir.State.State().Revision+1)
+	if !ok {
+		wait.Wake(q.remeasure)
+	}
+	return ok
+}
+
+// A change has its key in the log and in up to three rows, or in four rows if it deletes a range. A value is in the log and in one row.
+const keyCopies, valueCopies, rowBytes = 4, 2, 64
+
+func changeBytes(key, value int) int64 { return int64(keyCopies*key + valueCopies*value + rowBytes) }
+
+// cost returns the most that op writes. It is 0 for operations that are never refused.
+func (q *Quota) cost(op *command.Op) (bytes int64) {
+	switch op.Kind {
+	case command.Set, command.Add, command.Grant:
+		return changeBytes(len(op.Key), len(op.Value))
+	case command.Delete:
+		return q.costOfDeleting(kv.Key(string(op.Key)), op.MaxKeys)
+	case command.DeleteRange:
+		if op.Open {
+			return q.costOfDeleting(kv.From(string(op.Key)), op.MaxKeys)
+		}
+		return q.costOfDeleting(kv.Between(string(op.Key), string(op.To)), op.MaxKeys)
+	case command.Txn:
+		for step := range command.Steps(op.Txn) {
+			if kind := opkind.OfStep(step.Kind); kind.Deletes {
+				bytes += q.costOfDeleting(step.Range, op.MaxKeys)
+			} else if key, _ := step.Range.Single(); kind.Grows {
+				bytes += changeBytes(len(key), len(step.Value))
+			}
+		}
+	}
+	return bytes
+}
+
+// costOfDeleting leaves out the keys of leases from Grant, so that locks are always released. most is 0 if only the format
+// limits the number of keys.
+func (q *Quota) costOfDeleting(r kv.Range, most uint64) (bytes int64) {
+	if key, single := r.Single(); single && !q.DiskFull() {
+		return changeBytes(len(key), 0)
+	}
+	if !q.DiskFull() && q.Room() > keyCopies*store.MaxRangeBytes+rowBytes*mostRangeKeys { // reading the keys would slow it down
+		return q.step.Load()
+	}
+	// After an error, apply has the last word.
+	items, _, _, _ := q.cfg.Dir.State.Scan(r, store.Page{KeysOnly: true, Limit: int(cmp.Or(most, mostRangeKeys)), MaxBytes: store.MaxRangeBytes})
+	for _, item := range items {
+		if item.Lease == 0 || !q.granted(item.Lease) {
+			bytes += changeBytes(len(item.Key), 0)
+		}
+	}
+	return bytes
+}
+
+// mostRangeKeys is how many keys the format lets one operation delete.
+const mostRangeKeys = 100_000
+
+func (q *Quota) granted(id kv.LeaseID) (granted bool) {
+	q.cfg.Dir.State.WithLeases(func(table map[kv.LeaseID]store.Lease) { granted = !table[id].Own })
+	return granted
+}

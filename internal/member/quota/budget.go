@@ -1,0 +1,111 @@
+package quota
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/replkv/replkv/internal/base/margin"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/kv"
+)
+
+// This file has the rule that says whether the disk has room for an operation.
+
+// A Claim is disk space that is set aside for operations in progress.
+type Claim struct {
+	bytes int64
+	deep  bool // a deletion uses more than the first quarter of the reserve
+}
+
+// budget compares claims with the latest measurement of the disk. That measurement does not show the operations that were in
+// progress, or that came later, and a fast writer could fill a small disk before the next one.
+type budget struct {
+	tight atomic.Bool // otherwise, nothing needs a claim
+
+	mu      sync.Mutex // protects the fields below
+	disk    datadir.Supply
+	claimed int64 // these three count bytes since Open
+	// released is the part of claimed whose operations have ended, and seen the part of that which disk shows.
+	released, seen int64
+	changed        chan struct{} // closed by the next measurement; nil if no caller waits
+	// deep is what deletions have claimed beyond the first quarter of the reserve. It comes back once the history has
+	// been compacted up to deepUntil.
+	deep      int64
+	deepUntil kv.Revision
+}
+
+// ample is more than a member writes between two measurements.
+const ample = 2 << 30
+
+func (b *budget) releasedSoFar() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.released
+}
+
+// measured records a measurement. released is what releasedSoFar has returned before it.
+func (b *budget) measured(disk datadir.Supply, released int64) {
+	b.tight.Store(disk.Total > 0 && disk.Free < disk.Reserve+ample)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.disk, b.seen = disk, released; disk.Free >= disk.Reserve {
+		b.deep = 0
+	}
+	if b.changed != nil {
+		close(b.changed)
+		b.changed = nil
+	}
+}
+
+// claim adds bytes to c if they fit. If they do not, but might after the next measurement, it returns a channel that is
+// closed then.
+func (b *budget) claim(c *Claim, bytes int64, deletes bool) (ok bool, retry <-chan struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	fits, deep := b.fits(b.disk.Free-(b.claimed-b.seen), bytes, deletes)
+	if fits {
+		b.claimed, c.bytes, c.deep = b.claimed+bytes, c.bytes+bytes, c.deep || deep
+		if deep {
+			b.deep += bytes
+		}
+		return true, nil
+	}
+	if later, _ := b.fits(b.disk.Free-c.bytes, bytes, deletes); !later {
+		return false, nil
+	}
+	if b.changed == nil {
+		b.changed = make(chan struct{})
+	}
+	return false, b.changed
+}
+
+// fits applies the rule. A write must begin above the reserve, and any operation may end in its first quarter. Beyond that,
+// deletions may take half of what is left, because freeing their space takes copies. The half does not depend on the reserve,
+// since other programs may have taken most of that.
+func (b *budget) fits(free, bytes int64, deletes bool) (fits, deep bool) {
+	switch reserve := b.disk.Reserve; {
+	case free-bytes >= reserve-reserve/4:
+		return deletes || free >= reserve, false
+	case deletes:
+		return b.deep+bytes <= free-bytes-margin.Last/2, true
+	}
+	return false, false
+}
+
+// release ends a claim. The state has reached revision by then.
+func (b *budget) release(c Claim, revision kv.Revision) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.released += c.bytes; c.deep {
+		b.deepUntil = max(b.deepUntil, revision)
+	}
+}
+
+// reclaimed is called when the collector has freed what it can of the history up to compacted.
+func (b *budget) reclaimed(compacted kv.Revision) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if compacted >= b.deepUntil {
+		b.deep = 0
+	}
+}

@@ -1,0 +1,66 @@
+package quota
+
+import (
+	"testing"
+
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/store/disk"
+)
+
+const mib = 1 << 20
+
+func measure(b *budget, free int64) {
+	b.measured(datadir.Supply{Limit: disk.Limit{Free: free * mib, Total: 64 * mib}, Reserve: 16 * mib}, b.releasedSoFar())
+}
+
+func TestWhatFits(t *testing.T) {
+	for _, c := range []struct {
+		free, bytes   int64
+		deletes, want bool
+	}{{16, 4, false, true}, {16, 5, false, false}, {15, 1, false, false}, {15, 3, true, true}, {15, 7, true, true}, {15, 8, true, false},
+		{3, 1, true, true}, {2, 1, true, false}} {
+		var b budget
+		measure(&b, c.free)
+		if ok, retry := b.claim(new(Claim), c.bytes*mib, c.deletes); ok != c.want || retry != nil {
+			t.Errorf("%+v: %v, retry: %v", c, ok, retry != nil)
+		}
+	}
+}
+
+// TestClaimCountsUntilMeasured checks that a write is neither missed nor refused because of an estimate.
+func TestClaimCountsUntilMeasured(t *testing.T) {
+	var b budget
+	var first Claim
+	measure(&b, 18)
+	b.claim(&first, 3*mib, false)
+	for _, step := range []func(){func() {}, func() { measure(&b, 18) }, func() { b.release(first, 2) }} {
+		step()
+		if ok, retry := b.claim(new(Claim), mib, false); ok || retry == nil {
+			t.Fatalf("the second write does not wait: %v", ok)
+		}
+	}
+	measure(&b, 17)
+	if ok, _ := b.claim(new(Claim), mib, false); !ok {
+		t.Error("the second write is refused")
+	}
+}
+
+func TestDeletionsWaitForCompaction(t *testing.T) {
+	var b budget
+	deletes := func(free int64) bool {
+		var c Claim
+		measure(&b, free)
+		ok, _ := b.claim(&c, 2*mib, true)
+		b.release(c, 7)
+		return ok
+	}
+	if !deletes(10) || !deletes(8) || deletes(6) {
+		t.Fatal("deletions do not take half of the free space")
+	}
+	if b.reclaimed(6); deletes(6) {
+		t.Error("they go on before they have been compacted")
+	}
+	if b.reclaimed(7); !deletes(6) {
+		t.Error("they do not go on after they have been compacted")
+	}
+}

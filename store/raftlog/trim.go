@@ -1,0 +1,66 @@
+package raftlog
+
+import "github.com/replkv/replkv/internal/base/hidden"
+
+// This file gives disk space back when there is little of it.
+
+// trimmer gives replkv itself access to Guard.trim.
+type trimmer = hidden.Field[func(keep uint64, tailBytes int64, flush func() (durable uint64, err error)) (first uint64, err error)]
+
+// trim deletes the spare files, and the oldest files of the log. It keeps the entries from keep on, the last tailBytes
+// unless TrailingBytes is less, what is pinned, and what the state does not hold durably. It calls flush only if that
+// frees a file. It returns the first index that is left, or 0 if the store is not a Log.
+//
+// Unlike the methods that raft calls, trim does not end the goroutine after an error.
+func (g *Guard) trim(keep uint64, tailBytes int64, flush func() (uint64, error)) (first uint64, err error) {
+	l, ok := g.store.(*Log)
+	if !ok {
+		return 0, nil
+	}
+	g.expirePins()
+	g.pins.mu.Lock()
+	keep = g.pins.unpinnedLocked(max(keep, 1)-1) + 1
+	g.pins.mu.Unlock()
+	tailBytes = min(tailBytes, g.opts.TrailingBytes)
+	if keep = l.fileStart(keep, tailBytes); keep > 0 {
+		durable, err := flush()
+		if err != nil {
+			return 0, err
+		}
+		keep = g.pins.claim(max(min(keep, durable), 1)-1) + 1
+	}
+	err = l.write("trim", func() error {
+		if first, last := l.bounds(); first < keep && keep <= last {
+			if err := l.deletePrefix(keep, last); err != nil {
+				return err
+			}
+		}
+		return l.dropSpares()
+	})
+	first, _ = l.bounds()
+	return first, err
+}
+
+// fileStart returns the first index of the newest file that begins at or before index, and at least tailBytes before the end. It
+// returns 0 if no file is older than that one.
+func (l *Log) fileStart(index uint64, tailBytes int64) uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i := len(l.mu.segments) - 1; i > 0; i-- {
+		s := l.mu.segments[i]
+		if tailBytes -= s.end; len(s.rows) > 0 && s.first <= index && tailBytes <= 0 {
+			return s.first
+		}
+	}
+	return 0
+}
+
+// dropSpares runs on the worker.
+func (l *Log) dropSpares() error {
+	for ; len(l.spares) > 0; l.spares = l.spares[1:] {
+		if err := l.opts.FS.Remove(l.path(l.spares[0])); err != nil {
+			return l.fail(err)
+		}
+	}
+	return nil
+}
