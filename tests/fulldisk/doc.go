@@ -1,0 +1,2 @@
+// Package fulldisk has the property test for full disks. docs/internals/testing.md describes it.
+package fulldisk
