@@ -4,16 +4,15 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"maps"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -84,9 +83,9 @@ func decodeLease(b []byte) (Lease, error) {
 
 func millis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-func loadLeases(db *pebble.DB) (map[kv.LeaseID]Lease, error) {
+func loadLeases(db *pebble.DB) (*leasetable.Table, error) {
 	var err error
-	out := make(map[kv.LeaseID]Lease)
+	out := new(leasetable.Table)
 	lower, upper := row.SpaceBounds(row.SpaceLease)
 	for k, b := range row.All(db, lower, upper, &err) {
 		l, err := decodeLease(b)
@@ -97,39 +96,61 @@ func loadLeases(db *pebble.DB) (map[kv.LeaseID]Lease, error) {
 			return nil, err
 		}
 		l.ID = kv.LeaseID(binary.BigEndian.Uint64(k[1:]))
-		out[l.ID] = l
+		out.Set(l.forTable())
 	}
 	return out, err
 }
 
-// leaseTable contains the leases as of the last committed batch, for readers.
-type leaseTable struct {
-	count atomic.Int64
-
-	mu sync.Mutex // protects the field below
-	// table is changed only by apply, which can therefore read it without the lock.
-	table map[kv.LeaseID]Lease
+func (l *Lease) forTable() leasetable.Lease {
+	return leasetable.Lease{ID: l.ID, Generation: l.Generation, TTL: l.TTL, Remaining: l.Remaining, Since: *l.since(), Keys: l.Keys, KeyBytes: l.KeyBytes, Own: l.Own}
 }
 
-func (t *leaseTable) adopt(table map[kv.LeaseID]Lease) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.table = table
-	t.count.Store(int64(len(table)))
+func leaseFromTable(x leasetable.Lease) Lease {
+	l := Lease{ID: x.ID, Generation: x.Generation, TTL: x.TTL, Remaining: x.Remaining, Keys: x.Keys, KeyBytes: x.KeyBytes, Own: x.Own}
+	*l.since() = x.Since
+	return l
+}
+
+// leaseTable contains the leases as of the last committed batch. The leader's timers also read it. Only apply changes it.
+type leaseTable = hidden.Field[leasetable.Table]
+
+func (s *Store) leases() *leasetable.Table { return hidden.Of(s) }
+
+// adoptLeases replaces all leases.
+func (s *Store) adoptLeases(loaded *leasetable.Table) {
+	t := s.leases()
+	t.Lock()
+	defer t.Unlock()
+	t.Replace(loaded)
+	s.leaseCount.Store(int64(t.Len()))
+	s.apply.applier.leases.adopt(t)
 }
 
 // WithLeases calls fn with all leases. Options.OnLease is not called while fn is running. fn must
-// not call the store, and must not keep or change the map.
+// not call the store, and must not keep or change the map. The map is a copy, which takes time and memory for each lease.
 func (s *Store) WithLeases(fn func(map[kv.LeaseID]Lease)) {
-	s.leases.mu.Lock()
-	defer s.leases.mu.Unlock()
-	fn(s.leases.table)
+	t := s.leases()
+	t.Lock()
+	defer t.Unlock()
+	all := make(map[kv.LeaseID]Lease, t.Len())
+	for l := range t.All() {
+		all[l.ID] = leaseFromTable(l)
+	}
+	fn(all)
 }
 
 // Leases returns all leases, sorted by id. Their remaining times are as of the newest entry.
 func (s *Store) Leases() (out []Lease) {
-	var st State
-	s.WithLeases(func(table map[kv.LeaseID]Lease) { st, out = s.State(), slices.Collect(maps.Values(table)) })
+	if n := s.LeaseCount(); n > 0 {
+		out = make([]Lease, 0, n+n/16) // before the lock, for which apply waits
+	}
+	t := s.leases()
+	t.Lock()
+	st := s.State()
+	for l := range t.All() {
+		out = append(out, leaseFromTable(l))
+	}
+	t.Unlock()
 	for i := range out {
 		l := &out[i]
 		l.Remaining, *l.since() = st.clock().Left(l.Remaining, *l.since()), 0
@@ -139,7 +160,7 @@ func (s *Store) Leases() (out []Lease) {
 }
 
 // LeaseCount returns the number of leases.
-func (s *Store) LeaseCount() int { return int(s.leases.count.Load()) }
+func (s *Store) LeaseCount() int { return int(s.leaseCount.Load()) }
 
 // LeaseKeys returns the sorted keys of a lease, and whether the lease exists.
 func (s *Store) LeaseKeys(id kv.LeaseID) (keys []string, there bool, err error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/replkv/replkv/internal/base/collection"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -19,14 +20,14 @@ import (
 // leases contains the leases as apply sees them. Each key attached to a lease has a row in
 // row.SpaceHeld.
 type leases struct {
-	committed map[kv.LeaseID]Lease // the table that readers see
-	count     int                  // includes the open batch
+	committed *leasetable.Table // the table that readers see
+	count     int               // includes the open batch
 	// The changes in the open batch: leases that have changed, and keys that were attached (true) or
 	// detached (false).
 	changed map[kv.LeaseID]changedLease
 	keys    map[kv.LeaseID]map[string]bool
 
-	peaks struct{ committed, changed, keys collection.Peak }
+	peaks struct{ changed, keys collection.Peak }
 }
 
 type changedLease struct {
@@ -34,9 +35,9 @@ type changedLease struct {
 	there bool
 }
 
-func (t *leases) adopt(committed map[kv.LeaseID]Lease) {
-	t.committed, t.count = committed, len(committed)
-	t.peaks.committed, t.peaks.changed, t.peaks.keys = collection.Peak(len(committed)), 0, 0
+func (t *leases) adopt(committed *leasetable.Table) {
+	t.committed, t.count = committed, committed.Len()
+	t.peaks.changed, t.peaks.keys = 0, 0
 	t.changed, t.keys = make(map[kv.LeaseID]changedLease), make(map[kv.LeaseID]map[string]bool)
 }
 
@@ -44,8 +45,8 @@ func (t *leases) get(id kv.LeaseID) (Lease, bool) {
 	if l, ok := t.changed[id]; ok {
 		return l.Lease, l.there
 	}
-	l, ok := t.committed[id]
-	return l, ok
+	l, ok := t.committed.Get(id)
+	return leaseFromTable(l), ok
 }
 
 // setLease changes or creates a lease. See writeLeases.
@@ -61,6 +62,7 @@ func (a *applier) setLease(l Lease) {
 // changes with each key that is attached or detached.
 func (a *applier) writeLeases() (err error) {
 	for _, id := range slices.Sorted(maps.Keys(a.leases.changed)) {
+		a.looked()
 		if l := a.leases.changed[id]; l.there {
 			err = errors.Join(err, a.batch.Set(row.LeaseKey(id), l.append(nil), nil))
 		} else {
@@ -304,21 +306,22 @@ func (a *applier) publishLeases() {
 	if len(a.leases.changed) == 0 {
 		return
 	}
-	t := &a.s.leases
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, id := range slices.Sorted(maps.Keys(a.leases.changed)) {
+	ids := slices.Sorted(maps.Keys(a.leases.changed))
+	t := a.leases.committed
+	t.Lock()
+	defer t.Unlock()
+	for _, id := range ids {
 		l := a.leases.changed[id]
-		if l.there {
-			t.table[id] = l.Lease
-		} else {
-			delete(t.table, id)
-		}
-		if a.s.opts.OnLease != nil {
+		if a.s.opts.OnLease != nil { // first, because the leader's timers compare the lease with the table's
 			a.s.opts.OnLease(id, l.Lease, l.there)
 		}
+		if l.there {
+			t.Set(l.forTable())
+		} else {
+			t.Delete(id)
+		}
+		a.s.looks.Add(1)
 	}
-	t.count.Store(int64(len(t.table)))
-	t.table = collection.ShrinkMap(t.table, &a.leases.peaks.committed)
-	a.leases.committed, a.leases.changed = t.table, collection.ClearMap(a.leases.changed, &a.leases.peaks.changed)
+	a.s.leaseCount.Store(int64(t.Len()))
+	a.leases.changed = collection.ClearMap(a.leases.changed, &a.leases.peaks.changed)
 }

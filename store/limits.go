@@ -53,8 +53,7 @@ const (
 )
 
 // MaxLeases is the maximum number of leases. It is enough for a million web sessions with one lease
-// each. A million leases take up 340 MB of memory on the leader, and a new leader needs one second
-// to start their timers.
+// each. A million leases take up 40 MB of memory on each member, and 75 MB on the leader.
 const MaxLeases = 1 << 20
 
 // MaxSessions is the maximum number of remote clients that have a session.

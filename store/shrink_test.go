@@ -22,7 +22,7 @@ func TestSmallBatchesAfterALargeOne(t *testing.T) {
 	}
 	a := &l.s.apply.applier
 	maps := func() map[string]reflect.Value {
-		return map[string]reflect.Value{"changed": reflect.ValueOf(a.leases.changed), "keys": reflect.ValueOf(a.leases.keys), "table": reflect.ValueOf(l.s.leases.table)}
+		return map[string]reflect.Value{"changed": reflect.ValueOf(a.leases.changed), "keys": reflect.ValueOf(a.leases.keys)}
 	}
 	l.apply(ops)
 	large := maps()
@@ -35,8 +35,8 @@ func TestSmallBatchesAfterALargeOne(t *testing.T) {
 			t.Errorf("the large map %s is still in use", name)
 		}
 	}
-	if n := len(l.s.Leases()); n != 3 || len(a.leases.committed) != 3 {
-		t.Errorf("readers see %d leases, and apply sees %d", n, len(a.leases.committed))
+	if n := len(l.s.Leases()); n != 3 || a.leases.committed.Len() != 3 {
+		t.Errorf("readers see %d leases, and apply sees %d", n, a.leases.committed.Len())
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/engine"
@@ -44,9 +45,10 @@ type Store struct {
 	}
 
 	members atomic.Pointer[members] // members as of the last committed batch; the map is never modified
-	leases  leaseTable
-	janitor *janitor
-	partial partial
+	leaseTable
+	leaseCount atomic.Int64
+	janitor    *janitor
+	partial    partial
 
 	mu struct {
 		sync.Mutex
@@ -206,7 +208,7 @@ type contents struct {
 	config   []byte
 	sessions sessions
 	members  members
-	leases   map[kv.LeaseID]Lease
+	leases   *leasetable.Table
 }
 
 // load reads the contents of eng.
@@ -236,8 +238,7 @@ func (s *Store) load(eng *database) (c contents, err error) {
 
 // adopt makes eng the live engine. c is what load returned for it.
 func (s *Store) adopt(eng *database, c contents) {
-	s.leases.adopt(c.leases)
-	s.apply.applier.leases.adopt(c.leases)
+	s.adoptLeases(c.leases)
 	published := maps.Clone(c.members)
 	s.members.Store(&published)
 	s.apply.applier.adopt(s, c.state, c.sessions, c.members)
@@ -259,12 +260,13 @@ func loadState(r pebble.Reader) (State, error) {
 }
 
 // Progress shows whether a long-running Apply is making progress. If so, looks or tables has
-// increased since the previous call. looks counts operations and the rows they read, and tables
+// increased since the previous call. looks counts operations and the rows that they read and write, and tables
 // counts the tables created by flushes and compactions. stalled is true while Pebble is blocking
 // writes to let a compaction finish. Progress does not take any locks.
 func (s *Store) Progress() (looks int64, stalled bool, tables int64) {
 	looks = s.looks.Load()
 	if e := s.eng.Load(); e != nil {
+		looks += e.index.RowsWritten() // apply writes the rows of changed keys itself if too many are waiting
 		stalled, tables = e.Stalled(), e.TablesCreated()
 	}
 	return looks, stalled, tables

@@ -10,8 +10,8 @@ import (
 
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/hidden"
-	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -51,7 +51,7 @@ const archiveEvery = 10 * time.Minute
 // an archive should get although it changes no key or lease.
 func NewLeases(ctx context.Context, node *consensus.Node, state *store.Store, peers Peers, board *failing.Board, archive func()) *Leases {
 	l := &Leases{ctx: ctx, node: node, state: state, peers: peers, failing: board, archive: archive}
-	l.lessor = New(l.decide)
+	l.lessor = New(l.decide, hidden.Of(state))
 	calls := func(keepAlive bool) *Calls {
 		return NewCalls(ctx, func(ctx context.Context, ids []kv.LeaseID) ([]State, error) { return l.Ask(ctx, keepAlive, ids) })
 	}
@@ -83,19 +83,7 @@ func (l *Leases) Update() {
 	if term == has || !l.node.Leads(term) {
 		return
 	}
-	l.state.WithLeases(func(table map[kv.LeaseID]store.Lease) {
-		leases := make([]Lease, 0, len(table))
-		for _, x := range table {
-			leases = append(leases, fromState(x, hidden.Of(&st)))
-		}
-		l.lessor.Begin(term, leases)
-	})
-}
-
-// fromState deducts the running time up to now, which must not be newer than l.
-func fromState(l store.Lease, now *clock.State) Lease {
-	since := *hidden.Of(&l)
-	return Lease{ID: l.ID, Generation: l.Generation, TTL: l.TTL, Remaining: now.Left(l.Remaining, since), Runs: since != 0, Keys: l.Keys}
+	l.lessor.Begin(term, *hidden.Of(&st))
 }
 
 // Record commits the time that each lease has left, so that the next leader goes on from there. It returns when that is
@@ -111,8 +99,7 @@ func (l *Leases) Record(ctx context.Context) {
 
 // Changed implements store.Options.OnLease.
 func (l *Leases) Changed(id kv.LeaseID, x store.Lease, there bool) {
-	x.ID = id
-	l.lessor.Changed(fromState(x, new(clock.State)), there) // a new lease has its full time
+	l.lessor.Changed(leasetable.Lease{ID: id, Generation: x.Generation, TTL: x.TTL, Remaining: x.Remaining, Since: *hidden.Of(&x), Keys: x.Keys}, there)
 }
 
 // decide implements Log. The operations do not need a session, because applying one twice is

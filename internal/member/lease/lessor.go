@@ -7,17 +7,18 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/collection"
+	"github.com/replkv/replkv/internal/codec/clock"
+	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/kv"
 )
 
-// Lease is the state of a lease in the log.
+// Lease is what an entry knows of a lease in the log.
 type Lease struct {
 	ID         kv.LeaseID
 	Generation uint64 // distinguishes successive leases with the same ID
 	TTL        time.Duration
-	Remaining  time.Duration // latest remaining time in the log
-	Runs       bool          // the running time in the log counts against Remaining
-	Keys       uint64        // number of attached keys, which a revoke has to delete
+	Runs       bool   // the running time in the log counts against its remaining time
+	Keys       uint64 // number of attached keys, which a revoke has to delete
 }
 
 // Decision is a change to a lease that the lessor proposes.
@@ -53,30 +54,37 @@ const (
 // Lessor runs the timers for all leases while this member is the leader. It is safe for concurrent
 // use. Changed never blocks.
 type Lessor struct {
-	log  Log
-	wake chan struct{} // receives a value when something becomes due earlier than expected; capacity 1
+	log   Log
+	table *leasetable.Table // the state's leases; its lock comes before mu
+	wake  chan struct{}     // receives a value when something becomes due earlier than expected; capacity 1
 
-	mu     sync.Mutex    // protects the fields below
-	term   uint64        // 0 while this member is not the leader
-	newest uint64        // the latest term passed to Begin
-	began  time.Time     // when the term began
-	ended  chan struct{} // closed when the term ends
-	leases map[kv.LeaseID]*entry
-	peak   collection.Peak // of leases
-	timers timers          // entries with a running timer
-	resets []*entry        // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
+	mu     sync.Mutex            // protects the fields below
+	term   uint64                // 0 while this member is not the leader
+	newest uint64                // the latest term passed to Begin
+	began  time.Time             // when the term began
+	ended  chan struct{}         // closed when the term ends
+	leases map[kv.LeaseID]*entry // those that are not idle
+	peak   collection.Peak       // of leases
+	timers timers                // entries with a running timer
+	resets []*entry              // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
 	calm   time.Time
+
+	// See idle.go.
+	idle     idleTimers
+	takeover takeover
 
 	// See record.go.
 	clocked   bool      // the log has a running time
-	running   int       // number of leases whose time runs in the log
+	running   int       // number of entries and idle timers whose time runs in the log
 	stamped   time.Time // when the latest round was proposed
 	failed    bool      // that round has failed
 	recording *recording
 }
 
 // New returns a lessor that remains inactive until Begin is called.
-func New(log Log) *Lessor { return &Lessor{log: log, wake: make(chan struct{}, 1)} }
+func New(log Log, table *leasetable.Table) *Lessor {
+	return &Lessor{log: log, table: table, wake: make(chan struct{}, 1)}
+}
 
 // entry is a lease with its timer.
 type entry struct {
@@ -95,6 +103,14 @@ type entry struct {
 	at       int       // index in timers, or -1
 }
 
+func newEntry(x *leasetable.Lease, deadline time.Time) entry {
+	e := entry{Lease: Lease{ID: x.ID, Generation: x.Generation, TTL: x.TTL, Runs: x.Runs(), Keys: x.Keys}, deadline: deadline, at: -1}
+	if !e.Runs {
+		e.logged = x.Remaining
+	}
+	return e
+}
+
 // Term returns the term in which this lessor is active, or 0.
 func (l *Lessor) Term() uint64 {
 	l.mu.Lock()
@@ -103,23 +119,20 @@ func (l *Lessor) Term() uint64 {
 }
 
 // Begin starts the timers for a term. This member must be the leader and must have applied
-// everything from earlier terms. Call Begin once per term. Invariant: every change to a lease is
-// either included in leases, or passed to Changed afterwards.
-func (l *Lessor) Begin(term uint64, leases []Lease) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// everything from earlier terms. running is the state's running time, which must have been read before the call.
+// Begin takes the same time for any number of leases.
+func (l *Lessor) Begin(term uint64, running clock.State) {
+	l.lock()
+	defer l.unlock()
 	if term <= l.newest {
 		return
 	}
 	l.endLocked()
 	l.term, l.newest, l.ended = term, term, make(chan struct{})
-	l.leases, l.peak = make(map[kv.LeaseID]*entry, len(leases)), 0
+	l.leases, l.peak = make(map[kv.LeaseID]*entry), 0
 	l.began = time.Now()
 	l.stamped = l.began
-	for _, x := range leases {
-		l.addLocked(x, l.began)
-	}
-	l.signal()
+	l.takeOverLocked(l.began, running)
 }
 
 // End stops the timers if the lessor is active in this term.
@@ -137,46 +150,54 @@ func (l *Lessor) endLocked() {
 	}
 	close(l.ended)
 	l.term, l.leases, l.timers, l.resets, l.calm = 0, nil, nil, nil, time.Time{}
-	l.running, l.failed = 0, false
+	l.idle, l.takeover, l.running, l.failed = idleTimers{}, takeover{}, 0, false
 	l.recordedLocked()
 }
 
-// Changed must be called for every change to a lease that is applied. there is false if the lease
-// has ended.
-func (l *Lessor) Changed(x Lease, there bool) {
+// Changed must be called for every change to a lease that is applied, before the table has it and while the table
+// is locked. there is false if the lease has ended.
+func (l *Lessor) Changed(x leasetable.Lease, there bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.term == 0 {
 		return
 	}
+	l.followTableLocked()
 	e := l.leases[x.ID]
+	before, existed := l.table.Get(x.ID)
+	if e == nil && existed && there && before.Generation == x.Generation {
+		if before.Remaining == x.Remaining && before.Since == x.Since {
+			return // only its keys have changed
+		}
+		e = l.entryLocked(x.ID)
+	}
 	switch {
 	case e != nil && there && e.Generation == x.Generation:
 		e.Keys = x.Keys // ignore x.Remaining, which settle has already handled
-		if l.setRunsLocked(e, x.Runs) && e.at >= 0 {
+		if l.setRunsLocked(e, x.Runs()) && e.at >= 0 {
 			l.armLocked(e)
 		}
 		return
 	case e != nil:
-		l.dropLocked(e)
+		l.forgetLocked(e)
+		l.setRunsLocked(e, false)
+	case l.stopIdleLocked(x.ID) && before.Runs():
+		l.countRunningLocked(-1)
 	}
-	if there {
-		l.addLocked(x, time.Now())
+	if !there {
+		return
 	}
+	if x.Runs() {
+		l.countRunningLocked(1)
+	}
+	l.armIdleLocked(&x, time.Now().Add(x.Remaining))
 }
 
-func (l *Lessor) addLocked(x Lease, now time.Time) {
-	e := &entry{Lease: x, deadline: now.Add(x.Remaining), logged: x.Remaining, at: -1}
-	l.leases[x.ID], e.Runs = e, false
-	l.setRunsLocked(e, x.Runs)
-	l.armLocked(e)
-}
-
-func (l *Lessor) dropLocked(e *entry) {
+// forgetLocked removes an entry.
+func (l *Lessor) forgetLocked(e *entry) {
 	l.leases = collection.ShrinkMap(l.leases, &l.peak)
 	delete(l.leases, e.ID)
 	l.stopLocked(e)
-	l.setRunsLocked(e, false)
 	e.answer()
 }
 
@@ -195,18 +216,22 @@ func (e *entry) wait() <-chan struct{} {
 	return e.decided
 }
 
-// armLocked sets the timer to fire when the lease expires, or earlier if its remaining time must be
+// firesLocked returns when a timer must fire: when the lease expires, or earlier if its remaining time must be
 // recorded in the log before then. Remaining times are recorded at whole seconds after the start of
 // the term, so that many leases can share one entry. Nothing is recorded while the latest keep-alive
 // is missing from the log, because one entry could then contain contradictory times.
-func (l *Lessor) armLocked(e *entry) {
-	e.next = e.deadline
+func (l *Lessor) firesLocked(e *entry) time.Time {
 	if tell := e.recordAt(l.clocked); tell > 0 && !e.reset {
 		since := e.deadline.Add(-tell).Sub(l.began)
 		if t := l.began.Add((since + time.Second - 1).Truncate(time.Second)); t.Before(e.deadline) {
-			e.next = t
+			return t
 		}
 	}
+	return e.deadline
+}
+
+func (l *Lessor) armLocked(e *entry) {
+	e.next = l.firesLocked(e)
 	if e.at < 0 {
 		heap.Push(&l.timers, e)
 	} else {
@@ -233,8 +258,8 @@ func (l *Lessor) signal() {
 // Look returns the states of leases, in the order of ids. It returns kv.ErrNoLeader if the term has
 // ended.
 func (l *Lessor) Look(term uint64, ids []kv.LeaseID) ([]State, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.lock()
+	defer l.unlock()
 	if l.term != term || term == 0 {
 		return nil, kv.ErrNoLeader
 	}
@@ -243,6 +268,8 @@ func (l *Lessor) Look(term uint64, ids []kv.LeaseID) ([]State, error) {
 	for i, id := range ids {
 		if e := l.leases[id]; e != nil {
 			out[i] = State{TTL: e.TTL, Remaining: max(e.deadline.Sub(now), 0)}
+		} else if x, ok := l.table.Get(id); ok {
+			out[i] = State{TTL: x.TTL, Remaining: max(l.idleDeadlineLocked(&x).Sub(now), 0)}
 		}
 	}
 	return out, nil
@@ -294,12 +321,12 @@ type pending struct{ decided, ended <-chan struct{} }
 
 // keep resets one lease. If the state is Pending, keep also returns what to wait for.
 func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *pending, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.lock()
+	defer l.unlock()
 	if l.term != term || term == 0 {
 		return State{}, nil, kv.ErrNoLeader
 	}
-	e := l.leases[id]
+	e := l.entryLocked(id)
 	switch {
 	case e == nil:
 		return State{}, nil, nil

@@ -8,8 +8,31 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv/internal/codec/clock"
+	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/kv"
 )
+
+type stored = leasetable.Lease
+
+// apply changes a lease as the state does.
+func (l *Lessor) apply(x stored, there bool) {
+	l.table.Lock()
+	defer l.table.Unlock()
+	if l.Changed(x, there); there {
+		l.table.Set(x)
+	} else {
+		l.table.Delete(x.ID)
+	}
+}
+
+func tableOf(leases ...stored) *leasetable.Table {
+	t := new(leasetable.Table)
+	for _, x := range leases {
+		t.Set(x)
+	}
+	return t
+}
 
 // fakeLog commits decisions after a delay, as a real log would, and notifies the lessor.
 type fakeLog struct {
@@ -22,14 +45,14 @@ type fakeLog struct {
 	at      []time.Time
 	flying  bool
 	clocked bool // the log has a running time
-	leases  map[kv.LeaseID]Lease
+	leases  map[kv.LeaseID]stored
 }
 
 // run runs a test with a fake clock and a lessor that manages these leases.
-func run(t *testing.T, leases []Lease, test func(f *fakeLog)) {
+func run(t *testing.T, leases []stored, test func(f *fakeLog)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fakeLog{t: t, takes: 2 * time.Millisecond, leases: map[kv.LeaseID]Lease{}}
-		f.l = New(f.propose)
+		f := &fakeLog{t: t, takes: 2 * time.Millisecond, leases: map[kv.LeaseID]stored{}}
+		f.l = New(f.propose, tableOf(leases...))
 		for _, x := range leases {
 			f.leases[x.ID] = x
 		}
@@ -40,7 +63,7 @@ func run(t *testing.T, leases []Lease, test func(f *fakeLog)) {
 			cancel()
 			<-done
 		}()
-		f.l.Begin(1, leases)
+		f.l.Begin(1, clock.State{})
 		test(f)
 	})
 }
@@ -67,10 +90,12 @@ func (f *fakeLog) propose(_ context.Context, term uint64, ds []Decision) ([]bool
 		if d.Revoke {
 			delete(f.leases, d.ID)
 		} else {
-			x.Remaining, x.Runs = d.Remaining, f.clocked && d.Remaining < x.TTL
+			if x.Remaining, x.Since = d.Remaining, 0; f.clocked && d.Remaining < x.TTL {
+				x.Since = 1
+			}
 			f.leases[d.ID] = x
 		}
-		f.l.Changed(x, !d.Revoke)
+		f.l.apply(x, !d.Revoke)
 	}
 	return done, nil
 }
@@ -101,12 +126,12 @@ func (f *fakeLog) keep(id kv.LeaseID) (State, error) {
 	}
 }
 
-func fresh(id kv.LeaseID, ttl time.Duration) Lease {
-	return Lease{ID: id, Generation: uint64(id), TTL: ttl, Remaining: ttl}
+func fresh(id kv.LeaseID, ttl time.Duration) stored {
+	return stored{ID: id, Generation: uint64(id), TTL: ttl, Remaining: ttl}
 }
 
 func TestExpiry(t *testing.T) {
-	run(t, []Lease{fresh(1, 5*time.Second), {ID: 2, Generation: 9, TTL: time.Minute, Remaining: 3 * time.Second}}, func(f *fakeLog) {
+	run(t, []stored{fresh(1, 5*time.Second), {ID: 2, Generation: 9, TTL: time.Minute, Remaining: 3 * time.Second}}, func(f *fakeLog) {
 		began := time.Now()
 		f.sleep(10 * time.Second)
 		if len(f.rounds) != 2 || f.rounds[0][0] != (Decision{ID: 2, Generation: 9, Revoke: true}) || f.rounds[1][0].ID != 1 {
@@ -124,7 +149,7 @@ func TestExpiry(t *testing.T) {
 // TestKeepAliveWithoutLogEntries checks that a lease causes no log entries if it is kept alive
 // every third of its TTL.
 func TestKeepAliveWithoutLogEntries(t *testing.T) {
-	run(t, []Lease{fresh(1, time.Minute)}, func(f *fakeLog) {
+	run(t, []stored{fresh(1, time.Minute)}, func(f *fakeLog) {
 		for range 30 {
 			f.sleep(20 * time.Second)
 			if s, err := f.keep(1); err != nil || s.TTL != time.Minute || s.Remaining != time.Minute {
@@ -141,7 +166,7 @@ func TestKeepAliveWithoutLogEntries(t *testing.T) {
 // steps, for many leases at once. The next keep-alive must not succeed until the log contains the full
 // TTL again.
 func TestRecordsRemainingTimes(t *testing.T) {
-	var leases []Lease
+	var leases []stored
 	for i := range kv.LeaseID(100) {
 		x := fresh(i+1, time.Hour)
 		x.Remaining -= time.Duration(i+1) * time.Millisecond
@@ -182,7 +207,7 @@ func TestRecordsRemainingTimes(t *testing.T) {
 // TestKeepAliveWhileRecording sends a keep-alive while a shorter remaining time is being recorded.
 // The keep-alive must not succeed until the full TTL has been recorded as well.
 func TestKeepAliveWhileRecording(t *testing.T) {
-	run(t, []Lease{fresh(1, time.Minute)}, func(f *fakeLog) {
+	run(t, []stored{fresh(1, time.Minute)}, func(f *fakeLog) {
 		f.set(func() { f.takes = time.Second })
 		f.sleep(31*time.Second + 500*time.Millisecond) // the round that started after 31 s is still in progress
 		if len(f.rounds) != 1 {
@@ -200,7 +225,7 @@ func TestKeepAliveWhileRecording(t *testing.T) {
 // TestKeepAliveWaitsForRevoke checks that keep-alives wait until it is known whether a proposed
 // revoke was applied.
 func TestKeepAliveWaitsForRevoke(t *testing.T) {
-	run(t, []Lease{fresh(1, 2*time.Second)}, func(f *fakeLog) {
+	run(t, []stored{fresh(1, 2*time.Second)}, func(f *fakeLog) {
 		f.set(func() { f.takes = time.Second; f.fail = errors.New("unknown") })
 		f.sleep(2*time.Second + time.Millisecond)
 		if s, err := f.keep(1); err != nil || s != (State{}) {
@@ -214,7 +239,7 @@ func TestKeepAliveWaitsForRevoke(t *testing.T) {
 
 // TestLateDecisions checks that decisions that reach the log in a later term have no effect.
 func TestLateDecisions(t *testing.T) {
-	run(t, []Lease{{ID: 1, Generation: 1, TTL: time.Minute, Remaining: 20 * time.Second}}, func(f *fakeLog) {
+	run(t, []stored{{ID: 1, Generation: 1, TTL: time.Minute, Remaining: 20 * time.Second}}, func(f *fakeLog) {
 		f.set(func() { f.stale = true })
 		for range 50 {
 			if s, err := f.l.KeepAlive(context.Background(), 1, []kv.LeaseID{1}); err != nil || s[0] != (State{Pending: true}) {
@@ -241,16 +266,17 @@ func TestLateDecisions(t *testing.T) {
 // does not end another.
 func TestTerms(t *testing.T) {
 	run(t, nil, func(f *fakeLog) {
-		f.l.Begin(5, []Lease{fresh(1, time.Hour)})
+		f.l.apply(fresh(1, time.Hour), true)
+		f.l.Begin(5, clock.State{})
 		f.l.End(1)
-		f.l.Begin(4, nil)
-		f.l.Begin(5, nil)
+		f.l.Begin(4, clock.State{})
+		f.l.Begin(5, clock.State{})
 		if s, err := f.l.Look(5, []kv.LeaseID{1}); err != nil || s[0].TTL != time.Hour {
 			t.Errorf("%v, %v", s, err)
 		}
 		f.l.End(5)
-		f.l.Changed(fresh(2, time.Hour), true)
-		f.l.Begin(5, nil)
+		f.l.apply(fresh(2, time.Hour), true)
+		f.l.Begin(5, clock.State{})
 		if got := f.l.Term(); got != 0 {
 			t.Errorf("term %d", got)
 		}
@@ -259,12 +285,12 @@ func TestTerms(t *testing.T) {
 
 // TestGrantedAgain checks that a lease granted with a reused ID is a different lease.
 func TestGrantedAgain(t *testing.T) {
-	run(t, []Lease{fresh(1, 5*time.Second)}, func(f *fakeLog) {
+	run(t, []stored{fresh(1, 5*time.Second)}, func(f *fakeLog) {
 		f.sleep(4 * time.Second)
-		again := Lease{ID: 1, Generation: 70, TTL: 5 * time.Second, Remaining: 5 * time.Second}
+		again := stored{ID: 1, Generation: 70, TTL: 5 * time.Second, Remaining: 5 * time.Second}
 		f.set(func() { f.leases[1] = again })
-		f.l.Changed(Lease{ID: 1}, false)
-		f.l.Changed(again, true)
+		f.l.apply(stored{ID: 1}, false)
+		f.l.apply(again, true)
 		f.sleep(4 * time.Second)
 		if len(f.rounds) > 0 {
 			t.Errorf("rounds %v", f.rounds)
@@ -278,13 +304,13 @@ func TestGrantedAgain(t *testing.T) {
 
 // TestRoundsAreBounded checks the size of rounds, and the pauses after rounds that revoke leases.
 func TestRoundsAreBounded(t *testing.T) {
-	var leases []Lease
+	var leases []stored
 	for i := range kv.LeaseID(5000) {
 		x := fresh(i+1, time.Second)
 		x.Keys = uint64(i % 3)
 		leases = append(leases, x)
 	}
-	leases = append(leases, Lease{ID: 9999, TTL: time.Second, Remaining: time.Second, Keys: 100_000})
+	leases = append(leases, stored{ID: 9999, TTL: time.Second, Remaining: time.Second, Keys: 100_000})
 	run(t, leases, func(f *fakeLog) {
 		f.sleep(3 * time.Second)
 		if len(f.leases) > 0 {
@@ -307,7 +333,7 @@ func TestRoundsAreBounded(t *testing.T) {
 
 // TestFailedRound checks that decisions are proposed again after a failure.
 func TestFailedRound(t *testing.T) {
-	run(t, []Lease{fresh(1, time.Second), {ID: 2, Generation: 2, TTL: time.Minute, Remaining: 20 * time.Second}}, func(f *fakeLog) {
+	run(t, []stored{fresh(1, time.Second), {ID: 2, Generation: 2, TTL: time.Minute, Remaining: 20 * time.Second}}, func(f *fakeLog) {
 		f.set(func() { f.fail = errors.New("not now") })
 		f.sleep(2 * time.Second)
 		if _, there := f.leases[1]; there {
@@ -328,8 +354,8 @@ func TestFailedRound(t *testing.T) {
 // time, while the lessor would assume the full TTL.
 func TestResetThenTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := New(nil)
-		l.Begin(1, []Lease{fresh(1, time.Minute)})
+		l := New(nil, tableOf(fresh(1, time.Minute)))
+		l.Begin(1, clock.State{})
 		time.Sleep(30 * time.Second)
 		r, _ := l.next(time.Now()) // records 30 s in the log
 		l.settle(r, []bool{true}, nil)
@@ -351,7 +377,7 @@ func TestResetThenTold(t *testing.T) {
 func TestSlowKeepAliveDoesNotBlockOthers(t *testing.T) {
 	half := fresh(2, time.Minute)
 	half.Remaining = 30 * time.Second
-	run(t, []Lease{fresh(1, time.Minute), half}, func(f *fakeLog) {
+	run(t, []stored{fresh(1, time.Minute), half}, func(f *fakeLog) {
 		f.set(func() { f.takes = time.Hour })
 		s, err := f.l.KeepAlive(context.Background(), 1, []kv.LeaseID{2, 1})
 		if err != nil || !s[0].Pending || s[1] != (State{TTL: time.Minute, Remaining: time.Minute}) {

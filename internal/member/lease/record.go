@@ -1,6 +1,10 @@
 package lease
 
-import "time"
+import (
+	"time"
+
+	"github.com/replkv/replkv/internal/codec/leasetable"
+)
 
 // This file decides when the log learns how much time the leases have left. What the log does not know is added to a
 // lease when the leader changes.
@@ -49,32 +53,41 @@ func (l *Lessor) setRunsLocked(e *entry, runs bool) bool {
 	if e.Runs == runs {
 		return false
 	}
-	if e.Runs = runs; !runs {
-		l.running--
-		return true
+	if e.Runs = runs; runs {
+		e.logged = 0
+		l.countRunningLocked(1)
+	} else {
+		l.countRunningLocked(-1)
 	}
-	if l.running, e.logged = l.running+1, 0; l.running == 1 {
+	return true
+}
+
+func (l *Lessor) countRunningLocked(more int) {
+	if l.running == 0 {
 		l.stamped = time.Now() // by the entry that has started it
 		l.signal()
 	}
-	return true
+	l.running += more
 }
 
 // tickLocked returns when the running time must be logged. That is sooner in a young term, so that leases also end if
 // no leader lasts long, and if a lease has little time left.
 func (l *Lessor) tickLocked() time.Time {
 	tick := min(max(firstTick, l.stamped.Sub(l.began)), longestTick)
-	if len(l.timers) > 0 {
-		tick = min(tick, max(leastStep, l.timers[0].next.Sub(l.stamped)/10))
+	if _, next, ok := l.firstLocked(); ok {
+		tick = min(tick, max(leastStep, next.Sub(l.stamped)/10))
 	}
 	return l.stamped.Add(tick)
 }
 
 // StartClock tells the lessor that the log has a running time, so that one entry makes the time of a lease run.
 func (l *Lessor) StartClock() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.clocked = true
+	l.lock()
+	defer l.unlock()
+	if l.clocked = true; l.term != 0 {
+		l.takeover.cursor = l.table.Start() // sets the idle timers again
+		l.signal()
+	}
 	for _, e := range l.leases {
 		if e.at >= 0 {
 			l.armLocked(e)
@@ -84,27 +97,22 @@ func (l *Lessor) StartClock() {
 
 // recording is a call of Record.
 type recording struct {
-	paused []*entry // those that have yet to be proposed
+	cursor leasetable.Cursor // the leases that have yet to be visited
 	done   chan struct{}
 }
 
 // Record logs the running time, and the remaining time of each paused lease. The channel is closed when that is done,
 // a round has failed, or the term has ended.
 func (l *Lessor) Record() <-chan struct{} {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.lock()
+	defer l.unlock()
 	if l.recording != nil {
 		return l.recording.done
 	}
-	rec := &recording{done: make(chan struct{})}
-	if len(l.leases) == 0 {
+	rec := &recording{cursor: l.table.Start(), done: make(chan struct{})}
+	if l.term == 0 || l.table.Len() == 0 {
 		close(rec.done)
 		return rec.done
-	}
-	for _, e := range l.leases {
-		if !e.Runs {
-			rec.paused = append(rec.paused, e)
-		}
 	}
 	l.recording = rec
 	l.signal()
@@ -116,12 +124,15 @@ func (l *Lessor) takeRecordingLocked(r *round, now time.Time) {
 	if rec == nil {
 		return
 	}
-	for ; len(rec.paused) > 0 && r.fits(1); rec.paused = rec.paused[1:] {
-		if e := rec.paused[0]; l.leases[e.ID] == e && !e.Runs && !e.reset && !e.revoking && e.deadline.Sub(now) < e.TTL {
+	for x := range l.table.Walk(&rec.cursor, min(walkStep, maxWork-int(r.work))) {
+		if x.Runs() || l.leases[x.ID] == nil && l.idleDeadlineLocked(&x).Sub(now) >= x.TTL {
+			continue
+		}
+		if e := l.entryLocked(x.ID); !e.reset && !e.revoking && e.deadline.Sub(now) < e.TTL {
 			l.recordLocked(r, e, now)
 		}
 	}
-	if len(rec.paused) == 0 {
+	if rec.cursor.Done() {
 		r.due, r.ends = true, rec
 	}
 }

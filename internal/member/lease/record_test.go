@@ -32,7 +32,7 @@ func TestRecordAt(t *testing.T) {
 }
 
 // runClocked is like run, for a log with a running time.
-func runClocked(t *testing.T, leases []Lease, test func(f *fakeLog)) {
+func runClocked(t *testing.T, leases []stored, test func(f *fakeLog)) {
 	run(t, leases, func(f *fakeLog) {
 		f.clocked = true
 		f.l.StartClock()
@@ -43,13 +43,13 @@ func runClocked(t *testing.T, leases []Lease, test func(f *fakeLog)) {
 // TestRareKeepAlives checks that regular keep-alives cost no entry once the lessor knows their interval, and that a
 // lease is logged only once after them.
 func TestRareKeepAlives(t *testing.T) {
-	runClocked(t, []Lease{fresh(1, time.Hour)}, func(f *fakeLog) {
+	runClocked(t, []stored{fresh(1, time.Hour)}, func(f *fakeLog) {
 		for n := range 10 {
 			if n == 2 {
 				f.set(func() { f.rounds = nil })
 			}
 			f.sleep(20 * time.Minute)
-			if _, err := f.keep(1); err != nil || f.leases[1].Runs || f.leases[1].Remaining != time.Hour {
+			if _, err := f.keep(1); err != nil || f.leases[1].Runs() || f.leases[1].Remaining != time.Hour {
 				t.Fatalf("a keep-alive has returned %v while the log has %+v", err, f.leases[1])
 			}
 		}
@@ -61,7 +61,7 @@ func TestRareKeepAlives(t *testing.T) {
 		for _, ds := range f.rounds {
 			decisions += len(ds)
 		}
-		if decisions != 1 || !f.leases[1].Runs {
+		if decisions != 1 || !f.leases[1].Runs() {
 			t.Errorf("after %d decisions, the log has %+v", decisions, f.leases[1])
 		}
 	})
@@ -69,7 +69,7 @@ func TestRareKeepAlives(t *testing.T) {
 
 // TestTicks checks that the running time is logged early in a term, then regularly, and only while a lease needs it.
 func TestTicks(t *testing.T) {
-	runClocked(t, []Lease{{ID: 1, TTL: time.Hour, Remaining: 30 * time.Minute, Runs: true}}, func(f *fakeLog) {
+	runClocked(t, []stored{{ID: 1, TTL: time.Hour, Remaining: 30 * time.Minute, Since: 1}}, func(f *fakeLog) {
 		began := time.Now()
 		f.sleep(time.Hour)
 		last := began
@@ -86,7 +86,7 @@ func TestTicks(t *testing.T) {
 }
 
 func TestRecord(t *testing.T) {
-	var leases []Lease
+	var leases []stored
 	for i := range kv.LeaseID(maxWork + 1) {
 		leases = append(leases, fresh(i+1, time.Hour))
 	}
@@ -94,7 +94,7 @@ func TestRecord(t *testing.T) {
 		f.sleep(5 * time.Second)
 		<-f.l.Record()
 		for _, x := range f.leases {
-			if left := time.Hour - 5*time.Second; !x.Runs || x.Remaining > left || x.Remaining < left-f.takes {
+			if left := time.Hour - 5*time.Second; !x.Runs() || x.Remaining > left || x.Remaining < left-f.takes {
 				t.Fatalf("the log has %+v", x)
 			}
 		}

@@ -41,7 +41,9 @@ func (l *Lessor) Run(ctx context.Context) {
 			continue
 		}
 		if r.empty() {
-			wait.Pause(ctx, l.wake, idle)
+			if idle > 0 { // in a busy process, even the shortest pause takes long
+				wait.Pause(ctx, l.wake, idle)
+			}
 			continue
 		}
 		done, err := l.log(ctx, r.term, r.ds)
@@ -54,8 +56,9 @@ func (l *Lessor) Run(ctx context.Context) {
 // next returns the decisions that are due. If there are none, idle is how long to wait, or negative
 // if no timer is running.
 func (l *Lessor) next(now time.Time) (r round, idle time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.lock()
+	defer l.unlock()
+	l.startTimersLocked()
 	r.term, r.due = l.term, l.failed
 	l.takeResetsLocked(&r)
 	l.takeRecordingLocked(&r, now)
@@ -66,6 +69,9 @@ func (l *Lessor) next(now time.Time) (r round, idle time.Duration) {
 			idle = until
 		}
 	}
+	if !l.takeover.cursor.Done() || l.recording != nil {
+		idle = 0
+	}
 	if !r.empty() {
 		l.stamped = now
 	}
@@ -73,10 +79,17 @@ func (l *Lessor) next(now time.Time) (r round, idle time.Duration) {
 }
 
 func (l *Lessor) takeTimersLocked(r *round, now time.Time) (idle time.Duration) {
-	for len(l.timers) > 0 {
-		e := l.timers[0]
-		if e.next.After(now) {
-			return e.next.Sub(now)
+	for {
+		id, next, ok := l.firstLocked()
+		if !ok {
+			return -1
+		}
+		if next.After(now) {
+			return next.Sub(now)
+		}
+		e := l.entryLocked(id)
+		if e.next.After(now) { // the log has got a running time since the idle timer was set
+			continue
 		}
 		expired := !e.deadline.After(now)
 		if expired && now.Before(l.calm) {
@@ -96,7 +109,6 @@ func (l *Lessor) takeTimersLocked(r *round, now time.Time) (idle time.Duration) 
 		}
 		l.recordLocked(r, e, now)
 	}
-	return -1
 }
 
 func (l *Lessor) takeResetsLocked(r *round) {
@@ -114,8 +126,8 @@ func (l *Lessor) takeResetsLocked(r *round) {
 
 // settle processes the result of a round. again is true if it must be repeated, or some of its decisions.
 func (l *Lessor) settle(r round, done []bool, err error) (again bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.lock()
+	defer l.unlock()
 	if l.term != r.term {
 		return false
 	}
@@ -148,6 +160,8 @@ func (l *Lessor) doneLocked(e *entry, d Decision) {
 	case e.reset && d.Remaining == e.TTL:
 		e.reset, e.logged = false, e.TTL
 		l.armLocked(e)
+	default:
+		l.compactLocked(e)
 	}
 	e.answer()
 }

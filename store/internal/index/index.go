@@ -41,6 +41,7 @@ type Index struct {
 	// while it begins, so that each changed key is either waiting in memory or has its row.
 	writing  sync.RWMutex
 	searched atomic.Int64 // what walks have spent on the waiting keys; see searchedTooLong
+	written  atomic.Int64 // rows of keys
 	visits   atomic.Int64 // rows that reads and apply have stepped over or looked up; tests count them
 
 	views   views
@@ -236,6 +237,9 @@ func (x *Index) Load(st Position) error {
 
 // Indexed returns the revision up to which the rows of all keys and segments have been written.
 func (x *Index) Indexed() uint64 { return x.indexed.Load() }
+
+// RowsWritten returns how many rows of keys have been written since the index was loaded.
+func (x *Index) RowsWritten() int64 { return x.written.Load() }
 
 // CountVisit counts a row that the caller has read by itself. Tests use the count to check the cost of reads.
 func (x *Index) CountVisit() { x.visits.Add(1) }

@@ -238,6 +238,7 @@ func (x *Index) writeRows(rows []keyRow) error {
 		if err := x.eng.Commit(b); err != nil {
 			return fmt.Errorf("state: index: %w", err)
 		}
+		x.written.Add(int64(len(part)))
 	}
 	return nil
 }

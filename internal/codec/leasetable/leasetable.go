@@ -1,0 +1,152 @@
+// Package leasetable keeps the leases of a state in memory, in a packed form without pointers. The state writes the
+// table, and the leader's timers read it, so that a member holds each lease once.
+package leasetable
+
+import (
+	"iter"
+	"sync"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/collection"
+	"github.com/replkv/replkv/internal/codec/clock"
+	"github.com/replkv/replkv/kv"
+)
+
+// Lease has the fields of store.Lease.
+type Lease struct {
+	ID             kv.LeaseID
+	Generation     uint64
+	TTL, Remaining time.Duration
+	Since          clock.Since
+	Keys, KeyBytes uint64
+	Own            bool
+}
+
+// Runs reports whether the running time counts against Remaining.
+func (l Lease) Runs() bool { return l.Since != 0 }
+
+// packed is a Lease without its ID, in 24 bytes. The times are in milliseconds, so they reach 34 years.
+type packed struct {
+	generation, ttl, remaining, since uint40
+	keyBytes                          uint16
+	keys                              uint8
+	form                              form
+}
+
+type form uint8
+
+const (
+	granted form = iota
+	own
+	large // the lease does not fit, and is in Table.large
+)
+
+type uint40 [5]byte
+
+func to40(v uint64) uint40 {
+	return uint40{byte(v), byte(v >> 8), byte(v >> 16), byte(v >> 24), byte(v >> 32)}
+}
+
+func (u *uint40) get() uint64 {
+	return uint64(u[0]) | uint64(u[1])<<8 | uint64(u[2])<<16 | uint64(u[3])<<24 | uint64(u[4])<<32
+}
+
+func pack(l *Lease) packed {
+	p := packed{generation: to40(l.Generation), ttl: to40(uint64(l.TTL.Milliseconds())), remaining: to40(uint64(l.Remaining.Milliseconds())),
+		since: to40(uint64(l.Since)), keyBytes: uint16(l.KeyBytes), keys: uint8(l.Keys)}
+	if l.Own {
+		p.form = own
+	}
+	if p.unpack(l.ID) != *l {
+		return packed{form: large}
+	}
+	return p
+}
+
+func (p *packed) unpack(id kv.LeaseID) Lease {
+	return Lease{ID: id, Generation: p.generation.get(), TTL: time.Duration(p.ttl.get()) * time.Millisecond,
+		Remaining: time.Duration(p.remaining.get()) * time.Millisecond, Since: clock.Since(p.since.get()),
+		Keys: uint64(p.keys), KeyBytes: uint64(p.keyBytes), Own: p.form == own}
+}
+
+// Table is a set of leases. The zero value is empty. Callers of all methods must hold the lock, except that the only
+// goroutine that changes the table may read it without the lock.
+type Table struct {
+	sync.Mutex
+	rows  collection.Table[kv.LeaseID, packed]
+	large collection.Table[kv.LeaseID, Lease]
+	// Replaced counts the calls of Replace.
+	Replaced int
+}
+
+// Replace takes over the leases of another table, which must not be used afterwards.
+func (t *Table) Replace(other *Table) {
+	t.rows, t.large = other.rows, other.large
+	t.Replaced++
+}
+
+// Len returns the number of leases.
+func (t *Table) Len() int { return t.rows.Len() }
+
+func (t *Table) at(i int) Lease {
+	id, p := t.rows.At(i)
+	if p.form != large {
+		return p.unpack(id)
+	}
+	i, _ = t.large.Find(id)
+	_, l := t.large.At(i)
+	return *l
+}
+
+// Get returns a lease, and whether it exists.
+func (t *Table) Get(id kv.LeaseID) (Lease, bool) {
+	if i, ok := t.rows.Find(id); ok {
+		return t.at(i), true
+	}
+	return Lease{}, false
+}
+
+// Set adds or changes a lease.
+func (t *Table) Set(l Lease) {
+	p := pack(&l)
+	if t.rows.Set(l.ID, p); p.form == large {
+		t.large.Set(l.ID, l)
+	} else if i, ok := t.large.Find(l.ID); ok {
+		t.large.Remove(i)
+	}
+}
+
+// Delete removes a lease, if it exists.
+func (t *Table) Delete(id kv.LeaseID) {
+	if i, ok := t.rows.Find(id); ok {
+		t.rows.Remove(i)
+	}
+	if i, ok := t.large.Find(id); ok {
+		t.large.Remove(i)
+	}
+}
+
+// Cursor is the position of a walk over a table. The zero value has nothing left to visit.
+type Cursor struct{ left int }
+
+// Done reports whether the walk has ended.
+func (c Cursor) Done() bool { return c.left == 0 }
+
+// Start begins a walk.
+func (t *Table) Start() Cursor { return Cursor{t.Len()} }
+
+// Walk visits up to n more leases. The table may change between two calls. Unless it is replaced, the walk visits
+// every lease that exists from its start to its end, and may visit one twice. That holds because the walk begins at the
+// last row, and a deletion only moves the last row to a lower one.
+func (t *Table) Walk(c *Cursor, n int) iter.Seq[Lease] {
+	return func(yield func(Lease) bool) {
+		for c.left = min(c.left, t.Len()); n > 0 && c.left > 0; n-- {
+			if c.left--; !yield(t.at(c.left)) {
+				return
+			}
+		}
+	}
+}
+
+// All visits every lease once, in no particular order.
+func (t *Table) All() iter.Seq[Lease] { return t.Walk(new(t.Start()), t.Len()) }
