@@ -14,8 +14,8 @@ import (
 // it again: it receives ErrHeld, even if it uses another Mutex with the same name. For goroutines
 // within one process, use a sync.Mutex, or one session per goroutine.
 //
-// A waiting session needs one watch. It reads the queue when it starts waiting, and again when the
-// session ahead of it is gone.
+// A waiting session needs one watch. The sessions of a process that wait through the same store share what
+// they read of the queue, so the cost for each does not grow with their number.
 type Mutex struct{ h holder }
 
 // NewMutex returns the lock with the given name, which must not be empty.
@@ -48,11 +48,7 @@ func (m *Mutex) TryLock(ctx context.Context) (Token, error) {
 		if err := p.enter(ctx, nil); err != nil {
 			return err
 		}
-		ahead, _, err := p.look(ctx)
-		if err == nil && ahead != "" {
-			err = ErrLocked
-		}
-		return err
+		return p.leads(ctx)
 	})
 }
 

@@ -53,7 +53,7 @@ func (o *observer) see(c kv.Change) (leader kv.Item, news bool) {
 	}
 	o.whole = o.whole || c.Progress // Progress means that the initial listing is complete
 	for _, it := range o.there {
-		if leader.Key == "" || older(&it, &leader) {
+		if leader.Key == "" || spotOf(&it).compare(spotOf(&leader)) < 0 {
 			leader = it
 		}
 	}

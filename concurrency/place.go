@@ -116,11 +116,16 @@ func (p *place) refused(res kv.TxnResult) (entered *kv.Item, err error) {
 	return nil, nil
 }
 
-// await waits until this place is first in the queue. It watches only the place directly ahead, so
+// await waits until this place is first in the queue. It watches only one place ahead, the nearest that it knows, so
 // that releasing a lock wakes one session instead of all of them.
 func (p *place) await(ctx context.Context) error {
+	if p.first {
+		return nil
+	}
+	l, leave := joinLine(p.s.store, p.q, p.spot())
+	defer leave()
 	for {
-		ahead, rev, err := p.look(ctx)
+		ahead, rev, err := l.ahead(ctx, p.s.store, p.q, p.spot())
 		if err == nil && ahead == "" {
 			return nil
 		}
@@ -137,18 +142,22 @@ func (p *place) await(ctx context.Context) error {
 	}
 }
 
-// look returns the key of the place ahead of this one, and the revision at which it was read. The
-// key is empty if this place is first in the queue.
-func (p *place) look(ctx context.Context) (ahead string, rev kv.Revision, err error) {
+func (p *place) spot() spot { return spot{kv.Revision(p.owner.Load()), p.key} }
+
+// leads returns ErrLocked if another place is ahead of this one.
+func (p *place) leads(ctx context.Context) error {
 	if p.first {
-		return "", kv.Revision(p.owner.Load()), nil
+		return nil
 	}
-	err = p.s.store.View(ctx, func(tx *kv.ReadTx) error {
-		it, err := p.q.ahead(tx, p.key, kv.Revision(p.owner.Load()))
-		ahead, rev = it.Key, tx.Revision()
+	spots, _, err := p.q.scan(ctx, p.s.store)
+	if err != nil {
 		return err
-	})
-	return ahead, rev, err
+	}
+	ahead, err := spotAhead(spots, p.spot())
+	if ahead != "" {
+		return ErrLocked
+	}
+	return err
 }
 
 // awaitEnd waits until the key, which existed at rev, has been deleted. It then returns nil.

@@ -3,7 +3,7 @@ package concurrency
 import (
 	"context"
 	"fmt"
-	"strings"
+	"slices"
 
 	"github.com/replkv/replkv/kv"
 )
@@ -25,13 +25,7 @@ func (q queue) keys() kv.Range { return kv.Prefix(q.prefix) }
 // prefix.
 func (q queue) has(it *kv.Item) bool { return it.Lease != 0 && it.Key == q.key(it.Lease) }
 
-// older reports whether place a comes before b.
-func older(a, b *kv.Item) bool {
-	if a.CreateRevision != b.CreateRevision {
-		return a.CreateRevision < b.CreateRevision
-	}
-	return strings.Compare(a.Key, b.Key) < 0
-}
+func spotOf(it *kv.Item) spot { return spot{it.CreateRevision, it.Key} }
 
 // first returns the first item without its value, or the zero Item if the queue is empty.
 func (q queue) first(tx *kv.ReadTx) (first kv.Item, err error) {
@@ -39,32 +33,40 @@ func (q queue) first(tx *kv.ReadTx) (first kv.Item, err error) {
 		if err != nil {
 			return first, err
 		}
-		if q.has(&it) && (first.Key == "" || older(&it, &first)) {
+		if q.has(&it) && (first.Key == "" || spotOf(&it).compare(spotOf(&first)) < 0) {
 			first = it
 		}
 	}
 	return first, nil
 }
 
-// ahead returns the item right before key, or the zero Item if key is the first. It returns
-// errDeleted if there is no key with this CreateRevision.
-func (q queue) ahead(tx *kv.ReadTx, key string, created kv.Revision) (ahead kv.Item, err error) {
-	there := false
-	me := kv.Item{Key: key, CreateRevision: created}
-	for it, err := range tx.Scan(q.keys(), kv.KeysOnly()) {
-		switch {
-		case err != nil:
-			return ahead, err
-		case it.Key == key:
-			there = it.CreateRevision == created
-		case q.has(&it) && older(&it, &me) && (ahead.Key == "" || older(&ahead, &it)):
-			ahead = it
+// scan returns all places in their order, and the revision at which it has read them.
+func (q queue) scan(ctx context.Context, store kv.KV) (spots []spot, rev kv.Revision, err error) {
+	err = store.View(ctx, func(tx *kv.ReadTx) error {
+		spots, rev = nil, tx.Revision()
+		for it, err := range tx.Scan(q.keys(), kv.KeysOnly()) {
+			if err != nil {
+				return err
+			}
+			if q.has(&it) {
+				spots = append(spots, spotOf(&it))
+			}
 		}
+		return nil
+	})
+	slices.SortFunc(spots, spot.compare)
+	return spots, rev, err
+}
+
+// spotAhead returns the key of the place right before me, or "" if me is the first. It returns errDeleted if me is missing.
+func spotAhead(spots []spot, me spot) (string, error) {
+	switch i, there := slices.BinarySearchFunc(spots, me, spot.compare); {
+	case !there:
+		return "", errDeleted
+	case i > 0:
+		return spots[i-1].key, nil
 	}
-	if !there {
-		return ahead, errDeleted
-	}
-	return ahead, nil
+	return "", nil
 }
 
 // leader returns the first item, or ErrNotFound.
