@@ -11,6 +11,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/format0"
+	"github.com/replkv/replkv/internal/codec/txnlimit"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
@@ -224,7 +225,7 @@ func (t *txnRun) add(res *kv.OpResult, key []byte, v *row.Version, keysOnly bool
 	}
 	first := t.out == 0 && !t.a.st.oldRules // format 0 makes no exception for the first item
 	if t.out += uint64(len(item.Key) + len(item.Value)); t.out > t.a.limits.responseBytes && !first {
-		return ErrTxnTooLarge
+		return exceeded(txnlimit.Response)
 	}
 	res.Items = append(res.Items, item)
 	return t.a.returns(int(t.out))
@@ -235,7 +236,7 @@ func (t *txnRun) looked(key []byte) error {
 	t.keys++
 	t.bytes += uint64(len(key))
 	if t.keys > t.a.limits.rangeKeys || t.bytes > t.a.limits.rangeBytes {
-		return ErrTxnTooLarge
+		return exceeded(txnlimit.Range)
 	}
 	return nil
 }
@@ -243,7 +244,7 @@ func (t *txnRun) looked(key []byte) error {
 // checkRead returns ErrTxnTooLarge if the transaction has read too much.
 func (t *txnRun) checkRead() error {
 	if a := t.a; a.limitsReads() && a.done.read-a.began.read > a.limits.txnRead {
-		return ErrTxnTooLarge
+		return exceeded(txnlimit.Read)
 	}
 	return nil
 }
@@ -270,7 +271,7 @@ func (t *txnRun) each(r kv.Range, reverse bool, err *error) iter.Seq2[[]byte, *r
 			}
 		}
 		if errors.Is(*err, errTooManyDead) {
-			*err = ErrTxnTooLarge
+			*err = exceeded(txnlimit.Dead)
 		}
 	}
 }

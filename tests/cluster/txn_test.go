@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/store"
 )
 
 // interleaved runs two Updates on different members so that both have read before either commits.
@@ -289,5 +290,27 @@ func TestTxnTooOld(t *testing.T) {
 			t.Errorf("on a closed store: %v", err)
 		}
 		c.Restart(0)
+	})
+}
+
+// TestTxnErrorNamesItsLimit checks that a transaction that returns too much is told so, and not about other limits.
+func TestTxnErrorNamesItsLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := NewCluster(t, 1).DB(0)
+		for _, key := range []string{"a", "b"} {
+			if _, err := db.Set(t.Context(), key, make([]byte, 600_000)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, steps := range [][]replkv.Op{
+			{replkv.GetOp(replkv.Prefix(""))},
+			{replkv.GetOp(replkv.Key("a")), replkv.GetOp(replkv.Key("b")), replkv.SetOp("c", nil)},
+		} {
+			_, err := db.Txn(t.Context(), replkv.Txn{Then: steps})
+			if !errors.Is(err, replkv.ErrTooLarge) || !errors.Is(err, store.ErrTxnTooLarge) ||
+				!strings.HasSuffix(err.Error(), "too large: the transaction returns more than 1 MiB of keys and values (read them with View or Scan)") {
+				t.Errorf("%d steps: %v", len(steps), err)
+			}
+		}
 	})
 }

@@ -148,13 +148,13 @@ func (l Limits) Txn(t *kv.Txn) (command.Op, error) {
 		return op, err
 	}
 	if n := t.Size(); n > l.TxnOps {
-		return op, fmt.Errorf("%w: %d comparisons and operations exceed the limit of %d", kv.ErrTooLarge, n, l.TxnOps)
+		return op, fmt.Errorf("%w: %d comparisons and operations exceed the limit of %d (MaxTxnOps); a BulkWriter writes any number of keys, in several transactions", kv.ErrTooLarge, n, l.TxnOps)
 	}
 	if err := l.checkTxn(t); err != nil {
 		return op, err
 	}
 	if n, limit := command.OpLen(&op), l.TxnBytes(); n > limit {
-		return op, fmt.Errorf("%w: the transaction is %d bytes long; the limit is %d bytes", kv.ErrTooLarge, n, limit)
+		return op, fmt.Errorf("%w: the transaction is %d bytes long; the limit is %d bytes; a BulkWriter writes any amount, in several transactions", kv.ErrTooLarge, n, limit)
 	}
 	return op, nil
 }

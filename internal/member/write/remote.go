@@ -154,7 +154,7 @@ func (w *Writer) written(ctx context.Context, b *session.RemoteBatch, res *comma
 			// because of the quota.
 			out[i].Err = w.cfg.Calls.Wrap(x.Name(), kv.OutcomeNotDone, fmt.Errorf("%w, or the write exceeded another limit on the member that first received the batch", kv.ErrQuota))
 		default:
-			out[i] = w.result(ctx, x, r, w.statusError(x.Name(), r))
+			out[i] = w.result(ctx, x, r, w.statusError(x.Name(), &x.Txn, r))
 		}
 	}
 	return out

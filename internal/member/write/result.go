@@ -7,14 +7,15 @@ import (
 
 	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/txnlimit"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
 
 // statusError returns the error for the status of an operation, or nil if the operation was
-// applied.
-func (w *Writer) statusError(name string, res *command.OpResult) error {
+// applied. txn is used only for a transaction.
+func (w *Writer) statusError(name string, txn *kv.Txn, res *command.OpResult) error {
 	switch res.Status {
 	case command.OK:
 		return nil
@@ -37,7 +38,7 @@ func (w *Writer) statusError(name string, res *command.OpResult) error {
 	case command.Full:
 		return w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, fmt.Errorf("%w: there are too many leases; keys with a TTL may have %d, and from format 4 on, Grant has room for a sixteenth more", kv.ErrOverloaded, store.MaxLeases))
 	case command.TooLarge:
-		return w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, w.tooLarge(name))
+		return w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, w.tooLarge(name, txn))
 	case command.Invalid:
 		return w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, kv.ErrInvalidArgument)
 	case command.DroppedReply:
@@ -47,7 +48,7 @@ func (w *Writer) statusError(name string, res *command.OpResult) error {
 }
 
 // tooLarge returns the error for an operation that exceeds one of the state machine's limits.
-func (w *Writer) tooLarge(name string) error {
+func (w *Writer) tooLarge(name string, txn *kv.Txn) error {
 	err := fmt.Errorf("%w: the range exceeds %d keys or %d bytes", kv.ErrTooLarge, w.cfg.Limits.TxnOps, store.MaxRangeBytes)
 	switch name {
 	case "DeleteRange":
@@ -59,7 +60,7 @@ func (w *Writer) tooLarge(name string) error {
 		}
 		return fmt.Errorf("%w: the lease is full; the limit in format %d is %d keys or %d bytes of keys", kv.ErrTooLarge, format, keys, bytes)
 	case "Txn":
-		err = store.ErrTxnTooLarge
+		return txnlimit.Error{Limits: txnlimit.Reachable(txn, w.cfg.Dir.State.State().Format()), Err: store.ErrTxnTooLarge}
 	}
 	if w.cfg.Dir.State.State().Format() < command.Format2 {
 		err = fmt.Errorf("%w; until the cluster is upgraded to format 2, a range may also contain at most a million deleted keys that have not been compacted", err)

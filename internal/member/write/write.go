@@ -121,7 +121,7 @@ func (w *Writer) Do(ctx context.Context, name string, op *command.Op) (command.O
 	if a.Err != nil {
 		return command.OpResult{}, w.cfg.Calls.Failed(ctx, name, a.Outcome, a.Err)
 	}
-	return a.Result, w.statusError(name, &a.Result)
+	return a.Result, w.statusError(name, op.Txn, &a.Result)
 }
 
 // writeTimes breaks down how long a write took. sent is zero if the write never left the queue.
