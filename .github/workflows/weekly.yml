@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [exhaustive, life, peak, soak, chaos, fuzz, stress, slowrace, mutants, wine arm64, replay darwin rivals, manifests caddy]
+        steps: [exhaustive, life, peak, memory, soak, chaos, fuzz, stress, slowrace, mutants, wine arm64, replay darwin rivals, manifests caddy]
     steps:
       - uses: actions/checkout@v4
         with:

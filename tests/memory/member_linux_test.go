@@ -1,0 +1,90 @@
+package memory
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"log"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/replkv/replkv"
+)
+
+func TestMain(m *testing.M) {
+	if dir := os.Getenv("MEMBER_DIR"); dir != "" {
+		runMember(dir)
+		return
+	}
+	m.Run()
+}
+
+// runMember opens a store as the README's programs do, and then answers each line of its input with one line.
+func runMember(dir string) {
+	cfg := replkv.Config{Dir: dir, Logger: slog.Default()}
+	if cfg.Peers = os.Getenv("MEMBER_PEERS"); cfg.Peers != "" {
+		cfg.ID, cfg.Voters, cfg.Secret = os.Getenv("MEMBER_ID"), 3, os.Getenv("REPLKV_SECRET") // all members share one host name
+	}
+	db, err := replkv.Open(cfg)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer db.Close()
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		answer, err := obey(db, lines.Text())
+		if err != nil {
+			log.Fatalf("%s: %v", lines.Text(), err)
+		}
+		fmt.Println(answer)
+	}
+}
+
+// obey runs "set FIRST END SIZE TTL", "count" or "backup". The answer is a number of keys or of bytes.
+func obey(db *replkv.DB, line string) (n int, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
+	defer cancel()
+	if err := db.Ready(ctx); err != nil {
+		return 0, err
+	}
+	switch line {
+	case "count":
+		for _, err := range db.Scan(ctx, replkv.Prefix("sessions/")) {
+			if n++; err != nil {
+				return 0, err
+			}
+		}
+		return n, nil
+	case "backup":
+		var size counter
+		_, err := db.Backup(ctx, &size)
+		return int(size), err
+	}
+	var first, end, size int
+	var ttl time.Duration
+	if _, err := fmt.Sscanf(line, "set %d %d %d %d", &first, &end, &size, &ttl); err != nil {
+		return 0, err
+	}
+	var opts []replkv.SetOption
+	if ttl > 0 {
+		opts = append(opts, replkv.TTL(ttl))
+	}
+	w, value, random := replkv.NewBulkWriter(ctx, db), make([]byte, size), rand.NewChaCha8([32]byte{})
+	for i := first; i < end; i++ { // the keys are in no order, and the values do not compress
+		random.Read(value)
+		if err := w.Set(fmt.Sprintf("sessions/%016x", uint64(i)*0x9e3779b97f4a7c15), value, opts...); err != nil {
+			return 0, err
+		}
+	}
+	return end - first, w.Flush()
+}
+
+// counter counts the bytes that are written to it.
+type counter int
+
+func (c *counter) Write(p []byte) (int, error) {
+	*c += counter(len(p))
+	return len(p), nil
+}
