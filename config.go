@@ -8,14 +8,12 @@ import (
 	"log/slog"
 	"math"
 	"net"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
 
@@ -23,6 +21,7 @@ import (
 	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/member/budget"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/timeouts"
@@ -243,9 +242,9 @@ type Config struct {
 	// --- Memory and disk ---
 
 	// CacheBytes limits how much of the state is kept in memory: memtables, blocks of its files, and
-	// recently used keys and values. The default is an eighth of the memory of the machine or container,
-	// after subtracting GOMEMLIMIT, but at least 128 MiB and at most 4 GiB. docs/sizing.md describes
-	// how much memory a member uses.
+	// recently used keys and values. The default follows the memory of the machine or container, and GOMEMLIMIT.
+	// Without GOMEMLIMIT, it is 18 MiB in 128 MiB, 128 MiB in 512 MiB, and an eighth from 1 GiB on, up to 4 GiB.
+	// docs/sizing.md describes how much memory a member uses.
 	CacheBytes int64
 	// SnapshotLogBytes is how large the log grows before a snapshot truncates it. This limits how much
 	// a restart has to replay. Default 64 MiB, or a 32nd of the disk if that is less.
@@ -262,7 +261,8 @@ type Config struct {
 	// directory is opened. The default is store/raftlog.
 	LogStore func(dir string) (LogStore, error)
 
-	edgeSlot // see bridge.go
+	edgeSlot                // see bridge.go
+	process  budget.Process // set by withDefaults
 }
 
 // LogStore is where raft keeps its log, term and vote. It must not acknowledge data before the data
@@ -443,7 +443,8 @@ func (c Config) limits() (Config, error) {
 	setDefault(&c.MaxTxnOps, 10_000)
 	setDefault(&c.MaxWatches, 16<<10)
 	setDefault(&c.MaxInFlightBytes, 64<<20)
-	setDefault(&c.CacheBytes, defaultCacheBytes())
+	c.process = budget.Here()
+	c.CacheBytes = c.sizes().Cache
 	step := margin.Step(datadir.DiskBytes(c.edges().FS, c.Dir))
 	setDefault(&c.SnapshotLogBytes, 4*step)
 	setDefault(&c.TrailingLogBytes, step)
@@ -487,7 +488,7 @@ func (c Config) limits() (Config, error) {
 	c.Logger = backlog.Logger(c.Logger)
 	if c.LogStore == nil {
 		c.LogStore = func(dir string) (LogStore, error) {
-			o := raftlog.Options{FS: c.edges().FS, Logger: c.Logger, WriteDeadline: c.WriteDeadline, SegmentBytes: c.edges().SegmentBytes}
+			o := raftlog.Options{FS: c.edges().FS, CacheBytes: c.sizes().LogCache, Logger: c.Logger, WriteDeadline: c.WriteDeadline, SegmentBytes: c.edges().SegmentBytes}
 			setDefault(&o.SegmentBytes, step)
 			if c.edges().SmallPieces {
 				o.SegmentBytes = 16 << 10
@@ -501,25 +502,14 @@ func (c Config) limits() (Config, error) {
 	return c, nil
 }
 
+// sizes returns the sizes of the caches and queues.
+func (c *Config) sizes() budget.Sizes { return c.process.Sizes(c.CacheBytes) }
+
 func setDefault[T comparable](v *T, def T) {
 	var zero T
 	if *v == zero {
 		*v = def
 	}
-}
-
-// defaultCacheBytes returns the default of Config.CacheBytes. Most of the caches are outside of the Go
-// heap, so they must fit into the memory that GOMEMLIMIT leaves to them.
-func defaultCacheBytes() int64 {
-	memory, _ := memlimit.FromSystem() // 0 if it is unknown
-	if limit, err := memlimit.FromCgroup(); err == nil {
-		memory = min(memory, limit)
-	}
-	available := int64(memory)
-	if heap := debug.SetMemoryLimit(-1); heap < math.MaxInt64 {
-		available -= heap
-	}
-	return min(max(available/8, 128<<20), 4<<30)
 }
 
 // failpoint returns the error that a test injects at the named step, if any.

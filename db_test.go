@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"net"
 	"os"
@@ -16,7 +17,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/sweep"
+	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/transport/memnet"
 )
 
@@ -156,17 +159,20 @@ func onNetwork(t *testing.T, network *memnet.Network, cfg Config) Config {
 	return cfg
 }
 
-// TestDefaultCacheBytes checks that the caches do not take memory that GOMEMLIMIT reserves for the
-// Go heap.
-func TestDefaultCacheBytes(t *testing.T) {
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 50))
-	const low, high = 128 << 20, 4 << 30
-	if n := defaultCacheBytes(); n != low {
-		t.Errorf("no memory is left, but CacheBytes is %d", n)
-	}
-	debug.SetMemoryLimit(math.MaxInt64)
-	if n := defaultCacheBytes(); n < low || n > high {
-		t.Errorf("CacheBytes is %d without a limit", n)
+// TestMemoryBudget checks that Open follows GOMEMLIMIT, names its budget, and warns of a cache that does not fit.
+func TestMemoryBudget(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 30))
+	for _, cache := range []int64{0, 1 << 40} {
+		var out strings.Builder
+		db, err := Open(hook.WithEdges(Config{Dir: "data", CacheBytes: cache, Logger: slog.New(slog.NewTextHandler(&out, nil))}, hook.Edges{FS: disk.NewMem()}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		db.Close()
+		got, log := db.cfg.CacheBytes, out.String()
+		if cache == 0 && got > 1<<30 || cache != 0 && got != cache || !strings.Contains(log, "memory_budget_bytes=") || strings.Contains(log, "lower CacheBytes") != (cache != 0) {
+			t.Errorf("CacheBytes %d has become %d, and the log is:\n%s", cache, got, log)
+		}
 	}
 }
 

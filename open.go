@@ -22,6 +22,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
+	"github.com/replkv/replkv/internal/member/budget"
 	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
@@ -137,7 +138,7 @@ func (db *DB) open() (err error) {
 	if used { // a new member has the format of its cluster a moment later
 		about = append(about, "format", db.group.Format())
 	}
-	db.log.Info("store opened", append(about, "addr", db.group.Addr(), "dir", db.cfg.Dir)...)
+	db.log.Info("store opened", append(about, "memory_budget_bytes", db.cfg.sizes().Budget, "cache_bytes", db.cfg.sizes().Cache, "addr", db.group.Addr(), "dir", db.cfg.Dir)...)
 	return nil
 }
 
@@ -173,7 +174,7 @@ func (c *Config) dataDir() datadir.Config {
 		Logger: c.Logger, Founding: !c.edges().Format1, Failpoint: c.edges().Failpoint,
 		LogStore: func(dir string) (raftlog.Store, error) { return c.LogStore(dir) },
 		Quota:    c.QuotaBytes,
-		State:    store.Options{CacheBytes: c.CacheBytes, SmallPieces: c.edges().SmallPieces},
+		State:    store.Options{CacheBytes: c.CacheBytes, MemTableBytes: c.sizes().MemTable, SmallPieces: c.edges().SmallPieces},
 		Guard:    raftlog.GuardOptions{TrailingBytes: c.TrailingLogBytes, Deadline: c.WriteDeadline}}
 }
 
@@ -199,7 +200,7 @@ func (db *DB) openTransport() (err error) {
 		CheckCandidate: func(id string) error { return db.node.CheckCandidate(id) },
 		Dial:           db.cfg.Dial, DialOptions: db.cfg.PeerDialOptions,
 		TLS: db.cfg.PeerTLS, CAs: db.cfg.PeerCAs, PeerID: db.cfg.PeerID, Insecure: db.cfg.InsecurePeers || db.cfg.Addr == "",
-		Handler: &db.peers, Compare: db.serveCompare, SendState: db.sendState, Unapplied: db.unapplied, Pace: db.state.Pace, Logger: db.log,
+		Handler: &db.peers, Compare: db.serveCompare, SendState: db.sendState, Unapplied: db.backlog, Pace: db.state.Pace, Logger: db.log,
 		Term: func() (uint64, bool) { return db.node.Term() }, Voter: func() string { return db.node.Voter() },
 		OverQuota: func() bool { return db.quota.Exceeded.Load() }, HearQuota: func(exceeded bool) { db.quota.Hear(exceeded) },
 		DiskFull: func() bool { return db.quota.DiskFull() }, HearDiskFull: func(id string) { db.quota.HearDiskFull(id) },
@@ -229,6 +230,11 @@ func (db *DB) unapplied() int64 {
 	return db.dir.Log.BytesFrom(max(db.state.State().Index, db.fsm.skipped())+1) - db.dir.Log.BytesFrom(db.node.Raft().CommitIndex()+1)
 }
 
+// backlog is like unapplied, but reaches the transport's fixed limit when unapplied reaches this member's.
+func (db *DB) backlog() int64 {
+	return db.unapplied() + transport.UnappliedLimit - db.cfg.sizes().Unapplied
+}
+
 // parts creates the parts of the member. Each receives only parts that exist already.
 func (db *DB) parts() {
 	db.events = newEvents(&db.cfg.Events, db.failing)
@@ -249,7 +255,7 @@ func (db *DB) parts() {
 		Open: db.group.OpenSession, Commit: db.node.Commit, Ended: db.node.Ended, NetworkTime: db.node.NetworkTime, Busy: db.busy})
 	db.writer = write.New(write.Config{Limits: db.cfg.writeLimits(), RemoteBytes: db.cfg.MaxInFlightBytes,
 		Calls: db.calls, Dir: db.dir, Node: db.node, Session: db.session, Group: db.group, Quota: db.quota, Logger: db.log})
-	db.watches = watch.NewHub(history{db.dir, db.diskFailed}, watch.Limits{Watchers: db.cfg.MaxWatches})
+	db.watches = watch.NewHub(history{db.dir, db.diskFailed}, watch.Limits{Watchers: db.cfg.MaxWatches, QueueBytes: db.cfg.sizes().WatchQueues, BacklogBytes: db.cfg.sizes().WatchBacklog})
 	db.generation.Store(&generation{ended: make(chan struct{})})
 	db.uploader = db.newUploader()
 	demand := &feed.Demand{Calls: func() uint64 {
@@ -266,7 +272,7 @@ func (db *DB) newFSM(rate *feed.Rate) *fsm {
 	if first, err := db.dir.Log.FirstIndex(); err == nil {
 		existing = db.dir.Log.BytesFrom(first)
 	}
-	return &fsm{ctx: db.ctx, cfg: &db.cfg, dir: db.dir, node: db.node, events: db.events, counts: &db.counts,
+	return &fsm{ctx: db.ctx, cfg: &db.cfg, dir: db.dir, node: db.node, events: db.events, counts: &db.counts, memory: budget.NewWarner(db.cfg.process, db.cfg.sizes(), db.log),
 		group: db.group, leases: db.leases, watches: db.watches, uploader: db.uploader, quota: db.quota, log: compactor.NewLog(db.cfg.SnapshotLogBytes, existing, db.quota),
 		feeds: feed.Feeds{Commit: func() uint64 { return db.node.Raft().CommitIndex() }}, rate: rate,
 		applying: wait.NewLock(), generation: &db.generation, watch: consensus.NewApplyWatch(db.state.Progress, func() {

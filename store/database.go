@@ -38,7 +38,7 @@ func openDatabase(dir string, o Options, readOnly bool, report func(*database, e
 		}
 	}
 	err := e.Open(dir, engine.Options{FS: o.FS, Logger: o.Logger, CacheBytes: o.CacheBytes, MemTableBytes: o.MemTableBytes, Step: e.step, Free: free,
-		ReadOnly: readOnly, OnBackground: o.OnBackground, OnError: func(err error) { report(e, err) }})
+		ReadOnly: readOnly, NoCompactions: o.passive(), OnBackground: o.OnBackground, OnError: func(err error) { report(e, err) }})
 	if err != nil {
 		return nil, err
 	}

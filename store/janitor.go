@@ -71,7 +71,11 @@ func startJanitor(s *Store) *janitor {
 	j.ctx, j.quit = context.WithCancelCause(context.Background())
 	j.look() // an earlier removal may have been interrupted
 	j.tasks.Go(j.keepRows)
-	j.tasks.Go(j.keepHistory)
+	if s.opts.passive() {
+		close(j.done)
+	} else {
+		j.tasks.Go(j.keepHistory)
+	}
 	return j
 }
 
@@ -291,6 +295,7 @@ func (j *janitor) tidy(due bool) error {
 		return err
 	}
 	defer e.Release()
+	e.index.FitBlocks()
 	if err := e.index.Explore(); err != nil { // only a cache is missing; a failed write has stopped the engine
 		j.s.notice(e, &err)
 	}
@@ -302,7 +307,7 @@ func (j *janitor) tidy(due bool) error {
 
 // survey saves the memo or starts a survey, if that is due and neither is in progress.
 func (j *janitor) survey() {
-	if e := j.s.eng.Load(); e == nil || j.surveying.Load() || !e.index.SurveyDue() && !e.index.MemoDue() {
+	if e := j.s.eng.Load(); e == nil || j.s.opts.passive() || j.surveying.Load() || !e.index.SurveyDue() && !e.index.MemoDue() {
 		return
 	}
 	e, err := j.s.acquire()

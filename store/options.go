@@ -76,6 +76,13 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
+// passive reports whether the store is on a file system that keeps all changes in memory, such as a reader's shadow.
+// Such a store applies entries and serves reads, but does not sort, collect or compact.
+func (o *Options) passive() bool {
+	_, ok := o.FS.(interface{ WritesToMemory() })
+	return ok
+}
+
 func (o *Options) index() index.Options {
-	return index.Options{CacheBytes: o.CacheBytes, SmallPieces: o.SmallPieces, LaterCacheBytes: o.laterCacheBytes}
+	return index.Options{CacheBytes: o.CacheBytes, MemTableBytes: o.MemTableBytes, SmallPieces: o.SmallPieces, LaterCacheBytes: o.laterCacheBytes}
 }

@@ -233,7 +233,9 @@ func (s *Store) load(eng *database) (c contents, err error) {
 	o, opened := s.opts.index(), time.Now()
 	o.Step, o.Room = eng.step, func() index.Room { return s.room(eng, opened) }
 	eng.index = index.New(&eng.Engine, o, func() { s.janitor.look() })
-	return c, eng.index.Load(c.state.position())
+	err = eng.index.Load(c.state.position())
+	eng.index.FitBlocks()
+	return c, err
 }
 
 // adopt makes eng the live engine. c is what load returned for it.
@@ -380,7 +382,7 @@ func (s *Store) Close() error {
 		s.eng.Store(nil)
 		return fmt.Errorf("%w: %w", ErrEngineLeft, live.Failure())
 	}
-	if fatal == nil {
+	if fatal == nil && !s.opts.passive() {
 		if err = e.flushAll(); err == nil { // Pebble's Close does not flush
 			s.saveMemo(e, e.state.append(nil))
 		}

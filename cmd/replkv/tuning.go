@@ -25,7 +25,7 @@ func addTuning(flags *pflag.FlagSet, c *replkv.Config) {
 	countVar(flags, &c.HistoryRevisions, "history-revisions", 0, "greatest `number` of old revisions that can be read; 0: no limit")
 	durationVar(flags, &c.CompactionInterval, "compaction-interval", 0, "how often older history is dropped; 0: 10s, or a tenth of --history")
 
-	sizeVar(flags, &c.CacheBytes, "cache", 0, "`size` of the memory for caches, such as 2GiB; 0: an eighth of the machine's, from 128MiB to 4GiB")
+	sizeVar(flags, &c.CacheBytes, "cache", 0, "`size` of the memory for caches, such as 2GiB; 0: follows the memory of the machine or container, from 8MiB to 4GiB")
 	sizeVar(flags, &c.QuotaBytes, "quota", 0, "refuse writes when the state has reached this `size` on disk, such as 8GiB; 0: no limit")
 	sizeVar(flags, &c.TrailingLogBytes, "trailing-log", 0, "`size` of the log that is kept for members that are behind; 0: 16MiB, or less on a disk below 2GiB")
 	sizeVar(flags, &c.SnapshotLogBytes, "snapshot-log", 0, "`size` to which the log grows before it is truncated; 0: 64MiB, or less on a disk below 2GiB")

@@ -212,7 +212,7 @@ func (c *Config) remove(name string) error {
 
 // make writes the state, the log, the floor, and finally the identity.
 func (c *Config) make(f fill) (info store.StreamInfo, err error) {
-	s, info, err := f(c.path(stateName), c.limited(store.Options{FS: c.FS, Logger: c.Logger, CacheBytes: c.State.CacheBytes}))
+	s, info, err := f(c.path(stateName), c.limited(store.Options{FS: c.FS, Logger: c.Logger, CacheBytes: c.State.CacheBytes, MemTableBytes: c.State.MemTableBytes}))
 	if err != nil {
 		return info, err
 	}

@@ -13,6 +13,9 @@ import (
 	"github.com/replkv/replkv/store/raftlog"
 )
 
+// A reader reads most values only once, and may run in a small container.
+const readerCacheBytes, readerMemTableBytes = 32 << 20, 2 << 20
+
 // Reader is the directory of a stopped single store. It is opened on a shadow, so no file changes.
 type Reader struct {
 	cfg     Config
@@ -50,7 +53,7 @@ func (r *Reader) State(ctx context.Context) (*store.Store, error) {
 	if lost := d.lost(max(d.last, d.state.State.Index)); lost != "" {
 		return nil, fmt.Errorf("%w: %s; \"replkv recover\" copies what is left", kv.ErrCorrupt, lost)
 	}
-	s, err := store.Open(r.cfg.path(stateName), store.Options{FS: r.cfg.FS})
+	s, err := store.Open(r.cfg.path(stateName), store.Options{FS: r.cfg.FS, CacheBytes: readerCacheBytes, MemTableBytes: readerMemTableBytes})
 	if err != nil {
 		return nil, err
 	}

@@ -44,7 +44,8 @@ func (d *Dir) Receive(r io.Reader) (*store.Store, error) {
 }
 
 func (c *Config) freshOptions() store.Options {
-	return c.limited(store.Options{FS: c.FS, Logger: c.Logger, CacheBytes: min(c.State.CacheBytes, freshCacheBytes), SmallPieces: c.State.SmallPieces})
+	return c.limited(store.Options{FS: c.FS, Logger: c.Logger, CacheBytes: min(c.State.CacheBytes, freshCacheBytes),
+		MemTableBytes: min(c.State.MemTableBytes, freshCacheBytes/4), SmallPieces: c.State.SmallPieces})
 }
 
 // Discard closes the result of Receive or Prepare and deletes what is left of it. It may follow Replace.

@@ -39,6 +39,9 @@ type shadow struct {
 	mark string
 }
 
+// WritesToMemory makes a state on this file system leave its files as they are. Rewriting them would copy them into memory.
+func (shadow) WritesToMemory() {}
+
 const maxStubBytes = 8 << 10
 
 // add creates the stubs for a real file or directory.

@@ -40,6 +40,7 @@ type Engine struct {
 	files        *meter
 	manifestSums *manifestSums
 	scheduler    *disk.Scheduler
+	blocks       *blockCache
 	removing     atomic.Uint64                // see Removing
 	onBackground func(what string, err error) // see Options
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"runtime"
 	"sync/atomic"
 	"time"
@@ -30,6 +31,7 @@ type Options struct {
 	CacheBytes    int64 // for all caches of the store; the engine takes its share
 	MemTableBytes int64
 	ReadOnly      bool
+	NoCompactions bool // neither automatic nor manual ones
 	// Step is the margin.Step of the disk, which sets the size of compactions. 0 means that of a large disk.
 	Step int64
 	// Free returns the free space of the disk. If it is not nil, compactions leave enough of it for flushes and the log.
@@ -67,14 +69,15 @@ func (e *Engine) Open(dir string, o Options) error {
 	work := newBackground(e.scheduler, o.OnBackground)
 	e.onBackground = o.OnBackground
 	e.failed, e.closing = failed, func() { closing(); work.close() }
+	e.blocks = newBlockCache(&o)
+	defer e.blocks.Unref() // the database has its own reference
 	opts := &pebble.Options{
 		FS:                 fs,
 		FormatMajorVersion: FormatVersion,
 		DisableWAL:         true, // the raft log serves as the write-ahead log
 		ReadOnly:           o.ReadOnly,
-		// Pebble takes the memory of its memtables from this cache. There are usually two.
-		CacheSize:    min(o.CacheBytes/4, max(16<<20, o.CacheBytes/8)+2*o.MemTableBytes),
-		MemTableSize: uint64(o.MemTableBytes),
+		Cache:              e.blocks.Cache,
+		MemTableSize:       uint64(o.MemTableBytes),
 		// This limits the readers, which take about 1 KiB each. Package disk limits their descriptors.
 		MaxOpenFiles: int(min(max(1000, o.CacheBytes>>14), 1<<20)),
 		// Each flush and compaction adds to the manifest, and Open reads all of it. Pebble lets it grow beyond
@@ -99,6 +102,9 @@ func (e *Engine) Open(dir string, o Options) error {
 		// compaction of the lower levels.
 		CompactionConcurrencyRange: func() (int, int) { return 1, max(2, min(4, runtime.GOMAXPROCS(0)/2)) },
 		Logger:                     pebbleLog{log: o.Logger, failed: failed},
+	}
+	if o.NoCompactions {
+		opts.DisableAutomaticCompactions, opts.L0StopWritesThreshold = true, math.MaxInt32
 	}
 	for i := range opts.Levels {
 		// With 4 KiB blocks and filters on every level, a point read needs one small block, or none if
@@ -193,7 +199,9 @@ func (e *Engine) Open(dir string, o Options) error {
 	}
 	opened()
 	e.DB = db
-	e.scheduler.Start(db)
+	if !o.NoCompactions {
+		e.scheduler.Start(db)
+	}
 	e.refs.Store(1)
 	_ = e.MeasureNow() // if it fails, so will everything else
 	return nil

@@ -238,6 +238,22 @@ func (x *Index) Load(st Position) error {
 // Indexed returns the revision up to which the rows of all keys and segments have been written.
 func (x *Index) Indexed() uint64 { return x.indexed.Load() }
 
+// cachedRowBytes is a generous estimate of what the row of a key takes in a cached block.
+const cachedRowBytes = 128
+
+// FitBlocks tells the engine how many blocks are worth caching. As long as the memory has room for all values in use,
+// those are the rows of the keys, and the indexes and filters of the files.
+func (x *Index) FitBlocks() {
+	x.mu.RLock()
+	keys, overflowed := x.mu.census.rows+x.mu.census.created, x.mu.overflowed
+	x.mu.RUnlock()
+	if overflowed {
+		x.eng.LimitBlocks(math.MaxInt64 / 2)
+	} else {
+		x.eng.LimitBlocks(int64(keys)*cachedRowBytes + x.eng.LiveSize()/64)
+	}
+}
+
 // RowsWritten returns how many rows of keys have been written since the index was loaded.
 func (x *Index) RowsWritten() int64 { return x.written.Load() }
 

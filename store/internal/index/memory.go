@@ -18,6 +18,7 @@ type memory struct {
 	young, old generation
 	limit      int // bytes per generation
 	rotations  int
+	overflowed bool     // young has been full, so the keys in use may not fit
 	changed    []place  // records in young whose rows have not been written yet
 	free       [][]byte // blocks from previous generations, for reuse
 	allocated  blocks
@@ -265,7 +266,7 @@ func (m *memory) tidy(mostKeys int) (unused blocks) {
 	switch {
 	case m.full() || len(m.young.places) > mostKeys:
 		unused = m.allocated.take(m.free) // blocks that young did not need
-		m.free = m.old.blocks
+		m.free, m.overflowed = m.old.blocks, m.overflowed || m.full()
 		m.old, m.young = m.young, generation{places: map[uint64]place{}}
 		m.old.alone = len(m.old.places)
 	case 8*m.old.alone < len(m.old.places):

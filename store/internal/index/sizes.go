@@ -2,8 +2,9 @@ package index
 
 // Options configures an index. See the fields of the same names in store.Options.
 type Options struct {
-	CacheBytes  int64
-	SmallPieces bool
+	CacheBytes    int64
+	MemTableBytes int64
+	SmallPieces   bool
 	// LaterCacheBytes is the cache of the store that will take over the state, or 0. The filter is made for that one.
 	LaterCacheBytes int64
 	// Step is the margin.Step of a small disk, or 0. It lowers the sizes of segments, and of the rows that may wait.
@@ -53,6 +54,9 @@ func (o *Options) sizes() sizes {
 	z := sizes{filter: cache / 8, gaps: gapBytes(cache), digests: min(cache/16, 32<<20), changed: 4 << 10, most: 128 << 10,
 		merged: 256, gap: 32, digest: 2 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, slack: 4 << 20, step: 256,
 		sorted: min(max(cache/16, 8<<20), 32<<20), fanIn: 32, release: 16 << 20}
+	if o.MemTableBytes > 0 {
+		z.sorted = min(z.sorted, int(2*o.MemTableBytes))
+	}
 	if o.Step > 0 {
 		z.segmentBytes, z.waitingBytes, z.release = int(4*o.Step), 2*o.Step, o.Step
 	}

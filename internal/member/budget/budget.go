@@ -1,0 +1,87 @@
+// Package budget derives the default sizes of a member's caches and queues from the memory that is left for the store.
+// None of these sizes makes a call fail: a smaller one only costs time.
+package budget
+
+import (
+	"math"
+	"runtime"
+	"runtime/debug"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+)
+
+const mib = 1 << 20
+
+// Process describes the memory of a process.
+type Process struct {
+	Memory    int64 // of the container or the machine; 0 if it is unknown
+	HeapLimit int64 // GOMEMLIMIT; 0 if there is none
+	// HeapQuarters is how many quarters of the cache lie on the Go heap, at most. One is for the maps of the cached keys,
+	// and one for Pebble's memory in a program without cgo. The cached values are on the heap if the system has no mmap.
+	HeapQuarters int64
+}
+
+// Here describes this process.
+func Here() Process {
+	memory, _ := memlimit.FromSystem() // 0 if it is unknown
+	if limit, err := memlimit.FromCgroup(); err == nil && limit > 0 && (memory == 0 || limit < memory) {
+		memory = limit
+	}
+	p := Process{Memory: int64(min(memory, 1<<60)), HeapQuarters: 1 + engineQuarters}
+	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 {
+		p.HeapLimit = min(max(limit, 1), 1<<60)
+	}
+	if runtime.GOOS == "windows" {
+		p.HeapQuarters = 4
+	}
+	return p
+}
+
+// outside returns how much memory GOMEMLIMIT leaves outside of the Go heap. A limit that leaves less than a sixteenth of the memory
+// is taken for a safeguard that the heap does not reach.
+func (p Process) outside() int64 { return max(p.Memory-p.HeapLimit, p.Memory/16) }
+
+// usual is the budget from which on a member has its usual sizes. Only the cache grows further.
+const usual = 256 * mib
+
+// budget returns the memory that is left for the store. The application keeps at least half.
+func (p Process) budget() int64 {
+	budget := int64(usual)
+	if p.Memory > 0 {
+		budget = min(p.Memory/2, max(p.outside()/2, min(p.outside(), usual)))
+	}
+	if p.HeapLimit > 0 { // the part of the cache that lies on the heap gets between a quarter and a half of the limit
+		budget = min(budget, p.HeapLimit/p.HeapQuarters*4)
+	}
+	return budget
+}
+
+// Sizes are the sizes of a member, in bytes.
+type Sizes struct {
+	Budget int64 // the memory that is left for the store
+	Cache  int64 // Config.CacheBytes
+	// MemTable is the size of a memtable. The state sorts at most twice as much at a time.
+	MemTable     int64
+	LogCache     int64 // the newest entries of the log
+	Unapplied    int64 // entries that a follower has received and not yet applied
+	WatchQueues  int64 // changes that wait for watches that keep up
+	WatchBacklog int64 // and for those that are behind
+}
+
+// Sizes returns the sizes of a member in this process. cache is Config.CacheBytes, or 0 for the default.
+func (p Process) Sizes(cache int64) Sizes {
+	budget := p.budget()
+	// share returns a size that is most at the usual budget, and falls in proportion below it.
+	share := func(least, most int64) int64 { return max(least, most/mib*min(budget, usual)/usual*mib) }
+	if cache == 0 {
+		// About 32 MiB of a small budget go to what no size here limits, such as the writes in progress.
+		small := min(budget-32*mib, usual) * 4 / 7 / mib * mib
+		cache = min(max(budget/4, min(small, 128*mib), 8*mib), 4<<30)
+	}
+	return Sizes{Budget: budget, Cache: cache,
+		MemTable:     min(max(cache/32, share(2*mib, 8*mib)), 32*mib),
+		LogCache:     share(3*mib, 8*mib), // several entries of 1 MiB
+		Unapplied:    share(8*mib, 64*mib),
+		WatchQueues:  share(8*mib, 64*mib),
+		WatchBacklog: share(2*mib, 16*mib)}
+}

@@ -1,0 +1,6 @@
+//go:build cgo
+
+package budget
+
+// engineQuarters is 0, because Pebble allocates its memtables and blocks with malloc.
+const engineQuarters = 0
