@@ -34,7 +34,7 @@ type KV interface {
 	GetMany(ctx context.Context, keys ...string) (map[string]Item, error)
 	// Txn runs a transaction atomically at a single revision. It is not an error if a comparison does
 	// not hold. Txn returns ErrTooLarge if the transaction has too many operations, or reads or
-	// returns too much data.
+	// returns too much data. It may return 1 MiB; View and Scan read any amount.
 	Txn(ctx context.Context, t Txn) (TxnResult, error)
 	// View runs fn on the state at one revision and returns fn's error unchanged.
 	View(ctx context.Context, fn func(*ReadTx) error, opts ...ReadOption) error

@@ -89,7 +89,7 @@ func KeepLease() SetOption { return setOption(func(o *SetOptions) { o.KeepLease 
 // is not between MinLeaseTTL and MaxLongLeaseTTL, and with ErrOverloaded if there are already 2^20
 // leases. See MaxLeaseTTL for a d above 30 days.
 //
-// Each such key costs about 340 bytes of memory on the leader and 60 bytes on every disk, and its
+// Each such key costs about 75 bytes of memory on the leader and 60 bytes on every disk, and its
 // Set takes twice as much CPU time. The first keep-alive writes to the log, and regular ones
 // after it do not.
 //

@@ -22,9 +22,12 @@ type blockCache struct {
 
 func newBlockCache(o *Options) *blockCache {
 	// Pebble takes the memory of its memtables from this cache. There are usually two, and one more is kept for reuse.
+	size := min(o.CacheBytes/4, max(16<<20, o.CacheBytes/8)+2*o.MemTableBytes)
+	if o.MemTableBytes < 8<<20 { // in a small container, they would leave no room for the index blocks, which each read needs
+		size = max(size, min(o.CacheBytes/2, 3*o.MemTableBytes+4<<20))
+	}
 	// The cache has four shards for each processor, and a block must fit into its shard.
-	c := &blockCache{Cache: pebble.NewCache(min(o.CacheBytes/4, max(16<<20, o.CacheBytes/8)+2*o.MemTableBytes)),
-		least: max(16<<20, int64(runtime.GOMAXPROCS(0))*4<<20) + 3*o.MemTableBytes, release: func() {}}
+	c := &blockCache{Cache: pebble.NewCache(size), least: max(16<<20, int64(runtime.GOMAXPROCS(0))*4<<20) + 3*o.MemTableBytes, release: func() {}}
 	c.size = c.MaxSize()
 	return c
 }

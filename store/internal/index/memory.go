@@ -252,8 +252,8 @@ func (m *memory) block(n int) []byte {
 		m.free = m.free[:last]
 		return b
 	}
-	if m.limit >= 8*blockBytes {
-		return m.allocate(blockBytes)
+	if m.limit >= 8*maxShared {
+		return m.allocate(min(m.limit/8/maxShared*maxShared, blockBytes))
 	}
 	return make([]byte, max(n, min(m.limit/8, blockBytes)))
 }
