@@ -83,16 +83,14 @@ func TestSizingTable(t *testing.T) {
 	}
 	const step = 50_000
 	for _, limit := range []int64{128 * mib, 256 * mib, 512 * mib, 1024 * mib} {
-		for _, ttl := range []time.Duration{0, 24 * time.Hour} {
-			t.Run(fmt.Sprintf("%dMiB/TTL=%v", limit/mib, ttl), func(t *testing.T) {
-				c := start(t, limit, t.TempDir())
-				var peaks []int64
-				for n := 0; n+step <= store.MaxLeases && c.peak.Load() <= limit; n += step {
-					c.ask("set %d %d 200 %d", n, n+step, ttl)
-					peaks = append(peaks, c.peak.Load()/mib)
-				}
-				t.Logf("the peak after every %d keys, in MiB: %v", step, peaks)
-			})
-		}
+		t.Run(fmt.Sprintf("%dMiB", limit/mib), func(t *testing.T) {
+			c := start(t, limit, t.TempDir())
+			var peaks []int64
+			for n := 0; n+step <= store.MaxLeases && c.peak.Load() <= limit; n += step {
+				c.ask("set %d %d 200 %d", n, n+step, 24*time.Hour)
+				peaks = append(peaks, c.peak.Load()/mib)
+			}
+			t.Logf("the peak after every %d keys, in MiB: %v", step, peaks)
+		})
 	}
 }
