@@ -2,10 +2,13 @@ package fulldisk
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"testing"
 	"time"
 
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/concurrency"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -31,6 +34,70 @@ func TestOverwritingOneKey(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestKeysWithTTLLeftAlone(t *testing.T) {
+	sweep.Heavy(t)
+	play(t, 0, smallest, func(w *world) {
+		w.write(shape{keyBytes: 1000, valueBytes: 16, ttl: 3 * time.Minute, writers: 1, pause: 10 * time.Millisecond}, math.MaxInt64)
+		w.sleep(time.Minute)
+		w.verify()
+		w.await("the keys do not expire", 2*time.Hour, func() error {
+			w.sleep(time.Minute)
+			if n := w.single.Status().Leases; n > 0 {
+				return fmt.Errorf("%d are left", n)
+			}
+			return nil
+		})
+	})
+}
+
+// take lets another program take all but so many bytes of the disk.
+func (w *world) take(left int64) {
+	usage, _ := w.disks[0].GetDiskUsage("")
+	w.must("take space", disk.Occupy(w.disks[0], "other", int64(usage.AvailBytes)-left))
+}
+
+// TestLocksEndWhileDeletionsWait leaves so little room that no other key can be deleted.
+func TestLocksEndWhileDeletionsWait(t *testing.T) {
+	play(t, 0, smallest, func(w *world) {
+		ctx, db := w.Context(), w.single
+		expiring, err := db.Grant(ctx, 10*time.Second)
+		w.must("Grant", err)
+		_, errLeased := db.Set(ctx, "leased", nil, replkv.WithLease(expiring))
+		_, errTTL := db.Set(ctx, "ttl", nil, replkv.TTL(5*time.Second))
+		w.must("Set", errors.Join(errLeased, errTTL))
+		var mutexes [2]*concurrency.Mutex
+		for i := range mutexes {
+			s, err := concurrency.NewSession(ctx, db, 0)
+			w.must("NewSession", err)
+			defer s.Close(ctx)
+			mutexes[i] = concurrency.NewMutex(s, "lock/")
+		}
+		_, err = mutexes[0].Lock(ctx)
+		w.must("Lock", err)
+		locked := make(chan error, 1)
+		go func() { _, err := mutexes[1].Lock(ctx); locked <- err }()
+		w.sleep(time.Second)
+
+		w.take(mib / 2)
+		w.sleep(20 * time.Second)
+		if _, err := db.Delete(ctx, "ttl"); !errors.Is(err, replkv.ErrQuota) {
+			w.Errorf("deleting a key whose expiry must wait: %v", err)
+		}
+		if _, err := db.Get(ctx, "leased"); !errors.Is(err, replkv.ErrNotFound) {
+			w.Errorf("the key of an expired lease: %v", err)
+		}
+		w.must("Unlock", mutexes[0].Unlock(ctx))
+		w.must("the waiter's turn", <-locked)
+		w.compact()
+
+		w.must("free space", w.disks[0].Remove("other"))
+		w.sleep(10 * time.Second)
+		if _, err := db.Get(ctx, "ttl"); !errors.Is(err, replkv.ErrNotFound) {
+			w.Errorf("the key with a TTL, once there is room: %v", err)
+		}
+	})
 }
 
 // TestLogOfLargeDisk opens a store on the smallest disk, which its log with files of 16 MiB and a spare file fill to the last byte.

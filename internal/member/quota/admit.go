@@ -14,6 +14,8 @@ import (
 
 // This file finds out how much disk space an operation needs, and claims it.
 
+var errNoRoomToWrite = fmt.Errorf("%w: the disk has too little room for a write of this size", kv.ErrQuota)
+
 var errNoRoomToDelete = fmt.Errorf("%w: the disk is too full for this deletion, because deleted keys take space until they leave the history: "+
 	"compact the history or wait for that, delete fewer keys at a time, or free space on the disk", kv.ErrQuota)
 
@@ -23,18 +25,18 @@ func (q *Quota) Admit(ctx context.Context, op *command.Op, claim *Claim) error {
 	if err := q.checkGrowth(op); err != nil || !q.budget.tight.Load() {
 		return err
 	}
-	bytes, deletes := q.cost(op), !op.Grows()
-	for bytes > 0 {
-		ok, retry := q.budget.claim(claim, bytes, deletes)
-		switch {
-		case ok:
-			return nil
-		case retry == nil && deletes:
-			return errNoRoomToDelete
-		case retry == nil:
-			return q.refusalOfGrowth()
-		}
-		wait.Wake(q.remeasure)
+	bytes := q.cost(op)
+	if bytes == 0 {
+		return nil
+	}
+	retry, err := q.try(op, bytes, claim)
+	if retry == nil {
+		return err
+	}
+	ctx, cancel := q.cfg.Deadline(ctx)
+	defer cancel()
+	for ; retry != nil; retry, err = q.try(op, bytes, claim) {
+		q.refresh()
 		select {
 		case <-retry:
 		case <-ctx.Done():
@@ -43,22 +45,40 @@ func (q *Quota) Admit(ctx context.Context, op *command.Op, claim *Claim) error {
 			return context.Cause(q.cfg.Ctx)
 		}
 	}
-	return nil
+	return err
 }
 
-// refusalOfGrowth returns the answer to a write that does not fit on this member's disk. A follower leaves it to the leader
-// once the disk counts as full, because the other members may have room.
-func (q *Quota) refusalOfGrowth() error {
-	if _, _, leads := q.cfg.Node.Leader(); !leads && q.cfg.Dir.HasPeers() {
-		return q.Refusal()
+// try claims bytes for op, refuses it, or returns what to wait for.
+func (q *Quota) try(op *command.Op, bytes int64, claim *Claim) (retry <-chan struct{}, err error) {
+	deletes := !op.Grows()
+	if ok, retry := q.budget.claim(claim, bytes, deletes); ok || retry != nil {
+		return retry, nil
 	}
-	return cmp.Or(q.Refusal(), fmt.Errorf("%w: the disk has too little room for a write of this size", kv.ErrQuota))
+	if deletes {
+		return nil, errNoRoomToDelete
+	}
+	if _, _, leads := q.cfg.Node.Leader(); leads || !q.cfg.Dir.HasPeers() {
+		return nil, cmp.Or(q.Refusal(), errNoRoomToWrite)
+	}
+	if err := q.checkGrowth(op); err != nil {
+		return nil, err
+	}
+	_, retry = q.budget.claimBeyond(claim, bytes) // the leader and a majority may have room
+	return retry, nil
+}
+
+// refresh has the disk measured if that could help a caller that waits.
+func (q *Quota) refresh() {
+	if q.budget.outdated() {
+		wait.Wake(q.remeasure)
+	}
 }
 
 // Release ends a claim.
 func (q *Quota) Release(c Claim) {
 	if c.bytes > 0 {
 		q.budget.release(c, q.cfg.Dir.State.State().Revision)
+		q.refresh()
 	}
 }
 

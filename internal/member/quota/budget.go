@@ -24,6 +24,7 @@ type budget struct {
 
 	mu      sync.Mutex // protects the fields below
 	disk    datadir.Supply
+	peers   int64 // how many other members may be accepting as much as this one
 	claimed int64 // these three count bytes since Open
 	// released is the part of claimed whose operations have ended, and seen the part of that which disk shows.
 	released, seen int64
@@ -44,11 +45,11 @@ func (b *budget) releasedSoFar() int64 {
 }
 
 // measured records a measurement. released is what releasedSoFar has returned before it.
-func (b *budget) measured(disk datadir.Supply, released int64) {
+func (b *budget) measured(disk datadir.Supply, released int64, peers int) {
 	b.tight.Store(disk.Total > 0 && disk.Free < disk.Reserve+ample)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.disk, b.seen = disk, released; disk.Free >= disk.Reserve {
+	if b.disk, b.seen, b.peers = disk, released, int64(peers); disk.Free >= disk.Reserve {
 		b.deep = 0
 	}
 	if b.changed != nil {
@@ -62,7 +63,7 @@ func (b *budget) measured(disk datadir.Supply, released int64) {
 func (b *budget) claim(c *Claim, bytes int64, deletes bool) (ok bool, retry <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	fits, deep := b.fits(b.disk.Free-(b.claimed-b.seen), bytes, deletes)
+	fits, deep := b.fits(b.disk.Free-c.bytes-(1+b.peers)*(b.claimed-b.seen-c.bytes), bytes, deletes)
 	if fits {
 		b.claimed, c.bytes, c.deep = b.claimed+bytes, c.bytes+bytes, c.deep || deep
 		if deep {
@@ -73,10 +74,33 @@ func (b *budget) claim(c *Claim, bytes int64, deletes bool) (ok bool, retry <-ch
 	if later, _ := b.fits(b.disk.Free-c.bytes, bytes, deletes); !later {
 		return false, nil
 	}
+	return false, b.nextMeasurementLocked()
+}
+
+// claimBeyond is like claim, for a write that only the leader may refuse. It limits how much is in progress until the leader's
+// answer is known.
+func (b *budget) claimBeyond(c *Claim, bytes int64) (ok bool, retry <-chan struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.claimed-b.released-c.bytes > margin.Step(b.disk.Total) {
+		return false, b.nextMeasurementLocked()
+	}
+	b.claimed, c.bytes = b.claimed+bytes, c.bytes+bytes
+	return true, nil
+}
+
+func (b *budget) nextMeasurementLocked() <-chan struct{} {
 	if b.changed == nil {
 		b.changed = make(chan struct{})
 	}
-	return false, b.changed
+	return b.changed
+}
+
+// outdated reports whether a new measurement could help a caller that waits.
+func (b *budget) outdated() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.changed != nil && b.released > b.seen
 }
 
 // fits applies the rule. A write must begin above the reserve, and any operation may end in its first quarter. Beyond that,

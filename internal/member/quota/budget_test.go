@@ -10,7 +10,7 @@ import (
 const mib = 1 << 20
 
 func measure(b *budget, free int64) {
-	b.measured(datadir.Supply{Limit: disk.Limit{Free: free * mib, Total: 64 * mib}, Reserve: 16 * mib}, b.releasedSoFar())
+	b.measured(datadir.Supply{Limit: disk.Limit{Free: free * mib, Total: 64 * mib}, Reserve: 16 * mib}, b.releasedSoFar(), 0)
 }
 
 func TestWhatFits(t *testing.T) {

@@ -38,7 +38,7 @@ func (q *Quota) measureDisk() bool {
 	r.Free = max(0, r.Free-unflushed)
 	defer func(ballast int64) { // after a refusal is in effect, and the ballast has taken its part
 		r.Free -= q.cfg.Dir.BallastBytes() - ballast
-		q.budget.measured(r.Supply, released)
+		q.budget.measured(r.Supply, released, max(0, len(q.cfg.Node.Configuration().Servers)-1))
 	}(q.cfg.Dir.BallastBytes())
 	if q.step.Store(margin.Step(r.Total)); r.Free < r.Reserve+r.Reserve/2 {
 		q.trimming.Ask()

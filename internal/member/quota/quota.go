@@ -37,6 +37,8 @@ type Config struct {
 	Logger  *slog.Logger
 	Failing *failing.Board
 	Ctx     context.Context // canceled when the member stops
+	// Deadline limits how long a call waits.
+	Deadline func(context.Context) (context.Context, context.CancelFunc)
 	// Peer and Archived tell who else needs entries of the log.
 	Peer     func(id string) tracker.Peer
 	Archived bool
