@@ -185,7 +185,18 @@ func (d *Dir) fitBytes(r Supply) error {
 	}
 	want := r.ballastFor(state, d.Log.BytesFrom(d.durableAtOpen+1))
 	// Preallocated space is not part of a file's size, so a file from an earlier start may have any size.
-	return d.resizeBallast(r, want, cmp.Or(d.ballast, r.Ballast) >= 2*want)
+	most := cmp.Or(d.ballast, r.Ballast)
+	if r.Free+d.ballast-want >= r.Reserve+r.Reserve/4 {
+		return d.resizeBallast(r, want, most >= 2*want)
+	}
+	// No write must be refused for what a start might need, but does not need at the moment.
+	want = min(want, r.ballastFor(state, d.Unflushed()/replayFactor))
+	if d.ballast == 0 && r.Free > r.Reserve/2 {
+		if _, err := d.cfg.FS.Stat(d.cfg.path(ballastName)); err == nil && most > want {
+			r.Free += most
+		}
+	}
+	return d.resizeBallast(r, want, most > want+minBallast/2)
 }
 
 // Shrink frees what only a running store needs. The state, which has that many bytes, and the log must have been closed.

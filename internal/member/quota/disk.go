@@ -38,7 +38,7 @@ func (q *Quota) measureDisk() bool {
 	r.Free = max(0, r.Free-unflushed)
 	defer func(ballast int64) { // after a refusal is in effect, and the ballast has taken its part
 		r.Free -= q.cfg.Dir.BallastBytes() - ballast
-		q.budget.measured(r.Supply, released, max(0, len(q.cfg.Node.Configuration().Servers)-1))
+		q.budget.measured(r.Supply, released, q.peers())
 	}(q.cfg.Dir.BallastBytes())
 	if q.step.Store(margin.Step(r.Total)); r.Free < r.Reserve+r.Reserve/2 {
 		q.trimming.Ask()
@@ -63,23 +63,25 @@ func (q *Quota) measureDisk() bool {
 	}
 	q.room.Store(room)
 	before := q.short.Swap(short)
-	if short != nil {
-		if before == nil { // followers log this too, because they stop when their disks are full
-			q.cfg.Logger.Warn("the disk is nearly full", "free", short.Free, "needed", short.Reserve, "of", short.Resource)
-		}
-		return true
-	}
-	if !known {
-		return false
-	}
-	if before != nil {
+	switch {
+	case short != nil && before == nil: // followers log this too, because they stop when their disks are full
+		q.cfg.Logger.Warn("the disk is nearly full", "free", short.Free, "needed", short.Reserve, "of", short.Resource)
+	case short == nil && before != nil && known:
 		q.cfg.Logger.Info("the disk has enough free space again", "free", r.Free)
 	}
 	const noBallast = "could not create the ballast file"
-	if q.cfg.Failing.Pause(noBallast) == 0 {
+	if known && (short == nil || short.Resource == r.Resource) && q.cfg.Failing.Pause(noBallast) == 0 { // a smaller one may end a shortage of bytes
 		q.cfg.Failing.Report(noBallast, q.cfg.Dir.FitBallast(r))
 	}
-	return false
+	return short != nil
+}
+
+// peers returns the number of other members, or 0 before raft has started.
+func (q *Quota) peers() int {
+	if q.cfg.Node.Raft() == nil {
+		return 0
+	}
+	return max(0, len(q.cfg.Node.Configuration().Servers)-1)
 }
 
 // Applied counts the bytes of entries, and has the disk measured early if they are many. It does not block.
