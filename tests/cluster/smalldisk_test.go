@@ -13,6 +13,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/raftlog"
 )
 
 // onFullSmallDisk fills a disk of 64 MiB with a single store, starts that again, and calls test with the number of its keys.
@@ -102,7 +103,10 @@ func TestCopyThatDoesNotFitWaits(t *testing.T) {
 	for _, c := range []struct{ compressible, unflushed, free int }{{0, 0, 9}, {65, 0, 9}, {0, 6, 13}} { // in MB
 		synctest.Test(t, func(t *testing.T) {
 			d, fs := newSharedDisk(disk.NewMem())
-			db := openAlone(t, fs, replkv.Config{})
+			db := openAlone(t, fs, replkv.Config{LogStore: func(dir string) (replkv.LogStore, error) {
+				l, err := raftlog.Open(dir, raftlog.Options{FS: fs})
+				return struct{ *raftlog.Log }{l}, err // the built-in log would make room for the copy
+			}})
 			for i := range c.compressible {
 				_, err := db.Set(t.Context(), fmt.Sprint("zeros/", i), make([]byte, 1<<20))
 				noErrors(t, err)

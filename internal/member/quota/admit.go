@@ -88,7 +88,7 @@ func (q *Quota) MayExpire(keys, keyBytes uint64) bool {
 		return true
 	}
 	var c Claim
-	ok, _ := q.budget.claim(&c, int64(keys*rowBytes+keyCopies*keyBytes), true)
+	ok, _ := q.budget.claim(&c, int64((keys+1)*rowBytes+keyCopies*keyBytes), true)
 	q.budget.release(c, q.cfg.Dir.State.State().Revision+1)
 	if !ok {
 		wait.Wake(q.remeasure)
@@ -96,12 +96,12 @@ func (q *Quota) MayExpire(keys, keyBytes uint64) bool {
 	return ok
 }
 
-// A change has its key in the log and in up to three rows, or in four rows if it deletes a range. A value is in the log and in one row.
-const keyCopies, valueCopies, rowBytes = 4, 2, 64
+// A change writes its key up to four times, in rows and in the log, and its value twice. rowBytes is what the rows add after compression.
+const keyCopies, valueCopies, rowBytes = 4, 2, 32
 
 func changeBytes(key, value int) int64 { return int64(keyCopies*key + valueCopies*value + rowBytes) }
 
-// cost returns the most that op writes. It is 0 for operations that are never refused.
+// cost estimates what op writes. It is 0 for operations that are never refused.
 func (q *Quota) cost(op *command.Op) (bytes int64) {
 	switch op.Kind {
 	case command.Set, command.Add, command.Grant:

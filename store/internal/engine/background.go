@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"errors"
 	"runtime"
 	"slices"
 	"strings"
@@ -71,7 +72,9 @@ func (b *background) failed(err error) {
 		}
 		return
 	}
-	b.note(CompactionFail, err)
+	if !errors.Is(err, ErrNoRoom) { // the member reports its full disk, and Pebble may never need this compaction again
+		b.note(CompactionFail, err)
+	}
 	if oserr.DiskFull(err) { // package disk has paused, and other compactions may free space
 		return
 	}
