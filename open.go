@@ -326,7 +326,7 @@ func (db *DB) run(stored store.State) {
 		db.background(func() { health.LogOutages(db.ctx, judged{db}, db.cfg.ElectionTimeout, db.log) })
 	}
 	db.background(func() { db.session.Run(db.ctx) })
-	db.leases.Run(db.background)
+	db.leases.Run(db.background, db.quota.MayExpire)
 	db.background(func() {
 		compactor.Run(db.ctx, compactor.Config{Age: db.cfg.HistoryAge, Revisions: db.cfg.HistoryRevisions, Interval: db.cfg.CompactionInterval,
 			KeepsEvents: db.keepsAgedEvents.Load, Now: db.cfg.edges().Now, Stored: stored, State: db.state, Node: db.node, Failing: db.failing})

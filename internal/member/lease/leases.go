@@ -59,8 +59,9 @@ func NewLeases(ctx context.Context, node *consensus.Node, state *store.Store, pe
 	return l
 }
 
-// Run starts the goroutines by passing them to background.
-func (l *Leases) Run(background func(func())) {
+// Run starts the goroutines by passing them to background. Keys with a TTL expire only if hasRoom allows it.
+func (l *Leases) Run(background func(func()), hasRoom func(keys, keyBytes uint64) bool) {
+	l.lessor.hasRoom = hasRoom
 	background(func() { l.lessor.Run(l.ctx) })
 	background(l.KeepAlives.Run)
 	background(l.Looks.Run)

@@ -57,6 +57,8 @@ type Lessor struct {
 	log   Log
 	table *leasetable.Table // the state's leases; its lock comes before mu
 	wake  chan struct{}     // receives a value when something becomes due earlier than expected; capacity 1
+	// hasRoom reports whether the disk has room to delete keys. It must not block, and may be nil.
+	hasRoom func(keys, keyBytes uint64) bool
 
 	mu     sync.Mutex            // protects the fields below
 	term   uint64                // 0 while this member is not the leader

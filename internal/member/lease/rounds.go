@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"container/heap"
 	"context"
 	"time"
 
@@ -79,7 +80,7 @@ func (l *Lessor) next(now time.Time) (r round, idle time.Duration) {
 }
 
 func (l *Lessor) takeTimersLocked(r *round, now time.Time) (idle time.Duration) {
-	for {
+	for postponed := 0; ; {
 		id, next, ok := l.firstLocked()
 		if !ok {
 			return -1
@@ -99,6 +100,12 @@ func (l *Lessor) takeTimersLocked(r *round, now time.Time) (idle time.Duration) 
 			if !r.fits(1 + e.Keys) {
 				return 0
 			}
+			if l.postponeLocked(e, now) {
+				if postponed++; postponed == walkStep {
+					return 0
+				}
+				continue
+			}
 			e.revoking, r.revokes = true, true
 			l.stopLocked(e)
 			r.add(e, Decision{Revoke: true}, 1+e.Keys)
@@ -110,6 +117,26 @@ func (l *Lessor) takeTimersLocked(r *round, now time.Time) (idle time.Duration) 
 		l.recordLocked(r, e, now)
 	}
 }
+
+// postponeLocked puts off the expiry of a key with a TTL if the disk has no room for its deletion, and reports whether it has. A
+// lease from Grant never waits, because it may hold a lock.
+func (l *Lessor) postponeLocked(e *entry, now time.Time) bool {
+	x, _ := l.table.Get(e.ID)
+	if !x.Own || e.revoking || l.hasRoom == nil || l.hasRoom(x.Keys, x.KeyBytes) {
+		return false
+	}
+	e.next = now.Add(roomPause + time.Duration(l.table.Len())*roomPausePerLease)
+	if e.kept.IsZero() { // there may be very many
+		l.forgetLocked(e)
+		l.idle.set(e.ID, idleTimer{deadline: e.deadline.Sub(l.began), next: e.next.Sub(l.began)})
+	} else {
+		heap.Fix(&l.timers, e.at)
+	}
+	return true
+}
+
+// These set the time until the next attempt. The second one keeps the attempts from taking more than a little of a processor.
+const roomPause, roomPausePerLease = time.Second, 50 * time.Microsecond
 
 func (l *Lessor) takeResetsLocked(r *round) {
 	for len(l.resets) > 0 && r.fits(1) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
@@ -88,9 +89,9 @@ func (q *Quota) MayExpire(keys, keyBytes uint64) bool {
 		return true
 	}
 	var c Claim
-	ok, _ := q.budget.claim(&c, int64((keys+1)*rowBytes+keyCopies*keyBytes), true)
+	ok, retry := q.budget.claim(&c, int64((keys+1)*rowBytes+keyCopies*keyBytes), true)
 	q.budget.release(c, q.cfg.Dir.State.State().Revision+1)
-	if !ok {
+	if retry != nil {
 		wait.Wake(q.remeasure)
 	}
 	return ok
@@ -147,7 +148,10 @@ func (q *Quota) costOfDeleting(r kv.Range, most uint64) (bytes int64) {
 // mostRangeKeys is how many keys the format lets one operation delete.
 const mostRangeKeys = 100_000
 
-func (q *Quota) granted(id kv.LeaseID) (granted bool) {
-	q.cfg.Dir.State.WithLeases(func(table map[kv.LeaseID]store.Lease) { granted = !table[id].Own })
-	return granted
+func (q *Quota) granted(id kv.LeaseID) bool {
+	table := hidden.Of(q.cfg.Dir.State)
+	table.Lock()
+	defer table.Unlock()
+	l, _ := table.Get(id)
+	return !l.Own
 }
