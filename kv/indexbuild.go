@@ -120,7 +120,7 @@ func (t IndexedTable[T]) finish(ctx context.Context, x boundIndex[T], first Revi
 			return err
 		}
 		// This view notes no reads, or each new mark would make the transaction run again.
-		if marked, err := t.hasMarks(&tx.ReadTx, x); err != nil || marked {
+		if marked, err := t.hasMarks(snapshotTx{&tx.ReadTx}, x); err != nil || marked {
 			if err == nil && x.Unique {
 				err = notDone("Build", fmt.Errorf("%w: index %q still has marks", ErrConflict, x.Name))
 			}

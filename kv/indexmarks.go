@@ -232,8 +232,8 @@ func (s *indexSearch[T]) markedRows() (rows []Item, marks int, err error) {
 // peek reads a marked record without making an Update depend on it. Its dependence on the marks and rows is enough.
 func peek(tx txReader, key string) (Item, error) {
 	if writing, ok := tx.(frozenTx); ok {
-		if _, own := writing.writes[writing.prefix+key]; !own {
-			return writing.ReadTx.Get(key)
+		if _, own := writing.writes.byKey[writing.prefix+key]; !own {
+			return snapshotTx{writing.ReadTx}.Get(key)
 		}
 	}
 	return tx.Get(key)

@@ -58,7 +58,7 @@ func (t IndexedTable[T]) Count(ctx context.Context, index string, r Range, opts 
 	return t.Store.Count(ctx, s.rows, AtLeast(s.tx.Revision()), AtRevision(s.tx.Revision()))
 }
 
-// At returns the table for use in a View of a store that contains it.
+// At returns the table for reading in a View or an Update of a store that contains it.
 func (t IndexedTable[T]) At(tx *ReadTx) IndexedView[T] {
 	tx = tx.For(t.Store)
 	return IndexedView[T]{t.records().At(tx), t, tx}
@@ -68,7 +68,7 @@ func (t IndexedTable[T]) At(tx *ReadTx) IndexedView[T] {
 type IndexedView[T any] struct {
 	TableView[T]
 	indexed IndexedTable[T]
-	root    txReader
+	root    *ReadTx
 }
 
 // Lookup returns the record that has this value in an index, like IndexedTable.Lookup.
@@ -82,9 +82,9 @@ func (t IndexedView[T]) Find(index string, r Range, opts ...ScanOption) iter.Seq
 	return func(yield func(Entry[T], error) bool) {
 		o, err := txScanOptions(r, opts)
 		var s *indexSearch[T]
-		tx := t.root
-		if writing, ok := tx.(*Tx); ok {
-			tx = writing.freeze()
+		var tx txReader = t.root
+		if t.root.updates() {
+			tx = t.root.freeze()
 		}
 		if err == nil {
 			s, err = t.indexed.searchIn(tx, index, r, o, nil)

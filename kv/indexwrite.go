@@ -78,7 +78,7 @@ func (t IndexedTable[T]) writeIn(tx *Tx, op string, w *recordWrite[T]) (old Item
 // In returns the table for use in an Update of a store that contains it; see Tx.For.
 func (t IndexedTable[T]) In(tx *Tx) IndexedTx[T] {
 	tx = tx.For(t.Store)
-	return IndexedTx[T]{IndexedView[T]{t.records().In(tx).TableView, t, tx}, tx}
+	return IndexedTx[T]{IndexedView[T]{t.records().In(tx).TableView, t, &tx.ReadTx}, tx}
 }
 
 // IndexedTx reads and writes an IndexedTable within an Update. Its reads see its writes.

@@ -10,6 +10,8 @@ import (
 // Mirror is a copy of a Table in memory, which a watch keeps current. Reading it costs no call of the store. It always
 // shows the table as of one revision, which falls behind while the cluster cannot be reached. It is safe for concurrent
 // use. All callers get the same values, so they must not change them.
+//
+// While the member refuses further watches (Config.MaxWatches), the Mirror reads the table again about once a second.
 type Mirror[T any] struct {
 	life context.Context
 	stop context.CancelFunc
@@ -45,7 +47,8 @@ func (t Table[T]) mirror(start, life context.Context) (*Mirror[T], error) {
 	m.life, m.stop = context.WithCancel(life)
 	go func() {
 		defer m.stop()
-		for c, err := range t.WatchSnapshot(m.life, All(), WithProgress(mirrorProgress)) {
+		follow := mirror{s: Sub(t.Store, t.Prefix), r: All(), opts: []WatchOption{WithProgress(mirrorProgress)}, polls: true}
+		for c, err := range t.decodeChanges(watchSnapshot(m.life, follow)) {
 			m.apply(c, err)
 		}
 	}()

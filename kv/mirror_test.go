@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -53,6 +54,26 @@ func TestMirrorWithoutQuorum(t *testing.T) {
 		defer cancel()
 		if _, err := table.OpenMirror(start); !errors.Is(err, context.DeadlineExceeded) || age() < 5*time.Second {
 			t.Errorf("a start has returned %v, and the copy is %v old", err, age())
+		}
+	})
+}
+
+func TestMirrorStaysCurrentAtMaxWatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxWatches = 1 }))
+		table := kv.Table[string]{Store: c.DB(0), Prefix: "t/"}
+		_, err := table.Mirror(t.Context())
+		must(t, err)
+		synctest.Wait()
+		m, err := table.Mirror(t.Context())
+		must(t, err)
+		rev, err := table.Set(t.Context(), "k", "v")
+		must(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		must(t, m.Await(ctx, rev))
+		if e, err := m.Get("k"); e.Value != "v" {
+			t.Errorf("got %v, %v", e, err)
 		}
 	})
 }

@@ -19,6 +19,9 @@ import (
 // The default encoding calls a marshaler with a pointer receiver, such as that of big.Int, if the value would not
 // read back without it. JSON cannot do that for the values of a map, so Set fails with ErrInvalidArgument unless
 // they are pointers. In an interface, always store a pointer to such a type.
+//
+// Set also fails with ErrInvalidArgument for a string that is binary data, such as a key from package tuple, and
+// for an interface that JSON cannot decode, such as an error that is not nil. Use []byte and string for these.
 type Table[T any] struct {
 	Store  KV
 	Prefix string // added to the table's keys
@@ -39,7 +42,7 @@ type Entry[T any] struct {
 
 func (t Table[T]) marshal(value T) ([]byte, error) {
 	if t.Codec == nil {
-		return marshalJSON(value)
+		return marshalReadable(value)
 	}
 	return t.Codec.Marshal(value)
 }
@@ -182,23 +185,20 @@ func (t Table[T]) decodeEvent(e Event) TableEvent[T] {
 	return out
 }
 
-// At returns the table for use in a View of a store that contains it.
+// At returns the table for reading in a View or an Update of a store that contains it.
 func (t Table[T]) At(tx *ReadTx) TableView[T] { return TableView[T]{t, tx.For(t.Store).Sub(t.Prefix)} }
 
 // In returns the table for use in an Update of a store that contains it; see Tx.For. A single Update can change several
 // tables.
 func (t Table[T]) In(tx *Tx) TableTx[T] {
 	tx = tx.For(t.Store).Sub(t.Prefix)
-	return TableTx[T]{TableView[T]{t, tx}, tx}
+	return TableTx[T]{TableView[T]{t, &tx.ReadTx}, tx}
 }
 
 // TableView reads a Table within a transaction.
 type TableView[T any] struct {
 	table Table[T]
-	from  interface {
-		Get(key string) (Item, error)
-		Scan(r Range, opts ...ScanOption) iter.Seq2[Item, error]
-	}
+	from  *ReadTx
 }
 
 // Get returns the entry stored under key, or ErrNotFound.

@@ -7,10 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"math"
 	"slices"
-	"strings"
-	"time"
 )
 
 // Snapshot reads a store at one revision. Implementations of KV pass one to NewReadTx and NewTx.
@@ -26,6 +23,9 @@ type Snapshot interface {
 
 // ReadTx reads the state at one revision. It may be used only inside the function passed to View,
 // and only on that function's goroutine.
+//
+// To share code between View and Update, write a function that takes a *ReadTx, and pass it &tx.ReadTx in the Update.
+// Its reads are then those of the Tx: they see its writes, and the Update runs again if what they have read changes.
 type ReadTx struct {
 	*txState
 	prefix string // added to all keys; see Sub
@@ -43,12 +43,16 @@ type txState struct {
 	over bool
 
 	// Used only by a Tx:
-	keys   map[string]bool // keys that were read
-	ranges []Range         // ranges that were read
-	writes map[string]txWrite
+	keys   map[string]bool            // keys that were read
+	ranges map[Range]int              // ranges that were read, and their order
+	scans  map[*scanProgress]struct{} // loops that have not ended
+	writes writeSet
 	bytes  int // total size of the writes
 	limits TxLimits
 }
+
+// updates reports whether the transaction is that of an Update.
+func (t *txState) updates() bool { return t.keys != nil }
 
 // NewReadTx returns a ReadTx that reads from the snapshot. It is exported for implementations of
 // KV.
@@ -91,8 +95,32 @@ func txError(err error) error {
 	return &Error{Op: "Tx", Outcome: OutcomeNotDone, Err: err}
 }
 
-// Get returns the item stored under key, or ErrNotFound. The item belongs to the caller.
+// Get returns the item stored under key, or ErrNotFound. The item belongs to the caller. In an Update, it is the
+// same as Tx.Get.
 func (t *ReadTx) Get(key string) (Item, error) {
+	if !t.updates() {
+		return snapshotTx{t}.Get(key)
+	}
+	if err := t.checkKey(key); err != nil {
+		return Item{}, err
+	}
+	if w, ok := t.writes.byKey[t.prefix+key]; ok && key != "" {
+		if w.delete {
+			return Item{}, txError(ErrNotFound)
+		}
+		return w.item(key), nil
+	}
+	item, err := snapshotTx{t}.Get(key)
+	if err == nil || errors.Is(err, ErrNotFound) {
+		t.keys[t.prefix+key] = true
+	}
+	return item, cmp.Or(err, t.room())
+}
+
+// snapshotTx reads only the snapshot. In an Update, its reads miss the writes, and are not checked at the commit.
+type snapshotTx struct{ *ReadTx }
+
+func (t snapshotTx) Get(key string) (Item, error) {
 	if err := t.checkKey(key); err != nil {
 		return Item{}, err
 	}
@@ -104,42 +132,6 @@ func (t *ReadTx) Get(key string) (Item, error) {
 		item.Key = key
 	}
 	return item, err
-}
-
-// Scan yields the items in r in key order. If an error occurs, it is yielded in the last pair. Scan
-// accepts Limit, Reverse and KeysOnly.
-func (t *ReadTx) Scan(r Range, opts ...ScanOption) iter.Seq2[Item, error] {
-	o, err := txScanOptions(r, opts)
-	return func(yield func(Item, error) bool) {
-		if err == nil {
-			err = t.checkRange(r)
-		}
-		if err != nil {
-			yield(Item{}, err)
-			return
-		}
-		for item, err := range t.from.Scan(t.ctx, r.under(t.prefix), o) {
-			item.Key = strings.TrimPrefix(item.Key, t.prefix)
-			if !yield(item, err) || err != nil {
-				return
-			}
-		}
-	}
-}
-
-func txScanOptions(r Range, opts []ScanOption) (o ScanOptions, err error) {
-	for _, opt := range opts {
-		opt.ApplyScan(&o)
-	}
-	switch {
-	case o.ReadOptions != (ReadOptions{}) || o.ReadAt != nil:
-		err = fmt.Errorf("%w: read options are not allowed in a transaction, which always reads at its own revision", ErrInvalidArgument)
-	case o.Limit < 0:
-		err = fmt.Errorf("%w: limit %d is negative", ErrInvalidArgument, o.Limit)
-	default:
-		err = r.Validate()
-	}
-	return o, txError(err)
 }
 
 // Tx is the transaction passed to the function that Update runs. It reads the state at one
@@ -155,16 +147,10 @@ type TxLimits struct {
 	Size                 int // limit for the size of the Txn that commits the transaction (see Txn.Size)
 }
 
-type txWrite struct {
-	value  []byte
-	lease  LeaseID
-	ttl    time.Duration
-	delete bool
-}
-
 // NewTx returns a Tx that reads from the snapshot. It is exported for implementations of KV.
 func NewTx(ctx context.Context, from Snapshot, limits TxLimits) *Tx {
-	return &Tx{ReadTx{txState: &txState{ctx: ctx, from: from, keys: map[string]bool{}, writes: map[string]txWrite{}, limits: limits}}}
+	return &Tx{ReadTx{txState: &txState{ctx: ctx, from: from, limits: limits, keys: map[string]bool{}, ranges: map[Range]int{},
+		scans: map[*scanProgress]struct{}{}, writes: writeSet{byKey: map[string]txWrite{}}}}}
 }
 
 // Sub returns a view of the transaction that is limited to the keys beginning with prefix. See the
@@ -173,26 +159,7 @@ func (t *Tx) Sub(prefix string) *Tx { return &Tx{*t.ReadTx.Sub(prefix)} }
 
 // Get returns the item stored under key as the transaction sees it, or ErrNotFound. If the
 // transaction wrote the item itself, the item's revisions are 0. The item belongs to the caller.
-func (t *Tx) Get(key string) (Item, error) {
-	if err := t.checkKey(key); err != nil {
-		return Item{}, err
-	}
-	if w, ok := t.writes[t.prefix+key]; ok {
-		if w.delete {
-			return Item{}, txError(ErrNotFound)
-		}
-		return w.item(key), nil
-	}
-	item, err := t.ReadTx.Get(key)
-	if err == nil || errors.Is(err, ErrNotFound) {
-		t.keys[t.prefix+key] = true
-	}
-	return item, cmp.Or(err, t.room())
-}
-
-func (w *txWrite) item(key string) Item {
-	return Item{Key: key, Value: append([]byte{}, w.value...), Lease: w.lease}
-}
+func (t *Tx) Get(key string) (Item, error) { return t.ReadTx.Get(key) }
 
 // Set stores a copy of value under key when the transaction commits. It does not accept conditions,
 // because you can read the key instead. KeepLease and ReturnPrevTo count as reading the key.
@@ -222,7 +189,7 @@ func (t *Tx) Set(key string, value []byte, opts ...SetOption) error {
 		default:
 			o.SetPrev([]Item{item})
 			if o.KeepLease {
-				o.Lease, o.TTL = item.Lease, t.writes[t.prefix+key].ttl
+				o.Lease, o.TTL = item.Lease, t.writes.byKey[t.prefix+key].ttl
 			}
 		}
 	}
@@ -241,10 +208,10 @@ func (t *Tx) write(key string, w txWrite) error {
 		return txError(errEmptyKey)
 	}
 	key = t.prefix + key
-	if old, ok := t.writes[key]; ok {
+	if old, ok := t.writes.byKey[key]; ok {
 		t.bytes -= len(key) + len(old.value)
 	}
-	t.writes[key] = w
+	t.writes.put(key, w)
 	t.bytes += len(key) + len(w.value)
 	if n := t.limits.Bytes; n > 0 && t.bytes > n {
 		return txError(fmt.Errorf("%w: the transaction writes more than %d bytes", ErrTooLarge, n))
@@ -253,8 +220,8 @@ func (t *Tx) write(key string, w txWrite) error {
 }
 
 // room returns an error as soon as the transaction has become too large to commit.
-func (t *Tx) room() error {
-	if n := len(t.keys) + len(t.ranges) + len(t.writes); t.limits.Size > 0 && n > t.limits.Size {
+func (t *txState) room() error {
+	if n := len(t.keys) + len(t.ranges) + len(t.writes.byKey); t.limits.Size > 0 && n > t.limits.Size {
 		return txError(fmt.Errorf("%w: the transaction accessed more than %d keys and ranges", ErrTooLarge, t.limits.Size))
 	}
 	return nil
@@ -275,127 +242,6 @@ func (t *Tx) DeleteRange(r Range) (int, error) {
 	return n, nil
 }
 
-// Scan yields the items in r in key order, as the transaction sees them when the loop begins. The
-// part of r that the loop has covered counts as read: if any key in it is written or deleted before
-// the transaction commits, the transaction runs again. See ReadTx.Scan.
-func (t *Tx) Scan(r Range, opts ...ScanOption) iter.Seq2[Item, error] {
-	return frozenTx{t, t.writes}.Scan(r, opts...)
-}
-
-// frozenTx is a Tx whose scans see only some of its writes.
-type frozenTx struct {
-	*Tx
-	seen map[string]txWrite
-}
-
-// freeze returns a view whose scans do not see later writes.
-func (t *Tx) freeze() frozenTx { return frozenTx{t, maps.Clone(t.writes)} }
-
-func (t frozenTx) Scan(r Range, opts ...ScanOption) iter.Seq2[Item, error] {
-	o, err := txScanOptions(r, opts)
-	return func(yield func(Item, error) bool) {
-		if err == nil {
-			err = t.checkRange(r)
-		}
-		if err != nil {
-			yield(Item{}, err)
-			return
-		}
-		t.scan(r.under(t.prefix), o, yield)
-	}
-}
-
-func (t frozenTx) scan(r Range, o ScanOptions, yield func(Item, error) bool) {
-	limit := o.Limit
-	mine, gone := t.written(r, &o)
-	if limit > 0 {
-		o.Limit = min(o.Limit, math.MaxInt-len(gone)) + len(gone) // read more, to make up for the keys that the transaction has deleted
-	}
-	n, last := 0, ""
-	whole := false // whether the loop has read all of r
-	defer func() { t.addRange(r, last, whole, o.Reverse) }()
-	give := func(item Item) bool {
-		n++
-		last = item.Key
-		item.Key = item.Key[len(t.prefix):]
-		return yield(item, nil) && (limit == 0 || n < limit)
-	}
-	before := func(a, b string) bool { return a != b && (a < b) != o.Reverse }
-	for item, err := range t.from.Scan(t.ctx, r, o) {
-		if err == nil {
-			err = cmp.Or(t.check(), t.room())
-		}
-		if err != nil {
-			yield(Item{}, err)
-			return
-		}
-		for len(mine) > 0 && before(mine[0].Key, item.Key) {
-			if !give(mine[0]) {
-				return
-			}
-			mine = mine[1:]
-		}
-		if len(mine) > 0 && mine[0].Key == item.Key {
-			item, mine = mine[0], mine[1:]
-		} else if gone[item.Key] {
-			last = item.Key
-			continue
-		}
-		if !give(item) {
-			return
-		}
-	}
-	for _, item := range mine {
-		if !give(item) {
-			return
-		}
-	}
-	whole = true
-}
-
-// written returns the items that the transaction has put into r, in scan order, and the keys in r
-// that it has deleted.
-func (t frozenTx) written(r Range, o *ScanOptions) (out []Item, gone map[string]bool) {
-	gone = map[string]bool{}
-	for _, key := range slices.Sorted(maps.Keys(t.seen)) {
-		if w := t.seen[key]; !r.Contains(key) {
-			continue
-		} else if w.delete {
-			gone[key] = true
-		} else {
-			item := w.item(key)
-			if o.KeysOnly {
-				item.Value = nil
-			}
-			out = append(out, item)
-		}
-	}
-	if o.Reverse {
-		slices.Reverse(out)
-	}
-	return out, gone
-}
-
-// addRange records the part of r that a scan has read. last is the last key that the scan returned.
-func (t *Tx) addRange(r Range, last string, whole, reverse bool) {
-	switch {
-	case whole:
-	case last == "":
-		return // nothing was read
-	case reverse:
-		if r.open {
-			r = From(last)
-		} else {
-			r = Between(last, r.to)
-		}
-	default:
-		r = Between(r.from, last+"\x00")
-	}
-	if !slices.Contains(t.ranges, r) {
-		t.ranges = append(t.ranges, r)
-	}
-}
-
 // Require returns ErrConflict unless a comparison holds. Return that error from the Update's function. The transaction
 // then commits only while the comparison holds, for example while the caller leads an election:
 //
@@ -413,7 +259,7 @@ func (t *Tx) Require(c Compare) error {
 		return txError(err)
 	}
 	found := false
-	for item, err := range (frozenTx{Tx: t}).Scan(c.Range) {
+	for item, err := range (frozenTx{ReadTx: &t.ReadTx}).Scan(c.Range) {
 		if err != nil {
 			return err
 		}
@@ -428,7 +274,7 @@ func (t *Tx) Require(c Compare) error {
 }
 
 // Changes reports whether there is anything to commit. It is exported for implementations of KV.
-func (t *Tx) Changes() bool { return len(t.writes) > 0 }
+func (t *Tx) Changes() bool { return len(t.writes.byKey) > 0 }
 
 // Txn returns the Txn that commits the transaction. Its conditions require that nothing the
 // transaction read has changed, and its operations are the writes. It is exported for
@@ -438,11 +284,15 @@ func (t *Tx) Txn() Txn {
 	for _, key := range slices.Sorted(maps.Keys(t.keys)) {
 		out.If = append(out.If, Unchanged(Key(key), t.Revision()))
 	}
-	for _, r := range t.ranges {
-		out.If = append(out.If, Unchanged(r, t.Revision()))
+	for scan := range t.scans { // one that iter.Pull has begun need not have been stopped
+		t.endScan(scan)
 	}
-	for _, key := range slices.Sorted(maps.Keys(t.writes)) {
-		if w := t.writes[key]; w.delete {
+	out.If = append(out.If, make([]Compare, len(t.ranges))...)
+	for r, i := range t.ranges {
+		out.If[len(t.keys)+i] = Unchanged(r, t.Revision())
+	}
+	for _, key := range slices.Sorted(maps.Keys(t.writes.byKey)) {
+		if w := t.writes.byKey[key]; w.delete {
 			out.Then = append(out.Then, DeleteOp(Key(key)))
 		} else {
 			op := SetOp(key, w.value)

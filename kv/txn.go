@@ -20,6 +20,9 @@ type Txn struct {
 // Compare is a condition on a key, or on all existing keys in a range. If the key does not exist,
 // its revisions, version and lease are 0, and any comparison with its value fails. An empty range
 // is treated like a key that does not exist.
+//
+// Values are compared by their bytes, also those of counters: "3" is greater than "19". To decide by a counter's
+// number, read it in an Update.
 type Compare struct {
 	Range  Range
 	Target Target

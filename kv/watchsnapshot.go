@@ -19,6 +19,9 @@ const (
 // The time between attempts doubles within these limits while the store is unavailable.
 const snapshotPause, longestSnapshotPause = 100 * time.Millisecond, time.Second
 
+// pollPauseFactor makes a Mirror without a watch spend only a small part of its time on reading the table again.
+const pollPauseFactor = 10
+
 // WatchSnapshot yields the items in r, followed by the changes in r. If you apply the events to a
 // map in order, the map mirrors the store. Begin each loop with an empty map, because keys that
 // were deleted before it are not reported.
@@ -34,16 +37,25 @@ const snapshotPause, longestSnapshotPause = 100 * time.Millisecond, time.Second
 // body breaks out, ctx is done, the store is closed, or the caller or a certificate is refused. If an error occurs, it is yielded in the
 // last pair. WatchSnapshot accepts the options WithPrevious and WithProgress.
 //
+// The loop also waits while the member has as many watches as it allows (Config.MaxWatches). It then delivers nothing
+// after the items, not even Progress.
+//
 // WatchSnapshot keeps every key in r, with its revision, in memory.
 func WatchSnapshot(ctx context.Context, s KV, r Range, opts ...WatchOption) iter.Seq2[Change, error] {
-	o := WatchOptionsOf(opts)
+	return watchSnapshot(ctx, mirror{s: s, r: r, opts: opts})
+}
+
+// watchSnapshot runs a copy of settings for each loop.
+func watchSnapshot(ctx context.Context, settings mirror) iter.Seq2[Change, error] {
+	o := WatchOptionsOf(settings.opts)
 	return func(yield func(Change, error) bool) {
 		if o.Resume || o.OnlyPuts || o.OnlyDeletes {
 			err := fmt.Errorf("%w: WatchSnapshot accepts neither a start revision nor a filter", ErrInvalidArgument)
 			yield(Change{}, &Error{Op: "WatchSnapshot", Outcome: OutcomeNotDone, Err: err})
 			return
 		}
-		m := mirror{s: s, r: r, opts: opts, yield: yield}
+		m := settings
+		m.yield = yield
 		if err := m.run(ctx); err != nil && err != errLeft {
 			yield(Change{}, err)
 		}
@@ -58,12 +70,14 @@ type mirror struct {
 	s     KV
 	r     Range
 	opts  []WatchOption
+	polls bool // while watches are refused, it reads the range again instead
 	yield func(Change, error) bool
 
-	known map[string]Revision // ModRevision of each key in the caller's copy; nil before the first listing
-	at    Revision            // revision of the caller's copy, if whole is set
-	whole bool
-	pause time.Duration // before the latest attempt; 0 once something has arrived
+	known   map[string]Revision // ModRevision of each key in the caller's copy; nil before the first listing
+	at      Revision            // revision of the caller's copy, if whole is set
+	whole   bool
+	listing time.Duration // how long the latest listing took
+	pause   time.Duration // before the latest attempt; 0 once something has arrived
 }
 
 func (m *mirror) run(ctx context.Context) error {
@@ -76,6 +90,9 @@ func (m *mirror) run(ctx context.Context) error {
 			return err
 		default:
 			m.pause = min(max(2*m.pause, snapshotPause), longestSnapshotPause)
+			if m.polls && errors.Is(err, ErrOverloaded) {
+				m.whole, m.pause = false, max(m.pause, pollPauseFactor*m.listing)
+			}
 			wait(ctx, m.pause)
 		}
 	}
@@ -129,6 +146,7 @@ func (m *mirror) list(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	began := time.Now()
 	if m.known == nil {
 		err = m.first(ctx, rev)
 	} else {
@@ -137,7 +155,7 @@ func (m *mirror) list(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m.at, m.whole = rev, true
+	m.at, m.whole, m.listing = rev, true, time.Since(began)
 	if !m.yield(Change{Revision: rev, Progress: true}, nil) {
 		return errLeft
 	}

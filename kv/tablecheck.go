@@ -1,0 +1,188 @@
+package kv
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
+	"sync"
+	"unicode/utf8"
+)
+
+// marshalReadable is marshalJSON, but refuses a value that JSON encodes without an error and that does not read back.
+// The common case costs two searches of the encoding, and a look at the value's interfaces that have methods.
+func marshalReadable[T any](value T) ([]byte, error) {
+	raw, err := marshalJSON(value)
+	if err != nil {
+		return nil, err
+	}
+	t := reflect.TypeFor[T]()
+	if bytes.Contains(raw, []byte(`\ufffd`)) || bytes.Contains(raw, []byte("\ufffd")) { // JSON may have replaced invalid UTF-8
+		w := partWalk{search: &texts, match: func(v reflect.Value) bool { return isBinary(v.String()) && isEncodedIn(raw, v.String()) }}
+		if path, _, found := w.find(reflect.ValueOf(new(value)).Elem(), texts.routeOf(t), 0); found {
+			return nil, fmt.Errorf("%s is a string with binary data, which JSON would change; use []byte instead", partName(path))
+		}
+	}
+	if r := interfaces.routeOf(t); r != nil {
+		w := partWalk{search: &interfaces, match: func(v reflect.Value) bool { return !v.IsNil() }}
+		if path, part, found := w.find(reflect.ValueOf(new(value)).Elem(), r, 0); found && json.Unmarshal(raw, new(T)) != nil {
+			return nil, fmt.Errorf("%s has the interface type %v, which JSON cannot decode; use a string, []byte or another concrete type instead", partName(path), part.Type())
+		}
+	}
+	return raw, nil
+}
+
+func partName(path string) string {
+	if path == "" {
+		return "the value"
+	}
+	return "field " + strings.TrimPrefix(path, ".")
+}
+
+// isBinary tells binary data from text in another encoding, for which programs rely on JSON's replacement.
+func isBinary(s string) bool {
+	return !utf8.ValidString(s) && strings.ContainsFunc(s, func(r rune) bool { return r < 0x20 && r != '\t' && r != '\n' && r != '\r' })
+}
+
+// isEncodedIn is false for a string that a marshaler has left out, or has encoded in its own way.
+func isEncodedIn(raw []byte, s string) bool {
+	quoted, _ := json.Marshal(s) // cannot fail for a string
+	return bytes.Contains(raw, quoted[1:len(quoted)-1])
+}
+
+// partSearch selects parts of values by their type.
+type partSearch struct {
+	wants  func(reflect.Type) bool
+	enters func(reflect.Type) bool // whether to look at the contents of a type that is not wanted
+	routes sync.Map                // from reflect.Type to *route
+}
+
+var (
+	texts = partSearch{
+		wants:  func(t reflect.Type) bool { return t.Kind() == reflect.String },
+		enters: func(reflect.Type) bool { return true },
+	}
+	interfaces = partSearch{
+		wants: func(t reflect.Type) bool { return t.Kind() == reflect.Interface && t.NumMethod() > 0 },
+		enters: func(t reflect.Type) bool { // JSON can decode anything into an empty interface
+			return t.Kind() != reflect.Interface && !reflect.PointerTo(t).Implements(jsonUnmarshaler)
+		},
+	}
+)
+
+// route leads to the wanted parts of a type's values. It is nil for a type that has none.
+type route struct {
+	wanted    bool
+	key, elem *route
+	fields    []fieldRoute
+}
+
+type fieldRoute struct {
+	index int
+	*route
+}
+
+func (s *partSearch) routeOf(t reflect.Type) *route {
+	r, ok := s.routes.Load(t)
+	if !ok {
+		r = s.build(t, map[reflect.Type]*route{})
+		s.routes.Store(t, r)
+	}
+	return r.(*route)
+}
+
+func (s *partSearch) build(t reflect.Type, built map[reflect.Type]*route) *route {
+	if r, ok := built[t]; ok || !s.reaches(t, map[reflect.Type]bool{}) {
+		return r
+	}
+	r := &route{wanted: s.wants(t)}
+	built[t] = r
+	switch t.Kind() {
+	case reflect.Map:
+		r.key, r.elem = s.build(t.Key(), built), s.build(t.Elem(), built)
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		r.elem = s.build(t.Elem(), built)
+	case reflect.Struct:
+		for f := range encodedFields(t) {
+			if inner := s.build(f.Type, built); inner != nil {
+				r.fields = append(r.fields, fieldRoute{f.Index[0], inner})
+			}
+		}
+	}
+	return r
+}
+
+// reaches reports whether values of type t can have wanted parts.
+func (s *partSearch) reaches(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if s.wants(t) || seen[t] || !s.enters(t) {
+		return s.wants(t)
+	}
+	seen[t] = true
+	switch t.Kind() {
+	case reflect.Map:
+		return s.reaches(t.Key(), seen) || s.reaches(t.Elem(), seen)
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		return s.reaches(t.Elem(), seen)
+	case reflect.Struct:
+		for f := range encodedFields(t) {
+			if s.reaches(f.Type, seen) {
+				return true
+			}
+		}
+	}
+	return t.Kind() == reflect.Interface
+}
+
+// partWalk follows a route through one value.
+type partWalk struct {
+	search *partSearch
+	match  func(reflect.Value) bool
+	cyclic bool
+}
+
+// find returns the first wanted part that matches, and its path in the syntax of Go. It gives up at a cycle, which a
+// marshaler may have hidden from JSON.
+func (w *partWalk) find(v reflect.Value, r *route, depth int) (path string, part reflect.Value, found bool) {
+	if depth++; depth > maxSkipDepth {
+		w.cyclic = true
+	}
+	if r == nil || w.cyclic {
+		return "", v, false
+	}
+	if r.wanted {
+		return "", v, w.match(v)
+	}
+	switch v.Kind() {
+	case reflect.Interface:
+		if !v.IsNil() {
+			return w.find(v.Elem(), w.search.routeOf(v.Elem().Type()), depth)
+		}
+	case reflect.Pointer:
+		if !v.IsNil() {
+			return w.find(v.Elem(), r.elem, depth)
+		}
+	case reflect.Slice, reflect.Array:
+		for i := range v.Len() {
+			if path, part, found := w.find(v.Index(i), r.elem, depth); found {
+				return fmt.Sprintf("[%d]%s", i, path), part, true
+			}
+		}
+	case reflect.Map:
+		for entries := v.MapRange(); entries.Next(); {
+			if _, part, found := w.find(entries.Key(), r.key, depth); found {
+				return "[a key]", part, true
+			}
+			if path, part, found := w.find(entries.Value(), r.elem, depth); found {
+				return fmt.Sprintf("[%#v]%s", entries.Key(), path), part, true
+			}
+		}
+	case reflect.Struct:
+		for _, f := range r.fields {
+			if path, part, found := w.find(v.Field(f.index), f.route, depth); found {
+				return "." + v.Type().Field(f.index).Name + path, part, true
+			}
+		}
+	}
+	return "", v, false
+}

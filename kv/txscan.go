@@ -1,0 +1,178 @@
+package kv
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"math"
+	"strings"
+)
+
+// Scan yields the items in r in key order. If an error occurs, it is yielded in the last pair. Scan
+// accepts Limit, Reverse and KeysOnly. In an Update, it is the same as Tx.Scan.
+func (t *ReadTx) Scan(r Range, opts ...ScanOption) iter.Seq2[Item, error] {
+	if !t.updates() {
+		return snapshotTx{t}.Scan(r, opts...)
+	}
+	return t.checkedScan(r, opts, func(r Range, o ScanOptions, yield func(Item, error) bool) { t.freeze().scan(r, o, yield) })
+}
+
+// Scan yields the items in r in key order, as the transaction sees them when the loop begins. The
+// part of r that the loop has covered counts as read: if any key in it is written or deleted before
+// the transaction commits, the transaction runs again. See ReadTx.Scan.
+func (t *Tx) Scan(r Range, opts ...ScanOption) iter.Seq2[Item, error] {
+	return t.ReadTx.Scan(r, opts...)
+}
+
+// checkedScan calls scan unless the arguments are invalid. The range that scan gets includes the prefix.
+func (t *ReadTx) checkedScan(r Range, opts []ScanOption, scan func(Range, ScanOptions, func(Item, error) bool)) iter.Seq2[Item, error] {
+	o, invalid := txScanOptions(r, opts)
+	return func(yield func(Item, error) bool) {
+		if err := cmp.Or(invalid, t.checkRange(r)); err != nil {
+			yield(Item{}, err)
+			return
+		}
+		scan(r.under(t.prefix), o, yield)
+	}
+}
+
+func txScanOptions(r Range, opts []ScanOption) (o ScanOptions, err error) {
+	for _, opt := range opts {
+		opt.ApplyScan(&o)
+	}
+	switch {
+	case o.ReadOptions != (ReadOptions{}) || o.ReadAt != nil:
+		err = fmt.Errorf("%w: read options are not allowed in a transaction, which always reads at its own revision", ErrInvalidArgument)
+	case o.Limit < 0:
+		err = fmt.Errorf("%w: limit %d is negative", ErrInvalidArgument, o.Limit)
+	default:
+		err = r.Validate()
+	}
+	return o, txError(err)
+}
+
+func (t snapshotTx) Scan(r Range, opts ...ScanOption) iter.Seq2[Item, error] {
+	return t.checkedScan(r, opts, func(r Range, o ScanOptions, yield func(Item, error) bool) {
+		for item, err := range t.from.Scan(t.ctx, r, o) {
+			item.Key = strings.TrimPrefix(item.Key, t.prefix)
+			if !yield(item, err) || err != nil {
+				return
+			}
+		}
+	})
+}
+
+// frozenTx is the transaction of an Update whose scans see only some of its writes.
+type frozenTx struct {
+	*ReadTx
+	seen *writeTree
+}
+
+// freeze returns a view whose scans do not see later writes.
+func (t *ReadTx) freeze() frozenTx { return frozenTx{t, t.writes.sorted()} }
+
+func (t frozenTx) Scan(r Range, opts ...ScanOption) iter.Seq2[Item, error] {
+	return t.checkedScan(r, opts, t.scan)
+}
+
+// scan merges the snapshot's items with the transaction's writes.
+func (t frozenTx) scan(r Range, o ScanOptions, yield func(Item, error) bool) {
+	progress := &scanProgress{r: r, reverse: o.Reverse}
+	t.scans[progress] = struct{}{}
+	defer t.endScan(progress)
+	n := 0
+	give := func(item Item) bool {
+		n++
+		progress.last = item.Key
+		item.Key = item.Key[len(t.prefix):]
+		return yield(item, nil) && (o.Limit == 0 || n < o.Limit)
+	}
+	own := t.seen.first(r, o.Reverse)
+	giveOwn := func() bool {
+		node := own
+		if own = t.seen.first(r.beyond(node.key, o.Reverse), o.Reverse); node.write.delete {
+			return true
+		}
+		item := Item{Key: node.key, Lease: node.write.lease}
+		if !o.KeysOnly {
+			item = node.write.item(node.key)
+		}
+		return give(item)
+	}
+	for item, err := range t.stored(r, o) {
+		if err == nil {
+			err = cmp.Or(t.check(), t.room())
+		}
+		if err != nil {
+			yield(Item{}, err)
+			return
+		}
+		replaced := false
+		for own != nil && (own.key == item.Key || (own.key < item.Key) != o.Reverse) {
+			if replaced = own.key == item.Key; !giveOwn() {
+				return
+			}
+		}
+		if !replaced && !give(item) {
+			return
+		}
+	}
+	for own != nil {
+		if !giveOwn() {
+			return
+		}
+	}
+	progress.whole = true
+}
+
+// stored yields the snapshot's items in r. o.Limit is only how many it expects to be taken. A scan takes more if the
+// transaction has deleted some of them.
+func (t frozenTx) stored(r Range, o ScanOptions) iter.Seq2[Item, error] {
+	return func(yield func(Item, error) bool) {
+		for {
+			n, last := 0, ""
+			for item, err := range t.from.Scan(t.ctx, r, o) {
+				if n, last = n+1, item.Key; !yield(item, err) || err != nil {
+					return
+				}
+			}
+			if o.Limit == 0 || n < o.Limit {
+				return
+			}
+			r, o.Limit = r.beyond(last, o.Reverse), 16*min(o.Limit, math.MaxInt/16)
+		}
+	}
+}
+
+// scanProgress is how far a scan in an Update has come.
+type scanProgress struct {
+	r       Range
+	reverse bool
+	last    string // the last key that it has yielded
+	whole   bool   // it has read all of r
+}
+
+// covered returns the part of the range that the scan has read, or the zero Range.
+func (p *scanProgress) covered() Range {
+	switch {
+	case p.whole:
+		return p.r
+	case p.last == "":
+		return Range{}
+	case !p.reverse:
+		return Between(p.r.from, p.last+"\x00")
+	case p.r.open:
+		return From(p.last)
+	}
+	return Between(p.last, p.r.to)
+}
+
+// endScan records the range that a scan has read.
+func (t *txState) endScan(p *scanProgress) {
+	delete(t.scans, p)
+	if r := p.covered(); !r.IsZero() {
+		if _, known := t.ranges[r]; !known {
+			t.ranges[r] = len(t.ranges)
+		}
+	}
+}

@@ -1,0 +1,98 @@
+package kv
+
+import (
+	"math/rand/v2"
+	"time"
+)
+
+// txWrite is the latest write of a transaction to one key.
+type txWrite struct {
+	value  []byte
+	lease  LeaseID
+	ttl    time.Duration
+	delete bool
+}
+
+func (w *txWrite) item(key string) Item {
+	return Item{Key: key, Value: append([]byte{}, w.value...), Lease: w.lease}
+}
+
+// writeSet holds the writes of a transaction. They are sorted only when a scan needs that.
+type writeSet struct {
+	byKey    map[string]txWrite
+	tree     *writeTree
+	unsorted map[string]struct{} // the keys whose latest write is not in tree; nil until sorted has been called
+}
+
+func (s *writeSet) put(key string, w txWrite) {
+	s.byKey[key] = w
+	if s.unsorted != nil {
+		s.unsorted[key] = struct{}{}
+	}
+}
+
+// sorted returns the writes in key order. Later writes do not change the result.
+func (s *writeSet) sorted() *writeTree {
+	if s.unsorted == nil {
+		for key, w := range s.byKey {
+			s.tree = s.tree.with(key, w)
+		}
+	} else if len(s.unsorted) == 0 {
+		return s.tree
+	}
+	for key := range s.unsorted {
+		s.tree = s.tree.with(key, s.byKey[key])
+	}
+	s.unsorted = map[string]struct{}{}
+	return s.tree
+}
+
+// writeTree is an immutable treap: a binary search tree that random priorities keep balanced. A scan keeps the tree
+// with which it began, while the body of its loop writes. nil is the empty tree.
+type writeTree struct {
+	key         string
+	write       txWrite
+	priority    uint32 // at least that of each child
+	left, right *writeTree
+}
+
+// with returns a tree that also has the write. It copies only the path to the key.
+func (t *writeTree) with(key string, w txWrite) *writeTree {
+	if t == nil {
+		return &writeTree{key: key, write: w, priority: rand.Uint32()}
+	}
+	node := new(*t)
+	switch {
+	case key < t.key:
+		if node.left = t.left.with(key, w); node.left.priority > node.priority {
+			top := node.left
+			node.left, top.right = top.right, node
+			return top
+		}
+	case key > t.key:
+		if node.right = t.right.with(key, w); node.right.priority > node.priority {
+			top := node.right
+			node.right, top.left = top.left, node
+			return top
+		}
+	default:
+		node.write = w
+	}
+	return node
+}
+
+// first returns the node with the first key in r, or with the last if reverse is true. It returns nil if r has none.
+func (t *writeTree) first(r Range, reverse bool) (found *writeTree) {
+	for t != nil {
+		right := t.key < r.from
+		if r.Contains(t.key) {
+			found, right = t, reverse
+		}
+		if right {
+			t = t.right
+		} else {
+			t = t.left
+		}
+	}
+	return found
+}
