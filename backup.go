@@ -60,7 +60,7 @@ func (db *DB) Backup(ctx context.Context, w io.Writer, opts ...ReadOption) (Back
 	if o.Revision != 0 {
 		return fail(fmt.Errorf("%w: Backup always saves the newest revision, so it cannot be combined with AtRevision", ErrInvalidArgument))
 	}
-	if err := db.await(ctx, "Backup", &o); err != nil {
+	if err := db.awaitOwnCluster(ctx, "Backup", &o); err != nil {
 		return BackupInfo{}, err
 	}
 	var info BackupInfo
@@ -170,7 +170,8 @@ func VerifyBackup(r io.Reader) (BackupInfo, error) {
 // Restore creates a new cluster from a backup. It fills cfg.Dir, which must be empty. Afterwards,
 // call Open with the same Config. Either restore every member of cfg.InitialCluster from the same
 // backup, or restore a single member, listing only that member in InitialCluster, and let the
-// others join. Restore returns a description of the backup.
+// others join with empty directories. Do not restore a single member on each machine: that gives
+// several clusters. Restore returns a description of the backup.
 //
 // The new cluster has its own ID, derived from the backup, InitialCluster and ClusterToken, and
 // refuses members of the old cluster. To restore the same backup twice at the same addresses,
@@ -213,8 +214,8 @@ type DirInfo struct {
 	// directory with the highest LastTerm and, in case of a tie, the highest LastIndex. It contains
 	// every acknowledged write that any of the directories has.
 	Applied, LastIndex, LastTerm uint64
-	// Lost describes acknowledged data that is missing from the directory, or says that the member was
-	// removed from the cluster. It is empty if neither applies.
+	// Lost describes what is missing from the directory, such as its log or acknowledged data, or says that the
+	// member was removed from the cluster. It is empty if neither applies.
 	Lost string
 	// Damage describes a file that Recover would need and that fails its checksums, or says that the state was
 	// found to differ from that of the other members. It is empty if neither applies.
@@ -225,8 +226,8 @@ type DirInfo struct {
 }
 
 // Inspect describes and verifies the directory cfg.Dir of a member that is not running. Apart from Dir, it
-// uses only LogStore and Logger. It does not change any data, although opening the log may clean up
-// after a crash.
+// uses only LogStore and Logger. It changes no file, except that a Config.LogStore may clean up after a crash
+// when it is opened.
 func Inspect(cfg Config) (DirInfo, error) {
 	cfg, err := cfg.withDefaults()
 	defer backlog.Flush(cfg.Logger)
@@ -249,6 +250,9 @@ func Inspect(cfg Config) (DirInfo, error) {
 // Recover keeps the whole log, so a write that returned ErrOutcomeUnknown may turn up in the new
 // cluster. Acknowledged writes that were stored only on the lost members are gone. Make sure that
 // the old members never come back, because together they could carry on as the old cluster.
+//
+// If the log is missing or damaged, Recover saves the state and the entries that can still be read. DirInfo.Lost
+// says beforehand what may be lost, and Config.Logger gets a warning.
 func Recover(ctx context.Context, cfg Config, from string) (BackupInfo, error) {
 	cfg, err := cfg.withDefaults()
 	defer backlog.Flush(cfg.Logger)

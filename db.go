@@ -26,6 +26,7 @@ import (
 	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/internal/member/watch"
 	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/internal/serve/gate"
@@ -185,6 +186,12 @@ func (db *DB) caughtUp(ctx context.Context) error {
 		}
 		if err == nil {
 			return db.awaitFirstBase(ctx)
+		}
+		if split, ok := errors.AsType[membership.SplitError](err); ok {
+			if wait.Pause(ctx, db.ctx.Done(), timeouts.Round.Of(db.cfg.ElectionTimeout)) != nil {
+				return db.calls.Wrap("Ready", OutcomeNotDone, fmt.Errorf("%w (%w)", split, kv.Ended(ctx)))
+			}
+			continue
 		}
 		if id, _, _ := db.node.Leader(); id == "" && db.ctx.Err() == nil && errors.Is(err, context.Canceled) && !errors.Is(err, ErrNoLeader) {
 			return db.calls.Wrap("Ready", OutcomeNotDone, fmt.Errorf("%w (%w)", db.calls.NoLeader(), kv.Ended(ctx)))

@@ -246,6 +246,7 @@ func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 	}
 	f.Pending, f.Unlocated, f.Held, f.Stopping = place.Pending, place.Unlocated, place.Held, place.Stopping
 	f.VotersIdle, f.Managed, f.Foreign = place.VotersIdle, db.group.Wanted() > 0, place.Foreign
+	f.Rivals = place.Rivals
 	if db.late != nil {
 		f.Unbound = db.late.Err()
 	}

@@ -88,7 +88,7 @@ func (db *DB) TimeToLive(ctx context.Context, id LeaseID, opts ...LeaseOption) (
 // Leases returns all leases, sorted by ID. See kv.Lessor.
 func (db *DB) Leases(ctx context.Context) ([]LeaseInfo, error) {
 	const name = "Leases"
-	if err := db.await(ctx, name, &kv.ReadOptions{}); err != nil {
+	if err := db.awaitOwnCluster(ctx, name, &kv.ReadOptions{}); err != nil {
 		return nil, err
 	}
 	var ids []LeaseID
@@ -119,6 +119,9 @@ func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, calls *le
 	err := id.Validate()
 	if err == nil {
 		err = db.calls.Check(ctx)
+	}
+	if err == nil && calls == db.leases.KeepAlives { // a holder of a lock must not go on beside that of another cluster
+		err = db.group.CheckRivals(ctx)
 	}
 	if err != nil {
 		return lease.State{}, db.calls.Wrap(name, OutcomeNotDone, err)

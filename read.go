@@ -57,6 +57,17 @@ func (db *DB) barrier(ctx context.Context, o *kv.ReadOptions) error {
 // await checks that the store is open, and then waits like barrier. Errors use op as the name of
 // the call.
 func (db *DB) await(ctx context.Context, op string, o *kv.ReadOptions) error {
+	if !o.Local && o.AtLeast == 0 {
+		if err := db.group.CheckRivals(ctx); err != nil && db.ctx.Err() == nil {
+			return db.calls.Failed(ctx, op, OutcomeNotDone, err)
+		}
+	}
+	return db.awaitOwnCluster(ctx, op, o)
+}
+
+// awaitOwnCluster is like await, but also works while another cluster serves under the same Peers. It is for the calls
+// that save this cluster's data.
+func (db *DB) awaitOwnCluster(ctx context.Context, op string, o *kv.ReadOptions) error {
 	err := db.calls.Check(ctx)
 	if err == nil {
 		err = db.barrier(ctx, o)

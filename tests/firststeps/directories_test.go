@@ -152,7 +152,8 @@ func TestSingleStoresInOneList(t *testing.T) {
 		}
 		for _, db := range dbs {
 			s.await("the verdict", func() bool { return db.Status().Health.Cause == replkv.CauseTwoClusters })
-			s.must(errOf(db.Get(s.Context(), "k")))
+			s.advised(errOf(db.Get(s.Context(), "k")), "export --local")
+			s.must(errOf(db.Get(s.Context(), "k", replkv.Local())))
 		}
 		s.must(errors.Join(dbs[1].Close(), dbs[2].Close(), s.fs.Rename("b", "b.old"), s.fs.Rename("c", "c.old")))
 		s.healthy(dbs[0], s.open(s.listed("b", "b", three)), s.open(s.listed("c", "c", three)))

@@ -55,6 +55,9 @@ func (s *discovery) round() {
 				}
 			})
 		}
+		if notes.Rivalry != s.notes.Rivalry {
+			s.g.noteRivalry(notes.Rivalry)
+		}
 		s.notes = notes
 		s.take(step)
 		return

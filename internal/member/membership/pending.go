@@ -20,9 +20,10 @@ import (
 
 // Report is what the verdict needs to know of a member's place. An error or a text is zero unless it applies.
 type Report struct {
-	Unlocated error // why the member does not know its address
-	Refused   error // why its latest attempt to join has failed
-	Foreign   error // which of the members that it expects belong to another cluster
+	Unlocated error  // why the member does not know its address
+	Refused   error  // why its latest attempt to join has failed
+	Foreign   error  // which of the members that it expects belong to another cluster
+	Rivals    string // why it refuses calls; see place.Rivalry
 	// Pending is why it serves no writes, although it belongs to a cluster. It wraps no other error.
 	Pending  error
 	Held     string // why it is not ready yet, although it serves calls
@@ -34,7 +35,7 @@ type Report struct {
 // Report never blocks.
 func (g *Group) Report() Report {
 	s := g.standing.get()
-	r := Report{Unlocated: s.Unlocated, Refused: s.Refused, Pending: g.lacksVoters(), Stopping: s.Stopping,
+	r := Report{Unlocated: s.Unlocated, Refused: s.Refused, Rivals: s.Rivalry.Rivals, Pending: g.lacksVoters(), Stopping: s.Stopping,
 		VotersIdle: g.cfg.Voters > 0 && s.Unconfirmed == "" && g.Format() < command.Format3 && g.cfg.Dir.State.State().CommandTerm > 0 && !g.Unfinished()}
 	if g.cfg.FindAddr && s.Addr == "" && s.Unlocated == nil {
 		r.Unlocated = fmt.Errorf("it is looking up %s", strings.Join(g.cfg.Join, ", "))

@@ -32,6 +32,9 @@ func (g *Group) Hello(context.Context) (*peerpb.HelloResponse, error) {
 	if len(table.Members) == 0 && g.Lineage() != [16]byte{} {
 		table.Members = g.Members() // the other founders take the first voters from here
 	}
+	if members := g.Members(); len(table.Members) == 0 && len(members) == 1 {
+		table.Members = members // a sole voter counts as having a leader before it has applied anything
+	}
 	out := &peerpb.HelloResponse{Running: g.Running(), Founding: g.Founding(), Members: message(table), Names: g.environment.ownNames()}
 	if (g.cfg.Names != nil || g.cfg.Wait) && !g.Joined() {
 		out.Readiness = &peerpb.Readiness{Voters: uint32(g.cfg.Voters), Token: token[:], Sees: slices.Clone(s.Sees[:]), Archive: uint32(s.Archive), Restoring: s.Restoring}
@@ -56,6 +59,8 @@ func (g *Group) Join(ctx context.Context, from transport.Identity, req *peerpb.J
 		return nil, wrap(kv.OutcomeNotDone, fmt.Errorf("%w: %s has not joined a cluster yet", kv.ErrNoLeader, g.cfg.ID))
 	case !bytes.Equal(req.GetToken(), token[:]):
 		return nil, wrap(kv.OutcomeNotDone, fmt.Errorf("%w: ClusterToken differs from that of %s", kv.ErrWrongCluster, g.cfg.ID))
+	case g.split() != nil: // the newcomer could give the wrong cluster a majority
+		return nil, wrap(kv.OutcomeNotDone, g.split())
 	case from.From != req.GetId():
 		return nil, wrap(kv.OutcomeNotDone, fmt.Errorf("%w: %s asked to join as %s", kv.ErrInvalidArgument, from.From, req.GetId()))
 	}

@@ -37,6 +37,7 @@ func firstStanding(cfg *Config) *place.Standing {
 	if cfg.Voters >= place.FewestFounders && cfg.Dir.Marked(datadir.NeverReady) {
 		s.Gate, s.Held = place.GateClosed, "it has not been ready since it joined"
 	}
+	s.Rivalry.Checked = !cfg.Wait || cfg.Dir.Identity.Cluster() == [16]byte{} // an empty member asks the others before it joins
 	if cfg.Revival != nil {
 		s.Archive = place.UnlistedArchive
 	}

@@ -223,7 +223,7 @@ func oneHistory(running []Peer, byLeader bool) ([]Peer, error) {
 		if i < 0 {
 			continue
 		}
-		led := only(running, func(q *Peer) bool { return q.Leader.ID != "" })
+		led := only(running, (*Peer).hasLeader)
 		if q := running[i]; len(led) == 0 || len(led) == len(running) || !byLeader && p.Cluster != q.Cluster {
 			return nil, fmt.Errorf("%s and %s belong to different clusters: stop the members of the wrong one, or take them off the list", min(p.ID, q.ID), max(p.ID, q.ID))
 		}

@@ -64,6 +64,9 @@ type Step struct {
 type Notes struct {
 	Sees      [16]byte // for Standing.Sees
 	Suspected bool     // for Standing.Suspected, after an Inquiry
+	Rivalry   Rivalry  // for Standing.Rivalry
+
+	rivals rivalNotes
 
 	leaderless time.Time // since when the member has known no leader
 	greeted    bool      // the others have been told that it runs
@@ -130,8 +133,12 @@ func (r *round) next() Step {
 		return r.emptyByList()
 	case state.clusterless():
 		return Step{Action: Join, Addrs: r.Join}
-	case state == Out:
+	case state == Out: // it serves no calls in any case
+		r.notes.Rivalry = Rivalry{Checked: true}
 		return r.out()
+	}
+	if step, due := r.checkRivals(); due {
+		return step
 	}
 	return r.inCluster(state)
 }

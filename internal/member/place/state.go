@@ -76,6 +76,7 @@ type Standing struct {
 	Doubt, Out  error     // the refusals behind these states
 	Stopping    bool
 	Foreign     error // see ReportOthers
+	Rivalry     Rivalry
 
 	// Restored is true while the cluster has come from an archive, and has never had all its voters. Complete is true
 	// once a new cluster has had them.

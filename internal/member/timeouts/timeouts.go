@@ -40,6 +40,7 @@ const (
 	KeepPromise  Multiple = 10 // the founders of that promise may still be writing the first entry
 	ScanList     Multiple = 2  // a greeting of listed members that have not joined, while an operator is likely to wait for them
 	ScanName     Multiple = 10 // a look-up and a greeting of strangers, only to find a second founding
+	ForgetRival  Multiple = 5  // LongElection: another cluster in the list that has had no leader for this long has lost its quorum
 	TwinProof    Multiple = 2  // the last answers of a process may arrive after its crash
 	ResolveClaim Multiple = 2  // two look-ups and greetings; less than JoinRequest
 	BeListed     Multiple = 30 // by default 30 s, for which name servers often keep an answer that lacks a new replica

@@ -41,6 +41,7 @@ type Group interface {
 	Format() kv.Format
 	UpgradeTo(ctx context.Context, format kv.Format, automatic bool) error
 	AwaitVoters(ctx context.Context) error
+	CheckRivals(ctx context.Context) error
 }
 
 // A Quota refuses operations for which there is no room. *quota.Quota implements it.
@@ -74,6 +75,9 @@ func (w *Writer) accepts(ctx context.Context, n int) error {
 		return err
 	}
 	err := w.cfg.Dir.Denies(condition.Grade.MayWrite)
+	if err == nil {
+		err = w.cfg.Group.CheckRivals(ctx)
+	}
 	if err != nil {
 		w.Counts.Failed.Add(uint64(n))
 	}

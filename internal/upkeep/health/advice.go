@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -64,8 +65,7 @@ func advice(cause Cause, f *Facts) string {
 	case CauseMember:
 		return cmp.Or(forOthers(f), investigate)
 	case CauseTwoClusters:
-		return "clusters are never merged, so choose the one to keep; save the keys of the others with \"replkv export\", " +
-			"stop their members, move their directories away, and start them again"
+		return place.SplitAdvice
 	case CauseCatchingUp:
 		return fmt.Sprintf("wait until member %s has caught up", f.ID)
 	case CauseFailing:

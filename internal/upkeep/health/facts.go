@@ -41,6 +41,7 @@ type Facts struct {
 	Pending            error  // why it serves no writes yet, although it belongs to a cluster
 	Unbound, Unlocated error  // why it does not listen, and why it does not know its address
 	Foreign            error  // which of the members that it expects belong to another cluster
+	Rivals             string // why it refuses calls, although its cluster may have a leader
 	Held               string // why a new replica is not ready yet
 	// Managed is true if the cluster changes its members by itself, and VotersIdle if it would at a higher format.
 	Managed, VotersIdle bool

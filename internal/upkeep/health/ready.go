@@ -43,17 +43,19 @@ func Ready(probe context.Context, m Member) (v Verdict, passes bool) {
 func mayRead(v Verdict) bool { return v.State != Unavailable || v.Cause == CauseElection }
 
 // Serving decides what gRPC's health service answers, until ctx is done. It calls set with each change. A member serves
-// once a read has worked and it is not held as a new replica, and from then on while it knows the leader and is not stopping.
+// once a read has worked and it is not held as a new replica, and from then on while it knows the leader, is not stopping, and has no rival.
 func Serving(ctx context.Context, m Member, set func(serving bool)) {
 	defer set(false)
 	for ready, served := false, false; ctx.Err() == nil; {
 		_, changed := m.Leader()
 		ready = ready || m.Read(ctx) == nil && m.Facts().Held == "" && !m.Facts().Archive.Withholds
 		id, _ := m.Leader()
-		if now := ready && id != "" && !m.Facts().Stopping; now != served && ctx.Err() == nil {
+		if now := ready && id != "" && takesCalls(m.Facts()); now != served && ctx.Err() == nil {
 			set(now)
 			served = now
 		}
 		wait.Pause(ctx, changed, time.Second)
 	}
 }
+
+func takesCalls(f *Facts) bool { return !f.Stopping && f.Rivals == "" }

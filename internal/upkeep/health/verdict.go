@@ -116,6 +116,8 @@ func worst(f *Facts) Verdict {
 		return unavailable(CauseAddress, "member %s cannot listen yet: %v", f.ID, f.Unbound)
 	case f.Unlocated != nil && leader.ID == "":
 		return unavailable(CauseAddress, "member %s does not know its own address yet: %v", f.ID, f.Unlocated)
+	case f.Rivals != "":
+		return unavailable(CauseTwoClusters, "member %s refuses writes and linearizable reads, because %s", f.ID, f.Rivals)
 	case f.Pending != nil && (leader.ID != "" || !f.MayVote) && len(f.Members) > 0:
 		return unavailable(CauseNotJoined, "%v", f.Pending)
 	case leader.ID == "":

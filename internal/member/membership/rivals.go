@@ -1,0 +1,53 @@
+package membership
+
+import (
+	"context"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/kv"
+)
+
+// This file refuses calls while another cluster serves under the same list. See place.Rivalry.
+
+// SplitError is the error of a call that a rival keeps this member from serving. It matches kv.ErrNoLeader, so that
+// clients try another member.
+type SplitError struct{ rivals string }
+
+func (e SplitError) Error() string {
+	return "this member refuses writes and linearizable reads, because " + e.rivals + "; " + place.SplitAdvice
+}
+
+// Is reports whether target is kv.ErrNoLeader.
+func (SplitError) Is(target error) bool { return target == kv.ErrNoLeader }
+
+func (g *Group) noteRivalry(r place.Rivalry) {
+	g.standing.change(func(s *place.Standing) { s.Rivalry = r })
+	g.cfg.Failing.Report("this member refuses calls to prevent a split brain", g.split())
+}
+
+// split returns a SplitError if the member has a rival, and nil otherwise.
+func (g *Group) split() error {
+	if rivals := g.standing.get().Rivalry.Rivals; rivals != "" {
+		return SplitError{rivals}
+	}
+	return nil
+}
+
+// CheckRivals returns a SplitError while the member has a rival. After a start, a member without a majority of its list
+// first waits for the answers of the others, unless ctx ends.
+func (g *Group) CheckRivals(ctx context.Context) error {
+	for {
+		switch r := g.standing.get().Rivalry; {
+		case r.Rivals != "":
+			return SplitError{r.Rivals}
+		case r.Checked || !g.settings.LacksMajority(datadir.Members(g.cfg.Node.Configuration())):
+			return nil
+		}
+		if wait.Pause(ctx, g.cfg.Ctx.Done(), g.takes(timeouts.PollMemory)) != nil || g.cfg.Ctx.Err() != nil {
+			return g.cfg.Node.Ended(ctx, g.cfg.Ctx)
+		}
+	}
+}
