@@ -261,6 +261,9 @@ type Config struct {
 	// directory is opened. The default is store/raftlog.
 	LogStore func(dir string) (LogStore, error)
 
+	// defaultLog is set by withDefaults unless LogStore is.
+	defaultLog func(fs disk.FS, dir string) (raftlog.Store, error)
+
 	edgeSlot                // see bridge.go
 	process  budget.Process // set by withDefaults
 }
@@ -487,8 +490,8 @@ func (c Config) limits() (Config, error) {
 	}
 	c.Logger = backlog.Logger(c.Logger)
 	if c.LogStore == nil {
-		c.LogStore = func(dir string) (LogStore, error) {
-			o := raftlog.Options{FS: c.edges().FS, CacheBytes: c.sizes().LogCache, Logger: c.Logger, WriteDeadline: c.WriteDeadline, SegmentBytes: c.edges().SegmentBytes}
+		c.defaultLog = func(fs disk.FS, dir string) (raftlog.Store, error) {
+			o := raftlog.Options{FS: fs, CacheBytes: c.sizes().LogCache, Logger: c.Logger, WriteDeadline: c.WriteDeadline, SegmentBytes: c.edges().SegmentBytes}
 			setDefault(&o.SegmentBytes, step)
 			if c.edges().SmallPieces {
 				o.SegmentBytes = 16 << 10

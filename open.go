@@ -153,7 +153,7 @@ func (db *DB) dataDir() datadir.Config {
 	c.State.OnTxn = func(txn *Txn, succeeded bool, member string) {
 		db.turns.Applied(txn, succeeded, member, member == db.cfg.ID)
 	}
-	c.Guard.OnFatal, c.Repairs = db.fatal, true
+	c.Guard.OnFatal, c.OnMoved, c.Repairs = db.fatal, db.fatal, true
 	//lint:ignore SA1019 replkv itself may use it
 	c.State.OnBackground = db.failing.Report
 	return c
@@ -172,10 +172,10 @@ func (c *Config) dataDir() datadir.Config {
 	}
 	return datadir.Config{FS: c.edges().FS, Dir: c.Dir, ID: c.ID, Addr: c.Addr, Token: c.ClusterToken, First: first, Join: c.Join, Listed: c.Peers != "", Wait: c.waits(), Managed: c.Voters > 0, Archived: c.Archive.Bucket != nil,
 		Logger: c.Logger, Founding: !c.edges().Format1, Failpoint: c.edges().Failpoint,
-		LogStore: func(dir string) (raftlog.Store, error) { return c.LogStore(dir) },
-		Quota:    c.QuotaBytes,
-		State:    store.Options{CacheBytes: c.CacheBytes, MemTableBytes: c.sizes().MemTable, SmallPieces: c.edges().SmallPieces},
-		Guard:    raftlog.GuardOptions{TrailingBytes: c.TrailingLogBytes, Deadline: c.WriteDeadline}}
+		DefaultLog: c.defaultLog, LogStore: func(dir string) (raftlog.Store, error) { return c.LogStore(dir) },
+		Quota: c.QuotaBytes,
+		State: store.Options{CacheBytes: c.CacheBytes, MemTableBytes: c.sizes().MemTable, SmallPieces: c.edges().SmallPieces},
+		Guard: raftlog.GuardOptions{TrailingBytes: c.TrailingLogBytes, Deadline: c.WriteDeadline}}
 }
 
 // openTransport creates the transport before the parts, which send through it. It calls them back only once raft has
@@ -354,6 +354,7 @@ func (db *DB) run(stored store.State) {
 	})
 	db.background(func() { db.fsm.log.Run(db.ctx, db.failing, db.fsm.take) })
 	db.background(func() { db.audit.Run(db.ctx) })
+	db.background(func() { db.dir.WatchPath(db.ctx) })
 	if db.listener == nil {
 		return
 	}

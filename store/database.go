@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"sync/atomic"
 
 	"github.com/replkv/replkv/internal/base/hidden"
@@ -41,6 +42,9 @@ func openDatabase(dir string, o Options, readOnly bool, report func(*database, e
 		ReadOnly: readOnly, NoCompactions: o.passive(), OnBackground: o.OnBackground, OnError: func(err error) { report(e, err) }})
 	if err != nil {
 		return nil, err
+	}
+	if err := e.CheckComplete(o.FS); err != nil {
+		return nil, errors.Join(err, e.End())
 	}
 	return e, nil
 }

@@ -56,16 +56,21 @@ func withData(cmd *cobra.Command, do func(context.Context, readable, []string) e
 	return cmd
 }
 
+// localFlag adds --local to a command that reads keys.
+func localFlag(cmd *cobra.Command) *bool {
+	local := cmd.Flags().Bool("local", false, "read the state of the member that answers, which needs no quorum, but may be stale")
+	onlyOnCommandLine(cmd.Flags().Lookup("local"))
+	return local
+}
+
 // openStopped says what to do instead if it cannot open dir.
 func openStopped(dir string) (*datadir.Reader, error) {
-	owner, err := datadir.ReadOwner(disk.Default, dir)
-	if errors.Is(err, fs.ErrNotExist) {
+	r, err := datadir.OpenReader(disk.Default, dir)
+	switch owner, noOwner := datadir.ReadOwner(disk.Default, dir); {
+	case errors.Is(err, datadir.ErrNoIdentity):
+		return nil, badUsage("%s is not whole: %v", dir, datadir.ErrNoIdentity)
+	case errors.Is(noOwner, fs.ErrNotExist):
 		return nil, badUsage("%s is not the directory of a store: give the program's Config.Dir, or the --dir of replkv serve, such as %s/1", dir, defaultParent)
-	} else if err != nil {
-		return nil, err
-	}
-	r, err := datadir.OpenReader(dir)
-	switch {
 	case errors.Is(err, kv.ErrDirLocked):
 		return nil, fmt.Errorf("%s is in use: stop its program, or leave out --dir, and reach its port with --endpoints and %s; %s", dir, secretVariable, datadir.PortAdvice(owner.ID, defaultAddr))
 	case errors.Is(err, datadir.ErrNotSingle):

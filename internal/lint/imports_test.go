@@ -98,7 +98,7 @@ var importRules = []importRule{
 	},
 	{
 		why:   "only one directory may use the engine, so that it can be replaced; files of format 0 are Pebble's in any case, and so is the interface of a file system",
-		but:   []string{"store", "internal/codec/format0", "internal/member/shadow"},
+		but:   []string{"store", "internal/codec/format0", "internal/member/shadow", "internal/member/pinned"},
 		never: []string{pebbleModule},
 	},
 	{

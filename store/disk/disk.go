@@ -23,6 +23,12 @@ type FS = vfs.FS
 // directories that it creates.
 var Default FS = osFS{privateFS{vfs.Default}}
 
+// isDefault reports whether fs is Default, or one of replkv's own wrappers that only add checks to it.
+func isDefault(fs FS) bool {
+	_, stands := fs.(interface{ StandsForDefault() })
+	return stands || fs == Default
+}
+
 // MkdirAll creates dir along with any missing parents. Only the owner has access to them.
 func MkdirAll(fs FS, dir string) error {
 	parent := fs.PathDir(fs.PathJoin(dir)) // PathJoin removes a separator at the end

@@ -15,7 +15,7 @@ import (
 // the lock is closed.
 func Lock(fs FS, dir string) (io.Closer, error) {
 	l, err := fs.Lock(fs.PathJoin(dir, "LOCK"))
-	if err == nil && fs == Default {
+	if err == nil && isDefault(fs) {
 		spares.grow(spareFiles)
 		l = spareLock{l}
 	}

@@ -11,7 +11,7 @@ import (
 // working directory or the target of a symbolic link. The directory need not exist yet. Resolve
 // returns dir unchanged if fs is not Default, or if the process may not use the absolute path.
 func Resolve(fs FS, dir string) string {
-	if fs != Default {
+	if !isDefault(fs) {
 		return dir
 	}
 	resolved, err := resolve(dir)

@@ -131,14 +131,14 @@ func TestRecoverRefuses(t *testing.T) {
 	if info := inspect(t, mem, "new"); info.Revision <= 2 || info.Cluster == inspect(t, mem, "data").Cluster {
 		t.Errorf("the recovered directory: %+v", info)
 	}
-	// The end of the log is missing, which the floor file reveals.
+	// The log is missing, which the floor file reveals.
 	if err := mem.RemoveAll("data/log"); err != nil {
 		t.Fatal(err)
 	}
 	if err := disk.MkdirAll(mem, "data/log"); err != nil {
 		t.Fatal(err)
 	}
-	if info := inspect(t, mem, "data"); info.Lost != "" {
-		t.Errorf("Inspect reports lost data although the store was closed properly: %+v", info)
+	if info := inspect(t, mem, "data"); !strings.Contains(info.Lost, "the log is missing") || !strings.Contains(info.Lost, "unless the store was closed properly") || info.Revision != 2 {
+		t.Errorf("Inspect without a log: %+v", info)
 	}
 }

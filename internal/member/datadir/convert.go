@@ -67,8 +67,10 @@ func (d *Dir) prepareConversion() error {
 	case engine == "":
 		return d.prepareWithoutState()
 	}
-	old := &stopped{}
-	err = old.open(c, c.Dir, false)
+	old := &stopped{cfg: c}
+	if err = old.open(); err == nil && old.unreadable {
+		err = old.missing
+	}
 	if err == nil {
 		err = d.prepare(old, engine)
 	}
@@ -158,7 +160,7 @@ func (c *Config) stageLog(old oldLog, stateSpace uint64) error {
 }
 
 func (c *Config) copyLog(old oldLog, dir string) (err error) {
-	out, err := c.LogStore(dir)
+	out, err := c.logAt(dir)
 	if err != nil {
 		return err
 	}

@@ -8,16 +8,19 @@
 package datadir
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/pinned"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -49,8 +52,11 @@ type Config struct {
 	// Repairs makes the member survive damage in its state, because it will repair it. See Dir.Damaged.
 	Repairs bool
 
-	// LogStore opens raft's log in a directory.
-	LogStore func(dir string) (raftlog.Store, error)
+	// DefaultLog opens raft's log in a directory. If it is nil, LogStore does, on a file system of its own choice.
+	DefaultLog func(fs disk.FS, dir string) (raftlog.Store, error)
+	LogStore   func(dir string) (raftlog.Store, error)
+	// OnMoved is called once if the directory is deleted, moved or replaced while it is open. It may be nil.
+	OnMoved func(error)
 	// State and Guard are the options for the state and for the log's guard. Open sets their FS,
 	// Logger, Floor and Applied fields.
 	State store.Options
@@ -62,6 +68,14 @@ type Config struct {
 }
 
 func (c *Config) path(name string) string { return c.FS.PathJoin(c.Dir, name) }
+
+// logAt opens the log in the folder path.
+func (c *Config) logAt(path string) (raftlog.Store, error) {
+	if c.DefaultLog != nil {
+		return c.DefaultLog(c.FS, path)
+	}
+	return c.LogStore(path)
+}
 
 func (c *Config) failpoint(name string) error {
 	if c.Failpoint == nil {
@@ -118,7 +132,9 @@ type Dir struct {
 
 	cfg        *Config
 	lock       io.Closer
-	syncs      atomic.Int64 // of the state's files
+	pinned     *pinned.FS         // nil unless the files are on disk.Default
+	syncs      atomic.Int64       // of the state's files
+	floor      raftlog.FloorState // as Open has found it
 	floorFound bool
 	scrubbable scrubbableLog // nil for another kind of log
 	ballast    int64         // size that FitBallast has given the file, or 0
@@ -161,6 +177,13 @@ func (d *Dir) open() (err error) {
 	if d.lock, err = disk.Lock(c.FS, c.Dir); err != nil {
 		return err
 	}
+	if c.FS == disk.Default {
+		d.pinned = pinned.New(c.OnMoved)
+		c.FS = d.pinned
+	}
+	if err = d.pinned.Pin(c.Dir); err != nil {
+		return err
+	}
 	if err = d.checkDiverged(); err != nil {
 		return err
 	}
@@ -191,7 +214,7 @@ func (d *Dir) open() (err error) {
 			return err
 		}
 	}
-	return nil
+	return errors.Join(d.pinned.Pin(c.path(stateName)), d.pinned.Pin(disk.Resolve(c.FS, c.path(logName)))) // the log resolves its path, too
 }
 
 func (d *Dir) stateOptions() store.Options {
@@ -221,16 +244,22 @@ func (d *Dir) Close() error {
 		errs = append(errs, d.State.Close())
 	}
 	if d.lock != nil {
-		errs = append(errs, d.lock.Close())
+		errs = append(errs, d.Unlock())
 	}
 	return errors.Join(errs...)
 }
+
+// WatchPath calls Config.OnMoved if the directory is deleted, moved or replaced. It returns when that happens or ctx ends.
+func (d *Dir) WatchPath(ctx context.Context) { d.pinned.Watch(ctx) }
 
 // Syncs returns a number that grows while the disk makes progress with the state's files.
 func (d *Dir) Syncs() int64 { return d.syncs.Load() }
 
 // Unlock unlocks the directory. The log and the state must already be closed.
-func (d *Dir) Unlock() error { return d.lock.Close() }
+func (d *Dir) Unlock() error {
+	d.pinned.Release()
+	return d.lock.Close()
+}
 
 func (d *Dir) openLog() error {
 	c := d.cfg
@@ -253,7 +282,7 @@ func (d *Dir) openLog() error {
 	if err := dropFirstEntry(d.State, l, floor.State().Applied); err != nil {
 		return errors.Join(err, closeLogStore(l), floor.Close())
 	}
-	d.floorFound, d.FloorIndex = found, floor.State().Index
+	d.floor, d.floorFound, d.FloorIndex = floor.State(), found, floor.State().Index
 	o := c.Guard
 	o.Logger, o.Floor, o.Applied = c.Logger, floor, func() uint64 { return d.State.State().Index }
 	if d.scrubbable, _ = l.(scrubbableLog); d.scrubbable != nil {
@@ -264,17 +293,18 @@ func (d *Dir) openLog() error {
 }
 
 // openLogStore opens the log in a member's directory. known is the term in the floor file, or 0. If
-// the directory has been in use but the log is empty, openLogStore returns an error, because
+// the log is empty although its folder has files, openLogStore returns an error, because
 // Config.LogStore has most likely been changed. Without that error, the member would conclude that
 // it had lost its log.
 func (c *Config) openLogStore(dir string, known uint64) (raftlog.Store, error) {
 	dir = c.FS.PathJoin(dir, logName)
 	before, _ := c.FS.List(dir)
-	l, err := c.LogStore(dir)
+	l, err := c.logAt(dir)
 	if err != nil {
 		return nil, err // l may be a nil pointer
 	}
-	if known == 0 || len(before) == 0 {
+	_, own := l.(*raftlog.Log) // which refuses the files of another LogStore by itself
+	if own || known == 0 || len(slices.DeleteFunc(before, IsHarmless)) == 0 {
 		return l, nil
 	}
 	last, err := l.LastIndex()
@@ -302,21 +332,13 @@ func closeLogStore(l logReader) error {
 // records the loss in the identity, and then repairs the term and the vote. The loss must be
 // recorded first, because the repair removes all signs of it.
 func (d *Dir) checkFloor() error {
-	lost, err := d.Log.CheckFloor()
-	if err != nil {
+	if _, err := d.Log.CheckFloor(); err != nil { // the guard must know, too
 		return err
 	}
-	if lost == "" && !d.floorFound {
-		last, err := d.Log.LastIndex()
-		if err != nil {
-			return err
-		}
-		if last > 1 || d.State.State().Index > 1 {
-			lost = "the floor file is missing, so data loss cannot be ruled out"
-		}
-	}
-	if lost == "" {
-		return nil
+	held, err := readContents(d.Log, d.State.State().Index, d.floor, d.floorFound)
+	lost := held.missing()
+	if err != nil || lost == "" {
+		return err
 	}
 	switch {
 	case !d.onlyVoter():
@@ -324,6 +346,8 @@ func (d *Dir) checkFloor() error {
 		if err := d.Identity.Lose(); err != nil {
 			return err
 		}
+	case held.lacksLog() || held.lacksState():
+		return errNotWhole(d.cfg.Dir, lost)
 	case d.floorFound:
 		// No other member has the data, and the floor file is the only evidence that it was lost.
 		return fmt.Errorf("%w: acknowledged data is missing from %s, and there is no other voter: %s; restore a backup, or delete the file %s to continue without the data",

@@ -232,7 +232,7 @@ func (c *Config) make(f fill) (info store.StreamInfo, err error) {
 
 // makeLog creates an empty log with the given term, as if a snapshot had just been installed.
 func (c *Config) makeLog(term uint64) error {
-	l, err := c.LogStore(c.path(logName))
+	l, err := c.logAt(c.path(logName))
 	if err != nil {
 		return err
 	}

@@ -306,6 +306,9 @@ func newRecord(cfg *Config) (d record, err error) {
 	if slices.Contains(names, foundingName) {
 		return d, fmt.Errorf("%w: an earlier restore into directory %s did not finish: run it again, or empty the directory", kv.ErrInvalidConfig, cfg.Dir)
 	}
+	if lacksIdentity(names) {
+		return d, fmt.Errorf("%w: directory %s is not whole: %w", kv.ErrInvalidConfig, cfg.Dir, ErrNoIdentity)
+	}
 	for _, n := range names {
 		if !IsHarmless(n) {
 			return d, fmt.Errorf("%w: directory %s contains %q, which does not belong to replkv: use a separate directory for the store", kv.ErrInvalidConfig, cfg.Dir, n)

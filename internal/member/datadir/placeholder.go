@@ -76,11 +76,11 @@ func (d *Dir) placeholder(damage error) (*store.Store, error) {
 // checkGap switches to a placeholder if the state ends before the log begins. Pebble takes damage at the end of its
 // manifest for a torn write, and opens an older state.
 func (d *Dir) checkGap() error {
-	first, err := d.Log.FirstIndex()
-	if err != nil || first <= d.State.State().Index+1 {
+	held, err := readContents(d.Log, d.State.State().Index, d.floor, d.floorFound)
+	if err != nil || !held.hasGap() {
 		return err
 	}
-	gap := fmt.Errorf("%w: the log begins at index %d, but the state ends at %d: the entries in between are missing", kv.ErrCorrupt, first, d.State.State().Index)
+	first, gap := held.First, fmt.Errorf("%w: %s", kv.ErrCorrupt, held.missing())
 	//lint:ignore SA1019 replkv itself may use it
 	if d.State.Refusal() == nil {
 		if err := d.State.Close(); err != nil {
@@ -93,5 +93,5 @@ func (d *Dir) checkGap() error {
 		}
 	}
 	//lint:ignore SA1019 replkv itself may use it
-	return errors.Join(d.State.Damage(), fmt.Errorf("%w; remove the member and add it again", gap))
+	return errors.Join(d.State.Damage(), fmt.Errorf("%w; if the cluster has other voters, remove the member and add it again, and otherwise restore a backup", gap))
 }

@@ -3,13 +3,10 @@ package datadir
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"log/slog"
 
-	"github.com/replkv/replkv/internal/member/shadow"
-	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/raftlog"
 )
 
@@ -17,31 +14,26 @@ import (
 const readerCacheBytes, readerMemTableBytes = 32 << 20, 2 << 20
 
 // Reader is the directory of a stopped single store. It is opened on a shadow, so no file changes.
-type Reader struct {
-	cfg     Config
-	stopped *stopped
-	lock    io.Closer
-}
+type Reader struct{ stopped *stopped }
 
 // OpenReader returns kv.ErrDirLocked if the store runs, and ErrNotSingle if it may have other members.
-func OpenReader(dir string) (_ *Reader, err error) {
-	r := &Reader{cfg: Config{Dir: "store", Logger: slog.New(slog.DiscardHandler)}}
-	c := &r.cfg
-	c.LogStore = func(dir string) (raftlog.Store, error) { return raftlog.Open(dir, raftlog.Options{FS: c.FS}) }
-	if c.FS, r.lock, err = shadow.Open(dir, c.Dir); err != nil {
+func OpenReader(fs disk.FS, dir string) (*Reader, error) {
+	c := Config{FS: fs, Logger: slog.New(slog.DiscardHandler)}
+	c.DefaultLog = func(fs disk.FS, dir string) (raftlog.Store, error) { return raftlog.Open(dir, raftlog.Options{FS: fs}) }
+	d, err := c.openStopped(dir)
+	if err != nil {
 		return nil, err
 	}
-	if r.stopped, err = c.openStopped(c.Dir); err != nil {
-		return nil, errors.Join(err, r.lock.Close())
-	}
-	members, err := r.stopped.roster()
-	if err == nil && !r.stopped.id.single(members) {
-		err = ErrNotSingle
+	members, err := d.roster()
+	if err == nil && !d.id.single(members) {
+		if err = ErrNotSingle; members.index == 0 && d.missing != nil { // the list of members was in the log
+			err = d.missing
+		}
 	}
 	if err != nil {
-		return nil, errors.Join(err, r.Close())
+		return nil, errors.Join(err, d.Close())
 	}
-	return r, nil
+	return &Reader{d}, nil
 }
 
 // Cluster returns the ID of the store's cluster.
@@ -51,9 +43,9 @@ func (r *Reader) Cluster() [16]byte { return r.stopped.id.cluster }
 func (r *Reader) State(ctx context.Context) (*store.Store, error) {
 	d := r.stopped
 	if lost := d.lost(max(d.last, d.state.State.Index)); lost != "" {
-		return nil, fmt.Errorf("%w: %s; \"replkv recover\" copies what is left", kv.ErrCorrupt, lost)
+		return nil, errNotWhole(d.cfg.Dir, lost)
 	}
-	s, err := store.Open(r.cfg.path(stateName), store.Options{FS: r.cfg.FS, CacheBytes: readerCacheBytes, MemTableBytes: readerMemTableBytes})
+	s, err := store.Open(d.cfg.path(stateName), store.Options{FS: d.cfg.FS, CacheBytes: readerCacheBytes, MemTableBytes: readerMemTableBytes})
 	if err != nil {
 		return nil, err
 	}
@@ -64,11 +56,11 @@ func (r *Reader) State(ctx context.Context) (*store.Store, error) {
 }
 
 // Close unlocks the directory.
-func (r *Reader) Close() error { return errors.Join(r.stopped.Close(), r.lock.Close()) }
+func (r *Reader) Close() error { return r.stopped.Close() }
 
 // CheckSingle returns the error of OpenReader.
 func CheckSingle(dir string) error {
-	r, err := OpenReader(dir)
+	r, err := OpenReader(disk.Default, dir)
 	if err != nil {
 		return err
 	}

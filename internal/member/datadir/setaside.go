@@ -6,26 +6,41 @@ import (
 	"strings"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/kv"
 )
 
 // This file lets Inspect and Recover read a log that is damaged, or that Open has set aside.
 
-// readableLog returns the stopped member's log. Damage is an error only if it may hide entries that the state lacks.
-func (d *stopped) readableLog(c *Config, dir string) (logReader, error) {
+// openLog opens the stopped member's log, or what is intact of it. Damage counts only if it may hide entries that the
+// state lacks.
+func (d *stopped) openLog() error {
 	applied := d.state.State.Index
-	l, err := c.openLogReader(dir, d.floor.Term)
+	l, err := d.cfg.openLogReader(d.cfg.Dir, d.floor.Term)
 	if err == nil {
-		if err = readEntry(l, applied); err == nil {
-			return l, nil
+		if err = readFrom(l, applied); err == nil {
+			d.log = l
+			return nil
 		}
 		closeLogStore(l) // only the first error matters
 	}
+	if !errors.Is(err, kv.ErrCorrupt) {
+		return err
+	}
+	d.log, d.missing = raft.NewInmemStore(), lostData("the log is damaged: "+err.Error())
 	if damage, ok := errors.AsType[logDamage](err); ok {
-		if rest, complete, restErr := damage.Remains(applied); restErr == nil && complete {
-			return rest, nil
+		rest, complete, restErr := damage.Remains(applied)
+		if restErr != nil && !errors.Is(restErr, kv.ErrCorrupt) {
+			return restErr
+		}
+		if restErr == nil {
+			d.log = rest
+		}
+		if restErr == nil && complete {
+			d.missing = nil
 		}
 	}
-	return nil, err
+	return nil
 }
 
 // readEntry reads the entry at index, if the log has it.
@@ -86,7 +101,7 @@ func (d *stopped) useLogsSetAside(c Config, dir string) (err error) {
 
 // openSetAside returns what can be read of a log around the entry at index, or nil.
 func (c *Config) openSetAside(path string, index uint64) logReader {
-	l, err := c.LogStore(path)
+	l, err := c.logAt(path)
 	if err == nil {
 		if err = readEntry(l, index); err == nil {
 			return l

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/codec/format0"
+	"github.com/replkv/replkv/internal/member/shadow"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -27,8 +28,8 @@ type Info struct {
 	RevisionIsMinimum            bool
 }
 
-// Inspect describes and verifies a stopped member's directory. It opens the log, which may clean up after a
-// crash.
+// Inspect describes and verifies a stopped member's directory. Only a Config.LogStore may change files, to clean up after
+// a crash.
 func Inspect(cfg Config) (Info, error) {
 	d, err := cfg.openStopped(cfg.Dir)
 	if err != nil {
@@ -36,16 +37,15 @@ func Inspect(cfg Config) (Info, error) {
 	}
 	info, err := d.info()
 	if err == nil {
-		logBytes, unread := d.readEntries()
 		//lint:ignore SA1019 replkv itself may use it
-		damage := cmp.Or(cfg.differed(disk.Resolve(cfg.FS, cfg.Dir)), d.state.Verify(), unread)
+		damage := cmp.Or(cfg.differed(disk.Resolve(cfg.FS, cfg.Dir)), d.state.Verify())
 		if errors.Is(damage, kv.ErrCorrupt) {
 			info.Damage = damage.Error()
 		} else {
 			err = damage
 		}
 		if damage == nil && info.RevisionIsMinimum {
-			if rev, err := d.preview(previewBytes - logBytes); err == nil { // otherwise, the minimum is all that is known
+			if rev, err := d.preview(previewBytes - d.logBytes); err == nil { // otherwise, the minimum is all that is known
 				info.Revision, info.RevisionIsMinimum = rev, false
 			}
 		}
@@ -53,25 +53,20 @@ func Inspect(cfg Config) (Info, error) {
 	return info, errors.Join(err, d.Close())
 }
 
-// readEntries reads the entries that Recover would apply, and returns their size.
-func (d *stopped) readEntries() (bytes int64, err error) {
-	for i := d.state.State.Index + 1; i <= d.last && err == nil; i++ {
-		var l raft.Log
-		err = d.log.GetLog(i, &l)
-		bytes += int64(len(l.Data))
-	}
-	return bytes, err
-}
-
 // stopped is a stopped member's directory.
 type stopped struct {
-	lock  io.Closer
-	id    record
-	state *store.Checkpoint
-	floor raftlog.FloorState
-	log   logReader // nil if it could not be opened
-	last  uint64    // end of the part of the log that continues from the state; 0 if there is none
-	aside []string  // the logs that were set aside
+	cfg        *Config // with the file system on which it is open
+	lock       io.Closer
+	id         record
+	state      *store.Checkpoint
+	floor      raftlog.FloorState
+	floorFound bool
+	log        logReader // nil if it could not be opened
+	last       uint64    // end of the part of the log that continues from the state and can be read; 0 if there is none
+	logBytes   int64     // size of that part
+	missing    error     // why the log may not continue to its true end; it wraps kv.ErrCorrupt
+	unreadable bool      // that is because of damage or a gap
+	aside      []string  // the logs that were set aside
 }
 
 // logReader is the part of a log that is needed to read it.
@@ -81,45 +76,93 @@ type logReader = interface {
 	GetLog(index uint64, l *raft.Log) error
 }
 
-func (c *Config) openStopped(dir string) (*stopped, error) {
-	dir = disk.Resolve(c.FS, dir)
-	b, err := disk.ReadFile(c.FS, c.FS.PathJoin(dir, identityName), maxIdentityBytes)
+// openStopped opens dir on a shadow, so that no file changes. A Config.LogStore would not use the shadow.
+func (c Config) openStopped(dir string) (_ *stopped, err error) {
+	c.Dir = disk.Resolve(c.FS, dir)
+	b, err := disk.ReadFile(c.FS, c.path(identityName), maxIdentityBytes)
 	if err != nil {
-		return nil, err // return before locking, because that creates a file even if the directory contains no member
+		return nil, c.explainNoIdentity(c.Dir, err) // return before locking, because that creates a file even if the directory contains no member
 	}
-	d := &stopped{}
+	d := &stopped{cfg: &c}
 	if d.id, err = decodeRecord(b); err != nil {
 		return nil, err
 	}
-	if d.lock, err = disk.Lock(c.FS, dir); err != nil {
+	if c.DefaultLog != nil {
+		c.FS, d.lock, err = shadow.Open(c.FS, c.Dir)
+	} else {
+		d.lock, err = disk.Lock(c.FS, c.Dir)
+	}
+	if err != nil {
 		return nil, err
 	}
-	if err := d.open(c, dir, true); err != nil {
+	if err := d.open(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
 }
 
-// open opens the state and the log. Unless needFloor is true, it accepts a damaged floor file.
-func (d *stopped) open(c *Config, dir string, needFloor bool) (err error) {
-	if d.state, err = store.Stopped(c.FS.PathJoin(dir, stateName), store.Options{FS: c.FS, Logger: c.Logger}); err != nil {
+// open opens the state, and as much of the log as can be used.
+func (d *stopped) open() (err error) {
+	c := d.cfg
+	if err = d.openState(); err != nil {
 		return err
 	}
-	floor, _, err := raftlog.OpenFloor(c.FS, c.FS.PathJoin(dir, floorName))
+	floor, found, err := raftlog.OpenFloor(c.FS, c.path(floorName))
 	if err == nil {
-		d.floor = floor.State()
+		d.floor, d.floorFound = floor.State(), found
 		err = floor.Close()
 	}
-	if err != nil && (needFloor || !errors.Is(err, kv.ErrCorrupt)) {
+	if err != nil && !errors.Is(err, kv.ErrCorrupt) { // like Open, treat a damaged file as missing
 		return err
 	}
-	if d.log, err = d.readableLog(c, dir); err != nil {
+	if err = d.openLog(); err != nil {
 		return err
 	}
-	if err := d.bounds(); err != nil {
+	held, err := readContents(d.log, d.state.State.Index, d.floor, d.floorFound)
+	if err != nil {
 		return err
 	}
-	return d.useLogsSetAside(*c, dir)
+	if held.lacksState() {
+		return fmt.Errorf("%w: %s", kv.ErrCorrupt, held.missing())
+	}
+	if err := d.bounds(&held); err != nil {
+		return err
+	}
+	d.unreadable = d.missing != nil || held.hasGap()
+	if members, err := d.roster(); err != nil || held.lacksOnlyFloor() && d.id.single(members) {
+		return err
+	}
+	if missing := held.missing(); missing != "" && d.missing == nil {
+		d.missing = lostData(missing)
+	}
+	return d.useLogsSetAside(*c, c.Dir)
+}
+
+// lostData describes what a directory lacks.
+type lostData string
+
+func (l lostData) Error() string { return string(l) }
+func (lostData) Unwrap() error   { return kv.ErrCorrupt }
+
+// openState opens the state. If that fails on a shadow, it lets the code of Dir.open decide, which begins an empty state if
+// there is none.
+func (d *stopped) openState() (err error) {
+	c := d.cfg
+	o := store.Options{FS: c.FS, Logger: c.Logger}
+	if d.state, err = store.Stopped(c.path(stateName), o); err == nil || !shadow.Is(c.FS) {
+		return err
+	}
+	if old, _, _ := c.oldEngine(c.Dir); old != "" { // it would be converted in memory
+		return err
+	}
+	s, err := store.Open(c.path(stateName), o)
+	if err == nil {
+		err = s.Close()
+	}
+	if err == nil {
+		d.state, err = store.Stopped(c.path(stateName), o)
+	}
+	return err
 }
 
 // openLogReader is like openLogStore, but also opens a log of format 0, which it does not change.
@@ -143,29 +186,26 @@ func (c *Config) openLogReader(dir string, known uint64) (logReader, error) {
 }
 
 // bounds finds the part of the log that continues from the state, as Dir.align does when a member
-// starts.
-func (d *stopped) bounds() (err error) {
-	first, err := d.log.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := d.log.LastIndex()
-	if err != nil {
-		return err
-	}
+// starts. That part ends before the first damaged entry.
+func (d *stopped) bounds(held *contents) error {
 	st := d.state.State
-	switch {
-	case last <= st.Index:
+	if held.Last <= st.Index || held.hasGap() {
 		return nil
-	case first > st.Index+1:
-		return fmt.Errorf("%w: the log begins at index %d, but the state ends at %d: the entries in between are missing", kv.ErrCorrupt, first, st.Index)
-	case first <= st.Index:
+	}
+	for i := max(held.First, st.Index); i <= held.Last; i++ {
 		var l raft.Log
-		if err := d.log.GetLog(st.Index, &l); err != nil || l.Term != st.Term {
-			return err // if the terms differ, ignore the log: Dir.align would drop it
+		switch err := d.log.GetLog(i, &l); {
+		case errors.Is(err, kv.ErrCorrupt):
+			d.missing = lostData("the log is damaged: " + err.Error())
+			return nil
+		case err != nil:
+			return err
+		case i > st.Index:
+			d.last, d.logBytes = i, d.logBytes+int64(len(l.Data))
+		case l.Term != st.Term:
+			return nil // ignore the log: Dir.align would drop it
 		}
 	}
-	d.last = last
 	return nil
 }
 
@@ -200,8 +240,10 @@ func (d *stopped) lost(last uint64) string {
 		return d.setAside(last)
 	case d.id.lost:
 		return "it lost acknowledged data before an earlier start"
-	case had > last:
-		return fmt.Sprintf("entries up to index %d are missing", had)
+	case d.missing != nil && had > last:
+		return fmt.Sprintf("%v; the entries from index %d to at least %d are lost", d.missing, last+1, had)
+	case d.missing != nil:
+		return fmt.Sprintf("%v; unless the store was closed properly, writes after index %d may be lost", d.missing, last)
 	}
 	return ""
 }

@@ -14,19 +14,29 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// Open returns a file system whose directory root has the files of dir, and that keeps all changes in memory. It writes
+// Open returns a file system that has the files that base has in dir, and that keeps all changes in memory. It writes
 // nothing to dir. Until the lock is closed, no store can open dir, but other shadows can.
-func Open(dir, root string) (_ vfs.FS, lock io.Closer, err error) {
-	if lock, err = disk.Lock(sharing{disk.Default}, dir); errors.Is(err, iofs.ErrNotExist) {
+func Open(base vfs.FS, dir string) (_ vfs.FS, lock io.Closer, err error) {
+	locker := base
+	if base == disk.Default {
+		locker = sharing{base}
+	}
+	if lock, err = disk.Lock(locker, dir); errors.Is(err, iofs.ErrNotExist) {
 		lock = io.NopCloser(nil) // a new file might belong to another user than the store
 	} else if err != nil {
 		return nil, nil, err
 	}
-	s := shadow{vfs.NewMem(), rand.Text()}
-	if err := s.add(dir, root); err != nil {
+	s := shadow{vfs.NewMem(), base, rand.Text()}
+	if err := s.add(dir, dir); err != nil {
 		return nil, nil, errors.Join(err, lock.Close())
 	}
 	return s, lock, nil
+}
+
+// Is reports whether fs comes from Open.
+func Is(fs vfs.FS) bool {
+	_, is := fs.(shadow)
+	return is
 }
 
 // sharing takes a shared lock where the system has one. Elsewhere it also excludes other readers.
@@ -36,6 +46,7 @@ type sharing struct{ vfs.FS }
 // removing need no code here.
 type shadow struct {
 	vfs.FS
+	base vfs.FS
 	mark string
 }
 
@@ -46,18 +57,18 @@ const maxStubBytes = 8 << 10
 
 // add creates the stubs for a real file or directory.
 func (s shadow) add(path, name string) error {
-	info, err := disk.Default.Stat(path)
+	info, err := s.base.Stat(path)
 	if err != nil {
 		return err
 	}
 	if !info.IsDir() {
 		return s.fill(name, strings.NewReader(s.mark+path))
 	}
-	names, err := disk.Default.List(path)
+	names, err := s.base.List(path)
 	err = errors.Join(err, s.MkdirAll(name, 0o700))
 	for _, n := range names {
 		if err == nil && !input.IsStray(n) {
-			err = s.add(disk.Default.PathJoin(path, n), s.PathJoin(name, n))
+			err = s.add(s.base.PathJoin(path, n), s.PathJoin(name, n))
 		}
 	}
 	return err
@@ -80,14 +91,14 @@ func (s shadow) target(name string) (path string, stub bool) {
 
 func (s shadow) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if path, stub := s.target(name); stub {
-		return disk.Default.Open(path, opts...)
+		return s.base.Open(path, opts...)
 	}
 	return s.FS.Open(name, opts...)
 }
 
 func (s shadow) Stat(name string) (vfs.FileInfo, error) {
 	if path, stub := s.target(name); stub {
-		return disk.Default.Stat(path)
+		return s.base.Stat(path)
 	}
 	return s.FS.Stat(name)
 }
@@ -112,7 +123,7 @@ func (s shadow) load(name string) error {
 	if !stub {
 		return nil
 	}
-	f, err := disk.Default.Open(path)
+	f, err := s.base.Open(path)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
@@ -65,6 +66,33 @@ func (e *Engine) scrubFile(fs disk.FS, name string) error {
 		return fmt.Errorf("%s: %w", path, damage)
 	}
 	return fmt.Errorf("%w: %s: %w", kv.ErrCorrupt, path, damage)
+}
+
+// CheckComplete returns an error if a file in use is missing. When Pebble opens a database, it looks only for its tables,
+// and not for its value files. Call it before the first write.
+func (e *Engine) CheckComplete(fs disk.FS) error {
+	pin, err := e.DB.NewIter(nil) // see scrubFile
+	if err != nil {
+		return err
+	}
+	defer pin.Close()
+	live, err := e.liveFiles()
+	if err != nil {
+		return err
+	}
+	names, err := fs.List(e.Dir)
+	if err != nil {
+		return fmt.Errorf("state: %w", err)
+	}
+	for _, name := range names {
+		delete(live, name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(live)) {
+		if strings.HasSuffix(name, ".blob") { // a compaction may have replaced a table meanwhile
+			return fmt.Errorf("%w: state: the file %s is missing; put it back, or create an empty file of that name to read the keys that are left", kv.ErrCorrupt, fs.PathJoin(e.Dir, name))
+		}
+	}
+	return nil
 }
 
 // liveFiles returns the names of the tables and value files in use, each with the size 0. A value file

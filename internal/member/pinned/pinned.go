@@ -1,0 +1,177 @@
+// Package pinned keeps an open store from changing the files of another one. The engines use paths, so after the store's
+// directory has been deleted or renamed, they would reach whichever directory takes its place.
+package pinned
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	iofs "io/fs"
+	"os"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/replkv/replkv/store/disk"
+)
+
+// FS is the operating system's file system for an open store. Before each use of a path, it checks that the pinned
+// directories are still there, and it fails for good once one is not. Reads, writes and syncs of open files are not checked.
+// Pin, Release and Watch do nothing on a nil *FS.
+type FS struct {
+	disk.FS
+	pins    atomic.Pointer[[]pin]
+	moved   atomic.Pointer[error]
+	onMoved func(error) // may be nil
+}
+
+// New returns an FS that calls onMoved once, when it finds that a directory has moved. onMoved may be nil.
+func New(onMoved func(error)) *FS { return &FS{FS: disk.Default, onMoved: onMoved} }
+
+// pin is a directory at its path. It stays open, so that no other directory gets its inode number.
+type pin struct {
+	dir  *os.File
+	info iofs.FileInfo
+}
+
+// Pin adds a directory. It does nothing if path leads to none, as with a LogStore that has no files.
+func (f *FS) Pin(path string) error {
+	if f == nil {
+		return nil
+	}
+	dir, err := os.Open(path)
+	if errors.Is(err, iofs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	info, err := dir.Stat()
+	if err != nil || !info.IsDir() {
+		return errors.Join(err, dir.Close())
+	}
+	f.pins.Store(new(append(f.pinned(), pin{dir, info})))
+	return nil
+}
+
+func (f *FS) pinned() []pin {
+	if pins := f.pins.Load(); pins != nil {
+		return *pins
+	}
+	return nil
+}
+
+// Release closes the directories. The checks go on, because a failed engine may still be running.
+func (f *FS) Release() {
+	if f == nil {
+		return
+	}
+	for _, p := range f.pinned() {
+		p.dir.Close() // nothing has been written through it
+	}
+}
+
+// check returns an error if a path no longer leads to its directory. Other errors of the disk prove no such thing. The
+// error does not match fs.ErrNotExist, which callers take for a missing file.
+func (f *FS) check() error {
+	if err := f.moved.Load(); err != nil {
+		return *err
+	}
+	for _, p := range f.pinned() {
+		now, err := os.Stat(p.dir.Name())
+		if errors.Is(err, iofs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || err == nil && !os.SameFile(now, p.info) {
+			err = fmt.Errorf("the directory %s was deleted, moved or replaced while the store was open; stop the program before you change its directory", p.dir.Name())
+			if f.moved.CompareAndSwap(nil, &err) && f.onMoved != nil {
+				f.onMoved(err)
+			}
+			return *f.moved.Load()
+		}
+	}
+	return nil
+}
+
+// pathCheckInterval limits for how long a store whose directory is gone acknowledges writes.
+const pathCheckInterval = time.Second
+
+// Watch also finds a move while the store only appends to open files. It returns after a move, or when ctx ends.
+func (f *FS) Watch(ctx context.Context) {
+	if f == nil {
+		return
+	}
+	tick := time.NewTicker(pathCheckInterval)
+	defer tick.Stop()
+	for f.check() == nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+// Unwrap returns the wrapped file system.
+func (f *FS) Unwrap() disk.FS { return f.FS }
+
+// StandsForDefault tells package disk to treat f like disk.Default.
+func (f *FS) StandsForDefault() {}
+
+// checked calls op unless a directory has moved.
+func checked[T any](f *FS, op func() (T, error)) (none T, _ error) {
+	if err := f.check(); err != nil {
+		return none, err
+	}
+	return op()
+}
+
+func (f *FS) do(op func() error) error {
+	if err := f.check(); err != nil {
+		return err
+	}
+	return op()
+}
+
+func (f *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	return checked(f, func() (vfs.File, error) { return f.FS.Create(name, c) })
+}
+
+func (f *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	return checked(f, func() (vfs.File, error) { return f.FS.Open(name, opts...) })
+}
+
+func (f *FS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+	return checked(f, func() (vfs.File, error) { return f.FS.OpenReadWrite(name, c, opts...) })
+}
+
+func (f *FS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	return checked(f, func() (vfs.File, error) { return f.FS.ReuseForWrite(old, name, c) })
+}
+
+func (f *FS) Lock(name string) (io.Closer, error) {
+	return checked(f, func() (io.Closer, error) { return f.FS.Lock(name) })
+}
+
+func (f *FS) List(dir string) ([]string, error) {
+	return checked(f, func() ([]string, error) { return f.FS.List(dir) })
+}
+
+func (f *FS) Link(old, name string) error {
+	return f.do(func() error { return f.FS.Link(old, name) })
+}
+
+func (f *FS) Rename(old, name string) error {
+	return f.do(func() error { return f.FS.Rename(old, name) })
+}
+
+func (f *FS) Remove(name string) error {
+	return f.do(func() error { return f.FS.Remove(name) })
+}
+
+func (f *FS) RemoveAll(name string) error {
+	return f.do(func() error { return f.FS.RemoveAll(name) })
+}
+
+func (f *FS) MkdirAll(dir string, mode os.FileMode) error {
+	return f.do(func() error { return f.FS.MkdirAll(dir, mode) })
+}
