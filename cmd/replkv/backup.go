@@ -140,9 +140,10 @@ func (a *app) restoreCommand() *cobra.Command {
 		Use: "restore FILE|ARCHIVE", Args: cobra.ExactArgs(1),
 		Short: "Start a new cluster from a backup, or from any point of an archive",
 		Long: `Start a new cluster from a backup. This creates the directory of the first member. Then run
-replkv serve with the same flags, and let other members join with empty directories.
+replkv serve with the same flags, and let other members join with empty directories. Without
+--peers, restore on one machine only: each restore begins a separate cluster.
 
-To start with several members, restore the same file on each of them, with the same --peers.
+To start with several members instead, restore the same file on each of them, with the same --peers.
 Do not use restore to repair a single member. Instead, remove it and let it join again.
 
 From an archive, it restores the newest data unless --at or --revision is given. For several members,
@@ -218,6 +219,7 @@ func (a *app) showFounded(cfg replkv.Config, got restored) error {
 	if len(cfg.InitialCluster) > 1 || strings.Contains(cfg.Peers, ",") {
 		notes += "The new cluster has all members of --peers, so restore each of them from the same data\n"
 	} else {
+		notes += "Restore only here, and start any other members with empty directories. A restore on another machine would begin a second cluster\n"
 		notes += "A program that sets only Config.Dir can open the directory as it is\n"
 	}
 	if got.archiveFlags != "" {

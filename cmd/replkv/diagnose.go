@@ -42,17 +42,28 @@ func whatIsServed(ctx context.Context, addr string, conn *grpc.ClientConn) unser
 	return unserved{addr, !lacksService(err)}
 }
 
+// cannotConnect has the command's own words for an error about credentials, and keeps that error for the exit code.
+type cannotConnect struct {
+	text  string
+	cause error
+}
+
+func (e cannotConnect) Error() string { return e.text }
+func (e cannotConnect) Unwrap() error { return e.cause }
+
+// clientField is the setting that package client names in such errors. Users of the command do not have it.
+const clientField = "Config.TLS"
+
 // diagnoseTime limits how long a command that has failed asks the members for the reason.
 const diagnoseTime = 3 * time.Second
 
 // diagnose asks the members for what gRPC's error does not say: which services they have, or why they have
 // no leader.
 func (c *connection) diagnose(ctx context.Context, err error) error {
-	if errors.Is(err, kv.ErrNoLeader) && strings.Contains(err.Error(), "Config.TLS is not set") {
-		return fmt.Errorf("%w; give the cluster's secret with %s, or its authority with --ca", err, giveSecret)
-	}
+	unreached := errors.Is(err, kv.ErrNoLeader) && !errors.Is(err, kv.ErrPermissionDenied) &&
+		(errors.As(err, new(interface{ Permanent() bool })) || strings.Contains(err.Error(), clientField))
 	timedOut := errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, kv.ErrNoLeader)
-	if !timedOut && !lacksService(err) || errors.As(err, new(unfinished)) {
+	if !unreached && (!timedOut && !lacksService(err) || errors.As(err, new(unfinished))) {
 		return err
 	}
 	brief := *c
@@ -61,6 +72,10 @@ func (c *connection) diagnose(ctx context.Context, err error) error {
 	defer cancel()
 	s, why := brief.survey(ctx)
 	switch {
+	case unreached && why == nil && s.report().Refused:
+		return cannotConnect{s.report().Summary, err}
+	case unreached:
+		return cannotConnect{strings.ReplaceAll(err.Error(), clientField, "the secret or --ca"), err}
 	case !timedOut && errors.As(why, new(unserved)):
 		return why
 	case !timedOut && why == nil && s.Table().GetRunsEtcd():

@@ -31,6 +31,7 @@ func wholeTTL(left time.Duration) time.Duration {
 
 func (a *app) exportCommand() *cobra.Command {
 	var revision int64
+	var local *bool
 	cmd := withData(&cobra.Command{Use: "export [PREFIX]", Args: cobra.MaximumNArgs(1),
 		Short: "Print keys and values as JSON, for import",
 		Long: `Print keys and values as of one revision, one JSON object per line, as ls --values -o json does.
@@ -49,7 +50,11 @@ end before the cluster compacts that revision (serve --history).`,
 			}
 			origin := db.origin(ctx)
 			n, expired := 0, 0
-			for item, err := range db.Scan(audit.AsExport(ctx), kv.Prefix(append(args, "")[0]), kv.AtRevision(kv.Revision(revision))) {
+			opts := []kv.ScanOption{kv.AtRevision(kv.Revision(revision))}
+			if *local {
+				opts = append(opts, kv.Local())
+			}
+			for item, err := range db.Scan(audit.AsExport(ctx), kv.Prefix(append(args, "")[0]), opts...) {
 				if err == nil && item.Lease != 0 && left == nil {
 					left, err = remainingTimes(ctx, db)
 				}
@@ -78,6 +83,7 @@ end before the cluster compacts that revision (serve --history).`,
 			}
 			return buffered.Flush()
 		})
+	local = localFlag(cmd)
 	countVar(cmd.Flags(), &revision, "revision", 0, "export the keys that existed at this `revision`")
 	return cmd
 }

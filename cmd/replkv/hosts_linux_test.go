@@ -58,7 +58,7 @@ func TestReadmeOnThreeHosts(t *testing.T) {
 				t.Errorf("replkv %s revealed:\n%s", line, out)
 			}
 		}
-		s.until("status"+caller.flags, "no member answers.*"+caller.why)
+		s.until("status"+caller.flags, "^cannot connect.*"+caller.why)
 	}
 	t.Setenv(secretVariable, right)
 	s.run(0, "get greeting", "hello")

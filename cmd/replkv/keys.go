@@ -74,6 +74,7 @@ func takesQuotedKey(cmd *cobra.Command) {
 
 func (a *app) getCommand() *cobra.Command {
 	var at int64
+	var local *bool
 	cmd := withData(&cobra.Command{Use: "get KEY", Short: "Print the value of a key", Args: cobra.ExactArgs(1),
 		Long:    "Print the value of a key. A pipe or a file receives it unchanged. On a terminal, a newline follows, and a value\nthat is not printable or begins with a quote is quoted as in Go. Exit code 4 if there is no such key.",
 		Example: "  replkv get greeting\n  replkv get greeting --revision 2\n  replkv get greeting --dir data"},
@@ -81,6 +82,9 @@ func (a *app) getCommand() *cobra.Command {
 			var opts []kv.GetOption
 			if at > 0 {
 				opts = append(opts, kv.AtRevision(kv.Revision(at)))
+			}
+			if *local {
+				opts = append(opts, kv.Local())
 			}
 			item, err := db.Get(ctx, args[0], opts...)
 			switch {
@@ -98,6 +102,7 @@ func (a *app) getCommand() *cobra.Command {
 			return err
 		})
 	countVar(cmd.Flags(), &at, "revision", 0, "read the value that the key had at this `revision`")
+	local = localFlag(cmd)
 	takesQuotedKey(cmd)
 	return cmd
 }
@@ -219,6 +224,7 @@ func (a *app) lsCommand() *cobra.Command {
 	var limit int
 	var at int64
 	var delimiter string
+	var local *bool
 	cmd := withData(&cobra.Command{Use: "ls [PREFIX]", Short: "List keys", Args: cobra.MaximumNArgs(1),
 		Long:    "List keys in order, one per line. Keys and values that are not printable or begin with a quote are quoted as in Go.",
 		Example: "  replkv ls jobs/\n  replkv ls --delimiter /           # like a directory: a/b and a/c give one line, a/\n  replkv ls --values --limit 10\n  replkv ls jobs/ --revision 1200   # the keys at an earlier revision"},
@@ -226,6 +232,9 @@ func (a *app) lsCommand() *cobra.Command {
 			opts := []kv.ScanOption{kv.Limit(limit)}
 			if at > 0 {
 				opts = append(opts, kv.AtRevision(kv.Revision(at)))
+			}
+			if *local {
+				opts = append(opts, kv.Local())
 			}
 			if !values {
 				opts = append(opts, kv.KeysOnly())
@@ -247,6 +256,7 @@ func (a *app) lsCommand() *cobra.Command {
 	cmd.Flags().StringVarP(&delimiter, "delimiter", "d", "", "list keys that have this `text` after the prefix only up to there, and once")
 	cmd.Flags().BoolVar(&values, "values", false, "also print the values, after a tab")
 	countVar(cmd.Flags(), &at, "revision", 0, "list the keys that existed at this `revision`")
+	local = localFlag(cmd)
 	countVar(cmd.Flags(), &limit, "limit", 0, "maximum number of keys to list; 0: all")
 	return cmd
 }

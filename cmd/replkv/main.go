@@ -253,6 +253,8 @@ func explain(err error) (code int, advice string) {
 		return exitConflict, ""
 	case errors.Is(err, kv.ErrOutcomeUnknown):
 		return exitUnknown, "check whether the change was made before you repeat it"
+	case errors.As(err, new(cannotConnect)):
+		return exitNoQuorum, ""
 	case errors.Is(err, kv.ErrNoLeader), errors.Is(err, context.DeadlineExceeded):
 		return exitNoQuorum, "replkv status, with the same --endpoints, shows which members answer"
 	case errors.As(err, new(unserved)):

@@ -35,6 +35,7 @@ type member struct {
 	voters                       int
 	insecure                     bool
 	serves                       bool // it opens a directory, whereas restore and recover create one
+	foundID                      bool // id is not defaultID, and comes from the directory instead of from --id
 	https                        bool // an address asks for TLS
 
 	flags   *pflag.FlagSet
@@ -89,6 +90,7 @@ func (m *member) configFrom(cfg replkv.Config) (replkv.Config, error) {
 		if err := m.findOwnData(); err != nil {
 			return replkv.Config{}, err
 		}
+		m.foundID = m.id != "" && m.id != defaultID
 	}
 	id := cmp.Or(m.id, defaultID)
 	cfg.ID, cfg.Addr, cfg.Dir, cfg.ClusterToken = id, m.addr, cmp.Or(m.dir, filepath.Join(defaultParent, id)), m.token

@@ -64,7 +64,9 @@ func inspect(names []string) ([]*directory, *directory) {
 		switch {
 		case errors.Is(err, replkv.ErrDirLocked):
 			d.Problem = "in use: stop the member first"
-		case errors.Is(err, fs.ErrNotExist):
+		case errors.Is(err, datadir.ErrNoIdentity):
+			d.Problem = datadir.ErrNoIdentity.Error()
+		case errors.Is(err, fs.ErrNotExist) && !errors.Is(err, replkv.ErrCorrupt):
 			d.Problem = "not the directory of a member"
 		case err != nil:
 			d.Problem = errorText(err)
@@ -138,7 +140,9 @@ no data. Otherwise:
   3. Copy all remaining directories to one machine, and pass them to this command. It selects the
      one with the most data, shows what may be lost, and asks for confirmation. It does not change
      any of them.
-  4. Start the new member (replkv serve), and let others join it with empty directories.`,
+  4. Start the new member (replkv serve), and let others join it with empty directories.
+
+It also saves the data of a single store whose log is missing or damaged.`,
 		Example: `  replkv recover --dir recovered replkv-data/1 replkv-data/2`,
 	}
 	m := isMember(cmd)
@@ -212,6 +216,9 @@ func lossText(all []*directory, best *directory) string {
 		if !slices.ContainsFunc(all, func(d *directory) bool { return d.ID == m.ID && d.Lost == "" }) {
 			missing = append(missing, m.ID)
 		}
+	}
+	if voters <= 1 && best.Lost != "" {
+		return fmt.Sprintf("%s is not whole: %s. The new store gets all that is left.", line(best.Dir), escaped(best.Lost))
 	}
 	if len(missing) <= (voters-1)/2 {
 		return "These directories belong to a majority of the members. If possible, start those members again instead, which loses no data."

@@ -144,6 +144,10 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 	if err != nil {
 		return err
 	}
+	if m.foundID && len(m.peers) == 0 && len(m.join) == 0 && !m.flags.Changed("history") {
+		cfg.HistoryAge = -1 // the directory does not record the program's HistoryAge
+		m.log.Info("keeping all history, because this single store may belong to a program; --history sets a limit", "id", cfg.ID)
+	}
 	if cfg.Archive, err = o.archiveConfig(); err != nil {
 		return err
 	}

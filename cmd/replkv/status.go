@@ -81,6 +81,8 @@ codes.`,
 			return err
 		case a.json:
 			err = a.printJSON(r)
+		case r.Refused:
+			_, err = fmt.Fprintln(a.out, escaped(r.Summary))
 		case r.Kept() != "":
 			_, err = fmt.Fprintf(a.out, "%s: %s; %s\n", r.Health, escaped(r.Summary), escaped(r.Kept()))
 		default:
@@ -114,6 +116,9 @@ func (r *report) print(w io.Writer, colour bool) error {
 		state = fmt.Sprintf("\x1b[%dm%s\x1b[0m", map[health.ClusterState]int{health.ClusterHealthy: 32, health.ClusterDegraded: 33, health.ClusterNoQuorum: 31}[r.Health], state)
 	}
 	head := fmt.Sprintf("%s: %s", state, escaped(r.Summary))
+	if r.Refused {
+		head = escaped(r.Summary)
+	}
 	if r.Cluster != "" {
 		head = fmt.Sprintf("cluster %.8s  %s", r.Cluster, head)
 	}

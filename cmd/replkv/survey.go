@@ -33,8 +33,8 @@ func (s *survey) report() *report { return &report{s.Report()} }
 
 // errNoLeader returns an ErrNoLeader with this text, or with the reasons if the command has been refused.
 func (s *survey) errNoLeader(text string) error {
-	if len(s.Answers) == 0 && slices.ContainsFunc(slices.Collect(maps.Values(s.Failures)), func(why dial.Reason) bool { return why.Kind == dial.RefusedCertificate }) {
-		text = s.report().Summary
+	if r := s.report(); r.Refused {
+		return cannotConnect{r.Summary, kv.ErrNoLeader}
 	}
 	return fmt.Errorf("%w: %s", kv.ErrNoLeader, text)
 }

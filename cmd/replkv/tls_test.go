@@ -58,7 +58,7 @@ func TestCertificates(t *testing.T) {
 	s.names = "a,b"
 	s.run(0, "status"+operator, "HEALTHY", "82d")
 	s.run(3, "status", "--server-name need --ca")
-	s.run(2, "status --ca ca.crt", "no member answers")
+	s.run(2, "status --ca ca.crt", "cannot connect")
 	s.run(3, "status --etcd-user root"+operator, passwordVariable)
 	s.run(3, "serve --id x --addr "+a.addr+member("x")+" --client-ca ca.crt", "use a separate authority")
 

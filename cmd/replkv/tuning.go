@@ -21,7 +21,7 @@ func addTuning(flags *pflag.FlagSet, c *replkv.Config) {
 	durationVar(flags, &c.WriteDeadline, "write-deadline", 10*time.Second, "how long the disk may stall before the member stops")
 	durationVar(flags, &c.RequestTimeout, "request-timeout", 10*time.Second, "time limit of calls that have no deadline")
 
-	durationVar(flags, &c.HistoryAge, "history", 10*time.Minute, "how long old values can be read, and watches resumed; the same on all members")
+	durationVar(flags, &c.HistoryAge, "history", 10*time.Minute, "how long old values can be read, and watches resumed; the same on all members. Unless it is given, a program's single store keeps all history")
 	countVar(flags, &c.HistoryRevisions, "history-revisions", 0, "greatest `number` of old revisions that can be read; 0: no limit")
 	durationVar(flags, &c.CompactionInterval, "compaction-interval", 0, "how often older history is dropped; 0: 10s, or a tenth of --history")
 

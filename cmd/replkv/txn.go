@@ -25,6 +25,9 @@ stdin, is one of:
   add KEY N               del KEY            del --prefix PREFIX
   else                    what follows runs if a condition does not hold
 
+Values are compared by their bytes, even if they are numbers: 3 is greater than 19. To decide by a
+counter, get it with -o json, and make the transaction depend on its revision.
+
 Words with spaces or special characters are quoted as in Go, "two\nlines", or put in single quotes,
 which know no escapes. The conditions come first, and # begins a comment. Prints "then" or
 "else", the revision, the items that were read, and the keys that were added to, with their sums.
@@ -44,6 +47,7 @@ Exit code 5 if a condition does not hold, even if the lines after "else" were ru
 		if err != nil {
 			return err
 		}
+		a.warnOfNumbers(txn.If)
 		res, err := db.Txn(ctx, txn)
 		if err != nil {
 			return err
@@ -52,6 +56,16 @@ Exit code 5 if a condition does not hold, even if the lines after "else" were ru
 	})
 	cmd.Flags().BoolVar(&asJSON, "json", false, "read the lines as a JSON array, and each line as an array of words")
 	return cmd
+}
+
+// warnOfNumbers warns of conditions that look as if they compared numbers.
+func (a *app) warnOfNumbers(conditions []kv.Compare) {
+	for _, c := range conditions {
+		_, err := strconv.ParseFloat(string(c.Value), 64)
+		if key, _ := c.Range.Single(); err == nil && c.Target == kv.TargetValue && (c.Is == kv.Less || c.Is == kv.Greater) {
+			fmt.Fprintf(a.err, "warning: the value of %s is compared with %s by its bytes, not as a number, so 3 is greater than 19\n", line(key), c.Value)
+		}
+	}
 }
 
 // parseTxn parses a transaction. Each line holds the words of a condition or an operation. It refuses

@@ -36,6 +36,7 @@ type Report struct {
 	See         string         `json:"see,omitempty"` // the section of the manual that belongs to Next
 
 	Now      time.Time `json:"-"` // according to the leader's clock, like the times above
+	Refused  bool      `json:"-"` // no member accepts the caller's credentials, so Health says nothing about the cluster
 	Electing bool      `json:"-"` // a majority responds, so there may be a leader soon
 }
 
@@ -58,7 +59,7 @@ func (s *Survey) Report() *Report {
 	case table == nil:
 		var topic Topic
 		r.Summary, r.Next, topic = s.unanswered()
-		r.See = topic.Link()
+		r.See, r.Refused = topic.Link(), topic == TopicSecret
 	case len(table.GetMembers()) > 0:
 		s.clusterOf(table).report(r, table)
 	case sendsVerdict(table) && !table.GetAwaitsAdd():
@@ -90,6 +91,9 @@ func (s *Survey) unanswered() (summary, next string, topic Topic) {
 		next = "check your --ca and --server-name, and the members' certificates"
 	default:
 		next, topic = "start the members, or use --endpoints to name one that is running", TopicNoAnswer
+	}
+	if topic == TopicSecret {
+		return "cannot connect: " + next + " (" + strings.Join(why, "; ") + ")", next, topic
 	}
 	return "no member answers: " + strings.Join(why, "; "), next, topic
 }

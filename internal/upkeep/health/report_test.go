@@ -69,7 +69,7 @@ func TestReport(t *testing.T) {
 		},
 			ClusterNoQuorum, "1 of 3", "the same secret", true},
 		"the command has another secret": {func(s *Survey) { s.lose("b", errRefused); s.lose("c", errRefused); s.lose("a", errOtherSecret) },
-			ClusterNoQuorum, "no member answers", "secret with --secret-file", true},
+			ClusterNoQuorum, "cannot connect", "secret with --secret-file", true},
 		"inodes": {func(s *Survey) {
 			a := s.Answers["a"]
 			a.Health, a.HealthCause, a.Disk, a.DiskLacks = "degraded", "quota", "full", "inodes"
