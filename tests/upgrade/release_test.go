@@ -15,7 +15,7 @@ import (
 )
 
 // These are the commits of the releases that the tests begin with.
-const format1, format2, format3, format4 = "6bd86ab", "6b3ae34", "aab66e0c", "8211dc88"
+const format1, format2, format3, format4 = "6bd86ab", "6b3ae34", "aab66e0c", "20f6b8bd"
 
 // release contains the paths of a release's programs.
 type release struct{ replkv, load string }
