@@ -81,6 +81,9 @@ func init() {
 		if db, _ := s.(*DB); db != nil {
 			return db.group.Cluster(), true
 		}
+		if r, _ := s.(*Reader); r != nil {
+			return r.dir.Cluster(), true
+		}
 		return cluster, false
 	}
 }

@@ -46,6 +46,8 @@ var (
 	ErrUpgradeNeeded = newResult("the cluster must be upgraded")
 	// ErrNotInteger means that an Add found a value that is not an int64 in decimal. See Adder.
 	ErrNotInteger = newResult("value is not a decimal 64-bit integer")
+	// ErrReadOnly means that a write or a watch was made on a replkv.Reader.
+	ErrReadOnly = newResult("the store is open only for reading")
 	// ErrOverflow means that the sum of an Add would not fit into an int64.
 	ErrOverflow = newResult("sum would overflow a 64-bit integer")
 )

@@ -1,6 +1,7 @@
 package kv_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -255,4 +256,64 @@ func ExampleHTTPStatus() {
 		fmt.Println(replkv.HTTPStatus(err))
 	})
 	// Output: 404
+}
+
+// Each order gets the next ID, in the transaction that stores it.
+func ExampleTx_Add() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		var id int64
+		_, err := db.Update(ctx, func(tx *kv.Tx) (err error) {
+			if id, err = tx.Add("next-order", 1); err != nil {
+				return err
+			}
+			return tx.Set(fmt.Sprintf("orders/%010d", id), []byte("tea"))
+		})
+		check(err)
+		fmt.Println(id)
+	})
+	// Output: 1
+}
+
+func ExampleReadTx_Count() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		for _, guest := range []string{"ann", "bob", "cem"} {
+			_, err := db.Update(ctx, func(tx *kv.Tx) error {
+				if n, err := tx.Count(kv.Prefix("seats/")); err != nil || n == 2 {
+					return cmp.Or(err, errors.New("sold out"))
+				}
+				return tx.Set("seats/"+guest, nil)
+			})
+			fmt.Println(guest, err)
+		}
+	})
+	// Output:
+	// ann <nil>
+	// bob <nil>
+	// cem sold out
+}
+
+func ExampleReadTx_GetMany() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		_, err := db.Set(ctx, "host", []byte("example.com"))
+		check(err)
+		check(db.View(ctx, func(tx *kv.ReadTx) error {
+			items, err := tx.GetMany("host", "port") // at one revision
+			fmt.Println(len(items), string(items["host"].Value))
+			return err
+		}))
+	})
+	// Output: 1 example.com
+}
+
+func ExampleIndexedTable_Clear() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		words := kv.IndexedTable[string]{Store: db, Prefix: "words/", Indexes: []kv.Index[string]{
+			{Name: "word", Unique: true, Values: func(word string) []string { return []string{word} }},
+		}}
+		_, err := words.Set(ctx, "1", "tea")
+		check(err)
+		check(words.Clear(ctx))
+		fmt.Println(words.Count(ctx, "word", kv.All()))
+	})
+	// Output: 0 <nil>
 }

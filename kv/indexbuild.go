@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/replkv/replkv/internal/base/sealed"
 )
 
 // Build adds the declared indexes that the table does not have yet, and fills them from its records.
@@ -50,11 +52,18 @@ func (t IndexedTable[T]) buildOnce(ctx context.Context, all bool) error {
 	var first error
 	broken := map[string]error{}
 	err = t.check(ctx, unchecked, true, func(p IndexProblem) bool {
+		if sealed.NeedsOtherKeys(p.Err) {
+			first = p.Err
+			return false // this process must not decide about an index whose records it cannot read
+		}
 		if p.unrepaired {
 			first, broken[p.Index] = cmp.Or(first, p.Err), p.Err
 		}
 		return true
 	})
+	if err == errLeft {
+		return first
+	}
 	for _, x := range indexes {
 		if err != nil || !x.lags {
 			continue
@@ -65,7 +74,7 @@ func (t IndexedTable[T]) buildOnce(ctx context.Context, all bool) error {
 				err = nil // it can be read, and the program must be able to start in order to delete data
 			}
 		}
-		if first = cmp.Or(first, problem); problem != nil && x.Unique && !x.Built && err == nil {
+		if first = cmp.Or(first, problem); problem != nil && !sealed.NeedsOtherKeys(problem) && x.Unique && !x.Built && err == nil {
 			err = t.drop(ctx, x.Name, func(listed listedIndex) bool { return !listed.Ready })
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/sealed"
 )
 
 // This file lets a program write to a table although it does not declare one of the listed indexes. It leaves notes
@@ -218,7 +220,13 @@ func (s *indexSearch[T]) markedRows() (rows []Item, marks int, err error) {
 			if err != nil {
 				return nil, 0, err
 			}
-			for _, value := range s.table.storedValues(s.index, item) {
+			e, err := s.table.records().Decode(item, nil)
+			if sealed.Refused(err) && item.Key != "" { // the record may have the value, and must not seem to be missing
+				return nil, 0, err
+			} else if err != nil || item.Key == "" {
+				continue
+			}
+			for _, value := range s.index.values(e.Value) {
 				if row, content := s.index.row(value, key[len(s.table.Prefix):]); s.rows.Contains(row) {
 					rows = append(rows, Item{Key: row, Value: content})
 				}

@@ -94,7 +94,8 @@ func KeepLease() SetOption { return setOption(func(o *SetOptions) { o.KeepLease 
 // after it do not.
 //
 // Time without a leader does not count, so a key of 30 minutes still exists after a weekend of
-// downtime. If a deadline matters, store it in the value and check it.
+// downtime. If a deadline matters, set replkv.Config.WallClockTTL, or store the deadline in the value
+// and check it.
 func TTL(d time.Duration) SetOption {
 	if d == 0 {
 		d = -1 // 0 would mean that the key does not expire

@@ -1,10 +1,13 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/sealed"
 )
 
 // Mirror is a copy of a Table in memory, which a watch keeps current. Reading it costs no call of the store. It always
@@ -119,17 +122,21 @@ func (m *Mirror[T]) AsOf() (Revision, time.Time) {
 func (m *Mirror[T]) Close() { m.stop() }
 
 // All returns a new map with all values that can be decoded, and a channel that is closed after the next change, or when the
-// Mirror has stopped. The error says why it has stopped. The map then has the last values.
+// Mirror has stopped. The error says why it has stopped. The map then has the last values. The error is also set while a value
+// cannot be decrypted, so that a wrong key does not look like an empty table.
 func (m *Mirror[T]) All() (values map[string]T, changed <-chan struct{}, stopped error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	values = make(map[string]T, len(m.entries))
+	var refused error
 	for key, e := range m.entries {
 		if e.err == nil {
 			values[key] = e.Value
+		} else if sealed.Refused(e.err) {
+			refused = e.err
 		}
 	}
-	return values, m.changed, m.stoppedLocked()
+	return values, m.changed, cmp.Or(m.stoppedLocked(), refused)
 }
 
 // Await waits until the copy includes a revision, such as that of the caller's own write. If that revision has not changed

@@ -2,10 +2,12 @@ package kv
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
+	"reflect"
+
+	"github.com/replkv/replkv/internal/base/jsonvalue"
 )
 
 // Table is a part of a store whose values all have the same Go type:
@@ -42,14 +44,14 @@ type Entry[T any] struct {
 
 func (t Table[T]) marshal(value T) ([]byte, error) {
 	if t.Codec == nil {
-		return marshalReadable(value)
+		return jsonvalue.Marshal(value, reflect.TypeFor[T]())
 	}
 	return t.Codec.Marshal(value)
 }
 
 func (t Table[T]) unmarshal(data []byte, value *T) error {
 	if t.Codec == nil {
-		return json.Unmarshal(data, value)
+		return jsonvalue.Codec{}.Unmarshal(data, value)
 	}
 	return t.Codec.Unmarshal(data, value)
 }

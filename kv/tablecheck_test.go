@@ -80,16 +80,3 @@ func TestTableRefusesWhatDoesNotReadBack(t *testing.T) {
 		}
 	}
 }
-
-func BenchmarkEncodeRecord(b *testing.B) {
-	record := upload{File: "photos/2026/harbour.png", Size: 1 << 20, Tags: []string{"holiday", "sea"}, Created: time.Unix(1e9, 0)}
-	for name, marshal := range map[string]func(upload) ([]byte, error){"unchecked": marshalJSON[upload], "checked": marshalReadable[upload]} {
-		b.Run(name, func(b *testing.B) {
-			for b.Loop() {
-				if _, err := marshal(record); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-}

@@ -117,6 +117,34 @@ func (t *ReadTx) Get(key string) (Item, error) {
 	return item, cmp.Or(err, t.room())
 }
 
+// GetMany returns the items for those keys that exist, by key. In an Update, each key counts as read. If a key is empty, it
+// returns ErrInvalidArgument and no items. A remote client needs a round trip for each key.
+func (t *ReadTx) GetMany(keys ...string) (map[string]Item, error) {
+	if err := t.check(); err != nil {
+		return nil, err
+	}
+	items := make(map[string]Item, len(keys))
+	for _, key := range keys {
+		if item, err := t.Get(key); err == nil {
+			items[key] = item
+		} else if !errors.Is(err, ErrNotFound) {
+			return nil, err
+		}
+	}
+	return items, nil
+}
+
+// Count returns the number of keys in r. It visits each of them. In an Update, all of r counts as read.
+func (t *ReadTx) Count(r Range) (n int64, err error) {
+	for _, err := range t.Scan(r, KeysOnly()) {
+		if err != nil {
+			return 0, err
+		}
+		n++
+	}
+	return n, nil
+}
+
 // snapshotTx reads only the snapshot. In an Update, its reads miss the writes, and are not checked at the commit.
 type snapshotTx struct{ *ReadTx }
 

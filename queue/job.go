@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/sealed"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -94,7 +95,9 @@ func (w *worker[T]) attempt(job *Job[T]) error {
 		return err
 	}
 	e, err := w.q.values().Decode(raw, missing)
-	if err != nil {
+	if sealed.NeedsOtherKeys(err) {
+		return lacksKey{err}
+	} else if err != nil {
 		return err
 	}
 	job.Value = e.Value

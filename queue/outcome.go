@@ -34,6 +34,11 @@ type postponed time.Duration
 
 func (d postponed) Error() string { return fmt.Sprint("the job is postponed by ", time.Duration(d)) }
 
+// lacksKey is the error of an attempt whose worker has the wrong keys for the job's value.
+type lacksKey struct{ error }
+
+func (e lacksKey) Unwrap() error { return e.error }
+
 // guard returns the error of the program's function, also if that panics.
 func guard(fn func() error) (err error) {
 	defer func() {
@@ -47,9 +52,9 @@ func guard(fn func() error) (err error) {
 // setback is where a job goes after an error.
 type setback struct {
 	history
-	pause   time.Duration
-	dead    bool
-	counted bool // as an attempt
+	pause    time.Duration
+	dead     bool
+	reported bool // to OnFailure
 }
 
 // A job keeps maxErrorBytes of an error's text. If the store refuses that, shortErrorBytes fit into what the quota lets pass.
@@ -69,6 +74,9 @@ func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
 		return setback{history: uncounted}
 	case errors.Is(err, kv.ErrQuota): // not the job's fault either
 		return setback{history: uncounted, pause: defaultBackoff(3)}
+	case errors.As(err, new(lacksKey)): // another worker may have it
+		uncounted.Error = err.Error()
+		return setback{history: uncounted, pause: defaultBackoff(3), reported: true}
 	}
 	s := q.counted(p, err.Error())
 	if errors.Is(err, errOrphan) {
@@ -88,7 +96,7 @@ func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
 // counted returns the default setback for an attempt that counts.
 func (q Queue[T]) counted(p position, reason string) setback {
 	return setback{history: history{Attempts: p.Attempts, Error: reason[:min(len(reason), maxErrorBytes)]}, pause: defaultBackoff(p.Attempts),
-		dead: p.Attempts >= q.maxAttempts(), counted: true}
+		dead: p.Attempts >= q.maxAttempts(), reported: true}
 }
 
 func (q Queue[T]) maxAttempts() int { return cmp.Or(q.MaxAttempts, 10) }
@@ -120,7 +128,7 @@ func (w *worker[T]) fail(ctx context.Context, p position, cause error, interrupt
 	if kv.OutcomeOf(err) != kv.OutcomeDone {
 		return err
 	}
-	if res.Succeeded && s.counted && w.q.OnFailure != nil {
+	if res.Succeeded && s.reported && w.q.OnFailure != nil {
 		guard(func() error { w.q.OnFailure(Failure{p.id, p.Attempts, cause, s.dead}); return nil })
 	}
 	return nil

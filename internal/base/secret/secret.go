@@ -86,22 +86,11 @@ func Parse(text string) (*Authorities, error) {
 }
 
 func split(text string) ([]string, error) {
-	text, err := input.Text([]byte(text))
-	if err != nil {
-		return nil, err
+	secrets, err := input.Secrets(text)
+	if err == nil && len(secrets) == 0 {
+		err = errors.New("the secret is empty; generate one with: replkv secret")
 	}
-	var secrets []string
-	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") {
-			line, _, _ = strings.Cut(strings.ReplaceAll(line, "\t", " "), " #")
-			entries, _ := input.List(line) // it fails only for a line without entries
-			secrets = append(secrets, entries...)
-		}
-	}
-	if len(secrets) == 0 {
-		return nil, errors.New("the secret is empty; generate one with: replkv secret")
-	}
-	return secrets, nil
+	return secrets, err
 }
 
 // Except for credentials, every certificate is valid from always to forever, so that a wrong clock does no harm.

@@ -45,6 +45,8 @@ func Each(t *testing.T, run func(t *testing.T, test func(*testing.T, kv.KV))) {
 		"Update":         updates,
 		"View":           views,
 		"GetMany":        getMany,
+		"CountInTx":      countsInTx,
+		"AddInUpdate":    addsInUpdate,
 
 		"Add":             adds,
 		"AddRefused":      addRefused,

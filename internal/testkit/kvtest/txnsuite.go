@@ -224,3 +224,52 @@ func getMany(t *testing.T, s kv.KV) {
 		t.Errorf("GetMany of many keys: %d items, %v", len(got), err)
 	}
 }
+
+func countsInTx(t *testing.T, s kv.KV) {
+	set(t, s, "a", "1")
+	set(t, s, "b", "2")
+	look := func(tx *kv.ReadTx) string {
+		n, err1 := tx.Count(kv.Between("a", "x"))
+		items, err2 := tx.GetMany("a", "c", "y")
+		_, empty := tx.GetMany("a", "")
+		want(t, empty, kv.ErrInvalidArgument)
+		return fmt.Sprintf("%d %d %s %v", n, len(items), items["c"].Value, errors.Join(err1, err2))
+	}
+	var seen []string
+	err := s.View(t.Context(), func(tx *kv.ReadTx) error { seen = append(seen, look(tx)); return nil })
+	others := []string{"d", "y"} // the first changes what Count has read, and the second what GetMany has
+	_, failed := s.Update(t.Context(), func(tx *kv.Tx) error {
+		err := errors.Join(tx.Delete("a"), tx.Set("c", []byte("own")))
+		if seen = append(seen, look(&tx.ReadTx)); len(others) > 0 {
+			set(t, s, others[0], "")
+			others = others[1:]
+		}
+		return err
+	})
+	if got := strings.Join(seen, ", "); err != nil || failed != nil || got != "2 1  <nil>, 2 1 own <nil>, 3 1 own <nil>, 3 2 own <nil>" {
+		t.Errorf("%s: %v, %v", got, err, failed)
+	}
+}
+
+func addsInUpdate(t *testing.T, s kv.KV) {
+	set(t, s, "text", "+1")
+	set(t, s, "most", fmt.Sprint(int64(math.MaxInt64)))
+	var sums []int64
+	_, err := s.Update(t.Context(), func(tx *kv.Tx) error {
+		first, err1 := tx.Add("id", 1)
+		second, err2 := tx.Sub("i").Add("d", 2)
+		if sums = append(sums, first, second); len(sums) == 2 {
+			set(t, s, "id", "10")
+		}
+		_, err := tx.Add("text", 1)
+		want(t, err, kv.ErrNotInteger)
+		_, err = tx.Add("most", 1)
+		want(t, err, kv.ErrOverflow)
+		_, err = tx.Add("id", 1, kv.IfAbsent())
+		want(t, err, kv.ErrInvalidArgument)
+		return errors.Join(err1, err2)
+	})
+	if item, _ := s.Get(t.Context(), "id"); err != nil || !slices.Equal(sums, []int64{1, 3, 11, 13}) || string(item.Value) != "13" {
+		t.Errorf("the sums are %v, and the value is %q: %v", sums, item.Value, err)
+	}
+}

@@ -1,4 +1,4 @@
-package kv
+package jsonvalue
 
 import (
 	"bytes"
@@ -12,19 +12,19 @@ import (
 	"sync"
 )
 
-// marshalJSON is the default encoding of a table's values.
+// marshalJSON encodes a value of type t.
 //
 // json.Marshal skips a marshaler with a pointer receiver unless its value is addressable, whereas json.Unmarshal always
 // finds the unmarshaler. Encoding through a pointer is right for a type such as big.Int, but would break a type whose
 // marshaler has no inverse. So marshalJSON uses a pointer only if a part of the value would not read back without it.
-func marshalJSON[T any](value T) ([]byte, error) {
+func marshalJSON(value any, t reflect.Type) ([]byte, error) {
 	raw, err := json.Marshal(value)
-	if !maySkip(reflect.TypeFor[T](), false) {
+	if !maySkip(t, false) {
 		return raw, err
 	}
-	pointer := new(value)
+	pointer := pointerTo(value, t).Interface()
 	if err != nil { // a marshaler may avoid the field that has failed
-		back := new(T)
+		back := reflect.New(t).Interface()
 		if raw, retried := json.Marshal(pointer); retried == nil && json.Unmarshal(raw, back) == nil && alike(back, pointer) {
 			return raw, nil
 		}
@@ -44,6 +44,15 @@ func marshalJSON[T any](value T) ([]byte, error) {
 		}
 	}
 	return json.Marshal(pointer)
+}
+
+// pointerTo returns a pointer to a copy of a value of type t.
+func pointerTo(value any, t reflect.Type) reflect.Value {
+	p := reflect.New(t)
+	if value != nil {
+		p.Elem().Set(reflect.ValueOf(value))
+	}
+	return p
 }
 
 // skipped is a part of a value whose marshaler json.Marshal does not call.

@@ -1,4 +1,5 @@
-package kv
+// Package jsonvalue is the default encoding of the values of tables and queues: JSON, with checks that a value reads back.
+package jsonvalue
 
 import (
 	"bytes"
@@ -8,29 +9,57 @@ import (
 	"strings"
 	"sync"
 	"unicode/utf8"
+
+	"github.com/replkv/replkv/internal/base/sealed"
 )
 
-// marshalReadable is marshalJSON, but refuses a value that JSON encodes without an error and that does not read back.
+// Codec is a kv.Codec. It takes each value to have its dynamic type.
+type Codec struct{}
+
+// Marshal calls the function Marshal.
+func (Codec) Marshal(v any) ([]byte, error) {
+	if v == nil {
+		return json.Marshal(nil)
+	}
+	return Marshal(v, reflect.TypeOf(v))
+}
+
+// Unmarshal is json.Unmarshal, but says so if the value is encrypted.
+func (Codec) Unmarshal(data []byte, v any) error {
+	if sealed.Is(data) {
+		return fmt.Errorf("%w: the value is encrypted, but there is no Codec with a key", sealed.ErrWrongKey)
+	}
+	return json.Unmarshal(data, v)
+}
+
+// Marshal encodes a value of type t. It refuses one that JSON encodes without an error and that does not read back.
 // The common case costs two searches of the encoding, and a look at the value's interfaces that have methods.
-func marshalReadable[T any](value T) ([]byte, error) {
-	raw, err := marshalJSON(value)
+func Marshal(value any, t reflect.Type) ([]byte, error) {
+	raw, err := marshalJSON(value, t)
 	if err != nil {
 		return nil, err
 	}
-	t := reflect.TypeFor[T]()
 	if bytes.Contains(raw, []byte(`\ufffd`)) || bytes.Contains(raw, []byte("\ufffd")) { // JSON may have replaced invalid UTF-8
 		w := partWalk{search: &texts, match: func(v reflect.Value) bool { return isBinary(v.String()) && isEncodedIn(raw, v.String()) }}
-		if path, _, found := w.find(reflect.ValueOf(new(value)).Elem(), texts.routeOf(t), 0); found {
+		if path, _, found := w.find(valueOf(value, t), texts.routeOf(t), 0); found {
 			return nil, fmt.Errorf("%s is a string with binary data, which JSON would change; use []byte instead", partName(path))
 		}
 	}
 	if r := interfaces.routeOf(t); r != nil {
 		w := partWalk{search: &interfaces, match: func(v reflect.Value) bool { return !v.IsNil() }}
-		if path, part, found := w.find(reflect.ValueOf(new(value)).Elem(), r, 0); found && json.Unmarshal(raw, new(T)) != nil {
+		if path, part, found := w.find(valueOf(value, t), r, 0); found && json.Unmarshal(raw, reflect.New(t).Interface()) != nil {
 			return nil, fmt.Errorf("%s has the interface type %v, which JSON cannot decode; use a string, []byte or another concrete type instead", partName(path), part.Type())
 		}
 	}
 	return raw, nil
+}
+
+// valueOf is like reflect.ValueOf, but keeps the type t if that is an interface.
+func valueOf(value any, t reflect.Type) reflect.Value {
+	if t.Kind() == reflect.Interface {
+		return pointerTo(value, t).Elem()
+	}
+	return reflect.ValueOf(value)
 }
 
 func partName(path string) string {

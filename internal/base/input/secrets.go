@@ -1,0 +1,19 @@
+package input
+
+import "strings"
+
+// Secrets returns the entries of a list of secrets or keys, which commas, spaces or line ends separate. Comments begin
+// with #. Errors never quote the text.
+func Secrets(text string) (secrets []string, err error) {
+	if text, err = Text([]byte(text)); err != nil {
+		return nil, err
+	}
+	for line := range strings.Lines(text) {
+		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") {
+			line, _, _ = strings.Cut(strings.ReplaceAll(line, "\t", " "), " #")
+			entries, _ := List(line) // it fails only for a line without entries
+			secrets = append(secrets, entries...)
+		}
+	}
+	return secrets, nil
+}

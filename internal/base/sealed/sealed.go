@@ -1,0 +1,33 @@
+// Package sealed recognizes the values of package encrypt. It is for the code that has no key, but must not take such a
+// value for text or for damage.
+package sealed
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+)
+
+// Magic begins every encrypted value. No text in UTF-8 begins with it.
+const Magic = "\xffRKE"
+
+// Is reports whether a value is encrypted.
+func Is(value []byte) bool { return bytes.HasPrefix(value, []byte(Magic)) }
+
+// Describe returns what to show in place of an encrypted value.
+func Describe(value []byte) string { return fmt.Sprintf("(encrypted, %d bytes)", len(value)) }
+
+// Package encrypt describes these errors.
+var (
+	ErrWrongKey     = errors.New("wrong encryption key")
+	ErrNotEncrypted = errors.New(`the value is not encrypted, and "plain" is not among the keys`)
+	ErrChanged      = errors.New("the encrypted value has been changed or cut short")
+)
+
+// NeedsOtherKeys reports whether err is the fault of the process's list of keys, so that another process may read the value.
+func NeedsOtherKeys(err error) bool {
+	return errors.Is(err, ErrWrongKey) || errors.Is(err, ErrNotEncrypted)
+}
+
+// Refused reports whether err comes from decrypting a value.
+func Refused(err error) bool { return NeedsOtherKeys(err) || errors.Is(err, ErrChanged) }
