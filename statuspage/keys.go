@@ -14,6 +14,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/base/sealed"
 	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 )
@@ -197,6 +198,9 @@ func printable(s, also string) bool {
 // preview returns the beginning of a value on one line.
 func preview(value []byte) string {
 	const most = 80
+	if sealed.Is(value) {
+		return sealed.Describe(value)
+	}
 	text := strings.Map(visible, string(value[:min(len(value), 4*most)]))
 	if runes := []rune(text); len(runes) > most {
 		return string(runes[:most]) + "..."
@@ -214,7 +218,7 @@ func visible(r rune) rune {
 // AsHex reports whether to show a value as a hex dump, because the user requested it or
 // because it is not text.
 func (p *keysPage) AsHex(value []byte) bool {
-	return p.Hex || !printable(string(value), "\r\n\t")
+	return p.Hex || !sealed.Is(value) && !printable(string(value), "\r\n\t")
 }
 
 // Value returns the beginning of a value as shown on the page.
@@ -222,6 +226,9 @@ func (p *keysPage) Value(value []byte) string {
 	shown := value[:min(len(value), shownBytes)]
 	if p.AsHex(value) {
 		return hex.Dump(shown)
+	}
+	if sealed.Is(value) {
+		return sealed.Describe(value)
 	}
 	return strings.ToValidUTF8(string(shown), "") // the last character may have been cut off
 }

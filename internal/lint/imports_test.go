@@ -76,11 +76,15 @@ var importRules = []importRule{
 
 	{
 		why: "processes that do not embed the store also use kv, so it must not add dependencies",
-		in:  []string{"kv"}, only: []string{"std", "./kv", "./tuple", "./internal/base/opkind"},
+		in:  []string{"kv"}, only: []string{"std", "./kv", "./tuple", "./internal/base/opkind", "./internal/base/jsonvalue", "./internal/base/sealed"},
 	},
 	{
 		why: "kv imports these",
-		in:  []string{"tuple", "internal/base/opkind"}, only: []string{"std"},
+		in:  []string{"tuple", "internal/base/opkind", "internal/base/jsonvalue", "internal/base/sealed"}, only: []string{"std", "./internal/base/sealed"},
+	},
+	{
+		why: "a process that only has a client may encrypt, too",
+		in:  []string{"encrypt"}, only: []string{"std", "./kv", "./internal/base/input", "./internal/base/jsonvalue", "./internal/base/sealed"},
 	},
 	{
 		why: "a bucket or a cipher must not need the engine",
@@ -131,7 +135,7 @@ var importRules = []importRule{
 	},
 	{
 		why: "queues must work with the embedded store and with package client",
-		in:  []string{"queue"}, only: []string{"std", "./kv", "./concurrency"},
+		in:  []string{"queue"}, only: []string{"std", "./kv", "./concurrency", "./internal/base/sealed"},
 	},
 	{
 		why: "the transport must not interpret what it sends",

@@ -1,0 +1,192 @@
+// Package encrypt encrypts values before they reach the store. That protects them in the log, the state, backups, the
+// archive, exports and the status page, and from the store's operators:
+//
+//	c, err := encrypt.New(os.Getenv("REPLKV_ENCRYPTION_KEY")) // a text from "replkv secret"
+//	tokens := replkv.Table[Token]{Store: db, Prefix: "tokens/", Codec: c.Codec(nil)}
+//
+// Keys, sizes and indexed fields stay readable, and anyone who may write can still delete, swap or replay values. A lost
+// key is lost data. docs/security.md has the steps to turn encryption on, and to replace a key.
+package encrypt
+
+import (
+	"bytes"
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/hkdf"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/base/jsonvalue"
+	"github.com/replkv/replkv/internal/base/sealed"
+	"github.com/replkv/replkv/kv"
+)
+
+// Decrypt returns these errors. Test for them with errors.Is.
+var (
+	// ErrWrongKey means that the value was encrypted with a key that is not in the list.
+	ErrWrongKey = sealed.ErrWrongKey
+	// ErrNotEncrypted means that the value is not encrypted, and that the list does not have the word "plain".
+	ErrNotEncrypted = sealed.ErrNotEncrypted
+	// ErrChanged means that the value has been changed or cut short since it was encrypted.
+	ErrChanged = sealed.ErrChanged
+)
+
+// A value is sealed.Magic, the version, the key's ID, the salt, and the output of AES-GCM, which authenticates all that
+// precedes it. docs/internals/format.md has the details.
+const (
+	version     = 1
+	idAt        = len(sealed.Magic) + 1
+	saltAt      = idAt + 8
+	headerBytes = saltAt + 16
+)
+
+const (
+	plainWord = "plain"
+	minKey    = 32 // characters. Anyone who has a value can test guesses, so a key must be random
+	// publicKey stands for plainWord. It wraps the rare plain value that looks like an encrypted one.
+	publicKey = "replkv encrypt: this key protects nothing"
+)
+
+// Cipher encrypts and decrypts values with a list of keys. It is safe for concurrent use.
+type Cipher struct{ keys []*key } // fmt prints only the addresses of these
+
+type key struct {
+	plain  bool
+	id     []byte
+	master []byte // the result of HKDF's step Extract
+}
+
+// New returns a Cipher for one or more keys, which commas, spaces or line ends separate. The first key encrypts, and all
+// decrypt. A key has at least 32 characters, and must be random: generate it with "replkv secret". The word "plain" in
+// the list stands for values that are not encrypted. Errors never show a key.
+func New(keys string) (*Cipher, error) {
+	list, err := input.Secrets(keys)
+	if err == nil && len(list) == 0 {
+		err = errors.New("the key is empty; generate one with: replkv secret")
+	}
+	c := new(Cipher)
+	for i := 0; i < len(list) && err == nil; i++ {
+		var k *key
+		if k, err = derive(list[i]); err != nil {
+			err = fmt.Errorf("key %d of %d %w", i+1, len(list), err)
+		}
+		c.keys = append(c.keys, k)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("encrypt: %w: %w", kv.ErrInvalidConfig, err)
+	}
+	return c, nil
+}
+
+func derive(text string) (_ *key, err error) {
+	k := &key{plain: text == plainWord}
+	switch {
+	case k.plain:
+		text = publicKey
+	case strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }):
+		return nil, errors.New("has characters that are not printable ASCII; generate one with: replkv secret")
+	case len(text) < minKey:
+		return nil, fmt.Errorf("is shorter than %d characters, so it could be guessed; generate one with: replkv secret", minKey)
+	}
+	if k.master, err = hkdf.Extract(sha256.New, []byte(text), []byte("replkv encrypt v1")); err == nil {
+		k.id, err = hkdf.Expand(sha256.New, k.master, "key id", saltAt-idAt)
+	}
+	return k, err
+}
+
+// forValue returns AES-256-GCM with the key of one value. Each value has its own key, because a key of GCM may be used
+// for only 2^32 random nonces. FIPS 140 mode does not let the caller choose the nonce.
+func (k *key) forValue(header []byte) cipher.AEAD {
+	return must(cipher.NewGCMWithRandomNonce(must(aes.NewCipher(must(hkdf.Expand(sha256.New, k.master, "value key "+string(header[saltAt:headerBytes]), 32))))))
+}
+
+// must is for calls that fail only for a wrong size of a key, which is fixed here.
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// Encrypt returns plain encrypted with the first key, which makes it 57 bytes longer. Each call gives another result. If
+// the first key is "plain", it returns a copy.
+func (c *Cipher) Encrypt(plain []byte) []byte {
+	k := c.keys[0]
+	if k.plain && !sealed.Is(plain) {
+		return append([]byte{}, plain...)
+	}
+	var header [headerBytes]byte
+	copy(header[:], sealed.Magic)
+	header[idAt-1] = version
+	copy(header[idAt:], k.id)
+	rand.Read(header[saltAt:])
+	gcm := k.forValue(header[:])
+	out := append(make([]byte, 0, headerBytes+gcm.Overhead()+len(plain)), header[:]...)
+	return gcm.Seal(out, nil, plain, header[:])
+}
+
+// Decrypt returns the value that Encrypt was given, as a new slice. It returns ErrWrongKey, ErrChanged or ErrNotEncrypted
+// if it cannot. An encrypted value is never taken for a plain one, unless its first four bytes have been changed.
+func (c *Cipher) Decrypt(data []byte) ([]byte, error) {
+	switch {
+	case sealed.Is(data):
+	case slices.ContainsFunc(c.keys, func(k *key) bool { return k.plain }):
+		return append([]byte{}, data...), nil
+	default:
+		return nil, ErrNotEncrypted
+	}
+	if len(data) < headerBytes {
+		return nil, ErrChanged
+	}
+	if data[idAt-1] != version {
+		return nil, fmt.Errorf("%w, or a newer release has written it: its version is %d", ErrChanged, data[idAt-1])
+	}
+	header, err := data[:headerBytes], fmt.Errorf("%w: the value was encrypted with a key that is not in the list", ErrWrongKey)
+	for _, k := range c.keys {
+		if !bytes.Equal(k.id, header[idAt:saltAt]) {
+			continue
+		}
+		if plain, failed := k.forValue(header).Open([]byte{}, nil, data[headerBytes:], header); failed == nil {
+			return plain, nil
+		}
+		err = ErrChanged
+	}
+	return nil, err
+}
+
+// IsEncrypted reports whether a value looks like a result of Encrypt with a key. It needs no key, and verifies nothing.
+func IsEncrypted(value []byte) bool { return sealed.Is(value) }
+
+// Codec returns a codec for tables and queues that encrypts the output of inner. If inner is nil, it uses their default, JSON.
+func (c *Cipher) Codec(inner kv.Codec) kv.Codec {
+	if inner == nil {
+		inner = jsonvalue.Codec{}
+	}
+	return codec{c, inner}
+}
+
+type codec struct {
+	cipher *Cipher
+	inner  kv.Codec
+}
+
+func (c codec) Marshal(v any) ([]byte, error) {
+	plain, err := c.inner.Marshal(v)
+	if err != nil {
+		return nil, err
+	}
+	return c.cipher.Encrypt(plain), nil
+}
+
+func (c codec) Unmarshal(data []byte, v any) error {
+	plain, err := c.cipher.Decrypt(data)
+	if err != nil {
+		return err
+	}
+	return c.inner.Unmarshal(plain, v)
+}
