@@ -12,6 +12,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/client"
 	replkvcertmagic "github.com/replkv/replkv/contrib/certmagic"
+	"github.com/replkv/replkv/encrypt"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -42,6 +43,12 @@ type cluster struct {
 }
 
 func newCluster(s settings) (c *cluster, err error) {
+	var cipher *encrypt.Cipher
+	if s.EncryptionKey != "" {
+		if cipher, err = encrypt.New(s.EncryptionKey); err != nil {
+			return nil, fmt.Errorf("encryption_key: %w", err)
+		}
+	}
 	c = &cluster{settings: s}
 	if s.Endpoints == "" {
 		c.config, err = s.member()
@@ -54,7 +61,7 @@ func newCluster(s settings) (c *cluster, err error) {
 	}
 	c.life, c.interrupt = context.WithCancel(context.Background())
 	c.storage = replkvcertmagic.New(replkv.SubStore(switching{c}, s.Prefix))
-	c.storage.Logger = logger
+	c.storage.Logger, c.storage.Cipher = logger, cipher
 	return c, nil
 }
 

@@ -34,6 +34,8 @@ type Module struct {
 	Endpoints string `json:"endpoints,omitempty"`
 	// Secret is the cluster's secret. With Endpoints, it can be a credential that may write below Prefix.
 	Secret string `json:"secret,omitempty"`
+	// EncryptionKey encrypts each file in the store. It is a list of keys, as for package encrypt, and the same on all servers.
+	EncryptionKey string `json:"encryption_key,omitempty"`
 	// Prefix begins each of Caddy's keys. The default is "caddy/".
 	Prefix string `json:"prefix,omitempty"`
 

@@ -47,17 +47,18 @@ func TestMistakes(t *testing.T) {
 	t.Setenv("XDG_DATA_HOME", t.TempDir())
 	const secret, peers = "\nsecret " + testSecret, "\npeers a=127.0.0.1:7000"
 	for lines, want := range map[string]string{
-		secret:                         "exactly one of",
-		peers + "\njoin a:1" + secret:  "exactly one of",
-		peers:                          "secret is missing",
-		peers + "\nsecret {env.UNSET}": "env.UNSET",
-		peers + "\nsecret short":       "shorter than 32",
-		peers + peers + secret:         "set twice",
-		peers + "\n" + testSecret:      "no setting",
-		"peers a" + secret:             "Peers",
-		"dir a b":                      "one value",
-		"voters 0":                     "positive",
-		"endpoints a:1\nid a" + secret: "no member here",
+		secret:                                    "exactly one of",
+		peers + "\njoin a:1" + secret:             "exactly one of",
+		peers:                                     "secret is missing",
+		peers + "\nsecret {env.UNSET}":            "env.UNSET",
+		peers + "\nsecret short":                  "shorter than 32",
+		peers + peers + secret:                    "set twice",
+		peers + "\n" + testSecret:                 "no setting",
+		"peers a" + secret:                        "Peers",
+		peers + secret + "\nencryption_key short": "encryption_key: encrypt:",
+		"dir a b":                                 "one value",
+		"voters 0":                                "positive",
+		"endpoints a:1\nid a" + secret:            "no member here",
 		peers + secret + "\narchive /tmp\nencrypt_to x":                  "encrypt_to",
 		peers + secret + "\narchive_restore":                             "needs archive",
 		peers + secret + "\narchive_restore no":                          "takes no value",
@@ -139,5 +140,32 @@ func TestLifeCycle(t *testing.T) {
 func TestPortInUseOnWindows(t *testing.T) {
 	if err := os.NewSyscallError("bind", syscall.Errno(10048)); !runsElsewhere(err) {
 		t.Errorf("%v is not taken for a running server", err)
+	}
+}
+
+func TestEncryptionKeyFromFile(t *testing.T) {
+	addr, err := process.ReserveAddr()
+	check(t, err)
+	dir, key := t.TempDir(), strings.Repeat("7", 64)
+	file := filepath.Join(dir, "key")
+	check(t, os.WriteFile(file, []byte(key+",plain\n"), 0o600))
+	m, err := provision(t, fmt.Sprintf("peers a=%s\nsecret %s\ndir %q\nvoters 1\nencryption_key {file.%s}", addr, testSecret, filepath.Join(dir, "data"), file))
+	check(t, err)
+	s, err := m.CertMagicStorage()
+	check(t, err)
+	check(t, s.Store(t.Context(), "pki/root", []byte("private")))
+	item, err := m.cluster.db.Get(t.Context(), "caddy/files/pki/root")
+	check(t, err)
+	if content, err := s.Load(t.Context(), "pki/root"); string(content) != "private" || strings.Contains(string(item.Value), "private") {
+		t.Errorf("the file %q is stored as %q: %v", content, item.Value, err)
+	}
+	if shown, _ := json.Marshal([]any{m, s}); strings.Contains(string(shown), key) {
+		t.Errorf("a log could show the key: %s", shown)
+	}
+
+	without, err := provision(t, "secret "+testSecret+"\nendpoints "+addr)
+	check(t, err)
+	if _, err := without.cluster.storage.Load(t.Context(), "pki/root"); !strings.Contains(fmt.Sprint(err), "no key") {
+		t.Errorf("without the key: %v", err)
 	}
 }

@@ -27,7 +27,7 @@ func hide(message string) string { return longWord.ReplaceAllString(message, "[h
 
 // texts returns the settings that are text, by their names in a Caddyfile.
 func (m *Module) texts() map[string]*string {
-	return map[string]*string{"peers": &m.Peers, "join": &m.Join, "endpoints": &m.Endpoints, "secret": &m.Secret, "prefix": &m.Prefix,
+	return map[string]*string{"peers": &m.Peers, "join": &m.Join, "endpoints": &m.Endpoints, "secret": &m.Secret, "prefix": &m.Prefix, "encryption_key": &m.EncryptionKey,
 		"id": &m.ID, "dir": &m.Dir, "listen": &m.Listen, "archive": &m.Archive, "encrypt_to": &m.EncryptTo, "identity": &m.Identity}
 }
 
@@ -40,7 +40,7 @@ func (m *Module) UnmarshalCaddyfile(d *caddyfile.Dispenser) error {
 	for d.NextBlock(0) {
 		name, args := d.Val(), d.RemainingArgs()
 		text := m.texts()[name]
-		switch isList := name == "peers" || name == "endpoints" || name == "secret"; {
+		switch isList := name == "peers" || name == "endpoints" || name == "secret" || name == "encryption_key"; {
 		case text == nil && name != "voters" && name != "archive_restore":
 			return d.Errf("replkv has no setting %q", hide(name))
 		case seen[name]:
@@ -109,7 +109,7 @@ func (m Module) settings(r *caddy.Replacer) (settings, error) {
 
 // poolKey is the same for configurations that must share a member or a client.
 func (s settings) poolKey() string {
-	return cmp.Or(s.Dir, strings.Join([]string{s.Endpoints, s.Secret, s.Prefix}, "\x00"))
+	return cmp.Or(s.Dir, strings.Join([]string{s.Endpoints, s.Secret, s.Prefix, s.EncryptionKey}, "\x00"))
 }
 
 // member returns the configuration of the embedded member.

@@ -31,16 +31,21 @@ import (
 	"github.com/caddyserver/certmagic"
 
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/encrypt"
 	"github.com/replkv/replkv/kv"
 )
 
 // files is the prefix of each file's key. Its value is the time of the write in RFC 3339, a line feed, and the content.
+// Storage.Cipher encrypts that value as a whole.
 const files = "files/"
 
 // Storage is safe for concurrent use.
 type Storage struct {
 	// Logger is told why a call waits for long, and when reads do without the store. The default is [slog.Default]. Set it before the first call.
 	Logger *slog.Logger
+
+	// Cipher encrypts each file. Set it before the first call. A file that it cannot decrypt is an error, and so is an encrypted file without a Cipher.
+	Cipher *encrypt.Cipher
 
 	store        concurrency.Store
 	quorum, copy source
@@ -85,8 +90,17 @@ func failed(op, name string, err error) error {
 	return &fs.PathError{Op: op, Path: name, Err: err}
 }
 
-func decode(item kv.Item) (modified time.Time, content []byte, err error) {
-	head, content, ok := bytes.Cut(item.Value, []byte("\n"))
+func (s *Storage) decode(item kv.Item) (modified time.Time, content []byte, err error) {
+	value := item.Value
+	if s.Cipher != nil {
+		value, err = s.Cipher.Decrypt(value)
+	} else if encrypt.IsEncrypted(value) {
+		err = fmt.Errorf("%w: the file is encrypted, but this server has no key", encrypt.ErrWrongKey)
+	}
+	if err != nil {
+		return modified, nil, fmt.Errorf("%w: %w", kv.ErrUndecodable, err)
+	}
+	head, content, ok := bytes.Cut(value, []byte("\n"))
 	if !ok || modified.UnmarshalText(head) != nil {
 		return modified, nil, fmt.Errorf("%w: the key %q was not written by this package", kv.ErrUndecodable, item.Key)
 	}
@@ -101,6 +115,14 @@ func (s *Storage) Store(ctx context.Context, name string, content []byte) (err e
 	}
 	defer s.watch("store", name)()
 	value := append([]byte(time.Now().UTC().Format(time.RFC3339Nano)+"\n"), content...)
+	if s.Cipher != nil {
+		value = s.Cipher.Encrypt(value)
+	}
+	if known := s.memory.get(name).value; known != nil { // certmagic replaces some files after any error, such as a staple
+		if _, _, err := s.decode(kv.Item{Value: known}); errors.Is(err, encrypt.ErrWrongKey) || errors.Is(err, encrypt.ErrNotEncrypted) {
+			return failed("store", name, err)
+		}
+	}
 	if authorityLock(name) != "" {
 		if cert, paired := s.making.pairing(name, value); cert != nil {
 			return failed("store", name, s.savePair(ctx, name, value, cert))
@@ -191,7 +213,7 @@ func (s *Storage) load(ctx context.Context, name string) (content []byte, err er
 	}
 	value, err := s.value(ctx, name, n)
 	if err == nil {
-		_, content, err = decode(kv.Item{Key: files + name, Value: bytes.Clone(value)})
+		_, content, err = s.decode(kv.Item{Key: files + name, Value: bytes.Clone(value)})
 	}
 	return content, failed("load", name, err)
 }
@@ -230,7 +252,7 @@ func (s *Storage) Stat(ctx context.Context, name string) (info certmagic.KeyInfo
 	name = clean(name)
 	defer s.watch("stat", name)()
 	describe := func(value []byte) error {
-		modified, content, err := decode(kv.Item{Key: files + name, Value: value})
+		modified, content, err := s.decode(kv.Item{Key: files + name, Value: value})
 		info = certmagic.KeyInfo{Key: key, Modified: modified, Size: int64(len(content)), IsTerminal: true}
 		return err
 	}
@@ -253,7 +275,7 @@ func (s *Storage) Stat(ctx context.Context, name string) (info certmagic.KeyInfo
 			if err != nil {
 				return err
 			}
-			if modified, _, _ := decode(item); modified.After(info.Modified) {
+			if modified, _, _ := s.decode(item); modified.After(info.Modified) {
 				info.Modified = modified
 			}
 			found = true

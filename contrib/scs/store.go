@@ -7,17 +7,13 @@
 package replkvscs
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"time"
 
+	"github.com/replkv/replkv/encrypt"
 	"github.com/replkv/replkv/kv"
 )
-
-// A session's key is its token. Its value is the deadline in RFC 3339, a line feed, and the data. The key's TTL only frees the
-// space, because it does not count the time that the store is down. Delete replaces the value by loggedOut.
-const loggedOut = "logged out"
 
 const (
 	// leastLogout is how long a logout is remembered at least. With an idle timeout, a request can commit a session after its stored deadline.
@@ -29,35 +25,29 @@ const (
 )
 
 // Store implements scs.Store, scs.CtxStore, scs.IterableStore and scs.IterableCtxStore. It is safe for concurrent use.
-type Store struct{ keys kv.KV }
+type Store struct {
+	// Cipher encrypts each session. Its key in the store is then a hash of its token. Set Cipher before the first call.
+	// A session that it cannot decrypt is an error, and so is an encrypted session without a Cipher.
+	Cipher *encrypt.Cipher
+
+	keys kv.KV
+}
 
 // New returns a Store that uses all keys of a store, such as a Sub of a *replkv.DB or of a *client.Client.
-func New(keys kv.KV) *Store { return &Store{keys} }
+func New(keys kv.KV) *Store { return &Store{keys: keys} }
 
 func valid(token string) bool { return token != "" && len(token) <= longestToken }
 
-// decode returns a zero deadline for a logout, and for a value that is no session.
-func decode(value []byte) (deadline time.Time, data []byte) {
-	head, data, _ := bytes.Cut(value, []byte("\n"))
-	if deadline.UnmarshalText(head) != nil {
-		return time.Time{}, nil
-	}
-	return deadline, data
-}
-
 // FindCtx returns the data of a session whose deadline has not passed, by this machine's clock.
-func (s *Store) FindCtx(ctx context.Context, token string) (data []byte, found bool, err error) {
+func (s *Store) FindCtx(ctx context.Context, token string) (_ []byte, _ bool, err error) {
 	if !valid(token) {
 		return nil, false, nil
 	}
-	item, err := s.keys.Get(ctx, token)
-	if err != nil && !errors.Is(err, kv.ErrNotFound) {
+	found, err := s.find(ctx, token)
+	if err != nil || !time.Now().Before(found.deadline) {
 		return nil, false, err
 	}
-	if deadline, data := decode(item.Value); time.Now().Before(deadline) {
-		return data, true, nil
-	}
-	return nil, false, nil
+	return found.data, true, nil
 }
 
 // CommitCtx saves a session until expiry. It does nothing for a token that has been deleted, so that a request that was in
@@ -67,27 +57,31 @@ func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry
 	if latest := time.Now().Add(ttl); expiry.After(latest) { // RFC 3339 ends with the year 9999
 		expiry = latest
 	}
-	set := kv.SetOp(token, append([]byte(expiry.UTC().Format(time.RFC3339Nano)+"\n"), data...))
+	key, other := s.places(token)
+	value := s.encode(session{token: token, deadline: expiry, data: data})
 	commit := func(ttl time.Duration) error {
-		set.TTL = ttl
-		_, err := s.keys.Txn(ctx, kv.Txn{If: []kv.Compare{kv.ValueIs(token, []byte(loggedOut))}, Else: []kv.Op{set}})
+		_, err := s.keys.Txn(ctx, unlessLoggedOut(key, kv.TxnOp(unlessLoggedOut(other, s.put(token, value, ttl)...))))
 		return err
 	}
 	err := commit(ttl)
 	if ttl > kv.MaxLeaseTTL && (errors.Is(err, kv.ErrInvalidArgument) || errors.Is(err, kv.ErrUpgradeNeeded)) { // the server allows no long leases
 		if err = commit(0); err == nil {
-			s.sweep(ctx, token)
+			s.sweep(ctx, key)
 		}
 	}
 	return err
 }
 
-// sweep deletes the ended sessions without a TTL among the neighbours of a token. Tokens are random, so
+func unlessLoggedOut(key string, ops ...kv.Op) kv.Txn {
+	return kv.Txn{If: []kv.Compare{kv.ValueIs(key, []byte(loggedOut))}, Else: ops}
+}
+
+// sweep deletes the ended sessions without a TTL among the neighbours of a key. Tokens are random, so
 // each new session looks at others. A failure leaves them to a later sweep.
-func (s *Store) sweep(ctx context.Context, token string) {
-	for item, err := range s.keys.Scan(ctx, kv.All().After(token), kv.Limit(neighbours)) {
+func (s *Store) sweep(ctx context.Context, key string) {
+	for item, err := range s.keys.Scan(ctx, kv.All().After(key), kv.Limit(neighbours)) {
 		// The margin keeps one machine's wrong clock from ending the sessions of all.
-		if deadline, _ := decode(item.Value); err == nil && item.Lease == 0 && !deadline.IsZero() && time.Since(deadline) > leastLogout {
+		if old, _ := s.decode(item); err == nil && item.Lease == 0 && !old.deadline.IsZero() && time.Since(old.deadline) > leastLogout {
 			s.keys.Delete(ctx, item.Key, kv.IfRevision(item.ModRevision))
 		}
 	}
@@ -98,14 +92,13 @@ func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	if !valid(token) {
 		return nil
 	}
-	item, err := s.keys.Get(ctx, token)
-	if err != nil && !errors.Is(err, kv.ErrNotFound) || string(item.Value) == loggedOut {
+	old, err := s.find(ctx, token)
+	if err != nil && !errors.Is(err, encrypt.ErrChanged) || old.loggedOut {
 		return err
 	}
-	deadline, _ := decode(item.Value)
-	_, err = s.keys.Set(ctx, token, []byte(loggedOut), kv.TTL(min(max(time.Until(deadline), leastLogout), kv.MaxLeaseTTL)))
+	_, err = s.keys.Txn(ctx, kv.Txn{Then: s.put(token, []byte(loggedOut), min(max(time.Until(old.deadline), leastLogout), kv.MaxLeaseTTL))})
 	if errors.Is(err, kv.ErrQuota) || errors.Is(err, kv.ErrOverloaded) { // the session must end even if the store has no room to remember that
-		_, deleteErr := s.keys.Delete(ctx, token)
+		_, deleteErr := s.keys.Txn(ctx, kv.Txn{Then: []kv.Op{kv.DeleteOp(kv.Key(token)), kv.DeleteOp(kv.Key(hashed(token)))}})
 		return errors.Join(err, deleteErr)
 	}
 	return err
@@ -118,8 +111,12 @@ func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if deadline, data := decode(item.Value); time.Now().Before(deadline) {
-			all[item.Key] = data
+		found, err := s.decode(item)
+		if err != nil {
+			return nil, err
+		}
+		if time.Now().Before(found.deadline) {
+			all[found.token] = found.data
 		}
 	}
 	return all, nil
