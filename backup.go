@@ -57,8 +57,8 @@ func (db *DB) Backup(ctx context.Context, w io.Writer, opts ...ReadOption) (Back
 	fail := func(err error) (BackupInfo, error) {
 		return BackupInfo{}, db.calls.Failed(ctx, "Backup", OutcomeNotDone, err)
 	}
-	if o.Revision != 0 {
-		return fail(fmt.Errorf("%w: Backup always saves the newest revision, so it cannot be combined with AtRevision", ErrInvalidArgument))
+	if err := checkBackupOptions(o); err != nil {
+		return fail(err)
 	}
 	if err := db.awaitOwnCluster(ctx, "Backup", &o); err != nil {
 		return BackupInfo{}, err
@@ -76,6 +76,13 @@ func (db *DB) Backup(ctx context.Context, w io.Writer, opts ...ReadOption) (Back
 	}
 	db.log.Info("backup finished", "revision", info.Revision, "bytes", info.Bytes)
 	return info, nil
+}
+
+func checkBackupOptions(o kv.ReadOptions) error {
+	if o.Revision != 0 {
+		return fmt.Errorf("%w: Backup always saves the newest revision, so it cannot be combined with AtRevision", ErrInvalidArgument)
+	}
+	return nil
 }
 
 // withBackup calls fn with a backup of this member's state. fn may call write once.

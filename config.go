@@ -185,6 +185,16 @@ type Config struct {
 
 	// --- History and limits ---
 
+	// LockTimeout is how long Open, OpenReadOnly and Inspect wait for another process to release Dir, before they
+	// return ErrDirLocked. Default 0: they do not wait.
+	LockTimeout time.Duration
+
+	// WallClockTTL makes the time in which the store was stopped or had no leader count against a key's TTL, as in Redis. It
+	// trusts the leaders' wall clocks: one that is far ahead deletes keys early. Leases from Grant, and so locks, are not
+	// affected. The first calls after Open wait until the keys whose time is over are gone. Set it on all members, because
+	// only a leader that has it counts. Default false: only time with a leader counts. See docs/usage.md.
+	WallClockTTL bool
+
 	// HistoryAge is how long earlier revisions remain readable. It must be the same on all members
 	// that can become the leader. A negative value keeps the history forever. Default 10 minutes,
 	// minimum 1 s.
@@ -475,6 +485,9 @@ func (c Config) limits() (Config, error) {
 	check("HistoryRevisions", c.HistoryRevisions, 0, 1<<60)
 	if c.QuotaBytes != 0 {
 		check("QuotaBytes", c.QuotaBytes, quota.MinBytes, 1<<60)
+	}
+	if c.LockTimeout < 0 {
+		wrong = append(wrong, fmt.Sprintf("LockTimeout %v is negative", c.LockTimeout))
 	}
 	if c.HistoryAge > 0 && c.HistoryAge < time.Second {
 		wrong = append(wrong, fmt.Sprintf("HistoryAge %v is below the minimum of 1s", c.HistoryAge))

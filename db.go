@@ -1,6 +1,7 @@
 package replkv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/call"
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/lease"
@@ -84,6 +86,7 @@ type DB struct {
 	server   *grpc.Server
 	admins   service.Admins // the application's servers that have the Cluster service
 
+	expired         atomic.Bool // see awaitServing
 	keepsAgedEvents atomic.Bool // see bridge.Store.KeepAgedEvents
 
 	// ctx is canceled when the store stops for any reason. Its cause is the error that calls return
@@ -180,6 +183,7 @@ func (db *DB) Ready(ctx context.Context) error {
 // caughtUp is Ready without the waits for the format and for the comparison.
 func (db *DB) caughtUp(ctx context.Context) error {
 	for {
+		db.expired.Store(false) // there may have been downtime since the first call
 		err := db.await(ctx, "Ready", &kv.ReadOptions{})
 		if err == nil && db.group.AwaitVoters(ctx) != nil {
 			return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("%v: %w", db.group.Report().Pending, db.node.Ended(ctx, ctx)))
@@ -200,6 +204,24 @@ func (db *DB) caughtUp(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// awaitServing precedes each write and linearizable read. It refuses them while another cluster serves under the same Peers.
+// With WallClockTTL, the first ones wait until the keys are gone whose time has ended during the downtime.
+func (db *DB) awaitServing(ctx context.Context) error {
+	if err := db.group.CheckRivals(ctx); err != nil || !db.cfg.WallClockTTL || db.expired.Load() {
+		return err
+	}
+	if db.quota.Refusal() != nil || db.dir.Denies(condition.Grade.MayApply) != nil { // the keys may not expire until that ends
+		return nil
+	}
+	ctx, cancel := db.calls.Deadline(ctx)
+	defer cancel()
+	if err := db.leases.AwaitOverdue(ctx); err != nil {
+		return cmp.Or(db.node.Ended(ctx, db.ctx), err)
+	}
+	db.expired.Store(true)
+	return nil
 }
 
 // withFormat calls read. If a new cluster is about to raise its format, it then waits for that, and calls read again,

@@ -613,3 +613,56 @@ func ExampleInspect() {
 	fmt.Println("revision", info.Revision)
 	// Output: revision 2
 }
+
+// A Reader reads a store that is not running, and changes no file.
+func ExampleOpenReadOnly() {
+	dir, remove := tempDir()
+	defer remove()
+	ctx := context.Background()
+	db, err := replkv.Open(replkv.Config{Dir: dir})
+	check(err)
+	_, err = db.Set(ctx, "greeting", []byte("hello"))
+	check(errors.Join(err, db.Close()))
+
+	r, err := replkv.OpenReadOnly(replkv.Config{Dir: dir})
+	check(err)
+	defer r.Close()
+	item, err := r.Get(ctx, "greeting")
+	check(err)
+	_, err = r.Delete(ctx, "greeting")
+	fmt.Println(string(item.Value), errors.Is(err, replkv.ErrReadOnly))
+	// Output: hello true
+}
+
+// With LockTimeout, a new run of a program waits for the previous one to close the store.
+func ExampleConfig_lockTimeout() {
+	dir, remove := tempDir()
+	defer remove()
+	previous, err := replkv.Open(replkv.Config{Dir: dir})
+	check(err)
+	time.AfterFunc(50*time.Millisecond, func() { previous.Close() })
+
+	db, err := replkv.Open(replkv.Config{Dir: dir, LockTimeout: time.Minute})
+	check(err)
+	fmt.Println(db.Close())
+	// Output: <nil>
+}
+
+// With WallClockTTL, a key also expires while the program does not run.
+func ExampleConfig_wallClockTTL() {
+	dir, remove := tempDir()
+	defer remove()
+	ctx := context.Background()
+	db, err := replkv.Open(replkv.Config{Dir: dir})
+	check(err)
+	_, err = db.Set(ctx, "token", nil, replkv.TTL(time.Second))
+	check(errors.Join(err, db.Close()))
+	time.Sleep(1100 * time.Millisecond)
+
+	db, err = replkv.Open(replkv.Config{Dir: dir, WallClockTTL: true})
+	check(err)
+	defer db.Close()
+	_, err = db.Get(ctx, "token")
+	fmt.Println(errors.Is(err, replkv.ErrNotFound))
+	// Output: true
+}

@@ -116,12 +116,12 @@ type (
 	// See [kv.OpResult].
 	OpResult = kv.OpResult
 	// ReadTx is passed to the function that View runs. It can only read.
-	// See [kv.ReadTx], and its methods [kv.ReadTx.End], [kv.ReadTx.For], [kv.ReadTx.Get], [kv.ReadTx.Revision], [kv.ReadTx.Scan]
-	// and [kv.ReadTx.Sub].
+	// See [kv.ReadTx], and its methods [kv.ReadTx.Count], [kv.ReadTx.End], [kv.ReadTx.For], [kv.ReadTx.Get], [kv.ReadTx.GetMany],
+	// [kv.ReadTx.Revision], [kv.ReadTx.Scan] and [kv.ReadTx.Sub].
 	ReadTx = kv.ReadTx
 	// Tx is passed to the function that Update runs. It can read and write.
-	// See [kv.Tx], and its methods [kv.Tx.Changes], [kv.Tx.Delete], [kv.Tx.DeleteRange], [kv.Tx.End], [kv.Tx.For], [kv.Tx.Get],
-	// [kv.Tx.Require], [kv.Tx.Revision], [kv.Tx.Scan], [kv.Tx.Set], [kv.Tx.Sub] and [kv.Tx.Txn].
+	// See [kv.Tx], and its methods [kv.Tx.Add], [kv.Tx.Changes], [kv.Tx.Count], [kv.Tx.Delete], [kv.Tx.DeleteRange], [kv.Tx.End],
+	// [kv.Tx.For], [kv.Tx.Get], [kv.Tx.GetMany], [kv.Tx.Require], [kv.Tx.Revision], [kv.Tx.Scan], [kv.Tx.Set], [kv.Tx.Sub] and [kv.Tx.Txn].
 	Tx = kv.Tx
 	// Table stores values of a single Go type under keys with a common prefix.
 	// See [kv.Table], and its methods [kv.Table.At], [kv.Table.Count], [kv.Table.Decode], [kv.Table.Delete], [kv.Table.Get],
@@ -151,7 +151,7 @@ type (
 	Entry[T any] = kv.Entry[T]
 	// IndexedTable is a Table whose records can also be found by their contents.
 	// See [kv.IndexedTable], and its methods [kv.IndexedTable.At], [kv.IndexedTable.Build], [kv.IndexedTable.BulkWriter],
-	// [kv.IndexedTable.Count], [kv.IndexedTable.Delete], [kv.IndexedTable.DropIndex], [kv.IndexedTable.Find],
+	// [kv.IndexedTable.Clear], [kv.IndexedTable.Count], [kv.IndexedTable.Delete], [kv.IndexedTable.DropIndex], [kv.IndexedTable.Find],
 	// [kv.IndexedTable.Get], [kv.IndexedTable.In], [kv.IndexedTable.Lookup], [kv.IndexedTable.Page], [kv.IndexedTable.Rebuild],
 	// [kv.IndexedTable.Scan], [kv.IndexedTable.Set], [kv.IndexedTable.Verify] and [kv.IndexedTable.Watch].
 	IndexedTable[T any] = kv.IndexedTable[T]
@@ -283,6 +283,7 @@ var (
 	ErrTxnTooOld         = kv.ErrTxnTooOld         // the function of a View or Update has read after more than 10 s
 	ErrNotInteger        = kv.ErrNotInteger        // Add has found a value that is not a decimal int64
 	ErrOverflow          = kv.ErrOverflow          // the sum of an Add would not fit into an int64
+	ErrReadOnly          = kv.ErrReadOnly          // a Reader neither writes nor watches
 	ErrUnknownIndex      = kv.ErrUnknownIndex      // the store enforces a unique index that this program does not declare
 	ErrIndexNotReady     = kv.ErrIndexNotReady     // the index has not been built yet
 	ErrInvalidCursor     = kv.ErrInvalidCursor     // the cursor of a page is damaged, or belongs to another query
@@ -452,7 +453,7 @@ func WithLease(id LeaseID) SetOption { return kv.WithLease(id) }
 // KeepLease makes a Set leave the key attached to its current lease.
 func KeepLease() SetOption { return kv.KeepLease() }
 
-// TTL makes the key being set expire after d unless it is renewed. Time without a leader does not count.
+// TTL makes the key being set expire after d unless it is renewed. Time without a leader counts only with Config.WallClockTTL.
 func TTL(d time.Duration) SetOption { return kv.TTL(d) }
 
 // WithLeaseID requests a specific lease ID instead of a random one.

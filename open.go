@@ -22,6 +22,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
+	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/member/budget"
 	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/consensus"
@@ -171,7 +172,7 @@ func (c *Config) dataDir() datadir.Config {
 		first = []Member{{ID: c.ID, Addr: datadir.LocalAddr}}
 	}
 	return datadir.Config{FS: c.edges().FS, Dir: c.Dir, ID: c.ID, Addr: c.Addr, Token: c.ClusterToken, First: first, Join: c.Join, Listed: c.Peers != "", Wait: c.waits(), Managed: c.Voters > 0, Archived: c.Archive.Bucket != nil,
-		Logger: c.Logger, Founding: !c.edges().Format1, Failpoint: c.edges().Failpoint,
+		Logger: c.Logger, LockTimeout: c.LockTimeout, Founding: !c.edges().Format1, Failpoint: c.edges().Failpoint,
 		DefaultLog: c.defaultLog, LogStore: func(dir string) (raftlog.Store, error) { return c.LogStore(dir) },
 		Quota: c.QuotaBytes,
 		State: store.Options{CacheBytes: c.CacheBytes, MemTableBytes: c.sizes().MemTable, SmallPieces: c.edges().SmallPieces},
@@ -241,7 +242,7 @@ func (db *DB) parts() {
 	db.node = db.newNode()
 	db.turns.Leads, db.turns.Busy = db.node.Leading, db.busy
 	db.group = db.newGroup()
-	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans, db.failing, db.leaseChanged)
+	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans, db.failing, db.leaseChanged, db.cfg.WallClockTTL)
 	db.peers = membership.NewHandler(db.group, db.leases, write.MostBatchBytes)
 	db.readers = wait.NewPool(db.ctx)
 	db.certificate = certificate.NewWatch(db.cfg.ID, db.cfg.peerTLS(), db.log, db.failing)
@@ -254,7 +255,7 @@ func (db *DB) parts() {
 	db.session = session.New(session.Config{MaxQueued: db.cfg.MaxInFlightBytes, FullBatch: consensus.MaxEntryBytes, MaxBatch: db.cfg.writeLimits().BatchBytes(),
 		Open: db.group.OpenSession, Commit: db.node.Commit, Ended: db.node.Ended, NetworkTime: db.node.NetworkTime, Busy: db.busy})
 	db.writer = write.New(write.Config{Limits: db.cfg.writeLimits(), RemoteBytes: db.cfg.MaxInFlightBytes,
-		Calls: db.calls, Dir: db.dir, Node: db.node, Session: db.session, Group: db.group, Quota: db.quota, Logger: db.log})
+		Calls: db.calls, Dir: db.dir, Node: db.node, Session: db.session, Group: db.group, Quota: db.quota, Await: db.awaitServing, Logger: db.log})
 	db.watches = watch.NewHub(history{db.dir, db.diskFailed}, watch.Limits{Watchers: db.cfg.MaxWatches, QueueBytes: db.cfg.sizes().WatchQueues, BacklogBytes: db.cfg.sizes().WatchBacklog})
 	db.generation.Store(&generation{ended: make(chan struct{})})
 	db.uploader = db.newUploader()
@@ -282,12 +283,16 @@ func (db *DB) newFSM(rate *feed.Rate) *fsm {
 
 // newNode creates this member's consensus node.
 func (db *DB) newNode() *consensus.Node {
+	var leases *leasetable.Table
+	if db.cfg.WallClockTTL {
+		leases = hidden.Of(db.state)
+	}
 	return consensus.New(consensus.Config{
 		ID: db.cfg.ID, Alone: db.cfg.Addr == "",
 		ElectionTimeout: db.cfg.ElectionTimeout, HeartbeatInterval: db.cfg.HeartbeatInterval, RequestTimeout: db.cfg.RequestTimeout,
 		QueueBytes: db.cfg.MaxInFlightBytes, TrailingLogBytes: db.cfg.TrailingLogBytes, TrailingLogs: db.cfg.edges().TrailingLogs,
 		Peers: db.trans, Log: db.dir.Log, State: db.state, Dir: db.dir, Busy: db.busy, Now: db.cfg.edges().Now, Logger: db.log,
-		Vacancy: *hidden.Of(db.trans), Will: func() vacancy.Will { return db.group.Will() },
+		WallClockLeases: leases, Vacancy: *hidden.Of(db.trans), Will: func() vacancy.Will { return db.group.Will() },
 		Ctx: db.ctx, Go: db.background, Fatal: db.fatal})
 }
 

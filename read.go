@@ -22,8 +22,7 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// barrier waits until this member has the state required by the options.
-func (db *DB) barrier(ctx context.Context, o *kv.ReadOptions) error {
+func checkReadOptions(o *kv.ReadOptions) error {
 	switch {
 	case o.Revision < 0 || o.AtLeast < 0 || o.MaxStaleness < 0:
 		return fmt.Errorf("%w: revisions and staleness must not be negative", ErrInvalidArgument)
@@ -31,6 +30,22 @@ func (db *DB) barrier(ctx context.Context, o *kv.ReadOptions) error {
 		return fmt.Errorf("%w: Local and AtLeast cannot be combined", ErrInvalidArgument)
 	case o.MaxStaleness > 0 && (o.Local || o.AtLeast > 0):
 		return fmt.Errorf("%w: MaxStaleness cannot be combined with Local or AtLeast", ErrInvalidArgument)
+	}
+	return nil
+}
+
+func checkScan(r Range, limit int) error {
+	err := r.Validate()
+	if err == nil && limit < 0 {
+		err = fmt.Errorf("%w: limit %d is negative", ErrInvalidArgument, limit)
+	}
+	return err
+}
+
+// barrier waits until this member has the state required by the options.
+func (db *DB) barrier(ctx context.Context, o *kv.ReadOptions) error {
+	if err := checkReadOptions(o); err != nil {
+		return err
 	}
 	if why := db.dir.Denies(condition.Grade.MayApply); why != nil {
 		if db.dir.Denies(condition.Grade.MayRead) == nil { // nothing can be written, so the state is up to date
@@ -57,8 +72,8 @@ func (db *DB) barrier(ctx context.Context, o *kv.ReadOptions) error {
 // await checks that the store is open, and then waits like barrier. Errors use op as the name of
 // the call.
 func (db *DB) await(ctx context.Context, op string, o *kv.ReadOptions) error {
-	if !o.Local && o.AtLeast == 0 {
-		if err := db.group.CheckRivals(ctx); err != nil && db.ctx.Err() == nil {
+	if !o.Local && (o.AtLeast == 0 || db.cfg.Addr == "") { // in a cluster, AtLeast needs no quorum
+		if err := db.awaitServing(ctx); err != nil && db.ctx.Err() == nil {
 			return db.calls.Failed(ctx, op, OutcomeNotDone, err)
 		}
 	}
@@ -225,10 +240,7 @@ func (db *DB) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[I
 		opt.ApplyScan(&o)
 	}
 	return func(yield func(Item, error) bool) {
-		err := r.Validate()
-		if err == nil && o.Limit < 0 {
-			err = fmt.Errorf("%w: limit %d is negative", ErrInvalidArgument, o.Limit)
-		}
+		err := checkScan(r, o.Limit)
 		if err != nil {
 			err = db.calls.Wrap("Scan", OutcomeNotDone, err)
 		} else {

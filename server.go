@@ -290,7 +290,7 @@ func (s *Status) toProto(f *verdict.Facts) *replkvv1.StatusResponse {
 	for i, m := range s.Members {
 		out.Members = append(out.Members, &replkvv1.Member{Id: m.ID, Address: m.Addr, Voter: !m.Nonvoter,
 			Peer: &replkvv1.PeerState{LastError: errorText(m.LastError), LastContact: timeToProto(m.LastContact),
-				MatchIndex: m.MatchIndex, Lag: m.Lag, Spare: m.Spare, Down: m.Down, Version: m.Version, NewestFormat: uint32(m.NewestFormat),
+				MatchIndex: m.MatchIndex, Lag: m.Lag, Spare: m.Spare, Down: m.Down, Zone: m.Zone, Version: m.Version, NewestFormat: uint32(m.NewestFormat),
 				Fault: string(f.Members[i].Fault(f.Now, f.ElectionTimeout))}})
 	}
 	return out

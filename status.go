@@ -119,6 +119,8 @@ type MemberStatus struct {
 	// it has not been heard from since Open. A release of format 1 reports no version.
 	Version      string
 	NewestFormat Format
+	// Zone is the member's Config.Zone. The leader knows those of all members, but a follower may know only its own.
+	Zone string
 }
 
 // Status returns what this member knows. It never blocks, and still works after the store has
@@ -165,12 +167,12 @@ func (db *DB) status() (Status, *health.Facts) {
 	for _, m := range members {
 		n := db.group.Peer(string(m.ID))
 		row := MemberStatus{Member: Member{ID: string(m.ID), Addr: string(m.Address), Nonvoter: m.Suffrage != raft.Voter},
-			LastError: n.Err, LastContact: n.Contact, Version: n.Release.Version, NewestFormat: n.Release.Format}
+			LastError: n.Err, LastContact: n.Contact, Version: n.Release.Version, NewestFormat: n.Release.Format, Zone: n.Condition.Zone}
 		if known, ok := db.state.Member(row.ID); ok {
 			row.Spare = known.Spare && row.Nonvoter
 		}
 		if row.ID == db.cfg.ID {
-			row.LastContact, n.Matched = now, s.LastLogIndex
+			row.LastContact, row.Zone, n.Matched = now, db.cfg.Zone, s.LastLogIndex
 		}
 		if leads {
 			row.MatchIndex, row.Lag = n.Matched, s.LastLogIndex-min(n.Matched, s.LastLogIndex)

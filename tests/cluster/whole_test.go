@@ -14,7 +14,6 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
-	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -83,15 +82,11 @@ func judgments(t *testing.T, fs disk.FS) map[string]error {
 		}
 	}
 
-	r, err := datadir.OpenReader(fs, "data")
+	r, err := replkv.OpenReadOnly(singleOn(fs, "data"))
 	if err == nil {
-		state, stateErr := r.State(t.Context())
-		if err = stateErr; err == nil {
-			err = state.Close()
-		}
-		err = errors.Join(err, r.Close())
+		err = r.Close()
 	}
-	out["OpenReader"] = err
+	out["OpenReadOnly"] = err
 
 	after := tree(t, fs, "data")
 	delete(after, "data/LOCK") // a file system in memory has no shared locks

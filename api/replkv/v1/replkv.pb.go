@@ -3937,6 +3937,7 @@ type PeerState struct {
 	Version      string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	NewestFormat uint32 `protobuf:"varint,6,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
 	Spare        bool   `protobuf:"varint,7,opt,name=spare,proto3" json:"spare,omitempty"` // see AddNonvoterRequest
+	Zone         string `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`    // as the member has last reported it; empty if it has none, or has not been heard from
 	Down         bool   `protobuf:"varint,50,opt,name=down,proto3" json:"down,omitempty"`  // the member does not answer the leader; releases of format 1 never set it
 	// Why the member does not answer although it runs: "secret", "credentials", "certificate",
 	// "empty", "other cluster" or "address". Later releases may add values.
@@ -4022,6 +4023,13 @@ func (x *PeerState) GetSpare() bool {
 		return x.Spare
 	}
 	return false
+}
+
+func (x *PeerState) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
 }
 
 func (x *PeerState) GetDown() bool {
@@ -5718,7 +5726,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12(\n" +
-	"\x04peer\x18\x04 \x01(\v2\x14.replkv.v1.PeerStateR\x04peer\"\x9b\x02\n" +
+	"\x04peer\x18\x04 \x01(\v2\x14.replkv.v1.PeerStateR\x04peer\"\xaf\x02\n" +
 	"\tPeerState\x12\x1d\n" +
 	"\n" +
 	"last_error\x18\x01 \x01(\tR\tlastError\x12=\n" +
@@ -5729,6 +5737,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\tR\aversion\x12#\n" +
 	"\rnewest_format\x18\x06 \x01(\rR\fnewestFormat\x12\x14\n" +
 	"\x05spare\x18\a \x01(\bR\x05spare\x12\x12\n" +
+	"\x04zone\x18\b \x01(\tR\x04zone\x12\x12\n" +
 	"\x04down\x182 \x01(\bR\x04down\x12\x14\n" +
 	"\x05fault\x183 \x01(\tR\x05fault\"\x7f\n" +
 	"\bElection\x12*\n" +

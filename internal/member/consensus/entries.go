@@ -244,6 +244,12 @@ func (q *entryQueue) work() {
 // propose proposes an entry and delivers the results of its batches, except for crowded batches,
 // which it returns.
 func (q *entryQueue) propose(batches []*queuedBatch) (crowded []*queuedBatch, committed bool) {
+	if err := q.node.countDowntime(); err != nil {
+		for _, b := range batches {
+			b.done <- Answer{Err: err}
+		}
+		return nil, false
+	}
 	env := q.node.envelope()
 	env.Batches = make([][]byte, len(batches))
 	size := command.EnvelopeOverhead(len(batches))

@@ -17,7 +17,9 @@ import (
 
 	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/flight"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
+	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
@@ -39,6 +41,9 @@ type Config struct {
 	Busy   *busy.Meter      // the node takes its samples; nil allows nothing
 	Now    func() time.Time // returns the time for log entries
 	Logger *slog.Logger
+
+	// WallClockLeases are the state's leases if the time without a leader counts against keys with a TTL, and otherwise nil.
+	WallClockLeases *leasetable.Table
 
 	// Vacancy lets the node replace a leader at once when its process has ended. It needs Will. Both may be nil.
 	Vacancy vacancy.Peers
@@ -85,6 +90,9 @@ type Node struct {
 	applied, revisions waitList
 	down               chan struct{} // closed once raft has shut down
 
+	counted  atomic.Uint64 // the latest term whose downtime has been counted
+	counting wait.Lock     // held while that is done
+
 	retiming sync.Mutex // held while raft's timeouts are changed
 
 	trimmed atomic.Uint64 // the first index of the log after the latest TrimLog, or 0
@@ -98,7 +106,7 @@ func New(cfg Config) *Node {
 	if cfg.Busy == nil {
 		cfg.Busy = busy.NewMeter(0, 0, nil)
 	}
-	n := &Node{cfg: cfg, down: make(chan struct{})}
+	n := &Node{cfg: cfg, down: make(chan struct{}), counting: wait.NewLock()}
 	n.leader = newLeaderWatch(n)
 	n.entries = newEntryQueue(n)
 	n.reads = newReads(n)

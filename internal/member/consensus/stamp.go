@@ -10,7 +10,7 @@ import (
 
 // This file writes what only the leader knows into each entry.
 
-// termStart is when this member applied the first command of a term.
+// termStart is when this member applied the first command of a term. If it has counted the downtime, that lies after at, too.
 type termStart struct {
 	term uint64
 	at   time.Time

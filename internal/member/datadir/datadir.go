@@ -38,6 +38,8 @@ type Config struct {
 	First  []kv.Member
 	Join   []string
 	Logger *slog.Logger
+	// LockTimeout is how long to wait for another store to release the directory.
+	LockTimeout time.Duration
 	// Listed is true if First comes from Peers.
 	Listed bool
 	// Wait keeps an empty directory from founding the cluster of First when it is opened. The member
@@ -68,6 +70,18 @@ type Config struct {
 }
 
 func (c *Config) path(name string) string { return c.FS.PathJoin(c.Dir, name) }
+
+// lockPoll is the pause between two attempts to lock a directory. The system has no lock with a time limit.
+const lockPoll = 10 * time.Millisecond
+
+// awaitLock calls lock until it returns something else than kv.ErrDirLocked, or LockTimeout has passed.
+func (c *Config) awaitLock(lock func() error) error {
+	for end := time.Now().Add(c.LockTimeout); ; time.Sleep(min(lockPoll, time.Until(end))) {
+		if err := lock(); !errors.Is(err, kv.ErrDirLocked) || !time.Now().Before(end) {
+			return err
+		}
+	}
+}
 
 // logAt opens the log in the folder path.
 func (c *Config) logAt(path string) (raftlog.Store, error) {
@@ -174,7 +188,7 @@ func (d *Dir) open() (err error) {
 	if err = disk.MkdirAll(c.FS, c.Dir); err != nil {
 		return err
 	}
-	if d.lock, err = disk.Lock(c.FS, c.Dir); err != nil {
+	if err = c.awaitLock(func() (err error) { d.lock, err = disk.Lock(c.FS, c.Dir); return err }); err != nil {
 		return err
 	}
 	if c.FS == disk.Default {

@@ -87,10 +87,22 @@ func (c Config) openStopped(dir string) (_ *stopped, err error) {
 	if d.id, err = decodeRecord(b); err != nil {
 		return nil, err
 	}
-	if c.DefaultLog != nil {
-		c.FS, d.lock, err = shadow.Open(c.FS, c.Dir)
-	} else {
-		d.lock, err = disk.Lock(c.FS, c.Dir)
+	base := c.FS
+	err = c.awaitLock(func() (err error) {
+		if c.DefaultLog != nil {
+			c.FS, d.lock, err = shadow.Open(base, c.Dir)
+		} else {
+			d.lock, err = disk.Lock(base, c.Dir)
+		}
+		return err
+	})
+	if err == nil && c.LockTimeout > 0 { // the store may have changed its identity during the wait
+		if b, err = disk.ReadFile(c.FS, c.path(identityName), maxIdentityBytes); err == nil {
+			d.id, err = decodeRecord(b)
+		}
+		if err != nil {
+			return nil, errors.Join(err, d.Close())
+		}
 	}
 	if err != nil {
 		return nil, err

@@ -48,10 +48,11 @@ const undecided = "could not renew or revoke leases"
 const archiveEvery = 10 * time.Minute
 
 // NewLeases returns Leases that stop when ctx, the member's context, is done. They call archive before an entry that
-// an archive should get although it changes no key or lease.
-func NewLeases(ctx context.Context, node *consensus.Node, state *store.Store, peers Peers, board *failing.Board, archive func()) *Leases {
+// an archive should get although it changes no key or lease. wallClock is replkv.Config.WallClockTTL.
+func NewLeases(ctx context.Context, node *consensus.Node, state *store.Store, peers Peers, board *failing.Board, archive func(), wallClock bool) *Leases {
 	l := &Leases{ctx: ctx, node: node, state: state, peers: peers, failing: board, archive: archive}
 	l.lessor = New(l.decide, hidden.Of(state))
+	l.lessor.hurries = wallClock
 	calls := func(keepAlive bool) *Calls {
 		return NewCalls(ctx, func(ctx context.Context, ids []kv.LeaseID) ([]State, error) { return l.Ask(ctx, keepAlive, ids) })
 	}
@@ -81,7 +82,7 @@ func (l *Leases) Update() {
 		l.lessor.StartClock()
 	}
 	term := st.CommandTerm
-	if term == has || !l.node.Leads(term) {
+	if term == has || !l.node.Leads(term) || !l.node.LeasesSettled(term) {
 		return
 	}
 	l.lessor.Begin(term, *hidden.Of(&st))
@@ -161,6 +162,13 @@ func (l *Leases) Ask(ctx context.Context, keepAlive bool, ids []kv.LeaseID) (sta
 	return states, err
 }
 
+// AwaitOverdue waits until the leader has ended the leases whose time was over when its term began. A request without
+// leases asks for that. A leader without WallClockTTL answers it at once.
+func (l *Leases) AwaitOverdue(ctx context.Context) error {
+	_, err := l.Ask(ctx, false, nil)
+	return err
+}
+
 // serveLocally confirms that this member is the leader, and then asks its lessor.
 //
 // If the lessor knows a lease, its answer is valid, because this member has applied every grant and
@@ -172,6 +180,12 @@ func (l *Leases) serveLocally(ctx context.Context, keepAlive bool, ids []kv.Leas
 	index, term, err := l.node.ReadIndex(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if len(ids) == 0 {
+		if err := l.node.WaitApplied(ctx, l.ctx, index); err != nil {
+			return nil, err
+		}
+		return nil, l.lessor.AwaitOverdue(ctx, term)
 	}
 	ask := func(ids []kv.LeaseID) ([]State, error) {
 		if keepAlive {

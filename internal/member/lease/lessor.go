@@ -60,6 +60,8 @@ type Lessor struct {
 	// hasRoom reports whether the disk has room to delete keys. It must not block, and may be nil.
 	hasRoom func(keys, keyBytes uint64) bool
 
+	hurries bool // it ends the overdue leases of a new term without pauses, because calls wait for that
+
 	mu     sync.Mutex            // protects the fields below
 	term   uint64                // 0 while this member is not the leader
 	newest uint64                // the latest term passed to Begin
@@ -70,6 +72,8 @@ type Lessor struct {
 	timers timers                // entries with a running timer
 	resets []*entry              // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
 	calm   time.Time
+	// overdue is closed and set to nil once no lease is overdue in this term. It is always nil unless hurries is set.
+	overdue chan struct{}
 
 	// See idle.go.
 	idle     idleTimers
@@ -132,9 +136,34 @@ func (l *Lessor) Begin(term uint64, running clock.State) {
 	l.endLocked()
 	l.term, l.newest, l.ended = term, term, make(chan struct{})
 	l.leases, l.peak = make(map[kv.LeaseID]*entry), 0
+	if l.overdue = nil; l.hurries {
+		l.overdue = make(chan struct{})
+	}
 	l.began = time.Now()
 	l.stamped = l.began
 	l.takeOverLocked(l.began, running)
+}
+
+// AwaitOverdue waits until no lease is overdue for the first time in a term. It returns kv.ErrNoLeader unless the lessor is
+// active in that term.
+func (l *Lessor) AwaitOverdue(ctx context.Context, term uint64) error {
+	l.mu.Lock()
+	active, overdue, ended := l.term == term && term != 0, l.overdue, l.ended
+	l.mu.Unlock()
+	if !active {
+		return kv.ErrNoLeader
+	}
+	if overdue == nil {
+		return nil
+	}
+	select {
+	case <-overdue:
+		return nil
+	case <-ended:
+		return kv.ErrNoLeader
+	case <-ctx.Done():
+		return kv.Ended(ctx)
+	}
 }
 
 // End stops the timers if the lessor is active in this term.

@@ -64,6 +64,10 @@ func (l *Lessor) next(now time.Time) (r round, idle time.Duration) {
 	l.takeResetsLocked(&r)
 	l.takeRecordingLocked(&r, now)
 	idle = l.takeTimersLocked(&r, now)
+	if l.overdue != nil && l.term != 0 && l.takeover.cursor.Done() && !r.revokes && idle != 0 {
+		close(l.overdue)
+		l.overdue = nil
+	}
 	if l.running > 0 {
 		until := l.tickLocked().Sub(now)
 		if r.due = r.due || until <= 0; idle < 0 || until < idle {
@@ -93,7 +97,7 @@ func (l *Lessor) takeTimersLocked(r *round, now time.Time) (idle time.Duration) 
 			continue
 		}
 		expired := !e.deadline.After(now)
-		if expired && now.Before(l.calm) {
+		if expired && now.Before(l.calm) && l.overdue == nil {
 			return l.calm.Sub(now)
 		}
 		if expired {

@@ -33,7 +33,9 @@ type Config struct {
 	Session *session.Writer // of the member's own writes
 	Group   Group
 	Quota   Quota
-	Logger  *slog.Logger
+	// Await returns nil once the member serves writes and linearizable reads, or why it does not.
+	Await  func(context.Context) error
+	Logger *slog.Logger
 }
 
 // A Group knows the cluster's format, and whether it accepts writes yet. *membership.Group implements it.
@@ -41,7 +43,6 @@ type Group interface {
 	Format() kv.Format
 	UpgradeTo(ctx context.Context, format kv.Format, automatic bool) error
 	AwaitVoters(ctx context.Context) error
-	CheckRivals(ctx context.Context) error
 }
 
 // A Quota refuses operations for which there is no room. *quota.Quota implements it.
@@ -76,7 +77,7 @@ func (w *Writer) accepts(ctx context.Context, n int) error {
 	}
 	err := w.cfg.Dir.Denies(condition.Grade.MayWrite)
 	if err == nil {
-		err = w.cfg.Group.CheckRivals(ctx)
+		err = w.cfg.Await(ctx)
 	}
 	if err != nil {
 		w.Counts.Failed.Add(uint64(n))

@@ -143,7 +143,11 @@ func (c *Cluster) Open(i int) error {
 		return err
 	}
 	cfg, edges := c.config(i)
-	cfg.Listener = listener{l, m}
+	if cfg.Dial != nil {
+		cfg.Listener = listener{l, m}
+	} else { // a single store
+		_ = l.Close()
+	}
 	v, err := replkv.Open(hook.WithEdges(cfg, edges))
 	if err != nil {
 		return errors.Join(err, l.Close())

@@ -19,6 +19,7 @@ import (
 type Row struct {
 	ID                 string     `json:"id"`
 	Address            string     `json:"address"`
+	Zone               string     `json:"zone,omitempty"`
 	Voter              bool       `json:"voter"`
 	Up                 bool       `json:"up"`
 	Role               string     `json:"role"` // leader, follower, candidate, non-voter, spare, up, stopped, cut off or down
@@ -50,6 +51,7 @@ func (c *cluster) row(m *replkvv1.Member, peer *replkvv1.PeerState, r *Report) *
 		Kept: own.GetUpkeep().GetKept(), Disk: own.GetDisk(), StateBytes: own.GetStateBytes(), QuotaBytes: own.GetQuotaBytes(),
 		CertificateExpires: TimeOf(own.GetCertificateExpires()), Version: cmp.Or(own.GetVersion(), peer.GetVersion()),
 		NewestFormat: cmp.Or(own.GetNewestFormat(), peer.GetNewestFormat())}
+	row.Zone = cmp.Or(zoneOf(own), peer.GetZone())
 	if own.GetRole() == "follower" && !m.GetVoter() {
 		row.Role = "non-voter"
 		if peer.GetSpare() {
@@ -83,6 +85,16 @@ func (c *cluster) row(m *replkvv1.Member, peer *replkvv1.PeerState, r *Report) *
 		c.running(row, own, peer, r)
 	}
 	return row
+}
+
+// zoneOf returns the zone of the member that has sent a response.
+func zoneOf(res *replkvv1.StatusResponse) string {
+	for _, m := range res.GetMembers() {
+		if m.GetId() == res.GetId() {
+			return m.GetPeer().GetZone()
+		}
+	}
+	return ""
 }
 
 // failure says why no member of the cluster has answered at an address.
