@@ -12,6 +12,7 @@ import (
 	"io"
 	"iter"
 	"maps"
+	"math"
 	"os"
 	"slices"
 	"strconv"
@@ -34,7 +35,8 @@ func (a *app) importCommand() *cobra.Command {
 	cmd := withClient(patience, &cobra.Command{Use: "import [FILE]", Args: cobra.MaximumNArgs(1),
 		Short: "Write the keys from an export",
 		Long: `Write the keys from an export, which is read from FILE or stdin. Each line is a JSON object with "key"
-or "keyBase64", "value" or "valueBase64", and optionally "ttl" in seconds. Keys with the same "lease"
+or "keyBase64", "value" or "valueBase64", and optionally "ttl", in seconds or as a text such as "1h".
+The input may also be one JSON array of such objects. Keys with the same "lease"
 share a lease with that ID, or with a new one if an unrelated lease has the ID. The keys get new
 revisions, and appear in batches. Other fields are ignored, and named once on stderr.
 
@@ -69,10 +71,11 @@ func readRecords(in io.Reader, notes io.Writer) iter.Seq2[record, error] {
 		if mark, _ := buffered.Peek(2); string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff" { // as PowerShell redirects it
 			in = transform.NewReader(in, unicode.BOMOverride(transform.Nop))
 		}
-		lines := bufio.NewScanner(in)
+		lines, array := bufio.NewScanner(in), &arraySplitter{line: 1}
+		lines.Split(array.split)
 		lines.Buffer(make([]byte, 256<<10), maxLineBytes)
-		n := int64(1)
-		for ; lines.Scan(); n++ {
+		for lines.Scan() {
+			n := array.began
 			text := bytes.TrimSpace(bytes.TrimPrefix(lines.Bytes(), []byte("\uFEFF")))
 			if len(text) == 0 {
 				continue
@@ -85,7 +88,10 @@ func readRecords(in io.Reader, notes io.Writer) iter.Seq2[record, error] {
 				return
 			}
 		}
-		if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
+		n := array.line
+		if err := lines.Err(); errors.As(err, new(usageError)) {
+			yield(record{}, err)
+		} else if errors.Is(err, bufio.ErrTooLong) {
 			yield(record{}, badUsage("line %d is longer than %s", n, input.FormatBytes(maxLineBytes)))
 		} else if err != nil {
 			yield(record{}, fmt.Errorf("line %d: %w", n, err))
@@ -96,8 +102,8 @@ func readRecords(in io.Reader, notes io.Writer) iter.Seq2[record, error] {
 // imported is a line of an export, after other tools may have changed it.
 type imported struct {
 	exported
-	Lease json.Number `json:"lease"` // a tool may have rounded it
-	TTL   json.Number `json:"ttl"`   // or have put it in quotes
+	Lease json.Number     `json:"lease"` // a tool may have rounded it
+	TTL   json.RawMessage `json:"ttl"`
 	// These are not used.
 	Revision json.RawMessage `json:"revision"`
 	Version  json.RawMessage `json:"version"`
@@ -137,6 +143,24 @@ func (e extraFields) name(n int64, text []byte) {
 	}
 }
 
+// parseTTL returns the seconds in a JSON number, or in a string with a number or a duration.
+func parseTTL(raw json.RawMessage) (seconds float64, err error) {
+	text := cmp.Or(string(raw), "null")
+	json.Unmarshal(raw, &text) // it stays as it is unless it is a string
+	if text == "null" {
+		return 0, nil
+	}
+	if seconds, err = strconv.ParseFloat(text, 64); err != nil {
+		var d time.Duration
+		d, err = input.Duration(text)
+		seconds = d.Seconds()
+	}
+	if err != nil || seconds != math.Trunc(seconds) {
+		return 0, errors.New(`its ttl is not a whole number of seconds, such as 3600 or "1h"`)
+	}
+	return seconds, nil
+}
+
 // parseRecord reads a line. It calls hasExtra if the line has unknown fields.
 func parseRecord(text []byte, hasExtra func()) (r record, err error) {
 	switch {
@@ -153,10 +177,13 @@ func parseRecord(text []byte, hasExtra func()) (r record, err error) {
 		}
 	}
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		if strings.HasSuffix("."+wrong.Field, ".value") {
+			return r, fmt.Errorf(`value cannot be a JSON %s; put its text into a string, as in "value":"42" or "value":"{\"a\":1}". jq does that with: .value |= tojson`, wrong.Value)
+		}
 		return r, fmt.Errorf("%s cannot be a JSON %s", wrong.Field[strings.LastIndex(wrong.Field, ".")+1:], wrong.Value)
 	}
 	lease, notLease := strconv.ParseInt(cmp.Or(row.LeaseText, row.Lease.String(), "0"), 10, 64)
-	ttl, notTTL := strconv.ParseInt(cmp.Or(row.TTL.String(), "0"), 10, 64)
+	ttl, notTTL := parseTTL(row.TTL)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return r, errors.New("the object does not end on this line")
@@ -170,9 +197,9 @@ func parseRecord(text []byte, hasExtra func()) (r record, err error) {
 		return r, errors.New("it needs either key or keyBase64")
 	case (row.Value == nil) == (row.ValueBase64 == ""):
 		return r, errors.New("it needs either value or valueBase64")
-	case errors.Is(notTTL, strconv.ErrSyntax):
-		return r, errors.New("its ttl is not a whole number of seconds")
-	case ttl < 0 || ttl > int64(kv.MaxLongLeaseTTL/time.Second) || lease < 0 || notLease != nil:
+	case notTTL != nil:
+		return r, notTTL
+	case ttl < 0 || ttl > kv.MaxLongLeaseTTL.Seconds() || lease < 0 || notLease != nil:
 		return r, errors.New("its ttl or lease is out of range")
 	}
 	r = record{key: row.Key, lease: kv.LeaseID(lease), origin: row.Cluster, ttl: time.Duration(ttl) * time.Second}

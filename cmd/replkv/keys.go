@@ -96,7 +96,7 @@ func (a *app) getCommand() *cobra.Command {
 				return a.printJSON(itemJSON(withValue(item)))
 			}
 			if terminal(a.out) {
-				item.Value = []byte(lines(string(item.Value)) + "\n")
+				item.Value = []byte(valueText(item.Value, lines) + "\n")
 			}
 			_, err = a.out.Write(item.Value)
 			return err
@@ -141,6 +141,7 @@ func (a *app) setCommand() *cobra.Command {
 			}
 			return a.changed(0, rev)
 		})
+	refusesDir(cmd)
 	durationVar(cmd.Flags(), &ttl, "ttl", 0, "the key expires after this `duration`")
 	onlyOnCommandLine(cmd.Flags().Lookup("ttl"))
 	cmd.Flags().BoolVar(&absent, "if-absent", false, "only if the key is absent")
@@ -214,6 +215,7 @@ func (a *app) delCommand() *cobra.Command {
 			}
 			return a.changed(int64(res.Deleted), res.Revision)
 		})
+	refusesDir(cmd)
 	cmd.Flags().BoolVar(&prefix, "prefix", false, "delete all keys that begin with KEY, in several steps if there are more than 10,000")
 	takesQuotedKey(cmd)
 	return cmd
@@ -296,7 +298,7 @@ func (a *app) printItem(event string, i kv.Item, value bool) error {
 	}
 	cells = append(cells, line(i.Key))
 	if value {
-		cells = append(cells, line(string(i.Value)))
+		cells = append(cells, valueText(i.Value, line))
 	}
 	_, err := fmt.Fprintln(a.out, strings.Join(cells, "\t"))
 	return err

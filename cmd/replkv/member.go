@@ -20,12 +20,13 @@ type memberRow struct {
 	ID      string `json:"id"`
 	Address string `json:"address"`
 	Voter   bool   `json:"voter"`
+	Zone    string `json:"zone,omitempty"` // only in the output of ls
 }
 
 func memberRows(members []kv.Member) []memberRow {
 	out := []memberRow{}
 	for _, m := range members {
-		out = append(out, memberRow{m.ID, m.Addr, !m.Nonvoter})
+		out = append(out, memberRow{ID: m.ID, Address: m.Addr, Voter: !m.Nonvoter})
 	}
 	slices.SortFunc(out, func(a, b memberRow) int { return cmp.Compare(a.ID, b.ID) })
 	return out
@@ -110,7 +111,7 @@ func (a *app) leaderCommand() *cobra.Command {
 			return fmt.Errorf("%w: %s", kv.ErrNoLeader, r.Summary)
 		}
 		if a.json {
-			return a.printJSON(memberRow{r.Leader, r.Members[i].Address, r.Members[i].Voter})
+			return a.printJSON(memberRow{r.Leader, r.Members[i].Address, r.Members[i].Voter, r.Members[i].Zone})
 		}
 		_, err = fmt.Fprintln(a.out, cell(r.Leader))
 		return err
@@ -126,6 +127,9 @@ func (a *app) memberChange(timeout time.Duration, cmd *cobra.Command, do func(co
 			return err
 		}
 		rows := memberRows(m.Members)
+		if name := cmd.Name(); name == "ls" || name == "members" {
+			db.addZones(ctx, rows)
+		}
 		if a.json {
 			return a.printJSON(rows)
 		}
@@ -137,8 +141,27 @@ func (a *app) memberChange(timeout time.Duration, cmd *cobra.Command, do func(co
 			}
 			t.row(cell(m.ID), cell(m.Address), votes)
 		}
+		t.insert(3, "ZONE", func(i int) string { return rows[i].Zone })
 		return t.print()
 	})
+}
+
+// addZones asks the members for their zones, which the list of members does not have. It leaves out what it cannot learn.
+func (c *connection) addZones(ctx context.Context, rows []memberRow) {
+	if r := c.rights(); r != nil && !r.Status { // the members would log a refusal
+		return
+	}
+	brief := *c
+	brief.timeout = min(c.timeout, diagnoseTime)
+	s, err := brief.survey(ctx)
+	if err != nil {
+		return
+	}
+	for _, m := range s.report().Members {
+		if i := slices.IndexFunc(rows, func(row memberRow) bool { return row.ID == m.ID }); i >= 0 {
+			rows[i].Zone = m.Zone
+		}
+	}
 }
 
 func (a *app) compactCommand() *cobra.Command {

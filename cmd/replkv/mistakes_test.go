@@ -1,12 +1,18 @@
 package main
 
 import (
+	"errors"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/encrypt"
 	"github.com/replkv/replkv/internal/base/secret"
 )
 
@@ -68,5 +74,46 @@ func TestWordsForWrongSecretAndNumbers(t *testing.T) {
 		if out, err := cmd.CombinedOutput(); err != nil || strings.Contains(string(out), "by its bytes") != warns {
 			t.Errorf("%s: %v: %s", condition, err, out)
 		}
+	}
+}
+
+func TestImportAcceptsArrays(t *testing.T) {
+	const array = "\uFEFF\r\n[\r\n {\r\n  \"key\": \"a\", \"value\": \"],\", \"ttl\": 3600.0\r\n },\r\n" + `{"key":"b","value":"","ttl":"1h"}]`
+	for _, in := range []io.Reader{strings.NewReader(array), iotest.OneByteReader(strings.NewReader(array)), iotest.DataErrReader(strings.NewReader(array))} {
+		var got []string
+		for r, err := range readRecords(in, io.Discard) {
+			got = append(got, fmt.Sprintf("%d %s=%s %v %v", r.line, r.key, r.value, r.ttl, err))
+		}
+		if want := []string{"3 a=], 1h0m0s <nil>", "6 b= 1h0m0s <nil>"}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestZonesAndEncryptedValuesAreShown(t *testing.T) {
+	t.Parallel()
+	const mark = "qZ7vK1xW9pL3mB5t"
+	s := &script{t: t, dir: t.TempDir()}
+	c, err := encrypt.New(secret.Generate())
+	s.must(err)
+	db, err := replkv.Open(replkv.Config{Dir: filepath.Join(s.dir, "data")})
+	s.must(err)
+	_, hidden := replkv.Table[string]{Store: db, Prefix: "hidden/", Codec: c.Codec(nil)}.Set(t.Context(), "k", mark)
+	_, plain := replkv.Table[string]{Store: db, Prefix: "plain/"}.Set(t.Context(), "k", mark)
+	s.must(errors.Join(hidden, plain, db.Close()))
+	s.run(0, "ls --values --dir data", "hidden/k\t(encrypted, 75 bytes)")
+	for prefix, want := range map[string]bool{"hidden/": false, "plain/": true} {
+		for r, err := range readRecords(strings.NewReader(s.run(0, "export --dir data "+prefix, prefix)), io.Discard) {
+			if err != nil || strings.Contains(string(r.value), mark) != want {
+				t.Errorf("the export of %s: %q, %v", prefix, r.value, err)
+			}
+		}
+	}
+	s.run(exitUsage, "set k v --dir data", "replkv serve --dir data")
+	s.run(exitUsage, "del k --dir data", "replkv serve --dir data")
+
+	s.endpoints = s.serve("--dir data --addr 127.0.0.1:0 --zone rack-7").addr
+	for _, line := range []string{"status", "member ls", "members -o json"} {
+		s.run(0, line, "rack-7")
 	}
 }

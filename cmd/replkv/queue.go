@@ -92,7 +92,7 @@ func (a *app) listDead(ctx context.Context, db *cluster, args []string) error {
 				ValueBase64 string  `json:"valueBase64,omitempty"`
 			}{d.ID, d.Attempts, d.LastError, item.Value, item.ValueBase64})
 		default:
-			_, err = fmt.Fprintf(a.out, "%s\t%d attempts\t%s\t%s\n", line(d.ID), d.Attempts, line(d.LastError), line(string(d.Value)))
+			_, err = fmt.Fprintf(a.out, "%s\t%d attempts\t%s\t%s\n", line(d.ID), d.Attempts, line(d.LastError), valueText(d.Value, line))
 		}
 		if err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/replkv/replkv/internal/base/quote"
+	"github.com/replkv/replkv/internal/base/sealed"
 )
 
 // Keys, values, addresses and file names come from other people. The functions in this file keep
@@ -18,6 +19,14 @@ func line(s string) string                { return quote.Line(s) }
 func shellWord(s string) string           { return quote.ShellWord(s) }
 func flagWords(name, value string) string { return quote.Flag(name, value) }
 func unprintable(r rune) bool             { return quote.Unprintable(r) }
+
+// valueText formats a value for people with format, unless it is encrypted.
+func valueText(value []byte, format func(string) string) string {
+	if sealed.Is(value) {
+		return sealed.Describe(value)
+	}
+	return format(string(value))
+}
 
 // lines is like line, but leaves newlines and tabs alone if nothing else needs quotes.
 func lines(s string) string {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -139,6 +140,7 @@ func (r *report) print(w io.Writer, colour bool) error {
 		for _, m := range r.Members {
 			t.row(memberCells(m, r.Now, r.Format)...)
 		}
+		t.insert(2, "ZONE", func(i int) string { return r.Members[i].Zone })
 		if err := t.print(); err != nil {
 			return err
 		}
@@ -215,6 +217,17 @@ type table struct {
 }
 
 func newTable(w io.Writer, head ...string) *table { return &table{w, [][]string{head}} }
+
+// insert adds a column before the one at position, unless all of its cells would be empty.
+func (t *table) insert(position int, head string, text func(row int) string) {
+	column, used := []string{head}, false
+	for i := range t.rows[1:] {
+		column, used = append(column, escaped(cell(cmp.Or(text(i), "-")))), used || text(i) != ""
+	}
+	for i := 0; used && i < len(t.rows); i++ {
+		t.rows[i] = slices.Insert(t.rows[i], position, column[i])
+	}
+}
 
 func (t *table) row(cells ...string) {
 	row := make([]string, len(cells))

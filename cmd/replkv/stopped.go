@@ -8,17 +8,17 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"iter"
 
 	"github.com/spf13/cobra"
 
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
-	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
 )
 
-// readable is a *cluster or a *stoppedStore.
+// readable is a *cluster or a stoppedStore.
 type readable interface {
 	kv.KV
 	leaseLister
@@ -46,12 +46,7 @@ func withData(cmd *cobra.Command, do func(context.Context, readable, []string) e
 			return err
 		}
 		defer r.Close()
-		state, err := r.State(cmd.Context())
-		if err != nil {
-			return fmt.Errorf("%s: %w", *dir, err)
-		}
-		defer state.Close()
-		return do(cmd.Context(), &stoppedStore{state: state, cluster: r.Cluster()}, args)
+		return do(cmd.Context(), stoppedStore{r}, args)
 	}
 	return cmd
 }
@@ -64,8 +59,8 @@ func localFlag(cmd *cobra.Command) *bool {
 }
 
 // openStopped says what to do instead if it cannot open dir.
-func openStopped(dir string) (*datadir.Reader, error) {
-	r, err := datadir.OpenReader(disk.Default, dir)
+func openStopped(dir string) (*replkv.Reader, error) {
+	r, err := replkv.OpenReadOnly(replkv.Config{Dir: dir})
 	switch owner, noOwner := datadir.ReadOwner(disk.Default, dir); {
 	case errors.Is(err, datadir.ErrNoIdentity):
 		return nil, badUsage("%s is not whole: %v", dir, datadir.ErrNoIdentity)
@@ -77,75 +72,41 @@ func openStopped(dir string) (*datadir.Reader, error) {
 		return nil, badUsage("%s %v, so it may lack writes: leave out --dir, and ask the running members with --endpoints. "+
 			"If they are gone for good, make a single store of it: replkv recover --dir NEW %[1]s", dir, err)
 	case err != nil:
-		return nil, fmt.Errorf("%s: %w", dir, err)
+		return nil, fmt.Errorf("%s: %w", dir, errors.Unwrap(err))
 	}
 	return r, nil
 }
 
-// stoppedStore reads a state directly. No member runs, so nothing expires or is compacted.
-type stoppedStore struct {
-	kv.KV   // nil: kv.List takes a whole KV, but only scans
-	state   *store.Store
-	cluster [16]byte
-}
+// stoppedStore adds what export and backup need to a Reader.
+type stoppedStore struct{ *replkv.Reader }
 
-func (s *stoppedStore) Get(_ context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
-	if err := kv.Key(key).Validate(); err != nil {
-		return kv.Item{}, err
-	}
-	var o kv.ReadOptions
-	for _, opt := range opts {
-		opt.ApplyGet(&o)
-	}
-	return s.state.Get(key, o.Revision)
-}
-
-// Scan only goes forwards, like the commands.
-func (s *stoppedStore) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error] {
-	var o kv.ScanOptions
-	for _, opt := range opts {
-		opt.ApplyScan(&o)
-	}
-	page := store.Page{Revision: o.Revision, Limit: o.Limit, KeysOnly: o.KeysOnly, MaxBytes: 1 << 20}
-	return func(yield func(kv.Item, error) bool) {
-		for rest, n := r, 0; ; {
-			items, _, more, err := s.state.Scan(rest, page)
-			if err = cmp.Or(err, ctx.Err()); err != nil {
-				yield(kv.Item{}, err)
-				return
-			}
-			for _, item := range items {
-				if n++; !yield(item, nil) || n == o.Limit {
-					return
-				}
-			}
-			if !more {
-				return
-			}
-			rest = rest.After(items[len(items)-1].Key)
-		}
-	}
-}
-
-func (s *stoppedStore) Leases(context.Context) (all []kv.LeaseInfo, _ error) {
-	for _, l := range s.state.Leases() {
+func (s stoppedStore) Leases(context.Context) (all []kv.LeaseInfo, _ error) {
+	for _, l := range (*hidden.Of(s.Reader)).State.Leases() {
 		all = append(all, kv.LeaseInfo{ID: l.ID, TTL: l.TTL, Remaining: l.Remaining})
 	}
 	return all, nil
 }
 
-func (s *stoppedStore) Backup(ctx context.Context, w io.Writer, _ ...kv.ReadOption) (int64, error) {
-	c, err := s.state.Checkpoint()
-	if err != nil {
-		return 0, err
-	}
-	defer c.Close()
-	r := c.Reader(s.cluster)
-	defer r.Close()
-	return io.Copy(w, &interruptible{ctx, r})
+func (s stoppedStore) Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) (int64, error) {
+	info, err := s.Reader.Backup(ctx, w, opts...)
+	return info.Bytes, err
 }
 
-func (s *stoppedStore) origin(context.Context) string {
-	id := cmp.Or(s.state.State().Lineage(), s.cluster)
+func (s stoppedStore) origin(context.Context) string {
+	opened := *hidden.Of(s.Reader)
+	id := cmp.Or(opened.State.State().Lineage(), opened.Cluster())
 	return hex.EncodeToString(id[:])
+}
+
+// refusesDir gives a command that writes the flag --dir, only to say what to do instead.
+func refusesDir(cmd *cobra.Command) {
+	dir := cmd.Flags().String("dir", "", "")
+	onlyOnCommandLine(cmd.Flags().Lookup("dir"))
+	cmd.Flags().Lookup("dir").Hidden = true
+	cmd.Args = cobra.MatchAll(func(cmd *cobra.Command, _ []string) error {
+		if cmd.Flags().Changed("dir") {
+			return fmt.Errorf("--dir only reads. To change keys, stop the program, run \"replkv serve%s\", and repeat this command without --dir in another terminal", flagWords("dir", *dir))
+		}
+		return nil
+	}, cmd.Args)
 }
