@@ -18,7 +18,7 @@ import (
 // TestLeasesAreLimited checks that a Grant above the limit fails with a retryable error that states the limit.
 func TestLeasesAreLimited(t *testing.T) {
 	w := New(Config{Calls: call.New(t.Context(), time.Second, true, nil)})
-	err := w.statusError("Grant", &command.OpResult{Status: command.Full})
+	err := w.statusError("Grant", nil, &command.OpResult{Status: command.Full})
 	if code := status.Code(wireerr.ToStatus(err)); !errors.Is(err, kv.ErrOverloaded) || kv.OutcomeOf(err) != kv.OutcomeNotDone || code != codes.ResourceExhausted ||
 		!strings.Contains(err.Error(), "1048576") {
 		t.Errorf("got %v (%v, %v)", err, kv.OutcomeOf(err), code)
