@@ -104,7 +104,8 @@ func (l *Log) load() error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.name(), err)
 		}
-		if !ok {
+		// An Open that found no file has begun an empty one. If the real files were put back later, the first has the same number.
+		if !ok || len(used) > 0 && used[len(used)-1].number == s.number && len(s.rows) == 0 && len(c.stable) == 0 {
 			dead = append(dead, s)
 			continue
 		}

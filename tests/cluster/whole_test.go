@@ -175,3 +175,53 @@ func TestRecoverSavesTheStateWithoutALog(t *testing.T) {
 		}
 	})
 }
+
+// TestRefusedOpenLosesNothing removes files, and puts them back after Open has refused the directory.
+func TestRefusedOpenLosesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		whole := disk.NewMem()
+		cfg := func(fs disk.FS) replkv.Config { return hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: fs}) } // one log file
+		for run := range 2 {
+			db, err := replkv.Open(cfg(whole))
+			noErrors(t, err)
+			_, err = db.Set(t.Context(), fmt.Sprint(run), nil)
+			noErrors(t, err)
+			time.Sleep(time.Second) // the floor file follows the log
+			if run == 1 {
+				//lint:ignore SA1019 replkv itself may use it
+				whole = disk.CrashHard(whole)
+			}
+			noErrors(t, db.Close())
+		}
+		for pattern, tries := range map[string]int{"data/log/*.log": 8, "data/state/*/marker.manifest.*": 1} {
+			var names []string
+			for name := range tree(t, whole, "data") {
+				if found, _ := path.Match(pattern, name); found {
+					names = append(names, name)
+				}
+			}
+			for range tries { // the order of log files with the same number is random
+				//lint:ignore SA1019 replkv itself may use it
+				fs := disk.CrashHard(whole)
+				for _, name := range names {
+					noErrors(t, fs.Rename(name, path.Base(name)))
+				}
+				before := tree(t, fs, "data/state")
+				if _, err := openedKeys(t.Context(), cfg(fs)); !errors.Is(err, replkv.ErrCorrupt) {
+					t.Fatalf("without %s: %v", pattern, err)
+				}
+				for name := range before {
+					if _, err := fs.Stat(name); err != nil && strings.HasSuffix(name, ".sst") {
+						t.Errorf("without %s: %v", pattern, err)
+					}
+				}
+				for _, name := range names {
+					noErrors(t, fs.Rename(path.Base(name), name))
+				}
+				if n, err := openedKeys(t.Context(), cfg(fs)); n != 2 || err != nil {
+					t.Fatalf("with %s put back: %d keys, %v", pattern, n, err)
+				}
+			}
+		}
+	})
+}

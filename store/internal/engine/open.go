@@ -52,6 +52,9 @@ const FormatVersion = pebble.FormatValueSeparation
 func (e *Engine) Open(dir string, o Options) error {
 	tuneMalloc()
 	files, err := newMeter(o.FS, dir)
+	if err == nil {
+		err = checkMarker(o.FS, dir)
+	}
 	if err != nil {
 		return fmt.Errorf("open state: %w", err)
 	}

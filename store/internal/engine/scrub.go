@@ -68,6 +68,18 @@ func (e *Engine) scrubFile(fs disk.FS, name string) error {
 	return fmt.Errorf("%w: %s: %w", kv.ErrCorrupt, path, damage)
 }
 
+// checkMarker returns an error if dir has tables, but not the marker that names their manifest. Pebble would begin a new
+// database there, and delete the tables.
+func checkMarker(fs disk.FS, dir string) error {
+	const marker = "marker.manifest."
+	names, _ := fs.List(dir) // a new database has no directory yet
+	if slices.ContainsFunc(names, func(n string) bool { return strings.HasSuffix(n, ".sst") }) &&
+		!slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(n, marker) }) {
+		return fmt.Errorf("%w: the file %s* is missing; put it back, or restore a backup", kv.ErrCorrupt, fs.PathJoin(dir, marker))
+	}
+	return nil
+}
+
 // CheckComplete returns an error if a file in use is missing. When Pebble opens a database, it looks only for its tables,
 // and not for its value files. Call it before the first write.
 func (e *Engine) CheckComplete(fs disk.FS) error {
