@@ -153,12 +153,39 @@ func TestFirstCallAwaitsOverdueKeys(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		last, err := c.DB(0).Get(t.Context(), fmt.Sprint("k", keys-1))
+		noErrors(t, err)
 		c.outage(c.Stop, time.Hour)
+		if _, err := c.DB(0).KeepAliveOnce(t.Context(), last.Lease); !errors.Is(err, replkv.ErrLeaseNotFound) {
+			t.Errorf("a keep-alive as the first call: %v", err)
+		}
 		if _, err := c.DB(0).Set(t.Context(), fmt.Sprint("k", keys-1), nil, replkv.IfAbsent()); err != nil {
-			t.Errorf("the first call finds the last key: %v", err)
+			t.Errorf("the first write finds the last key: %v", err)
 		}
 		if n, err := c.DB(0).Count(t.Context(), replkv.All()); n != 1 || err != nil {
 			t.Errorf("%d keys, %v", n, err)
+		}
+	})
+}
+
+// TestSteadyExpiryHoldsUpNoCall has keys that end faster than a commit takes, for longer than Ready should wait.
+func TestSteadyExpiryHoldsUpNoCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, wallClock)
+		_, err := c.DB(0).Update(t.Context(), func(tx *replkv.Tx) (err error) {
+			for i := 0; i < 2000 && err == nil; i++ {
+				err = tx.Set(fmt.Sprint("k", i), nil, replkv.TTL(time.Minute+time.Duration(i)*10*time.Millisecond))
+			}
+			return err
+		})
+		noErrors(t, err)
+		for from := range 3 {
+			c.Delay(from, (from+1)%3, 20*time.Millisecond)
+			c.Delay(from, (from+2)%3, 20*time.Millisecond)
+		}
+		c.outage(c.Stop, time.Minute)
+		if !exists(t, c.DB(0), "k1500") {
+			t.Error("Ready has waited for keys that ended after the outage")
 		}
 	})
 }

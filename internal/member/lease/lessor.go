@@ -144,7 +144,7 @@ func (l *Lessor) Begin(term uint64, running clock.State) {
 	l.takeOverLocked(l.began, running)
 }
 
-// AwaitOverdue waits until no lease is overdue for the first time in a term. It returns kv.ErrNoLeader unless the lessor is
+// AwaitOverdue waits until the leases are gone whose time was over when a term began. It returns kv.ErrNoLeader unless the lessor is
 // active in that term.
 func (l *Lessor) AwaitOverdue(ctx context.Context, term uint64) error {
 	l.mu.Lock()
@@ -297,6 +297,9 @@ func (l *Lessor) Look(term uint64, ids []kv.LeaseID) ([]State, error) {
 	out := make([]State, len(ids))
 	now := time.Now()
 	for i, id := range ids {
+		if l.endedInDowntimeLocked(id) {
+			continue
+		}
 		if e := l.leases[id]; e != nil {
 			out[i] = State{TTL: e.TTL, Remaining: max(e.deadline.Sub(now), 0)}
 		} else if x, ok := l.table.Get(id); ok {
@@ -359,7 +362,7 @@ func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *pending, error) {
 	}
 	e := l.entryLocked(id)
 	switch {
-	case e == nil:
+	case e == nil, l.endedInDowntimeLocked(id):
 		return State{}, nil, nil
 	case e.revoking:
 		return State{Pending: true}, &pending{e.wait(), l.ended}, nil

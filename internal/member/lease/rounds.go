@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/kv"
 )
 
 // round is a group of decisions that are proposed together. Rounds are proposed one at a time, so
@@ -63,11 +64,8 @@ func (l *Lessor) next(now time.Time) (r round, idle time.Duration) {
 	r.term, r.due = l.term, l.failed
 	l.takeResetsLocked(&r)
 	l.takeRecordingLocked(&r, now)
+	l.endOverdueLocked()
 	idle = l.takeTimersLocked(&r, now)
-	if l.overdue != nil && l.term != 0 && l.takeover.cursor.Done() && !r.revokes && idle != 0 {
-		close(l.overdue)
-		l.overdue = nil
-	}
 	if l.running > 0 {
 		until := l.tickLocked().Sub(now)
 		if r.due = r.due || until <= 0; idle < 0 || until < idle {
@@ -81,6 +79,33 @@ func (l *Lessor) next(now time.Time) (r round, idle time.Duration) {
 		l.stamped = now
 	}
 	return r, idle
+}
+
+// endOverdueLocked ends AwaitOverdue if no timer is left that was due when the term began. Later ones do not count, because
+// in a busy store, one is always due. No round may be open.
+func (l *Lessor) endOverdueLocked() {
+	if l.overdue == nil || l.term == 0 || !l.takeover.cursor.Done() {
+		return
+	}
+	if _, next, ok := l.firstLocked(); !ok || next.After(l.takeover.at) {
+		close(l.overdue)
+		l.overdue = nil
+	}
+}
+
+// endedInDowntimeLocked reports whether WallClockTTL has ended a lease before this term. It only awaits its deletion.
+func (l *Lessor) endedInDowntimeLocked(id kv.LeaseID) bool {
+	if !l.hurries {
+		return false
+	}
+	x, ok := l.table.Get(id)
+	if !ok || !x.Own {
+		return false
+	}
+	if e := l.leases[id]; e != nil {
+		return !e.deadline.After(l.began)
+	}
+	return !l.idleDeadlineLocked(&x).After(l.began)
 }
 
 func (l *Lessor) takeTimersLocked(r *round, now time.Time) (idle time.Duration) {
@@ -202,7 +227,9 @@ func (l *Lessor) doneLocked(e *entry, d Decision) {
 func (l *Lessor) redoLocked(e *entry, d Decision) {
 	switch {
 	case d.Revoke:
-		e.deadline = time.Now()
+		if l.overdue == nil { // otherwise, it must stay among the leases for which calls wait
+			e.deadline = time.Now()
+		}
 		l.armLocked(e)
 	case e.reset && d.Remaining == e.TTL:
 		l.resets = append(l.resets, e)
