@@ -50,5 +50,11 @@ func TestMigrateSurvivesCrashes(t *testing.T) {
 				t.Fatalf("after %d runs, record %s has been changed %d times: %v", runs, e.Key, n, err)
 			}
 		}
+		if _, err := table().Set(t.Context(), "999", "new"); err != nil {
+			t.Fatal(err)
+		}
+		if err := Migrate(t.Context(), table(), "migrations/1", func(s string) string { t.Errorf("a finished migration has got %q", s); return s }); err != nil {
+			t.Fatal(err)
+		}
 	})
 }
