@@ -38,7 +38,7 @@ func Inspect(cfg Config) (Info, error) {
 	info, err := d.info()
 	if err == nil {
 		//lint:ignore SA1019 replkv itself may use it
-		damage := cmp.Or(cfg.differed(disk.Resolve(cfg.FS, cfg.Dir)), d.state.Verify())
+		damage := cmp.Or(cfg.differed(disk.Resolve(cfg.FS, cfg.Dir)), d.state.Verify(), d.logDamage)
 		if errors.Is(damage, kv.ErrCorrupt) {
 			info.Damage = damage.Error()
 		} else {
@@ -65,6 +65,7 @@ type stopped struct {
 	last       uint64    // end of the part of the log that continues from the state and can be read; 0 if there is none
 	logBytes   int64     // size of that part
 	missing    error     // why the log may not continue to its true end; it wraps kv.ErrCorrupt
+	logDamage  error     // missing, if damage is the cause
 	unreadable bool      // that is because of damage or a gap
 	aside      []string  // the logs that were set aside
 }
@@ -140,7 +141,7 @@ func (d *stopped) open() (err error) {
 	if err := d.bounds(&held); err != nil {
 		return err
 	}
-	d.unreadable = d.missing != nil || held.hasGap()
+	d.logDamage, d.unreadable = d.missing, d.missing != nil || held.hasGap()
 	if members, err := d.roster(); err != nil || held.lacksOnlyFloor() && d.id.single(members) {
 		return err
 	}

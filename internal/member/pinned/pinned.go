@@ -82,7 +82,7 @@ func (f *FS) check() error {
 	for _, p := range f.pinned() {
 		now, err := os.Stat(p.dir.Name())
 		if errors.Is(err, iofs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || err == nil && !os.SameFile(now, p.info) {
-			err = fmt.Errorf("the directory %s was deleted, moved or replaced while the store was open; stop the program before you change its directory", p.dir.Name())
+			err = fmt.Errorf("the directory %s was deleted, moved or replaced while the store was open; end this process before you open that store again, and stop a program before you change its directory", p.dir.Name())
 			if f.moved.CompareAndSwap(nil, &err) && f.onMoved != nil {
 				f.onMoved(err)
 			}
@@ -116,6 +116,14 @@ func (f *FS) Unwrap() disk.FS { return f.FS }
 
 // StandsForDefault tells package disk to treat f like disk.Default.
 func (f *FS) StandsForDefault() {}
+
+// Limits passes on the limits on inodes and quotas, which disk.Default knows on Linux.
+func (f *FS) Limits(dir string) []disk.Limit {
+	if l, ok := f.FS.(interface{ Limits(string) []disk.Limit }); ok {
+		return l.Limits(dir)
+	}
+	return nil
+}
 
 // checked calls op unless a directory has moved.
 func checked[T any](f *FS, op func() (T, error)) (none T, _ error) {

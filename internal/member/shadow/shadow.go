@@ -68,7 +68,9 @@ func (s shadow) add(path, name string) error {
 	err = errors.Join(err, s.MkdirAll(name, 0o700))
 	for _, n := range names {
 		if err == nil && !input.IsStray(n) {
-			err = s.add(s.base.PathJoin(path, n), s.PathJoin(name, n))
+			if err = s.add(s.base.PathJoin(path, n), s.PathJoin(name, n)); errors.Is(err, iofs.ErrNotExist) {
+				err = nil // a symbolic link that leads nowhere
+			}
 		}
 	}
 	return err
