@@ -61,6 +61,9 @@ end before the cluster compacts that revision (serve --history).`,
 				if _, known := left[item.Lease]; err == nil && eachLease && item.Lease != 0 && !known {
 					err = addRemainingTime(ctx, members, item.Lease, left)
 				}
+				if *local && item.Lease != 0 && errors.Is(err, kv.ErrNoLeader) {
+					err = fmt.Errorf("only a leader knows the remaining time of keys with a lease; without one, stop this member and use recover: %w", err)
+				}
 				if err != nil {
 					return errors.Join(fmt.Errorf("the export is incomplete after %d keys: %w", n, err), buffered.Flush())
 				}
