@@ -63,7 +63,7 @@ func (s *Store) room(e *database, opened time.Time) index.Room {
 		r.Quota = min(r.Quota, own.Quota-e.Size())
 	}
 	if bytes := diskOf(s.opts.FS, s.dir); bytes.Total > 0 {
-		r.Free, r.Spare = bytes.Free-margin.Last, bytes.Free-margin.Reserve(bytes.Total)
+		r.Free, r.Spare = bytes.Free-e.Unflushed()-margin.Last, bytes.Free-margin.Reserve(bytes.Total)
 	}
 	return r
 }

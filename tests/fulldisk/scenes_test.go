@@ -2,6 +2,7 @@ package fulldisk
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"testing"
 	"time"
@@ -49,6 +50,35 @@ func TestKeysWithTTLLeftAlone(t *testing.T) {
 		if left := w.single.Status().Leases; left > 0 && left == waiting {
 			w.Error("no key has expired after a compaction")
 		}
+	})
+}
+
+func TestGrantedLeasesEndOnFullDisk(t *testing.T) {
+	sweep.Heavy(t)
+	play(t, 0, smallest, func(w *world) {
+		for err := error(nil); !errors.Is(err, replkv.ErrQuota); w.sleep(5 * time.Millisecond) {
+			w.must("write", err)
+			var lease replkv.LeaseID
+			if lease, err = w.single.Grant(w.Context(), time.Minute); err == nil {
+				txn, _ := w.txn(shape{keyBytes: 200})
+				for i := range txn.Then {
+					txn.Then[i].Lease = lease
+				}
+				_, err = w.single.Txn(w.Context(), txn)
+			}
+		}
+		w.sleep(100 * time.Second) // verify then finds none of the keys
+	})
+}
+
+func TestManyEmptyRangesFit(t *testing.T) {
+	play(t, 0, setting{members: 1, total: 100 << 30, free: 900 * mib}, func(w *world) {
+		var txn replkv.Txn
+		for i := range 100 {
+			txn.Then = append(txn.Then, replkv.DeleteOp(replkv.Prefix(fmt.Sprint(i, "/"))))
+		}
+		_, err := w.single.Txn(w.Context(), txn)
+		w.must("Txn", err)
 	})
 }
 

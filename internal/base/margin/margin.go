@@ -24,7 +24,8 @@ func Step(total int64) int64 {
 	return max(Reserve(total), Reserve(SmallestDisk)) / 32
 }
 
-// Last is what a compaction leaves free. Deletions leave half of it, for the entries that are never refused, votes and manifests.
+// Last is what the collector leaves free. Deletions leave half of it, for the entries that are never refused, votes and manifests.
+// Compactions leave twice as much, because a deletion may be in progress.
 const Last = 1 << 20
 
 // Limits make a store keep to the reserve and to its quota from its start. They are a hidden field of store.Options.

@@ -77,11 +77,24 @@ type Table struct {
 	large collection.Table[kv.LeaseID, Lease]
 	// Replaced counts the calls of Replace.
 	Replaced int
+
+	grantedKeys, grantedKeyBytes uint64
+}
+
+// Granted returns the number and the size of the keys of all leases from Grant.
+func (t *Table) Granted() (keys, keyBytes uint64) { return t.grantedKeys, t.grantedKeyBytes }
+
+// uncount removes a lease from the sums of Granted, if it exists.
+func (t *Table) uncount(id kv.LeaseID) {
+	if l, ok := t.Get(id); ok && !l.Own {
+		t.grantedKeys, t.grantedKeyBytes = t.grantedKeys-l.Keys, t.grantedKeyBytes-l.KeyBytes
+	}
 }
 
 // Replace takes over the leases of another table, which must not be used afterwards.
 func (t *Table) Replace(other *Table) {
 	t.rows, t.large = other.rows, other.large
+	t.grantedKeys, t.grantedKeyBytes = other.Granted()
 	t.Replaced++
 }
 
@@ -108,6 +121,9 @@ func (t *Table) Get(id kv.LeaseID) (Lease, bool) {
 
 // Set adds or changes a lease.
 func (t *Table) Set(l Lease) {
+	if t.uncount(l.ID); !l.Own {
+		t.grantedKeys, t.grantedKeyBytes = t.grantedKeys+l.Keys, t.grantedKeyBytes+l.KeyBytes
+	}
 	p := pack(&l)
 	if t.rows.Set(l.ID, p); p.form == large {
 		t.large.Set(l.ID, l)
@@ -118,6 +134,7 @@ func (t *Table) Set(l Lease) {
 
 // Delete removes a lease, if it exists.
 func (t *Table) Delete(id kv.LeaseID) {
+	t.uncount(id)
 	if i, ok := t.rows.Find(id); ok {
 		t.rows.Remove(i)
 	}

@@ -26,7 +26,7 @@ func (q *Quota) Admit(ctx context.Context, op *command.Op, claim *Claim) error {
 	if err := q.checkGrowth(op); err != nil || !q.budget.tight.Load() {
 		return err
 	}
-	bytes := q.cost(op)
+	bytes := q.cost(op, claim.bytes)
 	if bytes == 0 {
 		return nil
 	}
@@ -102,22 +102,23 @@ const keyCopies, valueCopies, rowBytes = 4, 2, 32
 
 func changeBytes(key, value int) int64 { return int64(keyCopies*key + valueCopies*value + rowBytes) }
 
-// cost estimates what op writes. It is 0 for operations that are never refused.
-func (q *Quota) cost(op *command.Op) (bytes int64) {
+// cost estimates what op writes. It is 0 for operations that are never refused. claimed is what the earlier
+// operations of its batch need.
+func (q *Quota) cost(op *command.Op, claimed int64) (bytes int64) {
 	switch op.Kind {
 	case command.Set, command.Add, command.Grant:
 		return changeBytes(len(op.Key), len(op.Value))
 	case command.Delete:
-		return q.costOfDeleting(kv.Key(string(op.Key)), op.MaxKeys)
+		return q.costOfDeleting(kv.Key(string(op.Key)), op.MaxKeys, claimed)
 	case command.DeleteRange:
 		if op.Open {
-			return q.costOfDeleting(kv.From(string(op.Key)), op.MaxKeys)
+			return q.costOfDeleting(kv.From(string(op.Key)), op.MaxKeys, claimed)
 		}
-		return q.costOfDeleting(kv.Between(string(op.Key), string(op.To)), op.MaxKeys)
+		return q.costOfDeleting(kv.Between(string(op.Key), string(op.To)), op.MaxKeys, claimed)
 	case command.Txn:
 		for step := range command.Steps(op.Txn) {
 			if kind := opkind.OfStep(step.Kind); kind.Deletes {
-				bytes += q.costOfDeleting(step.Range, op.MaxKeys)
+				bytes += q.costOfDeleting(step.Range, op.MaxKeys, claimed+bytes)
 			} else if key, _ := step.Range.Single(); kind.Grows {
 				bytes += changeBytes(len(key), len(step.Value))
 			}
@@ -127,12 +128,12 @@ func (q *Quota) cost(op *command.Op) (bytes int64) {
 }
 
 // costOfDeleting leaves out the keys of leases from Grant, so that locks are always released. most is 0 if only the format
-// limits the number of keys.
-func (q *Quota) costOfDeleting(r kv.Range, most uint64) (bytes int64) {
+// limits the number of keys. It guesses only while there is so much room beyond claimed that the guess cannot cause a refusal.
+func (q *Quota) costOfDeleting(r kv.Range, most uint64, claimed int64) (bytes int64) {
 	if key, single := r.Single(); single && !q.DiskFull() {
 		return changeBytes(len(key), 0)
 	}
-	if !q.DiskFull() && q.Room() > keyCopies*store.MaxRangeBytes+rowBytes*mostRangeKeys { // reading the keys would slow it down
+	if !q.DiskFull() && q.Room()-claimed > keyCopies*store.MaxRangeBytes+rowBytes*mostRangeKeys { // reading the keys would slow it down
 		return q.step.Load()
 	}
 	// After an error, apply has the last word.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/datadir"
@@ -35,7 +36,7 @@ func (q *Quota) measureDisk() bool {
 	q.applied.Store(0)
 	released, unflushed := q.budget.releasedSoFar(), q.cfg.Dir.Unflushed() // in this order, a write can count twice, but is not missed
 	r, known := q.cfg.Dir.Room()                                           // if it is unknown, nothing is short, or writes might be refused forever
-	r.Free = max(0, r.Free-unflushed)
+	r.Free = max(0, r.Free-unflushed-q.promised())
 	defer func(ballast int64) { // after a refusal is in effect, and the ballast has taken its part
 		r.Free -= q.cfg.Dir.BallastBytes() - ballast
 		q.budget.measured(r.Supply, released, q.peers())
@@ -74,6 +75,16 @@ func (q *Quota) measureDisk() bool {
 		q.cfg.Failing.Report(noBallast, q.cfg.Dir.FitBallast(r))
 	}
 	return short != nil
+}
+
+// promised returns what the end of all leases from Grant would write. That is never refused or delayed, so it counts as
+// written. It needs no entry for each key, and so has fewer copies than a deletion.
+func (q *Quota) promised() int64 {
+	table := hidden.Of(q.cfg.Dir.State)
+	table.Lock()
+	defer table.Unlock()
+	keys, keyBytes := table.Granted()
+	return int64(keys*rowBytes + keyCopies/2*keyBytes)
 }
 
 // peers returns the number of other members, or 0 before raft has started.

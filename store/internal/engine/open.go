@@ -67,7 +67,7 @@ func (e *Engine) Open(dir string, o Options) error {
 	failed := &failure{report: func(err error) { stop(); o.OnError(err) }, ch: make(chan struct{})}
 	fs, opened, _, closing := disk.ForEngine(e.manifestSums, dir, failed.ch, func(err error) { failed.park(fmt.Errorf("state: %w", err)) })
 	if o.Free != nil {
-		fs = &rationedFS{FS: fs, room: func() int64 { return o.Free() - e.Unflushed() - margin.Last }}
+		fs = &rationedFS{FS: fs, room: func() int64 { return o.Free() - e.Unflushed() - 2*margin.Last }}
 	}
 	work := newBackground(e.scheduler, o.OnBackground)
 	e.onBackground = o.OnBackground
