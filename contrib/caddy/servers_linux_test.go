@@ -28,7 +28,8 @@ func TestThreeServers(t *testing.T) {
 	for _, scenario := range []struct {
 		name string
 		run  func(*testing.T, *world)
-	}{{"failures", failures}, {"slow", slowDisk}, {"endpoints", storeDown}, {"archive", allDirectoriesLost}, {"move", moveIn}, {"two", twoAndThenThree}} {
+	}{{"failures", failures}, {"slow", slowDisk}, {"endpoints", storeDown}, {"archive", allDirectoriesLost}, {"move", moveIn}, {"two", twoAndThenThree},
+		{"encryption", encryptionRollout}} {
 		t.Run(scenario.name, func(t *testing.T) {
 			if os.Getenv(inside) != "" {
 				scenario.run(t, newWorld(t))
@@ -313,6 +314,33 @@ func twoAndThenThree(t *testing.T, w *world) {
 	w.healthy()
 	if text := a.metrics(); !strings.Contains(text, `replkv_members{member="a",suffrage="voter"} 3`) {
 		t.Errorf("the third server has no vote:\n%s", text)
+	}
+	w.wantOrders(sites)
+}
+
+// encryptionRollout turns encryption on, and then replaces the key, with the README's steps.
+func encryptionRollout(t *testing.T, w *world) {
+	w.startCluster("")
+	w.visitAll(w.servers...)
+	_, stopTraffic := w.traffic(sites)
+	defer stopTraffic()
+	rollOut := func(keys ...string) {
+		for _, s := range w.servers {
+			s.stop()
+			s.write("replkv.key", strings.Join(keys, ",")+"\n")
+			w.configure(s, w.block(threeServers, s, "encryption_key {file."+filepath.Join(s.home, "replkv.key")+"}"), "")
+			s.start()
+			w.healthy()
+		}
+	}
+	old := "plain"
+	for _, key := range []string{strings.Repeat("1", 64), strings.Repeat("2", 64)} {
+		rollOut(old, key)
+		rollOut(key, old)
+		w.step("## Encryption", 3, w.servers[0])
+		rollOut(key)
+		w.visitAll(w.servers...)
+		old = key
 	}
 	w.wantOrders(sites)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io/fs"
+	"path"
 	"strings"
 	"testing"
 
@@ -71,6 +72,9 @@ func TestWrongKeyIsNoMiss(t *testing.T) {
 			_, err := wrong.Load(t.Context(), name)
 			if !errors.Is(err, kv.ErrUndecodable) || errors.Is(err, fs.ErrNotExist) || !wrong.Exists(t.Context(), name) || wrong.Store(t.Context(), name, nil) == nil {
 				t.Errorf("%q: %s counts as missing, or can be replaced: %v", c, name, err)
+			}
+			if wrong.Delete(t.Context(), name) == nil || wrong.Delete(t.Context(), path.Dir(name)) == nil {
+				t.Errorf("%q: %s can be deleted after Load has failed", c, name)
 			}
 		}
 		loadMarks(t, right)

@@ -47,6 +47,20 @@ func (m *memory) get(name string) version {
 	return v
 }
 
+// namesWithin returns the known names that are dir or lie below it. They may repeat.
+func (m *memory) namesWithin(dir string) (names []string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, generation := range []map[string]version{m.recent, m.older} {
+		for name := range generation {
+			if within(name, dir) {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
+}
+
 func (m *memory) useLocked(name string) version {
 	v, ok := m.recent[name]
 	if !ok {

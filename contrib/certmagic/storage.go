@@ -107,6 +107,19 @@ func (s *Storage) decode(item kv.Item) (modified time.Time, content []byte, err 
 	return modified, content, nil
 }
 
+// checkKey returns an error if this process has seen one of the files, and lacks its key. After any error of Load,
+// certmagic replaces a staple, and Caddy deletes the keys of Encrypted Client Hello.
+func (s *Storage) checkKey(names ...string) error {
+	for _, name := range names {
+		if known := s.memory.get(name).value; known != nil {
+			if _, _, err := s.decode(kv.Item{Value: known}); errors.Is(err, encrypt.ErrWrongKey) || errors.Is(err, encrypt.ErrNotEncrypted) {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // Store writes a file. Under the lock of a site, its key, certificate and metadata reach the other servers together, with the last of them.
 // So do the certificate and the key of Caddy's own authority: once a certificate below pki/authorities/ has been loaded, a new one is written only with its key.
 func (s *Storage) Store(ctx context.Context, name string, content []byte) (err error) {
@@ -118,10 +131,8 @@ func (s *Storage) Store(ctx context.Context, name string, content []byte) (err e
 	if s.Cipher != nil {
 		value = s.Cipher.Encrypt(value)
 	}
-	if known := s.memory.get(name).value; known != nil { // certmagic replaces some files after any error, such as a staple
-		if _, _, err := s.decode(kv.Item{Value: known}); errors.Is(err, encrypt.ErrWrongKey) || errors.Is(err, encrypt.ErrNotEncrypted) {
-			return failed("store", name, err)
-		}
+	if err := s.checkKey(name); err != nil {
+		return failed("store", name, err)
 	}
 	if authorityLock(name) != "" {
 		if cert, paired := s.making.pairing(name, value); cert != nil {
@@ -140,14 +151,17 @@ func (s *Storage) Store(ctx context.Context, name string, content []byte) (err e
 	return failed("store", name, err)
 }
 
-// Delete removes a file, or a directory with all that it contains. It refuses the root, and a certificate after
-// the loss of the lock under which certmagic has decided to delete it.
+// Delete removes a file, or a directory with all that it contains. It refuses the root, files that it has failed to
+// decrypt, and a certificate after the loss of the lock under which certmagic has decided to delete it.
 func (s *Storage) Delete(ctx context.Context, name string) error {
 	if name = clean(name); name == "" {
 		return failed("delete", name, fs.ErrInvalid)
 	}
 	if s.locks.undoes(name) {
 		return nil
+	}
+	if err := s.checkKey(s.memory.namesWithin(name)...); err != nil {
+		return failed("delete", name, err)
 	}
 	defer s.watch("delete", name)()
 	guards, gone := s.locks.guards(name), draft{name: nil, name + "/": nil}

@@ -28,10 +28,12 @@ type session struct {
 	loggedOut bool
 }
 
+const hashPrefix = "sha256:"
+
 // hashed needs neither a salt nor a key, because tokens are random.
 func hashed(token string) string {
 	sum := sha256.Sum256([]byte(token))
-	return "sha256:" + hex.EncodeToString(sum[:])
+	return hashPrefix + hex.EncodeToString(sum[:])
 }
 
 func (s *Store) encrypts() bool { return s.Cipher != nil && encrypt.IsEncrypted(s.Cipher.Encrypt(nil)) }

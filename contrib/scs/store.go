@@ -9,6 +9,7 @@ package replkvscs
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/replkv/replkv/encrypt"
@@ -89,7 +90,7 @@ func (s *Store) sweep(ctx context.Context, key string) {
 
 // DeleteCtx ends a session. The token stays unusable until the session's deadline, but at least for a day and at most for 30.
 func (s *Store) DeleteCtx(ctx context.Context, token string) error {
-	if !valid(token) {
+	if !valid(token) || s.Cipher != nil && strings.HasPrefix(token, hashPrefix) { // a hash from a backup is no token
 		return nil
 	}
 	old, err := s.find(ctx, token)
