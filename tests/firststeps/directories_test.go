@@ -151,7 +151,10 @@ func TestSingleStoresInOneList(t *testing.T) {
 			dbs = append(dbs, s.open(s.listed(id, id, three)))
 		}
 		for _, db := range dbs {
-			s.await("the verdict", func() bool { return db.Status().Health.Cause == replkv.CauseTwoClusters })
+			s.await("the verdict", func() bool {
+				h := db.Status().Health
+				return h.Cause == replkv.CauseTwoClusters && h.State == replkv.Unavailable
+			})
 			s.advised(errOf(db.Get(s.Context(), "k")), "export --local")
 			s.must(errOf(db.Get(s.Context(), "k", replkv.Local())))
 		}
