@@ -17,6 +17,8 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -53,21 +55,28 @@ const (
 )
 
 // Cipher encrypts and decrypts values with a list of keys. It is safe for concurrent use.
-type Cipher struct{ keys []*key } // fmt prints only the addresses of these
+type Cipher struct{ keys []*key }
 
 type key struct {
-	plain  bool
-	id     []byte
-	master []byte // the result of HKDF's step Extract
+	plain bool
+	id    []byte
+	// expand is HKDF's step Expand. As a function, it hides the secret from fmt and from loggers.
+	expand func(info string, bytes int) []byte
 }
+
+// emptyEntry matches a list such as "$NEW,plain" without the variable, in which another key would come first.
+var emptyEntry = regexp.MustCompile(`(\A[\x{feff}"'\[\s]*|[,;][ \t]*)[,;]`)
+
+// afterPadding keeps a key in base64 apart from the next one. input.Secrets ignores spaces around "=".
+var afterPadding = strings.NewReplacer("= ", "=, ", "=\t", "=, ")
 
 // New returns a Cipher for one or more keys, which commas, spaces or line ends separate. The first key encrypts, and all
 // decrypt. A key has at least 32 characters, and must be random: generate it with "replkv secret". The word "plain" in
 // the list stands for values that are not encrypted. Errors never show a key.
 func New(keys string) (*Cipher, error) {
-	list, err := input.Secrets(keys)
-	if err == nil && len(list) == 0 {
-		err = errors.New("the key is empty; generate one with: replkv secret")
+	list, err := input.Secrets(afterPadding.Replace(keys))
+	if err == nil && (len(list) == 0 || emptyEntry.MatchString(keys)) {
+		err = errors.New("a key is empty; generate one with: replkv secret")
 	}
 	c := new(Cipher)
 	for i := 0; i < len(list) && err == nil; i++ {
@@ -83,7 +92,7 @@ func New(keys string) (*Cipher, error) {
 	return c, nil
 }
 
-func derive(text string) (_ *key, err error) {
+func derive(text string) (*key, error) {
 	k := &key{plain: text == plainWord}
 	switch {
 	case k.plain:
@@ -93,16 +102,19 @@ func derive(text string) (_ *key, err error) {
 	case len(text) < minKey:
 		return nil, fmt.Errorf("is shorter than %d characters, so it could be guessed; generate one with: replkv secret", minKey)
 	}
-	if k.master, err = hkdf.Extract(sha256.New, []byte(text), []byte("replkv encrypt v1")); err == nil {
-		k.id, err = hkdf.Expand(sha256.New, k.master, "key id", saltAt-idAt)
+	master, err := hkdf.Extract(sha256.New, []byte(text), []byte("replkv encrypt v1"))
+	if err != nil {
+		return nil, err
 	}
-	return k, err
+	k.expand = func(info string, bytes int) []byte { return must(hkdf.Expand(sha256.New, master, info, bytes)) }
+	k.id = k.expand("key id", saltAt-idAt)
+	return k, nil
 }
 
 // forValue returns AES-256-GCM with the key of one value. Each value has its own key, because a key of GCM may be used
 // for only 2^32 random nonces. FIPS 140 mode does not let the caller choose the nonce.
 func (k *key) forValue(header []byte) cipher.AEAD {
-	return must(cipher.NewGCMWithRandomNonce(must(aes.NewCipher(must(hkdf.Expand(sha256.New, k.master, "value key "+string(header[saltAt:headerBytes]), 32))))))
+	return must(cipher.NewGCMWithRandomNonce(must(aes.NewCipher(k.expand("value key "+string(header[saltAt:headerBytes]), 32)))))
 }
 
 // must is for calls that fail only for a wrong size of a key, which is fixed here.
@@ -175,8 +187,17 @@ type codec struct {
 	inner  kv.Codec
 }
 
-func (c codec) Marshal(v any) ([]byte, error) {
-	plain, err := c.inner.Marshal(v)
+func (c codec) Marshal(v any) ([]byte, error) { return c.encrypted(c.inner.Marshal(v)) }
+
+// MarshalAs implements jsonvalue.Typed.
+func (c codec) MarshalAs(v any, t reflect.Type) ([]byte, error) {
+	if inner, ok := c.inner.(jsonvalue.Typed); ok {
+		return c.encrypted(inner.MarshalAs(v, t))
+	}
+	return c.Marshal(v)
+}
+
+func (c codec) encrypted(plain []byte, err error) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -188,5 +209,8 @@ func (c codec) Unmarshal(data []byte, v any) error {
 	if err != nil {
 		return err
 	}
-	return c.inner.Unmarshal(plain, v)
+	if err := c.inner.Unmarshal(plain, v); err != nil {
+		return sealed.Decrypted{Err: err}
+	}
+	return nil
 }

@@ -2,6 +2,8 @@ package encrypt_test
 
 import (
 	"bytes"
+	"crypto/hkdf"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -33,9 +35,23 @@ func with(t testing.TB, keys ...string) *encrypt.Cipher {
 }
 
 func TestNewRefusesWeakKeys(t *testing.T) {
-	for _, keys := range []string{"", " \n", "# only a comment", "hunter2", newKey + ",hunter2", "Plain", strings.Repeat("ü", 32)} {
+	for _, keys := range []string{"", " \n", "# only a comment", "hunter2", newKey + ",hunter2", "Plain", ",plain", newKey + ", ,plain", strings.Repeat("ü", 32)} {
 		if _, err := encrypt.New(keys); !errors.Is(err, kv.ErrInvalidConfig) || strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), newKey) {
 			t.Errorf("%q: %v", keys, err)
+		}
+	}
+}
+
+func TestPrintingShowsNoSecret(t *testing.T) {
+	c := with(t, newKey)
+	master, err := hkdf.Extract(sha256.New, []byte(newKey), []byte("replkv encrypt v1"))
+	must(t, err)
+	for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%d"} {
+		shown := fmt.Sprintf(verb+verb+verb, c, *c, c.Codec(nil))
+		for _, secret := range []string{newKey, string(master), hex.EncodeToString(master), strings.Trim(fmt.Sprint(master), "[]")} {
+			if strings.Contains(shown, secret) {
+				t.Errorf("%s shows %q", verb, shown)
+			}
 		}
 	}
 }
@@ -51,6 +67,7 @@ func TestWhoReadsWhat(t *testing.T) {
 		{newKey + ",plain", "plain," + newKey, nil},
 		{"plain," + newKey, newKey + ",plain", nil},
 		{"plain", "plain", nil},
+		{newKey + "= plain", newKey + "=", nil},
 		{oldKey, newKey, encrypt.ErrWrongKey},
 		{oldKey, "plain," + newKey, encrypt.ErrWrongKey},
 	} {

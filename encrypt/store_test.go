@@ -3,6 +3,7 @@ package encrypt_test
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -54,6 +55,25 @@ func TestCodecKeepsTheChecksOfJSON(t *testing.T) {
 	table := kv.Table[Token]{Codec: with(t, newKey).Codec(nil)}
 	if _, err := table.SetOp("k", Token{User: tuple.Int(200)}); !errors.Is(err, kv.ErrInvalidArgument) {
 		t.Errorf("a binary string: %v", err)
+	}
+	if _, err := (kv.Table[fmt.Stringer]{Codec: table.Codec}).SetOp("k", time.Second); !errors.Is(err, kv.ErrInvalidArgument) {
+		t.Errorf("an interface: %v", err)
+	}
+}
+
+// plainCodec stands for any codec of a program.
+type plainCodec struct{}
+
+func (plainCodec) Marshal(v any) ([]byte, error)      { return json.Marshal(v) }
+func (plainCodec) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
+
+func TestMissingKeyIsToldFromBadValue(t *testing.T) {
+	c := with(t, newKey)
+	item := kv.Item{Key: "k", Value: c.Encrypt([]byte(`"no number"`))}
+	for codec, wrongKey := range map[kv.Codec]bool{nil: true, plainCodec{}: true, c.Codec(plainCodec{}): false} {
+		if _, err := (kv.Table[int]{Codec: codec}).Decode(item, nil); !errors.Is(err, kv.ErrUndecodable) || errors.Is(err, encrypt.ErrWrongKey) != wrongKey {
+			t.Errorf("%T: %v", codec, err)
+		}
 	}
 }
 
@@ -152,7 +172,8 @@ func TestRollout(t *testing.T) {
 			from, to := step[0], step[1]
 			rollOut(from, to)
 			rollOut(to, from)
-			must(t, recipes.Migrate(ctx, *tables[1].Load(), "migrations/"+to[60:], func(n int) int { return n }))
+			raw := kv.Table[json.RawMessage]{Store: c.DB(1), Prefix: "t/", Codec: tables[1].Load().Codec}
+			must(t, recipes.Migrate(ctx, raw, "migrations/"+to[60:], func(m json.RawMessage) json.RawMessage { return m }))
 			rollOut(to)
 			for e, err := range tables[2].Load().Scan(ctx, kv.All()) {
 				must(t, err)

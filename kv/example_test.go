@@ -262,7 +262,7 @@ func ExampleHTTPStatus() {
 func ExampleTx_Add() {
 	withStore(func(ctx context.Context, db *replkv.DB) {
 		var id int64
-		_, err := db.Update(ctx, func(tx *kv.Tx) (err error) {
+		_, err := db.Update(ctx, func(tx *replkv.Tx) (err error) {
 			if id, err = tx.Add("next-order", 1); err != nil {
 				return err
 			}
@@ -277,8 +277,8 @@ func ExampleTx_Add() {
 func ExampleReadTx_Count() {
 	withStore(func(ctx context.Context, db *replkv.DB) {
 		for _, guest := range []string{"ann", "bob", "cem"} {
-			_, err := db.Update(ctx, func(tx *kv.Tx) error {
-				if n, err := tx.Count(kv.Prefix("seats/")); err != nil || n == 2 {
+			_, err := db.Update(ctx, func(tx *replkv.Tx) error {
+				if n, err := tx.Count(replkv.Prefix("seats/")); err != nil || n == 2 {
 					return cmp.Or(err, errors.New("sold out"))
 				}
 				return tx.Set("seats/"+guest, nil)
@@ -296,7 +296,7 @@ func ExampleReadTx_GetMany() {
 	withStore(func(ctx context.Context, db *replkv.DB) {
 		_, err := db.Set(ctx, "host", []byte("example.com"))
 		check(err)
-		check(db.View(ctx, func(tx *kv.ReadTx) error {
+		check(db.View(ctx, func(tx *replkv.ReadTx) error {
 			items, err := tx.GetMany("host", "port") // at one revision
 			fmt.Println(len(items), string(items["host"].Value))
 			return err
@@ -307,13 +307,13 @@ func ExampleReadTx_GetMany() {
 
 func ExampleIndexedTable_Clear() {
 	withStore(func(ctx context.Context, db *replkv.DB) {
-		words := kv.IndexedTable[string]{Store: db, Prefix: "words/", Indexes: []kv.Index[string]{
+		words := replkv.IndexedTable[string]{Store: db, Prefix: "words/", Indexes: []replkv.Index[string]{
 			{Name: "word", Unique: true, Values: func(word string) []string { return []string{word} }},
 		}}
 		_, err := words.Set(ctx, "1", "tea")
 		check(err)
 		check(words.Clear(ctx))
-		fmt.Println(words.Count(ctx, "word", kv.All()))
+		fmt.Println(words.Count(ctx, "word", replkv.All()))
 	})
 	// Output: 0 <nil>
 }

@@ -131,6 +131,13 @@ func (t IndexedTable[T]) catchUp(tx *Tx, x boundIndex[T], record string) (proble
 	if err != nil {
 		return nil, err
 	}
+	stale, err := optional(tx.Get(t.stalePrefix(x.Name) + record))
+	if err != nil {
+		return nil, err
+	}
+	if _, problem := t.records().Decode(stale, nil); stale.Key != "" && sealed.NeedsOtherKeys(problem) { // only it tells which rows are obsolete
+		return problem, nil
+	}
 	var wanted []indexRow
 	if item.Key != "" {
 		e, problem := t.records().Decode(item, nil)

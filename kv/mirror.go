@@ -123,7 +123,8 @@ func (m *Mirror[T]) Close() { m.stop() }
 
 // All returns a new map with all values that can be decoded, and a channel that is closed after the next change, or when the
 // Mirror has stopped. The error says why it has stopped. The map then has the last values. The error is also set while a value
-// cannot be decrypted, so that a wrong key does not look like an empty table.
+// cannot be decrypted, so that a wrong key does not look like an empty table. That error matches ErrUndecodable, and the
+// Mirror goes on.
 func (m *Mirror[T]) All() (values map[string]T, changed <-chan struct{}, stopped error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

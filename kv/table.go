@@ -8,6 +8,7 @@ import (
 	"reflect"
 
 	"github.com/replkv/replkv/internal/base/jsonvalue"
+	"github.com/replkv/replkv/internal/base/sealed"
 )
 
 // Table is a part of a store whose values all have the same Go type:
@@ -46,14 +47,17 @@ func (t Table[T]) marshal(value T) ([]byte, error) {
 	if t.Codec == nil {
 		return jsonvalue.Marshal(value, reflect.TypeFor[T]())
 	}
+	if c, ok := t.Codec.(jsonvalue.Typed); ok {
+		return c.MarshalAs(value, reflect.TypeFor[T]())
+	}
 	return t.Codec.Marshal(value)
 }
 
 func (t Table[T]) unmarshal(data []byte, value *T) error {
 	if t.Codec == nil {
-		return jsonvalue.Codec{}.Unmarshal(data, value)
+		return sealed.Explain(data, jsonvalue.Codec{}.Unmarshal(data, value))
 	}
-	return t.Codec.Unmarshal(data, value)
+	return sealed.Explain(data, t.Codec.Unmarshal(data, value))
 }
 
 // ErrUndecodable means that a Codec has refused a stored value, for example one from another release of the program.

@@ -277,3 +277,11 @@ func TestPoints(t *testing.T) {
 		t.Errorf("%s, %v", b, err)
 	}
 }
+
+func TestEncryptedValue(t *testing.T) {
+	db := replkvtest.Open(t)
+	h := New(db, Options{Keys: true})
+	set(t, db, "k", "\xffRKE\x01and so on")
+	wants(t, get(t, h, "/keys"), "encrypted, 14 bytes")
+	wants(t, get(t, h, "/key?key=k"), "encrypted, 14 bytes")
+}

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"sync"
 	"unicode/utf8"
-
-	"github.com/replkv/replkv/internal/base/sealed"
 )
 
 // Codec is a kv.Codec. It takes each value to have its dynamic type.
@@ -24,13 +22,16 @@ func (Codec) Marshal(v any) ([]byte, error) {
 	return Marshal(v, reflect.TypeOf(v))
 }
 
-// Unmarshal is json.Unmarshal, but says so if the value is encrypted.
-func (Codec) Unmarshal(data []byte, v any) error {
-	if sealed.Is(data) {
-		return fmt.Errorf("%w: the value is encrypted, but there is no Codec with a key", sealed.ErrWrongKey)
-	}
-	return json.Unmarshal(data, v)
+// Typed is a codec that needs the declared type of a value, which may be an interface.
+type Typed interface {
+	MarshalAs(v any, t reflect.Type) ([]byte, error)
 }
+
+// MarshalAs calls the function Marshal.
+func (Codec) MarshalAs(v any, t reflect.Type) ([]byte, error) { return Marshal(v, t) }
+
+// Unmarshal is json.Unmarshal.
+func (Codec) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
 
 // Marshal encodes a value of type t. It refuses one that JSON encodes without an error and that does not read back.
 // The common case costs two searches of the encoding, and a look at the value's interfaces that have methods.

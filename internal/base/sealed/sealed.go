@@ -31,3 +31,17 @@ func NeedsOtherKeys(err error) bool {
 
 // Refused reports whether err comes from decrypting a value.
 func Refused(err error) bool { return NeedsOtherKeys(err) || errors.Is(err, ErrChanged) }
+
+// Decrypted marks the error of a codec that has got the decrypted value.
+type Decrypted struct{ Err error }
+
+func (d Decrypted) Error() string { return d.Err.Error() }
+func (d Decrypted) Unwrap() error { return d.Err }
+
+// Explain returns ErrWrongKey in place of a codec's error if the codec has failed on an encrypted value without decrypting it.
+func Explain(value []byte, err error) error {
+	if err == nil || !Is(value) || Refused(err) || errors.As(err, new(Decrypted)) {
+		return err
+	}
+	return fmt.Errorf("%w: the value is encrypted, but there is no Codec with a key", ErrWrongKey)
+}
