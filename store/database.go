@@ -32,8 +32,8 @@ type database struct {
 func openDatabase(dir string, o Options, readOnly bool, report func(*database, error)) (*database, error) {
 	e := &database{origin: newOrigin()}
 	var free func() int64
-	if parent := o.FS.PathDir(dir); *hidden.Of(&o) != nil {
-		free = func() int64 { return freeOn(o.FS, parent) }
+	if parent, own := o.FS.PathDir(dir), *hidden.Of(&o); own != nil {
+		free = func() int64 { return freeOn(o.FS, parent) - own.Promised.Load() }
 		if step := margin.Step(diskOf(o.FS, parent).Total); step < margin.LargestStep {
 			e.step, o.MemTableBytes = step, min(o.MemTableBytes, 2*step)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
@@ -122,8 +123,16 @@ func (s *Store) adoptLeases(loaded *leasetable.Table) {
 	t.Lock()
 	defer t.Unlock()
 	t.Replace(loaded)
-	s.leaseCount.Store(int64(t.Len()))
+	s.countLeases(t)
 	s.apply.applier.leases.adopt(t)
+}
+
+// countLeases publishes the figures that others read without the table's lock, which the caller holds.
+func (s *Store) countLeases(t *leasetable.Table) {
+	s.leaseCount.Store(int64(t.Len()))
+	if own := *hidden.Of(&s.opts); own != nil {
+		own.Promised.Store(margin.Promised(t.Granted()))
+	}
 }
 
 // WithLeases calls fn with all leases. Options.OnLease is not called while fn is running. fn must

@@ -322,6 +322,6 @@ func (a *applier) publishLeases() {
 		}
 		a.s.looks.Add(1)
 	}
-	a.s.leaseCount.Store(int64(t.Len()))
+	a.s.countLeases(t)
 	a.leases.changed = collection.ClearMap(a.leases.changed, &a.leases.peaks.changed)
 }

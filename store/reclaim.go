@@ -63,7 +63,8 @@ func (s *Store) room(e *database, opened time.Time) index.Room {
 		r.Quota = min(r.Quota, own.Quota-e.Size())
 	}
 	if bytes := diskOf(s.opts.FS, s.dir); bytes.Total > 0 {
-		r.Free, r.Spare = bytes.Free-e.Unflushed()-margin.Last, bytes.Free-margin.Reserve(bytes.Total)
+		free := bytes.Free - own.Promised.Load()
+		r.Free, r.Spare = free-e.Unflushed()-margin.Last, free-margin.Reserve(bytes.Total)
 	}
 	return r
 }

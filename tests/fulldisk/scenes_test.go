@@ -60,13 +60,14 @@ func TestGrantedLeasesEndOnFullDisk(t *testing.T) {
 			w.must("write", err)
 			var lease replkv.LeaseID
 			if lease, err = w.single.Grant(w.Context(), time.Minute); err == nil {
-				txn, _ := w.txn(shape{keyBytes: 200})
+				txn, _ := w.txn(shape{keyBytes: 1000})
 				for i := range txn.Then {
 					txn.Then[i].Lease = lease
 				}
 				_, err = w.single.Txn(w.Context(), txn)
 			}
 		}
+		w.beginBackup()            // which keeps the files that compactions replace
 		w.sleep(100 * time.Second) // verify then finds none of the keys
 	})
 }

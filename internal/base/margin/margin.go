@@ -1,6 +1,8 @@
 // Package margin says how much of a disk stays free.
 package margin
 
+import "sync/atomic"
+
 // Of returns what a repair or a snapshot leaves free of a disk of total bytes, so that the member can still store its term
 // and its vote: a twentieth, but at most 16 MiB.
 func Of(total int64) int64 { return min(total/20, 16<<20) }
@@ -30,5 +32,10 @@ const Last = 1 << 20
 
 // Limits make a store keep to the reserve and to its quota from its start. They are a hidden field of store.Options.
 type Limits struct {
-	Quota int64 // 0 means none
+	Quota    int64        // 0 means none
+	Promised atomic.Int64 // the store keeps the result of the function Promised here
 }
+
+// Promised returns what the end of leases from Grant with these keys would write. That is never refused or delayed, so all
+// other writers count it as written. Each key is written twice, and its rows add about 32 bytes.
+func Promised(keys, keyBytes uint64) int64 { return int64(32*keys + 2*keyBytes) }

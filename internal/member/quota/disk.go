@@ -77,14 +77,11 @@ func (q *Quota) measureDisk() bool {
 	return short != nil
 }
 
-// promised returns what the end of all leases from Grant would write. That is never refused or delayed, so it counts as
-// written. It needs no entry for each key, and so has fewer copies than a deletion.
 func (q *Quota) promised() int64 {
 	table := hidden.Of(q.cfg.Dir.State)
 	table.Lock()
 	defer table.Unlock()
-	keys, keyBytes := table.Granted()
-	return int64(keys*rowBytes + keyCopies/2*keyBytes)
+	return margin.Promised(table.Granted())
 }
 
 // peers returns the number of other members, or 0 before raft has started.
