@@ -67,6 +67,18 @@ type key struct {
 // emptyEntry matches a list such as "$NEW,plain" without the variable, in which another key would come first.
 var emptyEntry = regexp.MustCompile(`(\A[\x{feff}"'\[\s]*|[,;][ \t]*)[,;]`)
 
+// comment matches what input.Secrets ignores.
+var comment = regexp.MustCompile(`(?m)^[\x{feff} \t]*#.*\n?|[ \t]#.*`)
+
+// lacksKey reports whether a key is missing from a text with these entries. Only the word alone turns encryption off.
+func lacksKey(text string, entries []string) bool {
+	text = comment.ReplaceAllString(text, "")
+	if !slices.ContainsFunc(entries, func(e string) bool { return e != plainWord }) {
+		return strings.TrimRight(strings.TrimPrefix(text, "\ufeff"), "\r\n") != plainWord
+	}
+	return emptyEntry.MatchString(text)
+}
+
 // afterPadding keeps a key in base64 apart from the next one. input.Secrets ignores spaces around "=".
 var afterPadding = strings.NewReplacer("= ", "=, ", "=\t", "=, ")
 
@@ -75,7 +87,7 @@ var afterPadding = strings.NewReplacer("= ", "=, ", "=\t", "=, ")
 // the list stands for values that are not encrypted. Errors never show a key.
 func New(keys string) (*Cipher, error) {
 	list, err := input.Secrets(afterPadding.Replace(keys))
-	if err == nil && (len(list) == 0 || emptyEntry.MatchString(keys)) {
+	if err == nil && lacksKey(keys, list) {
 		err = errors.New("a key is empty; generate one with: replkv secret")
 	}
 	c := new(Cipher)

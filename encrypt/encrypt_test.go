@@ -35,7 +35,7 @@ func with(t testing.TB, keys ...string) *encrypt.Cipher {
 }
 
 func TestNewRefusesWeakKeys(t *testing.T) {
-	for _, keys := range []string{"", " \n", "# only a comment", "hunter2", newKey + ",hunter2", "Plain", ",plain", newKey + ", ,plain", strings.Repeat("ü", 32)} {
+	for _, keys := range []string{"", " \n", "# only a comment", "hunter2", newKey + ",hunter2", "Plain", ",plain", " plain", "plain,", "# new key first\n," + oldKey, newKey + ", ,plain", strings.Repeat("ü", 32)} {
 		if _, err := encrypt.New(keys); !errors.Is(err, kv.ErrInvalidConfig) || strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), newKey) {
 			t.Errorf("%q: %v", keys, err)
 		}
@@ -66,7 +66,8 @@ func TestWhoReadsWhat(t *testing.T) {
 		{oldKey, "\ufeff" + newKey + "\r\n" + oldKey + " # retired\r\n", nil},
 		{newKey + ",plain", "plain," + newKey, nil},
 		{"plain," + newKey, newKey + ",plain", nil},
-		{"plain", "plain", nil},
+		{"plain", "# off\nplain\n", nil},
+		{newKey, "# NEW, , OLD\n" + newKey + " # a;; b", nil},
 		{newKey + "= plain", newKey + "=", nil},
 		{oldKey, newKey, encrypt.ErrWrongKey},
 		{oldKey, "plain," + newKey, encrypt.ErrWrongKey},

@@ -38,10 +38,10 @@ type Decrypted struct{ Err error }
 func (d Decrypted) Error() string { return d.Err.Error() }
 func (d Decrypted) Unwrap() error { return d.Err }
 
-// Explain returns ErrWrongKey in place of a codec's error if the codec has failed on an encrypted value without decrypting it.
+// Explain adds ErrWrongKey to a codec's error if the codec has failed on an encrypted value without decrypting it.
 func Explain(value []byte, err error) error {
 	if err == nil || !Is(value) || Refused(err) || errors.As(err, new(Decrypted)) {
 		return err
 	}
-	return fmt.Errorf("%w: the value is encrypted, but there is no Codec with a key", ErrWrongKey)
+	return fmt.Errorf("%w: the value is encrypted, but the Codec is not one from Cipher.Codec, and has failed: %w", ErrWrongKey, err)
 }
