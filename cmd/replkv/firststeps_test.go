@@ -226,7 +226,7 @@ func TestDamagedDefaultDirectory(t *testing.T) {
 	s.write(identity, "damaged")
 	s.run(1, "serve --addr 127.0.0.1:0", "corrupt")
 	s.must(os.Remove(filepath.Join(s.dir, identity)))
-	s.run(3, "serve --addr 127.0.0.1:0", "contains")
+	s.run(3, "serve --addr 127.0.0.1:0", "identity is missing")
 
 	renamed := filepath.Join(defaultParent, "renamed")
 	s.must(os.Rename(filepath.Join(s.dir, defaultParent, defaultID), filepath.Join(s.dir, renamed)))

@@ -70,7 +70,7 @@ func TestWordsForWrongSecretAndNumbers(t *testing.T) {
 		s.run(0, read+" --local --secret-file right", "3")
 	}
 	for condition, warns := range map[string]bool{"> 19": true, "= 3": false, "< abc": false} {
-		cmd := command(t.Context(), "txn", "-e", s.endpoints, "--secret-file", filepath.Join(s.dir, "right"), "if value stock "+condition)
+		cmd := command(t.Context(), "txn", "-e", s.endpoints, "--secret-file", filepath.Join(s.dir, "right"), "if value stock "+condition, "get stock", "else", "get stock")
 		if out, err := cmd.CombinedOutput(); err != nil || strings.Contains(string(out), "by its bytes") != warns {
 			t.Errorf("%s: %v: %s", condition, err, out)
 		}
