@@ -37,5 +37,5 @@ type Limits struct {
 }
 
 // Promised returns what the end of leases from Grant with these keys would write. That is never refused or delayed, so all
-// other writers count it as written. Each key is written twice, and its rows add about 32 bytes.
-func Promised(keys, keyBytes uint64) int64 { return int64(32*keys + 2*keyBytes) }
+// other writers count it as written. Its flushes have been measured at about four times the size of long keys.
+func Promised(keys, keyBytes uint64) int64 { return int64(64*keys + 5*keyBytes) }
