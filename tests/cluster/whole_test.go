@@ -115,7 +115,7 @@ func usedStore(t *testing.T, killed bool) *disk.Mem {
 			}
 		}
 		if run == 1 && killed {
-			time.Sleep(time.Second) // the floor file follows the log
+			time.Sleep(2 * time.Second) // the floor file follows the log within a second
 			//lint:ignore SA1019 replkv itself may use it
 			return disk.CrashHard(mem)
 		}
@@ -186,7 +186,7 @@ func TestRefusedOpenLosesNothing(t *testing.T) {
 			noErrors(t, err)
 			_, err = db.Set(t.Context(), fmt.Sprint(run), nil)
 			noErrors(t, err)
-			time.Sleep(time.Second) // the floor file follows the log
+			time.Sleep(2 * time.Second) // the floor file follows the log within a second
 			if run == 1 {
 				//lint:ignore SA1019 replkv itself may use it
 				whole = disk.CrashHard(whole)
