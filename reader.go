@@ -22,6 +22,7 @@ import (
 // Reader reads a single store that is not running. It implements KV, so tables, indexes and Sub work on it. Writes and watches
 // return ErrReadOnly. No key expires, and no history is compacted. It is safe for concurrent use.
 type Reader struct {
+	//lint:ignore U1000 hidden.Of reaches it
 	readerState // for the command
 
 	dir    *datadir.Reader

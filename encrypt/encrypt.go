@@ -61,7 +61,7 @@ type key struct {
 	plain bool
 	id    []byte
 	// expand is HKDF's step Expand. As a function, it hides the secret from fmt and from loggers.
-	expand func(info string, bytes int) []byte
+	expand func(info string, bytes int) ([]byte, error)
 }
 
 // emptyEntry matches a list such as "$NEW,plain" without the variable, in which another key would come first.
@@ -118,23 +118,25 @@ func derive(text string) (*key, error) {
 	if err != nil {
 		return nil, err
 	}
-	k.expand = func(info string, bytes int) []byte { return must(hkdf.Expand(sha256.New, master, info, bytes)) }
-	k.id = k.expand("key id", saltAt-idAt)
-	return k, nil
+	k.expand = func(info string, bytes int) ([]byte, error) { return hkdf.Expand(sha256.New, master, info, bytes) }
+	if k.id, err = k.expand("key id", saltAt-idAt); err == nil {
+		_, err = k.forValue(make([]byte, headerBytes))
+	}
+	return k, err
 }
 
 // forValue returns AES-256-GCM with the key of one value. Each value has its own key, because a key of GCM may be used
 // for only 2^32 random nonces. FIPS 140 mode does not let the caller choose the nonce.
-func (k *key) forValue(header []byte) cipher.AEAD {
-	return must(cipher.NewGCMWithRandomNonce(must(aes.NewCipher(k.expand("value key "+string(header[saltAt:headerBytes]), 32)))))
-}
-
-// must is for calls that fail only for a wrong size of a key, which is fixed here.
-func must[T any](v T, err error) T {
+func (k *key) forValue(header []byte) (cipher.AEAD, error) {
+	secret, err := k.expand("value key "+string(header[saltAt:headerBytes]), 32)
 	if err != nil {
-		panic(err)
+		return nil, err
 	}
-	return v
+	block, err := aes.NewCipher(secret)
+	if err != nil {
+		return nil, err
+	}
+	return cipher.NewGCMWithRandomNonce(block)
 }
 
 // Encrypt returns plain encrypted with the first key, which makes it 57 bytes longer. Each call gives another result. If
@@ -149,7 +151,7 @@ func (c *Cipher) Encrypt(plain []byte) []byte {
 	header[idAt-1] = version
 	copy(header[idAt:], k.id)
 	rand.Read(header[saltAt:])
-	gcm := k.forValue(header[:])
+	gcm, _ := k.forValue(header[:]) // its errors depend only on sizes, and derive has tried those
 	out := append(make([]byte, 0, headerBytes+gcm.Overhead()+len(plain)), header[:]...)
 	return gcm.Seal(out, nil, plain, header[:])
 }
@@ -175,7 +177,8 @@ func (c *Cipher) Decrypt(data []byte) ([]byte, error) {
 		if !bytes.Equal(k.id, header[idAt:saltAt]) {
 			continue
 		}
-		if plain, failed := k.forValue(header).Open([]byte{}, nil, data[headerBytes:], header); failed == nil {
+		gcm, _ := k.forValue(header) // as in Encrypt
+		if plain, failed := gcm.Open([]byte{}, nil, data[headerBytes:], header); failed == nil {
 			return plain, nil
 		}
 		err = ErrChanged

@@ -45,6 +45,7 @@ type Store struct {
 	}
 
 	members atomic.Pointer[members] // members as of the last committed batch; the map is never modified
+	//lint:ignore U1000 hidden.Of reaches it
 	leaseTable
 	leaseCount atomic.Int64
 	janitor    *janitor

@@ -76,7 +76,7 @@ const lockPoll = 10 * time.Millisecond
 
 // awaitLock calls lock until it returns something else than kv.ErrDirLocked, or LockTimeout has passed.
 func (c *Config) awaitLock(lock func() error) error {
-	for end := time.Now().Add(c.LockTimeout); ; time.Sleep(min(lockPoll, time.Until(end))) {
+	for end := time.Now().Add(c.LockTimeout); ; wait.Pause(context.Background(), nil, min(lockPoll, time.Until(end))) {
 		if err := lock(); !errors.Is(err, kv.ErrDirLocked) || !time.Now().Before(end) {
 			return err
 		}

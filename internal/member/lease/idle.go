@@ -33,8 +33,8 @@ func (t *idleTimers) timer(i int) idleTimer {
 
 func (t *idleTimers) Less(i, j int) bool { return t.timer(i).next < t.timer(j).next }
 
-// Push implements heap.Interface. It is not used, because set adds timers without allocating.
-func (t *idleTimers) Push(any) { panic("lease: idleTimers.Push") }
+// Push implements heap.Interface. It is never called, because set adds timers without allocating.
+func (t *idleTimers) Push(any) {}
 
 // Pop implements heap.Interface.
 func (t *idleTimers) Pop() any {
