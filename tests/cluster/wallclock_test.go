@@ -193,8 +193,10 @@ func TestSteadyExpiryHoldsUpNoCall(t *testing.T) {
 // TestLocksTrustNoClock hands the leadership to a member whose clock is an hour ahead. That sets all granted leases running.
 func TestLocksTrustNoClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3, wallClock, skewed(func(i int) time.Duration { return time.Duration(i/2) * time.Hour }))
+		var ahead atomic.Int64
+		c := NewCluster(t, 3, wallClock, skewed(func(i int) time.Duration { return time.Duration(int64(i/2) * ahead.Load()) }))
 		c.Lead(0)
+		ahead.Store(int64(time.Hour)) // had member 2 led with this clock, no downtime would count for an hour
 		const ttl = time.Minute
 		locks := sweep.Size(1100, 2500) // more than one entry renews
 		began := time.Now()
