@@ -18,7 +18,7 @@
 //		Secret: os.Getenv("REPLKV_SECRET"),
 //	})
 //
-// [DB.Ready] waits for the other members. Call [DB.Shutdown] before the program exits, and exit if
+// [DB.Ready] waits for the other members. Call [DB.Shutdown] before the program exits, and allow it 25 s. Exit if
 // [DB.Done] is closed. [Config] describes all settings.
 //
 // # Read and write
@@ -35,7 +35,8 @@
 //
 // # Transactions
 //
-// Each write gives the store a new [Revision]. With [IfRevision], a write succeeds only if its key has not changed since you read it.
+// Each write gives the store a new [Revision]. With [IfRevision], a write succeeds only if its key has not changed since you read it
+// (compare-and-swap).
 // [DB.Update] does that for any number of keys, and runs your function again after a conflict:
 //
 //	_, err = db.Update(ctx, func(tx *replkv.Tx) error {

@@ -281,7 +281,7 @@ func mount(db *replkv.DB) (*grpc.Server, error) {
 // stop closes a member and its server. Shutdown comes first because it ends the store's streams,
 // which GracefulStop would wait for.
 func stop(db *replkv.DB, srv *grpc.Server) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)
 	defer cancel()
 	err := db.Shutdown(ctx)
 	srv.GracefulStop()

@@ -14,11 +14,13 @@ import (
 func (a *app) acceptCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "accept", Args: cobra.NoArgs, Short: "End a dispute by accepting the data of the running members",
-		Long: `End a dispute that the members cannot decide, because one that has differed is lost or stopped.
-That member may have had the only right data, so check the data first. This cannot be undone.
+		Long: `End a dispute by declaring that the data of the running members is correct. A dispute means that members
+have different data, and that no majority can decide which is right, for example because a member that
+differed is lost or stopped. That member may have had the only correct data, so check the data first.
+This cannot be undone.
 
 The leader first compares the data of the running members, which takes as long as in a scrub.
---timeout applies only to finding it.
+--timeout applies only to finding the leader.
 Exit code: 0 no dispute is open any more; 1 the running members differ, or could not be compared.`,
 		Example: "  replkv accept",
 	}

@@ -106,10 +106,10 @@ func (b countedBucket) Get(ctx context.Context, name string) (io.ReadCloser, err
 }
 
 func (a *app) archiveCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "archive", Short: "Look after a continuous backup", Long: locationHelp, Example: "  replkv archive ls s3://bucket/prod"}
+	cmd := &cobra.Command{Use: "archive", Short: "List and verify a continuous backup (an archive), and retire its branches", Long: locationHelp, Example: "  replkv archive ls s3://bucket/prod"}
 	cmd.AddCommand(&cobra.Command{Use: "ls ARCHIVE", Args: cobra.ExactArgs(1),
 		Short: "List the times and revisions that can be restored, and any gaps",
-		Long: "List the times and revisions that can be restored, and any gaps. It reads only names, so it needs no key.\n" +
+		Long: "List the times and revisions that can be restored, and any gaps. It reads only the names of objects,\nso it needs no encryption key.\n" +
 			"Exit code 1 if the archive has no data, or lacks an object that a restore of its newest data needs.\n\n" + locationHelp,
 		Example: "  replkv archive ls s3://bucket/prod\n  replkv archive ls /mnt/backup -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -130,11 +130,22 @@ func (a *app) archiveCommand() *cobra.Command {
 }
 
 func (a *app) retireCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "retire ARCHIVE TIMELINE...", Args: cobra.MinimumNArgs(2), Short: "Give up a branch, such as that of a drill or a copied disk",
-		Long: "Give up timelines, so that restores ignore them and the remaining cluster is healthy again. A cluster that still writes\n" +
-			"one of them stops archiving. Nothing is deleted, and --timeline can still name them.\n\n" + locationHelp,
+	cmd := &cobra.Command{Use: "retire ARCHIVE TIMELINE...", Args: cobra.MinimumNArgs(2), Short: "Make restores ignore a branch, such as that of a lost cluster or a drill",
+		Long: `Mark timelines as retired, so that restores ignore them. A timeline is what one cluster has written into
+the archive. After a recovery, a restore to an earlier point or a drill (a practice restore), the archive can
+have several timelines that a restore could choose, called branches. The cluster is then degraded.
+
+  1. Find the timeline to keep: "replkv status -o json" shows it for the running cluster.
+  2. List all timelines with "replkv archive ls".
+  3. Retire the others, and read which timelines the command prints. It also retires those from which
+     a retired cluster has restored itself with --archive-restore, unless another branch needs them.
+
+A cluster that still writes a retired timeline stops archiving. Nothing is deleted: --undo reverses the
+command, and --timeline can still select a retired timeline.
+
+` + locationHelp,
 		Example: "  replkv archive retire s3://bucket/prod 5f3a9c0e1b7d2a46"}
-	undo := cmd.Flags().Bool("undo", false, "make retired timelines count again")
+	undo := cmd.Flags().Bool("undo", false, "reverse an earlier retire, so that restores use these timelines again")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		b, err := remote.Bucket(args[0])
 		if err != nil {
@@ -165,8 +176,9 @@ func (a *app) retireCommand() *cobra.Command {
 
 func (a *app) verifyArchiveCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "verify ARCHIVE", Args: cobra.ExactArgs(1), Short: "Prove that a restore works, without writing to the archive",
-		Long: "Restore the newest data, or the given point, into $TMPDIR, compare its hash chain, and delete it again. That needs room for the\n" +
-			"whole store, unencrypted. Exit code 1 if the restore fails, or meets a base or chunk that is damaged or missing.\n\n" + locationHelp,
+		Long: "Restore the newest data, or the given point, into $TMPDIR, check it against the hashes in the archive, and delete it\n" +
+			"again. $TMPDIR needs free space for the whole store, unencrypted. Exit code 1 if the restore fails, or needs an\n" +
+			"object of the archive that is damaged or missing.\n\n" + locationHelp,
 		Example: "  replkv archive verify s3://bucket/prod --identity key.txt"}
 	s := hasSource(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -146,8 +146,8 @@ replkv serve with the same flags, and let other members join with empty director
 To start with several members instead, restore the same file on each of them, with the same --peers.
 Do not use restore to repair a single member. Instead, remove it and let it join again.
 
-From an archive, it restores the newest data unless --at or --revision is given. For several members,
-give each of them the same --revision.
+From an archive, the command restores the newest data. For a point-in-time recovery, select an earlier
+point with --at or --revision. If you restore several members, give each of them the same --revision.
 
 ` + locationHelp,
 		Example: `  replkv restore monday.backup --dir new-data

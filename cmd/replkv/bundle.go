@@ -35,8 +35,8 @@ func (a *app) bundleCommand() *cobra.Command {
 	var metrics, logs []string
 	cmd := &cobra.Command{
 		Use: "bundle FILE", Args: cobra.ExactArgs(1),
-		Short: "Write one archive for a bug report: status, versions, metrics and logs",
-		Long: `Write one archive (tar.gz) for a bug report: the status of every member that answers, versions,
+		Short: "Write one file for a bug report: status, versions, metrics and logs",
+		Long: `Write one file (tar.gz) for a bug report: the status of every member that answers, versions,
 and, if you name them, metrics and logs of replkv serve. It contains the ids, addresses and sizes
 of members, but no keys, values, certificates or other secrets. An error that may quote a key is
 cut short.`,

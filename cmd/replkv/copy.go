@@ -33,10 +33,11 @@ func (a *app) copyCommand() *cobra.Command {
 		Long: `Copy keys from an archive, from a backup file, or from the cluster's own history into the running
 cluster. The keys get new revisions, and appear in batches. No key is deleted.
 
-With --from, the data is first restored into $TMPDIR, unencrypted, and removed at the end. A key returns
-to its lease if that still exists. Otherwise, or if the data is from another cluster and the ID is taken, the
-lease is granted again with the time that it had left.
-The cluster's own history does not know that time, so such keys are left out and counted.
+With --from, the data is first restored into $TMPDIR, unencrypted, and removed at the end.
+
+A key that had a lease is attached to that lease again. If the lease has ended, or if the data is from another
+cluster and the lease's ID is taken, the lease is granted again with the time that it had left. The cluster's
+own history does not record that time. So without --from, such keys are skipped, and their number is printed.
 
 ` + locationHelp,
 		Example: `  replkv copy jobs/ --revision 1200 --if-absent

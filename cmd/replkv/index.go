@@ -15,8 +15,9 @@ import (
 func (a *app) indexCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "index", Short: "List and drop the indexes of tables", Example: "  replkv index ls"}
 	cmd.AddCommand(withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List indexes", Args: cobra.MaximumNArgs(1),
-		Long: "List indexes. It reads all other keys below PREFIX to find them. An index is incomplete until Build has finished. It is lagging\n" +
-			"after writes of a program that does not declare it, and lookups then also read its marks.", Example: "  replkv index ls users/"}, a.listIndexes),
+		Long: "List indexes. To find them, the command reads all other keys below PREFIX. An index is incomplete until Build has finished.\n" +
+			"It is lagging if a program that does not declare it has written records. Such a program leaves a mark for each record,\n" +
+			"and lookups are slower because they also read the marks.", Example: "  replkv index ls users/"}, a.listIndexes),
 		withClient(patience, &cobra.Command{Use: "drop TABLE NAME", Short: "Delete an index and its rows", Args: cobra.ExactArgs(2),
 			Long: "Delete an index and its rows. TABLE is as in replkv index ls. The records stay. The next Build that declares the index adds it\n" +
 				"again, and lookups in it fail until then. Exit code 4 if there is no such index.", Example: "  replkv index drop users/ team"}, a.dropIndex))

@@ -145,7 +145,7 @@ func (a *app) setCommand() *cobra.Command {
 	durationVar(cmd.Flags(), &ttl, "ttl", 0, "the key expires after this `duration`")
 	onlyOnCommandLine(cmd.Flags().Lookup("ttl"))
 	cmd.Flags().BoolVar(&absent, "if-absent", false, "only if the key is absent")
-	countVar(cmd.Flags(), &ifRevision, "if-revision", 0, "only if the key was last set at this `revision`; 0: only if it is absent")
+	countVar(cmd.Flags(), &ifRevision, "if-revision", 0, "compare-and-swap: only if the key was last set at this `revision`; 0: only if it is absent")
 	return cmd
 }
 
@@ -255,7 +255,7 @@ func (a *app) lsCommand() *cobra.Command {
 			}
 			return nil
 		})
-	cmd.Flags().StringVarP(&delimiter, "delimiter", "d", "", "list keys that have this `text` after the prefix only up to there, and once")
+	cmd.Flags().StringVarP(&delimiter, "delimiter", "d", "", "list like a directory: keys that contain this `text` after the prefix are cut off there, and shown as one entry")
 	cmd.Flags().BoolVar(&values, "values", false, "also print the values, after a tab")
 	countVar(cmd.Flags(), &at, "revision", 0, "list the keys that existed at this `revision`")
 	local = localFlag(cmd)

@@ -58,7 +58,7 @@ commands can be repeated.`,
 			}
 			return db.AddVoter(ctx, args[0], memberAddr(args[1]))
 		})
-	add.Flags().BoolVar(&nonvoter, "nonvoter", false, "it receives the data, but does not vote until it is promoted")
+	add.Flags().BoolVar(&nonvoter, "nonvoter", false, "add a learner, which receives the data but does not vote until it is promoted")
 	add.Flags().BoolVar(&spare, "spare", false, "like --nonvoter, but the leader may promote it to replace a dead voter; see serve --replace-after")
 	cmd.AddCommand(add, a.replaceCommand(), a.leaderCommand(),
 		a.memberChange(patience, &cobra.Command{Use: "ls", Aliases: []string{"list"}, Args: cobra.NoArgs,

@@ -61,7 +61,7 @@ func isMember(cmd *cobra.Command) *member {
 
 // hasPeers adds --peers, which is for clusters with several founding members.
 func (m *member) hasPeers(cmd *cobra.Command) {
-	cmd.Flags().Var(&listFlag{entries: &m.peers, tls: &m.https}, "peers", "all members, or only the other founders of a new cluster, `id=host:port` separated by commas")
+	cmd.Flags().Var(&listFlag{entries: &m.peers, tls: &m.https}, "peers", "all members, or only the other initial members of a new cluster, `id=host:port` separated by commas")
 }
 
 // config checks the flags and returns the corresponding Config.

@@ -45,7 +45,7 @@ func meantQueue(ctx context.Context, db *cluster, name string) (string, error) {
 }
 
 func (a *app) queueCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "queue", Short: "List job queues, and deal with dead letters", Example: "  replkv queue ls"}
+	cmd := &cobra.Command{Use: "queue", Short: "List job queues, and retry or discard dead letters (jobs that have failed for good)", Example: "  replkv queue ls"}
 	cmd.AddCommand(withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List the queues that have jobs or workers", Args: cobra.MaximumNArgs(1),
 		Long: "List the queues that have jobs or workers. It reads all other keys below PREFIX to find them.", Example: "  replkv queue ls tenants/a/"}, a.listQueues),
 		withClient(patience, &cobra.Command{Use: "dead QUEUE", Short: "List the dead letters of a queue", Args: cobra.ExactArgs(1),

@@ -88,7 +88,8 @@ func (a *app) inspectCommand() *cobra.Command {
 		Use: "inspect DIR...", Args: cobra.MinimumNArgs(1),
 		Short: "Show what the directories of stopped members contain, and which has the newest data",
 		Long: `Show what the directories of stopped members contain, and verify their checksums, without
-changing them. The one marked as best has every write that any intact one knows to be acknowledged.`,
+changing them. The directory that is marked as best has every write that any intact directory records
+as acknowledged.`,
 		Example: "  replkv inspect replkv-data/*",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			all, best := inspect(args)

@@ -43,7 +43,7 @@ func (a *app) scrubCommand() *cobra.Command {
 leases with those of all others. Members also do this by themselves, once a day. A member that is
 damaged, or that differs from the majority, repairs itself.
 
-The members scrub one after another, at a limited rate. --timeout applies only to finding them.
+The members scrub one after another, at a limited rate. --timeout applies only to finding the members.
 Exit code: 0 all have passed; 1 something was found, or could not be checked.`,
 		Example: "  replkv scrub\n  replkv scrub 2 -o json",
 	}

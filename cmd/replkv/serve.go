@@ -48,11 +48,11 @@ func (a *app) serveCommand() *cobra.Command {
 
 Without --peers and --join, it is a store with one member.
 
-With --voters, the cluster manages its own members. Give every replica the same flags: --join with a
-name that stands for all replicas, or --peers with a list of them. A member finds its ID and its
-address by itself. Replicas found a cluster once all answer that they are empty. Further ones become
-spares, which take over from voters that stop or fall silent. A member that has lost its disk joins
-again by itself.
+With --voters, the cluster manages its own members. Give every member the same flags: --join with a DNS
+name that resolves to all members, or --peers with a list of them. A member finds its ID and its address
+by itself. The members bootstrap a new cluster once all of them answer that they have no data. Members
+beyond --voters become spares, which do not vote until they replace a voter that stops or no longer
+answers. A member that has lost its disk joins again by itself.
 
 Without --voters, an operator manages the members with "replkv member". --join then names members of
 a running cluster, and only matters while the directory is empty. With certificates, an operator must
@@ -61,9 +61,9 @@ first add each new member.
 With a secret, every holder of it is a member and an operator, and the port serves only them and the
 holders of credentials from "replkv secret issue".
 
-With certificates, clients need one, too. A client with a certificate from --ca has full access,
-unless --operators names others or the certificate is that of a removed member. Such clients, and
-those with a certificate from --client-ca, can read and write keys, but cannot administer the cluster.
+With certificates, clients need one, too. A client with a certificate from --ca has full access. These
+clients can only read and write keys, and cannot administer the cluster: those that --operators leaves
+out, those with the certificate of a removed member, and those with a certificate from --client-ca.
 
 The flags can also be in a file for --config, which restore and recover read as well:
 
@@ -89,7 +89,7 @@ The flags can also be in a file for --config, which restore and recover read as 
 	m.hasPeers(cmd)
 	flags := cmd.Flags()
 	flags.Var(addrFlag{&m.listen, &m.https}, "listen", "`host:port` to listen on, such as :7000 (default that of --addr)")
-	flags.Var(&listFlag{entries: &m.join, clean: input.Addr, tls: &m.https}, "join", "`addresses` of members to join, separated by commas; with --voters, a name that stands for all replicas")
+	flags.Var(&listFlag{entries: &m.join, clean: input.Addr, tls: &m.https}, "join", "`addresses` of members to join, separated by commas; with --voters, a DNS name that resolves to all members")
 	flags.StringVar(&m.clientCA, "client-ca", "", "`file` of another authority, for clients that must not administer the cluster")
 	flags.StringSliceVar(&m.operators, "operators", nil, "only certificates from --ca with one of these common or DNS `names` may administer the cluster")
 	flags.StringVar(&m.crl, "crl", "", "`file` with revocation lists for members and clients; reloaded when it changes")
@@ -97,7 +97,7 @@ The flags can also be in a file for --config, which restore and recover read as 
 	flags.BoolVar(&o.longLeases, "long-leases", false, "let clients use leases of more than 30 days")
 	flags.Var(addrFlag{addr: &o.metrics}, "metrics", "`host:port` to serve /metrics on for Prometheus, and /livez and /readyz for probes")
 	o.page.Define(sharedFlags{flags})
-	countVar(flags, &m.voters, "voters", 0, "let the cluster manage its own members, and keep this `number` of voters, at least 3 to found it from a name; 0: an operator manages them")
+	countVar(flags, &m.voters, "voters", 0, "let the cluster manage its own members, and keep this `number` of voters, at least 3 to bootstrap it with --join; 0: an operator manages them")
 	addTuning(flags, &o.tuning)
 	o.archive.Define(sharedFlags{flags})
 	flags.StringVar(&level, "log-level", "info", "`level` of the log on stderr: debug, info, warn or error")

@@ -11,17 +11,17 @@ import (
 
 // addTuning adds the flags of serve that stand for one field of the Config each.
 func addTuning(flags *pflag.FlagSet, c *replkv.Config) {
-	flags.BoolVar(&c.AvoidLeading, "avoid-leading", false, "pass the leadership on to another voter; for a small machine beside large ones")
+	flags.BoolVar(&c.AvoidLeading, "avoid-leading", false, "if elected, transfer the leadership to another voter; for a small machine beside large ones")
 	flags.StringVar(&c.Zone, "zone", "", "availability zone or rack of this member; with --voters, the votes are spread over the zones")
 	durationVar(flags, &c.ReplaceAfter, "replace-after", 0, "replace a voter that has been silent for this long with a spare; 0: 30s with --voters, otherwise never")
-	flags.BoolVar(&c.AutoUpgrade, "auto-upgrade", false, "raise the format once all members know a newer one; there is then no way back")
+	flags.BoolVar(&c.AutoUpgrade, "auto-upgrade", false, "raise the cluster's format once all members support a newer one; you then cannot go back to the previous release")
 	cli.DefineScrubInterval(sharedFlags{flags}, &c.ScrubInterval)
 
 	durationVar(flags, &c.ElectionTimeout, "election-timeout", time.Second, "how long followers wait for the leader; at least 1.5 times any pause of a process or the network")
 	durationVar(flags, &c.WriteDeadline, "write-deadline", 10*time.Second, "how long the disk may stall before the member stops")
 	durationVar(flags, &c.RequestTimeout, "request-timeout", 10*time.Second, "time limit of calls that have no deadline")
 
-	durationVar(flags, &c.HistoryAge, "history", 10*time.Minute, "how long old values can be read, and watches resumed; the same on all members. Unless it is given, a program's single store keeps all history")
+	durationVar(flags, &c.HistoryAge, "history", 10*time.Minute, "how long old values can be read, and watches resumed; the same on all members. Without this flag, a single store that a Go program has created keeps all history")
 	flags.BoolVar(&c.WallClockTTL, "wall-clock-ttl", false, "count the time in which the store is stopped or has no leader against the TTL of keys; this trusts the clock")
 	countVar(flags, &c.HistoryRevisions, "history-revisions", 0, "greatest `number` of old revisions that can be read; 0: no limit")
 	durationVar(flags, &c.CompactionInterval, "compaction-interval", 0, "how often older history is dropped; 0: 10s, or a tenth of --history")

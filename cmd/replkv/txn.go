@@ -29,7 +29,7 @@ Values are compared by their bytes, even if they are numbers: 3 is greater than 
 counter, get it with -o json, and make the transaction depend on its revision.
 
 Words with spaces or special characters are quoted as in Go, "two\nlines", or put in single quotes,
-which know no escapes. The conditions come first, and # begins a comment. Prints "then" or
+which have no escapes. The conditions come first, and # begins a comment. Prints "then" or
 "else", the revision, the items that were read, and the keys that were added to, with their sums.
 Exit code 5 if a condition does not hold, even if the lines after "else" were run.`,
 		Example: `  replkv txn 'if absent leader' 'set leader me' else 'get leader'

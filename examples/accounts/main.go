@@ -99,7 +99,9 @@ func (s *service) run(ctx context.Context, l net.Listener) error {
 	defer cancel()
 	err := srv.Shutdown(stopping)
 	parts.Wait()
-	return errors.Join(failure, err, s.db.Shutdown(stopping))
+	leave, cancelLeave := context.WithTimeout(context.Background(), 25*time.Second)
+	defer cancelLeave()
+	return errors.Join(failure, err, s.db.Shutdown(leave))
 }
 
 // count runs once a minute, on one of the replicas.

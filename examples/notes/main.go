@@ -49,7 +49,7 @@ func main() {
 	case <-ctx.Done():
 	}
 	sweeping.Wait() // without its Release, the next holder would wait for the TTL
-	leave, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	leave, cancel := context.WithTimeout(context.Background(), 25*time.Second)
 	defer cancel()
 	if err := db.Shutdown(leave); err != nil {
 		log.Print(err)
