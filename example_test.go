@@ -436,6 +436,52 @@ func ExampleDB_KeepAlive() {
 	// true
 }
 
+// MaxStaleness and Local let a member answer from its own copy of the data, without asking the leader.
+func ExampleMaxStaleness() {
+	dir, remove := tempDir()
+	defer remove()
+	ctx := context.Background()
+	db, err := replkv.Open(replkv.Config{Dir: dir})
+	check(err)
+	defer db.Close()
+	_, err = db.Set(ctx, "motd", []byte("hello"))
+	check(err)
+
+	recent, err := db.Get(ctx, "motd", replkv.MaxStaleness(5*time.Second)) // at most 5 s out of date
+	check(err)
+	known, err := db.Get(ctx, "motd", replkv.Local()) // also works without a quorum
+	check(err)
+	fmt.Println(string(recent.Value), string(known.Value))
+	// Output: hello hello
+}
+
+// After a failed write, test for the errors that you expect, and then ask whether the write took effect.
+func ExampleOutcomeOf() {
+	dir, remove := tempDir()
+	defer remove()
+	ctx := context.Background()
+	db, err := replkv.Open(replkv.Config{Dir: dir})
+	check(err)
+	defer db.Close()
+
+	for range 2 {
+		_, err := db.Set(ctx, "users/ann", []byte("admin"), replkv.IfAbsent())
+		switch {
+		case replkv.OutcomeOf(err) == replkv.OutcomeDone: // includes err == nil
+			fmt.Println("created")
+		case errors.Is(err, replkv.ErrConflict):
+			fmt.Println("the name is taken")
+		case replkv.OutcomeOf(err) == replkv.OutcomeNotDone:
+			fmt.Println("not created, and safe to try again:", err)
+		default:
+			fmt.Println("may have been created, so read the key to find out:", err)
+		}
+	}
+	// Output:
+	// created
+	// the name is taken
+}
+
 // A write with IfRevision succeeds only if the key has not changed since that revision.
 func ExampleIfRevision() {
 	dir, remove := tempDir()

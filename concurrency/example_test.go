@@ -136,6 +136,32 @@ func ExampleMutex() {
 	// 1 wrote: true
 }
 
+// Every process runs this code, and one of them at a time does the leader's work.
+func ExampleNewElection() {
+	db, end := open()
+	defer end()
+	ctx := context.Background()
+
+	s, err := concurrency.NewSession(ctx, db, 0)
+	check(err)
+	defer s.Close(context.Background())
+	election := concurrency.NewElection(s, "scheduler")
+	_, err = election.Campaign(ctx, []byte("10.0.0.1:80")) // waits until this process is elected
+	check(err)
+	_, err = db.Update(ctx, func(tx *replkv.Tx) error {
+		if err := tx.Require(election.IsOwner()); err != nil { // commits only while this process is the leader
+			return err
+		}
+		return tx.Set("schedule", []byte("hourly"))
+	})
+	check(err)
+	leader, err := concurrency.Leader(ctx, db, "scheduler") // any process can ask who leads
+	check(err)
+	fmt.Println(string(leader.Value))
+	check(election.Resign(ctx))
+	// Output: 10.0.0.1:80
+}
+
 // One session is the leader, and the other takes over after the first has resigned. An observer,
 // which does not need a session, sees both.
 func ExampleElection() {
