@@ -20,8 +20,7 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// patience is how long a stopping node waits for writes in progress and the leadership transfer,
-// and after that for any remaining calls.
+// patience is how long a stopping node waits for any remaining calls, once the store is closed.
 const patience = 5 * time.Second
 
 // listenAndServe opens the port before the directory, so that a node that is accidentally started
@@ -134,7 +133,7 @@ func announce(db *replkv.DB, o options, stdout, stderr io.Writer) {
 // stop first closes the store, which ends its streams, and then the server. Other calls, such as a
 // watch on the health service, may never end, so they are given a limited time.
 func stop(db *replkv.DB, srv *grpc.Server) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)
 	defer cancel()
 	err := db.Shutdown(ctx)
 	if err != nil {
