@@ -141,14 +141,14 @@ func (c *Config) restoreEmpty() error {
 	if !c.Archive.RestoreEmpty || !c.foundsAlone() || !c.dataDir().IsNew() {
 		return nil
 	}
-	reached, err := timeline.RestoreOwn(context.Background(), c.dataDir(), c.Archive)
+	reached, err := timeline.AutoRestore(context.Background(), c.dataDir(), c.Archive)
 	switch {
 	case err == nil:
 		c.Logger.Info("restored from the archive", "timeline", reached.Timeline, "revision", reached.Revision, "time", reached.Time)
 	case timeline.IsEmpty(err):
 		c.Logger.Info("the archive has no data, so the store starts empty")
 	default:
-		return timeline.Unrestored(err)
+		return timeline.AutoRestoreError(err)
 	}
 	return nil
 }
@@ -161,8 +161,8 @@ func (db *DB) newRevival() *membership.Revival {
 	if !db.cfg.revives() {
 		return nil
 	}
-	r := &timeline.Reviver{Archive: db.cfg.Archive, Directory: db.dir.Identity.Claim().Incarnation, Prepare: db.dir.Prepare, Discard: db.dir.Discard, Logger: db.log}
-	return &membership.Revival{Used: r.Used, Restore: r.Revive, Install: func(s *store.Store) error { return db.fsm.installRestored(db.trans, s) }}
+	r := &timeline.AutoRestorer{Archive: db.cfg.Archive, DirectoryID: db.dir.Identity.Claim().Incarnation, Prepare: db.dir.Prepare, Discard: db.dir.Discard, Logger: db.log}
+	return &membership.Revival{Used: r.HasData, Restore: r.Restore, Install: func(s *store.Store) error { return db.fsm.installRestored(db.trans, s) }}
 }
 
 // awaitFirstBase waits while the archive withholds the member's readiness.
@@ -180,8 +180,8 @@ func (db *DB) newUploader() *timeline.Uploader {
 	if db.cfg.Archive.Bucket == nil {
 		return nil
 	}
-	return timeline.New(timeline.Config{ID: db.cfg.ID, Cluster: db.group.Cluster, Unfinished: db.group.Unfinished, Archive: db.cfg.Archive, State: db.state, Log: db.dir.Log, Node: db.node, Dir: db.dir, Signs: db.cfg.Archive.RestoreEmpty && db.cfg.Voters > 0,
-		Directories: db.group.Directories, Backup: db.withBackup, Generation: func() uint64 { return db.generation.Load().number },
-		Room: db.quota.Room, Truncate: func() { db.fsm.log.Ask() },
-		LookBytes: db.cfg.SnapshotLogBytes / 4, SmallPieces: db.cfg.edges().SmallPieces, Logger: db.log, Failing: db.failing})
+	return timeline.New(timeline.Config{ID: db.cfg.ID, Cluster: db.group.Cluster, Initializing: db.group.Unfinished, Archive: db.cfg.Archive, State: db.state, Log: db.dir.Log, Node: db.node, Dir: db.dir, LivenessMarkers: db.cfg.Archive.RestoreEmpty && db.cfg.Voters > 0,
+		DirectoryIDs: db.group.Directories, Backup: db.withBackup, Generation: func() uint64 { return db.generation.Load().number },
+		FreeSpace: db.quota.Room, Truncate: func() { db.fsm.log.Ask() },
+		FollowerPollBytes: db.cfg.SnapshotLogBytes / 4, SmallLimits: db.cfg.edges().SmallPieces, Logger: db.log, Failing: db.failing})
 }

@@ -7,43 +7,44 @@ import (
 	"github.com/replkv/replkv/archive"
 )
 
-// Catalog is what listings and claims say about an archive, or a part of it. Its methods do not touch the bucket or
-// a clock. A restore, pruning and the verdict all take their plans from it.
+// Catalog describes an archive, or a part of it, from bucket listings and owner records. Its methods use neither the bucket
+// nor a clock. Restores, pruning and the health check all get their restore plans from it.
 type Catalog struct {
-	Claims    Claims
-	Listed    map[string]*Contents // by name
-	Timelines []*Contents          // those of listed that have had data, the one with the newest data last
+	Metadata  Metadata
+	Listed    map[string]*TimelineObjects // all timelines that were listed, by name
+	Timelines []*TimelineObjects          // the listed timelines that have had data, ordered by the time of their newest data
 }
 
-// New does not change found.
-func New(all Claims, found map[string]*Contents) *Catalog {
-	c := &Catalog{Claims: all, Listed: map[string]*Contents{}}
+// New returns the catalog of the timelines in found. It does not modify found.
+func New(meta Metadata, found map[string]*TimelineObjects) *Catalog {
+	c := &Catalog{Metadata: meta, Listed: map[string]*TimelineObjects{}}
 	for name, t := range found {
 		own := *t
 		c.Listed[name] = &own
 	}
-	c.Link()
+	c.LinkTimelines()
 	return c
 }
 
-// Link plans the way to each joint, and orders the timelines. It must follow every change of what is usable.
-func (c *Catalog) Link() {
+// LinkTimelines sorts c.Timelines, and gives each restored timeline the plan that leads through its parent to the point
+// where it branches off. Call it after every change to the set of usable objects.
+func (c *Catalog) LinkTimelines() {
 	c.Timelines = nil
 	for _, t := range c.Listed {
-		if t.Parent = nil; t.Furthest() != nil {
+		if t.ParentPlan = nil; t.NewestObject() != nil {
 			c.Timelines = append(c.Timelines, t)
 		}
 	}
-	slices.SortFunc(c.Timelines, func(a, b *Contents) int {
-		return cmp.Or(cmp.Compare(a.Furthest().At, b.Furthest().At), cmp.Compare(a.Name, b.Name))
+	slices.SortFunc(c.Timelines, func(a, b *TimelineObjects) int {
+		return cmp.Or(cmp.Compare(a.NewestObject().At, b.NewestObject().At), cmp.Compare(a.Name, b.Name))
 	})
-	linked := map[*Contents]bool{}
-	var link func(*Contents)
-	link = func(t *Contents) {
-		if parent := c.Listed[t.Origin.Timeline]; !linked[t] && parent != nil && t.Origin.Joins() {
+	linked := map[*TimelineObjects]bool{}
+	var link func(*TimelineObjects)
+	link = func(t *TimelineObjects) {
+		if parent := c.Listed[t.Origin.Timeline]; !linked[t] && parent != nil && t.Origin.HasBranchPoint() {
 			linked[t] = true
 			link(parent)
-			t.Parent = planOrigin(parent, t.Origin)
+			t.ParentPlan = planBranchPoint(parent, t.Origin)
 		}
 	}
 	for _, t := range c.Listed {
@@ -51,44 +52,46 @@ func (c *Catalog) Link() {
 	}
 }
 
-// TrustUnverified lets a restore use bases without a checksum where it has nothing else, because it verifies them anyway. Such
-// a base alone makes no branch beside others: its cluster has never counted on it.
-func (c *Catalog) TrustUnverified() {
+// AllowUnverifiedBases lets a restore use base backups without a checksum where it has nothing else, because the restore
+// verifies them anyway. If other timelines have data, such a backup alone does not make its timeline a branch, because its
+// cluster has never relied on it.
+func (c *Catalog) AllowUnverifiedBases() {
 	for _, t := range c.Listed {
-		if len(t.Checksums) == 0 && (len(c.Timelines) == 0 || len(t.Chunks) > 0 && t.Parent == nil) {
+		if len(t.Checksums) == 0 && (len(c.Timelines) == 0 || len(t.Chunks) > 0 && t.ParentPlan == nil) {
 			t.Checksums = map[string]*Object{}
 			for _, o := range t.Bases {
 				t.Checksums[o.Name] = o
 			}
 		}
 	}
-	c.Link()
+	c.LinkTimelines()
 }
 
-// Avoid keeps plans from using the objects with these names.
-func (c *Catalog) Avoid(names map[string]bool) {
+// ExcludeObjects keeps restore plans from using the objects with these names.
+func (c *Catalog) ExcludeObjects(names map[string]bool) {
 	for _, t := range c.Listed {
 		t.Unusable = names
 	}
-	c.Link()
+	c.LinkTimelines()
 }
 
-// Find returns nil unless the timeline has had data.
-func (c *Catalog) Find(name string) *Contents {
-	if t := c.Listed[name]; t != nil && t.Furthest() != nil {
+// Find returns the named timeline, or nil if it has never had a verified base backup or a chunk.
+func (c *Catalog) Find(name string) *TimelineObjects {
+	if t := c.Listed[name]; t != nil && t.NewestObject() != nil {
 		return t
 	}
 	return nil
 }
 
-// Ancestor is a timeline of which a branch contains the part up to limit. limit is zero for the branch itself.
+// Ancestor is a timeline whose history a descendant shares up to the point sharedUpTo, from which the next timeline was
+// restored. sharedUpTo is zero for the descendant itself.
 type Ancestor struct {
-	*Contents
-	limit archive.Point
+	*TimelineObjects
+	sharedUpTo archive.Point
 }
 
-// Lineage returns t and the timelines that it descends from, newest first.
-func (c *Catalog) Lineage(t *Contents) (out []Ancestor) {
+// WithAncestors returns t, the timeline that t was restored from, and so on.
+func (c *Catalog) WithAncestors(t *TimelineObjects) (out []Ancestor) {
 	for limit := (archive.Point{}); t != nil && len(out) < len(c.Timelines); {
 		out = append(out, Ancestor{t, limit})
 		t, limit = c.Find(t.Origin.Timeline), t.Origin.Point

@@ -8,82 +8,91 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file decides what follows from the plan for a cluster's newest point: whether the cluster may count on it, and whether
-// a base is due. Nothing else goes into that, so a new leader comes to the same result.
+// This file decides whether a cluster can rely on its archive, and whether a new base backup is due. Both follow only from
+// the plan that restores the cluster's newest data, so a new leader reaches the same result as the old one.
 
-// These are the reasons why a restore would not give a cluster's data.
+// These errors say why a restore might not return a cluster's current data. The cluster resolves them without an operator.
 var (
-	ErrUnchecked = errors.New("the archive has not been checked yet")
-	ErrNoBase    = errors.New("the archive has no base that this cluster's writes follow")
-	ErrBacklog   = errors.New("the archive does not have the writes since its base yet")
-	ErrNewLeader = errors.New("the new leader has not seen the writes of the previous one in the archive yet")
-	ErrDoubted   = errors.New("the newest base may have a wrong value, because members have differed since")
+	ErrUnchecked   = errors.New("the archive has not been checked yet")
+	ErrNoBase      = errors.New("the archive has no base that this cluster's writes follow")
+	ErrBacklog     = errors.New("the archive does not have the writes since its base yet")
+	ErrNewLeader   = errors.New("the new leader has not seen the writes of the previous one in the archive yet")
+	ErrSuspectBase = errors.New("the newest base may have a wrong value, because members have differed since")
 )
 
-// Exposure returns why a cluster cannot count on the plan for its newest point, or nil. p may be nil.
-func (p *Plan) Exposure() error {
+// CheckReliable returns an error unless a cluster can rely on p, the plan that restores its newest data. p is nil if there
+// is no such plan.
+func (p *Plan) CheckReliable() error {
 	switch {
 	case p == nil:
 		return ErrNoBase
-	case p.Doubted():
-		return ErrDoubted
+	case p.HasSuspectBase():
+		return ErrSuspectBase
 	}
 	return nil
 }
 
-// Doubted reports whether the plan begins with a base that a mark in its timeline has put in doubt.
-func (p *Plan) Doubted() bool { return p != nil && p.Root().Base.Index <= p.Timeline.Doubt }
+// HasSuspectBase reports whether the plan begins with a base backup that may contain a wrong value, according to a marker
+// in the plan's timeline.
+func (p *Plan) HasSuspectBase() bool {
+	return p != nil && p.FirstStage().Base.Index <= p.Timeline.SuspectUpTo
+}
 
-// ReplacedBy reports whether the plan's base was put in doubt before a newer one was taken.
-func (p *Plan) ReplacedBy(newer *Object) bool {
-	older := p.Root().Base
-	return slices.ContainsFunc(p.Legs(), func(leg *Plan) bool {
-		return slices.ContainsFunc(leg.Timeline.doubts, func(index uint64) bool { return older.Index <= index && index < newer.Index })
+// SuspectBefore reports whether the plan's base backup was already marked as suspect before the backup newer was taken.
+func (p *Plan) SuspectBefore(newer *Object) bool {
+	older := p.FirstStage().Base
+	return slices.ContainsFunc(p.Stages(), func(stage *Plan) bool {
+		return slices.ContainsFunc(stage.Timeline.suspectIndexes, func(index uint64) bool { return older.Index <= index && index < newer.Index })
 	})
 }
 
 const (
-	// longestBaseInterval is the longest time between two bases of a store that changes.
-	longestBaseInterval = 24 * time.Hour
-	// A leader takes a base if a restore would cross BaseJoints. If its cluster never lives long enough for that, the restore
-	// that has crossed MostJoints does.
-	BaseJoints, MostJoints = 3, 8
+	// maxBaseInterval is the longest time between two base backups of a store whose data changes.
+	maxBaseInterval = 24 * time.Hour
+	// These limit how many timelines a restore must replay. A leader takes a base backup once a restore would cross
+	// BranchPointsBeforeBase branch points. If clusters never run long enough for that, an automatic restore that has
+	// crossed MaxBranchPoints uploads a base backup itself.
+	BranchPointsBeforeBase, MaxBranchPoints = 3, 8
 )
 
-// BasePolicy contains the settings and the facts that decide whether a base is due.
+// BasePolicy contains the settings and the facts that decide whether a new base backup is due.
 type BasePolicy struct {
 	Key       KeyID
 	Format    kv.Format
 	Retention time.Duration
-	// A chunk costs a restore at least LeastCost bytes. No base is worth taking before a restore costs LeastReplay.
-	LeastCost, LeastReplay int64
-	Now                    time.Time
+	// The cost of replaying the log is measured in bytes. Each chunk counts as at least MinChunkCost, because it needs a
+	// request. A cost up to MinReplayCost never justifies a new base backup.
+	MinChunkCost, MinReplayCost int64
+	Now                         time.Time
 }
 
-// Due reports whether a cluster needs a base, given the plan for its newest point. p may be nil.
-func (b BasePolicy) Due(all Claims, p *Plan) bool {
-	if p.Exposure() != nil {
+// BaseDue reports whether a cluster needs a new base backup. p is the plan that restores its newest data, or nil if there
+// is none.
+func (b BasePolicy) BaseDue(meta Metadata, p *Plan) bool {
+	if p.CheckReliable() != nil {
 		return true
 	}
-	legs := p.Legs()
-	base, cost := legs[0].Base, int64(0)
-	if base.Key != b.Key || base.Format < b.Format || len(legs) > BaseJoints {
+	stages := p.Stages()
+	base, cost := stages[0].Base, int64(0)
+	if base.Key != b.Key || base.Format < b.Format || len(stages) > BranchPointsBeforeBase {
 		return true
 	}
-	for _, leg := range legs {
-		if leg.Parent != nil && !all.Continues(leg.Timeline.Name, leg.Parent.Timeline) { // a branch should outlast the other one
+	for _, stage := range stages {
+		if stage.Parent != nil && !meta.Continues(stage.Timeline.Name, stage.Parent.Timeline) {
+			// The parent timeline is a separate branch, and this one should not depend on its objects.
 			return true
 		}
-		for _, o := range leg.Chunks {
-			if cost += max(o.Size, b.LeastCost); o.Key != b.Key {
+		for _, o := range stage.Chunks {
+			if cost += max(o.Size, b.MinChunkCost); o.Key != b.Key {
 				return true
 			}
 		}
 	}
-	interval := longestBaseInterval
-	if b.Retention > 0 { // only what lies before a base can be deleted
+	interval := maxBaseInterval
+	if b.Retention > 0 {
+		// Retention can delete only the objects before a base backup.
 		interval = min(interval, b.Retention/2)
 	}
-	// Replaying a byte of log takes at least twice as long as loading a byte of a base.
-	return cost > max(b.LeastReplay, base.Size/2) || p.End().Revision > base.Revision && b.Now.Sub(base.Modified) > interval
+	// Replaying a byte of log takes at least twice as long as loading a byte of a base backup.
+	return cost > max(b.MinReplayCost, base.Size/2) || p.LastObject().Revision > base.Revision && b.Now.Sub(base.Modified) > interval
 }

@@ -16,40 +16,45 @@ import (
 )
 
 const (
+	// BasesDir and ChunksDir follow a timeline's name in the names of its base backups and its log chunks.
 	BasesDir, ChunksDir = "/base/", "/log/"
 	encryptedSuffix     = ".enc"
-	// ChecksumSuffix ends the name of the object that is written once a base has been read back.
+	// ChecksumSuffix ends the name of a base backup's checksum object, which is written once the backup has been read back
+	// and verified.
 	ChecksumSuffix = ".sha256"
-	// DoubtSuffix ends the name of a mark among the bases. The rest is the index up to which bases may be wrong.
-	DoubtSuffix = ".doubt"
+	// SuspectSuffix ends the name of a marker which says that base backups may contain a wrong value. The rest of the name
+	// is the highest log index that it applies to.
+	SuspectSuffix = ".doubt"
 )
 
-// Kind is the suffix of an object's name.
-type Kind string
+// ObjectKind tells base backups from log chunks. It is the suffix of the object's name.
+type ObjectKind string
 
 const (
-	Base  Kind = "base"  // a backup stream
-	Chunk Kind = "chunk" // consecutive log entries
-	// A timeline with a joint begins with an object of this kind, which stands for its origin and is never stored.
-	Inherited Kind = "inherited"
+	Base  ObjectKind = "base"  // a full backup of the state
+	Chunk ObjectKind = "chunk" // consecutive raft log entries
+	// VirtualBase is never stored. In a plan, it takes the place of a base backup where the state comes from replaying the
+	// parent timeline up to the branch point.
+	VirtualBase ObjectKind = "inherited"
 )
 
-// Object is a base or a chunk. Its name contains all fields above name, so that a listing is enough to
-// plan a restore.
+// Object describes a base backup or a log chunk in the archive. The object's name encodes all fields above Name, so a
+// bucket listing is enough to plan a restore.
 type Object struct {
 	Timeline string
-	Kind     Kind
+	Kind     ObjectKind
 	Key      KeyID
-	// First and Index are the oldest and the newest entry. They are equal for a base.
-	First, Index uint64
-	// Revision, format and chain describe the state after the newest entry, and seal identifies that entry.
-	Revision    kv.Revision
-	Format      kv.Format
-	Chain, Seal uint64
-	// At is the time of the newest entry. earliest and latest are the extremes of all entries, and back is
-	// the largest step backwards to any of them.
+	// FirstIndex and Index are the log indexes of the oldest and the newest entry. They are equal for a base backup.
+	FirstIndex, Index uint64
+	// Revision, Format and Chain describe the state after the newest entry. Chain is a prefix of the state's running hash
+	// of all applied changes. Fingerprint is the hash of the newest entry.
+	Revision           kv.Revision
+	Format             kv.Format
+	Chain, Fingerprint uint64
+	// At is the timestamp of the newest entry. Earliest and Latest are the lowest and the highest timestamp of all entries,
+	// and MaxClockStepBack is the largest decrease from one entry's timestamp to the next.
 	At, Earliest, Latest UnixNanos
-	Back                 time.Duration
+	MaxClockStepBack     time.Duration
 	Nonce                uint32 // differs between uploads, because encryption never gives the same bytes twice
 
 	Name     string
@@ -70,42 +75,43 @@ func KeyOf(c archive.Cipher) KeyID {
 	return KeyID(binary.BigEndian.Uint32(sum[:]) | 1)
 }
 
-// UnixNanos is the time at which a leader has appended an entry.
+// UnixNanos is the timestamp of a log entry: the time at which the leader appended it, in nanoseconds since 1970.
 type UnixNanos int64
 
-// TimeOf returns 0 for the first entry of a cluster, which has no time.
+// TimeOf returns the timestamp of a log entry. It is 0 for the first entry of a cluster, which has none.
 func TimeOf(l *raft.Log) UnixNanos { return Nanos(l.AppendedAt) }
 
-// Nanos limits t to the years 1970 to 2200, so that differences cannot overflow.
+// Nanos converts t, and clamps it to the years 1970 to 2200 so that differences cannot overflow.
 func Nanos(t time.Time) UnixNanos {
 	return UnixNanos(min(max(t.Sub(time.Unix(0, 0)), 0), 230*365*24*time.Hour))
 }
 
 func (n UnixNanos) Time() time.Time { return time.Unix(0, int64(n)).UTC() }
 
-// SealOf identifies an entry. Logs of different clusters may have the same index and term, but they do not
-// have the same data in the same nanosecond.
-func SealOf(l *raft.Log) uint64 {
+// Fingerprint returns a hash that identifies a log entry across clusters. The logs of different clusters may have entries
+// with the same index and term, but not with the same data in the same nanosecond.
+func Fingerprint(l *raft.Log) uint64 {
 	h := sha256.New()
 	fmt.Fprintln(h, l.Index, l.Term, int64(TimeOf(l)))
 	h.Write(l.Data)
 	return binary.BigEndian.Uint64(h.Sum(nil))
 }
 
-func ChainOf(sum []byte) uint64 { return binary.BigEndian.Uint64(sum) }
+// ChainPrefix returns the first 8 bytes of a state's running hash, which is the part that object names record.
+func ChainPrefix(sum []byte) uint64 { return binary.BigEndian.Uint64(sum) }
 
 // NewObject returns an object that ends with the entry last, after which the state was st.
-func NewObject(timeline string, k Kind, key KeyID, st store.State, last *raft.Log) *Object {
+func NewObject(timeline string, k ObjectKind, key KeyID, st store.State, last *raft.Log) *Object {
 	var nonce [4]byte
 	rand.Read(nonce[:])
 	at := TimeOf(last)
-	return &Object{Timeline: timeline, Kind: k, Key: key, First: st.Index, Index: st.Index, Revision: st.Revision, Format: st.Format(),
-		Chain: ChainOf(st.Chain[:]), Seal: SealOf(last), At: at, Earliest: at, Latest: at, Nonce: binary.BigEndian.Uint32(nonce[:])}
+	return &Object{Timeline: timeline, Kind: k, Key: key, FirstIndex: st.Index, Index: st.Index, Revision: st.Revision, Format: st.Format(),
+		Chain: ChainPrefix(st.Chain[:]), Fingerprint: Fingerprint(last), At: at, Earliest: at, Latest: at, Nonce: binary.BigEndian.Uint32(nonce[:])}
 }
 
-// Ends reports whether st is the state at the end of o.
-func (o *Object) Ends(st store.State) bool {
-	return st.Index == o.Index && st.Revision == o.Revision && ChainOf(st.Chain[:]) == o.Chain
+// MatchesState reports whether st has the index, the revision and the running hash that the name of o records for its end.
+func (o *Object) MatchesState(st store.State) bool {
+	return st.Index == o.Index && st.Revision == o.Revision && ChainPrefix(st.Chain[:]) == o.Chain
 }
 
 func (o *Object) Point() archive.Point {
@@ -115,41 +121,42 @@ func (o *Object) Point() archive.Point {
 	return archive.Point{Revision: o.Revision, Time: o.At.Time()}
 }
 
-// ChunksFrom returns a name that sorts just before those of the chunks that end at index. Each directory
-// gets the chunks of 10,000 entries.
-func ChunksFrom(timeline string, index uint64) string {
+// ChunkNamePrefix returns a name that sorts just before those of the chunks that end at index. Each directory gets the
+// chunks of 10,000 entries.
+func ChunkNamePrefix(timeline string, index uint64) string {
 	return fmt.Sprintf("%s%s%016d/%020d", timeline, ChunksDir, index/10_000, index)
 }
 
-func DoubtName(timeline string, index uint64) string {
-	return fmt.Sprintf("%s%s%020d%s", timeline, BasesDir, index, DoubtSuffix)
+// SuspectMarkerName returns the name of the marker which says that the base backups up to index may contain a wrong value.
+func SuspectMarkerName(timeline string, index uint64) string {
+	return fmt.Sprintf("%s%s%020d%s", timeline, BasesDir, index, SuspectSuffix)
 }
 
 func (o *Object) MakeName() string {
-	name := ChunksFrom(o.Timeline, o.Index)
+	name := ChunkNamePrefix(o.Timeline, o.Index)
 	if o.Kind == Base {
 		name = fmt.Sprintf("%s%s%020d", o.Timeline, BasesDir, o.Index)
 	}
-	name += fmt.Sprintf("_%d_%d_%d_%d_%d_%d_%d_%016x_%016x_%08x_%08x.%s", o.First, o.Revision, o.Format,
-		o.At, o.At-o.Earliest, o.Latest-o.At, o.Back, o.Chain, o.Seal, o.Key, o.Nonce, o.Kind)
+	name += fmt.Sprintf("_%d_%d_%d_%d_%d_%d_%d_%016x_%016x_%08x_%08x.%s", o.FirstIndex, o.Revision, o.Format,
+		o.At, o.At-o.Earliest, o.Latest-o.At, o.MaxClockStepBack, o.Chain, o.Fingerprint, o.Key, o.Nonce, o.Kind)
 	if o.Key != NoKey {
 		name += encryptedSuffix
 	}
 	return name
 }
 
-var separators = strings.NewReplacer("_", " ", ".", " ")
+var nameSeparators = strings.NewReplacer("_", " ", ".", " ")
 
-// ParseObject returns nil if the name is not that of a base or a chunk.
+// ParseObject decodes the name of a listed object. It returns nil if the name is not that of a base backup or a chunk.
 func ParseObject(listed archive.Object) *Object {
 	o := &Object{Name: listed.Name, Size: listed.Size, Modified: listed.Modified}
 	o.Timeline, _, _ = strings.Cut(o.Name, "/")
 	fields := strings.TrimSuffix(o.Name[strings.LastIndex(o.Name, "/")+1:], encryptedSuffix)
 	var before, after UnixNanos
-	_, err := fmt.Sscanf(separators.Replace(fields), "%d %d %d %d %d %d %d %d %x %x %x %x %s",
-		&o.Index, &o.First, &o.Revision, &o.Format, &o.At, &before, &after, &o.Back, &o.Chain, &o.Seal, &o.Key, &o.Nonce, &o.Kind)
+	_, err := fmt.Sscanf(nameSeparators.Replace(fields), "%d %d %d %d %d %d %d %d %x %x %x %x %s",
+		&o.Index, &o.FirstIndex, &o.Revision, &o.Format, &o.At, &before, &after, &o.MaxClockStepBack, &o.Chain, &o.Fingerprint, &o.Key, &o.Nonce, &o.Kind)
 	o.Earliest, o.Latest = o.At-before, o.At+after
-	if err != nil || o.Kind != Base && o.Kind != Chunk || o.First == 0 || o.First > o.Index || o.MakeName() != o.Name {
+	if err != nil || o.Kind != Base && o.Kind != Chunk || o.FirstIndex == 0 || o.FirstIndex > o.Index || o.MakeName() != o.Name {
 		return nil
 	}
 	return o

@@ -14,62 +14,62 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// AnyIndex puts no limit on the base that a plan begins with.
+// AnyIndex is passed as the highest allowed log index of a base backup if any backup will do.
 const AnyIndex = math.MaxUint64
 
-// Plan is the way to a point. The replay ends with the entry at index, or as soon as the state has
-// reached revision, unless that is 0.
+// Plan says how to restore one point of a timeline: load Base, and replay Chunks. The replay ends with the entry at Index.
+// If Revision is not 0, it ends as soon as the state has reached that revision.
 type Plan struct {
-	Timeline *Contents
+	Timeline *TimelineObjects
 	Base     *Object
-	Parent   *Plan // the way to base, if that is the joint
+	Parent   *Plan // if Base is a VirtualBase, the plan that builds its state from the parent timeline
 	Chunks   []*Object
 	Index    uint64
 	Revision kv.Revision
 }
 
-// Legs returns the parts of a plan, one for each timeline, oldest first.
-func (p *Plan) Legs() (legs []*Plan) {
+// Stages splits a plan into one part for each timeline that it reads, oldest first.
+func (p *Plan) Stages() (stages []*Plan) {
 	for ; p != nil; p = p.Parent {
-		legs = append(legs, p)
+		stages = append(stages, p)
 	}
-	slices.Reverse(legs)
-	return legs
+	slices.Reverse(stages)
+	return stages
 }
 
-// Root returns the leg that begins with a base.
-func (p *Plan) Root() *Plan { return p.Legs()[0] }
+// FirstStage returns the part of the plan in the oldest timeline, which begins with a real base backup.
+func (p *Plan) FirstStage() *Plan { return p.Stages()[0] }
 
-// End returns the object in which the plan ends.
-func (p *Plan) End() *Object { return cmp.Or(Last(p.Chunks), p.Base) }
+// LastObject returns the plan's last chunk, or its base backup if it has no chunks.
+func (p *Plan) LastObject() *Object { return cmp.Or(Last(p.Chunks), p.Base) }
 
-// Extend adds a chunk that continues a plan for the newest point, unless the plan has its entries already.
+// Extend appends a newly uploaded chunk to a plan for the newest data, unless the plan already covers its entries.
 func (p *Plan) Extend(o *Object) {
 	if o.Index > p.Index {
 		p.Chunks, p.Index = append(p.Chunks, o), o.Index
 	}
 }
 
-// Objects returns all that a restore reads, in that order.
+// Objects returns the base backup and the chunks that a restore reads, in that order.
 func (p *Plan) Objects() []*Object {
-	objects := []*Object{p.Root().Base}
-	for _, leg := range p.Legs() {
-		objects = append(objects, leg.Chunks...)
+	objects := []*Object{p.FirstStage().Base}
+	for _, stage := range p.Stages() {
+		objects = append(objects, stage.Chunks...)
 	}
 	return objects
 }
 
-// upTo plans to replay as little as possible, until done accepts an object's end. usable must accept the
-// first base.
-func (s *Stretch) upTo(t *Contents, usable, done func(*Object) bool) *Plan {
+// planUntil returns the plan with the shortest replay. It begins with the newest base backup that usable accepts, and ends
+// with the first object that done accepts. usable must accept the range's first base backup.
+func (s *RestorableRange) planUntil(t *TimelineObjects, usable, done func(*Object) bool) *Plan {
 	p := &Plan{Timeline: t}
 	for _, b := range s.bases {
 		if usable(b) {
 			p.Base, p.Index = b, b.Index
 		}
 	}
-	if p.Base.Kind == Inherited {
-		p.Parent = t.Parent
+	if p.Base.Kind == VirtualBase {
+		p.Parent = t.ParentPlan
 	}
 	for _, o := range s.chunks {
 		if p.Index == p.Base.Index && done(p.Base) {
@@ -84,26 +84,27 @@ func (s *Stretch) upTo(t *Contents, usable, done func(*Object) bool) *Plan {
 	return p
 }
 
-func (s *Stretch) toIndex(t *Contents, index, latestBase uint64) *Plan {
-	p := s.upTo(t, func(b *Object) bool { return b.Index <= latestBase }, func(o *Object) bool { return o.Index >= index })
+func (s *RestorableRange) planToIndex(t *TimelineObjects, index, latestBase uint64) *Plan {
+	p := s.planUntil(t, func(b *Object) bool { return b.Index <= latestBase }, func(o *Object) bool { return o.Index >= index })
 	p.Index = index
 	return p
 }
 
-// PlanNewest returns nil if the end of the timeline cannot be reached.
-func PlanNewest(t *Contents) *Plan {
-	if s := Last(t.Stretches()); s != nil && (t.Furthest() == nil || s.End().Index >= t.Furthest().Index) {
-		return s.toIndex(t, s.End().Index, AnyIndex)
+// PlanNewest returns the plan that restores the newest data of a timeline, or nil if a missing object makes that
+// impossible.
+func PlanNewest(t *TimelineObjects) *Plan {
+	if s := Last(t.RestorableRanges()); s != nil && (t.NewestObject() == nil || s.End().Index >= t.NewestObject().Index) {
+		return s.planToIndex(t, s.End().Index, AnyIndex)
 	}
 	return nil
 }
 
-// planOrigin returns the way to the joint of a timeline that comes from t, or nil.
-func planOrigin(t *Contents, o Origin) *Plan {
-	for _, s := range t.Stretches() {
-		if s.bases[0].Index <= o.Joint.LatestBase() && o.Joint.Index <= s.End().Index {
-			p := s.toIndex(t, o.Joint.Index, o.Joint.LatestBase())
-			if o.Joint.Cut {
+// planBranchPoint returns the plan that restores t up to the point at which a child with the origin o branches off, or nil.
+func planBranchPoint(t *TimelineObjects, o Origin) *Plan {
+	for _, s := range t.RestorableRanges() {
+		if s.bases[0].Index <= o.BranchPoint.MaxBaseIndex() && o.BranchPoint.Index <= s.End().Index {
+			p := s.planToIndex(t, o.BranchPoint.Index, o.BranchPoint.MaxBaseIndex())
+			if o.BranchPoint.PartlyApplied {
 				p.Revision = o.Revision
 			}
 			return p
@@ -112,10 +113,10 @@ func planOrigin(t *Contents, o Origin) *Plan {
 	return nil
 }
 
-func planRevision(t *Contents, rev kv.Revision) *Plan {
-	for _, s := range t.Stretches() {
+func planRevision(t *TimelineObjects, rev kv.Revision) *Plan {
+	for _, s := range t.RestorableRanges() {
 		if s.Span().From.Revision <= rev && rev <= s.End().Revision {
-			p := s.upTo(t, func(b *Object) bool { return b.Revision <= rev }, func(o *Object) bool { return o.Revision >= rev })
+			p := s.planUntil(t, func(b *Object) bool { return b.Revision <= rev }, func(o *Object) bool { return o.Revision >= rev })
 			p.Revision = rev
 			return p
 		}
@@ -126,18 +127,18 @@ func planRevision(t *Contents, rev kv.Revision) *Plan {
 // EntryReader calls fn with each entry of a chunk.
 type EntryReader func(o *Object, fn func(*raft.Log)) error
 
-// PlanTime plans to restore the entry whose time is closest to at, but not later. Unlike the first or the last
-// entry with a suitable time, that is also the right one if some leader's clock was far off.
-func PlanTime(t *Contents, at UnixNanos, entries EntryReader) (*Plan, error) {
+// PlanTime plans to restore up to the entry whose timestamp is closest to at, but not later. Unlike the first or the last
+// entry with a suitable timestamp, that entry is also the right one if some leader's clock was far off.
+func PlanTime(t *TimelineObjects, at UnixNanos, entries EntryReader) (*Plan, error) {
 	var best struct {
-		in    *Stretch
+		in    *RestorableRange
 		index uint64
 		at    UnixNanos
 	}
-	for _, s := range t.Stretches() {
+	for _, s := range t.RestorableRanges() {
 		first := s.bases[0].Index
-		if s.bases[0].Kind == Inherited {
-			first += 2 // the founding has no time of its own
+		if s.bases[0].Kind == VirtualBase {
+			first += 2 // skip the branch point, and the bootstrap entry after it, which has no timestamp of its own
 		}
 		consider := func(index uint64, time UnixNanos) {
 			if time <= at && index >= first && (time > best.at || time == best.at && index > best.index) {
@@ -156,30 +157,32 @@ func PlanTime(t *Contents, at UnixNanos, entries EntryReader) (*Plan, error) {
 			}
 		}
 	}
-	if best.in == nil || best.index == best.in.End().Index && best.at < at { // nothing is known about the time after the end
+	if best.in == nil || best.index == best.in.End().Index && best.at < at { // nothing is known about the time after the range's end
 		return nil, nil
 	}
-	return best.in.toIndex(t, best.index, best.index), nil
+	return best.in.planToIndex(t, best.index, best.index), nil
 }
 
+// WantsNewest reports whether src asks for the newest data, and not for a revision or a time.
 func WantsNewest(src archive.Source) bool { return src.Revision == 0 && src.Time.IsZero() }
 
-// PlanFor returns nil if no timeline of the lineage has the point.
-func PlanFor(lineage []Ancestor, src archive.Source, entries EntryReader) (p *Plan, err error) {
-	for i, t := range lineage {
+// PlanFor returns the plan for the revision or time that src asks for. ancestors is the result of Catalog.WithAncestors.
+// The plan is nil if none of those timelines has that point.
+func PlanFor(ancestors []Ancestor, src archive.Source, entries EntryReader) (p *Plan, err error) {
+	for i, t := range ancestors {
 		switch {
 		case src.Revision != 0:
-			if i == 0 || src.Revision <= t.limit.Revision {
-				p = planRevision(t.Contents, src.Revision)
+			if i == 0 || src.Revision <= t.sharedUpTo.Revision {
+				p = planRevision(t.TimelineObjects, src.Revision)
 			}
 		case !src.Time.IsZero():
-			if i == 0 || !src.Time.After(t.limit.Time) {
-				p, err = PlanTime(t.Contents, Nanos(src.Time), entries)
-			} else if child := lineage[i-1]; t.revision() <= t.limit.Revision && child.beginsAfter(src.Time) {
-				p = child.Parent // nothing has changed between the two
+			if i == 0 || !src.Time.After(t.sharedUpTo.Time) {
+				p, err = PlanTime(t.TimelineObjects, Nanos(src.Time), entries)
+			} else if child := ancestors[i-1]; t.newestRevision() <= t.sharedUpTo.Revision && child.beginsAfter(src.Time) {
+				p = child.ParentPlan // no data changed between the parent's end and the child's first entry
 			}
 		default:
-			return PlanNewest(t.Contents), nil
+			return PlanNewest(t.TimelineObjects), nil
 		}
 		if p != nil || err != nil {
 			break
@@ -188,19 +191,21 @@ func PlanFor(lineage []Ancestor, src archive.Source, entries EntryReader) (p *Pl
 	return p, err
 }
 
-// beginsAfter reports whether the first entry after the joint is known, and is later than at.
-func (c *Contents) beginsAfter(at time.Time) bool {
-	s := c.Stretches()
-	return len(s) > 0 && s[0].bases[0].Kind == Inherited && at.Before(s[0].Span().From.Time)
+// beginsAfter reports whether the timestamp of the timeline's first entry after its branch point is known, and is later
+// than at.
+func (c *TimelineObjects) beginsAfter(at time.Time) bool {
+	s := c.RestorableRanges()
+	return len(s) > 0 && s[0].bases[0].Kind == VirtualBase && at.Before(s[0].Span().From.Time)
 }
 
-// spansOf returns what a lineage can restore, oldest first.
-func spansOf(lineage []Ancestor) (spans []archive.Span) {
-	for i, t := range slices.Backward(lineage) {
-		for _, s := range t.Stretches() {
+// restorableSpans returns the spans of revisions and times that can be restored from a timeline and its ancestors, oldest
+// first.
+func restorableSpans(ancestors []Ancestor) (spans []archive.Span) {
+	for i, t := range slices.Backward(ancestors) {
+		for _, s := range t.RestorableRanges() {
 			span := s.Span()
-			if i > 0 && span.To.Revision > t.limit.Revision {
-				span.To = t.limit
+			if i > 0 && span.To.Revision > t.sharedUpTo.Revision {
+				span.To = t.sharedUpTo
 			}
 			if span.From.Revision <= span.To.Revision {
 				spans = append(spans, span)
@@ -210,21 +215,22 @@ func spansOf(lineage []Ancestor) (spans []archive.Span) {
 	return spans
 }
 
-// NoPoint explains why PlanFor has found nothing. damage is the first object that was found to be unusable, or nil.
-func NoPoint(lineage []Ancestor, src archive.Source, damage error) error {
+// ExplainNoPlan returns the error that tells the user why PlanFor has found no plan. damage is the error of the first
+// object that turned out to be unusable, or nil.
+func ExplainNoPlan(ancestors []Ancestor, src archive.Source, damage error) error {
 	before := func(p archive.Point) bool {
 		return WantsNewest(src) || p.Revision < src.Revision || p.Time.Before(src.Time)
 	}
-	spans, tip := spansOf(lineage), lineage[0]
+	spans, tip := restorableSpans(ancestors), ancestors[0]
 	next := slices.IndexFunc(spans, func(s archive.Span) bool { return !before(s.From) })
 	var why error
-	switch missing := tip.Missing(tip.Stretches()); {
+	switch missing := tip.DescribeMissing(tip.RestorableRanges()); {
 	case damage != nil:
 		why = damage
 	case next == 0:
 		why = fmt.Errorf("it begins with %v", spans[0].From)
 	case next > 0:
-		why = fmt.Errorf("it has a gap until %v%s", spans[next].From, gapAfter(lineage, spans[next-1].To))
+		why = fmt.Errorf("it has a gap until %v%s", spans[next].From, explainGap(ancestors, spans[next-1].To))
 	case missing != "":
 		why = errors.New(missing)
 	default:
@@ -240,13 +246,13 @@ func NoPoint(lineage []Ancestor, src archive.Source, damage error) error {
 	return fmt.Errorf("%w: %w; %sthe newest point that can be restored is %v", archive.ErrNoPoint, why, earlier, spans[len(spans)-1].To)
 }
 
-// gapAfter explains the gap that begins at p.
-func gapAfter(lineage []Ancestor, p archive.Point) string {
-	for i, t := range lineage {
-		if i > 0 && p.Revision == t.limit.Revision {
+// explainGap returns a clause for an error message that says why the points just after p cannot be restored.
+func explainGap(ancestors []Ancestor, p archive.Point) string {
+	for i, t := range ancestors {
+		if i > 0 && p.Revision == t.sharedUpTo.Revision {
 			return ", where the cluster that was restored begins"
 		}
-		for _, s := range t.Stretches() {
+		for _, s := range t.RestorableRanges() {
 			if s.End().Point() == p {
 				return ", because the object after " + s.End().Name + " is missing or was never written"
 			}

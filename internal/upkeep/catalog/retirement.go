@@ -8,23 +8,24 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file decides which timelines are given up together. The parent of a retired timeline is a branch again, which is right
-// for the production that a drill has continued, and wrong for a cluster's earlier lives.
+// This file decides which further timelines are retired together with those that an operator names. Retiring a timeline
+// makes its parent a branch again. That is right if the retired timeline is a test restore of production. It is wrong if
+// the parent is the same cluster before an automatic restore, so such parents are retired too.
 
-// continuedBy returns the parent of a timeline if that continues it, or "".
-func (c *Catalog) continuedBy(child string) string {
-	name := c.Claims.OriginOf(child).Timeline
-	if parent := c.Find(name); parent != nil && c.Claims.Continues(child, parent) || c.Listed[name] == nil && c.Claims.Settled[name] {
+// continuedParent returns the parent of the timeline child if child has replaced it with all of its changes, or "".
+func (c *Catalog) continuedParent(child string) string {
+	name := c.Metadata.OriginOf(child).Timeline
+	if parent := c.Find(name); parent != nil && c.Metadata.Continues(child, parent) || c.Listed[name] == nil && c.Metadata.Historical[name] {
 		return name
 	}
 	return ""
 }
 
-// predecessors returns the timelines that one continues, directly or not, newest first. With selfOnly, it follows only
-// restores by which a cluster has come back by itself.
+// predecessors returns the unbroken chain of ancestors that a timeline continues, newest first. With selfOnly, the chain
+// ends at the first restore that was not automatic.
 func (c *Catalog) predecessors(name string, selfOnly bool) (names []string) {
-	for _, o := range c.Claims.Ancestry(name) {
-		if name = c.continuedBy(name); name == "" || selfOnly && !o.Self {
+	for _, o := range c.Metadata.Ancestry(name) {
+		if name = c.continuedParent(name); name == "" || selfOnly && !o.AutoRestored {
 			break
 		}
 		names = append(names, name)
@@ -32,10 +33,11 @@ func (c *Catalog) predecessors(name string, selfOnly bool) (names []string) {
 	return names
 }
 
-// continuedAncestors is like predecessors, but goes on beyond a restore to an earlier point, as Continued does.
+// continuedAncestors returns all ancestors that their child continues. Unlike predecessors, and like ContinuedTimelines, it
+// does not stop at an ancestor that was restored to an earlier point than its end.
 func (c *Catalog) continuedAncestors(name string) (names []string) {
-	for _, o := range c.Claims.Ancestry(name) {
-		if c.continuedBy(name) != "" {
+	for _, o := range c.Metadata.Ancestry(name) {
+		if c.continuedParent(name) != "" {
 			names = append(names, o.Timeline)
 		}
 		name = o.Timeline
@@ -43,20 +45,24 @@ func (c *Catalog) continuedAncestors(name string) (names []string) {
 	return names
 }
 
-// Retirement is what follows if some timelines are retired.
+// Retirement lists the further timelines that are affected when an operator retires some.
 type Retirement struct {
-	Earlier []string // the earlier lives of their clusters, which are retired with them; children come before their parents
-	// Undecided are the timelines that become further branches, and their predecessors. Only the user knows whose they are.
+	// Earlier are the timelines that the same clusters wrote before they restored themselves automatically. They are
+	// retired too. Children come before their parents.
+	Earlier []string
+	// Undecided are the ancestors that become additional branches, and their predecessors. They are not retired, because
+	// only the operator knows which cluster they belong to.
 	Undecided []string
 }
 
-// Retire fails if a name is unknown, or if nothing would be left to restore.
+// Retire computes the effect of retiring the named timelines. It fails if a name is unknown, or if nothing would be left to
+// restore.
 func (c *Catalog) Retire(names []string) (r Retirement, err error) {
 	after := *c
-	after.Claims.Retired = maps.Clone(c.Claims.Retired)
-	retired := after.Claims.Retired
+	after.Metadata.Retired = maps.Clone(c.Metadata.Retired)
+	retired := after.Metadata.Retired
 	for _, name := range names {
-		if err := c.Knows(name); err != nil {
+		if err := c.CheckTimelineExists(name); err != nil {
 			return r, err
 		}
 		retired[name] = true
@@ -64,14 +70,14 @@ func (c *Catalog) Retire(names []string) (r Retirement, err error) {
 	if len(c.Timelines) > 0 && len(after.Branches()) == 0 {
 		return r, fmt.Errorf("%w: no branch would be left to restore; if another cluster has just begun one, wait for its first base", kv.ErrInvalidArgument)
 	}
-	remaining := slices.DeleteFunc(c.Branches(), func(t *Contents) bool { return retired[t.Name] })
-	if len(remaining) == 0 { // the user goes back to a parent
+	remaining := slices.DeleteFunc(c.Branches(), func(t *TimelineObjects) bool { return retired[t.Name] })
+	if len(remaining) == 0 { // the operator wants a parent timeline to be the branch again
 		return r, nil
 	}
-	// A cluster that has stored nothing yet needs its predecessors too.
+	// Keep the predecessors of the remaining branches, and of restored clusters that have uploaded nothing yet.
 	var kept []string
-	for _, name := range c.Claims.ClaimedWith(func(name string) bool {
-		return !retired[name] && (c.Find(name) == nil && c.Claims.founded(name) || slices.Contains(remaining, c.Find(name)))
+	for _, name := range c.Metadata.TimelinesWhere(func(name string) bool {
+		return !retired[name] && (c.Find(name) == nil && c.Metadata.hasHadLeader(name) || slices.Contains(remaining, c.Find(name)))
 	}) {
 		kept = append(kept, c.predecessors(name, false)...)
 	}
@@ -94,12 +100,12 @@ func (c *Catalog) Retire(names []string) (r Retirement, err error) {
 	return r, nil
 }
 
-// withPredecessors adds the timelines that would become branches one after the other if these were retired, except for those
-// that stay.
+// withPredecessors extends names by the ancestors that would become branches, one after another, if the named timelines
+// were retired. It leaves out the timelines in stays.
 func (c *Catalog) withPredecessors(names []string, stays []string) []string {
 	for _, name := range names {
 		for _, earlier := range c.continuedAncestors(name) {
-			if !slices.Contains(stays, earlier) && !c.Claims.Retired[earlier] && !slices.Contains(names, earlier) {
+			if !slices.Contains(stays, earlier) && !c.Metadata.Retired[earlier] && !slices.Contains(names, earlier) {
 				names = append(names, earlier)
 			}
 		}
@@ -107,14 +113,15 @@ func (c *Catalog) withPredecessors(names []string, stays []string) []string {
 	return names
 }
 
-// Reinstate returns the earlier lives that count again together with these timelines. None becomes a branch.
+// Reinstate returns the retired predecessors whose retirement is undone together with that of the named timelines. These
+// are the timelines that the same clusters wrote before an automatic restore. None of them becomes a branch.
 func (c *Catalog) Reinstate(names []string) (earlier []string, err error) {
 	for _, name := range names {
-		if err := c.Knows(name); err != nil {
+		if err := c.CheckTimelineExists(name); err != nil {
 			return nil, err
 		}
 		for _, p := range c.predecessors(name, true) {
-			if c.Find(name) != nil && c.Claims.Retired[p] && !slices.Contains(names, p) && !slices.Contains(earlier, p) {
+			if c.Find(name) != nil && c.Metadata.Retired[p] && !slices.Contains(names, p) && !slices.Contains(earlier, p) {
 				earlier = append(earlier, p)
 			}
 		}
@@ -122,16 +129,17 @@ func (c *Catalog) Reinstate(names []string) (earlier []string, err error) {
 	return earlier, nil
 }
 
-// stranded returns the ancestors that would become branches if a timeline were deleted, oldest first. known is false if one
-// has not been listed.
-func (c *Catalog) stranded(name string) (names []string, known bool) {
-	for _, o := range c.Claims.Ancestry(name) {
+// orphanedAncestors returns the ancestors that would become branches again if a timeline were deleted, oldest first. known
+// is false if the objects of an ancestor have not been listed.
+func (c *Catalog) orphanedAncestors(name string) (names []string, known bool) {
+	for _, o := range c.Metadata.Ancestry(name) {
 		switch parent := c.Find(o.Timeline); {
-		case c.Claims.Retired[o.Timeline]:
-		case c.Listed[o.Timeline] == nil && c.Claims.Claimed(o.Timeline):
+		case c.Metadata.Retired[o.Timeline]:
+		case c.Listed[o.Timeline] == nil && c.Metadata.HasRecord(o.Timeline):
 			return nil, false
 		case parent == nil:
-		case !c.Claims.Continues(name, parent): // it does not depend on the timeline, and keeps its own ancestors continued
+		case !c.Metadata.Continues(name, parent):
+			// The parent is not continued by this child, so deleting the child changes nothing for it or for its ancestors.
 			return names, true
 		default:
 			names = slices.Insert(names, 0, parent.Name)

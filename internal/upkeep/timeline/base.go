@@ -19,27 +19,29 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// standInAfter is how long a member without a leader waits before it takes a base, because an election is usually quicker.
-const standInAfter = 10 * time.Second
+// leaderlessBaseDelay is how long a member without a leader waits before it takes a base backup itself, because an election
+// is usually quicker.
+const leaderlessBaseDelay = 10 * time.Second
 
-// standInForBase starts a base if that is the only way to archive what the member has applied.
-func (w *writer) standInForBase(ctx context.Context) error {
-	index, own := w.cfg.State.State().Index, w.lineageOf(w.claim.Timeline)
+// startLeaderlessBase starts a base backup on a member that is not the leader, if chunks alone cannot archive what the
+// member has applied.
+func (w *writer) startLeaderlessBase(ctx context.Context) error {
+	index, own := w.cfg.State.State().Index, w.listedTimeline(w.record.Timeline)
 	switch {
-	case w.plan != nil && (!w.plan.Doubted() || index <= w.plan.Timeline.Doubt || w.basing != nil):
-	case w.basing != nil:
-		_, p, err := w.review(ctx, w.claim)
-		if err == nil && p != nil && p.Index >= index { // another member has been quicker
+	case w.plan != nil && (!w.plan.HasSuspectBase() || index <= w.plan.Timeline.SuspectUpTo || w.baseResult != nil):
+	case w.baseResult != nil:
+		_, p, err := w.planOwnRestore(ctx, w.record)
+		if err == nil && p != nil && p.Index >= index { // another member has archived this state first
 			w.reset()
 		}
 		return err
 	case w.cfg.Failing.Pause(string(baseTask)) > 0:
-	case !w.alone.Load() && time.Since(w.began) < standInAfter || w.plan == nil && own.Furthest() != nil && own.Furthest().Index >= index:
+	case !w.flushesAlone.Load() && time.Since(w.began) < leaderlessBaseDelay || w.plan == nil && own.NewestObject() != nil && own.NewestObject().Index >= index:
 		if w.plan == nil {
-			w.claim = nil // another member may have added one
+			w.record = nil // read the archive again, because another member may have added a base backup
 		}
 	default:
-		if err := w.mayAdd(ctx); err != nil {
+		if err := w.checkNotSuperseded(ctx); err != nil {
 			return err
 		}
 		w.startBase(ctx)
@@ -47,22 +49,24 @@ func (w *writer) standInForBase(ctx context.Context) error {
 	return nil
 }
 
+// startBase uploads a base backup in the background. The result arrives on w.baseResult.
 func (w *writer) startBase(ctx context.Context) {
-	if w.head == nil { // the chunks will begin where the base ends
+	if w.head == nil {
+		// The next chunk will begin where the backup ends, so keep the log from there on.
 		size, _ := w.cfg.State.Size()
-		w.hold.allow(size)
-		w.hold.from(w.stops.newest().state.Index)
+		w.retainer.setExtraBytes(size)
+		w.retainer.retainFrom(w.boundaries.newest().state.Index)
 	}
-	done, own := make(chan *catalog.Object, 1), w.claim
+	done, own := make(chan *catalog.Object, 1), w.record
 	ctx, cancel := context.WithCancel(ctx)
-	w.basing, w.cancelBase = done, cancel
+	w.baseResult, w.cancelBase = done, cancel
 	w.stepHead.Store(w.head)
 	w.jobs.Go(func() {
 		var added *catalog.Object
-		defer func() { // a log that has failed ends the goroutine
+		defer func() { // deferred, because a failure of the raft log ends the goroutine early
 			cancel()
 			if done <- added; added != nil {
-				w.poke()
+				w.wakeUp()
 			}
 		}()
 		if o, err := w.uploadBase(ctx, own, w.awaitChunks); w.report(ctx, baseTask, err) {
@@ -72,16 +76,17 @@ func (w *writer) startBase(ctx context.Context) {
 	})
 }
 
-// awaitChunks waits until the chunks have reached a base, or cannot go on. Whoever reads the archive continues it
-// from the newest base that has a checksum, so a base that overtook the chunks would leave a gap.
+// awaitChunks waits until the uploaded chunks have reached the log index of the base backup o, or until no more chunks can
+// be uploaded. A new leader continues from the newest base backup that has a checksum, so a backup that got its checksum
+// ahead of the chunks would leave a gap.
 func (w *writer) awaitChunks(ctx context.Context, o *catalog.Object) error {
-	w.awaited.Store(o.Index)
+	w.pendingBaseIndex.Store(o.Index)
 	for poked := false; ; poked = true {
 		if head := w.stepHead.Load(); head == nil || head.Index >= o.Index {
 			return nil
 		}
 		if !poked {
-			w.poke()
+			w.wakeUp()
 		}
 		select {
 		case <-w.stepped:
@@ -91,9 +96,9 @@ func (w *writer) awaitChunks(ctx context.Context, o *catalog.Object) error {
 	}
 }
 
-// uploadBase uploads a backup, reads it back, and stores its checksum once ready has returned. The backup verifies
+// uploadBase uploads a base backup, reads it back, and stores its checksum once ready has returned. The backup verifies
 // each of the state's files before it writes it.
-func (u *Uploader) uploadBase(ctx context.Context, own *catalog.Claim, ready func(context.Context, *catalog.Object) error) (o *catalog.Object, err error) {
+func (u *Uploader) uploadBase(ctx context.Context, own *catalog.OwnerRecord, ready func(context.Context, *catalog.Object) error) (o *catalog.Object, err error) {
 	var sum []byte
 	err = u.cfg.Backup(ctx, func(info store.StreamInfo, write func(io.Writer) error) (err error) {
 		var entry raft.Log
@@ -102,13 +107,13 @@ func (u *Uploader) uploadBase(ctx context.Context, own *catalog.Claim, ready fun
 		}
 		o = catalog.NewObject(own.Timeline, catalog.Base, u.key, info.State, &entry)
 		o.Name, o.Size = o.MakeName(), info.Bytes
-		if err = u.raiseLayout(ctx, own, o); err == nil {
+		if err = u.raiseLayoutVersion(ctx, own, o); err == nil {
 			sum, err = u.baseBucket.putBase(ctx, o, write)
 		}
 		return err
 	})
 	if err == nil {
-		err = u.baseBucket.readBack(ctx, o, sum)
+		err = u.baseBucket.verifyBase(ctx, o, sum)
 	}
 	if err != nil {
 		return nil, err
@@ -123,8 +128,8 @@ func (u *Uploader) uploadBase(ctx context.Context, own *catalog.Claim, ready fun
 	return o, u.awaitListing(ctx, o)
 }
 
-// putRestored adds a base of a state that has been replayed up to the end of an object.
-func (b *bucket) putRestored(ctx context.Context, end *catalog.Object, state *store.Store, cluster [16]byte) (err error) {
+// putRestoredBase uploads a base backup of a state that a restore has just replayed up to the last entry of the object end.
+func (b *bucket) putRestoredBase(ctx context.Context, end *catalog.Object, state *store.Store, cluster [16]byte) (err error) {
 	c, err := state.Checkpoint()
 	if err != nil {
 		return err
@@ -133,14 +138,14 @@ func (b *bucket) putRestored(ctx context.Context, end *catalog.Object, state *st
 	stream := c.Reader(cluster)
 	defer stream.Close()
 	o := catalog.NewObject(end.Timeline, catalog.Base, catalog.KeyOf(b.cipher), c.State, &raft.Log{AppendedAt: end.At.Time()})
-	o.Seal, o.Size = end.Seal, c.Info(cluster).Bytes
-	o.Name, b = o.MakeName(), &bucket{inner: b.inner, cipher: b.cipher, slow: baseDoublings}
+	o.Fingerprint, o.Size = end.Fingerprint, c.Info(cluster).Bytes
+	o.Name, b = o.MakeName(), &bucket{inner: b.inner, cipher: b.cipher, extraDoublings: baseTimeoutDoublings}
 	sum, err := b.putBase(ctx, o, func(w io.Writer) error {
 		_, err := io.Copy(w, stream)
 		return err
 	})
 	if err == nil {
-		err = b.readBack(ctx, o, sum)
+		err = b.verifyBase(ctx, o, sum)
 	}
 	if err != nil {
 		return err
@@ -152,13 +157,14 @@ func (b *bucket) putRestored(ctx context.Context, end *catalog.Object, state *st
 func (b *bucket) putBase(ctx context.Context, o *catalog.Object, write func(io.Writer) error) ([]byte, error) {
 	sent := sha256.New()
 	err := b.put(ctx, o.Name, o.Size, func(w io.Writer) error {
-		return b.encrypt(io.MultiWriter(sent, w), func(w io.Writer) error { return new(encoder).compress(w, o, write) })
+		return b.encrypt(io.MultiWriter(sent, w), func(w io.Writer) error { return new(compressor).compress(w, o, write) })
 	})
 	return sent.Sum(nil), err
 }
 
-// readBack deletes a base unless it has this SHA-256.
-func (b *bucket) readBack(ctx context.Context, o *catalog.Object, sum []byte) error {
+// verifyBase downloads a base backup that was just uploaded, and compares its SHA-256 with sum. If that fails, it deletes
+// the backup.
+func (b *bucket) verifyBase(ctx context.Context, o *catalog.Object, sum []byte) error {
 	stored, d := sha256.New(), b.get(ctx, o.Name)
 	defer d.close()
 	_, err := io.CopyBuffer(stored, d, make([]byte, bufferBytes))
@@ -175,10 +181,10 @@ func (b *bucket) putChecksum(ctx context.Context, o *catalog.Object, sum []byte)
 	return b.putBytes(ctx, o.Name+catalog.ChecksumSuffix, fmt.Appendf(nil, "%x  %s\n", sum, path.Base(o.Name)))
 }
 
-// awaitListing waits until a listing shows a base and its checksum.
+// awaitListing waits until a bucket listing returns both the base backup o and its checksum.
 func (u *Uploader) awaitListing(ctx context.Context, o *catalog.Object) error {
 	for began, pause := time.Now(), 100*time.Millisecond; ; pause = min(2*pause, time.Second) {
-		found := catalog.IndexClaims(nil).Contents(o.Timeline)
+		found := catalog.ParseMetadata(nil).NewTimelineObjects(o.Timeline)
 		err := u.baseBucket.list(ctx, o.Timeline+catalog.BasesDir, o.Name[:len(o.Name)-1], found.Add)
 		if slices.ContainsFunc(found.UsableBases(), func(listed *catalog.Object) bool { return listed.Name == o.Name }) {
 			return nil

@@ -15,48 +15,49 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// A call that makes no progress is given up. The patience doubles each time that happens, because a slow link
-// may need long for one part of an upload. A quick upload resets it.
+// A call to the bucket is canceled if it makes no progress for the stall timeout. The timeout doubles after each such
+// cancellation, because a slow link may need long for one part of an upload. A quick upload resets it.
 const (
-	firstPatience = 10 * time.Second
-	mostDoublings = 3
-	largeUpload   = 1 << 20
-	baseDoublings = 3 // see bucket.slow
+	initialStallTimeout  = 10 * time.Second
+	maxTimeoutDoublings  = 3
+	largeUploadBytes     = 1 << 20
+	baseTimeoutDoublings = 3 // see bucket.extraDoublings
 )
 
-// bucket is an archive.Bucket whose calls do not hang, and whose errors name the object.
+// bucket wraps an archive.Bucket. It cancels calls that stall, and adds the object's name to errors.
 type bucket struct {
 	inner  archive.Bucket
 	cipher archive.Cipher // may be nil
-	// slow is added to doublings for a large upload. It is for bases, which have larger parts than chunks.
-	slow      int32
-	doublings atomic.Int32
+	// extraDoublings is how many more times the stall timeout is doubled for a large upload. It is set for base backups,
+	// which are sent in larger parts than chunks.
+	extraDoublings   int32
+	timeoutDoublings atomic.Int32
 }
 
-// call is one call of a bucket.
-type call struct {
+// bucketCall is one request to a bucket, with a timer that cancels it if it stalls.
+type bucketCall struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	stall  wait.Stall
 }
 
-// begin begins a call that uploads about size bytes.
-func (b *bucket) begin(ctx context.Context, size int64) *call {
-	doublings := b.doublings.Load()
-	c, patience := new(call), firstPatience<<doublings
-	if size >= largeUpload {
-		patience <<= b.slow
+// begin starts the stall timer of a request that uploads about size bytes.
+func (b *bucket) begin(ctx context.Context, size int64) *bucketCall {
+	doublings := b.timeoutDoublings.Load()
+	c, timeout := new(bucketCall), initialStallTimeout<<doublings
+	if size >= largeUploadBytes {
+		timeout <<= b.extraDoublings
 	}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	c.stall = wait.CancelOnStall(func(cause error) {
-		b.doublings.CompareAndSwap(doublings, min(doublings+1, mostDoublings))
+		b.timeoutDoublings.CompareAndSwap(doublings, min(doublings+1, maxTimeoutDoublings))
 		c.cancel(cause)
-	}, patience, fmt.Errorf("no progress for %v", patience))
+	}, timeout, fmt.Errorf("no progress for %v", timeout))
 	return c
 }
 
-// end ends the call, and adds to its error what it was doing.
-func (c *call) end(verb, name string, err error) error {
+// end stops the request's stall timer, and wraps err with the operation and the object's name.
+func (c *bucketCall) end(verb, name string, err error) error {
 	if err != nil && c.ctx.Err() != nil {
 		err = context.Cause(c.ctx)
 	}
@@ -68,10 +69,11 @@ func (c *call) end(verb, name string, err error) error {
 	return nil
 }
 
-// progressWriter is the pipe to a Put. The call's patience runs only while the Put does not read.
+// progressWriter writes to the pipe that Bucket.Put reads. The stall timer runs only while a Write is blocked, so that a
+// slow producer does not count as a stalled bucket.
 type progressWriter struct {
 	io.Writer
-	call *call
+	call *bucketCall
 }
 
 func (w progressWriter) Write(p []byte) (int, error) {
@@ -83,20 +85,20 @@ func (w progressWriter) Write(p []byte) (int, error) {
 // upload implements archive.Upload.
 type upload struct {
 	io.Reader
-	call *call
+	call *bucketCall
 }
 
 func (u upload) Progress() { u.call.stall.Progress() }
 
 var errUnfinished = errors.New("the upload has ended early")
 
-// put stores what write writes. size is an estimate.
+// put uploads the output of the function write as the named object. size is an estimate.
 func (b *bucket) put(ctx context.Context, name string, size int64, write func(io.Writer) error) error {
 	c := b.begin(ctx, size)
 	r, w := io.Pipe()
 	written := make(chan error, 1)
 	go func() {
-		err := errUnfinished // a log that has failed ends the goroutine
+		err := errUnfinished // the result if a failure of the raft log ends the goroutine early
 		defer func() {
 			c.stall.Progress()
 			w.CloseWithError(err)
@@ -111,8 +113,8 @@ func (b *bucket) put(ctx context.Context, name string, size int64, write func(io
 	}()
 	began := time.Now()
 	err := b.inner.Put(c.ctx, name, upload{r, c}, size)
-	if err == nil && time.Since(began) < firstPatience/2 {
-		b.doublings.Store(0)
+	if err == nil && time.Since(began) < initialStallTimeout/2 {
+		b.timeoutDoublings.Store(0)
 	}
 	r.CloseWithError(errUnfinished)
 	if failed := <-written; failed != nil && (err == nil || !errors.Is(failed, errUnfinished)) {
@@ -143,8 +145,8 @@ func (b *bucket) encrypt(w io.Writer, write func(io.Writer) error) error {
 	return plain.Close()
 }
 
-// errEnough ends a listing early.
-var errEnough = errors.New("enough")
+// errStopListing is returned by the callback of bucket.list to end the listing early, without an error.
+var errStopListing = errors.New("enough")
 
 // list calls fn with each object until it returns an error. fn must not take long.
 func (b *bucket) list(ctx context.Context, prefix, after string, fn func(archive.Object) error) (err error) {
@@ -159,10 +161,10 @@ func (b *bucket) list(ctx context.Context, prefix, after string, fn func(archive
 		c.stall.Progress()
 	}
 	switch err {
-	case errEnough:
+	case errStopListing:
 		err = nil
 	case nil:
-		err = c.ctx.Err() // a listing may have ended without an error because of this
+		err = c.ctx.Err() // some buckets end a canceled listing without an error
 	}
 	return c.end("list", "/"+prefix, err)
 }
@@ -172,19 +174,19 @@ func (b *bucket) delete(ctx context.Context, name string) error {
 	return c.end("delete", name, b.inner.Delete(c.ctx, name))
 }
 
-// getAttempts is how often a download is tried at one position.
+// getAttempts is how often a download is attempted at one offset before it fails.
 const getAttempts = 5
 
-// download reads an object, and continues after errors.
+// download reads an object from the bucket. After an error, it requests the object again and resumes at the same offset.
 type download struct {
 	ctx  context.Context
 	b    *bucket
 	name string
 
-	call *call
-	r    io.ReadCloser
-	at   int64
-	err  error // why the download has been given up
+	call   *bucketCall
+	r      io.ReadCloser
+	offset int64
+	err    error // the final error, once no more attempts are made
 }
 
 func (b *bucket) get(ctx context.Context, name string) *download {
@@ -194,7 +196,7 @@ func (b *bucket) get(ctx context.Context, name string) *download {
 func (d *download) Read(p []byte) (int, error) {
 	for attempt := 1; d.err == nil; attempt++ {
 		n, err := d.read(p)
-		d.at += int64(n)
+		d.offset += int64(n)
 		if err == nil || err == io.EOF {
 			return n, err
 		}
@@ -218,17 +220,17 @@ func (d *download) read(p []byte) (int, error) {
 			return 0, err
 		}
 		d.r = r
-		left := d.at
+		left := d.offset
 		if s, ok := r.(io.Seeker); ok && left > 0 {
 			if _, err := s.Seek(left, io.SeekStart); err != nil {
-				return 0, fmt.Errorf("seek to byte %d: %w", d.at, err)
+				return 0, fmt.Errorf("seek to byte %d: %w", d.offset, err)
 			}
 			left = 0
 		}
 		for ; left > 0; left -= bufferBytes {
 			d.call.stall.Progress()
 			if _, err := io.CopyN(io.Discard, r, min(left, bufferBytes)); err != nil {
-				return 0, fmt.Errorf("skip to byte %d: %w", d.at, err)
+				return 0, fmt.Errorf("skip to byte %d: %w", d.offset, err)
 			}
 		}
 	}
@@ -236,7 +238,7 @@ func (d *download) read(p []byte) (int, error) {
 		return 0, err
 	}
 	d.call.stall.Progress()
-	defer d.call.stall.Stop() // the reader may take its time
+	defer d.call.stall.Stop() // time that the caller spends between reads is not a stall
 	return d.r.Read(p)
 }
 
@@ -253,7 +255,7 @@ func (d *download) end(err error) error {
 
 func (d *download) close() { d.end(nil) }
 
-func putClaim(ctx context.Context, b *bucket, c *catalog.Claim) error {
+func putOwnerRecord(ctx context.Context, b *bucket, c *catalog.OwnerRecord) error {
 	content, err := c.Encode()
 	if err != nil {
 		return err

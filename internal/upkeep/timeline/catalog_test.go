@@ -16,38 +16,38 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// draw stores an archive such as "a: 1 2-4, b<a@4: 5-7, a_b.continued". There, b has a joint at entry 4 of a. With "@4/", that
-// entry is cut, and "<<" is a self-restore. See put for the objects. A timeline's "doubt@3" is a mark, and so is each part without a colon.
+// draw stores an archive such as "a: 1 2-4, b<a@4: 5-7, a_b.continued". There, b branches off at entry 4 of a. With "@4/", that
+// entry is partly applied, and "<<" is an automatic restore. See put for the objects. A timeline's "doubt@3" is a marker, and so is each part without a colon.
 func draw(t *testing.T, b *membucket.Bucket, began time.Time, drawing string) {
 	for part := range strings.SplitSeq(drawing, ", ") {
 		head, objects, isTimeline := strings.Cut(part, ":")
 		if !isTimeline {
-			b.Write(catalog.ClaimsDir+part, catalog.Mark)
+			b.Write(catalog.MetadataDir+part, catalog.MarkerContent)
 			continue
 		}
 		name, from, _ := strings.Cut(head, "<")
 		from, self := strings.CutPrefix(from, "<")
-		c := &catalog.Claim{Timeline: name, Term: 1, Retention: 50 * time.Hour}
+		c := &catalog.OwnerRecord{Timeline: name, Term: 1, Retention: 50 * time.Hour}
 		if parent, at, ok := strings.Cut(from, "@"); ok {
-			j := catalog.Joint{Cut: strings.HasSuffix(at, "/")}
+			j := catalog.BranchPoint{PartlyApplied: strings.HasSuffix(at, "/")}
 			if _, err := fmt.Sscan(strings.TrimSuffix(at, "/"), &j.Index); err != nil {
 				t.Fatal(err)
 			}
-			c.Origin = catalog.Origin{Timeline: parent, Point: archive.Point{Revision: kv.Revision(j.Index)}, Joint: j, Self: self}
+			c.Origin = catalog.Origin{Timeline: parent, Point: archive.Point{Revision: kv.Revision(j.Index)}, BranchPoint: j, AutoRestored: self}
 		}
-		if err := putClaim(t.Context(), &bucket{inner: b}, c); err != nil {
+		if err := putOwnerRecord(t.Context(), &bucket{inner: b}, c); err != nil {
 			t.Fatal(err)
 		}
-		objects, doubt, _ := strings.Cut(objects, "doubt@")
-		if index := uint64(0); doubt != "" {
-			fmt.Sscan(doubt, &index)
-			b.Write(catalog.DoubtName(name, index), catalog.Mark)
+		objects, suspectUpTo, _ := strings.Cut(objects, "doubt@")
+		if index := uint64(0); suspectUpTo != "" {
+			fmt.Sscan(suspectUpTo, &index)
+			b.Write(catalog.SuspectMarkerName(name, index), catalog.MarkerContent)
 		}
 		put(t, b, name, began, objects)
 	}
 }
 
-func drawn(t *testing.T, drawing string, d depth) *catalog.Catalog {
+func drawn(t *testing.T, drawing string, d listingScope) *catalog.Catalog {
 	b := &membucket.Bucket{}
 	draw(t, b, noon, drawing)
 	c, err := readCatalog(t.Context(), &bucket{inner: b}, d)
@@ -88,16 +88,16 @@ func TestPlansAcrossJoints(t *testing.T) {
 		{name: "a claim without data", archive: "a:", refusal: "replkv archive retire ARCHIVE a"},
 		{name: "a retired claim without data", archive: "a:, a.retired", refusal: catalog.ErrNoData.Error()},
 	} {
-		for _, d := range []depth{everything, newestOnly} {
+		for _, d := range []listingScope{wholeArchive, newestOnly} {
 			if c.revision != 0 && d == newestOnly {
 				continue
 			}
 			var p *catalog.Plan
 			all, src := drawn(t, c.archive, d), archive.Source{Revision: c.revision}
-			tip, err := all.Branch(src)
+			tip, err := all.SelectBranch(src)
 			if err == nil {
-				if p, _ = catalog.PlanFor(all.Lineage(tip), src, nil); p == nil {
-					err = catalog.NoPoint(all.Lineage(tip), src, nil)
+				if p, _ = catalog.PlanFor(all.WithAncestors(tip), src, nil); p == nil {
+					err = catalog.ExplainNoPlan(all.WithAncestors(tip), src, nil)
 				}
 			}
 			if err != nil && (c.refusal == "" || !strings.Contains(err.Error(), c.refusal) || IsEmpty(err) != (c.refusal == catalog.ErrNoData.Error())) {
@@ -111,10 +111,10 @@ func TestPlansAcrossJoints(t *testing.T) {
 
 func TestSettledClaimsAreNotRead(t *testing.T) {
 	c := drawn(t, "a: 1, b<a@1: 2-3, c<b@3: 4-5 5, d<c@5: 6-7, a_b.continued, b_c.continued", newestOnly)
-	if len(c.Claims.List) != 2 || len(c.Timelines) != 2 {
-		t.Errorf("it has read %d claims, and %d timelines", len(c.Claims.List), len(c.Timelines))
+	if len(c.Metadata.Records) != 2 || len(c.Timelines) != 2 {
+		t.Errorf("it has read %d claims, and %d timelines", len(c.Metadata.Records), len(c.Timelines))
 	}
-	if tip, err := c.Branch(archive.Source{Timeline: "a", Continuations: true}); err != nil || tip.Name != "d" {
+	if tip, err := c.SelectBranch(archive.Source{Timeline: "a", Continuations: true}); err != nil || tip.Name != "d" {
 		t.Errorf("the continuation of a settled timeline: %v, %v", tip, err)
 	}
 }
@@ -130,12 +130,12 @@ func TestWhatIsDue(t *testing.T) {
 		{archive: "t:", exposed: catalog.ErrNoBase, due: true},
 		{archive: "t: 1 2-4"},
 		{archive: "t: 1 2-4 7-8", exposed: catalog.ErrNoBase, due: true},
-		{archive: "t: 1 2-4 doubt@1", exposed: catalog.ErrDoubted, due: true},
-		{archive: "t: 1 2-4 4 doubt@4", exposed: catalog.ErrDoubted, due: true},
+		{archive: "t: 1 2-4 doubt@1", exposed: catalog.ErrSuspectBase, due: true},
+		{archive: "t: 1 2-4 4 doubt@4", exposed: catalog.ErrSuspectBase, due: true},
 		{archive: "t: 1 2-5 5 doubt@4"},
 		{archive: "a: 1 2-4, t<a@4:"},
 		{archive: "a: 1 2-4, t<a@4: 5-6"},
-		{archive: "a: 1 2-4, t<a@4: 5-6 doubt@6", exposed: catalog.ErrDoubted, due: true},
+		{archive: "a: 1 2-4, t<a@4: 5-6 doubt@6", exposed: catalog.ErrSuspectBase, due: true},
 		{archive: "a: 1 2-3, t<a@4:", exposed: catalog.ErrNoBase, due: true},
 		{archive: "a: 1 2-4, t<a@3: 4-6", due: true},
 		{archive: "a: 1 2-4, t<a@4: 5-6, a_t.rivals", due: true},
@@ -143,23 +143,23 @@ func TestWhatIsDue(t *testing.T) {
 		{archive: "a: 1, b<a@1: 2-3, c<b@3: 4-5, t<c@5: 6-7", due: true},
 		{archive: "a: 1 2-4, t<a@4: 5-6", change: func(b *catalog.BasePolicy) { b.Key = 1 }, due: true},
 		{archive: "t: 1 2-4", change: func(b *catalog.BasePolicy) { b.Format++ }, due: true},
-		{archive: "a: 1 2-4, t<a@4: 5-6 7-8", change: func(b *catalog.BasePolicy) { b.LeastReplay = 2 }, due: true},
+		{archive: "a: 1 2-4, t<a@4: 5-6 7-8", change: func(b *catalog.BasePolicy) { b.MinReplayCost = 2 }, due: true},
 		{archive: "t: 1 2-4", change: func(b *catalog.BasePolicy) { b.Now = b.Now.Add(25 * time.Hour) }, due: true},
 		{archive: "t: 1", change: func(b *catalog.BasePolicy) { b.Now = b.Now.Add(25 * time.Hour) }},
 		{archive: "t: 1 2-4", change: func(b *catalog.BasePolicy) { b.Retention, b.Now = time.Hour, b.Now.Add(31*time.Minute) }, due: true},
 	} {
 		b := &membucket.Bucket{}
 		draw(t, b, noon, c.archive)
-		all, err := (&reader{bucket: &bucket{inner: b}}).lineage(t.Context(), catalogOf(t, b).Claims, "t")
+		all, err := (&reader{bucket: &bucket{inner: b}}).catalogFor(t.Context(), catalogOf(t, b).Metadata, "t")
 		if err != nil {
 			t.Fatal(err)
 		}
-		policy := catalog.BasePolicy{LeastCost: 1, LeastReplay: 100, Now: time.Now()}
+		policy := catalog.BasePolicy{MinChunkCost: 1, MinReplayCost: 100, Now: time.Now()}
 		if c.change != nil {
 			c.change(&policy)
 		}
 		p := catalog.PlanNewest(all.Listed["t"])
-		if exposed, due := p.Exposure(), policy.Due(all.Claims, p); !errors.Is(exposed, c.exposed) || due != c.due {
+		if exposed, due := p.CheckReliable(), policy.BaseDue(all.Metadata, p); !errors.Is(exposed, c.exposed) || due != c.due {
 			t.Errorf("%s: the exposure is %v, and due is %v", c.archive, exposed, due)
 		}
 	}
@@ -185,7 +185,7 @@ func TestSuccessors(t *testing.T) {
 				time.Sleep(time.Minute)
 			}
 			c := catalogOf(t, b)
-			if got := c.Claims.Successor(cmp.Or(c.Listed["t"], c.Claims.Contents("t"))); got != want {
+			if got := c.Metadata.Successor(cmp.Or(c.Listed["t"], c.Metadata.NewTimelineObjects("t"))); got != want {
 				t.Errorf("%s: got %q", drawing, got)
 			}
 		})
@@ -215,10 +215,10 @@ func TestPruneAcrossJoints(t *testing.T) {
 			time.Sleep(90 * time.Hour)
 			put(t, b, "t", began, c.recent)
 			for range 2 { // the second run must find nothing more
-				err := prune(t.Context(), &reader{bucket: &bucket{inner: b}}, catalogOf(t, b).Claims.Newest["t"], 50*time.Hour)
-				marks := slices.Concat(b.Names(catalog.ContinuedSuffix), b.Names(catalog.RetiredSuffix), b.Names(catalog.DoubtSuffix))
+				err := prune(t.Context(), &reader{bucket: &bucket{inner: b}}, catalogOf(t, b).Metadata.NewestRecord["t"], 50*time.Hour)
+				marks := slices.Concat(b.Names(catalog.ContinuedSuffix), b.Names(catalog.RetiredSuffix), b.Names(catalog.SuspectSuffix))
 				slices.Sort(marks)
-				if got := strings.ReplaceAll(strings.Join(marks, " "), catalog.ClaimsDir, ""); err != nil || left(t, b) != c.want || got != c.marks {
+				if got := strings.ReplaceAll(strings.Join(marks, " "), catalog.MetadataDir, ""); err != nil || left(t, b) != c.want || got != c.marks {
 					t.Errorf("%s: %v; left are %q and the marks %q", c.name, err, left(t, b), got)
 				}
 			}
@@ -230,15 +230,15 @@ func TestOldClaimsAreDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
 		draw(t, b, time.Now(), "a: 1 2-4, unused<a@4:, unfinished<a@4: 5?, stranger:, t<a@4: 5-6")
-		b.Write(catalog.ClaimsDir+"t_0_damaged.json", catalog.Mark)
+		b.Write(catalog.MetadataDir+"t_0_damaged.json", catalog.MarkerContent)
 		time.Sleep(time.Minute)
 		draw(t, b, time.Now(), "starting<a@4:")
-		own := *catalogOf(t, b).Claims.Newest["t"]
+		own := *catalogOf(t, b).Metadata.NewestRecord["t"]
 		own.Index++
-		if err := errors.Join(putClaim(t.Context(), &bucket{inner: b}, &own), prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &own, time.Hour)); err != nil {
+		if err := errors.Join(putOwnerRecord(t.Context(), &bucket{inner: b}, &own), prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &own, time.Hour)); err != nil {
 			t.Fatal(err)
 		}
-		if all := catalogOf(t, b).Claims; strings.Join(all.Open(), " ") != "a starting stranger t unfinished" || len(all.Files["t"]) != 1 || !all.Has(own.Name) {
+		if meta := catalogOf(t, b).Metadata; strings.Join(meta.CurrentTimelines(), " ") != "a starting stranger t unfinished" || len(meta.RecordObjects["t"]) != 1 || !meta.HasObject(own.Name) {
 			t.Errorf("left are %q", b.Names(".json"))
 		}
 	})
@@ -253,7 +253,7 @@ func TestBaseBeforeDoubtedOne(t *testing.T) {
 		"t: 1 2-4 4 5-6 doubt@3":                     "4 5-6",
 		"a: 1 2-4, t<a@4: 5-6 6 7-8 doubt@7":         "1 2-4 5-6 7-8",
 	} {
-		if p, err := new(restore).choose(t.Context(), drawn(t, drawing, everything), newFlaws()); err != nil || words(p.Objects()...) != want {
+		if p, err := new(restore).choosePlan(t.Context(), drawn(t, drawing, wholeArchive), newExcludedObjects()); err != nil || words(p.Objects()...) != want {
 			t.Errorf("%s: got %q and %v", drawing, words(p.Objects()...), err)
 		}
 	}
@@ -264,12 +264,12 @@ func TestLeaderOvertakesFounder(t *testing.T) {
 		b := &membucket.Bucket{}
 		draw(t, b, noon, "t: 1 2-4")
 		time.Sleep(time.Minute)
-		founder := &catalog.Claim{Timeline: "b", Origin: catalog.Origin{Timeline: "t", Point: archive.Point{Revision: 4}}}
-		if err := putClaim(t.Context(), &bucket{inner: b}, founder); err != nil {
+		founder := &catalog.OwnerRecord{Timeline: "b", Origin: catalog.Origin{Timeline: "t", Point: archive.Point{Revision: 4}}}
+		if err := putOwnerRecord(t.Context(), &bucket{inner: b}, founder); err != nil {
 			t.Fatal(err)
 		}
 		for _, successor := range []string{"b", ""} {
-			if c := catalogOf(t, b); c.Claims.Successor(c.Find("t")) != successor || c.Claims.Challenged("t") != (successor != "") || len(c.Claims.Descendants("t")) > 0 {
+			if c := catalogOf(t, b); c.Metadata.Successor(c.Find("t")) != successor || c.Metadata.HasNewerRestoreAttempt("t") != (successor != "") || len(c.Metadata.Descendants("t")) > 0 {
 				t.Errorf("want the successor %q, and no rival", successor)
 			}
 			time.Sleep(time.Minute)

@@ -12,144 +12,152 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// This file checks that listings show what a writer has sent. The status counts nothing else.
+// This file verifies that bucket listings return the objects that a writer has uploaded. The status counts a write as
+// archived only after that.
 
 const (
-	// checkInterval is how soon the leader notices that the archive has lost something, or has got a rival. It is also
-	// how long a listing may lag behind an upload.
+	// checkInterval is how soon the leader notices that the archive has lost an object, or that another cluster writes to
+	// it. It is also how long a listing may lag behind an upload.
 	checkInterval = 15 * time.Second
-	// chunksPerCheck is about one page of a listing. For each further page, the checks of all chunks are rarer.
+	// chunksPerCheck is about one page of a bucket listing. Each further page of chunks adds one checkInterval to the time
+	// between two full checks.
 	chunksPerCheck = 1000
 )
 
-// sent is a chunk that no listing has shown yet.
-type sent struct {
+// unlistedChunk is a chunk that has been uploaded, but that no bucket listing has returned yet.
+type unlistedChunk struct {
 	*catalog.Object
-	after stop      // the state at its end
-	at    time.Time // when it was uploaded
+	boundary   chunkBoundary // the state after the chunk's last entry
+	uploadedAt time.Time
 }
 
-// check lists the chunks that have not been shown yet. From time to time, and while the member stops, it makes the whole plan
-// again. If something is lost or foreign, the writer begins again.
-func (w *writer) check(ctx context.Context) (err error) {
-	whole := w.stopping.Load() || !time.Now().Before(w.checkAt) || w.plan != nil && w.doubt() > w.plan.Timeline.Doubt
-	if w.plan == nil || !whole && len(w.sent) == 0 {
+// verifyUploads checks that the bucket lists the newly uploaded chunks. Periodically, and during shutdown, it checks all
+// objects that a restore needs. If one is missing or comes from another cluster's log, it resets the writer.
+func (w *writer) verifyUploads(ctx context.Context) (err error) {
+	whole := w.stopping.Load() || !time.Now().Before(w.nextFullCheck) || w.plan != nil && w.suspectUpTo() > w.plan.Timeline.SuspectUpTo
+	if w.plan == nil || !whole && len(w.unlisted) == 0 {
 		return nil
 	}
 	if !whole && len(w.plan.Chunks) > 0 {
-		if whole, err = w.checkNew(ctx); !whole {
+		if whole, err = w.verifyNewChunks(ctx); !whole {
 			return err
 		}
 	}
-	return w.checkWhole(ctx)
+	return w.verifyWholePlan(ctx)
 }
 
-// checkNew lists the new chunks together with the one before them. That proves that they are in the same place, unlike those
-// in a directory below a mount point. doubtful is true if only a whole check can tell what has happened.
-func (w *writer) checkNew(ctx context.Context) (doubtful bool, err error) {
-	all, _ := w.knownClaims()
-	t, before := all.Contents(w.claim.Timeline), w.plan.End()
-	err = w.bucket.list(ctx, t.Name+catalog.ChunksDir, catalog.ChunksFrom(t.Name, min(before.Index, w.sent[0].Index)), t.Add)
+// verifyNewChunks lists the new chunks together with the chunk before them. That proves that old and new chunks are in the
+// same storage, which is not so if a file system was unmounted between the uploads. needsFullCheck is true if the listing
+// is not as expected.
+func (w *writer) verifyNewChunks(ctx context.Context) (needsFullCheck bool, err error) {
+	meta, _ := w.cachedMetadata()
+	t, before := meta.NewTimelineObjects(w.record.Timeline), w.plan.LastObject()
+	err = w.bucket.list(ctx, t.Name+catalog.ChunksDir, catalog.ChunkNamePrefix(t.Name, min(before.Index, w.unlisted[0].Index)), t.Add)
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist), err
 	}
-	t.DropEmpty()
+	t.ExcludeEmpty()
 	find := func(o *catalog.Object) int {
 		return slices.IndexFunc(t.Chunks, func(listed *catalog.Object) bool { return listed.Name == o.Name && !t.Unusable[o.Name] })
 	}
-	if foreign, err := w.hasForeign(ctx, t); err != nil || foreign || find(before) < 0 {
+	if foreign, err := w.hasOtherLogObject(ctx, t); err != nil || foreign || find(before) < 0 {
 		return err == nil, err
 	}
-	for len(w.sent) > 0 && find(w.sent[0].Object) >= 0 {
-		w.plan.Extend(t.Chunks[find(w.sent[0].Object)])
-		w.advanced(w.sent[0].after)
-		w.sent = w.sent[1:]
+	for len(w.unlisted) > 0 && find(w.unlisted[0].Object) >= 0 {
+		w.plan.Extend(t.Chunks[find(w.unlisted[0].Object)])
+		w.publishProgress(w.unlisted[0].boundary)
+		w.unlisted = w.unlisted[1:]
 	}
-	return w.overdue(), nil
+	return w.listingOverdue(), nil
 }
 
-// overdue reports whether a chunk should have been listed by now.
-func (w *writer) overdue() bool { return len(w.sent) > 0 && time.Since(w.sent[0].at) > checkInterval }
+// listingOverdue reports whether an uploaded chunk has been missing from listings for longer than they may lag.
+func (w *writer) listingOverdue() bool {
+	return len(w.unlisted) > 0 && time.Since(w.unlisted[0].uploadedAt) > checkInterval
+}
 
-func (w *writer) checkWhole(ctx context.Context) error {
-	if !w.leads() { // a leader's watchRivals lists them
-		all, err := w.claims(ctx)
+// verifyWholePlan lists all objects that a restore of the newest data needs, and resets the writer if any is missing or
+// comes from another cluster's log.
+func (w *writer) verifyWholePlan(ctx context.Context) error {
+	if !w.leads() { // on a leader, watchConcurrentWriters keeps the metadata current
+		meta, err := w.readMetadata(ctx)
 		if err != nil {
 			return err
 		}
-		w.successorIn(all)
+		w.findSuccessor(meta)
 	}
-	c, p, err := w.review(ctx, w.claim)
+	c, p, err := w.planOwnRestore(ctx, w.record)
 	if err != nil {
 		return err
 	}
-	t := c.Listed[w.claim.Timeline]
-	if foreign, err := w.hasForeign(ctx, t); err != nil || foreign {
+	t := c.Listed[w.record.Timeline]
+	if foreign, err := w.hasOtherLogObject(ctx, t); err != nil || foreign {
 		if foreign {
 			w.reset()
 		}
 		return err
 	}
-	w.examined = map[string]bool{}
+	w.checkedObjects = map[string]bool{}
 	for _, o := range t.Objects() {
-		w.examined[o.Name] = true
+		w.checkedObjects[o.Name] = true
 	}
-	lost := p == nil || p.Index < w.plan.Index || p.Root().Base.Index < w.plan.Root().Base.Index
+	lost := p == nil || p.Index < w.plan.Index || p.FirstStage().Base.Index < w.plan.FirstStage().Base.Index
 	if !lost {
-		for w.adopt(p); len(w.sent) > 0 && w.sent[0].Index <= p.Index; w.sent = w.sent[1:] {
-			w.advanced(w.sent[0].after)
+		for w.setPlan(p); len(w.unlisted) > 0 && w.unlisted[0].Index <= p.Index; w.unlisted = w.unlisted[1:] {
+			w.publishProgress(w.unlisted[0].boundary)
 		}
 	}
-	if lost || w.overdue() {
-		w.cfg.Logger.Warn("the archive lacks an object that it has accepted", "before", w.head.Point(), "problem", t.Missing(t.Stretches()))
-		w.missed = true
+	if lost || w.listingOverdue() {
+		w.cfg.Logger.Warn("the archive lacks an object that it has accepted", "before", w.head.Point(), "problem", t.DescribeMissing(t.RestorableRanges()))
+		w.objectLost = true
 		w.reset()
 		return nil
 	}
-	w.listed(c)
+	w.publishCatalog(c)
 	w.update(func(*archive.Status) {
-		if w.checked, w.checkedIndex, w.checks = w.done, p.Index, w.checks+1; p.Doubted() {
-			w.checked = stop{}
+		if w.verified, w.verifiedIndex, w.verifyCount = w.archived, p.Index, w.verifyCount+1; p.HasSuspectBase() {
+			w.verified = chunkBoundary{}
 		}
 	})
 	return nil
 }
 
-// listed publishes the catalog of a whole check, and schedules the next one.
-func (w *writer) listed(c *catalog.Catalog) {
-	own := c.Listed[w.claim.Timeline]
-	w.checkAt = time.Now().Add(checkInterval * time.Duration(1+len(own.Chunks)/chunksPerCheck))
+// publishCatalog stores the listings of a full check for other goroutines to use, and schedules the next full check.
+func (w *writer) publishCatalog(c *catalog.Catalog) {
+	own := c.Listed[w.record.Timeline]
+	w.nextFullCheck = time.Now().Add(checkInterval * time.Duration(1+len(own.Chunks)/chunksPerCheck))
 	w.update(func(*archive.Status) {
-		// Only a timeline with data can be a branch.
-		if before := w.lineage[own.Name]; w.cfg.Archive.RestoreEmpty && own.Furthest() != nil && (before == nil || before.Furthest() == nil) {
-			wait.Wake(w.claimed)
+		// A timeline can conflict with others only once it has data, so look for conflicts when its first data appears.
+		if before := w.planTimelines[own.Name]; w.cfg.Archive.RestoreEmpty && own.NewestObject() != nil && (before == nil || before.NewestObject() == nil) {
+			wait.Wake(w.wakeDetector)
 		}
-		w.lineage = c.Listed
+		w.planTimelines = c.Listed
 	})
 }
 
-// hasForeign reports whether t has an object from another log.
-func (w *writer) hasForeign(ctx context.Context, t *catalog.Contents) (bool, error) {
-	objects := slices.DeleteFunc(t.Objects(), func(o *catalog.Object) bool { return w.examined[o.Name] })
+// hasOtherLogObject reports whether t contains an object whose last entry differs from this member's raft log. A copy of
+// the cluster must have written such an object.
+func (w *writer) hasOtherLogObject(ctx context.Context, t *catalog.TimelineObjects) (bool, error) {
+	objects := slices.DeleteFunc(t.Objects(), func(o *catalog.Object) bool { return w.checkedObjects[o.Name] })
 	if w.leads() && slices.ContainsFunc(objects, func(o *catalog.Object) bool { return o.Index > w.cfg.State.State().Index }) {
-		if err := w.confirm(ctx); err != nil { // it may be from a later leader
+		if err := w.confirmLeadership(ctx); err != nil { // a newer leader of this cluster may have written the object
 			return false, err
 		}
 	}
-	h := w.history(w.leads())
-	return slices.ContainsFunc(objects, func(o *catalog.Object) bool { return h.of(o.Index, o.Seal) == foreign }), nil
+	h := w.committedLog(w.leads())
+	return slices.ContainsFunc(objects, func(o *catalog.Object) bool { return h.match(o.Index, o.Fingerprint) == otherLog }), nil
 }
 
-// reset makes the writer read the archive again, and counts nothing as archived until then.
+// reset makes the writer's next step read the archive from scratch. Until then, no write counts as archived.
 func (w *writer) reset() {
-	if w.basing != nil {
+	if w.baseResult != nil {
 		w.cancelBase()
-		<-w.basing
-		w.basing = nil
+		<-w.baseResult
+		w.baseResult = nil
 	}
-	w.claim, w.plan, w.head, w.sent, w.uploaded = nil, nil, nil, nil, stop{}
+	w.record, w.plan, w.head, w.unlisted, w.uploaded = nil, nil, nil, nil, chunkBoundary{}
 	w.update(func(s *archive.Status) {
-		s.Newest, s.Base, w.done, w.checked, w.exposed = archive.Point{}, archive.Point{}, stop{at: w.done.at}, stop{}, catalog.ErrUnchecked
-		w.checks++
+		s.Newest, s.Base, w.archived, w.verified, w.unreliable = archive.Point{}, archive.Point{}, chunkBoundary{at: w.archived.at}, chunkBoundary{}, catalog.ErrUnchecked
+		w.verifyCount++
 	})
 }

@@ -16,16 +16,17 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// The content of a chunk. Each CRC-32C covers everything before it, apart from other checksums.
+// A chunk has the following layout, with sizes in bytes. Each CRC-32C covers everything before it, apart from other
+// checksums.
 //
-//	magic (8) | length of the name (2) | name | seal of the entry before the first (8) | CRC-32C (4)
+//	magic (8) | length of the name (2) | name | fingerprint of the entry before the first (8) | CRC-32C (4)
 //	{ type (1) | term (8) | time (8) | length (4) | data | CRC-32C (4) } for each entry
 const (
-	chunkMagic    = "replkvC1"
-	entryHead     = 21
-	entryOverhead = entryHead + 4
-	maxEntryBytes = 64 << 20
-	bufferBytes   = 256 << 10
+	chunkMagic       = "replkvC1"
+	entryHeaderBytes = 21
+	entryOverhead    = entryHeaderBytes + 4
+	maxEntryBytes    = 64 << 20
+	bufferBytes      = 256 << 10
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -35,28 +36,28 @@ type logReader interface {
 	GetLog(index uint64, l *raft.Log) error
 }
 
-// describeChunk returns the chunk that leads from head to the state st. It reads the entries, because the
-// name tells their times.
+// describeChunk returns the name and size of the chunk that holds the log entries after the object head, up to the state
+// st. It reads the entries, because the name records their timestamps.
 func describeChunk(head *catalog.Object, st store.State, key catalog.KeyID, log logReader) (*catalog.Object, error) {
 	var entry raft.Log
 	if err := log.GetLog(st.Index, &entry); err != nil {
 		return nil, err
 	}
 	o := catalog.NewObject(head.Timeline, catalog.Chunk, key, st, &entry)
-	o.First = head.Index + 1
-	for i, before := o.First, head.At; i <= o.Index; i++ {
+	o.FirstIndex = head.Index + 1
+	for i, before := o.FirstIndex, head.At; i <= o.Index; i++ {
 		if err := log.GetLog(i, &entry); err != nil {
 			return nil, err
 		}
 		at := catalog.TimeOf(&entry)
-		o.Earliest, o.Latest, o.Back = min(o.Earliest, at), max(o.Latest, at), max(o.Back, time.Duration(before-at))
+		o.Earliest, o.Latest, o.MaxClockStepBack = min(o.Earliest, at), max(o.Latest, at), max(o.MaxClockStepBack, time.Duration(before-at))
 		o.Size, before = o.Size+int64(len(entry.Data))+entryOverhead, at
 	}
 	o.Name = o.MakeName()
 	return o, nil
 }
 
-// writeChunk writes the entries of o. previous is the seal of the entry before them.
+// writeChunk encodes the log entries of the chunk o to w. previous is the fingerprint of the entry before them.
 func writeChunk(w io.Writer, o *catalog.Object, previous uint64, log logReader) error {
 	be, sum := binary.BigEndian, crc32.New(castagnoli)
 	summed := io.MultiWriter(sum, w)
@@ -69,7 +70,7 @@ func writeChunk(w io.Writer, o *catalog.Object, previous uint64, log logReader) 
 	head := be.AppendUint64(append(be.AppendUint16([]byte(chunkMagic), uint16(len(o.Name))), o.Name...), previous)
 	err := write(head, nil)
 	var l raft.Log
-	for i := o.First; i <= o.Index && err == nil; i++ {
+	for i := o.FirstIndex; i <= o.Index && err == nil; i++ {
 		if err := log.GetLog(i, &l); err != nil {
 			return err
 		}
@@ -81,7 +82,7 @@ func writeChunk(w io.Writer, o *catalog.Object, previous uint64, log logReader) 
 
 // chunkReader reads and verifies a chunk.
 type chunkReader struct {
-	previous uint64 // seal of the entry before the first
+	previousFingerprint uint64 // of the log entry before the chunk's first
 
 	o    *catalog.Object
 	r    *bufio.Reader
@@ -90,7 +91,7 @@ type chunkReader struct {
 }
 
 func readChunk(r io.Reader, o *catalog.Object) (*chunkReader, error) {
-	c := &chunkReader{o: o, r: bufio.NewReaderSize(r, int(min(4*o.Size, bufferBytes))), next: o.First}
+	c := &chunkReader{o: o, r: bufio.NewReaderSize(r, int(min(4*o.Size, bufferBytes))), next: o.FirstIndex}
 	head, err := c.read(len(chunkMagic) + 2)
 	if err != nil {
 		return nil, err
@@ -106,7 +107,7 @@ func readChunk(r io.Reader, o *catalog.Object) (*chunkReader, error) {
 	if name := string(rest[:n]); name != o.Name {
 		return nil, fmt.Errorf("%w: it has the content of %q", kv.ErrCorrupt, name)
 	}
-	c.previous = binary.BigEndian.Uint64(rest[n:])
+	c.previousFingerprint = binary.BigEndian.Uint64(rest[n:])
 	return c, nil
 }
 
@@ -139,7 +140,7 @@ func (c *chunkReader) readChecked(n int) ([]byte, error) {
 func (c *chunkReader) each(fn func(*raft.Log) error) error {
 	be := binary.BigEndian
 	for ; c.next <= c.o.Index; c.next++ {
-		head, err := c.read(entryHead)
+		head, err := c.read(entryHeaderBytes)
 		if err != nil {
 			return err
 		}

@@ -13,10 +13,10 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// window limits the memory for compression.
-const window = 1 << 20
+// zstdWindowBytes is the size of the compression window, which limits the memory that compression uses.
+const zstdWindowBytes = 1 << 20
 
-// layoutFor returns the version of the claim that must be stored before an object of this format.
+// layoutFor returns the version that a timeline's owner record must have before an object of this data format is uploaded.
 func layoutFor(format kv.Format) int {
 	if format >= command.Format3 {
 		return catalog.CompressedLayout
@@ -24,22 +24,23 @@ func layoutFor(format kv.Format) int {
 	return catalog.PlainLayout
 }
 
-// encoder compresses one object at a time. Its zero value is ready for use.
-type encoder struct{ zstd *zstd.Encoder }
+// compressor compresses one object at a time with zstd. Its zero value is ready for use.
+type compressor struct{ zstd *zstd.Encoder }
 
-// compress calls write with a writer that compresses to w, if the layout of o allows that.
-func (e *encoder) compress(w io.Writer, o *catalog.Object, write func(io.Writer) error) (err error) {
+// compress calls write with a writer that compresses to w. If the data format of o predates compression, write gets w
+// itself.
+func (e *compressor) compress(w io.Writer, o *catalog.Object, write func(io.Writer) error) (err error) {
 	if layoutFor(o.Format) < catalog.CompressedLayout {
 		return write(w)
 	}
 	if e.zstd == nil {
-		e.zstd, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(window))
+		e.zstd, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(zstdWindowBytes))
 		if err != nil {
 			return err
 		}
 	}
 	e.zstd.Reset(w)
-	if err := write(struct{ io.Writer }{e.zstd}); err != nil { // its ReadFrom ends the frame
+	if err := write(struct{ io.Writer }{e.zstd}); err != nil { // hide the encoder's ReadFrom, which would end the zstd frame
 		return err
 	}
 	return e.zstd.Close()
@@ -57,7 +58,7 @@ func Decompress(r io.Reader) (io.Reader, error) {
 	whole := io.MultiReader(bytes.NewReader(magic[:n]), r)
 	if bytes.Equal(magic, zstdMagic) {
 		// With this concurrency, the decoder has no goroutines, and need not be closed.
-		d, err := zstd.NewReader(bufio.NewReader(whole), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8*window))
+		d, err := zstd.NewReader(bufio.NewReader(whole), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8*zstdWindowBytes))
 		return struct{ io.Reader }{d}, err
 	}
 	if s, ok := r.(io.Seeker); ok {
@@ -68,12 +69,12 @@ func Decompress(r io.Reader) (io.Reader, error) {
 	return whole, nil
 }
 
-// raiseLayout stores own with a higher version if o needs one. The leader's next step does so too, but the format may
-// have been raised since its last one.
-func (u *Uploader) raiseLayout(ctx context.Context, own *catalog.Claim, o *catalog.Object) error {
+// raiseLayoutVersion stores the owner record own with a higher version if the object o needs one. The leader's next step
+// does so too, but the cluster's data format may have been upgraded since its last step.
+func (u *Uploader) raiseLayoutVersion(ctx context.Context, own *catalog.OwnerRecord, o *catalog.Object) error {
 	raised := *own
 	if raised.Version = layoutFor(o.Format); raised.Version <= own.Version {
 		return nil
 	}
-	return putClaim(ctx, u.bucket, &raised)
+	return putOwnerRecord(ctx, u.bucket, &raised)
 }

@@ -10,83 +10,87 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// A follower looks for a change in the archive once that is older than MaxLoss by firstLook, and then at every
-// checkInterval. It raises the alarm when the change is older than MaxLoss by followerGrace.
-const firstLook, followerGrace = 10 * time.Second, 25 * time.Second
+// A follower first polls the archive for a write when the write is MaxLoss plus firstPollDelay old, and then at every
+// checkInterval. It raises an alarm if the write is still missing at the age of MaxLoss plus followerGrace.
+const firstPollDelay, followerGrace = 10 * time.Second, 25 * time.Second
 
-// follower is an Uploader's work while another member leads. It checks that it sees the leader's uploads and could
-// restore them, and releases the part of the log that the archive has.
-type follower struct {
+// followerMonitor is what an Uploader runs while another member leads. It checks that this member sees the leader's uploads
+// and could restore them, and it lets raft truncate the part of the log that the archive has.
+type followerMonitor struct {
 	*Uploader
-	seen    stop      // the archive has had its revision
-	awaited stop      // the first later state with another revision; zero if there is none
-	covered time.Time // the archive has had all changes until then; zero if that is not known
-	lookAt  time.Time // for awaited
-	bytes   int64     // of the log at the latest look
-	from    uint64    // where the archive has ended then
+	seen          chunkBoundary // the newest state that was found in the archive
+	awaited       chunkBoundary // the first state after seen with a higher revision; zero if there is none
+	archivedUntil time.Time     // the archive has all changes made until then; zero if unknown
+	nextPoll      time.Time     // when to poll for awaited
+	bytesAtPoll   int64         // the bytes of log that had been applied at the latest poll
+	listFromIndex uint64        // where the next poll starts to list chunks
 
-	term        uint64    // of the newest command
-	reviewAt    time.Time // when to make the whole plan again
-	unsureSince time.Time
+	term         uint64    // the raft term of the newest applied command
+	nextFullPlan time.Time // when to plan a whole restore again
+	recheckSince time.Time
 }
 
-// step looks at the archive if that is due.
-func (f *follower) step(ctx context.Context) {
-	newest := f.stops.newest()
+// step polls the archive if that is due.
+func (f *followerMonitor) step(ctx context.Context) {
+	newest := f.boundaries.newest()
 	f.schedule(newest)
-	reviews, overdue := !newest.at.Before(f.reviewAt), !f.awaited.at.IsZero() && !newest.at.Before(f.lookAt)
-	if !reviews && !overdue && newest.bytes-f.bytes < f.cfg.LookBytes || f.cfg.Failing.Pause(string(followTask)) > 0 {
+	reviews, overdue := !newest.at.Before(f.nextFullPlan), !f.awaited.at.IsZero() && !newest.at.Before(f.nextPoll)
+	if !reviews && !overdue && newest.bytes-f.bytesAtPoll < f.cfg.FollowerPollBytes || f.cfg.Failing.Pause(string(followTask)) > 0 {
 		return
 	}
-	end, err := f.look(ctx, reviews)
+	end, err := f.pollArchive(ctx, reviews)
 	if f.report(ctx, followTask, err) {
-		f.bytes = newest.bytes
+		f.bytesAtPoll = newest.bytes
 	}
 	if ctx.Err() != nil {
 		return
 	}
 	if err != nil {
-		f.update(func(*archive.Status) { f.looked = true }) // an outage alone keeps no member from being ready
+		f.update(func(*archive.Status) { f.polled = true }) // an outage of the archive alone must not keep a member from being ready
 	}
-	f.judge(newest.at, end, err)
+	f.checkLag(newest.at, end, err)
 }
 
-// schedule decides when the next look and the next review are due.
-func (f *follower) schedule(newest stop) {
+// schedule decides when to poll the archive next, and when to plan a whole restore again.
+func (f *followerMonitor) schedule(newest chunkBoundary) {
 	if f.awaited.at.IsZero() && newest.state.Revision > f.seen.state.Revision {
-		f.awaited, f.lookAt = newest, newest.at.Add(f.cfg.Archive.MaxLoss+firstLook)
+		f.awaited, f.nextPoll = newest, newest.at.Add(f.cfg.Archive.MaxLoss+firstPollDelay)
 	}
 	if f.awaited.at.IsZero() {
-		f.covered = newest.at
+		f.archivedUntil = newest.at
 	}
-	latest := f.reviewAt
-	if term := newest.state.CommandTerm; term != f.term { // another leader may have other keys
+	latest := f.nextFullPlan
+	if term := newest.state.CommandTerm; term != f.term { // a new leader may use other encryption keys
 		f.term, latest = term, newest.at.Add(f.cfg.Archive.MaxLoss)
 	}
-	if !f.unsure() {
-		f.unsureSince = time.Time{}
-	} else if f.unsureSince.IsZero() {
-		f.unsureSince, latest = newest.at, newest.at
+	if !f.needsRecheck() {
+		f.recheckSince = time.Time{}
+	} else if f.recheckSince.IsZero() {
+		f.recheckSince, latest = newest.at, newest.at
 	}
-	if latest.Before(f.reviewAt) {
-		f.reviewAt = latest
+	if latest.Before(f.nextFullPlan) {
+		f.nextFullPlan = latest
 	}
 }
 
-// judge compares the end of the archive with the change that the follower awaits. err is that of the look.
-func (f *follower) judge(now time.Time, end archive.Point, err error) {
+// checkLag compares the end of the archive with the write that the follower expects there, and raises an alarm if the write
+// is overdue. end and err are the results of pollArchive.
+func (f *followerMonitor) checkLag(now time.Time, end archive.Point, err error) {
 	switch age := now.Sub(f.awaited.at); {
 	case f.awaited.at.IsZero():
 	case err == nil && end.Revision >= f.awaited.state.Revision:
-		if f.covered = f.awaited.at; end.Time.After(f.covered) && !end.Time.After(now) { // that is by the leader's clock
-			f.covered = end.Time
+		if f.archivedUntil = f.awaited.at; end.Time.After(f.archivedUntil) && !end.Time.After(now) {
+			// end.Time is by the leader's clock, so it is ignored if it lies in the future.
+			f.archivedUntil = end.Time
 		}
-		f.seen, f.awaited = f.awaited, stop{}
-		f.update(func(*archive.Status) { f.memo.Behind, f.alarm, f.followed = time.Time{}, catalog.Alarm{}, end.Revision })
-	case !now.Before(f.lookAt):
-		f.from = 0
+		f.seen, f.awaited = f.awaited, chunkBoundary{}
+		f.update(func(*archive.Status) {
+			f.saved.BehindSince, f.alarm, f.seenRevision = time.Time{}, catalog.Alarm{}, end.Revision
+		})
+	case !now.Before(f.nextPoll):
+		f.listFromIndex = 0
 		if err == nil {
-			f.lookAt = now.Add(checkInterval)
+			f.nextPoll = now.Add(checkInterval)
 		}
 		f.noteLag()
 		f.update(func(*archive.Status) {
@@ -98,52 +102,58 @@ func (f *follower) judge(now time.Time, end archive.Point, err error) {
 	}
 }
 
-// noteLag records since when the follower has not seen its changes in the archive, so that a writer's lag begins there.
-func (f *follower) noteLag() {
+// noteLag saves since when the follower has not seen its changes in the archive. If this member begins to upload, the lag
+// that it reports counts from that time.
+func (f *followerMonitor) noteLag() {
 	f.update(func(*archive.Status) {
-		if f.memo.Behind.IsZero() && !f.awaited.at.IsZero() {
-			f.memo.Behind = cmp.Or(f.covered, f.awaited.at)
+		if f.saved.BehindSince.IsZero() && !f.awaited.at.IsZero() {
+			f.saved.BehindSince = cmp.Or(f.archivedUntil, f.awaited.at)
 		}
 	})
 }
 
-// look returns where the cluster's timeline ends. That is zero if the archive has none.
-func (f *follower) look(ctx context.Context, reviews bool) (end archive.Point, err error) {
-	all, err := f.claims(ctx)
+// pollArchive returns the newest point of the cluster's timeline, or zero if the archive has no such timeline. If reviews
+// is true, it also plans a whole restore and updates the archive's health.
+func (f *followerMonitor) pollArchive(ctx context.Context, reviews bool) (end archive.Point, err error) {
+	meta, err := f.readMetadata(ctx)
 	if err != nil {
 		return end, err
 	}
-	candidates, err := f.candidates(ctx, all, f.witnesses(), f.from)
+	candidates, err := f.listCandidates(ctx, meta, f.identityHashes(), f.listFromIndex)
 	if err != nil {
 		return end, err
 	}
-	own, p := &catalog.Claim{}, (*catalog.Plan)(nil)
-	x, ok := f.history(false).choose(candidates, f.remembered())
-	if x != nil && ok && x.certain() {
-		own = x.claim
-		f.keys.need(x.tip.Chunks, false)
-		if o := x.tip.Furthest(); o != nil {
-			end, f.from = o.Point(), min(o.Index, max(x.proven, 1))
-			f.hold.from(o.Index)
-			f.update(func(s *archive.Status) { s.Timeline, f.memo.Timeline = o.Timeline, o.Timeline })
+	own, p := &catalog.OwnerRecord{}, (*catalog.Plan)(nil)
+	x, ok := f.committedLog(false).chooseTimeline(candidates, f.savedTimeline())
+	if x != nil && ok && x.isFinal() {
+		own = x.record
+		f.decryption.require(x.objects.Chunks, false)
+		if o := x.objects.NewestObject(); o != nil {
+			end, f.listFromIndex = o.Point(), min(o.Index, max(x.commonIndex, 1))
+			f.retainer.retainFrom(o.Index)
+			f.update(func(s *archive.Status) { s.Timeline, f.saved.Timeline = o.Timeline, o.Timeline })
 		}
 	}
-	if !reviews || own.Timeline == "" && f.cfg.Directories() == nil { // a claim may name only directories
+	if !reviews || own.Timeline == "" && f.cfg.DirectoryIDs() == nil {
+		// Without the directory IDs, the member may fail to recognize its cluster's owner record, so it draws no
+		// conclusion.
 		return end, nil
 	}
 	if own.Timeline != "" {
-		if _, p, err = f.review(ctx, own); err != nil {
+		if _, p, err = f.planOwnRestore(ctx, own); err != nil {
 			return end, err
 		}
 	}
-	pause := longestPruneInterval
-	if f.conclude(own, p); f.unsure() {
-		f.unsureSince = cmp.Or(f.unsureSince, time.Now())
-		if x == nil && !f.wasExposed { // only the leader can tell whether a base is missing, or this member has another archive
-			f.update(func(*archive.Status) { f.excusedUntil = f.unsureSince.Add(f.cfg.Archive.MaxLoss + followerGrace) })
+	pause := maxPruneInterval
+	if f.updateHealth(own, p); f.needsRecheck() {
+		f.recheckSince = cmp.Or(f.recheckSince, time.Now())
+		if x == nil && !f.wasUnreliable {
+			// Only the leader can tell whether the first base backup is still missing, or this member is configured with
+			// another archive. So allow some time before reporting it.
+			f.update(func(*archive.Status) { f.graceUntil = f.recheckSince.Add(f.cfg.Archive.MaxLoss + followerGrace) })
 		}
-		pause = min(time.Since(f.unsureSince)/8, checkInterval)
+		pause = min(time.Since(f.recheckSince)/8, checkInterval)
 	}
-	f.reviewAt = time.Now().Add(pause)
+	f.nextFullPlan = time.Now().Add(pause)
 	return end, nil
 }

@@ -14,19 +14,19 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// keyProof proves that a member with RestoreEmpty can read what a restore needs. It reads the beginning of one object for
-// each key.
-type keyProof struct {
+// decryptionCheck verifies that a member with RestoreEmpty could decrypt the objects that an automatic restore needs. For
+// each encryption key, it decrypts the beginning of one object.
+type decryptionCheck struct {
 	bucket  *bucket
 	changed chan struct{}
 
-	mu      sync.Mutex // protects the fields below
-	proven  map[catalog.KeyID]bool
-	samples map[catalog.KeyID]*catalog.Object // for the keys that are needed and not proven
+	mu       sync.Mutex // protects the fields below
+	verified map[catalog.KeyID]bool
+	samples  map[catalog.KeyID]*catalog.Object // one object for each key that is needed and not yet verified
 }
 
-// need records objects that a restore needs. all is true if it needs no others.
-func (k *keyProof) need(objects []*catalog.Object, all bool) {
+// require records objects that a restore needs. If all is true, they replace the objects of earlier calls.
+func (k *decryptionCheck) require(objects []*catalog.Object, all bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	before := len(k.samples)
@@ -34,7 +34,7 @@ func (k *keyProof) need(objects []*catalog.Object, all bool) {
 		k.samples = map[catalog.KeyID]*catalog.Object{}
 	}
 	for _, o := range objects {
-		if !k.proven[o.Key] {
+		if !k.verified[o.Key] {
 			k.samples[o.Key] = o
 		}
 	}
@@ -43,8 +43,9 @@ func (k *keyProof) need(objects []*catalog.Object, all bool) {
 	}
 }
 
-// pending reports whether a restore needs a key other than own that has not been proven.
-func (k *keyProof) pending(own catalog.KeyID) bool {
+// hasUnverifiedKey reports whether a restore needs an encryption key, other than own, with which no decryption has
+// succeeded yet.
+func (k *decryptionCheck) hasUnverifiedKey(own catalog.KeyID) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for key := range k.samples {
@@ -55,21 +56,21 @@ func (k *keyProof) pending(own catalog.KeyID) bool {
 	return false
 }
 
-// run reports the outcome of each attempt until ctx is done.
-func (k *keyProof) run(ctx context.Context, report func(error)) {
+// run repeats the check until ctx is done, and passes each outcome to report.
+func (k *decryptionCheck) run(ctx context.Context, report func(error)) {
 	for proven := false; ctx.Err() == nil; wait.Pause(ctx, k.changed, checkInterval) {
 		var err error
 		if !proven {
-			err = decryptsOwn(k.bucket)
+			err = checkCipherRoundTrip(k.bucket)
 		}
 		if proven = err == nil; proven {
-			err = k.try(ctx)
+			err = k.decryptSamples(ctx)
 		}
 		report(err)
 	}
 }
 
-func (k *keyProof) try(ctx context.Context) (failed error) {
+func (k *decryptionCheck) decryptSamples(ctx context.Context) (failed error) {
 	k.mu.Lock()
 	samples := slices.Collect(maps.Values(k.samples))
 	k.mu.Unlock()
@@ -79,29 +80,29 @@ func (k *keyProof) try(ctx context.Context) (failed error) {
 			return err
 		})
 		if failed = errors.Join(failed, err); err == nil {
-			k.prove(o.Key)
+			k.markVerified(o.Key)
 		}
 	}
 	return failed
 }
 
-func (k *keyProof) prove(key catalog.KeyID) {
+func (k *decryptionCheck) markVerified(key catalog.KeyID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.proven == nil {
-		k.proven = map[catalog.KeyID]bool{}
+	if k.verified == nil {
+		k.verified = map[catalog.KeyID]bool{}
 	}
-	k.proven[key] = true
+	k.verified[key] = true
 	delete(k.samples, key)
 }
 
-// decryptsOwn returns an error unless the bucket's cipher can decrypt what it encrypts.
-func decryptsOwn(b *bucket) error {
+// checkCipherRoundTrip returns an error unless the bucket's cipher can decrypt what it encrypts.
+func checkCipherRoundTrip(b *bucket) error {
 	if b.cipher == nil {
 		return nil
 	}
 	var sealed bytes.Buffer
-	if err := b.encrypt(&sealed, func(w io.Writer) error { _, err := w.Write(catalog.Mark); return err }); err != nil {
+	if err := b.encrypt(&sealed, func(w io.Writer) error { _, err := w.Write(catalog.MarkerContent); return err }); err != nil {
 		return err
 	}
 	r, err := b.cipher.Decrypt(&sealed)
@@ -114,10 +115,10 @@ func decryptsOwn(b *bucket) error {
 	return nil
 }
 
-// keyAlarm returns an alarm if the proof has failed for lack of a key.
-func keyAlarm(proof error) catalog.Alarm {
-	if !errors.Is(proof, errNoKey) {
+// keyAlarm returns an alarm if the decryption check has failed for lack of a secret key.
+func keyAlarm(checkErr error) catalog.Alarm {
+	if !errors.Is(checkErr, errNoKey) {
 		return catalog.Alarm{}
 	}
-	return catalog.Alarm{Err: fmt.Errorf("this member could not restore itself: %w", proof), Advice: "give it a secret key for the public ones, with --identity or in Archive.Cipher"}
+	return catalog.Alarm{Err: fmt.Errorf("this member could not restore itself: %w", checkErr), Advice: "give it a secret key for the public ones, with --identity or in Archive.Cipher"}
 }

@@ -11,33 +11,33 @@ import (
 
 // List describes the timelines of an archive. The one with the newest data is last.
 func List(ctx context.Context, from archive.Bucket) (out []archive.Timeline, err error) {
-	c, err := readCatalog(ctx, &bucket{inner: from}, everything)
+	c, err := readCatalog(ctx, &bucket{inner: from}, wholeArchive)
 	if err != nil {
 		return nil, err
 	}
 	for _, t := range c.Timelines {
-		t.DropEmpty()
+		t.ExcludeEmpty()
 	}
-	c.Link()
-	continued := c.Continued()
+	c.LinkTimelines()
+	continued := c.ContinuedTimelines()
 	for _, t := range c.Timelines {
-		stretches, base := t.Stretches(), catalog.Last(t.UsableBases())
-		if base == nil && t.Parent != nil {
-			base = t.Parent.Root().Base
+		ranges, base := t.RestorableRanges(), catalog.Last(t.UsableBases())
+		if base == nil && t.ParentPlan != nil {
+			base = t.ParentPlan.FirstStage().Base
 		}
 		d := archive.Timeline{Name: t.Name, Parent: t.Origin.Timeline, Origin: t.Origin.Point, Continued: continued[t], Spans: []archive.Span{},
-			Retired: c.Claims.Retired[t.Name], Rivals: c.Claims.RivalsOf(t.Name),
-			Base: base.Point(), ClockJumps: t.ClockJumps(), Bytes: t.Bytes, Encrypted: cmp.Or(base, t.Furthest()).Key != catalog.NoKey}
-		for _, s := range stretches {
+			Retired: c.Metadata.Retired[t.Name], Rivals: c.Metadata.ConcurrentWritersOf(t.Name),
+			Base: base.Point(), ClockJumps: t.ClockJumps(), Bytes: t.Bytes, Encrypted: cmp.Or(base, t.NewestObject()).Key != catalog.NoKey}
+		for _, s := range ranges {
 			d.Spans = append(d.Spans, s.Span())
 		}
-		if missing := t.Missing(stretches); missing != "" {
+		if missing := t.DescribeMissing(ranges); missing != "" {
 			d.Problems = append(d.Problems, missing)
-		} else if catalog.PlanNewest(t).Doubted() {
-			d.Problems = append(d.Problems, catalog.ErrDoubted.Error())
+		} else if catalog.PlanNewest(t).HasSuspectBase() {
+			d.Problems = append(d.Problems, catalog.ErrSuspectBase.Error())
 		}
-		for _, name := range c.Claims.Damaged {
-			if strings.HasPrefix(name, catalog.ClaimsDir+t.Name) {
+		for _, name := range c.Metadata.Damaged {
+			if strings.HasPrefix(name, catalog.MetadataDir+t.Name) {
 				d.Problems = append(d.Problems, name+" is damaged")
 			}
 		}

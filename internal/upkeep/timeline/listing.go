@@ -10,27 +10,30 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// This file lists a whole archive for a restore. It cannot go by the claims alone, because a timeline may have lost them.
+// This file lists a whole archive for a restore. It cannot find the timelines by their owner records alone, because those
+// records may have been lost.
 
-// depth says which timelines a catalog has.
-type depth bool
+// listingScope says which timelines of an archive are read into a catalog.
+type listingScope bool
 
 const (
-	newestOnly depth = false // the open ones, and what their newest points need
-	everything depth = true
+	newestOnly   listingScope = false // only what is needed to restore the newest data of the current timelines
+	wholeArchive listingScope = true
 )
 
-// listing has the objects of an archive, by the first part of their names.
-type listing struct {
-	objects map[string][]archive.Object
-	skipped bool // it lacks chunks
+// bucketListing has the objects of an archive, grouped by their top-level directory.
+type bucketListing struct {
+	objects       map[string][]archive.Object
+	skippedChunks bool // the chunks of some timelines were not listed
 }
 
-// fewChunks is how many chunks of a timeline are cheaper to list than to skip.
-const fewChunks = 16
+// minChunksToSkip is how many chunks of a timeline a listing reads before it skips the rest. Fewer are cheaper to list than
+// to skip with a new request.
+const minChunksToSkip = 16
 
-// listing skips the chunks of long timelines unless d is everything, once the server has shown that it lists in order.
-func (r *reader) listing(ctx context.Context, d depth) (l listing, err error) {
+// listBucket lists the whole bucket. Unless d is wholeArchive, it skips the chunks of long timelines, once the server has
+// shown that it lists in sorted order.
+func (r *reader) listBucket(ctx context.Context, d listingScope) (l bucketListing, err error) {
 	l.objects = map[string][]archive.Object{}
 	previous, listed, sorted := "", 0, true
 	for after, more := "", true; more && err == nil; {
@@ -39,16 +42,16 @@ func (r *reader) listing(ctx context.Context, d depth) (l listing, err error) {
 		err = r.list(ctx, "", after, func(o archive.Object) error {
 			previous, listed, sorted = o.Name, listed+1, sorted && o.Name > previous
 			dir, _, _ := strings.Cut(o.Name, "/")
-			if dir+"/" != aliveDir {
+			if dir+"/" != livenessDir {
 				l.objects[dir] = append(l.objects[dir], o)
 			}
 			if chunks++; !strings.HasPrefix(o.Name, dir+catalog.ChunksDir) || len(l.objects[dir]) == 1 {
 				chunks = 0
 			}
-			if d == newestOnly && sorted && listed > orderProof && chunks > fewChunks {
-				after, more, l.skipped = dir+catalog.ChunksDir+"z", true, true // the names of chunks go on with digits
+			if d == newestOnly && sorted && listed > sortedListingThreshold && chunks > minChunksToSkip {
+				after, more, l.skippedChunks = dir+catalog.ChunksDir+"z", true, true // "z" sorts after all chunks, whose names continue with digits
 				previous = after
-				return errEnough
+				return errStopListing
 			}
 			return nil
 		})
@@ -56,30 +59,31 @@ func (r *reader) listing(ctx context.Context, d depth) (l listing, err error) {
 	return l, err
 }
 
-// catalog returns the catalog that a restore goes by.
-func (r *reader) catalog(ctx context.Context, d depth) (*catalog.Catalog, error) {
-	l, err := r.listing(ctx, d)
-	all := catalog.IndexClaims(l.objects[strings.TrimSuffix(catalog.ClaimsDir, "/")])
-	if err == nil && l.skipped { // so that no claimed timeline depends on the order of the listing
-		all, err = r.index(ctx)
+// catalog lists the archive, and returns the catalog from which a restore is planned.
+func (r *reader) catalog(ctx context.Context, d listingScope) (*catalog.Catalog, error) {
+	l, err := r.listBucket(ctx, d)
+	meta := catalog.ParseMetadata(l.objects[strings.TrimSuffix(catalog.MetadataDir, "/")])
+	if err == nil && l.skippedChunks {
+		// List the owner records separately, so that finding their timelines does not depend on the server's order.
+		meta, err = r.listMetadata(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
-	wanted := func(name string) bool { return d == everything || !all.Settled[name] }
-	if all, err = r.include(ctx, all, all.ClaimedWith(wanted)...); err != nil {
+	wanted := func(name string) bool { return d == wholeArchive || !meta.Historical[name] }
+	if meta, err = r.loadRecords(ctx, meta, meta.TimelinesWhere(wanted)...); err != nil {
 		return nil, err
 	}
-	found, from := map[string]*catalog.Contents{}, map[string]uint64{}
-	get := func(all catalog.Claims, name string, latestBase uint64) (*catalog.Contents, error) {
+	found, from := map[string]*catalog.TimelineObjects{}, map[string]uint64{}
+	get := func(meta catalog.Metadata, name string, latestBase uint64) (*catalog.TimelineObjects, error) {
 		switch t := found[name]; {
-		case t != nil && (!l.skipped || t.BaseUpTo(min(latestBase, from[name])) == t.BaseUpTo(from[name])):
+		case t != nil && (!l.skippedChunks || t.BaseUpTo(min(latestBase, from[name])) == t.BaseUpTo(from[name])):
 			return t, nil
-		case l.skipped:
+		case l.skippedChunks:
 			from[name] = latestBase
-			return r.tip(ctx, all, name, 0, latestBase)
+			return r.listTimeline(ctx, meta, name, 0, latestBase)
 		}
-		t := all.Contents(name)
+		t := meta.NewTimelineObjects(name)
 		for _, o := range l.objects[name] {
 			t.Add(o)
 		}
@@ -87,24 +91,24 @@ func (r *reader) catalog(ctx context.Context, d depth) (*catalog.Catalog, error)
 		return t, nil
 	}
 	names := slices.Sorted(maps.Keys(l.objects))
-	if l.skipped {
-		names = append(names, all.Open()...)
+	if l.skippedChunks {
+		names = append(names, meta.CurrentTimelines()...)
 	}
 	for _, name := range names {
-		if wanted(name) && found[name] == nil && name+"/" != catalog.ClaimsDir && (!l.skipped || all.Claimed(name) || slices.ContainsFunc(l.objects[name], isData)) {
-			if all, err = r.ascend(ctx, all, name, get, found); err != nil {
+		if wanted(name) && found[name] == nil && name+"/" != catalog.MetadataDir && (!l.skippedChunks || meta.HasRecord(name) || slices.ContainsFunc(l.objects[name], isData)) {
+			if meta, err = r.listWithAncestors(ctx, meta, name, get, found); err != nil {
 				return nil, err
 			}
 		}
 	}
-	c := catalog.New(all, found)
-	c.TrustUnverified()
+	c := catalog.New(meta, found)
+	c.AllowUnverifiedBases()
 	return c, nil
 }
 
 func isData(o archive.Object) bool { return catalog.ParseObject(o) != nil }
 
-// readCatalog lists an archive.
-func readCatalog(ctx context.Context, b *bucket, d depth) (*catalog.Catalog, error) {
+// readCatalog lists an archive and returns its catalog.
+func readCatalog(ctx context.Context, b *bucket, d listingScope) (*catalog.Catalog, error) {
 	return (&reader{bucket: b}).catalog(ctx, d)
 }

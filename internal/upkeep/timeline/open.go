@@ -16,7 +16,7 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// unusableError means that an object is of no use, however often it is read.
+// unusableError means that an object is missing, damaged or cannot be decrypted, so that retrying will not help.
 type unusableError struct {
 	object *catalog.Object
 	err    error
@@ -27,31 +27,31 @@ func (e *unusableError) Unwrap() error { return e.err }
 
 var errNoKey = errors.New("cannot be decrypted")
 
-// opened is an object that is being read.
-type opened struct {
-	object   *catalog.Object
-	download *download
-	ahead    []byte // its beginning, which has been downloaded already
-	plain    io.Reader
-	err      error // of decryption
+// objectReader reads the decrypted and decompressed content of a base backup or a chunk.
+type objectReader struct {
+	object     *catalog.Object
+	download   *download
+	prefetched []byte // the first bytes of the object, which have been downloaded already
+	plain      io.Reader
+	err        error // from decryption or decompression
 }
 
-func (b *bucket) open(ctx context.Context, o *catalog.Object) *opened {
-	return &opened{object: o, download: b.get(ctx, o.Name)}
+func (b *bucket) open(ctx context.Context, o *catalog.Object) *objectReader {
+	return &objectReader{object: o, download: b.get(ctx, o.Name)}
 }
 
-func (o *opened) Read(p []byte) (n int, err error) {
+func (o *objectReader) Read(p []byte) (n int, err error) {
 	if n, err = o.plain.Read(p); err != nil && err != io.EOF {
 		o.err = err
 	}
 	return n, err
 }
 
-// read calls fn with the plain text of o, and closes it. If the object is to blame for an error, that is an
-// *unusableError.
-func (b *bucket) read(o *opened, fn func(io.Reader) error) (err error) {
+// read calls fn with the decrypted and decompressed content of o, and closes o. If an error is caused by the object itself
+// and not by the connection, it is an *unusableError.
+func (b *bucket) read(o *objectReader, fn func(io.Reader) error) (err error) {
 	defer o.download.close()
-	o.plain = io.MultiReader(bytes.NewReader(o.ahead), o.download)
+	o.plain = io.MultiReader(bytes.NewReader(o.prefetched), o.download)
 	switch {
 	case o.object.Key == catalog.NoKey:
 	case b.cipher == nil:
@@ -86,8 +86,8 @@ func (b *bucket) read(o *opened, fn func(io.Reader) error) (err error) {
 	return &unusableError{o.object, err}
 }
 
-// readEntries reads a chunk. It calls begin, and then fn with each entry.
-func (b *bucket) readEntries(o *opened, begin func(*chunkReader) error, fn func(*raft.Log) error) error {
+// readEntries reads a chunk. It calls begin after the chunk's header, and then fn with each log entry.
+func (b *bucket) readEntries(o *objectReader, begin func(*chunkReader) error, fn func(*raft.Log) error) error {
 	return b.read(o, func(r io.Reader) error {
 		c, err := readChunk(r, o.object)
 		if err != nil {
@@ -100,8 +100,8 @@ func (b *bucket) readEntries(o *opened, begin func(*chunkReader) error, fn func(
 	})
 }
 
-// entries returns an entryReader.
-func (b *bucket) entries(ctx context.Context) catalog.EntryReader {
+// entryReader returns a function that downloads a chunk from this bucket and reads its log entries.
+func (b *bucket) entryReader(ctx context.Context) catalog.EntryReader {
 	return func(o *catalog.Object, fn func(*raft.Log)) error {
 		return b.readEntries(b.open(ctx, o), func(*chunkReader) error { return nil }, func(l *raft.Log) error {
 			fn(l)
@@ -110,18 +110,18 @@ func (b *bucket) entries(ctx context.Context) catalog.EntryReader {
 	}
 }
 
-// Most chunks are small, so the time for a restore depends on how many are requested at once.
+// A restore prefetches chunks. Most are small, so its duration depends on how many are requested concurrently.
 const (
-	aheadObjects = 8
-	aheadBytes   = 1 << 20 // of each
+	prefetchObjects = 8
+	prefetchBytes   = 1 << 20 // for each object
 )
 
-// openAhead opens the objects one after another, and downloads the beginnings of the next ones meanwhile.
-func (b *bucket) openAhead(ctx context.Context, objects []*catalog.Object) iter.Seq[*opened] {
-	return func(yield func(*opened) bool) {
+// openWithPrefetch yields the objects in order, while it downloads the first bytes of the next ones in the background.
+func (b *bucket) openWithPrefetch(ctx context.Context, objects []*catalog.Object) iter.Seq[*objectReader] {
+	return func(yield func(*objectReader) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		var wg sync.WaitGroup
-		var queue []chan *opened
+		var queue []chan *objectReader
 		defer func() {
 			cancel()
 			wg.Wait()
@@ -130,13 +130,13 @@ func (b *bucket) openAhead(ctx context.Context, objects []*catalog.Object) iter.
 			}
 		}()
 		for len(objects) > 0 || len(queue) > 0 {
-			for ; len(objects) > 0 && len(queue) < aheadObjects; objects = objects[1:] {
-				o, done := b.open(ctx, objects[0]), make(chan *opened, 1)
+			for ; len(objects) > 0 && len(queue) < prefetchObjects; objects = objects[1:] {
+				o, done := b.open(ctx, objects[0]), make(chan *objectReader, 1)
 				queue = append(queue, done)
 				wg.Go(func() {
-					o.ahead = make([]byte, min(o.object.Size, aheadBytes))
-					n, _ := io.ReadFull(o.download, o.ahead) // the next Read returns the same error
-					o.ahead = o.ahead[:n]
+					o.prefetched = make([]byte, min(o.object.Size, prefetchBytes))
+					n, _ := io.ReadFull(o.download, o.prefetched) // the next Read returns the same error
+					o.prefetched = o.prefetched[:n]
 					done <- o
 				})
 			}

@@ -10,140 +10,153 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// This file finds a cluster's own timeline. Copies of its disks have the same directories and the same lineage, but each
-// start of a member appends an entry that no other start has. So seals tell the writers apart.
+// This file decides which timeline in the archive is the cluster's own. A cluster that was started from copies of the disks
+// has the same directory IDs and the same history ID as the original. But each start of a member appends a log entry that
+// no other start has, so the fingerprints of the entries tell the two clusters apart.
 
-// kinship is what a member's log says about an entry in the archive.
-type kinship int
+// logMatch is the result of comparing an archived log entry with the entry at the same index in the member's raft log.
+type logMatch int
 
 const (
-	unknown kinship = iota // the log does not have that index
-	ours
-	foreign
+	matchUnknown logMatch = iota // the member's log does not have that index
+	sameLog
+	otherLog
 )
 
-// history is a member's committed log.
-type history struct {
+// committedLog is the part of a member's raft log that the member has applied.
+type committedLog struct {
 	log     logReader
 	applied uint64
 	// complete is true if the member had applied everything that was committed when the archive was listed.
 	complete bool
 }
 
-func (h history) of(index, seal uint64) kinship {
+// match compares an archived entry, given by its index and fingerprint, with the member's log.
+func (h committedLog) match(index, fingerprint uint64) logMatch {
 	var entry raft.Log
 	switch {
 	case index > h.applied && h.complete:
-		return foreign
+		return otherLog
 	case index == 0 || index > h.applied || h.log.GetLog(index, &entry) != nil:
-		return unknown
-	case catalog.SealOf(&entry) == seal:
-		return ours
+		return matchUnknown
+	case catalog.Fingerprint(&entry) == fingerprint:
+		return sameLog
 	}
-	return foreign
+	return otherLog
 }
 
-// candidate is a timeline that has been claimed for a member's directories.
-type candidate struct {
-	claim   *catalog.Claim
-	tip     *catalog.Contents
-	is      kinship
-	proven  uint64          // the newest entry that is known to be in both
-	foreign *catalog.Object // the one that begins earliest, or nil
+// candidateTimeline is a timeline whose owner record names this cluster. A copy of the cluster may have written it, too.
+type candidateTimeline struct {
+	record           *catalog.OwnerRecord
+	objects          *catalog.TimelineObjects
+	match            logMatch
+	commonIndex      uint64          // the newest entry that is known to be in both the timeline and the member's log
+	firstOtherObject *catalog.Object // the earliest object that comes from another log, or nil
 }
 
-// examine compares a candidate with the log.
-func (h history) examine(x *candidate) {
-	c, tip := x.claim, x.tip
-	if tip.Furthest() == nil {
-		x.is, x.proven = h.of(c.Index, c.Seal), c.Index
+// compareWithLog compares the objects of a candidate timeline with the member's log, and stores the result in x.
+func (h committedLog) compareWithLog(x *candidateTimeline) {
+	c, tip := x.record, x.objects
+	if tip.NewestObject() == nil {
+		x.match, x.commonIndex = h.match(c.Index, c.Fingerprint), c.Index
 	}
 	for _, o := range tip.Objects() {
-		switch is := h.of(o.Index, o.Seal); {
-		case is == foreign && (x.foreign == nil || o.First < x.foreign.First):
-			x.is, x.foreign = foreign, o
-		case is == ours:
-			x.is, x.proven = max(x.is, ours), max(x.proven, o.Index)
+		switch is := h.match(o.Index, o.Fingerprint); {
+		case is == otherLog && (x.firstOtherObject == nil || o.FirstIndex < x.firstOtherObject.FirstIndex):
+			x.match, x.firstOtherObject = otherLog, o
+		case is == sameLog:
+			x.match, x.commonIndex = max(x.match, sameLog), max(x.commonIndex, o.Index)
 		}
 	}
 }
 
-// choose returns the timeline that the cluster has written last, or nil. all has the newest claim first, and remembered
-// is the member's previous result. The cluster must leave that timeline unless ok is true.
-func choose(all []*candidate, remembered string) (x *candidate, ok bool) {
-	// A leader follows the newest claim, so an older one without data has been overruled.
-	all = slices.DeleteFunc(slices.Clone(all), func(x *candidate) bool { return x.tip.Furthest() == nil && x.is != ours && x != all[0] })
+// chooseTimeline returns the timeline that the cluster has written last, or nil. all is sorted with the newest owner record
+// first, and remembered is the timeline that this member chose before. If ok is false, the cluster's log does not continue
+// that timeline, and the cluster must split off a new one.
+func chooseTimeline(all []*candidateTimeline, remembered string) (x *candidateTimeline, ok bool) {
+	// A leader follows the newest owner record, so an older record of a timeline without data is obsolete.
+	all = slices.DeleteFunc(slices.Clone(all), func(x *candidateTimeline) bool {
+		return x.objects.NewestObject() == nil && x.match != sameLog && x != all[0]
+	})
 	for _, y := range all {
-		if y.is == ours && (x == nil || x.unused() && !y.unused() || x.unused() == y.unused() && y.proven > x.proven) {
+		if y.match == sameLog && (x == nil || x.hasOnlyRecord() && !y.hasOnlyRecord() || x.hasOnlyRecord() == y.hasOnlyRecord() && y.commonIndex > x.commonIndex) {
 			x = y
 		}
 	}
 	if x != nil || len(all) == 0 {
 		return x, true
 	}
-	i := slices.IndexFunc(all, func(x *candidate) bool { return x.claim.Timeline == remembered })
+	i := slices.IndexFunc(all, func(x *candidateTimeline) bool { return x.record.Timeline == remembered })
 	x = all[max(i, 0)]
-	return x, x.is == unknown && (i >= 0 || len(all) == 1)
+	return x, x.match == matchUnknown && (i >= 0 || len(all) == 1)
 }
 
-// choose examines the candidates, and calls the function choose.
-func (h history) choose(all []*candidate, remembered string) (x *candidate, ok bool) {
+// chooseTimeline compares all candidates with the log, and then calls the function chooseTimeline.
+func (h committedLog) chooseTimeline(all []*candidateTimeline, remembered string) (x *candidateTimeline, ok bool) {
 	for _, x := range all {
-		h.examine(x)
+		h.compareWithLog(x)
 	}
-	return choose(all, remembered)
+	return chooseTimeline(all, remembered)
 }
 
-// certain reports whether no later leader will prefer another timeline. The first claim of a new cluster may still be overruled.
-func (x *candidate) certain() bool { return x.tip.Furthest() != nil || x.claim.Origin.Timeline != "" }
+// isFinal reports whether every later leader will choose this timeline too. The first owner record of a new cluster can
+// still be replaced until its timeline has data.
+func (x *candidateTimeline) isFinal() bool {
+	return x.objects.NewestObject() != nil || x.record.Origin.Timeline != ""
+}
 
-// unused reports whether nothing speaks for a timeline but its claim.
-func (x *candidate) unused() bool { return x.tip.Furthest() == nil && !x.claim.Split }
+// hasOnlyRecord reports whether the timeline consists of an owner record alone: it has no data, and was not split off
+// another timeline.
+func (x *candidateTimeline) hasOnlyRecord() bool {
+	return x.objects.NewestObject() == nil && !x.record.Split
+}
 
-// maxTaken keeps a claim below maxClaimBytes.
-const maxTaken = 10_000
+// maxDisowned limits the fingerprints in an owner record, to keep the record below catalog.MaxOwnerRecordBytes.
+const maxDisowned = 10_000
 
-// split returns the claim of a timeline that branches off before the first foreign object of x.
-func (h history) split(x *candidate, witnesses []string, term uint64) *catalog.Claim {
-	c := &catalog.Claim{Split: true, Origin: catalog.Origin{Timeline: x.claim.Timeline, Line: x.claim.Origin.Line}, Retention: x.claim.Retention}
-	other := cmp.Or(x.foreign, &catalog.Object{})
-	for _, o := range x.tip.Objects() {
+// splitRecord returns the owner record of a new timeline that branches off x just before the first object that a copy of
+// the cluster has written there.
+func (h committedLog) splitRecord(x *candidateTimeline, identities []string, term uint64) *catalog.OwnerRecord {
+	c := &catalog.OwnerRecord{Split: true, Origin: catalog.Origin{Timeline: x.record.Timeline, FollowedTimeline: x.record.Origin.FollowedTimeline}, Retention: x.record.Retention}
+	other := cmp.Or(x.firstOtherObject, &catalog.Object{})
+	for _, o := range x.objects.Objects() {
 		switch {
-		case h.of(o.Index, o.Seal) != ours:
-		case o.Index >= other.First && len(c.Took) < maxTaken:
-			c.Took = append(c.Took, o.Seal)
-		case o.Index < other.First && o.Revision > c.Origin.Revision:
+		case h.match(o.Index, o.Fingerprint) != sameLog:
+		case o.Index >= other.FirstIndex && len(c.DisownedFingerprints) < maxDisowned:
+			c.DisownedFingerprints = append(c.DisownedFingerprints, o.Fingerprint)
+		case o.Index < other.FirstIndex && o.Revision > c.Origin.Revision:
 			c.Origin.Point = o.Point()
 		}
 	}
-	c.Timeline = catalog.Digest("timeline", witnesses, term, x.claim.Timeline, other.Name) // a retry gets the same name, but the copy does not
+	// A retry derives the same name, but the copy of the cluster derives another one.
+	c.Timeline = catalog.ShortHash("timeline", identities, term, x.record.Timeline, other.Name)
 	return c
 }
 
-// candidates lists the timelines that have been claimed for these witnesses. Of the one that the member remembers, it leaves
-// out the chunks that end before from.
-func (u *Uploader) candidates(ctx context.Context, all catalog.Claims, witnesses []string, from uint64) (out []*candidate, err error) {
-	own, remembered := all.Of(witnesses), u.remembered()
-	unclaimed := remembered != "" && !all.Claimed(remembered) // the archive has lost the claims
+// listCandidates lists the timelines whose owner records contain one of these identity hashes. For the timeline that the
+// member has used before, it omits the chunks that end before the log index from.
+func (u *Uploader) listCandidates(ctx context.Context, meta catalog.Metadata, identities []string, from uint64) (out []*candidateTimeline, err error) {
+	own, remembered := meta.RecordsWithIdentity(identities), u.savedTimeline()
+	unclaimed := remembered != "" && !meta.HasRecord(remembered) // the archive has lost the timeline's owner records
 	if unclaimed {
-		own = append(own, &catalog.Claim{Timeline: remembered, Origin: u.restored().Origin})
+		own = append(own, &catalog.OwnerRecord{Timeline: remembered, Origin: u.loadRestoreRecord().Origin})
 	}
 	for _, c := range own {
-		x, after := &candidate{claim: c}, from
+		x, after := &candidateTimeline{record: c}, from
 		if c.Timeline != remembered {
 			after = 0
 		}
-		if x.tip, err = u.reader.tip(ctx, all, c.Timeline, after, catalog.AnyIndex); err != nil {
+		if x.objects, err = u.reader.listTimeline(ctx, meta, c.Timeline, after, catalog.AnyIndex); err != nil {
 			return nil, err
 		}
-		if c.Name != "" || x.tip.Furthest() != nil {
+		if c.Name != "" || x.objects.NewestObject() != nil {
 			out = append(out, x)
 		}
 	}
 	return out, nil
 }
 
-// history returns this member's committed log.
-func (u *Uploader) history(complete bool) history {
-	return history{log: u.cfg.Log, applied: u.cfg.State.State().Index, complete: complete}
+// committedLog returns this member's log up to its applied index.
+func (u *Uploader) committedLog(complete bool) committedLog {
+	return committedLog{log: u.cfg.Log, applied: u.cfg.State.State().Index, complete: complete}
 }

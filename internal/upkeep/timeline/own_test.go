@@ -15,7 +15,7 @@ import (
 )
 
 func TestChoose(t *testing.T) {
-	// A word is a timeline's name and what the log says about it. The newest claim comes first, and "-" has no data.
+	// A word is a timeline's name and what the log says about it. The newest owner record comes first, and "-" has no data.
 	for _, c := range []struct{ candidates, remembered, want string }{
 		{"", "", "none"},
 		{"a:ours", "", "a"},
@@ -30,19 +30,19 @@ func TestChoose(t *testing.T) {
 		{"a:unknown- b:unknown-", "b", "a"},
 		{"a:foreign- b:ours-", "", "b"},
 	} {
-		var all []*candidate
+		var all []*candidateTimeline
 		for word := range strings.FieldsSeq(c.candidates) {
 			name, is, _ := strings.Cut(word, ":")
-			x := &candidate{claim: &catalog.Claim{Timeline: name}, tip: &catalog.Contents{Chunks: []*catalog.Object{{}}}, proven: uint64(strings.Count(is, "+")),
-				is: map[string]kinship{"ours": ours, "foreign": foreign}[strings.TrimRight(is, "+-")]}
+			x := &candidateTimeline{record: &catalog.OwnerRecord{Timeline: name}, objects: &catalog.TimelineObjects{Chunks: []*catalog.Object{{}}}, commonIndex: uint64(strings.Count(is, "+")),
+				match: map[string]logMatch{"ours": sameLog, "foreign": otherLog}[strings.TrimRight(is, "+-")]}
 			if strings.HasSuffix(is, "-") {
-				x.tip.Chunks = nil
+				x.objects.Chunks = nil
 			}
 			all = append(all, x)
 		}
 		got := "none"
-		if x, ok := choose(all, c.remembered); x != nil {
-			got = map[bool]string{false: "leave "}[ok] + x.claim.Timeline
+		if x, ok := chooseTimeline(all, c.remembered); x != nil {
+			got = map[bool]string{false: "leave "}[ok] + x.record.Timeline
 		}
 		if got != c.want {
 			t.Errorf("%+v: got %q", c, got)
@@ -57,17 +57,17 @@ func TestSplit(t *testing.T) {
 	_, copied := stored(t, other)
 	tip.Chunks = append(tip.Chunks, catalog.Last(copied.Chunks))
 	tip.Sort()
-	x := &candidate{claim: &catalog.Claim{Timeline: "t"}, tip: tip}
-	h := history{log: own, applied: 7, complete: true}
-	if h.examine(x); x.is != foreign || x.foreign.Index != 6 {
+	x := &candidateTimeline{record: &catalog.OwnerRecord{Timeline: "t"}, objects: tip}
+	h := committedLog{log: own, applied: 7, complete: true}
+	if h.compareWithLog(x); x.match != otherLog || x.firstOtherObject.Index != 6 {
 		t.Fatalf("%+v", x)
 	}
-	c := h.split(x, []string{"d"}, 2)
-	if c.Origin.Revision != 4 || !slices.Equal(c.Took, []uint64{catalog.Last(tip.Chunks).Seal}) || c.Timeline == "t" {
+	c := h.splitRecord(x, []string{"d"}, 2)
+	if c.Origin.Revision != 4 || !slices.Equal(c.DisownedFingerprints, []uint64{catalog.Last(tip.Chunks).Fingerprint}) || c.Timeline == "t" {
 		t.Errorf("%+v", c)
 	}
-	for name, h := range map[string]history{"lags": {log: own, applied: 4}, "has truncated its log": {log: raft.NewInmemStore(), applied: 7, complete: true}} {
-		if is := h.of(x.foreign.Index, x.foreign.Seal); is != unknown {
+	for name, h := range map[string]committedLog{"lags": {log: own, applied: 4}, "has truncated its log": {log: raft.NewInmemStore(), applied: 7, complete: true}} {
+		if is := h.match(x.firstOtherObject.Index, x.firstOtherObject.Fingerprint); is != matchUnknown {
 			t.Errorf("a member that %s finds %v", name, is)
 		}
 	}
@@ -105,9 +105,9 @@ func TestBranches(t *testing.T) {
 			putOrigin(t, b, child, o.parent, o.rev)
 		}
 		for name := range strings.FieldsSeq(c.marks) {
-			b.Write(catalog.ClaimsDir+name, catalog.Mark)
+			b.Write(catalog.MetadataDir+name, catalog.MarkerContent)
 		}
-		got, err := catalogOf(t, b).Branch(archive.Source{Timeline: c.line, Continuations: true})
+		got, err := catalogOf(t, b).SelectBranch(archive.Source{Timeline: c.line, Continuations: true})
 		if !errors.Is(err, c.err) || IsEmpty(err) || err == nil && got.Name != c.want {
 			t.Errorf("%+v: got %+v and %v", c, got, err)
 		}

@@ -24,7 +24,7 @@ func put(t *testing.T, b *membucket.Bucket, timeline string, began time.Time, ob
 			o.Kind, to = catalog.Base, from
 		}
 		var errs [2]error
-		o.First, errs[0] = strconv.ParseUint(from, 10, 64)
+		o.FirstIndex, errs[0] = strconv.ParseUint(from, 10, 64)
 		o.Index, errs[1] = strconv.ParseUint(to, 10, 64)
 		if err := errors.Join(errs[:]...); err != nil {
 			t.Fatal(err)
@@ -32,18 +32,18 @@ func put(t *testing.T, b *membucket.Bucket, timeline string, began time.Time, ob
 		o.Revision, o.At = kv.Revision(o.Index), catalog.Nanos(began.Add(time.Duration(o.Index)*time.Hour))
 		o.Earliest, o.Latest = o.At, o.At
 		if !strings.HasSuffix(word, "!") {
-			b.Write(o.MakeName(), catalog.Mark)
+			b.Write(o.MakeName(), catalog.MarkerContent)
 		}
 		if !isChunk && !strings.HasSuffix(word, "?") {
-			b.Write(o.MakeName()+catalog.ChecksumSuffix, catalog.Mark)
+			b.Write(o.MakeName()+catalog.ChecksumSuffix, catalog.MarkerContent)
 		}
 	}
 }
 
 // putOrigin claims a timeline that was restored from a revision of parent, if that is not "".
 func putOrigin(t *testing.T, b *membucket.Bucket, timeline, parent string, rev kv.Revision) {
-	c := &catalog.Claim{Timeline: timeline, Term: 1, Origin: catalog.Origin{Timeline: parent, Point: archive.Point{Revision: rev}}}
-	if err := putClaim(t.Context(), &bucket{inner: b}, c); err != nil {
+	c := &catalog.OwnerRecord{Timeline: timeline, Term: 1, Origin: catalog.Origin{Timeline: parent, Point: archive.Point{Revision: rev}}}
+	if err := putOwnerRecord(t.Context(), &bucket{inner: b}, c); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -55,14 +55,14 @@ func words(objects ...*catalog.Object) string {
 		if o.Kind == catalog.Base {
 			out = append(out, fmt.Sprint(o.Index))
 		} else {
-			out = append(out, fmt.Sprintf("%d-%d", o.First, o.Index))
+			out = append(out, fmt.Sprintf("%d-%d", o.FirstIndex, o.Index))
 		}
 	}
 	return strings.Join(out, " ")
 }
 
 func catalogOf(t *testing.T, b *membucket.Bucket) *catalog.Catalog {
-	c, err := readCatalog(t.Context(), &bucket{inner: b}, everything)
+	c, err := readCatalog(t.Context(), &bucket{inner: b}, wholeArchive)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,16 +72,16 @@ func catalogOf(t *testing.T, b *membucket.Bucket) *catalog.Catalog {
 // planned returns the timeline and the objects that a restore would read, or why it cannot. Revision 0 is the newest point.
 func planned(t *testing.T, b *membucket.Bucket, timeline string, rev kv.Revision) (string, error) {
 	c, src := catalogOf(t, b), archive.Source{Timeline: timeline, Revision: rev}
-	tip, err := c.Branch(src)
+	tip, err := c.SelectBranch(src)
 	if err != nil {
 		return "", err
 	}
-	p, err := catalog.PlanFor(c.Lineage(tip), src, nil)
+	p, err := catalog.PlanFor(c.WithAncestors(tip), src, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if p == nil {
-		return "", catalog.NoPoint(c.Lineage(tip), src, nil)
+		return "", catalog.ExplainNoPlan(c.WithAncestors(tip), src, nil)
 	}
 	return p.Timeline.Name + ": " + words(append([]*catalog.Object{p.Base}, p.Chunks...)...), nil
 }

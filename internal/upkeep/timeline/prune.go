@@ -11,60 +11,62 @@ import (
 )
 
 const (
-	longestPruneInterval = time.Hour
-	// orderProof is after how many names in order a listing is taken to be sorted.
-	orderProof = 100
+	maxPruneInterval = time.Hour
+	// sortedListingThreshold is how many names must arrive in sorted order before the server is assumed to sort its
+	// listings.
+	sortedListingThreshold = 100
 )
 
-// settleTime is how long a member must have led before it shortens the retention. If it runs on a copy of a disk, the original
-// has noticed that by then.
-const settleTime = 5 * time.Minute
+// shorterRetentionDelay is how long a member must have led before it applies a shorter retention than the recorded one. If
+// the member runs on a copy of a disk, the original cluster has noticed the copy by then.
+const shorterRetentionDelay = 5 * time.Minute
 
-// retention returns the retention that applies to the leader's timeline, given the one that is recorded.
+// retention returns how long old backups of the leader's timeline are kept, given the retention in its owner record.
 func (w *writer) retention(recorded time.Duration) time.Duration {
 	own := w.cfg.Archive.Retention
-	if own > 0 && (recorded < 0 || recorded > own) && time.Since(w.began) < settleTime {
+	if own > 0 && (recorded < 0 || recorded > own) && time.Since(w.began) < shorterRetentionDelay {
 		return recorded
 	}
 	return own
 }
 
 func (w *writer) startPruning(ctx context.Context) {
-	interval, own := longestPruneInterval, w.claim
+	interval, own := maxPruneInterval, w.record
 	if retention := w.cfg.Archive.Retention; retention > 0 {
 		interval = min(interval, retention/4)
 	}
 	done, retention := make(chan struct{}), w.retention(own.Retention)
-	w.pruning, w.pruneAt = done, time.Now().Add(interval)
+	w.pruneDone, w.pruneAt = done, time.Now().Add(interval)
 	w.jobs.Go(func() {
 		defer func() {
 			if close(done); w.stopping.Load() {
-				w.poke()
+				w.wakeUp()
 			}
 		}()
 		w.report(ctx, pruneTask, prune(ctx, w.reader, own, retention))
 	})
 }
 
-// prune does the chores of the leader with the claim own.
-func prune(ctx context.Context, r *reader, own *catalog.Claim, retention time.Duration) error {
-	e, err := readExpiry(ctx, r, own, retention)
+// prune applies the retention to the archive once, for the leader whose owner record is own.
+func prune(ctx context.Context, r *reader, own *catalog.OwnerRecord, retention time.Duration) error {
+	e, err := readPruneInput(ctx, r, own, retention)
 	if err != nil {
 		return err
 	}
-	todo := e.Chores()
-	for _, name := range todo.Marks {
-		if err := r.putBytes(ctx, name, catalog.Mark); err != nil {
+	actions := e.Actions()
+	for _, name := range actions.Markers {
+		if err := r.putBytes(ctx, name, catalog.MarkerContent); err != nil {
 			return err
 		}
 	}
-	if err := r.deleteAll(ctx, todo.Delete); err != nil {
+	if err := r.deleteAll(ctx, actions.Delete); err != nil {
 		return err
 	}
-	for _, c := range todo.Cuts {
+	for _, c := range actions.Truncations {
 		chunks, err := chunksUpTo(ctx, r.bucket, c.Name, c.Index)
-		if err == nil { // the bases go first, so that the archive never offers a point whose chunks are gone
-			err = r.deleteAll(ctx, slices.Concat(c.BaseNames(todo.Keep), slices.DeleteFunc(chunks, func(name string) bool { return todo.Keep[name] }), c.After))
+		if err == nil {
+			// Delete the base backups first, so that the archive never offers a point whose chunks are missing.
+			err = r.deleteAll(ctx, slices.Concat(c.BaseNames(actions.Keep), slices.DeleteFunc(chunks, func(name string) bool { return actions.Keep[name] }), c.DeleteLast))
 		}
 		if err != nil {
 			return err
@@ -73,54 +75,55 @@ func prune(ctx context.Context, r *reader, own *catalog.Claim, retention time.Du
 	return nil
 }
 
-// readExpiry lists what an expiry needs. Of the settled timelines, that is those that may be old enough to go.
-func readExpiry(ctx context.Context, r *reader, own *catalog.Claim, retention time.Duration) (*catalog.Expiry, error) {
-	e, found := &catalog.Expiry{Own: own, Retention: retention, Now: time.Now()}, map[string]*catalog.Contents{}
-	all, err := r.claims(ctx)
+// readPruneInput lists what catalog.PruneInput needs. Of the historical timelines, it lists only those that may be old
+// enough to be deleted.
+func readPruneInput(ctx context.Context, r *reader, own *catalog.OwnerRecord, retention time.Duration) (*catalog.PruneInput, error) {
+	e, found := &catalog.PruneInput{OwnRecord: own, Retention: retention, Now: time.Now()}, map[string]*catalog.TimelineObjects{}
+	meta, err := r.readMetadata(ctx)
 	if err != nil {
 		return nil, err
 	}
-	e.Shown, all = all.Shows(own), all.WithOwn(own)
-	// A listing is used again, unless a joint needs an older base than it begins with.
-	get := func(all catalog.Claims, name string, latestBase uint64) (t *catalog.Contents, err error) {
+	e.OwnRecordListed, meta = meta.IncludesRecord(own), meta.WithOwnRecord(own)
+	// get reuses a timeline's listing, unless a child's branch point needs an older base backup than that listing covers.
+	get := func(meta catalog.Metadata, name string, latestBase uint64) (t *catalog.TimelineObjects, err error) {
 		if t = found[name]; t == nil {
-			t, err = r.tip(ctx, all, name, 0, catalog.AnyIndex)
+			t, err = r.listTimeline(ctx, meta, name, 0, catalog.AnyIndex)
 			found[name] = t
 		}
 		if err == nil && t.BaseUpTo(latestBase) != t.BaseUpTo(catalog.AnyIndex) {
-			return r.tip(ctx, all, name, 0, latestBase)
+			return r.listTimeline(ctx, meta, name, 0, latestBase)
 		}
 		return t, err
 	}
-	for _, name := range append(all.ClaimedWith(func(name string) bool { return !all.Settled[name] && name != own.Timeline }), own.Timeline) {
-		lineage := map[string]*catalog.Contents{}
-		if all, err = r.ascend(ctx, all, name, get, lineage); err != nil {
+	for _, name := range append(meta.TimelinesWhere(func(name string) bool { return !meta.Historical[name] && name != own.Timeline }), own.Timeline) {
+		ancestors := map[string]*catalog.TimelineObjects{}
+		if meta, err = r.listWithAncestors(ctx, meta, name, get, ancestors); err != nil {
 			return nil, err
 		}
-		if c := catalog.New(all, lineage); c.Find(name) != nil {
+		if c := catalog.New(meta, ancestors); c.Find(name) != nil {
 			if p := catalog.PlanNewest(c.Find(name)); p != nil {
-				e.Needed = append(e.Needed, p)
+				e.NeededPlans = append(e.NeededPlans, p)
 			}
 		}
 	}
-	for ancestry, i := all.Ancestry(own.Timeline), 1; retention >= 0 && i <= len(ancestry); i++ {
+	for ancestry, i := meta.Ancestry(own.Timeline), 1; retention >= 0 && i <= len(ancestry); i++ {
 		o := ancestry[len(ancestry)-i]
-		if all, err = r.include(ctx, all, o.Timeline); err != nil {
+		if meta, err = r.loadRecords(ctx, meta, o.Timeline); err != nil {
 			return nil, err
 		}
-		if longer := all.Ancestry(own.Timeline); len(longer) > len(ancestry) { // its claim has shown older ones
+		if longer := meta.Ancestry(own.Timeline); len(longer) > len(ancestry) { // the owner record that was just loaded has revealed older ancestors
 			ancestry, i = longer, 0
 			continue
 		}
-		t, err := get(all, o.Timeline, catalog.AnyIndex)
+		t, err := get(meta, o.Timeline, catalog.AnyIndex)
 		if err != nil {
 			return nil, err
 		}
-		if end := t.Furthest(); end != nil && end.Modified.After(e.Now.Add(-retention)) {
+		if end := t.NewestObject(); end != nil && end.Modified.After(e.Now.Add(-retention)) {
 			break
 		}
 	}
-	e.Catalog = catalog.New(all, found)
+	e.Catalog = catalog.New(meta, found)
 	return e, nil
 }
 
@@ -134,7 +137,7 @@ func (b *bucket) deleteAll(ctx context.Context, names []string) error {
 }
 
 // chunksUpTo returns the names of the chunks that end at or before index, oldest first. It ends the listing early once the
-// server has shown that it lists in order.
+// server has shown that it lists in sorted order.
 func chunksUpTo(ctx context.Context, b *bucket, timeline string, index uint64) (names []string, err error) {
 	before, later := "", 0
 	err = b.list(ctx, timeline+catalog.ChunksDir, "", func(listed archive.Object) error {
@@ -145,8 +148,8 @@ func chunksUpTo(ctx context.Context, b *bucket, timeline string, index uint64) (
 		switch o := catalog.ParseObject(listed); {
 		case o != nil && o.Index <= index:
 			names = append(names, o.Name)
-		case later == orderProof:
-			return errEnough
+		case later == sortedListingThreshold:
+			return errStopListing
 		default:
 			later++
 		}

@@ -53,7 +53,7 @@ func TestPrune(t *testing.T) {
 			time.Sleep(10 * time.Hour)
 			if c.parent != "" {
 				put(t, b, "parent", began, c.parent)
-				if err := putClaim(t.Context(), &bucket{inner: b}, &catalog.Claim{Timeline: "parent", Term: 1, Retention: c.parentKeeps}); err != nil {
+				if err := putOwnerRecord(t.Context(), &bucket{inner: b}, &catalog.OwnerRecord{Timeline: "parent", Term: 1, Retention: c.parentKeeps}); err != nil {
 					t.Fatal(err)
 				}
 				putOrigin(t, b, "t", "parent", c.from)
@@ -62,7 +62,7 @@ func TestPrune(t *testing.T) {
 			time.Sleep(90 * time.Hour)
 			put(t, b, "t", began, c.recent)
 			time.Sleep(c.wait)
-			if err := prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &catalog.Claim{Timeline: "t", Term: 1}, 50*time.Hour); err != nil || left(t, b) != c.want {
+			if err := prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &catalog.OwnerRecord{Timeline: "t", Term: 1}, 50*time.Hour); err != nil || left(t, b) != c.want {
 				t.Errorf("%s: %v; left are %q, want %q", c.name, err, left(t, b), c.want)
 			}
 		})
@@ -99,7 +99,7 @@ func TestRunsAgain(t *testing.T) {
 				for _, a := range append(slices.Clone(c.ancestors), ancestor{name: "t", objects: c.old, keeps: keeps}) {
 					put(t, b, a.name, began, a.objects)
 					for term := range uint64(2) {
-						if err := putClaim(t.Context(), &bucket{inner: b}, &catalog.Claim{Timeline: a.name, Term: term + 1, Retention: a.keeps, Origin: from}); err != nil {
+						if err := putOwnerRecord(t.Context(), &bucket{inner: b}, &catalog.OwnerRecord{Timeline: a.name, Term: term + 1, Retention: a.keeps, Origin: from}); err != nil {
 							t.Fatal(err)
 						}
 					}
@@ -119,10 +119,10 @@ func TestRunsAgain(t *testing.T) {
 							}
 							return membucket.None
 						})
-						return prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &catalog.Claim{Timeline: "t", Term: 2}, keeps)
+						return prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &catalog.OwnerRecord{Timeline: "t", Term: 2}, keeps)
 					},
 					Between: func() {
-						if s := catalogOf(t, b).Find("t").Stretches(); len(s) != 1 || s[0].End().Index != 99 {
+						if s := catalogOf(t, b).Find("t").RestorableRanges(); len(s) != 1 || s[0].End().Index != 99 {
 							t.Errorf("after the interruption, left are %q", left(t, b))
 						}
 						if _, err := planned(t, b, "", 0); err != nil {
@@ -135,7 +135,7 @@ func TestRunsAgain(t *testing.T) {
 					},
 					Data: func() map[string]string {
 						var claimed []string
-						for _, c := range catalogOf(t, b).Claims.List {
+						for _, c := range catalogOf(t, b).Metadata.Records {
 							claimed = append(claimed, c.Timeline)
 						}
 						slices.Sort(claimed)

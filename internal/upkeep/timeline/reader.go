@@ -18,194 +18,197 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file gathers what a catalog is made of. It decides nothing.
+// This file lists the objects and downloads the owner records from which a catalog is built.
 
-// reader lists an archive and reads its claims. It is safe for concurrent use.
+// reader lists an archive and downloads its owner records. It is safe for concurrent use.
 type reader struct {
 	*bucket
-	latest atomic.Pointer[catalog.Claims] // the result of index, which rarely changes
-	based  sync.Map                       // the names of timelines with a joint that have had a base
+	latest  atomic.Pointer[catalog.Metadata] // the latest result of listMetadata, which rarely changes
+	hasBase sync.Map                         // the names of restored timelines that are known to have a base backup of their own
 
-	mu    sync.Mutex
-	known map[string]*catalog.Claim // by name; a claim never changes
+	mu          sync.Mutex
+	recordCache map[string]*catalog.OwnerRecord // by object name; an owner record never changes
 }
 
-// index lists the claims. If the whole bucket is missing, the error matches fs.ErrNotExist.
-func (r *reader) index(ctx context.Context) (catalog.Claims, error) {
+// listMetadata lists the owner records and markers, without downloading any. If the whole bucket is missing, the error
+// matches fs.ErrNotExist.
+func (r *reader) listMetadata(ctx context.Context) (catalog.Metadata, error) {
 	before := r.latest.Load()
 	if before == nil {
-		before = new(catalog.IndexClaims(nil))
+		before = new(catalog.ParseMetadata(nil))
 	}
 	listed := make([]archive.Object, 0, len(before.Listed)+1)
-	err := r.list(ctx, catalog.ClaimsDir, "", func(o archive.Object) error {
+	err := r.list(ctx, catalog.MetadataDir, "", func(o archive.Object) error {
 		listed = append(listed, o)
 		return nil
 	})
 	if catalog.SortByName(listed); slices.Equal(listed, before.Listed) {
 		return *before, err
 	}
-	all := catalog.IndexClaims(listed)
-	r.latest.Store(&all)
-	return all, err
+	meta := catalog.ParseMetadata(listed)
+	r.latest.Store(&meta)
+	return meta, err
 }
 
-// claims is like index, and reads the claims of the open timelines.
-func (r *reader) claims(ctx context.Context) (catalog.Claims, error) {
-	all, err := r.index(ctx)
+// readMetadata is like listMetadata, but also downloads the owner records of all timelines that are not historical.
+func (r *reader) readMetadata(ctx context.Context) (catalog.Metadata, error) {
+	meta, err := r.listMetadata(ctx)
 	if err != nil {
-		return all, err
+		return meta, err
 	}
 	r.mu.Lock()
-	maps.DeleteFunc(r.known, func(name string, _ *catalog.Claim) bool { return !all.Has(name) })
+	maps.DeleteFunc(r.recordCache, func(name string, _ *catalog.OwnerRecord) bool { return !meta.HasObject(name) })
 	r.mu.Unlock()
-	return r.include(ctx, all, all.Open()...)
+	return r.loadRecords(ctx, meta, meta.CurrentTimelines()...)
 }
 
-// include returns all with the claims of further timelines.
-func (r *reader) include(ctx context.Context, all catalog.Claims, timelines ...string) (catalog.Claims, error) {
-	timelines = slices.DeleteFunc(slices.Clone(timelines), func(name string) bool { return all.Read[name] || !all.Claimed(name) })
+// loadRecords downloads the owner records of further timelines, and returns a copy of meta that includes them.
+func (r *reader) loadRecords(ctx context.Context, meta catalog.Metadata, timelines ...string) (catalog.Metadata, error) {
+	timelines = slices.DeleteFunc(slices.Clone(timelines), func(name string) bool { return meta.Loaded[name] || !meta.HasRecord(name) })
 	if len(timelines) == 0 {
-		return all, nil
+		return meta, nil
 	}
 	var files []archive.Object
 	for _, name := range timelines {
-		files = append(files, all.Files[name]...)
+		files = append(files, meta.RecordObjects[name]...)
 	}
 	type result struct {
-		claim *catalog.Claim
-		err   error
+		loadRecord *catalog.OwnerRecord
+		err        error
 	}
-	var list []*catalog.Claim
+	var list []*catalog.OwnerRecord
 	var damaged []string
-	for some := range slices.Chunk(files, aheadObjects) {
+	for some := range slices.Chunk(files, prefetchObjects) {
 		for i, got := range wait.All(some, func(o archive.Object) (got result) {
-			got.claim, got.err = r.claim(ctx, o.Name)
+			got.loadRecord, got.err = r.loadRecord(ctx, o.Name)
 			return got
 		}) {
 			switch {
 			case got.err == nil:
-				list = append(list, got.claim)
-			case errors.Is(got.err, errDamagedClaim):
+				list = append(list, got.loadRecord)
+			case errors.Is(got.err, errDamagedRecord):
 				damaged = append(damaged, some[i].Name)
-			case !errors.Is(got.err, fs.ErrNotExist): // otherwise it was deleted in the meantime
-				return all, got.err
+			case !errors.Is(got.err, fs.ErrNotExist): // a record that was deleted since the listing is skipped
+				return meta, got.err
 			}
 		}
 	}
-	return all.With(timelines, list, damaged), nil
+	return meta.WithRecords(timelines, list, damaged), nil
 }
 
-var errDamagedClaim = errors.New("the claim is damaged")
+var errDamagedRecord = errors.New("the claim is damaged")
 
-func (r *reader) claim(ctx context.Context, name string) (*catalog.Claim, error) {
+func (r *reader) loadRecord(ctx context.Context, name string) (*catalog.OwnerRecord, error) {
 	r.mu.Lock()
-	c := r.known[name]
+	c := r.recordCache[name]
 	r.mu.Unlock()
 	if c != nil {
 		return c, nil
 	}
 	d := r.get(ctx, name)
 	defer d.close()
-	content, err := io.ReadAll(io.LimitReader(d, catalog.MaxClaimBytes))
-	switch c = (&catalog.Claim{Name: name}); {
+	content, err := io.ReadAll(io.LimitReader(d, catalog.MaxOwnerRecordBytes))
+	switch c = (&catalog.OwnerRecord{Name: name}); {
 	case err != nil:
 		return nil, err
 	case json.Unmarshal(content, c) != nil || c.NameFor(content) != name:
-		return nil, errDamagedClaim
-	case c.Version > catalog.JointLayout:
-		return nil, fmt.Errorf("%w: %s has version %d, but this release supports %d", kv.ErrFormatTooNew, name, c.Version, catalog.JointLayout)
+		return nil, errDamagedRecord
+	case c.Version > catalog.BranchPointLayout:
+		return nil, fmt.Errorf("%w: %s has version %d, but this release supports %d", kv.ErrFormatTooNew, name, c.Version, catalog.BranchPointLayout)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.known == nil {
-		r.known = map[string]*catalog.Claim{}
+	if r.recordCache == nil {
+		r.recordCache = map[string]*catalog.OwnerRecord{}
 	}
-	r.known[name] = c
+	r.recordCache[name] = c
 	return c, nil
 }
 
-// tip lists all bases of a timeline. Of its chunks, it lists those that end at from or later, and after the newest base up
-// to the index latestBase.
-func (r *reader) tip(ctx context.Context, all catalog.Claims, timeline string, from, latestBase uint64) (*catalog.Contents, error) {
-	if from == 0 && all.OriginOf(timeline).Joins() {
-		if t, err := r.withoutBase(ctx, all.Contents(timeline)); t != nil || err != nil {
+// listTimeline lists all base backups of a timeline, and its recent chunks. It omits the chunks that end before the log
+// index from, and those covered by the newest base backup whose index is at most latestBase.
+func (r *reader) listTimeline(ctx context.Context, meta catalog.Metadata, timeline string, from, latestBase uint64) (*catalog.TimelineObjects, error) {
+	if from == 0 && meta.OriginOf(timeline).HasBranchPoint() {
+		if t, err := r.listIfNoBase(ctx, meta.NewTimelineObjects(timeline)); t != nil || err != nil {
 			return t, err
 		}
 	}
-	t := all.Contents(timeline)
+	t := meta.NewTimelineObjects(timeline)
 	if err := r.list(ctx, timeline+catalog.BasesDir, "", t.Add); err != nil {
 		return nil, err
 	}
 	t.Sort()
-	t.DropEmpty()
+	t.ExcludeEmpty()
 	if b := t.BaseUpTo(latestBase); b != nil {
 		from = max(from, b.Index+1)
 	}
-	err := r.list(ctx, timeline+catalog.ChunksDir, catalog.ChunksFrom(timeline, from), t.Add)
+	err := r.list(ctx, timeline+catalog.ChunksDir, catalog.ChunkNamePrefix(timeline, from), t.Add)
 	t.Sort()
-	t.DropEmpty()
+	t.ExcludeEmpty()
 	return t, err
 }
 
-// withoutBase fills t with a single listing. It returns nil if the timeline has a base, because most chunks may then be needless.
-func (r *reader) withoutBase(ctx context.Context, t *catalog.Contents) (*catalog.Contents, error) {
-	if _, based := r.based.Load(t.Name); based {
+// listIfNoBase fills t with a single listing of the whole timeline. It returns nil if the timeline has a base backup,
+// because most of its chunks then need not be listed.
+func (r *reader) listIfNoBase(ctx context.Context, t *catalog.TimelineObjects) (*catalog.TimelineObjects, error) {
+	if _, based := r.hasBase.Load(t.Name); based {
 		return nil, nil
 	}
 	err := r.list(ctx, t.Name+"/", "", func(o archive.Object) error {
 		if t.Add(o); len(t.Checksums) > 0 {
-			return errEnough
+			return errStopListing
 		}
 		return nil
 	})
 	if len(t.Checksums) > 0 {
-		r.based.Store(t.Name, true)
+		r.hasBase.Store(t.Name, true)
 		return nil, err
 	}
 	t.Sort()
-	t.DropEmpty()
+	t.ExcludeEmpty()
 	return t, err
 }
 
-// source returns at least what reader.tip would, with a from of 0.
-type source func(all catalog.Claims, timeline string, latestBase uint64) (*catalog.Contents, error)
+// timelineLister returns the objects of a timeline: at least those that reader.listTimeline returns with a from of 0.
+type timelineLister func(meta catalog.Metadata, timeline string, latestBase uint64) (*catalog.TimelineObjects, error)
 
-// ascend adds a timeline to found, with the ancestors that its newest point needs.
-func (r *reader) ascend(ctx context.Context, all catalog.Claims, timeline string, get source, found map[string]*catalog.Contents) (_ catalog.Claims, err error) {
+// listWithAncestors adds a timeline's objects to found, and those of the ancestors that are needed to restore its newest
+// data.
+func (r *reader) listWithAncestors(ctx context.Context, meta catalog.Metadata, timeline string, get timelineLister, found map[string]*catalog.TimelineObjects) (_ catalog.Metadata, err error) {
 	passed := map[string]bool{}
 	for latestBase := uint64(catalog.AnyIndex); !passed[timeline]; {
-		if all, err = r.include(ctx, all, timeline); err != nil {
-			return all, err
+		if meta, err = r.loadRecords(ctx, meta, timeline); err != nil {
+			return meta, err
 		}
-		t, err := get(all, timeline, latestBase)
+		t, err := get(meta, timeline, latestBase)
 		if err != nil {
-			return all, err
+			return meta, err
 		}
-		if found[timeline], passed[timeline] = t, true; t.Origin.Joins() && t.BaseUpTo(latestBase) == nil {
-			timeline, latestBase = t.Origin.Timeline, t.Origin.Joint.LatestBase()
+		if found[timeline], passed[timeline] = t, true; t.Origin.HasBranchPoint() && t.BaseUpTo(latestBase) == nil {
+			timeline, latestBase = t.Origin.Timeline, t.Origin.BranchPoint.MaxBaseIndex()
 		}
 	}
-	return all, nil
+	return meta, nil
 }
 
-// lineage returns a catalog with what the newest point of one timeline needs.
-func (r *reader) lineage(ctx context.Context, all catalog.Claims, timeline string) (*catalog.Catalog, error) {
-	found := map[string]*catalog.Contents{}
-	all, err := r.ascend(ctx, all, timeline, func(all catalog.Claims, name string, latestBase uint64) (*catalog.Contents, error) {
-		t, err := r.tip(ctx, all, name, 0, latestBase)
+// catalogFor returns a catalog that has just the objects needed to restore the newest data of one timeline.
+func (r *reader) catalogFor(ctx context.Context, meta catalog.Metadata, timeline string) (*catalog.Catalog, error) {
+	found := map[string]*catalog.TimelineObjects{}
+	meta, err := r.listWithAncestors(ctx, meta, timeline, func(meta catalog.Metadata, name string, latestBase uint64) (*catalog.TimelineObjects, error) {
+		t, err := r.listTimeline(ctx, meta, name, 0, latestBase)
 		if errors.Is(err, fs.ErrNotExist) {
-			return all.Contents(name), nil
+			return meta.NewTimelineObjects(name), nil
 		}
 		return t, err
 	}, found)
-	return catalog.New(all, found), err
+	return catalog.New(meta, found), err
 }
 
-// hasData reports whether a timeline has a base or a chunk.
+// hasData reports whether a timeline has a base backup or a chunk.
 func (r *reader) hasData(ctx context.Context, timeline string) (found bool, err error) {
 	err = r.list(ctx, timeline+"/", "", func(o archive.Object) error {
 		if found = catalog.ParseObject(o) != nil; found {
-			return errEnough
+			return errStopListing
 		}
 		return nil
 	})

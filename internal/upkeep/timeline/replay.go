@@ -15,14 +15,15 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// This file carries out a plan.
+// This file carries out a restore plan: it loads the base backup, and applies the log entries of the chunks.
 
-// replayPlan creates the state at the end of the plan in dir. The caller closes out.State, also after an error.
+// replayPlan builds the state that the plan p leads to, in the directory dir. The caller closes out.State, also after an
+// error.
 func replayPlan(ctx context.Context, p *catalog.Plan, b *bucket, dir string, o store.Options) (out datadir.Rebuilt, r *replay, err error) {
-	legs, objects := p.Legs(), p.Objects()
+	stages, objects := p.Stages(), p.Objects()
 	base := objects[0]
 	err = b.read(b.open(ctx, base), func(r io.Reader) error {
-		if out.State, out.Source, err = store.Restore(dir, o, r); err == nil && !base.Ends(out.Source.State) {
+		if out.State, out.Source, err = store.Restore(dir, o, r); err == nil && !base.MatchesState(out.Source.State) {
 			return fmt.Errorf("%w: it contains another state than its name says: revision %d", kv.ErrCorrupt, out.Source.State.Revision)
 		}
 		return err
@@ -30,52 +31,55 @@ func replayPlan(ctx context.Context, p *catalog.Plan, b *bucket, dir string, o s
 	if err != nil {
 		return out, nil, err
 	}
-	r = &replay{state: out.State, applied: catalog.Joint{Index: base.Index, Seal: base.Seal}, at: base.At}
-	r.enter(legs[0])
-	for in := range b.openAhead(ctx, objects[1:]) {
+	r = &replay{state: out.State, applied: catalog.BranchPoint{Index: base.Index, Fingerprint: base.Fingerprint}, at: base.At}
+	r.beginStage(stages[0])
+	for in := range b.openWithPrefetch(ctx, objects[1:]) {
 		c := in.object
 		for c.Timeline != r.plan.Timeline.Name {
-			legs = legs[1:]
-			r.enter(legs[0])
+			stages = stages[1:]
+			r.beginStage(stages[0])
 		}
 		if r.plan == p && (c.Index > p.Index || p.Revision != 0 && c.Revision >= p.Revision) {
-			if err := r.try(ctx, b, c, o.FS.PathJoin(dir, "trial"), o); err != nil {
+			if err := r.verifyOnCopy(ctx, b, c, o.FS.PathJoin(dir, "trial"), o); err != nil {
 				in.download.close()
 				return out, nil, err
 			}
 		}
-		if err := r.chunk(ctx, b, in); err != nil {
+		if err := r.applyChunk(ctx, b, in); err != nil {
 			return out, nil, err
 		}
 	}
 	return out, r, nil
 }
 
-// replay applies the chunks of a plan.
+// replay applies the chunks of a restore plan to a state.
 type replay struct {
-	plan    *catalog.Plan // the present leg
+	plan    *catalog.Plan // the part of the plan in the timeline that is being replayed
 	state   *store.Store
 	entries *datadir.Replay
-	// index is the end of the latest object, and seal identifies that entry.
-	index, seal uint64
-	// applied is the newest entry that has been applied, and at is its time.
-	applied catalog.Joint
+	// index and fingerprint identify the last log entry of the object that was read last.
+	index, fingerprint uint64
+	// applied is the newest log entry that has been applied, and at is its timestamp.
+	applied catalog.BranchPoint
 	at      catalog.UnixNanos
-	// ends has all objects of the timeline by their last entries, even those that the plan does not need.
-	ends map[uint64][]*catalog.Object
+	// objectsByIndex has all objects of the timeline by the index of their last entry, even those that the plan does not
+	// need.
+	objectsByIndex map[uint64][]*catalog.Object
 }
 
-// enter begins a leg. Its first chunk must follow the newest entry that has been applied.
-func (r *replay) enter(leg *catalog.Plan) {
-	r.plan, r.entries, r.ends = leg, datadir.NewReplay(r.state, leg.Revision), map[uint64][]*catalog.Object{}
-	r.index, r.seal = r.applied.Index, r.applied.Seal
-	for _, end := range leg.Timeline.Objects() {
-		r.ends[end.Index] = append(r.ends[end.Index], end)
+// beginStage switches to the part of the plan in the next timeline. Its first chunk must follow the newest entry that has
+// been applied.
+func (r *replay) beginStage(stage *catalog.Plan) {
+	r.plan, r.entries, r.objectsByIndex = stage, datadir.NewReplay(r.state, stage.Revision), map[uint64][]*catalog.Object{}
+	r.index, r.fingerprint = r.applied.Index, r.applied.Fingerprint
+	for _, end := range stage.Timeline.Objects() {
+		r.objectsByIndex[end.Index] = append(r.objectsByIndex[end.Index], end)
 	}
 }
 
-// try applies a whole chunk to a copy of the state in dir, because the hash chain is known only at the chunk's end.
-func (r *replay) try(ctx context.Context, b *bucket, o *catalog.Object, dir string, opts store.Options) (err error) {
+// verifyOnCopy checks a chunk of which the restore needs only a part. It applies the whole chunk to a copy of the state in
+// dir, because the expected running hash is known only for the chunk's end.
+func (r *replay) verifyOnCopy(ctx context.Context, b *bucket, o *catalog.Object, dir string, opts store.Options) (err error) {
 	defer func() { err = errors.Join(err, opts.FS.RemoveAll(dir)) }()
 	//lint:ignore SA1019 replkv itself may use it
 	if err := r.state.CopyTo(dir); err != nil {
@@ -86,48 +90,49 @@ func (r *replay) try(ctx context.Context, b *bucket, o *catalog.Object, dir stri
 		return err
 	}
 	trial.plan, trial.entries = &catalog.Plan{Index: o.Index}, datadir.NewReplay(trial.state, 0)
-	return errors.Join(trial.chunk(ctx, b, b.open(ctx, o)), trial.state.Close())
+	return errors.Join(trial.applyChunk(ctx, b, b.open(ctx, o)), trial.state.Close())
 }
 
-// checkWriter returns an error if an object of another log ends where the entry l of o is. The two writers have then
-// stopped before either has noticed the other.
-func (r *replay) checkWriter(o *catalog.Object, l *raft.Log) error {
-	for _, other := range r.ends[l.Index] {
-		if other.Seal != catalog.SealOf(l) {
+// checkSingleWriter returns an error if another object ends at the index of the entry l from the chunk o, but with a
+// different entry. Two copies of a cluster have then written to this timeline, and stopped before either noticed the other.
+func (r *replay) checkSingleWriter(o *catalog.Object, l *raft.Log) error {
+	for _, other := range r.objectsByIndex[l.Index] {
+		if other.Fingerprint != catalog.Fingerprint(l) {
 			return fmt.Errorf("%w: %s and %s are from two copies of one cluster; move the objects of the wrong one out of the archive", archive.ErrFork, o.Name, other.Name)
 		}
 	}
 	return nil
 }
 
-var errForeign = fmt.Errorf("%w: it does not continue the log before it, so another cluster has written it", kv.ErrCorrupt)
+var errOtherLog = fmt.Errorf("%w: it does not continue the log before it, so another cluster has written it", kv.ErrCorrupt)
 
-// errOtherChain does not tell whether the chunk is wrong, or the base.
-var errOtherChain = errors.New("another hash chain than on the member that wrote it")
+// errChainMismatch means that a replay has led to another running hash than the chunk's name records. Either the chunk or
+// the base backup is wrong.
+var errChainMismatch = errors.New("another hash chain than on the member that wrote it")
 
-// chunk reads all of a chunk, even if the plan needs only a part.
-func (r *replay) chunk(ctx context.Context, b *bucket, in *opened) error {
+// applyChunk applies the entries of a chunk that the plan needs. It reads and verifies the whole chunk in any case.
+func (r *replay) applyChunk(ctx context.Context, b *bucket, in *objectReader) error {
 	o, p := in.object, r.plan
-	// To find the time of a revision, the entries of the last chunk are applied one by one.
+	// To find the timestamp of the requested revision, the entries of the last chunk are applied one by one.
 	stepwise := p.Revision != 0 && o.Revision >= p.Revision
 	begin := func(c *chunkReader) error {
 		switch {
-		case o.First > r.index+1:
-			return fmt.Errorf("%w: the log entries %d to %d before it are missing", kv.ErrCorrupt, r.index+1, o.First-1)
-		case o.First == r.index+1 && c.previous != r.seal:
-			return errForeign
+		case o.FirstIndex > r.index+1:
+			return fmt.Errorf("%w: the log entries %d to %d before it are missing", kv.ErrCorrupt, r.index+1, o.FirstIndex-1)
+		case o.FirstIndex == r.index+1 && c.previousFingerprint != r.fingerprint:
+			return errOtherLog
 		}
 		return nil
 	}
 	var newest *raft.Log
 	err := b.readEntries(in, begin, func(l *raft.Log) error {
 		switch {
-		case l.Index == r.index && catalog.SealOf(l) != r.seal:
-			return errForeign
-		case l.Index == o.Index && catalog.SealOf(l) != o.Seal:
+		case l.Index == r.index && catalog.Fingerprint(l) != r.fingerprint:
+			return errOtherLog
+		case l.Index == o.Index && catalog.Fingerprint(l) != o.Fingerprint:
 			return fmt.Errorf("%w: it ends with another entry than its name says", kv.ErrCorrupt)
 		}
-		if err := r.checkWriter(o, l); err != nil || l.Index <= r.index || l.Index > p.Index || stepwise && r.state.State().Revision >= p.Revision {
+		if err := r.checkSingleWriter(o, l); err != nil || l.Index <= r.index || l.Index > p.Index || stepwise && r.state.State().Revision >= p.Revision {
 			return err
 		}
 		newest = l
@@ -143,12 +148,12 @@ func (r *replay) chunk(ctx context.Context, b *bucket, in *opened) error {
 		return err
 	}
 	if newest != nil {
-		r.applied, r.at = catalog.Joint{Index: newest.Index, Seal: catalog.SealOf(newest), Cut: stepwise}, catalog.TimeOf(newest)
+		r.applied, r.at = catalog.BranchPoint{Index: newest.Index, Fingerprint: catalog.Fingerprint(newest), PartlyApplied: stepwise}, catalog.TimeOf(newest)
 	}
 	st := r.state.State()
-	if stepwise && st.Revision != p.Revision || !stepwise && o.Index <= p.Index && !o.Ends(st) {
-		return &unusableError{o, fmt.Errorf("%w: its entries lead to revision %d and %w", kv.ErrCorrupt, st.Revision, errOtherChain)}
+	if stepwise && st.Revision != p.Revision || !stepwise && o.Index <= p.Index && !o.MatchesState(st) {
+		return &unusableError{o, fmt.Errorf("%w: its entries lead to revision %d and %w", kv.ErrCorrupt, st.Revision, errChainMismatch)}
 	}
-	r.index, r.seal = o.Index, o.Seal
+	r.index, r.fingerprint = o.Index, o.Fingerprint
 	return nil
 }

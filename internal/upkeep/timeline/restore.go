@@ -20,29 +20,31 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// Restore creates the directory for a member of a new cluster from an archive. If an object turns out to be
-// unusable, it looks for another way to the same point.
+// Restore creates the data directory for a member of a new cluster from an archive. If an object turns out to be unusable,
+// it tries to reach the same point without that object.
 func Restore(ctx context.Context, cfg datadir.Config, src archive.Source) (archive.Restored, error) {
 	r := &restore{src: src, into: cfg.Rebuild, warn: warnTo(cfg.Logger)}
 	err := r.run(ctx)
 	return r.reached, err
 }
 
-// RestoreOwn is like Restore, for a member with RestoreEmpty. It may add a base to the archive.
-func RestoreOwn(ctx context.Context, cfg datadir.Config, own archive.Config) (archive.Restored, error) {
-	r := &restore{src: catalog.SourceOf(own), into: cfg.Rebuild, warn: warnTo(cfg.Logger), own: true}
+// AutoRestore is like Restore, for an empty member that restores itself (archive.Config.RestoreEmpty). It may add a base
+// backup to the archive.
+func AutoRestore(ctx context.Context, cfg datadir.Config, own archive.Config) (archive.Restored, error) {
+	r := &restore{src: catalog.AutoRestoreSource(own), into: cfg.Rebuild, warn: warnTo(cfg.Logger), automatic: true}
 	err := r.run(ctx)
 	return r.reached, err
 }
 
-// Verify is like Restore, but also fails if it has had to avoid an object, or to use a base that is in doubt.
+// Verify is like Restore, but also fails if it has had to work around an unusable object, or to use a base backup that may
+// contain a wrong value.
 func Verify(ctx context.Context, cfg datadir.Config, src archive.Source) (archive.Restored, error) {
 	var flaw error
 	r := &restore{src: src, into: cfg.Rebuild, warn: func(err error) { flaw = cmp.Or(flaw, err) }}
 	switch err := r.run(ctx); {
 	case err != nil || flaw == nil:
 		return r.reached, err
-	case errors.Is(flaw, catalog.ErrDoubted):
+	case errors.Is(flaw, catalog.ErrSuspectBase):
 		return r.reached, fmt.Errorf("%w: %v can be restored, but %v", kv.ErrCorrupt, r.reached.Point, flaw)
 	}
 	return r.reached, fmt.Errorf("%w: %v can be restored, but only by avoiding %v", kv.ErrCorrupt, r.reached.Point, flaw)
@@ -55,48 +57,49 @@ func warnTo(log *slog.Logger) func(error) {
 	return func(err error) { log.Warn("the restore has met a problem in the archive", "error", err) }
 }
 
-// restore is one restore.
+// restore holds the settings and the results of one restore from an archive.
 type restore struct {
-	src  archive.Source
-	into func(datadir.Build) error // the place that it fills
-	warn func(error)
-	own  bool // a cluster restores itself, and may add a base
+	src       archive.Source
+	into      func(datadir.Build) error // runs the given function to build the state in the target directory
+	warn      func(error)
+	automatic bool // a cluster restores itself, and may add a base backup
 
 	bucket *bucket
-	// These are the results.
-	reached archive.Restored
-	origin  catalog.Origin
-	reach   datadir.Reach
+	// run sets the fields below.
+	reached       archive.Restored
+	origin        catalog.Origin
+	revisionBound datadir.Reach
 }
 
-// run tries plans until one works. It lists old chunks, and reads the claims of settled timelines, only if it finds no plan without them.
+// run tries restore plans until one works. It lists old chunks and historical timelines only if it finds no plan without
+// them.
 func (r *restore) run(ctx context.Context) error {
 	r.bucket = &bucket{inner: r.src.Bucket, cipher: r.src.Cipher}
 	in := &reader{bucket: r.bucket}
-	d, flaws := everything, newFlaws()
+	d, excluded := wholeArchive, newExcludedObjects()
 	if catalog.WantsNewest(r.src) {
 		d = newestOnly
 	}
 	c, err := in.catalog(ctx, d)
 	for err == nil {
 		var p *catalog.Plan
-		if p, err = r.choose(ctx, c, flaws); d == newestOnly && p.Doubted() {
-			err = archive.ErrNoPoint // the way from the base before it has not been listed
+		if p, err = r.choosePlan(ctx, c, excluded); d == newestOnly && p.HasSuspectBase() {
+			err = archive.ErrNoPoint // list the whole archive, to try the base backup before the suspect one
 		} else if p != nil {
-			err = r.follow(ctx, c, p, flaws.first == nil && !p.Doubted())
+			err = r.executePlan(ctx, c, p, excluded.firstErr == nil && !p.HasSuspectBase())
 		}
 		unusable, ok := errors.AsType[*unusableError](err)
 		switch {
-		case errors.Is(err, archive.ErrNoPoint) && d == everything && flaws.acquitBases():
+		case errors.Is(err, archive.ErrNoPoint) && d == wholeArchive && excluded.blameChunk():
 			err = nil
 		case ok && !errors.Is(err, archive.ErrNoPoint):
-			flaws.add(unusable, p, r.warn)
+			excluded.add(unusable, p, r.warn)
 			err = nil
 			if errors.Is(unusable, errNoKey) {
-				r.dropUndecryptable(ctx, c, flaws)
+				r.excludeUndecryptable(ctx, c, excluded)
 			}
 		case d == newestOnly && (errors.Is(err, archive.ErrNoPoint) || errors.Is(err, archive.ErrFork)):
-			d = everything
+			d = wholeArchive
 			c, err = in.catalog(ctx, d)
 		default:
 			return err
@@ -105,79 +108,85 @@ func (r *restore) run(ctx context.Context) error {
 	return err
 }
 
-// choose returns a plan that avoids the flaws.
-func (r *restore) choose(ctx context.Context, c *catalog.Catalog, f *flaws) (*catalog.Plan, error) {
-	c.Avoid(f.names())
-	tip, err := c.Branch(r.src)
+// choosePlan returns a plan for the requested point that uses none of the excluded objects.
+func (r *restore) choosePlan(ctx context.Context, c *catalog.Catalog, f *excludedObjects) (*catalog.Plan, error) {
+	c.ExcludeObjects(f.names())
+	tip, err := c.SelectBranch(r.src)
 	if err != nil {
 		return nil, err
 	}
-	p, err := catalog.PlanFor(c.Lineage(tip), r.src, r.bucket.entries(ctx))
+	p, err := catalog.PlanFor(c.WithAncestors(tip), r.src, r.bucket.entryReader(ctx))
 	if err == nil && p == nil {
-		err = catalog.NoPoint(c.Lineage(tip), r.src, f.first)
+		err = catalog.ExplainNoPlan(c.WithAncestors(tip), r.src, f.firstErr)
 	}
-	if err == nil && f.first == nil && catalog.WantsNewest(r.src) && p.Doubted() { // the base before it is more likely to be right
-		c.Avoid(map[string]bool{p.Root().Base.Name: true})
-		if older := catalog.PlanNewest(tip); older != nil && !older.ReplacedBy(p.Root().Base) {
+	if err == nil && f.firstErr == nil && catalog.WantsNewest(r.src) && p.HasSuspectBase() {
+		// The newest base backup may contain a wrong value, so prefer the one before it.
+		c.ExcludeObjects(map[string]bool{p.FirstStage().Base.Name: true})
+		if older := catalog.PlanNewest(tip); older != nil && !older.SuspectBefore(p.FirstStage().Base) {
 			p = older
 		}
 	}
 	return p, err
 }
 
-// usualGarbage asks store.Store.Reclaim for no more than a running store does by itself.
-const usualGarbage = 2
+// normalGarbageLimit is the argument that makes store.Store.Reclaim free no more garbage than a running store does by
+// itself.
+const normalGarbageLimit = 2
 
-// mostBases limits how often a restore replays the log to find out whether a base or a chunk is wrong. It covers a week.
-const mostBases = 8
+// maxBasesToTry limits from how many base backups a restore replays the log to find out whether a backup or a chunk is
+// wrong. It covers a week of daily backups.
+const maxBasesToTry = 8
 
-// flaws are the objects that a restore avoids.
-type flaws struct {
-	first    error
+// excludedObjects are the objects that have failed during a restore, so that its later plans avoid them.
+type excludedObjects struct {
+	firstErr error
 	unusable map[string]bool
-	// The chunk suspect has had another hash chain after each of these bases.
-	suspect *catalog.Object
-	bases   map[string]bool
+	// Replaying suspectChunk has led to a wrong running hash after each of triedBases.
+	suspectChunk *catalog.Object
+	triedBases   map[string]bool
 }
 
-func newFlaws() *flaws { return &flaws{unusable: map[string]bool{}, bases: map[string]bool{}} }
+func newExcludedObjects() *excludedObjects {
+	return &excludedObjects{unusable: map[string]bool{}, triedBases: map[string]bool{}}
+}
 
-func (f *flaws) names() map[string]bool {
+func (f *excludedObjects) names() map[string]bool {
 	names := maps.Clone(f.unusable)
-	maps.Copy(names, f.bases)
+	maps.Copy(names, f.triedBases)
 	return names
 }
 
-// add records why the plan p has failed. If a hash chain does not match, the base is the first suspect, because a wrong
-// value in it shows only when an entry uses it. p may be nil.
-func (f *flaws) add(e *unusableError, p *catalog.Plan, warn func(error)) {
-	if f.first = cmp.Or(f.first, error(e)); p == nil || !errors.Is(e, errOtherChain) {
+// add records why the plan p has failed. If the running hash does not match, it excludes the base backup rather than the
+// chunk, because a wrong value in a backup shows only when a log entry uses it. p may be nil.
+func (f *excludedObjects) add(e *unusableError, p *catalog.Plan, warn func(error)) {
+	if f.firstErr = cmp.Or(f.firstErr, error(e)); p == nil || !errors.Is(e, errChainMismatch) {
 		f.unusable[e.object.Name] = true
 		warn(e)
 		return
 	}
-	base := p.Root().Base
-	if f.suspect, f.bases[base.Name] = cmp.Or(f.suspect, e.object), true; len(f.bases) == mostBases {
-		f.acquitBases()
+	base := p.FirstStage().Base
+	if f.suspectChunk, f.triedBases[base.Name] = cmp.Or(f.suspectChunk, e.object), true; len(f.triedBases) == maxBasesToTry {
+		f.blameChunk()
 	}
 	warn(fmt.Errorf("%s or %w", base.Name, e))
 }
 
-// acquitBases blames the suspect once no base is left to try. It returns false if there is none.
-func (f *flaws) acquitBases() bool {
-	if f.suspect == nil {
+// blameChunk is called when no base backup is left to try. It excludes suspectChunk, and allows the tried backups again. It
+// returns false if there is no such chunk.
+func (f *excludedObjects) blameChunk() bool {
+	if f.suspectChunk == nil {
 		return false
 	}
-	f.unusable[f.suspect.Name], f.suspect = true, nil
-	clear(f.bases)
+	f.unusable[f.suspectChunk.Name], f.suspectChunk = true, nil
+	clear(f.triedBases)
 	return true
 }
 
-// dropUndecryptable marks the newest bases as unusable until the cipher has a key for one, so that no
-// error offers points that need another key.
-func (r *restore) dropUndecryptable(ctx context.Context, c *catalog.Catalog, f *flaws) {
-	tip, _ := c.Branch(r.src)
-	for _, t := range c.Lineage(tip) {
+// excludeUndecryptable excludes base backups, newest first, until it finds one that the cipher can decrypt. So the
+// restore's error does not offer points that need another key.
+func (r *restore) excludeUndecryptable(ctx context.Context, c *catalog.Catalog, f *excludedObjects) {
+	tip, _ := c.SelectBranch(r.src)
+	for _, t := range c.WithAncestors(tip) {
 		for _, o := range slices.Backward(t.UsableBases()) {
 			if !errors.Is(r.bucket.read(r.bucket.open(ctx, o), func(io.Reader) error { return nil }), errNoKey) {
 				return
@@ -187,44 +196,47 @@ func (r *restore) dropUndecryptable(ctx context.Context, c *catalog.Catalog, f *
 	}
 }
 
-// follow fills the target by one plan. Unless that is sound, the restored cluster gets no joint: its own plan would lead
-// through the objects that this one has avoided.
-func (r *restore) follow(ctx context.Context, c *catalog.Catalog, p *catalog.Plan, sound bool) error {
+// executePlan builds the restored state from the plan p. sound is false if p works around an unusable object, or has a
+// suspect base backup. The restored cluster then gets no branch point and needs its own base backup, because its restore
+// plans would otherwise use the objects that failed here.
+func (r *restore) executePlan(ctx context.Context, c *catalog.Catalog, p *catalog.Plan, sound bool) error {
 	return r.into(func(dir string, o store.Options) (datadir.Rebuilt, error) {
 		out, end, err := replayPlan(ctx, p, r.bucket, dir, o)
 		if err != nil {
 			return out, err
 		}
 		st := out.State.State()
-		if own := c.Claims.Newest[p.Timeline.Name]; p.Parent != nil && own != nil {
-			copy(out.Source.Cluster[:], own.Cluster)
+		if own := c.Metadata.NewestRecord[p.Timeline.Name]; p.Parent != nil && own != nil {
+			copy(out.Source.Cluster[:], own.ClusterID)
 		}
 		r.reached = archive.Restored{Timeline: p.Timeline.Name, Cluster: out.Source.Cluster, ClockJumps: p.Timeline.ClockJumps(),
 			Point: archive.Point{Revision: st.Revision, Time: end.at.Time()}}
-		r.origin, r.reach = catalog.Origin{Timeline: p.Timeline.Name, Point: r.reached.Point, Self: r.own}, c.Reach(time.Now())
+		r.origin, r.revisionBound = catalog.Origin{Timeline: p.Timeline.Name, Point: r.reached.Point, AutoRestored: r.automatic}, c.RevisionUpperBound(time.Now())
 		if st.Format() >= command.Format4 && sound {
-			r.origin.Joint = end.applied
+			r.origin.BranchPoint = end.applied
 		}
 		if catalog.WantsNewest(r.src) {
 			if r.src.Continuations {
-				r.origin.Line = r.src.Timeline
+				r.origin.FollowedTimeline = r.src.Timeline
 			}
-			if p.Doubted() {
-				r.warn(catalog.ErrDoubted)
+			if p.HasSuspectBase() {
+				r.warn(catalog.ErrSuspectBase)
 			}
 		}
-		if r.own && len(p.Legs()) >= catalog.BaseJoints { // short lives collect no garbage, and each founding adds files to the next base
-			brief, cancel := context.WithTimeout(ctx, tidyPatience)
+		if r.automatic && len(p.Stages()) >= catalog.BranchPointsBeforeBase {
+			// Clusters that ran only briefly have collected no garbage, and each bootstrap adds files to the next base
+			// backup.
+			brief, cancel := context.WithTimeout(ctx, cleanupTimeout)
 			defer cancel()
-			out.State.Reclaim(brief, usualGarbage) // a failure that matters stops the state
+			out.State.Reclaim(brief, normalGarbageLimit) // the error can be ignored, because a serious failure stops the state itself
 		}
-		if r.own && sound && len(p.Legs()) > catalog.MostJoints {
-			if err := r.bucket.putRestored(ctx, p.End(), out.State, out.Source.Cluster); err != nil {
+		if r.automatic && sound && len(p.Stages()) > catalog.MaxBranchPoints {
+			if err := r.bucket.putRestoredBase(ctx, p.LastObject(), out.State, out.Source.Cluster); err != nil {
 				r.warn(fmt.Errorf("add a base: %w", err))
 			}
 		}
 		from := r.origin
-		out.Reach, out.Origin = r.reach, func(founding []byte) ([]byte, error) { return json.Marshal(restored{from, founding}) }
+		out.Reach, out.Origin = r.revisionBound, func(founding []byte) ([]byte, error) { return json.Marshal(restoreRecord{from, founding}) }
 		return out, nil
 	})
 }

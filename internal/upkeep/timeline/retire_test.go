@@ -59,7 +59,7 @@ func TestNewestPointSkipsOldChunks(t *testing.T) {
 	}
 	put(t, b, "unclaimed", noon, "1")
 	in := &reader{bucket: &bucket{inner: b}}
-	if l, err := in.listing(t.Context(), newestOnly); err != nil || len(l.objects["a"]) > 2*orderProof {
+	if l, err := in.listBucket(t.Context(), newestOnly); err != nil || len(l.objects["a"]) > 2*sortedListingThreshold {
 		t.Errorf("%v after %d names", err, len(l.objects["a"]))
 	}
 	c, err := in.catalog(t.Context(), newestOnly)
@@ -72,15 +72,15 @@ func TestNewestPointSkipsOldChunks(t *testing.T) {
 }
 
 func TestFoundersHearWritersWithoutSigns(t *testing.T) {
-	for news, alive := range map[string]bool{"a: 4-5": true, "a: 9": true, "new:": true, "a: 3": false, "old: 2-3": false} {
+	for changed, alive := range map[string]bool{"a: 4-5": true, "a: 9": true, "new:": true, "a: 3": false, "old: 2-3": false} {
 		synctest.Test(t, func(t *testing.T) {
 			b := &membucket.Bucket{}
 			draw(t, b, time.Now(), "a: 1 2-3, old: 1, old.retired")
-			s := newListener(archive.Config{Bucket: b})
-			s.heard(t.Context())
-			draw(t, b, time.Now(), news)
-			if err := s.heard(t.Context()); errors.Is(err, errAlive) != alive || s.heard(t.Context()) != nil {
-				t.Errorf("after %q: %v", news, err)
+			s := newActivityDetector(archive.Config{Bucket: b})
+			s.checkActivity(t.Context())
+			draw(t, b, time.Now(), changed)
+			if err := s.checkActivity(t.Context()); errors.Is(err, errClusterAlive) != alive || s.checkActivity(t.Context()) != nil {
+				t.Errorf("after %q: %v", changed, err)
 			}
 		})
 	}
@@ -100,7 +100,7 @@ func TestOldClusterIsNotToldToRestoreAStranger(t *testing.T) {
 		began := time.Now()
 		time.Sleep(101 * time.Hour)
 		put(t, b, "t", began, "101-101")
-		own := catalogOf(t, b).Claims.Newest["t"]
+		own := catalogOf(t, b).Metadata.NewestRecord["t"]
 		if err := prune(t.Context(), &reader{bucket: &bucket{inner: b}}, own, own.Retention); err != nil {
 			t.Fatal(err)
 		}

@@ -12,65 +12,71 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file tells the member's verdict what the uploader has seen.
+// This file reports the condition of the archive to the member's status and health check.
 
-// view is what a member has concluded from its latest looks at the archive.
-type view struct {
-	exposed      error       // see plan.exposure
-	excusedUntil time.Time   // exposed does not count until then
-	wasExposed   bool        // at the end of the previous start, which has had that time
-	followed     kv.Revision // a follower has seen it in the archive
-	// unbased is true for a cluster that was restored without a joint, until it has had a base. looked is true once the member
-	// has tried to find that out.
-	unbased, looked bool
-	alarm           catalog.Alarm
-	pile            catalog.Alarm // of signs of life
-	told            uint64        // the member's doubt, as far as the archive has it
-	successor       string        // see claims.successor; only a member without a leader looks for one
-	// lineage has the contents of the timelines that the plan crosses, as the latest complete check has listed them.
-	lineage map[string]*catalog.Contents
+// archiveHealth is what a member has concluded from its latest listings of the archive.
+type archiveHealth struct {
+	unreliable    error       // why a restore might not return the cluster's data; see catalog.Plan.CheckReliable
+	graceUntil    time.Time   // a follower does not report unreliable before this time
+	wasUnreliable bool        // unreliable was set before the restart, so no new grace period applies
+	seenRevision  kv.Revision // the newest revision that this member, as a follower, has found in the archive
+	// awaitsFirstBase is true if the cluster was restored without a branch point, so that none of its writes can be
+	// restored until its first base backup. polled is true once the member has tried to find that out.
+	awaitsFirstBase, polled bool
+	alarm                   catalog.Alarm
+	livenessAlarm           catalog.Alarm // set if too many liveness markers cannot be deleted
+	publishedSuspectUpTo    uint64        // the highest savedState.SuspectUpTo that needs no further marker in the archive
+	successor               string        // the timeline of a restored cluster that has replaced this one; set only without a leader
+	// planTimelines has the objects of the timelines that a restore of the newest data reads, as of the latest full check.
+	planTimelines map[string]*catalog.TimelineObjects
 }
 
-// firstView returns what a member may assume until it has looked at the archive.
-func firstView(m memo, o catalog.Origin) view {
+// initialHealth returns what a starting member assumes about the archive until it has listed it.
+func initialHealth(m savedState, o catalog.Origin) archiveHealth {
 	fresh := m.Timeline == ""
-	v := view{wasExposed: m.Exposed, unbased: m.Unbased || fresh && o.Timeline != "" && !o.Joins(), looked: !fresh || o.Timeline != ""}
-	if m.Exposed || fresh && !o.Joins() { // a restore has just read the way to its joint
-		v.exposed = catalog.ErrUnchecked
+	v := archiveHealth{wasUnreliable: m.Unreliable, awaitsFirstBase: m.AwaitsFirstBase || fresh && o.Timeline != "" && !o.HasBranchPoint(), polled: !fresh || o.Timeline != ""}
+	if m.Unreliable || fresh && !o.HasBranchPoint() {
+		// A member that was just restored up to a branch point has read all the objects that lead there, so it assumes no
+		// problem.
+		v.unreliable = catalog.ErrUnchecked
 	}
 	return v
 }
 
-// Report is what a member's verdict needs beside the Status.
+// Report contains what a member's health check needs to know about the archive, in addition to archive.Status.
 type Report struct {
 	Alarm catalog.Alarm
-	// Exposed is why a restore would not give this cluster's data, until the cluster has dealt with that by itself.
+	// Exposed says why a restore might not return this cluster's current data. Unlike an Alarm, the cluster resolves it
+	// without an operator.
 	Exposed error
-	// Withholds is true if the member must not be ready yet.
+	// Withholds is true if the member must not report itself as ready yet, because its cluster was restored and may have no
+	// base backup that new writes could follow.
 	Withholds bool
-	// Superseded is set if a restored cluster has taken the place of this one.
+	// Superseded is set if a cluster that was restored from the archive has replaced this one.
 	Superseded error
 }
 
-// Report does not block.
+// Report returns the archive's condition for the health check. It does not block.
 func (u *Uploader) Report() Report {
-	st, unproven := u.cfg.State.State(), u.keys.pending(u.key)
+	st, unproven := u.cfg.State.State(), u.decryption.hasUnverifiedKey(u.key)
 	_, _, leads := u.cfg.Node.Leader()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	r := Report{Alarm: u.worstAlarm(), Exposed: u.exposed, Superseded: supersededBy(u.successor),
-		// Until it has looked, a member that has joined knows only that its data has been restored at some time.
-		Withholds: u.unbased || !u.looked && st.Format() < command.Format4 && st.Revision > command.FoundingGap}
-	if time.Now().Before(u.excusedUntil) && !u.status.Uploading {
+	r := Report{Alarm: u.worstAlarm(), Exposed: u.unreliable, Superseded: supersededBy(u.successor),
+		// Until it has polled the archive, a newly joined member knows only that its data was restored at some time.
+		Withholds: u.awaitsFirstBase || !u.polled && st.Format() < command.Format4 && st.Revision > command.FoundingGap}
+	if time.Now().Before(u.graceUntil) && !u.status.Uploading {
 		r.Exposed = nil
 	}
 	switch {
 	case r.Exposed != nil:
-	case u.memo.Doubt != 0 || u.cfg.Dir.HasDiffered():
-		r.Exposed = catalog.ErrDoubted
-	case u.done.at.Before(u.basedAt) && u.lag() > u.cfg.Archive.MaxLoss: // the grace is only for outages
+	case u.saved.SuspectUpTo != 0 || u.cfg.Dir.HasDiffered():
+		r.Exposed = catalog.ErrSuspectBase
+	case u.archived.at.Before(u.baseListedAt) && u.lag() > u.cfg.Archive.MaxLoss:
+		// The grace period for a lag is meant for outages, not for the backlog after a base backup.
 		r.Exposed = catalog.ErrBacklog
-	case leads && (!u.status.Uploading || u.done.state.Revision < u.inherited && u.errs[uploadTask] == nil): // it cannot know how old the missing writes are
+	case leads && (!u.status.Uploading || u.archived.state.Revision < u.inheritedRevision && u.errs[uploadTask] == nil):
+		// A new leader cannot know how old the writes are that its predecessor has not archived.
 		r.Exposed = catalog.ErrNewLeader
 	case unproven && u.cfg.Archive.RestoreEmpty:
 		r.Exposed = errors.New("this member has not tried its keys on the archive yet")
@@ -87,9 +93,9 @@ func supersededBy(timeline string) error {
 	return fmt.Errorf("%w, with the timeline %s, so this member adds nothing to the archive", errSuperseded, timeline)
 }
 
-// worstAlarm must be called with u.mu held.
+// worstAlarm returns the most severe alarm, or zero if there is none. u.mu must be held.
 func (u *Uploader) worstAlarm() catalog.Alarm {
-	for _, a := range []catalog.Alarm{u.alarm, keyAlarm(u.errs[proofTask]), u.pile} {
+	for _, a := range []catalog.Alarm{u.alarm, keyAlarm(u.errs[decryptionTask]), u.livenessAlarm} {
 		if a.Err != nil {
 			return a
 		}
@@ -97,7 +103,7 @@ func (u *Uploader) worstAlarm() catalog.Alarm {
 	return catalog.Alarm{}
 }
 
-// Status does not block.
+// Status returns the progress and the latest error of archiving. It does not block.
 func (u *Uploader) Status() archive.Status {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -106,23 +112,25 @@ func (u *Uploader) Status() archive.Status {
 		s.Newest, s.Base = archive.Point{}, archive.Point{}
 	}
 	s.Err = cmp.Or(u.errs[uploadTask], u.errs[baseTask], u.worstAlarm().Err, supersededBy(u.successor), u.errs[pruneTask])
-	if u.exposed != nil {
+	if u.unreliable != nil {
 		s.Err = cmp.Or(s.Err, u.errs[followTask])
 	}
 	return s
 }
 
-// lineageOf returns a timeline of the plan as the latest whole check has listed it, or nil.
-func (u *Uploader) lineageOf(timeline string) *catalog.Contents {
+// listedTimeline returns the objects of a timeline as of the latest full check. It returns nil if the restore plan does not
+// read that timeline.
+func (u *Uploader) listedTimeline(timeline string) *catalog.TimelineObjects {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.lineage[timeline]
+	return u.planTimelines[timeline]
 }
 
-// lag must be called with u.mu held.
+// lag returns for how long the archive has lacked changes that this leader has applied, or 0 if the member is not the
+// leader. u.mu must be held.
 func (u *Uploader) lag() time.Duration {
-	if !u.status.Uploading || u.done.hasChangesOf(u.stops.newest()) {
+	if !u.status.Uploading || u.archived.hasChangesOf(u.boundaries.newest()) {
 		return 0
 	}
-	return max(time.Since(u.done.at), time.Nanosecond)
+	return max(time.Since(u.archived.at), time.Nanosecond)
 }

@@ -34,7 +34,7 @@ func logAt(t *testing.T, seconds ...int) raft.LogStore {
 }
 
 // stored returns a timeline with a base at the first entry, and chunks of three entries.
-func stored(t *testing.T, log raft.LogStore) (*membucket.Bucket, *catalog.Contents) {
+func stored(t *testing.T, log raft.LogStore) (*membucket.Bucket, *catalog.TimelineObjects) {
 	b := &membucket.Bucket{}
 	var first raft.Log
 	if err := log.GetLog(1, &first); err != nil {
@@ -50,13 +50,13 @@ func stored(t *testing.T, log raft.LogStore) (*membucket.Bucket, *catalog.Conten
 			t.Fatal(err)
 		}
 		var content bytes.Buffer
-		if err := writeChunk(&content, o, head.Seal, log); err != nil {
+		if err := writeChunk(&content, o, head.Fingerprint, log); err != nil {
 			t.Fatal(err)
 		}
 		b.Write(o.Name, content.Bytes())
 		head = o
 	}
-	c, err := (&reader{bucket: &bucket{inner: b}}).tip(t.Context(), catalog.IndexClaims(nil), "t", 0, catalog.AnyIndex)
+	c, err := (&reader{bucket: &bucket{inner: b}}).listTimeline(t.Context(), catalog.ParseMetadata(nil), "t", 0, catalog.AnyIndex)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +76,7 @@ func TestTimesWithWrongClocks(t *testing.T) {
 	} {
 		b, contents := stored(t, logAt(t, c.seconds...))
 		for second, want := range c.want {
-			p, err := catalog.PlanTime(contents, catalog.Nanos(noon.Add(time.Duration(second)*time.Second)), (&bucket{inner: b}).entries(t.Context()))
+			p, err := catalog.PlanTime(contents, catalog.Nanos(noon.Add(time.Duration(second)*time.Second)), (&bucket{inner: b}).entryReader(t.Context()))
 			if err != nil || p == nil && want != 0 || p != nil && p.Index != want {
 				t.Errorf("%s: second %d gives %+v with the error %v, want entry %d", name, second, p, err, want)
 			}
@@ -112,8 +112,8 @@ func TestEveryDamageOfChunkIsFound(t *testing.T) {
 }
 
 func TestNames(t *testing.T) {
-	want := &catalog.Object{Timeline: "t", Kind: catalog.Chunk, Key: 0xf1, First: 9, Index: 123456, Revision: 77, Format: 2, Chain: 1 << 63, Seal: 0xe1,
-		At: 50, Earliest: 20, Latest: 90, Back: 70, Nonce: 0xabc,
+	want := &catalog.Object{Timeline: "t", Kind: catalog.Chunk, Key: 0xf1, FirstIndex: 9, Index: 123456, Revision: 77, Format: 2, Chain: 1 << 63, Fingerprint: 0xe1,
+		At: 50, Earliest: 20, Latest: 90, MaxClockStepBack: 70, Nonce: 0xabc,
 		Name: "t/log/0000000000000012/00000000000000123456_9_77_2_50_30_40_70_8000000000000000_00000000000000e1_000000f1_00000abc.chunk.enc"}
 	if got := catalog.ParseObject(archive.Object{Name: want.Name}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
@@ -129,9 +129,9 @@ func TestNames(t *testing.T) {
 func TestChunkOfAnotherLogIsRefused(t *testing.T) {
 	b, c := stored(t, logAt(t, 0, 1, 2, 3))
 	for _, index := range []uint64{1, 2} {
-		r := &replay{plan: &catalog.Plan{}, index: index, seal: 42}
+		r := &replay{plan: &catalog.Plan{}, index: index, fingerprint: 42}
 		in := &bucket{inner: b}
-		if err := r.chunk(t.Context(), in, in.open(t.Context(), c.Chunks[0])); !errors.Is(err, errForeign) {
+		if err := r.applyChunk(t.Context(), in, in.open(t.Context(), c.Chunks[0])); !errors.Is(err, errOtherLog) {
 			t.Errorf("after entry %d: %v", index, err)
 		}
 	}
@@ -158,8 +158,8 @@ func TestOnlyLargeBasesGetMorePatience(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		inner := &membucket.Bucket{}
 		inner.SetFaults(func(string, string) membucket.Fault { return membucket.Hang })
-		for size, want := range map[int]time.Duration{largeUpload - 1: 10 * time.Second, largeUpload: 80 * time.Second} {
-			b, began := &bucket{inner: inner, slow: 3}, time.Now()
+		for size, want := range map[int]time.Duration{largeUploadBytes - 1: 10 * time.Second, largeUploadBytes: 80 * time.Second} {
+			b, began := &bucket{inner: inner, extraDoublings: 3}, time.Now()
 			if err := b.putBytes(t.Context(), "a", make([]byte, size)); err == nil || time.Since(began) != want {
 				t.Errorf("an upload of %d bytes has returned %v after %v, want an error after %v", size, err, time.Since(began), want)
 			}

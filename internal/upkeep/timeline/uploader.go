@@ -23,7 +23,7 @@ import (
 	"github.com/replkv/replkv/store/raftlog"
 )
 
-// Node is the member's view of the leadership. *consensus.Node implements it.
+// Node is the part of the member's raft node that an Uploader uses. *consensus.Node implements it.
 type Node interface {
 	Leads(term uint64) bool
 	Leader() (id, addr string, self bool)
@@ -41,159 +41,165 @@ type Config struct {
 	Node    Node
 	Dir     Dir
 	Cluster func() [16]byte
-	// Unfinished reports whether a new cluster has yet to raise its format, or to name its history.
-	Unfinished func() bool
-	// Signs makes the member leave signs of life while it leads, or knows no leader.
-	Signs bool
-	// Directories returns the IDs of the members' directories, this member's first. It returns nil until the
-	// cluster knows this member's, and those of a majority of the voters.
-	Directories func() [][16]byte
+	// Initializing reports whether a new cluster has yet to upgrade its data format, or to commit its history ID.
+	Initializing func() bool
+	// LivenessMarkers makes the member upload liveness markers while it leads or knows no leader. They keep empty members
+	// from restoring a second cluster.
+	LivenessMarkers bool
+	// DirectoryIDs returns the IDs of the members' data directories, this member's first. It returns nil until the cluster
+	// has recorded this member's ID, and those of a majority of the voters.
+	DirectoryIDs func() [][16]byte
 	// Backup calls fn with a backup of this member's state.
 	Backup func(ctx context.Context, fn func(store.StreamInfo, func(io.Writer) error) error) error
-	// Generation changes when the state is replaced.
+	// Generation returns a number that changes whenever the member's state is replaced, for example by a snapshot.
 	Generation func() uint64
-	// Room returns by how many bytes the member's files can grow before the disk is nearly full.
-	Room func() int64
-	// Truncate asks for a snapshot, which deletes the part of the log that nobody holds.
+	// FreeSpace returns by how many bytes the member's files can grow before the disk is nearly full.
+	FreeSpace func() int64
+	// Truncate asks for a raft snapshot, which deletes the part of the log that is not pinned.
 	Truncate func()
-	// LookBytes is after how many bytes of log a follower looks how far the archive has got.
-	LookBytes int64
-	// SmallPieces is for tests. It lowers the limits for chunks, bases and the log that is kept.
-	SmallPieces bool
+	// FollowerPollBytes is after how many bytes of applied log a follower checks how much of the log has been archived.
+	FollowerPollBytes int64
+	// SmallLimits is for tests. It lowers the size limits for chunks, base backups and the retained log.
+	SmallLimits bool
 
 	Logger  *slog.Logger
 	Failing *failing.Board
 }
 
-// limits contains sizes in bytes of log.
-type limits struct {
-	chunk int64 // at which a backlog is cut
-	hold  int64 // how much a member keeps for the archive
-	// A chunk costs a restore as much as its size, but at least leastCost because of the request. A new base is
-	// not worth taking before a restore costs leastReplay.
-	leastCost, leastReplay int64
+// sizeLimits contains an Uploader's thresholds, in bytes of raft log.
+type sizeLimits struct {
+	chunkBytes       int64 // the size of the chunks in which a backlog is uploaded
+	retainedLogBytes int64 // how much log a member keeps because the archive lacks it
+	// These decide when a base backup is due. See the fields of the same names in catalog.BasePolicy.
+	minChunkCost, minReplayCost int64
 }
 
-// Uploader keeps a cluster's archive up to date while its member leads, knows no leader, or stops. On a follower, it keeps
-// the part of the log that the archive lacks.
+// Uploader keeps a cluster's archive up to date while its member leads, knows no leader, or shuts down. On a follower, it
+// retains the part of the raft log that the archive lacks.
 type Uploader struct {
-	cfg        Config
-	bucket     *bucket
-	baseBucket *bucket
-	reader     *reader
-	key        catalog.KeyID
-	limits     limits
-	interval   time.Duration
-	stops      stops
-	hold       hold
-	keys       keyProof
-	atOpen     raft.Log // the index and the term of the newest entry at that time
-	wake       chan struct{}
-	// stopping is set once Shutdown has begun, and alone if no leader has relieved the member of its last writes.
-	stopping, alone atomic.Bool
-	untidy          atomic.Bool // the leader is doing work that keeps the next start cheap
-	damagedOrigin   sync.Once
+	cfg             Config
+	bucket          *bucket
+	baseBucket      *bucket
+	reader          *reader
+	key             catalog.KeyID
+	limits          sizeLimits
+	interval        time.Duration
+	boundaries      boundaryTracker
+	retainer        logRetainer
+	decryption      decryptionCheck
+	lastEntryAtOpen raft.Log // only its index and its term are used
+	wake            chan struct{}
+	// stopping is set once Shutdown has begun. flushesAlone is set if no other leader takes over, so that this member must
+	// upload its last writes itself.
+	stopping, flushesAlone atomic.Bool
+	cleaningUp             atomic.Bool // pruning or a base backup is running that makes the next restore faster
+	warnDamagedRecord      sync.Once
 
 	mu     sync.Mutex // protects the fields below
 	status archive.Status
-	// done is the newest stop of which listings have shown all changes. Its time is when that last held for the whole state.
-	done stop
-	// inherited is the revision at which the member has begun to write.
-	inherited kv.Revision
-	// checked is like done, but a single listing has shown them all.
-	checked      stop
-	checkedIndex uint64 // where the archive has ended in that listing
-	checks       int    // how often checked has been replaced
-	errs         map[task]error
-	lastFailure  error     // of an upload since the last one that has worked
-	basedAt      time.Time // when a base has last been listed that no chunks could accompany
-	view
-	memo     memo
-	known    catalog.Claims // from the latest listing
-	listedAt time.Time      // when that began
+	// archived is the newest state whose changes have all appeared in bucket listings. Its time is when the archive last
+	// had all of the member's changes.
+	archived chunkBoundary
+	// inheritedRevision is the member's revision when it began to upload. The writes up to it were made under earlier
+	// leaders.
+	inheritedRevision kv.Revision
+	// verified is like archived, but one single listing has returned all the objects that restore it.
+	verified      chunkBoundary
+	verifiedIndex uint64 // the last archived log index in that listing
+	verifyCount   int    // how often verified has been updated
+	errs          map[task]error
+	lastFailure   error // the error of a chunk or base backup upload that has not succeeded since
+	// baseListedAt is when the writer last continued from a base backup that had no chunks after it, so that a backlog
+	// followed.
+	baseListedAt time.Time
+	archiveHealth
+	saved    savedState
+	metadata catalog.Metadata // from the latest listing
+	listedAt time.Time        // when that listing began
 }
 
-// task is a kind of work, named by what a failure of it means.
+// task identifies a kind of background work. Its value is the message that is logged if the work fails.
 type task string
 
 const (
-	uploadTask task = "could not upload to the archive"
-	baseTask   task = "could not add a base to the archive"
-	pruneTask  task = "could not delete old objects from the archive"
-	followTask task = "could not read the archive"
-	rivalTask  task = "could not look for other writers in the archive"
-	signTask   task = "could not leave a sign of life in the archive"
-	proofTask  task = "could not prove that the archive can be restored"
+	uploadTask           task = "could not upload to the archive"
+	baseTask             task = "could not add a base to the archive"
+	pruneTask            task = "could not delete old objects from the archive"
+	followTask           task = "could not read the archive"
+	concurrentWriterTask task = "could not look for other writers in the archive"
+	livenessTask         task = "could not leave a sign of life in the archive"
+	decryptionTask       task = "could not prove that the archive can be restored"
 )
 
 // New returns an Uploader. Call Applied once before Run.
 func New(cfg Config) *Uploader {
 	u := &Uploader{cfg: cfg, bucket: &bucket{inner: cfg.Archive.Bucket, cipher: cfg.Archive.Cipher}, interval: cfg.Archive.MaxLoss / 5 * 2,
-		limits: limits{chunk: 4 << 20, hold: 1 << 30, leastCost: 32 << 10, leastReplay: 256 << 20},
-		wake:   make(chan struct{}, 1), errs: map[task]error{}, known: catalog.IndexClaims(nil)}
-	u.baseBucket, u.key = &bucket{inner: u.bucket.inner, cipher: u.bucket.cipher, slow: baseDoublings}, catalog.KeyOf(cfg.Archive.Cipher)
-	u.reader, u.keys = &reader{bucket: u.bucket}, keyProof{bucket: u.bucket, changed: make(chan struct{}, 1)}
-	if cfg.SmallPieces {
-		u.limits = limits{chunk: 4 << 10, hold: 64 << 10, leastCost: 4 << 10, leastReplay: 64 << 10}
+		limits: sizeLimits{chunkBytes: 4 << 20, retainedLogBytes: 1 << 30, minChunkCost: 32 << 10, minReplayCost: 256 << 20},
+		wake:   make(chan struct{}, 1), errs: map[task]error{}, metadata: catalog.ParseMetadata(nil)}
+	u.baseBucket, u.key = &bucket{inner: u.bucket.inner, cipher: u.bucket.cipher, extraDoublings: baseTimeoutDoublings}, catalog.KeyOf(cfg.Archive.Cipher)
+	u.reader, u.decryption = &reader{bucket: u.bucket}, decryptionCheck{bucket: u.bucket, changed: make(chan struct{}, 1)}
+	if cfg.SmallLimits {
+		u.limits = sizeLimits{chunkBytes: 4 << 10, retainedLogBytes: 64 << 10, minChunkCost: 4 << 10, minReplayCost: 64 << 10}
 	}
-	u.stops.every, u.stops.most = u.limits.chunk, int(4*u.limits.hold/u.limits.chunk)
-	u.hold = hold{log: cfg.Log, room: cfg.Room, truncate: cfg.Truncate, applied: func() int64 { return u.stops.newest().bytes }, limit: u.limits.hold}
-	if json.Unmarshal(cfg.Dir.ArchiveMemo(), &u.memo) != nil {
-		u.memo = memo{}
+	u.boundaries.intervalBytes, u.boundaries.maxEarlier = u.limits.chunkBytes, int(4*u.limits.retainedLogBytes/u.limits.chunkBytes)
+	u.retainer = logRetainer{log: cfg.Log, freeSpace: cfg.FreeSpace, truncate: cfg.Truncate, applied: func() int64 { return u.boundaries.newest().bytes }, limit: u.limits.retainedLogBytes}
+	if json.Unmarshal(cfg.Dir.ArchiveMemo(), &u.saved) != nil {
+		u.saved = savedState{}
 	}
-	if last, err := cfg.Log.LastIndex(); err == nil && last > 1 && cfg.Log.GetLog(last, &u.atOpen) == nil {
-		u.atOpen.Data = nil
+	if last, err := cfg.Log.LastIndex(); err == nil && last > 1 && cfg.Log.GetLog(last, &u.lastEntryAtOpen) == nil {
+		u.lastEntryAtOpen.Data = nil
 	}
-	u.view = firstView(u.memo, u.restored().Origin)
+	u.archiveHealth = initialHealth(u.saved, u.loadRestoreRecord().Origin)
 	return u
 }
 
-// LeaseChanged must be called when an entry changes a lease, because the revision does not show that.
-func (u *Uploader) LeaseChanged() { u.stops.leaseChanges.Add(1) }
+// LeaseChanged must be called when a log entry changes a lease. Such an entry must be archived, although it does not raise
+// the revision.
+func (u *Uploader) LeaseChanged() { u.boundaries.leaseChanges.Add(1) }
 
 // Applied must be called after each change of the state. bytes is the size of all entries applied since Open.
 func (u *Uploader) Applied(st store.State, bytes int64) {
-	if u.stops.add(st, bytes, u.cfg.Generation()) {
-		u.poke()
+	if u.boundaries.add(st, bytes, u.cfg.Generation()) {
+		u.wakeUp()
 	}
 }
 
-// Run works until ctx is done.
+// Run archives the member's log, or monitors the leader's archiving, until ctx is done.
 func (u *Uploader) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // a log that has failed ends the goroutine
+	defer cancel() // also stops the helpers if a failure of the raft log ends this goroutine early
 	if first, err := u.cfg.Log.FirstIndex(); err == nil {
-		u.hold.from(max(first, 1))
+		u.retainer.retainFrom(max(first, 1))
 	}
-	wg.Go(func() { u.hold.run(ctx) })
-	saved := u.memo
-	wg.Go(func() { u.remember(ctx, saved) })
+	wg.Go(func() { u.retainer.run(ctx) })
+	saved := u.saved
+	wg.Go(func() { u.saveStateLoop(ctx, saved) })
 	if u.cfg.Archive.RestoreEmpty {
-		wg.Go(func() { u.keys.run(ctx, func(err error) { u.report(ctx, proofTask, err) }) })
+		wg.Go(func() { u.decryption.run(ctx, func(err error) { u.report(ctx, decryptionTask, err) }) })
 	}
-	led := time.Now() // when the member has last known a leader
-	for f := (follower{Uploader: u, bytes: -u.cfg.LookBytes}); ctx.Err() == nil; {
+	led := time.Now() // when the member last knew a leader
+	for f := (followerMonitor{Uploader: u, bytesAtPoll: -u.cfg.FollowerPollBytes}); ctx.Err() == nil; {
 		during, end := context.WithCancel(ctx)
 		detach := context.AfterFunc(u.cfg.Node.Leadership(), end)
 		leader, _, self := u.cfg.Node.Leader()
 		//lint:ignore SA1019 replkv itself may use it
-		usable := u.cfg.State.Refusal() == nil // otherwise it can only deliver its doubt
+		usable := u.cfg.State.Refusal() == nil // a member whose state cannot be read may only upload the marker of suspect backups
 		switch term := u.cfg.State.State().CommandTerm; {
-		case len(u.witnesses()) == 0:
-		case u.cfg.Node.Leads(term) && u.cfg.Directories() != nil:
-			for began := time.Now(); u.cfg.Unfinished() && time.Since(began) < min(u.interval/2, time.Second) && during.Err() == nil && !u.stopping.Load(); {
-				wait.Retry(during, nil) // or its first claim and base would be outdated at once
+		case len(u.identityHashes()) == 0:
+		case u.cfg.Node.Leads(term) && u.cfg.DirectoryIDs() != nil:
+			for began := time.Now(); u.cfg.Initializing() && time.Since(began) < min(u.interval/2, time.Second) && during.Err() == nil && !u.stopping.Load(); {
+				wait.Retry(during, nil) // otherwise the first owner record and base backup would be outdated immediately
 			}
 			f.noteLag()
 			u.write(during, term)
-			f = follower{Uploader: u, bytes: f.bytes}
+			f = followerMonitor{Uploader: u, bytesAtPoll: f.bytesAtPoll}
 		case self:
-		case usable && (u.alone.Load() || leader == "" && time.Since(led) >= u.interval/4):
+		case usable && (u.flushesAlone.Load() || leader == "" && time.Since(led) >= u.interval/4):
 			f.noteLag()
-			u.standIn(ctx)
-			f = follower{Uploader: u, bytes: f.bytes}
+			u.uploadWithoutLeader(ctx)
+			f = followerMonitor{Uploader: u, bytesAtPoll: f.bytesAtPoll}
 		default:
 			f.step(during)
 		}
@@ -206,17 +212,19 @@ func (u *Uploader) Run(ctx context.Context) {
 	}
 }
 
-// standIn uploads what is committed until this member leads, or follows a leader that will do that.
-func (u *Uploader) standIn(ctx context.Context) {
+// uploadWithoutLeader archives committed entries on a member that is not the leader. It returns once this member leads, or
+// follows a leader that will archive them.
+func (u *Uploader) uploadWithoutLeader(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	wg.Go(func() { // the terms of elections that fail must not interrupt a base
+	wg.Go(func() {
+		// Cancel only when there is a leader, so that failed elections do not interrupt a base backup.
 		defer cancel()
 		for ctx.Err() == nil {
 			changed := u.cfg.Node.Leadership()
-			if leader, _, self := u.cfg.Node.Leader(); self || leader != "" && !u.alone.Load() {
+			if leader, _, self := u.cfg.Node.Leader(); self || leader != "" && !u.flushesAlone.Load() {
 				return
 			}
 			wait.Pause(ctx, changed.Done(), u.interval)
@@ -225,37 +233,39 @@ func (u *Uploader) standIn(ctx context.Context) {
 	u.write(ctx, 0)
 }
 
-// witnesses returns what a claim records about the cluster. It is empty until this member knows one.
-func (u *Uploader) witnesses() (out []string) {
-	for _, id := range u.cfg.Directories() {
-		out = append(out, catalog.Witness(id))
+// identityHashes returns the hashes by which an owner record identifies this cluster: those of the directory IDs and of the
+// history ID. It is empty until this member knows one of those IDs.
+func (u *Uploader) identityHashes() (out []string) {
+	for _, id := range u.cfg.DirectoryIDs() {
+		out = append(out, catalog.IdentityHash(id))
 	}
 	if lineage := u.cfg.State.State().Lineage(); lineage != [16]byte{} {
-		out = append(out, catalog.Witness(lineage))
+		out = append(out, catalog.IdentityHash(lineage))
 	}
 	return out
 }
 
-// claims is like reader.claims, but accepts a bucket that has not been created yet.
-func (u *Uploader) claims(ctx context.Context) (catalog.Claims, error) {
+// readMetadata is like reader.readMetadata, but accepts a bucket that has not been created yet, and caches the result.
+func (u *Uploader) readMetadata(ctx context.Context) (catalog.Metadata, error) {
 	began := time.Now()
-	all, err := u.reader.claims(ctx)
+	meta, err := u.reader.readMetadata(ctx)
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		all, err = u.reader.include(ctx, all, u.remembered())
+		meta, err = u.reader.loadRecords(ctx, meta, u.savedTimeline())
 	}
 	if err == nil {
-		u.update(func(*archive.Status) { u.known, u.listedAt = all, began })
+		u.update(func(*archive.Status) { u.metadata, u.listedAt = meta, began })
 	}
-	return all, err
+	return meta, err
 }
 
-func (u *Uploader) knownClaims() (all catalog.Claims, listedAt time.Time) {
+func (u *Uploader) cachedMetadata() (meta catalog.Metadata, listedAt time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.known, u.listedAt
+	return u.metadata, u.listedAt
 }
 
-// report records the outcome of a task, unless ctx has cut it short. It returns true if the task has succeeded.
+// report records the outcome of a task, unless the task failed because ctx was canceled. It returns true if the task has
+// succeeded.
 func (u *Uploader) report(ctx context.Context, t task, err error) bool {
 	if err == nil || ctx.Err() == nil {
 		u.cfg.Failing.Report(string(t), err)
@@ -281,4 +291,4 @@ func (u *Uploader) update(fn func(*archive.Status)) {
 	fn(&u.status)
 }
 
-func (u *Uploader) poke() { wait.Wake(u.wake) }
+func (u *Uploader) wakeUp() { wait.Wake(u.wake) }

@@ -18,67 +18,71 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// writer is an Uploader's work during one term as the leader, or while it stands in for one. Only one goroutine changes its
-// fields. Bases and pruning run beside it, so that they do not delay the chunks.
+// writer uploads to the archive during one term as the leader, or while a member has no leader. Only one goroutine changes
+// its fields. Base backups and pruning run in other goroutines, so that they do not delay the chunks.
 //
-// A member that stands in adds committed entries to a timeline that a leader has claimed. It claims, splits and deletes nothing.
+// A writer that is not the leader only adds committed entries to a timeline that a leader has claimed. It never claims or
+// splits a timeline, and never prunes.
 type writer struct {
 	*Uploader
-	term       uint64 // 0 unless the member leads
-	began      time.Time
-	generation uint64
-	jobs       sync.WaitGroup
-	signs      signer
-	encoder    encoder       // for chunks
-	claimed    chan struct{} // wakes watchRivals
+	term         uint64 // 0 unless the member leads
+	began        time.Time
+	generation   uint64
+	jobs         sync.WaitGroup
+	liveness     livenessWriter
+	compressor   compressor    // for chunks
+	wakeDetector chan struct{} // wakes watchConcurrentWriters
 
-	claim   *catalog.Claim // nil until the archive has been read
-	claimAt time.Time      // when it was stored
-	log     logReader      // of the claim's timeline
-	// plan is the way to the newest point, as far as listings have shown it. It is nil if only a new base can go on.
-	plan *catalog.Plan
-	sent []sent // the chunks after it
-	// head is the object that the next chunk continues, unless plan is nil. uploaded is the state there, or zero if this writer
-	// does not know it.
-	head     *catalog.Object
-	uploaded stop
-	examined map[string]bool // the names of objects that are known not to be foreign
-	// missed is true from a listing that has lacked an object until the writer has looked again.
-	missed bool
+	record         *catalog.OwnerRecord // the timeline's owner record; nil until the archive has been read
+	recordStoredAt time.Time
+	log            logReader // the source of the chunks' entries
+	// plan restores the newest data that bucket listings have returned. It is nil if archiving can continue only with a new
+	// base backup.
+	plan     *catalog.Plan
+	unlisted []unlistedChunk // uploaded after the end of plan
+	// head is the object after which the next chunk begins. It is not valid if plan is nil. uploaded is the state at the
+	// end of head, or zero if this writer does not know it.
+	head           *catalog.Object
+	uploaded       chunkBoundary
+	checkedObjects map[string]bool // the names of objects that were compared with this member's log, and do not contradict it
+	// objectLost is set when a listing lacks an uploaded object, and cleared when the writer has read the archive again.
+	objectLost bool
 
-	stepHead atomic.Pointer[catalog.Object] // head after the latest step, for the base in progress
-	awaited  atomic.Uint64                  // the index of that base, which the chunks must reach even if nothing has changed
-	stepped  chan struct{}                  // receives a value after each step
+	stepHead         atomic.Pointer[catalog.Object] // a copy of head after the latest step, for the goroutine of the base backup
+	pendingBaseIndex atomic.Uint64                  // the running base backup's log index, which the chunks must reach even if no key has changed
+	stepped          chan struct{}                  // receives a value after each step
 
-	basing     chan *catalog.Object // receives the outcome of the base in progress, nil for a failure; nil if there is none
-	cancelBase func()
-	pruning    chan struct{}
-	pruneAt    time.Time
-	checkAt    time.Time // see check
+	// baseResult receives the running base backup when it is complete, or nil if it fails. The channel is nil if no backup
+	// is running.
+	baseResult    chan *catalog.Object
+	cancelBase    func()
+	pruneDone     chan struct{}
+	pruneAt       time.Time
+	nextFullCheck time.Time // see verifyUploads
 }
 
 func (w *writer) leads() bool { return w.term != 0 }
 
-// write uploads until ctx is done, or the term has ended. term is 0 for a member that does not lead.
+// write runs a writer until ctx is done, or the raft term has ended. term is 0 for a member that does not lead.
 func (u *Uploader) write(ctx context.Context, term uint64) {
-	w := &writer{Uploader: u, term: term, began: time.Now(), generation: u.cfg.Generation(), signs: signer{bucket: &bucket{inner: u.bucket.inner}},
-		stepped: make(chan struct{}, 1), claimed: make(chan struct{}, 1)}
+	w := &writer{Uploader: u, term: term, began: time.Now(), generation: u.cfg.Generation(), liveness: livenessWriter{bucket: &bucket{inner: u.bucket.inner}},
+		stepped: make(chan struct{}, 1), wakeDetector: make(chan struct{}, 1)}
 	ctx, cancel := context.WithCancel(ctx)
-	inherited := u.stops.newest().state.Revision
+	inherited := u.boundaries.newest().state.Revision
 	u.update(func(s *archive.Status) {
-		*s, u.alarm, u.inherited = archive.Status{Uploading: w.leads(), Gaps: s.Gaps}, catalog.Alarm{}, inherited
-		if u.done = (stop{at: w.began}); !u.memo.Behind.IsZero() && u.memo.Behind.Before(w.began) {
-			u.done.at = u.memo.Behind
+		*s, u.alarm, u.inheritedRevision = archive.Status{Uploading: w.leads(), Gaps: s.Gaps}, catalog.Alarm{}, inherited
+		if u.archived = (chunkBoundary{at: w.began}); !u.saved.BehindSince.IsZero() && u.saved.BehindSince.Before(w.began) {
+			u.archived.at = u.saved.BehindSince
 		}
 	})
 	u.report(ctx, followTask, nil)
 	defer w.end()
 	defer cancel()
 	if w.leads() {
-		w.jobs.Go(func() { w.watchRivals(ctx) })
+		w.jobs.Go(func() { w.watchConcurrentWriters(ctx) })
 	}
-	if u.cfg.Signs {
-		w.jobs.Go(func() { w.leaveSigns(ctx) })
+	if u.cfg.LivenessMarkers {
+		w.jobs.Go(func() { w.writeLivenessMarkers(ctx) })
 	}
 	for ctx.Err() == nil && (!w.leads() || u.cfg.Node.Leads(term)) {
 		began := time.Now()
@@ -86,7 +90,8 @@ func (u *Uploader) write(ctx context.Context, term uint64) {
 		w.stepHead.Store(w.head)
 		wait.Wake(w.stepped)
 		pause := u.interval - time.Since(began)
-		if err == nil && w.leads() && len(w.sent) > 0 && u.lacksInherited() { // it is not healthy until a listing shows them
+		if err == nil && w.leads() && len(w.unlisted) > 0 && u.lacksInheritedWrites() {
+			// A new leader is unhealthy until a listing returns its predecessor's writes, so check again soon.
 			pause = min(pause, max(time.Since(w.began), 100*time.Millisecond))
 		}
 		if !u.report(ctx, uploadTask, err) || !more {
@@ -95,108 +100,112 @@ func (u *Uploader) write(ctx context.Context, term uint64) {
 	}
 }
 
-func (u *Uploader) lacksInherited() bool {
+func (u *Uploader) lacksInheritedWrites() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.done.state.Revision < u.inherited
+	return u.archived.state.Revision < u.inheritedRevision
 }
 
-// end withdraws what holds only while the member writes.
+// end waits for the background jobs, and clears the status and errors that apply only while the member uploads.
 func (w *writer) end() {
 	w.jobs.Wait()
-	w.hold.allow(0)
-	w.untidy.Store(false)
+	w.retainer.setExtraBytes(0)
+	w.cleaningUp.Store(false)
 	w.update(func(s *archive.Status) {
-		if w.lag() > 0 { // the member may soon lead again
-			w.memo.Behind = w.done.at
+		if w.lag() > 0 { // keep counting the lag, because the member may soon lead again
+			w.saved.BehindSince = w.archived.at
 		}
-		*s, w.alarm, w.pile, w.lineage = archive.Status{Timeline: s.Timeline, Gaps: s.Gaps}, catalog.Alarm{}, catalog.Alarm{}, nil
+		*s, w.alarm, w.livenessAlarm, w.planTimelines = archive.Status{Timeline: s.Timeline, Gaps: s.Gaps}, catalog.Alarm{}, catalog.Alarm{}, nil
 		if !w.stopping.Load() {
-			w.checked, w.successor = stop{}, ""
+			w.verified, w.successor = chunkBoundary{}, ""
 		}
 	})
-	for _, t := range []task{uploadTask, baseTask, pruneTask, rivalTask, signTask} {
+	for _, t := range []task{uploadTask, baseTask, pruneTask, concurrentWriterTask, livenessTask} {
 		w.cfg.Failing.Drop(string(t))
 		w.update(func(*archive.Status) { w.errs[t] = nil })
 	}
 }
 
-// step does what is due. more is true if the next step should follow at once.
+// step uploads at most one chunk, verifies earlier uploads, and starts the background jobs that are due. more is true if
+// the next step should follow without a pause.
 func (w *writer) step(ctx context.Context) (more bool, err error) {
 	//lint:ignore SA1019 replkv itself may use it
 	if err := w.cfg.State.Refusal(); err != nil {
 		return false, err
 	}
-	all, _ := w.knownClaims()
-	if w.collect(); w.claim != nil && all.Retired[w.claim.Timeline] {
+	meta, _ := w.cachedMetadata()
+	if w.collectJobResults(); w.record != nil && meta.Retired[w.record.Timeline] {
 		w.reset()
 	}
-	if g := w.cfg.Generation(); g != w.generation && w.leads() { // it has been repaired
+	if g := w.cfg.Generation(); g != w.generation && w.leads() {
+		// A leader's state is replaced only to repair it, so the base backups taken from it may be wrong.
 		w.generation = g
-		w.distrust(w.cfg.State.State().Index)
+		w.markSuspect(w.cfg.State.State().Index)
 	}
-	if w.claim == nil {
-		if err := w.begin(ctx); err != nil || w.claim == nil {
+	if w.record == nil {
+		if err := w.openTimeline(ctx); err != nil || w.record == nil {
 			return err == nil, err
 		}
 	}
 	if w.plan != nil {
 		if more, err = w.uploadChunk(ctx); err == nil && !more {
-			w.hold.allow(0)
+			w.retainer.setExtraBytes(0)
 		}
 	}
 	if err == nil || errors.Is(err, errSuperseded) {
-		err = cmp.Or(w.check(ctx), err)
+		err = cmp.Or(w.verifyUploads(ctx), err)
 	}
-	if w.claim == nil { // the check has found a fault
+	if w.record == nil { // verifyUploads has found a problem, and has reset the writer
 		return false, err
 	}
 	if !w.leads() {
-		return more, cmp.Or(err, w.standInForBase(ctx))
+		return more, cmp.Or(err, w.startLeaderlessBase(ctx))
 	}
-	if err == nil && w.claimOutdated() {
-		err = w.putClaim(ctx, *w.claim)
+	if err == nil && w.recordOutdated() {
+		err = w.storeOwnerRecord(ctx, *w.record)
 	}
-	return more, cmp.Or(err, w.keepUp(ctx, err == nil))
+	return more, cmp.Or(err, w.startDueJobs(ctx, err == nil))
 }
 
-// keepUp starts the leader's jobs that are due. works is false if the step has failed.
-func (w *writer) keepUp(ctx context.Context, works bool) error {
-	all, _ := w.knownClaims()
+// startDueJobs starts a base backup and pruning on the leader, if they are due. works is false if the current step has
+// failed.
+func (w *writer) startDueJobs(ctx context.Context, works bool) error {
+	meta, _ := w.cachedMetadata()
 	st := w.cfg.State.State()
-	policy := catalog.BasePolicy{Key: w.key, Format: st.Format(), Retention: w.cfg.Archive.Retention, LeastCost: w.limits.leastCost, LeastReplay: w.limits.leastReplay, Now: time.Now()}
+	policy := catalog.BasePolicy{Key: w.key, Format: st.Format(), Retention: w.cfg.Archive.Retention, MinChunkCost: w.limits.minChunkCost, MinReplayCost: w.limits.minReplayCost, Now: time.Now()}
 	switch {
-	case w.basing != nil:
-	case !policy.Due(all.WithOwn(w.claim), w.plan):
-		w.report(ctx, baseTask, nil) // one that has failed may have turned out to be unnecessary
+	case w.baseResult != nil:
+	case !policy.BaseDue(meta.WithOwnRecord(w.record), w.plan):
+		w.report(ctx, baseTask, nil) // clear the error of a failed backup that is no longer needed
 	case w.cfg.Failing.Pause(string(baseTask)) > 0:
 	default:
-		if w.plan != nil && st.Index <= w.plan.Timeline.Doubt { // a base of this state would be in doubt, too
+		if w.plan != nil && st.Index <= w.plan.Timeline.SuspectUpTo {
+			// A backup at this log index would be suspect too, so append an entry first.
 			if _, err := w.cfg.Node.Append(ctx, command.Alone(&command.Op{Kind: command.Epoch, Member: []byte(w.cfg.ID)})); err != nil {
 				return err
 			}
 		}
 		w.startBase(ctx)
 	}
-	if w.pruning == nil && w.plan != nil && w.plan.End().Kind != catalog.Inherited && works && !time.Now().Before(w.pruneAt) {
+	if w.pruneDone == nil && w.plan != nil && w.plan.LastObject().Kind != catalog.VirtualBase && works && !time.Now().Before(w.pruneAt) {
 		w.startPruning(ctx)
 	}
-	w.untidy.Store(w.pruning != nil || w.basing != nil && w.plan != nil && w.plan.Parent != nil)
+	w.cleaningUp.Store(w.pruneDone != nil || w.baseResult != nil && w.plan != nil && w.plan.Parent != nil)
 	return nil
 }
 
-// collect takes over the results of the jobs that have ended.
-func (w *writer) collect() {
+// collectJobResults handles the results of a base backup or a pruning that has ended.
+func (w *writer) collectJobResults() {
 	select {
-	case o := <-w.basing:
-		if w.basing = nil; o != nil {
-			w.rebase(o)
+	case o := <-w.baseResult:
+		if w.baseResult = nil; o != nil {
+			w.switchToBase(o)
 		}
 	default:
 	}
 	select {
-	case <-w.pruning:
-		w.pruning = nil
+	case <-w.pruneDone:
+		w.pruneDone = nil
 		if w.failed(pruneTask) {
 			w.pruneAt = time.Now().Add(w.cfg.Failing.Pause(string(pruneTask)))
 		}
@@ -204,49 +213,52 @@ func (w *writer) collect() {
 	}
 }
 
-// rebase begins the plan with a base that a listing has shown.
-func (w *writer) rebase(o *catalog.Object) {
-	p := &catalog.Plan{Timeline: &catalog.Contents{Name: o.Timeline}, Base: o, Index: o.Index}
+// switchToBase makes the writer's restore plan begin with a new base backup, which a listing has returned.
+func (w *writer) switchToBase(o *catalog.Object) {
+	p := &catalog.Plan{Timeline: &catalog.TimelineObjects{Name: o.Timeline}, Base: o, Index: o.Index}
 	if old := w.plan; old == nil {
 		w.head = o
-		w.update(func(*archive.Status) { w.basedAt = time.Now() })
+		w.update(func(*archive.Status) { w.baseListedAt = time.Now() })
 	} else {
 		p.Timeline = old.Timeline
 		for _, c := range old.Chunks {
 			p.Extend(c)
 		}
-		if old.Parent != nil { // its ancestors can be settled
+		if old.Parent != nil {
+			// The plan no longer needs the ancestor timelines, so pruning can mark them as historical.
 			w.pruneAt = time.Time{}
 		}
 	}
-	w.checkAt = time.Time{} // for watchRivals
-	w.adopt(p)
+	w.nextFullCheck = time.Time{} // run a full check, whose listings watchConcurrentWriters uses
+	w.setPlan(p)
 }
 
-// adopt publishes a plan, which may be nil.
-func (w *writer) adopt(p *catalog.Plan) {
+// setPlan replaces the writer's restore plan, and updates the status and the health from it. p may be nil.
+func (w *writer) setPlan(p *catalog.Plan) {
 	w.plan = p
-	if w.conclude(w.claim, p); p == nil {
-		w.head, w.sent, w.uploaded = nil, nil, stop{}
+	if w.updateHealth(w.record, p); p == nil {
+		w.head, w.unlisted, w.uploaded = nil, nil, chunkBoundary{}
 		return
 	}
-	w.update(func(s *archive.Status) { s.Base = p.Root().Base.Point() })
-	w.advanced(stop{})
+	w.update(func(s *archive.Status) { s.Base = p.FirstStage().Base.Point() })
+	w.publishProgress(chunkBoundary{})
 }
 
-// advanced publishes the end of the plan. m is the state there, or zero if that is not known.
-func (w *writer) advanced(m stop) {
-	end := w.plan.End()
-	w.hold.from(min(end.Index, w.head.Index))
+// publishProgress reports the end of the restore plan as archived, and releases the log before it. m is the state at that
+// end, or zero if it is unknown.
+func (w *writer) publishProgress(m chunkBoundary) {
+	end := w.plan.LastObject()
+	w.retainer.retainFrom(min(end.Index, w.head.Index))
 	w.update(func(s *archive.Status) {
 		if s.Newest = end.Point(); !m.at.IsZero() {
-			w.done = m
+			w.archived = m
 		}
 	})
 }
 
-// confirm returns an error unless this member has led, and applied all committed entries, at some time after the call.
-func (w *writer) confirm(ctx context.Context) error {
+// confirmLeadership returns an error unless, at some time after the call began, this member was the leader and had applied
+// all committed entries.
+func (w *writer) confirmLeadership(ctx context.Context) error {
 	if err := w.cfg.Node.Barrier(ctx, ctx); err != nil {
 		return err
 	}
@@ -256,72 +268,74 @@ func (w *writer) confirm(ctx context.Context) error {
 	return nil
 }
 
-// mayAdd returns an error if a restored cluster has taken the place of this one, because another object would then fork the
-// archive. Only a leader with a quorum goes on, as that cluster's rival.
+// checkNotSuperseded is called before an upload. It returns an error if a restored cluster has replaced this one, because
+// another object would then fork the archive. Only a leader with a quorum continues in that case, as a concurrent writer.
 //
-// Founders store their claim before their last look for signs of life. So a member that lists the claims after its sign sees
-// them, or is seen.
-func (w *writer) mayAdd(ctx context.Context) (err error) {
-	all, listedAt := w.knownClaims()
-	if !w.leads() && w.cfg.Signs && w.Report().Superseded == nil {
-		if err := w.signs.sign(ctx); err != nil {
+// A restoring member stores its owner record before its last check for liveness markers. This member uploads a marker
+// before it lists the owner records. So at least one of the two notices the other.
+func (w *writer) checkNotSuperseded(ctx context.Context) (err error) {
+	meta, listedAt := w.cachedMetadata()
+	if !w.leads() && w.cfg.LivenessMarkers && w.Report().Superseded == nil {
+		if err := w.liveness.putMarker(ctx); err != nil {
 			return err
 		}
 	}
-	if !w.leads() || time.Since(listedAt) > catalog.Silence-signPatience {
-		if all, err = w.claims(ctx); err != nil {
+	if !w.leads() || time.Since(listedAt) > catalog.QuietPeriod-livenessUploadTimeout {
+		if meta, err = w.readMetadata(ctx); err != nil {
 			return err
 		}
 	}
-	switch successor := w.successorIn(all); {
+	switch successor := w.findSuccessor(meta); {
 	case successor == "":
 		return nil
 	case w.leads():
-		return w.confirm(ctx)
+		return w.confirmLeadership(ctx)
 	default:
 		return supersededBy(successor)
 	}
 }
 
-// successorIn returns the result of claims.successor, and publishes it unless the member leads.
-func (w *writer) successorIn(all catalog.Claims) string {
-	own := &catalog.Contents{Name: w.claim.Timeline, Origin: w.claim.Origin}
-	if listed := w.lineageOf(own.Name); w.plan != nil && w.plan.End().Kind != catalog.Inherited {
-		own.Chunks = []*catalog.Object{w.plan.End()}
-	} else if listed != nil && listed.Furthest() != nil {
+// findSuccessor returns the timeline of a restored cluster that has replaced this one, or "". Unless the member leads, it
+// also records the result for the status.
+func (w *writer) findSuccessor(meta catalog.Metadata) string {
+	own := &catalog.TimelineObjects{Name: w.record.Timeline, Origin: w.record.Origin}
+	if listed := w.listedTimeline(own.Name); w.plan != nil && w.plan.LastObject().Kind != catalog.VirtualBase {
+		own.Chunks = []*catalog.Object{w.plan.LastObject()}
+	} else if listed != nil && listed.NewestObject() != nil {
 		own = listed
-	} else if len(w.sent) > 0 {
+	} else if len(w.unlisted) > 0 {
 		own.Chunks = []*catalog.Object{w.head}
 	}
-	successor := all.Successor(own)
+	successor := meta.Successor(own)
 	if !w.leads() {
 		w.update(func(*archive.Status) { w.successor = successor })
 	}
 	return successor
 }
 
-// uploadChunk uploads the entries after the head, if they have changed anything. more is true if some are left.
+// uploadChunk uploads the log entries after w.head as one chunk, if they have changed a key or a lease. more is true if
+// further entries are waiting.
 func (w *writer) uploadChunk(ctx context.Context) (more bool, err error) {
-	newest, m := w.stops.newest(), w.stops.after(w.head.Index)
+	newest, m := w.boundaries.newest(), w.boundaries.after(w.head.Index)
 	more = m.state.Index < newest.state.Index
-	unchanged := w.uploaded.hasChangesOf(newest) && w.head.Revision == newest.state.Revision && w.head.Index >= w.awaited.Load()
+	unchanged := w.uploaded.hasChangesOf(newest) && w.head.Revision == newest.state.Revision && w.head.Index >= w.pendingBaseIndex.Load()
 	if !more && (unchanged || m.state.Index <= w.head.Index) {
-		if w.uploaded = m; len(w.sent) == 0 {
-			w.advanced(m)
+		if w.uploaded = m; len(w.unlisted) == 0 {
+			w.publishProgress(m)
 		}
 		return false, nil
 	}
-	if err := w.mayAdd(ctx); err != nil {
+	if err := w.checkNotSuperseded(ctx); err != nil {
 		return false, err
 	}
 	o, err := describeChunk(w.head, m.state, w.key, w.log)
 	if err == nil {
-		err = w.raiseLayout(ctx, w.claim, o)
+		err = w.raiseLayoutVersion(ctx, w.record, o)
 	}
 	if err == nil {
 		err = w.bucket.put(ctx, o.Name, o.Size, func(to io.Writer) error {
 			return w.bucket.encrypt(to, func(to io.Writer) error {
-				return w.encoder.compress(to, o, func(to io.Writer) error { return writeChunk(to, o, w.head.Seal, w.log) })
+				return w.compressor.compress(to, o, func(to io.Writer) error { return writeChunk(to, o, w.head.Fingerprint, w.log) })
 			})
 		})
 	}
@@ -331,12 +345,12 @@ func (w *writer) uploadChunk(ctx context.Context) (more bool, err error) {
 			w.cfg.Logger.Warn("the log no longer has the entries that the archive needs; it gets a gap and a new base", "after", w.head.Point())
 			w.update(func(s *archive.Status) { s.Gaps++ })
 		}
-		w.adopt(nil)
+		w.setPlan(nil)
 		return false, nil
 	case err != nil:
 		return false, err
 	}
 	w.head, w.uploaded = o, m
-	w.sent = append(w.sent, sent{o, m, time.Now()})
+	w.unlisted = append(w.unlisted, unlistedChunk{o, m, time.Now()})
 	return more, nil
 }

@@ -21,7 +21,7 @@ type owner struct {
 	*testing.T
 	bucket  *membucket.Bucket
 	random  *rand.Rand
-	claim   *catalog.Claim
+	claim   *catalog.OwnerRecord
 	history []string // the timeline that has written each entry of the running cluster
 }
 
@@ -40,13 +40,13 @@ func (o *owner) write() {
 	last := len(o.history)
 	began := time.Now().Add(-time.Duration(last) * time.Hour)
 	put(o.T, o.bucket, name, began, fmt.Sprintf("%d-%d", last-1, last))
-	policy := catalog.BasePolicy{LeastReplay: 100, Retention: week, Now: time.Now()}
-	if c := o.catalog(newestOnly); policy.Due(c.Claims, catalog.PlanNewest(c.Find(name))) {
+	policy := catalog.BasePolicy{MinReplayCost: 100, Retention: week, Now: time.Now()}
+	if c := o.catalog(newestOnly); policy.BaseDue(c.Metadata, catalog.PlanNewest(c.Find(name))) {
 		put(o.T, o.bucket, name, began, fmt.Sprint(last))
 	}
 }
 
-func (o *owner) catalog(d depth) *catalog.Catalog {
+func (o *owner) catalog(d listingScope) *catalog.Catalog {
 	c, err := readCatalog(o.Context(), &bucket{inner: o.bucket}, d)
 	o.must(err)
 	return c
@@ -55,11 +55,11 @@ func (o *owner) catalog(d depth) *catalog.Catalog {
 // restore goes on in a new timeline, after the first entries of the history.
 func (o *owner) restore(entries int, self bool) {
 	o.history = o.history[:entries]
-	o.claim = &catalog.Claim{Timeline: fmt.Sprintf("%08x", o.random.Uint32()), Term: 1, Retention: week}
+	o.claim = &catalog.OwnerRecord{Timeline: fmt.Sprintf("%08x", o.random.Uint32()), Term: 1, Retention: week}
 	if entries > 0 {
-		o.claim.Origin = catalog.Origin{Timeline: o.history[entries-1], Point: archive.Point{Revision: kv.Revision(entries)}, Joint: catalog.Joint{Index: uint64(entries)}, Self: self}
+		o.claim.Origin = catalog.Origin{Timeline: o.history[entries-1], Point: archive.Point{Revision: kv.Revision(entries)}, BranchPoint: catalog.BranchPoint{Index: uint64(entries)}, AutoRestored: self}
 	}
-	o.must(putClaim(o.Context(), &bucket{inner: o.bucket}, o.claim))
+	o.must(putOwnerRecord(o.Context(), &bucket{inner: o.bucket}, o.claim))
 	o.write()
 }
 
@@ -69,14 +69,14 @@ func (o *owner) verdict() catalog.Alarm {
 	if alarm := c.Alarm(o.claim.Timeline, archive.Config{}); alarm.Err != nil {
 		return alarm
 	}
-	for _, c := range []*catalog.Catalog{c, o.catalog(everything)} {
-		p, err := (&restore{src: catalog.SourceOf(archive.Config{})}).choose(o.Context(), c, newFlaws())
+	for _, c := range []*catalog.Catalog{c, o.catalog(wholeArchive)} {
+		p, err := (&restore{src: catalog.AutoRestoreSource(archive.Config{})}).choosePlan(o.Context(), c, newExcludedObjects())
 		o.must(err)
-		next := p.Root().Base.Index
-		for _, leg := range p.Legs() {
-			for ; next <= leg.Index; next++ {
-				if o.history[next-1] != leg.Timeline.Name {
-					o.Fatalf("a restore takes entry %d from %s, and not from %s", next, leg.Timeline.Name, o.history[next-1])
+		next := p.FirstStage().Base.Index
+		for _, stage := range p.Stages() {
+			for ; next <= stage.Index; next++ {
+				if o.history[next-1] != stage.Timeline.Name {
+					o.Fatalf("a restore takes entry %d from %s, and not from %s", next, stage.Timeline.Name, o.history[next-1])
 				}
 			}
 		}
@@ -96,9 +96,9 @@ func branchNames(c *catalog.Catalog) (names []string) {
 }
 
 func (o *owner) prune() {
-	before := branchNames(o.catalog(everything))
+	before := branchNames(o.catalog(wholeArchive))
 	o.must(prune(o.Context(), &reader{bucket: &bucket{inner: o.bucket}}, o.claim, week))
-	if after := branchNames(o.catalog(everything)); !slices.Equal(before, after) {
+	if after := branchNames(o.catalog(wholeArchive)); !slices.Equal(before, after) {
 		o.Fatalf("pruning has changed the branches from %v to %v", before, after)
 	}
 }
@@ -125,7 +125,7 @@ func TestYearOfAnArchive(t *testing.T) {
 					if _, names, advised := strings.Cut(o.verdict().Advice, "retire ARCHIVE "); advised && o.random.IntN(2) == 0 {
 						r, err := Retire(t.Context(), o.bucket, strings.Fields(names))
 						o.must(err)
-						_, err = Retire(t.Context(), o.bucket, r.Undecided) // a leader does not read the claims of settled timelines
+						_, err = Retire(t.Context(), o.bucket, r.Undecided) // a leader does not read the owner records of historical timelines
 						o.must(err)
 						o.must(o.verdict().Err)
 					}

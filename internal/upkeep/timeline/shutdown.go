@@ -1,0 +1,160 @@
+package timeline
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
+	"github.com/replkv/replkv/kv"
+)
+
+const (
+	// defaultFlushTimeout is how long Shutdown waits for the last writes to be archived if its context has no deadline.
+	defaultFlushTimeout = 10 * time.Second
+	// cleanupTimeout is how long a stopping leader waits for pruning or a base backup that would make the next restore
+	// faster.
+	cleanupTimeout = 2 * time.Second
+	// finalListingTimeout is how long a stopping member waits for a fresh bucket listing, if an earlier listing has already
+	// returned all of its writes.
+	finalListingTimeout = 2 * time.Second
+	// closeReserve is the time before Shutdown's deadline that is reserved for closing the member.
+	closeReserve = 250 * time.Millisecond
+)
+
+// Farewell is the final flush to the archive during a member's Shutdown. It succeeds if a bucket listing has returned
+// everything that the member has applied. It also succeeds if a leader remains that is not stopping, because that leader's
+// own Shutdown will do the same flush. A nil Farewell does nothing.
+type Farewell struct {
+	u                  *Uploader
+	began              time.Time
+	reserve            time.Duration
+	verifyCountAtStart int  // Uploader.verifyCount when the shutdown began
+	relisted           bool // a fresh listing has been attempted; protected by Uploader.mu
+	alreadyStopped     bool // the member had stopped before Shutdown was called
+	// handedOver is true if another leader has this member's writes, and will archive them.
+	handedOver atomic.Bool
+}
+
+// Stop begins the final flush of a Shutdown. A leader uploads its writes while it still leads. Stop returns early enough to
+// leave the duration reserve for the rest of Shutdown, or half of the time until the deadline if that is less.
+func (u *Uploader) Stop(ctx context.Context, reserve time.Duration) *Farewell {
+	f, own := &Farewell{u: u, began: time.Now(), reserve: reserve}, u.boundaries.newest()
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout(ctx, reserve, defaultFlushTimeout))
+	defer cancel()
+	u.noteDivergence()
+	u.update(func(*archive.Status) { f.verifyCountAtStart = u.verifyCount })
+	u.stopping.Store(true)
+	follows := func() bool { return !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) }
+	f.await(ctx, func() bool { return follows() || f.isArchived(own) })
+	tidy, cancel := context.WithTimeout(ctx, cleanupTimeout)
+	defer cancel()
+	for u.cleaningUp.Load() && !follows() && wait.Pause(tidy, nil, 10*time.Millisecond) == nil {
+	}
+	if f.isArchived(own) {
+		last, cancel := context.WithTimeout(ctx, finalListingTimeout)
+		defer cancel()
+		u.markRestoredClusters(last)
+	}
+	return f
+}
+
+// Stopped is used instead of Stop if the member has already stopped, for example after a failure. The result uploads
+// nothing, and judges by the listings made before.
+func (u *Uploader) Stopped() *Farewell {
+	u.noteDivergence()
+	return &Farewell{u: u, alreadyStopped: true}
+}
+
+// stepTimeout returns how long one step of Shutdown may take if it must leave reserve for the later steps. It is at least
+// half of the remaining time. If ctx has no deadline, the result is unlimited, the caller's default.
+func stepTimeout(ctx context.Context, reserve, unlimited time.Duration) time.Duration {
+	if end, ok := ctx.Deadline(); ok {
+		return max(time.Until(end)-reserve, time.Until(end)/2)
+	}
+	return unlimited
+}
+
+// Finish is called after the leadership has been transferred. It uploads the member's last writes, unless succeeded reports
+// that another member leads, has those writes, and is not stopping.
+func (f *Farewell) Finish(ctx context.Context, succeeded func(context.Context) bool) {
+	if f == nil {
+		return
+	}
+	relieves := func(ctx context.Context) bool {
+		f.handedOver.Store(!f.u.hasUnpublishedSuspicion() && succeeded(ctx))
+		return f.handedOver.Load()
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout(ctx, closeReserve, max(defaultFlushTimeout-time.Since(f.began), min(f.reserve, defaultFlushTimeout))))
+	defer cancel()
+	if f.Err() == nil {
+		relieves(ctx) // still ask, because the member may apply more of the leader's entries until it is closed
+		return
+	}
+	wg.Go(func() {
+		defer cancel()
+		for !relieves(ctx) && wait.Pause(ctx, nil, 100*time.Millisecond) == nil {
+		}
+	})
+	if wait.Pause(ctx, nil, min(f.u.interval/8, closeReserve)) == nil { // a leader that takes over has usually answered within this pause
+		f.u.flushesAlone.Store(true)
+		f.await(ctx, func() bool { return f.Err() == nil || f.u.Report().Superseded != nil })
+	}
+}
+
+// await keeps waking the uploader, with a backoff, until done returns true or ctx is done.
+func (f *Farewell) await(ctx context.Context, done func() bool) {
+	const poll = 10 * time.Millisecond
+	for pause, next := poll, time.Now(); ctx.Err() == nil && !done(); wait.Pause(ctx, nil, poll) {
+		if time.Now().Before(next) {
+			continue
+		}
+		f.u.wakeUp()
+		pause = min(2*pause, time.Second)
+		next = time.Now().Add(pause)
+	}
+}
+
+// isArchived reports whether a single bucket listing has returned all changes up to m, after a base backup that is not
+// suspect. A listing from before the shutdown counts only if the bucket fails or hangs.
+func (f *Farewell) isArchived(m chunkBoundary) bool {
+	u := f.u
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if f.alreadyStopped {
+		return (u.archived.hasChangesOf(m) || u.seenRevision >= m.state.Revision) && u.saved.SuspectUpTo == 0 && u.unreliable == nil
+	}
+	f.relisted = f.relisted || u.verifyCount > f.verifyCountAtStart || u.errs[uploadTask] != nil || time.Since(f.began) > finalListingTimeout
+	return u.verified.hasChangesOf(m) && u.saved.SuspectUpTo == 0 && f.relisted
+}
+
+// Err returns an error if the archive may lack writes of this member, so that its data directory must be kept. The answer
+// is final once the member applies no more entries.
+func (f *Farewell) Err() error {
+	if f == nil || f.handedOver.Load() {
+		return nil
+	}
+	own := f.u.boundaries.newest()
+	shown := f.isArchived(own) || own.state.CommandTerm == 0 // a member that has never had a leader has nothing to archive
+	f.u.mu.Lock()
+	defer f.u.mu.Unlock()
+	why := cmp.Or(supersededBy(f.u.successor), f.u.lastFailure)
+	// After a crash, only a leader can tell whether the entries at the end of the log were committed and acknowledged.
+	switch last := &f.u.lastEntryAtOpen; {
+	case !shown && (f.u.unreliable == catalog.ErrSuspectBase || f.u.saved.SuspectUpTo != 0):
+		return fmt.Errorf("in the archive, %w: %v", catalog.ErrSuspectBase, cmp.Or(why, errors.New("a new one has not finished")))
+	case !shown:
+		return fmt.Errorf("the archive lacks writes up to revision %d, or has not shown them: %v", own.state.Revision, cmp.Or(why, errors.New("the member has stopped before that")))
+	case max(own.state.Index, f.u.verifiedIndex) < last.Index && own.state.CommandTerm <= last.Term:
+		return fmt.Errorf("the archive lacks the end of this member's log, which may have writes from before its start: %v", cmp.Or(why, kv.ErrNoLeader))
+	}
+	return nil
+}
