@@ -25,7 +25,7 @@ var ofMembers = []mutant{
 	},
 	{
 		name: "a member votes after losing its data",
-		file: "internal/member/place/state.go",
+		file: "internal/member/autopilot/state.go",
 		old:  "return errors.New(s.Unconfirmed)",
 		new:  "return nil",
 		by:   trial{pkg: "tests/cluster", run: "^TestBelowFloor$", why: `is the leader, but lacks the newest write`},
@@ -75,8 +75,8 @@ var ofMembers = []mutant{
 	{
 		name: "a member follows a leader that a copy of its cluster has added",
 		file: "internal/member/membership/identity.go",
-		old:  "return place.Joined, true",
-		new:  "return place.Joined, false",
+		old:  "return autopilot.AddedByLeader, true",
+		new:  "return autopilot.AddedByLeader, false",
 		by:   trial{pkg: "tests/cluster", run: "^TestDrillLedByANewReplica$", why: `production reads the key of the drill`},
 	},
 	{
@@ -88,8 +88,8 @@ var ofMembers = []mutant{
 	},
 	{
 		name: "a member stops on the word of one peer",
-		file: "internal/member/place/refusals.go",
-		old:  "!q.Works && len(against) > 0 && voters-len(against) <= voters/2",
+		file: "internal/member/autopilot/rejections.go",
+		old:  "!q.AcceptedByLeader && len(against) > 0 && voters-len(against) <= voters/2",
 		new:  "len(against) > 0",
 		by:   trial{pkg: "tests/cluster", run: "^TestOldDiskOfEarlierFounding$", why: `member [01] has stopped`},
 	},

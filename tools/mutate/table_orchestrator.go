@@ -5,7 +5,7 @@ var ofReadiness = []mutant{
 	{
 		name: "a new replica is ready as soon as it can read",
 		file: "internal/member/membership/gate.go",
-		old:  "if t.g.cfg.Voters < place.FewestFounders ||",
+		old:  "if t.g.cfg.Voters < autopilot.MinBootstrapVoters ||",
 		new:  "if t.g.cfg.Voters >= 0 ||",
 		by:   trial{profile: "orchestrator", seed: 5, why: `the quorum is lost`},
 	},

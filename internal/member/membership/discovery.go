@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/peerlist"
-	"github.com/replkv/replkv/internal/member/place"
+	place "github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"

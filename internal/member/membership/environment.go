@@ -14,7 +14,7 @@ import (
 	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
@@ -22,7 +22,7 @@ import (
 )
 
 // environment looks up the cluster's name, and checks that it stands for newcomers and for members that have moved. See
-// place.Claim.
+// autopilot.Claim.
 type environment struct {
 	id       string
 	join     []string
@@ -104,7 +104,7 @@ func (e *environment) lookUp(ctx context.Context) (addrs []string, err error) {
 	return slices.Compact(addrs), err
 }
 
-// ownNames returns this member's part of a place.Claim.
+// ownNames returns this member's part of a autopilot.Claim.
 func (e *environment) ownNames() *peerpb.Names {
 	if !e.named() {
 		return &peerpb.Names{Names: slices.Concat(e.join, e.list)}
@@ -138,7 +138,7 @@ func (e *environment) checkJoin(ctx context.Context, req *peerpb.JoinRequest) er
 	if !e.named() || e.isAt(m) {
 		return nil
 	}
-	if err := e.check(ctx, m, place.Joins, func(context.Context) (*peerpb.Names, error) { return req.GetNames(), nil }); err != nil {
+	if err := e.check(ctx, m, autopilot.AsksToJoin, func(context.Context) (*peerpb.Names, error) { return req.GetNames(), nil }); err != nil {
 		return fmt.Errorf("%w: %w", kv.ErrUnsafeChange, err)
 	}
 	return nil
@@ -156,7 +156,7 @@ func (e *environment) isAt(m kv.Member) bool {
 // checkMove refuses a new start at an address that this member does not know, until a check in the background has found
 // that it is of this environment. That includes a peer with an unknown ID, which a copy of the cluster may have added. It
 // does not block.
-func (e *environment) checkMove(id transport.Identity, how place.Arrival) error {
+func (e *environment) checkMove(id transport.Identity, how autopilot.ArrivalKind) error {
 	m := kv.Member{ID: id.From, Addr: id.Addr}
 	if !e.named() || e.isAt(m) {
 		return nil
@@ -184,7 +184,7 @@ func (e *environment) checkMove(id transport.Identity, how place.Arrival) error 
 }
 
 // finishMove accepts the new address if it passes the check.
-func (e *environment) finishMove(ctx context.Context, id transport.Identity, how place.Arrival, c *moveCheck) {
+func (e *environment) finishMove(ctx context.Context, id transport.Identity, how autopilot.ArrivalKind, c *moveCheck) {
 	m := kv.Member{ID: id.From, Addr: id.Addr}
 	err := e.check(ctx, m, how, func(ctx context.Context) (*peerpb.Names, error) {
 		x := e.cluster.hello(ctx, []string{m.Addr})[0]
@@ -202,7 +202,7 @@ func (e *environment) finishMove(ctx context.Context, id transport.Identity, how
 }
 
 // check returns an error unless m is of this environment. names is called only if this member's own do not stand for it.
-func (e *environment) check(ctx context.Context, m kv.Member, how place.Arrival, names func(context.Context) (*peerpb.Names, error)) error {
+func (e *environment) check(ctx context.Context, m kv.Member, how autopilot.ArrivalKind, names func(context.Context) (*peerpb.Names, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, timeouts.ResolveClaim.Of(e.busy.Allow(e.timeout)))
 	defer cancel()
 	own := e.lookUpEach(ctx, e.join)
@@ -210,13 +210,13 @@ func (e *environment) check(ctx context.Context, m kv.Member, how place.Arrival,
 		return nil
 	}
 	said, err := names(ctx)
-	claim, members := place.Claim{Member: m, Arrival: how, Mute: said == nil, Names: said.GetNames(), Listed: said.GetListed()}, e.cluster.Members()
-	if err == nil && claim.Exempt(members) {
+	claim, members := autopilot.Newcomer{Member: m, Arrival: how, NamesUnknown: said == nil, Names: said.GetNames(), SelfResolved: said.GetListed()}, e.cluster.Members()
+	if err == nil && claim.SkipsNameCheck(members) {
 		return nil
 	}
 	if err == nil {
 		found := e.identify(ctx, m, members, slices.Concat(own, e.lookUpEach(ctx, claim.Names[:min(len(claim.Names), mostNames)])))
-		if claim.Belongs(found[:len(own)], found[len(own):], members) {
+		if claim.InSameEnvironment(found[:len(own)], found[len(own):], members) {
 			return nil
 		}
 	}
@@ -232,7 +232,7 @@ func (e *environment) check(ctx context.Context, m kv.Member, how place.Arrival,
 }
 
 // identify finds out who runs under each name. A replica may have another address there than the one that it reports.
-func (e *environment) identify(ctx context.Context, claimant kv.Member, members []kv.Member, names []lookup) []place.Resolved {
+func (e *environment) identify(ctx context.Context, claimant kv.Member, members []kv.Member, names []lookup) []autopilot.ResolvedName {
 	at := map[string]kv.Member{}
 	for _, m := range members {
 		m.Addr = e.cluster.addrOf(m)
@@ -251,15 +251,15 @@ func (e *environment) identify(ctx context.Context, claimant kv.Member, members 
 			at[unknown[i]] = m
 		}
 	}
-	out := make([]place.Resolved, len(names))
+	out := make([]autopilot.ResolvedName, len(names))
 	for i, l := range names {
 		out[i].Failed = l.err != nil
 		for _, addr := range l.addrs {
 			switch m, r := at[addr], &out[i]; {
 			case m == claimant:
-				r.Claimant = true
+				r.HasNewcomer = true
 			case m.ID == "":
-				r.Others = true
+				r.HasUnknown = true
 			case !slices.Contains(r.Members, m.ID):
 				r.Members = append(r.Members, m.ID)
 			}

@@ -8,15 +8,15 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/datadir"
-	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// gate keeps a replica that has just joined from being ready until the next one may be stopped. See place.Holds.
+// gate keeps a replica that has just joined from being ready until the next one may be stopped. See autopilot.Holds.
 type gate struct {
 	g         *Group
 	recording sync.Mutex // orders the changes of the mark
@@ -24,10 +24,12 @@ type gate struct {
 
 // close is called before this member records that it has joined.
 func (t *gate) close() error {
-	if t.g.cfg.Voters < place.FewestFounders || t.g.standing.get().Gate == place.GatePassed {
+	if t.g.cfg.Voters < autopilot.MinBootstrapVoters || t.g.standing.get().Gate == autopilot.GatePassed {
 		return nil
 	}
-	t.g.standing.change(func(s *place.Standing) { s.Gate, s.Held, s.Tried = place.GateClosed, "it has just joined", false })
+	t.g.standing.change(func(s *autopilot.Standing) {
+		s.Gate, s.NotReadyReason, s.FirstCheckDone = autopilot.GateClosed, "it has just joined", false
+	})
 	return t.record()
 }
 
@@ -36,33 +38,33 @@ func (t *gate) record() error {
 	t.recording.Lock()
 	defer t.recording.Unlock()
 	s := t.g.standing.get()
-	return t.g.cfg.Dir.SetMark(datadir.NeverReady, s.Gate == place.GateClosed && s.Held != "")
+	return t.g.cfg.Dir.SetMark(datadir.NeverReady, s.Gate == autopilot.GateClosed && s.NotReadyReason != "")
 }
 
 // Admit must be called when the member is about to report that it is ready. It returns false if it must not. Until it
 // has returned true once, it asks the voters each time, because the orchestrator acts on the first answer.
 func (g *Group) Admit(ctx context.Context) bool {
 	switch g.standing.get().Gate {
-	case place.GatePassed:
+	case autopilot.GatePassed:
 		return true
-	case place.GateClosed:
+	case autopilot.GateClosed:
 		if !g.gate.check(ctx) {
 			return false
 		}
-	case place.NoGate:
+	case autopilot.NoGate:
 		if g.gate.onTrial() {
 			return false
 		}
 	}
-	g.standing.change(func(s *place.Standing) { s.Gate = place.GatePassed })
+	g.standing.change(func(s *autopilot.Standing) { s.Gate = autopilot.GatePassed })
 	return true
 }
 
 // check reports whether the gate is open, and records why not.
 func (t *gate) check(ctx context.Context) bool {
 	held, changed := t.holds(ctx), false
-	t.g.standing.change(func(s *place.Standing) {
-		changed, s.Held = (held == "") != (s.Held == ""), held
+	t.g.standing.change(func(s *autopilot.Standing) {
+		changed, s.NotReadyReason = (held == "") != (s.NotReadyReason == ""), held
 	})
 	if changed {
 		t.g.cfg.Failing.Report("could not record whether this replica is ready", t.record())
@@ -84,7 +86,7 @@ func (t *gate) holds(ctx context.Context) string {
 	case t.onTrial():
 		return ErrOnTrial.Error()
 	case leads:
-		return place.Holds(g.rows(table), g.Wanted(), g.cfg.ID)
+		return autopilot.WhyNotReady(g.rows(table), g.Wanted(), g.cfg.ID)
 	}
 	ctx, cancel := context.WithTimeout(ctx, g.patience())
 	defer cancel()
@@ -92,11 +94,11 @@ func (t *gate) holds(ctx context.Context) string {
 		return m.ID == g.cfg.ID || m.ID != leader && (m.Nonvoter || !self.Nonvoter)
 	})
 	rows, answers := g.askRows(ctx, asked)
-	word := place.LeaderWord{Judges: g.peers.Get(leader).Release.Format >= command.Format4}
+	word := autopilot.LeaderReadinessReply{SendsResult: g.peers.Get(leader).Release.Format >= command.Format4}
 	if i := slices.IndexFunc(asked, func(m kv.Member) bool { return m.ID == leader }); i >= 0 {
-		word.Answered, word.Judged, word.Holds = answers[i] != nil, answers[i].GetJudgesReadiness(), answers[i].GetHolds()
+		word.Answered, word.HasResult, word.WhyNotReady = answers[i] != nil, answers[i].GetJudgesReadiness(), answers[i].GetHolds()
 	}
-	return place.FollowerHolds(word, rows, !self.Nonvoter, time.Since(s.Registered) < g.allows(timeouts.OldLeader))
+	return autopilot.WhyFollowerNotReady(word, rows, !self.Nonvoter, time.Since(s.Registered) < g.allows(timeouts.OldLeader))
 }
 
 // succeeds reports whether this member may take the place of another replica.
@@ -107,7 +109,7 @@ func (t *gate) succeeds() bool {
 }
 
 // askRows asks members for their condition. An answer is nil if the request has failed.
-func (g *Group) askRows(ctx context.Context, members []kv.Member) (place.Table, []*peerpb.CompareResponse) {
+func (g *Group) askRows(ctx context.Context, members []kv.Member) (autopilot.Table, []*peerpb.CompareResponse) {
 	answers := wait.All(members, func(m kv.Member) *peerpb.CompareResponse {
 		resp, err := g.Compare(ctx, m, &peerpb.CompareRequest{})
 		if err != nil {
@@ -115,11 +117,11 @@ func (g *Group) askRows(ctx context.Context, members []kv.Member) (place.Table, 
 		}
 		return resp
 	})
-	rows := make(place.Table, len(members))
+	rows := make(autopilot.Table, len(members))
 	for i, m := range members {
 		c := condition.Decode(answers[i])
 		row, _ := g.cfg.Dir.State.Member(m.ID)
-		rows[i] = place.Row{ID: m.ID, Voter: !m.Nonvoter, Spare: m.Nonvoter && row.Spare, Gone: answers[i] == nil, Fit: c.Grade.MayBePromoted(), Stopping: c.Stopping}
+		rows[i] = autopilot.Row{ID: m.ID, Voter: !m.Nonvoter, Spare: m.Nonvoter && row.Spare, Gone: answers[i] == nil, Healthy: c.Grade.MayBePromoted(), Stopping: c.Stopping}
 	}
 	return rows, answers
 }
@@ -135,6 +137,6 @@ func (g *Group) Annotate(to string, req *peerpb.CompareRequest, resp *peerpb.Com
 		return
 	}
 	if table, err := g.Table(); err == nil {
-		resp.JudgesReadiness, resp.Holds = true, place.Holds(g.rows(table), g.Wanted(), to)
+		resp.JudgesReadiness, resp.Holds = true, autopilot.WhyNotReady(g.rows(table), g.Wanted(), to)
 	}
 }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/datadir"
-	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/transport"
@@ -62,20 +62,20 @@ func (g *Group) CheckPeer(id transport.Identity) error {
 }
 
 // arrival reports whether the state lacks a peer's present start. A member without a configuration cannot tell.
-func (g *Group) arrival(id string, c store.Claim) (_ place.Arrival, isNew bool) {
+func (g *Group) arrival(id string, c store.Claim) (_ autopilot.ArrivalKind, isNew bool) {
 	if len(c.Starts) == 0 || g.cfg.Dir.State.State().ConfigIndex == 0 || g.cfg.Node.Raft() == nil {
 		return 0, false
 	}
 	row, known := g.cfg.Dir.State.Member(id)
 	if !known || row.Incarnation != c.Incarnation {
-		return place.Joined, true
+		return autopilot.AddedByLeader, true
 	}
-	return place.Moved, row.Start != c.Starts[len(c.Starts)-1]
+	return autopilot.HasMoved, row.Start != c.Starts[len(c.Starts)-1]
 }
 
 // related reports whether a peer belongs to this member's cluster, and not to another lineage.
 func (g *Group) related(id transport.Identity) bool {
-	return place.SameHistory(g.Cluster(), g.Lineage(), id.Cluster, id.Lineage)
+	return autopilot.SameHistory(g.Cluster(), g.Lineage(), id.Cluster, id.Lineage)
 }
 
 // Reached records the outcome of a request to a member.
@@ -87,7 +87,7 @@ func (g *Group) Reached(id string, err error) {
 		g.peers.Note(id, err)
 	}
 	if refusesDirectory(why) {
-		g.standing.change(func(s *place.Standing) { s.Suspected = true })
+		g.standing.change(func(s *autopilot.Standing) { s.Suspected = true })
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
@@ -37,7 +37,7 @@ var errNotAdmitted = errors.New("the cluster exists already, and has not admitte
 // notAdmitted records why an attempt to join has failed. It does not wrap err, because calls on this member
 // must not match another member's error.
 func (s *discovery) notAdmitted(err error) {
-	s.g.standing.change(func(st *place.Standing) { st.Waits, st.Refused = fmt.Errorf("%w: %v", errNotAdmitted, err), err })
+	s.g.standing.change(func(st *autopilot.Standing) { st.Waits, st.JoinErr = fmt.Errorf("%w: %v", errNotAdmitted, err), err })
 }
 
 // join asks the members at these addresses to add this empty member, unless it is unclear which cluster is the right one.
@@ -47,9 +47,9 @@ func (s *discovery) join(addrs []string, unclear error) {
 		g.waitFor(unclear)
 		return
 	}
-	if g.settings.Search != place.ByAddress && !errors.Is(g.standing.get().Waits, errNotAdmitted) {
+	if g.settings.Search != autopilot.ByAddress && !errors.Is(g.standing.get().Waits, errNotAdmitted) {
 		g.waitFor(nil) // from here on, notJoined logs what fails
-		g.standing.change(func(st *place.Standing) { st.Waits = errNotAdmitted })
+		g.standing.change(func(st *autopilot.Standing) { st.Waits = errNotAdmitted })
 	}
 	req, waits := g.joinRequest(g.cfg.Dir.Identity.Claim().Incarnation), g.cfg.Wait || g.cfg.Voters > 0
 	var failed error
@@ -132,7 +132,7 @@ func (s *discovery) joined(from transport.Identity, resp *peerpb.JoinResponse) {
 
 // rejoin asks the cluster to add this directory again, under a new incarnation. The directory keeps its data: the leader
 // first checks that its own history contains all of it, and the member then catches up like any other that was away.
-func (s *discovery) rejoin(peers []place.Peer) {
+func (s *discovery) rejoin(peers []autopilot.PeerInfo) {
 	g := s.g
 	req, err := s.returnRequest()
 	if err != nil {
@@ -198,7 +198,7 @@ func (s *discovery) returnRequest() (*peerpb.JoinRequest, error) {
 
 func (s *discovery) rejoined() {
 	s.incarnation = [16]byte{}
-	s.g.standing.change(func(st *place.Standing) { st.Suspected, st.Refused = false, nil })
+	s.g.standing.change(func(st *autopilot.Standing) { st.Suspected, st.JoinErr = false, nil })
 	s.g.setOut(nil)
 	s.g.cfg.Failing.Report(notJoined, nil)
 	s.g.cfg.Reopen()
@@ -206,6 +206,6 @@ func (s *discovery) rejoined() {
 
 func (s *discovery) notRejoined(err error) {
 	err = withoutOutcome(err)
-	s.g.standing.change(func(st *place.Standing) { st.Refused = err })
+	s.g.standing.change(func(st *autopilot.Standing) { st.JoinErr = err })
 	s.g.cfg.Failing.Report(notJoined, err)
 }

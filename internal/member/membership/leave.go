@@ -10,14 +10,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/condition"
-	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// This file hands over the vote of a member that shuts down. See place.DutyOf.
+// This file hands over the vote of a member that shuts down. See autopilot.ShutdownDelayOf.
 
 // ErrNoSuccessor is described by replkv.ErrNoSuccessor.
 var ErrNoSuccessor = errors.New("the member has stopped with its vote")
@@ -27,7 +27,7 @@ const keepQuorumFor = 25 * time.Second
 
 // Stop makes this member say that it is stopping. It tells all members, because any of them may lead next.
 func (g *Group) Stop() {
-	g.standing.change(func(s *place.Standing) { s.Stopping = true })
+	g.standing.change(func(s *autopilot.Standing) { s.Stopping = true })
 	if !g.manages() {
 		return
 	}
@@ -41,7 +41,7 @@ func (g *Group) Stop() {
 // leave records on the leader that a member is stopping. It returns notYet while that member should keep running.
 func (m *members) leave(table kv.Membership, req *peerpb.ChangeRequest) error {
 	m.g.peers.Stops(req.GetId())
-	if duty := place.DutyOf(m.g.rows(table), m.g.Wanted(), req.GetId(), req.GetKeepsQuorum()); duty != place.NoDuty {
+	if duty := autopilot.ShutdownDelayOf(m.g.rows(table), m.g.Wanted(), req.GetId(), req.GetKeepsQuorum()); duty != autopilot.NoDelay {
 		return notYet{fmt.Sprintf("%s must keep running, because %v", req.GetId(), duty)}
 	}
 	return nil
@@ -57,7 +57,7 @@ func (g *Group) Leave(ctx context.Context) error {
 	table, _ := g.Table()
 	leader, _, _ := g.cfg.Node.Leader()
 	noSpare := table.Voters() == len(table.Members) && len(table.Members) <= g.cfg.Voters
-	if leader == "" && noSpare && (!g.settings.Restores || g.dutyNow(ctx, false) != place.KeepQuorum) {
+	if leader == "" && noSpare && (!g.settings.Restores || g.dutyNow(ctx, false) != autopilot.KeepQuorum) {
 		return nil
 	}
 	held, released := g.awaitRelease(ctx)
@@ -65,14 +65,14 @@ func (g *Group) Leave(ctx context.Context) error {
 		return nil
 	}
 	// The leader's last word may be out of date, for example if the spare has begun to stop since.
-	if duty := g.dutyNow(ctx, held); duty == place.AwaitSpare || duty == place.KeepQuorum {
+	if duty := g.dutyNow(ctx, held); duty == autopilot.AwaitSpare || duty == autopilot.KeepQuorum {
 		return fmt.Errorf("%w: %v; start it again with its directory", ErrNoSuccessor, duty)
 	}
 	return nil
 }
 
 // dutyNow asks all members instead of the leader. A quorum that is lost already is no duty, unless this member was held to keep it.
-func (g *Group) dutyNow(ctx context.Context, held bool) place.Duty {
+func (g *Group) dutyNow(ctx context.Context, held bool) autopilot.ShutdownDelay {
 	look, cancel := context.WithTimeout(ctx, g.allows(timeouts.LastLook))
 	defer cancel()
 	rows, answers := g.askRows(look, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))
@@ -81,14 +81,14 @@ func (g *Group) dutyNow(ctx context.Context, held bool) place.Duty {
 	hurried := ctx.Err() != nil && g.cfg.Busy.Allowance() > 0
 	late := hurried || look.Err() != nil && (held || leader != "")
 	for i := range rows { // only the leader knows who refuses entries, so its objection stands while that is possible
-		rows[i].Full = held && condition.Decode(answers[i]).Grade.NeedsRepair()
+		rows[i].DiskFull = held && condition.Decode(answers[i]).Grade.NeedsRepair()
 		if rows[i].Gone && late && g.peers.Get(rows[i].ID).Err == nil { // it had no time to answer
-			rows[i].Gone, rows[i].Full, rows[i].Stopping = false, true, g.peers.Get(rows[i].ID).Stopping
-			rows[i].Fit = rows[i].Fit && (held || hurried) // silence alone makes no spare a successor
+			rows[i].Gone, rows[i].DiskFull, rows[i].Stopping = false, true, g.peers.Get(rows[i].ID).Stopping
+			rows[i].Healthy = rows[i].Healthy && (held || hurried) // silence alone makes no spare a successor
 		}
 	}
-	rows = append(rows, place.Row{ID: g.cfg.ID, Voter: g.cfg.Node.IsVoter(g.cfg.ID), Stopping: true})
-	return place.DutyOf(rows, g.cfg.Voters, g.cfg.ID, g.settings.Restores && (held || rows.HasQuorum()))
+	rows = append(rows, autopilot.Row{ID: g.cfg.ID, Voter: g.cfg.Node.IsVoter(g.cfg.ID), Stopping: true})
+	return autopilot.ShutdownDelayOf(rows, g.cfg.Voters, g.cfg.ID, g.settings.Restores && (held || rows.HasQuorum()))
 }
 
 // awaitRelease asks the leader until that lets this member go. held is true if a leader has told it to wait.
@@ -109,7 +109,7 @@ func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 		}
 	})
 	req := &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_LEAVE, Id: g.cfg.ID}
-	var farewell place.Farewell
+	var farewell autopilot.LeaveAttempts
 	for began := time.Now(); ; wait.Pause(ctx, nil, g.takes(timeouts.PollMemory)) {
 		patience := g.allows(timeouts.Gone)
 		left := keepQuorumFor - time.Since(began)
@@ -120,15 +120,15 @@ func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 		_, err := g.Ask(attempt, req)
 		cancel()
 		if err == nil {
-			return farewell.Held, req.KeepsQuorum == g.settings.Restores
+			return farewell.ToldToWait, req.KeepsQuorum == g.settings.Restores
 		}
 		told := errors.Is(err, kv.ErrUnsafeChange)
-		again := farewell.Retries(told, !told && ctx.Err() == nil && g.works(), g.mayElect())
+		again := farewell.ShouldRetry(told, !told && ctx.Err() == nil && g.works(), g.mayElect())
 		if !again || ctx.Err() != nil || g.cfg.Ctx.Err() != nil {
 			if g.anyStays() {
 				g.cfg.Logger.Warn("stopping without a successor", "error", err)
 			}
-			return farewell.Held, false
+			return farewell.ToldToWait, false
 		}
 	}
 }

@@ -10,8 +10,8 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/datadir"
-	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 )
@@ -23,7 +23,7 @@ type Report struct {
 	Unlocated error  // why the member does not know its address
 	Refused   error  // why its latest attempt to join has failed
 	Foreign   error  // which of the members that it expects belong to another cluster
-	Rivals    string // why it refuses calls; see place.Rivalry
+	Rivals    string // why it refuses calls; see autopilot.Rivalry
 	// Pending is why it serves no writes, although it belongs to a cluster. It wraps no other error.
 	Pending  error
 	Held     string // why it is not ready yet, although it serves calls
@@ -35,19 +35,19 @@ type Report struct {
 // Report never blocks.
 func (g *Group) Report() Report {
 	s := g.standing.get()
-	r := Report{Unlocated: s.Unlocated, Refused: s.Refused, Rivals: s.Rivalry.Rivals, Pending: g.lacksVoters(), Stopping: s.Stopping,
+	r := Report{Unlocated: s.AddrErr, Refused: s.JoinErr, Rivals: s.SplitBrain.OtherClusters, Pending: g.lacksVoters(), Stopping: s.Stopping,
 		VotersIdle: g.cfg.Voters > 0 && s.Unconfirmed == "" && g.Format() < command.Format3 && g.cfg.Dir.State.State().CommandTerm > 0 && !g.Unfinished()}
-	if g.cfg.FindAddr && s.Addr == "" && s.Unlocated == nil {
+	if g.cfg.FindAddr && s.Addr == "" && s.AddrErr == nil {
 		r.Unlocated = fmt.Errorf("it is looking up %s", strings.Join(g.cfg.Join, ", "))
 	}
-	if g.settings.Search == place.ByList || s.Foreign != nil && len(g.Members()) < g.cfg.Voters { // a name may have a stale record for a moment
+	if g.settings.Search == autopilot.ByList || s.Foreign != nil && len(g.Members()) < g.cfg.Voters { // a name may have a stale record for a moment
 		r.Foreign = s.Foreign
 	}
 	if s.Out != nil {
-		r.Pending = fmt.Errorf("the directory of %s is outdated, and has not joined again yet: %v", g.cfg.ID, cmp.Or(s.Refused, errors.New("it is asking the leader")))
+		r.Pending = fmt.Errorf("the directory of %s is outdated, and has not joined again yet: %v", g.cfg.ID, cmp.Or(s.JoinErr, errors.New("it is asking the leader")))
 	}
-	if s.Gate == place.GateClosed {
-		r.Held = s.Held
+	if s.Gate == autopilot.GateClosed {
+		r.Held = s.NotReadyReason
 	} else if g.gate.onTrial() {
 		r.Held = ErrOnTrial.Error()
 	}
@@ -75,7 +75,7 @@ func (g *Group) NoLeader() error {
 
 // awaitAllVoters makes this member of a restored cluster refuse writes until that has all its voters, also after a restart.
 func (g *Group) awaitAllVoters() error {
-	g.standing.change(func(s *place.Standing) { s.Restored = true })
+	g.standing.change(func(s *autopilot.Standing) { s.Restored = true })
 	return g.cfg.Dir.SetMark(datadir.AwaitsVoters, true)
 }
 
@@ -83,7 +83,7 @@ func (g *Group) awaitAllVoters() error {
 func (g *Group) lacksVoters() error {
 	s := g.standing.get()
 	unused := s.Restored || g.cfg.Names != nil && g.cfg.Dir.State.State().Revision <= 1
-	if !unused || s.Complete || !g.Joined() || g.Lineage() == [16]byte{} {
+	if !unused || s.HadAllVoters || !g.Joined() || g.Lineage() == [16]byte{} {
 		return nil
 	}
 	table, _ := g.Table()
@@ -91,17 +91,17 @@ func (g *Group) lacksVoters() error {
 	if g.cfg.Names == nil {
 		wanted = min(wanted, len(g.cfg.First))
 	} else if !s.Restored { // Voters may have been raised since the founding, and the leader's setting counts
-		wanted = min(wanted, max(place.FewestFounders, table.Voters()))
+		wanted = min(wanted, max(autopilot.MinBootstrapVoters, table.Voters()))
 	}
 	voting := len(slices.DeleteFunc(table.Members, func(m kv.Member) bool { return m.Nonvoter || !g.knownStart(m.ID) }))
 	if voting < wanted || !g.hasLineage() {
 		return fmt.Errorf("the new cluster accepts writes once %d members vote, and %d do", wanted, voting)
 	}
-	g.standing.change(func(s *place.Standing) {
+	g.standing.change(func(s *autopilot.Standing) {
 		if s.Restored {
 			g.cfg.Go(g.recordComplete)
 		}
-		s.Restored, s.Complete = false, true
+		s.Restored, s.HadAllVoters = false, true
 	})
 	return nil
 }

@@ -12,8 +12,8 @@ import (
 
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/base/wait"
+	place "github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/consensus"
-	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 )

@@ -9,28 +9,28 @@ import (
 
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/datadir"
-	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// This file gets the answers that place.Next asks for.
+// This file gets the answers that autopilot.Next asks for.
 
-func (s *discovery) ask(step place.Step) {
+func (s *discovery) ask(step autopilot.Step) {
 	switch step.Action {
-	case place.LookUp:
+	case autopilot.ResolveJoin:
 		s.lookUp()
-	case place.UseAddr:
-		s.useAddr(s.answers.Name.Own)
-	case place.Greet:
+	case autopilot.UseResolvedAddr:
+		s.useAddr(s.answers.Resolved.OwnAddr)
+	case autopilot.ProbePeers:
 		s.greet(step.Addrs)
-	case place.ListArchive:
+	case autopilot.ListArchive:
 		s.listArchive()
-	case place.CheckRestore:
+	case autopilot.CheckRestore:
 		s.checkRestore()
-	case place.Inquire:
+	case autopilot.AskPeersForRejections:
 		s.inquire(step.Peers)
 	}
 }
@@ -40,8 +40,8 @@ const notLocated = "this member does not know its own address yet"
 // lookUp also looks for this member's address, if it has none. While the name server fails, the address in the table
 // will do, if the machine still has it.
 func (s *discovery) lookUp() {
-	g, name := s.g, new(place.Lookup)
-	s.answers.Name = name
+	g, name := s.g, new(autopilot.ResolvedJoin)
+	s.answers.Resolved = name
 	if name.Addrs, name.Err = g.environment.lookUp(g.cfg.Ctx); g.Addr() != "" {
 		return
 	}
@@ -50,20 +50,20 @@ func (s *discovery) lookUp() {
 		own, ok = g.cfg.Names.Own([]string{listed.Addr})
 	}
 	if ok {
-		name.Own = own
+		name.OwnAddr = own
 		return
 	}
 	err := name.Err
 	if err == nil {
 		err = fmt.Errorf("%s stands for %v, and this machine has none of these addresses", strings.Join(g.cfg.Join, ", "), name.Addrs)
 	}
-	g.standing.change(func(st *place.Standing) { st.Unlocated = err })
+	g.standing.change(func(st *autopilot.Standing) { st.AddrErr = err })
 	g.cfg.Failing.Report(notLocated, err)
 }
 
 func (s *discovery) useAddr(addr string) {
 	g := s.g
-	g.standing.change(func(st *place.Standing) { st.Addr, st.Unlocated = addr, nil })
+	g.standing.change(func(st *autopilot.Standing) { st.Addr, st.AddrErr = addr, nil })
 	g.introduce()
 	g.cfg.Failing.Report(notLocated, nil)
 	g.cfg.Logger.Info("found this member's address", "addr", addr)
@@ -114,12 +114,12 @@ func (s *discovery) displaced(addr, by string) {
 	}
 }
 
-func (x *greeting) peer(at string) place.Peer {
+func (x *greeting) peer(at string) autopilot.PeerInfo {
 	id, r := &x.id, x.resp.GetReadiness()
-	p := place.Peer{At: at, Member: kv.Member{ID: id.From, Addr: id.Addr}, Process: processOf(id.Incarnation, id.Starts), Cluster: id.Cluster, Lineage: id.Lineage,
+	p := autopilot.PeerInfo{At: at, Member: kv.Member{ID: id.From, Addr: id.Addr}, ProcessID: processOf(id.Incarnation, id.Starts), Cluster: id.Cluster, Lineage: id.Lineage,
 		HasData: x.resp.GetRunning(), Leader: kv.Member{ID: x.resp.GetLeaderId(), Addr: x.resp.GetLeaderAddr()}, Members: membersOf(x.resp.GetMembers()),
-		Voters: int(r.GetVoters()), Token: r.GetToken(), Archive: place.Archive(r.GetArchive()), Restoring: r.GetRestoring()}
-	copy(p.Sees[:], r.GetSees())
+		Voters: int(r.GetVoters()), Token: r.GetToken(), Archive: autopilot.ArchiveStatus(r.GetArchive()), Restoring: r.GetRestoring()}
+	copy(p.ProposedBootstrap[:], r.GetSees())
 	return p
 }
 
@@ -174,28 +174,28 @@ func (s *discovery) met(addr string, x greeting) {
 }
 
 // inquire asks members whether this one still belongs to the cluster.
-func (s *discovery) inquire(peers []place.Peer) {
-	g, q := s.g, new(place.Inquiry)
+func (s *discovery) inquire(peers []autopilot.PeerInfo) {
+	g, q := s.g, new(autopilot.RejectionPoll)
 	claim := g.cfg.Dir.Identity.Claim()
 	s.answers.Inquiry, s.asked = q, claim.Incarnation
-	for _, x := range wait.All(peers, func(p place.Peer) place.Refusal { return s.refusalOf(&p, claim.Since) }) {
-		if x.Err != nil && !slices.ContainsFunc(q.Refusals, func(y place.Refusal) bool { return y.By == x.By }) {
-			q.Refusals = append(q.Refusals, x)
+	for _, x := range wait.All(peers, func(p autopilot.PeerInfo) autopilot.PeerRejection { return s.refusalOf(&p, claim.Since) }) {
+		if x.Err != nil && !slices.ContainsFunc(q.Rejections, func(y autopilot.PeerRejection) bool { return y.By == x.By }) {
+			q.Rejections = append(q.Rejections, x)
 		}
 	}
 	leader, _, _ := g.cfg.Node.Leader()
-	byLeader := slices.ContainsFunc(q.Refusals, func(x place.Refusal) bool { return x.By == leader })
-	q.Works = !byLeader && (len(q.Refusals) > 0 || g.standing.get().Doubt != nil) && g.works()
+	byLeader := slices.ContainsFunc(q.Rejections, func(x autopilot.PeerRejection) bool { return x.By == leader })
+	q.AcceptedByLeader = !byLeader && (len(q.Rejections) > 0 || g.standing.get().Doubt != nil) && g.works()
 }
 
 // refusalOf returns what a member says about this one, whose directory has been a member since the given index. Its Err
 // is nil if the member accepts it.
-func (s *discovery) refusalOf(p *place.Peer, since uint64) place.Refusal {
+func (s *discovery) refusalOf(p *autopilot.PeerInfo, since uint64) autopilot.PeerRejection {
 	g := s.g
 	row, _ := g.cfg.Dir.State.Member(p.ID)
-	x := place.Refusal{By: p.ID, Voter: g.cfg.Node.IsVoter(p.ID), Leads: p.Leader.ID == p.ID,
-		Trusted: p.Lineage == g.Lineage() && g.CheckPeer(s.identities[p.At]) == nil,
-		Absent:  row.Added == since && row.Incarnation == [16]byte{}}
+	x := autopilot.PeerRejection{By: p.ID, Voter: g.cfg.Node.IsVoter(p.ID), Leads: p.Leader.ID == p.ID,
+		Trusted:           p.Lineage == g.Lineage() && g.CheckPeer(s.identities[p.At]) == nil,
+		NeverParticipated: row.Added == since && row.Incarnation == [16]byte{}}
 	if x.Err = withoutOutcome(g.ask(p.ID, p.At)); x.Err != nil || !x.Leads {
 		return x
 	}

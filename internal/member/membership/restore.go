@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -40,14 +40,14 @@ func (s *discovery) listArchive() {
 	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, listPatience)
 	defer cancel()
 	used, err := s.g.cfg.Revival.Used(ctx)
-	view := place.UnusedArchive
+	view := autopilot.UnusedArchive
 	if err != nil {
-		view = place.UnlistedArchive
+		view = autopilot.UnlistedArchive
 	} else if used {
-		view = place.UsedArchive
+		view = autopilot.UsedArchive
 	}
-	s.answers.Archive = &place.Listing{Err: err}
-	s.g.standing.change(func(st *place.Standing) { st.Archive = view })
+	s.answers.Archive = &autopilot.ArchiveListing{Err: err}
+	s.g.standing.change(func(st *autopilot.Standing) { st.Archive = view })
 }
 
 func (s *discovery) startRestore() {
@@ -55,7 +55,7 @@ func (s *discovery) startRestore() {
 	ctx, cancel := context.WithCancel(g.cfg.Ctx)
 	r := &restore{result: make(chan *store.Store), cancel: cancel, ended: make(chan struct{})}
 	s.restore = r
-	g.standing.change(func(st *place.Standing) { st.Restoring = true })
+	g.standing.change(func(st *autopilot.Standing) { st.Restoring = true })
 	g.cfg.Go(func() {
 		defer close(r.ended)
 		state, err := g.cfg.Revival.Restore(ctx, g.waitFor)
@@ -75,12 +75,12 @@ func (s *discovery) startRestore() {
 func (s *discovery) checkRestore() {
 	select {
 	case s.restore.state = <-s.restore.result:
-		if s.answers.Restore = place.RestoreHasData; s.restore.state == nil {
-			s.answers.Restore = place.RestoreFoundNothing
+		if s.answers.Restore = autopilot.RestoreHasData; s.restore.state == nil {
+			s.answers.Restore = autopilot.RestoreFoundNothing
 			s.endRestore()
 		}
 	default:
-		s.answers.Restore = place.RestoreRuns
+		s.answers.Restore = autopilot.RestoreRunning
 	}
 }
 
@@ -116,5 +116,5 @@ func (s *discovery) endRestore() {
 		s.g.cfg.Dir.Discard(r.state) // the next Open deletes what is left
 	}
 	s.restore = nil
-	s.g.standing.change(func(st *place.Standing) { st.Restoring = false })
+	s.g.standing.change(func(st *autopilot.Standing) { st.Restoring = false })
 }

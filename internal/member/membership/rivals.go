@@ -4,33 +4,33 @@ import (
 	"context"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/datadir"
-	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 )
 
-// This file refuses calls while another cluster serves under the same list. See place.Rivalry.
+// This file refuses calls while another cluster serves under the same list. See autopilot.Rivalry.
 
 // SplitError is the error of a call that a rival keeps this member from serving. It matches kv.ErrNoLeader, so that
 // clients try another member.
 type SplitError struct{ rivals string }
 
 func (e SplitError) Error() string {
-	return "this member refuses writes and linearizable reads, because " + e.rivals + "; " + place.SplitAdvice
+	return "this member refuses writes and linearizable reads, because " + e.rivals + "; " + autopilot.SplitBrainAdvice
 }
 
 // Is reports whether target is kv.ErrNoLeader.
 func (SplitError) Is(target error) bool { return target == kv.ErrNoLeader }
 
-func (g *Group) noteRivalry(r place.Rivalry) {
-	g.standing.change(func(s *place.Standing) { s.Rivalry = r })
+func (g *Group) noteRivalry(r autopilot.SplitBrainStatus) {
+	g.standing.change(func(s *autopilot.Standing) { s.SplitBrain = r })
 	g.cfg.Failing.Report("this member refuses calls to prevent a split brain", g.split())
 }
 
 // split returns a SplitError if the member has a rival, and nil otherwise.
 func (g *Group) split() error {
-	if rivals := g.standing.get().Rivalry.Rivals; rivals != "" {
+	if rivals := g.standing.get().SplitBrain.OtherClusters; rivals != "" {
 		return SplitError{rivals}
 	}
 	return nil
@@ -40,9 +40,9 @@ func (g *Group) split() error {
 // first waits for the answers of the others, unless ctx ends.
 func (g *Group) CheckRivals(ctx context.Context) error {
 	for {
-		switch r := g.standing.get().Rivalry; {
-		case r.Rivals != "":
-			return SplitError{r.Rivals}
+		switch r := g.standing.get().SplitBrain; {
+		case r.OtherClusters != "":
+			return SplitError{r.OtherClusters}
 		case r.Checked || !g.settings.LacksMajority(datadir.Members(g.cfg.Node.Configuration())):
 			return nil
 		}

@@ -7,23 +7,23 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/datadir"
-	"github.com/replkv/replkv/internal/member/place"
 )
 
-// This file keeps the member's place.Standing.
+// This file keeps the member's autopilot.Standing.
 
-// standing holds a place.Standing that any goroutine may read.
+// standing holds a autopilot.Standing that any goroutine may read.
 type standing struct {
-	now      atomic.Pointer[place.Standing]
+	now      atomic.Pointer[autopilot.Standing]
 	changing sync.Mutex
 }
 
 // get returns the present standing, which must not be changed.
-func (s *standing) get() *place.Standing { return s.now.Load() }
+func (s *standing) get() *autopilot.Standing { return s.now.Load() }
 
 // change replaces the standing by a changed copy. change must not block.
-func (s *standing) change(change func(*place.Standing)) {
+func (s *standing) change(change func(*autopilot.Standing)) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	next := *s.get()
@@ -32,14 +32,14 @@ func (s *standing) change(change func(*place.Standing)) {
 }
 
 // firstStanding decides, while the store is being opened, whether the member may vote right away.
-func firstStanding(cfg *Config) *place.Standing {
-	s := &place.Standing{Restored: cfg.Voters > 0 && cfg.Dir.Marked(datadir.AwaitsVoters)}
-	if cfg.Voters >= place.FewestFounders && cfg.Dir.Marked(datadir.NeverReady) {
-		s.Gate, s.Held = place.GateClosed, "it has not been ready since it joined"
+func firstStanding(cfg *Config) *autopilot.Standing {
+	s := &autopilot.Standing{Restored: cfg.Voters > 0 && cfg.Dir.Marked(datadir.AwaitsVoters)}
+	if cfg.Voters >= autopilot.MinBootstrapVoters && cfg.Dir.Marked(datadir.NeverReady) {
+		s.Gate, s.NotReadyReason = autopilot.GateClosed, "it has not been ready since it joined"
 	}
-	s.Rivalry.Checked = !cfg.Wait || cfg.Dir.Identity.Cluster() == [16]byte{} // an empty member asks the others before it joins
+	s.SplitBrain.Checked = !cfg.Wait || cfg.Dir.Identity.Cluster() == [16]byte{} // an empty member asks the others before it joins
 	if cfg.Revival != nil {
-		s.Archive = place.UnlistedArchive
+		s.Archive = autopilot.UnlistedArchive
 	}
 	if !cfg.FindAddr {
 		s.Addr = cfg.Addr
@@ -78,7 +78,7 @@ func (g *Group) CheckVote(lastLogIndex uint64) error {
 // noteRegistered confirms the directory once the applied state contains this member's current start.
 func (g *Group) noteRegistered() {
 	id := g.cfg.Dir.Identity
-	registered := func(s *place.Standing) bool {
+	registered := func(s *autopilot.Standing) bool {
 		if !s.Registered.IsZero() || s.Out != nil {
 			return false
 		}
@@ -88,10 +88,10 @@ func (g *Group) noteRegistered() {
 	if !registered(g.standing.get()) { // the usual case takes no lock
 		return
 	}
-	g.standing.change(func(s *place.Standing) {
+	g.standing.change(func(s *autopilot.Standing) {
 		if registered(s) {
 			s.Registered, s.Unconfirmed = time.Now(), ""
-			s.Tried = s.Tried || s.Gate == place.NoGate && len(g.cfg.Dir.Sources()) == 0 // it has caught up with its own state
+			s.FirstCheckDone = s.FirstCheckDone || s.Gate == autopilot.NoGate && len(g.cfg.Dir.Sources()) == 0 // it has caught up with its own state
 			g.cfg.Go(g.recordRegistered)
 		}
 	})
@@ -114,7 +114,7 @@ func (g *Group) recordRegistered() {
 
 // setOut records why the member is out of the cluster, or nil once it is in again. Either way, it must be confirmed anew.
 func (g *Group) setOut(why error) {
-	g.standing.change(func(s *place.Standing) {
+	g.standing.change(func(s *autopilot.Standing) {
 		s.Out, s.Doubt, s.Registered, s.Unconfirmed = why, nil, time.Time{}, "it has joined again, and has not caught up yet"
 	})
 	g.introduce()
@@ -133,21 +133,21 @@ func (g *Group) flushMembers() {
 }
 
 // self returns all that this member knows of itself.
-func (g *Group) self() *place.Member {
+func (g *Group) self() *autopilot.LocalMember {
 	id := g.cfg.Dir.Identity
 	claim, token := id.Claim(), id.Token()
-	m := &place.Member{Settings: g.settings, Standing: *g.standing.get(), Facts: place.Facts{Now: time.Now(), Token: token[:],
-		Process: processOf(claim.Incarnation, Starts(claim.Starts)), Cluster: g.Cluster(), Lineage: g.Lineage(), HasData: g.Running(), Blank: g.blank(), Bare: g.newestIndex() == 0 && !id.HasLost(),
+	m := &autopilot.LocalMember{Settings: g.settings, Standing: *g.standing.get(), NodeFacts: autopilot.NodeFacts{Now: time.Now(), Token: token[:],
+		ProcessID: processOf(claim.Incarnation, Starts(claim.Starts)), Cluster: g.Cluster(), Lineage: g.Lineage(), HasData: g.Running(), AtMostFirstEntry: g.blank(), NeverHadEntries: g.newestIndex() == 0 && !id.HasLost(),
 		Members: datadir.Members(g.cfg.Node.Configuration())}}
-	if m.Search == place.ByList && m.Cluster == [16]byte{} {
-		m.ListCluster = id.Foundable()
+	if m.Search == autopilot.ByList && m.Cluster == [16]byte{} {
+		m.ListClusterID = id.Foundable()
 	}
 	for i, x := range m.Members {
 		if x.Addr == datadir.LocalAddr { // a former single store has yet to record its address
 			m.Members[i].Addr = ""
 		}
 		if addr, ok := g.peers.Resolve(x.ID); ok {
-			m.Reported = append(m.Reported, addr)
+			m.ReportedAddrs = append(m.ReportedAddrs, addr)
 		}
 	}
 	m.Leader, _, _ = g.cfg.Node.Leader()

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
@@ -22,21 +22,21 @@ var ErrOnTrial = errors.New("its data has not been compared with that of an inde
 func (t *gate) onTrial() bool {
 	g, s := t.g, t.g.standing.get()
 	switch {
-	case s.Gate == place.GatePassed || s.Tried:
+	case s.Gate == autopilot.GatePassed || s.FirstCheckDone:
 		return false
-	case s.Gate == place.NoGate && (g.cfg.Voters < place.FewestFounders || time.Since(g.cfg.Dir.Copied()) >= place.LongestTrial):
+	case s.Gate == autopilot.NoGate && (g.cfg.Voters < autopilot.MinBootstrapVoters || time.Since(g.cfg.Dir.Copied()) >= autopilot.FirstCheckTimeout):
 		return false
 	case s.Registered.IsZero(): // a snapshot may still replace its state
 		return true
 	case !t.succeeds():
 		return false
 	case g.cfg.Tried():
-	case place.TrialExpired(time.Now(), s.Registered, g.cfg.Dir.Copied()):
-		g.cfg.Logger.Warn("this replica stops waiting, although "+ErrOnTrial.Error(), "after", place.LongestTrial)
+	case autopilot.FirstCheckTimedOut(time.Now(), s.Registered, g.cfg.Dir.Copied()):
+		g.cfg.Logger.Warn("this replica stops waiting, although "+ErrOnTrial.Error(), "after", autopilot.FirstCheckTimeout)
 	default:
 		return true
 	}
-	g.standing.change(func(s *place.Standing) { s.Tried = true })
+	g.standing.change(func(s *autopilot.Standing) { s.FirstCheckDone = true })
 	return false
 }
 

@@ -9,13 +9,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/consensus"
-	"github.com/replkv/replkv/internal/member/place"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 )
 
-// This file tells place.NextChange what the leader knows, and has the changes that only that asks for.
+// This file tells autopilot.NextChange what the leader knows, and has the changes that only that asks for.
 
 // manages reports whether this member, as the leader, changes the members by itself. Without a lineage it could take an
 // old disk for a member of the present history.
@@ -38,19 +38,19 @@ func (c *Config) replaceAfter() time.Duration {
 }
 
 // rows returns what this member, as the leader, knows about the members in table.
-func (g *Group) rows(table kv.Membership) place.Table {
-	out, now, manages := make(place.Table, len(table.Members)), time.Now(), g.manages()
+func (g *Group) rows(table kv.Membership) autopilot.Table {
+	out, now, manages := make(autopilot.Table, len(table.Members)), time.Now(), g.manages()
 	for i, m := range table.Members {
 		known, _ := g.cfg.Dir.State.Member(m.ID)
 		r := &out[i]
-		*r = place.Row{ID: m.ID, Voter: !m.Nonvoter, Spare: m.Nonvoter && known.Spare, ToBeVoter: known.Promote, Replaces: known.Replaces}
+		*r = autopilot.Row{ID: m.ID, Voter: !m.Nonvoter, Spare: m.Nonvoter && known.Spare, ToBeVoter: known.Promote, Replaces: known.Replaces}
 		if m.ID == g.cfg.ID {
-			r.Self, r.Fit, r.Zone, r.Stopping = true, true, g.cfg.Zone, g.standing.get().Stopping
+			r.Self, r.Healthy, r.Zone, r.Stopping = true, true, g.cfg.Zone, g.standing.get().Stopping
 			continue
 		}
 		p := g.peers.Get(m.ID)
-		r.Zone, r.Fit, r.Stopping, r.Failing = p.Condition.Zone, p.Condition.Grade.MayBePromoted(), p.Stopping, p.Err != nil
-		r.Full = p.Full
+		r.Zone, r.Healthy, r.Stopping, r.Failing = p.Condition.Zone, p.Condition.Grade.MayBePromoted(), p.Stopping, p.Err != nil
+		r.DiskFull = p.Full
 		r.Unready, r.Behind, r.Gone = g.members.lacks(m.ID), !p.KeepsUp(now, g.patience()), p.Silent(now, g.allows(timeouts.Gone))
 		if r.Silent = r.Gone && p.Silent(now, g.cfg.ReplaceAfter); manages {
 			r.Silent = r.Gone && p.Unreached(now, g.settings.ReplaceAfter)
@@ -60,13 +60,13 @@ func (g *Group) rows(table kv.Membership) place.Table {
 	return out
 }
 
-// CrowdedZone returns the result of place.CrowdedZone on a leader that keeps Config.Voters.
+// CrowdedZone returns the result of autopilot.CrowdedZone on a leader that keeps Config.Voters.
 func (g *Group) CrowdedZone() string {
 	table, err := g.Table()
 	if err != nil || !g.manages() {
 		return ""
 	}
-	return place.CrowdedZone(g.rows(table))
+	return autopilot.CrowdedZone(g.rows(table))
 }
 
 // markSpare records that a non-voter is a spare, and which voter it is about to replace, if any.

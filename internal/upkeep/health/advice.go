@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/replkv/replkv/internal/member/place"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -65,7 +65,7 @@ func advice(cause Cause, f *Facts) string {
 	case CauseMember:
 		return cmp.Or(forOthers(f), investigate)
 	case CauseTwoClusters:
-		return place.SplitAdvice
+		return autopilot.SplitBrainAdvice
 	case CauseCatchingUp:
 		return fmt.Sprintf("wait until member %s has caught up", f.ID)
 	case CauseFailing:

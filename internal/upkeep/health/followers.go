@@ -18,7 +18,7 @@ type Leading struct {
 	Sending     bool // large entries on their way hold up its commits
 	SlowCommits bool
 	Wanted      int    // how many voters it keeps by itself, or 0
-	CrowdedZone string // see place.CrowdedZone
+	CrowdedZone string // see autopilot.CrowdedZone
 }
 
 // Report returns the worst problem that the leader tells its followers, and the members that do not answer it.

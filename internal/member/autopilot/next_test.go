@@ -1,4 +1,4 @@
-package place
+package autopilot
 
 import (
 	"errors"
@@ -26,20 +26,20 @@ func membersOf(n int) (members []kv.Member) {
 }
 
 // replica returns the empty replica i of n.
-func replica(i, n int, search Search) *Member {
+func replica(i, n int, search DiscoveryMode) *LocalMember {
 	all := membersOf(n)
-	m := &Member{Settings{ID: all[i].ID, Search: search, Join: []string{"app:1"}, Voters: n, ElectionTimeout: time.Second, ReplaceAfter: 5 * time.Second},
-		Standing{Addr: all[i].Addr, Unconfirmed: "new"}, Facts{Now: noon, Process: all[i].ID, ListCluster: ours, Blank: true}}
+	m := &LocalMember{Settings{ID: all[i].ID, Search: search, Join: []string{"app:1"}, Voters: n, ElectionTimeout: time.Second, ReplaceAfter: 5 * time.Second},
+		Standing{Addr: all[i].Addr, Unconfirmed: "new"}, NodeFacts{Now: noon, ProcessID: all[i].ID, ListClusterID: ours, AtMostFirstEntry: true}}
 	if search == ByList {
 		m.List, m.Join = all, nil
 	}
 	return m
 }
 
-func (m *Member) peer() Peer {
-	p := Peer{At: m.Addr, Member: kv.Member{ID: m.ID, Addr: m.Addr}, Process: m.Process, Cluster: m.Cluster, Lineage: m.Lineage, HasData: m.HasData, Members: m.Members,
-		Voters: m.Voters, Sees: m.Sees, Archive: m.Archive, Restoring: m.Restoring}
-	if !p.joined() {
+func (m *LocalMember) peer() PeerInfo {
+	p := PeerInfo{At: m.Addr, Member: kv.Member{ID: m.ID, Addr: m.Addr}, ProcessID: m.ProcessID, Cluster: m.Cluster, Lineage: m.Lineage, HasData: m.HasData, Members: m.Members,
+		Voters: m.Voters, ProposedBootstrap: m.Sees, Archive: m.Archive, Restoring: m.Restoring}
+	if !p.hasCluster() {
 		p.Members = m.List
 	}
 	return p
@@ -48,31 +48,31 @@ func (m *Member) peer() Peer {
 // world answers what Next asks. A peer that is missing is silent.
 type world struct {
 	named   []string
-	peers   []Peer
-	restore Progress
-	inquiry Inquiry
+	peers   []PeerInfo
+	restore RestoreProgress
+	inquiry RejectionPoll
 }
 
-func (w *world) round(t *testing.T, m *Member, n Notes) (Step, Notes) {
+func (w *world) round(t *testing.T, m *LocalMember, n Notes) (Step, Notes) {
 	a := Answers{Silent: map[string]string{}}
 	for range 10 {
 		step, notes := Next(m, n, &a)
 		switch step.Action {
-		case LookUp:
-			a.Name = &Lookup{Addrs: w.named}
-		case Greet:
+		case ResolveJoin:
+			a.Resolved = &ResolvedJoin{Addrs: w.named}
+		case ProbePeers:
 			for _, addr := range step.Addrs {
-				if i := slices.IndexFunc(w.peers, func(p Peer) bool { return p.At == addr }); i >= 0 {
+				if i := slices.IndexFunc(w.peers, func(p PeerInfo) bool { return p.At == addr }); i >= 0 {
 					a.Peers = append(a.Peers, w.peers[i])
 				} else {
 					a.Silent[addr] = "silent"
 				}
 			}
 		case ListArchive:
-			a.Archive = &Listing{}
+			a.Archive = &ArchiveListing{}
 		case CheckRestore:
 			a.Restore = w.restore
-		case Inquire:
+		case AskPeersForRejections:
 			a.Inquiry = &w.inquiry
 		default:
 			return step, notes
@@ -83,30 +83,30 @@ func (w *world) round(t *testing.T, m *Member, n Notes) (Step, Notes) {
 }
 
 // conditions puts an empty replica into each state, with and without data.
-var conditions = func() (all []func(m *Member, n int)) {
-	member := func(cluster, lineage [16]byte, running bool, more func(*Member)) func(*Member, int) {
-		return func(m *Member, n int) {
-			m.Cluster, m.Lineage, m.HasData, m.Blank, m.Members = cluster, lineage, running, !running, membersOf(n)
+var conditions = func() (all []func(m *LocalMember, n int)) {
+	member := func(cluster, lineage [16]byte, running bool, more func(*LocalMember)) func(*LocalMember, int) {
+		return func(m *LocalMember, n int) {
+			m.Cluster, m.Lineage, m.HasData, m.AtMostFirstEntry, m.Members = cluster, lineage, running, !running, membersOf(n)
 			more(m)
 		}
 	}
-	all = append(all, func(*Member, int) {}, func(m *Member, _ int) { m.Lineage, m.Sees = ours, ours }, func(m *Member, _ int) { m.Restoring, m.Restores = true, true },
-		member(away, away, true, func(m *Member) { m.Unconfirmed = "" }), member(ours, [16]byte{}, true, func(m *Member) { m.Out = errRefused }))
+	all = append(all, func(*LocalMember, int) {}, func(m *LocalMember, _ int) { m.Lineage, m.Sees = ours, ours }, func(m *LocalMember, _ int) { m.Restoring, m.Restores = true, true },
+		member(away, away, true, func(m *LocalMember) { m.Unconfirmed = "" }), member(ours, [16]byte{}, true, func(m *LocalMember) { m.Out = errRefused }))
 	for _, running := range []bool{false, true} {
-		all = append(all, member(ours, ours, running, func(*Member) {}), member(ours, ours, running, func(m *Member) { m.Unconfirmed = "" }))
+		all = append(all, member(ours, ours, running, func(*LocalMember) {}), member(ours, ours, running, func(m *LocalMember) { m.Unconfirmed = "" }))
 	}
-	for _, more := range []func(*Member){
-		func(m *Member) { m.Members[0].Nonvoter, m.Leader = true, "1" }, func(m *Member) { m.Stopping = true },
-		func(m *Member) { m.Suspected = true }, func(m *Member) { m.Doubt = errRefused }, func(m *Member) { m.Out = errRefused },
+	for _, more := range []func(*LocalMember){
+		func(m *LocalMember) { m.Members[0].Nonvoter, m.Leader = true, "1" }, func(m *LocalMember) { m.Stopping = true },
+		func(m *LocalMember) { m.Suspected = true }, func(m *LocalMember) { m.Doubt = errRefused }, func(m *LocalMember) { m.Out = errRefused },
 	} {
-		all = append(all, member(ours, ours, true, func(m *Member) { m.Unconfirmed = ""; more(m) }))
+		all = append(all, member(ours, ours, true, func(m *LocalMember) { m.Unconfirmed = ""; more(m) }))
 	}
 	return all
 }()
 
 // checkSteps lets replica 0 take rounds for longer than any wait. choice has the condition of each replica, and a peer is
 // silent if it has none.
-func checkSteps(t *testing.T, search Search, choice []int, w world, seen map[string]bool) {
+func checkSteps(t *testing.T, search DiscoveryMode, choice []int, w world, seen map[string]bool) {
 	n := len(choice)
 	m := replica(0, n, search)
 	conditions[choice[0]](m, n)
@@ -117,8 +117,8 @@ func checkSteps(t *testing.T, search Search, choice []int, w world, seen map[str
 			w.peers = append(w.peers, p.peer())
 		}
 	}
-	state, withData := m.State(), only(w.peers, func(p *Peer) bool { return p.HasData })
-	fresh := len(only(w.peers, func(p *Peer) bool { return p.Cluster == m.Cluster && !p.HasData }))
+	state, withData := m.State(), filterPeers(w.peers, func(p *PeerInfo) bool { return p.HasData })
+	fresh := len(filterPeers(w.peers, func(p *PeerInfo) bool { return p.Cluster == m.Cluster && !p.HasData }))
 	var notes Notes
 	for round := range 3 {
 		var step Step
@@ -136,17 +136,17 @@ func checkSteps(t *testing.T, search Search, choice []int, w world, seen map[str
 			wrong = "it founds without a promise"
 		case step.Action == Join && state >= Joining:
 			wrong = "it joins twice"
-		case step.Action == Abandon && !m.Blank:
+		case step.Action == Abandon && !m.AtMostFirstEntry:
 			wrong = "it empties a directory with data"
-		case step.Action == Rejoin && !m.Blank && m.Lineage == [16]byte{}:
+		case step.Action == Rejoin && !m.AtMostFirstEntry && m.Lineage == [16]byte{}:
 			wrong = "it brings back data that proves no history"
 		case step.Action == Confirm && (m.HasData || state != Joining || 1+fresh <= n/2):
 			wrong = "it may vote without a majority of fresh founders"
-		case step.Action == Trust && state == Doubted && !w.inquiry.Works:
+		case step.Action == Trust && state == Suspect && !w.inquiry.AcceptedByLeader:
 			wrong = "it may vote again, although nobody has accepted it"
-		case step.Action == Leave && (round == 0 || w.inquiry.Works || len(w.inquiry.Refusals) == 0):
+		case step.Action == Leave && (round == 0 || w.inquiry.AcceptedByLeader || len(w.inquiry.Rejections) == 0):
 			wrong = "it leaves without two inquiries against it"
-		case state >= Joining && (m.MayVote() == nil) != slices.Contains([]State{Spare, Voter, Leaving}, state):
+		case state >= Joining && (m.MayVote() == nil) != slices.Contains([]MemberState{Spare, Voter, Leaving}, state):
 			wrong = "its right to vote does not match its state"
 		}
 		if wrong != "" {
@@ -156,10 +156,10 @@ func checkSteps(t *testing.T, search Search, choice []int, w world, seen map[str
 }
 
 func worlds() (all []world) {
-	one, other := Refusal{By: "1", Err: errRefused, Voter: true, Trusted: true}, Refusal{By: "2", Err: errRefused, Voter: true, Leads: true}
-	for _, refusals := range [][]Refusal{nil, {one}, {one, other}} {
+	one, other := PeerRejection{By: "1", Err: errRefused, Voter: true, Trusted: true}, PeerRejection{By: "2", Err: errRefused, Voter: true, Leads: true}
+	for _, refusals := range [][]PeerRejection{nil, {one}, {one, other}} {
 		for i, works := range []bool{false, true} {
-			all = append(all, world{restore: Progress(1 + (len(refusals)+i)%3), inquiry: Inquiry{refusals, works}})
+			all = append(all, world{restore: RestoreProgress(1 + (len(refusals)+i)%3), inquiry: RejectionPoll{refusals, works}})
 		}
 	}
 	return all
@@ -168,14 +168,14 @@ func worlds() (all []world) {
 func TestEveryStateOfThree(t *testing.T) {
 	sweep.Heavy(t)
 	seen, n := map[string]bool{}, len(conditions)+1
-	for _, search := range []Search{ByAddress, ByList, ByName} {
+	for _, search := range []DiscoveryMode{ByAddress, ByList, ByName} {
 		for choice := range (n - 1) * n * n {
 			for _, w := range worlds() {
 				checkSteps(t, search, []int{choice / n / n, choice / n % n, choice % n}, w, seen)
 			}
 		}
 	}
-	for _, name := range []any{Empty, Promised, Restoring, Joining, Spare, Voter, Leaving, Doubted, Out,
+	for _, name := range []any{Empty, BootstrapPromised, Restoring, Joining, Spare, Voter, Leaving, Suspect, Rejected,
 		Wait, Found, FoundAlone, Join, Rejoin, Confirm, Introduce, Trust, Abstain, Leave, Retire, Abandon} {
 		if !seen[fmt.Sprint(name)] {
 			t.Errorf("%T %v has not occurred", name, name)
@@ -190,7 +190,7 @@ func TestStatesOfFive(t *testing.T) {
 		for range 4 {
 			choice = append(choice, rng.IntN(len(conditions)+1))
 		}
-		checkSteps(t, Search(rng.IntN(3)), choice, all[rng.IntN(len(all))], map[string]bool{})
+		checkSteps(t, DiscoveryMode(rng.IntN(3)), choice, all[rng.IntN(len(all))], map[string]bool{})
 	}
 }
 
@@ -202,7 +202,7 @@ func TestOneFounding(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		voters := 3 + 2*rng.IntN(2)
 		n := voters + rng.IntN(voters)
-		members, notes, founders := make([]*Member, n), make([]Notes, n), map[[16]byte]int{}
+		members, notes, founders := make([]*LocalMember, n), make([]Notes, n), map[[16]byte]int{}
 		for i := range members {
 			members[i] = replica(i, n, ByName)
 			members[i].Voters = voters
@@ -219,7 +219,7 @@ func TestOneFounding(t *testing.T) {
 				}
 			}
 			if m.Now = noon.Add(time.Duration(step) * time.Second); faulty && rng.IntN(30) == 0 {
-				m.Process, m.Sees, notes[i] = m.Process+"'", [16]byte{}, Notes{}
+				m.ProcessID, m.Sees, notes[i] = m.ProcessID+"'", [16]byte{}, Notes{}
 			}
 			var s Step
 			s, notes[i] = w.round(t, m, notes[i])

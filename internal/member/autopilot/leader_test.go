@@ -1,4 +1,4 @@
-package place
+package autopilot
 
 import (
 	"fmt"
@@ -15,8 +15,8 @@ func tableOf(text string) (t Table) {
 		id, list, _ := strings.Cut(word, ":")
 		is := func(trait string) bool { return slices.Contains(strings.Split(list, ","), trait) }
 		r := Row{ID: id, Zone: zone, Replaces: replaces, Self: is("self"), Voter: !is("spare") && !is("nonvoter") && !is("joiner"), Spare: is("spare"), ToBeVoter: is("joiner"),
-			Fit: !is("unfit"), Stopping: is("stopping"), Failing: is("failing"), Behind: is("behind"), Gone: is("gone") || is("silent"), Silent: is("silent"),
-			Lagging: is("lagging"), Full: is("full"), Unlisted: is("unlisted")}
+			Healthy: !is("unfit"), Stopping: is("stopping"), Failing: is("failing"), Behind: is("behind"), Gone: is("gone") || is("silent"), Silent: is("silent"),
+			Lagging: is("lagging"), DiskFull: is("full"), Unlisted: is("unlisted")}
 		if !is("ready") {
 			r.Unready = "why"
 		}
@@ -95,7 +95,7 @@ func TestVotesSpread(t *testing.T) {
 		for choice := range 3 * 3 * 3 * 3 * 3 * 3 {
 			var table Table
 			for i, n := 0, choice; i < 6; i, n = i+1, n/3 {
-				table = append(table, Row{ID: fmt.Sprint(i), Zone: fmt.Sprint(n % 3), Self: i == 0, Voter: i < want, Spare: i >= want, Fit: true})
+				table = append(table, Row{ID: fmt.Sprint(i), Zone: fmt.Sprint(n % 3), Self: i == 0, Voter: i < want, Spare: i >= want, Healthy: true})
 			}
 			for steps := 0; NextChange(table, want) != (Change{}); steps++ {
 				c := NextChange(table, want)
@@ -140,14 +140,14 @@ func TestHolds(t *testing.T) {
 		"a b c:full n:spare,ready":         "c has no room",
 		"a b:stopping c n:spare,ready":     "b is stopping",
 	} {
-		if got := Holds(tableOf(text), 3, "n"); !strings.Contains(got, want) || (got == "") != (want == "") {
+		if got := WhyNotReady(tableOf(text), 3, "n"); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%s: got %q, want %q", text, got, want)
 		}
 	}
 }
 
 func TestDutyOf(t *testing.T) {
-	for text, want := range map[string][2]Duty{ // with a disk, and without
+	for text, want := range map[string][2]ShutdownDelay{ // with a disk, and without
 		"a b c":                            {},
 		"a b c d:spare,stopping":           {},
 		"a b c d:spare,unfit e:spare,gone": {},
@@ -157,12 +157,12 @@ func TestDutyOf(t *testing.T) {
 		"a b:stopping c:failing":           {},
 		"a b c d:spare":                    {AwaitSpare, AwaitSpare},
 		"a b c d":                          {AwaitDemotion, AwaitDemotion},
-		"a b:stopping c":                   {NoDuty, KeepQuorum},
-		"a b:full c":                       {NoDuty, KeepQuorum},
-		"a b:gone c":                       {NoDuty, KeepQuorum},
-		"a b:gone c:gone d:spare,unfit":    {NoDuty, KeepQuorum},
+		"a b:stopping c":                   {NoDelay, KeepQuorum},
+		"a b:full c":                       {NoDelay, KeepQuorum},
+		"a b:gone c":                       {NoDelay, KeepQuorum},
+		"a b:gone c:gone d:spare,unfit":    {NoDelay, KeepQuorum},
 	} {
-		if got := [2]Duty{DutyOf(tableOf(text), 3, "a", false), DutyOf(tableOf(text), 3, "a", true)}; got != want {
+		if got := [2]ShutdownDelay{ShutdownDelayOf(tableOf(text), 3, "a", false), ShutdownDelayOf(tableOf(text), 3, "a", true)}; got != want {
 			t.Errorf("%s: got %d, want %d", text, got, want)
 		}
 	}

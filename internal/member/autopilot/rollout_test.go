@@ -1,0 +1,48 @@
+package autopilot
+
+import "testing"
+
+func TestFollowerHolds(t *testing.T) {
+	judged, old := LeaderReadinessReply{Answered: true, HasResult: true, SendsResult: true}, LeaderReadinessReply{Answered: true}
+	oneGone := Table{{ID: "b", Voter: true, Gone: true}}
+	for _, c := range []struct {
+		word         LeaderReadinessReply
+		asked        Table
+		votes, fresh bool
+		want         string
+	}{
+		{word: judged, fresh: true},
+		{word: LeaderReadinessReply{Answered: true, HasResult: true, WhyNotReady: "why"}, asked: oneGone, want: "why"},
+		{word: LeaderReadinessReply{SendsResult: true}, votes: true, want: "the leader does not answer"},
+		{word: judged, asked: oneGone, want: "the voter b does not answer"},
+		{word: judged, asked: oneGone, votes: true},
+		{word: LeaderReadinessReply{Answered: true, SendsResult: true}, votes: true, want: "the leader is changing"},
+		{word: old, fresh: true, want: "it has only just caught up"},
+		{word: old, fresh: true, votes: true},
+		{word: old},
+	} {
+		if got := WhyFollowerNotReady(c.word, c.asked, c.votes, c.fresh); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+func TestFarewell(t *testing.T) {
+	var f LeaveAttempts
+	for _, toldToWait := range []bool{true, false} { // each sign of a leader begins the count anew
+		if !f.ShouldRetry(toldToWait, !toldToWait, false) || !f.ToldToWait {
+			t.Fatalf("with a leader: %+v", f)
+		}
+		for range maxLeaderlessAttempts {
+			if !f.ShouldRetry(false, false, true) {
+				t.Fatalf("it gives up during an election: %+v", f)
+			}
+		}
+	}
+	if f.ShouldRetry(false, false, true) {
+		t.Error("it waits for a leader without end")
+	}
+	if f = (LeaveAttempts{}); f.ShouldRetry(false, false, false) || f.ToldToWait {
+		t.Errorf("it waits although no leader can be elected: %+v", f)
+	}
+}
