@@ -153,10 +153,10 @@ func (c *Config) restoreEmpty() error {
 	return nil
 }
 
-// revives reports whether founders restore from the archive while they run.
+// revives reports whether the initial members restore from the archive while they run.
 func (c *Config) revives() bool { return c.Archive.RestoreEmpty && !c.foundsAlone() }
 
-// newRevival implements archive.Config.RestoreEmpty for several founders. It returns nil without that.
+// newRevival implements archive.Config.RestoreEmpty for several initial members. It returns nil without that.
 func (db *DB) newRevival() *membership.Revival {
 	if !db.cfg.revives() {
 		return nil

@@ -21,8 +21,8 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// environment looks up the cluster's name, and checks that it stands for newcomers and for members that have moved. See
-// autopilot.Claim.
+// environment looks up the cluster's name, and checks that it resolves to newcomers and to members that have moved. See
+// autopilot.Newcomer.
 type environment struct {
 	id       string
 	join     []string
@@ -67,7 +67,7 @@ type moveCheck struct {
 	ended time.Time // zero while the check runs
 }
 
-// mostNames limits the look-ups that one claim can cause, and mostMoves the checks that a member remembers.
+// mostNames limits the look-ups that one newcomer can cause, and mostMoves the checks that a member remembers.
 const mostNames, mostMoves = 16, 4 * MaxMembers
 
 // named reports whether this member looks names up. With Config.Dial, each one is just an address.
@@ -104,7 +104,7 @@ func (e *environment) lookUp(ctx context.Context) (addrs []string, err error) {
 	return slices.Compact(addrs), err
 }
 
-// ownNames returns this member's part of a autopilot.Claim.
+// ownNames returns this member's part of an autopilot.Newcomer.
 func (e *environment) ownNames() *peerpb.Names {
 	if !e.named() {
 		return &peerpb.Names{Names: slices.Concat(e.join, e.list)}
@@ -119,13 +119,13 @@ func (e *environment) namesToJoin() *peerpb.Names {
 	if !e.named() {
 		return nil
 	}
-	// A name that stands for one member may be that member's own, or this environment's with one stale record.
+	// A name that resolves to one member may be that member's own, or this environment's with one stale record.
 	names := e.ownNames()
 	names.Listed = names.Listed || time.Since(e.began) < timeouts.BeListed.Of(e.timeout) && slices.ContainsFunc(e.join, isName)
 	return names
 }
 
-// isName reports whether a name server decides what addr stands for.
+// isName reports whether a name server decides what addr resolves to.
 func isName(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr)
 	_, err := netip.ParseAddr(host)
@@ -201,7 +201,7 @@ func (e *environment) finishMove(ctx context.Context, id transport.Identity, how
 	}
 }
 
-// check returns an error unless m is of this environment. names is called only if this member's own do not stand for it.
+// check returns an error unless m is of this environment. names is called only if this member's own do not resolve to it.
 func (e *environment) check(ctx context.Context, m kv.Member, how autopilot.ArrivalKind, names func(context.Context) (*peerpb.Names, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, timeouts.ResolveClaim.Of(e.busy.Allow(e.timeout)))
 	defer cancel()

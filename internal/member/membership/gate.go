@@ -16,7 +16,7 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// gate keeps a replica that has just joined from being ready until the next one may be stopped. See autopilot.Holds.
+// gate keeps a replica that has just joined from being ready until the next one may be stopped. See autopilot.WhyNotReady.
 type gate struct {
 	g         *Group
 	recording sync.Mutex // orders the changes of the mark
@@ -52,7 +52,7 @@ func (g *Group) Admit(ctx context.Context) bool {
 			return false
 		}
 	case autopilot.NoGate:
-		if g.gate.onTrial() {
+		if g.gate.awaitsFirstCheck() {
 			return false
 		}
 	}
@@ -83,7 +83,7 @@ func (t *gate) holds(ctx context.Context) string {
 	switch {
 	case !t.succeeds():
 		return ""
-	case t.onTrial():
+	case t.awaitsFirstCheck():
 		return ErrOnTrial.Error()
 	case leads:
 		return autopilot.WhyNotReady(g.rows(table), g.Wanted(), g.cfg.ID)
@@ -101,7 +101,7 @@ func (t *gate) holds(ctx context.Context) string {
 	return autopilot.WhyFollowerNotReady(word, rows, !self.Nonvoter, time.Since(s.Registered) < g.allows(timeouts.OldLeader))
 }
 
-// succeeds reports whether this member may take the place of another replica.
+// succeeds reports whether this member may replace another replica.
 func (t *gate) succeeds() bool {
 	g := t.g
 	row, _ := g.cfg.Dir.State.Member(g.cfg.ID)

@@ -57,7 +57,7 @@ func (g *Group) Leave(ctx context.Context) error {
 	table, _ := g.Table()
 	leader, _, _ := g.cfg.Node.Leader()
 	noSpare := table.Voters() == len(table.Members) && len(table.Members) <= g.cfg.Voters
-	if leader == "" && noSpare && (!g.settings.Restores || g.dutyNow(ctx, false) != autopilot.KeepQuorum) {
+	if leader == "" && noSpare && (!g.settings.Restores || g.shutdownDelayNow(ctx, false) != autopilot.KeepQuorum) {
 		return nil
 	}
 	held, released := g.awaitRelease(ctx)
@@ -65,14 +65,15 @@ func (g *Group) Leave(ctx context.Context) error {
 		return nil
 	}
 	// The leader's last word may be out of date, for example if the spare has begun to stop since.
-	if duty := g.dutyNow(ctx, held); duty == autopilot.AwaitSpare || duty == autopilot.KeepQuorum {
+	if duty := g.shutdownDelayNow(ctx, held); duty == autopilot.AwaitSpare || duty == autopilot.KeepQuorum {
 		return fmt.Errorf("%w: %v; start it again with its directory", ErrNoSuccessor, duty)
 	}
 	return nil
 }
 
-// dutyNow asks all members instead of the leader. A quorum that is lost already is no duty, unless this member was held to keep it.
-func (g *Group) dutyNow(ctx context.Context, held bool) autopilot.ShutdownDelay {
+// shutdownDelayNow asks all members instead of the leader. A quorum that is lost already is no reason to keep running,
+// unless this member was told to wait in order to keep it.
+func (g *Group) shutdownDelayNow(ctx context.Context, held bool) autopilot.ShutdownDelay {
 	look, cancel := context.WithTimeout(ctx, g.allows(timeouts.LastLook))
 	defer cancel()
 	rows, answers := g.askRows(look, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))

@@ -18,12 +18,12 @@ import (
 
 // This file says why a member serves no calls yet.
 
-// Report is what the verdict needs to know of a member's place. An error or a text is zero unless it applies.
+// Report is what the health check needs to know of a member's membership. An error or a text is zero unless it applies.
 type Report struct {
 	Unlocated error  // why the member does not know its address
 	Refused   error  // why its latest attempt to join has failed
 	Foreign   error  // which of the members that it expects belong to another cluster
-	Rivals    string // why it refuses calls; see autopilot.Rivalry
+	Rivals    string // why it refuses calls; see autopilot.SplitBrainStatus
 	// Pending is why it serves no writes, although it belongs to a cluster. It wraps no other error.
 	Pending  error
 	Held     string // why it is not ready yet, although it serves calls
@@ -48,7 +48,7 @@ func (g *Group) Report() Report {
 	}
 	if s.Gate == autopilot.GateClosed {
 		r.Held = s.NotReadyReason
-	} else if g.gate.onTrial() {
+	} else if g.gate.awaitsFirstCheck() {
 		r.Held = ErrOnTrial.Error()
 	}
 	return r

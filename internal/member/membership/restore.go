@@ -11,10 +11,10 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// This file founds a cluster with the data in an archive. Only the founder with the lowest ID looks at that. If there is
-// data, it founds the cluster alone, and the others join. Otherwise it writes the first entry, and the others follow.
+// This file bootstraps a cluster with the data in an archive. Only the initial member with the lowest ID reads that. If there
+// is data, it bootstraps the cluster alone, and the others join. Otherwise it writes the first entry, and the others follow.
 
-// Revival is how a founder gets the data in an archive.
+// Revival is how an initial member restores automatically from an archive.
 type Revival struct {
 	// Used reports whether the archive has data. It fails if a cluster has begun to write there, and has left none.
 	Used func(context.Context) (bool, error)

@@ -11,18 +11,18 @@ import (
 	"github.com/replkv/replkv/internal/member/datadir"
 )
 
-// This file keeps the member's autopilot.Standing.
+// This file keeps the member's local membership state, an autopilot.Standing.
 
-// standing holds a autopilot.Standing that any goroutine may read.
+// standing holds an autopilot.Standing that any goroutine may read.
 type standing struct {
 	now      atomic.Pointer[autopilot.Standing]
 	changing sync.Mutex
 }
 
-// get returns the present standing, which must not be changed.
+// get returns the current state, which must not be changed.
 func (s *standing) get() *autopilot.Standing { return s.now.Load() }
 
-// change replaces the standing by a changed copy. change must not block.
+// change replaces the state by a changed copy. change must not block.
 func (s *standing) change(change func(*autopilot.Standing)) {
 	s.changing.Lock()
 	defer s.changing.Unlock()

@@ -18,8 +18,9 @@ import (
 // ErrOnTrial is why a new replica is not ready during that time.
 var ErrOnTrial = errors.New("its data has not been compared with that of an independent member yet")
 
-// onTrial reports whether the gate waits for the comparison. Once it has stopped waiting, it never does again.
-func (t *gate) onTrial() bool {
+// awaitsFirstCheck reports whether readiness waits for the first consistency check. Once it has stopped waiting, it never
+// does again.
+func (t *gate) awaitsFirstCheck() bool {
 	g, s := t.g, t.g.standing.get()
 	switch {
 	case s.Gate == autopilot.GatePassed || s.FirstCheckDone:
@@ -40,8 +41,8 @@ func (t *gate) onTrial() bool {
 	return false
 }
 
-// OnTrial reports whether this member waits for the comparison.
-func (g *Group) OnTrial() bool { return g.gate.onTrial() }
+// OnTrial reports whether this member's readiness waits for its first consistency check.
+func (g *Group) OnTrial() bool { return g.gate.awaitsFirstCheck() }
 
 // AwaitTrial waits until OnTrial is false.
 func (g *Group) AwaitTrial(ctx context.Context) error {
