@@ -45,7 +45,7 @@ func TestCatchingUpBeyondTheCache(t *testing.T) {
 				if events != each*readers || visits > int64(2*each*keys) {
 					t.Errorf("%d events after %d visits to %d changes", events, visits, each*keys)
 				}
-				time.Sleep(index.ExtraTime)
+				time.Sleep(index.OversizeDigestTTL)
 				synctest.Wait()
 				if x := l.s.eng.Load().index; x.TestHooks().Stats().DigestBytes > x.DigestLimit() {
 					t.Errorf("the digests keep %d bytes, and the limit is %d", x.TestHooks().Stats().DigestBytes, x.DigestLimit())

@@ -27,7 +27,7 @@ func (s *Store) memoPath(e *database) string { return s.opts.FS.PathJoin(e.Dir, 
 // saveMemo writes the memo. final is the encoded state of an engine that no longer changes, or nil. A failure only costs
 // a survey.
 func (s *Store) saveMemo(e *database, final []byte) {
-	b, ok := e.index.AppendMemo(row.AppendBytes([]byte(memoMagic), final), final != nil)
+	b, ok := e.index.AppendSavedFilter(row.AppendBytes([]byte(memoMagic), final), final != nil)
 	// After a crash, the state must not have rows that were removed before the filter was made.
 	if !ok || e.damage.Load() != nil || e.Flush() != nil {
 		return
@@ -52,14 +52,14 @@ func (s *Store) saveMemo(e *database, final []byte) {
 // the state would look valid later.
 func (s *Store) loadMemo(e *database) {
 	fs, path := s.opts.FS, s.memoPath(e)
-	b, err := disk.ReadFile(fs, path, int64(e.index.MaxMemoBytes()+1<<10))
+	b, err := disk.ReadFile(fs, path, int64(e.index.MaxSavedFilterBytes()+1<<10))
 	if errors.Is(err, iofs.ErrNotExist) {
 		return
 	}
 	end := len(b) - 4
 	if end >= len(memoMagic) && string(b[:len(memoMagic)]) == memoMagic && binary.LittleEndian.Uint32(b[end:]) == crc32.Checksum(b[:end], castagnoli) {
 		r := row.Reader{Rest: b[len(memoMagic):end]}
-		if same := bytes.Equal(r.Bytes(), e.state.append(nil)); e.index.LoadMemo(r.Rest, same) {
+		if same := bytes.Equal(r.Bytes(), e.state.append(nil)); e.index.LoadSavedFilter(r.Rest, same) {
 			return
 		}
 	}

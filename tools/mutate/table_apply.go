@@ -60,7 +60,7 @@ var ofApply = []mutant{
 	},
 	{
 		name: "the filter lacks keys that are created after a survey",
-		file: "store/internal/index/survey.go",
+		file: "store/internal/index/filter.go",
 		old:  "\tc.filter.add(hash)\n",
 		new:  "",
 		by:   trial{pkg: "store", run: "^TestViewsOverGaps$|^TestMetamorphic$", why: `at revision \d+: got|Get\(|batch \d+:|deleted \d+ keys, want`},

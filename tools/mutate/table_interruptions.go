@@ -6,23 +6,23 @@ var ofInterruptions = []mutant{
 		name: "a rewrite that runs again deletes live values",
 		file: "store/internal/index/rewrite.go",
 		old: `(interrupted || shared(i)) {
-			isGone, err = x.isGone(revs[i], k[row.NumberKeyLen:], edge)
+			isObsolete, err = x.isObsolete(revs[i], k[row.NumberKeyLen:], watermark)
 			if err = errors.Join(err, context.Cause(ctx)); err != nil {
 				return nil, err
 			}
 		}
-		if gone = append(gone, isGone); !isGone {
+		if obsolete = append(obsolete, isObsolete); !isObsolete {
 			kept++
 		}
 	}
 	if err == nil && kept != p.changes-p.gone {`,
 		new: `shared(i) {
-			isGone, err = x.isGone(revs[i], k[row.NumberKeyLen:], edge)
+			isObsolete, err = x.isObsolete(revs[i], k[row.NumberKeyLen:], watermark)
 			if err = errors.Join(err, context.Cause(ctx)); err != nil {
 				return nil, err
 			}
 		}
-		if gone = append(gone, isGone); !isGone {
+		if obsolete = append(obsolete, isObsolete); !isObsolete {
 			kept++
 		}
 	}
@@ -39,8 +39,8 @@ var ofInterruptions = []mutant{
 	{
 		name: "a merge frees keys that it has not copied",
 		file: "store/internal/index/merge.go",
-		old:  "r.ID.AppendKey(nil, []byte(x.merge.next))}",
-		new:  `r.ID.AppendKey(nil, []byte(x.merge.next[:1]+"\xff"))}`,
+		old:  "r.ID.AppendKey(nil, []byte(x.merge.nextKey))}",
+		new:  `r.ID.AppendKey(nil, []byte(x.merge.nextKey[:1]+"\xff"))}`,
 		by:   trial{pkg: "store", run: "^TestWritesDuringMerge$", why: `a change listed in the index is missing`},
 	},
 	{
@@ -52,7 +52,7 @@ var ofInterruptions = []mutant{
 	},
 	{
 		name: "a saved filter lacks the keys that have moved since",
-		file: "store/internal/index/memo.go",
+		file: "store/internal/index/saved_filter.go",
 		old:  "run.Next > rev+1 {",
 		new:  "run.First > rev+1 {",
 		by:   trial{pkg: "store", run: "^TestMemoKnowsMovedKeys$", why: `key \d+: .*not found`},

@@ -10,92 +10,99 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file decides which changes move into key order, and which runs are merged. move.go and merge.go do it.
+// This file decides which segments of the history are moved from revision order into sorted runs, and which runs are
+// merged. move.go and merge.go carry that out.
 //
-// A Scan reads a block for each value that is in place, but it finds neighbours in the same block of a run. So the fewer runs
-// hold the lasting values, the cheaper it is.
+// A range scan reads a separate block for each value that is still in revision order, whereas a run has neighbouring keys
+// in the same block. So the fewer runs hold the long-lived values, the cheaper a scan is.
 
 const (
-	// largeChange is the average size from which a segment stays in place. Reading such a value costs more than finding it.
-	largeChange = 32 << 10
-	// runGrowth is by how much a merge must enlarge the largest of its runs. So a value is copied once for each such factor.
-	runGrowth = 4
-	// largestRun limits the time that the collector needs to measure or rewrite one run.
-	largestRun = 8 << 30
-	// probes is how many changes lasting examines.
-	probes = 64
+	// maxMovedChangeBytes is the average size of its changes from which a segment is not moved into a sorted run. Reading
+	// such a value costs more than seeking to it.
+	maxMovedChangeBytes = 32 << 10
+	// minMergeGrowth is how many times larger than its largest input the output of a merge must be. That bounds the write
+	// amplification: a value is copied at most once for each such factor.
+	minMergeGrowth = 4
+	// maxRunBytes is the size limit of a merged run. It limits the time that garbage collection needs to measure or rewrite
+	// one run.
+	maxRunBytes = 8 << 30
+	// longevitySamples is how many changes of a segment Index.lasting samples to predict whether they will stay live.
+	longevitySamples = 64
 )
 
-// Arrange takes one step toward having the lasting values in few runs. It reports whether there was one to take.
-// If there are no writers to wait for it, brisk lets it use most of a processor.
-func (x *Index) Arrange(ctx context.Context, brisk bool) (bool, error) {
+// Arrange does one step of the background work that moves long-lived values into sorted runs, and merges those runs. It
+// returns false if there was nothing to do. If idle is true, no writers compete with it, and it uses most of a processor.
+func (x *Index) Arrange(ctx context.Context, idle bool) (bool, error) {
 	if !x.permitsRuns() {
 		return false, nil
 	}
-	settled, _, edge := x.pieces()
+	compacted, _, watermark := x.pieces()
 	room, pace := x.room(), newPacer(ctx)
-	if brisk {
+	if idle {
 		pace.ratio = 1.0 / 8
 	}
 	budget := room.budget(toTidy)
 	if x.merging() {
-		// Going on takes less room than beginning, because the merge's own copies have lowered the budget.
+		// Continuing a merge requires less free space than beginning one, because the merge's own output has already
+		// lowered the budget.
 		p, _ := x.pieceAt(x.layout.Load().Merge.First)
-		if left := max(0, p.live()-int64(x.merge.kept.bytes)); budget <= min(left, x.sizes.mergeRoom()/2) {
+		if left := max(0, p.live()-int64(x.merge.kept.bytes)); budget <= min(left, x.sizes.mergeSpace()/2) {
 			return false, nil
 		}
 		return true, x.mergeStep(pace, budget)
 	}
-	p, err := x.nextToMove(settled, edge)
+	p, err := x.nextSegmentToMove(compacted, watermark)
 	if p != nil && p.live() < budget {
-		err = x.measureIfTight(ctx, p, edge, budget)
+		err = x.measureIfTight(ctx, p, watermark, budget)
 	}
 	switch {
 	case err != nil:
 		return false, err
 	case p != nil && p.live() < budget && room.outlasts(p.live()):
-		return true, x.move(pace, p, edge)
-	case budget > x.sizes.mergeRoom():
-		budget = largestRun
+		return true, x.move(pace, p, watermark)
+	case budget > x.sizes.mergeSpace():
+		budget = maxRunBytes
 	}
-	if runs := nextToMerge(settled, x.sizes.fanIn, budget); len(runs) > 0 {
+	if runs := nextToMerge(compacted, x.sizes.fanIn, budget); len(runs) > 0 {
 		return true, x.beginMerge(runs)
 	}
 	return false, nil
 }
 
+// permitsRuns reports whether the state's data format supports sorted runs.
 func (x *Index) permitsRuns() bool {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return x.mu.state.Runs
 }
 
-// live returns the likely size of the changes that are needed.
+// live estimates the bytes of the segment's changes that are not obsolete.
 func (s *segment) live() int64 {
-	gone, _ := s.goneBytes()
-	return s.size() - gone
+	obsolete, _ := s.goneBytes()
+	return s.size() - obsolete
 }
 
-// movable reports whether a Scan would gain if the segment moved.
+// movable reports whether range scans would become cheaper if the segment's changes were moved into a sorted run.
 func (s *segment) movable() bool {
-	return !s.moved && s.gone < s.changes && s.live() < largeChange*int64(s.changes-s.gone)
+	return !s.moved && s.gone < s.changes && s.live() < maxMovedChangeBytes*int64(s.changes-s.gone)
 }
 
-// nextToMove returns the oldest piece that should move, once there is enough to move. Until then, small segments are joined.
-func (x *Index) nextToMove(settled []piece, edge uint64) (oldest *piece, err error) {
+// nextSegmentToMove returns the oldest segment that should be moved into a sorted run. It returns nil until more than
+// sizes.slack bytes are waiting to be moved, so that small segments are joined first.
+func (x *Index) nextSegmentToMove(compacted []piece, watermark uint64) (oldest *piece, err error) {
 	left, found := int64(0), int64(0)
-	for i := range settled {
-		if settled[i].movable() {
-			left += settled[i].live()
+	for i := range compacted {
+		if compacted[i].movable() {
+			left += compacted[i].live()
 		}
 	}
-	for i := 0; i < len(settled) && found+left > x.sizes.slack; i++ {
-		p := &settled[i]
+	for i := 0; i < len(compacted) && found+left > x.sizes.slack; i++ {
+		p := &compacted[i]
 		if !p.movable() {
 			continue
 		}
 		left -= p.live()
-		if lasting, err := x.lasting(p, edge); err != nil {
+		if lasting, err := x.lasting(p, watermark); err != nil {
 			return nil, err
 		} else if !lasting {
 			continue
@@ -110,17 +117,18 @@ func (x *Index) nextToMove(settled []piece, edge uint64) (oldest *piece, err err
 	return nil, nil
 }
 
-// lasting reports whether the needed changes of a piece in place are likely to stay needed: whether at least three quarters
-// have not been replaced in the history that is kept. The others are left to die where they are.
-func (x *Index) lasting(p *piece, edge uint64) (_ bool, err error) {
+// lasting predicts whether the remaining changes of a segment in revision order are long-lived. It returns true if at least
+// three quarters of a sample are still the newest version of their key. Other segments are not worth moving, because they
+// will soon be garbage.
+func (x *Index) lasting(p *piece, watermark uint64) (_ bool, err error) {
 	lower, upper := p.bounds()
 	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
 		return false, row.AsCorrupt(err)
 	}
 	defer func() { err = errors.Join(err, row.AsCorrupt(it.Close())) }()
-	newest, replaced, stride := 0, 0, (p.next-p.first)/probes
-	for i, ok := uint64(1), it.First(); ok && i <= probes; i++ {
+	newest, replaced, stride := 0, 0, (p.next-p.first)/longevitySamples
+	for i, ok := uint64(1), it.First(); ok && i <= longevitySamples; i++ {
 		rev, key, err := row.SplitNumberKey(it.Key())
 		if err != nil {
 			return false, err
@@ -131,9 +139,9 @@ func (x *Index) lasting(p *piece, edge uint64) (_ bool, err error) {
 		}
 		if v.Mod == rev && v.Live() {
 			newest++
-		} else if gone, err := x.isGone(rev, key, edge); err != nil {
+		} else if obsolete, err := x.isObsolete(rev, key, watermark); err != nil {
 			return false, err
-		} else if !gone {
+		} else if !obsolete {
 			replaced++
 		}
 		if next := p.first + i*stride; next > rev {
@@ -145,20 +153,21 @@ func (x *Index) lasting(p *piece, edge uint64) (_ bool, err error) {
 	return newest >= 3*replaced, nil
 }
 
-// nextToMerge returns consecutive pieces whose runs should be merged, if there are any.
-func nextToMerge(settled []piece, fanIn int, limit int64) []piece {
-	sizes := make([]int64, len(settled))
-	for i := range settled {
-		if settled[i].moved {
-			sizes[i] = max(1, settled[i].live())
+// nextToMerge returns the consecutive segments whose sorted runs should be merged next, or none.
+func nextToMerge(compacted []piece, fanIn int, limit int64) []piece {
+	sizes := make([]int64, len(compacted))
+	for i := range compacted {
+		if compacted[i].moved {
+			sizes[i] = max(1, compacted[i].live())
 		}
 	}
-	from, to := bestMerge(sizes, runGrowth, fanIn, limit)
-	return settled[from:to]
+	from, to := bestMerge(sizes, minMergeGrowth, fanIn, limit)
+	return compacted[from:to]
 }
 
-// bestMerge returns the consecutive sizes whose sum is the highest multiple of their largest. That multiple is at least growth,
-// or the result is empty. There are at most fanIn of them, their sum is at most limit, and none is 0.
+// bestMerge returns the range sizes[from:to] whose sum is the highest multiple of its largest element. That multiple is at
+// least growth, or the range is empty. The range has at most fanIn elements, none of them is 0, and their sum is at most
+// limit.
 func bestMerge(sizes []int64, growth float64, fanIn int, limit int64) (from, to int) {
 	for i := range sizes {
 		rest := sizes[i:min(len(sizes), i+fanIn)]

@@ -38,7 +38,7 @@ func TestMergesAreFew(t *testing.T) {
 		for range runs / c.atOnce {
 			sizes = append(sizes, slices.Repeat([]int64{run}, c.atOnce)...)
 			for {
-				from, to := bestMerge(sizes, runGrowth, (&Options{}).sizes().fanIn, largestRun)
+				from, to := bestMerge(sizes, minMergeGrowth, (&Options{}).sizes().fanIn, maxRunBytes)
 				if from == to {
 					break
 				}
@@ -84,7 +84,7 @@ func TestNextToGather(t *testing.T) {
 }
 
 func TestMergeRow(t *testing.T) {
-	m := mergeProgress{next: "k\x00", kept: segment{changes: 5, bytes: 1000, largest: 300}, dropped: 2, held: 700}
+	m := mergeProgress{nextKey: "k\x00", kept: segment{changes: 5, bytes: 1000, largest: 300}, dropped: 2, held: 700}
 	b := m.append(nil)
 	if back, err := decodeMergeProgress(b); err != nil || string(b) != "\x01\x05\xe8\x07\xac\x02\x02\xbc\x05k\x00" || !slices.Equal(back.append(nil), b) {
 		t.Errorf("%x came back as %+v, %v", b, back, err)

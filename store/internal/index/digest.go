@@ -15,38 +15,39 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// Digest lists the keys that a run of whole revisions has changed. With it, a reader of the history finds the
-// changes to its own keys without looking at the others. It never changes.
+// Digest is an in-memory index of the keys that were changed in a range of consecutive revisions. With it, a watch that
+// catches up finds the changes to its own keys without reading the others. It is immutable.
 type Digest struct {
-	after, through uint64  // it covers the revisions between these, without after
-	data           []byte  // the keys of the rows in row.SpaceChange, in order
-	ends           []int32 // where each of them ends in data
-	byKey          []int32 // their positions, sorted by user key
+	after, through uint64  // it covers the revisions in (after, through]
+	data           []byte  // the concatenated Pebble keys of the changes, in revision order
+	keyEnds        []int32 // the offset in data at which each key ends
+	byKey          []int32 // the positions of the changes, sorted by user key
 }
 
 // Through returns the last revision that d covers.
 func (d *Digest) Through() uint64 { return d.through }
 
-// KeyBytes returns the total size of the keys of its rows.
+// KeyBytes returns the total size of the Pebble keys in the digest.
 func (d *Digest) KeyBytes() int { return len(d.data) }
 
 // Size returns how much memory d takes up.
-func (d *Digest) Size() int { return cap(d.data) + 4*(cap(d.ends)+cap(d.byKey)) }
+func (d *Digest) Size() int { return cap(d.data) + 4*(cap(d.keyEnds)+cap(d.byKey)) }
 
-// Row returns the key of the i-th row.
+// Row returns the Pebble key of the digest's i-th change, which consists of the revision and the user key.
 func (d *Digest) Row(i int32) []byte {
 	if i == 0 {
-		return d.data[:d.ends[0]]
+		return d.data[:d.keyEnds[0]]
 	}
-	return d.data[d.ends[i-1]:d.ends[i]]
+	return d.data[d.keyEnds[i-1]:d.keyEnds[i]]
 }
 
 func (d *Digest) key(i int32) []byte { return d.Row(i)[row.NumberKeyLen:] }
 
-// Matches returns the positions of the rows after a revision whose keys are in s, in order.
+// Matches returns the positions of the changes whose user key is in s and whose revision is higher than after, in revision
+// order.
 func (d *Digest) Matches(s row.Span, after uint64) (found []int32) {
 	lower := row.NumberKey(row.SpaceChange, after+1)
-	first := int32(sort.Search(len(d.ends), func(i int) bool { return bytes.Compare(d.Row(int32(i)), lower) >= 0 }))
+	first := int32(sort.Search(len(d.keyEnds), func(i int) bool { return bytes.Compare(d.Row(int32(i)), lower) >= 0 }))
 	from := sort.Search(len(d.byKey), func(i int) bool { return string(d.key(d.byKey[i])) >= s.Lower[1:] })
 	n := sort.Search(len(d.byKey)-from, func(i int) bool { return !s.Has(d.key(d.byKey[from+i])) })
 	for _, i := range d.byKey[from:][:n] {
@@ -58,10 +59,12 @@ func (d *Digest) Matches(s row.Span, after uint64) (found []int32) {
 	return found
 }
 
-// maxDigestBytes ends a digest of long keys early. It is the size of one step, and does not limit the cache.
+// maxDigestBytes is the total size of keys at which a digest ends early. It limits the work of building one digest, and not
+// the size of the cache.
 const maxDigestBytes = 256 << 10
 
-// readDigest reads the revisions from after+1 up to at most through, until it has enough changes.
+// readDigest builds a digest of the revisions from after+1 up to at most through. It stops at the end of a revision once it
+// has enough changes.
 func readDigest(r pebble.Reader, after, through uint64, enough int) (_ *Digest, err error) {
 	d, last := &Digest{after: after, through: through}, after
 	for k := range row.Keys(r, row.NumberKey(row.SpaceChange, after+1), row.NumberKey(row.SpaceChange, through+1), &err) {
@@ -69,36 +72,36 @@ func readDigest(r pebble.Reader, after, through uint64, enough int) (_ *Digest, 
 		if err != nil {
 			return nil, err
 		}
-		if rev != last && (len(d.ends) >= enough || len(d.data) >= maxDigestBytes) {
+		if rev != last && (len(d.keyEnds) >= enough || len(d.data) >= maxDigestBytes) {
 			d.through = rev - 1
 			break
 		}
 		d.data, last = append(d.data, k...), rev
-		d.byKey, d.ends = append(d.byKey, int32(len(d.ends))), append(d.ends, int32(len(d.data)))
+		d.byKey, d.keyEnds = append(d.byKey, int32(len(d.keyEnds))), append(d.keyEnds, int32(len(d.data)))
 	}
 	slices.SortFunc(d.byKey, func(a, b int32) int { return bytes.Compare(d.key(a), d.key(b)) })
 	return d, err
 }
 
-// digests caches digests, so that watches that catch up together read the history once.
+// digests is a cache of Digest values, so that watches that catch up at the same time read the history only once.
 type digests struct {
-	// building is held while a digest is read. Readers that need the same one wait for it, which also
-	// keeps them close together.
+	// building is held while a digest is built. Watches that need the same digest wait for it, which also keeps them at
+	// nearby revisions.
 	building wait.Lock
 
-	mu    sync.Mutex
-	list  []*Digest // sorted, and without overlaps
-	order []*Digest // oldest first
-	bytes int
-	extra int // room beyond the limit; see add
+	mu         sync.Mutex
+	list       []*Digest // sorted by revision, and without overlaps
+	byAge      []*Digest // the same digests in the order of eviction
+	bytes      int
+	extraBytes int // by how much the cache may temporarily exceed its limit; see add
 }
 
-// ExtraTime is how long the cache may exceed its limit for a very large revision. Readers that take longer
-// read that revision once more, which needs a small fraction of this time.
-const ExtraTime = 10 * time.Second
+// OversizeDigestTTL is how long the cache of digests may exceed its limit to hold a very large revision. A watch that comes
+// later reads that revision once more, which takes a small fraction of this time.
+const OversizeDigestTTL = 10 * time.Second
 
-// find returns the digest that covers the revision that follows after. If there is none, it returns
-// the revision up to which a new one may extend.
+// find returns the cached digest that covers revision after+1. If there is none, it returns the highest revision that a new
+// digest may cover without overlapping a cached one.
 func (c *digests) find(after uint64) (_ *Digest, through uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -112,25 +115,25 @@ func (c *digests) find(after uint64) (_ *Digest, through uint64) {
 	return c.list[i], 0
 }
 
-// add adds a digest, and drops the oldest ones until all fit into limit. A digest contains whole revisions,
-// so it may be too large for that. The cache then makes room for two of its size for a while. Otherwise each
-// watch would read the whole revision to find its own changes.
+// add caches a digest, and evicts the oldest ones until all fit into limit. A digest contains whole revisions, so it may be
+// too large for that. The cache then grows by twice the digest's size for a while. Otherwise each watch would read the
+// whole revision to find its own changes.
 func (c *digests) add(d *Digest, limit int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.list, c.order, c.bytes = slices.Insert(c.list, c.position(d), d), append(c.order, d), c.bytes+d.Size()
+	c.list, c.byAge, c.bytes = slices.Insert(c.list, c.position(d), d), append(c.byAge, d), c.bytes+d.Size()
 	if d.Size() > limit/2 {
-		if c.extra == 0 {
-			time.AfterFunc(ExtraTime, func() {
+		if c.extraBytes == 0 {
+			time.AfterFunc(OversizeDigestTTL, func() {
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				c.extra = 0
+				c.extraBytes = 0
 				c.trimLocked(limit)
 			})
 		}
-		c.extra = max(c.extra, 2*d.Size())
+		c.extraBytes = max(c.extraBytes, 2*d.Size())
 	}
-	c.trimLocked(limit + c.extra)
+	c.trimLocked(limit + c.extraBytes)
 }
 
 func (c *digests) position(d *Digest) int {
@@ -140,14 +143,14 @@ func (c *digests) position(d *Digest) int {
 
 func (c *digests) trimLocked(limit int) {
 	for c.bytes > limit {
-		i := c.position(c.order[0])
-		c.list, c.bytes = slices.Delete(c.list, i, i+1), c.bytes-c.order[0].Size()
-		c.order[0], c.order = nil, c.order[1:]
+		i := c.position(c.byAge[0])
+		c.list, c.bytes = slices.Delete(c.list, i, i+1), c.bytes-c.byAge[0].Size()
+		c.byAge[0], c.byAge = nil, c.byAge[1:]
 	}
 }
 
-// Digest returns a digest that covers the revision that follows after, and may extend beyond newest.
-// snap must contain all changes between the two.
+// Digest returns a digest that covers revision after+1, from the cache or by reading snap. A cached one may extend beyond
+// newest. snap must contain all changes from after+1 to newest.
 func (x *Index) Digest(snap *pebble.Snapshot, after, newest uint64) (d *Digest, err error) {
 	c := &x.digests
 	if d, _ = c.find(after); d != nil {
@@ -159,11 +162,11 @@ func (x *Index) Digest(snap *pebble.Snapshot, after, newest uint64) (d *Digest, 
 	if d != nil {
 		return d, nil
 	}
-	if d, err = readDigest(snap, after, min(through, newest), x.sizes.digest); err != nil {
+	if d, err = readDigest(snap, after, min(through, newest), x.sizes.digestChanges); err != nil {
 		return nil, err
 	}
-	x.visits.Add(int64(len(d.ends)))
-	if len(d.ends) >= x.sizes.digest/32 || len(d.data) >= maxDigestBytes { // a smaller one is cheap to read again
+	x.visits.Add(int64(len(d.keyEnds)))
+	if len(d.keyEnds) >= x.sizes.digestChanges/32 || len(d.data) >= maxDigestBytes { // a smaller digest is cheap to build again
 		c.add(d, x.sizes.digests)
 	}
 	return d, nil

@@ -6,43 +6,44 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// gap is a span in which no key exists. A walk jumps over it, instead of visiting the rows of
+// gap is a range of user keys that is known to contain no live key. A range scan skips it, instead of visiting the rows of
 // deleted keys and Pebble's tombstones one by one.
 type gap struct {
 	row.Span
-	since uint64 // no key in the span has changed after this revision, apart from history that has been removed
-	// low and high estimate how many steps the gap saves near each of its ends. If new keys divide a
-	// gap, the pieces between two of them get neither, because they are usually empty.
-	low, high int
+	lastChange uint64 // no key in the range has changed after this revision, apart from garbage-collected history
+	// savedAtLower and savedAtUpper estimate how many iterator steps the gap saves near each of its ends. If new keys split
+	// a gap, the parts between two new keys get zero for both, because they usually hide no deleted rows.
+	savedAtLower, savedAtUpper int
 }
 
-func (g *gap) weight() int { return g.low + g.high }
+// weight estimates how many iterator steps a scan saves by skipping the gap.
+func (g *gap) weight() int { return g.savedAtLower + g.savedAtUpper }
 
 // size returns how much memory g takes up in a gapNode.
 func (g *gap) size() int { return 96 + len(g.Lower) + len(g.Upper) }
 
-// shared returns the length of the prefix that g's bounds share. Wide gaps have a short one.
-func (g *gap) shared() (n int) {
+// commonPrefixLen returns the length of the prefix that the gap's bounds have in common. It is short for a wide gap.
+func (g *gap) commonPrefixLen() (n int) {
 	for n < min(len(g.Lower), len(g.Upper)) && g.Lower[n] == g.Upper[n] {
 		n++
 	}
 	return n
 }
 
-// gaps are the gaps that walks have found. They are a cache: they exist only in memory, differ between
-// members, and never change the result of a read.
+// gaps is the set of empty key ranges that scans have found. It is a cache: it is kept in memory, differs between members,
+// and never changes the result of a read.
 type gaps struct {
-	tree         *gapNode // without overlaps
-	bytes, limit int
-	weightless   int      // bytes of the gaps that have no weight
-	rng          rand.PCG // for the priorities in the tree
+	tree            *gapNode // no two gaps in it overlap
+	bytes, limit    int
+	zeroWeightBytes int      // the memory taken by gaps that are not known to save any steps
+	rng             rand.PCG // for the priorities in the tree
 }
 
-// gapBytes returns the most memory that the gaps may take from a cache. They take only what they use; see
+// maxGapBytes returns the most memory that the gaps may take from a cache of this size. They take only what they use; see
 // shareMemoryLocked. A gap saves far more work than a cached key of the same size.
-func gapBytes(cache int) int { return cache / 4 }
+func maxGapBytes(cache int) int { return cache / 4 }
 
-// shareMemoryLocked gives the cache of keys and values what the filters and the gaps leave.
+// shareMemoryLocked sets the limit of the key and value cache to the memory that the Bloom filters and the gaps do not use.
 func (x *Index) shareMemoryLocked() {
 	c := &x.mu.census
 	x.mu.limit = (x.sizes.memory - c.filter.size() - c.next.size() - x.mu.gaps.bytes) / 2
@@ -60,40 +61,40 @@ func (l *gaps) first(s row.Span, reverse bool) (gap, bool) {
 func (l *gaps) add(g gap) {
 	known := 0
 	for o := l.tree.overlap(g.Span, false); o != nil; o = l.tree.overlap(g.Span, false) {
-		g.Lower, g.Upper, g.since = min(g.Lower, o.Lower), max(g.Upper, o.Upper), max(g.since, o.since)
+		g.Lower, g.Upper, g.lastChange = min(g.Lower, o.Lower), max(g.Upper, o.Upper), max(g.lastChange, o.lastChange)
 		known += o.weight()
 		l.remove(o)
 	}
 	weight := max(known, g.weight())
-	g.low, g.high = weight/2, weight-weight/2
+	g.savedAtLower, g.savedAtUpper = weight/2, weight-weight/2
 	l.insert(g)
 }
 
-// divide takes a key that has been created out of its gap, if it is in one.
+// divide splits the gap that contains a newly created key, if there is one, into the parts below and above that key.
 func (l *gaps) divide(key string) {
-	g := l.tree.around(key)
+	g := l.tree.containing(key)
 	if g == nil {
 		return
 	}
 	next := row.AllKeys.Lower + key + "\x00"
 	l.remove(g)
-	l.insert(gap{Span: row.Span{Lower: g.Lower, Upper: next[:len(next)-1]}, since: g.since, low: g.low})
-	l.insert(gap{Span: row.Span{Lower: next, Upper: g.Upper}, since: g.since, high: g.high})
+	l.insert(gap{Span: row.Span{Lower: g.Lower, Upper: next[:len(next)-1]}, lastChange: g.lastChange, savedAtLower: g.savedAtLower})
+	l.insert(gap{Span: row.Span{Lower: next, Upper: g.Upper}, lastChange: g.lastChange, savedAtUpper: g.savedAtUpper})
 }
 
-// insert adds a gap that overlaps no other, and drops the least useful ones until the rest fit. These may
-// include the new one. So if more gaps are in use than fit, most of those that fit stay.
+// insert adds a gap that overlaps no other, and evicts the least useful gaps until the rest fit. These may include the new
+// one. So if scans use more gaps than fit, most of the cached ones stay instead of being cycled out.
 //
-// Each key that is created in a gap can leave a piece without weight. These pieces get only a small part of
-// the limit, because they would otherwise take all of it from the cache.
+// Each key that is created in a gap can split off a gap with zero weight. Those get only a small part of the limit, because
+// they would otherwise take all of it from the key and value cache.
 func (l *gaps) insert(g gap) {
 	if g.Empty() {
 		return
 	}
-	l.tree = l.tree.with(&gapNode{gap: g, priority: uint32(l.rng.Uint64()), common: int32(g.shared())})
+	l.tree = l.tree.with(&gapNode{gap: g, priority: uint32(l.rng.Uint64()), commonPrefix: int32(g.commonPrefixLen())})
 	l.count(&g, g.size())
-	for l.bytes > l.limit || l.weightless > max(l.limit/64, 4<<10) {
-		l.remove(l.tree.least)
+	for l.bytes > l.limit || l.zeroWeightBytes > max(l.limit/64, 4<<10) {
+		l.remove(l.tree.leastUseful)
 	}
 }
 
@@ -104,15 +105,15 @@ func (l *gaps) remove(n *gapNode) {
 
 func (l *gaps) count(g *gap, bytes int) {
 	if l.bytes += bytes; g.weight() == 0 {
-		l.weightless += bytes
+		l.zeroWeightBytes += bytes
 	}
 }
 
-// births is a link in a list of the keys that have been created, with one link for each batch. The index keeps
-// only the last link, which is still empty. A walk keeps the link at which it began, so that it can
-// take the keys that it has not seen out of the gaps that it finds.
+// births is a node in a linked list of newly created keys, with one node for each applied batch. The index keeps only the
+// last node, which is still empty. A scan keeps the node at which it began, so that it can exclude the keys that were
+// created since from the gaps that it finds.
 type births struct {
 	keys   []string
-	before int // number of keys in all earlier links
+	before int // the number of keys in all earlier nodes
 	next   *births
 }

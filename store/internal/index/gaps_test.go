@@ -26,7 +26,7 @@ func queueKey(queue, item int) string {
 }
 
 func queueGap(queue int) gap {
-	return gap{Span: row.SpanOf(queueKey(queue, 0), queueKey(queue, 350), false), low: 350}
+	return gap{Span: row.SpanOf(queueKey(queue, 0), queueKey(queue, 350), false), savedAtLower: 350}
 }
 
 // TestManyGaps visits queues in turn. With a cache of 128 MiB, which is the default, 60,000 gaps fit. If they do not fit, those that
@@ -58,10 +58,10 @@ func TestManyGaps(t *testing.T) {
 // TestPiecesOfAGap checks that keys that are created in a gap take little memory from the cache.
 func TestPiecesOfAGap(t *testing.T) {
 	l, rng := gaps{limit: 4 << 20}, rand.New(rand.NewPCG(1, 2))
-	l.add(gap{Span: row.AllKeys, low: 1 << 20})
+	l.add(gap{Span: row.AllKeys, savedAtLower: 1 << 20})
 	for range 20_000 {
 		key := fmt.Sprintf("%016x", rng.Uint64())
-		if l.divide(key); l.tree.around(key) != nil {
+		if l.divide(key); l.tree.containing(key) != nil {
 			t.Fatalf("%s is still in a gap", key)
 		}
 	}
@@ -77,7 +77,7 @@ func TestPiecesOfAGap(t *testing.T) {
 // TestHeavyGapsStay fills a gap with more new keys than there is room for pieces.
 func TestHeavyGapsStay(t *testing.T) {
 	l := gaps{limit: 4 << 10}
-	l.add(gap{Span: row.SpanOf("0/000000", "2/100000", false), low: 300_000})
+	l.add(gap{Span: row.SpanOf("0/000000", "2/100000", false), savedAtLower: 300_000})
 	for i := range 1000 {
 		if l.divide(fmt.Sprintf("%d/%06d", i%2, 100_000+i)); l.bytes > l.limit {
 			t.Fatalf("%d bytes", l.bytes)

@@ -2,34 +2,35 @@ package index
 
 import "github.com/replkv/replkv/store/internal/row"
 
-// gapNode is a node in a tree of gaps. The tree is a treap: it is sorted by the bounds of the gaps, and
-// balanced by random priorities. Each operation takes logarithmic time, which matters because the index
-// is locked meanwhile. The empty tree is nil.
+// gapNode is a node in a tree of empty key ranges. The tree is a treap: it is sorted by the bounds of the ranges, and
+// balanced by random priorities. Each operation takes logarithmic time, which matters because the index is locked during
+// it. The empty tree is nil.
 type gapNode struct {
 	gap
-	left, right *gapNode
-	least       *gapNode // the least useful gap in the subtree
-	priority    uint32   // no lower than in the subtree
-	common      int32    // gap.shared()
+	left, right  *gapNode
+	leastUseful  *gapNode // the next gap to evict in this subtree
+	priority     uint32   // at least as high as all priorities in the subtree
+	commonPrefix int32    // caches gap.commonPrefixLen()
 }
 
-// lessUseful reports whether t should be dropped before o. Of two gaps with the same weight, the wider one stays.
+// lessUseful reports whether the gap t should be evicted before o. Of two gaps that save the same number of steps, the
+// wider one stays.
 func (t *gapNode) lessUseful(o *gapNode) bool {
 	switch {
 	case t.weight() != o.weight():
 		return t.weight() < o.weight()
-	case t.common != o.common:
-		return t.common > o.common
+	case t.commonPrefix != o.commonPrefix:
+		return t.commonPrefix > o.commonPrefix
 	}
 	return t.priority < o.priority
 }
 
-// update computes least from the node's children, and returns the node.
+// update recomputes t.leastUseful from the node's children, and returns the node.
 func (t *gapNode) update() *gapNode {
-	t.least = t
+	t.leastUseful = t
 	for _, side := range [...]*gapNode{t.left, t.right} {
-		if side != nil && side.least.lessUseful(t.least) {
-			t.least = side.least
+		if side != nil && side.leastUseful.lessUseful(t.leastUseful) {
+			t.leastUseful = side.leastUseful
 		}
 	}
 	return t
@@ -52,9 +53,9 @@ func (t *gapNode) overlap(s row.Span, reverse bool) (found *gapNode) {
 	return found
 }
 
-// around returns the gap that contains a user key, or nil.
-func (t *gapNode) around(key string) *gapNode {
-	var last *gapNode // that begins at or before key
+// containing returns the gap that contains a user key, or nil.
+func (t *gapNode) containing(key string) *gapNode {
+	var last *gapNode // the last gap that begins at or before key
 	for t != nil {
 		if t.Lower[1:] > key {
 			t = t.left

@@ -9,53 +9,58 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file decides how to get rid of garbage. Garbage is every byte in the state's files that is not live:
+// This file chooses the steps of garbage collection. Garbage is every byte in the state's files that is not live:
 //
-//   - changes that no reader needs, which the segments count;
-//   - rows that have been deleted or overwritten, until a compaction drops them;
+//   - obsolete changes, which the segments count;
+//   - rows that have been deleted or overwritten, until a Pebble compaction drops them;
 //   - values that no row refers to, in a value file that other rows keep alive;
-//   - runs that the layout does not list.
+//   - sorted runs that the layout does not list.
 //
-// A compaction frees the second and the last kind. Rewriting a segment frees the others.
+// A Pebble compaction frees the second and the last kind. Rewriting a segment frees the others.
 
 const (
-	// UsualPart is how much of the state may be garbage while space is not short: a half. With less, each change
-	// that outlives its neighbours would be rewritten more often.
+	// UsualPart sets how much garbage is tolerated while disk space is not short: 1/UsualPart of the state. With a lower
+	// limit, each change that outlives its neighbours would be rewritten more often.
 	UsualPart = 2
-	// strictPart is for callers that want all space back. Freeing the rest could rewrite the whole state.
+	// strictPart replaces UsualPart for callers that want all space back. Freeing the last 1/strictPart of the garbage
+	// could rewrite the whole state.
 	strictPart = 256
 )
 
-// piece is a copy of a settled segment, with its share of the files.
+// piece holds the statistics of one segment of the compacted history for garbage collection: a copy of the segment's
+// counters, and its share of the waste in Pebble's files.
 type piece struct {
 	segment
-	next       uint64 // first revision of the next segment
-	waste      int64  // bytes in its files that belong to no change
-	smallFiles int
+	next        uint64 // first revision of the next segment
+	wastedBytes int64  // bytes in the segment's value files that no row refers to
+	smallFiles  int
 }
 
+// bounds returns the range of Pebble keys that holds the segment's changes while they are in revision order.
 func (p *piece) bounds() (lower, upper []byte) {
 	return row.NumberKey(row.SpaceChange, p.first), row.NumberKey(row.SpaceChange, p.next)
 }
 
-// pieces returns the settled segments, the size of all others, and the last revision that is settled.
-func (x *Index) pieces() (settled []piece, recent int64, edge uint64) {
+// pieces returns the statistics of the segments up to the GC watermark, the total size of all newer segments, and the
+// watermark itself. The watermark is the last revision whose obsolete changes have been counted.
+func (x *Index) pieces() (compacted []piece, recent int64, watermark uint64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	l := x.mu.segments
-	edge = l.edge()
+	watermark = l.edge()
 	for i := range l {
-		if l[i].first <= edge {
-			settled = append(settled, piece{segment: l[i], next: l[i+1].first})
+		if l[i].first <= watermark {
+			compacted = append(compacted, piece{segment: l[i], next: l[i+1].first})
 		} else {
 			recent += l[i].size()
 		}
 	}
-	return settled, recent, edge
+	return compacted, recent, watermark
 }
 
-// pieceAt returns the settled segment that contains rev, and the last revision that is settled.
-func (x *Index) pieceAt(rev uint64) (p piece, edge uint64) {
+// pieceAt returns the statistics of the segment that contains rev, and the GC watermark. rev must not be above the
+// watermark.
+func (x *Index) pieceAt(rev uint64) (p piece, watermark uint64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	l := x.mu.segments
@@ -63,8 +68,9 @@ func (x *Index) pieceAt(rev uint64) (p piece, edge uint64) {
 	return piece{segment: l[i], next: l[i+1].first}, l.edge()
 }
 
-// share divides a table's waste among the pieces in place that it overlaps, by their likely part of its rows.
-func share(t *engine.ChangeTable, all []piece) {
+// apportionWaste divides the unreferenced bytes of a Pebble table among the segments that it overlaps, in proportion to
+// their likely share of its rows. It skips segments that have been moved into sorted runs.
+func apportionWaste(t *engine.ChangeTable, all []piece) {
 	at := func(rev uint64) int {
 		i, _ := slices.BinarySearchFunc(all, rev+1, func(p piece, end uint64) int { return cmp.Compare(p.next, end) })
 		return i
@@ -87,74 +93,78 @@ func share(t *engine.ChangeTable, all []piece) {
 		sum += weight(p)
 	}
 	for _, p := range pieces {
-		p.waste += int64(float64(t.Waste) * weight(p) / sum)
+		p.wastedBytes += int64(float64(t.Waste) * weight(p) / sum)
 	}
 }
 
-// step is what a collector does next.
-type step int
+// gcStep is a kind of work that garbage collection can do next.
+type gcStep int
 
 const (
-	stepNone    step = iota
-	stepCompact      // compact all tables except those of the history that is kept
-	stepRewrite      // rewrite a piece
-	stepMeasure      // find out how much of a piece is garbage
-	stepGather       // copy history that is kept into fewer files
+	stepNone    gcStep = iota
+	stepCompact        // run a Pebble compaction of all tables except those of the readable history
+	stepRewrite        // copy a segment's live changes, and free its old files
+	stepMeasure        // estimate a segment's garbage by sampling
+	stepGather         // copy small tables of the readable history into fewer files
 )
 
-// collector chooses the steps of one collection. It takes none twice, so a collection always ends.
-type collector struct {
+// gcPlanner chooses the steps of one round of garbage collection. It chooses no step twice, so a round always ends.
+type gcPlanner struct {
+	// Garbage is tolerated up to 1/part of the state, or up to slack bytes.
 	part, slack    int64
-	rows           int // how many more changes it may measure
+	measureBudget  int // how many more changes it may read to estimate garbage
 	segmentChanges int
-	tidyBudget     int64 // see Room.budget
+	tidyBudget     int64 // how many bytes a step may copy only to reduce the number of files
 	compacted      bool
-	gathered       uint64          // the history before this revision is not gathered again
-	rewritten      map[uint64]bool // by first revision
+	gathered       uint64          // stepGather skips the history before this revision
+	rewritten      map[uint64]bool // the first revisions of the segments that it has chosen to rewrite
 }
 
-// newCollector returns a collector that tolerates garbage up to 1/part of the state. The slack of a small
-// state shrinks faster than that, because a quota can be smaller than the usual slack.
-func newCollector(part int, z *sizes) *collector {
+// newCollector returns a planner that tolerates garbage up to 1/part of the state. The fixed allowance for a small state
+// (sizes.slack) shrinks with the square of part, because a quota can be smaller than the usual allowance.
+func newCollector(part int, z *sizes) *gcPlanner {
 	n := int64(min(max(part, 1), 1<<16))
-	return &collector{part: n, slack: z.slack * UsualPart * UsualPart / (n * n), rows: 4 * z.segmentChanges, segmentChanges: z.segmentChanges,
+	return &gcPlanner{part: n, slack: z.slack * UsualPart * UsualPart / (n * n), measureBudget: 4 * z.segmentChanges, segmentChanges: z.segmentChanges,
 		tidyBudget: math.MaxInt64, rewritten: map[uint64]bool{}}
 }
 
 const (
-	// stepBytes is the cost of any step, in bytes that it could have copied instead.
-	stepBytes = 256 << 10
-	// spareSmallFiles is how many small files are not worth a step. Each flush of a quiet store adds some, and Pebble
-	// merges only those that overlap. The limit rises with the size of the state, as the cost of a step does.
-	spareSmallFiles = 12
+	// stepOverheadBytes is the fixed cost of any step of garbage collection, expressed in bytes of copying.
+	stepOverheadBytes = 256 << 10
+	// toleratedSmallFiles is how many small files are not worth a step of garbage collection. Each flush of a quiet store
+	// adds some, and Pebble merges only those that overlap. The limit rises with the size of the state, as the cost of a
+	// step does.
+	toleratedSmallFiles = 12
 )
 
-// next returns the next step, and the piece that it concerns. recent is the size of the segments that are not settled.
-func (c *collector) next(settled []piece, recent int64, files engine.Usage) (step, *piece) {
+// next returns the next step of garbage collection, and the segment that it applies to. The arguments are the results of
+// Index.pieces, and the usage of Pebble's files.
+func (c *gcPlanner) next(compacted []piece, recent int64, files engine.Usage) (gcStep, *piece) {
 	rows := recent
-	for i := range settled {
-		rows += settled[i].size()
+	for i := range compacted {
+		rows += compacted[i].size()
 	}
 	for i := range files.Tables {
-		share(&files.Tables[i], settled)
+		apportionWaste(&files.Tables[i], compacted)
 	}
-	// Segments count bytes before compression. The lower bound is for rows that have not been flushed.
+	// Segments count bytes before compression, so estimate the compression ratio. Its lower bound is for rows that have not
+	// been flushed.
 	shrink := min(1, max(1.0/16, float64(files.Changes-files.Obsolete)/float64(rows+1)))
 	onDisk := func(n int64) int64 { return int64(float64(n) * shrink) }
 
-	var richest, vaguest, mostScattered best
+	var mostProfitable, leastKnown, mostScattered bestCandidate
 	if !c.compacted {
-		richest.offer(nil, float64(files.Obsolete)/float64(files.Compactable+stepBytes))
+		mostProfitable.offer(nil, float64(files.Obsolete)/float64(files.Compactable+stepOverheadBytes))
 	}
-	live, garbage, doubt, smallFiles := onDisk(recent), files.Obsolete, int64(0), 0
-	for i := range settled {
-		p := &settled[i]
+	live, garbage, uncertain, smallFiles := onDisk(recent), files.Obsolete, int64(0), 0
+	for i := range compacted {
+		p := &compacted[i]
 		likely, most := p.goneBytes()
-		kept, freed := onDisk(p.size()-likely), onDisk(likely)+p.waste
-		live, garbage, doubt, smallFiles = live+kept, garbage+freed, doubt+onDisk(most-likely), smallFiles+p.smallFiles
-		vaguest.offer(p, float64(most-likely))
+		kept, freed := onDisk(p.size()-likely), onDisk(likely)+p.wastedBytes
+		live, garbage, uncertain, smallFiles = live+kept, garbage+freed, uncertain+onDisk(most-likely), smallFiles+p.smallFiles
+		leastKnown.offer(p, float64(most-likely))
 		if !c.rewritten[p.first] {
-			richest.offer(p, float64(freed)/float64(kept+stepBytes))
+			mostProfitable.offer(p, float64(freed)/float64(kept+stepOverheadBytes))
 			if kept <= c.tidyBudget {
 				mostScattered.offer(p, float64(p.smallFiles-2))
 			}
@@ -162,15 +172,16 @@ func (c *collector) next(settled []piece, recent int64, files engine.Usage) (ste
 	}
 	tooMuch := func(n int64) bool { return n > c.slack && n*(c.part-1) > live-(n-garbage) }
 	switch {
-	case richest.score > 0 && tooMuch(garbage+garbage/16): // the margin spares changes of similar sizes a measurement
-		return c.take(richest.piece)
-	case vaguest.score > 0 && c.rows > 0 && tooMuch(garbage+doubt):
-		c.rows -= min(vaguest.piece.changes, c.segmentChanges) // a run is not read
-		return stepMeasure, vaguest.piece
-	case !c.compacted && files.Compactable <= c.tidyBudget && int64(files.SmallTables) > spareSmallFiles+files.Compactable/stepBytes:
-		return c.take(nil)
-	case mostScattered.score > 0 && int64(smallFiles-2*len(settled)) > spareSmallFiles+mostScattered.piece.size()/stepBytes:
-		return c.take(mostScattered.piece)
+	case mostProfitable.score > 0 && tooMuch(garbage+garbage/16):
+		// With the margin of 1/16, segments whose changes have similar sizes are rewritten without being measured first.
+		return c.chooseStep(mostProfitable.piece)
+	case leastKnown.score > 0 && c.measureBudget > 0 && tooMuch(garbage+uncertain):
+		c.measureBudget -= min(leastKnown.piece.changes, c.segmentChanges) // measuring a sorted run reads only its samples
+		return stepMeasure, leastKnown.piece
+	case !c.compacted && files.Compactable <= c.tidyBudget && int64(files.SmallTables) > toleratedSmallFiles+files.Compactable/stepOverheadBytes:
+		return c.chooseStep(nil)
+	case mostScattered.score > 0 && int64(smallFiles-2*len(compacted)) > toleratedSmallFiles+mostScattered.piece.size()/stepOverheadBytes:
+		return c.chooseStep(mostScattered.piece)
 	}
 	if p := nextToGather(files.Kept, c.gathered); p != nil {
 		c.gathered = p.next
@@ -180,21 +191,22 @@ func (c *collector) next(settled []piece, recent int64, files engine.Usage) (ste
 }
 
 const (
-	// splitTable is half the size at which a compaction splits a table. Gathering could not make such a table larger.
+	// splitTable is half the size at which a Pebble compaction splits its output. Copying tables of this size together
+	// would not produce larger ones.
 	splitTable = 128 << 10
-	// These limit how many tables are gathered at once.
-	fewestGathered, mostGathered = 8, 32
+	// These limit how many small tables one stepGather copies into one.
+	minGatheredTables, mostGathered = 8, 32
 )
 
-// nextToGather returns revisions from first on whose tables should become one, or nil. Without this, history that is kept
-// for long would have a few files for each flush.
+// nextToGather returns a range of revisions, from first on, whose small Pebble tables should be rewritten as one, or nil.
+// Without this, history that stays readable for long would have a few files for each memtable flush.
 func nextToGather(kept []engine.KeptTable, first uint64) *piece {
 	small := func(t engine.KeptTable) bool { return t.First >= first && t.Bytes < splitTable }
 	for from, to := 0, 0; from < len(kept); from = to + 1 {
 		for to = from; to < min(len(kept), from+mostGathered) && small(kept[to]); {
 			to++
 		}
-		if to-from >= fewestGathered {
+		if to-from >= minGatheredTables {
 			last := slices.MaxFunc(kept[from:to], func(a, b engine.KeptTable) int { return cmp.Compare(a.Last, b.Last) })
 			return &piece{segment: segment{first: kept[from].First}, next: last.Last + 1}
 		}
@@ -202,8 +214,9 @@ func nextToGather(kept []engine.KeptTable, first uint64) *piece {
 	return nil
 }
 
-// take returns the step that rewrites p, or the compaction if p is nil.
-func (c *collector) take(p *piece) (step, *piece) {
+// chooseStep returns the step that rewrites the segment p, or the Pebble compaction if p is nil, and records that it has
+// been chosen.
+func (c *gcPlanner) chooseStep(p *piece) (gcStep, *piece) {
 	if p == nil {
 		c.compacted = true
 		return stepCompact, nil
@@ -212,14 +225,14 @@ func (c *collector) take(p *piece) (step, *piece) {
 	return stepRewrite, p
 }
 
-// best is the piece with the highest score above 0.
-type best struct {
+// bestCandidate tracks the segment with the highest score above 0 among those offered to it.
+type bestCandidate struct {
 	piece *piece
 	score float64
 }
 
-func (b *best) offer(p *piece, score float64) {
+func (b *bestCandidate) offer(p *piece, score float64) {
 	if score > b.score {
-		*b = best{p, score}
+		*b = bestCandidate{p, score}
 	}
 }

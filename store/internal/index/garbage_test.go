@@ -10,9 +10,9 @@ import (
 const mb = 1 << 20
 
 // evenPiece returns a piece with 1,000 changes of the same size.
-func evenPiece(n int, bytes, gone int) piece {
+func evenPiece(n int, bytes, obsolete int) piece {
 	first := uint64(1 + 1000*n)
-	return piece{segment: segment{first: first, changes: 1000, gone: gone, bytes: bytes, largest: bytes / 1000, settled: true}, next: first + 1000}
+	return piece{segment: segment{first: first, changes: 1000, gone: obsolete, bytes: bytes, largest: bytes / 1000, settled: true}, next: first + 1000}
 }
 
 // TestCollectorSteps checks the first step of a collection.
@@ -33,7 +33,7 @@ func TestCollectorSteps(t *testing.T) {
 		settled []piece
 		recent  int64
 		files   engine.Usage
-		step    step
+		step    gcStep
 		piece   int // position in settled
 	}{
 		{name: "no history", part: 2, step: stepNone},
@@ -73,13 +73,13 @@ func TestCollectorSteps(t *testing.T) {
 
 // TestCollectionEnds checks that a collection ends even if none of its steps frees anything.
 func TestCollectionEnds(t *testing.T) {
-	settled := []piece{evenPiece(0, 60*mb, 900), evenPiece(1, 60*mb, 900)}
-	settled[1].largest = 0
+	compacted := []piece{evenPiece(0, 60*mb, 900), evenPiece(1, 60*mb, 900)}
+	compacted[1].largest = 0
 	z := (&Options{}).sizes()
 	c := newCollector(64, &z)
-	taken := map[step]int{}
+	taken := map[gcStep]int{}
 	for taken[stepNone] == 0 {
-		step, _ := c.next(slices.Clone(settled), 0, engine.Usage{Changes: 200 * mb, Obsolete: 80 * mb})
+		step, _ := c.next(slices.Clone(compacted), 0, engine.Usage{Changes: 200 * mb, Obsolete: 80 * mb})
 		if taken[step]++; taken[stepCompact] > 1 || taken[stepRewrite] > 2 || taken[stepMeasure] > z.segmentChanges {
 			t.Fatalf("steps by kind: %v", taken)
 		}

@@ -14,46 +14,49 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file merges consecutive runs into one, and leaves out their garbage. A merge of a single run does only that.
+// This file merges consecutive sorted runs into one, and drops their obsolete changes. A merge of a single run only drops
+// those.
 //
 // A merge can copy many gigabytes. So it goes through the keys in steps, stores its progress with each batch, and frees the
-// files of the old runs as it goes. There is at most one at a time.
+// files of the input runs as it goes. At most one merge is in progress at a time.
 
-// mergeProgress is how far the merge has come.
+// mergeProgress is the position and the counters of the merge of sorted runs that is in progress. It is stored, so that the
+// merge resumes after a restart.
 type mergeProgress struct {
-	next    string  // the keys below this one have been handled
+	nextKey string  // the user keys below this one have been handled
 	kept    segment // counts the changes that have been copied
-	dropped int     // how many have been left out
-	held    int     // size of the changes that have been handled, and are still in the old runs
+	dropped int     // how many obsolete changes have not been copied
+	held    int     // the bytes that have been handled, but not yet deleted from the input runs
 }
 
-const mergeVersion = 1
+const mergeRowVersion = 1
 
-// append appends the row of a merge's progress:
+// append appends the stored encoding of a merge's progress to dst:
 //
 //	version | uvarint kept | uvarint their bytes | uvarint the largest | uvarint dropped | uvarint held | next key
 func (m *mergeProgress) append(dst []byte) []byte {
-	dst = append(dst, mergeVersion)
+	dst = append(dst, mergeRowVersion)
 	for _, n := range [...]int{m.kept.changes, m.kept.bytes, m.kept.largest, m.dropped, m.held} {
 		dst = binary.AppendUvarint(dst, uint64(n))
 	}
-	return append(dst, m.next...)
+	return append(dst, m.nextKey...)
 }
 
 func decodeMergeProgress(b []byte) (mergeProgress, error) {
-	v, next, err := row.Decode("merge", b, mergeVersion, 5)
+	v, next, err := row.Decode("merge", b, mergeRowVersion, 5)
 	if err != nil {
 		return mergeProgress{}, err
 	}
 	if slices.Max(v) > 1<<62 {
 		return mergeProgress{}, fmt.Errorf("%w: invalid merge row %x", kv.ErrCorrupt, b)
 	}
-	return mergeProgress{next: string(next), kept: segment{changes: int(v[0]), bytes: int(v[1]), largest: int(v[2])}, dropped: int(v[3]), held: int(v[4])}, nil
+	return mergeProgress{nextKey: string(next), kept: segment{changes: int(v[0]), bytes: int(v[1]), largest: int(v[2])}, dropped: int(v[3]), held: int(v[4])}, nil
 }
 
 func (x *Index) merging() bool { return x.layout.Load().Merge.ID != row.InPlace }
 
-// beginMerge makes one segment of consecutive pieces that are moved, and begins a run for it.
+// beginMerge starts a merge of the sorted runs of consecutive segments. It combines the segments into one, and adds an
+// empty output run to the layout.
 func (x *Index) beginMerge(pieces []piece) error {
 	return x.change(func(b *pebble.Batch) error {
 		at := x.mu.segments.at(pieces[0].first)
@@ -64,8 +67,9 @@ func (x *Index) beginMerge(pieces []piece) error {
 				return err
 			}
 		}
-		// With an older memo, Open would have to read the whole run; see catchUp.
-		x.mu.census.renewed = x.mu.census.renewed || whole.changes > x.sizes.memoLag(x.mu.census.saved)
+		// Save the Bloom filter again, because updating an older one would make Open read the whole new run; see
+		// addKeysChangedAfter.
+		x.mu.census.filterReplaced = x.mu.census.filterReplaced || whole.changes > x.sizes.maxUnsavedChanges(x.mu.census.savedKeys)
 		x.mu.segments = slices.Delete(x.mu.segments, at+1, at+len(pieces))
 
 		l := *x.layout.Load()
@@ -75,7 +79,7 @@ func (x *Index) beginMerge(pieces []piece) error {
 	})
 }
 
-// finishMerge takes the remaining steps of the merge, if there is one, and subtracts them from steps. It stops when that is 0.
+// finishMerge continues the merge in progress, if any, until it is complete or *steps is 0. Each step decrements *steps.
 func (x *Index) finishMerge(pace *pacer, steps *int) error {
 	for ; x.merging() && *steps > 0; *steps-- {
 		room := x.room()
@@ -90,7 +94,8 @@ func (x *Index) finishMerge(pace *pacer, steps *int) error {
 	return nil
 }
 
-// mergeTakes returns the least room for a merge that has left bytes to copy.
+// mergeTakes returns the least free disk space that a merge needs if it has left bytes to copy. It needs all of that if a
+// snapshot or a checkpoint keeps its input files from being deleted.
 func mergeTakes(room Room, left int64) int64 {
 	if room.held() {
 		return left
@@ -98,58 +103,60 @@ func mergeTakes(room Room, left int64) int64 {
 	return min(left, maxCopyBytes)
 }
 
-// mergeStep continues the merge. It copies up to half of the budget, and leaves the rest for freeing the old files.
+// mergeStep copies the next part of the merge in progress. It uses up to half of the budget of disk space, and leaves the
+// rest for the Pebble compactions that free the input files.
 func (x *Index) mergeStep(pace *pacer, budget int64) error {
 	l := x.layout.Load()
-	p, edge := x.pieceAt(l.Merge.First)
+	p, watermark := x.pieceAt(l.Merge.First)
 	old := l.Within(p.first, p.next)
-	done, err := x.copyRuns(pace, &p, old, edge, int(min(int64(x.sizes.sorted), max(budget/2, maxCopyBytes))))
+	done, err := x.copyRuns(pace, &p, old, watermark, int(min(int64(x.sizes.sortBytes), max(budget/2, maxCopyBytes))))
 	switch {
 	case err != nil:
 		return err
 	case done:
 		return x.endMerge(pace, &p, old)
-	case int64(x.merge.held) >= min(int64(len(old))*x.sizes.release, x.room().budget(toTidy)/2):
+	case int64(x.merge.held) >= min(int64(len(old))*x.sizes.releaseBytes, x.room().budget(toTidy)/2):
 		return x.release(pace, old)
 	}
 	return nil
 }
 
-// copyRuns copies the next size bytes of changes from the old runs of p to the new one. It reports whether none are left.
-func (x *Index) copyRuns(pace *pacer, p *piece, old []row.Run, edge uint64, size int) (done bool, err error) {
-	in, err := openRuns(x.db, old, x.merge.next)
+// copyRuns copies the next size bytes of changes from the input runs, old, to the merge's output run. It returns true if no
+// changes are left.
+func (x *Index) copyRuns(pace *pacer, p *piece, old []row.Run, watermark uint64, size int) (done bool, err error) {
+	in, err := newMergingIter(x.db, old, x.merge.nextKey)
 	defer func() { err = errors.Join(err, in.close()) }()
 	if err != nil {
 		return false, err
 	}
-	// Looking up each key costs as much as the copy, which a little garbage is not worth.
-	sift := len(old) == 1 || p.gone > p.changes/16
-	m, into, w := x.merge, x.layout.Load().Merge.ID, x.newCopier(pace)
+	// Checking whether each change is obsolete costs as much as copying it, which a little garbage is not worth.
+	dropsObsolete := len(old) == 1 || p.gone > p.changes/16
+	m, into, w := x.merge, x.layout.Load().Merge.ID, x.newBatchWriter(pace)
 	var key, k []byte
-	w.before = func(b *pebble.Batch) error {
+	w.beforeCommit = func(b *pebble.Batch) error {
 		if m.dropped > p.gone {
 			return fmt.Errorf("%w: found more than the expected %d changes to remove in the segment at revision %d", kv.ErrCorrupt, p.gone, p.first)
 		}
-		m.next = string(key) + "\x00"
+		m.nextKey = string(key) + "\x00"
 		x.merge = m
 		return b.Set(row.MergeKey, m.append(nil), nil)
 	}
-	for until := m.held + size; len(in.heads) > 0 && m.held < until; {
-		// Of the changes to one key, only the last can be needed, because all of them are compacted.
+	for until := m.held + size; len(in.cursors) > 0 && m.held < until; {
+		// Only the newest change to a key can still be needed, because the history has been compacted past all of them.
 		key = append(key[:0], in.first().key...)
-		for in.repeats() {
+		for in.nextHasSameKey() {
 			m.dropped, m.held = m.dropped+1, m.held+len(key)+len(in.first().row)
 			if err := in.advance(); err != nil {
 				return false, err
 			}
 		}
-		h, gone := in.first(), false
-		if sift && m.dropped < p.gone {
-			if gone, err = x.isGone(h.rev, key, edge); err != nil {
+		h, obsolete := in.first(), false
+		if dropsObsolete && m.dropped < p.gone {
+			if obsolete, err = x.isObsolete(h.rev, key, watermark); err != nil {
 				return false, err
 			}
 		}
-		if m.held += len(key) + len(h.row); gone {
+		if m.held += len(key) + len(h.row); obsolete {
 			m.dropped++
 			err = w.skip()
 		} else {
@@ -167,17 +174,18 @@ func (x *Index) copyRuns(pace *pacer, p *piece, old []row.Run, edge uint64, size
 			return false, err
 		}
 	}
-	return len(in.heads) == 0, w.flush()
+	return len(in.cursors) == 0, w.flush()
 }
 
-// release makes readers use the new run for the keys that have been handled, and deletes these from the old runs.
+// release frees the part of a merge's input that has been copied. It directs readers to the output run for those keys, and
+// deletes them from the input runs, old.
 func (x *Index) release(pace *pacer, old []row.Run) error {
 	l, held := *x.layout.Load(), x.merge.held
 	var spans [][2][]byte
 	for _, r := range old {
-		spans = append(spans, [2][]byte{r.ID.AppendKey(nil, []byte(l.Merged)), r.ID.AppendKey(nil, []byte(x.merge.next))})
+		spans = append(spans, [2][]byte{r.ID.AppendKey(nil, []byte(l.Merged)), r.ID.AppendKey(nil, []byte(x.merge.nextKey))})
 	}
-	l.Merged, x.merge.held = x.merge.next, 0
+	l.Merged, x.merge.held = x.merge.nextKey, 0
 	err := x.change(func(b *pebble.Batch) (err error) {
 		for _, s := range spans {
 			err = errors.Join(err, b.DeleteRange(s[0], s[1], nil))
@@ -190,9 +198,10 @@ func (x *Index) release(pace *pacer, old []row.Run) error {
 	return x.free(pace.ctx, int64(held), spans...)
 }
 
-// endMerge replaces the old runs of p by the new one.
+// endMerge completes a merge: it replaces the input runs of the segment p by the output run, and frees their files.
 func (x *Index) endMerge(pace *pacer, p *piece, old []row.Run) error {
-	// The new run has garbage if it was not sifted, or if changes were replaced after they had been copied.
+	// The output run still contains obsolete changes if the merge did not check for them, or if they became obsolete after
+	// they were copied.
 	s, needed := x.merge.kept, p.changes-p.gone
 	found := s.changes
 	s.first, s.settled, s.moved, s.unknown, s.changed = p.first, true, true, true, true
@@ -214,21 +223,23 @@ func (x *Index) endMerge(pace *pacer, p *piece, old []row.Run) error {
 	return x.free(pace.ctx, int64(x.merge.held), spans...)
 }
 
-// runsReader reads several runs in the order of their keys, and the changes to one key in the order of their revisions.
-type runsReader struct {
-	heads []*head // of the runs that have more, the next one last
-	all   []*pebble.Iterator
+// mergingIter iterates over several sorted runs in the order of their user keys. It returns the changes to one key from the
+// oldest to the newest.
+type mergingIter struct {
+	cursors []*runCursor // one for each run that is not exhausted, sorted so that the next row is last
+	all     []*pebble.Iterator
 }
 
-// head is the next row of a run.
-type head struct {
+// runCursor is an iterator over one sorted run, with its current row decoded.
+type runCursor struct {
 	it               *pebble.Iterator
 	rev              uint64
 	key, row, change []byte
 }
 
-// openRuns begins at a key. The caller must close the result, also after an error.
-func openRuns(r pebble.Reader, runs []row.Run, from string) (in runsReader, err error) {
+// newMergingIter returns an iterator over the runs that begins at the user key from. The caller must close the result, also
+// after an error.
+func newMergingIter(r pebble.Reader, runs []row.Run, from string) (in mergingIter, err error) {
 	for _, run := range runs {
 		_, upper := run.ID.Bounds()
 		it, err := r.NewIter(&pebble.IterOptions{LowerBound: run.ID.AppendKey(nil, []byte(from)), UpperBound: upper})
@@ -236,43 +247,43 @@ func openRuns(r pebble.Reader, runs []row.Run, from string) (in runsReader, err 
 			return in, row.AsCorrupt(err)
 		}
 		in.all = append(in.all, it)
-		if err := in.insert(&head{it: it}, it.First()); err != nil {
+		if err := in.insert(&runCursor{it: it}, it.First()); err != nil {
 			return in, err
 		}
 	}
 	return in, nil
 }
 
-func (in *runsReader) insert(h *head, valid bool) (err error) {
+func (in *mergingIter) insert(h *runCursor, valid bool) (err error) {
 	if !valid {
 		return row.AsCorrupt(h.it.Error())
 	}
-	h.key = h.it.Key()[row.NumberKeyLen:] // the bounds guarantee its length
+	h.key = h.it.Key()[row.NumberKeyLen:] // the iterator's bounds guarantee that the key has this prefix
 	if h.row, err = row.ReadValue(h.it); err != nil {
 		return err
 	}
 	if h.rev, h.change, err = row.SplitRunRow(h.row); err != nil {
 		return err
 	}
-	at, _ := slices.BinarySearchFunc(in.heads, h, func(a, b *head) int { return cmp.Or(bytes.Compare(b.key, a.key), cmp.Compare(b.rev, a.rev)) })
-	in.heads = slices.Insert(in.heads, at, h)
+	at, _ := slices.BinarySearchFunc(in.cursors, h, func(a, b *runCursor) int { return cmp.Or(bytes.Compare(b.key, a.key), cmp.Compare(b.rev, a.rev)) })
+	in.cursors = slices.Insert(in.cursors, at, h)
 	return nil
 }
 
-func (in *runsReader) first() *head { return in.heads[len(in.heads)-1] }
+func (in *mergingIter) first() *runCursor { return in.cursors[len(in.cursors)-1] }
 
-// repeats reports whether the row after the first has the same key.
-func (in *runsReader) repeats() bool {
-	return len(in.heads) > 1 && bytes.Equal(in.heads[len(in.heads)-2].key, in.first().key)
+// nextHasSameKey reports whether the row after the current one has the same user key, and so is a newer version of it.
+func (in *mergingIter) nextHasSameKey() bool {
+	return len(in.cursors) > 1 && bytes.Equal(in.cursors[len(in.cursors)-2].key, in.first().key)
 }
 
-func (in *runsReader) advance() error {
+func (in *mergingIter) advance() error {
 	h := in.first()
-	in.heads = in.heads[:len(in.heads)-1]
+	in.cursors = in.cursors[:len(in.cursors)-1]
 	return in.insert(h, h.it.Next())
 }
 
-func (in *runsReader) close() (err error) {
+func (in *mergingIter) close() (err error) {
 	for _, it := range in.all {
 		err = errors.Join(err, row.AsCorrupt(it.Close()))
 	}

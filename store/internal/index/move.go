@@ -13,25 +13,28 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file moves the changes of a segment into runs, and keeps the layout and the segments in step.
+// This file moves the changes of a segment from revision order into sorted runs, and keeps the list of runs (the layout)
+// consistent with the segments.
 
-// move sorts the needed changes of a piece in place into new runs, and frees its files. edge is the last revision that is settled.
+// move copies the live changes of a segment from revision order into new runs that are sorted by user key, and frees the
+// segment's old files. watermark is the GC watermark.
 //
-// One batch switches to the runs and deletes the piece. It follows their rows, and batches become durable in order. If move is
-// interrupted before, it leaves runs that no layout refers to, which are garbage.
-func (x *Index) move(pace *pacer, p *piece, edge uint64) error {
-	gone, err := x.findGone(pace.ctx, p, edge)
+// A single final batch adds the runs to the layout and deletes the old rows. It is committed after the rows of the runs,
+// and batches become durable in order. If move is interrupted before that batch, it leaves runs that the layout does not
+// list, which garbage collection deletes.
+func (x *Index) move(pace *pacer, p *piece, watermark uint64) error {
+	obsolete, err := x.findObsolete(pace.ctx, p, watermark)
 	if err != nil {
 		return err
 	}
-	s := sorter{x: x, pace: pace, buf: make([]byte, 0, min(int(p.size()), x.sizes.sorted+x.sizes.sorted/8))}
+	s := runBuilder{x: x, pace: pace, buf: make([]byte, 0, min(int(p.size()), x.sizes.sortBytes+x.sizes.sortBytes/8))}
 	s.begin(p.first)
 	last := uint64(0)
-	err = x.eachChange(p.first, p.next, gone, pace, func(rev uint64, key, change []byte) error {
+	err = x.eachChange(p.first, p.next, obsolete, pace, func(rev uint64, key, change []byte) error {
 		if change == nil {
 			return nil
 		}
-		if len(s.buf) >= x.sizes.sorted && rev != last {
+		if len(s.buf) >= x.sizes.sortBytes && rev != last {
 			if err := s.end(rev); err != nil {
 				return err
 			}
@@ -67,32 +70,32 @@ func (x *Index) move(pace *pacer, p *piece, edge uint64) error {
 	return x.free(pace.ctx, p.size(), [2][]byte{lower, upper})
 }
 
-// sorter turns changes that arrive in the order of their revisions into runs.
-type sorter struct {
+// runBuilder buffers changes that arrive in revision order, and writes them as runs that are sorted by user key.
+type runBuilder struct {
 	x    *Index
 	pace *pacer
 
-	segments []segment // the last one is being collected
-	runs     []row.Run // those that have been written
-	samples  []keyRow  // of those runs
-	rows     []keyRow  // with user keys
+	segments []segment // one for each run; the last one is still being filled
+	runs     []row.Run // the runs that have been written
+	samples  []keyRow  // the sample rows of those runs; see sampleRow
+	rows     []keyRow  // the buffered changes, by user key
 	buf      []byte
 }
 
-func (s *sorter) begin(first uint64) {
+func (s *runBuilder) begin(first uint64) {
 	s.segments = append(s.segments, segment{first: first, settled: true, moved: true, unknown: true, changed: true})
 	s.rows, s.buf = s.rows[:0], s.buf[:0]
 }
 
-func (s *sorter) add(rev uint64, key, change []byte) {
+func (s *runBuilder) add(rev uint64, key, change []byte) {
 	s.segments[len(s.segments)-1].add(len(key) + len(change))
 	from := len(s.buf)
 	s.buf = append(binary.AppendUvarint(append(s.buf, key...), rev), change...)
 	s.rows = append(s.rows, keyRow{s.buf[from : from+len(key)], s.buf[from+len(key):]})
 }
 
-// end writes the run whose revisions end before next.
-func (s *sorter) end(next uint64) error {
+// end sorts the buffered changes, and writes them as a run that covers the revisions before next.
+func (s *runBuilder) end(next uint64) error {
 	var id row.RunID
 	if err := s.x.change(func(b *pebble.Batch) error {
 		l := *s.x.layout.Load()
@@ -103,14 +106,14 @@ func (s *sorter) end(next uint64) error {
 		return err
 	}
 	slices.SortFunc(s.rows, func(a, b keyRow) int { return bytes.Compare(a.key, b.key) })
-	w := s.x.newCopier(s.pace)
+	w := s.x.newBatchWriter(s.pace)
 	var k []byte
 	whole := &s.segments[len(s.segments)-1]
 	for i, r := range s.rows {
 		if i > 0 && bytes.Equal(r.key, s.rows[i-1].key) {
 			return fmt.Errorf("%w: two compacted changes to %q seem to be needed", kv.ErrCorrupt, r.key)
 		}
-		rev, change, _ := row.SplitRunRow(r.value) // add has encoded it
+		rev, change, _ := row.SplitRunRow(r.value) // cannot fail, because add has encoded the value
 		if sample, chosen := sampleRow(id, whole.size(), rev, r.key, len(r.key)+len(change)); chosen {
 			s.samples = append(s.samples, sample)
 		}
@@ -123,13 +126,15 @@ func (s *sorter) end(next uint64) error {
 	return w.flush()
 }
 
-// setLayout makes l the layout, and adds its row to b. It must be called from a function that change calls.
+// setLayout makes l the current list of sorted runs, and adds its stored form to b. It must be called from the callback of
+// Index.change.
 func (x *Index) setLayout(b *pebble.Batch, l *row.Layout) error {
 	x.layout.Store(l)
 	return b.Set(row.LayoutKey, l.Append(nil), nil)
 }
 
-// replaceRuns deletes the runs of a piece, except for those that replace them. It must be called like setLayout.
+// replaceRuns replaces the sorted runs of the segment p by runs in the layout, and adds the deletion of the old runs to b.
+// It must be called from the callback of Index.change.
 func (x *Index) replaceRuns(b *pebble.Batch, p *piece, runs ...row.Run) error {
 	before := x.layout.Load()
 	after := before.Replace(p.first, p.next, runs...)
@@ -151,8 +156,8 @@ func (x *Index) replaceRuns(b *pebble.Batch, p *piece, runs ...row.Run) error {
 	return x.setLayout(b, after)
 }
 
-// loadRuns loads the layout after the segments. The collector deletes the runs that the layout does not list, so the
-// segments have to confirm it.
+// loadRuns loads the list of sorted runs, and the progress of an unfinished merge. It checks the list against the segments,
+// which must be loaded already, because garbage collection deletes any run that is not listed.
 func (x *Index) loadRuns() error {
 	l, err := row.ReadLayout(x.db)
 	if err != nil {

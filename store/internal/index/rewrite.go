@@ -11,10 +11,11 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file finds the changes of one segment that are gone, and copies the others in place.
+// This file garbage-collects one segment that is in revision order: it finds the obsolete changes, and writes the others
+// again under the same Pebble keys.
 
-// revisions returns the revision of each change in p.
-func (x *Index) revisions(p *piece) (revs []uint64, err error) {
+// changeRevisions returns the revision of each change that is stored in the segment p.
+func (x *Index) changeRevisions(p *piece) (revs []uint64, err error) {
 	lower, upper := p.bounds()
 	for k := range row.Keys(x.db, lower, upper, &err) {
 		rev, _, err := row.SplitNumberKey(k)
@@ -26,30 +27,30 @@ func (x *Index) revisions(p *piece) (revs []uint64, err error) {
 	return revs, err
 }
 
-// findGone reports for each change in p, in order, whether it is gone. It fails unless exactly as many changes
-// remain as the segment has counted.
-func (x *Index) findGone(ctx context.Context, p *piece, edge uint64) (gone []bool, err error) {
-	revs, err := x.revisions(p)
+// findObsolete reports for each change in the segment p, in order, whether it is obsolete. It fails unless exactly as many
+// changes are live as the segment's counters say.
+func (x *Index) findObsolete(ctx context.Context, p *piece, watermark uint64) (obsolete []bool, err error) {
+	revs, err := x.changeRevisions(p)
 	if err != nil {
 		return nil, err
 	}
-	// A bit says that some change of a revision is gone, and not which. After an interrupted rewrite, that change may
-	// have been deleted, so that even the only change of a revision can be live.
+	// The segment's bitmap says only that some change of a revision is obsolete, and not which. An interrupted rewrite may
+	// have deleted that change, so even the only remaining change of such a revision can be live.
 	interrupted := len(revs) != p.changes
 	shared := func(i int) bool { return i > 0 && revs[i-1] == revs[i] || i+1 < len(revs) && revs[i+1] == revs[i] }
-	gone = make([]bool, 0, len(revs))
+	obsolete = make([]bool, 0, len(revs))
 	kept := 0
 	lower, upper := p.bounds()
 	for k := range row.Keys(x.db, lower, upper, &err) {
-		i := len(gone)
-		isGone := p.hasGone(revs[i])
-		if p.unknown || isGone && (interrupted || shared(i)) {
-			isGone, err = x.isGone(revs[i], k[row.NumberKeyLen:], edge)
+		i := len(obsolete)
+		isObsolete := p.hasGone(revs[i])
+		if p.unknown || isObsolete && (interrupted || shared(i)) {
+			isObsolete, err = x.isObsolete(revs[i], k[row.NumberKeyLen:], watermark)
 			if err = errors.Join(err, context.Cause(ctx)); err != nil {
 				return nil, err
 			}
 		}
-		if gone = append(gone, isGone); !isGone {
+		if obsolete = append(obsolete, isObsolete); !isObsolete {
 			kept++
 		}
 	}
@@ -60,19 +61,20 @@ func (x *Index) findGone(ctx context.Context, p *piece, edge uint64) (gone []boo
 		}
 		err = fmt.Errorf("%w: found %d changes to keep in the segment at revision %d, but expected %d", cause, kept, p.first, p.changes-p.gone)
 	}
-	return gone, err
+	return obsolete, err
 }
 
-// rewrite deletes the changes in p that no reader needs, and writes the others again. The next flush stores them
-// in new files, and no row refers to the old ones any more. edge is the last revision that is settled.
+// rewrite deletes the obsolete changes in the segment p, and writes the others again. The next flush stores their values in
+// new files, so that no row refers to the old files any more. watermark is the GC watermark.
 //
-// It decides about every change before it deletes the first. It may be interrupted after any batch, and run again.
-func (x *Index) rewrite(ctx context.Context, p *piece, edge uint64) error {
-	gone, err := x.findGone(ctx, p, edge) // stays valid, because only this goroutine changes settled segments
+// It classifies every change before it deletes the first. It may be interrupted after any batch, and run again.
+func (x *Index) rewrite(ctx context.Context, p *piece, watermark uint64) error {
+	// The result stays valid, because only this goroutine modifies the segments up to the watermark.
+	obsolete, err := x.findObsolete(ctx, p, watermark)
 	if err != nil {
 		return err
 	}
-	kept, err := x.copyInPlace(ctx, p.first, p.next, gone)
+	kept, err := x.copyInPlace(ctx, p.first, p.next, obsolete)
 	if err != nil {
 		return err
 	}
@@ -83,11 +85,12 @@ func (x *Index) rewrite(ctx context.Context, p *piece, edge uint64) error {
 	})
 }
 
-// copyInPlace writes changes again, and deletes those that are gone. It counts the others. See eachChange for the arguments.
-func (x *Index) copyInPlace(ctx context.Context, first, next uint64, gone []bool) (kept segment, err error) {
-	w := x.newCopier(unpaced(ctx))
+// copyInPlace writes the changes of a range of revisions again under the same Pebble keys, and deletes the obsolete ones.
+// It returns the counters of those that remain. See eachChange for the arguments.
+func (x *Index) copyInPlace(ctx context.Context, first, next uint64, obsolete []bool) (kept segment, err error) {
+	w := x.newBatchWriter(unpaced(ctx))
 	var k []byte
-	err = x.eachChange(first, next, gone, w.pace, func(rev uint64, key, change []byte) error {
+	err = x.eachChange(first, next, obsolete, w.pace, func(rev uint64, key, change []byte) error {
 		if change != nil {
 			kept.add(len(key) + len(change))
 		}
@@ -97,15 +100,15 @@ func (x *Index) copyInPlace(ctx context.Context, first, next uint64, gone []bool
 	if err != nil {
 		return kept, err
 	}
-	return kept, w.end()
+	return kept, w.commit()
 }
 
-// isGone reports whether the change to key at revision rev is no longer needed by any reader after
-// a compaction up to revision edge.
-func (x *Index) isGone(rev uint64, key []byte, edge uint64) (bool, error) {
+// isObsolete reports whether no reader needs the change to key at revision rev, given that the history has been compacted
+// up to the revision watermark.
+func (x *Index) isObsolete(rev uint64, key []byte, watermark uint64) (bool, error) {
 	v, err := x.Newest(key)
 	if err == nil {
-		v, _, err = row.VersionAt(x.db, key, v, edge)
+		v, _, err = row.VersionAt(x.db, key, v, watermark)
 	}
 	return v.Mod != rev || !v.Live(), err
 }

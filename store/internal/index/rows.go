@@ -13,17 +13,18 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file writes the rows of changed keys, and shows a walk those that are still waiting.
+// This file writes index rows, which map each user key to its newest version. They are written in batches, so a changed key
+// first waits in memory. The file also hands those waiting keys to range scans.
 
-// Backlog indicates how urgent it is to write the rows of changed keys.
+// Backlog indicates how urgent it is to write the index rows of the changed keys that are waiting in memory.
 type Backlog int
 
 const (
 	// BacklogSmall and the following values are in the order of rising urgency.
 	BacklogSmall Backlog = iota
-	BacklogDue           // the janitor should check whether a survey is due
-	BacklogFull          // write them now
-	BacklogOver          // the janitor is too slow, so apply has to write them itself
+	BacklogDue           // the store's background worker should check whether the Bloom filter needs a rebuild
+	BacklogFull          // the background worker should write the index rows now
+	BacklogOver          // the background worker is too slow, so the goroutine that applies the log must write them
 )
 
 // Backlog reports how urgent it is to call Write.
@@ -31,11 +32,11 @@ func (x *Index) Backlog() Backlog {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	switch n, bytes := len(x.mu.changed), x.mu.young.bytes; {
-	case n >= 2*x.sizes.most || bytes >= 2*x.mu.limit:
+	case n >= 2*x.sizes.maxWaitingKeys || bytes >= 2*x.mu.limit:
 		return BacklogOver
-	case n >= x.sizes.most || x.mu.full() || x.searchedTooLong(n) || behind(x.mu.replay, n) || x.sizes.waitingBytes > 0 && x.mu.replay > x.sizes.waitingBytes:
+	case n >= x.sizes.maxWaitingKeys || x.mu.full() || x.searchedTooLong(n) || behind(x.mu.replay, n) || x.sizes.waitingBytes > 0 && x.mu.replay > x.sizes.waitingBytes:
 		return BacklogFull
-	case n >= x.sizes.changed:
+	case n >= x.sizes.rowsPerWrite:
 		return BacklogDue
 	}
 	return BacklogSmall
@@ -43,33 +44,33 @@ func (x *Index) Backlog() Backlog {
 
 // These are the costs that behind compares, in units of reading one byte of a change.
 const (
-	replayOfChange = 256      // to read a change after a crash, apart from its key and value
-	replayPerRow   = 4 << 10  // what a start may have to read for each row that waiting saves
-	replayAllowed  = 16 << 20 // what it may have to read in any case; that takes about 50 ms
+	replayOfChange = 256      // the fixed cost of reading one change during crash recovery
+	replayPerRow   = 4 << 10  // how much recovery work is accepted for each index row whose write is deferred
+	replayAllowed  = 16 << 20 // how much recovery work is always accepted; it takes about 50 ms
 )
 
-// behind reports whether a start after a crash would have to read too many changes, compared with writing the rows
-// of the n waiting keys. The limit is highest at sizes.most keys, where reading takes about a second.
+// behind reports whether recovering the index after a crash would cost too much, compared with writing the index rows of
+// the n waiting keys now. The limit is highest at sizes.maxWaitingKeys keys, where recovery takes about a second.
 func behind(replay int64, n int) bool { return replay > replayAllowed+replayPerRow*int64(n) }
 
-// These are the costs that searchedTooLong compares, in units of checking whether a key is in a span.
+// These are the costs that searchedTooLong compares, in units of checking whether a key is in a range.
 const (
-	costOfMerging = 8        // to copy and sort a key that is in the span
-	costOfRow     = 16       // to write a row
-	costOfWriting = 16 << 10 // to write any rows; it also keeps the rows of a busy key from piling up in Pebble
+	costOfMerging = 8        // to copy and sort a waiting key that is in a scan's range
+	costOfRow     = 16       // to write one index row
+	costOfWriting = 16 << 10 // the fixed cost of a write; it also keeps the rows of a hot key from piling up in Pebble
 )
 
-// searchedTooLong reports whether walks have spent more time on the n waiting keys than writing
-// their rows would take.
+// searchedTooLong reports whether range scans have spent more time searching the n keys that wait in memory than writing
+// their index rows would take.
 func (x *Index) searchedTooLong(n int) bool {
 	return x.searched.Load() > int64(costOfWriting+costOfRow*n)
 }
 
-// begin gives a walk an iterator, and the keys in its span whose rows the iterator lacks. If there
-// are many of them, it first writes their rows. It writes no others.
-func (x *Index) begin(w *walk) error {
+// beginScan gives a range scan its Pebble iterator, and the changed keys in its range whose index rows have not been
+// written yet. If there are many such keys, it writes their rows instead. It writes no rows outside the range.
+func (x *Index) beginScan(w *indexScan) error {
 	x.writing.RLock()
-	ok, err := x.beginLocked(w, x.sizes.merged)
+	ok, err := x.beginScanLocked(w, x.sizes.maxKeysFromMemory)
 	x.writing.RUnlock()
 	if ok || err != nil {
 		return err
@@ -85,18 +86,20 @@ func (x *Index) begin(w *walk) error {
 			return err
 		}
 	}
-	_, err = x.beginLocked(w, math.MaxInt)
+	_, err = x.beginScanLocked(w, math.MaxInt)
 	return err
 }
 
-// beginLocked does the work of begin, unless more than most keys are waiting in the span.
-func (x *Index) beginLocked(w *walk, most int) (ok bool, err error) {
-	if x.eng.HasFailed() { // rows may have been taken that could not be written
+// beginScanLocked does the work of beginScan. It returns false if more than most keys in the range are waiting for their
+// index rows.
+func (x *Index) beginScanLocked(w *indexScan, most int) (ok bool, err error) {
+	if x.eng.HasFailed() {
+		// A failed write may have lost index rows that are no longer marked as waiting.
 		return false, x.eng.Failure()
 	}
 	x.mu.RLock()
-	w.births = x.mu.births
-	w.waiting, ok, err = x.mu.waiting(w.Span, most)
+	w.createdSince = x.mu.births
+	w.waiting, ok, err = x.mu.waitingKeys(w.Span, most)
 	n := len(x.mu.changed)
 	x.mu.RUnlock()
 	if !ok || err != nil {
@@ -110,8 +113,9 @@ func (x *Index) beginLocked(w *walk, most int) (ok bool, err error) {
 	return true, row.AsCorrupt(err)
 }
 
-// waiting returns the keys in s whose rows have not been written. ok is false if there are more than most.
-func (m *memory) waiting(s row.Span, most int) (keys []row.KeyVersion, ok bool, err error) {
+// waitingKeys returns the changed keys in s whose index rows have not been written. ok is false if there are more than
+// most.
+func (m *memory) waitingKeys(s row.Span, most int) (keys []row.KeyVersion, ok bool, err error) {
 	var copies []byte
 	for _, p := range m.changed {
 		r := m.young.record(p)
@@ -128,14 +132,14 @@ func (m *memory) waiting(s row.Span, most int) (keys []row.KeyVersion, ok bool, 
 	return keys, true, nil
 }
 
-// Write writes the rows of all changed keys and segments. If the memory is full, it drops keys that
-// have not been used recently.
+// Write writes the index rows of all changed keys, and the counters of all changed segments. If the cache is full, it
+// evicts the keys that have not been used recently.
 func (x *Index) Write() error { return x.writeThen(false, func() {}) }
 
-// writeThen is like Write, but first ends the newest segment if end is true. It calls done while
-// the rows of all keys exist.
+// writeThen is like Write, but first ends the newest segment if end is true. It calls done with x.writing held, at a moment
+// when it has left no key waiting for its index row.
 func (x *Index) writeThen(end bool, done func()) error {
-	for { // walks can begin between two steps
+	for { // the lock is released after each step, so that range scans can begin
 		x.writing.Lock()
 		more, err := x.writeStep(end)
 		if !more && err == nil {
@@ -148,9 +152,11 @@ func (x *Index) writeThen(end bool, done func()) error {
 	}
 }
 
-// writeStep writes up to sizes.changed rows. The caller must hold x.writing.
+// writeStep writes up to sizes.rowsPerWrite index rows. The last step also writes the segments. The caller must hold
+// x.writing.
 func (x *Index) writeStep(end bool) (more bool, err error) {
-	if x.eng.HasFailed() { // an earlier call may have taken rows that it could not write
+	if x.eng.HasFailed() {
+		// An earlier call may have unmarked waiting keys, and then failed to write their rows.
 		return false, x.eng.Failure()
 	}
 	x.mu.Lock()
@@ -159,16 +165,18 @@ func (x *Index) writeStep(end bool) (more bool, err error) {
 		x.mu.Unlock()
 		return true, x.writeRows(rows)
 	}
-	// x.mu stays locked, so that st, the last rows and the segments are consistent with each other.
+	// x.mu stays locked, so that st, the last index rows and the segments all describe the same revision.
 	st := x.mu.state
 	if end {
 		x.mu.segments.begin(uint64(st.Revision) + 1)
 	}
 	x.searched.Store(0)
 	x.mu.replay = 0
-	// A key keeps its record after its history is gone. Without this limit, a queue would fill the memory with them.
-	mostKeys := x.sizes.changed + 2*x.mu.segments.needed()
-	unused := x.mu.tidy(mostKeys) // safe, because the rows of all keys in old were written by an earlier call
+	// A deleted key stays in the cache after its history has been garbage-collected. Without this limit, a queue would fill
+	// the cache with such keys.
+	mostKeys := x.sizes.rowsPerWrite + 2*x.mu.segments.needed()
+	// Evicting the old generation is safe, because an earlier call has written the index rows of all its keys.
+	unused := x.mu.tidy(mostKeys)
 	segments := x.mu.segments.take()
 	x.mu.Unlock()
 	unused.free()
@@ -185,9 +193,8 @@ func (x *Index) writeStep(end bool) (more bool, err error) {
 			return false, err
 		}
 	}
-	// When the index is loaded again, only the changes after this revision have to be searched for
-	// keys without a row. The revision is committed together with the segments, which have counted the
-	// changes up to the same revision.
+	// Store the revision, so that loading the index has to search only the later changes for keys without an index row. It
+	// is committed together with the segments, which have counted the changes up to the same revision.
 	if err := last.Set(row.IndexedKey, binary.BigEndian.AppendUint64(nil, uint64(st.Revision)), nil); err != nil {
 		return false, err
 	}
@@ -198,22 +205,22 @@ func (x *Index) writeStep(end bool) (more bool, err error) {
 	return false, nil
 }
 
-// takeRows returns the rows of up to sizes.changed changed keys in s, which are valid until the next
-// call. It searches backwards from position end of memory.changed, and returns where to continue.
-// The caller must hold x.writing and x.mu, and must write the rows.
+// takeRows encodes the index rows of up to sizes.rowsPerWrite waiting keys in s, and unmarks those keys. The rows are valid
+// until the next call. It searches backwards from position end of memory.changed, and returns where to continue. The caller
+// must hold x.writing and x.mu, and must write the rows.
 func (x *Index) takeRows(s row.Span, end int) (_ []keyRow, left int) {
 	rows, values, changed := x.rows[:0], x.values[:0], x.mu.changed
-	for end = min(end, len(changed)); end > 0 && len(rows) < x.sizes.changed; end-- {
+	for end = min(end, len(changed)); end > 0 && len(rows) < x.sizes.rowsPerWrite; end-- {
 		r := x.mu.young.record(changed[end-1])
 		if !s.Has(r.key()) {
 			continue
 		}
 		changed[end-1], changed = changed[len(changed)-1], changed[:len(changed)-1]
 		if r.flags()&recordChanged == 0 {
-			continue // a newer record exists for the key
+			continue // a newer record of this key is in the list too
 		}
 		r.setFlags(r.flags() &^ recordChanged)
-		// The keys are copied, because sorting is much faster if they are close to each other.
+		// The keys are copied, because sorting is much faster if they are adjacent in memory.
 		from := len(values)
 		values = row.AppendUserKey(values, r.key())
 		middle := len(values)
@@ -224,11 +231,11 @@ func (x *Index) takeRows(s row.Span, end int) (_ []keyRow, left int) {
 	return rows, end
 }
 
-// writeRows sorts the rows and writes them. The caller must hold x.writing.
+// writeRows sorts index rows and writes them to Pebble in small batches. The caller must hold x.writing.
 func (x *Index) writeRows(rows []keyRow) error {
 	slices.SortFunc(rows, func(a, b keyRow) int { return bytes.Compare(a.key, b.key) })
 	for part := range slices.Chunk(rows, x.sizes.step) {
-		busy.Yield() // lets writers commit in between
+		busy.Yield() // lets other writers commit between the batches
 		b := x.db.NewBatch()
 		for _, r := range part {
 			if err := b.Set(r.key, r.value, nil); err != nil {

@@ -14,19 +14,21 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file finds out how much of a segment is garbage, by looking up the changes that some of its bytes belong to.
+// This file estimates how much of a segment is garbage. It picks random bytes of the segment, and checks whether the
+// changes that they belong to are obsolete.
 
-// samples is how many bytes of a segment are examined. The error is then about 3% of the segment's size,
-// whatever that is.
-const samples = 256
+// samplesPerSegment is how many random bytes of a segment are checked to estimate its garbage. The error is then about 3%
+// of the segment's size, whatever that size is.
+const samplesPerSegment = 256
 
-// measure finds out how much of p is garbage. It reads no values.
-func (x *Index) measure(ctx context.Context, p *piece, edge uint64) error {
+// measure estimates by sampling how many bytes of the segment p are obsolete, and records the result in the segment. It
+// reads no values.
+func (x *Index) measure(ctx context.Context, p *piece, watermark uint64) error {
 	found, measure := p.segment, x.measureRuns
 	if !p.moved {
-		measure = x.measureInPlace
+		measure = x.measureUnmoved
 	}
-	dead, err := measure(newPacer(ctx), p, &found, edge)
+	dead, err := measure(newPacer(ctx), p, &found, watermark)
 	if err != nil {
 		return err
 	}
@@ -38,9 +40,9 @@ func (x *Index) measure(ctx context.Context, p *piece, edge uint64) error {
 	return nil
 }
 
-// measureInPlace returns the part of p that is garbage, and counts its changes in found. It picks a byte in each of several
-// equal parts.
-func (x *Index) measureInPlace(pace *pacer, p *piece, found *segment, edge uint64) (_ float64, err error) {
+// measureUnmoved returns the fraction of obsolete bytes in a segment that is in revision order, and recounts its changes in
+// found. It divides the segment into equal parts, and samples one random byte in each.
+func (x *Index) measureUnmoved(pace *pacer, p *piece, found *segment, watermark uint64) (_ float64, err error) {
 	sizeOf := func(k []byte, it *pebble.Iterator) int {
 		value := it.LazyValue()
 		return len(k) - row.NumberKeyLen + value.Len()
@@ -53,12 +55,12 @@ func (x *Index) measureInPlace(pace *pacer, p *piece, found *segment, edge uint6
 	if err != nil {
 		return 0, err
 	}
-	// Evenly spaced bytes could all hit the same kind of change.
-	rng, stride := rand.New(rand.NewPCG(p.first, uint64(p.gone))), float64(found.size())/samples
+	// Use random offsets, because evenly spaced bytes could all hit the same kind of change.
+	rng, stride := rand.New(rand.NewPCG(p.first, uint64(p.gone))), float64(found.size())/samplesPerSegment
 	taken, dead, next, passed := 0, 0, rng.Float64()*stride, 0.0
 	for k, it := range row.Keys(x.db, lower, upper, &err) {
 		before := taken
-		for passed += float64(sizeOf(k, it) + rowBytes); taken < samples && next < passed; {
+		for passed += float64(sizeOf(k, it) + rowBytes); taken < samplesPerSegment && next < passed; {
 			taken++
 			next = (float64(taken) + rng.Float64()) * stride
 		}
@@ -69,29 +71,31 @@ func (x *Index) measureInPlace(pace *pacer, p *piece, found *segment, edge uint6
 		if err != nil {
 			return 0, err
 		}
-		gone, err := x.isGone(rev, key, edge)
+		obsolete, err := x.isObsolete(rev, key, watermark)
 		if err = errors.Join(err, pace.rest()); err != nil {
 			return 0, err
 		}
-		if gone {
+		if obsolete {
 			dead += taken - before
 		}
 	}
-	return float64(dead) / samples, err
+	return float64(dead) / samplesPerSegment, err
 }
 
-// sampleRow returns the row that makes a change a sample of its run, if it is chosen. A run can be too large to read,
-// so its samples are chosen while it is written. total is about the size that it will have.
+// sampleRow decides whether a change is one of the samples from which its sorted run's garbage is later estimated, and
+// returns the row that records the sample. A run can be too large to read, so its samples are chosen while it is written.
+// total is the run's expected size.
 func sampleRow(run row.RunID, total int64, rev uint64, key []byte, size int) (_ keyRow, chosen bool) {
-	stride, weight := uint64(total/samples), uint64(size+rowBytes)
+	stride, weight := uint64(total/samplesPerSegment), uint64(size+rowBytes)
 	if draw, _ := bits.Mul64((filterHash(key)+rev)*0x9e3779b97f4a7c15, stride); draw >= weight {
 		return keyRow{}, false
 	}
 	return keyRow{run.SampleKey(key), binary.AppendUvarint(binary.AppendUvarint(nil, rev), max(stride, weight))}, true
 }
 
-// measureRuns returns the part of a moved piece that is garbage.
-func (x *Index) measureRuns(pace *pacer, p *piece, _ *segment, edge uint64) (_ float64, err error) {
+// measureRuns returns the fraction of obsolete bytes in a segment that has been moved into sorted runs, from the samples
+// stored with them.
+func (x *Index) measureRuns(pace *pacer, p *piece, _ *segment, watermark uint64) (_ float64, err error) {
 	all, dead := 0.0, 0.0
 	for _, run := range x.layout.Load().Within(p.first, p.next) {
 		lower, upper := run.ID.SampleBounds()
@@ -101,11 +105,11 @@ func (x *Index) measureRuns(pace *pacer, p *piece, _ *segment, edge uint64) (_ f
 			if r.Short {
 				return 0, fmt.Errorf("%w: invalid sample row %x", kv.ErrCorrupt, b)
 			}
-			gone, err := x.isGone(rev, k[len(lower):], edge)
+			obsolete, err := x.isObsolete(rev, k[len(lower):], watermark)
 			if err = errors.Join(err, pace.rest()); err != nil {
 				return 0, err
 			}
-			if all += weight; gone {
+			if all += weight; obsolete {
 				dead += weight
 			}
 		}

@@ -17,7 +17,7 @@ func TestBudget(t *testing.T) {
 		"in the reserve":           {Room{Quota: 100, Spare: -10, Free: 80}, 0, 70, "the disk is full"},
 		"a backup, over the quota": {Room{Quota: -10, Spare: 400, Free: 800, Linked: true}, 0, 200, "a backup"},
 		"a backup, in the reserve": {Room{Quota: 100, Spare: -10, Free: 80, Linked: true}, 0, 0, "a backup"},
-		"a view":                   {Room{Quota: 100, Spare: 400, Free: 800, Viewed: true}, 0, 50, "a read"},
+		"a view":                   {Room{Quota: 100, Spare: 400, Free: 800, SnapshotOpen: true}, 0, 50, "a read"},
 	} {
 		if got := c.room.budget(toTidy); got != c.tidy {
 			t.Errorf("%s: it may copy %d bytes to tidy", name, got)
