@@ -74,6 +74,7 @@ func (p *PeerInfo) initialVoters() []kv.Member {
 	return p.Members
 }
 
+// decide applies the three steps at the top of this file to the replicas that this one has found.
 func (v *bootstrapView) decide() (f bootstrapDecision) {
 	promised := v.self.Lineage != [16]byte{}
 	for _, p := range v.others {
@@ -169,6 +170,7 @@ func (v *bootstrapView) smallClusterHint() string {
 	return ""
 }
 
+// allPromised reports whether all other participants have promised to join the same bootstrap as this replica.
 func (v *bootstrapView) allPromised(participants []PeerInfo) bool {
 	return !slices.ContainsFunc(participants, func(f PeerInfo) bool {
 		return f.ID != v.self.ID && !slices.ContainsFunc(v.others, func(p PeerInfo) bool { return p.ID == f.ID && p.Lineage == v.self.Lineage })

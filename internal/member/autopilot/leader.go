@@ -25,7 +25,7 @@ type Row struct {
 	Unlisted        bool // the cluster's DNS name no longer resolves to it
 }
 
-func (r Row) promotable() bool { return !r.Voter && r.Unready == "" }
+func (r Row) canBePromoted() bool { return !r.Voter && r.Unready == "" }
 
 // Table describes all members of a cluster, in the order in which they joined.
 type Table []Row
@@ -71,7 +71,7 @@ const (
 // If want is set, each change follows from the table alone. A replacement is promoted before the old voter is demoted, so a
 // new leader needs no recorded plan to finish: it finds one voter too many.
 func NextChange(t Table, want int) Change {
-	if i := slices.IndexFunc(t, func(r Row) bool { return r.ToBeVoter && r.promotable() }); i >= 0 {
+	if i := slices.IndexFunc(t, func(r Row) bool { return r.ToBeVoter && r.canBePromoted() }); i >= 0 {
 		return Change{Kind: PromoteJoiner, ID: t[i].ID}
 	}
 	if want == 0 {
@@ -129,7 +129,7 @@ func (t Table) voterToDemote() Row {
 
 // spareToPromote returns the oldest spare that may be promoted, in the zone that has the fewest of these voters.
 func (t Table) spareToPromote(voters Table) (Row, bool) {
-	spares := t.filter(func(r Row) bool { return r.Spare && r.promotable() })
+	spares := t.filter(func(r Row) bool { return r.Spare && r.canBePromoted() })
 	if len(spares) == 0 {
 		return Row{}, false
 	}
@@ -148,7 +148,7 @@ func (t Table) continueReplacement(mayBegin bool) Change {
 	c := Change{DropPlan, spare.ID, spare.Replaces}
 	if old, _ := t.find(spare.Replaces); spare.Voter {
 		c.Kind = RemoveReplaced
-	} else if mayBegin && spare.promotable() && old.Voter && old.Silent {
+	} else if mayBegin && spare.canBePromoted() && old.Voter && old.Silent {
 		c.Kind = PromoteSpare
 	}
 	return c
@@ -157,7 +157,7 @@ func (t Table) continueReplacement(mayBegin bool) Change {
 // planReplacement returns the change which records that the newest promotable spare will replace the newest voter that has
 // stopped answering.
 func (t Table) planReplacement() Change {
-	spares, silent := t.filter(func(r Row) bool { return r.Spare && r.promotable() }), t.filter(func(r Row) bool { return r.Voter && r.Silent })
+	spares, silent := t.filter(func(r Row) bool { return r.Spare && r.canBePromoted() }), t.filter(func(r Row) bool { return r.Voter && r.Silent })
 	if len(spares) == 0 || len(silent) == 0 {
 		return Change{}
 	}

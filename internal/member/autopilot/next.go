@@ -166,7 +166,7 @@ func (r *decisionRound) discoverByName() Step {
 		r.notes.Sees, r.notes.agreedSince = [16]byte{}, time.Time{}
 		return r.join(running)
 	}
-	if r.listingDue() {
+	if r.archiveListingDue() {
 		return Step{Action: ListArchive}
 	}
 	f := r.bootstrapView().decide()
@@ -205,7 +205,7 @@ func (r *decisionRound) discoverByList() Step {
 	if running := filterPeers(others, func(p *PeerInfo) bool { return p.hasCluster() && (p.HasData || p.Cluster != r.ListClusterID) }); len(running) > 0 {
 		return r.join(running)
 	}
-	if r.listingDue() {
+	if r.archiveListingDue() {
 		return Step{Action: ListArchive}
 	}
 	founders := sortedByID(r.List)
@@ -241,7 +241,8 @@ func (r *decisionRound) join(running []PeerInfo) Step {
 // archiveListInterval is how often an empty member lists the backup archive that it would restore from.
 const archiveListInterval = 3 * time.Second
 
-func (r *decisionRound) listingDue() bool {
+// archiveListingDue notes the outcome of this round's listing of the archive, if any, and reports whether to list it again.
+func (r *decisionRound) archiveListingDue() bool {
 	if l := r.answers.Archive; l != nil {
 		r.notes.archiveListedAt, r.notes.archiveErr = r.Now, l.Err
 	}
@@ -379,6 +380,7 @@ func (r *decisionRound) unprobedNonMembers(addrs []string) []string {
 	})
 }
 
+// hasOtherHistory reports whether the peer has data of another cluster, or of another history ID.
 func (r *decisionRound) hasOtherHistory(p *PeerInfo) bool {
 	return p.hasCluster() && p.HasData && !r.sameHistoryAs(p)
 }

@@ -56,7 +56,7 @@ func WhyNotReady(t Table, want int, id string) string {
 type LeaderReadinessReply struct {
 	Answered    bool
 	HasResult   bool   // the reply includes the leader's result of the function WhyNotReady
-	WhyNotReady string // that result
+	WhyNotReady string // the leader's reason why the member is not ready, or ""
 	SendsResult bool   // the leader runs a release that always includes that result while it leads
 }
 

@@ -125,8 +125,9 @@ type RestorableRange struct {
 	firstRevision kv.Revision // of the whole timeline; 0 if unknown
 }
 
-func (s *RestorableRange) End() *Object { return cmp.Or(Last(s.chunks), Last(s.bases)) }
+func (s *RestorableRange) LastObject() *Object { return cmp.Or(Last(s.chunks), Last(s.bases)) }
 
+// Span returns the oldest and the newest point that can be restored from the range.
 func (s *RestorableRange) Span() archive.Span {
 	from := s.bases[0].Point()
 	if s.bases[0].Kind == VirtualBase && len(s.chunks) > 0 {
@@ -134,7 +135,7 @@ func (s *RestorableRange) Span() archive.Span {
 		o := s.chunks[0]
 		from = archive.Point{Revision: min(cmp.Or(s.firstRevision, o.Revision), o.Revision), Time: o.Earliest.Time()}
 	}
-	return archive.Span{From: from, To: s.End().Point()}
+	return archive.Span{From: from, To: s.LastObject().Point()}
 }
 
 // RestorableRanges returns the parts of the timeline that have no gaps and can be restored, oldest first.
@@ -142,14 +143,14 @@ func (c *TimelineObjects) RestorableRanges() (out []*RestorableRange) {
 	chunks := slices.DeleteFunc(slices.Clone(c.Chunks), func(o *Object) bool { return c.Unusable[o.Name] })
 	slices.SortStableFunc(chunks, func(a, b *Object) int { return cmp.Compare(a.FirstIndex, b.FirstIndex) })
 	for _, b := range c.startingPoints() {
-		if s := Last(out); s != nil && b.Index <= s.End().Index {
+		if s := Last(out); s != nil && b.Index <= s.LastObject().Index {
 			s.bases = append(s.bases, b)
 			continue
 		}
 		s := &RestorableRange{bases: []*Object{b}, firstRevision: c.firstRevision}
 		for {
 			var next *Object
-			for end := s.End().Index; len(chunks) > 0 && chunks[0].FirstIndex <= end+1; chunks = chunks[1:] {
+			for end := s.LastObject().Index; len(chunks) > 0 && chunks[0].FirstIndex <= end+1; chunks = chunks[1:] {
 				if o := chunks[0]; o.Index > end && (next == nil || o.Index > next.Index) {
 					next = o
 				}
@@ -161,7 +162,7 @@ func (c *TimelineObjects) RestorableRanges() (out []*RestorableRange) {
 		}
 		out = append(out, s)
 	}
-	if len(out) > 0 && c.NewestObject() != nil && out[0].End().Kind == VirtualBase {
+	if len(out) > 0 && c.NewestObject() != nil && out[0].LastObject().Kind == VirtualBase {
 		// The first range is only the branch point, and contains no object of this timeline.
 		return out[1:]
 	}
@@ -177,7 +178,7 @@ func (c *TimelineObjects) newestRevision() kv.Revision { return c.NewestObject()
 func (c *TimelineObjects) DescribeMissing(ranges []*RestorableRange) string {
 	furthest, newest := c.NewestObject(), Last(ranges)
 	switch {
-	case furthest == nil || newest != nil && newest.End().Index >= furthest.Index:
+	case furthest == nil || newest != nil && newest.LastObject().Index >= furthest.Index:
 		return ""
 	case furthest.Kind == Base:
 		return furthest.Name + " is missing"
@@ -188,7 +189,7 @@ func (c *TimelineObjects) DescribeMissing(ranges []*RestorableRange) string {
 	case newest == nil:
 		return fmt.Sprintf("the base before %s is missing", c.Chunks[0].Name)
 	}
-	end := newest.End()
+	end := newest.LastObject()
 	next := c.Chunks[slices.IndexFunc(c.Chunks, func(o *Object) bool { return o.Index > end.Index })]
 	if c.Unusable[next.Name] && next.Size == 0 {
 		return next.Name + " is empty"
@@ -212,7 +213,7 @@ func (c *TimelineObjects) ClockJumps() (jumps []archive.ClockJump) {
 				jumps = append(jumps, archive.ClockJump{Before: o.Revision, Back: o.MaxClockStepBack})
 			}
 		}
-		before = s.End()
+		before = s.LastObject()
 	}
 	return jumps
 }

@@ -57,7 +57,7 @@ const (
 
 // BasePolicy contains the settings and the facts that decide whether a new base backup is due.
 type BasePolicy struct {
-	Key       KeyID
+	Key       EncryptionKeyID
 	Format    kv.Format
 	Retention time.Duration
 	// The cost of replaying the log is measured in bytes. Each chunk counts as at least MinChunkCost, because it needs a

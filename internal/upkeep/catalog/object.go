@@ -43,7 +43,7 @@ const (
 type Object struct {
 	Timeline string
 	Kind     ObjectKind
-	Key      KeyID
+	Key      EncryptionKeyID
 	// FirstIndex and Index are the log indexes of the oldest and the newest entry. They are equal for a base backup.
 	FirstIndex, Index uint64
 	// Revision, Format and Chain describe the state after the newest entry. Chain is a prefix of the state's running hash
@@ -62,17 +62,17 @@ type Object struct {
 	Modified time.Time
 }
 
-// KeyID identifies the keys for which an object is encrypted.
-type KeyID uint32
+// EncryptionKeyID is a short hash that identifies the keys with which an object is encrypted.
+type EncryptionKeyID uint32
 
-const NoKey KeyID = 0
+const Unencrypted EncryptionKeyID = 0
 
-func KeyOf(c archive.Cipher) KeyID {
+func KeyIDOf(c archive.Cipher) EncryptionKeyID {
 	if c == nil {
-		return NoKey
+		return Unencrypted
 	}
 	sum := sha256.Sum256([]byte(c.KeyID()))
-	return KeyID(binary.BigEndian.Uint32(sum[:]) | 1)
+	return EncryptionKeyID(binary.BigEndian.Uint32(sum[:]) | 1)
 }
 
 // UnixNanos is the timestamp of a log entry: the time at which the leader appended it, in nanoseconds since 1970.
@@ -100,8 +100,8 @@ func Fingerprint(l *raft.Log) uint64 {
 // ChainPrefix returns the first 8 bytes of a state's running hash, which is the part that object names record.
 func ChainPrefix(sum []byte) uint64 { return binary.BigEndian.Uint64(sum) }
 
-// NewObject returns an object that ends with the entry last, after which the state was st.
-func NewObject(timeline string, k ObjectKind, key KeyID, st store.State, last *raft.Log) *Object {
+// NewObject describes a base backup or a chunk that ends with the log entry last. st is the state after that entry.
+func NewObject(timeline string, k ObjectKind, key EncryptionKeyID, st store.State, last *raft.Log) *Object {
 	var nonce [4]byte
 	rand.Read(nonce[:])
 	at := TimeOf(last)
@@ -139,7 +139,7 @@ func (o *Object) MakeName() string {
 	}
 	name += fmt.Sprintf("_%d_%d_%d_%d_%d_%d_%d_%016x_%016x_%08x_%08x.%s", o.FirstIndex, o.Revision, o.Format,
 		o.At, o.At-o.Earliest, o.Latest-o.At, o.MaxClockStepBack, o.Chain, o.Fingerprint, o.Key, o.Nonce, o.Kind)
-	if o.Key != NoKey {
+	if o.Key != Unencrypted {
 		name += encryptedSuffix
 	}
 	return name

@@ -84,6 +84,7 @@ func (s *RestorableRange) planUntil(t *TimelineObjects, usable, done func(*Objec
 	return p
 }
 
+// planToIndex returns the plan that ends at the log index, and begins with a base backup whose index is at most latestBase.
 func (s *RestorableRange) planToIndex(t *TimelineObjects, index, latestBase uint64) *Plan {
 	p := s.planUntil(t, func(b *Object) bool { return b.Index <= latestBase }, func(o *Object) bool { return o.Index >= index })
 	p.Index = index
@@ -93,8 +94,8 @@ func (s *RestorableRange) planToIndex(t *TimelineObjects, index, latestBase uint
 // PlanNewest returns the plan that restores the newest data of a timeline, or nil if a missing object makes that
 // impossible.
 func PlanNewest(t *TimelineObjects) *Plan {
-	if s := Last(t.RestorableRanges()); s != nil && (t.NewestObject() == nil || s.End().Index >= t.NewestObject().Index) {
-		return s.planToIndex(t, s.End().Index, AnyIndex)
+	if s := Last(t.RestorableRanges()); s != nil && (t.NewestObject() == nil || s.LastObject().Index >= t.NewestObject().Index) {
+		return s.planToIndex(t, s.LastObject().Index, AnyIndex)
 	}
 	return nil
 }
@@ -102,7 +103,7 @@ func PlanNewest(t *TimelineObjects) *Plan {
 // planBranchPoint returns the plan that restores t up to the point at which a child with the origin o branches off, or nil.
 func planBranchPoint(t *TimelineObjects, o Origin) *Plan {
 	for _, s := range t.RestorableRanges() {
-		if s.bases[0].Index <= o.BranchPoint.MaxBaseIndex() && o.BranchPoint.Index <= s.End().Index {
+		if s.bases[0].Index <= o.BranchPoint.MaxBaseIndex() && o.BranchPoint.Index <= s.LastObject().Index {
 			p := s.planToIndex(t, o.BranchPoint.Index, o.BranchPoint.MaxBaseIndex())
 			if o.BranchPoint.PartlyApplied {
 				p.Revision = o.Revision
@@ -113,9 +114,10 @@ func planBranchPoint(t *TimelineObjects, o Origin) *Plan {
 	return nil
 }
 
+// planRevision returns the plan that restores t up to the revision rev, or nil if t does not have that revision.
 func planRevision(t *TimelineObjects, rev kv.Revision) *Plan {
 	for _, s := range t.RestorableRanges() {
-		if s.Span().From.Revision <= rev && rev <= s.End().Revision {
+		if s.Span().From.Revision <= rev && rev <= s.LastObject().Revision {
 			p := s.planUntil(t, func(b *Object) bool { return b.Revision <= rev }, func(o *Object) bool { return o.Revision >= rev })
 			p.Revision = rev
 			return p
@@ -157,7 +159,7 @@ func PlanTime(t *TimelineObjects, at UnixNanos, entries EntryReader) (*Plan, err
 			}
 		}
 	}
-	if best.in == nil || best.index == best.in.End().Index && best.at < at { // nothing is known about the time after the range's end
+	if best.in == nil || best.index == best.in.LastObject().Index && best.at < at { // nothing is known about the time after the range's end
 		return nil, nil
 	}
 	return best.in.planToIndex(t, best.index, best.index), nil
@@ -253,8 +255,8 @@ func explainGap(ancestors []Ancestor, p archive.Point) string {
 			return ", where the cluster that was restored begins"
 		}
 		for _, s := range t.RestorableRanges() {
-			if s.End().Point() == p {
-				return ", because the object after " + s.End().Name + " is missing or was never written"
+			if s.LastObject().Point() == p {
+				return ", because the object after " + s.LastObject().Name + " is missing or was never written"
 			}
 		}
 	}

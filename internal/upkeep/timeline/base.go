@@ -51,7 +51,7 @@ func (w *writer) startLeaderlessBase(ctx context.Context) error {
 
 // startBase uploads a base backup in the background. The result arrives on w.baseResult.
 func (w *writer) startBase(ctx context.Context) {
-	if w.head == nil {
+	if w.lastUploaded == nil {
 		// The next chunk will begin where the backup ends, so keep the log from there on.
 		size, _ := w.cfg.State.Size()
 		w.retainer.setExtraBytes(size)
@@ -60,7 +60,7 @@ func (w *writer) startBase(ctx context.Context) {
 	done, own := make(chan *catalog.Object, 1), w.record
 	ctx, cancel := context.WithCancel(ctx)
 	w.baseResult, w.cancelBase = done, cancel
-	w.stepHead.Store(w.head)
+	w.lastUploadedCopy.Store(w.lastUploaded)
 	w.jobs.Go(func() {
 		var added *catalog.Object
 		defer func() { // deferred, because a failure of the raft log ends the goroutine early
@@ -82,14 +82,14 @@ func (w *writer) startBase(ctx context.Context) {
 func (w *writer) awaitChunks(ctx context.Context, o *catalog.Object) error {
 	w.pendingBaseIndex.Store(o.Index)
 	for poked := false; ; poked = true {
-		if head := w.stepHead.Load(); head == nil || head.Index >= o.Index {
+		if head := w.lastUploadedCopy.Load(); head == nil || head.Index >= o.Index {
 			return nil
 		}
 		if !poked {
 			w.wakeUp()
 		}
 		select {
-		case <-w.stepped:
+		case <-w.stepDone:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -105,7 +105,7 @@ func (u *Uploader) uploadBase(ctx context.Context, own *catalog.OwnerRecord, rea
 		if err := u.cfg.Log.GetLog(info.State.Index, &entry); err != nil {
 			return fmt.Errorf("read the newest entry of the base: %w", err)
 		}
-		o = catalog.NewObject(own.Timeline, catalog.Base, u.key, info.State, &entry)
+		o = catalog.NewObject(own.Timeline, catalog.Base, u.encryptionKey, info.State, &entry)
 		o.Name, o.Size = o.MakeName(), info.Bytes
 		if err = u.raiseLayoutVersion(ctx, own, o); err == nil {
 			sum, err = u.baseBucket.putBase(ctx, o, write)
@@ -137,7 +137,7 @@ func (b *bucket) putRestoredBase(ctx context.Context, end *catalog.Object, state
 	defer func() { err = errors.Join(err, c.Close()) }()
 	stream := c.Reader(cluster)
 	defer stream.Close()
-	o := catalog.NewObject(end.Timeline, catalog.Base, catalog.KeyOf(b.cipher), c.State, &raft.Log{AppendedAt: end.At.Time()})
+	o := catalog.NewObject(end.Timeline, catalog.Base, catalog.KeyIDOf(b.cipher), c.State, &raft.Log{AppendedAt: end.At.Time()})
 	o.Fingerprint, o.Size = end.Fingerprint, c.Info(cluster).Bytes
 	o.Name, b = o.MakeName(), &bucket{inner: b.inner, cipher: b.cipher, extraDoublings: baseTimeoutDoublings}
 	sum, err := b.putBase(ctx, o, func(w io.Writer) error {

@@ -82,15 +82,15 @@ func (w progressWriter) Write(p []byte) (int, error) {
 	return w.Writer.Write(p)
 }
 
-// upload implements archive.Upload.
-type upload struct {
+// progressReader is the body of a Bucket.Put. It implements archive.Upload, so that the bucket can reset the stall timer.
+type progressReader struct {
 	io.Reader
 	call *bucketCall
 }
 
-func (u upload) Progress() { u.call.stall.Progress() }
+func (u progressReader) Progress() { u.call.stall.Progress() }
 
-var errUnfinished = errors.New("the upload has ended early")
+var errUploadEndedEarly = errors.New("the upload has ended early")
 
 // put uploads the output of the function write as the named object. size is an estimate.
 func (b *bucket) put(ctx context.Context, name string, size int64, write func(io.Writer) error) error {
@@ -98,7 +98,7 @@ func (b *bucket) put(ctx context.Context, name string, size int64, write func(io
 	r, w := io.Pipe()
 	written := make(chan error, 1)
 	go func() {
-		err := errUnfinished // the result if a failure of the raft log ends the goroutine early
+		err := errUploadEndedEarly // the result if a failure of the raft log ends the goroutine early
 		defer func() {
 			c.stall.Progress()
 			w.CloseWithError(err)
@@ -112,12 +112,12 @@ func (b *bucket) put(ctx context.Context, name string, size int64, write func(io
 		err = buffered.Flush()
 	}()
 	began := time.Now()
-	err := b.inner.Put(c.ctx, name, upload{r, c}, size)
+	err := b.inner.Put(c.ctx, name, progressReader{r, c}, size)
 	if err == nil && time.Since(began) < initialStallTimeout/2 {
 		b.timeoutDoublings.Store(0)
 	}
-	r.CloseWithError(errUnfinished)
-	if failed := <-written; failed != nil && (err == nil || !errors.Is(failed, errUnfinished)) {
+	r.CloseWithError(errUploadEndedEarly)
+	if failed := <-written; failed != nil && (err == nil || !errors.Is(failed, errUploadEndedEarly)) {
 		err = failed
 	}
 	return c.end("put", name, err)

@@ -108,7 +108,7 @@ func (w *writer) verifyWholePlan(ctx context.Context) error {
 		}
 	}
 	if lost || w.listingOverdue() {
-		w.cfg.Logger.Warn("the archive lacks an object that it has accepted", "before", w.head.Point(), "problem", t.DescribeMissing(t.RestorableRanges()))
+		w.cfg.Logger.Warn("the archive lacks an object that it has accepted", "before", w.lastUploaded.Point(), "problem", t.DescribeMissing(t.RestorableRanges()))
 		w.objectLost = true
 		w.reset()
 		return nil
@@ -155,7 +155,7 @@ func (w *writer) reset() {
 		<-w.baseResult
 		w.baseResult = nil
 	}
-	w.record, w.plan, w.head, w.unlisted, w.uploaded = nil, nil, nil, nil, chunkBoundary{}
+	w.record, w.plan, w.lastUploaded, w.unlisted, w.uploadedState = nil, nil, nil, nil, chunkBoundary{}
 	w.update(func(s *archive.Status) {
 		s.Newest, s.Base, w.archived, w.verified, w.unreliable = archive.Point{}, archive.Point{}, chunkBoundary{at: w.archived.at}, chunkBoundary{}, catalog.ErrUnchecked
 		w.verifyCount++

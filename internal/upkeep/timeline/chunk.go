@@ -38,7 +38,7 @@ type logReader interface {
 
 // describeChunk returns the name and size of the chunk that holds the log entries after the object head, up to the state
 // st. It reads the entries, because the name records their timestamps.
-func describeChunk(head *catalog.Object, st store.State, key catalog.KeyID, log logReader) (*catalog.Object, error) {
+func describeChunk(head *catalog.Object, st store.State, key catalog.EncryptionKeyID, log logReader) (*catalog.Object, error) {
 	var entry raft.Log
 	if err := log.GetLog(st.Index, &entry); err != nil {
 		return nil, err

@@ -38,7 +38,7 @@ func (w *writer) openTimeline(ctx context.Context) error {
 		w.publishTimeline(own.Timeline)
 		return catalog.RetiredAlarm(own.Timeline).Err
 	}
-	if w.key == catalog.NoKey && !w.cfg.Archive.Unencrypted {
+	if w.encryptionKey == catalog.Unencrypted && !w.cfg.Archive.Unencrypted {
 		if err := checkPlaintextAllowed(ctx, w.reader, meta, tip, own.Origin); err != nil {
 			return err
 		}
@@ -77,7 +77,7 @@ func (w *writer) openTimeline(ctx context.Context) error {
 		return cmp.Or(err, errors.New("a copy of this cluster has begun to write into its timeline"))
 	}
 	if p != nil {
-		if w.head = p.LastObject(); w.head.Kind == catalog.Base {
+		if w.lastUploaded = p.LastObject(); w.lastUploaded.Kind == catalog.Base {
 			// The writes made while that backup was uploaded may not be archived yet.
 			w.update(func(*archive.Status) { w.baseListedAt = time.Now() })
 		}

@@ -80,5 +80,5 @@ func (u *Uploader) hasUnpublishedSuspicion() bool {
 func (u *Uploader) needsRecheck() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.unreliable != nil || u.saved.SuspectUpTo != 0 || errors.Is(u.errs[decryptionTask], errNoKey)
+	return u.unreliable != nil || u.saved.SuspectUpTo != 0 || errors.Is(u.errs[decryptionTask], errNoDecryptionKey)
 }

@@ -21,8 +21,8 @@ type decryptionCheck struct {
 	changed chan struct{}
 
 	mu       sync.Mutex // protects the fields below
-	verified map[catalog.KeyID]bool
-	samples  map[catalog.KeyID]*catalog.Object // one object for each key that is needed and not yet verified
+	verified map[catalog.EncryptionKeyID]bool
+	samples  map[catalog.EncryptionKeyID]*catalog.Object // one object for each key that is needed and not yet verified
 }
 
 // require records objects that a restore needs. If all is true, they replace the objects of earlier calls.
@@ -31,7 +31,7 @@ func (k *decryptionCheck) require(objects []*catalog.Object, all bool) {
 	defer k.mu.Unlock()
 	before := len(k.samples)
 	if all || k.samples == nil {
-		k.samples = map[catalog.KeyID]*catalog.Object{}
+		k.samples = map[catalog.EncryptionKeyID]*catalog.Object{}
 	}
 	for _, o := range objects {
 		if !k.verified[o.Key] {
@@ -45,11 +45,11 @@ func (k *decryptionCheck) require(objects []*catalog.Object, all bool) {
 
 // hasUnverifiedKey reports whether a restore needs an encryption key, other than own, with which no decryption has
 // succeeded yet.
-func (k *decryptionCheck) hasUnverifiedKey(own catalog.KeyID) bool {
+func (k *decryptionCheck) hasUnverifiedKey(own catalog.EncryptionKeyID) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for key := range k.samples {
-		if key != own && key != catalog.NoKey {
+		if key != own && key != catalog.Unencrypted {
 			return true
 		}
 	}
@@ -86,11 +86,11 @@ func (k *decryptionCheck) decryptSamples(ctx context.Context) (failed error) {
 	return failed
 }
 
-func (k *decryptionCheck) markVerified(key catalog.KeyID) {
+func (k *decryptionCheck) markVerified(key catalog.EncryptionKeyID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.verified == nil {
-		k.verified = map[catalog.KeyID]bool{}
+		k.verified = map[catalog.EncryptionKeyID]bool{}
 	}
 	k.verified[key] = true
 	delete(k.samples, key)
@@ -110,14 +110,14 @@ func checkCipherRoundTrip(b *bucket) error {
 		_, err = io.ReadAll(r)
 	}
 	if err != nil {
-		return fmt.Errorf("what it uploads %w: %w", errNoKey, err)
+		return fmt.Errorf("what it uploads %w: %w", errNoDecryptionKey, err)
 	}
 	return nil
 }
 
 // keyAlarm returns an alarm if the decryption check has failed for lack of a secret key.
 func keyAlarm(checkErr error) catalog.Alarm {
-	if !errors.Is(checkErr, errNoKey) {
+	if !errors.Is(checkErr, errNoDecryptionKey) {
 		return catalog.Alarm{}
 	}
 	return catalog.Alarm{Err: fmt.Errorf("this member could not restore itself: %w", checkErr), Advice: "give it a secret key for the public ones, with --identity or in Archive.Cipher"}

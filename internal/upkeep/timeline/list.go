@@ -27,7 +27,7 @@ func List(ctx context.Context, from archive.Bucket) (out []archive.Timeline, err
 		}
 		d := archive.Timeline{Name: t.Name, Parent: t.Origin.Timeline, Origin: t.Origin.Point, Continued: continued[t], Spans: []archive.Span{},
 			Retired: c.Metadata.Retired[t.Name], Rivals: c.Metadata.ConcurrentWritersOf(t.Name),
-			Base: base.Point(), ClockJumps: t.ClockJumps(), Bytes: t.Bytes, Encrypted: cmp.Or(base, t.NewestObject()).Key != catalog.NoKey}
+			Base: base.Point(), ClockJumps: t.ClockJumps(), Bytes: t.Bytes, Encrypted: cmp.Or(base, t.NewestObject()).Key != catalog.Unencrypted}
 		for _, s := range ranges {
 			d.Spans = append(d.Spans, s.Span())
 		}

@@ -95,7 +95,7 @@ func (r *reader) catalog(ctx context.Context, d listingScope) (*catalog.Catalog,
 		names = append(names, meta.CurrentTimelines()...)
 	}
 	for _, name := range names {
-		if wanted(name) && found[name] == nil && name+"/" != catalog.MetadataDir && (!l.skippedChunks || meta.HasRecord(name) || slices.ContainsFunc(l.objects[name], isData)) {
+		if wanted(name) && found[name] == nil && name+"/" != catalog.MetadataDir && (!l.skippedChunks || meta.HasRecord(name) || slices.ContainsFunc(l.objects[name], isBaseOrChunk)) {
 			if meta, err = r.listWithAncestors(ctx, meta, name, get, found); err != nil {
 				return nil, err
 			}
@@ -106,7 +106,7 @@ func (r *reader) catalog(ctx context.Context, d listingScope) (*catalog.Catalog,
 	return c, nil
 }
 
-func isData(o archive.Object) bool { return catalog.ParseObject(o) != nil }
+func isBaseOrChunk(o archive.Object) bool { return catalog.ParseObject(o) != nil }
 
 // readCatalog lists an archive and returns its catalog.
 func readCatalog(ctx context.Context, b *bucket, d listingScope) (*catalog.Catalog, error) {

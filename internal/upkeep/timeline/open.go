@@ -25,7 +25,7 @@ type unusableError struct {
 func (e *unusableError) Error() string { return fmt.Sprintf("%s: %v", e.object.Name, e.err) }
 func (e *unusableError) Unwrap() error { return e.err }
 
-var errNoKey = errors.New("cannot be decrypted")
+var errNoDecryptionKey = errors.New("cannot be decrypted")
 
 // objectReader reads the decrypted and decompressed content of a base backup or a chunk.
 type objectReader struct {
@@ -53,12 +53,12 @@ func (b *bucket) read(o *objectReader, fn func(io.Reader) error) (err error) {
 	defer o.download.close()
 	o.plain = io.MultiReader(bytes.NewReader(o.prefetched), o.download)
 	switch {
-	case o.object.Key == catalog.NoKey:
+	case o.object.Key == catalog.Unencrypted:
 	case b.cipher == nil:
-		err = fmt.Errorf("%w: no key was given (--identity, or Source.Cipher)", errNoKey)
+		err = fmt.Errorf("%w: no key was given (--identity, or Source.Cipher)", errNoDecryptionKey)
 	default:
 		if o.plain, err = b.cipher.Decrypt(o.plain); err != nil {
-			err = fmt.Errorf("%w: %w", errNoKey, err)
+			err = fmt.Errorf("%w: %w", errNoDecryptionKey, err)
 		}
 	}
 	if err == nil {
@@ -75,7 +75,7 @@ func (b *bucket) read(o *objectReader, fn func(io.Reader) error) (err error) {
 		err = errors.New("it is missing")
 	case failed != nil:
 		return failed
-	case errors.Is(err, errNoKey):
+	case errors.Is(err, errNoDecryptionKey):
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		err = fmt.Errorf("%w: it is truncated", kv.ErrCorrupt)
 	case o.err != nil:

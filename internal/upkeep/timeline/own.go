@@ -27,7 +27,8 @@ const (
 type committedLog struct {
 	log     logReader
 	applied uint64
-	// complete is true if the member had applied everything that was committed when the archive was listed.
+	// complete is true if the member had applied all committed entries when the archive was listed. An archived entry
+	// beyond its applied index must then come from another log.
 	complete bool
 }
 

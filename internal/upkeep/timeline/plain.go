@@ -36,7 +36,7 @@ func checkPlaintextAllowed(ctx context.Context, r *reader, meta catalog.Metadata
 
 // checkEndsUnencrypted returns an error if the newest data of a timeline is encrypted.
 func checkEndsUnencrypted(t *catalog.TimelineObjects) error {
-	if newest := t.NewestObject(); newest == nil || newest.Key == catalog.NoKey {
+	if newest := t.NewestObject(); newest == nil || newest.Key == catalog.Unencrypted {
 		return nil
 	}
 	return fmt.Errorf("the timeline %s is encrypted, but this member has no key for it; give it Archive.Cipher (--encrypt-to), "+

@@ -122,7 +122,7 @@ func TestRunsAgain(t *testing.T) {
 						return prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &catalog.OwnerRecord{Timeline: "t", Term: 2}, keeps)
 					},
 					Between: func() {
-						if s := catalogOf(t, b).Find("t").RestorableRanges(); len(s) != 1 || s[0].End().Index != 99 {
+						if s := catalogOf(t, b).Find("t").RestorableRanges(); len(s) != 1 || s[0].LastObject().Index != 99 {
 							t.Errorf("after the interruption, left are %q", left(t, b))
 						}
 						if _, err := planned(t, b, "", 0); err != nil {

@@ -95,7 +95,7 @@ func (r *restore) run(ctx context.Context) error {
 		case ok && !errors.Is(err, archive.ErrNoPoint):
 			excluded.add(unusable, p, r.warn)
 			err = nil
-			if errors.Is(unusable, errNoKey) {
+			if errors.Is(unusable, errNoDecryptionKey) {
 				r.excludeUndecryptable(ctx, c, excluded)
 			}
 		case d == newestOnly && (errors.Is(err, archive.ErrNoPoint) || errors.Is(err, archive.ErrFork)):
@@ -188,7 +188,7 @@ func (r *restore) excludeUndecryptable(ctx context.Context, c *catalog.Catalog, 
 	tip, _ := c.SelectBranch(r.src)
 	for _, t := range c.WithAncestors(tip) {
 		for _, o := range slices.Backward(t.UsableBases()) {
-			if !errors.Is(r.bucket.read(r.bucket.open(ctx, o), func(io.Reader) error { return nil }), errNoKey) {
+			if !errors.Is(r.bucket.read(r.bucket.open(ctx, o), func(io.Reader) error { return nil }), errNoDecryptionKey) {
 				return
 			}
 			f.unusable[o.Name] = true

@@ -104,7 +104,7 @@ func (f *Farewell) Finish(ctx context.Context, succeeded func(context.Context) b
 		for !relieves(ctx) && wait.Pause(ctx, nil, 100*time.Millisecond) == nil {
 		}
 	})
-	if wait.Pause(ctx, nil, min(f.u.interval/8, closeReserve)) == nil { // a leader that takes over has usually answered within this pause
+	if wait.Pause(ctx, nil, min(f.u.uploadInterval/8, closeReserve)) == nil { // a leader that takes over has usually answered within this pause
 		f.u.flushesAlone.Store(true)
 		f.await(ctx, func() bool { return f.Err() == nil || f.u.Report().Superseded != nil })
 	}

@@ -58,7 +58,7 @@ type Report struct {
 
 // Report returns the archive's condition for the health check. It does not block.
 func (u *Uploader) Report() Report {
-	st, unproven := u.cfg.State.State(), u.decryption.hasUnverifiedKey(u.key)
+	st, unproven := u.cfg.State.State(), u.decryption.hasUnverifiedKey(u.encryptionKey)
 	_, _, leads := u.cfg.Node.Leader()
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -86,6 +86,7 @@ func (u *Uploader) Report() Report {
 
 var errSuperseded = errors.New("a cluster that was restored from the archive has taken the place of this one")
 
+// supersededBy returns the error for a cluster that the restored cluster with this timeline has replaced, or nil for "".
 func supersededBy(timeline string) error {
 	if timeline == "" {
 		return nil

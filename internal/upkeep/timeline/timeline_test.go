@@ -40,12 +40,12 @@ func stored(t *testing.T, log raft.LogStore) (*membucket.Bucket, *catalog.Timeli
 	if err := log.GetLog(1, &first); err != nil {
 		t.Fatal(err)
 	}
-	head := catalog.NewObject("t", catalog.Base, catalog.NoKey, store.State{Index: 1, Revision: 1}, &first)
+	head := catalog.NewObject("t", catalog.Base, catalog.Unencrypted, store.State{Index: 1, Revision: 1}, &first)
 	b.Write(head.MakeName(), []byte{})
 	b.Write(head.MakeName()+catalog.ChecksumSuffix, []byte{})
 	for end, _ := log.LastIndex(); head.Index < end; {
 		index := min(head.Index+3, end)
-		o, err := describeChunk(head, store.State{Index: index, Revision: kv.Revision(index)}, catalog.NoKey, log)
+		o, err := describeChunk(head, store.State{Index: index, Revision: kv.Revision(index)}, catalog.Unencrypted, log)
 		if err != nil {
 			t.Fatal(err)
 		}

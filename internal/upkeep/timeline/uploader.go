@@ -81,9 +81,9 @@ type Uploader struct {
 	bucket          *bucket
 	baseBucket      *bucket
 	reader          *reader
-	key             catalog.KeyID
+	encryptionKey   catalog.EncryptionKeyID
 	limits          sizeLimits
-	interval        time.Duration
+	uploadInterval  time.Duration
 	boundaries      boundaryTracker
 	retainer        logRetainer
 	decryption      decryptionCheck
@@ -107,7 +107,7 @@ type Uploader struct {
 	verified      chunkBoundary
 	verifiedIndex uint64 // the last archived log index in that listing
 	verifyCount   int    // how often verified has been updated
-	errs          map[task]error
+	errs          map[backgroundTask]error
 	lastFailure   error // the error of a chunk or base backup upload that has not succeeded since
 	// baseListedAt is when the writer last continued from a base backup that had no chunks after it, so that a backlog
 	// followed.
@@ -118,25 +118,25 @@ type Uploader struct {
 	listedAt time.Time        // when that listing began
 }
 
-// task identifies a kind of background work. Its value is the message that is logged if the work fails.
-type task string
+// backgroundTask identifies a kind of background work. Its value is the message that is logged if the work fails.
+type backgroundTask string
 
 const (
-	uploadTask           task = "could not upload to the archive"
-	baseTask             task = "could not add a base to the archive"
-	pruneTask            task = "could not delete old objects from the archive"
-	followTask           task = "could not read the archive"
-	concurrentWriterTask task = "could not look for other writers in the archive"
-	livenessTask         task = "could not leave a sign of life in the archive"
-	decryptionTask       task = "could not prove that the archive can be restored"
+	uploadTask           backgroundTask = "could not upload to the archive"
+	baseTask             backgroundTask = "could not add a base to the archive"
+	pruneTask            backgroundTask = "could not delete old objects from the archive"
+	followTask           backgroundTask = "could not read the archive"
+	concurrentWriterTask backgroundTask = "could not look for other writers in the archive"
+	livenessTask         backgroundTask = "could not leave a sign of life in the archive"
+	decryptionTask       backgroundTask = "could not prove that the archive can be restored"
 )
 
 // New returns an Uploader. Call Applied once before Run.
 func New(cfg Config) *Uploader {
-	u := &Uploader{cfg: cfg, bucket: &bucket{inner: cfg.Archive.Bucket, cipher: cfg.Archive.Cipher}, interval: cfg.Archive.MaxLoss / 5 * 2,
+	u := &Uploader{cfg: cfg, bucket: &bucket{inner: cfg.Archive.Bucket, cipher: cfg.Archive.Cipher}, uploadInterval: cfg.Archive.MaxLoss / 5 * 2,
 		limits: sizeLimits{chunkBytes: 4 << 20, retainedLogBytes: 1 << 30, minChunkCost: 32 << 10, minReplayCost: 256 << 20},
-		wake:   make(chan struct{}, 1), errs: map[task]error{}, metadata: catalog.ParseMetadata(nil)}
-	u.baseBucket, u.key = &bucket{inner: u.bucket.inner, cipher: u.bucket.cipher, extraDoublings: baseTimeoutDoublings}, catalog.KeyOf(cfg.Archive.Cipher)
+		wake:   make(chan struct{}, 1), errs: map[backgroundTask]error{}, metadata: catalog.ParseMetadata(nil)}
+	u.baseBucket, u.encryptionKey = &bucket{inner: u.bucket.inner, cipher: u.bucket.cipher, extraDoublings: baseTimeoutDoublings}, catalog.KeyIDOf(cfg.Archive.Cipher)
 	u.reader, u.decryption = &reader{bucket: u.bucket}, decryptionCheck{bucket: u.bucket, changed: make(chan struct{}, 1)}
 	if cfg.SmallLimits {
 		u.limits = sizeLimits{chunkBytes: 4 << 10, retainedLogBytes: 64 << 10, minChunkCost: 4 << 10, minReplayCost: 64 << 10}
@@ -157,7 +157,8 @@ func New(cfg Config) *Uploader {
 // the revision.
 func (u *Uploader) LeaseChanged() { u.boundaries.leaseChanges.Add(1) }
 
-// Applied must be called after each change of the state. bytes is the size of all entries applied since Open.
+// Applied must be called whenever log entries have been applied, with the resulting state. bytes is the size of all entries
+// applied since Open.
 func (u *Uploader) Applied(st store.State, bytes int64) {
 	if u.boundaries.add(st, bytes, u.cfg.Generation()) {
 		u.wakeUp()
@@ -189,14 +190,14 @@ func (u *Uploader) Run(ctx context.Context) {
 		switch term := u.cfg.State.State().CommandTerm; {
 		case len(u.identityHashes()) == 0:
 		case u.cfg.Node.Leads(term) && u.cfg.DirectoryIDs() != nil:
-			for began := time.Now(); u.cfg.Initializing() && time.Since(began) < min(u.interval/2, time.Second) && during.Err() == nil && !u.stopping.Load(); {
+			for began := time.Now(); u.cfg.Initializing() && time.Since(began) < min(u.uploadInterval/2, time.Second) && during.Err() == nil && !u.stopping.Load(); {
 				wait.Retry(during, nil) // otherwise the first owner record and base backup would be outdated immediately
 			}
 			f.noteLag()
 			u.write(during, term)
 			f = followerMonitor{Uploader: u, bytesAtPoll: f.bytesAtPoll}
 		case self:
-		case usable && (u.flushesAlone.Load() || leader == "" && time.Since(led) >= u.interval/4):
+		case usable && (u.flushesAlone.Load() || leader == "" && time.Since(led) >= u.uploadInterval/4):
 			f.noteLag()
 			u.uploadWithoutLeader(ctx)
 			f = followerMonitor{Uploader: u, bytesAtPoll: f.bytesAtPoll}
@@ -206,7 +207,7 @@ func (u *Uploader) Run(ctx context.Context) {
 		if leader != "" {
 			led = time.Now()
 		}
-		wait.Pause(during, u.wake, u.interval/8)
+		wait.Pause(during, u.wake, u.uploadInterval/8)
 		detach()
 		end()
 	}
@@ -227,7 +228,7 @@ func (u *Uploader) uploadWithoutLeader(ctx context.Context) {
 			if leader, _, self := u.cfg.Node.Leader(); self || leader != "" && !u.flushesAlone.Load() {
 				return
 			}
-			wait.Pause(ctx, changed.Done(), u.interval)
+			wait.Pause(ctx, changed.Done(), u.uploadInterval)
 		}
 	})
 	u.write(ctx, 0)
@@ -266,7 +267,7 @@ func (u *Uploader) cachedMetadata() (meta catalog.Metadata, listedAt time.Time) 
 
 // report records the outcome of a task, unless the task failed because ctx was canceled. It returns true if the task has
 // succeeded.
-func (u *Uploader) report(ctx context.Context, t task, err error) bool {
+func (u *Uploader) report(ctx context.Context, t backgroundTask, err error) bool {
 	if err == nil || ctx.Err() == nil {
 		u.cfg.Failing.Report(string(t), err)
 		u.update(func(*archive.Status) {
@@ -279,7 +280,7 @@ func (u *Uploader) report(ctx context.Context, t task, err error) bool {
 }
 
 // failed reports whether the latest attempt at a task has failed.
-func (u *Uploader) failed(t task) bool {
+func (u *Uploader) failed(t backgroundTask) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.errs[t] != nil

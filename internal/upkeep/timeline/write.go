@@ -40,17 +40,17 @@ type writer struct {
 	// base backup.
 	plan     *catalog.Plan
 	unlisted []unlistedChunk // uploaded after the end of plan
-	// head is the object after which the next chunk begins. It is not valid if plan is nil. uploaded is the state at the
-	// end of head, or zero if this writer does not know it.
-	head           *catalog.Object
-	uploaded       chunkBoundary
+	// lastUploaded is the object after which the next chunk begins. It is not valid if plan is nil. uploadedState is the
+	// state at its end, or zero if this writer does not know it.
+	lastUploaded   *catalog.Object
+	uploadedState  chunkBoundary
 	checkedObjects map[string]bool // the names of objects that were compared with this member's log, and do not contradict it
 	// objectLost is set when a listing lacks an uploaded object, and cleared when the writer has read the archive again.
 	objectLost bool
 
-	stepHead         atomic.Pointer[catalog.Object] // a copy of head after the latest step, for the goroutine of the base backup
+	lastUploadedCopy atomic.Pointer[catalog.Object] // a copy of lastUploaded after the latest step, for the goroutine of the base backup
 	pendingBaseIndex atomic.Uint64                  // the running base backup's log index, which the chunks must reach even if no key has changed
-	stepped          chan struct{}                  // receives a value after each step
+	stepDone         chan struct{}                  // receives a value after each step
 
 	// baseResult receives the running base backup when it is complete, or nil if it fails. The channel is nil if no backup
 	// is running.
@@ -66,7 +66,7 @@ func (w *writer) leads() bool { return w.term != 0 }
 // write runs a writer until ctx is done, or the raft term has ended. term is 0 for a member that does not lead.
 func (u *Uploader) write(ctx context.Context, term uint64) {
 	w := &writer{Uploader: u, term: term, began: time.Now(), generation: u.cfg.Generation(), liveness: livenessWriter{bucket: &bucket{inner: u.bucket.inner}},
-		stepped: make(chan struct{}, 1), wakeDetector: make(chan struct{}, 1)}
+		stepDone: make(chan struct{}, 1), wakeDetector: make(chan struct{}, 1)}
 	ctx, cancel := context.WithCancel(ctx)
 	inherited := u.boundaries.newest().state.Revision
 	u.update(func(s *archive.Status) {
@@ -87,9 +87,9 @@ func (u *Uploader) write(ctx context.Context, term uint64) {
 	for ctx.Err() == nil && (!w.leads() || u.cfg.Node.Leads(term)) {
 		began := time.Now()
 		more, err := w.step(ctx)
-		w.stepHead.Store(w.head)
-		wait.Wake(w.stepped)
-		pause := u.interval - time.Since(began)
+		w.lastUploadedCopy.Store(w.lastUploaded)
+		wait.Wake(w.stepDone)
+		pause := u.uploadInterval - time.Since(began)
 		if err == nil && w.leads() && len(w.unlisted) > 0 && u.lacksInheritedWrites() {
 			// A new leader is unhealthy until a listing returns its predecessor's writes, so check again soon.
 			pause = min(pause, max(time.Since(w.began), 100*time.Millisecond))
@@ -100,6 +100,7 @@ func (u *Uploader) write(ctx context.Context, term uint64) {
 	}
 }
 
+// lacksInheritedWrites reports whether listings have yet to return writes that were made under earlier leaders.
 func (u *Uploader) lacksInheritedWrites() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -120,7 +121,7 @@ func (w *writer) end() {
 			w.verified, w.successor = chunkBoundary{}, ""
 		}
 	})
-	for _, t := range []task{uploadTask, baseTask, pruneTask, concurrentWriterTask, livenessTask} {
+	for _, t := range []backgroundTask{uploadTask, baseTask, pruneTask, concurrentWriterTask, livenessTask} {
 		w.cfg.Failing.Drop(string(t))
 		w.update(func(*archive.Status) { w.errs[t] = nil })
 	}
@@ -172,7 +173,7 @@ func (w *writer) step(ctx context.Context) (more bool, err error) {
 func (w *writer) startDueJobs(ctx context.Context, works bool) error {
 	meta, _ := w.cachedMetadata()
 	st := w.cfg.State.State()
-	policy := catalog.BasePolicy{Key: w.key, Format: st.Format(), Retention: w.cfg.Archive.Retention, MinChunkCost: w.limits.minChunkCost, MinReplayCost: w.limits.minReplayCost, Now: time.Now()}
+	policy := catalog.BasePolicy{Key: w.encryptionKey, Format: st.Format(), Retention: w.cfg.Archive.Retention, MinChunkCost: w.limits.minChunkCost, MinReplayCost: w.limits.minReplayCost, Now: time.Now()}
 	switch {
 	case w.baseResult != nil:
 	case !policy.BaseDue(meta.WithOwnRecord(w.record), w.plan):
@@ -217,7 +218,7 @@ func (w *writer) collectJobResults() {
 func (w *writer) switchToBase(o *catalog.Object) {
 	p := &catalog.Plan{Timeline: &catalog.TimelineObjects{Name: o.Timeline}, Base: o, Index: o.Index}
 	if old := w.plan; old == nil {
-		w.head = o
+		w.lastUploaded = o
 		w.update(func(*archive.Status) { w.baseListedAt = time.Now() })
 	} else {
 		p.Timeline = old.Timeline
@@ -237,7 +238,7 @@ func (w *writer) switchToBase(o *catalog.Object) {
 func (w *writer) setPlan(p *catalog.Plan) {
 	w.plan = p
 	if w.updateHealth(w.record, p); p == nil {
-		w.head, w.unlisted, w.uploaded = nil, nil, chunkBoundary{}
+		w.lastUploaded, w.unlisted, w.uploadedState = nil, nil, chunkBoundary{}
 		return
 	}
 	w.update(func(s *archive.Status) { s.Base = p.FirstStage().Base.Point() })
@@ -248,7 +249,7 @@ func (w *writer) setPlan(p *catalog.Plan) {
 // end, or zero if it is unknown.
 func (w *writer) publishProgress(m chunkBoundary) {
 	end := w.plan.LastObject()
-	w.retainer.retainFrom(min(end.Index, w.head.Index))
+	w.retainer.retainFrom(min(end.Index, w.lastUploaded.Index))
 	w.update(func(s *archive.Status) {
 		if s.Newest = end.Point(); !m.at.IsZero() {
 			w.archived = m
@@ -304,7 +305,7 @@ func (w *writer) findSuccessor(meta catalog.Metadata) string {
 	} else if listed != nil && listed.NewestObject() != nil {
 		own = listed
 	} else if len(w.unlisted) > 0 {
-		own.Chunks = []*catalog.Object{w.head}
+		own.Chunks = []*catalog.Object{w.lastUploaded}
 	}
 	successor := meta.Successor(own)
 	if !w.leads() {
@@ -313,14 +314,14 @@ func (w *writer) findSuccessor(meta catalog.Metadata) string {
 	return successor
 }
 
-// uploadChunk uploads the log entries after w.head as one chunk, if they have changed a key or a lease. more is true if
+// uploadChunk uploads the log entries after w.lastUploaded as one chunk, if they have changed a key or a lease. more is true if
 // further entries are waiting.
 func (w *writer) uploadChunk(ctx context.Context) (more bool, err error) {
-	newest, m := w.boundaries.newest(), w.boundaries.after(w.head.Index)
+	newest, m := w.boundaries.newest(), w.boundaries.after(w.lastUploaded.Index)
 	more = m.state.Index < newest.state.Index
-	unchanged := w.uploaded.hasChangesOf(newest) && w.head.Revision == newest.state.Revision && w.head.Index >= w.pendingBaseIndex.Load()
-	if !more && (unchanged || m.state.Index <= w.head.Index) {
-		if w.uploaded = m; len(w.unlisted) == 0 {
+	unchanged := w.uploadedState.hasChangesOf(newest) && w.lastUploaded.Revision == newest.state.Revision && w.lastUploaded.Index >= w.pendingBaseIndex.Load()
+	if !more && (unchanged || m.state.Index <= w.lastUploaded.Index) {
+		if w.uploadedState = m; len(w.unlisted) == 0 {
 			w.publishProgress(m)
 		}
 		return false, nil
@@ -328,21 +329,21 @@ func (w *writer) uploadChunk(ctx context.Context) (more bool, err error) {
 	if err := w.checkNotSuperseded(ctx); err != nil {
 		return false, err
 	}
-	o, err := describeChunk(w.head, m.state, w.key, w.log)
+	o, err := describeChunk(w.lastUploaded, m.state, w.encryptionKey, w.log)
 	if err == nil {
 		err = w.raiseLayoutVersion(ctx, w.record, o)
 	}
 	if err == nil {
 		err = w.bucket.put(ctx, o.Name, o.Size, func(to io.Writer) error {
 			return w.bucket.encrypt(to, func(to io.Writer) error {
-				return w.compressor.compress(to, o, func(to io.Writer) error { return writeChunk(to, o, w.head.Fingerprint, w.log) })
+				return w.compressor.compress(to, o, func(to io.Writer) error { return writeChunk(to, o, w.lastUploaded.Fingerprint, w.log) })
 			})
 		})
 	}
 	switch {
 	case errors.Is(err, raft.ErrLogNotFound):
 		if w.leads() {
-			w.cfg.Logger.Warn("the log no longer has the entries that the archive needs; it gets a gap and a new base", "after", w.head.Point())
+			w.cfg.Logger.Warn("the log no longer has the entries that the archive needs; it gets a gap and a new base", "after", w.lastUploaded.Point())
 			w.update(func(s *archive.Status) { s.Gaps++ })
 		}
 		w.setPlan(nil)
@@ -350,7 +351,7 @@ func (w *writer) uploadChunk(ctx context.Context) (more bool, err error) {
 	case err != nil:
 		return false, err
 	}
-	w.head, w.uploaded = o, m
+	w.lastUploaded, w.uploadedState = o, m
 	w.unlisted = append(w.unlisted, unlistedChunk{o, m, time.Now()})
 	return more, nil
 }
