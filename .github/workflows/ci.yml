@@ -20,9 +20,16 @@ jobs:
           go-version: "1.26" # its newest patch; go.mod names only the oldest that works
           check-latest: true
           cache-dependency-path: "**/go.sum"
-      - uses: mamba-org/setup-micromamba@v2 # .ci/run installs an S3 server with it
+      - uses: mamba-org/setup-micromamba@v2 # .ci/run installs an S3 server and grpcurl with it
       - run: echo "$(dirname "$MAMBA_EXE")" >> "$GITHUB_PATH"
-      - run: .ci/run
+      - name: Run all checks
+        # Some steps install packages and create network namespaces, so they need root. The clone belongs to another user, so root's git must be told to trust it.
+        run: |
+          sudo git config --system --add safe.directory '*'
+          sudo env "PATH=$PATH" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" .ci/run
+      - name: Give the caches back to the runner's user, who saves them
+        if: always()
+        run: sudo chown -R "$USER" "$(go env GOCACHE)" "$(go env GOMODCACHE)"
   quick:
     strategy:
       fail-fast: false

@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [exhaustive, life, peak, memory, soak, chaos, fuzz, stress, slowrace, mutants, wine arm64, replay darwin rivals, manifests caddy]
+        steps: [exhaustive, life, peak, memory, soak, chaos, fuzz, stress, slowrace, mutants, wine arm64, replay darwin rivals, manifests caddy, newest workflows]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -25,7 +25,8 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - uses: mamba-org/setup-micromamba@v2
       - run: echo "$(dirname "$MAMBA_EXE")" >> "$GITHUB_PATH"
-      - run: .ci/run ${{ matrix.steps }}
-        if: matrix.steps != 'chaos' && matrix.steps != 'wine arm64'
-      - run: sudo env "PATH=$PATH" .ci/run ${{ matrix.steps }} # these need root
-        if: matrix.steps == 'chaos' || matrix.steps == 'wine arm64'
+      - name: Run the steps
+        # Some steps install packages, create network namespaces or limit memory, so they need root. The clone belongs to another user, so root's git must be told to trust it.
+        run: |
+          sudo git config --system --add safe.directory '*'
+          sudo env "PATH=$PATH" .ci/run ${{ matrix.steps }}

@@ -1,13 +1,17 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/base/secret"
 )
 
@@ -15,6 +19,7 @@ func (a *app) issueCommand() *cobra.Command {
 	var rights secret.Rights
 	var lifetime time.Duration
 	var readAll, writeAll bool
+	var pemDir string
 	cmd := &cobra.Command{
 		Use: "issue NAME", Args: cobra.ExactArgs(1),
 		Short: "Issue a credential, which gives a client only some rights",
@@ -22,10 +27,15 @@ func (a *app) issueCommand() *cobra.Command {
 It can never act as a member, administer the cluster, or issue another credential.
 
 This needs the secret, but no connection: the members need not know of it. The name appears in their
-logs. To lock it out before it expires, add the name to the file of "replkv serve --refused-credentials".`,
+logs. To lock it out before it expires, add the name to the file of "replkv serve --refused-credentials".
+
+For a client in another language or for grpcurl, give --pem. The command then writes three files that
+every gRPC library takes: ca.crt, client.crt and client.key. Such a client must ask for the server name
+` + secret.ServerName + `, whichever member it connects to.`,
 		Example: `  replkv secret issue billing --write billing/ --read config/ --expires 90d > billing.credential
   replkv secret issue monitor --status > monitor.credential
-  replkv check --secret-file monitor.credential`,
+  replkv check --secret-file monitor.credential
+  replkv secret issue shop --write shop/ --pem shop-credential`,
 	}
 	flags := cmd.Flags()
 	given := secretFlag(flags)
@@ -35,6 +45,7 @@ logs. To lock it out before it expires, add the name to the file of "replkv serv
 	flags.BoolVar(&readAll, "read-all", false, "allow reading and watching all keys")
 	flags.BoolVar(&writeAll, "write-all", false, "allow reading and writing all keys")
 	flags.BoolVar(&rights.Status, "status", false, "allow reading the status and the list of members")
+	flags.StringVar(&pemDir, "pem", "", "write the credential as three PEM files to this `directory`, for clients in other languages")
 	durationVar(flags, &lifetime, "expires", secret.DefaultLifetime, "how long the credential is valid")
 	cmd.RunE = func(_ *cobra.Command, args []string) (err error) {
 		if rights.Read, err = prefixes("read", rights.Read, readAll); err != nil {
@@ -53,30 +64,73 @@ logs. To lock it out before it expires, add the name to the file of "replkv serv
 			return badUsage("the credential would allow nothing: give --read, --write or --status")
 		case lifetime < time.Second:
 			return badUsage("--expires must be at least 1s")
+		case flags.Changed("pem") && (pemDir == "" || strings.HasPrefix(pemDir, "-")):
+			return badUsage("--pem needs the name of a directory, but is followed by %q", pemDir)
 		}
 		authorities, err := s.authorities()
 		if err != nil {
 			return err
 		}
 		rights.Name, rights.Expires = args[0], time.Now().Add(lifetime).UTC().Truncate(time.Second)
-		text, err := authorities.Issue(rights)
-		if err != nil {
-			return badUsage("%v", err)
-		}
 		for _, prefix := range slices.Concat(rights.Read, rights.Write) {
 			if strings.Contains(prefix, ",") {
 				fmt.Fprintf(a.err, "warning: %q is one prefix, including its comma; for several, repeat --read or --write\n", prefix)
 			}
 		}
-		if a.json {
-			return a.printJSON(map[string]any{"credential": text, "name": rights.Name, "expires": rights.Expires})
+		if pemDir != "" {
+			err = a.issuePEM(authorities, rights, input.File(pemDir))
+		} else {
+			err = a.issueText(authorities, rights)
 		}
-		if _, err = fmt.Fprintln(a.out, text); err == nil {
+		if err == nil && !a.json {
 			fmt.Fprintf(a.err, "the credential %s expires at %s\n", rights.Name, rights.Expires.Format(time.RFC3339))
 		}
 		return err
 	}
 	return cmd
+}
+
+// issueText prints a credential for package client and the command.
+func (a *app) issueText(authorities *secret.Authorities, rights secret.Rights) error {
+	text, err := authorities.Issue(rights)
+	if err != nil {
+		return badUsage("%v", err)
+	}
+	if a.json {
+		return a.printJSON(map[string]any{"credential": text, "name": rights.Name, "expires": rights.Expires})
+	}
+	_, err = fmt.Fprintln(a.out, text)
+	return err
+}
+
+// issuePEM writes a credential for other gRPC libraries to dir. It replaces no file, because the directory may
+// hold other certificates with these common names. If it fails, it removes the files that it has written.
+func (a *app) issuePEM(authorities *secret.Authorities, rights secret.Rights, dir string) error {
+	c, err := authorities.IssuePEM(rights)
+	if err != nil {
+		return badUsage("%v", err)
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return badUsage("--pem: %v", err)
+	}
+	ca, cert, key := filepath.Join(dir, "ca.crt"), filepath.Join(dir, "client.crt"), filepath.Join(dir, "client.key")
+	files, contents := []string{ca, cert, key}, [][]byte{c.Authorities, c.Certificate, c.Key}
+	for i, file := range files {
+		if err := writeSecret(file, strings.TrimSpace(string(contents[i]))); err != nil {
+			for _, written := range files[:i] {
+				err = errors.Join(err, os.Remove(written))
+			}
+			if errors.Is(err, os.ErrExist) {
+				return badUsage("--pem: %v; give a new directory, or remove the old credential first", err)
+			}
+			return err
+		}
+	}
+	if a.json {
+		return a.printJSON(map[string]any{"ca": ca, "cert": cert, "key": key, "server_name": secret.ServerName, "name": rights.Name, "expires": rights.Expires})
+	}
+	_, err = fmt.Fprintf(a.out, "wrote ca.crt, client.crt and client.key to %q; connect with the server name %s\n", dir, secret.ServerName)
+	return err
 }
 
 // prefixes checks the values of --read or --write. An empty one is refused, because an unset variable would grant all keys.

@@ -2,8 +2,10 @@ package main
 
 import (
 	"bytes"
+	"crypto/tls"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -76,5 +78,37 @@ func TestCredentials(t *testing.T) {
 		if out := call(t, exitUsage, want, args...); strings.Contains(out, credential[30:60]) {
 			t.Errorf("the error contains the credential: %s", out)
 		}
+	}
+}
+
+func TestIssuePEM(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file, out := filepath.Join(dir, "secret"), filepath.Join(dir, "new", "shop")
+	call(t, 0, "", "secret", file)
+	issue := func(code int, want, to string) {
+		t.Helper()
+		call(t, code, want, "secret", "issue", "shop", "--write", "shop/", "--secret-file", file, "--pem", to)
+	}
+	issue(0, "replkv.invalid", out)
+	key := filepath.Join(out, "client.key")
+	if _, err := tls.LoadX509KeyPair(filepath.Join(out, "client.crt"), key); err != nil {
+		t.Fatal(err)
+	}
+	if info, err := os.Stat(key); err != nil || runtime.GOOS != "windows" && info.Mode().Perm() != 0o600 {
+		t.Error("others can read the key:", info, err)
+	}
+	issue(exitUsage, "needs the name of a directory", "")
+	issue(exitUsage, "needs the name of a directory", "--status")
+	issue(exitUsage, "--pem", file)
+
+	other := t.TempDir()
+	if err := os.WriteFile(filepath.Join(other, "client.key"), []byte("mine"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	issue(exitUsage, "give a new directory", other)
+	left, _ := os.ReadDir(other)
+	if text, _ := os.ReadFile(filepath.Join(other, "client.key")); len(left) != 1 || string(text) != "mine" {
+		t.Errorf("the directory has %v, and its key is %q", left, text)
 	}
 }

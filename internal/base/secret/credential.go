@@ -41,17 +41,9 @@ func deriveForCredentials(secret string) (authority, error) {
 
 // Issue returns a credential for each secret, separated by commas, so that it works while the secret is being replaced.
 func (a *Authorities) Issue(r Rights) (string, error) {
-	if err := CheckName(r.Name); err != nil {
+	template, err := credentialTemplate(r)
+	if err != nil {
 		return "", err
-	}
-	if n := len(r.uri().RawQuery); n > mostPrefixBytes {
-		return "", fmt.Errorf("the prefixes take %d bytes in a credential, but the limit is %d", n, mostPrefixBytes)
-	}
-	if r.Expires.After(forever) {
-		r.Expires = forever
-	}
-	if r.Issued.IsZero() {
-		r.Issued = time.Now()
 	}
 	var out []string
 	for _, d := range a.derived {
@@ -59,9 +51,6 @@ func (a *Authorities) Issue(r Rights) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		template := &x509.Certificate{Subject: pkix.Name{CommonName: r.Name, Organization: []string{"credential"}},
-			NotBefore: always, NotAfter: r.Expires, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
-		template.URIs = append(template.URIs, r.uri())
 		leaf, err := sign(template, d.credentials.cert, key, d.credentials.key)
 		if err != nil {
 			return "", err
@@ -70,6 +59,26 @@ func (a *Authorities) Issue(r Rights) (string, error) {
 		out = append(out, credentialPrefix+base64.RawURLEncoding.EncodeToString(append(binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE(body)), body...)))
 	}
 	return strings.Join(out, ","), nil
+}
+
+// credentialTemplate returns the contents of a certificate that grants these rights.
+func credentialTemplate(r Rights) (*x509.Certificate, error) {
+	if err := CheckName(r.Name); err != nil {
+		return nil, err
+	}
+	if n := len(r.uri().RawQuery); n > mostPrefixBytes {
+		return nil, fmt.Errorf("the prefixes take %d bytes in a credential, but the limit is %d", n, mostPrefixBytes)
+	}
+	if r.Expires.After(forever) {
+		r.Expires = forever
+	}
+	if r.Issued.IsZero() {
+		r.Issued = time.Now()
+	}
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: r.Name, Organization: []string{"credential"}},
+		NotBefore: always, NotAfter: r.Expires, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	template.URIs = append(template.URIs, r.uri())
+	return template, nil
 }
 
 func isCredential(text string) bool { return strings.HasPrefix(text, credentialFamily) }

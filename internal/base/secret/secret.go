@@ -4,6 +4,7 @@
 package secret
 
 import (
+	"crypto"
 	"crypto/ed25519"
 	"crypto/hkdf"
 	"crypto/rand"
@@ -41,11 +42,14 @@ type Authorities struct {
 }
 
 // derived are the authorities of one secret.
-type derived struct{ members, credentials authority }
+type derived struct {
+	members, credentials   authority
+	pemServers, pemClients authority // see pem.go
+}
 
 type authority struct {
 	cert *x509.Certificate
-	key  ed25519.PrivateKey
+	key  crypto.Signer
 }
 
 // Parse reads one or more secrets, which commas, spaces or line ends separate. Lines that begin with #
@@ -77,10 +81,17 @@ func Parse(text string) (*Authorities, error) {
 		if d.credentials, err = deriveForCredentials(secret); err != nil {
 			return nil, err
 		}
+		if d.pemServers, err = deriveP256(secret, "servers"); err != nil {
+			return nil, err
+		}
+		if d.pemClients, err = deriveP256(secret, "clients"); err != nil {
+			return nil, err
+		}
 		a.derived = append(a.derived, d)
 		a.pool.AddCert(d.members.cert)
 		a.callers.AddCert(d.members.cert)
 		a.callers.AddCert(d.credentials.cert)
+		a.callers.AddCert(d.pemClients.cert)
 	}
 	return a, nil
 }
@@ -111,7 +122,11 @@ func derive(secret, purpose string, subject func(ed25519.PublicKey) pkix.Name) (
 		return authority{}, err
 	}
 	key := ed25519.NewKeyFromSeed(seed)
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: subject(key.Public().(ed25519.PublicKey)),
+	return newAuthority(key, subject(key.Public().(ed25519.PublicKey)))
+}
+
+func newAuthority(key crypto.Signer, subject pkix.Name) (authority, error) {
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: subject,
 		NotBefore: always, NotAfter: forever,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign}
 	cert, err := sign(template, template, key, key)
@@ -119,7 +134,7 @@ func derive(secret, purpose string, subject func(ed25519.PublicKey) pkix.Name) (
 }
 
 // sign returns a certificate for the owner's key.
-func sign(template, issuer *x509.Certificate, owner, issuerKey ed25519.PrivateKey) (*x509.Certificate, error) {
+func sign(template, issuer *x509.Certificate, owner, issuerKey crypto.Signer) (*x509.Certificate, error) {
 	der, err := x509.CreateCertificate(rand.Reader, template, issuer, owner.Public(), issuerKey)
 	if err != nil {
 		return nil, err

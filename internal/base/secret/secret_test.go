@@ -1,6 +1,7 @@
 package secret
 
 import (
+	"crypto/ed25519"
 	"crypto/tls"
 	"encoding/hex"
 	"errors"
@@ -28,8 +29,8 @@ func parse(t *testing.T, text string) *Authorities {
 func TestAuthorityNeverChanges(t *testing.T) {
 	const seed = "fb53985b83112236928a4288663c87aa2f77e75de76c6b29cbe1b8a8ee9a6e37"
 	for _, text := range []string{one, one + "\n", "\ufeff# the secret\r\n" + one + "\t# since May\r\n" + two, `"` + one + `"`, one + ", " + two} {
-		if a := parse(t, text).derived[0].members; hex.EncodeToString(a.key.Seed()) != seed || a.cert.Subject.String() != "CN=replkv secret" {
-			t.Errorf("%q: got the seed %x and the subject %s", text, a.key.Seed(), a.cert.Subject)
+		if a := parse(t, text).derived[0].members; hex.EncodeToString(a.key.(ed25519.PrivateKey).Seed()) != seed || a.cert.Subject.String() != "CN=replkv secret" {
+			t.Errorf("%q: got the key %x and the subject %s", text, a.key, a.cert.Subject)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package secret
 
 import (
+	"crypto"
 	"crypto/ed25519"
 	"crypto/tls"
 	"crypto/x509"
@@ -18,7 +19,7 @@ var (
 // Member returns the configuration of a member, both as a server and as a client. As a server, it
 // completes a handshake only with holders of a secret.
 func (a *Authorities) Member(id string) *tls.Config {
-	own := &issued{by: a.derived[0].members, template: x509.Certificate{Subject: pkix.Name{CommonName: id}, DNSNames: []string{id},
+	own := &issued{by: a.derived[0].members, newKey: newEd25519Key, template: x509.Certificate{Subject: pkix.Name{CommonName: id}, DNSNames: []string{id},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}}
 	cfg := client(a.pool, own.forServer)
 	cfg.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return own.get() }
@@ -31,6 +32,9 @@ func (a *Authorities) Member(id string) *tls.Config {
 func (a *Authorities) Server(id string, admit func(*Rights) error) *tls.Config {
 	cfg := a.Member(id)
 	cfg.ClientCAs = a.callers
+	if id != ServerName { // other members ask for the ID, and must get the member's own certificate
+		cfg.GetCertificate = a.withServerName(cfg.GetCertificate)
+	}
 	cfg.VerifyPeerCertificate = func(_ [][]byte, verified [][]*x509.Certificate) error {
 		if rights := RightsOf(verified[0][0]); rights != nil {
 			return admit(rights)
@@ -42,7 +46,7 @@ func (a *Authorities) Server(id string, admit func(*Rights) error) *tls.Config {
 
 // Operator returns the configuration of a client that is not a member. It accepts any member as its server.
 func (a *Authorities) Operator() *tls.Config {
-	own := &issued{by: a.derived[0].members, template: x509.Certificate{Subject: pkix.Name{CommonName: "operator"},
+	own := &issued{by: a.derived[0].members, newKey: newEd25519Key, template: x509.Certificate{Subject: pkix.Name{CommonName: "operator"},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}}
 	return client(a.pool, own.forServer)
 }
@@ -83,10 +87,16 @@ func verifyServer(members *x509.CertPool, raw [][]byte, verified [][]*x509.Certi
 // time, so an end would protect nothing, and would make members depend on each other's clocks.
 type issued struct {
 	by       authority
+	newKey   func() (crypto.Signer, error)
 	template x509.Certificate
 
 	mu   sync.Mutex // protects cert
 	cert *tls.Certificate
+}
+
+func newEd25519Key() (crypto.Signer, error) {
+	_, key, err := ed25519.GenerateKey(nil)
+	return key, err
 }
 
 func (r *issued) forServer(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return r.get() }
@@ -97,7 +107,7 @@ func (r *issued) get() (*tls.Certificate, error) {
 	if r.cert != nil {
 		return r.cert, nil
 	}
-	_, key, err := ed25519.GenerateKey(nil)
+	key, err := r.newKey()
 	if err != nil {
 		return nil, err
 	}
