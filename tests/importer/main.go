@@ -1,6 +1,6 @@
-// Command importer is an application that uses replkv together with hashicorp/memberlist, as many
-// applications that embed a store do. It is a separate module, so that CI can check which
-// dependencies an importer's build inherits.
+// Command importer is an application that uses replkv together with hashicorp/memberlist, Sentry,
+// OpenTelemetry and Prometheus' client, as many applications that embed a store do. It is a separate
+// module, so that CI can check which dependencies, routes and flags an importer inherits.
 //
 //	go -C tests/importer run .
 package main
@@ -13,13 +13,20 @@ import (
 	"log"
 	"os"
 
+	"github.com/getsentry/sentry-go"
 	"github.com/hashicorp/memberlist"
+	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/metrics"
 )
 
 func main() {
-	if err := run(context.Background()); err != nil {
+	ctx, span := noop.NewTracerProvider().Tracer("importer").Start(context.Background(), "run")
+	defer span.End()
+	if err := errors.Join(run(ctx), checkGlobals()); err != nil {
+		sentry.CaptureException(err) // sends nothing, because the SDK is not initialized
 		log.Fatal(err)
 	}
 }
@@ -38,6 +45,9 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer db.Close()
+	if err := prometheus.Register(metrics.NewCollector(db, nil)); err != nil {
+		return err
+	}
 
 	list, err := memberlist.Create(config())
 	if err != nil {
