@@ -81,6 +81,14 @@
 // Config.Archive for a continuous backup, or [DB.Backup] and [Restore]. Package [github.com/replkv/replkv/replkvtest] runs clusters in
 // memory for your tests.
 //
+// # What it is built on
+//
+// hashicorp/raft elects the leader and replicates the log. Pebble stores the keys on each member. gRPC carries the calls of members and
+// clients. Members exchange the messages of Jille/raft-grpc-transport, but package [github.com/replkv/replkv/transport] implements the
+// transport itself, because the original has no deadlines and does not check who is calling. With Config.LogStore, package
+// [github.com/replkv/replkv/store/boltlog] keeps raft's log in hashicorp/raft-boltdb/v2. The default log is replkv's own, because it writes
+// batches several times as fast, returns disk space, and can be tested with simulated power failures.
+//
 // # Good to know
 //
 //   - The library never exits the process and never writes to stdout.
