@@ -1,6 +1,7 @@
 // Package statuspage provides a web page that shows the status of a store. At the top, a sentence
 // describes the health of the cluster and what the operator should do next. Below it are the
-// members, charts for the last half hour, events, limits and, if [Options.Keys] is set, the keys.
+// members, charts for the last half hour, events and limits. If [Options.Keys] is set, further
+// tabs show the keys as folders, and the queues and indexes.
 //
 //	var events statuspage.Recorder
 //	db, err := replkv.Open(replkv.Config{Dir: "data", Events: events.Listen(replkv.EventListener{})})

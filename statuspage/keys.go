@@ -58,13 +58,13 @@ func (b *browser) limited(answer http.HandlerFunc) http.Handler {
 
 // keysPage contains the data for all of the key browser's pages.
 type keysPage struct {
-	Member   string
+	header
 	Prefix   string // as entered by the user
 	Revision string // empty for the newest revision
 	Error    string
 
-	Items []replkv.Item
-	More  string // the next page begins after this key
+	Entries []kv.ListEntry
+	More    string // the next page begins after this key or folder
 
 	Queues  []inventory.Queue
 	Indexes []inventory.Index
@@ -78,7 +78,7 @@ type keysPage struct {
 
 // page parses the form, which is the same on both pages.
 func (b *browser) page(r *http.Request) (*keysPage, replkv.Revision) {
-	p := &keysPage{Member: b.id, Prefix: r.FormValue("prefix"), Revision: r.FormValue("revision"), Key: r.FormValue("key")}
+	p := &keysPage{header: header{b.id, "keys"}, Prefix: r.FormValue("prefix"), Revision: r.FormValue("revision"), Key: r.FormValue("key")}
 	p.Hex = !slices.Contains([]string{"", "0", "false"}, input.Switch(strings.ToLower(r.FormValue("hex"))))
 	if p.Revision == "" {
 		return p, 0
@@ -88,36 +88,6 @@ func (b *browser) page(r *http.Request) (*keysPage, replkv.Revision) {
 		p.Error = fmt.Sprintf("%q is not a revision, which is a number above 0.", p.Revision)
 	}
 	return p, replkv.Revision(rev)
-}
-
-// list shows the keys that begin with a prefix.
-func (b *browser) list(w http.ResponseWriter, r *http.Request) {
-	p, rev := b.page(r)
-	if p.Error == "" {
-		p.fail(b.scan(r, p, rev))
-	}
-	render(w, "keys", p)
-}
-
-func (b *browser) scan(r *http.Request, p *keysPage, rev replkv.Revision) error {
-	keys := replkv.Prefix(parseKey(p.Prefix))
-	if after := r.FormValue("after"); after != "" {
-		keys = keys.After(after)
-	}
-	size, read, last := 0, 0, ""
-	for item, err := range b.db.Scan(r.Context(), keys, replkv.Local(), replkv.AtRevision(rev), replkv.Limit(keysOnPage+1)) {
-		if err != nil {
-			return err
-		}
-		if read == keysOnPage || size > readBytes {
-			p.More = last
-			break
-		}
-		if size, read, last = size+len(item.Value), read+1, item.Key; !b.hide(item.Key) {
-			p.Items = append(p.Items, item)
-		}
-	}
-	return nil
 }
 
 // show shows a key with its earlier versions.
@@ -219,6 +189,14 @@ func visible(r rune) rune {
 // because it is not text.
 func (p *keysPage) AsHex(value []byte) bool {
 	return p.Hex || !sealed.Is(value) && !printable(string(value), "\r\n\t")
+}
+
+// JSON returns a value indented, or "" unless it is JSON that can be shown as text.
+func (p *keysPage) JSON(value []byte) string {
+	if p.AsHex(value) {
+		return ""
+	}
+	return indentJSON(value)
 }
 
 // Value returns the beginning of a value as shown on the page.

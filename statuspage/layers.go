@@ -9,7 +9,7 @@ import (
 
 // layers shows the queues and indexes below a prefix, at the newest revision. Unlike the other pages, it needs a leader.
 func (b *browser) layers(w http.ResponseWriter, r *http.Request) {
-	p := &keysPage{Member: b.id, Prefix: r.FormValue("prefix")}
+	p := &keysPage{header: header{b.id, "layers"}, Prefix: r.FormValue("prefix")}
 	ctx, cancel := context.WithTimeout(r.Context(), keysTimeout*4/5)
 	defer cancel()
 	var err error

@@ -21,6 +21,7 @@ type Options struct {
 	// Keys enables the key browser, which shows all keys, values, queues and indexes to anyone who can open the page.
 	Keys bool
 	// Hide reports whether the key browser must leave a key out of its lists, and must not show its value. It may be nil.
+	// A folder is left out if its first 1,000 keys are all hidden.
 	Hide func(key string) bool
 	// MemberURL returns the address of another member's status page, or "" if it has none. The page
 	// links to that address.
@@ -88,13 +89,21 @@ type view struct {
 	Members []member
 	Events  []event
 	Limits  []limit
-	Keys    bool
-	Search  keysPage // the empty search form
+	Header  header
+}
+
+// header contains the data for the top of every page.
+type header struct {
+	Member string
+	Tab    string // the current tab: "overview", "keys" or "layers". It is empty if there are no tabs
 }
 
 func (p *page) serveStatus(w http.ResponseWriter, _ *http.Request) {
 	now := time.Now()
-	v := view{Status: p.db.Status(), Keys: p.Keys}
+	v := view{Status: p.db.Status()}
+	if v.Header.Member = v.ID; p.Keys {
+		v.Header.Tab = "overview"
+	}
 	v.Members = members(&v.Status, now)
 	for i := range v.Members {
 		if m := &v.Members[i]; p.MemberURL != nil && !m.Self {

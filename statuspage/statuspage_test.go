@@ -106,18 +106,18 @@ func TestHostileKeys(t *testing.T) {
 	db := replkvtest.Open(t)
 	h := New(db, Options{Keys: true})
 	hostile := []string{`<script>alert(1)</script>`, `"><img src=x onerror=alert(1)>`, "javascript:alert(1)", "a&b=c#d?e%41+f", "\x00\xff\xfe", "\u202egnp.exe",
-		"two\nlines", `"quoted"`, "../../etc", "{{.}}", strings.Repeat("k", 4096)}
+		"two\nlines", `"quoted"`, "../../etc", "\xff<img>/\"/k", "{{.}}", strings.Repeat("k", 4096)}
 	for i, key := range hostile {
 		set(t, db, key, fmt.Sprint("value ", i, hostile[i]))
 	}
 	list := get(t, h, "/keys")
-	links := link.FindAllStringSubmatch(list, -1)
+	links := keyLinks(t, h, "/keys")
 	if len(links) != len(hostile) {
 		t.Fatalf("%d links for %d keys:\n%s", len(links), len(hostile), list)
 	}
 	seen := map[string]bool{}
 	for _, l := range links {
-		target := html.UnescapeString(l[1])
+		target := l[1:]
 		u, err := url.Parse(target)
 		if err != nil {
 			t.Fatal(err)
@@ -204,6 +204,9 @@ func testOutage(t *testing.T) {
 	events := make([]Recorder, 3)
 	c := replkvtest.NewCluster(t, 3, replkvtest.WithConfig(func(i int, cfg *replkv.Config) { cfg.Events = events[i].Listen(cfg.Events) }))
 	leader := c.Leader()
+	for i := range 20 { // more than the first scan of List reads
+		set(t, c.DB(leader), fmt.Sprint("folder/", i), "x")
+	}
 	set(t, c.DB(leader), "k", "still here")
 	left := (leader + 1) % 3
 	if _, err := c.DB(left).Get(t.Context(), "k"); err != nil { // after this, the member has the key
