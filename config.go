@@ -268,7 +268,10 @@ type Config struct {
 	// idle. Minimum 1 MiB/s.
 	SnapshotRateBytes int64
 	// LogStore opens raft's log in a directory inside Dir. It must be the same every time the
-	// directory is opened. The default is store/raftlog.
+	// directory is opened. The default is store/raftlog, replkv's own log. It writes batches several times
+	// as fast as bolt, and returns disk space. For a log in one bolt file, with hashicorp/raft-boltdb/v2,
+	// see the example of package store/boltlog. This does not change how the log reaches other members: they
+	// always exchange the messages of Jille/raft-grpc-transport.
 	LogStore func(dir string) (LogStore, error)
 
 	// defaultLog is set by withDefaults unless LogStore is.
