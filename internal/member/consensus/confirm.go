@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,6 +19,7 @@ import (
 type confirmer struct {
 	node   *Node
 	askers *wait.Pool
+	alone  atomic.Bool // whether the latest round had only one voter; it keeps soleIndex cheap in a cluster
 
 	mu sync.Mutex // guards the fields below
 	// round counts the read batches. Each request records the current round, and the response counts
@@ -53,6 +55,7 @@ func (c *confirmer) confirm(ctx context.Context) (index, term uint64, err error)
 	if err != nil {
 		return 0, 0, err
 	}
+	c.alone.Store(len(voters) == 1)
 	round := c.begin(voters)
 	timeout := time.NewTimer(n.patience())
 	defer timeout.Stop()
@@ -72,6 +75,16 @@ func (c *confirmer) confirm(ctx context.Context) (index, term uint64, err error)
 			return 0, 0, kv.Ended(ctx)
 		}
 	}
+}
+
+// soleIndex returns the read index without a round, if this member leads and is the only voter. A round would ask nobody.
+// The voters are those of the latest configuration, so one that is being added counts before its entry is committed.
+func (c *confirmer) soleIndex() (index uint64, ok bool) {
+	if !c.alone.Load() {
+		return 0, false
+	}
+	voters, index, _, err := c.unconfirmed()
+	return index, err == nil && len(voters) == 1 && string(voters[0].ID) == c.node.cfg.ID
 }
 
 // unconfirmed returns this member's term as the leader, and the voters and the commit index in that

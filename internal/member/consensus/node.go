@@ -236,12 +236,22 @@ func (n *Node) endWithRaft(future raft.Future) {
 	}
 }
 
+// shutdownFields maps each type of future to the index of its field ShutdownCh, or to nil. A search by name takes microseconds.
+var shutdownFields sync.Map
+
 // shutdownField returns the field ShutdownCh of a future, or the zero Value.
 func shutdownField(future raft.Future) reflect.Value {
-	if v := reflect.Indirect(reflect.ValueOf(future)); v.Kind() == reflect.Struct {
-		if f := v.FieldByName("ShutdownCh"); f.CanSet() && f.Type() == reflect.TypeFor[chan struct{}]() {
-			return f
-		}
+	v := reflect.Indirect(reflect.ValueOf(future))
+	if v.Kind() != reflect.Struct {
+		return reflect.Value{}
+	}
+	index, known := shutdownFields.Load(v.Type())
+	if !known {
+		field, _ := v.Type().FieldByName("ShutdownCh")
+		index, _ = shutdownFields.LoadOrStore(v.Type(), field.Index)
+	}
+	if f := v.FieldByIndex(index.([]int)); f.CanSet() && f.Type() == reflect.TypeFor[chan struct{}]() {
+		return f
 	}
 	return reflect.Value{}
 }

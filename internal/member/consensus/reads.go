@@ -163,6 +163,15 @@ func (n *Node) ReadIndexFor(ctx context.Context, id string, confirmed uint64) (i
 // Barrier waits until this member has applied everything that was acknowledged before the call.
 func (n *Node) Barrier(ctx, limit context.Context) error { return n.reads.barrier(ctx, limit) }
 
+// UpToDate reports whether Barrier has nothing to wait for, as far as that can be told without a message.
+func (n *Node) UpToDate() bool {
+	if n.cfg.Alone { // nobody else applies entries, and a write returns only after it has been applied
+		return n.Leading()
+	}
+	index, ok := n.reads.conf.soleIndex() // a member without a vote may have applied a committed entry first
+	return ok && n.applied.known.Load() >= index
+}
+
 // Fresh reports whether this member's state is at most d old.
 func (n *Node) Fresh(d time.Duration) bool { return n.reads.fresh.within(d, n.cfg.State.State().Index) }
 

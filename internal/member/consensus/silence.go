@@ -47,11 +47,13 @@ func (w *leaderWatch) watchSilence() {
 // electSelf makes the only voter the leader soon after its start. One with an empty log and a network waits a little,
 // because it may be a founder that has lost its disk: the cluster's leader then has time to reach it.
 func (n *Node) electSelf() {
-	pause := 50 * time.Millisecond
-	if !n.cfg.Alone && n.Raft().LastIndex() <= 1 {
-		pause = min(n.cfg.ElectionTimeout, 2*time.Second)
+	switch {
+	case n.cfg.Alone:
+	case n.Raft().LastIndex() <= 1:
+		wait.Pause(n.cfg.Ctx, nil, min(n.cfg.ElectionTimeout, 2*time.Second))
+	default:
+		wait.Pause(n.cfg.Ctx, nil, 50*time.Millisecond)
 	}
-	wait.Pause(n.cfg.Ctx, nil, pause)
 	if n.cfg.Ctx.Err() == nil && n.voter.MayVote() == nil {
 		n.lookForLeader()
 	}
