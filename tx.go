@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/write"
@@ -55,7 +56,7 @@ func (db *DB) snapshots(op string, o kv.ReadOptions) verbs.Store {
 		if err := db.await(ctx, op, &o); err != nil {
 			return nil, nil, err
 		}
-		view, err := fromState(ctx, db, op, func() (*store.View, error) { return db.state.View(o.Revision) }, func(v *store.View) { v.Close() })
+		view, err := db.openView(ctx, op, o.Revision)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -74,6 +75,14 @@ func (db *DB) snapshots(op string, o kv.ReadOptions) verbs.Store {
 		}, nil
 	}
 	return verbs.Store{Begin: begin, Txn: db.Txn, Owner: db}
+}
+
+// openView opens a view of revision rev, or of the newest one if rev is 0. That needs no disk, but may have to wait for a repair.
+func (db *DB) openView(ctx context.Context, op string, rev Revision) (*store.View, error) {
+	if view, err := db.state.View(rev); err == nil {
+		return view, nil
+	}
+	return fromState(ctx, db, op, func() (*store.View, error) { return db.state.View(rev) }, func(v *store.View) { v.Close() })
 }
 
 func init() {
@@ -106,6 +115,13 @@ func (s *snapshot) Get(ctx context.Context, key string) (Item, error) {
 	}
 	if err != nil {
 		return Item{}, s.db.readError("Get", err)
+	}
+	if s.db.calls.Check(ctx) == nil { // otherwise fromDisk has the error
+		if item, ok, err := (*hidden.Of(s.view)).Get(key); ok && err == nil {
+			return item, nil
+		} else if ok {
+			return Item{}, s.db.readError("Get", err)
+		}
 	}
 	s.reads.Add(1)
 	return fromDisk(ctx, s.db, "Get", func() (Item, error) {

@@ -42,7 +42,7 @@ func (s *Store) GetCached(key string) (item kv.Item, ok bool, err error) {
 	if err != nil {
 		return item, true, err
 	}
-	return e.index.GetCached(key)
+	return e.index.GetCached(key, math.MaxUint64)
 }
 
 // Check returns an error if the state cannot be read at revision rev.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,10 @@ import (
 const (
 	// mostMissing is how many values a scan reads together.
 	mostMissing = 64
+	// firstItems is the most items that a page has room for at first. A short range may have a high limit.
+	firstItems = 128
+	// keyBlockBytes is the size of the blocks that neighbouring keys share. A caller that keeps one key keeps its block.
+	keyBlockBytes = 512
 	// scanReaders is how many goroutines share them if a value has taken longer than slowValue, and so has probably come
 	// from the disk. Otherwise, starting them would take longer than the reads.
 	scanReaders = 8
@@ -34,6 +39,7 @@ type pager struct {
 	changes row.ChangeReader
 
 	items       []kv.Item
+	keys        strings.Builder
 	sized, size int // how many of them are known to fit into the page, and their size
 	missing     []missingValue
 	pending     atomic.Int64 // size of the values of the other items, as far as they have been read
@@ -63,17 +69,7 @@ func scanPage(src index.Source, r kv.Range, p Page) (items []kv.Item, more bool,
 		if more = g.full(); more {
 			break
 		}
-		item := v.Item(string(key))
-		if !p.KeysOnly {
-			if value == nil {
-				value = src.Value(key, v.Mod)
-			}
-			g.pending.Add(int64(len(value)))
-			if item.Value = value; value == nil {
-				g.missing = append(g.missing, missingValue{len(g.items), v, v.Mod == newest.Mod, cmp.Or(g.changes.Layout.Find(v.Mod, key).First, v.Mod)})
-			}
-		}
-		if g.items = append(g.items, item); g.due() {
+		if g.add(key, &v, value, v.Mod == newest.Mod); g.due() {
 			if err := g.complete(); err != nil {
 				return nil, false, err
 			}
@@ -86,6 +82,48 @@ func scanPage(src index.Source, r kv.Range, p Page) (items []kv.Item, more bool,
 		return nil, false, err
 	}
 	return g.items[:g.sized], more || g.sized < len(g.items), nil
+}
+
+// add appends an item. value is nil if it has not been read.
+func (g *pager) add(key []byte, v *row.Version, value []byte, newest bool) {
+	if len(g.items) == cap(g.items) {
+		g.items = slices.Grow(g.items, g.expected())
+	}
+	item := v.Item(g.copyKey(key))
+	switch {
+	case g.KeysOnly:
+	case value != nil:
+		item.Value = value
+		g.pending.Add(int64(len(value)))
+	default:
+		if g.missing == nil {
+			g.missing = make([]missingValue, 0, min(cap(g.items), mostMissing))
+		}
+		g.missing = append(g.missing, missingValue{item: len(g.items), v: *v, newest: newest})
+	}
+	g.items = append(g.items, item)
+}
+
+// expected returns how many more items the page will probably get.
+func (g *pager) expected() int {
+	n := max(firstItems, 7*len(g.items))
+	if g.Limit > 0 {
+		n = min(n, g.Limit-len(g.items))
+	}
+	if g.MaxBytes > 0 && g.size > 0 {
+		n = min(n, (g.MaxBytes-g.size)/(g.size/g.sized)+mostMissing)
+	}
+	return n
+}
+
+// copyKey returns key as a string in the current block, which saves an allocation for each key.
+func (g *pager) copyKey(key []byte) string {
+	if g.keys.Cap()-g.keys.Len() < len(key) {
+		g.keys.Reset()
+		g.keys.Grow(max(len(key), min(keyBlockBytes, len(key)*(cap(g.items)-len(g.items)))))
+	}
+	g.keys.Write(key)
+	return g.keys.String()[g.keys.Len()-len(key):]
 }
 
 func (g *pager) full() bool {
@@ -105,6 +143,9 @@ func (g *pager) due() bool {
 // complete reads the missing values, and counts the items that fit into the page.
 func (g *pager) complete() (err error) {
 	if len(g.missing) > 0 {
+		g.takeCached()
+	}
+	if len(g.missing) > 0 {
 		err = g.readMissing()
 	}
 	for g.pending.Store(0); err == nil && g.sized < len(g.items) && !g.overflows(); g.sized++ {
@@ -117,9 +158,22 @@ func (g *pager) complete() (err error) {
 	return err
 }
 
+// takeCached takes those of the missing values that are in memory.
+func (g *pager) takeCached() {
+	g.src.Values(g.items[g.missing[0].item:], func(bytes int) bool {
+		g.pending.Add(int64(bytes))
+		return !g.overflows()
+	})
+	g.missing = slices.DeleteFunc(g.missing, func(m missingValue) bool { return g.items[m.item].Value != nil })
+}
+
 func (g *pager) readMissing() (err error) {
 	all := g.missing
 	g.missing = g.missing[:0]
+	for i := range all {
+		m := &all[i]
+		m.place = cmp.Or(g.changes.Layout.Find(m.v.Mod, []byte(g.items[m.item].Key)).First, m.v.Mod)
+	}
 	if g.Reverse {
 		slices.Reverse(all)
 	}

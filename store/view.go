@@ -3,6 +3,7 @@ package store
 import (
 	"sync"
 
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
 )
@@ -17,6 +18,29 @@ type View struct {
 
 	mu sync.Mutex // held during each read, so that Close waits for it
 	e  *database  // nil once closed
+
+	//lint:ignore U1000 hidden.Of reaches it
+	cachedReads
+}
+
+// cachedReads gives replkv itself access to the methods of cachedView.
+type cachedReads = hidden.Field[interface {
+	Get(key string) (item kv.Item, ok bool, err error)
+}]
+
+// cachedView reads only what is in memory, so its caller never waits for the disk.
+type cachedView View
+
+// Get is like View.Get, but ok is false if the answer is not in memory.
+func (v *cachedView) Get(key string) (item kv.Item, ok bool, err error) {
+	if !v.mu.TryLock() { // another read may be waiting for the disk
+		return item, false, nil
+	}
+	defer v.mu.Unlock()
+	if v.e == nil || v.e.refusal.Load() != nil {
+		return item, false, nil
+	}
+	return v.e.index.GetHeld(&v.hold, key, uint64(v.rev))
 }
 
 // View opens a view of revision rev, or of the newest revision if rev is 0.
@@ -29,6 +53,7 @@ func (s *Store) view(rev kv.Revision, history bool) (*View, error) {
 		return nil, err
 	}
 	v := &View{s: s, e: e, rev: rev}
+	*hidden.Of(v) = (*cachedView)(v)
 	if err := e.index.Admit(&v.hold, func() (kv.Revision, error) { return v.begin(history) }); err != nil {
 		e.Release()
 		return nil, err

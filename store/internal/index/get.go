@@ -7,13 +7,16 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// GetCached returns the newest item stored under key, without reading from the disk. ok is false if the answer
-// is not in memory.
-func (x *Index) GetCached(key string) (item kv.Item, ok bool, err error) {
+// GetCached returns the item stored under key at revision rev, which may be in the future, without reading from the disk.
+// ok is false if the answer is not in memory. The index must still have the history after rev.
+func (x *Index) GetCached(key string, rev uint64) (item kv.Item, ok bool, err error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	r := x.mu.find([]byte(key))
-	if r == nil {
+	switch {
+	case r == nil && x.absentLocked([]byte(key)):
+		return item, true, kv.ErrNotFound
+	case r == nil || r.mod() > rev:
 		return item, false, nil
 	}
 	v := r.head()

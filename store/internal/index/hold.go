@@ -68,6 +68,13 @@ func (x *Index) ReadHeld(h *Hold, fn func(Source) error) error {
 	return fn(Source{x: x, snap: h.pinned.Load().snap, layout: h.pinned.Load().layout})
 }
 
+// GetHeld is GetCached for a revision whose history h keeps. Once h has a snapshot, the index may have forgotten a key that
+// the snapshot still has, so ok is then false.
+func (x *Index) GetHeld(h *Hold, key string, rev uint64) (item kv.Item, ok bool, err error) {
+	item, ok, err = x.GetCached(key, rev)
+	return item, ok && h.pinned.Load() == nil, err
+}
+
 // protect gives a snapshot to each view that needs history up to a compacted revision. That
 // history can be removed afterwards.
 func (x *Index) protect(compacted kv.Revision) error {

@@ -1,6 +1,9 @@
 package index
 
 import (
+	"hash/maphash"
+	"slices"
+
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/kv"
@@ -45,6 +48,27 @@ func (s Source) Newest(key []byte) (row.Version, error) {
 		return row.ReadNewest(s.snap, key)
 	}
 	return s.x.Newest(key)
+}
+
+// Values gives each item without a value the one that is in memory, if there is one. It calls took with the size of that
+// value, and ends if took returns false.
+func (s Source) Values(items []kv.Item, took func(bytes int) bool) {
+	m := &s.x.mu
+	m.RLock()
+	defer m.RUnlock()
+	for part := range slices.Chunk(items, PreloadKeys) {
+		m.preload(len(part), func(i int) uint64 { return maphash.String(m.seed, part[i].Key) })
+		for i := range part {
+			item := &part[i]
+			r := m.find([]byte(item.Key))
+			if item.Value != nil || r.value() == nil || r.mod() != uint64(item.ModRevision) {
+				continue
+			}
+			if item.Value = row.Clone(r.value()); !took(len(item.Value)) {
+				return
+			}
+		}
+	}
 }
 
 // Value returns the value that key was set to at revision mod, or nil if it is not in memory.
