@@ -261,6 +261,7 @@ type Config struct {
 	SnapshotLogBytes int64
 	// TrailingLogBytes is how much of the log is kept after a snapshot, so that a follower that was
 	// away only briefly does not need a snapshot. Default 16 MiB, or a 128th of the disk if that is less.
+	// A single store without an archive keeps nothing by default.
 	TrailingLogBytes int64
 	// SnapshotRateBytes limits how many bytes per second this member reads in total for backups, and for
 	// members that need its state. A negative value means no limit, but then sending a snapshot slows down
@@ -463,6 +464,9 @@ func (c Config) limits() (Config, error) {
 	c.CacheBytes = c.sizes().Cache
 	step := margin.Step(datadir.DiskBytes(c.edges().FS, c.Dir))
 	setDefault(&c.SnapshotLogBytes, 4*step)
+	if c.Addr == "" && c.Archive.Bucket == nil { // nobody reads entries that the state holds
+		setDefault(&c.TrailingLogBytes, 1)
+	}
 	setDefault(&c.TrailingLogBytes, step)
 	setDefault(&c.HistoryAge, 10*time.Minute)
 	setDefault(&c.ScrubInterval, 24*time.Hour)

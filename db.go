@@ -373,6 +373,9 @@ func (db *DB) teardown() {
 	errs = append(errs, db.trans.Close())
 	db.countInsecure(-1)
 	errs = append(errs, db.waitFor("raft", db.node.Shutdown), db.waitFor("goroutines", func() error { db.wg.Wait(); return nil }))
+	if db.Err() == ErrClosed && errors.Join(errs...) == nil && db.dir.Log.BytesFrom(0) > shortLogBytes && db.logIsRedundant() {
+		errs = append(errs, db.waitFor("the log's old files", db.trimLog))
+	}
 	damaged, stateBytes := db.dir.Damage() != nil, db.dir.StateBytes()
 	err := db.waitFor("state", db.state.Close)
 	if errors.Is(err, store.ErrEngineLeft) {
@@ -398,6 +401,20 @@ func (db *DB) teardown() {
 	if db.err == ErrClosed {
 		db.closed = errors.Join(errs...)
 	}
+}
+
+// logIsRedundant reports whether nobody will read the entries that the state holds: no follower, no repair, and no archive,
+// not even one that only an earlier run was given.
+func (db *DB) logIsRedundant() bool {
+	return db.cfg.Addr == "" && db.uploader == nil && db.dir.ArchiveMemo() == nil && db.dir.Damage() == nil && db.dir.Denies(condition.Grade.MaySend) == nil
+}
+
+// shortLogBytes is the size of a log that Open reads in less time than Close needs to delete it.
+const shortLogBytes = 4 << 20
+
+// trimLog deletes the log's files whose entries the state holds durably. The next Open would have to read them.
+func (db *DB) trimLog() error {
+	return db.node.TrimLog(db.state.State().Index+1, db.cfg.TrailingLogBytes, db.dir.Flush)
 }
 
 // waitFor runs fn, and waits for it while the disk makes progress. If it gives up, it records in db.left what is

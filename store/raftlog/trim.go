@@ -2,14 +2,15 @@ package raftlog
 
 import "github.com/replkv/replkv/internal/base/hidden"
 
-// This file gives disk space back when there is little of it.
+// This file gives disk space back: when there is little of it, and when a single store is closed.
 
 // trimmer gives replkv itself access to Guard.trim.
 type trimmer = hidden.Field[func(keep uint64, tailBytes int64, flush func() (durable uint64, err error)) (first uint64, err error)]
 
 // trim deletes the spare files, and the oldest files of the log. It keeps the entries from keep on, the last tailBytes
 // unless TrailingBytes is less, what is pinned, and what the state does not hold durably. It calls flush only if that
-// frees a file. It returns the first index that is left, or 0 if the store is not a Log.
+// frees a file. If nothing has to be kept, it empties the log. It returns the first index that is left, or 0 if the log is
+// empty or the store is not a Log.
 //
 // Unlike the methods that raft calls, trim does not end the goroutine after an error.
 func (g *Guard) trim(keep uint64, tailBytes int64, flush func() (uint64, error)) (first uint64, err error) {
@@ -22,6 +23,9 @@ func (g *Guard) trim(keep uint64, tailBytes int64, flush func() (uint64, error))
 	keep = g.pins.unpinnedLocked(max(keep, 1)-1) + 1
 	g.pins.mu.Unlock()
 	tailBytes = min(tailBytes, g.opts.TrailingBytes)
+	if _, last := l.bounds(); keep > last && last > 0 && tailBytes <= 1 {
+		return g.empty(l, flush)
+	}
 	if keep = l.fileStart(keep, tailBytes); keep > 0 {
 		durable, err := flush()
 		if err != nil {
@@ -32,6 +36,28 @@ func (g *Guard) trim(keep uint64, tailBytes int64, flush func() (uint64, error))
 	err = l.write("trim", func() error {
 		if first, last := l.bounds(); first < keep && keep <= last {
 			if err := l.deletePrefix(keep, last); err != nil {
+				return err
+			}
+		}
+		return l.dropSpares()
+	})
+	first, _ = l.bounds()
+	return first, err
+}
+
+// empty deletes all entries, if the state holds them durably. The floor stays, because the state fulfils it.
+func (g *Guard) empty(l *Log, flush func() (uint64, error)) (first uint64, err error) {
+	durable, err := flush()
+	if err != nil {
+		return 0, err
+	}
+	durable = g.pins.claim(durable)
+	err = l.write("trim", func() error {
+		if err := l.dropSpares(); err != nil { // the new file would be one of them, and Open reads a whole file
+			return err
+		}
+		if first, last := l.bounds(); last <= durable {
+			if err := l.deleteRange(first, last); err != nil {
 				return err
 			}
 		}

@@ -10,6 +10,20 @@ var ofReads = []mutant{
 		by:   trial{pkg: "internal/member/consensus", run: "^TestNoReadIndexBeforeEpoch$", why: `the leader has answered`},
 	},
 	{
+		name: "a leader reads without a round although there is a second voter",
+		file: "internal/member/consensus/confirm.go",
+		old:  "err == nil && len(voters) == 1 && string(voters[0].ID) == c.node.cfg.ID",
+		new:  "err == nil && len(voters) <= 2",
+		by:   trial{pkg: "tests/cluster", run: "^TestReadsWithoutRoundEndWithSecondVoter$", why: `has answered without the second voter`},
+	},
+	{
+		name: "the only voter reads before it has applied what is committed",
+		file: "internal/member/consensus/reads.go",
+		old:  "return ok && n.applied.known.Load() >= index",
+		new:  "return ok && index > 0",
+		by:   trial{pkg: "tests/cluster", run: "^TestSoleVoterSeesWhatNonvoterHasShown$", why: `not found`},
+	},
+	{
 		name: "reads are served without confirmation by a quorum",
 		file: "internal/member/consensus/confirm.go",
 		old:  "case yes > len(voters)/2:",
