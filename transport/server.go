@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -52,13 +53,23 @@ func (s raftServer) RequestVote(ctx context.Context, m *pb.RequestVoteRequest) (
 	if resp.Granted && s.t.cfg.CastVote != nil {
 		resp.Granted = s.t.cfg.CastVote(ctx, candidate, decodeVoteRequest(m))
 	}
+	if voter := s.t.vacancy.voter; voter != nil && !resp.Granted {
+		voter.Refused(m.GetTerm())
+	}
 	return promptIfBusy(encodeVoteResponse(resp)), nil
 }
 
 func (s raftServer) RequestPreVote(ctx context.Context, m *pb.RequestPreVoteRequest) (*pb.RequestPreVoteResponse, error) {
-	resp, err := serve[*raft.RequestPreVoteResponse](ctx, s.t, m, m.GetTerm(), m.GetLastLogIndex(), s.t.validPreVote)
+	candidate := vacancy.Report{Term: m.GetTerm(), LogTerm: m.GetLastLogTerm(), LogIndex: m.GetLastLogIndex()}
+	resp, err := serve[*raft.RequestPreVoteResponse](ctx, s.t, m, m.GetTerm(), m.GetLastLogIndex(), func(id Identity, m *pb.RequestPreVoteRequest) (*raft.RequestPreVoteRequest, error) {
+		candidate.ID = id.From
+		return s.t.validPreVote(id, m)
+	})
 	if err != nil {
 		return nil, err
+	}
+	if voter := s.t.vacancy.voter; voter != nil && resp.Granted {
+		resp.Granted = voter.Supports(candidate)
 	}
 	return promptIfBusy(encodePreVoteResponse(resp)), nil
 }

@@ -21,9 +21,9 @@ type vacancyField = hidden.Field[vacancy.Peers]
 
 // vacancyPeers implements vacancy.Peers.
 type vacancyPeers struct {
-	t      *Transport
-	lost   chan struct{}                     // capacity 1
-	report func(asker string) vacancy.Report // may be nil
+	t     *Transport
+	lost  chan struct{} // capacity 1
+	voter vacancy.Voter // may be nil
 }
 
 // connectionLost records that the peer has ended or refused a connection.
@@ -65,12 +65,12 @@ func (v *vacancyPeers) Ask(ctx context.Context, id, addr string) (r vacancy.Repo
 	return r, err
 }
 
-func (v *vacancyPeers) Answer(report func(asker string) vacancy.Report) { v.report = report }
+func (v *vacancyPeers) Answer(voter vacancy.Voter) { v.voter = voter }
 
 // addReport completes the response to Ask.
 func (v *vacancyPeers) addReport(asker string, resp *peerpb.ConfirmResponse) {
-	if v.report != nil {
-		r := v.report(asker)
+	if v.voter != nil {
+		r := v.voter.Report(asker)
 		resp.Term, resp.Will, resp.LeaderGone, resp.LogTerm, resp.LogIndex = r.Term, uint32(r.Will), r.Gone, r.LogTerm, r.LogIndex
 	}
 }

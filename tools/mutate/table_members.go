@@ -4,8 +4,8 @@ package main
 var ofMembers = []mutant{
 	{
 		name: "an election begins on one follower's word",
-		file: "internal/bridge/vacancy/vacancy.go",
-		old:  "votes > voters/2",
+		file: "internal/member/campaign/rank.go",
+		old:  "votes > v.Voters/2",
 		new:  "votes > 0",
 		by:   trial{pkg: "tests/cluster", run: "^TestWorkingLeaderOutlastsBrokenConnections$", why: `a working leader was deposed`},
 	},
@@ -18,9 +18,9 @@ var ofMembers = []mutant{
 	},
 	{
 		name: "a member that may not vote keeps raising its term",
-		file: "internal/member/consensus/timers.go",
-		old:  "n.voter.MayVote() != nil && n.soleVoter()",
-		new:  "n.voter.MayVote() != nil && false",
+		file: "internal/member/campaign/campaign.go",
+		old:  "case s.Abstains && s.SoleVoter:",
+		new:  "case false:",
 		by:   trial{pkg: "tests/cluster", run: "^TestFirstMemberDoesNotLeadAgain$", why: `it is the candidate of term`},
 	},
 	{

@@ -15,10 +15,20 @@ type Peers interface {
 	RefusedSince(id string, t time.Time) bool
 	// Ask probes a member for its report.
 	Ask(ctx context.Context, id, addr string) (Report, error)
-	// Answer sets the function that answers Ask. It must not block, and must be set before requests arrive.
-	Answer(report func(asker string) Report)
+	// Answer sets who answers the other members. It must be called before requests arrive.
+	Answer(Voter)
 	// Prepare begins to open the connection that carries entries and writes to a peer.
 	Prepare(id string)
 	// Campaign makes raft campaign without a pre-vote, unless may returns false. raft handles no request between the two.
 	Campaign(ctx context.Context, may func() bool) bool
+}
+
+// Voter is the member behind a transport. Its methods must not block.
+type Voter interface {
+	// Report answers Ask.
+	Report(asker string) Report
+	// Supports is called when raft has granted a pre-vote, and reports whether the candidate may be told so.
+	Supports(candidate Report) bool
+	// Refused is called when the candidate of a term has not got this member's vote.
+	Refused(term uint64)
 }

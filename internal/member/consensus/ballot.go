@@ -70,6 +70,13 @@ func (b *ballot) reserve(term uint64, candidate string) bool {
 	return term == b.term && candidate == b.candidate
 }
 
+// promised reports whether another member has the vote of term.
+func (b *ballot) promised(term uint64, self string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.term == term && b.candidate != self
+}
+
 // cast reports whether the candidate gets the vote, and returns once that is durable. If the log
 // fails, its guard ends the calling goroutine.
 func (b *ballot) cast(candidate string, req *raft.RequestVoteRequest) bool {

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/campaign"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/transport"
 )
@@ -239,11 +240,7 @@ func (d *distrust) refuses(term uint64) bool {
 	return s != nil && s.term == term && time.Now().Before(s.until)
 }
 
-var (
-	errDistrusted = errors.New("a majority has found that the leader does not work properly, and elects another one")
-	errDoubted    = errors.New("large messages to or from the candidate do not arrive, so the others campaign first")
-	errReplaced   = errors.New("the candidate did not work properly as the leader, so the others campaign first")
-)
+var errDistrusted = errors.New("a majority has found that the leader does not work properly, and elects another one")
 
 // Condition returns this member's answer to a probe, without what it knows about the followers.
 func (n *Node) Condition() transport.Condition {
@@ -269,16 +266,13 @@ func (n *Node) CheckLeader(term uint64) error {
 // CheckCandidate returns an error if a member's request for a pre-vote must be refused. A transfer
 // of leadership needs no pre-votes, so an operator can still make that member the leader.
 func (n *Node) CheckCandidate(id string) error {
-	d := n.distrust
+	d, s := n.distrust, n.pace()
+	s.Asker = &campaign.Asker{Leaderless: time.Since(n.Raft().LastContact()), Doubted: d.successors.doubts(id), Unreachable: n.gone.stillRefuses(id)}
 	d.mu.Lock()
 	r, ok := d.replaced[id]
 	d.mu.Unlock()
-	if ok && time.Since(r.at) < d.takes(timeouts.Probation) &&
-		time.Since(n.Raft().LastContact()) < n.cfg.Busy.Allow(d.takes(r.delay())) {
-		return errReplaced
+	if ok && time.Since(r.at) < d.takes(timeouts.Probation) {
+		s.Asker.Replaced = r.delay()
 	}
-	if d.successors.doubts(id) && time.Since(n.Raft().LastContact()) < n.cfg.Busy.Allow(d.takes(timeouts.CampaignDelay)) {
-		return errDoubted
-	}
-	return nil
+	return campaign.Decide(s).Objection
 }

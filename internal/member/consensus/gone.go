@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math/rand/v2"
@@ -12,10 +13,11 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
+	"github.com/replkv/replkv/internal/member/campaign"
 	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
-// goneWatch replaces a leader whose process has ended, without waiting for a timeout. Package vacancy decides.
+// goneWatch replaces a leader whose process has ended, without waiting for a timeout. Package campaign decides.
 //
 // Invariant: it only chooses when an election begins, which cannot affect raft's safety.
 type goneWatch struct {
@@ -23,14 +25,15 @@ type goneWatch struct {
 	peers vacancy.Peers
 	// found is this member's report while it finds its leader gone. It does not follow the log, so that all
 	// members rank the same reports.
-	found    atomic.Pointer[vacancy.Report]
-	term     atomic.Uint64 // the latest term whose leader it has found gone, unless that was wrong
-	checking atomic.Bool   // check is running
-	stood    uint64        // the latest term in which it has campaigned; only used by run
-}
+	found   atomic.Pointer[vacancy.Report]
+	term    atomic.Uint64            // the latest term whose leader it has found gone, unless that was wrong
+	vacant  atomic.Bool              // it has found its leader gone, and is waiting for the election
+	deposed atomic.Pointer[Election] // of the latest leader whose term has ended that way; may be nil
+	stood   uint64                   // the latest term in which it has campaigned; only used by run
 
-// voteSyncs is how many syncs a candidate may make before it has asked all voters.
-const voteSyncs = 5
+	refused  atomic.Uint64 // the latest term in which this member has refused a vote, or has been refused one
+	refusals chan struct{} // receives a value when that happens; capacity 1
+}
 
 // run checks the leader whenever that has ended or refused a connection.
 func (g *goneWatch) run() {
@@ -43,46 +46,96 @@ func (g *goneWatch) run() {
 		l, leadership := n.leader.current()
 		e := n.LastElection()
 		if l.ID != "" && !l.Self && l.ID == e.LeaderID && e.Term > g.stood && n.IsVoter(n.cfg.ID) && g.peers.LostSince(l.ID, time.Now().Add(-n.patience())) {
-			ctx, cancel := context.WithTimeout(leadership, n.campaignTime()) // then raft's own timeout applies
-			g.check(ctx, l, e)
-			cancel()
+			g.check(leadership, l, e)
+			if g.vacant.Load() {
+				g.rankAgain(e)
+			}
+			g.vacant.Store(false)
 		}
 	}
 }
 
-// check campaigns if the leader is gone, and it is this member's turn.
+// check campaigns if the leader is gone, and it is this member's turn. ctx ends when the leader changes.
 func (g *goneWatch) check(ctx context.Context, l Leader, e Election) {
 	n := g.node
-	g.checking.Store(true)
-	defer g.checking.Store(false)
+	ctx, cancel := context.WithTimeout(ctx, n.campaignTime()) // then raft's own timeout applies
+	defer cancel()
 	if !g.isGone(ctx, l, e) {
 		return
 	}
+	g.vacant.Store(true)
+	n.retime()
 	for n.Pending() > 0 && wait.Pause(ctx, nil, time.Millisecond) == nil { // the leader's last entries decide the rank
 	}
 	own := g.report("")
-	if own.Gone = true; own.Term != e.Term || n.voter.MayVote() != nil {
+	if own.Term != e.Term || n.voter.MayVote() != nil {
 		return
 	}
 	g.term.Store(e.Term)
-	g.found.Store(&own)
-	defer g.found.Store(nil)
-
-	// The finding stands, for the others too, until the leader changes or answers.
-	ctx, cancel := context.WithCancel(ctx)
-	defer func() { <-ctx.Done() }()
 	n.cfg.Go(func() {
-		defer cancel()
+		defer cancel() // if the leader answers
 		for wait.Pause(ctx, nil, timeouts.PollWaiting.Of(n.cfg.ElectionTimeout)) == nil && g.isGone(ctx, l, e) {
 		}
 	})
+	g.fill(ctx, l.ID, own)
+}
+
+// fill publishes the finding that the term of own has no leader, and campaigns if it becomes this member's turn. The
+// finding stands until ctx is done. former is the leader that is gone.
+func (g *goneWatch) fill(ctx context.Context, former string, own vacancy.Report) {
+	n := g.node
+	own.Gone = true
+	g.found.Store(&own)
+	defer g.found.Store(nil)
 	follows := func() bool {
-		return ctx.Err() == nil && n.Raft().State() == raft.Follower && n.Raft().CurrentTerm() == e.Term && g.will() >= vacancy.Reluctant
+		return ctx.Err() == nil && n.Raft().State() == raft.Follower && n.Raft().CurrentTerm() == own.Term && g.will() >= vacancy.Reluctant
 	}
-	if g.awaitTurn(ctx, l.ID, own) && g.peers.Campaign(ctx, follows) {
-		g.stood = e.Term
-		n.cfg.Logger.Info("starting an election, because a majority finds the leader gone", "leader", l.ID)
+	if g.awaitTurn(ctx, former, own) && g.peers.Campaign(ctx, follows) {
+		g.stood = own.Term
+		n.cfg.Logger.Info("starting an election, because a majority finds the leader gone", "leader", former)
 	}
+	<-ctx.Done()
+}
+
+// rankAgain repeats the election after the term of e if it is lost. That happens if the leader's last entries arrive after
+// the followers have compared their logs. No more can arrive in the next term, so the second comparison holds.
+func (g *goneWatch) rankAgain(e Election) {
+	n, term := g.node, e.Term+1
+	ctx, cancel := context.WithTimeout(n.cfg.Ctx, n.campaignTime())
+	defer cancel()
+	for began := time.Now(); ctx.Err() == nil; wait.Pause(ctx, g.refusals, timeouts.PollMemory.Of(n.cfg.ElectionTimeout)) {
+		l, leadership := n.leader.current()
+		own := g.report("")
+		switch {
+		case l.ID != "" || own.Term > term || n.voter.MayVote() != nil:
+			return
+		case own.Term < term:
+			began = time.Now()
+			continue
+		}
+		g.deposed.Store(&e)
+		lost := g.refused.Load() == term && !n.ballot.promised(term, n.cfg.ID)
+		if lost || time.Since(began) > campaign.Decide(n.pace()).RankAgain {
+			if n.Raft().State() != raft.Follower { // raft lets a candidate start over only after its timeout
+				own.Will = vacancy.Declines
+			}
+			defer context.AfterFunc(leadership, cancel)()
+			g.fill(ctx, e.LeaderID, own)
+		}
+	}
+}
+
+// noteRefusal records that the candidate of term lacks a vote.
+func (g *goneWatch) noteRefusal(term uint64) {
+	g.refused.Store(term)
+	wait.Wake(g.refusals)
+}
+
+// stillRefuses reports whether a member was deposed because it refused connections, and still does. It may be running behind
+// a firewall, and would only be deposed again.
+func (g *goneWatch) stillRefuses(id string) bool {
+	e := g.deposed.Load()
+	return e != nil && e.LeaderID == id && g.peers.RefusedSince(id, e.At)
 }
 
 // isGone asks the leader until it answers, or its machine refuses the connection.
@@ -114,7 +167,7 @@ func (g *goneWatch) awaitTurn(ctx context.Context, leader string, own vacancy.Re
 	}
 	var agreed time.Time // when a majority first agreed
 	var turn <-chan time.Time
-	for spread := 1 + rand.Float64()/2; ; { // in case two members have ranked different reports
+	for chance := rand.Float64(); ; {
 		select {
 		case <-ctx.Done():
 			return false
@@ -126,20 +179,13 @@ func (g *goneWatch) awaitTurn(ctx context.Context, leader string, own vacancy.Re
 			}
 			latest[r.ID] = r
 		}
-		rank, ok := vacancy.Rank(own, slices.Collect(maps.Values(latest)), len(voters))
-		if turn = nil; !ok {
-			continue
+		s, since := n.pace(), cmp.Or(agreed, time.Now())
+		s.Chance, s.Vacancy = chance, &campaign.Vacancy{Own: own, Others: slices.Collect(maps.Values(latest)), Voters: len(voters),
+			Missing: len(latest) < len(others), Exchange: since.Sub(began)}
+		turn = nil
+		if plan := campaign.Decide(s); plan.Campaigns {
+			agreed, turn = since, time.After(time.Until(since.Add(plan.Turn)))
 		}
-		if agreed.IsZero() {
-			agreed = time.Now()
-		}
-		exchange := agreed.Sub(began)
-		step := n.cfg.Busy.Allow(timeouts.NextCandidate.Of(n.cfg.ElectionTimeout)) + 2*exchange + voteSyncs*n.delays.expected()
-		pause := time.Duration(float64(rank) * spread * float64(step))
-		if len(latest) < len(others) { // a missing one may go first, or be down
-			pause += exchange + timeouts.PollWaiting.Of(n.cfg.ElectionTimeout)
-		}
-		turn = time.After(time.Until(agreed.Add(pause)))
 	}
 }
 
@@ -184,4 +230,26 @@ func (n *Node) prepare(id string) {
 	if n.cfg.Vacancy != nil {
 		n.cfg.Vacancy.Prepare(id)
 	}
+}
+
+// ExpectElection opens the connections that this member would need as the next leader or its follower.
+func (n *Node) ExpectElection() {
+	leader, _, _ := n.Leader()
+	for _, v := range n.otherFollowers(n.Voters(), leader) {
+		n.prepare(string(v.ID))
+	}
+}
+
+// answers implements vacancy.Voter.
+type answers struct{ node *Node }
+
+func (a answers) Report(asker string) vacancy.Report { return a.node.gone.report(asker) }
+func (a answers) Refused(term uint64)                { a.node.gone.noteRefusal(term) }
+
+func (a answers) Supports(candidate vacancy.Report) bool {
+	supports := a.node.preVotes.supports(candidate)
+	if supports {
+		a.node.prepare(candidate.ID)
+	}
+	return supports
 }

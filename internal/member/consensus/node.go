@@ -20,6 +20,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/internal/member/campaign"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
@@ -87,6 +88,7 @@ type Node struct {
 	distances          *distances
 	distrust           *distrust
 	gone               *goneWatch
+	preVotes           *preVotes
 	applied, revisions waitList
 	down               chan struct{} // closed once raft has shut down
 
@@ -115,8 +117,9 @@ func New(cfg Config) *Node {
 	n.delays = &delays{node: n}
 	n.distances = &distances{node: n, trips: map[string]*flight.RoundTrip{}}
 	n.distrust = &distrust{node: n, replaced: map[string]replacement{}}
-	if n.gone = (&goneWatch{node: n, peers: cfg.Vacancy}); cfg.Vacancy != nil {
-		cfg.Vacancy.Answer(n.gone.report)
+	n.preVotes = &preVotes{node: n, asking: map[string]int{}, retry: make(chan struct{})}
+	if n.gone = (&goneWatch{node: n, peers: cfg.Vacancy, refusals: make(chan struct{}, 1)}); cfg.Vacancy != nil {
+		cfg.Vacancy.Answer(answers{n})
 	}
 	n.Rebase(cfg.State.State())
 	n.Applied(cfg.State.State())
@@ -128,7 +131,8 @@ func (n *Node) Start(m Machine, v Voter, o Observer) error {
 	n.machine, n.voter, n.observer = m, v, o
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(n.cfg.ID)
-	c.HeartbeatTimeout, c.ElectionTimeout = n.timeouts()
+	usual := campaign.Decide(n.pace()).Usual
+	c.HeartbeatTimeout, c.ElectionTimeout = usual.Heartbeat, usual.Election
 	// A leader that gets no answers waits as long as its followers do. The lease is a nanosecond shorter
 	// because lookForLeader shortens HeartbeatTimeout by that much, and raft refuses a longer lease.
 	c.LeaderLeaseTimeout = c.HeartbeatTimeout - time.Nanosecond

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/campaign"
 )
 
 // watchSilence makes raft check on its leader as soon as a heartbeat is overdue. Each member waits
@@ -13,10 +14,15 @@ import (
 // On its own, raft only checks once every one to two heartbeat timeouts. It may take three timeouts
 // to notice a dead leader, and a majority has to notice before a new leader can be elected.
 func (w *leaderWatch) watchSilence() {
-	usual, _ := w.node.timeouts()
-	share := rand.Float64() / 2 // of the timeout, by which this member waits longer
-	limit := func(timeout time.Duration) time.Duration { return timeout + time.Duration(share*float64(timeout)) }
-	timer := time.NewTimer(limit(usual))
+	chance := rand.Float64()
+	plan := func(busy bool) campaign.Plan {
+		s := w.node.pace()
+		if s.Chance = chance; !busy {
+			s.Allowance = 0
+		}
+		return campaign.Decide(s)
+	}
+	timer := time.NewTimer(plan(false).GiveUp)
 	defer timer.Stop()
 	for {
 		select {
@@ -32,27 +38,24 @@ func (w *leaderWatch) watchSilence() {
 			silent = 0 // a rejected append names the leader, but raft does not count it as contact
 		}
 		w.node.retime()
-		timeout := w.node.silence()
-		if silent >= limit(timeout) {
+		now := plan(true)
+		if silent >= now.GiveUp {
 			w.node.lookForLeader()
 			silent = 0
 		}
-		if silent < timeout {
-			share = rand.Float64() / 2
+		if silent < now.Silence {
+			chance = rand.Float64()
 		}
-		timer.Reset(min(limit(timeout)-silent, limit(usual))) // a peak may end before that
+		timer.Reset(min(plan(true).GiveUp-silent, plan(false).GiveUp)) // a peak may end before that
 	}
 }
 
-// electSelf makes the only voter the leader soon after its start. One with an empty log and a network waits a little,
-// because it may be a founder that has lost its disk: the cluster's leader then has time to reach it.
+// electSelf makes the only voter the leader soon after its start.
 func (n *Node) electSelf() {
-	switch {
-	case n.cfg.Alone:
-	case n.Raft().LastIndex() <= 1:
-		wait.Pause(n.cfg.Ctx, nil, min(n.cfg.ElectionTimeout, 2*time.Second))
-	default:
-		wait.Pause(n.cfg.Ctx, nil, 50*time.Millisecond)
+	s := n.pace()
+	s.EmptyLog = n.Raft().LastIndex() <= 1
+	if pause := campaign.Decide(s).Start; pause > 0 {
+		wait.Pause(n.cfg.Ctx, nil, pause)
 	}
 	if n.cfg.Ctx.Err() == nil && n.voter.MayVote() == nil {
 		n.lookForLeader()

@@ -5,62 +5,41 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/busy"
+	"github.com/replkv/replkv/internal/member/campaign"
 )
 
-// This file sets raft's timers while it runs.
+// This file sets raft's timers while it runs. Package campaign decides.
 
-// endless is a timeout that never ends, and that raft can still double.
-const endless = 100 * 365 * 24 * time.Hour
-
-// timeouts returns raft's usual timeouts.
-func (n *Node) timeouts() (heartbeat, election time.Duration) {
-	if n.cfg.Alone { // raft's leader wakes up once per timeout, even without peers. electSelf does not wait for it.
-		return time.Second, time.Second
-	}
-	return 10 * n.cfg.HeartbeatInterval, n.cfg.ElectionTimeout // raft's leader waits at least a tenth of the first between heartbeats
-}
-
-// silence returns how long a follower waits for a heartbeat. That travels only one way, so it gets half the allowance.
-func (n *Node) silence() time.Duration {
-	heartbeat, _ := n.timeouts()
-	if n.gone.checking.Load() { // that election avoids a split vote, which is costly in a busy process
-		return heartbeat + busy.VoteTrips*n.cfg.Busy.Allowance()
-	}
-	return heartbeat + n.cfg.Busy.Allowance()/2
+// pace returns the part of the member's situation that does not depend on raft.
+func (n *Node) pace() campaign.Situation {
+	return campaign.Situation{ElectionTimeout: n.cfg.ElectionTimeout, HeartbeatInterval: n.cfg.HeartbeatInterval, Alone: n.cfg.Alone,
+		Allowance: n.cfg.Busy.Allowance(), Sync: n.delays.expected(), LeaderGone: n.gone.vacant.Load()}
 }
 
 // campaignTime returns the least time after which raft starts another election.
-func (n *Node) campaignTime() time.Duration {
-	_, election := n.timeouts()
-	return election + busy.VoteTrips*n.cfg.Busy.Allowance()
-}
+func (n *Node) campaignTime() time.Duration { return campaign.Decide(n.pace()).CampaignTime }
 
 // retime adapts raft's timers to the member's role, and to how busy its process is.
-//
-// It stops them while this is a sole voter that may not vote. Each campaign would raise its term,
-// and raft makes the real leader step down once for each term that a member is ahead. A member that has had no leader
-// since its start still campaigns once.
 func (n *Node) retime() {
 	n.retiming.Lock()
 	defer n.retiming.Unlock()
-	old, state := n.Raft().ReloadableConfig(), n.Raft().State()
-	c := old
-	usual, _ := n.timeouts()
-	c.HeartbeatTimeout, c.ElectionTimeout = n.silence(), n.campaignTime()
-	switch {
-	case n.voter.MayVote() != nil && n.soleVoter():
-		c.HeartbeatTimeout = endless
-	case state == raft.Leader: // a longer HeartbeatTimeout would make its heartbeats rarer; the other one limits a transfer
-		c.HeartbeatTimeout, c.ElectionTimeout = usual, n.patience()
-	case state == raft.Candidate && c.HeartbeatTimeout > usual && old.HeartbeatTimeout != endless:
-		c.HeartbeatTimeout = max(c.HeartbeatTimeout, old.HeartbeatTimeout) // each shorter one would start its timer over
+	c, s := n.Raft().ReloadableConfig(), n.pace()
+	switch n.Raft().State() {
+	case raft.Leader:
+		s.Role = campaign.Leader
+	case raft.Candidate:
+		s.Role = campaign.Candidate
 	}
-	c.ElectionTimeout = max(c.ElectionTimeout, c.HeartbeatTimeout) // raft demands that
-	if c == old {
+	s.Timers = campaign.Timers{Heartbeat: c.HeartbeatTimeout, Election: c.ElectionTimeout}
+	if s.Abstains = n.voter.MayVote() != nil; s.Abstains {
+		s.SoleVoter = n.soleVoter()
+	}
+	timers := campaign.Decide(s).Timers
+	if timers == s.Timers {
 		return
 	}
-	if n.reload(c); c.ElectionTimeout == endless && n.Raft().State() == raft.Candidate {
+	c.HeartbeatTimeout, c.ElectionTimeout = timers.Heartbeat, timers.Election
+	if n.reload(c); c.ElectionTimeout == campaign.Endless && n.Raft().State() == raft.Candidate {
 		n.wakeRaftLocked()
 	}
 }

@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"io"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -171,36 +170,8 @@ func (t *watchedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, 
 	began := time.Now()
 	err := t.Peers.RequestVote(id, to, req, resp)
 	t.contacts.note(id, req.Term, contact{asked: began, follows: err == nil && resp.Granted, vote: true})
-	t.note(id, err)
+	if t.note(id, err); err == nil && !resp.Granted {
+		t.node.gone.noteRefusal(req.Term)
+	}
 	return err
-}
-
-// RequestPreVote repeats a refused pre-vote for as long as this member is a candidate, because the
-// other member may not have noticed yet that the leader is gone. raft itself would wait one to two
-// election timeouts before trying again.
-func (t *watchedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if err := t.node.voter.MayVote(); err != nil {
-		return err
-	}
-	limit := t.node.patience()
-	stands := func() bool {
-		return t.node.Raft().State() == raft.Candidate && t.node.Raft().CurrentTerm()+1 == req.Term
-	}
-	// Do not ask more often than this, because the other member logs every refusal.
-	for began, pause, again := time.Now(), timeouts.PollWaiting.Of(limit), false; ; pause, again = timeouts.PollPeer.Of(limit), true {
-		err := t.Peers.RequestPreVote(id, to, req, resp)
-		t.note(id, err)
-		if err == nil && resp.Granted && again {
-			// The other member may have become a candidate too, in which case it grants every pre-vote. If
-			// this member voted for itself now, the vote might be split.
-			wait.Pause(t.node.cfg.Ctx, nil, timeouts.PollPeer.Of(limit))
-		}
-		if err != nil || resp.Granted || resp.Term > req.Term || !stands() || time.Since(began) > t.node.campaignTime() {
-			return err
-		}
-		wait.Pause(t.node.cfg.Ctx, nil, pause/2+rand.N(pause))
-		if t.node.cfg.Ctx.Err() != nil {
-			return raft.ErrTransportShutdown
-		}
-	}
 }

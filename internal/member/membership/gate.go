@@ -132,6 +132,9 @@ func (g *Group) Annotate(to string, req *peerpb.CompareRequest, resp *peerpb.Com
 	if req.GetStopping() && g.isMember(to) {
 		g.peers.Stops(to)
 		wait.Wake(g.stir)
+		if leader, _, _ := g.cfg.Node.Leader(); leader == to {
+			g.cfg.Node.ExpectElection()
+		}
 	}
 	if req.GetSubject() != peerpb.Subject_SUBJECT_NONE || !g.cfg.Node.Leading() {
 		return

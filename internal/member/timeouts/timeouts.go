@@ -73,6 +73,7 @@ const (
 // Replacing a leader that does not work.
 const (
 	NextCandidate Multiple = 1.0 / 8 // for a leader that is gone: the voter before this one may have noticed that later
+	TieBreak      Multiple = 1.0 / 2 // for the first of two candidates to repeat its request and ask for votes; it may be unable to win
 	SlowLeader    Multiple = 1.0 / 8 // the least delay of writes that counts as a fault
 	SlowWrite     Multiple = 1.0 / 4 // a write to the log that predicts the next one
 	// Distrust is how long a fault must last: longer than a pause that heartbeats survive. It doubles with each leader that

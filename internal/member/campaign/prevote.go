@@ -1,0 +1,68 @@
+package campaign
+
+import (
+	"cmp"
+	"errors"
+	"time"
+
+	"github.com/replkv/replkv/internal/bridge/vacancy"
+	"github.com/replkv/replkv/internal/member/timeouts"
+)
+
+// The objections to a request for a pre-vote. Each lasts only for a while, because the candidate may have the only complete log.
+var (
+	ErrReplaced    = errors.New("the candidate did not work properly as the leader, so the others campaign first")
+	ErrDoubted     = errors.New("large messages to or from the candidate do not arrive, so the others campaign first")
+	ErrUnreachable = errors.New("the candidate was replaced as the leader and still refuses connections, so the others campaign first")
+	ErrOwnTurn     = errors.New("this member campaigns for the same term, and goes first")
+	ErrOthersTurn  = errors.New("this member supports another candidate for the same term, which goes first")
+)
+
+// Asker is what speaks against a member that asks for a pre-vote.
+type Asker struct {
+	Leaderless  time.Duration     // how long this member has not heard from a leader
+	Replaced    timeouts.Multiple // its delay for having been replaced as the leader, or 0
+	Doubted     bool              // large messages to or from it are lost
+	Unreachable bool              // it was the leader until it refused connections, and still refuses them
+}
+
+func (s *Situation) distrust() error {
+	a := s.Asker
+	switch recent := a.Leaderless < s.allow(timeouts.CampaignDelay); {
+	case a.Replaced > 0 && a.Leaderless < s.allow(a.Replaced):
+		return ErrReplaced
+	case a.Doubted && recent:
+		return ErrDoubted
+	case a.Unreachable && recent:
+		return ErrUnreachable
+	}
+	return nil
+}
+
+// Contest describes the requests for pre-votes in one term. Whoever asks first gets this member's support, and the member
+// holds back its own campaign. The fixed order decides between requests that overlap.
+type Contest struct {
+	Age    time.Duration   // since this member could first have granted a pre-vote
+	Backed *vacancy.Report // the other member that it supports, or nil
+
+	// These describe a request that raft would grant. Candidate is nil if there is none.
+	Candidate *vacancy.Report
+	Own       vacancy.Report
+	Overlaps  bool // this member is asking the candidate too, or has got a pre-vote from another
+	Standing  bool // this member has passed the pre-vote, and asks for votes
+}
+
+func (c *Contest) objection() error {
+	switch {
+	case c.Candidate == nil:
+	case c.Standing, c.Overlaps && c.Backed == nil && winsTie(c.Own, *c.Candidate):
+		return ErrOwnTurn
+	case c.Backed != nil && winsTie(*c.Backed, *c.Candidate):
+		return ErrOthersTurn
+	}
+	return nil
+}
+
+// winsTie is the fixed order of a contest: the longest log, and then the highest ID. raft goes through the voters in the order
+// of the configuration, and stores its own vote when it reaches itself. So a late one overlaps that with its requests.
+func winsTie(a, b vacancy.Report) bool { return cmp.Or(compareLogs(a, b), cmp.Compare(a.ID, b.ID)) > 0 }

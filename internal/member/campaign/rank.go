@@ -1,0 +1,65 @@
+package campaign
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/replkv/replkv/internal/bridge/vacancy"
+	"github.com/replkv/replkv/internal/member/timeouts"
+)
+
+// Vacancy is what the followers of a leader that is gone have reported.
+type Vacancy struct {
+	Own      vacancy.Report
+	Others   []vacancy.Report // of those that have answered or failed to
+	Voters   int
+	Missing  bool          // the first request to a follower is still on its way
+	Exchange time.Duration // how long it took until a majority agreed
+}
+
+// turn returns how long the member lets others go first. step is what one of them needs to reach all voters.
+func (s *Situation) turn(step time.Duration) (pause time.Duration, campaigns bool) {
+	v := s.Vacancy
+	rank, ok := v.rank()
+	if !ok {
+		return 0, false
+	}
+	spread := 1 + s.Chance/2 // in case two members have ranked different reports
+	pause = time.Duration(float64(rank) * spread * float64(step+2*v.Exchange))
+	// A follower may go first if it has not answered, or if it is still in the previous term, where its log can grow.
+	if v.Missing || slices.ContainsFunc(v.Others, func(r vacancy.Report) bool { return r.Will >= vacancy.Reluctant && r.Term < v.Own.Term }) {
+		pause += v.Exchange + timeouts.PollWaiting.Of(s.ElectionTimeout)
+	}
+	return pause, true
+}
+
+func compareLogs(a, b vacancy.Report) int {
+	return cmp.Or(cmp.Compare(a.LogTerm, b.LogTerm), cmp.Compare(a.LogIndex, b.LogIndex))
+}
+
+// precedes is the order of the candidates for a vacancy: the longest log, then the most willing member, then the lowest ID.
+func precedes(a, b vacancy.Report) bool {
+	return cmp.Or(compareLogs(a, b), cmp.Compare(a.Will, b.Will), cmp.Compare(b.ID, a.ID)) > 0
+}
+
+// rank returns how many of the other followers campaign before this member. ok is false if it must not campaign on these
+// reports: it needs a majority of the voters that find the leader gone, and whose logs allow them to vote for it.
+func (v *Vacancy) rank() (rank int, ok bool) {
+	own, votes := v.Own, 1
+	for _, r := range v.Others {
+		switch {
+		case r.Term > own.Term:
+			return 0, false
+		case r.Term < own.Term:
+			continue
+		case r.Gone && compareLogs(r, own) <= 0:
+			votes++
+		}
+		// One that has not found the leader gone may be about to.
+		if r.Will >= vacancy.Reluctant && precedes(r, own) {
+			rank++
+		}
+	}
+	return rank, own.Gone && own.Will >= vacancy.Reluctant && votes > v.Voters/2
+}

@@ -1,0 +1,116 @@
+package consensus
+
+import (
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/bridge/vacancy"
+	"github.com/replkv/replkv/internal/member/campaign"
+	"github.com/replkv/replkv/internal/member/timeouts"
+)
+
+// preVotes keeps two members from passing the pre-vote for one term. raft grants any number of pre-votes, also while it asks
+// for them itself. In a busy process, both followers would pass and split the vote. campaign.Contest decides.
+type preVotes struct {
+	node *Node
+
+	mu      sync.Mutex // guards the fields below
+	term    uint64     // the latest one for which this member has asked, or has been asked
+	began   time.Time  // when it could first have granted a pre-vote for term; zero before that
+	backed  *vacancy.Report
+	granted bool           // another member has granted this one a pre-vote
+	asking  map[string]int // this member's requests that are on their way, by the receiver's ID
+	retry   chan struct{}  // closed and replaced when those requests should be repeated at once
+}
+
+// contestGraces is after how many grace periods a contest is forgotten, so that a later one for the same term has its own.
+const contestGraces = 3
+
+// decideLocked returns the plan for term. candidate is nil unless it asks for a pre-vote.
+func (v *preVotes) decideLocked(term uint64, candidate *vacancy.Report) campaign.Plan {
+	n, s := v.node, v.node.pace()
+	if term < v.term {
+		return campaign.Decide(s)
+	}
+	if term > v.term || !v.began.IsZero() && time.Since(v.began) > contestGraces*campaign.Decide(s).Grace {
+		v.term, v.began, v.backed, v.granted = term, time.Time{}, nil, false
+	}
+	s.Contest = &campaign.Contest{Age: time.Since(v.began), Backed: v.backed, Candidate: candidate}
+	if candidate != nil {
+		if v.began.IsZero() {
+			v.began, s.Contest.Age = time.Now(), 0
+		}
+		end, campaigns := n.log.end(), n.Raft().State() == raft.Candidate
+		s.Contest.Own = vacancy.Report{ID: n.cfg.ID, LogTerm: end.Term, LogIndex: end.Index}
+		s.Contest.Overlaps = campaigns && (v.asking[candidate.ID] > 0 || v.granted)
+		s.Contest.Standing = campaigns && n.Raft().CurrentTerm() == term
+	}
+	return campaign.Decide(s)
+}
+
+// supports reports whether a pre-vote that raft has granted may be sent.
+func (v *preVotes) supports(candidate vacancy.Report) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	objection := v.decideLocked(candidate.Term, &candidate).Objection
+	if objection == campaign.ErrOwnTurn { // the candidate has given up its leader, so it would grant a request
+		close(v.retry)
+		v.retry = make(chan struct{})
+	}
+	if objection == nil && candidate.Term == v.term {
+		v.backed = &candidate
+	}
+	return objection == nil
+}
+
+// ask calls send, unless this member holds back its campaign. It returns whether the pre-vote counts, and a channel that is
+// closed if it is worth asking again at once.
+func (v *preVotes) ask(id string, term uint64, send func() (granted bool)) (granted bool, retry <-chan struct{}) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if retry = v.retry; v.decideLocked(term, nil).Yields {
+		return false, retry
+	}
+	v.asking[id]++
+	v.mu.Unlock()
+	granted = send()
+	v.mu.Lock()
+	if v.asking[id]--; v.asking[id] == 0 {
+		delete(v.asking, id)
+	}
+	granted = granted && !v.decideLocked(term, nil).Yields
+	v.granted = v.granted || granted && term == v.term
+	return granted, retry
+}
+
+// RequestPreVote repeats a refused pre-vote for as long as this member is a candidate, because the
+// other member may not have noticed yet that the leader is gone. raft itself would wait one to two
+// election timeouts before trying again.
+func (t *watchedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	n := t.node
+	err := n.voter.MayVote()
+	if err != nil {
+		return err
+	}
+	n.prepare(string(id))
+	stands := func() bool { return n.Raft().State() == raft.Candidate && n.Raft().CurrentTerm()+1 == req.Term }
+	// Do not ask more often than this, because the other member logs every refusal.
+	for began, pause := time.Now(), timeouts.PollWaiting.Of(n.patience()); ; pause = timeouts.PollPeer.Of(n.patience()) {
+		granted, retry := n.preVotes.ask(string(id), req.Term, func() bool {
+			err = t.Peers.RequestPreVote(id, to, req, resp)
+			t.note(id, err)
+			return err == nil && resp.Granted
+		})
+		if resp.Granted = granted; err != nil || granted || resp.Term > req.Term || !stands() || time.Since(began) > n.campaignTime() {
+			return err
+		}
+		wait.Pause(n.cfg.Ctx, retry, pause/2+rand.N(pause))
+		if n.cfg.Ctx.Err() != nil {
+			return raft.ErrTransportShutdown
+		}
+	}
+}
