@@ -454,6 +454,9 @@ func (c *Config) timing() error {
 	return nil
 }
 
+// noTrailingLog is the lowest TrailingLogBytes.
+const noTrailingLog = 1
+
 func (c Config) limits() (Config, error) {
 	setDefault(&c.MaxKeyBytes, 4096)
 	setDefault(&c.MaxValueBytes, 1<<20)
@@ -465,7 +468,7 @@ func (c Config) limits() (Config, error) {
 	step := margin.Step(datadir.DiskBytes(c.edges().FS, c.Dir))
 	setDefault(&c.SnapshotLogBytes, 4*step)
 	if c.Addr == "" && c.Archive.Bucket == nil { // nobody reads entries that the state holds
-		setDefault(&c.TrailingLogBytes, 1)
+		setDefault(&c.TrailingLogBytes, noTrailingLog)
 	}
 	setDefault(&c.TrailingLogBytes, step)
 	setDefault(&c.HistoryAge, 10*time.Minute)

@@ -414,7 +414,11 @@ const shortLogBytes = 4 << 20
 
 // trimLog deletes the log's files whose entries the state holds durably. The next Open would have to read them.
 func (db *DB) trimLog() error {
-	return db.node.TrimLog(db.state.State().Index+1, db.cfg.TrailingLogBytes, db.dir.Flush)
+	tail := db.cfg.TrailingLogBytes
+	if tail == noTrailingLog {
+		tail = -1 // not even the newest file
+	}
+	return db.node.TrimLog(db.state.State().Index+1, tail, db.dir.Flush)
 }
 
 // waitFor runs fn, and waits for it while the disk makes progress. If it gives up, it records in db.left what is

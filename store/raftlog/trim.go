@@ -9,7 +9,7 @@ type trimmer = hidden.Field[func(keep uint64, tailBytes int64, flush func() (dur
 
 // trim deletes the spare files, and the oldest files of the log. It keeps the entries from keep on, the last tailBytes
 // unless TrailingBytes is less, what is pinned, and what the state does not hold durably. It calls flush only if that
-// frees a file. If nothing has to be kept, it empties the log. It returns the first index that is left, or 0 if the log is
+// frees a file. The newest file stays, unless tailBytes is negative. It returns the first index that is left, or 0 if the log is
 // empty or the store is not a Log.
 //
 // Unlike the methods that raft calls, trim does not end the goroutine after an error.
@@ -22,10 +22,10 @@ func (g *Guard) trim(keep uint64, tailBytes int64, flush func() (uint64, error))
 	g.pins.mu.Lock()
 	keep = g.pins.unpinnedLocked(max(keep, 1)-1) + 1
 	g.pins.mu.Unlock()
-	tailBytes = min(tailBytes, g.opts.TrailingBytes)
-	if _, last := l.bounds(); keep > last && last > 0 && tailBytes <= 1 {
+	if _, last := l.bounds(); tailBytes < 0 && keep > last && last > 0 {
 		return g.empty(l, flush)
 	}
+	tailBytes = min(tailBytes, g.opts.TrailingBytes)
 	if keep = l.fileStart(keep, tailBytes); keep > 0 {
 		durable, err := flush()
 		if err != nil {

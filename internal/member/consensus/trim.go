@@ -6,10 +6,10 @@ import (
 	"github.com/replkv/replkv/internal/base/hidden"
 )
 
-// This file shortens the log on a full disk, beyond what raft's snapshots do.
+// This file shortens the log on a full disk or at Close, beyond what raft's snapshots do.
 
 // TrimLog deletes the log's spare files, and its files with entries before keep. It leaves the last tailBytes, and the entries
-// from the one at which flush has made the state durable.
+// from the one at which flush has made the state durable. With a negative tailBytes, it may empty the log.
 func (n *Node) TrimLog(keep uint64, tailBytes int64, flush func() (durable uint64, err error)) error {
 	first, err := (*hidden.Of(n.cfg.Log))(keep, tailBytes, flush)
 	if err == nil {
