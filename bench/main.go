@@ -13,6 +13,7 @@ import (
 	"github.com/replkv/replkv/bench/reads"
 	"github.com/replkv/replkv/bench/servers"
 	"github.com/replkv/replkv/bench/shapes"
+	"github.com/replkv/replkv/bench/single"
 	"github.com/replkv/replkv/bench/tables"
 )
 
@@ -20,9 +21,10 @@ var groups = []struct {
 	name, measures string
 	run            func(args []string) error
 }{
+	{"single", "one store, against bbolt, Badger, Pebble and SQLite", single.Main},
 	{"guest", "round trips, failover, a busy application and the idle cost, against etcd and NATS", guest.Main},
 	{"shapes", "queues, counters and watches, against embedded etcd", shapes.Main},
-	{"reads", "the CPU time of Gets and Scans, against plain Pebble and embedded etcd", reads.Main},
+	{"reads", "long, reverse and keys-only Scans of larger values, against plain Pebble and embedded etcd", reads.Main},
 	{"tables", "bulk writes, indexes and package queue", tables.Main},
 	{"archive", "what an archive costs, and how fast data comes back", archive.Main},
 	{"large", "snapshots, new members, restarts and reads with much data", large.Main},

@@ -12,7 +12,7 @@ import (
 // Build builds the systems into the directory bin. library is "" or the absolute path of another checkout of replkv, for
 // which it uses a changed copy of go.mod. The working directory must be that of this module.
 func Build(ctx context.Context, bin string, systems []string, library string) error {
-	args := []string{"build", "-o", bin}
+	args := []string{"build", "-tags=sqlite", "-o", bin} // see cmd/sqlite/driver.go
 	if library != "" {
 		for _, name := range []string{"go.mod", "go.sum"} {
 			text, err := os.ReadFile(name)

@@ -11,9 +11,8 @@ import (
 )
 
 const (
-	shortRead  = 100
-	longRead   = 10_000
-	sweepBytes = 200e6
+	shortRead = 100
+	longRead  = 10_000
 )
 
 // A kind of read covers some keys. One measurement consists of several such reads.
@@ -24,8 +23,6 @@ type kind struct {
 }
 
 var kinds = []kind{
-	{"Get", reader.Get, 1, 3000},
-	{"Scan 100", reader.Scan, shortRead, 40},
 	{"Scan 100, reverse", reader.Reverse, shortRead, 40},
 	{"Scan 100, keys only", reader.Keys, shortRead, 200},
 	{"Scan 10,000", reader.Scan, longRead, 1},
@@ -83,12 +80,6 @@ func (o *options) plan() (opening reader.Request, steps []step) {
 			steps = append(steps, step{k.name + ", cold", true, cold}, step{k.name + ", warm", false, warm})
 		}
 	}
-	swept := min(o.data.Keys, sweepBytes/((o.data.Least+o.data.Most)/2))
-	sweep := reader.Request{Op: reader.Scan, Keys: min(longRead, swept)}
-	for at := 0; at+sweep.Keys <= swept; at += sweep.Keys {
-		sweep.Starts = append(sweep.Starts, at)
-	}
-	steps = append(steps, step{"Scan 200 MB, first time", true, sweep}, step{"Scan 200 MB, again", false, sweep})
 	return opening, slices.DeleteFunc(steps, func(s step) bool { return !o.only.MatchString(s.row) })
 }
 

@@ -1,5 +1,5 @@
 // Command pebble measures a single Pebble store that syncs every write, but does not replicate it.
-// The result is an upper bound for the other systems. It also serves the group reads.
+// The result is an upper bound for the other systems. It also serves the groups single and reads.
 package main
 
 import (
@@ -8,10 +8,15 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/replkv/replkv/bench/reader"
+	group "github.com/replkv/replkv/bench/single"
 	"github.com/replkv/replkv/bench/system"
 )
 
 func main() {
+	if group.Requested() {
+		group.Serve(openEmbedded)
+		return
+	}
 	if reader.Requested() {
 		reader.Main("pebble", openSingle)
 		return

@@ -1,0 +1,63 @@
+package single
+
+import (
+	"iter"
+	"maps"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+// mapStore keeps its keys in memory. If short is set, its scans miss the last key.
+type mapStore struct {
+	items map[string][]byte
+	short bool
+}
+
+func (m mapStore) Set(key string, value []byte) error { m.items[key] = value; return nil }
+func (m mapStore) Load(items iter.Seq2[string, []byte]) error {
+	maps.Insert(m.items, items)
+	return nil
+}
+func (m mapStore) Get(key string) ([]byte, error) { return m.items[key], nil }
+func (m mapStore) Close() error                   { return nil }
+
+func (m mapStore) View(keys []string, visit Visit) error {
+	for _, key := range keys {
+		visit(key, m.items[key])
+	}
+	return nil
+}
+
+func (m mapStore) Scan(from string, n int, visit Visit) error {
+	if m.short {
+		n--
+	}
+	for i := 0; i < len(m.items) && n > 0; i++ {
+		if key := keyOf(i); key >= from {
+			visit(key, m.items[key])
+			n--
+		}
+	}
+	return nil
+}
+
+func TestPhasesCheckResults(t *testing.T) {
+	store := mapStore{items: map[string][]byte{}}
+	run := func(p phase) ([]result, error) {
+		return order{p, filepath.Join(t.TempDir(), "full"), 1000, time.Millisecond}.run(func(string) (Store, error) { return store, nil })
+	}
+	for _, p := range []phase{empty, loading, reading, writing} {
+		if results, err := run(p); err != nil || len(results) == 0 {
+			t.Fatalf("%s: %v, %v", p, results, err)
+		}
+	}
+	store.short = true
+	if _, err := run(reading); err == nil {
+		t.Error("a short scan was not noticed")
+	}
+	store.short, store.items[keyOf(7)] = false, recordOf(8)
+	if _, err := run(reading); err == nil {
+		t.Error("a wrong value was not noticed")
+	}
+}
