@@ -131,11 +131,11 @@ func (g *goneWatch) noteRefusal(term uint64) {
 	wait.Wake(g.refusals)
 }
 
-// stillRefuses reports whether a member was deposed because it refused connections, and still does. It may be running behind
-// a firewall, and would only be deposed again.
+// stillRefuses reports whether a member was the last leader, was deposed because it refused connections, and still does. It
+// may be running behind a firewall, and would only be deposed again.
 func (g *goneWatch) stillRefuses(id string) bool {
 	e := g.deposed.Load()
-	return e != nil && e.LeaderID == id && g.peers.RefusedSince(id, e.At)
+	return e != nil && e.LeaderID == id && e.Term == g.node.leader.ledTerm.Load() && g.peers.RefusedSince(id, e.At)
 }
 
 // isGone asks the leader until it answers, or its machine refuses the connection.

@@ -33,6 +33,7 @@ type leaderWatch struct {
 	asked    atomic.Bool               // the leader has asked this member to take over as leader
 	handed   atomic.Pointer[time.Time] // when this member last began to hand over its leadership
 	led      Election                  // the latest one with a leader; only used by changed
+	ledTerm  atomic.Uint64             // led.Term, for other goroutines
 
 	mu         sync.Mutex // guards the fields below
 	leader     string
@@ -130,6 +131,7 @@ func (w *leaderWatch) changed(before, now string, oldTerm, term uint64) {
 	}
 	if now != "" {
 		w.led = e
+		w.ledTerm.Store(term)
 	}
 	w.mu.Lock()
 	w.election = e
