@@ -85,6 +85,7 @@ func TestLeasesRunThroughShortLives(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cfg, b := cluster.InMemory(), &membucket.Bucket{}
+				var open time.Duration // in earlier lives, with starting and stopping
 				for n := range lives + 1 {
 					if diskless {
 						cfg = cluster.InMemory()
@@ -102,13 +103,14 @@ func TestLeasesRunThroughShortLives(t *testing.T) {
 						threeLeases(t, db, ttl)
 					}
 					ran := time.Duration(n) * life
-					wantLeft(t, db, ttl-ran-time.Duration(n+1)*time.Since(began), ttl-ran+10*time.Millisecond)
+					wantLeft(t, db, ttl-open-time.Since(began), ttl-ran+10*time.Millisecond)
 					if time.Sleep(life); diskless {
 						err = db.Shutdown(t.Context())
 					}
 					if err := errors.Join(err, db.Close()); err != nil {
 						t.Fatal(err)
 					}
+					open += time.Since(began)
 					time.Sleep(48 * time.Hour)
 				}
 			})
