@@ -35,7 +35,7 @@ const (
 type pager struct {
 	Page
 	src     index.Source
-	fill    index.Filler
+	fill    index.CacheFiller
 	changes row.ChangeReader
 
 	items       []kv.Item

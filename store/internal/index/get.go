@@ -72,7 +72,7 @@ func (x *Index) Get(key string, rev uint64) (kv.Item, error) {
 			x.read(key, &v, item.Value, rotations)
 			return item, nil
 		}
-		// If the key has changed since v was read, that version may be gone, so try again.
+		// If the key has changed since v was read, that version may have been garbage-collected, so try again.
 		if now, err2 := x.Newest([]byte(key)); !errors.Is(err, row.ErrNoChange) || err2 != nil || now.Mod == v.Mod {
 			return item, errors.Join(err, err2)
 		}

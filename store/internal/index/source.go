@@ -10,18 +10,19 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// Source is where reads find the newest versions of keys.
+// Source is what a read uses to find the newest versions of keys: either the live index with its cache, or a Pebble
+// snapshot.
 type Source struct {
 	x *Index
-	// snap, if set, is read instead of the engine and its memory. It contains the rows of all keys.
+	// snap, if set, is read instead of the live database and the cache. It contains the index rows of all keys.
 	snap   *pebble.Snapshot
-	layout *row.Layout // of snap
+	layout *row.Layout // the list of sorted runs in snap
 }
 
-// Source returns the source that reads the engine and its memory.
+// Source returns a source that reads the live database and the index's cache.
 func (x *Index) Source() Source { return Source{x: x} }
 
-// Reader returns where the rows of changes are read from.
+// Reader returns the Pebble snapshot or database that the source reads.
 func (s Source) Reader() pebble.Reader {
 	if s.snap != nil {
 		return s.snap
@@ -29,7 +30,8 @@ func (s Source) Reader() pebble.Reader {
 	return s.x.db
 }
 
-// Layout returns where the changes probably are.
+// Layout returns the list of sorted runs, which says where the values of old revisions are stored. Background work may
+// outdate it, unless the source is a snapshot.
 func (s Source) Layout() *row.Layout {
 	if s.snap != nil {
 		return s.layout
@@ -37,7 +39,7 @@ func (s Source) Layout() *row.Layout {
 	return s.x.layout.Load()
 }
 
-// Changes returns a reader of values, which the caller must close.
+// Changes returns a reader for the stored values of key versions. The caller must close it.
 func (s Source) Changes() row.ChangeReader {
 	return row.ChangeReader{From: s.Reader(), Layout: s.Layout()}
 }
@@ -50,8 +52,8 @@ func (s Source) Newest(key []byte) (row.Version, error) {
 	return s.x.Newest(key)
 }
 
-// Values gives each item without a value the one that is in memory, if there is one. It calls took with the size of that
-// value, and ends if took returns false.
+// Values fills in the missing values of items from the cache, where it has them. It calls took with the size of each value
+// that it fills in, and stops if took returns false.
 func (s Source) Values(items []kv.Item, took func(bytes int) bool) {
 	m := &s.x.mu
 	m.RLock()
@@ -86,25 +88,25 @@ func (s Source) Get(key string, rev uint64) (kv.Item, error) {
 	return row.ItemAt(s.snap, key, newest, rev)
 }
 
-// A Filler caches the values that a walk has read, as long as there is plenty of room. So a walk over a large range does not
-// push out the keys that are in use.
-type Filler struct {
+// A CacheFiller adds the values that a range scan has read to the cache, as long as that has plenty of free space. So a scan of
+// a large range does not evict the keys that are in use.
+type CacheFiller struct {
 	x         *Index // nil for a snapshot
 	rotations int
 }
 
-// Filler returns a filler for the walks that begin afterwards.
-func (s Source) Filler() Filler {
+// Filler returns a CacheFiller for the range scans that begin after this call.
+func (s Source) Filler() CacheFiller {
 	if s.snap != nil {
-		return Filler{}
+		return CacheFiller{}
 	}
 	s.x.mu.RLock()
 	defer s.x.mu.RUnlock()
-	return Filler{s.x, s.x.mu.rotations}
+	return CacheFiller{s.x, s.x.mu.rotations}
 }
 
-// Offer offers the value of a version that the walk has returned.
-func (f Filler) Offer(key string, v *row.Version, value []byte) {
+// Offer caches the value of a version that the scan has returned, if there is space and the index is not locked.
+func (f CacheFiller) Offer(key string, v *row.Version, value []byte) {
 	if f.x == nil || !f.x.mu.TryLock() {
 		return
 	}
