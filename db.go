@@ -329,6 +329,7 @@ func (db *DB) Shutdown(ctx context.Context) error {
 		if db.ctx.Err() == nil {
 			db.farewell.Load().Finish(ctx, db.group.Succeeded)
 		}
+		db.group.AwaitGoodbyes(ctx)
 	}
 	if err != nil {
 		err = call.WithCtx(ctx, err)

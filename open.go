@@ -293,7 +293,8 @@ func (db *DB) newNode() *consensus.Node {
 		QueueBytes: db.cfg.MaxInFlightBytes, TrailingLogBytes: db.cfg.TrailingLogBytes, TrailingLogs: db.cfg.edges().TrailingLogs,
 		Peers: db.trans, Log: db.dir.Log, State: db.state, Dir: db.dir, Busy: db.busy, Now: db.cfg.edges().Now, Logger: db.log,
 		WallClockLeases: leases, Vacancy: *hidden.Of(db.trans), Will: func() vacancy.Will { return db.group.Will() },
-		Ctx: db.ctx, Go: db.background, Fatal: db.fatal})
+		Stopping: func() bool { return db.group.Stopping() },
+		Ctx:      db.ctx, Go: db.background, Fatal: db.fatal})
 }
 
 // newGroup creates the component that tracks the cluster's members.

@@ -1,6 +1,7 @@
 package dial
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 
@@ -65,6 +66,7 @@ var (
 	// connection matches the error of a failed connection. Its group is the cause, in a quoted string.
 	connection = regexp.MustCompile(`^.*connection error: desc = "(?:transport: )?(?:Error while dialing: |authentication handshake failed: )?(.*)"$`)
 	call       = regexp.MustCompile(`^.*rpc error: code = \w+ desc = `)
+	wrapping   = regexp.MustCompile(`rpc error: code = \w+ desc = |connection error: desc = "(?:transport: )?(?:Error while dialing: |authentication handshake failed: )?(.*)"`)
 	dialing    = regexp.MustCompile(`^dial tcp(?: \S+)?: (?:connect: |connectex: )?`)
 	// With TLS 1.3, a caller learns that its certificate is refused only after it has completed its
 	// handshake, and a write may fail before that.
@@ -82,6 +84,12 @@ func BrokenOff(message string) bool { return brokenOff.MatchString(message) }
 // Cause removes what gRPC adds around the cause of a failed connection. It keeps the address that
 // was dialed, and leaves other errors alone.
 func Cause(text string) string { return connection.ReplaceAllString(text, "$1") }
+
+// Plain returns the text of an error for the log. It removes gRPC's wrapping, and keeps what the callers have added.
+func Plain(err error) string { return wrapping.ReplaceAllString(fmt.Sprint(err), "$1") }
+
+// PlainCause is like Plain, but also removes what the callers have added before gRPC's error.
+func PlainCause(err error) string { return call.ReplaceAllString(Cause(fmt.Sprint(err)), "") }
 
 // ParseReason is like ReasonOf, for an error that is only known as text, such as one in a member's status.
 func ParseReason(text string) Reason {

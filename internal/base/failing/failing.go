@@ -68,6 +68,18 @@ func (b *Board) Report(what string, err error) {
 	}
 }
 
+// ReportWait is like Report, for work that waits for other members to start. Such a wait is normal, so it gets a warning only
+// once it has lasted for a minute. why is nil when the wait is over.
+func (b *Board) ReportWait(what string, why error) {
+	switch w, news := b.record(what, why); {
+	case !news || why == nil:
+	case time.Since(w.Since) < logEvery:
+		b.log.Info(what, "why", why)
+	default:
+		b.log.Warn(what, "error", why, "for", time.Since(w.Since).Round(time.Second))
+	}
+}
+
 // Drop forgets a failure of work that has passed to another member.
 func (b *Board) Drop(what string) { b.record(what, nil) }
 

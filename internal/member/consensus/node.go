@@ -49,6 +49,8 @@ type Config struct {
 	// Vacancy lets the node replace a leader at once when its process has ended. It needs Will. Both may be nil.
 	Vacancy vacancy.Peers
 	Will    func() vacancy.Will
+	// Stopping reports whether the member is shutting down. Only the log uses it, and it may be nil.
+	Stopping func() bool
 
 	// Ctx is canceled when the member stops. Calls made after that return its cause.
 	Ctx context.Context
@@ -147,7 +149,7 @@ func (n *Node) Start(m Machine, v Voter, o Observer) error {
 	c.SnapshotInterval = 24 * time.Hour              // how often raft checks SnapshotThreshold
 	c.TrailingLogs = cmp.Or(n.cfg.TrailingLogs, 128) // the guard keeps more if these take up less than TrailingLogBytes
 	c.NoLegacyTelemetry = true
-	c.Logger = raftLogger{log: n.cfg.Logger}
+	c.Logger = raftLogger{log: n.cfg.Logger, stopping: n.cfg.Stopping}
 	return n.cfg.Log.Start(func() error {
 		if err := n.ballot.load(); err != nil {
 			return err

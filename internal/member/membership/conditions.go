@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/codec/wireerr"
@@ -110,7 +111,7 @@ func (g *Group) Will() vacancy.Will {
 }
 
 // Resign transfers leadership to another voter if this member is the leader and another voter
-// exists. If the transfer fails, it logs a warning and returns nil.
+// exists. If the transfer fails, it returns nil, and logs a warning unless all other members are stopping too.
 func (g *Group) Resign(ctx context.Context) error {
 	if g.cfg.Ctx.Err() != nil || g.cfg.Node.Raft().State() != raft.Leader || len(g.cfg.Node.Voters()) < 2 {
 		return nil
@@ -118,8 +119,8 @@ func (g *Group) Resign(ctx context.Context) error {
 	to := g.Successor()
 	select {
 	case err := <-g.cfg.Node.HandOver(to.ID, to.Addr):
-		if err != nil {
-			g.cfg.Logger.Warn("leadership transfer failed", "error", err)
+		if err != nil && g.anyStays() {
+			g.cfg.Logger.Warn("leadership transfer failed", "error", dial.Plain(err))
 		}
 		return nil
 	case <-ctx.Done():

@@ -147,5 +147,5 @@ func (s *discovery) founded() {
 // waitFor records why this member belongs to no cluster yet, or nil once it does.
 func (g *Group) waitFor(why error) {
 	g.standing.change(func(s *place.Standing) { s.Waits = why })
-	g.cfg.Failing.Report("this member belongs to no cluster yet", why)
+	g.cfg.Failing.ReportWait("this member belongs to no cluster yet", why)
 }

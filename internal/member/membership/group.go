@@ -90,6 +90,7 @@ type Group struct {
 	table       atomic.Pointer[kv.Membership] // the latest result of Configured
 	named       atomic.Bool                   // the identity has the state's lineage, or is about to
 	sessions    atomic.Uint64                 // how many sessions OpenSession has proposed
+	goodbyes    atomic.Int64                  // how many of the requests of Stop are in flight
 }
 
 // New returns a Group and decides whether the member may vote from the start.

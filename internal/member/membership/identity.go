@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/autopilot"
@@ -78,13 +80,20 @@ func (g *Group) related(id transport.Identity) bool {
 	return autopilot.SameHistory(g.Cluster(), g.Lineage(), id.Cluster, id.Lineage)
 }
 
+// note records the outcome of a request, unless this member's own closing has ended it.
+func (g *Group) note(id string, err error) {
+	if !errors.Is(err, raft.ErrTransportShutdown) {
+		g.peers.Note(id, err)
+	}
+}
+
 // Reached records the outcome of a request to a member.
 func (g *Group) Reached(id string, err error) {
 	why := transport.RefusedAs(err)
 	if wireerr.Answered(err) && why == nil && !errors.Is(err, kv.ErrClosed) {
 		g.peers.Note(id, nil)
 	} else {
-		g.peers.Note(id, err)
+		g.note(id, err)
 	}
 	if refusesDirectory(why) {
 		g.standing.change(func(s *autopilot.Standing) { s.Suspected = true })

@@ -86,7 +86,7 @@ func (s *discovery) join(addrs []string, unclear error) {
 		if waits { // the peer's entry is for the outcome of Hello
 			s.notAdmitted(err)
 		} else {
-			g.peers.Note(addr, err)
+			g.note(addr, err)
 		}
 		failed = errors.Join(failed, fmt.Errorf("%s: %w", addr, err))
 		if errors.Is(err, kv.ErrUnsafeChange) { // from the leader, so the others would say the same

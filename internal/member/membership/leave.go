@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/condition"
@@ -33,10 +34,26 @@ func (g *Group) Stop() {
 	}
 	for _, m := range g.Members() {
 		if m.ID != g.cfg.ID {
-			g.cfg.Go(func() { g.conditionOf(g.cfg.Ctx, m) }) // the request carries the goodbye
+			g.goodbyes.Add(1)
+			g.cfg.Go(func() {
+				defer g.goodbyes.Add(-1)
+				g.conditionOf(g.cfg.Ctx, m) // the request carries the goodbye
+			})
 		}
 	}
 }
+
+// AwaitGoodbyes gives the requests of Stop a moment to arrive before the member closes its connections. A member
+// that misses one takes the stop for a crash.
+func (g *Group) AwaitGoodbyes(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, g.takes(timeouts.PollPeer))
+	defer cancel()
+	for g.goodbyes.Load() > 0 && g.cfg.Ctx.Err() == nil && wait.Pause(ctx, nil, time.Millisecond) == nil {
+	}
+}
+
+// Stopping reports whether Stop has been called.
+func (g *Group) Stopping() bool { return g.standing.get().Stopping }
 
 // leave records on the leader that a member is stopping. It returns notYet while that member should keep running.
 func (m *members) leave(table kv.Membership, req *peerpb.ChangeRequest) error {
@@ -127,7 +144,7 @@ func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 		again := farewell.ShouldRetry(told, !told && ctx.Err() == nil && g.works(), g.mayElect())
 		if !again || ctx.Err() != nil || g.cfg.Ctx.Err() != nil {
 			if g.anyStays() {
-				g.cfg.Logger.Warn("stopping without a successor", "error", err)
+				g.cfg.Logger.Warn("stopping without a successor", "error", dial.Plain(err))
 			}
 			return farewell.ToldToWait, false
 		}

@@ -137,7 +137,7 @@ func (s *discovery) unanswered(addr string, began time.Time, err error) {
 	}
 	// raft's own requests tell more, but a non-voter makes none.
 	if p := g.peers.Get(name); p.Contact.IsZero() || p.Err == nil && p.Contact.Before(began) {
-		g.peers.Note(name, err)
+		g.note(name, err)
 	}
 }
 
@@ -157,7 +157,7 @@ func (s *discovery) met(addr string, x greeting) {
 		return
 	}
 	if err := g.CheckPeer(x.id); err != nil {
-		g.peers.Note(id, err)
+		g.note(id, err)
 		return
 	}
 	if g.peers.Get(id).Err != nil && g.isMember(id) && !g.cfg.Node.IsVoter(g.cfg.ID) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/tracker"
 )
 
 // This file keeps the member's local membership state, an autopilot.Standing.
@@ -61,7 +62,7 @@ func firstStanding(cfg *Config) *autopilot.Standing {
 // MayVote returns an error if this member must not vote yet.
 func (g *Group) MayVote() error {
 	if why := g.standing.get().MayVote(); why != nil {
-		return fmt.Errorf("no vote from %s: %w", g.cfg.ID, why)
+		return fmt.Errorf("%s %s: %w", tracker.NoVote, g.cfg.ID, why)
 	}
 	return nil
 }

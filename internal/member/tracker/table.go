@@ -54,12 +54,8 @@ type Peer struct {
 	start, twin command.Start
 	twinSince   time.Time
 	listed      time.Time // when this member first saw it in the table of members
-	warned      bool      // the log says that it is unreachable
-	warnedAt    time.Time
+	logged      reachLog
 }
-
-// warnEvery is the least time between two warnings about a peer whose requests fail now and then.
-const warnEvery = 10 * time.Second
 
 func (n *Table) of(id string) *Peer {
 	x := n.by[id]
@@ -86,14 +82,7 @@ func (n *Table) Note(id string, err error) {
 	} else {
 		x.interrupt()
 	}
-	switch {
-	case err != nil && !x.warned && time.Since(x.warnedAt) >= warnEvery:
-		x.warned, x.warnedAt = true, time.Now()
-		n.log.Warn("peer unreachable", "peer", id, "error", err)
-	case err == nil && x.warned:
-		x.warned = false
-		n.log.Info("peer reachable again", "peer", id)
-	}
+	n.logReach(id, x)
 }
 
 // Forget deletes what was recorded under an address before the member's ID was known.

@@ -26,6 +26,22 @@ func TestFlappingPeerIsLoggedRarely(t *testing.T) {
 	})
 }
 
+// A peer that keeps losing its connection has a fault, even if each absence is short.
+func TestShortAbsencesAddUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		peers := New(slog.New(slog.NewTextHandler(&log, nil)), time.Second, nil)
+		for i := range mostSurprises + 1 {
+			peers.Note("a", nil)
+			peers.Note("a", kv.ErrClosed)
+			if warned := strings.Contains(log.String(), "level=WARN"); warned != (i == mostSurprises) {
+				t.Errorf("after absence %d:\n%s", i+1, &log)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
 // TestPeers checks what is recorded about other members, and when it is discarded.
 func TestPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

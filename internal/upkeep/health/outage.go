@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
@@ -56,7 +57,7 @@ func logOutage(f *Facts, lost time.Duration, log *slog.Logger) bool {
 	var missing []string
 	for i := range f.Members {
 		if p := &f.Members[i]; p.Voter && f.Down(p) {
-			missing = append(missing, fmt.Sprintf("%s at %s: %v", p.ID, p.Addr, p.Err))
+			missing = append(missing, fmt.Sprintf("%s at %s: %v", p.ID, p.Addr, dial.PlainCause(p.Err)))
 		}
 	}
 	slices.Sort(missing)
