@@ -54,15 +54,13 @@ func (x *Index) Remove(ctx context.Context, compacted uint64, exact bool) (bool,
 	if err != nil {
 		return false, err
 	}
-	for p, from := newPacer(ctx), row.NumberKey(row.SpaceDeleted, x.cleared+1); from != nil; {
-		if from, err = x.dropDeleted(from, edge); err != nil {
-			return false, err
-		}
-		if err := p.rest(); err != nil {
-			return false, err
-		}
+	var skipped error
+	if err := exceptNoRoom(x.dropAllDeleted(ctx, edge), &skipped); err != nil {
+		return false, err
 	}
-	x.cleared = max(x.cleared, edge)
+	if skipped == nil { // otherwise the collector has to make room, and the next call goes on
+		x.cleared = max(x.cleared, edge)
+	}
 	x.swept.Store(max(x.swept.Load(), int64(compacted)))
 	return true, nil
 }
@@ -177,18 +175,18 @@ func (x *Index) deleteChanges(b *pebble.Batch, p *piece) error {
 // dropDeleted removes the rows of keys that were deleted at or before revision edge and have not
 // been set since. Each call removes a limited number of rows. If more remain, it returns where the
 // next call must start.
-func (x *Index) dropDeleted(from []byte, edge uint64) (next []byte, err error) {
+func (x *Index) dropDeleted(from []byte, edge uint64) (next []byte, written int64, err error) {
 	x.writing.Lock()
 	defer x.writing.Unlock()
 	b := x.db.NewBatch()
 	for k := range row.Keys(x.db, from, row.NumberKey(row.SpaceDeleted, max(edge, x.cleared)+1), &err) {
-		if int(b.Count()) >= x.sizes.step {
+		if int(b.Count()) >= x.sizes.step || b.Len() >= maxTombstoneBytes {
 			next = bytes.Clone(k)
 			break
 		}
 		rev, key, err := row.SplitNumberKey(k)
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		v, err := x.Newest(key)
 		if err == nil && v.Mod == rev {
@@ -196,18 +194,19 @@ func (x *Index) dropDeleted(from []byte, edge uint64) (next []byte, err error) {
 			x.dropped += int64(len(key)) + rowBytes
 		}
 		if err = errors.Join(err, b.Delete(k, nil)); err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 	}
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if b.Empty() {
-		return nil, b.Close()
+		return nil, 0, b.Close()
 	}
+	written = int64(b.Len())
 	err = x.eng.Commit(b)
 	x.changeCensus(func(c *census) { c.exact = false })
-	return next, err
+	return next, written, err
 }
 
 // split makes a segment end at a compacted revision, so that it can be settled.

@@ -130,7 +130,7 @@ func (x *Index) replace(ctx context.Context, p *piece, edge uint64, steps *int) 
 		return err
 	}
 	room := x.room()
-	if err := x.mayRewrite(room, p); err != nil {
+	if err := x.mayRewrite(room, p, 0); err != nil {
 		return err
 	}
 	if x.permitsRuns() && room.outlasts(p.live()) && p.movable() && p.live() > x.sizes.slack/4 { // it would soon be copied again
@@ -159,9 +159,9 @@ func (x *Index) measureIfTight(ctx context.Context, p *piece, edge uint64, budge
 }
 
 // mayRewrite applies the rule for room to a piece in place. Segments count bytes before compression, so it looks at the
-// piece's own files before it refuses.
-func (x *Index) mayRewrite(room Room, p *piece) error {
-	need := p.live()
+// piece's own files before it refuses. tombstoneBytes is what the deletion of its obsolete changes writes, as far as known.
+func (x *Index) mayRewrite(room Room, p *piece, tombstoneBytes int64) error {
+	need := p.live() + tombstoneBytes
 	if p.gone < p.changes {
 		need += p.size() / 32 // a measurement only takes samples
 	}

@@ -28,11 +28,11 @@ func (x *Index) changeRevisions(p *piece) (revs []uint64, err error) {
 }
 
 // findObsolete reports for each change in the segment p, in order, whether it is obsolete. It fails unless exactly as many
-// changes are live as the segment's counters say.
-func (x *Index) findObsolete(ctx context.Context, p *piece, watermark uint64) (obsolete []bool, err error) {
+// changes are live as the segment's counters say. keyBytes is the size of the obsolete changes' keys.
+func (x *Index) findObsolete(ctx context.Context, p *piece, watermark uint64) (obsolete []bool, keyBytes int64, err error) {
 	revs, err := x.changeRevisions(p)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	// The segment's bitmap says only that some change of a revision is obsolete, and not which. An interrupted rewrite may
 	// have deleted that change, so even the only remaining change of such a revision can be live.
@@ -47,10 +47,12 @@ func (x *Index) findObsolete(ctx context.Context, p *piece, watermark uint64) (o
 		if p.unknown || isObsolete && (interrupted || shared(i)) {
 			isObsolete, err = x.isObsolete(revs[i], k[row.NumberKeyLen:], watermark)
 			if err = errors.Join(err, context.Cause(ctx)); err != nil {
-				return nil, err
+				return nil, 0, err
 			}
 		}
-		if obsolete = append(obsolete, isObsolete); !isObsolete {
+		if obsolete = append(obsolete, isObsolete); isObsolete {
+			keyBytes += int64(len(k))
+		} else {
 			kept++
 		}
 	}
@@ -61,7 +63,7 @@ func (x *Index) findObsolete(ctx context.Context, p *piece, watermark uint64) (o
 		}
 		err = fmt.Errorf("%w: found %d changes to keep in the segment at revision %d, but expected %d", cause, kept, p.first, p.changes-p.gone)
 	}
-	return obsolete, err
+	return obsolete, keyBytes, err
 }
 
 // rewrite deletes the obsolete changes in the segment p, and writes the others again. The next flush stores their values in
@@ -70,7 +72,10 @@ func (x *Index) findObsolete(ctx context.Context, p *piece, watermark uint64) (o
 // It classifies every change before it deletes the first. It may be interrupted after any batch, and run again.
 func (x *Index) rewrite(ctx context.Context, p *piece, watermark uint64) error {
 	// The result stays valid, because only this goroutine modifies the segments up to the watermark.
-	obsolete, err := x.findObsolete(ctx, p, watermark)
+	obsolete, tombstoneBytes, err := x.findObsolete(ctx, p, watermark)
+	if err == nil {
+		err = x.mayRewrite(x.room(), p, tombstoneBytes)
+	}
 	if err != nil {
 		return err
 	}

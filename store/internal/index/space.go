@@ -1,11 +1,13 @@
 package index
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/replkv/replkv/store/internal/engine"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // This file decides how many bytes a step of background work may copy, given the free disk space and the quota. All jobs
@@ -90,4 +92,34 @@ func (x *Index) room() Room {
 	r := x.measureRoom()
 	r.SnapshotOpen = x.views.snapshots.Load() > 0
 	return r
+}
+
+// maxTombstoneBytes is the size at which dropDeleted commits its Pebble batch. It is small beside the reserve of any disk.
+const maxTombstoneBytes = 128 << 10
+
+// dropAllDeleted removes the rows of all keys that were deleted at or before the GC watermark. Each of Pebble's tombstones
+// repeats its key, so that takes space before it frees any. Once the tombstones have taken half of the free space, a
+// compaction has to drop them before more are written.
+func (x *Index) dropAllDeleted(ctx context.Context, watermark uint64) error {
+	pace, uncompacted := newPacer(ctx), int64(0)
+	for from := row.NumberKey(row.SpaceDeleted, x.cleared+1); from != nil; {
+		if uncompacted+maxTombstoneBytes > x.room().Free {
+			if err := x.compactRemoved(ctx); err != nil {
+				return err
+			}
+			if err := x.room().mayFree(maxTombstoneBytes); err != nil {
+				return err
+			}
+			uncompacted = 0
+		}
+		next, written, err := x.dropDeleted(from, watermark)
+		if err == nil {
+			err = pace.rest()
+		}
+		if err != nil {
+			return err
+		}
+		from, uncompacted = next, uncompacted+written
+	}
+	return nil
 }
