@@ -261,7 +261,7 @@ type Config struct {
 	SnapshotLogBytes int64
 	// TrailingLogBytes is how much of the log is kept after a snapshot, so that a follower that was
 	// away only briefly does not need a snapshot. Default 16 MiB, or a 128th of the disk if that is less.
-	// A single store without an archive keeps nothing by default.
+	// A single store without an archive keeps nothing by default, and Close then deletes a log of more than 4 MiB.
 	TrailingLogBytes int64
 	// SnapshotRateBytes limits how many bytes per second this member reads in total for backups, and for
 	// members that need its state. A negative value means no limit, but then sending a snapshot slows down

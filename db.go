@@ -374,7 +374,7 @@ func (db *DB) teardown() {
 	errs = append(errs, db.trans.Close())
 	db.countInsecure(-1)
 	errs = append(errs, db.waitFor("raft", db.node.Shutdown), db.waitFor("goroutines", func() error { db.wg.Wait(); return nil }))
-	if db.Err() == ErrClosed && errors.Join(errs...) == nil && db.dir.Log.BytesFrom(0) > shortLogBytes && db.logIsRedundant() {
+	if db.Err() == ErrClosed && errors.Join(errs...) == nil && db.trimsLog() {
 		errs = append(errs, db.waitFor("the log's old files", db.trimLog))
 	}
 	damaged, stateBytes := db.dir.Damage() != nil, db.dir.StateBytes()
@@ -404,10 +404,11 @@ func (db *DB) teardown() {
 	}
 }
 
-// logIsRedundant reports whether nobody will read the entries that the state holds: no follower, no repair, and no archive,
-// not even one that only an earlier run was given.
-func (db *DB) logIsRedundant() bool {
-	return db.cfg.Addr == "" && db.uploader == nil && db.dir.ArchiveMemo() == nil && db.dir.Damage() == nil && db.dir.Denies(condition.Grade.MaySend) == nil
+// trimsLog reports whether Close deletes the entries that the state holds. Nobody may need them: no follower, no repair, and
+// no archive, not even one that only an earlier run was given. The disk must have room for the log's next file.
+func (db *DB) trimsLog() bool {
+	return db.cfg.Addr == "" && db.dir.Log.BytesFrom(0) > shortLogBytes && db.uploader == nil && db.dir.ArchiveMemo() == nil &&
+		db.dir.Damage() == nil && db.dir.Denies(condition.Grade.MaySend) == nil && !db.quota.DiskFull()
 }
 
 // shortLogBytes is the size of a log that Open reads in less time than Close needs to delete it.

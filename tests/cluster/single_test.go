@@ -82,20 +82,25 @@ func TestReadsWithoutRoundEndWithSecondVoter(t *testing.T) {
 	})
 }
 
+// slowApply holds up the next apply of member 0 once slow is set, and clears it.
+func slowApply(slow *atomic.Bool) Option {
+	return func(c *Cluster) {
+		c.edges = func(i int, e *hook.Edges) {
+			e.Failpoint = func(step string) error {
+				if i == 0 && step == "apply" && slow.Swap(false) {
+					time.Sleep(electionTimeout / 2)
+				}
+				return nil
+			}
+		}
+	}
+}
+
 // TestSoleVoterSeesWhatNonvoterHasShown holds up apply on the only voter, while a member without a vote goes ahead.
 func TestSoleVoterSeesWhatNonvoterHasShown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Bool
-		c := NewCluster(t, 1, manual, func(c *Cluster) {
-			c.edges = func(i int, e *hook.Edges) {
-				e.Failpoint = func(step string) error {
-					if i == 0 && step == "apply" && slow.Swap(false) {
-						time.Sleep(electionTimeout / 2)
-					}
-					return nil
-				}
-			}
-		})
+		c := NewCluster(t, 1, manual, slowApply(&slow))
 		m := c.in.At(c.in.Add())
 		if _, err := c.DB(0).AddNonvoter(t.Context(), m.ID, m.Addr); err != nil {
 			t.Fatal(err)
@@ -115,6 +120,21 @@ func TestSoleVoterSeesWhatNonvoterHasShown(t *testing.T) {
 			t.Error(err)
 		}
 		if err := <-written; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestSingleStoreWaitsForEntryInProgress reads while a committed entry is being applied. A read of a lease may have shown it.
+func TestSingleStoreWaitsForEntryInProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var slow atomic.Bool
+		c := newSingle(t, nil, slowApply(&slow))
+		c.sets(0, "first", 1, 1) // opens the session
+		slow.Store(true)
+		go c.DB(0).Set(t.Context(), "k", nil)
+		c.watch("the commit", func() bool { return !slow.Load() })
+		if _, err := c.DB(0).Get(t.Context(), "k"); err != nil {
 			t.Error(err)
 		}
 	})

@@ -79,7 +79,16 @@ func (c *confirmer) confirm(ctx context.Context) (index, term uint64, err error)
 
 // soleIndex returns the read index without a round, if this member leads and is the only voter. A round would ask nobody.
 // The voters are those of the latest configuration, so one that is being added counts before its entry is committed.
+//
+// The index is the commit index, and not the applied one. A member without a vote may have applied an entry first, and a
+// read of a lease can show an entry while it is being applied.
 func (c *confirmer) soleIndex() (index uint64, ok bool) {
+	if n := c.node; n.cfg.Alone { // saves a copy of the configuration
+		if !n.Leading() {
+			return 0, false
+		}
+		return n.Raft().CommitIndex(), true
+	}
 	if !c.alone.Load() {
 		return 0, false
 	}

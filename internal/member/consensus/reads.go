@@ -165,10 +165,7 @@ func (n *Node) Barrier(ctx, limit context.Context) error { return n.reads.barrie
 
 // UpToDate reports whether Barrier has nothing to wait for, as far as that can be told without a message.
 func (n *Node) UpToDate() bool {
-	if n.cfg.Alone { // nobody else applies entries, and a write returns only after it has been applied
-		return n.Leading()
-	}
-	index, ok := n.reads.conf.soleIndex() // a member without a vote may have applied a committed entry first
+	index, ok := n.reads.conf.soleIndex()
 	return ok && n.applied.known.Load() >= index
 }
 
@@ -176,6 +173,9 @@ func (n *Node) UpToDate() bool {
 func (n *Node) Fresh(d time.Duration) bool { return n.reads.fresh.within(d, n.cfg.State.State().Index) }
 
 func (r *reads) barrier(ctx, limit context.Context) error {
+	if index, ok := r.conf.soleIndex(); ok {
+		return r.node.applied.wait(ctx, limit, index)
+	}
 	b, err := r.join(ctx, limit)
 	if err != nil {
 		return err
