@@ -84,7 +84,7 @@ func (x *Index) finishMerge(pace *pacer, steps *int) error {
 	for ; x.merging() && *steps > 0; *steps-- {
 		room := x.room()
 		p, _ := x.pieceAt(x.layout.Load().Merge.First)
-		if err := room.mayFree(mergeTakes(room, p.live()-int64(x.merge.kept.bytes))); err != nil {
+		if err := room.mayFree(spaceForMerge(room, p.live()-int64(x.merge.kept.bytes))); err != nil {
 			return err
 		}
 		if err := x.mergeStep(pace, room.budget(toFree)); err != nil {
@@ -94,9 +94,9 @@ func (x *Index) finishMerge(pace *pacer, steps *int) error {
 	return nil
 }
 
-// mergeTakes returns the least free disk space that a merge needs if it has left bytes to copy. It needs all of that if a
+// spaceForMerge returns the least free disk space that a merge needs if it has left bytes to copy. It needs all of that if a
 // snapshot or a checkpoint keeps its input files from being deleted.
-func mergeTakes(room Room, left int64) int64 {
+func spaceForMerge(room Room, left int64) int64 {
 	if room.held() {
 		return left
 	}

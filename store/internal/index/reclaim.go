@@ -181,7 +181,7 @@ func (x *Index) replaceRun(pace *pacer, p *piece, steps *int) error {
 		return nil
 	}
 	room := x.room()
-	if err := room.mayFree(mergeTakes(room, now.live())); err != nil {
+	if err := room.mayFree(spaceForMerge(room, now.live())); err != nil {
 		return err
 	}
 	if err := x.beginMerge([]piece{now}); err != nil {
