@@ -60,7 +60,7 @@ const (
 //
 // A write that fails may still have taken effect, or take effect later. ErrorDetail.outcome
 // says whether it has. If you do not read the detail, or the error has none, treat the
-// outcome as unknown after UNAVAILABLE, DEADLINE_EXCEEDED, CANCELLED, UNKNOWN and INTERNAL.
+// outcome as unknown after those three codes, and after CANCELLED, UNKNOWN and INTERNAL.
 // A retry can then apply the write twice, unless the write has a Condition or uses Write.
 type KVClient interface {
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
@@ -280,7 +280,7 @@ func (c *kVClient) Compact(ctx context.Context, in *CompactRequest, opts ...grpc
 //
 // A write that fails may still have taken effect, or take effect later. ErrorDetail.outcome
 // says whether it has. If you do not read the detail, or the error has none, treat the
-// outcome as unknown after UNAVAILABLE, DEADLINE_EXCEEDED, CANCELLED, UNKNOWN and INTERNAL.
+// outcome as unknown after those three codes, and after CANCELLED, UNKNOWN and INTERNAL.
 // A retry can then apply the write twice, unless the write has a Condition or uses Write.
 type KVServer interface {
 	Get(context.Context, *GetRequest) (*GetResponse, error)
