@@ -18,6 +18,7 @@ import (
 	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge"
@@ -210,7 +211,7 @@ func (db *DB) openTransport() (err error) {
 			// waiting caller.
 			Request: max(db.cfg.RequestTimeout, time.Minute)},
 	}
-	*hidden.Of(&cfg) = db.busy
+	hidden.Of(&cfg).Busy, hidden.Of(&cfg).Disks = db.busy, func() margin.Exchange { return db.quota }
 	db.trans, err = transport.New(cfg)
 	return err
 }

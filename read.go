@@ -63,7 +63,7 @@ func (db *DB) barrier(ctx context.Context, o *kv.ReadOptions) error {
 		return nil
 	case o.AtLeast > 0:
 		return db.node.WaitRevision(ctx, db.calls.Limit(ctx), uint64(o.AtLeast))
-	case db.node.UpToDate(), o.MaxStaleness > 0 && db.node.Fresh(o.MaxStaleness):
+	case o.MaxStaleness == 0 && db.node.UpToDate(), o.MaxStaleness > 0 && db.node.Fresh(o.MaxStaleness):
 		return nil
 	}
 	return db.node.Barrier(ctx, db.calls.Limit(ctx))

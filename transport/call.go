@@ -127,14 +127,15 @@ func (t *Transport) Confirm(ctx context.Context, id, addr string, term uint64) (
 // ReadIndex asks the leader for a read index and the leader's term. confirmed is this member's own
 // term if it is a voter, and 0 otherwise.
 func (t *Transport) ReadIndex(ctx context.Context, id, addr string, confirmed uint64) (index, term uint64, err error) {
-	over := false
+	over, least := false, uint64(0)
 	err = t.call(ctx, id, addr, laneControl, t.cfg.Timeouts.Request, func(ctx context.Context, cc *grpc.ClientConn) error {
-		m, err := peerpb.NewPeerClient(cc).ReadIndex(ctx, promptIfBusy(&peerpb.ReadIndexRequest{DiskFull: t.cfg.DiskFull(), Term: confirmed}))
-		index, term, over = m.GetIndex(), m.GetTerm(), m.GetOverQuota()
+		m, err := peerpb.NewPeerClient(cc).ReadIndex(ctx, promptIfBusy(&peerpb.ReadIndexRequest{DiskFull: t.cfg.DiskFull(), OwnRoom: t.disks().OwnRoom(), Term: confirmed}))
+		index, term, over, least = m.GetIndex(), m.GetTerm(), m.GetOverQuota(), m.GetLeastRoom()
 		return cmp.Or(err, t.credible(term, index))
 	})
 	if err == nil {
 		t.cfg.HearQuota(over)
+		t.disks().HearLeastRoom(least)
 	}
 	return index, term, peerError(err)
 }
@@ -157,7 +158,7 @@ func (t *Transport) Forward(ctx context.Context, id, addr string, batch []byte) 
 		p.redial(laneLog, c)
 	}
 	defer p.forwards(len(batch))()
-	over, began := false, time.Now()
+	over, least, began := false, uint64(0), time.Now()
 	defer func() {
 		if err != nil && ctx.Err() != nil && time.Since(began) > t.busy.Allow(t.cfg.Timeouts.Confirm) && !p.current(laneLog).passedSince(began.Add(t.cfg.Timeouts.Confirm/4)) {
 			p.stuck.Store(true)
@@ -175,11 +176,12 @@ func (t *Transport) Forward(ctx context.Context, id, addr string, batch []byte) 
 	}
 	err = t.call(ctx, id, addr, laneLog, timeout, func(ctx context.Context, cc *grpc.ClientConn) error {
 		m, err := peerpb.NewPeerClient(cc).Forward(ctx, promptIfBusy(&peerpb.ForwardRequest{Batch: batch}))
-		result, index, over = m.GetResult(), m.GetIndex(), m.GetOverQuota()
+		result, index, over, least = m.GetResult(), m.GetIndex(), m.GetOverQuota(), m.GetLeastRoom()
 		return err
 	})
 	if err == nil {
 		t.cfg.HearQuota(over)
+		t.disks().HearLeastRoom(least)
 	}
 	return result, index, peerError(err)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -139,11 +140,14 @@ type Config struct {
 	Logger   *slog.Logger // default: no logging
 
 	//lint:ignore U1000 hidden.Of reaches it
-	busyMeter
+	ownParts
 }
 
-// busyMeter lengthens the Timeouts while the process is busy. Only replkv sets it.
-type busyMeter = hidden.Field[*busy.Meter]
+// ownParts are set only by replkv. Busy lengthens the Timeouts while the process is busy.
+type ownParts = hidden.Field[struct {
+	Busy  *busy.Meter
+	Disks func() margin.Exchange // may be nil
+}]
 
 // Timeouts limit the duration of RPCs. Zero means the default. An RPC also ends when the caller's
 // ctx is done.
@@ -269,3 +273,19 @@ func (t Timeouts) withDefaults() Timeouts {
 	set(&t.Request, 10*time.Second)
 	return t
 }
+
+// disks returns the member's side of the exchange of room for deletions.
+func (t *Transport) disks() margin.Exchange {
+	if disks := hidden.Of(&t.cfg).Disks; disks != nil {
+		return disks()
+	}
+	return noExchange{}
+}
+
+// noExchange reports no disk as low on space.
+type noExchange struct{}
+
+func (noExchange) OwnRoom() uint64            { return 0 }
+func (noExchange) HearOwnRoom(string, uint64) {}
+func (noExchange) LeastRoom() uint64          { return 0 }
+func (noExchange) HearLeastRoom(uint64)       {}

@@ -307,8 +307,9 @@ func (s peerServer) ReadIndex(ctx context.Context, m *peerpb.ReadIndexRequest) (
 		if m.GetDiskFull() {
 			s.t.cfg.HearDiskFull(from.From)
 		}
+		s.t.disks().HearOwnRoom(from.From, m.GetOwnRoom())
 		index, term, err := h.ReadIndex(ctx, from, m.GetTerm())
-		resp = &peerpb.ReadIndexResponse{Index: index, Term: term, OverQuota: s.t.cfg.OverQuota()}
+		resp = &peerpb.ReadIndexResponse{Index: index, Term: term, OverQuota: s.t.cfg.OverQuota(), LeastRoom: s.t.disks().LeastRoom()}
 		return err
 	})
 	return promptIfBusy(resp), err
@@ -317,7 +318,7 @@ func (s peerServer) ReadIndex(ctx context.Context, m *peerpb.ReadIndexRequest) (
 func (s peerServer) Forward(ctx context.Context, m *peerpb.ForwardRequest) (resp *peerpb.ForwardResponse, err error) {
 	err = s.handle(ctx, func(ctx context.Context, h Handler, from Identity) error {
 		result, index, err := h.Forward(ctx, from, m.GetBatch())
-		resp = &peerpb.ForwardResponse{Result: result, Index: index, OverQuota: s.t.cfg.OverQuota()}
+		resp = &peerpb.ForwardResponse{Result: result, Index: index, OverQuota: s.t.cfg.OverQuota(), LeastRoom: s.t.disks().LeastRoom()}
 		if err == nil && len(result) > MaxMessageBytes {
 			return fmt.Errorf("%w: %d bytes", kv.ErrResultDropped, len(result))
 		}

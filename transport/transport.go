@@ -66,7 +66,7 @@ func New(cfg Config) (*Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &Transport{cfg: cfg, busy: *hidden.Of(&cfg), rpcs: make(chan raft.RPC)}
+	t := &Transport{cfg: cfg, busy: hidden.Of(&cfg).Busy, rpcs: make(chan raft.RPC)}
 	t.ctx, t.stop = context.WithCancelCause(context.Background())
 	t.vacancy = vacancyPeers{t: t, lost: make(chan struct{}, 1)}
 	*hidden.Of(t) = &t.vacancy

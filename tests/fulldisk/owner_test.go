@@ -104,8 +104,10 @@ func (w *world) enqueue(jobs int) {
 }
 
 // clear deletes the keys with a prefix once, and returns the error.
-func (w *world) clear(prefix string) error {
-	_, err := w.db().ClearRange(w.Context(), replkv.Prefix(prefix))
+func (w *world) clear(prefix string) error { return w.clearThrough(w.db(), prefix) }
+
+func (w *world) clearThrough(db *replkv.DB, prefix string) error {
+	_, err := db.ClearRange(w.Context(), replkv.Prefix(prefix))
 	for key, item := range w.items {
 		if item.unknown = true; strings.HasPrefix(key, prefix) && err == nil {
 			delete(w.items, key)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
@@ -22,6 +23,29 @@ func TestDeletingKeys(t *testing.T) {
 	sweep.Heavy(t)
 	play(t, 0, smallest, func(w *world) {
 		w.write(shape{keyBytes: 1000, valueBytes: 16, writers: 1, pause: 100 * time.Millisecond}, math.MaxInt64)
+	})
+}
+
+// TestDeletingThroughLargerDisk deletes through a member that has room, while the other two are full.
+func TestDeletingThroughLargerDisk(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 0, setting{members: 3, total: 64 * mib, free: 64 * mib})
+		large := w.disks[2]
+		large.mu.Lock()
+		large.total, large.free = large.total+10_000*mib, large.free+10_000*mib
+		large.mu.Unlock()
+		w.must("Lead", w.cluster.Lead(0))
+		w.write(shape{keyBytes: 1000, valueBytes: 16, writers: 1, pause: 100 * time.Millisecond}, math.MaxInt64)
+		for range 2 {
+			w.sleep(2 * time.Second)
+			if err := w.clearThrough(w.cluster.DB(2), dataPrefix); !errors.Is(err, replkv.ErrQuota) {
+				w.Errorf("with member %d as the leader, the deletion has returned %v", w.leader(), err)
+			}
+			w.must("Lead", w.cluster.Lead(2))
+		}
+		w.sleep(5 * time.Second)
+		w.verify()
 	})
 }
 

@@ -408,6 +408,7 @@ type ReadIndexRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	DiskFull      bool                   `protobuf:"varint,1,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"` // the caller's disk is nearly full
 	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`                         // the caller's current term; 0 if the caller is not a voter
+	OwnRoom       uint64                 `protobuf:"varint,3,opt,name=own_room,json=ownRoom,proto3" json:"own_room,omitempty"`    // the bytes of deletions that the caller's disk has room for; 0 if it has plenty
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -456,11 +457,19 @@ func (x *ReadIndexRequest) GetTerm() uint64 {
 	return 0
 }
 
+func (x *ReadIndexRequest) GetOwnRoom() uint64 {
+	if x != nil {
+		return x.OwnRoom
+	}
+	return 0
+}
+
 type ReadIndexResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	OverQuota     bool                   `protobuf:"varint,3,opt,name=over_quota,json=overQuota,proto3" json:"over_quota,omitempty"` // as in ForwardResponse
+	LeastRoom     uint64                 `protobuf:"varint,4,opt,name=least_room,json=leastRoom,proto3" json:"least_room,omitempty"` // as in ForwardResponse
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -516,6 +525,13 @@ func (x *ReadIndexResponse) GetOverQuota() bool {
 	return false
 }
 
+func (x *ReadIndexResponse) GetLeastRoom() uint64 {
+	if x != nil {
+		return x.LeastRoom
+	}
+	return 0
+}
+
 type ForwardRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Batch         []byte                 `protobuf:"bytes,1,opt,name=batch,proto3" json:"batch,omitempty"` // an encoded batch of package internal/codec/command
@@ -565,6 +581,7 @@ type ForwardResponse struct {
 	Result        []byte                 `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`                         // the encoded result of that batch
 	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                          // index of its log entry
 	OverQuota     bool                   `protobuf:"varint,3,opt,name=over_quota,json=overQuota,proto3" json:"over_quota,omitempty"` // the leader's state exceeds its quota, so refuse writes that add data
+	LeastRoom     uint64                 `protobuf:"varint,4,opt,name=least_room,json=leastRoom,proto3" json:"least_room,omitempty"` // the least own_room that deletions must respect, or 0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -618,6 +635,13 @@ func (x *ForwardResponse) GetOverQuota() bool {
 		return x.OverQuota
 	}
 	return false
+}
+
+func (x *ForwardResponse) GetLeastRoom() uint64 {
+	if x != nil {
+		return x.LeastRoom
+	}
+	return 0
 }
 
 type HelloRequest struct {
@@ -1979,22 +2003,27 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\fproblem_code\x189 \x01(\v2\x1b.replkv.peer.v1.ProblemCodeR\vproblemCode\"9\n" +
 	"\vProblemCode\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
-	"\x06member\x18\x02 \x01(\tR\x06member\"C\n" +
+	"\x06member\x18\x02 \x01(\tR\x06member\"^\n" +
 	"\x10ReadIndexRequest\x12\x1b\n" +
 	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term\"\\\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x19\n" +
+	"\bown_room\x18\x03 \x01(\x04R\aownRoom\"{\n" +
 	"\x11ReadIndexResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1d\n" +
 	"\n" +
-	"over_quota\x18\x03 \x01(\bR\toverQuota\"&\n" +
+	"over_quota\x18\x03 \x01(\bR\toverQuota\x12\x1d\n" +
+	"\n" +
+	"least_room\x18\x04 \x01(\x04R\tleastRoom\"&\n" +
 	"\x0eForwardRequest\x12\x14\n" +
-	"\x05batch\x18\x01 \x01(\fR\x05batch\"^\n" +
+	"\x05batch\x18\x01 \x01(\fR\x05batch\"}\n" +
 	"\x0fForwardResponse\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
-	"over_quota\x18\x03 \x01(\bR\toverQuota\"\x0e\n" +
+	"over_quota\x18\x03 \x01(\bR\toverQuota\x12\x1d\n" +
+	"\n" +
+	"least_room\x18\x04 \x01(\x04R\tleastRoom\"\x0e\n" +
 	"\fHelloRequest\"\x9b\x02\n" +
 	"\rHelloResponse\x12\x1b\n" +
 	"\tleader_id\x18\x01 \x01(\tR\bleaderId\x12\x1f\n" +

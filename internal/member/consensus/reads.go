@@ -173,7 +173,9 @@ func (n *Node) UpToDate() bool {
 func (n *Node) Fresh(d time.Duration) bool { return n.reads.fresh.within(d, n.cfg.State.State().Index) }
 
 func (r *reads) barrier(ctx, limit context.Context) error {
+	asked := time.Now()
 	if index, ok := r.conf.soleIndex(); ok {
+		r.fresh.note(readPoint{asked, index}, r.node.cfg.State.State().Index)
 		return r.node.applied.wait(ctx, limit, index)
 	}
 	b, err := r.join(ctx, limit)

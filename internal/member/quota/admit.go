@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
@@ -18,7 +19,7 @@ import (
 var errNoRoomToWrite = fmt.Errorf("%w: the disk has too little room for a write of this size", kv.ErrQuota)
 
 var errNoRoomToDelete = fmt.Errorf("%w: the disk is too full for this deletion, because deleted keys take space until they leave the history: "+
-	"compact the history or wait for that, delete fewer keys at a time, or free space on the disk", kv.ErrQuota)
+	"compact the history or wait for that, delete fewer keys at a time, or free space on the fullest member's disk", kv.ErrQuota)
 
 // Admit returns an error if the quota or the disk has no room for op. Otherwise it adds the space that op needs to claim. It may
 // wait for operations in progress.
@@ -130,10 +131,10 @@ func (q *Quota) cost(op *command.Op, claimed int64) (bytes int64) {
 // costOfDeleting leaves out the keys of leases from Grant, so that locks are always released. most is 0 if only the format
 // limits the number of keys. It guesses only while there is so much room beyond claimed that the guess cannot cause a refusal.
 func (q *Quota) costOfDeleting(r kv.Range, most uint64, claimed int64) (bytes int64) {
-	if key, single := r.Single(); single && !q.DiskFull() {
+	if key, single := r.Single(); single && !q.DiskFull() && q.budget.peersHaveRoomFor(claimed+margin.Last) {
 		return changeBytes(len(key), 0)
 	}
-	if !q.DiskFull() && q.Room()-claimed > keyCopies*store.MaxRangeBytes+rowBytes*mostRangeKeys { // reading the keys would slow it down
+	if !q.DiskFull() && !q.budget.limit.active.Load() && q.Room()-claimed > keyCopies*store.MaxRangeBytes+rowBytes*mostRangeKeys { // reading the keys would slow it down
 		return q.step.Load()
 	}
 	// After an error, apply has the last word.

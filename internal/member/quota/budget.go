@@ -33,6 +33,8 @@ type budget struct {
 	// been compacted up to deepUntil.
 	deep      int64
 	deepUntil kv.Revision
+
+	limit peerLimit
 }
 
 // ample is more than a member writes between two measurements.
@@ -46,9 +48,9 @@ func (b *budget) releasedSoFar() int64 {
 
 // measured records a measurement. released is what releasedSoFar has returned before it.
 func (b *budget) measured(disk datadir.Supply, released int64, peers int) {
-	b.tight.Store(disk.Total > 0 && disk.Free < disk.Reserve+ample)
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.tight.Store(disk.Total > 0 && disk.Free < disk.Reserve+ample || b.limit.active.Load())
 	if b.disk, b.seen, b.peers = disk, released, int64(peers); disk.Free >= disk.Reserve {
 		b.deep = 0
 	}
@@ -64,14 +66,18 @@ func (b *budget) claim(c *Claim, bytes int64, deletes bool) (ok bool, retry <-ch
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	fits, deep := b.fits(b.disk.Free-c.bytes-(1+b.peers)*(b.claimed-b.seen-c.bytes), bytes, deletes)
-	if fits {
+	onPeers, onPeersLater := b.limit.fits(bytes)
+	if fits && (onPeers || !deletes) {
 		b.claimed, c.bytes, c.deep = b.claimed+bytes, c.bytes+bytes, c.deep || deep
 		if deep {
 			b.deep += bytes
 		}
+		if deletes {
+			b.limit.recent[0] += bytes
+		}
 		return true, nil
 	}
-	if later, _ := b.fits(b.disk.Free-c.bytes, bytes, deletes); !later {
+	if later, _ := b.fits(b.disk.Free-c.bytes, bytes, deletes); !later || deletes && !onPeersLater {
 		return false, nil
 	}
 	return false, b.nextMeasurementLocked()

@@ -63,6 +63,7 @@ func (q *Quota) measureDisk() bool {
 		room = r.Free - r.Reserve
 	}
 	q.room.Store(room)
+	q.ownRoom.Store(deletionRoom(r.Supply))
 	before := q.short.Swap(short)
 	switch {
 	case short != nil && before == nil: // followers log this too, because they stop when their disks are full

@@ -73,8 +73,12 @@ type Quota struct {
 
 	full sync.Map // member ID -> time.Time when it last reported that its disk is nearly full
 
-	shown bool          // whether the last logged message was about refusing writes; only used by Run's goroutine
-	pace  time.Duration // how often free space is measured
+	ownRoom, leastRoom atomic.Uint64 // see peers.go
+	reports            peerReports
+
+	reported time.Time     // when ask last made a request; only used by Run's goroutine
+	shown    bool          // whether the last logged message was about refusing writes; only used by Run's goroutine
+	pace     time.Duration // how often free space is measured
 }
 
 const (
@@ -104,7 +108,7 @@ const (
 // New returns a Quota and measures the state.
 func New(cfg Config) *Quota {
 	q := &Quota{cfg: cfg, wake: make(chan struct{}, 1), born: time.Now(), asked: make(chan chan struct{}), reclaiming: wait.NewLock(),
-		remeasure: make(chan struct{}, 1), trimming: wait.NewChore()}
+		remeasure: make(chan struct{}, 1), trimming: wait.NewChore(), reports: peerReports{latest: map[string]report{}}}
 	q.measure() // before the first call arrives
 	return q
 }
@@ -219,6 +223,7 @@ func (q *Quota) measure() {
 	}
 	q.cfg.Dir.SetDiskFull(why)
 	q.cfg.Dir.MeasureShortage()
+	q.gatherRooms()
 	low = low || q.fewHaveRoom()
 	limit := q.cfg.Bytes
 	if limit == 0 {
@@ -250,11 +255,12 @@ func exceeds(size, limit int64, before bool) bool {
 // ask requests a read index from the leader if the quota was exceeded or this member's disk is
 // nearly full. The response contains the leader's latest report. Without the request, this member
 // would only learn of a change when it forwards a write, and it refuses most writes. The request
-// also tells the leader whether this member's disk is nearly full.
+// also tells the leader whether this member's disk is nearly full, and the result of OwnRoom.
 func (q *Quota) ask() {
-	if q.told.Load() == 0 && !q.DiskFull() {
+	if q.told.Load() == 0 && !q.DiskFull() && (q.OwnRoom() == 0 || time.Since(q.reported) < measureEvery) {
 		return
 	}
+	q.reported = time.Now()
 	if _, _, leads := q.cfg.Node.Leader(); !leads {
 		ctx, cancel := context.WithTimeout(q.cfg.Ctx, q.cfg.Busy.Allow(measureEvery))
 		defer cancel()

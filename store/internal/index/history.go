@@ -54,11 +54,11 @@ func (x *Index) Remove(ctx context.Context, compacted uint64, exact bool) (bool,
 	if err != nil {
 		return false, err
 	}
-	var skipped error
-	if err := exceptNoRoom(x.dropAllDeleted(ctx, edge), &skipped); err != nil {
+	x.uncleared = nil
+	if err := exceptNoRoom(x.dropAllDeleted(ctx, edge), &x.uncleared); err != nil {
 		return false, err
 	}
-	if skipped == nil { // otherwise the collector has to make room, and the next call goes on
+	if x.uncleared == nil { // otherwise the collector has to make room, and the next call goes on
 		x.cleared = max(x.cleared, edge)
 	}
 	x.swept.Store(max(x.swept.Load(), int64(compacted)))

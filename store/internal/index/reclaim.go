@@ -24,7 +24,7 @@ func (x *Index) Reclaim(ctx context.Context, part int) error {
 	if err := x.removeCompacted(ctx); err != nil {
 		return err
 	}
-	return x.collect(ctx, part, math.MaxInt)
+	return cmp.Or(x.collect(ctx, part, math.MaxInt), x.uncleared)
 }
 
 func (x *Index) reclaimAll(ctx context.Context) error {
@@ -52,8 +52,7 @@ func (x *Index) Sweep(ctx context.Context) error {
 	if err := x.removeCompacted(ctx); err != nil {
 		return err
 	}
-	steps := math.MaxInt
-	var skipped error
+	steps, skipped := math.MaxInt, x.uncleared
 	if err := exceptNoRoom(x.finishMerge(unpaced(ctx), &steps), &skipped); err != nil {
 		return err
 	}
@@ -241,7 +240,11 @@ func (x *Index) compactRemoved(ctx context.Context) error {
 		}
 	}
 	old := [2][]byte{{0}, row.NumberKey(row.SpaceChange, x.eng.Removing()+1)} // later changes are all needed
-	return x.free(ctx, math.MaxInt64, append(files.Unused, old)...)
+	if err := x.free(ctx, math.MaxInt64, append(files.Unused, old)...); err != nil {
+		return err
+	}
+	x.tombstones = 0
+	return nil
 }
 
 // FlushDue reports whether enough rows have been removed to be worth a flush. Pebble frees their space only after one.

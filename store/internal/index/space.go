@@ -1,11 +1,13 @@
 package index
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -101,25 +103,26 @@ const maxTombstoneBytes = 128 << 10
 // repeats its key, so that takes space before it frees any. Once the tombstones have taken half of the free space, a
 // compaction has to drop them before more are written.
 func (x *Index) dropAllDeleted(ctx context.Context, watermark uint64) error {
-	pace, uncompacted := newPacer(ctx), int64(0)
-	for from := row.NumberKey(row.SpaceDeleted, x.cleared+1); from != nil; {
-		if uncompacted+maxTombstoneBytes > x.room().Free {
-			if err := x.compactRemoved(ctx); err != nil {
+	fits := func() error {
+		room := x.room()
+		room.Free -= 2 * margin.Last // for the compaction
+		return room.mayFree(x.tombstones + maxTombstoneBytes)
+	}
+	pace := newPacer(ctx)
+	for from := row.NumberKey(row.SpaceDeleted, x.cleared+1); from != nil && x.cleared < watermark; {
+		if fits() != nil {
+			if err := cmp.Or(x.compactRemoved(ctx), fits()); err != nil {
 				return err
 			}
-			if err := x.room().mayFree(maxTombstoneBytes); err != nil {
-				return err
-			}
-			uncompacted = 0
 		}
 		next, written, err := x.dropDeleted(from, watermark)
-		if err == nil {
+		if x.tombstones += written; err == nil {
 			err = pace.rest()
 		}
 		if err != nil {
 			return err
 		}
-		from, uncompacted = next, uncompacted+written
+		from = next
 	}
 	return nil
 }
