@@ -13,6 +13,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
@@ -167,6 +168,7 @@ func TestCloseDeletesOnlyRedundantLog(t *testing.T) {
 
 // TestCrashWhileCloseDeletesLog lets the power fail after each operation of such a Close.
 func TestCrashWhileCloseDeletesLog(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		opt, disks := withFaults()
 		c := newSingle(t, nil, opt, func(c *Cluster) { c.edges = func(_ int, e *hook.Edges) { e.SegmentBytes = 2 << 20 } })
