@@ -90,9 +90,11 @@ func (p *keysPage) Path() (path []folder) {
 		key = parseKey(p.Prefix)
 	}
 	for name := range strings.SplitAfterSeq(key, separator) {
-		if prefix += name; strings.HasSuffix(name, separator) && len(path) < most {
-			path = append(path, folder{name, prefix})
+		if !strings.HasSuffix(name, separator) || len(path) == most {
+			break
 		}
+		prefix += name
+		path = append(path, folder{name, prefix})
 	}
 	return path
 }
