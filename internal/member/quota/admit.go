@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/replkv/replkv/internal/base/hidden"
-	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
@@ -131,10 +130,11 @@ func (q *Quota) cost(op *command.Op, claimed int64) (bytes int64) {
 // costOfDeleting leaves out the keys of leases from Grant, so that locks are always released. most is 0 if only the format
 // limits the number of keys. It guesses only while there is so much room beyond claimed that the guess cannot cause a refusal.
 func (q *Quota) costOfDeleting(r kv.Range, most uint64, claimed int64) (bytes int64) {
-	if key, single := r.Single(); single && !q.DiskFull() && q.budget.peersHaveRoomFor(claimed+margin.Last) {
+	scarce := q.DiskFull() || q.budget.limit.active.Load()
+	if key, single := r.Single(); single && !scarce {
 		return changeBytes(len(key), 0)
 	}
-	if !q.DiskFull() && !q.budget.limit.active.Load() && q.Room()-claimed > keyCopies*store.MaxRangeBytes+rowBytes*mostRangeKeys { // reading the keys would slow it down
+	if !scarce && q.Room()-claimed > keyCopies*store.MaxRangeBytes+rowBytes*mostRangeKeys { // reading the keys would slow it down
 		return q.step.Load()
 	}
 	// After an error, apply has the last word.

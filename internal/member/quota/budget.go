@@ -114,6 +114,8 @@ func (b *budget) outdated() bool {
 // since other programs may have taken most of that.
 func (b *budget) fits(free, bytes int64, deletes bool) (fits, deep bool) {
 	switch reserve := b.disk.Reserve; {
+	case b.disk.Total == 0: // the size is unknown, and only the peers' limit applies
+		return true, false
 	case free-bytes >= reserve-reserve/4:
 		return deletes || free >= reserve, false
 	case deletes:

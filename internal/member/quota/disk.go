@@ -7,6 +7,7 @@ import (
 	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -63,7 +64,11 @@ func (q *Quota) measureDisk() bool {
 		room = r.Free - r.Reserve
 	}
 	q.room.Store(room)
-	q.ownRoom.Store(deletionRoom(r.Supply))
+	if q.cfg.Dir.Denies(condition.Grade.MayApply) == nil {
+		q.ownRoom.Store(deletionRoom(r.Supply))
+	} else { // deletions take no space here until the repair
+		q.ownRoom.Store(0)
+	}
 	before := q.short.Swap(short)
 	switch {
 	case short != nil && before == nil: // followers log this too, because they stop when their disks are full

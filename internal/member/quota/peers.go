@@ -1,8 +1,8 @@
 package quota
 
 import (
-	"cmp"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,13 +18,16 @@ import (
 // largestDeletion is more than one operation can write by deleting keys.
 const largestDeletion = 128 << 20
 
+// noRoom is the report of a member that has no room at all.
+const noRoom = 1
+
 // deletionRoom returns what a member reports, or 0 if it has plenty of space. Deletions may take half of what is free above
 // a quarter of the reserve. If other programs have taken more than that, they still get a little.
 func deletionRoom(disk datadir.Supply) uint64 {
 	if disk.Total == 0 || disk.Free >= max(2*disk.Reserve, largestDeletion) {
 		return 0
 	}
-	return uint64(max(disk.Free-disk.Reserve/4, (disk.Free-3*margin.Last)/8, 2) / 2)
+	return uint64(max(disk.Free-disk.Reserve/4, (disk.Free-margin.Last/2)/8, 2*noRoom) / 2)
 }
 
 // peerReports has the leader's latest report from each follower that is low on space.
@@ -72,31 +75,49 @@ func (q *Quota) LeastRoom() uint64 { return q.leastRoom.Load() }
 
 // HearLeastRoom implements margin.Exchange.
 func (q *Quota) HearLeastRoom(room uint64) {
-	if room > 0 {
+	if room > 0 || q.budget.limit.active.Load() {
 		q.budget.hearPeers(int64(min(room, math.MaxInt64)), time.Now())
 	}
 }
 
-// gatherRooms updates LeastRoom. A minority with small disks counts only if the leader is low on space too. Otherwise writes
-// go on without regard to it, and it would hold up the expiry of keys for nothing.
+// gatherRooms updates LeastRoom.
 func (q *Quota) gatherRooms() {
-	var ofFollowers, least uint64
-	if _, _, leads := q.cfg.Node.Leader(); leads {
-		rooms, voters, roomy := q.reports.recent(), q.cfg.Node.Voters(), 0
-		for _, v := range voters {
-			if rooms[string(v.ID)] == 0 {
-				roomy++
-			}
-		}
-		if least = q.OwnRoom(); least > 0 || roomy <= len(voters)/2 {
-			for _, room := range rooms {
-				ofFollowers, least = min(cmp.Or(ofFollowers, room), room), min(cmp.Or(least, room), room)
-			}
-		}
+	self, _, leads := q.cfg.Node.Leader()
+	if !leads {
+		q.leastRoom.Store(0)
+		return
 	}
-	q.leastRoom.Store(least)
-	q.HearLeastRoom(ofFollowers)
-	q.budget.agePeers(time.Now())
+	rooms := q.reports.recent()
+	rooms[self] = q.OwnRoom()
+	var ofVoters []uint64
+	for _, v := range q.cfg.Node.Voters() {
+		ofVoters = append(ofVoters, rooms[string(v.ID)])
+	}
+	least := leastRoom(ofVoters, q.DiskFull())
+	if q.leastRoom.Store(least); least == rooms[self] { // the budget knows this member's own disk better
+		least = 0
+	}
+	q.HearLeastRoom(least)
+}
+
+// leastRoom returns the room that deletions must respect, or 0. rooms has the report of each voter, or 0.
+//
+// A minority counts only if the leader is full, or a majority is low on space. Otherwise writes go on without regard to it,
+// and it would hold up the expiry of keys for nothing. A minority without any room never counts, because the others could
+// then not free their own disks.
+func leastRoom(rooms []uint64, leaderIsFull bool) uint64 {
+	low := slices.DeleteFunc(slices.Clone(rooms), func(room uint64) bool { return room == 0 })
+	hopeful := slices.DeleteFunc(slices.Clone(low), func(room uint64) bool { return room == noRoom })
+	isMinority := func(n int) bool { return len(rooms)-n > len(rooms)/2 }
+	switch {
+	case len(low) == 0:
+		return 0
+	case !isMinority(len(low) - len(hopeful)):
+		return noRoom
+	case len(hopeful) == 0 || isMinority(len(low)) && !leaderIsFull:
+		return 0
+	}
+	return slices.Min(hopeful)
 }
 
 // peerLimit is the part of a budget that limits deletions to the room of the other members. The budget's mutex protects it.
@@ -120,6 +141,10 @@ func (l *peerLimit) fits(bytes int64) (now, later bool) {
 func (b *budget) hearPeers(room int64, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if room == 0 { // a new leader needs a second to hear from all followers
+		b.limit.active.Store(b.limit.active.Load() && now.Sub(b.limit.heard) < measureEvery+measureEvery/4)
+		return
+	}
 	b.limit.room, b.limit.heard = room, now
 	b.limit.active.Store(true)
 	b.tight.Store(true)
@@ -131,14 +156,6 @@ func (b *budget) agePeers(now time.Time) {
 	defer b.mu.Unlock()
 	if l := &b.limit; now.Sub(l.period) >= measureEvery {
 		l.recent, l.period = [2]int64{0, l.recent[0]}, now
-		l.active.Store(now.Sub(l.heard) < wordLasts)
+		l.active.Store(l.active.Load() && now.Sub(l.heard) < wordLasts)
 	}
-}
-
-// peersHaveRoomFor reports whether a deletion of this size would not even have to wait for the other members.
-func (b *budget) peersHaveRoomFor(bytes int64) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	now, _ := b.limit.fits(bytes)
-	return now
 }

@@ -12,10 +12,44 @@ func TestDeletionRoom(t *testing.T) {
 	for _, c := range []struct {
 		free, reserve int64
 		want          uint64
-	}{{1024, 512, 0}, {1000, 512, 436 * mib}, {128, 64, 0}, {60, 16, 28 * mib}, {14, 16, 5 * mib}, {35, 512, 2 * mib}, {3, 16, 1}} {
+	}{{1024, 512, 0}, {1000, 512, 436 * mib}, {128, 64, 0}, {60, 16, 28 * mib}, {14, 16, 5 * mib}, {35, 512, 2208 << 10}, {3, 16, 160 << 10}, {0, 16, noRoom}} {
 		if got := deletionRoom(datadir.Supply{Limit: disk.Limit{Free: c.free * mib, Total: 1 << 40}, Reserve: c.reserve * mib}); got != c.want {
 			t.Errorf("%+v: %d", c, got)
 		}
+	}
+}
+
+func TestLeastRoom(t *testing.T) {
+	for name, c := range map[string]struct {
+		rooms        []uint64
+		leaderIsFull bool
+		want         uint64
+	}{
+		"all have plenty":              {[]uint64{0, 0, 0}, false, 0},
+		"a minority is low":            {[]uint64{0, 0, 50}, false, 0},
+		"the leader is full":           {[]uint64{50, 0, 0}, true, 50},
+		"a majority is low":            {[]uint64{0, 90, 50}, false, 50},
+		"a minority has no room":       {[]uint64{90, 70, noRoom}, true, 70},
+		"only the leader has no room":  {[]uint64{noRoom, 0, 0}, true, 0},
+		"a majority has no room":       {[]uint64{0, noRoom, noRoom}, false, noRoom},
+		"the configuration is unknown": {nil, true, 0},
+	} {
+		if got := leastRoom(c.rooms, c.leaderIsFull); got != c.want {
+			t.Errorf("%s: %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestPeersLimitDiskOfUnknownSize(t *testing.T) {
+	var b budget
+	b.hearPeers(5*mib, time.Now())
+	for _, deletes := range []bool{false, true} {
+		if ok, _ := b.claim(new(Claim), mib, deletes); !ok {
+			t.Errorf("refused; deletes: %v", deletes)
+		}
+	}
+	if b.hearPeers(0, time.Now().Add(2*measureEvery)); b.limit.active.Load() {
+		t.Error("the limit outlasts the leader's word that all have room")
 	}
 }
 

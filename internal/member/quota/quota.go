@@ -76,7 +76,7 @@ type Quota struct {
 	ownRoom, leastRoom atomic.Uint64 // see peers.go
 	reports            peerReports
 
-	reported time.Time     // when ask last made a request; only used by Run's goroutine
+	reported report        // in the latest request of ask; only used by Run's goroutine
 	shown    bool          // whether the last logged message was about refusing writes; only used by Run's goroutine
 	pace     time.Duration // how often free space is measured
 }
@@ -216,6 +216,7 @@ var errDiskFull = fmt.Errorf("%w: the disk is nearly full", kv.ErrQuota)
 // measure compares the state with the quota, and the free disk space with what the store needs for
 // deletions and compactions.
 func (q *Quota) measure() {
+	q.budget.agePeers(time.Now()) // first, because measureDisk wakes the callers that wait
 	low := q.measureDisk()
 	var why error
 	if low {
@@ -257,10 +258,11 @@ func exceeds(size, limit int64, before bool) bool {
 // would only learn of a change when it forwards a write, and it refuses most writes. The request
 // also tells the leader whether this member's disk is nearly full, and the result of OwnRoom.
 func (q *Quota) ask() {
-	if q.told.Load() == 0 && !q.DiskFull() && (q.OwnRoom() == 0 || time.Since(q.reported) < measureEvery) {
+	reportDue := (q.OwnRoom() > 0 || q.reported.room > 0) && time.Since(q.reported.at) >= measureEvery
+	if q.told.Load() == 0 && !q.DiskFull() && !reportDue {
 		return
 	}
-	q.reported = time.Now()
+	q.reported = report{q.OwnRoom(), time.Now()}
 	if _, _, leads := q.cfg.Node.Leader(); !leads {
 		ctx, cancel := context.WithTimeout(q.cfg.Ctx, q.cfg.Busy.Allow(measureEvery))
 		defer cancel()

@@ -24,7 +24,13 @@ func (x *Index) Reclaim(ctx context.Context, part int) error {
 	if err := x.removeCompacted(ctx); err != nil {
 		return err
 	}
-	return cmp.Or(x.collect(ctx, part, math.MaxInt), x.uncleared)
+	if err := x.collect(ctx, part, math.MaxInt); err != nil || x.uncleared == nil {
+		return err
+	}
+	if err := x.removeCompacted(ctx); err != nil { // there may be room by now
+		return err
+	}
+	return x.uncleared
 }
 
 func (x *Index) reclaimAll(ctx context.Context) error {

@@ -104,8 +104,7 @@ const maxTombstoneBytes = 128 << 10
 // compaction has to drop them before more are written.
 func (x *Index) dropAllDeleted(ctx context.Context, watermark uint64) error {
 	fits := func() error {
-		room := x.room()
-		room.Free -= 2 * margin.Last // for the compaction
+		room := Room{Free: x.room().Free - 2*margin.Last} // the compaction needs the rest
 		return room.mayFree(x.tombstones + maxTombstoneBytes)
 	}
 	pace := newPacer(ctx)
