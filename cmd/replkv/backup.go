@@ -215,7 +215,7 @@ func (a *app) showFounded(cfg replkv.Config, got restored) error {
 	if cfg.Secret != "" {
 		next = secretServeLine(cfg.ID, cfg.Addr, more)
 	}
-	notes := "If your members have --voters, start all of them with their usual flags instead of the command below\n"
+	notes := "If your members have --voters, you do not need the command below: make this the directory of the first member, and start all with their usual flags\n"
 	if len(cfg.InitialCluster) > 1 || strings.Contains(cfg.Peers, ",") {
 		notes += "The new cluster has all members of --peers, so restore each of them from the same data\n"
 	} else {
@@ -223,7 +223,7 @@ func (a *app) showFounded(cfg replkv.Config, got restored) error {
 		notes += "A program that sets only Config.Dir can open the directory as it is\n"
 	}
 	if got.archiveFlags != "" {
-		notes += "Never in a drill, and only if the old cluster is gone for good, continue its archive: add" + got.archiveFlags + "\n"
+		notes += "In a drill, leave the archive out. If the old cluster is gone for good, continue its archive: add" + got.archiveFlags + "\n"
 	}
 	_, err := fmt.Fprintf(a.out, "%s has the data as of %s. If you use a configuration file, set dir in it\n%snext: %s\n", line(cfg.Dir), got.asOf(), notes, next)
 	return err

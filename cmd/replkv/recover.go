@@ -224,7 +224,7 @@ func lossText(all []*directory, best *directory) string {
 	if len(missing) <= (voters-1)/2 {
 		return "These directories belong to a majority of the members. If possible, start those members again instead, which loses no data."
 	}
-	text := fmt.Sprintf("Writes that only %s acknowledged are lost. Never start these members again.", escaped(strings.Join(missing, " and ")))
+	text := fmt.Sprintf("Writes that only %s acknowledged are lost. Never start these members with their old directories again.", escaped(strings.Join(missing, " and ")))
 	if best.Lost != "" {
 		text += fmt.Sprintf("\n%s is damaged itself, so more may be lost: %s.", line(best.Dir), escaped(best.Lost))
 	}

@@ -64,7 +64,7 @@ func (l raftLogger) emit(level slog.Level, msg string, args []any) {
 // isRoutine reports whether a message is no sign of a fault, or of a fault that this library logs itself.
 func (l raftLogger) isRoutine(msg string, args []any) bool {
 	switch msg {
-	case "failed to get previous log":
+	case "failed to get previous log", "failed to get log": // after the second, a leader sends a snapshot; elsewhere raft panics
 		return slices.ContainsFunc(args, isNotInLog)
 	case "failed to contact quorum of nodes, stepping down": // expected if all members stop together
 		return l.stopping != nil && l.stopping()

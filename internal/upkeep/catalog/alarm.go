@@ -69,7 +69,7 @@ func (c *Catalog) Alarm(own string, cfg archive.Config) Alarm {
 				"Otherwise stop it, move its directories away, and run: replkv restore ARCHIVE --timeline " + lost
 		}
 	}
-	return Alarm{fmt.Errorf("this member could not restore its timeline %s: %w", own, err), advice}
+	return Alarm{fmt.Errorf("a future restore of this cluster's timeline %s would fail: %w", own, err), advice}
 }
 
 // retireArguments returns the timelines to pass to "replkv archive retire" so that own is the only branch left. These are
