@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -41,19 +42,14 @@ type report struct {
 	at   time.Time
 }
 
-// recent returns the rooms that were reported lately, and forgets the others.
-func (p *peerReports) recent() map[string]uint64 {
+// recent forgets the reports that are too old, and returns a copy of the others, or nil.
+func (p *peerReports) recent() map[string]report {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	rooms := map[string]uint64{}
-	for id, r := range p.latest {
-		if time.Since(r.at) < wordLasts {
-			rooms[id] = r.room
-		} else {
-			delete(p.latest, id)
-		}
+	if maps.DeleteFunc(p.latest, func(_ string, r report) bool { return time.Since(r.at) >= wordLasts }); len(p.latest) == 0 {
+		return nil
 	}
-	return rooms
+	return maps.Clone(p.latest)
 }
 
 // OwnRoom implements margin.Exchange.
@@ -87,14 +83,19 @@ func (q *Quota) gatherRooms() {
 		q.leastRoom.Store(0)
 		return
 	}
-	rooms := q.reports.recent()
-	rooms[self] = q.OwnRoom()
+	own, rooms := q.OwnRoom(), q.reports.recent()
 	var ofVoters []uint64
-	for _, v := range q.cfg.Node.Voters() {
-		ofVoters = append(ofVoters, rooms[string(v.ID)])
+	if own > 0 || len(rooms) > 0 { // otherwise an idle member would copy its configuration each second
+		for _, v := range q.cfg.Node.Voters() {
+			if string(v.ID) == self {
+				ofVoters = append(ofVoters, own)
+			} else {
+				ofVoters = append(ofVoters, rooms[string(v.ID)].room)
+			}
+		}
 	}
 	least := leastRoom(ofVoters, q.DiskFull())
-	if q.leastRoom.Store(least); least == rooms[self] { // the budget knows this member's own disk better
+	if q.leastRoom.Store(least); least == own { // the budget knows this member's own disk better
 		least = 0
 	}
 	q.HearLeastRoom(least)
