@@ -68,7 +68,7 @@ func TestStatusPage(t *testing.T) {
 	b.see("#charts", "/s")
 	b.shoot("degraded")
 
-	b.do(chromedp.SendKeys(`input[name=prefix]`, "alerts/\r"))
+	b.searchKeys("alerts/")
 	b.see(".keys", "alerts/1")
 	b.shoot("keys")
 	b.do(chromedp.Click(`//a[contains(., "alerts/1")]`))
@@ -87,8 +87,16 @@ func TestStatusPage(t *testing.T) {
 	}
 	b.see("#health", "1 of 3 voters answer, and 2 are needed: start members")
 	b.shoot("outage")
-	b.do(chromedp.SendKeys(`input[name=prefix]`, "alerts/1\r"))
+	b.searchKeys("alerts/1")
 	b.see(".keys", "alerts/1") // works without a leader
+}
+
+// searchKeys goes to the tab of the keys, and enters a prefix there.
+func (b *browser) searchKeys(prefix string) {
+	b.t.Helper()
+	b.do(chromedp.Click(`header a[href=keys]`))
+	b.see(".keys", "alerts/")
+	b.do(chromedp.SendKeys(`input[name=prefix]`, prefix+"\r"))
 }
 
 // The page must not be accessible to other hosts, nor to a website whose name resolves to this
