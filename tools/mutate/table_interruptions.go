@@ -8,10 +8,12 @@ var ofInterruptions = []mutant{
 		old: `(interrupted || shared(i)) {
 			isObsolete, err = x.isObsolete(revs[i], k[row.NumberKeyLen:], watermark)
 			if err = errors.Join(err, context.Cause(ctx)); err != nil {
-				return nil, err
+				return nil, 0, err
 			}
 		}
-		if obsolete = append(obsolete, isObsolete); !isObsolete {
+		if obsolete = append(obsolete, isObsolete); isObsolete {
+			keyBytes += int64(len(k))
+		} else {
 			kept++
 		}
 	}
@@ -19,10 +21,12 @@ var ofInterruptions = []mutant{
 		new: `shared(i) {
 			isObsolete, err = x.isObsolete(revs[i], k[row.NumberKeyLen:], watermark)
 			if err = errors.Join(err, context.Cause(ctx)); err != nil {
-				return nil, err
+				return nil, 0, err
 			}
 		}
-		if obsolete = append(obsolete, isObsolete); !isObsolete {
+		if obsolete = append(obsolete, isObsolete); isObsolete {
+			keyBytes += int64(len(k))
+		} else {
 			kept++
 		}
 	}
