@@ -98,10 +98,17 @@ func TestProgressFollowsEvents(t *testing.T) {
 		w.Send(createWatch(int64(i+1), fmt.Sprint(i), 0))
 		must[*pb.WatchResponse](t)(w.Recv())
 	}
+	// A watch that is behind gets no answer, so the writers must not outrun the stream.
+	unread := make(chan struct{}, 32)
 	for i := range 8 {
 		writers.Go(func() {
-			for ctx.Err() == nil {
-				db.Set(ctx, fmt.Sprint(i), nil)
+			for {
+				select {
+				case unread <- struct{}{}:
+					db.Set(ctx, fmt.Sprint(i), nil)
+				case <-ctx.Done():
+					return
+				}
 			}
 		})
 	}
@@ -114,6 +121,9 @@ func TestProgressFollowsEvents(t *testing.T) {
 				t.Fatalf("the event %d follows the progress %d", r.Events[0].Kv.ModRevision, answered)
 			case len(r.Events) > 0:
 				newest = max(newest, r.Events[0].Kv.ModRevision)
+				for range r.Events {
+					<-unread
+				}
 			case r.Header.Revision < newest:
 				t.Fatalf("the progress %d follows the event %d", r.Header.Revision, newest)
 			default:
