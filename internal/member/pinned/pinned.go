@@ -125,6 +125,20 @@ func (f *FS) Limits(dir string) []disk.Limit {
 	return nil
 }
 
+// writable opens a file for writing. That takes several system calls, so it checks again afterwards: the file may be the
+// other store's.
+func (f *FS) writable(open func() (vfs.File, error)) (vfs.File, error) {
+	file, err := checked(f, open)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.check(); err != nil {
+		file.Close() // nothing has been written through it
+		return nil, err
+	}
+	return file, nil
+}
+
 // checked calls op unless a directory has moved.
 func checked[T any](f *FS, op func() (T, error)) (none T, _ error) {
 	if err := f.check(); err != nil {
@@ -141,7 +155,7 @@ func (f *FS) do(op func() error) error {
 }
 
 func (f *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	return checked(f, func() (vfs.File, error) { return f.FS.Create(name, c) })
+	return f.writable(func() (vfs.File, error) { return f.FS.Create(name, c) })
 }
 
 func (f *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
@@ -149,11 +163,11 @@ func (f *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 }
 
 func (f *FS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
-	return checked(f, func() (vfs.File, error) { return f.FS.OpenReadWrite(name, c, opts...) })
+	return f.writable(func() (vfs.File, error) { return f.FS.OpenReadWrite(name, c, opts...) })
 }
 
 func (f *FS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	return checked(f, func() (vfs.File, error) { return f.FS.ReuseForWrite(old, name, c) })
+	return f.writable(func() (vfs.File, error) { return f.FS.ReuseForWrite(old, name, c) })
 }
 
 func (f *FS) Lock(name string) (io.Closer, error) {
