@@ -408,6 +408,44 @@ func TestWhatMoves(t *testing.T) {
 	}
 }
 
+// TestJudgingReadsNoHistory checks that the janitor leaves busy keys in place without reading their newer versions, which
+// would fill the block cache.
+func TestJudgingReadsNoHistory(t *testing.T) {
+	sweep.Heavy(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const keys, size = 1500, 4000
+		fs := faultfs.New(disk.NewMem())
+		l := memLoader(t, Options{FS: fs})
+		write := func(n int) { // a revision for each key
+			l.each(0, n, func(i int) *command.Op {
+				return &command.Op{Kind: command.Set, Key: []byte(scatteredKey(i)), Value: noise(uint64(i), size)}
+			})
+		}
+		write(keys)
+		write(keys / 10)
+		write(keys)
+		l.one(&command.Op{Kind: command.Compact, Revision: uint64(l.s.State().Revision) - keys})
+		time.Sleep(time.Minute)
+		write(keys)
+		write(keys)
+		if err := l.s.eng.Load().Flush(); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		var reads atomic.Int64
+		fs.SetFault(func(op faultfs.Op) error {
+			if op.Is(faultfs.Read, ".blob") {
+				reads.Add(1)
+			}
+			return nil
+		})
+		if arrange(t, l.s, 1); reads.Load() > 0 || len(layoutOf(l.s).Runs) > 0 {
+			t.Errorf("%d reads of values; runs: %v", reads.Load(), layoutOf(l.s).Runs)
+		}
+	})
+}
+
 // TestLifeOfMovedValues counts the reads of a cold Scan, and then replaces or deletes most values.
 func TestLifeOfMovedValues(t *testing.T) {
 	sweep.Heavy(t)

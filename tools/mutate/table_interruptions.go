@@ -5,11 +5,9 @@ var ofInterruptions = []mutant{
 	{
 		name: "a rewrite that runs again deletes live values",
 		file: "store/internal/index/rewrite.go",
-		old: `(interrupted || shared(i)) {
-			isObsolete, err = x.isObsolete(revs[i], k[row.NumberKeyLen:], watermark)
-			if err = errors.Join(err, context.Cause(ctx)); err != nil {
-				return nil, 0, err
-			}
+		old: `interrupted || shared(i), watermark)
+		if err = errors.Join(err, context.Cause(ctx)); err != nil {
+			return nil, 0, err
 		}
 		if obsolete = append(obsolete, isObsolete); isObsolete {
 			keyBytes += int64(len(k))
@@ -18,11 +16,9 @@ var ofInterruptions = []mutant{
 		}
 	}
 	if err == nil && kept != p.changes-p.gone {`,
-		new: `shared(i) {
-			isObsolete, err = x.isObsolete(revs[i], k[row.NumberKeyLen:], watermark)
-			if err = errors.Join(err, context.Cause(ctx)); err != nil {
-				return nil, 0, err
-			}
+		new: `shared(i), watermark)
+		if err = errors.Join(err, context.Cause(ctx)); err != nil {
+			return nil, 0, err
 		}
 		if obsolete = append(obsolete, isObsolete); isObsolete {
 			keyBytes += int64(len(k))

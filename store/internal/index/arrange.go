@@ -1,6 +1,7 @@
 package index
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -128,26 +129,29 @@ func (x *Index) lasting(p *piece, watermark uint64) (_ bool, err error) {
 	}
 	defer func() { err = errors.Join(err, row.AsCorrupt(it.Close())) }()
 	newest, replaced, stride := 0, 0, (p.next-p.first)/longevitySamples
-	for i, ok := uint64(1), it.First(); ok && i <= longevitySamples; i++ {
-		rev, key, err := row.SplitNumberKey(it.Key())
+	var k []byte
+	for i, previous, ok := uint64(1), uint64(0), it.First(); ok && i <= longevitySamples; i++ {
+		k = append(k[:0], it.Key()...)
+		rev, key, err := row.SplitNumberKey(k)
 		if err != nil {
 			return false, err
 		}
+		ok = it.Next()
+		shared := rev == previous || ok && bytes.HasPrefix(it.Key(), k[:row.NumberKeyLen])
 		v, err := x.Newest(key)
 		if err != nil {
 			return false, err
 		}
 		if v.Mod == rev && v.Live() {
 			newest++
-		} else if obsolete, err := x.isObsolete(rev, key, watermark); err != nil {
+		} else if obsolete, err := x.isObsoleteIn(p, rev, key, shared, watermark); err != nil {
 			return false, err
 		} else if !obsolete {
 			replaced++
 		}
+		previous = rev
 		if next := p.first + i*stride; next > rev {
 			ok = it.SeekGE(row.NumberKey(row.SpaceChange, next))
-		} else {
-			ok = it.Next()
 		}
 	}
 	return newest >= 3*replaced, nil

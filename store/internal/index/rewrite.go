@@ -34,8 +34,7 @@ func (x *Index) findObsolete(ctx context.Context, p *piece, watermark uint64) (o
 	if err != nil {
 		return nil, 0, err
 	}
-	// The segment's bitmap says only that some change of a revision is obsolete, and not which. An interrupted rewrite may
-	// have deleted that change, so even the only remaining change of such a revision can be live.
+	// An interrupted rewrite may have deleted the obsolete change of a revision, so even its only remaining change can be live.
 	interrupted := len(revs) != p.changes
 	shared := func(i int) bool { return i > 0 && revs[i-1] == revs[i] || i+1 < len(revs) && revs[i+1] == revs[i] }
 	obsolete = make([]bool, 0, len(revs))
@@ -43,12 +42,9 @@ func (x *Index) findObsolete(ctx context.Context, p *piece, watermark uint64) (o
 	lower, upper := p.bounds()
 	for k := range row.Keys(x.db, lower, upper, &err) {
 		i := len(obsolete)
-		isObsolete := p.hasGone(revs[i])
-		if p.unknown || isObsolete && (interrupted || shared(i)) {
-			isObsolete, err = x.isObsolete(revs[i], k[row.NumberKeyLen:], watermark)
-			if err = errors.Join(err, context.Cause(ctx)); err != nil {
-				return nil, 0, err
-			}
+		isObsolete, err := x.isObsoleteIn(p, revs[i], k[row.NumberKeyLen:], interrupted || shared(i), watermark)
+		if err = errors.Join(err, context.Cause(ctx)); err != nil {
+			return nil, 0, err
 		}
 		if obsolete = append(obsolete, isObsolete); isObsolete {
 			keyBytes += int64(len(k))
@@ -108,8 +104,17 @@ func (x *Index) copyInPlace(ctx context.Context, first, next uint64, obsolete []
 	return kept, w.commit()
 }
 
+// isObsoleteIn is isObsolete for a change in the segment p. It prefers the segment's bitmap, which says only that some change
+// of a revision is obsolete. ambiguous means that this can be another one.
+func (x *Index) isObsoleteIn(p *piece, rev uint64, key []byte, ambiguous bool, watermark uint64) (bool, error) {
+	if gone := p.hasGone(rev); !p.unknown && !(gone && ambiguous) {
+		return gone, nil
+	}
+	return x.isObsolete(rev, key, watermark)
+}
+
 // isObsolete reports whether no reader needs the change to key at revision rev, given that the history has been compacted
-// up to the revision watermark.
+// up to the revision watermark. It reads the key's versions above the watermark, and they stay in the block cache.
 func (x *Index) isObsolete(rev uint64, key []byte, watermark uint64) (bool, error) {
 	v, err := x.Newest(key)
 	if err == nil {
