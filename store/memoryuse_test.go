@@ -59,7 +59,7 @@ func TestPassiveStoreOnlyReads(t *testing.T) {
 func TestScanCachesValuesOnce(t *testing.T) {
 	sweep.Heavy(t)
 	const keys, size = 8000, 10_000
-	o := Options{FS: disk.NewMem(), CacheBytes: 4 << 30, MemTableBytes: 4 << 20}
+	o := Options{FS: disk.NewMem(), CacheBytes: 4 << 30}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2)) // the least size of the cache follows it
 	l := memLoader(t, o)
 	l.each(0, keys, func(i int) *command.Op {

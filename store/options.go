@@ -18,7 +18,7 @@ import (
 type Options struct {
 	FS     vfs.FS       // default: the operating system's file system
 	Logger *slog.Logger // default: no logging
-	// CacheBytes limits the memory used for caches. Up to a quarter goes to Pebble, for memtables and
+	// CacheBytes limits the memory used for caches. Up to a quarter, or half of a small cache, goes to Pebble, for memtables and
 	// blocks of its files. The rest is for recently used keys and values, a filter of all keys, and a list
 	// of the ranges whose keys have all been deleted. The default is 128 MiB.
 	CacheBytes int64

@@ -99,7 +99,7 @@ func (e *Engine) Checkpoint(dir string) error {
 // Commit commits and closes a batch. The caller must not use b afterwards, even after an error. All
 // batches must be committed this way, because a write stall never ends once the engine has failed.
 func (e *Engine) Commit(b *pebble.Batch) error {
-	e.unflushed.committed.Add(int64(b.Len()))
+	e.blocks.noteWritten(e.unflushed.committed.Add(int64(b.Len())))
 	return e.WhileWell(func() error {
 		return errors.Join(b.Commit(pebble.NoSync), b.Close()) // explicit, because nil means Sync
 	})
