@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/lease"
@@ -91,10 +92,7 @@ func (db *DB) Leases(ctx context.Context) ([]LeaseInfo, error) {
 	if err := db.awaitOwnCluster(ctx, name, &kv.ReadOptions{}); err != nil {
 		return nil, err
 	}
-	var ids []LeaseID
-	for _, l := range db.state.Leases() {
-		ids = append(ids, l.ID)
-	}
+	ids := hidden.Of(db.state).IDs()
 	ctx, cancel := db.calls.Deadline(ctx)
 	defer cancel()
 	var out []LeaseInfo

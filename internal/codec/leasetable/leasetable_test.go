@@ -1,8 +1,12 @@
 package leasetable
 
 import (
+	"slices"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/replkv/replkv/kv"
 )
 
 // TestLargeLeases changes one lease back and forth between the packed form and values that are just too large for it.
@@ -30,5 +34,28 @@ func TestLargeLeases(t *testing.T) {
 	table.Delete(7)
 	if _, ok := table.Get(7); ok || table.Len()+table.large.Len() != 0 {
 		t.Error("the lease is left")
+	}
+}
+
+func TestIDsWhileTheTableChanges(t *testing.T) {
+	var table Table
+	var lasting []kv.LeaseID
+	for id := range kv.LeaseID(6 * idsStep) {
+		if table.Set(Lease{ID: id}); id%2 == 1 {
+			lasting = append(lasting, id)
+		}
+	}
+	var deleting sync.WaitGroup
+	deleting.Go(func() {
+		for _, id := range lasting {
+			table.Lock()
+			table.Delete(id - 1)
+			table.Unlock()
+		}
+	})
+	during := slices.DeleteFunc(table.IDs(), func(id kv.LeaseID) bool { return id%2 == 0 })
+	deleting.Wait()
+	if after := table.IDs(); !slices.Equal(during, lasting) || !slices.Equal(after, lasting) {
+		t.Errorf("%d IDs during the deletions and %d after them, want %d", len(during), len(after), len(lasting))
 	}
 }
