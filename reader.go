@@ -62,7 +62,8 @@ func openReadOnly(given Config) (_ *Reader, err error) {
 	}
 	defer backlog.Flush(cfg.Logger)
 	r := &Reader{limits: cfg.writeLimits()}
-	if r.dir, err = datadir.OpenReader(cfg.edges().FS, cfg.Dir, cfg.LockTimeout, given.CacheBytes); errors.Is(err, datadir.ErrNotSingle) {
+	cache := cmp.Or(given.CacheBytes, min(cfg.sizes().Cache, datadir.ReaderCacheBytes))
+	if r.dir, err = datadir.OpenReader(cfg.edges().FS, cfg.Dir, cfg.LockTimeout, cache); errors.Is(err, datadir.ErrNotSingle) {
 		return nil, fmt.Errorf("%w: the directory %w, so it may lack writes: ask the running members, or make a single store of it with Recover", ErrInvalidConfig, err)
 	} else if err != nil {
 		return nil, err

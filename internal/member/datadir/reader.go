@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -13,8 +12,10 @@ import (
 	"github.com/replkv/replkv/store/raftlog"
 )
 
-// A reader reads most values only once, and may run in a small container.
-const readerCacheBytes, readerMemTableBytes = 32 << 20, 2 << 20
+// ReaderCacheBytes is the largest default cache of a reader, which reads most values only once.
+const ReaderCacheBytes = 32 << 20
+
+const readerMemTableBytes = 2 << 20
 
 // Reader is the directory of a stopped single store. It is opened on a shadow, so no file changes.
 type Reader struct {
@@ -22,7 +23,7 @@ type Reader struct {
 	stopped *stopped
 }
 
-// OpenReader returns kv.ErrDirLocked if the store runs, and ErrNotSingle if it may have other members. cacheBytes may be 0.
+// OpenReader returns kv.ErrDirLocked if the store runs, and ErrNotSingle if it may have other members.
 func OpenReader(fs disk.FS, dir string, lockTimeout time.Duration, cacheBytes int64) (*Reader, error) {
 	d, err := openSingle(fs, dir, lockTimeout)
 	if err != nil {
@@ -62,7 +63,7 @@ func (d *stopped) applied(cacheBytes int64) (*store.Store, error) {
 	if lost := d.lost(max(d.last, d.state.State.Index)); lost != "" {
 		return nil, errNotWhole(d.cfg.Dir, lost)
 	}
-	s, err := store.Open(d.cfg.path(stateName), store.Options{FS: d.cfg.FS, CacheBytes: cmp.Or(cacheBytes, readerCacheBytes), MemTableBytes: readerMemTableBytes})
+	s, err := store.Open(d.cfg.path(stateName), store.Options{FS: d.cfg.FS, CacheBytes: cacheBytes, MemTableBytes: readerMemTableBytes})
 	if err != nil {
 		return nil, err
 	}
