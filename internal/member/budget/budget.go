@@ -1,5 +1,5 @@
 // Package budget derives the default sizes of a member's caches and queues from the memory that is left for the store.
-// None of these sizes makes a call fail: a smaller one only costs time.
+// A smaller size only costs time. But a watch that overflows its queue reads the history, which must still exist.
 package budget
 
 import (
@@ -82,6 +82,6 @@ func (p Process) Sizes(cache int64) Sizes {
 		MemTable:     min(max(cache/32, share(2*mib, 8*mib)), 32*mib),
 		LogCache:     share(3*mib, 8*mib), // several entries of 1 MiB
 		Unapplied:    share(8*mib, 64*mib),
-		WatchQueues:  share(8*mib, 64*mib),
+		WatchQueues:  max(share(8*mib, 64*mib), min(cache/2, 64*mib)), // so that a program can raise it
 		WatchBacklog: share(2*mib, 16*mib)}
 }

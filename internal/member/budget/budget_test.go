@@ -40,6 +40,9 @@ func TestOtherSizes(t *testing.T) {
 	if got, want := (Process{Memory: 128 * mib}).Sizes(mib), (Sizes{64 * mib, mib, 2 * mib, 3 * mib, 16 * mib, 16 * mib, 4 * mib}); got != want {
 		t.Errorf("in 128 MiB, with the program's own cache: %+v, want %+v", got, want)
 	}
+	if got := (Process{Memory: 128 * mib}).Sizes(128 * mib).WatchQueues; got != 64*mib {
+		t.Errorf("in 128 MiB, with a cache of that size, the queues of watches have %d bytes", got)
+	}
 }
 
 func TestHere(t *testing.T) {
