@@ -102,7 +102,9 @@ func Decide(s Situation) (p Plan) {
 
 	p.Grace = timeouts.TieBreak.Of(s.ElectionTimeout) + busy.VoteTrips*s.Allowance + voteSyncs*s.Sync
 	if s.Contest != nil && s.Contest.Age < p.Grace {
-		p.Objection, p.Yields = s.Contest.objection(), s.Contest.Backed != nil
+		// In a busy process, most requests overlap, and only the fixed order keeps the voters from blocking each other.
+		hold := timeouts.NextCandidate.Of(s.ElectionTimeout) - s.Allowance
+		p.Objection, p.Yields = s.Contest.objection(hold), s.Contest.Backed != nil
 	}
 	if s.Asker != nil && p.Objection == nil {
 		p.Objection = s.distrust()

@@ -74,26 +74,30 @@ func TestPreVotes(t *testing.T) {
 		want    error
 		yields  bool
 	}{
-		"nothing is known against it":  {asker: &Asker{}},
-		"a replaced leader":            {asker: &Asker{Replaced: 8, Leaderless: 7 * s}, want: ErrReplaced},
-		"nobody else has won":          {asker: &Asker{Replaced: 8, Leaderless: 8 * s}},
-		"it loses large messages":      {asker: &Asker{Doubted: true}, want: ErrDoubted},
-		"it refuses connections":       {asker: &Asker{Unreachable: true, Leaderless: 3 * s}, want: ErrUnreachable},
-		"it may have the only log":     {asker: &Asker{Unreachable: true, Doubted: true, Leaderless: 4 * s}},
-		"it is the first to ask":       {contest: &Contest{Own: own, Candidate: log("b", 5)}},
-		"a tie with a lower ID":        {contest: &Contest{Own: own, Candidate: log("b", 5), Overlaps: true}, want: ErrOwnTurn},
-		"a tie with a higher ID":       {contest: &Contest{Own: own, Candidate: log("d", 5), Overlaps: true}},
-		"a tie with a longer log":      {contest: &Contest{Own: own, Candidate: log("b", 6), Overlaps: true}},
-		"this member asks for votes":   {contest: &Contest{Own: own, Candidate: log("d", 5), Standing: true}, want: ErrOwnTurn},
-		"this member has had its time": {contest: &Contest{Own: own, Candidate: log("b", 5), Overlaps: true, Standing: true, Age: 500 * ms}},
-		"it supports another":          {contest: &Contest{Backed: log("b", 5)}, yields: true},
-		"that one asks again":          {contest: &Contest{Own: own, Backed: log("b", 5), Candidate: log("b", 5), Overlaps: true}, yields: true},
-		"a later one asks":             {contest: &Contest{Backed: log("d", 5), Candidate: log("b", 5)}, want: ErrOthersTurn, yields: true},
-		"an earlier one asks":          {contest: &Contest{Backed: log("d", 5), Candidate: log("e", 5)}, yields: true},
-		"the other has had its time":   {contest: &Contest{Backed: log("d", 5), Candidate: log("b", 5), Age: 500 * ms}},
+		"nothing is known against it":       {asker: &Asker{}},
+		"a replaced leader":                 {asker: &Asker{Replaced: 8, Leaderless: 7 * s}, want: ErrReplaced},
+		"nobody else has won":               {asker: &Asker{Replaced: 8, Leaderless: 8 * s}},
+		"it loses large messages":           {asker: &Asker{Doubted: true}, want: ErrDoubted},
+		"it refuses connections":            {asker: &Asker{Unreachable: true, Leaderless: 3 * s}, want: ErrUnreachable},
+		"it may have the only log":          {asker: &Asker{Unreachable: true, Doubted: true, Leaderless: 4 * s}},
+		"it is the first to ask":            {contest: &Contest{Own: own, Candidate: log("b", 5)}},
+		"a tie with a lower ID":             {contest: &Contest{Own: own, Candidate: log("b", 5), Overlaps: true}, want: ErrOwnTurn},
+		"a tie with a higher ID":            {contest: &Contest{Own: own, Candidate: log("d", 5), Overlaps: true}},
+		"a tie with a longer log":           {contest: &Contest{Own: own, Candidate: log("b", 6), Overlaps: true}},
+		"this member asks for votes":        {contest: &Contest{Own: own, Candidate: log("d", 5), Standing: true}, want: ErrOwnTurn},
+		"this member has had its time":      {contest: &Contest{Own: own, Candidate: log("b", 5), Overlaps: true, Standing: true, Age: 500 * ms}},
+		"it supports another":               {contest: &Contest{Backed: log("b", 5)}, yields: true},
+		"that one asks again":               {contest: &Contest{Own: own, Backed: log("b", 5), Candidate: log("b", 5), Overlaps: true}, yields: true},
+		"a later one asks":                  {contest: &Contest{Backed: log("d", 5), BackedFor: 125 * ms, Candidate: log("b", 5)}, want: ErrOthersTurn, yields: true},
+		"an earlier one asks at once":       {contest: &Contest{Backed: log("d", 5), Candidate: log("e", 5)}, want: ErrOthersTurn, yields: true},
+		"an earlier one asks after a while": {contest: &Contest{Backed: log("d", 5), BackedFor: 125 * ms, Candidate: log("e", 5)}, yields: true},
+		"the other has had its time":        {contest: &Contest{Backed: log("d", 5), Candidate: log("b", 5), Age: 500 * ms}},
 	} {
 		if p := decide(Situation{Asker: test.asker, Contest: test.contest}); p.Objection != test.want || p.Yields != test.yields {
 			t.Errorf("%s: objection %v, yields: %v", name, p.Objection, p.Yields)
 		}
+	}
+	if p := decide(Situation{Allowance: s, Contest: &Contest{Backed: log("d", 5), Candidate: log("e", 5)}}); p.Objection != nil {
+		t.Errorf("in a busy process, the order does not decide: %v", p.Objection)
 	}
 }

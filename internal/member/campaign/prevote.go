@@ -42,8 +42,9 @@ func (s *Situation) distrust() error {
 // Contest describes the requests for pre-votes in one term. Whoever asks first gets this member's support, and the member
 // holds back its own campaign. The fixed order decides between requests that overlap.
 type Contest struct {
-	Age    time.Duration   // since this member could first have granted a pre-vote
-	Backed *vacancy.Report // the other member that it supports, or nil
+	Age       time.Duration   // since this member could first have granted a pre-vote
+	Backed    *vacancy.Report // the other member that it supports, or nil
+	BackedFor time.Duration   // since it has last granted that one a pre-vote
 
 	// These describe a request that raft would grant. Candidate is nil if there is none.
 	Candidate *vacancy.Report
@@ -52,12 +53,14 @@ type Contest struct {
 	Standing  bool // this member has passed the pre-vote, and asks for votes
 }
 
-func (c *Contest) objection() error {
+// objection keeps a member with the candidate that it supports for the time hold. That one keeps its pre-vote, so among five voters,
+// a second one could pass beside it.
+func (c *Contest) objection(hold time.Duration) error {
 	switch {
 	case c.Candidate == nil:
 	case c.Standing, c.Overlaps && c.Backed == nil && winsTie(c.Own, *c.Candidate):
 		return ErrOwnTurn
-	case c.Backed != nil && winsTie(*c.Backed, *c.Candidate):
+	case c.Backed != nil && c.Backed.ID != c.Candidate.ID && (c.BackedFor < hold || winsTie(*c.Backed, *c.Candidate)):
 		return ErrOthersTurn
 	}
 	return nil

@@ -18,13 +18,14 @@ import (
 type preVotes struct {
 	node *Node
 
-	mu      sync.Mutex // guards the fields below
-	term    uint64     // the latest one for which this member has asked, or has been asked
-	began   time.Time  // when it could first have granted a pre-vote for term; zero before that
-	backed  *vacancy.Report
-	granted bool           // another member has granted this one a pre-vote
-	asking  map[string]int // this member's requests that are on their way, by the receiver's ID
-	retry   chan struct{}  // closed and replaced when those requests should be repeated at once
+	mu       sync.Mutex // guards the fields below
+	term     uint64     // the latest one for which this member has asked, or has been asked
+	began    time.Time  // when it could first have granted a pre-vote for term; zero before that
+	backed   *vacancy.Report
+	backedAt time.Time
+	granted  bool           // another member has granted this one a pre-vote
+	asking   map[string]int // this member's requests that are on their way, by the receiver's ID
+	retry    chan struct{}  // closed and replaced when those requests should be repeated at once
 }
 
 // contestGraces is after how many grace periods a contest is forgotten, so that a later one for the same term has its own.
@@ -39,7 +40,7 @@ func (v *preVotes) decideLocked(term uint64, candidate *vacancy.Report) campaign
 	if term > v.term || !v.began.IsZero() && time.Since(v.began) > contestGraces*campaign.Decide(s).Grace {
 		v.term, v.began, v.backed, v.granted = term, time.Time{}, nil, false
 	}
-	s.Contest = &campaign.Contest{Age: time.Since(v.began), Backed: v.backed, Candidate: candidate}
+	s.Contest = &campaign.Contest{Age: time.Since(v.began), Backed: v.backed, BackedFor: time.Since(v.backedAt), Candidate: candidate}
 	if candidate != nil {
 		if v.began.IsZero() {
 			v.began, s.Contest.Age = time.Now(), 0
@@ -62,7 +63,7 @@ func (v *preVotes) supports(candidate vacancy.Report) bool {
 		v.retry = make(chan struct{})
 	}
 	if objection == nil && candidate.Term == v.term {
-		v.backed = &candidate
+		v.backed, v.backedAt = &candidate, time.Now()
 	}
 	return objection == nil
 }
