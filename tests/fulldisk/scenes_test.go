@@ -26,15 +26,32 @@ func TestDeletingKeys(t *testing.T) {
 	})
 }
 
+// enlarge gives a member a disk that never gets full.
+func (w *world) enlarge(member int) {
+	d := w.disks[member]
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.total, d.free = d.total+10_000*mib, d.free+10_000*mib
+}
+
+// leave lets another program take all of a member's disk but so many bytes, also of what the member then frees.
+func (w *world) leave(member int, bytes int64) {
+	d := w.disks[member]
+	w.must("MkdirAll", d.MkdirAll("neighbour", 0o700))
+	for i := range 5 {
+		usage, err := d.GetDiskUsage("")
+		w.must("GetDiskUsage", err)
+		w.must("Occupy", disk.Occupy(d, fmt.Sprint("neighbour/", i), max(0, int64(usage.AvailBytes)-bytes)))
+		time.Sleep(3 * time.Second)
+	}
+}
+
 // TestDeletingThroughLargerDisk deletes through a member that has room, while the other two are full.
 func TestDeletingThroughLargerDisk(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 0, setting{members: 3, total: 64 * mib, free: 64 * mib})
-		large := w.disks[2]
-		large.mu.Lock()
-		large.total, large.free = large.total+10_000*mib, large.free+10_000*mib
-		large.mu.Unlock()
+		w.enlarge(2)
 		w.must("Lead", w.cluster.Lead(0))
 		w.write(shape{keyBytes: 1000, valueBytes: 16, writers: 1, pause: 100 * time.Millisecond}, math.MaxInt64)
 		for range 2 {
@@ -46,6 +63,41 @@ func TestDeletingThroughLargerDisk(t *testing.T) {
 		}
 		w.sleep(5 * time.Second)
 		w.verify()
+	})
+}
+
+// TestDeletingBesideAWrite checks that a write in the same Txn does not hide a deletion from the followers' limit.
+func TestDeletingBesideAWrite(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 0, setting{members: 3, total: 64 * mib, free: 64 * mib})
+		w.enlarge(2)
+		w.must("Lead", w.cluster.Lead(2))
+		w.write(shape{keyBytes: 1000, valueBytes: 16, writers: 1, pause: 100 * time.Millisecond}, 12*mib)
+		w.leave(0, 20*mib)
+		w.leave(1, 20*mib)
+		txn := replkv.Txn{Then: []replkv.Op{replkv.DeleteOp(replkv.Prefix(dataPrefix)), replkv.SetOp("cleared", nil)}}
+		if _, err := w.cluster.DB(2).Txn(w.Context(), txn); !errors.Is(err, replkv.ErrQuota) {
+			w.Errorf("the Txn has returned %v", err)
+		}
+		w.sleep(5 * time.Second)
+	})
+}
+
+// TestDeletingPastOneFullFollower checks that a follower that deletions cannot save does not hold them up.
+func TestDeletingPastOneFullFollower(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 0, setting{members: 3, total: 64 * mib, free: 64 * mib})
+		w.must("Lead", w.cluster.Lead(0))
+		db := w.cluster.DB(0)
+		for i := range 40 { // more than the follower reports room for, but too few to stop it
+			_, err := db.Set(w.Context(), fmt.Sprintf("%s%01000d", dataPrefix, i), nil)
+			w.must("Set", err)
+		}
+		w.leave(2, 2*mib)
+		_, err := db.DeleteRange(w.Context(), replkv.Prefix(dataPrefix))
+		w.must("DeleteRange", err)
 	})
 }
 

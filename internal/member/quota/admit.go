@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/opkind"
@@ -26,17 +27,17 @@ func (q *Quota) Admit(ctx context.Context, op *command.Op, claim *Claim) error {
 	if err := q.checkGrowth(op); err != nil || !q.budget.tight.Load() {
 		return err
 	}
-	bytes := q.cost(op, claim.bytes)
-	if bytes == 0 {
+	n := q.cost(op, claim.bytes)
+	if n.bytes == 0 {
 		return nil
 	}
-	retry, err := q.try(op, bytes, claim)
+	retry, err := q.try(op, n, claim, 0)
 	if retry == nil {
 		return err
 	}
 	ctx, cancel := q.cfg.Deadline(ctx)
 	defer cancel()
-	for ; retry != nil; retry, err = q.try(op, bytes, claim) {
+	for began := time.Now(); retry != nil; retry, err = q.try(op, n, claim, time.Since(began)) {
 		q.refresh()
 		select {
 		case <-retry:
@@ -49,13 +50,15 @@ func (q *Quota) Admit(ctx context.Context, op *command.Op, claim *Claim) error {
 	return err
 }
 
-// try claims bytes for op, refuses it, or returns what to wait for.
-func (q *Quota) try(op *command.Op, bytes int64, claim *Claim) (retry <-chan struct{}, err error) {
-	deletes := !op.Grows()
-	if ok, retry := q.budget.claim(claim, bytes, deletes); ok || retry != nil {
+// try claims n for op, refuses it, or returns what to wait for.
+func (q *Quota) try(op *command.Op, n need, claim *Claim, waited time.Duration) (retry <-chan struct{}, err error) {
+	if q.budget.peersRefuse(claim, n, waited) {
+		return nil, errNoRoomToDelete
+	}
+	if ok, retry := q.budget.claim(claim, n); ok || retry != nil {
 		return retry, nil
 	}
-	if deletes {
+	if !n.grows {
 		return nil, errNoRoomToDelete
 	}
 	if _, _, leads := q.cfg.Node.Leader(); leads || !q.cfg.Dir.HasPeers() {
@@ -64,7 +67,7 @@ func (q *Quota) try(op *command.Op, bytes int64, claim *Claim) (retry <-chan str
 	if err := q.checkGrowth(op); err != nil {
 		return nil, err
 	}
-	_, retry = q.budget.claimBeyond(claim, bytes) // the leader and a majority may have room
+	_, retry = q.budget.claimBeyond(claim, n) // the leader and a majority may have room
 	return retry, nil
 }
 
@@ -89,7 +92,7 @@ func (q *Quota) MayExpire(keys, keyBytes uint64) bool {
 		return true
 	}
 	var c Claim
-	ok, retry := q.budget.claim(&c, int64((keys+1)*rowBytes+keyCopies*keyBytes), true)
+	ok, retry := q.budget.claim(&c, deletionOf(int64((keys+1)*rowBytes+keyCopies*keyBytes)))
 	q.budget.release(c, q.cfg.Dir.State.State().Revision+1)
 	if retry != nil {
 		wait.Wake(q.remeasure)
@@ -102,30 +105,35 @@ const keyCopies, valueCopies, rowBytes = 4, 2, 32
 
 func changeBytes(key, value int) int64 { return int64(keyCopies*key + valueCopies*value + rowBytes) }
 
-// cost estimates what op writes. It is 0 for operations that are never refused. claimed is what the earlier
+// cost estimates what op writes. It is zero for operations that are never refused. claimed is what the earlier
 // operations of its batch need.
-func (q *Quota) cost(op *command.Op, claimed int64) (bytes int64) {
+func (q *Quota) cost(op *command.Op, claimed int64) (n need) {
 	switch op.Kind {
 	case command.Set, command.Add, command.Grant:
-		return changeBytes(len(op.Key), len(op.Value))
+		n.bytes = changeBytes(len(op.Key), len(op.Value))
 	case command.Delete:
-		return q.costOfDeleting(kv.Key(string(op.Key)), op.MaxKeys, claimed)
+		n = deletionOf(q.costOfDeleting(kv.Key(string(op.Key)), op.MaxKeys, claimed))
 	case command.DeleteRange:
+		r := kv.Between(string(op.Key), string(op.To))
 		if op.Open {
-			return q.costOfDeleting(kv.From(string(op.Key)), op.MaxKeys, claimed)
+			r = kv.From(string(op.Key))
 		}
-		return q.costOfDeleting(kv.Between(string(op.Key), string(op.To)), op.MaxKeys, claimed)
+		n = deletionOf(q.costOfDeleting(r, op.MaxKeys, claimed))
 	case command.Txn:
 		for step := range command.Steps(op.Txn) {
 			if kind := opkind.OfStep(step.Kind); kind.Deletes {
-				bytes += q.costOfDeleting(step.Range, op.MaxKeys, claimed+bytes)
+				bytes := q.costOfDeleting(step.Range, op.MaxKeys, claimed+n.bytes)
+				n.bytes, n.deleted = n.bytes+bytes, n.deleted+bytes
 			} else if key, _ := step.Range.Single(); kind.Grows {
-				bytes += changeBytes(len(key), len(step.Value))
+				n.bytes += changeBytes(len(key), len(step.Value))
 			}
 		}
 	}
-	return bytes
+	n.grows = op.Grows()
+	return n
 }
+
+func deletionOf(bytes int64) need { return need{bytes: bytes, deleted: bytes} }
 
 // costOfDeleting leaves out the keys of leases from Grant, so that locks are always released. most is 0 if only the format
 // limits the number of keys. It guesses only while there is so much room beyond claimed that the guess cannot cause a refusal.

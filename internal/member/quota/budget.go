@@ -13,8 +13,16 @@ import (
 
 // A Claim is disk space that is set aside for operations in progress.
 type Claim struct {
-	bytes int64
-	deep  bool // a deletion uses more than the first quarter of the reserve
+	bytes   int64
+	deleted int64 // the part of bytes that is for deletions
+	deep    bool  // a deletion uses more than the first quarter of the reserve
+}
+
+// need is what an operation writes.
+type need struct {
+	bytes   int64
+	deleted int64 // the part of bytes that is for deletions
+	grows   bool  // the operation does not only delete
 }
 
 // budget compares claims with the latest measurement of the disk. That measurement does not show the operations that were in
@@ -60,24 +68,20 @@ func (b *budget) measured(disk datadir.Supply, released int64, peers int) {
 	}
 }
 
-// claim adds bytes to c if they fit. If they do not, but might after the next measurement, it returns a channel that is
+// claim adds n to c if it fits. If it does not, but might after the next measurement, it returns a channel that is
 // closed then.
-func (b *budget) claim(c *Claim, bytes int64, deletes bool) (ok bool, retry <-chan struct{}) {
+func (b *budget) claim(c *Claim, n need) (ok bool, retry <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	fits, deep := b.fits(b.disk.Free-c.bytes-(1+b.peers)*(b.claimed-b.seen-c.bytes), bytes, deletes)
-	onPeers, onPeersLater := b.limit.fits(bytes)
-	if fits && (onPeers || !deletes) {
-		b.claimed, c.bytes, c.deep = b.claimed+bytes, c.bytes+bytes, c.deep || deep
-		if deep {
-			b.deep += bytes
-		}
-		if deletes {
-			b.limit.recent[0] += bytes
+	fits, deep := b.fits(b.disk.Free-c.bytes-(1+b.peers)*(b.claimed-b.seen-c.bytes), n.bytes, !n.grows)
+	onPeers, onPeersLater := b.limit.fits(c, n)
+	if fits && onPeers {
+		if b.addLocked(c, n); deep {
+			b.deep, c.deep = b.deep+n.bytes, true
 		}
 		return true, nil
 	}
-	if later, _ := b.fits(b.disk.Free-c.bytes, bytes, deletes); !later || deletes && !onPeersLater {
+	if later, _ := b.fits(b.disk.Free-c.bytes, n.bytes, !n.grows); !later || !onPeersLater {
 		return false, nil
 	}
 	return false, b.nextMeasurementLocked()
@@ -85,14 +89,19 @@ func (b *budget) claim(c *Claim, bytes int64, deletes bool) (ok bool, retry <-ch
 
 // claimBeyond is like claim, for a write that only the leader may refuse. It limits how much is in progress until the leader's
 // answer is known.
-func (b *budget) claimBeyond(c *Claim, bytes int64) (ok bool, retry <-chan struct{}) {
+func (b *budget) claimBeyond(c *Claim, n need) (ok bool, retry <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.claimed-b.released-c.bytes > margin.Step(b.disk.Total) {
+	if onPeers, _ := b.limit.fits(c, n); !onPeers || b.claimed-b.released-c.bytes > margin.Step(b.disk.Total) {
 		return false, b.nextMeasurementLocked()
 	}
-	b.claimed, c.bytes = b.claimed+bytes, c.bytes+bytes
+	b.addLocked(c, n)
 	return true, nil
+}
+
+func (b *budget) addLocked(c *Claim, n need) {
+	b.claimed, c.bytes = b.claimed+n.bytes, c.bytes+n.bytes
+	b.limit.recent[0], c.deleted = b.limit.recent[0]+n.deleted, c.deleted+n.deleted
 }
 
 func (b *budget) nextMeasurementLocked() <-chan struct{} {

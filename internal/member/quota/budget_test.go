@@ -21,7 +21,7 @@ func TestWhatFits(t *testing.T) {
 		{3, 1, true, true}, {2, 1, true, false}} {
 		var b budget
 		measure(&b, c.free)
-		if ok, retry := b.claim(new(Claim), c.bytes*mib, c.deletes); ok != c.want || retry != nil {
+		if ok, retry := b.claim(new(Claim), needOf(c.bytes*mib, c.deletes)); ok != c.want || retry != nil {
 			t.Errorf("%+v: %v, retry: %v", c, ok, retry != nil)
 		}
 	}
@@ -32,15 +32,15 @@ func TestClaimCountsUntilMeasured(t *testing.T) {
 	var b budget
 	var first Claim
 	measure(&b, 18)
-	b.claim(&first, 3*mib, false)
+	b.claim(&first, needOf(3*mib, false))
 	for _, step := range []func(){func() {}, func() { measure(&b, 18) }, func() { b.release(first, 2) }} {
 		step()
-		if ok, retry := b.claim(new(Claim), mib, false); ok || retry == nil {
+		if ok, retry := b.claim(new(Claim), needOf(mib, false)); ok || retry == nil {
 			t.Fatalf("the second write does not wait: %v", ok)
 		}
 	}
 	measure(&b, 17)
-	if ok, _ := b.claim(new(Claim), mib, false); !ok {
+	if ok, _ := b.claim(new(Claim), needOf(mib, false)); !ok {
 		t.Error("the second write is refused")
 	}
 }
@@ -50,7 +50,7 @@ func TestDeletionsWaitForCompaction(t *testing.T) {
 	deletes := func(free int64) bool {
 		var c Claim
 		measure(&b, free)
-		ok, _ := b.claim(&c, 2*mib, true)
+		ok, _ := b.claim(&c, needOf(2*mib, true))
 		b.release(c, 7)
 		return ok
 	}
@@ -63,4 +63,12 @@ func TestDeletionsWaitForCompaction(t *testing.T) {
 	if b.reclaimed(7); !deletes(6) {
 		t.Error("they do not go on after they have been compacted")
 	}
+}
+
+// needOf returns the need of an operation that only deletes, or only writes.
+func needOf(bytes int64, deletes bool) need {
+	if deletes {
+		return deletionOf(bytes)
+	}
+	return need{bytes: bytes, grows: true}
 }

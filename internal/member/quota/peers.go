@@ -22,6 +22,9 @@ const largestDeletion = 128 << 20
 // noRoom is the report of a member that has no room at all.
 const noRoom = 1
 
+// uselessRoom is the report below which deletions cannot save a member, because its collector has too little space to work.
+const uselessRoom = margin.Last / 8
+
 // deletionRoom returns what a member reports, or 0 if it has plenty of space. Deletions may take half of what is free above
 // a quarter of the reserve. If other programs have taken more than that, they still get a little.
 func deletionRoom(disk datadir.Supply) uint64 {
@@ -104,21 +107,21 @@ func (q *Quota) gatherRooms() {
 // leastRoom returns the room that deletions must respect, or 0. rooms has the report of each voter, or 0.
 //
 // A minority counts only if the leader is full, or a majority is low on space. Otherwise writes go on without regard to it,
-// and it would hold up the expiry of keys for nothing. A minority without any room never counts, because the others could
+// and it would hold up the expiry of keys for nothing. A minority with less than uselessRoom never counts, because the others could
 // then not free their own disks.
 func leastRoom(rooms []uint64, leaderIsFull bool) uint64 {
 	low := slices.DeleteFunc(slices.Clone(rooms), func(room uint64) bool { return room == 0 })
-	hopeful := slices.DeleteFunc(slices.Clone(low), func(room uint64) bool { return room == noRoom })
+	slices.Sort(low)
 	isMinority := func(n int) bool { return len(rooms)-n > len(rooms)/2 }
-	switch {
-	case len(low) == 0:
-		return 0
-	case !isMinority(len(low) - len(hopeful)):
-		return noRoom
-	case len(hopeful) == 0 || isMinority(len(low)) && !leaderIsFull:
+	if isMinority(len(low)) && !leaderIsFull {
 		return 0
 	}
-	return slices.Min(hopeful)
+	for i, room := range low {
+		if room >= uselessRoom || !isMinority(i+1) {
+			return room
+		}
+	}
+	return 0
 }
 
 // peerLimit is the part of a budget that limits deletions to the room of the other members. The budget's mutex protects it.
@@ -131,12 +134,23 @@ type peerLimit struct {
 	period time.Time // when the current one began
 }
 
-// fits reports whether a deletion fits now, and whether it will once the reports show the recent ones.
-func (l *peerLimit) fits(bytes int64) (now, later bool) {
-	if !l.active.Load() {
+// fits reports whether the deletions of n fit now, and whether they will once the reports show the recent ones. No report
+// shows those of c, which have not been sent.
+func (l *peerLimit) fits(c *Claim, n need) (now, later bool) {
+	if !l.active.Load() || n.deleted == 0 {
 		return true, true
 	}
-	return bytes <= l.room-l.recent[0]-l.recent[1], bytes <= l.room
+	later = n.deleted <= l.room-c.deleted
+	return later && n.deleted <= l.room-l.recent[0]-l.recent[1], later
+}
+
+// peersRefuse reports whether the other members have no room for the deletions of n. An operation that has waited for long is
+// refused too, because smaller ones could overtake it for ever.
+func (b *budget) peersRefuse(c *Claim, n need, waited time.Duration) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now, later := b.limit.fits(c, n)
+	return !later || !now && waited >= wordLasts
 }
 
 func (b *budget) hearPeers(room int64, now time.Time) {

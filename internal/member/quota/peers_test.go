@@ -26,12 +26,14 @@ func TestLeastRoom(t *testing.T) {
 		want         uint64
 	}{
 		"all have plenty":              {[]uint64{0, 0, 0}, false, 0},
-		"a minority is low":            {[]uint64{0, 0, 50}, false, 0},
-		"the leader is full":           {[]uint64{50, 0, 0}, true, 50},
-		"a majority is low":            {[]uint64{0, 90, 50}, false, 50},
-		"a minority has no room":       {[]uint64{90, 70, noRoom}, true, 70},
+		"a minority is low":            {[]uint64{0, 0, 50 * mib}, false, 0},
+		"the leader is full":           {[]uint64{50 * mib, 0, 0}, true, 50 * mib},
+		"a majority is low":            {[]uint64{0, 90 * mib, 50 * mib}, false, 50 * mib},
+		"a minority has no room":       {[]uint64{90 * mib, 70 * mib, noRoom}, true, 70 * mib},
 		"only the leader has no room":  {[]uint64{noRoom, 0, 0}, true, 0},
 		"a majority has no room":       {[]uint64{0, noRoom, noRoom}, false, noRoom},
+		"a minority has almost none":   {[]uint64{50 * mib, 50 * mib, 20 << 10}, false, 50 * mib},
+		"a majority has almost none":   {[]uint64{50 * mib, 30 << 10, 20 << 10}, false, 30 << 10},
 		"the configuration is unknown": {nil, true, 0},
 	} {
 		if got := leastRoom(c.rooms, c.leaderIsFull); got != c.want {
@@ -44,7 +46,7 @@ func TestPeersLimitDiskOfUnknownSize(t *testing.T) {
 	var b budget
 	b.hearPeers(5*mib, time.Now())
 	for _, deletes := range []bool{false, true} {
-		if ok, _ := b.claim(new(Claim), mib, deletes); !ok {
+		if ok, _ := b.claim(new(Claim), needOf(mib, deletes)); !ok {
 			t.Errorf("refused; deletes: %v", deletes)
 		}
 	}
@@ -60,7 +62,7 @@ func TestDeletionsRespectFullestMember(t *testing.T) {
 		t.Helper()
 		var c Claim
 		measure(&b, 60)
-		if ok, retry := b.claim(&c, bytes*mib, deletes); ok != fits || (retry != nil) != waits {
+		if ok, retry := b.claim(&c, needOf(bytes*mib, deletes)); ok != fits || (retry != nil) != waits {
 			t.Fatalf("%d MiB fit: %v, wait: %v", bytes, ok, retry != nil)
 		}
 		b.release(c, 1)
@@ -81,4 +83,34 @@ func TestDeletionsRespectFullestMember(t *testing.T) {
 	}
 	pass(1)
 	want(20, true, true, false)
+}
+
+func TestPeersLimitEveryDeletion(t *testing.T) {
+	var b budget
+	now := time.Now()
+	pass := func() {
+		for range 2 {
+			now = now.Add(measureEvery)
+			b.agePeers(now)
+			b.hearPeers(5*mib, now)
+		}
+	}
+	pass()
+	mixed := need{bytes: 7 * mib, deleted: 6 * mib, grows: true}
+	fits, _ := b.claim(new(Claim), mixed)
+	if beyond, _ := b.claimBeyond(new(Claim), mixed); fits || beyond || !b.peersRefuse(new(Claim), mixed, 0) {
+		t.Error("a deletion passes together with a write")
+	}
+
+	var batch Claim
+	if ok, _ := b.claim(&batch, deletionOf(4*mib)); !ok {
+		t.Fatal("the first deletion of a batch is refused")
+	}
+	if other := deletionOf(4 * mib); b.peersRefuse(new(Claim), other, 0) || !b.peersRefuse(new(Claim), other, wordLasts) {
+		t.Error("another deletion should wait, but not for ever")
+	}
+	pass()
+	if ok, retry := b.claim(&batch, deletionOf(4*mib)); ok || retry != nil {
+		t.Errorf("a batch that has not been sent grows beyond the room: %v, waits: %v", ok, retry != nil)
+	}
 }
