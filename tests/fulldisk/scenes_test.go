@@ -84,6 +84,22 @@ func TestDeletingBesideAWrite(t *testing.T) {
 	})
 }
 
+// TestDeletingWithoutOneVoter checks that a follower that the quorum needs is no minority.
+func TestDeletingWithoutOneVoter(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 0, setting{members: 3, total: 64 * mib, free: 64 * mib})
+		w.enlarge(2)
+		w.must("Lead", w.cluster.Lead(2))
+		w.write(shape{keyBytes: 1000, valueBytes: 16, writers: 1, pause: 100 * time.Millisecond}, 8*mib)
+		w.must("Stop", w.cluster.Stop(0))
+		w.leave(1, 20*mib)
+		if _, err := w.cluster.DB(2).DeleteRange(w.Context(), replkv.Prefix(dataPrefix)); !errors.Is(err, replkv.ErrQuota) {
+			w.Errorf("DeleteRange has returned %v", err)
+		}
+	})
+}
+
 // TestDeletingPastOneFullFollower checks that a follower that deletions cannot save does not hold them up.
 func TestDeletingPastOneFullFollower(t *testing.T) {
 	sweep.Heavy(t)

@@ -31,13 +31,16 @@ func (q *Quota) Admit(ctx context.Context, op *command.Op, claim *Claim) error {
 	if n.bytes == 0 {
 		return nil
 	}
-	retry, err := q.try(op, n, claim, 0)
+	retry, err := q.try(op, n, claim)
 	if retry == nil {
 		return err
 	}
+	if claim.waits.IsZero() {
+		claim.waits = time.Now()
+	}
 	ctx, cancel := q.cfg.Deadline(ctx)
 	defer cancel()
-	for began := time.Now(); retry != nil; retry, err = q.try(op, n, claim, time.Since(began)) {
+	for ; retry != nil; retry, err = q.try(op, n, claim) {
 		q.refresh()
 		select {
 		case <-retry:
@@ -51,8 +54,8 @@ func (q *Quota) Admit(ctx context.Context, op *command.Op, claim *Claim) error {
 }
 
 // try claims n for op, refuses it, or returns what to wait for.
-func (q *Quota) try(op *command.Op, n need, claim *Claim, waited time.Duration) (retry <-chan struct{}, err error) {
-	if q.budget.peersRefuse(claim, n, waited) {
+func (q *Quota) try(op *command.Op, n need, claim *Claim) (retry <-chan struct{}, err error) {
+	if q.budget.peersRefuse(claim, n, time.Now()) {
 		return nil, errNoRoomToDelete
 	}
 	if ok, retry := q.budget.claim(claim, n); ok || retry != nil {

@@ -3,6 +3,7 @@ package quota
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/member/datadir"
@@ -14,8 +15,9 @@ import (
 // A Claim is disk space that is set aside for operations in progress.
 type Claim struct {
 	bytes   int64
-	deleted int64 // the part of bytes that is for deletions
-	deep    bool  // a deletion uses more than the first quarter of the reserve
+	deleted int64     // the part of bytes that is for deletions
+	deep    bool      // a deletion uses more than the first quarter of the reserve
+	waits   time.Time // when one of the operations first had to wait
 }
 
 // need is what an operation writes.

@@ -88,31 +88,35 @@ func (q *Quota) gatherRooms() {
 	}
 	own, rooms := q.OwnRoom(), q.reports.recent()
 	var ofVoters []uint64
+	var absent int
 	if own > 0 || len(rooms) > 0 { // otherwise an idle member would copy its configuration each second
 		for _, v := range q.cfg.Node.Voters() {
+			room := rooms[string(v.ID)].room
 			if string(v.ID) == self {
-				ofVoters = append(ofVoters, own)
-			} else {
-				ofVoters = append(ofVoters, rooms[string(v.ID)].room)
+				room = own
+			} else if room == 0 && q.cfg.Peer(string(v.ID)).Err != nil {
+				absent++
 			}
+			ofVoters = append(ofVoters, room)
 		}
 	}
-	least := leastRoom(ofVoters, q.DiskFull())
+	least := leastRoom(ofVoters, absent, q.DiskFull())
 	if q.leastRoom.Store(least); least == own { // the budget knows this member's own disk better
 		least = 0
 	}
 	q.HearLeastRoom(least)
 }
 
-// leastRoom returns the room that deletions must respect, or 0. rooms has the report of each voter, or 0.
+// leastRoom returns the room that deletions must respect, or 0. rooms has the report of each voter, or 0. Of those without
+// a report, absent do not answer. They are a part of every minority, because the quorum must do without them too.
 //
 // A minority counts only if the leader is full, or a majority is low on space. Otherwise writes go on without regard to it,
 // and it would hold up the expiry of keys for nothing. A minority with less than uselessRoom never counts, because the others could
 // then not free their own disks.
-func leastRoom(rooms []uint64, leaderIsFull bool) uint64 {
+func leastRoom(rooms []uint64, absent int, leaderIsFull bool) uint64 {
 	low := slices.DeleteFunc(slices.Clone(rooms), func(room uint64) bool { return room == 0 })
 	slices.Sort(low)
-	isMinority := func(n int) bool { return len(rooms)-n > len(rooms)/2 }
+	isMinority := func(n int) bool { return len(rooms)-absent-n > len(rooms)/2 }
 	if isMinority(len(low)) && !leaderIsFull {
 		return 0
 	}
@@ -144,13 +148,13 @@ func (l *peerLimit) fits(c *Claim, n need) (now, later bool) {
 	return later && n.deleted <= l.room-l.recent[0]-l.recent[1], later
 }
 
-// peersRefuse reports whether the other members have no room for the deletions of n. An operation that has waited for long is
-// refused too, because smaller ones could overtake it for ever.
-func (b *budget) peersRefuse(c *Claim, n need, waited time.Duration) bool {
+// peersRefuse reports whether the other members have no room for the deletions of n. Once c has waited for long, they must fit
+// at once, because smaller ones could overtake them for ever.
+func (b *budget) peersRefuse(c *Claim, n need, at time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now, later := b.limit.fits(c, n)
-	return !later || !now && waited >= wordLasts
+	return !later || !now && !c.waits.IsZero() && at.Sub(c.waits) >= wordLasts
 }
 
 func (b *budget) hearPeers(room int64, now time.Time) {

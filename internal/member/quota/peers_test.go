@@ -36,8 +36,13 @@ func TestLeastRoom(t *testing.T) {
 		"a majority has almost none":   {[]uint64{50 * mib, 30 << 10, 20 << 10}, false, 30 << 10},
 		"the configuration is unknown": {nil, true, 0},
 	} {
-		if got := leastRoom(c.rooms, c.leaderIsFull); got != c.want {
+		if got := leastRoom(c.rooms, 0, c.leaderIsFull); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
+		}
+	}
+	for _, room := range []uint64{0, noRoom, 50 * mib} {
+		if got := leastRoom([]uint64{0, 0, room}, 1, false); got != room {
+			t.Errorf("with an absent voter, the other follower reports %d, and the limit is %d", room, got)
 		}
 	}
 }
@@ -98,7 +103,7 @@ func TestPeersLimitEveryDeletion(t *testing.T) {
 	pass()
 	mixed := need{bytes: 7 * mib, deleted: 6 * mib, grows: true}
 	fits, _ := b.claim(new(Claim), mixed)
-	if beyond, _ := b.claimBeyond(new(Claim), mixed); fits || beyond || !b.peersRefuse(new(Claim), mixed, 0) {
+	if beyond, _ := b.claimBeyond(new(Claim), mixed); fits || beyond || !b.peersRefuse(new(Claim), mixed, now) {
 		t.Error("a deletion passes together with a write")
 	}
 
@@ -106,7 +111,7 @@ func TestPeersLimitEveryDeletion(t *testing.T) {
 	if ok, _ := b.claim(&batch, deletionOf(4*mib)); !ok {
 		t.Fatal("the first deletion of a batch is refused")
 	}
-	if other := deletionOf(4 * mib); b.peersRefuse(new(Claim), other, 0) || !b.peersRefuse(new(Claim), other, wordLasts) {
+	if other := deletionOf(4 * mib); b.peersRefuse(new(Claim), other, now) || !b.peersRefuse(&Claim{waits: now}, other, now.Add(wordLasts)) {
 		t.Error("another deletion should wait, but not for ever")
 	}
 	pass()
