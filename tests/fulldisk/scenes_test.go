@@ -100,7 +100,7 @@ func TestDeletingWithoutOneVoter(t *testing.T) {
 	})
 }
 
-// TestDeletingPastOneFullFollower checks that a follower that deletions cannot save does not hold them up.
+// TestDeletingPastOneFullFollower checks that a follower that deletions cannot save holds them up only for a while.
 func TestDeletingPastOneFullFollower(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -112,6 +112,10 @@ func TestDeletingPastOneFullFollower(t *testing.T) {
 			w.must("Set", err)
 		}
 		w.leave(2, 2*mib)
+		if _, err := db.DeleteRange(w.Context(), replkv.Prefix(dataPrefix)); !errors.Is(err, replkv.ErrQuota) {
+			w.Errorf("while the follower may still recover, DeleteRange has returned %v", err)
+		}
+		w.sleep(11 * time.Minute)
 		_, err := db.DeleteRange(w.Context(), replkv.Prefix(dataPrefix))
 		w.must("DeleteRange", err)
 	})

@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -25,6 +26,9 @@ const noRoom = 1
 // uselessRoom is the report below which deletions cannot save a member, because its collector has too little space to work.
 const uselessRoom = margin.Last / 8
 
+// recoversWithin is how long deletions wait for such a member. Its space comes back by itself when a backup or a transfer ends.
+const recoversWithin = 10 * time.Minute
+
 // deletionRoom returns what a member reports, or 0 if it has plenty of space. Deletions may take half of what is free above
 // a quarter of the reserve. If other programs have taken more than that, they still get a little.
 func deletionRoom(disk datadir.Supply) uint64 {
@@ -43,7 +47,12 @@ type peerReports struct {
 type report struct {
 	room uint64
 	at   time.Time
+	// useful is when the member last reported at least uselessRoom, or when its reports began.
+	useful time.Time
 }
+
+// hopeless reports whether waiting for the member has no use.
+func (r report) hopeless() bool { return r.room == noRoom || r.at.Sub(r.useful) >= recoversWithin }
 
 // recent forgets the reports that are too old, and returns a copy of the others, or nil.
 func (p *peerReports) recent() map[string]report {
@@ -64,9 +73,13 @@ func (q *Quota) HearOwnRoom(id string, room uint64) {
 	defer q.reports.mu.Unlock()
 	if room == 0 {
 		delete(q.reports.latest, id)
-	} else {
-		q.reports.latest[id] = report{room, time.Now()}
+		return
 	}
+	r := q.reports.latest[id]
+	if r.room, r.at = room, time.Now(); room >= uselessRoom || r.useful.IsZero() {
+		r.useful = r.at
+	}
+	q.reports.latest[id] = r
 }
 
 // LeastRoom implements margin.Exchange.
@@ -87,17 +100,17 @@ func (q *Quota) gatherRooms() {
 		return
 	}
 	own, rooms := q.OwnRoom(), q.reports.recent()
-	var ofVoters []uint64
+	var ofVoters []report
 	var absent int
 	if own > 0 || len(rooms) > 0 { // otherwise an idle member would copy its configuration each second
 		for _, v := range q.cfg.Node.Voters() {
-			room := rooms[string(v.ID)].room
+			r := rooms[string(v.ID)]
 			if string(v.ID) == self {
-				room = own
-			} else if room == 0 && q.cfg.Peer(string(v.ID)).Err != nil {
+				r = report{room: own}
+			} else if r.room == 0 && q.cfg.Peer(string(v.ID)).Err != nil {
 				absent++
 			}
-			ofVoters = append(ofVoters, room)
+			ofVoters = append(ofVoters, r)
 		}
 	}
 	least := leastRoom(ofVoters, absent, q.DiskFull())
@@ -107,22 +120,22 @@ func (q *Quota) gatherRooms() {
 	q.HearLeastRoom(least)
 }
 
-// leastRoom returns the room that deletions must respect, or 0. rooms has the report of each voter, or 0. Of those without
+// leastRoom returns the room that deletions must respect, or 0. rooms has the report of each voter, which may be empty. Of those without
 // a report, absent do not answer. They are a part of every minority, because the quorum must do without them too.
 //
 // A minority counts only if the leader is full, or a majority is low on space. Otherwise writes go on without regard to it,
-// and it would hold up the expiry of keys for nothing. A minority with less than uselessRoom never counts, because the others could
+// and it would hold up the expiry of keys for nothing. A hopeless minority never counts, because the others could
 // then not free their own disks.
-func leastRoom(rooms []uint64, absent int, leaderIsFull bool) uint64 {
-	low := slices.DeleteFunc(slices.Clone(rooms), func(room uint64) bool { return room == 0 })
-	slices.Sort(low)
+func leastRoom(rooms []report, absent int, leaderIsFull bool) uint64 {
+	low := slices.DeleteFunc(slices.Clone(rooms), func(r report) bool { return r.room == 0 })
+	slices.SortFunc(low, func(a, b report) int { return cmp.Compare(a.room, b.room) })
 	isMinority := func(n int) bool { return len(rooms)-absent-n > len(rooms)/2 }
 	if isMinority(len(low)) && !leaderIsFull {
 		return 0
 	}
-	for i, room := range low {
-		if room >= uselessRoom || !isMinority(i+1) {
-			return room
+	for i, r := range low {
+		if !r.hopeless() || !isMinority(i+1) {
+			return r.room
 		}
 	}
 	return 0

@@ -262,7 +262,7 @@ func (q *Quota) ask() {
 	if q.told.Load() == 0 && !q.DiskFull() && !reportDue {
 		return
 	}
-	q.reported = report{q.OwnRoom(), time.Now()}
+	q.reported = report{room: q.OwnRoom(), at: time.Now()}
 	if _, _, leads := q.cfg.Node.Leader(); !leads {
 		ctx, cancel := context.WithTimeout(q.cfg.Ctx, q.cfg.Busy.Allow(measureEvery))
 		defer cancel()
