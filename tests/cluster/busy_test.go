@@ -120,11 +120,9 @@ func TestPeakOnAllMembers(t *testing.T) {
 	})
 }
 
-// TestPeakOnTheFollowers uses the limit of docs/sizing.md. The answers to two heartbeats can be two heartbeat intervals, a round
-// trip and a sync apart, and that must fit into the lease of a leader without an allowance.
 func TestPeakOnTheFollowers(t *testing.T) {
 	withGuests(t, func(t *testing.T, c *guests) {
-		c.serves(t, func() { c.busy(250*time.Millisecond, (c.Leader()+1)%3, (c.Leader()+2)%3) })
+		c.serves(t, func() { c.busy(300*time.Millisecond, (c.Leader()+1)%3, (c.Leader()+2)%3) })
 	})
 }
 

@@ -39,6 +39,26 @@ func filesIn(t *testing.T, dir string) map[string]string {
 	return files
 }
 
+// awaitRest waits until no file below dir has been created, renamed or written for a second.
+func awaitRest(t *testing.T, dir string) {
+	var last string
+	for same, end := 0, time.Now().Add(time.Minute); same < 20; time.Sleep(50 * time.Millisecond) {
+		var now strings.Builder
+		err := filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+			if err == nil {
+				fmt.Fprintln(&now, path, info.Size(), info.ModTime())
+			}
+			return err
+		})
+		if same++; err != nil || now.String() != last { // a file may be renamed during the walk
+			same, last = 0, now.String()
+		}
+		if time.Now().After(end) {
+			t.Fatalf("the store does not come to rest: %v\n%s", err, last)
+		}
+	}
+}
+
 func TestStoreStopsWhenItsDirectoryMoves(t *testing.T) {
 	for _, part := range []string{".", "state", "log"} {
 		t.Run(part, func(t *testing.T) {
@@ -64,6 +84,7 @@ func TestOldRunChangesNothingInNewDirectory(t *testing.T) {
 	dir, prepared := filepath.Join(root, "data"), filepath.Join(root, "prepared")
 	noErrors(t, openWithKey(t, prepared, "new").Close())
 	old := openWithKey(t, dir, "old")
+	awaitRest(t, dir) // package pinned tests a call that is under way at the move
 	noErrors(t, os.Rename(dir, dir+".old"), os.Rename(prepared, dir))
 	before := filesIn(t, dir)
 	for i := range 20 { // enough for a new file of the log
@@ -74,7 +95,7 @@ func TestOldRunChangesNothingInNewDirectory(t *testing.T) {
 	old.Close() // whether it reports the move depends on who has noticed that first
 	after := filesIn(t, dir)
 	for path, content := range after {
-		if content != before[path] { // a call that was under way at the move may leave an empty file
+		if was, ok := before[path]; !ok || content != was {
 			t.Errorf("the old run has written %s in the new store", path)
 		}
 	}
