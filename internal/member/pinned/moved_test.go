@@ -36,3 +36,34 @@ func TestMoveDuringOpen(t *testing.T) {
 		})
 	}
 }
+
+// The call would otherwise fail with "no such file or directory", and the store would stop with that error.
+func TestMoveDuringFailedCall(t *testing.T) {
+	for name, call := range map[string]func(fs *FS, path string) error{
+		"Create":  func(fs *FS, path string) error { _, err := fs.Create(path, ""); return err },
+		"Open":    func(fs *FS, path string) error { _, err := fs.Open(path); return err },
+		"OpenDir": func(fs *FS, path string) error { _, err := fs.OpenDir(filepath.Dir(path)); return err },
+		"Stat":    func(fs *FS, path string) error { _, err := fs.Stat(path); return err },
+		"List":    func(fs *FS, path string) error { _, err := fs.List(filepath.Dir(path)); return err },
+		"Rename":  func(fs *FS, path string) error { return fs.Rename(path, path+"2") },
+		"Remove":  func(fs *FS, path string) error { return fs.Remove(path) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := filepath.Join(t.TempDir(), "data")
+			path := filepath.Join(dir, "file")
+			var reported error
+			fs := New(func(err error) { reported = err })
+			if err := errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(path, nil, 0o600), fs.Pin(dir)); err != nil {
+				t.Fatal(err)
+			}
+			defer fs.Release()
+			if _, err := fs.Stat(path + "-missing"); !errors.Is(err, os.ErrNotExist) || reported != nil {
+				t.Fatalf("before the move, a missing file gave %v; reported %v", err, reported)
+			}
+			fs.FS = errorfs.Wrap(fs.FS, errorfs.InjectorFunc(func(errorfs.Op) error { return os.Rename(dir, dir+".old") }))
+			if err := call(fs, path); err == nil || err != reported {
+				t.Errorf("got the error %v; reported %v", err, reported)
+			}
+		})
+	}
+}

@@ -3,6 +3,7 @@
 package pinned
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,8 +19,9 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// FS is the operating system's file system for an open store. Before each use of a path, it checks that the pinned
-// directories are still there, and it fails for good once one is not. Reads, writes and syncs of open files are not checked.
+// FS is the operating system's file system for an open store. Before it opens or changes a file, and after an error, it
+// checks that the pinned directories are still there. It fails for good once one is not. Reads, writes and syncs of open
+// files are not checked.
 // Pin, Release and Watch do nothing on a nil *FS.
 type FS struct {
 	disk.FS
@@ -144,14 +146,34 @@ func checked[T any](f *FS, op func() (T, error)) (none T, _ error) {
 	if err := f.check(); err != nil {
 		return none, err
 	}
-	return op()
+	result, err := op()
+	return result, f.explain(err)
 }
 
 func (f *FS) do(op func() error) error {
 	if err := f.check(); err != nil {
 		return err
 	}
-	return op()
+	return f.explain(op())
+}
+
+// explain returns the error of a call, or that of a move if there was one during the call. The caller would otherwise
+// blame a missing file.
+func (f *FS) explain(err error) error {
+	if err == nil {
+		return nil
+	}
+	return cmp.Or(f.check(), err)
+}
+
+func (f *FS) Stat(name string) (vfs.FileInfo, error) {
+	info, err := f.FS.Stat(name)
+	return info, f.explain(err)
+}
+
+func (f *FS) OpenDir(name string) (vfs.File, error) {
+	dir, err := f.FS.OpenDir(name)
+	return dir, f.explain(err)
 }
 
 func (f *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
