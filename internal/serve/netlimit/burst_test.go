@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -288,4 +289,55 @@ func TestResponseOutlivesShorterContext(t *testing.T) {
 	if err != nil || resp != mebibyte {
 		t.Errorf("the response is lost: %v", err)
 	}
+}
+
+// sendCrowd makes n connections send bursts of 8 MiB, each at 1 MiB in perMiB. It returns the highest total in MiB.
+func sendCrowd(t *testing.T, n int, perMiB time.Duration) int64 {
+	l := New(&pipes{}, n)
+	peaks := make([]int64, n)
+	var wg sync.WaitGroup
+	for i := range n {
+		client, server, _ := connectPipe(t, l)
+		wg.Go(func() {
+			for range 8 * 4 {
+				time.Sleep(perMiB / 4)
+				client.Write(mebibyte.Value[:1<<18])
+			}
+		})
+		wg.Go(func() {
+			buf := make([]byte, 1<<18)
+			for range 8 * 4 {
+				if _, err := io.ReadFull(server, buf); err != nil {
+					t.Errorf("connection %d: %v", i, err)
+					return
+				}
+				peaks[i] = max(peaks[i], l.unfinished.Load())
+			}
+			for range 8 {
+				server.request(mebibyte)
+			}
+		})
+	}
+	wg.Wait()
+	return slices.Max(peaks) >> 20
+}
+
+// The room for one connection's burst is not for a crowd that can take turns.
+func TestFastCrowdStaysSmall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if peak := sendCrowd(t, 100, 20*time.Millisecond); peak > 280 {
+			t.Errorf("%d MiB were incomplete", peak)
+		}
+	})
+}
+
+// Turns do not help clients on slow networks, so these get the whole room.
+func TestSlowCrowdIsServed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		sendCrowd(t, 38, time.Second)
+		if took := time.Since(began); took > 8*time.Second+2*longestPause {
+			t.Errorf("it took %v", took)
+		}
+	})
 }

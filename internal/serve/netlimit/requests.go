@@ -25,6 +25,8 @@ const (
 	longestPause = time.Second
 	// crowdedFor is how long ordinary connections wait before the one whose turn it is gets closed.
 	crowdedFor = time.Second
+	// denseFor is how long ordinary connections wait for a dense listener.
+	denseFor = 3 * time.Second
 )
 
 // received counts bytes that have arrived. It assumes that they belong to incomplete requests.
@@ -67,8 +69,14 @@ func (c *conn) request(m any) {
 // load is the state of a listener's incomplete requests.
 type load struct {
 	total, burst int64
+	most         int64 // the part of the connection that has the most
 	conns        int
+	turnsHelp    bool // see relief.helps
 }
+
+// dense reports whether ordinary connections should take turns, provided that this helps. None is closed for it. It
+// saves memory, because decoding and garbage make the heap up to three times as large as the total.
+func (l load) dense() bool { return l.total-l.most > maxUnfinished+l.burst/2 }
 
 // crowded reports whether even ordinary connections must wait.
 func (l load) crowded() bool { return l.total > maxUnfinished+l.burst }
@@ -80,7 +88,30 @@ func (l load) exceeds(own int64) bool {
 
 // waits reports whether such a connection must wait for its turn. It has already waited for excused of its bytes.
 func (l load) waits(own, excused int64) bool {
-	return l.exceeds(own) && (own-excused > ordinary || l.crowded())
+	return l.exceeds(own) && (own-excused > ordinary || l.crowded() || l.turnsHelp)
+}
+
+// relief observes whether turns help a dense listener. It is zero unless the listener is dense.
+type relief struct {
+	total       int64 // at the last observation
+	began, fell int64 // when the listener became dense, and when the total last fell
+	failed      bool
+}
+
+// helps reports whether the listener is dense, and turns may still end that soon.
+func (r *relief) helps(all load, now int64) bool {
+	switch {
+	case !all.dense():
+		*r = relief{}
+		return false
+	case r.total == 0:
+		r.began, r.fell = now, now
+	case all.total < r.total:
+		r.fell = now
+	}
+	r.total = all.total
+	r.failed = r.failed || all.crowded() || now-r.fell > int64(longestPause) || now-r.began > int64(denseFor)
+	return !r.failed
 }
 
 // judge decides which connections wait, and closes one that holds the others up for nothing.
@@ -90,13 +121,13 @@ func (l *Listener) judge() {
 	l.mu.Lock()
 	now, all := l.now(), load{burst: l.Burst, conns: len(l.conns)}
 	var first *conn
-	var most int64
 	for c := range l.conns {
 		own := c.unfinished.size()
-		if all.total += own; own > most {
-			first, most = c, own
+		if all.total += own; own > all.most {
+			first, all.most = c, own
 		}
 	}
+	all.turnsHelp = l.relief.helps(all, now)
 	var stuck *conn
 	for c := range l.conns {
 		own := c.unfinished.size()
