@@ -126,6 +126,23 @@ func TestPeakOnTheFollowers(t *testing.T) {
 	})
 }
 
+func TestLeaderOfBusyFollowersThatHearsNothing(t *testing.T) {
+	withGuests(t, func(t *testing.T, c *guests) {
+		leader := c.Leader()
+		db := c.DB(leader)
+		c.busy(300*time.Millisecond, (leader+1)%3, (leader+2)%3)
+		time.Sleep(5 * time.Second)
+		if s := db.Status(); s.LeaderID != s.ID {
+			t.Fatalf("the leader is %q", s.LeaderID)
+		}
+		c.in.Net.Isolate(c.in.At(leader).Host())
+		time.Sleep(2500 * time.Millisecond) // for answers on their way, half a lease, and the lease
+		if s := db.Status(); s.LeaderID == s.ID {
+			t.Error("the leader hears nothing, but stays in office")
+		}
+	})
+}
+
 func TestLeaderThatAloneIsBusyIsReplaced(t *testing.T) {
 	withGuests(t, func(t *testing.T, c *guests) {
 		leader := c.Leader()

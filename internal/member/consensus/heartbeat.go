@@ -21,8 +21,9 @@ type contacts struct {
 
 type contact struct {
 	asked   time.Time
-	follows bool // the member has answered, and takes this one for the leader of the term
-	vote    bool // the request was for its vote
+	took    time.Duration // until the answer; 0 for a vote
+	follows bool          // the member has answered, and takes this one for the leader of the term
+	vote    bool          // the request was for its vote
 }
 
 // note records the outcome of a request that this member has sent as the leader or candidate of term.
@@ -48,8 +49,18 @@ func (c *contacts) within(d time.Duration, id raft.ServerID, term uint64) bool {
 	return term == c.term && c.newest[id].follows && time.Since(c.newest[id].asked) < d
 }
 
+// slow reports whether the member's latest answer in term has taken between half a lease and a whole one, and is less than
+// half a lease old. raft's pause before each heartbeat could make such answers seem more than a lease apart.
+func (c *contacts) slow(lease time.Duration, id raft.ServerID, term uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	last := c.newest[id]
+	return term == c.term && last.follows && last.took >= lease/2 && last.took < lease && time.Since(last.asked)-last.took < lease/2
+}
+
 // heartbeat sends a heartbeat, unless the follower has just accepted a probe. That saves a third of the CPU time of an
-// idle cluster. In a busy process, it reports success before the answer, if there is a recent one to an earlier request.
+// idle cluster. If this process is busy or the follower is slow, it reports success before the answer, provided that
+// there is a recent one to an earlier request.
 //
 // Invariant: only raft's lease sees these successes. A heartbeat commits nothing, the observer learns only real outcomes,
 // and reads do not use raft's VerifyLeader.
@@ -77,8 +88,8 @@ func (t *watchedTransport) heartbeat(id raft.ServerID, to raft.ServerAddress, re
 	return presumed, nil
 }
 
-// onlyLate reports whether this process is busy enough to explain the time since the follower's last answer. raft's
-// lease begins after that.
+// onlyLate reports whether this process is busy enough, or the follower slow enough, to explain the time since the
+// follower's last answer. raft's lease begins after that.
 func (t *watchedTransport) onlyLate(id raft.ServerID, term uint64) bool {
-	return t.contacts.within(t.node.cfg.Busy.Allowance(), id, term)
+	return t.contacts.within(t.node.cfg.Busy.Allowance(), id, term) || t.contacts.slow(t.node.lease, id, term)
 }

@@ -33,3 +33,24 @@ func TestContactCountsForItsTermAndFromItsRequest(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowAnswerCountsForHalfALease(t *testing.T) {
+	const lease = time.Hour
+	for name, c := range map[string]struct {
+		took, age time.Duration
+		follows   bool
+		want      bool
+	}{
+		"slow and recent":     {50 * time.Minute, 20 * time.Minute, true, true},
+		"slow and old":        {50 * time.Minute, 31 * time.Minute, true, false},
+		"fast":                {29 * time.Minute, 0, true, false},
+		"slower than a lease": {lease, 0, true, false},
+		"a slow failure":      {50 * time.Minute, 0, false, false},
+	} {
+		var all contacts
+		all.note("b", 2, contact{asked: time.Now().Add(-c.age - c.took), took: c.took, follows: c.follows})
+		if got := all.slow(lease, "b", 2); got != c.want || all.slow(lease, "b", 3) || all.slow(lease, "c", 2) {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}

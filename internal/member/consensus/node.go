@@ -79,6 +79,8 @@ type Node struct {
 	voter    Voter
 	observer Observer
 
+	lease time.Duration // raft's LeaderLeaseTimeout; set by Start
+
 	raft               atomic.Pointer[raft.Raft] // nil until Start has finished; raft's goroutines may already be running
 	termStart          atomic.Pointer[termStart]
 	entries            *entryQueue
@@ -138,6 +140,7 @@ func (n *Node) Start(m Machine, v Voter, o Observer) error {
 	// A leader that gets no answers waits as long as its followers do. The lease is a nanosecond shorter
 	// because lookForLeader shortens HeartbeatTimeout by that much, and raft refuses a longer lease.
 	c.LeaderLeaseTimeout = c.HeartbeatTimeout - time.Nanosecond
+	n.lease = c.LeaderLeaseTimeout
 	// SendCommit normally tells idle followers of a commit, so raft rarely has to. But with a longer
 	// timeout, SendAhead would no longer work after a pause, because it needs recent requests from raft.
 	c.CommitTimeout = n.cfg.HeartbeatInterval
