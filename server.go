@@ -38,7 +38,7 @@ import (
 //   - Fixed flow-control windows make large appends between members cheaper.
 //
 // Use them together with [LimitListener].
-func ServerOptions() []grpc.ServerOption { return netlimit.ServerOptions() }
+func ServerOptions() []grpc.ServerOption { return netlimit.ServerOptions(transport.IsPeerMethod) }
 
 // LimitListener limits the number of connections that l accepts, so that clients cannot use up the
 // file descriptors that the store needs. Above the limit, each new connection replaces the one that

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
@@ -300,7 +301,7 @@ func sendCrowd(t *testing.T, n int, perMiB time.Duration) int64 {
 		client, server, _ := connectPipe(t, l)
 		wg.Go(func() {
 			for range 8 * 4 {
-				time.Sleep(perMiB / 4)
+				time.Sleep(perMiB/4 + time.Duration(i+1)) // each has its own instants, so that the order is fixed
 				client.Write(mebibyte.Value[:1<<18])
 			}
 		})
@@ -325,7 +326,7 @@ func sendCrowd(t *testing.T, n int, perMiB time.Duration) int64 {
 // The room for one connection's burst is not for a crowd that can take turns.
 func TestFastCrowdStaysSmall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if peak := sendCrowd(t, 100, 20*time.Millisecond); peak > 280 {
+		if peak := sendCrowd(t, 44, 10*time.Millisecond); peak > 280 {
 			t.Errorf("%d MiB were incomplete", peak)
 		}
 	})
@@ -338,6 +339,60 @@ func TestSlowCrowdIsServed(t *testing.T) {
 		sendCrowd(t, 38, time.Second)
 		if took := time.Since(began); took > 8*time.Second+2*longestPause {
 			t.Errorf("it took %v", took)
+		}
+	})
+}
+
+// denseCrowd makes a listener dense, with connections that then send nothing.
+func denseCrowd(t *testing.T) (*Listener, []*conn) {
+	l := New(&pipes{}, 100)
+	time.Sleep(time.Minute)
+	crowd := make([]*conn, 30)
+	for i := range crowd {
+		_, crowd[i], _ = connectPipe(t, l)
+		crowd[i].received(ordinary)
+	}
+	return l, crowd
+}
+
+func TestMembersDoNotWaitForDenseCrowd(t *testing.T) {
+	for method, waits := range map[string]bool{"/peer/Append": false, "/client/Write": true} {
+		synctest.Test(t, func(t *testing.T) {
+			l, _ := denseCrowd(t)
+			_, c, ctx := connectPipe(t, l)
+			isPeer := peerMethods(func(method string) bool { return method == "/peer/Append" })
+			isPeer.unary(ctx, nil, &grpc.UnaryServerInfo{FullMethod: method}, func(context.Context, any) (any, error) { return nil, nil })
+			c.received(4 << 20)
+			time.Sleep(3 * relieveEvery)
+			if paused := c.resumed.Load() != nil; paused != waits {
+				t.Errorf("after a call of %s, paused is %v", method, paused)
+			}
+			if time.Sleep(longestPause); c.resumed.Load() != nil {
+				t.Errorf("after a call of %s, the connection still waits", method)
+			}
+		})
+	}
+}
+
+// Other clients make the listener dense again and again, so the silent ones are paused and resumed.
+func TestPausesDoNotShieldSilentConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, crowd := denseCrowd(t)
+		silent, active := crowd[:20], crowd[20:]
+		for range 10 {
+			time.Sleep(time.Second / 4)
+			for _, c := range active {
+				c.request(nil)
+			}
+			time.Sleep(time.Second)
+			for _, c := range active {
+				c.received(ordinary)
+			}
+		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if left := len(l.conns) - len(active); left > maxUnfinished/ordinary || len(l.conns) < len(active) {
+			t.Errorf("%d of %d silent connections are left", left, len(silent))
 		}
 	})
 }

@@ -39,9 +39,8 @@ type Listener struct {
 	mu      sync.Mutex // protects the fields below
 	conns   map[*conn]struct{}
 	again   *time.Timer // calls judge
-	relief  relief
-	crowded bool  // see load.crowded
-	roomy   int64 // when the listener became crowded
+	dense   streak      // see load.dense
+	crowded streak      // see load.crowded
 }
 
 // New returns a Listener that accepts connections from l and keeps at most limit of them open. If
@@ -114,6 +113,7 @@ type conn struct {
 	begun   atomic.Bool  // whether the first byte has been read
 	foreign atomic.Bool  // whether the first bytes belong to neither HTTP/2 nor TLS
 	counted atomic.Bool  // whether a server that reports complete requests has taken the connection
+	peer    atomic.Bool  // whether it has called the peer service
 
 	unfinished backlog                       // incomplete requests
 	grew       atomic.Int64                  // when the client last sent part of them

@@ -25,8 +25,6 @@ const (
 	longestPause = time.Second
 	// crowdedFor is how long ordinary connections wait before the one whose turn it is gets closed.
 	crowdedFor = time.Second
-	// denseFor is how long ordinary connections wait for a dense listener.
-	denseFor = 3 * time.Second
 )
 
 // received counts bytes that have arrived. It assumes that they belong to incomplete requests.
@@ -71,11 +69,10 @@ type load struct {
 	total, burst int64
 	most         int64 // the part of the connection that has the most
 	conns        int
-	turnsHelp    bool // see relief.helps
 }
 
-// dense reports whether ordinary connections should take turns, provided that this helps. None is closed for it. It
-// saves memory, because decoding and garbage make the heap up to three times as large as the total.
+// dense reports whether the ordinary connections of clients should take turns, for at most longestPause. None is closed
+// for it. It saves memory, because decoding and garbage make the heap up to three times as large as the total.
 func (l load) dense() bool { return l.total-l.most > maxUnfinished+l.burst/2 }
 
 // crowded reports whether even ordinary connections must wait.
@@ -88,30 +85,22 @@ func (l load) exceeds(own int64) bool {
 
 // waits reports whether such a connection must wait for its turn. It has already waited for excused of its bytes.
 func (l load) waits(own, excused int64) bool {
-	return l.exceeds(own) && (own-excused > ordinary || l.crowded() || l.turnsHelp)
+	return l.exceeds(own) && (own-excused > ordinary || l.crowded())
 }
 
-// relief observes whether turns help a dense listener. It is zero unless the listener is dense.
-type relief struct {
-	total       int64 // at the last observation
-	began, fell int64 // when the listener became dense, and when the total last fell
-	failed      bool
+// streak measures for how long a condition has held without a break.
+type streak struct {
+	holds bool
+	since int64
 }
 
-// helps reports whether the listener is dense, and turns may still end that soon.
-func (r *relief) helps(all load, now int64) bool {
-	switch {
-	case !all.dense():
-		*r = relief{}
-		return false
-	case r.total == 0:
-		r.began, r.fell = now, now
-	case all.total < r.total:
-		r.fell = now
+// note records whether the condition holds at the time now, and returns the length of the streak.
+func (s *streak) note(holds bool, now int64) time.Duration {
+	if !holds || !s.holds {
+		s.since = now
 	}
-	r.total = all.total
-	r.failed = r.failed || all.crowded() || now-r.fell > int64(longestPause) || now-r.began > int64(denseFor)
-	return !r.failed
+	s.holds = holds
+	return time.Duration(now - s.since)
 }
 
 // judge decides which connections wait, and closes one that holds the others up for nothing.
@@ -127,22 +116,19 @@ func (l *Listener) judge() {
 			first, all.most = c, own
 		}
 	}
-	all.turnsHelp = l.relief.helps(all, now)
+	clientsWait := l.dense.note(all.dense(), now) <= longestPause && all.dense()
 	var stuck *conn
 	for c := range l.conns {
 		own := c.unfinished.size()
 		if c.excused = min(c.excused, own); c.resumed.Load() != nil && now-c.pausedAt > int64(longestPause) {
 			c.excused = own
 		}
-		waits := c != first && all.waits(own, c.excused)
+		waits := c != first && (all.waits(own, c.excused) || clientsWait && all.exceeds(own) && !c.peer.Load())
 		if c.pauseLocked(waits); !waits && all.exceeds(own) && now-c.grew.Load() > int64(silentAfter) {
 			stuck = c
 		}
 	}
-	if !all.crowded() || !l.crowded {
-		l.roomy = now
-	}
-	if l.crowded = all.crowded(); stuck == nil && now-l.roomy > int64(crowdedFor) {
+	if l.crowded.note(all.crowded(), now) > crowdedFor && stuck == nil {
 		stuck = first
 	}
 	if all.total > maxUnfinished && l.again == nil {
@@ -163,7 +149,8 @@ func (c *conn) pauseLocked(pause bool) {
 		c.pausedAt = c.owner.now()
 		c.resumed.Store(new(make(chan struct{})))
 	case !pause && resumed != nil:
-		c.grew.Store(c.owner.now())
+		now := c.owner.now()
+		c.grew.Store(min(now, c.grew.Load()+now-c.pausedAt)) // the pause does not count as silence
 		c.resumed.Store(nil)
 		close(*resumed)
 	}
