@@ -236,7 +236,8 @@ type Config struct {
 	// for a leader whose machine refuses their connections. Default 1 s.
 	ElectionTimeout time.Duration
 	// HeartbeatInterval is how often a leader contacts its followers. A leader steps down after ten
-	// intervals without answers. The default and the maximum are a tenth of ElectionTimeout.
+	// intervals without answers, or later if its process is busy or the answers were slow.
+	// The default and the maximum are a tenth of ElectionTimeout.
 	HeartbeatInterval time.Duration
 	// WriteDeadline is how long a write to the log may take, and how long applying entries may stall.
 	// After that, the member stops so that another member can become the leader, and Err wraps
