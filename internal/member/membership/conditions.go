@@ -119,7 +119,8 @@ func (g *Group) Resign(ctx context.Context) error {
 	to := g.Successor()
 	select {
 	case err := <-g.cfg.Node.HandOver(to.ID, to.Addr):
-		if err != nil && g.anyStays() {
+		// If all members are stopped together, the last goodbye may still be on its way.
+		if err != nil && g.anyStays() && wait.Pause(ctx, nil, g.takes(timeouts.PollPeer)) == nil && g.anyStays() {
 			g.cfg.Logger.Warn("leadership transfer failed", "error", dial.Plain(err))
 		}
 		return nil
