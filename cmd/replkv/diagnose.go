@@ -68,6 +68,9 @@ func (c *connection) diagnose(ctx context.Context, err error) error {
 	}
 	brief := *c
 	brief.timeout = diagnoseTime
+	if unreached { // no answer will name further members, so the first round may take all the time
+		brief.timeout *= surveyRounds
+	}
 	ctx, cancel := context.WithTimeout(ctx, diagnoseTime)
 	defer cancel()
 	s, why := brief.survey(ctx)

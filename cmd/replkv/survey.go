@@ -71,9 +71,12 @@ func (c *connection) survey(ctx context.Context) (*survey, error) {
 	return s, nil
 }
 
+// surveyRounds divides a survey's time, so that some is left for other members if one does not respond.
+const surveyRounds = 3
+
 // askAll asks several members concurrently.
 func (c *connection) askAll(ctx context.Context, s *survey, targets map[string]string) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout/3) // leaves time for other members if one does not respond
+	ctx, cancel := context.WithTimeout(ctx, c.timeout/surveyRounds)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
