@@ -427,6 +427,7 @@ func TestJudgingReadsNoHistory(t *testing.T) {
 		write(keys)
 		l.one(&command.Op{Kind: command.Compact, Revision: uint64(l.s.State().Revision) - keys})
 		time.Sleep(time.Minute)
+		synctest.Wait()
 		write(keys)
 		write(keys)
 		if err := l.s.eng.Load().Flush(); err != nil {

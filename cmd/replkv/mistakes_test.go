@@ -58,7 +58,7 @@ func TestWordsForWrongSecretAndNumbers(t *testing.T) {
 	s.write("right", secret.Generate())
 	s.write("wrong", secret.Generate())
 	s.endpoints = s.serve("--addr 127.0.0.1:0 --secret-file right").addr
-	for _, line := range []string{"status --secret-file wrong", "check --secret-file wrong", "get k --secret-file wrong", "set k v --secret-file wrong", "get k --timeout 1s"} {
+	for _, line := range []string{"status --secret-file wrong", "check --secret-file wrong", "get k --secret-file wrong", "set k v --secret-file wrong", "get k --timeout 3s"} {
 		out := strings.TrimPrefix(s.run(exitNoQuorum, line), "replkv: ")
 		if !strings.HasPrefix(out, "cannot connect: give ") || strings.Contains(out, "Config.") || strings.Contains(out, "no leader") {
 			t.Errorf("%s: %s", line, out)

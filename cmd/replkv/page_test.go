@@ -71,13 +71,13 @@ func TestStatusPage(t *testing.T) {
 	b.searchKeys("alerts/")
 	b.see(".keys", "alerts/1")
 	b.shoot("keys")
-	b.do(chromedp.Click(`//a[contains(., "alerts/1")]`))
+	b.follow(chromedp.Click(`//a[contains(., "alerts/1")]`))
 	b.see("main", "<script>alert(2)</script>")
 	b.see("main", "The key was created at revision")
-	b.do(chromedp.Click(`//a[contains(., "hex")]`))
+	b.follow(chromedp.Click(`//a[contains(., "hex")]`))
 	b.see("pre", "3c 73 63 72 69 70 74")
 	b.shoot("key")
-	b.do(chromedp.Click("header a"))
+	b.follow(chromedp.Click("header a"))
 	b.see("#charts", "/s")
 
 	for id, member := range members {
@@ -94,9 +94,9 @@ func TestStatusPage(t *testing.T) {
 // searchKeys goes to the tab of the keys, and enters a prefix there.
 func (b *browser) searchKeys(prefix string) {
 	b.t.Helper()
-	b.do(chromedp.Click(`header a[href=keys]`))
+	b.follow(chromedp.Click(`header a[href=keys]`))
 	b.see(".keys", "alerts/")
-	b.do(chromedp.SendKeys(`input[name=prefix]`, prefix+"\r"))
+	b.follow(chromedp.SendKeys(`input[name=prefix]`, prefix+"\r"))
 }
 
 // The page must not be accessible to other hosts, nor to a website whose name resolves to this
@@ -189,6 +189,16 @@ func (b *browser) do(actions ...chromedp.Action[chromedp.Void]) {
 	ctx, cancel := context.WithTimeout(b.ctx, time.Minute)
 	defer cancel()
 	if err := chromedp.Do(ctx, actions...); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// follow runs an action that leads to another page, and waits until that has loaded.
+func (b *browser) follow(action chromedp.Action[chromedp.Void]) {
+	b.t.Helper()
+	ctx, cancel := context.WithTimeout(b.ctx, time.Minute)
+	defer cancel()
+	if _, err := chromedp.RunResponse(ctx, action); err != nil {
 		b.t.Fatal(err)
 	}
 }

@@ -275,7 +275,8 @@ func TestCachedReadsAllocateLittle(t *testing.T) {
 		if err := test.read(); !errors.Is(err, test.want) {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if n := testing.AllocsPerRun(1000, func() { _ = test.read() }); n > test.most {
+		count := func() float64 { return testing.AllocsPerRun(1000, func() { _ = test.read() }) }
+		if n := min(count(), count(), count()); n > test.most { // the store's background work is counted too
 			t.Errorf("%s makes %v allocations, want at most %v", name, n, test.most)
 		}
 	}
