@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -21,9 +22,20 @@ type contacts struct {
 
 type contact struct {
 	asked   time.Time
-	took    time.Duration // until the answer; 0 for a vote
+	took    time.Duration // until the answer, if that was slow; otherwise 0
 	follows bool          // the member has answered, and takes this one for the leader of the term
 	vote    bool          // the request was for its vote
+
+	slowSince time.Time // when the first of an unbroken series of slow answers arrived; set by note
+}
+
+// slowAnswer returns took if it is between half a lease and a whole one, and otherwise 0. raft's pause before each
+// heartbeat can make such answers seem more than a lease apart.
+func slowAnswer(took, lease time.Duration) time.Duration {
+	if took < lease/2 || took >= lease {
+		return 0
+	}
+	return took
 }
 
 // note records the outcome of a request that this member has sent as the leader or candidate of term.
@@ -33,9 +45,13 @@ func (c *contacts) note(id raft.ServerID, term uint64, outcome contact) {
 	if term > c.term || c.newest == nil {
 		c.term, c.newest = term, map[raft.ServerID]contact{}
 	}
-	if term == c.term && !outcome.asked.Before(c.newest[id].asked) {
-		c.newest[id] = outcome
+	if term != c.term || outcome.asked.Before(c.newest[id].asked) {
+		return
 	}
+	if outcome.follows && outcome.took > 0 {
+		outcome.slowSince = cmp.Or(c.newest[id].slowSince, outcome.asked.Add(outcome.took))
+	}
+	c.newest[id] = outcome
 }
 
 // within reports whether the member has accepted a request of term that is less than d old, and no later one has failed.
@@ -49,13 +65,13 @@ func (c *contacts) within(d time.Duration, id raft.ServerID, term uint64) bool {
 	return term == c.term && c.newest[id].follows && time.Since(c.newest[id].asked) < d
 }
 
-// slow reports whether the member's latest answer in term has taken between half a lease and a whole one, and is less than
-// half a lease old. raft's pause before each heartbeat could make such answers seem more than a lease apart.
-func (c *contacts) slow(lease time.Duration, id raft.ServerID, term uint64) bool {
+// slow reports whether the member's latest answer in term was slow, and is less than d old. The request must have been
+// sent after another slow answer, because a single pause of the network also delays all requests that are under way.
+func (c *contacts) slow(d time.Duration, id raft.ServerID, term uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := c.newest[id]
-	return term == c.term && last.follows && last.took >= lease/2 && last.took < lease && time.Since(last.asked)-last.took < lease/2
+	return term == c.term && !last.slowSince.IsZero() && !last.asked.Before(last.slowSince) && time.Since(last.asked)-last.took < d
 }
 
 // heartbeat sends a heartbeat, unless the follower has just accepted a probe. That saves a third of the CPU time of an
@@ -91,5 +107,5 @@ func (t *watchedTransport) heartbeat(id raft.ServerID, to raft.ServerAddress, re
 // onlyLate reports whether this process is busy enough, or the follower slow enough, to explain the time since the
 // follower's last answer. raft's lease begins after that.
 func (t *watchedTransport) onlyLate(id raft.ServerID, term uint64) bool {
-	return t.contacts.within(t.node.cfg.Busy.Allowance(), id, term) || t.contacts.slow(t.node.lease, id, term)
+	return t.contacts.within(t.node.cfg.Busy.Allowance(), id, term) || t.contacts.slow(t.node.lease/2, id, term)
 }

@@ -34,22 +34,34 @@ func TestContactCountsForItsTermAndFromItsRequest(t *testing.T) {
 	}
 }
 
-func TestSlowAnswerCountsForHalfALease(t *testing.T) {
-	const lease = time.Hour
-	for name, c := range map[string]struct {
-		took, age time.Duration
+func TestRepeatedSlowAnswersCountForHalfALease(t *testing.T) {
+	const lease = 60
+	type answer struct { // in minutes
+		age, took time.Duration
 		follows   bool
-		want      bool
+	}
+	first := answer{200, 40, true}
+	for name, c := range map[string]struct {
+		answers []answer
+		want    bool
 	}{
-		"slow and recent":     {50 * time.Minute, 20 * time.Minute, true, true},
-		"slow and old":        {50 * time.Minute, 31 * time.Minute, true, false},
-		"fast":                {29 * time.Minute, 0, true, false},
-		"slower than a lease": {lease, 0, true, false},
-		"a slow failure":      {50 * time.Minute, 0, false, false},
+		"slow twice":              {[]answer{first, {20, 50, true}}, true},
+		"slow once":               {[]answer{{20, 50, true}}, false},
+		"two in the same pause":   {[]answer{{0, 50, true}, {0, 40, true}}, false},
+		"overlapping in a series": {[]answer{first, {0, 50, true}, {0, 40, true}}, true},
+		"the last one is old":     {[]answer{first, {31, 50, true}}, false},
+		"the last one is fast":    {[]answer{first, {0, 29, true}}, false},
+		"a fast one in between":   {[]answer{first, {100, 1, true}, {0, 50, true}}, false},
+		"slower than a lease":     {[]answer{first, {0, lease, true}}, false},
+		"the last request failed": {[]answer{first, {0, 50, false}}, false},
 	} {
 		var all contacts
-		all.note("b", 2, contact{asked: time.Now().Add(-c.age - c.took), took: c.took, follows: c.follows})
-		if got := all.slow(lease, "b", 2); got != c.want || all.slow(lease, "b", 3) || all.slow(lease, "c", 2) {
+		now := time.Now()
+		for _, a := range c.answers {
+			all.note("b", 2, contact{asked: now.Add(-(a.age + a.took) * time.Minute), took: slowAnswer(a.took*time.Minute, lease*time.Minute), follows: a.follows})
+		}
+		const d = lease / 2 * time.Minute
+		if got := all.slow(d, "b", 2); got != c.want || all.slow(d, "b", 3) || all.slow(d, "c", 2) {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}

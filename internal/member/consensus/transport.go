@@ -88,7 +88,7 @@ func (t *watchedTransport) send(id raft.ServerID, to raft.ServerAddress, req *ra
 	if len(req.Entries) > 0 { // they may have been sent ahead, and so before began
 		return err
 	}
-	t.contacts.note(id, req.Term, contact{asked: began, took: time.Since(began), follows: err == nil && resp.Term == req.Term})
+	t.contacts.note(id, req.Term, contact{asked: began, took: slowAnswer(time.Since(began), t.node.lease), follows: err == nil && resp.Term == req.Term})
 	if err == nil {
 		t.node.distances.note(string(id), began)
 	}
