@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -275,8 +276,11 @@ func TestCachedReadsAllocateLittle(t *testing.T) {
 		if err := test.read(); !errors.Is(err, test.want) {
 			t.Fatalf("%s: %v", name, err)
 		}
-		count := func() float64 { return testing.AllocsPerRun(1000, func() { _ = test.read() }) }
-		if n := min(count(), count(), count()); n > test.most { // the store's background work is counted too
+		n := math.Inf(1)
+		for try := 0; try < 3 && n > test.most; try++ { // the store's background work after Open is counted too
+			n = testing.AllocsPerRun(1000, func() { _ = test.read() })
+		}
+		if n > test.most {
 			t.Errorf("%s makes %v allocations, want at most %v", name, n, test.most)
 		}
 	}
