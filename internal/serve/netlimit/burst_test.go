@@ -326,8 +326,10 @@ func sendCrowd(t *testing.T, n int, perMiB time.Duration) int64 {
 // The room for one connection's burst is not for a crowd that can take turns.
 func TestFastCrowdStaysSmall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if peak := sendCrowd(t, 44, 10*time.Millisecond); peak > 280 {
-			t.Errorf("%d MiB were incomplete", peak)
+		for _, n := range []int{44, 100} { // the larger crowd needs several rounds
+			if peak := sendCrowd(t, n, 20*time.Millisecond); peak > 280 {
+				t.Errorf("%d MiB of %d connections were incomplete", peak, n)
+			}
 		}
 	})
 }
@@ -378,7 +380,7 @@ func TestMembersDoNotWaitForDenseCrowd(t *testing.T) {
 func TestPausesDoNotShieldSilentConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, crowd := denseCrowd(t)
-		silent, active := crowd[:20], crowd[20:]
+		silent, active := crowd[:14], crowd[14:]
 		for range 10 {
 			time.Sleep(time.Second / 4)
 			for _, c := range active {

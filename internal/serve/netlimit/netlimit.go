@@ -39,8 +39,9 @@ type Listener struct {
 	mu      sync.Mutex // protects the fields below
 	conns   map[*conn]struct{}
 	again   *time.Timer // calls judge
-	dense   streak      // see load.dense
-	crowded streak      // see load.crowded
+	crowded bool        // see load.crowded
+	roomy   int64       // when the listener became crowded
+	round   round
 }
 
 // New returns a Listener that accepts connections from l and keeps at most limit of them open. If

@@ -71,9 +71,9 @@ type load struct {
 	conns        int
 }
 
-// dense reports whether the ordinary connections of clients should take turns, for at most longestPause. None is closed
-// for it. It saves memory, because decoding and garbage make the heap up to three times as large as the total.
-func (l load) dense() bool { return l.total-l.most > maxUnfinished+l.burst/2 }
+// dense reports whether the ordinary connections of clients should take turns. None is closed for it.
+// It saves memory, because decoding and garbage make the heap up to three times as large as the total.
+func (l load) dense() bool { return l.total-l.most > maxUnfinished+l.burst/4 }
 
 // crowded reports whether even ordinary connections must wait.
 func (l load) crowded() bool { return l.total > maxUnfinished+l.burst }
@@ -88,19 +88,31 @@ func (l load) waits(own, excused int64) bool {
 	return l.exceeds(own) && (own-excused > ordinary || l.crowded())
 }
 
-// streak measures for how long a condition has held without a break.
-type streak struct {
-	holds bool
-	since int64
+// round is a time in which the clients of a dense listener take turns. It lasts for at most longestPause. Then all go on
+// for a moment, and another round follows only if this one has helped: turns do not help clients on slow networks.
+type round struct {
+	began  int64
+	peak   int64 // the highest total; 0 between rounds
+	failed bool  // no round begins while the listener stays dense
 }
 
-// note records whether the condition holds at the time now, and returns the length of the streak.
-func (s *streak) note(holds bool, now int64) time.Duration {
-	if !holds || !s.holds {
-		s.since = now
+// advance reports whether a round is in progress.
+func (r *round) advance(all load, now int64) bool {
+	if !all.dense() {
+		*r = round{}
+		return false
 	}
-	s.holds = holds
-	return time.Duration(now - s.since)
+	if r.peak == 0 {
+		r.began = now
+	}
+	r.peak = max(r.peak, all.total)
+	if now-r.began <= int64(longestPause) {
+		return true
+	}
+	if r.failed = r.failed || all.total > r.peak-ordinary; !r.failed {
+		*r = round{}
+	}
+	return false
 }
 
 // judge decides which connections wait, and closes one that holds the others up for nothing.
@@ -116,7 +128,7 @@ func (l *Listener) judge() {
 			first, all.most = c, own
 		}
 	}
-	clientsWait := l.dense.note(all.dense(), now) <= longestPause && all.dense()
+	clientsWait := l.round.advance(all, now)
 	var stuck *conn
 	for c := range l.conns {
 		own := c.unfinished.size()
@@ -128,7 +140,10 @@ func (l *Listener) judge() {
 			stuck = c
 		}
 	}
-	if l.crowded.note(all.crowded(), now) > crowdedFor && stuck == nil {
+	if !all.crowded() || !l.crowded {
+		l.roomy = now
+	}
+	if l.crowded = all.crowded(); stuck == nil && now-l.roomy > int64(crowdedFor) {
 		stuck = first
 	}
 	if all.total > maxUnfinished && l.again == nil {
