@@ -119,8 +119,10 @@ func (g *Group) Resign(ctx context.Context) error {
 	to := g.Successor()
 	select {
 	case err := <-g.cfg.Node.HandOver(to.ID, to.Addr):
-		// If all members are stopped together, the last goodbye may still be on its way.
-		if err != nil && g.anyStays() && wait.Pause(ctx, nil, g.takes(timeouts.PollPeer)) == nil && g.anyStays() {
+		if err != nil && g.anyStays() { // if all members are stopped together, the last goodbye may still be on its way
+			wait.Pause(ctx, nil, g.takes(timeouts.PollPeer))
+		}
+		if err != nil && g.anyStays() {
 			g.cfg.Logger.Warn("leadership transfer failed", "error", dial.Plain(err))
 		}
 		return nil

@@ -301,7 +301,7 @@ func sendCrowd(t *testing.T, n int, perMiB time.Duration) int64 {
 		client, server, _ := connectPipe(t, l)
 		wg.Go(func() {
 			for range 8 * 4 {
-				time.Sleep(perMiB/4 + time.Duration(i+1)) // each has its own instants, so that the order is fixed
+				time.Sleep(perMiB/4 + time.Duration(i+1)) // not all at the same instant
 				client.Write(mebibyte.Value[:1<<18])
 			}
 		})
@@ -326,8 +326,8 @@ func sendCrowd(t *testing.T, n int, perMiB time.Duration) int64 {
 // The room for one connection's burst is not for a crowd that can take turns.
 func TestFastCrowdStaysSmall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, n := range []int{44, 100} { // the larger crowd needs several rounds
-			if peak := sendCrowd(t, n, 20*time.Millisecond); peak > 280 {
+		for _, n := range []int{44, 60} { // the larger crowd needs several rounds
+			if peak := sendCrowd(t, n, 10*time.Millisecond); peak > 280 {
 				t.Errorf("%d MiB of %d connections were incomplete", peak, n)
 			}
 		}
@@ -336,13 +336,15 @@ func TestFastCrowdStaysSmall(t *testing.T) {
 
 // Turns do not help clients on slow networks, so these get the whole room.
 func TestSlowCrowdIsServed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		began := time.Now()
-		sendCrowd(t, 38, time.Second)
-		if took := time.Since(began); took > 8*time.Second+2*longestPause {
-			t.Errorf("it took %v", took)
-		}
-	})
+	for _, perMiB := range []time.Duration{time.Second, 400 * time.Millisecond, 100 * time.Millisecond, 30 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			sendCrowd(t, 38, perMiB)
+			if took := time.Since(began); took > 8*perMiB+3*longestPause {
+				t.Errorf("with %v for each MiB, it took %v", perMiB, took)
+			}
+		})
+	}
 }
 
 // denseCrowd makes a listener dense, with connections that then send nothing.
@@ -393,8 +395,9 @@ func TestPausesDoNotShieldSilentConnections(t *testing.T) {
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if left := len(l.conns) - len(active); left > maxUnfinished/ordinary || len(l.conns) < len(active) {
-			t.Errorf("%d of %d silent connections are left", left, len(silent))
+		closed := func(c *conn) bool { _, open := l.conns[c]; return !open }
+		if left := len(slices.DeleteFunc(silent, closed)); left > maxUnfinished/ordinary || slices.ContainsFunc(active, closed) {
+			t.Errorf("%d silent connections are left, and %d in all", left, len(l.conns))
 		}
 	})
 }

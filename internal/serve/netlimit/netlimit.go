@@ -31,6 +31,7 @@ type Listener struct {
 
 	counts     atomic.Bool  // whether the server uses the interceptors
 	unfinished atomic.Int64 // total size for all connections
+	arrived    atomic.Int64 // bytes that have arrived while there was too much
 	unread     atomic.Int64 // total size for all connections
 	waiting    atomic.Int64 // total size of the responses that wait for room
 	looked     atomic.Int64 // when relieve last ran

@@ -39,6 +39,7 @@ func (c *conn) received(n int) {
 	if !c.unfinished.add(int64(n), int64(n)) || l.unfinished.Add(int64(n)) <= maxUnfinished {
 		return
 	}
+	l.arrived.Add(int64(n))
 	if c.unfinished.size() > l.Burst {
 		c.Close()
 	} else if l.due(&l.judged) {
@@ -88,31 +89,31 @@ func (l load) waits(own, excused int64) bool {
 	return l.exceeds(own) && (own-excused > ordinary || l.crowded())
 }
 
-// round is a time in which the clients of a dense listener take turns. It lasts for at most longestPause. Then all go on
-// for a moment, and another round follows only if this one has helped: turns do not help clients on slow networks.
+// round is a period of longestPause, in which clients take turns whenever the listener is dense. A break follows, so that
+// every client's small calls get through. Turns cost little time only if single clients can send about as fast as the
+// server reads, so they end after a round in which less than maxUnfinished has arrived.
 type round struct {
-	began  int64
-	peak   int64 // the highest total; 0 between rounds
-	failed bool  // no round begins while the listener stays dense
+	running bool
+	began   int64 // during a break, when that ends
+	arrived int64 // Listener.arrived at the beginning
+	slow    bool  // no round begins until the total has fallen to maxUnfinished
 }
 
-// advance reports whether a round is in progress.
-func (r *round) advance(all load, now int64) bool {
-	if !all.dense() {
+// advance reports whether clients must take turns.
+func (r *round) advance(all load, arrived, now int64) bool {
+	over := r.running && now-r.began > int64(longestPause)
+	switch {
+	case all.total <= maxUnfinished:
 		*r = round{}
-		return false
+	case r.slow:
+	case over && arrived-r.arrived < maxUnfinished:
+		*r = round{slow: true}
+	case over:
+		*r = round{began: now + int64(relieveEvery)}
+	case !r.running && all.dense() && now >= r.began:
+		*r = round{running: true, began: now, arrived: arrived}
 	}
-	if r.peak == 0 {
-		r.began = now
-	}
-	r.peak = max(r.peak, all.total)
-	if now-r.began <= int64(longestPause) {
-		return true
-	}
-	if r.failed = r.failed || all.total > r.peak-ordinary; !r.failed {
-		*r = round{}
-	}
-	return false
+	return r.running && all.dense()
 }
 
 // judge decides which connections wait, and closes one that holds the others up for nothing.
@@ -128,14 +129,18 @@ func (l *Listener) judge() {
 			first, all.most = c, own
 		}
 	}
-	clientsWait := l.round.advance(all, now)
+	clientsWait := l.round.advance(all, l.arrived.Load(), now)
 	var stuck *conn
 	for c := range l.conns {
 		own := c.unfinished.size()
 		if c.excused = min(c.excused, own); c.resumed.Load() != nil && now-c.pausedAt > int64(longestPause) {
 			c.excused = own
 		}
-		waits := c != first && (all.waits(own, c.excused) || clientsWait && all.exceeds(own) && !c.peer.Load())
+		waits := c != first && all.waits(own, c.excused)
+		if waits {
+			c.grew.Store(now) // it gets all of silentAfter afterwards
+		}
+		waits = waits || c != first && clientsWait && all.exceeds(own) && !c.peer.Load()
 		if c.pauseLocked(waits); !waits && all.exceeds(own) && now-c.grew.Load() > int64(silentAfter) {
 			stuck = c
 		}
