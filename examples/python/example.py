@@ -36,13 +36,17 @@ def pause_or_raise(error):
 
 
 def retry(call):
-    """Repeats a call for a while. Use it only for calls that do no harm if they take effect twice."""
-    for _ in range(30):
+    """Repeats a call for a while. Use it only for calls that do no harm if they take effect twice.
+
+    The first attempt fails at once without a connection, and says why. The others wait for one,
+    because gRPC for Python reconnects reliably only while a call is in progress.
+    """
+    for attempt in range(30):
         try:
-            return call()
+            return call(timeout=TIMEOUT, wait_for_ready=attempt > 0)
         except grpc.RpcError as error:
             pause_or_raise(error)
-    return call()
+    return call(timeout=TIMEOUT, wait_for_ready=True)
 
 
 def prefix_range(prefix):
@@ -63,7 +67,7 @@ def set_if_unchanged(kv, item, value):
     """
     request = pb.SetRequest(key=item.key, value=value, condition=pb.Condition(if_revision=item.mod_revision))
     try:
-        retry(lambda: kv.Set(request, timeout=TIMEOUT))
+        retry(lambda **options: kv.Set(request, **options))
     except grpc.RpcError as error:
         if error.code() != grpc.StatusCode.FAILED_PRECONDITION:
             raise
@@ -78,7 +82,7 @@ def watch(kv, keys, revision):
         events = []
         try:
             # The deadline ends the wait for a member whose machine has vanished.
-            for response in kv.Watch(request, timeout=60):
+            for response in kv.Watch(request, timeout=60, wait_for_ready=True):
                 events.extend(response.events)
                 if not response.continued:  # the revision is complete
                     yield from events
@@ -91,15 +95,15 @@ def watch(kv, keys, revision):
 def main(target, directory):
     kv = connect(target, Path(directory))
 
-    retry(lambda: kv.Set(pb.SetRequest(key=b"shop/apples", value=b"10"), timeout=TIMEOUT))
-    item = retry(lambda: kv.Get(pb.GetRequest(key=b"shop/apples"), timeout=TIMEOUT)).item
+    retry(lambda **options: kv.Set(pb.SetRequest(key=b"shop/apples", value=b"10"), **options))
+    item = retry(lambda **options: kv.Get(pb.GetRequest(key=b"shop/apples"), **options)).item
     print("get", item.key, item.value)
 
     for value in (b"9", b"8"):  # the second write fails, because the first has changed the key
         print("set", value, "succeeded" if set_if_unchanged(kv, item, value) else "found a conflict")
 
     shop = prefix_range(b"shop/")
-    pages = retry(lambda: list(kv.Scan(pb.ScanRequest(range=shop), timeout=TIMEOUT)))
+    pages = retry(lambda **options: list(kv.Scan(pb.ScanRequest(range=shop), **options)))
     for page in pages:
         for item in page.items:
             print("scan", item.key, item.value)
