@@ -50,7 +50,7 @@ func (s *Store) Outline() []byte {
 // Deprecated: only replkv itself needs it.
 func OpenStandIn(dir string, o Options, summary []byte, why error) (*Store, error) {
 	o = o.withDefaults()
-	s := &Store{dir: disk.Resolve(o.FS, dir), opts: o, nonce: rand.Text()[:8]}
+	s := &Store{dir: disk.Resolve(o.FS, dir), opts: o, nonce: rand.Text()[:8], longReads: newLongReads()}
 	if err := disk.MkdirAll(o.FS, s.dir); err != nil {
 		return nil, fmt.Errorf("state: %w", err)
 	}

@@ -33,6 +33,8 @@ type Store struct {
 	// store has been closed, and must then not delete the files of a store that was opened later.
 	nonce string
 
+	longReads chan struct{} // semaphore; see longread.go
+
 	eng       atomic.Pointer[database] // nil once closed
 	state     atomic.Pointer[State]    // state as of the last committed batch
 	looks     atomic.Int64             // operations applied, and rows that they read; see Progress
@@ -76,7 +78,7 @@ const (
 func Open(dir string, o Options) (*Store, error) {
 	o = o.withDefaults()
 	dir = disk.Resolve(o.FS, dir)
-	s := &Store{dir: dir, opts: o, nonce: rand.Text()[:8]}
+	s := &Store{dir: dir, opts: o, nonce: rand.Text()[:8], longReads: newLongReads()}
 	if err := disk.MkdirAll(o.FS, dir); err != nil {
 		return nil, fmt.Errorf("state: %w", err)
 	}

@@ -33,6 +33,7 @@ type txnRun struct {
 	leases  int          // number of leases that the transaction creates
 	whole   *kv.Txn      // the outermost transaction
 	changed *changedKeys // nil until needed
+	onLong  func()       // called when it has found longReadKeys keys; nil in Apply
 }
 
 var errLeasesFull = errors.New("there are too many leases")
@@ -47,10 +48,12 @@ func (s *Store) ReadTxn(txn *kv.Txn) (res kv.TxnResult, err error) {
 		return res, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
+	slot := longReadSlot{of: s.longReads}
+	defer slot.release()
 	err = v.read(func(src index.Source) (err error) {
 		a := applier{s: s, st: v.st, entered: v.rev, limits: s.opts.limits, src: src, db: src.Reader()}
 		a.st.oldRules = false // they apply only to log entries
-		res, err = (&txnRun{a: &a, whole: txn}).run(txn)
+		res, err = (&txnRun{a: &a, whole: txn, onLong: slot.take}).run(txn)
 		return err
 	})
 	if errors.Is(err, errNoRoom) {
@@ -233,6 +236,9 @@ func (t *txnRun) add(res *kv.OpResult, key []byte, v *row.Version, keysOnly bool
 
 // looked counts a key that was found in a range.
 func (t *txnRun) looked(key []byte) error {
+	if t.keys == longReadKeys && t.onLong != nil {
+		t.onLong()
+	}
 	t.keys++
 	t.bytes += uint64(len(key))
 	if t.keys > t.a.limits.rangeKeys || t.bytes > t.a.limits.rangeBytes {
