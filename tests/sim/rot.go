@@ -35,7 +35,17 @@ func (n *nemesis) rot() error {
 	if n.rng.IntN(2) == 0 {
 		return n.rotTwo(ctx, voters)
 	}
-	i, planted := voters[0], n.rng.IntN(2) == 0
+	return n.rotOne(ctx, voters[0], n.rng.IntN(2) == 0)
+}
+
+// rotOne damages member i. If a value is changed, the others must outvote that member.
+func (n *nemesis) rotOne(ctx context.Context, i int, planted bool) error {
+	if planted {
+		if err := n.awaitAgreement(ctx); err != nil {
+			return err
+		}
+	}
+	repairs := n.c.DB(i).Status().Repair.Repairs
 	if err := n.damage(ctx, i, planted); err != nil {
 		return fmt.Errorf("damage %s: %w", n.name(i), err)
 	}
@@ -45,6 +55,10 @@ func (n *nemesis) rot() error {
 		return fmt.Errorf("the scrub of a damaged member returned %v", err)
 	} else if err != nil {
 		n.r.count(countRotFound)
+	}
+	repair := n.c.DB(i).Status().Repair
+	if planted && repair.Refusal == nil && !repair.Running && repair.Repairs == repairs {
+		return fmt.Errorf("%s was not outvoted: %w", n.name(i), err)
 	}
 	defer n.readRotKeys(ctx)()
 	if n.rng.IntN(2) == 0 {
@@ -63,6 +77,11 @@ func (n *nemesis) rot() error {
 func (n *nemesis) rotTwo(ctx context.Context, voters []int) error {
 	n.r.count(countRotTwo)
 	victims, third, planted := voters[:2], voters[2], len(voters) >= 5 && n.rng.IntN(2) == 0
+	if planted {
+		if err := n.awaitAgreement(ctx); err != nil {
+			return err
+		}
+	}
 	for k, i := range victims {
 		if err := n.damage(ctx, i, planted && k == 1); err != nil {
 			return fmt.Errorf("damage %s: %w", n.name(i), err)
@@ -95,6 +114,27 @@ func (n *nemesis) rotTwo(ctx context.Context, voters []int) error {
 	for _, i := range voters {
 		if err := n.repaired(ctx, i); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// awaitAgreement waits until each member has compared its data with that of all others. Until then, a changed value may
+// cause a dispute, in which its member keeps serving: after a fault, a voter may not be connected yet, or may be a copy
+// of another, and then it cannot help to outvote (docs/internals/integrity.md#who-is-right).
+func (n *nemesis) awaitAgreement(ctx context.Context) error {
+	for _, i := range n.c.Up() {
+		db := n.c.DB(i)
+		for {
+			err := db.Scrub(ctx)
+			unknown := db.Status().Comparison.Unknown
+			if err != nil {
+				return fmt.Errorf("the scrub of %s before the damage: %w (not compared: %q)", n.name(i), err, unknown)
+			}
+			if unknown == "" {
+				break
+			}
+			pause(ctx, n.r.plan.election)
 		}
 	}
 	return nil

@@ -173,8 +173,14 @@ func (r *Load) Run(ctx context.Context, faults func()) {
 	r.acknowledged = r.hist.known() - before + int(r.leaseCalls.Load())
 }
 
-// WriteEverywhere checks that every member accepts a write while there is no fault.
+// longestPause is how many election timeouts writes may pause for while the members replace a leader (docs/known-issues.md).
+const longestPause = 20
+
+// WriteEverywhere checks that every member accepts a write while there is no fault. The members may still be
+// replacing a leader that the last fault has slowed down, so all writes together get the time for that.
 func (r *Load) WriteEverywhere(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, longestPause*r.cfg.ElectionTimeout)
+	defer cancel()
 	for _, i := range r.cfg.Cluster.Up() {
 		db, id := r.cfg.Cluster.Member(i)
 		key := fmt.Sprintf("last/%d", i)
