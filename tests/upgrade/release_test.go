@@ -17,6 +17,9 @@ import (
 // These are the commits of the releases that the tests begin with.
 const format1, format2, format3, format4 = "6bd86ab", "6b3ae34", "aab66e0c", "20f6b8bd"
 
+// v050 is the commit of v0.5.0, which has format 4 too.
+const v050 = "36e8d115"
+
 // release contains the paths of a release's programs.
 type release struct{ replkv, load string }
 

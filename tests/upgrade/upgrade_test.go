@@ -62,10 +62,11 @@ func TestRollingUpgrade(t *testing.T) {
 
 func TestBesideFormat2(t *testing.T) { raiseFormat(runBeside(t, format2)) }
 func TestBesideFormat3(t *testing.T) { raiseFormat(runBeside(t, format3)) }
+func TestBesideFormat4(t *testing.T) { upgradeAndGoBack(runBeside(t, format4)) }
+func TestBesideV050(t *testing.T)    { upgradeAndGoBack(runBeside(t, v050)) }
 
-// TestBesideFormat4 has no format to raise, so a member can still go back after all have been upgraded.
-func TestBesideFormat4(t *testing.T) {
-	op := runBeside(t, format4)
+// upgradeAndGoBack is for a release with the newest format, to which a member can go back after all have been upgraded.
+func upgradeAndGoBack(op *operator) {
 	c := op.members[2]
 	op.restart(c, op.next)
 	op.until(raised, op.next, "upgrade")
