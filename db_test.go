@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"net"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -190,16 +189,17 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// openLonely opens one member of a three-member cluster. The other two are never started.
+// openLonely opens one member of a three-member cluster. The other two are never started. Call it in virtual time.
 func openLonely(t *testing.T, dir string, change func(*Config)) *DB {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	const addr = "a:1"
+	network := memnet.New()
+	l, err := network.Listen(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := l.Addr().String()
-	cfg := Config{Dir: dir, ID: "a", Addr: addr, Listener: l, InsecurePeers: true, RequestTimeout: 200 * time.Millisecond,
-		InitialCluster: []Member{{ID: "a", Addr: addr}, {ID: "b", Addr: "127.0.0.1:1"}, {ID: "c", Addr: "127.0.0.1:2"}}}
+	cfg := Config{Dir: dir, ID: "a", Addr: addr, Listener: l, Dial: network.Dialer("a"), InsecurePeers: true, RequestTimeout: 200 * time.Millisecond,
+		InitialCluster: []Member{{ID: "a", Addr: addr}, {ID: "b", Addr: "b:1"}, {ID: "c", Addr: "c:1"}}}
 	if change != nil {
 		change(&cfg)
 	}
@@ -214,42 +214,48 @@ func openLonely(t *testing.T, dir string, change func(*Config)) *DB {
 // TestShutdownWithoutQuorum checks that Shutdown does not wait for a write whose caller has
 // already returned.
 func TestShutdownWithoutQuorum(t *testing.T) {
-	db := openLonely(t, t.TempDir(), nil)
-	if _, err := db.Set(t.Context(), "k", nil); !errors.Is(err, ErrNoLeader) || OutcomeOf(err) != OutcomeNotDone {
-		t.Errorf("Set: %v", err)
-	}
-	done := make(chan error, 1)
-	go func() { done <- db.Shutdown(context.Background()) }()
-	select {
-	case err := <-done:
-		if err != nil {
-			t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		db := openLonely(t, t.TempDir(), nil)
+		if _, err := db.Set(t.Context(), "k", nil); !errors.Is(err, ErrNoLeader) || OutcomeOf(err) != OutcomeNotDone {
+			t.Errorf("Set: %v", err)
 		}
-	case <-time.After(10 * time.Second):
-		t.Error("Shutdown hangs")
-	}
+		done := make(chan error, 1)
+		go func() { done <- db.Shutdown(context.Background()) }()
+		select {
+		case err := <-done:
+			if err != nil {
+				t.Error(err)
+			}
+		case <-time.After(10 * time.Second):
+			t.Error("Shutdown hangs")
+		}
+	})
 }
 
 func TestForgottenListen(t *testing.T) {
-	db := openLonely(t, t.TempDir(), func(c *Config) {
-		c.Listener.Close()
-		c.Listener = nil
+	synctest.Test(t, func(t *testing.T) {
+		db := openLonely(t, t.TempDir(), func(c *Config) {
+			c.Listener.Close()
+			c.Listener = nil
+		})
+		if _, err := db.Set(t.Context(), "k", nil); !errors.Is(err, ErrNoLeader) || !strings.Contains(err.Error(), "set Config.Listen") {
+			t.Errorf("Set: %v", err)
+		}
 	})
-	if _, err := db.Set(t.Context(), "k", nil); !errors.Is(err, ErrNoLeader) || !strings.Contains(err.Error(), "set Config.Listen") {
-		t.Errorf("Set: %v", err)
-	}
 }
 
 // TestAbandonedWritesFreeBudget checks that a write no longer counts towards MaxInFlightBytes once
 // its caller has returned.
 func TestAbandonedWritesFreeBudget(t *testing.T) {
 	t.Parallel()
-	db := openLonely(t, t.TempDir(), func(c *Config) { c.MaxInFlightBytes = 4 << 20 })
-	for range 6 {
-		if _, err := db.Set(t.Context(), "k", make([]byte, 1<<20)); !errors.Is(err, ErrNoLeader) {
-			t.Fatalf("Set: %v", err)
+	synctest.Test(t, func(t *testing.T) {
+		db := openLonely(t, t.TempDir(), func(c *Config) { c.MaxInFlightBytes = 4 << 20 })
+		for range 6 {
+			if _, err := db.Set(t.Context(), "k", make([]byte, 1<<20)); !errors.Is(err, ErrNoLeader) {
+				t.Fatalf("Set: %v", err)
+			}
 		}
-	}
+	})
 }
 
 // TestCloseEndsWaits checks that Close ends a read that is waiting for a future revision.
@@ -280,12 +286,14 @@ func TestCloseEndsWaits(t *testing.T) {
 // TestOpenClusterMemberWithoutAddr checks that a cluster member's directory cannot be opened
 // without an Addr.
 func TestOpenClusterMemberWithoutAddr(t *testing.T) {
-	dir := t.TempDir()
-	openLonely(t, dir, nil).Close()
-	if db, err := Open(Config{Dir: dir, ID: "a"}); !errors.Is(err, ErrInvalidConfig) {
-		t.Errorf("Open of a cluster member without Addr: %v", err)
-		db.Close()
-	}
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		openLonely(t, dir, nil).Close()
+		if db, err := Open(Config{Dir: dir, ID: "a"}); !errors.Is(err, ErrInvalidConfig) {
+			t.Errorf("Open of a cluster member without Addr: %v", err)
+			db.Close()
+		}
+	})
 }
 
 // TestLostLog checks that a member refuses to start if it still has its state but has lost its log,

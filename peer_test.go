@@ -59,12 +59,14 @@ func TestForwardRefuses(t *testing.T) {
 // TestRaftRefusalIsTyped checks that when raft refuses an entry, other members receive an error
 // that errors.Is recognizes.
 func TestRaftRefusalIsTyped(t *testing.T) {
-	db := openLonely(t, t.TempDir(), nil)
-	a := db.node.Submit(t.Context(), command.Alone(&command.Op{Kind: command.Epoch}))
-	there := wireerr.FromStatus(wireerr.ToStatus(a.Err))
-	if OutcomeOf(a.Err) != OutcomeNotDone || !errors.Is(a.Err, raft.ErrNotLeader) || !errors.Is(there, ErrNoLeader) {
-		t.Errorf("%v (%v); at the other member: %v", a.Err, OutcomeOf(a.Err), there)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		db := openLonely(t, t.TempDir(), nil)
+		a := db.node.Submit(t.Context(), command.Alone(&command.Op{Kind: command.Epoch}))
+		there := wireerr.FromStatus(wireerr.ToStatus(a.Err))
+		if OutcomeOf(a.Err) != OutcomeNotDone || !errors.Is(a.Err, raft.ErrNotLeader) || !errors.Is(there, ErrNoLeader) {
+			t.Errorf("%v (%v); at the other member: %v", a.Err, OutcomeOf(a.Err), there)
+		}
+	})
 }
 
 // TestLargestBatchFitsEntry checks that an entry has room for the largest batch that any Config

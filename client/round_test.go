@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -53,19 +54,21 @@ func TestNoEndpointReachable(t *testing.T) {
 
 func TestUnreachableEndpointSkipped(t *testing.T) {
 	sweep.Heavy(t)
-	for _, first := range []string{"nobody", "hole"} {
-		w, f := newWorld(), kvtest.NewFake()
-		w.serve(t, "b", f)
-		c := w.client(t, Config{}, first, "b")
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		if rev, err := c.Set(ctx, "k", nil); err != nil || rev != 2 {
-			t.Errorf("%s: %d, %v", first, rev, err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, first := range []string{"nobody", "hole"} {
+			w, f := newWorld(), kvtest.NewFake()
+			w.serve(t, "b", f)
+			c := w.client(t, Config{}, first, "b")
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			if rev, err := c.Set(ctx, "k", nil); err != nil || rev != 2 {
+				t.Errorf("%s: %d, %v", first, rev, err)
+			}
+			if c.current.Load() != 1 {
+				t.Errorf("%s: the client did not stay with the endpoint that answered", first)
+			}
+			cancel()
 		}
-		if c.current.Load() != 1 {
-			t.Errorf("%s: the client did not stay with the endpoint that answered", first)
-		}
-		cancel()
-	}
+	})
 }
 
 func TestFailoverFromStoppedServer(t *testing.T) {

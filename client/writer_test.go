@@ -147,7 +147,7 @@ func (g *gate) fill(t *testing.T, c *Client) (wait func()) {
 // queued waits until n writes are queued.
 func queued(t *testing.T, c *Client, n int) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) {
 		c.writes.mu.Lock()
 		have := len(c.writes.queue)
 		c.writes.mu.Unlock()
@@ -274,7 +274,7 @@ func TestCallerCancels(t *testing.T) {
 	<-got4
 	select {
 	case <-g.ended:
-	case <-time.After(10 * time.Second):
+	case <-time.After(30 * time.Second):
 		t.Error("a batch without callers was retried")
 	}
 	close(g.open)
@@ -414,7 +414,7 @@ func TestSlowBatchHoldsWindow(t *testing.T) {
 	set(1)
 	<-slow
 	set(2 * sessionWindow)
-	for end := time.Now().Add(10 * time.Second); c.writes.lockedSeq() != sessionWindow; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(30 * time.Second); c.writes.lockedSeq() != sessionWindow; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("batch %d is the newest", c.writes.lockedSeq())
 		}

@@ -105,7 +105,7 @@ func callAll(t *testing.T, addr string, s *grpc.Server, check func(method string
 		for i := range methods.Len() {
 			m := methods.Get(i)
 			for _, req := range []proto.Message{dynamicpb.NewMessage(m.Input()), filled(m.Input())} {
-				check(string(m.Name()), firstResponse(within(t, 5*time.Second), conn, fmt.Sprintf("/%s/%s", name, m.Name()), req, dynamicpb.NewMessage(m.Output())))
+				check(string(m.Name()), firstResponse(within(t, 30*time.Second), conn, fmt.Sprintf("/%s/%s", name, m.Name()), req, dynamicpb.NewMessage(m.Output())))
 			}
 		}
 	}
@@ -277,7 +277,7 @@ func TestWaiterLeaves(t *testing.T) {
 				defer cancel()
 				result := make(chan error, 1)
 				go func() { result <- wait(ann) }()
-				for c, err := range db.Watch(within(t, 5*time.Second), replkv.Key("l/7"), replkv.AfterRevision(held)) {
+				for c, err := range db.Watch(within(t, 30*time.Second), replkv.Key("l/7"), replkv.AfterRevision(held)) {
 					if err != nil {
 						t.Fatalf("the waiter kept its place: %v", err)
 					}

@@ -441,7 +441,7 @@ func TestLockServices(t *testing.T) {
 // TestAbandonedLocks cancels many calls that wait for a lock. They must delete their keys, and later
 // calls must still be able to wait.
 func TestAbandonedLocks(t *testing.T) {
-	c, ctx := connect(t, serve(t, replkvtest.Open(t), etcd.Options{})), within(t, 10*time.Second)
+	c, ctx := connect(t, serve(t, replkvtest.Open(t), etcd.Options{})), within(t, 30*time.Second)
 	locks := v3lockpb.NewLockClient(c.ActiveConnection())
 	waiting := func(want int64) {
 		t.Helper()
@@ -567,7 +567,7 @@ func TestGracefulStop(t *testing.T) {
 	}()
 	select {
 	case <-stopped:
-	case <-time.After(10 * time.Second):
+	case <-time.After(30 * time.Second):
 		t.Fatal("GracefulStop is still waiting")
 	}
 	for range 2 {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -45,6 +46,7 @@ var pageReaders = map[string]func(context.Context, *grpc.ClientConn, *pb.RangeRe
 // TestCostOfPaging counts allocations, because the server makes one for each key that it looks at. Counting the rest for
 // each of these pages would take 100 for each key.
 func TestCostOfPaging(t *testing.T) {
+	sweep.Alone(t, "counts the allocations of the whole process")
 	const keys, limit, most = 20_000, 100, 40
 	db, conn := withKeys(t, keys)
 	ctx := within(t, time.Minute)

@@ -10,24 +10,25 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/crypto/bcrypt"
+	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// TestLeasePermissions checks that a put needs permission for all keys of its lease, and that it does not
-// read them all to find out.
-func TestLeasePermissions(t *testing.T) {
+// withLeaseUser starts a server with the user ann, who may write some keys. leaseWith grants a lease, and attaches keys to it.
+func withLeaseUser(t *testing.T) (conn *grpc.ClientConn, leaseWith func(keys ...string) int64) {
 	db, ctx := replkvtest.Open(t), within(t, time.Minute)
-	conn := inMemoryWith(t, db, etcd.Options{BcryptCost: bcrypt.MinCost})
+	conn = inMemoryWith(t, db, etcd.Options{BcryptCost: bcrypt.MinCost})
 	may := func(kind authpb.Permission_Type, key, end string) *authpb.Permission {
 		return &authpb.Permission{PermType: kind, Key: []byte(key), RangeEnd: []byte(end)}
 	}
 	addUser(t, conn, "ann", may(authpb.Permission_READWRITE, "b", "d"), may(authpb.Permission_WRITE, "c", "e"),
 		may(authpb.Permission_WRITE, "g", ""), may(authpb.Permission_READ, "h", "i"), may(authpb.Permission_WRITE, "x", "\x00"))
 	enableAuth(t, conn)
-	leaseWith := func(keys ...string) int64 {
+	return conn, func(keys ...string) int64 {
 		id := must[replkv.LeaseID](t)(db.Grant(ctx, time.Hour))
 		var txn replkv.Txn
 		for _, key := range keys {
@@ -38,6 +39,11 @@ func TestLeasePermissions(t *testing.T) {
 		must[replkv.TxnResult](t)(db.Txn(ctx, txn))
 		return int64(id)
 	}
+}
+
+// TestLeasePermissions checks that a put with a lease needs the right to write all keys of that lease.
+func TestLeasePermissions(t *testing.T) {
+	conn, leaseWith := withLeaseUser(t)
 	kv, ann := pb.NewKVClient(conn), loggedIn(t, conn, "ann")
 	for last, want := range map[string]error{"b0": nil, "dz": nil, "x": nil, "a": rpctypes.ErrPermissionDenied, "e": rpctypes.ErrPermissionDenied,
 		"g\x00": rpctypes.ErrPermissionDenied, "h": rpctypes.ErrPermissionDenied} {
@@ -46,7 +52,13 @@ func TestLeasePermissions(t *testing.T) {
 			t.Errorf("a lease with the key %q: got %v, want %v", last, err, want)
 		}
 	}
+}
 
+// TestCostOfLeasePermissions checks that such a put does not read all keys of the lease.
+func TestCostOfLeasePermissions(t *testing.T) {
+	sweep.Alone(t, "counts the allocations of the whole process")
+	conn, leaseWith := withLeaseUser(t)
+	kv := pb.NewKVClient(conn)
 	var keys []string
 	for i := range 3000 {
 		keys = append(keys, fmt.Sprint("c", i))

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -193,6 +194,7 @@ func TestUnfinishedScanCountsAsRead(t *testing.T) {
 }
 
 func TestReadsInUpdateDoNotSlowDownWithItsWrites(t *testing.T) {
+	sweep.Alone(t, "counts the allocations of the whole process")
 	allocated := func(t *testing.T, records int) uint64 {
 		db := replkvtest.Open(t)
 		table := newNumbers(db)

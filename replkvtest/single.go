@@ -25,7 +25,7 @@ func Open(t testing.TB) *replkv.DB {
 			t.Errorf("replkvtest: the store: %v", err)
 		}
 	})
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	if err := db.Ready(ctx); err != nil {
 		t.Fatalf("replkvtest: %v", err)

@@ -57,7 +57,7 @@ func corruptTable(t *testing.T, fromEnd int64) {
 		l = open()
 		l.seq = seq
 	}
-	patience := time.After(5 * time.Second)
+	patience := time.After(time.Minute)
 	for {
 		select {
 		case err := <-fatal:

@@ -7,10 +7,10 @@ import (
 	"hash/crc32"
 	"io"
 	"reflect"
-	"runtime"
 	"testing"
 	"time"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
@@ -30,13 +30,9 @@ func checkError(t *testing.T, err error) {
 // fuzzDecoder checks recode, which decodes and re-encodes its input.
 func fuzzDecoder(f *testing.F, recode func([]byte) ([]byte, error)) {
 	f.Fuzz(func(t *testing.T, in []byte) {
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		out, err := recode(in)
-		runtime.ReadMemStats(&after)
-		if got, limit := after.TotalAlloc-before.TotalAlloc, uint64(64*len(in)+64<<10); got > limit {
-			t.Fatalf("%d bytes allocated for an input of %d", got, len(in))
-		}
+		var out []byte
+		var err error
+		sweep.LimitAllocation(t, len(in), func() { out, err = recode(in) })
 		if err != nil {
 			checkError(t, err)
 			return
@@ -126,13 +122,9 @@ func FuzzStream(f *testing.F) {
 		framed = append(framed, in...)
 		framed = binary.LittleEndian.AppendUint32(framed, crc32.Checksum(framed, castagnoli))
 		for _, b := range [][]byte{in, framed} {
-			var before, after runtime.MemStats
-			runtime.ReadMemStats(&before)
-			h, err := readStreamHeader(bytes.NewReader(b))
-			runtime.ReadMemStats(&after)
-			if got := after.TotalAlloc - before.TotalAlloc; got > uint64(64*len(b)+64<<10) {
-				t.Fatalf("%d bytes allocated for an input of %d", got, len(b))
-			}
+			var h *streamHeader
+			var err error
+			sweep.LimitAllocation(t, len(b), func() { h, err = readStreamHeader(bytes.NewReader(b)) })
 			if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
 				checkError(t, err)
 			}

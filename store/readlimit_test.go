@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -123,6 +124,7 @@ func TestRoomForReads(t *testing.T) {
 
 // TestLimitedGetAfterSets checks that a get with a limit does not copy all keys that the open batch has changed.
 func TestLimitedGetAfterSets(t *testing.T) {
+	sweep.Alone(t, "counts the allocations of the whole process")
 	const n = 500
 	var txn kv.Txn
 	for i := range n {

@@ -21,12 +21,14 @@ import (
 
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/cli"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestStatusPage opens the status page in a real browser while the cluster serves writes and then
-// loses its leader. To save the screenshots, run go test -run StatusPage -artifacts -outputdir DIR.
+// loses its leader. To save the screenshots, run REPLKV_ALONE=1 go test -run StatusPage -artifacts -outputdir DIR.
 // The test then takes longer, so that the charts contain more data.
 func TestStatusPage(t *testing.T) {
+	sweep.Alone(t, "needs Chromium, and follows a page in real time")
 	t.Parallel()
 	charts := 3 * time.Second
 	if flag.Lookup("test.artifacts").Value.String() == "true" {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/process"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // replica is a running copy of the application.
@@ -44,6 +45,7 @@ func await(t *testing.T, what string, done func() bool) {
 }
 
 func TestRollingDeploy(t *testing.T) {
+	sweep.Alone(t, "limits the real time between two ticks")
 	c, err := process.NewCluster(t.TempDir(), "a", "b", "c")
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -198,31 +199,33 @@ func TestEIO(t *testing.T) {
 // TestStall checks that a write that hangs is abandoned and reported, and does not block any other
 // callers.
 func TestStall(t *testing.T) {
-	fs := &faultFS{FS: vfs.NewMem()}
-	fatal := make(chan error, 10)
-	l := open(t, "dir", raftlog.Options{FS: fs, OnFatal: func(err error) { fatal <- err }, WriteDeadline: 50 * time.Millisecond})
-	if err := l.StoreLogs(logtest.Entries(1, 3, 1)); err != nil {
-		t.Fatal(err)
-	}
-	hang := make(chan struct{})
-	fs.hang.Store(&hang)
-	if err := l.StoreLogs(logtest.Entries(4, 5, 1)); !errors.Is(err, raftlog.ErrStalled) {
-		t.Fatalf("StoreLogs = %v", err)
-	}
-	if err := <-fatal; !errors.Is(err, raftlog.ErrStalled) {
-		t.Fatalf("OnFatal(%v)", err)
-	}
-	if err := l.Set([]byte("k"), nil); !errors.Is(err, raftlog.ErrStalled) {
-		t.Fatalf("Set = %v", err)
-	}
-	var got raft.Log
-	if err := l.GetLog(3, &got); err != nil {
-		t.Fatal(err) // reads still work
-	}
-	if err := l.Close(); !errors.Is(err, raftlog.ErrStalled) {
-		t.Fatalf("Close = %v", err)
-	}
-	close(hang)
+	synctest.Test(t, func(t *testing.T) {
+		fs := &faultFS{FS: vfs.NewMem()}
+		fatal := make(chan error, 10)
+		l := open(t, "dir", raftlog.Options{FS: fs, OnFatal: func(err error) { fatal <- err }, WriteDeadline: 50 * time.Millisecond})
+		if err := l.StoreLogs(logtest.Entries(1, 3, 1)); err != nil {
+			t.Fatal(err)
+		}
+		hang := make(chan struct{})
+		fs.hang.Store(&hang)
+		if err := l.StoreLogs(logtest.Entries(4, 5, 1)); !errors.Is(err, raftlog.ErrStalled) {
+			t.Fatalf("StoreLogs = %v", err)
+		}
+		if err := <-fatal; !errors.Is(err, raftlog.ErrStalled) {
+			t.Fatalf("OnFatal(%v)", err)
+		}
+		if err := l.Set([]byte("k"), nil); !errors.Is(err, raftlog.ErrStalled) {
+			t.Fatalf("Set = %v", err)
+		}
+		var got raft.Log
+		if err := l.GetLog(3, &got); err != nil {
+			t.Fatal(err) // reads still work
+		}
+		if err := l.Close(); !errors.Is(err, raftlog.ErrStalled) {
+			t.Fatalf("Close = %v", err)
+		}
+		close(hang)
+	})
 }
 
 // TestGuardedEIO checks that an EIO ends the raft goroutine that called the guard, and that the

@@ -17,7 +17,7 @@ import (
 // TestSuspendedProcess checks that a write does not count as stalled merely because its process was
 // suspended for longer than the deadline.
 func TestSuspendedProcess(t *testing.T) {
-	sweep.Heavy(t)
+	sweep.Alone(t, "limits real time")
 	const deadline = time.Second
 	if os.Getenv("REPLKV_SUSPENDED") != "" {
 		w := startWorker(newFailure(slog.New(slog.DiscardHandler), nil))

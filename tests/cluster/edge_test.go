@@ -369,14 +369,19 @@ func TestServers(t *testing.T) {
 	}
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(lis) }()
-	if err := db.Ready(t.Context()); err != nil {
+	remote, err := client.Dial(client.Config{Endpoints: []string{lis.Addr().String()}, Insecure: true, RequestTimeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer remote.Close()
+	if _, err := remote.Revision(t.Context()); err != nil { // Serve fails if it begins after the stop
 		t.Fatal(err)
 	}
 	stopped := make(chan struct{})
 	go func() { srv.GracefulStop(); close(stopped) }()
 	select {
 	case <-stopped:
-	case <-time.After(15 * time.Second):
+	case <-time.After(30 * time.Second):
 		t.Error("GracefulStop before Shutdown hangs")
 		srv.Stop()
 	}

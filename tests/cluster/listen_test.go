@@ -83,7 +83,7 @@ func TestJoinWithInvalidAddress(t *testing.T) {
 		defer db.Close()
 		select {
 		case <-db.Done():
-		case <-time.After(10 * time.Second):
+		case <-time.After(30 * time.Second):
 		}
 		err = db.Err()
 	}

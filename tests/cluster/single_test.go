@@ -240,6 +240,7 @@ func TestStoreWithoutLogGrowsToThree(t *testing.T) {
 
 // TestCachedReadsAllocateLittle counts allocations, which stand for work. A round or another goroutine would need more.
 func TestCachedReadsAllocateLittle(t *testing.T) {
+	sweep.Alone(t, "counts the allocations of the whole process")
 	ctx := t.Context()
 	db, err := replkv.Open(replkv.Config{Dir: t.TempDir()})
 	if err != nil {

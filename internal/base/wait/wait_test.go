@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 func TestPause(t *testing.T) {
@@ -63,6 +65,7 @@ func TestWatchdog(t *testing.T) {
 }
 
 func TestWatchdogDoesNotAllocate(t *testing.T) {
+	sweep.Alone(t, "counts the allocations of the whole process")
 	var w Watchdog
 	op := new(slowOp)
 	if n := testing.AllocsPerRun(100, func() { w.Start(op, time.Hour); w.Stop() }); n != 0 {

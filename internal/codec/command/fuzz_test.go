@@ -5,9 +5,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
-	"runtime"
 	"testing"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -20,18 +20,6 @@ func checkError(t *testing.T, err error) {
 	t.Helper()
 	if !errors.Is(err, kv.ErrCorrupt) && !errors.Is(err, kv.ErrFormatTooNew) {
 		t.Fatalf("got %v, want ErrCorrupt or ErrFormatTooNew", err)
-	}
-}
-
-// bounded fails if fn allocates too much memory for an input of n bytes.
-func bounded(t *testing.T, n int, fn func()) {
-	t.Helper()
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	fn()
-	runtime.ReadMemStats(&after)
-	if got, limit := after.TotalAlloc-before.TotalAlloc, uint64(64*n+64<<10); got > limit {
-		t.Fatalf("%d bytes allocated for an input of %d", got, n)
 	}
 }
 
@@ -51,7 +39,7 @@ func FuzzEnvelope(f *testing.F) {
 		for _, b := range [][]byte{b, withSum(b)} {
 			var e Envelope
 			var err error
-			bounded(t, len(b), func() { e, err = DecodeEnvelope(b) })
+			sweep.LimitAllocation(t, len(b), func() { e, err = DecodeEnvelope(b) })
 			if err != nil {
 				checkError(t, err)
 				continue
@@ -93,7 +81,7 @@ func FuzzBatch(f *testing.F) {
 	f.Fuzz(func(t *testing.T, in []byte) {
 		var out []byte
 		var err error
-		bounded(t, len(in), func() { out, err = recode(t, in) })
+		sweep.LimitAllocation(t, len(in), func() { out, err = recode(t, in) })
 		if err != nil {
 			checkError(t, err)
 			return
@@ -111,7 +99,7 @@ func FuzzResult(f *testing.F) {
 	f.Fuzz(func(t *testing.T, in []byte) {
 		var r *BatchResult
 		var err error
-		bounded(t, len(in), func() { r, err = DecodeResult(in) })
+		sweep.LimitAllocation(t, len(in), func() { r, err = DecodeResult(in) })
 		if err != nil {
 			checkError(t, err)
 			return
@@ -129,7 +117,7 @@ func FuzzResponse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, in []byte) {
 		var r kv.TxnResult
 		var err error
-		bounded(t, len(in), func() { r, err = DecodeTxnResult(in) })
+		sweep.LimitAllocation(t, len(in), func() { r, err = DecodeTxnResult(in) })
 		if err != nil {
 			checkError(t, err)
 			return

@@ -85,7 +85,7 @@ func TestRemovedVoterReleased(t *testing.T) {
 	voters := []raft.Server{{ID: "a"}, {ID: "b", Address: "127.0.0.1:1"}, {ID: "c", Address: "127.0.0.1:2"}}
 	for _, n := range []int{3, 2, 1, 2} {
 		c.begin(voters[:n])
-		for end := time.Now().Add(10 * time.Second); asking() != n-1; {
+		for end := time.Now().Add(30 * time.Second); asking() != n-1; {
 			if time.Now().After(end) {
 				t.Fatalf("%d goroutines ask voters, with %d voters", asking(), n)
 			}

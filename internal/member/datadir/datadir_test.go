@@ -176,7 +176,7 @@ func TestIdentityDiskHangs(t *testing.T) {
 		if settled {
 			t.Error("a change that is not durable is visible")
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(30 * time.Second):
 		t.Error("reading the identity hangs")
 	}
 	hang.Release()

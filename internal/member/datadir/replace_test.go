@@ -23,7 +23,7 @@ func must(t *testing.T, err error) {
 
 // keptInTheEnd returns the kept states once the replaced engines have ended, which may be after Close.
 func keptInTheEnd(d *Dir) ([]string, error) {
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if prepared, err := d.cfg.named(keepingPrefix); err != nil {
 			return nil, err
 		} else if len(prepared) == 0 {

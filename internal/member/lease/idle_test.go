@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/clock"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -25,6 +26,7 @@ func liveHeap() int {
 
 // TestMemoryOfLeases measures the table and the timers together, while the leases exist and after they have ended.
 func TestMemoryOfLeases(t *testing.T) {
+	sweep.Alone(t, "measures the heap of the whole process")
 	const n = 50_000
 	l := New(nil, tableOf())
 	l.Begin(1, clock.State{})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -63,6 +64,7 @@ func crowd(t *testing.T, ctx context.Context, hub *Hub, n int, o Options, last k
 // TestMemoryOfWatchersBehind resumes many slow watchers. Beyond the limit for all pages, each may only cost its goroutine
 // and bookkeeping.
 func TestMemoryOfWatchersBehind(t *testing.T) {
+	sweep.Alone(t, "measures the heap of the whole process")
 	const watchers, limit, each = 300, 1 << 20, 6 << 10
 	for _, c := range []struct {
 		name                 string

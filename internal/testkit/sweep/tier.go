@@ -12,15 +12,24 @@ import (
 type Test interface {
 	Helper()
 	Skipf(format string, args ...any)
+	Fatalf(format string, args ...any)
 }
 
-// Alone skips a test unless REPLKV_ALONE is set. It is for tests that put a limit on the wall clock, or that are long
-// and cannot be sampled. CI runs them one at a time, and finds them by this call in the body of the Test function.
+// Alone skips a test unless REPLKV_ALONE is set. It is for tests that limit real time or the memory of the whole
+// process, or that are long and cannot be sampled. CI's step long runs them one at a time, and finds them by this call
+// in the body of the Test function.
 func Alone(t Test, why string) {
 	t.Helper()
-	if os.Getenv("REPLKV_ALONE") == "" {
+	if !alone() {
 		t.Skipf("%s; set REPLKV_ALONE=1", why)
 	}
+}
+
+func alone() bool { return os.Getenv("REPLKV_ALONE") != "" }
+
+// hasFlag reports whether an argument of the test program begins with prefix.
+func hasFlag(prefix string) bool {
+	return slices.ContainsFunc(os.Args, func(arg string) bool { return strings.HasPrefix(arg, prefix) })
 }
 
 // Heavy keeps a test out of the quick tier. It runs with the build tag "full", in an exhaustive run, and when -run
@@ -28,8 +37,7 @@ func Alone(t Test, why string) {
 // in the body of the Test function.
 func Heavy(t Test) {
 	t.Helper()
-	selected := slices.ContainsFunc(os.Args, func(arg string) bool { return strings.HasPrefix(arg, "-test.run") })
-	if !full() && !Exhaustive() && !selected {
+	if !full() && !Exhaustive() && !hasFlag("-test.run") {
 		t.Skipf("not in the quick tier; use -tags full")
 	}
 }
