@@ -8,25 +8,49 @@ on:
 permissions:
   contents: read
 jobs:
-  checks:
-    runs-on: ubuntu-latest
-    timeout-minutes: 90
+  gate:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # some steps compare with earlier releases
+          fetch-depth: 0 # costly modules are compared with the last release
       - uses: actions/setup-go@v5
         with:
           go-version: "1.26" # its newest patch; go.mod names only the oldest that works
           check-latest: true
           cache-dependency-path: "**/go.sum"
+      - run: .ci/run gate
+  release:
+    strategy:
+      fail-fast: false
+      matrix:
+        group: [library, limits, library-race, modules-race, upgrades, programs, packaging, extras]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # some steps compare with earlier releases
+      - uses: actions/setup-go@v5
+        id: go
+        with:
+          go-version: "1.26"
+          check-latest: true
+          cache: false # its key would be the gate's, which builds with other settings
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/go-build
+            ~/go/pkg/mod
+          key: ${{ matrix.group }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum') }}
       - uses: mamba-org/setup-micromamba@v2 # .ci/run installs an S3 server and grpcurl with it
       - run: echo "$(dirname "$MAMBA_EXE")" >> "$GITHUB_PATH"
-      - name: Run all checks
+      - name: Run the group
         # Some steps install packages and create network namespaces, so they need root. The clone belongs to another user, so root's git must be told to trust it.
         run: |
           sudo git config --system --add safe.directory '*'
-          sudo env "PATH=$PATH" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" .ci/run
+          sudo env "PATH=$PATH" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" .ci/run ${{ matrix.group }}
       - name: Give the caches back to the runner's user, who saves them
         if: always()
         run: sudo chown -R "$USER" "$(go env GOCACHE)" "$(go env GOMODCACHE)"
@@ -34,7 +58,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        system: [macos-latest, windows-latest]
+        system: [macos-15, windows-2025]
     runs-on: ${{ matrix.system }}
     timeout-minutes: 45
     steps:
@@ -45,7 +69,7 @@ jobs:
           check-latest: true
       - run: go test ./...
   vulnerabilities:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5

@@ -1,4 +1,4 @@
-// Command release makes a release of the commit that is checked out. It runs the checks, builds the
+// Command release makes a release of the commit that is checked out. It runs CI's release tier, builds the
 // commands into dist/VERSION, and tags each public module. It pushes nothing.
 //
 //	go -C tools run ./release v0.1.0
@@ -25,7 +25,7 @@ import (
 
 func main() {
 	targets := flag.String("targets", "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64", "`systems` to build for")
-	steps := flag.String("steps", "", "`steps` of .ci/run, separated by spaces, if the others have already passed for this commit (default all)")
+	steps := flag.String("steps", "", "`groups` or steps of .ci/run, separated by spaces, if the others have already passed for this commit (default: the release tier)")
 	flag.Parse()
 	if flag.NArg() != 1 {
 		fmt.Fprintln(os.Stderr, "usage: go -C tools run ./release [flags] VERSION")
@@ -52,7 +52,7 @@ func release(version string, targets, steps []string) error {
 		return err
 	}
 	commit = strings.TrimSpace(commit)
-	for _, args := range [][]string{{"tools/tidy", "-diff"}, append([]string{".ci/run"}, steps...)} {
+	for _, args := range checks(steps) {
 		cmd := exec.Command("bash", args...)
 		cmd.Dir, cmd.Stdout, cmd.Stderr = root, os.Stdout, os.Stderr
 		if err := cmd.Run(); err != nil {
@@ -78,6 +78,14 @@ func release(version string, targets, steps []string) error {
 	}
 	fmt.Printf("The programs are in %s. To publish the release:\n  git push --atomic origin HEAD %s\n", out, strings.Join(tags(version), " "))
 	return nil
+}
+
+// checks returns the scripts that must pass, with their arguments.
+func checks(steps []string) [][]string {
+	if len(steps) == 0 {
+		steps = []string{"release"}
+	}
+	return [][]string{{"tools/tidy", "-diff"}, append([]string{".ci/run"}, steps...)}
 }
 
 // tags returns the tag of each module.

@@ -60,3 +60,12 @@ func TestCheckCommit(t *testing.T) {
 	refused("v0.2.0", "otel/go.mod has a replace")
 	refused("v0.2.0", "not committed")
 }
+
+func TestReleaseTierIsTheDefault(t *testing.T) {
+	for steps, want := range map[string]string{"": ".ci/run release", "limits vet": ".ci/run limits vet"} {
+		all := checks(strings.Fields(steps))
+		if got := strings.Join(all[len(all)-1], " "); got != want {
+			t.Errorf("-steps %q runs %q, want %q", steps, got, want)
+		}
+	}
+}
