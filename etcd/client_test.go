@@ -27,6 +27,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -110,6 +111,7 @@ func TestConcurrency(t *testing.T) {
 }
 
 func TestLease(t *testing.T) {
+	sweep.Alone(t, "must renew a lease within 2 s of real time")
 	c := connect(t, serve(t, replkvtest.Open(t), etcd.Options{}))
 	ctx := within(t, 20*time.Second)
 	lease := must[*clientv3.LeaseGrantResponse](t)(c.Grant(ctx, 1))
@@ -308,6 +310,7 @@ func TestCompactAgain(t *testing.T) {
 }
 
 func TestCluster(t *testing.T) {
+	sweep.Alone(t, "needs a leader that stays, in real time")
 	cluster := replkvtest.NewCluster(t, 3)
 	cluster.WaitReady()
 	var clients []*clientv3.Client

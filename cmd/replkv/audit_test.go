@@ -24,7 +24,7 @@ func TestAllowedCommandsLogNoRefusal(t *testing.T) {
 	}
 	var log process.Log
 	l, addr := listenLocally(t)
-	db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: text, Listener: l, ElectionTimeout: 100 * time.Millisecond, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: text, Listener: l, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	if _, err := db.Set(t.Context(), "billing/brief", nil, replkv.TTL(time.Hour)); err != nil {
 		t.Fatal(err)
 	}

@@ -38,7 +38,7 @@ func TestMissingArgumentsAreNamed(t *testing.T) {
 func TestFirstMinute(t *testing.T) {
 	t.Parallel()
 	s := &script{t: t, dir: t.TempDir()}
-	p := s.serve("--addr 127.0.0.1:0 --election-timeout 100ms")
+	p := s.serve("--addr 127.0.0.1:0 --election-timeout 10s")
 	s.endpoints = p.addr
 	p.says(`^try in another terminal: (replkv set greeting hello --endpoints ` + p.addr + `)`)
 	s.run(0, "put k v")

@@ -26,7 +26,7 @@ func TestImportWithCredentialResumes(t *testing.T) {
 				return path
 			}
 			l, addr := listenLocally(t)
-			db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: text, Listener: l, ElectionTimeout: 100 * time.Millisecond})
+			db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: text, Listener: l})
 			const first, second = `{"key":"billing/a","value":"","ttl":600,"lease":1048576}` + "\n", `{"key":"billing/b","value":"","ttl":600,"lease":1048576}` + "\n"
 			for _, lines := range []string{first, first + second} {
 				call(t, 0, "", "import", file(lines), "--if-absent", "-e", addr, "--secret-file", file(caller))

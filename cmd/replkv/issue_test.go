@@ -41,7 +41,7 @@ func TestCredentials(t *testing.T) {
 		t.Fatal(err)
 	}
 	l, addr := listenLocally(t)
-	db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: string(text), RefusedCredentials: refused, Listener: l, ElectionTimeout: 100 * time.Millisecond})
+	db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: string(text), RefusedCredentials: refused, Listener: l})
 	if err := db.Ready(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/encrypt"
 	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // programStore leaves the directory data as a program would.
@@ -53,6 +54,7 @@ func TestRecoverWithoutLog(t *testing.T) {
 }
 
 func TestWordsForWrongSecretAndNumbers(t *testing.T) {
+	sweep.Alone(t, "needs answers within 3 s of real time")
 	t.Parallel()
 	s := &script{t: t, dir: t.TempDir()}
 	s.write("right", secret.Generate())

@@ -57,7 +57,7 @@ func TestSecretOperatesAnEmbeddedStore(t *testing.T) {
 		t.Fatal(info, err)
 	}
 	l, addr := listenLocally(t)
-	db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: string(text), Listener: l, ElectionTimeout: 100 * time.Millisecond})
+	db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: string(text), Listener: l})
 	if err := db.Ready(t.Context()); err != nil {
 		t.Fatal(err)
 	}

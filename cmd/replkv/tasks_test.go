@@ -18,7 +18,7 @@ import (
 // TestTasks carries out the tasks described in docs/manual-membership.md and docs/backup.md, using only
 // the command, while another client is writing.
 func TestTasks(t *testing.T) {
-	sweep.Heavy(t)
+	sweep.Alone(t, "needs answers within a second of real time")
 	t.Parallel()
 	s := &script{t: t, dir: t.TempDir()}
 	one := s.serve("--addr 127.0.0.1:0")
@@ -189,6 +189,7 @@ func TestListByDelimiter(t *testing.T) {
 
 // The member's name is never looked up, because the proxy would do that. Nothing listens at the proxy's address.
 func TestProxyIsNamed(t *testing.T) {
+	sweep.Alone(t, "needs answers within 3 s of real time")
 	t.Parallel()
 	proxy, err := process.ReserveAddr()
 	if err != nil {

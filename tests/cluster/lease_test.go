@@ -57,6 +57,7 @@ func (c *Cluster) ends(by int, key string) time.Time {
 func TestLeaseExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, patient(time.Second))
+		leader := c.Leader()
 		for by := range 3 {
 			const ttl = 5 * time.Second
 			before := time.Now()
@@ -67,8 +68,12 @@ func TestLeaseExpires(t *testing.T) {
 			if !c.there(by, "k") {
 				t.Fatalf("the key was deleted %v too early", time.Until(before.Add(ttl)))
 			}
-			if over := c.ends(by, "k").Sub(after) - ttl; over > 100*time.Millisecond {
+			// A read on a follower can itself take two heartbeat intervals, if it waits for raft to send the commit index.
+			if over := c.ends(leader, "k").Sub(after) - ttl; over > 100*time.Millisecond {
 				t.Errorf("the key lived for %v too long", over)
+			}
+			if c.there(by, "k") {
+				t.Errorf("member %d still has the key", by)
 			}
 			if err := c.DB(by).Revoke(context.Background(), id); !errors.Is(err, replkv.ErrLeaseNotFound) {
 				t.Errorf("Revoke of an expired lease: %v", err)
