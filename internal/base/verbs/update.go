@@ -7,7 +7,6 @@ import (
 	"hash/fnv"
 	"iter"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
@@ -45,9 +44,10 @@ type Turns struct {
 }
 
 type turn struct {
-	mu    sync.Mutex
-	taken bool
-	queue []chan struct{} // waiting callers; empty unless taken is set
+	mu     sync.Mutex
+	holder *place    // nil if the turn is free
+	queue  []*place  // waiting callers; empty unless there is a holder
+	moved  time.Time // when the holder got the turn
 
 	won    bool            // whether the latest commit came from this member
 	beaten map[string]bool // members that lost to this member, and have not committed since
@@ -56,52 +56,6 @@ type turn struct {
 	streak int             // commits of this member while it has owed the others one
 
 	memberWon time.Time // the latest commit that came from a member, and not from a remote client
-}
-
-// patience limits how long an Update waits for its turn. The Update whose turn it is may be slow,
-// or may even be the one that called this Update.
-const patience = 2 * time.Second
-
-// take waits for the caller's turn, and returns the function that ends it.
-func (t *turn) take(ctx context.Context, limit time.Duration) (give func()) {
-	t.mu.Lock()
-	if !t.taken {
-		t.taken = true
-		t.mu.Unlock()
-		return t.give
-	}
-	mine := make(chan struct{})
-	t.queue = append(t.queue, mine)
-	t.mu.Unlock()
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
-	select {
-	case <-mine:
-		return t.give
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	t.mu.Lock()
-	i := slices.Index(t.queue, mine)
-	if i >= 0 {
-		t.queue = slices.Delete(t.queue, i, i+1)
-	}
-	t.mu.Unlock()
-	if i < 0 { // the turn was granted just before the wait ended
-		return t.give
-	}
-	return func() {}
-}
-
-func (t *turn) give() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if len(t.queue) == 0 {
-		t.taken = false
-		return
-	}
-	close(t.queue[0])
-	t.queue = slices.Delete(t.queue, 0, 1)
 }
 
 func (t *Turns) at(key string) *turn {
@@ -115,8 +69,8 @@ func (t *Turns) at(key string) *turn {
 // revision of the commit, or the snapshot's revision if there were no writes.
 func Update(ctx context.Context, s Store, turns *Turns, limits kv.TxLimits, fn func(*kv.Tx) error, conflict func()) (kv.Revision, error) {
 	after := kv.Revision(0)
-	give := func() {}
-	defer func() { give() }() // also runs if fn panics
+	var mine *place
+	defer func() { mine.leave() }() // also runs if fn panics
 	for run := 0; ; run++ {
 		txn, rev, err := attempt(ctx, s, limits, after, fn)
 		for err == nil && txn != nil && turns.yield(ctx, txn) {
@@ -145,7 +99,9 @@ func Update(ctx context.Context, s Store, turns *Turns, limits kv.TxLimits, fn f
 		}
 		conflict()
 		if turn := turns.at(first(txn)); run == 0 {
-			give = turn.take(ctx, turns.Busy.Allow(patience))
+			mine = turn.take(ctx, turns.Busy.Allow(patience))
+		} else if mine.waits() {
+			mine.await(ctx, turns.Busy.Allow(patience))
 		} else if !turn.amongMembers() {
 			pause(ctx, run)
 		}

@@ -62,7 +62,7 @@ func TestTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var turn turn
 		ctx, cancel := context.WithCancel(t.Context())
-		give := turn.take(ctx, patience)
+		give := turn.take(ctx, patience).leave
 		var order []int
 		var wg sync.WaitGroup
 		for i := range 3 {
@@ -71,7 +71,7 @@ func TestTurns(t *testing.T) {
 				if i != 1 {
 					mine = t.Context()
 				}
-				defer turn.take(mine, patience)()
+				defer turn.take(mine, patience).leave()
 				if i != 1 {
 					order = append(order, i)
 				}
@@ -82,16 +82,16 @@ func TestTurns(t *testing.T) {
 		synctest.Wait()
 		give()
 		wg.Wait()
-		if !slices.Equal(order, []int{0, 2}) || turn.taken || len(turn.queue) > 0 {
+		if !slices.Equal(order, []int{0, 2}) || turn.holder != nil || len(turn.queue) > 0 {
 			t.Errorf("order %v, then %+v", order, &turn)
 		}
-		give = turn.take(t.Context(), patience)
+		give = turn.take(t.Context(), patience).leave
 		began := time.Now()
-		turn.take(t.Context(), patience)()
-		if took := time.Since(began); took != patience || !turn.taken {
+		turn.take(t.Context(), patience).leave()
+		if took := time.Since(began); took != patience || turn.holder == nil {
 			t.Errorf("waited %v for the turn", took)
 		}
-		if give(); turn.taken {
+		if give(); turn.holder != nil {
 			t.Error("the turn was not released")
 		}
 	})

@@ -1,0 +1,85 @@
+package verbs
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
+)
+
+// This file has the queue in which Updates wait for a turn.
+
+// patience is how long an Update waits before it runs once out of turn, because it may not conflict with those before it.
+// It also limits how long one Update holds up the queue. That Update may be slow, or may have called one that waits.
+const patience = 2 * time.Second
+
+// place is an Update's place in the queue of a turn.
+type place struct {
+	turn    *turn
+	granted chan struct{} // closed when the Update gets the turn
+}
+
+// take joins the queue, and waits for the turn for at most limit. The caller keeps its place until it calls leave.
+func (t *turn) take(ctx context.Context, limit time.Duration) *place {
+	p := &place{turn: t, granted: make(chan struct{})}
+	t.mu.Lock()
+	t.queue = append(t.queue, p)
+	if t.holder == nil {
+		t.passLocked()
+	}
+	t.mu.Unlock()
+	wait.Pause(ctx, p.granted, limit)
+	return p
+}
+
+// waits reports whether the turn is still to come.
+func (p *place) waits() bool {
+	select {
+	case <-p.granted:
+		return false
+	default:
+		return true
+	}
+}
+
+// await waits for the turn, or until ctx is done. It passes over each holder that has had the turn for limit.
+func (p *place) await(ctx context.Context, limit time.Duration) {
+	t := p.turn
+	for p.waits() && ctx.Err() == nil {
+		t.mu.Lock()
+		if time.Since(t.moved) >= limit {
+			t.passLocked()
+		}
+		left := limit - time.Since(t.moved)
+		t.mu.Unlock()
+		wait.Pause(ctx, p.granted, left)
+	}
+}
+
+// leave gives up the place, or the turn. p may be nil.
+func (p *place) leave() {
+	if p == nil {
+		return
+	}
+	t := p.turn
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.holder == p {
+		t.passLocked()
+	} else if i := slices.Index(t.queue, p); i >= 0 {
+		t.queue = slices.Delete(t.queue, i, i+1)
+	}
+}
+
+// passLocked gives the turn to the first Update in the queue, if there is one.
+func (t *turn) passLocked() {
+	if len(t.queue) == 0 {
+		t.holder = nil
+		return
+	}
+	t.holder = t.queue[0]
+	t.queue = slices.Delete(t.queue, 0, 1)
+	t.moved = time.Now()
+	close(t.holder.granted)
+}
