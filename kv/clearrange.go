@@ -1,19 +1,20 @@
 package kv
 
 import (
-	"cmp"
 	"context"
 	"errors"
+
+	"github.com/replkv/replkv/internal/base/walk"
 )
 
 // firstClear is how many keys ClearRange first tries to delete at one revision. It is the members' default limit.
 const firstClear = 10_000
 
 // ClearRange deletes all keys in r, however many there are, in several transactions. It works on any KV, such as a
-// tenant's [Sub]. Keys written while it runs may survive. If it fails, the result says what has been deleted so far, and
-// you can call it again.
+// tenant's [Sub]. It deletes each key that exists when it begins. Keys that are created later may survive, and do not keep it from ending.
+// If it fails, the result says what has been deleted so far, and you can call it again.
 func ClearRange(ctx context.Context, s KV, r Range) (DeleteResult, error) {
-	total, err := clearRange(ctx, s, r, firstClear)
+	total, err := clearRange(ctx, s, r)
 	if e, ok := errors.AsType[*Error](err); ok { // err only describes the Scan or DeleteRange that failed
 		out := *e
 		if out.Op = "ClearRange"; total.Deleted > 0 || e.Outcome != OutcomeNotDone {
@@ -24,37 +25,17 @@ func ClearRange(ctx context.Context, s KV, r Range) (DeleteResult, error) {
 	return total, err
 }
 
-func clearRange(ctx context.Context, s KV, r Range, chunk int) (total DeleteResult, err error) {
-	for n := chunk; ; {
-		first, last, err := ends(ctx, s, r, n)
-		if err != nil || last == "" {
-			return total, err
+func clearRange(ctx context.Context, s KV, r Range) (total DeleteResult, err error) {
+	// The store's limit may be lower, new keys may lie between those of a batch, or a full disk may have room for fewer deletions.
+	tooMany := func(err error) bool { return errors.Is(err, ErrTooLarge) || errors.Is(err, ErrQuota) }
+	remove := func(items []Item) error {
+		res, err := s.DeleteRange(ctx, Between(items[0].Key, items[len(items)-1].Key+"\x00"))
+		if err == nil {
+			total.Deleted += res.Deleted
+			total.Revision = res.Revision
 		}
-		res, err := s.DeleteRange(ctx, Between(first, last+"\x00"))
-		if errors.Is(err, ErrTooLarge) && n > 1 {
-			n, chunk = n/2, n/2 // the store's limit is lower, there are more keys now, or the keys are long
-			continue
-		}
-		if errors.Is(err, ErrQuota) && n > 1 {
-			n /= 2 // a full disk may have room for fewer deletions
-			continue
-		}
-		if err != nil {
-			return total, err
-		}
-		total.Deleted += res.Deleted
-		total.Revision, n = res.Revision, min(2*n, chunk)
+		return err
 	}
-}
-
-// ends returns the first and last of the first n keys in r. Both are empty if there are no keys in
-// r.
-func ends(ctx context.Context, s KV, r Range, n int) (first, last string, err error) {
-	for item, err := range s.Scan(ctx, r, KeysOnly(), Limit(n)) {
-		if err != nil {
-			return "", "", err
-		}
-		first, last = cmp.Or(first, item.Key), item.Key
-	}
-	return first, last, nil
+	err = newWalk(ctx, s, r, KeysOnly()).Each(firstClear, func(items []Item) error { return walk.Divide(items, tooMany, remove) })
+	return total, err
 }

@@ -13,6 +13,7 @@ import (
 // Build adds the declared indexes that the table does not have yet, and fills them from its records.
 // The table can be read and written meanwhile, also by programs that do not declare these indexes. Only a
 // unique index refuses their writes (ErrUnknownIndex), from shortly before Build returns; see Index.Dormant.
+// Build goes through the records that exist when it begins. Lookups find later records, too, because their writers index or mark them.
 //
 // Build returns immediately if all indexes are ready, so you can call it whenever your program starts,
 // on any number of members. If it fails, call it again. If two records have the same value in a new unique index,
@@ -23,6 +24,7 @@ func (t IndexedTable[T]) Build(ctx context.Context) error { return t.build(ctx, 
 // Rebuild is like Build, but also repairs the indexes that are ready. It writes only the rows that
 // are wrong or missing, and lookups keep working meanwhile. It cannot repair duplicates in a unique
 // index, or records that cannot be decoded. It returns the first of these after it has repaired the rest.
+// It may miss a write that bypasses the indexes while it runs.
 func (t IndexedTable[T]) Rebuild(ctx context.Context) error { return t.build(ctx, true) }
 
 // enlisted is a declared index that is in the list.
@@ -44,14 +46,14 @@ func (t IndexedTable[T]) build(ctx context.Context, all bool) (err error) {
 }
 
 func (t IndexedTable[T]) buildOnce(ctx context.Context, all bool) error {
-	indexes, err := t.enlist(ctx)
+	indexes, listedAt, err := t.enlist(ctx)
 	if err != nil {
 		return err
 	}
 	unchecked := slices.DeleteFunc(slices.Clone(indexes), func(x enlisted[T]) bool { return x.Built && !all })
 	var first error
 	broken := map[string]error{}
-	err = t.check(ctx, unchecked, true, func(p IndexProblem) bool {
+	err = t.check(ctx, unchecked, listedAt, true, func(p IndexProblem) bool {
 		if sealed.NeedsOtherKeys(p.Err) {
 			first = p.Err
 			return false // this process must not decide about an index whose records it cannot read
@@ -114,7 +116,7 @@ func (t IndexedTable[T]) sweep(ctx context.Context, x enlisted[T]) error {
 	if err != nil || flag.Key == "" {
 		return err
 	}
-	if err := t.check(ctx, []enlisted[T]{x}, true, func(IndexProblem) bool { return true }); err != nil {
+	if err := t.check(ctx, []enlisted[T]{x}, flag.ModRevision, true, func(IndexProblem) bool { return true }); err != nil {
 		return err
 	}
 	_, err = commitTxn(ctx, t.Store, Txn{If: []Compare{RevisionIs(flag.Key, flag.ModRevision)}, Then: []Op{DeleteOp(Key(flag.Key))}})
@@ -155,9 +157,9 @@ func (t IndexedTable[T]) hasMarks(tx txReader, x boundIndex[T]) (bool, error) {
 	return false, nil
 }
 
-// enlist adds the declared indexes to the list, and returns those that are in it.
-func (t IndexedTable[T]) enlist(ctx context.Context) (indexes []enlisted[T], err error) {
-	_, err = t.Store.Update(ctx, func(tx *Tx) error {
+// enlist adds the declared indexes to the list, and returns those that are in it at the revision rev.
+func (t IndexedTable[T]) enlist(ctx context.Context) (indexes []enlisted[T], rev Revision, err error) {
+	rev, err = t.Store.Update(ctx, func(tx *Tx) error {
 		l, err := t.readList(tx)
 		if err != nil {
 			return err
@@ -177,7 +179,7 @@ func (t IndexedTable[T]) enlist(ctx context.Context) (indexes []enlisted[T], err
 		}
 		return t.writeList(tx, l)
 	})
-	return slices.DeleteFunc(indexes, func(x enlisted[T]) bool { return x.Dormant && !x.Built }), err
+	return slices.DeleteFunc(indexes, func(x enlisted[T]) bool { return x.Dormant && !x.Built }), rev, err
 }
 
 func (t IndexedTable[T]) enlistedIn(tx txReader, l *indexList) (indexes []enlisted[T], err error) {
@@ -221,7 +223,7 @@ func (t IndexedTable[T]) drop(ctx context.Context, name string, may func(listedI
 		if err != nil || stays {
 			break
 		}
-		err = inBatches(ctx, t.Store, r, func(keys []string) error { return t.deleteDropped(ctx, name, keys) })
+		err = inBatches(ctx, t.Store, r, fromNow, func(keys []string) error { return t.deleteDropped(ctx, name, keys) })
 	}
 	return err
 }

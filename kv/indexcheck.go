@@ -22,11 +22,14 @@ type IndexProblem struct {
 // ready is a problem, too. Verify changes nothing. The table can be written meanwhile, which causes no
 // false reports. Verify also finds the duplicates that a unique index would have, if it is declared but not built. That
 // keeps all of its values in memory. If an error occurs, it is yielded in the last pair.
+// Records that are created after Verify has begun may be left out.
 func (t IndexedTable[T]) Verify(ctx context.Context) iter.Seq2[IndexProblem, error] {
 	return func(yield func(IndexProblem, error) bool) {
 		var listed []enlisted[T]
 		var unready []IndexProblem
+		var began Revision
 		err := t.Store.View(ctx, func(tx *ReadTx) error {
+			began = tx.Revision()
 			l, err := t.readList(tx)
 			if err != nil || l.fresh {
 				return err
@@ -46,11 +49,11 @@ func (t IndexedTable[T]) Verify(ctx context.Context) iter.Seq2[IndexProblem, err
 			}
 		}
 		if err == nil {
-			err = t.check(ctx, listed, false, report)
+			err = t.check(ctx, listed, began, false, report)
 		}
 		for _, x := range t.Indexes {
 			if err == nil && x.Unique && !slices.ContainsFunc(listed, func(y enlisted[T]) bool { return y.Name == x.Name }) {
-				err = t.findDuplicates(ctx, t.bind(x), report)
+				err = t.findDuplicates(ctx, t.bind(x), began, report)
 			}
 		}
 		if err != nil && err != errLeft {
@@ -60,9 +63,9 @@ func (t IndexedTable[T]) Verify(ctx context.Context) iter.Seq2[IndexProblem, err
 }
 
 // findDuplicates reports the duplicates of a unique index that has no rows.
-func (t IndexedTable[T]) findDuplicates(ctx context.Context, x boundIndex[T], report func(IndexProblem) bool) error {
+func (t IndexedTable[T]) findDuplicates(ctx context.Context, x boundIndex[T], began Revision, report func(IndexProblem) bool) error {
 	holders := map[string]string{}
-	return inBatches(ctx, t.Store, All().under(t.Prefix), func(keys []string) error {
+	return inBatches(ctx, t.Store, All().under(t.Prefix), began, func(keys []string) error {
 		items, err := t.Store.GetMany(ctx, keys...)
 		for i := 0; i < len(keys) && err == nil; i++ {
 			record := keys[i][len(t.Prefix):]
@@ -93,7 +96,10 @@ func (t IndexedTable[T]) findDuplicates(ctx context.Context, x boundIndex[T], re
 
 // check compares each row with its record, and then each record with its rows. Each comparison
 // happens within one transaction. It returns errLeft if report returns false.
-func (t IndexedTable[T]) check(ctx context.Context, indexes []enlisted[T], repair bool, report func(IndexProblem) bool) error {
+//
+// It leaves out the rows and records that are created after began, and does not repair a record that is written during each
+// attempt. The indexes are listed by then, so the writer of such a record has given it its rows or a mark.
+func (t IndexedTable[T]) check(ctx context.Context, indexes []enlisted[T], began Revision, repair bool, report func(IndexProblem) bool) error {
 	if len(indexes) == 0 {
 		return nil
 	}
@@ -102,21 +108,21 @@ func (t IndexedTable[T]) check(ctx context.Context, indexes []enlisted[T], repai
 		likely = append(likely, t.stateKey(x.Name))
 	}
 	each := func(r Range, visit func(*indexCheck[T], Item) error) error {
-		return inBatches(ctx, t.Store, r, func(keys []string) error {
-			var c *indexCheck[T]
-			err := updateMany(ctx, t.Store, len(keys), slices.Concat(likely, keys), func(tx *Tx) error {
-				c = &indexCheck[T]{table: t, tx: tx, repair: repair}
-				err := c.begin(indexes)
-				for i := 0; i < len(keys) && err == nil; i++ {
-					var item Item
-					if item, err = optional(tx.Get(keys[i])); err == nil && item.Key != "" {
-						err = visit(c, item)
-					}
+		job := batchJob[IndexProblem]{store: t.Store, shared: likely, do: func(tx *Tx, keys []string) ([]IndexProblem, error) {
+			c := &indexCheck[T]{table: t, tx: tx, repair: repair}
+			err := c.begin(indexes)
+			for i := 0; i < len(keys) && err == nil; i++ {
+				var item Item
+				if item, err = optional(tx.Get(keys[i])); err == nil && item.Key != "" {
+					err = visit(c, item)
 				}
-				return err
-			})
-			for i := 0; err == nil && i < len(c.problems); i++ {
-				if !report(c.problems[i]) {
+			}
+			return c.problems, err
+		}}
+		return inBatches(ctx, t.Store, r, began, func(keys []string) error {
+			problems, err := job.run(ctx, keys)
+			for i := 0; err == nil && i < len(problems); i++ {
+				if !report(problems[i]) {
 					return errLeft
 				}
 			}
@@ -129,41 +135,6 @@ func (t IndexedTable[T]) check(ctx context.Context, indexes []enlisted[T], repai
 		}
 	}
 	return each(All().under(t.Prefix), (*indexCheck[T]).record)
-}
-
-// checkKeys is the size of the batches of inBatches.
-const checkKeys = 250
-
-// inBatches calls do for the keys in r. It lists each batch at a new revision, so it may take longer
-// than the store keeps its history.
-func inBatches(ctx context.Context, s KV, r Range, do func(keys []string) error) error {
-	for {
-		var keys []string
-		for item, err := range s.Scan(ctx, r, Limit(checkKeys), KeysOnly()) {
-			if err != nil {
-				return err
-			}
-			keys = append(keys, item.Key)
-		}
-		if len(keys) == 0 {
-			return nil
-		}
-		if err := divide(keys, do); err != nil {
-			return err
-		}
-		r = r.After(keys[len(keys)-1])
-	}
-}
-
-// divide calls do for all keys, or for each half of them if they are too many for one transaction.
-func divide(keys []string, do func(keys []string) error) error {
-	err := do(keys)
-	if half := len(keys) / 2; half > 0 && blamesWrites(err) {
-		if err = divide(keys[:half], do); err == nil {
-			err = divide(keys[half:], do)
-		}
-	}
-	return err
 }
 
 // indexCheck is one transaction of check.
@@ -204,11 +175,19 @@ func (c *indexCheck[T]) row(x boundIndex[T], row Item) error {
 	if record == "" {
 		problem = fmt.Errorf("index %q has the damaged row %q", x.Name, row.Key)
 	} else {
-		if has, err := c.table.has(c.tx, x, record, value); has || err != nil {
+		// A repair does not depend on the record, which may be busy. A write that gives it this value writes the row, or leaves a mark.
+		var from txReader = c.tx
+		if c.repair {
+			from = snapshotTx{&c.tx.ReadTx}
+		}
+		if has, err := c.table.has(from, x, record, value); has || err != nil {
 			return err
 		}
 		for _, noted := range []string{record, ""} { // see staleBytes
-			if skips, err := c.skips(x, noted); skips && !c.repair || err != nil {
+			if c.repair {
+				break
+			}
+			if skips, err := c.skips(x, noted); skips || err != nil {
 				return err
 			}
 		}
@@ -245,9 +224,13 @@ func (c *indexCheck[T]) record(item Item) error {
 
 func (c *indexCheck[T]) value(x boundIndex[T], record Item, value string) error {
 	key, content := x.row(value, record.Key)
-	row, err := optional(c.tx.Get(key))
+	var row Item
+	var err error
+	if x.Unique { // a duplicate changes nothing, so the transaction need not depend on its holder, which may be busy
+		_, err = c.claimable(snapshotTx{&c.tx.ReadTx}, x, record.Key, value)
+	}
 	if err == nil {
-		err = c.table.checkUnique(c.tx, x, value, record.Key, row)
+		row, err = c.claimable(c.tx, x, record.Key, value)
 	}
 	p := IndexProblem{Index: x.Name, Key: record.Key, Err: err}
 	switch _, p.unrepaired = errors.AsType[*UniqueError](err); {
@@ -265,4 +248,14 @@ func (c *indexCheck[T]) value(x boundIndex[T], record Item, value string) error 
 		return nil
 	}
 	return c.tx.Set(key, content, WithLease(record.Lease))
+}
+
+// claimable returns what is stored in the row for a value of a record, or a *UniqueError.
+func (c *indexCheck[T]) claimable(from txReader, x boundIndex[T], record, value string) (Item, error) {
+	key, _ := x.row(value, record)
+	row, err := optional(from.Get(key))
+	if err != nil {
+		return row, err
+	}
+	return row, c.table.checkUnique(from, x, value, record, row)
 }

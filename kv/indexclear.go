@@ -1,6 +1,9 @@
 package kv
 
-import "context"
+import (
+	"context"
+	"errors"
+)
 
 // Clear deletes all records, however many there are. It works in batches, and deletes each record with its index rows in one
 // transaction. The table keeps its list of indexes. Records that are written while Clear runs may survive. If it fails, call it again.
@@ -8,18 +11,16 @@ func (t IndexedTable[T]) Clear(ctx context.Context) error {
 	if err := t.validate(); err != nil {
 		return err
 	}
-	err := inBatches(ctx, t.Store, All().under(t.Prefix), func(keys []string) error {
-		if len(keys) == 1 { // Delete also copes with a record that has too many rows
-			_, err := t.Delete(ctx, keys[0][len(t.Prefix):])
-			return err
+	began, err := t.Store.Revision(ctx)
+	if err != nil {
+		return err
+	}
+	err = inBatches(ctx, t.Store, All().under(t.Prefix), began, func(keys []string) error {
+		err := t.deleteRecords(ctx, keys, recordWrite[T]{delete: true})
+		if len(keys) == 1 && errors.Is(err, ErrTooLarge) && OutcomeOf(err) == OutcomeNotDone { // the record has too many rows
+			err = t.deleteRecords(ctx, keys, recordWrite[T]{delete: true, leaveRows: true})
 		}
-		return updateMany(ctx, t.Store, len(keys), append([]string{t.listKey()}, keys...), func(tx *Tx) error {
-			indexes, err := t.maintained(tx)
-			for i := 0; i < len(keys) && err == nil; i++ {
-				_, _, err = t.apply(tx, indexes, &recordWrite[T]{key: keys[i][len(t.Prefix):], delete: true})
-			}
-			return err
-		})
+		return err
 	})
 	var listed []enlisted[T]
 	if err == nil {
@@ -32,10 +33,24 @@ func (t IndexedTable[T]) Clear(ctx context.Context) error {
 		})
 	}
 	if err == nil { // the rows of such records, and of those that could not be decoded, are left
-		err = t.check(ctx, listed, true, func(IndexProblem) bool { return true })
+		err = t.check(ctx, listed, began, true, func(IndexProblem) bool { return true })
 	}
 	if err != nil {
 		return withOutcome(err, OutcomeUnknown) // of the whole call, and not of its last batch
 	}
 	return nil
+}
+
+// deleteRecords applies deletion to each of the keys, which include Prefix.
+func (t IndexedTable[T]) deleteRecords(ctx context.Context, keys []string, deletion recordWrite[T]) error {
+	job := batchJob[struct{}]{store: t.Store, shared: []string{t.listKey()}, do: func(tx *Tx, keys []string) ([]struct{}, error) {
+		indexes, err := t.maintained(tx)
+		for i := 0; i < len(keys) && err == nil; i++ {
+			deletion.key = keys[i][len(t.Prefix):]
+			_, _, err = t.apply(tx, indexes, &deletion)
+		}
+		return nil, err
+	}}
+	_, err := job.run(ctx, keys)
+	return err
 }

@@ -60,7 +60,7 @@ func (t IndexedTable[T]) readList(tx txReader) (*indexList, error) {
 	}
 	l.CursorKey = make([]byte, cursorKeyBytes)
 	rand.Read(l.CursorKey)
-	for _, err := range tx.Scan(All().under(t.Prefix), Limit(1), KeysOnly()) {
+	if found, err := t.hasRecords(tx); found || err != nil {
 		return l, err
 	}
 	l.fresh = true
@@ -70,6 +70,23 @@ func (t IndexedTable[T]) readList(tx txReader) (*indexList, error) {
 		}
 	}
 	return l, nil
+}
+
+// hasRecords reports whether the table has a record. If so, an Update does not depend on which one comes first, because
+// that part of the table may be busy. A writer that finds the table empty stores the list, on which the Update does depend.
+func (t IndexedTable[T]) hasRecords(tx txReader) (bool, error) {
+	records := All().under(t.Prefix)
+	if writing, ok := tx.(*Tx); ok {
+		for item, err := range (snapshotTx{&writing.ReadTx}).Scan(records, Limit(1), KeysOnly()) {
+			if err != nil || !writing.writes.byKey[writing.prefix+item.Key].delete {
+				return err == nil, err
+			}
+		}
+	}
+	for _, err := range tx.Scan(records, Limit(1), KeysOnly()) {
+		return err == nil, err
+	}
+	return false, nil
 }
 
 func (t IndexedTable[T]) writeList(tx *Tx, l *indexList) error {

@@ -161,20 +161,19 @@ func (t IndexedTable[T]) catchUp(tx *Tx, x boundIndex[T], record string) (proble
 
 // catchUpKeys catches up with the records that have these marks or stale copies.
 func (t IndexedTable[T]) catchUpKeys(ctx context.Context, x boundIndex[T], first Revision, prefix string, keys []string) (problems []error, err error) {
-	err = updateMany(ctx, t.Store, len(keys), []string{t.listKey(), t.stateKey(x.Name)}, func(tx *Tx) error {
-		problems = nil
-		_, _, err := t.stillListed(tx, x.Name, first)
+	job := batchJob[error]{store: t.Store, shared: []string{t.listKey(), t.stateKey(x.Name)}}
+	job.subject = func(key string) string { return t.Prefix + key[len(prefix):] }
+	job.do = func(tx *Tx, keys []string) (problems []error, err error) {
+		_, _, err = t.stillListed(tx, x.Name, first)
 		for i := 0; i < len(keys) && err == nil; i++ {
 			var problem error
-			if keys[i] == prefix {
-				continue
-			}
 			if problem, err = t.catchUp(tx, x, keys[i][len(prefix):]); problem != nil {
 				problems = append(problems, problem)
 			}
 		}
-		return err
-	})
+		return problems, err
+	}
+	problems, err = job.run(ctx, keys)
 	if len(keys) == 1 && errors.Is(err, ErrTooLarge) { // the record has values that do not fit into the index
 		return []error{err}, nil
 	}
@@ -182,9 +181,10 @@ func (t IndexedTable[T]) catchUpKeys(ctx context.Context, x boundIndex[T], first
 }
 
 // catchUpAll visits each mark once. It returns the first problem that it has met; duplicates come first.
+// It leaves later marks, and those of records that are marked again during each attempt.
 func (t IndexedTable[T]) catchUpAll(ctx context.Context, x boundIndex[T], first Revision) (problem, err error) {
 	for _, prefix := range []string{t.markPrefix(x.Name), t.stalePrefix(x.Name)} {
-		err := inBatches(ctx, t.Store, Prefix(prefix), func(keys []string) error {
+		err := inBatches(ctx, t.Store, All().under(prefix), fromNow, func(keys []string) error {
 			problems, err := t.catchUpKeys(ctx, x, first, prefix, keys)
 			for i := 0; i < len(problems) && err == nil; i++ {
 				problem = worse(problem, problems[i])

@@ -40,6 +40,15 @@ type guessing struct {
 	bytes  int
 }
 
+// newGuessing returns a snapshot of the current revision, which first fetches the likely keys.
+func newGuessing(ctx context.Context, s KV, likely []string) (*guessing, error) {
+	rev, err := s.Revision(ctx)
+	if err != nil {
+		return nil, withOutcome(err, OutcomeNotDone)
+	}
+	return &guessing{pinned: pinned{s, rev, make(map[string]Item, len(likely))}, missed: likely}, nil
+}
+
 func (g *guessing) Get(_ context.Context, key string) (Item, error) {
 	item, ok := g.fetched[key]
 	if !ok {
@@ -75,6 +84,26 @@ func (g *guessing) fetch(ctx context.Context) error {
 	return nil
 }
 
+// resolve calls read until g has had all the keys that read asks it for.
+func (g *guessing) resolve(ctx context.Context, read func() error) error {
+	for {
+		err := g.fetch(ctx)
+		if err == nil {
+			err = read()
+			if len(g.missed) > 0 {
+				continue // an error may be due to a wrong guess
+			}
+		}
+		if err == nil {
+			return nil
+		}
+		if errors.Is(err, ErrCompacted) {
+			err = ErrConflict
+		}
+		return withOutcome(err, OutcomeNotDone)
+	}
+}
+
 // updateMany is Update for a function that handles n records, and that does not change the items it
 // reads. With a remote store, Update would take a round trip for each key. updateMany fetches the likely
 // keys together, and runs fn until it has all the keys that fn asks for.
@@ -86,27 +115,26 @@ func updateMany(ctx context.Context, s KV, n int, likely []string, fn func(*Tx) 
 		_, err := s.Update(ctx, fn)
 		return err
 	}
-	rev, err := s.Revision(ctx)
-	g := &guessing{pinned: pinned{s, rev, make(map[string]Item, len(likely))}, missed: likely}
-	var tx *Tx
-	for err == nil && (tx == nil || len(g.missed) > 0) {
-		if err = g.fetch(ctx); err != nil {
-			break
-		}
-		tx = NewTx(ctx, g, TxLimits{})
-		if err = fn(tx); len(g.missed) > 0 {
-			err = nil // it may be due to a wrong guess
-		}
-	}
-	if errors.Is(err, ErrCompacted) {
-		err = ErrConflict
-	}
+	g, err := newGuessing(ctx, s, likely)
 	if err != nil {
-		return withOutcome(err, OutcomeNotDone)
+		return err
 	}
-	res, err := commitTxn(ctx, s, tx.Txn()) // even without writes, because it shows that the reads were consistent
-	if err == nil && !res.Succeeded {
-		return notDone("", ErrConflict)
+	var tx *Tx
+	err = g.resolve(ctx, func() error {
+		tx = NewTx(ctx, g, TxLimits{})
+		return fn(tx)
+	})
+	if err == nil {
+		_, err = commitOrConflict(ctx, s, tx.Txn()) // even without writes, because it shows that the reads were consistent
 	}
 	return err
+}
+
+// commitOrConflict is like commitTxn, but returns ErrConflict if a comparison of t does not hold.
+func commitOrConflict(ctx context.Context, s KV, t Txn) (TxnResult, error) {
+	res, err := commitTxn(ctx, s, t)
+	if err == nil && !res.Succeeded {
+		err = notDone("", ErrConflict)
+	}
+	return res, err
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/keywalk"
+	"github.com/replkv/replkv/internal/base/walk"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -146,31 +148,27 @@ func (q Queue[T]) Purge(ctx context.Context, s State) (purged int64, err error) 
 	if err == nil {
 		began, err = q.Store.Revision(ctx)
 	}
-	for size := maxClaims; err == nil && len(ranges) > 0; {
-		var n int64
-		var last string
-		switch n, last, err = q.purgeSome(ctx, ranges[0], size, began); {
-		case errors.Is(err, kv.ErrTooLarge) && size > 1:
-			size, err = size/2, nil
-		case last == "":
-			ranges = ranges[1:]
-		default:
-			purged, ranges[0] = purged+n, ranges[0].After(last)
-		}
+	tooLarge := func(err error) bool { return errors.Is(err, kv.ErrTooLarge) }
+	purge := func(jobs []kv.Item) error {
+		n, err := q.purgeSome(ctx, jobs, began)
+		purged += n
+		return err
+	}
+	for i := 0; i < len(ranges) && err == nil; i++ {
+		w := keywalk.New(ctx, q.keys(), ranges[i])
+		w.Began = began
+		err = w.Each(maxClaims, func(jobs []kv.Item) error { return walk.Divide(jobs, tooLarge, purge) })
 	}
 	return purged, err
 }
 
-// purgeSome looks at up to size jobs in r. It returns the key of the last one, or "" if there is none.
-func (q Queue[T]) purgeSome(ctx context.Context, r kv.Range, size int, began kv.Revision) (purged int64, last string, err error) {
+// purgeSome deletes those of the jobs that have not moved since began.
+func (q Queue[T]) purgeSome(ctx context.Context, jobs []kv.Item, began kv.Revision) (purged int64, err error) {
 	var txn kv.Txn
-	for item, err := range q.keys().Scan(ctx, r, kv.Limit(size), kv.KeysOnly()) {
-		if err != nil {
-			return 0, "", err
-		}
-		if last = item.Key; item.ModRevision <= began {
-			id := last[strings.LastIndex(last, "/")+1:] // it works for a key that cannot be parsed, too
-			txn.Then = append(txn.Then, kv.TxnOp(position{key: last, rev: item.ModRevision}.leave(kv.DeleteOp(kv.Key(valueKeys+id)))))
+	for _, item := range jobs {
+		if item.ModRevision <= began {
+			id := item.Key[strings.LastIndex(item.Key, "/")+1:] // it works for a key that cannot be parsed, too
+			txn.Then = append(txn.Then, kv.TxnOp(position{key: item.Key, rev: item.ModRevision}.leave(kv.DeleteOp(kv.Key(valueKeys+id)))))
 		}
 	}
 	res, err := q.keys().Txn(ctx, txn)
@@ -179,5 +177,5 @@ func (q Queue[T]) purgeSome(ctx context.Context, r kv.Range, size int, began kv.
 			purged++
 		}
 	}
-	return purged, last, err
+	return purged, err
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/replkv/replkv/internal/base/keywalk"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/queue"
 )
@@ -44,25 +45,26 @@ var alike = regexp.MustCompile(`^(?:(?:dead|values)/.|waiting/[a-z]+/.)`)
 // OfQueue reports whether a key has the form of one that a queue writes for a job or a worker.
 func OfQueue(key string) bool { return queueKey.MatchString(key) }
 
-// walk calls visit for the keys in r. If that returns a prefix, walk skips the other keys with it.
+// walk calls visit for the keys in r, except those that are created meanwhile. If visit returns a prefix, walk skips the other keys with it.
 func walk(ctx context.Context, s kv.KV, r kv.Range, visit func(key string) (skip string, err error)) error {
-	for more := true; more; {
-		more = false
-		for item, err := range s.Scan(ctx, r, kv.KeysOnly(), kv.Limit(1000)) {
-			var skip string
-			if err == nil {
-				skip, err = visit(item.Key)
+	w := keywalk.New(ctx, s, r)
+	return w.Each(1000, func(items []kv.Item) error {
+		for _, item := range items {
+			if !r.Contains(item.Key) {
+				continue
 			}
+			skip, err := visit(item.Key)
 			if err != nil {
 				return err
 			}
-			if more, r = true, r.After(item.Key); skip != "" {
-				r = r.After(skip + strings.Repeat("\xff", 8))
-				break
+			if skip != "" {
+				last := skip + strings.Repeat("\xff", 8)
+				r = r.After(last)
+				w.Rest = w.Rest.After(last)
 			}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // Queues returns the queues whose keys begin with prefix, sorted by their prefixes. It reads all other keys there.

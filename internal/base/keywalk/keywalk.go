@@ -1,0 +1,22 @@
+// Package keywalk connects package walk to a store, for the packages that import kv.
+package keywalk
+
+import (
+	"context"
+	"iter"
+
+	"github.com/replkv/replkv/internal/base/walk"
+	"github.com/replkv/replkv/kv"
+)
+
+// New returns a walk over the keys in r, without their values.
+func New(ctx context.Context, s kv.KV, r kv.Range) *walk.Walk[kv.Item, kv.Range, kv.Revision] {
+	return &walk.Walk[kv.Item, kv.Range, kv.Revision]{
+		Scan: func(r kv.Range, at *kv.Revision, limit int) iter.Seq2[kv.Item, error] {
+			return s.Scan(ctx, r, kv.KeysOnly(), kv.Limit(limit), kv.AtLeast(*at), kv.AtRevision(*at), kv.ReadAt(at))
+		},
+		Describe:  func(item kv.Item) (string, []byte, kv.Revision) { return item.Key, nil, item.CreateRevision },
+		Compacted: kv.ErrCompacted,
+		Rest:      r,
+	}
+}
