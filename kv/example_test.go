@@ -209,6 +209,23 @@ func ExampleClearRange() {
 	// Output: 1 <nil>
 }
 
+func ExampleTable_Migrate() {
+	withStore(func(ctx context.Context, db *replkv.DB) {
+		type User struct{ Email string }
+		users := replkv.Table[User]{Store: db, Prefix: "users/"}
+		_, err := users.Set(ctx, "ann", User{"Ann@Example.com"})
+		check(err)
+		err = users.Migrate(ctx, "migrations/2", func(u User) User {
+			u.Email = strings.ToLower(u.Email)
+			return u
+		})
+		check(err)
+		ann, err := users.Get(ctx, "ann")
+		fmt.Println(ann.Value.Email, err)
+	})
+	// Output: ann@example.com <nil>
+}
+
 func ExampleSubStore() {
 	withStore(func(ctx context.Context, db *replkv.DB) {
 		tenant := replkv.SubStore(db, "tenants/a/")

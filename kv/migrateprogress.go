@@ -1,0 +1,73 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+)
+
+// These are the values of a progress key. Applications' own copies of the function write them, too.
+const (
+	migratedAll  = "done"
+	migratedUpTo = "after " // + the key of a record, without Prefix
+)
+
+// load reads the progress key.
+func (m *migration[T]) load(ctx context.Context, opts ...GetOption) error {
+	item, err := optional(m.records.Store.Get(ctx, m.progress, opts...))
+	if err != nil {
+		return err
+	}
+	value := string(item.Value)
+	if item.Key != "" && value != migratedAll && !strings.HasPrefix(value, migratedUpTo) {
+		return invalid("the progress key %q holds other data; choose a key that nothing else uses", m.progress)
+	}
+	m.moveTo(value)
+	return nil
+}
+
+func (m *migration[T]) moveTo(reached string) {
+	if reached != m.reached {
+		clear(m.prepared)
+	}
+	m.reached = reached
+	m.unmoved = ValueIs(m.progress, []byte(reached))
+	if reached == "" {
+		m.unmoved = Absent(m.progress)
+	}
+}
+
+func (m *migration[T]) rest() Range {
+	return All().After(strings.TrimPrefix(m.reached, migratedUpTo)).under(m.records.Prefix)
+}
+
+// commit runs txn, and moves the progress with it.
+func (m *migration[T]) commit(ctx context.Context, txn Txn, reached string) (TxnResult, error) {
+	txn.If = append(txn.If, m.unmoved)
+	txn.Then = append(txn.Then, SetOp(m.progress, []byte(reached)))
+	res, err := commitOrConflict(ctx, m.records.Store, txn)
+	return res, m.advance(ctx, reached, err)
+}
+
+var errMoved = errors.New("another call has moved the progress")
+
+// advance notes the progress after a commit that has returned err. It turns a conflict with another call into errMoved.
+func (m *migration[T]) advance(ctx context.Context, reached string, err error) error {
+	if err == nil {
+		m.moveTo(reached)
+	}
+	if !errors.Is(err, ErrConflict) {
+		return err
+	}
+	return cmp.Or(m.reload(ctx), err)
+}
+
+// reload is like load, but returns errMoved if the progress has changed.
+func (m *migration[T]) reload(ctx context.Context, opts ...GetOption) error {
+	before := m.reached
+	if err := m.load(ctx, opts...); err != nil || m.reached == before {
+		return err
+	}
+	return errMoved
+}
