@@ -2,6 +2,7 @@ package replkvcertmagic
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/replkv/replkv/kv"
@@ -9,29 +10,46 @@ import (
 
 // Reencrypt writes every file again with the first key of Cipher. Files keep their content and their time, and the servers
 // can go on using them. It stops at a file that it cannot decrypt. If it fails, call it again.
+//
+// It may leave out a file that is stored meanwhile, so all servers must have the same first key before you call it.
 func (s *Storage) Reencrypt(ctx context.Context) error {
 	if s.Cipher == nil {
 		return fmt.Errorf("%w: Reencrypt needs a Cipher", kv.ErrInvalidConfig)
 	}
-	for rest, more := kv.Prefix(files), true; more; {
-		var item kv.Item
-		_, err := s.store.Update(ctx, func(tx *kv.Tx) (err error) {
-			item = kv.Item{}
-			for item, err = range tx.Scan(rest, kv.Limit(1)) {
-			}
-			if err != nil || item.Key == "" {
-				return err
-			}
-			value, err := s.Cipher.Decrypt(item.Value)
-			if err != nil {
-				return err
-			}
-			return tx.Set(item.Key, s.Cipher.Encrypt(value))
-		})
+	var keys []string
+	for item, err := range s.store.Scan(ctx, kv.Prefix(files), kv.KeysOnly()) {
 		if err != nil {
-			return failed("reencrypt", item.Key, err)
+			return failed("reencrypt", files, err)
 		}
-		rest, more = rest.After(item.Key), item.Key != ""
+		keys = append(keys, item.Key)
+	}
+	for _, key := range keys {
+		if err := s.reencrypt(ctx, key); err != nil {
+			return failed("reencrypt", key, err)
+		}
+	}
+	return nil
+}
+
+// reencryptAttempts is how often Reencrypt tries a file before it leaves the file to the server that keeps storing it.
+const reencryptAttempts = 3
+
+func (s *Storage) reencrypt(ctx context.Context, key string) error {
+	for range reencryptAttempts {
+		item, err := s.store.Get(ctx, key)
+		if errors.Is(err, kv.ErrNotFound) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		value, err := s.Cipher.Decrypt(item.Value)
+		if err != nil {
+			return err
+		}
+		if _, err := s.store.Set(ctx, key, s.Cipher.Encrypt(value), kv.IfRevision(item.ModRevision)); !errors.Is(err, kv.ErrConflict) {
+			return err
+		}
 	}
 	return nil
 }
