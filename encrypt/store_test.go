@@ -56,7 +56,7 @@ func TestCodecKeepsTheChecksOfJSON(t *testing.T) {
 	if _, err := table.SetOp("k", Token{User: tuple.Int(200)}); !errors.Is(err, kv.ErrInvalidArgument) {
 		t.Errorf("a binary string: %v", err)
 	}
-	if _, err := (kv.Table[fmt.Stringer]{Codec: table.Codec}).SetOp("k", time.Second); !errors.Is(err, kv.ErrInvalidArgument) {
+	if _, err := (kv.Table[error]{Codec: table.Codec}).SetOp("k", errors.New("lost")); !errors.Is(err, kv.ErrInvalidArgument) {
 		t.Errorf("an interface: %v", err)
 	}
 }

@@ -24,7 +24,8 @@ import (
 // they are pointers. In an interface, always store a pointer to such a type.
 //
 // Set also fails with ErrInvalidArgument for a string that is binary data, such as a key from package tuple, and
-// for an interface that JSON cannot decode, such as an error that is not nil. Use []byte and string for these.
+// for an error whose text JSON would lose, such as one from errors.New. Use []byte and string for these. Any other
+// interface with methods is stored, but to read it, the field needs a concrete type or json.RawMessage.
 type Table[T any] struct {
 	Store  KV
 	Prefix string // added to the table's keys

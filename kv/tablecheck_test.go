@@ -62,8 +62,9 @@ func TestTableRefusesWhatDoesNotReadBack(t *testing.T) {
 		"in an empty interface":   {refusal(map[string]any{"a": []any{key}}), `["a"][0] is`},
 		"an error":                {refusal(upload{Failure: failure}), "field Failure has the interface type error"},
 		"a nested error":          {refusal(upload{Parts: []upload{{}, {Failure: failure}}}), "field Parts[1].Failure has"},
-		"an interface as a whole": {refusal[fmt.Stringer](time.Second), "the value has the interface type fmt.Stringer"},
+		"an interface as a whole": {refusal(failure), "the value has the interface type error"},
 
+		"another interface":          {err: refusal[fmt.Stringer](time.Second)},
 		"bytes":                      {err: refusal([]byte(key))},
 		"text in another encoding":   {err: refusal(upload{File: latin1})},
 		"control characters":         {err: refusal(upload{File: "\x00\x01\ufffd"})},

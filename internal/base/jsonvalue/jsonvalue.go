@@ -1,4 +1,4 @@
-// Package jsonvalue is the default encoding of the values of tables and queues: JSON, with checks that a value reads back.
+// Package jsonvalue is the default encoding of the values of tables and queues: JSON, with checks for lost data.
 package jsonvalue
 
 import (
@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"strings"
 	"sync"
-	"unicode/utf8"
 )
 
 // Codec is a kv.Codec. It takes each value to have its dynamic type.
@@ -33,7 +32,7 @@ func (Codec) MarshalAs(v any, t reflect.Type) ([]byte, error) { return Marshal(v
 // Unmarshal is json.Unmarshal.
 func (Codec) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
 
-// Marshal encodes a value of type t. It refuses one that JSON encodes without an error and that does not read back.
+// Marshal encodes a value of type t. It refuses one that JSON encodes without an error, but certainly stores wrong.
 // The common case costs two searches of the encoding, and a look at the value's interfaces that have methods.
 func Marshal(value any, t reflect.Type) ([]byte, error) {
 	raw, err := marshalJSON(value, t)
@@ -47,13 +46,28 @@ func Marshal(value any, t reflect.Type) ([]byte, error) {
 		}
 	}
 	if r := interfaces.routeOf(t); r != nil {
-		w := partWalk{search: &interfaces, match: func(v reflect.Value) bool { return !v.IsNil() }}
-		if path, part, found := w.find(valueOf(value, t), r, 0); found && json.Unmarshal(raw, reflect.New(t).Interface()) != nil {
-			return nil, fmt.Errorf("%s has the interface type %v, which JSON cannot decode; use a string, []byte or another concrete type instead", partName(path), part.Type())
+		if err := checkErrors(raw, valueOf(value, t), r); err != nil {
+			return nil, err
 		}
 	}
 	return raw, nil
 }
+
+// checkErrors refuses a value that its own type cannot decode, if it has an error whose text is lost. Any other interface
+// is accepted, because a reader may use another type.
+func checkErrors(raw []byte, v reflect.Value, r *route) error {
+	w := partWalk{search: &interfaces, match: func(part reflect.Value) bool { return !part.IsNil() && part.Elem().Type().Implements(errorType) }}
+	if _, _, found := w.find(v, r, 0); !found || json.Unmarshal(raw, reflect.New(v.Type()).Interface()) == nil {
+		return nil
+	}
+	w.match = func(part reflect.Value) bool { return losesText(raw, part) }
+	if path, part, found := w.find(v, r, 0); found {
+		return fmt.Errorf("%s has the interface type %v, and JSON would lose the text of its error; use a string instead", partName(path), part.Type())
+	}
+	return nil
+}
+
+var errorType = reflect.TypeFor[error]()
 
 // valueOf is like reflect.ValueOf, but keeps the type t if that is an interface.
 func valueOf(value any, t reflect.Type) reflect.Value {
@@ -68,17 +82,6 @@ func partName(path string) string {
 		return "the value"
 	}
 	return "field " + strings.TrimPrefix(path, ".")
-}
-
-// isBinary tells binary data from text in another encoding, for which programs rely on JSON's replacement.
-func isBinary(s string) bool {
-	return !utf8.ValidString(s) && strings.ContainsFunc(s, func(r rune) bool { return r < 0x20 && r != '\t' && r != '\n' && r != '\r' })
-}
-
-// isEncodedIn is false for a string that a marshaler has left out, or has encoded in its own way.
-func isEncodedIn(raw []byte, s string) bool {
-	quoted, _ := json.Marshal(s) // cannot fail for a string
-	return bytes.Contains(raw, quoted[1:len(quoted)-1])
 }
 
 // partSearch selects parts of values by their type.
@@ -180,8 +183,8 @@ func (w *partWalk) find(v reflect.Value, r *route, depth int) (path string, part
 	if r == nil || w.cyclic {
 		return "", v, false
 	}
-	if r.wanted {
-		return "", v, w.match(v)
+	if r.wanted && w.match(v) {
+		return "", v, true
 	}
 	switch v.Kind() {
 	case reflect.Interface:
