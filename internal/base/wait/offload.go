@@ -30,16 +30,26 @@ func NewPool(ctx context.Context) *Pool {
 
 // Offload returns the results of fn. If ctx or limit is done first, Offload returns the cause, and fn may keep
 // running. In that case, discard is called with the value if fn succeeds. discard may be nil. limit
-// must end no later than the pool's context. If p is nil, fn runs on a new goroutine.
+// must end no later than the pool's context. If p is nil, fn runs on a new goroutine. fn does not start if a context is done already.
 func Offload[T any](ctx, limit context.Context, p *Pool, fn func() (T, error), discard func(T)) (T, error) {
+	return OffloadInTurn(ctx, limit, p, nil, fn, discard)
+}
+
+// OffloadInTurn is like Offload, but first waits for a slot, which stays taken while fn runs.
+func OffloadInTurn[T any](ctx, limit context.Context, p *Pool, slots Slots, fn func() (T, error), discard func(T)) (T, error) {
 	var value, none T
+	if !slots.take(ctx, limit) {
+		return none, cause(ctx, limit)
+	}
 	var err error
 	done := make(chan struct{})
 	job := func() {
 		value, err = fn()
+		slots.release()
 		close(done)
 	}
-	if !p.start(ctx, limit, job) {
+	if over(ctx, limit) || !p.start(ctx, limit, job) {
+		slots.release()
 		return none, cause(ctx, limit)
 	}
 	select {
@@ -57,6 +67,8 @@ func Offload[T any](ctx, limit context.Context, p *Pool, fn func() (T, error), d
 	}
 	return none, cause(ctx, limit)
 }
+
+func over(ctx, limit context.Context) bool { return ctx.Err() != nil || limit.Err() != nil }
 
 func cause(ctx, limit context.Context) error {
 	if ctx.Err() != nil {

@@ -48,20 +48,12 @@ func (w *Watcher) read(ctx, stop context.Context) (*page, error) {
 	hub, b := w.loop.hub, &w.loop.hub.backlog
 	q := hub.limits.query(w.pos, w.o.want)
 	q.Keys, q.MaxBytes = w.o.Range, w.window
-	lends, inTurn := w.o.Shared, w.pos < hub.src.State().Revision // a watcher with nothing to read does not queue up
-	if inTurn {
-		select {
-		case b.turns <- struct{}{}:
-		case <-ctx.Done():
-			return nil, ended(ctx, stop)
-		case <-stop.Done():
-			return nil, ended(ctx, stop)
-		}
+	lends := w.o.Shared
+	var turns wait.Slots
+	if w.pos < hub.src.State().Revision { // a watcher with nothing to read does not queue up
+		turns = b.turns
 	}
-	return wait.Offload(ctx, stop, nil, func() (*page, error) {
-		if inTurn {
-			defer func() { <-b.turns }()
-		}
+	return wait.OffloadInTurn(ctx, stop, nil, turns, func() (*page, error) {
 		read, err := hub.src.Changes(q)
 		if err != nil {
 			return nil, err
