@@ -60,6 +60,7 @@ type queuedBatch struct {
 	raw   []byte
 	order uint64      // order of arrival
 	done  chan Answer // capacity 1
+	left  bool        // whether the caller has given up; guarded by entryQueue.mu
 }
 
 // Answer is the result of a batch.
@@ -154,6 +155,7 @@ func (q *entryQueue) again(n int, crowded []*queuedBatch) {
 		return
 	}
 	q.most = 2 * n
+	crowded = slices.DeleteFunc(crowded, func(b *queuedBatch) bool { return b.left })
 	for _, b := range crowded {
 		q.bytes += int64(len(b.raw))
 	}
@@ -166,6 +168,7 @@ func (q *entryQueue) again(n int, crowded []*queuedBatch) {
 func (q *entryQueue) remove(b *queuedBatch) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	b.left = true
 	for i, x := range q.queue {
 		if x == b {
 			q.queue = append(q.queue[:i], q.queue[i+1:]...)
