@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -17,8 +18,8 @@ func (g *Group) RefuseRemoved(ctx context.Context, ids []string, a kv.Access) er
 	if a.Op != "Status" { // Status must answer quickly without a leader
 		// The removal may not have been applied here yet. Without a leader, the local state has to do,
 		// because operators need a backup most of all then.
-		wait, cancel := context.WithTimeout(ctx, g.patience())
-		_ = g.cfg.Node.Barrier(wait, g.cfg.Ctx)
+		brief, cancel := context.WithTimeout(ctx, g.patience())
+		_ = g.cfg.Node.Barrier(brief, g.cfg.Ctx)
 		cancel()
 	}
 	var refusal error
@@ -27,7 +28,7 @@ func (g *Group) RefuseRemoved(ctx context.Context, ids []string, a kv.Access) er
 			return nil
 		}
 		//lint:ignore SA1019 replkv itself may use it
-		removed, err := g.cfg.Dir.State.Removed(id)
+		removed, err := wait.Offload(ctx, g.cfg.Ctx, nil, func() (bool, error) { return g.cfg.Dir.State.Removed(id) }, nil)
 		if err != nil && (a.Op != "Status" || !errors.Is(err, kv.ErrCorrupt)) { // Status must tell of the damage
 			return err
 		}

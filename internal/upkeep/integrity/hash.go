@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
@@ -28,12 +29,16 @@ func (c *comparer) hash(ctx context.Context, req *peerpb.CompareRequest) (hashed
 	if err := c.cfg.Dir.Denies(condition.Grade.MayCompare); err != nil {
 		return hashed{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.allows(timeouts.Hash))
+	brief, cancel := context.WithTimeout(ctx, c.cfg.allows(timeouts.Hash))
 	defer cancel()
-	if c.cfg.Node.WaitApplied(ctx, ctx, req.GetIndex()) != nil {
+	if c.cfg.Node.WaitApplied(brief, brief, req.GetIndex()) != nil {
 		return hashed{}, fmt.Errorf("it has not applied entry %d yet", req.GetIndex())
 	}
-	state, rev := c.cfg.Dir.State, kv.Revision(max(1, req.GetRevision()))
+	return wait.Offload(ctx, ctx, nil, func() (hashed, error) { return hashState(c.cfg.Dir.State, req) }, nil)
+}
+
+func hashState(state *store.Store, req *peerpb.CompareRequest) (hashed, error) {
+	rev := kv.Revision(max(1, req.GetRevision()))
 	switch req.GetSubject() {
 	case peerpb.Subject_SUBJECT_CHAIN:
 		//lint:ignore SA1019 replkv itself may use it

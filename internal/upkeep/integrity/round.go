@@ -106,7 +106,7 @@ func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []s
 		err := errors.New("this member has not joined yet")
 		return &round{req: req, own: answer{unknown: err}, absent: []string{c.cfg.ID}, unknown: err.Error()}
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.allows(timeouts.AnswerHash))
+	ofPeers, cancel := context.WithTimeout(ctx, c.cfg.allows(timeouts.AnswerHash))
 	defer cancel()
 	var took time.Duration
 	answers := wait.All(members, func(m kv.Member) answer {
@@ -121,7 +121,7 @@ func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []s
 			a.Grade, _ = c.cfg.Dir.Grade()
 			took, a.idle = time.Since(began), c.cfg.Demand.Idle()
 		default:
-			a.hear(c.cfg.Peers.Compare(ctx, m, req))
+			a.hear(c.cfg.Peers.Compare(ofPeers, m, req))
 		}
 		return a
 	})
