@@ -74,31 +74,28 @@ func (b bridged) Events(ctx context.Context, rev Revision) ([]Event, error) {
 }
 
 func (b bridged) ChangedKeys(ctx context.Context, r Range, after, through Revision, most int) ([]string, bool, error) {
-	keys, err := fromState(ctx, b.db, "ChangedKeys", func() ([]string, error) {
-		found := map[string]bool{}
-		q := store.ChangesQuery{After: after, Keys: r, MaxEvents: 1, MaxBytes: 1, MaxScanned: scanPageBytes}
-		q.Want = func(c store.IndexedChange) store.Wanted {
-			if c.Revision <= through && len(found) <= most {
-				found[string(c.Key)] = true
-			}
-			return store.Skip
+	found := map[string]bool{}
+	q := store.ChangesQuery{After: after, Keys: r, MaxEvents: 1, MaxBytes: 1, MaxScanned: scanPageBytes}
+	q.Want = func(c store.IndexedChange) store.Wanted {
+		if c.Revision <= through && len(found) <= most {
+			found[string(c.Key)] = true
 		}
-		for q.After < through && len(found) <= most {
-			page, err := b.db.state.Changes(q)
-			if err != nil {
-				return nil, err
-			}
-			if page.Newest < through {
-				return nil, ErrFutureRevision
-			}
-			q.After = page.Through
-		}
-		return slices.Collect(maps.Keys(found)), nil
-	}, nil)
-	if err != nil || len(keys) > most {
-		return nil, false, err
+		return store.Skip
 	}
-	return keys, true, nil
+	for q.After < through && len(found) <= most {
+		page, err := fromState(ctx, b.db, "ChangedKeys", func() (store.ChangesPage, error) { return b.db.state.Changes(q) }, nil)
+		if err != nil {
+			return nil, false, err
+		}
+		if page.Newest < through {
+			return nil, false, b.db.readError("ChangedKeys", ErrFutureRevision)
+		}
+		q.After = page.Through
+	}
+	if len(found) > most {
+		return nil, false, nil
+	}
+	return slices.Collect(maps.Keys(found)), true, nil
 }
 
 func (b bridged) Reclaim(ctx context.Context) error {
@@ -163,11 +160,19 @@ type frozen struct {
 	db     *DB
 	view   *store.View
 	leases []LeaseInfo
+	failed bool // a read may still be waiting for the disk
 }
 
 func (f *frozen) Revision() Revision  { return f.view.Revision() }
 func (f *frozen) Leases() []LeaseInfo { return f.leases }
-func (f *frozen) Close()              { f.view.Close() }
+
+func (f *frozen) Close() {
+	if f.failed {
+		go f.view.Close()
+		return
+	}
+	f.view.Close()
+}
 
 func (f *frozen) Items(ctx context.Context) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
@@ -177,6 +182,7 @@ func (f *frozen) Items(ctx context.Context) iter.Seq2[Item, error] {
 				return p, err
 			}, nil)
 			if err != nil {
+				f.failed = true
 				yield(Item{}, err)
 				return
 			}

@@ -76,7 +76,8 @@ type DB struct {
 	counts     counts
 	readers    *wait.Pool    // runs reads that may wait for the disk
 	backups    chan struct{} // semaphore that limits concurrent backups to maxBackups
-	leaseLists chan struct{} // semaphore; see maxLeaseLists
+	leaseLists wait.Slots    // see maxLeaseLists
+	longReads  wait.Slots    // for read-only transactions; see store/longread.go
 
 	certificate *certificate.Watch
 	began       time.Time // when Open was called

@@ -78,7 +78,7 @@ func open(cfg Config) (_ *DB, err error) {
 		return nil, fmt.Errorf("replkv: Open %s: %w", cfg.Dir, err)
 	}
 	db := &DB{cfg: cfg, log: cfg.Logger, began: time.Now(), failing: failing.NewBoard(cfg.Logger), audit: audit.New(cfg.Logger), gate: guard,
-		gone: make(chan struct{}), backups: make(chan struct{}, maxBackups), leaseLists: make(chan struct{}, maxLeaseLists)}
+		gone: make(chan struct{}), backups: make(chan struct{}, maxBackups), leaseLists: make(wait.Slots, maxLeaseLists), longReads: wait.ProcessorSlots()}
 	db.busy = busy.NewMeter(timeouts.MostAllowance.Of(cfg.ElectionTimeout), timeouts.TurnMemory.Of(cfg.ElectionTimeout), cfg.edges().Turn)
 	db.door = bridge.NewDoor(bridged{db})
 	db.ctx, db.cancel = context.WithCancelCause(context.Background())
@@ -249,7 +249,7 @@ func (db *DB) parts() {
 	db.certificate = certificate.NewWatch(db.cfg.ID, db.cfg.peerTLS(), db.log, db.failing)
 	db.calls = call.New(db.ctx, db.cfg.RequestTimeout, db.cfg.Addr == "", leaders{db.node, db.group, db.trans, db.certificate, db.cfg.Addr == ""})
 	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Busy: db.busy, Logger: db.log, Failing: db.failing, Ctx: db.ctx,
-		Deadline: db.calls.Deadline, Peer: db.group.Peer, Archived: db.cfg.Archive.Bucket != nil,
+		Limit: db.calls.Limit, Readers: db.readers, Peer: db.group.Peer, Archived: db.cfg.Archive.Bucket != nil,
 		OnChange: func(exceeded bool, bytes int64) {
 			db.events.quota(QuotaEvent{Exceeded: exceeded, StateBytes: bytes, QuotaBytes: db.cfg.QuotaBytes})
 		}})
@@ -286,7 +286,7 @@ func (db *DB) newFSM(rate *feed.Rate) *fsm {
 func (db *DB) newNode() *consensus.Node {
 	var leases *leasetable.Table
 	if db.cfg.WallClockTTL {
-		leases = hidden.Of(db.state)
+		leases = &hidden.Of(db.state).Table
 	}
 	return consensus.New(consensus.Config{
 		ID: db.cfg.ID, Alone: db.cfg.Addr == "",

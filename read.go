@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/timeouts"
@@ -327,9 +328,29 @@ func fromDisk[T any](ctx context.Context, db *DB, op string, read func() (T, err
 
 // fromState is like fromDisk, for a read that can be repeated. If it meets damage, it waits for the repair.
 func fromState[T any](ctx context.Context, db *DB, op string, read func() (T, error), discard func(T)) (T, error) {
+	return despiteDamage(ctx, db, func() (T, error) { return fromDisk(ctx, db, op, read, discard) })
+}
+
+// longFromState is like fromState, for a read that may need a slot. See wait.OffloadLong for proceed.
+func longFromState[T any](ctx context.Context, db *DB, op string, slots wait.Slots, read func(proceed func() error) (T, error)) (T, error) {
+	return despiteDamage(ctx, db, func() (none T, _ error) {
+		value, err := wait.OffloadLong(ctx, db.calls.Limit(ctx), db.readers, slots, func(proceed func() error) (T, error) {
+			value, err := read(proceed)
+			db.diskFailed(err)
+			return value, err
+		})
+		if err != nil {
+			return none, db.readError(op, err)
+		}
+		return value, nil
+	})
+}
+
+// despiteDamage repeats a read that has met damage, after the repair.
+func despiteDamage[T any](ctx context.Context, db *DB, read func() (T, error)) (T, error) {
 	for {
 		g := db.fsm.generation.Load()
-		value, err := fromDisk(ctx, db, op, read, discard)
+		value, err := read()
 		if !errors.Is(err, ErrCorrupt) || !db.awaitRepair(ctx, g) {
 			return value, err
 		}
@@ -365,7 +386,9 @@ func (db *DB) scanLocal(ctx context.Context, r Range, p store.Page) (page, error
 
 func (db *DB) txnLocal(ctx context.Context, t *Txn) (TxnResult, error) {
 	t = cloneTxn(t)
-	return fromState(ctx, db, "Txn", func() (TxnResult, error) { return db.state.ReadTxn(t) }, nil)
+	return longFromState(ctx, db, "Txn", db.longReads, func(proceed func() error) (TxnResult, error) {
+		return hidden.Of(db.state).ReadTxn(t, proceed)
+	})
 }
 
 // cloneTxn returns a copy of a read-only transaction that shares no memory with it.
@@ -390,21 +413,16 @@ const maxLeaseLists = 8
 
 // leaseKeysLocal returns the keys of a lease, or ErrLeaseNotFound.
 func (db *DB) leaseKeysLocal(ctx context.Context, op string, id LeaseID) ([]string, error) {
-	return fromState(ctx, db, op, func() ([]string, error) {
-		select {
-		case db.leaseLists <- struct{}{}:
-			defer func() { <-db.leaseLists }()
-		case <-ctx.Done():
-			return nil, kv.Ended(ctx)
-		case <-db.ctx.Done():
-			return nil, context.Cause(db.ctx)
+	return longFromState(ctx, db, op, db.leaseLists, func(proceed func() error) ([]string, error) {
+		if err := proceed(); err != nil {
+			return nil, err
 		}
 		keys, there, err := db.state.LeaseKeys(id)
 		if err == nil && !there {
 			err = ErrLeaseNotFound
 		}
 		return keys, err
-	}, nil)
+	})
 }
 
 // unserved is the error for a read that needs a repair of this member. It matches ErrNoLeader, so that clients

@@ -112,10 +112,8 @@ func leaseFromTable(x leasetable.Lease) Lease {
 	return l
 }
 
-// leaseTable contains the leases as of the last committed batch. The leader's timers also read it. Only apply changes it.
-type leaseTable = hidden.Field[leasetable.Table]
-
-func (s *Store) leases() *leasetable.Table { return hidden.Of(s) }
+// leases returns the leases as of the last committed batch. The leader's timers also read them. Only apply changes them.
+func (s *Store) leases() *leasetable.Table { return &hidden.Of(s).Table }
 
 // adoptLeases replaces all leases.
 func (s *Store) adoptLeases(loaded *leasetable.Table) {

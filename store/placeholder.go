@@ -1,7 +1,6 @@
 package store
 
 import (
-	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -50,7 +49,7 @@ func (s *Store) Outline() []byte {
 // Deprecated: only replkv itself needs it.
 func OpenStandIn(dir string, o Options, summary []byte, why error) (*Store, error) {
 	o = o.withDefaults()
-	s := &Store{dir: disk.Resolve(o.FS, dir), opts: o, nonce: rand.Text()[:8], longReads: newLongReads()}
+	s := newStore(disk.Resolve(o.FS, dir), o)
 	if err := disk.MkdirAll(o.FS, s.dir); err != nil {
 		return nil, fmt.Errorf("state: %w", err)
 	}

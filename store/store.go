@@ -16,6 +16,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
@@ -48,7 +50,7 @@ type Store struct {
 
 	members atomic.Pointer[members] // members as of the last committed batch; the map is never modified
 	//lint:ignore U1000 hidden.Of reaches it
-	leaseTable
+	internals
 	leaseCount atomic.Int64
 	janitor    *janitor
 	partial    partial
@@ -62,6 +64,18 @@ type Store struct {
 		checkpoints int // number of open checkpoints, including those being created
 		serial      int // for the names of temporary directories
 	}
+}
+
+// internals has the parts of a Store that only replkv itself can reach.
+type internals = hidden.Field[struct {
+	leasetable.Table // the committed leases
+	ReadTxn          func(txn *kv.Txn, onLong func() error) (kv.TxnResult, error)
+}]
+
+func newStore(dir string, o Options) *Store {
+	s := &Store{dir: dir, opts: o, nonce: rand.Text()[:8], longReads: wait.ProcessorSlots()}
+	hidden.Of(s).ReadTxn = s.readTxn
+	return s
 }
 
 // Names in a store's directory. CURRENT contains the name of the live engine's directory. It is
@@ -78,7 +92,7 @@ const (
 func Open(dir string, o Options) (*Store, error) {
 	o = o.withDefaults()
 	dir = disk.Resolve(o.FS, dir)
-	s := &Store{dir: dir, opts: o, nonce: rand.Text()[:8], longReads: newLongReads()}
+	s := newStore(dir, o)
 	if err := disk.MkdirAll(o.FS, dir); err != nil {
 		return nil, fmt.Errorf("state: %w", err)
 	}

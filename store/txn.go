@@ -33,7 +33,7 @@ type txnRun struct {
 	leases  int          // number of leases that the transaction creates
 	whole   *kv.Txn      // the outermost transaction
 	changed *changedKeys // nil until needed
-	onLong  func()       // called when it has found longReadKeys keys; nil in Apply
+	onLong  func() error // called each time it has found longReadKeys more keys; nil in Apply
 }
 
 var errLeasesFull = errors.New("there are too many leases")
@@ -43,17 +43,25 @@ type heldCount struct{ keys, bytes uint64 }
 // ReadTxn runs a read-only transaction (see kv.Txn.ReadOnly) at the newest revision. It returns the
 // same result that Apply would.
 func (s *Store) ReadTxn(txn *kv.Txn) (res kv.TxnResult, err error) {
+	slot := longReadSlot{of: s.longReads}
+	defer slot.release()
+	return s.readTxn(txn, func() error {
+		slot.take()
+		return nil
+	})
+}
+
+// readTxn is ReadTxn without a slot. It ends if onLong returns an error.
+func (s *Store) readTxn(txn *kv.Txn, onLong func() error) (res kv.TxnResult, err error) {
 	v, err := s.view(0, true)
 	if err != nil {
 		return res, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	slot := longReadSlot{of: s.longReads}
-	defer slot.release()
 	err = v.read(func(src index.Source) (err error) {
 		a := applier{s: s, st: v.st, entered: v.rev, limits: s.opts.limits, src: src, db: src.Reader()}
 		a.st.oldRules = false // they apply only to log entries
-		res, err = (&txnRun{a: &a, whole: txn, onLong: slot.take}).run(txn)
+		res, err = (&txnRun{a: &a, whole: txn, onLong: onLong}).run(txn)
 		return err
 	})
 	if errors.Is(err, errNoRoom) {
@@ -236,8 +244,10 @@ func (t *txnRun) add(res *kv.OpResult, key []byte, v *row.Version, keysOnly bool
 
 // looked counts a key that was found in a range.
 func (t *txnRun) looked(key []byte) error {
-	if t.keys == longReadKeys && t.onLong != nil {
-		t.onLong()
+	if t.onLong != nil && t.keys > 0 && t.keys%longReadKeys == 0 {
+		if err := t.onLong(); err != nil {
+			return err
+		}
 	}
 	t.keys++
 	t.bytes += uint64(len(key))

@@ -51,7 +51,7 @@ const archiveEvery = 10 * time.Minute
 // an archive should get although it changes no key or lease. wallClock is replkv.Config.WallClockTTL.
 func NewLeases(ctx context.Context, node *consensus.Node, state *store.Store, peers Peers, board *failing.Board, archive func(), wallClock bool) *Leases {
 	l := &Leases{ctx: ctx, node: node, state: state, peers: peers, failing: board, archive: archive}
-	l.lessor = New(l.decide, hidden.Of(state))
+	l.lessor = New(l.decide, &hidden.Of(state).Table)
 	l.lessor.hurries = wallClock
 	calls := func(keepAlive bool) *Calls {
 		return NewCalls(ctx, func(ctx context.Context, ids []kv.LeaseID) ([]State, error) { return l.Ask(ctx, keepAlive, ids) })

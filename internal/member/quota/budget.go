@@ -17,7 +17,7 @@ type Claim struct {
 	bytes   int64
 	deleted int64     // the part of bytes that is for deletions
 	deep    bool      // a deletion uses more than the first quarter of the reserve
-	waits   time.Time // when one of the operations first had to wait
+	waits   time.Time // when the operations first asked for room
 }
 
 // need is what an operation writes.
@@ -70,11 +70,48 @@ func (b *budget) measured(disk datadir.Supply, released int64, peers int) {
 	}
 }
 
-// claim adds n to c if it fits. If it does not, but might after the next measurement, it returns a channel that is
-// closed then.
-func (b *budget) claim(c *Claim, n need) (ok bool, retry <-chan struct{}) {
+// claimAll claims the needs of a batch that has waited since began, and marks the requests that have no room. If one of them
+// has to wait, it claims nothing and returns what to wait for. Batches that kept a part could wait for each other for ever.
+func (b *budget) claimAll(batch []Request, began time.Time, follows func() bool) (_ Claim, retry <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	c := Claim{waits: began}
+	deep := b.deep
+	for r := range pending(batch) {
+		retry, r.refused = b.tryLocked(&c, r.need, follows)
+		if retry != nil {
+			b.claimed -= c.bytes
+			b.limit.recent[0] -= c.deleted
+			b.deep = deep
+			return Claim{}, retry
+		}
+	}
+	return c, nil
+}
+
+// tryLocked adds n to c, refuses it, or returns what to wait for.
+func (b *budget) tryLocked(c *Claim, n need, follows func() bool) (retry <-chan struct{}, err error) {
+	if n.bytes == 0 {
+		return nil, nil
+	}
+	if b.peersRefuseLocked(c, n, time.Now()) {
+		return nil, errNoRoomToDelete
+	}
+	switch ok, retry := b.claimLocked(c, n); {
+	case ok || retry != nil:
+		return retry, nil
+	case !n.grows:
+		return nil, errNoRoomToDelete
+	case !follows():
+		return nil, errNoRoomToWrite
+	}
+	_, retry = b.claimBeyondLocked(c, n) // the leader and a majority may have room
+	return retry, nil
+}
+
+// claimLocked adds n to c if it fits. If it does not, but might after the next measurement, it returns a channel that is
+// closed then.
+func (b *budget) claimLocked(c *Claim, n need) (ok bool, retry <-chan struct{}) {
 	fits, deep := b.fits(b.disk.Free-c.bytes-(1+b.peers)*(b.claimed-b.seen-c.bytes), n.bytes, !n.grows)
 	onPeers, onPeersLater := b.limit.fits(c, n)
 	if fits && onPeers {
@@ -89,11 +126,9 @@ func (b *budget) claim(c *Claim, n need) (ok bool, retry <-chan struct{}) {
 	return false, b.nextMeasurementLocked()
 }
 
-// claimBeyond is like claim, for a write that only the leader may refuse. It limits how much is in progress until the leader's
+// claimBeyondLocked is like claimLocked, for a write that only the leader may refuse. It limits how much is in progress until the leader's
 // answer is known.
-func (b *budget) claimBeyond(c *Claim, n need) (ok bool, retry <-chan struct{}) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (b *budget) claimBeyondLocked(c *Claim, n need) (ok bool, retry <-chan struct{}) {
 	if onPeers, _ := b.limit.fits(c, n); !onPeers || b.claimed-b.released-c.bytes > margin.Step(b.disk.Total) {
 		return false, b.nextMeasurementLocked()
 	}

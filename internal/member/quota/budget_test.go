@@ -21,7 +21,7 @@ func TestWhatFits(t *testing.T) {
 		{3, 1, true, true}, {2, 1, true, false}} {
 		var b budget
 		measure(&b, c.free)
-		if ok, retry := b.claim(new(Claim), needOf(c.bytes*mib, c.deletes)); ok != c.want || retry != nil {
+		if ok, retry := b.claimLocked(new(Claim), needOf(c.bytes*mib, c.deletes)); ok != c.want || retry != nil {
 			t.Errorf("%+v: %v, retry: %v", c, ok, retry != nil)
 		}
 	}
@@ -32,15 +32,15 @@ func TestClaimCountsUntilMeasured(t *testing.T) {
 	var b budget
 	var first Claim
 	measure(&b, 18)
-	b.claim(&first, needOf(3*mib, false))
+	b.claimLocked(&first, needOf(3*mib, false))
 	for _, step := range []func(){func() {}, func() { measure(&b, 18) }, func() { b.release(first, 2) }} {
 		step()
-		if ok, retry := b.claim(new(Claim), needOf(mib, false)); ok || retry == nil {
+		if ok, retry := b.claimLocked(new(Claim), needOf(mib, false)); ok || retry == nil {
 			t.Fatalf("the second write does not wait: %v", ok)
 		}
 	}
 	measure(&b, 17)
-	if ok, _ := b.claim(new(Claim), needOf(mib, false)); !ok {
+	if ok, _ := b.claimLocked(new(Claim), needOf(mib, false)); !ok {
 		t.Error("the second write is refused")
 	}
 }
@@ -50,7 +50,7 @@ func TestDeletionsWaitForCompaction(t *testing.T) {
 	deletes := func(free int64) bool {
 		var c Claim
 		measure(&b, free)
-		ok, _ := b.claim(&c, needOf(2*mib, true))
+		ok, _ := b.claimLocked(&c, needOf(2*mib, true))
 		b.release(c, 7)
 		return ok
 	}

@@ -161,11 +161,9 @@ func (l *peerLimit) fits(c *Claim, n need) (now, later bool) {
 	return later && n.deleted <= l.room-l.recent[0]-l.recent[1], later
 }
 
-// peersRefuse reports whether the other members have no room for the deletions of n. Once c has waited for long, they must fit
+// peersRefuseLocked reports whether the other members have no room for the deletions of n. Once c has waited for long, they must fit
 // at once, because smaller ones could overtake them for ever.
-func (b *budget) peersRefuse(c *Claim, n need, at time.Time) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (b *budget) peersRefuseLocked(c *Claim, n need, at time.Time) bool {
 	now, later := b.limit.fits(c, n)
 	return !later || !now && !c.waits.IsZero() && at.Sub(c.waits) >= wordLasts
 }

@@ -37,8 +37,9 @@ type Config struct {
 	Logger  *slog.Logger
 	Failing *failing.Board
 	Ctx     context.Context // canceled when the member stops
-	// Deadline limits how long a call waits.
-	Deadline func(context.Context) (context.Context, context.CancelFunc)
+	Readers *wait.Pool      // reads the keys that are to be deleted
+	// Limit returns a context that ends when a call has waited too long, or the member stops.
+	Limit func(context.Context) context.Context
 	// Peer and Archived tell who else needs entries of the log.
 	Peer     func(id string) tracker.Peer
 	Archived bool
@@ -66,6 +67,7 @@ type Quota struct {
 	short atomic.Pointer[shortage] // nil if the disk has enough room for the store to grow
 
 	budget    budget
+	longReads wait.Slots    // see pageKeys
 	applied   atomic.Int64  // bytes of entries since the latest measurement
 	step      atomic.Int64  // the margin.Step of the disk
 	remeasure chan struct{} // asks Run to measure the disk; capacity 1
@@ -108,7 +110,7 @@ const (
 // New returns a Quota and measures the state.
 func New(cfg Config) *Quota {
 	q := &Quota{cfg: cfg, wake: make(chan struct{}, 1), born: time.Now(), asked: make(chan chan struct{}), reclaiming: wait.NewLock(),
-		remeasure: make(chan struct{}, 1), trimming: wait.NewChore(), reports: peerReports{latest: map[string]report{}}}
+		remeasure: make(chan struct{}, 1), longReads: wait.ProcessorSlots(), trimming: wait.NewChore(), reports: peerReports{latest: map[string]report{}}}
 	q.measure() // before the first call arrives
 	return q
 }

@@ -62,9 +62,14 @@ func (w *Writer) Write(ctx context.Context, b *session.RemoteBatch) ([]session.R
 	if err := w.accepts(ctx, len(b.Writes)); err != nil {
 		return nil, w.cfg.Calls.Wrap("Write", kv.OutcomeNotDone, err)
 	}
-	var claim quota.Claim
-	raw := w.encode(ctx, b, &claim)
+	requests := w.requests(ctx, b)
+	claim := w.cfg.Quota.Admit(ctx, requests)
 	defer w.cfg.Quota.Release(claim)
+	if err := w.cfg.Calls.Check(ctx); err != nil { // the client's retry must not find refusals that only this wait has caused
+		w.Counts.Failed.Add(uint64(len(b.Writes)))
+		return nil, w.cfg.Calls.Failed(ctx, "Write", kv.OutcomeNotDone, err)
+	}
+	raw := encode(b, requests)
 	if len(raw) > w.cfg.Limits.BatchBytes() {
 		return nil, w.cfg.Calls.Wrap("Write", kv.OutcomeNotDone, fmt.Errorf("%w: the batch is %d bytes long; the limit is %d bytes", kv.ErrTooLarge, len(raw), w.cfg.Limits.BatchBytes()))
 	}
@@ -116,22 +121,31 @@ func (w *Writer) admit(n int64) error {
 	return nil
 }
 
+// requests checks the writes of a batch, and returns their operations.
+func (w *Writer) requests(ctx context.Context, b *session.RemoteBatch) []quota.Request {
+	var tooLow error
+	requests := make([]quota.Request, len(b.Writes))
+	for i := range b.Writes {
+		op, err := w.cfg.Limits.remote(&b.Writes[i])
+		if err == nil {
+			err = w.check(ctx, &op, &tooLow)
+		}
+		requests[i] = quota.Request{Op: &op, Err: err}
+	}
+	return requests
+}
+
 // encode encodes a batch. An operation that this member refuses is replaced with an invalid one, so
 // that apply refuses it too. The batch is proposed anyway: if another member has already accepted
 // it, the client receives the original result.
-func (w *Writer) encode(ctx context.Context, b *session.RemoteBatch, claim *quota.Claim) []byte {
-	var tooLow error
+func encode(b *session.RemoteBatch, requests []quota.Request) []byte {
 	raw := command.AppendBatchHeader(nil, command.SessionID(b.Session), b.Seq, b.LowWater, len(b.Writes))
-	for i := range b.Writes {
-		x := &b.Writes[i]
-		op, err := w.cfg.Limits.remote(x)
-		if err == nil {
-			err = w.check(ctx, &op, claim, &tooLow)
+	for i, r := range requests {
+		if r.Err != nil {
+			b.Writes[i].Refused = r.Err
+			r.Op = &command.Op{Kind: command.Delete}
 		}
-		if err != nil {
-			x.Refused, op = err, command.Op{Kind: command.Delete}
-		}
-		raw = command.AppendOp(raw, &op)
+		raw = command.AppendOp(raw, r.Op)
 	}
 	return raw
 }

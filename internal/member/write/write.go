@@ -47,8 +47,8 @@ type Group interface {
 
 // A Quota refuses operations for which there is no room. *quota.Quota implements it.
 type Quota interface {
-	// Admit adds the space that it has set aside for op to claim. Release must follow, once the outcome is known.
-	Admit(ctx context.Context, op *command.Op, claim *quota.Claim) error
+	// Admit refuses requests, and sets space aside for the others. Release must follow, once the outcome is known.
+	Admit(ctx context.Context, batch []quota.Request) quota.Claim
 	Release(quota.Claim)
 }
 
@@ -86,14 +86,14 @@ func (w *Writer) accepts(ctx context.Context, n int) error {
 }
 
 // check returns an error if op must not reach the log. tooLow remembers that the format is too low, so that the
-// operations of one batch wait for it only once.
-func (w *Writer) check(ctx context.Context, op *command.Op, claim *quota.Claim, tooLow *error) error {
+// operations of one batch wait for it only once. It comes before the quota, so that no claim is held during that wait.
+func (w *Writer) check(ctx context.Context, op *command.Op, tooLow *error) error {
 	if !opkind.OfCommand(op.Kind).Known() {
 		return fmt.Errorf("%w: unknown operation %v", kv.ErrInvalidArgument, op.Kind)
 	}
 	needs := op.Needs()
-	if err := w.cfg.Quota.Admit(ctx, op, claim); err != nil || needs <= command.Format1 || needs <= w.cfg.Group.Format() {
-		return err
+	if needs <= command.Format1 || needs <= w.cfg.Group.Format() {
+		return nil
 	}
 	if *tooLow == nil {
 		*tooLow = w.NeedFormat(ctx, needs)
@@ -106,9 +106,10 @@ func (w *Writer) Do(ctx context.Context, name string, op *command.Op) (command.O
 	if err := w.accepts(ctx, 1); err != nil {
 		return command.OpResult{}, w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, err)
 	}
-	var claim quota.Claim
-	defer func() { w.cfg.Quota.Release(claim) }()
-	if err := w.check(ctx, op, &claim, new(error)); err != nil {
+	alone := []quota.Request{{Op: op, Err: w.check(ctx, op, new(error))}}
+	claim := w.cfg.Quota.Admit(ctx, alone)
+	defer w.cfg.Quota.Release(claim)
+	if err := alone[0].Err; err != nil {
 		w.Counts.Failed.Add(1)
 		return command.OpResult{}, w.cfg.Calls.Failed(ctx, name, kv.OutcomeNotDone, err)
 	}

@@ -57,7 +57,7 @@ func TestKindWithoutARow(t *testing.T) {
 	_, remote := l.remote(&session.RemoteWrite{Kind: command.Raise})
 	for name, err := range map[string]error{
 		"a step":                       step,
-		"a command":                    New(Config{}).check(t.Context(), &command.Op{Kind: unknown}, nil, new(error)),
+		"a command":                    New(Config{}).check(t.Context(), &command.Op{Kind: unknown}, new(error)),
 		"a command that is a member's": remote,
 	} {
 		if !errors.Is(err, kv.ErrInvalidArgument) {

@@ -1,0 +1,114 @@
+package quota
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/opkind"
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/txnlimit"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
+)
+
+// This file finds out how much disk space an operation needs.
+
+const (
+	// A change writes its key up to four times, in rows and in the log, and its value twice. rowBytes is what the rows add after compression.
+	keyCopies, valueCopies, rowBytes = 4, 2, 32
+	// mostDeleted is the cost of the largest deletion that the format allows.
+	mostDeleted = keyCopies*txnlimit.RangeBytes + rowBytes*txnlimit.RangeKeys
+	// pageKeys is how many keys are read at a time. An operation that deletes more takes turns with others.
+	pageKeys = 2000
+)
+
+func changeBytes(key, value int) int64 { return int64(keyCopies*key + valueCopies*value + rowBytes) }
+
+func deletionOf(bytes int64) need { return need{bytes: bytes, deleted: bytes} }
+
+// cost estimates what op writes. It is zero for operations that are never refused. It fails only if ctx or limit is done.
+func (q *Quota) cost(ctx, limit context.Context, op *command.Op) (n need, err error) {
+	scarce := q.DiskFull() || q.budget.limit.active.Load()
+	var unread []kv.Range
+	deletes := func(r kv.Range) {
+		if key, single := r.Single(); single && !scarce {
+			n.deleted += changeBytes(len(key), 0)
+		} else {
+			unread = append(unread, r)
+		}
+	}
+	switch op.Kind {
+	case command.Set, command.Add, command.Grant:
+		n.bytes = changeBytes(len(op.Key), len(op.Value))
+	case command.Delete:
+		deletes(kv.Key(string(op.Key)))
+	case command.DeleteRange:
+		if op.Open {
+			deletes(kv.From(string(op.Key)))
+		} else {
+			deletes(kv.Between(string(op.Key), string(op.To)))
+		}
+	case command.Txn:
+		for step := range command.Steps(op.Txn) {
+			if kind := opkind.OfStep(step.Kind); kind.Deletes {
+				deletes(step.Range)
+			} else if key, _ := step.Range.Single(); kind.Grows {
+				n.bytes += changeBytes(len(key), len(step.Value))
+			}
+		}
+	}
+	found, err := q.costOfDeleting(ctx, limit, unread, int(cmp.Or(op.MaxKeys, txnlimit.RangeKeys)))
+	n.deleted += found
+	n.bytes += n.deleted
+	n.grows = op.Grows()
+	return n, err
+}
+
+// costOfDeleting reads up to most keys of each range.
+func (q *Quota) costOfDeleting(ctx, limit context.Context, ranges []kv.Range, most int) (int64, error) {
+	if len(ranges) == 0 {
+		return 0, nil
+	}
+	return wait.OffloadLong(ctx, limit, q.cfg.Readers, q.longReads, func(proceed func() error) (bytes int64, _ error) {
+		keys := 0
+		for _, r := range ranges {
+			for left := most; left > 0 && bytes < mostDeleted; {
+				if keys >= pageKeys {
+					if err := proceed(); err != nil {
+						return 0, err
+					}
+				}
+				// After an error, apply has the last word.
+				items, _, more, _ := q.cfg.Dir.State.Scan(r, store.Page{KeysOnly: true, Limit: min(left, pageKeys), MaxBytes: 1 << 20})
+				bytes += q.costOfKeys(items)
+				keys += max(1, len(items)) // an empty range takes time too
+				if !more {
+					break
+				}
+				left -= len(items)
+				r = r.After(items[len(items)-1].Key)
+			}
+		}
+		return min(bytes, mostDeleted), nil
+	})
+}
+
+// costOfKeys leaves out the keys of leases from Grant, so that locks are always released.
+func (q *Quota) costOfKeys(deleted []kv.Item) (bytes int64) {
+	for _, item := range deleted {
+		if item.Lease == 0 || !q.granted(item.Lease) {
+			bytes += changeBytes(len(item.Key), 0)
+		}
+	}
+	return bytes
+}
+
+func (q *Quota) granted(id kv.LeaseID) bool {
+	table := hidden.Of(q.cfg.Dir.State)
+	table.Lock()
+	defer table.Unlock()
+	l, _ := table.Get(id)
+	return !l.Own
+}
