@@ -14,7 +14,13 @@ func (t IndexedTable[T]) Migrate(ctx context.Context, progress string, change fu
 	if strings.HasPrefix(progress, t.indexPrefix()) {
 		return invalid("the progress key %q lies among the table's indexes; choose a key that does not begin with %q", progress, t.indexPrefix())
 	}
-	m := migration[T]{records: t.records(), target: t, shared: []string{t.listKey()}, progress: progress, change: change}
+	target := migrationTarget[T]{
+		shared:          []string{t.listKey()},
+		newWrite:        func(key string, value T) (*recordWrite[T], error) { return t.newWrite(key, value, nil) },
+		replace:         t.replace,
+		otherConditions: t.otherConditions,
+	}
+	m := migration[T]{records: t.records(), target: target, progress: progress, change: change}
 	return m.run(ctx)
 }
 

@@ -21,20 +21,22 @@ import (
 //
 // Migrate stops at a record that cannot be decoded, or whose new form cannot be stored.
 func (t Table[T]) Migrate(ctx context.Context, progress string, change func(T) T) error {
-	m := migration[T]{records: t, target: t, progress: progress, change: change}
+	target := migrationTarget[T]{newWrite: t.newWrite, replace: t.replace}
+	m := migration[T]{records: t, target: target, progress: progress, change: change}
 	return m.run(ctx)
 }
 
 // migrationTarget is the part of a migration that differs between a Table and an IndexedTable.
-type migrationTarget[T any] interface {
-	newWrite(key string, value T, opts []SetOption) (*recordWrite[T], error)
+type migrationTarget[T any] struct {
+	shared   []string // keys that replace reads for any record
+	newWrite func(key string, value T) (*recordWrite[T], error)
 	// replace stores records that exist.
-	replace(tx *Tx, writes []*recordWrite[T]) error
-	// otherConditions returns what must hold at the commit of tx, which replaces old, besides that old is unchanged.
-	otherConditions(tx *Tx, old Item) ([]Compare, error)
+	replace func(tx *Tx, writes []*recordWrite[T]) error
+	// otherConditions returns what must hold at the commit of tx, which replaces old, besides that old is unchanged. It may be nil.
+	otherConditions func(tx *Tx, old Item) ([]Compare, error)
 }
 
-func (t Table[T]) newWrite(key string, value T, _ []SetOption) (*recordWrite[T], error) {
+func (t Table[T]) newWrite(key string, value T) (*recordWrite[T], error) {
 	raw, err := t.encode(key, value)
 	return &recordWrite[T]{key: key, raw: raw}, err
 }
@@ -48,8 +50,6 @@ func (t Table[T]) replace(tx *Tx, writes []*recordWrite[T]) error {
 	return nil
 }
 
-func (t Table[T]) otherConditions(*Tx, Item) ([]Compare, error) { return nil, nil }
-
 // A batch is far below the limits of a transaction, so that its records can grow.
 const (
 	migrateKeys  = 64
@@ -60,7 +60,6 @@ const (
 type migration[T any] struct {
 	records  Table[T]
 	target   migrationTarget[T]
-	shared   []string // keys that the target reads for any record
 	progress string
 	change   func(T) T
 
@@ -141,7 +140,7 @@ func (m *migration[T]) step(ctx context.Context, items []Item, rev Revision) err
 
 // together migrates all items or none.
 func (m *migration[T]) together(ctx context.Context, items []Item, rev Revision, reached string) error {
-	g := &guessing{pinned: pinned{m.records.Store, rev, make(map[string]Item, len(items))}, missed: m.shared}
+	g := &guessing{pinned: pinned{m.records.Store, rev, make(map[string]Item, len(items))}, missed: m.target.shared}
 	for _, item := range items {
 		g.fetched[item.Key] = item
 	}
@@ -159,7 +158,7 @@ func (m *migration[T]) together(ctx context.Context, items []Item, rev Revision,
 // separately migrates each record that is not written before the commit, and returns the keys of those that it knows
 // to have been written. The progress passes all records, so any other conflict must fail the whole transaction.
 func (m *migration[T]) separately(ctx context.Context, keys []string, reached string) (written []string, err error) {
-	g, err := newGuessing(ctx, m.records.Store, slices.Concat(m.shared, keys))
+	g, err := newGuessing(ctx, m.records.Store, slices.Concat(m.target.shared, keys))
 	if err != nil {
 		return nil, err
 	}
@@ -196,6 +195,9 @@ func (m *migration[T]) nest(txn *Txn, tx *Tx, key string) error {
 		return err
 	}
 	txn.Then = append(txn.Then, TxnOp(Txn{If: []Compare{RevisionIs(key, old.ModRevision)}, Then: tx.Txn().Then}))
+	if m.target.otherConditions == nil {
+		return nil
+	}
 	others, err := m.target.otherConditions(tx, old)
 	for _, c := range others {
 		if !slices.ContainsFunc(txn.If, func(known Compare) bool { return known.Range == c.Range }) {
@@ -258,7 +260,7 @@ func (m *migration[T]) prepare(item Item) (*recordWrite[T], error) {
 	if err != nil {
 		return nil, err
 	}
-	w, err := m.target.newWrite(item.Key, m.change(e.Value), nil)
+	w, err := m.target.newWrite(item.Key, m.change(e.Value))
 	if err != nil {
 		return nil, err
 	}
