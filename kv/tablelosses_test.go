@@ -74,7 +74,8 @@ func TestInterfaceIsReadAsAnotherType(t *testing.T) {
 }
 
 func TestLogsAreNotBinary(t *testing.T) {
-	for _, line := range []string{"\x1b[31mcaf\xe9\x1b[0m\n", "error:\x1b[1mcaf\xe9", "\fpage 2: caf\xe9", "0% caf\xe9\b\b\a\v", "\x1b[0m cut \xe2\x82"} {
+	for _, line := range []string{"\x1b[31mcaf\xe9\x1b[0m\n", "error:\x1b[1mcaf\xe9", "\fpage 2: caf\xe9", "0% caf\xe9\b\b\a\v", "\x1b[0m cut \xe2\x82",
+		"10% caf\xe9 ok\b\b\b", "\x1b]0;caf\xe9\a", "\x1b(Bcaf\xe9 au lait", "a log\x1bMcaf\xe9 1", "ok:\x1b[Kcaf\xe9."} {
 		if err := refusal(line); err != nil {
 			t.Errorf("%q: %v", line, err)
 		}
@@ -103,5 +104,26 @@ func TestTupleKeysStayRefused(t *testing.T) {
 		if err := refusal(key); (err != nil) != want {
 			t.Fatalf("%q: %v", key, err)
 		}
+	}
+}
+
+func TestTupleKeysAmongTextStayRefused(t *testing.T) {
+	for _, element := range []string{tuple.Int(int64(0x41e9ff80616263)), tuple.Int(int64(0x5be9ff80616263)), tuple.Int(int64(-0x4142434445464748)),
+		tuple.Time(time.Unix(-0x41424344, 0x1b414243))} {
+		for _, format := range []string{"%s", "orders/%s", "my orders/%s", "orders.%s", "o%s", "v10%s", "id=%s", "%s/name", "orders/%s/items/%[1]s"} {
+			if key := fmt.Sprintf(format, element); !errors.Is(refusal(key), ErrInvalidArgument) {
+				t.Errorf("%q is accepted", key)
+			}
+		}
+	}
+}
+
+func TestNameOfAFieldKeepsNoText(t *testing.T) {
+	type attempt struct {
+		Timeout time.Duration `json:"timeout"`
+		Failure error
+	}
+	if err := refusal(attempt{Failure: errors.New("timeout")}); !errors.Is(err, ErrInvalidArgument) {
+		t.Errorf("got %v", err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding"
 	"encoding/json"
 	"reflect"
+	"regexp"
 	"strings"
 	"syscall"
 	"unicode/utf8"
@@ -24,40 +25,60 @@ func isBinary(s string) bool {
 	if utf8.ValidString(s) || !hasControl(s, lineControls) {
 		return false
 	}
-	return hasControl(s, logControls) || isTuple(s) || isTuple(withoutPrefix(s))
+	return hasControl(s, logControls) || isTuple(s) || isTupleAmongNames(s)
 }
 
 func hasControl(s, except string) bool {
 	return strings.ContainsFunc(s, func(r rune) bool { return r < ' ' && !strings.ContainsRune(except, r) })
 }
 
-// isTuple reports whether s consists of those elements of package tuple whose tags also occur in logs.
-func isTuple(s string) bool {
-	for s != "" {
-		switch tag := s[0]; {
-		case (tag == '\x1b' || tag == '\r') && len(s) >= 8: // an integer of seven bytes
-			s = s[8:]
-		case tag == '\f' && len(s) >= 9 && s[1] >= 0x7f: // a negative integer of eight bytes
-			s = s[9:]
-		case tag == '0' && len(s) >= 13 && s[9] <= 1e9>>24: // a time, which ends with its nanoseconds
-			s = s[13:]
-		default:
-			return false
-		}
+// elementSize returns the length of the element of package tuple that s begins with, or 0. It knows only those whose
+// tags also occur in logs.
+func elementSize(s string) int {
+	switch {
+	case len(s) >= 8 && (s[0] == '\x1b' || s[0] == '\r'): // an integer of seven bytes
+		return 8
+	case len(s) >= 9 && s[0] == '\f' && s[1] >= 0x7f: // a negative integer of eight bytes
+		return 9
+	case len(s) >= 13 && s[0] == '0' && s[9] <= 1e9>>24: // a time, which ends with its nanoseconds
+		return 13
 	}
-	return true
+	return 0
 }
 
-// withoutPrefix removes a printable prefix such as "orders/" from a key, unless a terminal's control sequence follows it.
-// s must have a control character.
-func withoutPrefix(s string) string {
-	printable := s[:strings.IndexFunc(s, func(r rune) bool { return r < ' ' || r == '\x7f' || r == utf8.RuneError })]
-	prefix := strings.TrimSuffix(printable, "0") // the tag of a time
-	rest := s[len(prefix):]
-	if strings.TrimRight(prefix, "/:-_|#") == prefix || strings.HasPrefix(rest, "\x1b[") {
-		return s
+func isTuple(s string) bool {
+	for n := elementSize(s); n > 0; n = elementSize(s) {
+		s = s[n:]
 	}
-	return rest
+	return s == ""
+}
+
+// separators divide the parts of a key.
+const separators = "/:-_|#.="
+
+// likelyText matches a terminal's command, and a digit that could only begin a time billions of years ago.
+var likelyText = regexp.MustCompile(`^(\x1b\[[0-9;?]*[A-Za-z]|0[\x00-\x7e])`)
+
+// isTupleAmongNames reports whether s is a key such as "orders/" + element + "/items": all that is not an element is printable.
+// To tell it from a log, a separator must begin any name after an element, and end any name with a space before one.
+func isTupleAmongNames(s string) bool {
+	var afterElement, inSentence bool
+	for s != "" {
+		if n := elementSize(s); n > 0 && !inSentence && !likelyText.MatchString(s) {
+			s = s[n:]
+			afterElement = true
+			continue
+		}
+		r, n := utf8.DecodeRuneInString(s)
+		separates := strings.ContainsRune(separators, r)
+		if r < ' ' || r == utf8.RuneError || (afterElement && !separates) {
+			return false
+		}
+		s = s[n:]
+		afterElement = false
+		inSentence = r == ' ' || (inSentence && !separates)
+	}
+	return true
 }
 
 // isEncodedIn is false for a string that a marshaler has left out, or has encoded in its own way.
@@ -97,9 +118,11 @@ func losesText(raw []byte, part reflect.Value) bool {
 }
 
 // endsAString reports whether text is a string in raw, or its last words, as in the message of an error that wraps another.
+// The name of a field does not count.
 func endsAString(raw []byte, text string) bool {
+	inValue := func(end string) bool { return bytes.Count(raw, []byte(end)) > bytes.Count(raw, []byte(end+":")) }
 	end := escaped(text) + `"`
-	return bytes.Contains(raw, []byte(`"`+end)) || bytes.Contains(raw, []byte(" "+end))
+	return inValue(`"`+end) || inValue(" "+end)
 }
 
 // textOf returns "" if Error panics, because it may need a field that a decoded copy lacks.
