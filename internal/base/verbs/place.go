@@ -17,12 +17,13 @@ const patience = 2 * time.Second
 // place is an Update's place in the queue of a turn.
 type place struct {
 	turn    *turn
+	joined  time.Time
 	granted chan struct{} // closed when the Update gets the turn
 }
 
 // take joins the queue, and waits for the turn for at most limit. The caller keeps its place until it calls leave.
 func (t *turn) take(ctx context.Context, limit time.Duration) *place {
-	p := &place{turn: t, granted: make(chan struct{})}
+	p := &place{turn: t, joined: time.Now(), granted: make(chan struct{})}
 	t.mu.Lock()
 	t.queue = append(t.queue, p)
 	if t.holder == nil {
@@ -43,17 +44,25 @@ func (p *place) waits() bool {
 	}
 }
 
-// await waits for the turn, or until ctx is done. It passes over each holder that has had the turn for limit.
+// await waits for the turn, or until ctx is done. It passes over each holder that has had the turn for limit. It also returns
+// if no Update has finished its turn for as long as the caller had been in the queue, because those before it may never finish.
+// That time doubles, so a long queue wastes few runs.
 func (p *place) await(ctx context.Context, limit time.Duration) {
 	t := p.turn
+	began := time.Now()
+	stuckAfter := began.Sub(p.joined)
 	for p.waits() && ctx.Err() == nil {
 		t.mu.Lock()
 		if time.Since(t.moved) >= limit {
 			t.passLocked()
 		}
-		left := limit - time.Since(t.moved)
+		untilPass := limit - time.Since(t.moved)
+		untilStuck := stuckAfter - min(time.Since(began), time.Since(t.finished))
 		t.mu.Unlock()
-		wait.Pause(ctx, p.granted, left)
+		if untilStuck <= 0 {
+			return
+		}
+		wait.Pause(ctx, p.granted, min(untilPass, untilStuck))
 	}
 }
 
@@ -65,6 +74,9 @@ func (p *place) leave() {
 	t := p.turn
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if !p.waits() {
+		t.finished = time.Now()
+	}
 	if t.holder == p {
 		t.passLocked()
 	} else if i := slices.Index(t.queue, p); i >= 0 {

@@ -75,3 +75,39 @@ func TestIndependentUpdatesLeaveTheQueue(t *testing.T) {
 		}
 	})
 }
+
+// TestStuckQueueHoldsNoUpdateBack has an Update that conflicts twice, behind many that wait for it to return, as the
+// callers of a nested Update do.
+func TestStuckQueueHoldsNoUpdateBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &modelStore{m: kvmodel.New()}
+		var turns Turns
+		update := func(conflicts int, then func()) {
+			_, err := Update(t.Context(), Store{Begin: s.Begin, Txn: s.Txn}, &turns, kv.TxLimits{}, func(tx *kv.Tx) error {
+				tx.Get("first")
+				if conflicts > 0 {
+					s.Txn(t.Context(), kv.Txn{Then: []kv.Op{kv.SetOp("first", nil)}})
+				} else {
+					then()
+				}
+				return tx.Set("other", nil)
+			}, func() { conflicts-- })
+			if err != nil {
+				t.Error(err)
+			}
+		}
+		returned := make(chan struct{})
+		var wg sync.WaitGroup
+		for range 30 {
+			wg.Go(func() { update(1, func() { <-returned }) })
+		}
+		synctest.Wait()
+		began := time.Now()
+		update(2, func() {})
+		if took := time.Since(began); took > 2*patience {
+			t.Errorf("it took %v", took)
+		}
+		close(returned)
+		wg.Wait()
+	})
+}

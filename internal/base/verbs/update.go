@@ -44,10 +44,11 @@ type Turns struct {
 }
 
 type turn struct {
-	mu     sync.Mutex
-	holder *place    // nil if the turn is free
-	queue  []*place  // waiting callers; empty unless there is a holder
-	moved  time.Time // when the holder got the turn
+	mu       sync.Mutex
+	holder   *place    // nil if the turn is free
+	queue    []*place  // waiting callers; empty unless there is a holder
+	moved    time.Time // when the holder got the turn
+	finished time.Time // when an Update that had got the turn last returned
 
 	won    bool            // whether the latest commit came from this member
 	beaten map[string]bool // members that lost to this member, and have not committed since
