@@ -176,3 +176,26 @@ func TestWaitingReadsHoldNoWorker(t *testing.T) {
 		}
 	})
 }
+
+// TestTxnThatWaitedForASlotIsWhole checks that the run that found no slot gives no partial answer.
+func TestTxnThatWaitedForASlotIsWhole(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		db, _ := openCold(t)
+		for range cap(db.longReads) {
+			db.longReads <- struct{}{}
+		}
+		var wg sync.WaitGroup
+		for _, reverse := range []bool{false, true} {
+			wg.Go(func() {
+				res, err := db.Txn(t.Context(), Txn{Then: []Op{{Kind: kv.OpGet, Range: All(), CountOnly: true, Reverse: reverse}}})
+				if err != nil || res.Results[0].Count != coldKeys {
+					t.Errorf("got %+v, %v", res, err)
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		<-db.longReads
+		wg.Wait()
+	})
+}
