@@ -56,8 +56,9 @@ func isTuple(s string) bool {
 // separators divide the parts of a key.
 const separators = "/:-_|#.="
 
-// likelyText matches a terminal's command, and a digit that could only begin a time billions of years ago.
-var likelyText = regexp.MustCompile(`^(\x1b\[[0-9;?]*[A-Za-z]|0[\x00-\x7e])`)
+// likelyText matches what begins with a terminal's command, has one within the length of an integer, or begins
+// with a digit that could only be the tag of a time billions of years ago.
+var likelyText = regexp.MustCompile(`(?s)^(([\r\x1b].{0,4})?\x1b\[[0-9;?]*[A-Za-z]|0[\x00-\x7e])`)
 
 // isTupleAmongNames reports whether s is a key such as "orders/" + element + "/items": all that is not an element is printable.
 // To tell it from a log, a separator must begin any name after an element, and end any name with a space before one.
@@ -107,22 +108,51 @@ func losesText(raw []byte, part reflect.Value) bool {
 		return false
 	}
 	text := textOf(failure)
-	if isEncodedIn(own, text) || endsAString(raw, text) {
+	if isInValue(own, escaped(text), `":`) || endsAString(raw, text) {
 		return false
 	}
 	if _, ofSystem := failure.(syscall.Errno); ofSystem || string(own) == "{}" { // an Errno means something else on another system
 		return true
 	}
 	back := reflect.New(reflect.TypeOf(failure))
-	return json.Unmarshal(own, back.Interface()) == nil && textOf(back.Elem().Interface().(error)) != text
+	if json.Unmarshal(own, back.Interface()) != nil {
+		fields := reflect.Indirect(back.Elem())
+		if fields.Kind() != reflect.Struct || !copyEncodedFields(fields, reflect.Indirect(part.Elem())) {
+			return false
+		}
+	}
+	return textOf(back.Elem().Interface().(error)) != text
+}
+
+// copyEncodedFields completes a struct that JSON could only partly decode, because a reader may use another type for it.
+// It returns false if the struct embeds an unexported pointer, which cannot be set.
+func copyEncodedFields(to, from reflect.Value) bool {
+	for i := range to.NumField() {
+		switch field := to.Type().Field(i); {
+		case field.Tag.Get("json") == "-":
+		case field.IsExported():
+			to.Field(i).Set(from.Field(i))
+		case field.Anonymous && field.Type.Kind() == reflect.Struct:
+			if !copyEncodedFields(to.Field(i), from.Field(i)) {
+				return false
+			}
+		case field.Anonymous && field.Type.Kind() == reflect.Pointer:
+			return false
+		}
+	}
+	return true
+}
+
+// isInValue reports whether s occurs in raw without endOfName after it, which would make it the name of a field.
+func isInValue(raw []byte, s, endOfName string) bool {
+	return bytes.Count(raw, []byte(s)) > bytes.Count(raw, []byte(s+endOfName))
 }
 
 // endsAString reports whether text is a string in raw, or its last words, as in the message of an error that wraps another.
 // The name of a field does not count.
 func endsAString(raw []byte, text string) bool {
-	inValue := func(end string) bool { return bytes.Count(raw, []byte(end)) > bytes.Count(raw, []byte(end+":")) }
 	end := escaped(text) + `"`
-	return inValue(`"`+end) || inValue(" "+end)
+	return isInValue(raw, `"`+end, ":") || isInValue(raw, " "+end, ":")
 }
 
 // textOf returns "" if Error panics, because it may need a field that a decoded copy lacks.

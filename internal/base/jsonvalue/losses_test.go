@@ -1,0 +1,44 @@
+package jsonvalue
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+func TestShortLinesWithColoursAreText(t *testing.T) {
+	for _, line := range []string{"50%\rcaf\xe9\x1b[K", "ok\r\n\x1b[1m\xb0C", "ok\x1b(B\x1b[m\xb0C"} {
+		if _, err := (Codec{}).Marshal(line); err != nil {
+			t.Errorf("%q: %v", line, err)
+		}
+	}
+}
+
+// lateError cannot be decoded if it has a limit.
+type lateError struct {
+	Limit   fmt.Stringer `json:"timeout"`
+	Detail  string       `json:"-"`
+	message string
+}
+
+func (e lateError) Error() string {
+	if e.Limit == nil {
+		return e.message
+	}
+	return e.message + e.Detail + " after " + e.Limit.String()
+}
+
+func TestTextInHiddenFieldsIsLost(t *testing.T) {
+	for failure, lost := range map[lateError]bool{
+		{Limit: time.Second}:                       false,
+		{Limit: time.Second, message: "no answer"}: true,
+		{Limit: time.Second, Detail: "no answer"}:  true,
+		{message: "timeout"}:                       true,
+	} {
+		for _, value := range [][]error{{failure}, {&failure}} {
+			if _, err := (Codec{}).Marshal(value); (err != nil) != lost {
+				t.Errorf("%#v: %v", value[0], err)
+			}
+		}
+	}
+}
