@@ -493,6 +493,7 @@ func TestUnimplemented(t *testing.T) {
 
 // TestAlarm exceeds the quota. All members must return the same alarm.
 func TestAlarm(t *testing.T) {
+	sweep.Alone(t, "needs a leader that stays, in real time")
 	cluster := replkvtest.NewCluster(t, 3, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) {
 		cfg.QuotaBytes, cfg.SnapshotLogBytes, cfg.TrailingLogBytes = 1<<20, 128<<10, 64<<10
 	}))

@@ -18,6 +18,7 @@ import (
 // TestTasks carries out the tasks described in docs/manual-membership.md and docs/backup.md, using only
 // the command, while another client is writing.
 func TestTasks(t *testing.T) {
+	sweep.Heavy(t)
 	sweep.Alone(t, "needs answers within a second of real time")
 	t.Parallel()
 	s := &script{t: t, dir: t.TempDir()}
