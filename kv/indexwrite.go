@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 	"time"
@@ -148,6 +150,10 @@ func (t IndexedTable[T]) newWrite(key string, value T, opts []SetOption) (w *rec
 	}
 	// Index the record as readers will see it. A codec may drop fields, or round them.
 	e, err := t.records().Decode(Item{Key: key, Value: w.raw}, nil)
+	if cause, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && cause.Type != nil && cause.Type.Kind() == reflect.Interface {
+		return nil, notDone("Set", fmt.Errorf("%w: %w; an IndexedTable decodes each record, so use a concrete type or json.RawMessage instead of the interface",
+			ErrInvalidArgument, errors.Unwrap(err)))
+	}
 	w.value = e.Value
 	return w, err
 }
