@@ -38,6 +38,9 @@ type guessing struct {
 	pinned
 	missed []string
 	bytes  int
+
+	scanned Range // by the latest scan that has found a first key
+	first   Item
 }
 
 // newGuessing returns a snapshot of the current revision, which first fetches the likely keys.
@@ -58,6 +61,26 @@ func (g *guessing) Get(_ context.Context, key string) (Item, error) {
 		return item, ErrNotFound
 	}
 	return item, nil
+}
+
+// Scan reads the first key of a range only once. In a table without a list of indexes, the work for each record asks for it.
+func (g *guessing) Scan(ctx context.Context, r Range, o ScanOptions) iter.Seq2[Item, error] {
+	if o != (ScanOptions{Limit: 1, KeysOnly: true}) {
+		return g.pinned.Scan(ctx, r, o)
+	}
+	return func(yield func(Item, error) bool) {
+		if r == g.scanned {
+			yield(g.first, nil)
+			return
+		}
+		for item, err := range g.pinned.Scan(ctx, r, o) {
+			if err == nil {
+				g.scanned, g.first = r, item
+			}
+			yield(item, err)
+			return
+		}
+	}
 }
 
 // These limit the memory of updateMany.
