@@ -110,13 +110,15 @@ func (t IndexedTable[T]) complete(ctx context.Context, x enlisted[T]) (problem, 
 	return nil, t.finish(ctx, x.boundIndex, x.First)
 }
 
-// sweep removes the rows of records that were too large for a stale copy, if there have been any.
+// sweep removes the rows of records that had no usable stale copy, if there have been any.
 func (t IndexedTable[T]) sweep(ctx context.Context, x enlisted[T]) error {
 	flag, err := optional(t.Store.Get(ctx, t.stalePrefix(x.Name)))
 	if err != nil || flag.Key == "" {
 		return err
 	}
-	if err := t.check(ctx, []enlisted[T]{x}, flag.ModRevision, true, func(IndexProblem) bool { return true }); err != nil {
+	if err := t.check(ctx, []enlisted[T]{x}, flag.ModRevision, true, func(p IndexProblem) bool { return !sealed.NeedsOtherKeys(p.Err) }); err == errLeft {
+		return nil // the flag stays for a process that can read all records
+	} else if err != nil {
 		return err
 	}
 	_, err = commitTxn(ctx, t.Store, Txn{If: []Compare{RevisionIs(flag.Key, flag.ModRevision)}, Then: []Op{DeleteOp(Key(flag.Key))}})

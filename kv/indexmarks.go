@@ -17,7 +17,7 @@ import (
 //
 //	marks/NAME/KEY    the record may lack its rows; has the record's lease
 //	stale/NAME/KEY    the record as it was when it got its rows; has the lease of those
-//	stale/NAME/       exists if such a copy would have been too large, so that Build must look at all rows
+//	stale/NAME/       exists if such a copy would have been too large or could not be decrypted, so that Build must look at all rows
 //	state/NAME        the indexState
 //	rows/NAME/\x00    the tripwire
 //
@@ -115,14 +115,27 @@ func (t IndexedTable[T]) noted(tx txReader, x boundIndex[T], record string) (boo
 	return false, nil
 }
 
-// unmark returns the keys that are obsolete once a record has the rows that are wanted.
-func (t IndexedTable[T]) unmark(tx *Tx, x boundIndex[T], record string, wanted []indexRow) (obsolete []string, err error) {
+// unmark returns the keys that are obsolete once a record has the rows that are wanted. If it cannot decrypt the stale
+// copy, it leaves the copy's rows to sweep. A deletion must not need space, so it leaves that step to catchUp.
+func (t IndexedTable[T]) unmark(tx *Tx, x boundIndex[T], record string, wanted []indexRow, deletion bool) (obsolete []string, err error) {
 	stale, err := optional(tx.Get(t.stalePrefix(x.Name) + record))
-	if err == nil && stale.Key != "" {
+	switch {
+	case err != nil || stale.Key == "":
+	case !t.needsOtherKeys(stale):
 		obsolete, err = t.obsoleteRows(tx, []boundIndex[T]{x}, Item{Key: record, Value: stale.Value}, wanted)
 		obsolete = append(obsolete, stale.Key)
+	case !deletion:
+		err = tx.Set(t.stalePrefix(x.Name), nil)
+		obsolete = []string{stale.Key}
 	}
 	return append(obsolete, t.markPrefix(x.Name)+record), err
+}
+
+// needsOtherKeys reports whether the Codec lacks the key of a stale copy. Like oldValues, it allows that the Codec panics.
+func (t IndexedTable[T]) needsOtherKeys(stale Item) bool {
+	defer func() { _ = recover() }()
+	_, err := t.records().Decode(stale, nil)
+	return sealed.NeedsOtherKeys(err)
 }
 
 // catchUp gives a marked record its rows. It reports a problem, and leaves the mark, if that is impossible.
@@ -130,13 +143,6 @@ func (t IndexedTable[T]) catchUp(tx *Tx, x boundIndex[T], record string) (proble
 	item, err := optional(tx.Sub(t.Prefix).Get(record))
 	if err != nil {
 		return nil, err
-	}
-	stale, err := optional(tx.Get(t.stalePrefix(x.Name) + record))
-	if err != nil {
-		return nil, err
-	}
-	if _, problem := t.records().Decode(stale, nil); stale.Key != "" && sealed.NeedsOtherKeys(problem) { // only it tells which rows are obsolete
-		return problem, nil
 	}
 	var wanted []indexRow
 	if item.Key != "" {
@@ -151,7 +157,7 @@ func (t IndexedTable[T]) catchUp(tx *Tx, x boundIndex[T], record string) (proble
 	}
 	var obsolete []string
 	if err == nil {
-		obsolete, err = t.unmark(tx, x, record, wanted)
+		obsolete, err = t.unmark(tx, x, record, wanted, false)
 	}
 	if err != nil {
 		return nil, err

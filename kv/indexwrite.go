@@ -181,7 +181,7 @@ func (t IndexedTable[T]) apply(tx *Tx, indexes upkeep[T], w *recordWrite[T]) (ol
 	for _, x := range indexes.declared {
 		if x.lags && err == nil && !w.leaveRows {
 			var notes []string
-			notes, err = t.unmark(tx, x, w.key, wanted)
+			notes, err = t.unmark(tx, x, w.key, wanted, w.delete)
 			obsolete = append(obsolete, notes...)
 		}
 	}
