@@ -3,8 +3,6 @@ package kv
 import (
 	"context"
 	"errors"
-
-	"github.com/replkv/replkv/internal/base/walk"
 )
 
 // firstClear is how many keys ClearRange first tries to delete at one revision. It is the members' default limit.
@@ -26,16 +24,48 @@ func ClearRange(ctx context.Context, s KV, r Range) (DeleteResult, error) {
 }
 
 func clearRange(ctx context.Context, s KV, r Range) (total DeleteResult, err error) {
-	// The store's limit may be lower, new keys may lie between those of a batch, or a full disk may have room for fewer deletions.
-	tooMany := func(err error) bool { return errors.Is(err, ErrTooLarge) || errors.Is(err, ErrQuota) }
-	remove := func(items []Item) error {
-		res, err := s.DeleteRange(ctx, Between(items[0].Key, items[len(items)-1].Key+"\x00"))
-		if err == nil {
+	w := newWalk(ctx, s, r, KeysOnly())
+	var keys []string // listed, and not yet deleted
+	more := true
+	limit := firstClear // stays below each number of keys that the store has refused as too large
+	for n := limit; ; {
+		if more && len(keys) < n {
+			batch, err := w.Next(firstClear - len(keys))
+			if err != nil {
+				return total, err
+			}
+			keys = append(keys, keysOf(batch.Items)...)
+			more = !batch.Last
+		}
+		size := min(n, len(keys))
+		if size == 0 {
+			return total, nil
+		}
+		part := Between(keys[0], keys[size-1]+"\x00")
+		res, err := s.DeleteRange(ctx, part)
+		switch {
+		case err == nil:
 			total.Deleted += res.Deleted
 			total.Revision = res.Revision
+			keys = keys[size:]
+			n = min(2*n, limit)
+		case size > 1 && errors.Is(err, ErrTooLarge):
+			// New keys among the listed ones must not pass for a low limit. If Count fails, assume that there are none.
+			count, _ := s.Count(ctx, part)
+			limit = halveBelow(limit, max(size, int(count)))
+			n = min(halveBelow(n, size), limit)
+		case size > 1 && errors.Is(err, ErrQuota): // a full disk may have room for fewer deletions
+			n = halveBelow(n, size)
+		default:
+			return total, err
 		}
-		return err
 	}
-	err = newWalk(ctx, s, r, KeysOnly()).Each(firstClear, func(items []Item) error { return walk.Divide(items, tooMany, remove) })
-	return total, err
+}
+
+// halveBelow halves n until it is below bound, which must be positive.
+func halveBelow(n, bound int) int {
+	for n >= bound {
+		n /= 2
+	}
+	return n
 }
