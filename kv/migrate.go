@@ -19,7 +19,8 @@ import (
 // record of the new form as it is, and a table's migrations must run one after another. change must not have side
 // effects, because it may be called again if its result was not stored.
 //
-// Migrate stops at a record that cannot be decoded, or whose new form cannot be stored.
+// Migrate stops at a record that cannot be decoded, or whose new form cannot be stored. If the call has stored batches
+// before that, its error also matches ErrOutcomeUnknown. The next call stops at the same record, with OutcomeNotDone.
 func (t Table[T]) Migrate(ctx context.Context, progress string, change func(T) T) error {
 	target := migrationTarget[T]{newWrite: t.newWrite, replace: t.replace}
 	m := migration[T]{records: t, target: target, progress: progress, change: change}
@@ -66,6 +67,8 @@ type migration[T any] struct {
 	reached  string                            // the value of the progress key
 	unmoved  Compare                           // holds while the key has that value; each commit depends on it
 	prepared map[recordVersion]*recordWrite[T] // the results of change since the last commit
+
+	committed bool // this call has stored a batch
 }
 
 type recordVersion struct {
@@ -110,6 +113,8 @@ func (m *migration[T]) run(ctx context.Context) error {
 		case errors.Is(err, errMoved):
 		case len(batch.Items) > 1 && blamesWrites(err):
 			n = len(batch.Items) / 2
+		case !m.committed && OutcomeOf(err) == OutcomeNotDone:
+			return err
 		default:
 			return withOutcome(err, OutcomeUnknown) // of the whole call, and not of its last batch
 		}

@@ -55,6 +55,7 @@ var errMoved = errors.New("another call has moved the progress")
 // advance notes the progress after a commit that has returned err. It turns a conflict with another call into errMoved.
 func (m *migration[T]) advance(ctx context.Context, reached string, err error) error {
 	if err == nil {
+		m.committed = true
 		m.moveTo(reached)
 	}
 	if !errors.Is(err, ErrConflict) {
