@@ -116,7 +116,8 @@ func (t IndexedTable[T]) sweep(ctx context.Context, x enlisted[T]) error {
 	if err != nil || flag.Key == "" {
 		return err
 	}
-	if err := t.check(ctx, []enlisted[T]{x}, flag.ModRevision, true, func(p IndexProblem) bool { return !sealed.NeedsOtherKeys(p.Err) }); err == errLeft {
+	// A record that is newer than the flag may have an obsolete row of a deleted record with the same key.
+	if err := t.check(ctx, []enlisted[T]{x}, fromNow, true, func(p IndexProblem) bool { return !sealed.NeedsOtherKeys(p.Err) }); err == errLeft {
 		return nil // the flag stays for a process that can read all records
 	} else if err != nil {
 		return err
