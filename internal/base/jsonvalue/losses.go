@@ -114,6 +114,7 @@ func losesText(raw []byte, part reflect.Value) bool {
 	if _, ofSystem := failure.(syscall.Errno); ofSystem || string(own) == "{}" { // an Errno means something else on another system
 		return true
 	}
+	defer func() { _ = recover() }() // decoding may panic at an embedded pointer, and then no loss is certain
 	back := reflect.New(reflect.TypeOf(failure))
 	if json.Unmarshal(own, back.Interface()) != nil {
 		fields := reflect.Indirect(back.Elem())
