@@ -54,7 +54,7 @@ func (t IndexedTable[T]) buildOnce(ctx context.Context, all bool) error {
 	var first error
 	broken := map[string]error{}
 	err = t.check(ctx, unchecked, listedAt, true, func(p IndexProblem) bool {
-		if sealed.NeedsOtherKeys(p.Err) {
+		if p.unrepaired && sealed.NeedsOtherKeys(p.Err) {
 			first = p.Err
 			return false // this process must not decide about an index whose records it cannot read
 		}

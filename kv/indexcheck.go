@@ -73,7 +73,7 @@ func (t IndexedTable[T]) findDuplicates(ctx context.Context, x boundIndex[T], be
 				var duplicate error
 				if holder := holders[value]; holder != "" && err == nil {
 					err = t.Store.View(ctx, func(tx *ReadTx) error { // either may have changed since it was read
-						has, err := t.has(tx, x, record, value)
+						has, _, err := t.has(tx, x, record, value)
 						if has {
 							err = t.checkUnique(tx, x, value, record, Item{Value: []byte(holder)})
 						}
@@ -180,7 +180,11 @@ func (c *indexCheck[T]) row(x boundIndex[T], row Item) error {
 		if c.repair {
 			from = snapshotTx{&c.tx.ReadTx}
 		}
-		if has, err := c.table.has(from, x, record, value); has || err != nil {
+		has, undecodable, err := c.table.has(from, x, record, value)
+		if c.repair && undecodable != nil { // sweep must learn of this row, even if the record is gone before check reaches it
+			c.problems = append(c.problems, IndexProblem{Key: record, Err: undecodable})
+		}
+		if has || err != nil {
 			return err
 		}
 		for _, noted := range []string{record, ""} { // see staleBytes

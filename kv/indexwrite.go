@@ -271,7 +271,7 @@ func (t IndexedTable[T]) checkUnique(tx txReader, x boundIndex[T], value, record
 	if !x.Unique || holder == "" || holder == record {
 		return nil
 	}
-	has, err := t.has(tx, x, holder, value)
+	has, _, err := t.has(tx, x, holder, value)
 	if has {
 		return notDone("", &UniqueError{Index: x.Name, Value: value, Key: record, Holder: holder})
 	}
@@ -279,13 +279,13 @@ func (t IndexedTable[T]) checkUnique(tx txReader, x boundIndex[T], value, record
 }
 
 // has reports whether a record exists and has this value. A record that cannot be decoded keeps the values of its rows.
-func (t IndexedTable[T]) has(tx txReader, x boundIndex[T], record, value string) (bool, error) {
+func (t IndexedTable[T]) has(tx txReader, x boundIndex[T], record, value string) (has bool, undecodable, err error) {
 	item, err := optional(tx.Get(t.Prefix + record))
 	if err != nil || item.Key == "" {
-		return false, err
+		return false, nil, err
 	}
-	e, err := t.records().Decode(item, nil)
-	return err != nil || slices.Contains(x.Values(e.Value), value), nil
+	e, undecodable := t.records().Decode(item, nil)
+	return undecodable != nil || slices.Contains(x.Values(e.Value), value), undecodable, nil
 }
 
 // storedValues returns the values of a stored record. It has none if it is the zero Item, or cannot be decoded.
