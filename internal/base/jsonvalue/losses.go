@@ -62,10 +62,12 @@ var likelyText = regexp.MustCompile(`(?s)^(([\r\x1b].{0,4})?\x1b\[[0-9;?]*[A-Za-
 
 // isTupleAmongNames reports whether s is a key such as "orders/" + element + "/items": all that is not an element is printable.
 // To tell it from a log, a separator must begin any name after an element, and end any name with a space before one.
+// After a slash, an integer counts even if it looks like text, because a refusal loses nothing.
 func isTupleAmongNames(s string) bool {
-	var afterElement, inSentence bool
+	var afterElement, afterSlash, inSentence bool
 	for s != "" {
-		if n := elementSize(s); n > 0 && !inSentence && !likelyText.MatchString(s) {
+		counts := (afterSlash && s[0] != '0') || !likelyText.MatchString(s)
+		if n := elementSize(s); n > 0 && !inSentence && counts {
 			s = s[n:]
 			afterElement = true
 			continue
@@ -77,6 +79,7 @@ func isTupleAmongNames(s string) bool {
 		}
 		s = s[n:]
 		afterElement = false
+		afterSlash = r == '/'
 		inSentence = r == ' ' || (inSentence && !separates)
 	}
 	return true

@@ -42,3 +42,11 @@ func TestTextInHiddenFieldsIsLost(t *testing.T) {
 		}
 	}
 }
+
+func TestIntegerAfterASlashIsNoText(t *testing.T) {
+	for _, key := range []string{"orders/\x1b\x90\x91\x1b[K\x92\x93", "orders/\x1b[K\x90\x91\x92\x93\x94/items"} {
+		if _, err := (Codec{}).Marshal(key); err == nil {
+			t.Errorf("%q is accepted", key)
+		}
+	}
+}
