@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/member/lease"
 	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/kv"
@@ -50,14 +52,14 @@ func (db *DB) Revoke(ctx context.Context, id LeaseID) error {
 
 // KeepAliveOnce renews a lease for its full TTL and returns the TTL. See kv.Lessor.
 func (db *DB) KeepAliveOnce(ctx context.Context, id LeaseID) (time.Duration, error) {
-	s, err := db.leaseState(ctx, "KeepAliveOnce", id, db.leases.KeepAlives)
+	s, err := db.leaseState(ctx, "KeepAliveOnce", id, true)
 	return s.TTL, err
 }
 
 // KeepAlive keeps a lease alive until ctx is done or the lease ends. See kv.Lessor.
 func (db *DB) KeepAlive(ctx context.Context, id LeaseID) error {
 	return verbs.KeepAlive(ctx, db.ctx, db.cfg.RequestTimeout, func(ctx context.Context) (time.Duration, error) {
-		s, err := db.leaseState(ctx, "KeepAlive", id, db.leases.KeepAlives)
+		s, err := db.leaseState(ctx, "KeepAlive", id, true)
 		return s.TTL, err
 	}, nil)
 }
@@ -69,7 +71,7 @@ func (db *DB) TimeToLive(ctx context.Context, id LeaseID, opts ...LeaseOption) (
 	for _, opt := range opts {
 		opt.ApplyLease(&o)
 	}
-	s, err := db.leaseState(ctx, name, id, db.leases.Looks)
+	s, err := db.leaseState(ctx, name, id, false)
 	if err != nil {
 		return LeaseInfo{}, err
 	}
@@ -92,15 +94,16 @@ func (db *DB) Leases(ctx context.Context) ([]LeaseInfo, error) {
 	if err := db.awaitOwnCluster(ctx, name, &kv.ReadOptions{}); err != nil {
 		return nil, err
 	}
-	ids := hidden.Of(db.state).IDs()
-	ctx, cancel := db.calls.Deadline(ctx)
-	defer cancel()
+	ids, err := db.leaseIDs(ctx, name)
+	if err != nil {
+		return nil, err
+	}
 	var out []LeaseInfo
 	for len(ids) > 0 {
 		n := min(len(ids), lease.MaxIDs)
-		states, err := db.leases.Ask(ctx, false, ids[:n])
+		states, err := db.lookAtLeases(ctx, name, ids[:n])
 		if err != nil {
-			return nil, db.calls.Failed(ctx, name, OutcomeNotDone, err)
+			return nil, err
 		}
 		for i, s := range states {
 			if s.TTL > 0 { // otherwise, the lease has ended since its ID was read
@@ -112,20 +115,55 @@ func (db *DB) Leases(ctx context.Context) ([]LeaseInfo, error) {
 	return out, nil
 }
 
+// leaseIDs returns the sorted IDs of all leases that exist throughout the call.
+func (db *DB) leaseIDs(ctx context.Context, name string) ([]LeaseID, error) {
+	state := hidden.Of(db.state)
+	ids := state.IDs() // first, because a lease may move from memory to the disk
+	if state.OnDisk.Load() == 0 {
+		return ids, nil
+	}
+	for from := LeaseID(1); from > 0; {
+		page, err := fromState(ctx, db, name, func() ([]leasetable.Lease, error) { return state.Rows.Page(from, lease.MaxIDs) }, nil)
+		if err != nil {
+			return nil, err
+		}
+		for _, l := range page {
+			ids = append(ids, l.ID)
+		}
+		if len(page) < lease.MaxIDs {
+			break
+		}
+		from = page[len(page)-1].ID + 1
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids), nil
+}
+
+// lookAtLeases sends one request to the leader. RequestTimeout applies to each, because the leases have no limit.
+func (db *DB) lookAtLeases(ctx context.Context, name string, ids []LeaseID) ([]lease.State, error) {
+	ctx, cancel := db.calls.Deadline(ctx)
+	defer cancel()
+	states, err := db.leases.Ask(ctx, false, ids)
+	if err != nil {
+		return nil, db.calls.Failed(ctx, name, OutcomeNotDone, err)
+	}
+	return states, nil
+}
+
 // leaseState asks the leader about a lease. Concurrent calls share a request.
-func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, calls *lease.Calls) (lease.State, error) {
+func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, keepAlive bool) (lease.State, error) {
 	err := id.Validate()
 	if err == nil {
 		err = db.calls.Check(ctx)
 	}
-	if err == nil && calls == db.leases.KeepAlives { // a holder of a lock must not go on beside that of another cluster
+	if err == nil && keepAlive { // a holder of a lock must not go on beside that of another cluster
 		err = db.group.CheckRivals(ctx)
 	}
 	if err != nil {
 		return lease.State{}, db.calls.Wrap(name, OutcomeNotDone, err)
 	}
 	limit := db.calls.Limit(ctx)
-	s, over, err := calls.Do(ctx, limit, id)
+	s, over, err := db.leases.Calls(id, keepAlive).Do(ctx, limit, id)
 	if over {
 		err = db.node.Ended(ctx, limit)
 	}
@@ -137,7 +175,7 @@ func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, calls *le
 		return s, db.calls.Wrap(name, OutcomeNotDone, fmt.Errorf("%w: %d", ErrLeaseNotFound, id))
 	case err == nil:
 		return s, nil
-	case calls == db.leases.KeepAlives && !errors.Is(err, ErrOverloaded):
+	case keepAlive && !errors.Is(err, ErrOverloaded):
 		return s, db.calls.Failed(ctx, name, OutcomeUnknown, err)
 	}
 	return s, db.calls.Failed(ctx, name, OutcomeNotDone, err)

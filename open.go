@@ -148,10 +148,7 @@ func (db *DB) open() (err error) {
 func (db *DB) dataDir() datadir.Config {
 	c := db.cfg.dataDir()
 	c.State.OnFatal, c.State.OnMembers, c.State.OnLease = db.fatal, func() { db.group.Changed() },
-		func(id LeaseID, l store.Lease, there bool) {
-			db.leases.Changed(id, l, there)
-			db.leaseChanged()
-		}
+		func(LeaseID, store.Lease, bool) { db.leaseChanged() }
 	c.State.OnTxn = func(txn *Txn, succeeded bool, member string) {
 		db.turns.Applied(txn, succeeded, member, member == db.cfg.ID)
 	}
@@ -243,8 +240,6 @@ func (db *DB) parts() {
 	db.node = db.newNode()
 	db.turns.Leads, db.turns.Busy = db.node.Leading, db.busy
 	db.group = db.newGroup()
-	db.leases = lease.NewLeases(db.ctx, db.node, db.state, db.trans, db.failing, db.leaseChanged, db.cfg.WallClockTTL)
-	db.peers = membership.NewHandler(db.group, db.leases, write.MostBatchBytes)
 	db.readers = wait.NewPool(db.ctx)
 	db.certificate = certificate.NewWatch(db.cfg.ID, db.cfg.peerTLS(), db.log, db.failing)
 	db.calls = call.New(db.ctx, db.cfg.RequestTimeout, db.cfg.Addr == "", leaders{db.node, db.group, db.trans, db.certificate, db.cfg.Addr == ""})
@@ -253,6 +248,9 @@ func (db *DB) parts() {
 		OnChange: func(exceeded bool, bytes int64) {
 			db.events.quota(QuotaEvent{Exceeded: exceeded, StateBytes: bytes, QuotaBytes: db.cfg.QuotaBytes})
 		}})
+	db.leases = lease.NewLeases(lease.Config{Ctx: db.ctx, Node: db.node, State: db.state, Peers: db.trans, Room: db.quota, Failing: db.failing,
+		Readers: db.readers, ReadFailed: db.diskFailed, Archive: db.leaseChanged, WallClock: db.cfg.WallClockTTL})
+	db.peers = membership.NewHandler(db.group, db.leases, write.MostBatchBytes)
 	db.session = session.New(session.Config{MaxQueued: db.cfg.MaxInFlightBytes, FullBatch: consensus.MaxEntryBytes, MaxBatch: db.cfg.writeLimits().BatchBytes(),
 		Open: db.group.OpenSession, Commit: db.node.Commit, Ended: db.node.Ended, NetworkTime: db.node.NetworkTime, Busy: db.busy})
 	db.writer = write.New(write.Config{Limits: db.cfg.writeLimits(), RemoteBytes: db.cfg.MaxInFlightBytes,
@@ -333,7 +331,7 @@ func (db *DB) run(stored store.State) {
 		db.background(func() { health.LogOutages(db.ctx, judged{db}, db.cfg.ElectionTimeout, db.log) })
 	}
 	db.background(func() { db.session.Run(db.ctx) })
-	db.leases.Run(db.background, db.quota.MayExpire)
+	db.leases.Run(db.background)
 	db.background(func() {
 		compactor.Run(db.ctx, compactor.Config{Age: db.cfg.HistoryAge, Revisions: db.cfg.HistoryRevisions, Interval: db.cfg.CompactionInterval,
 			KeepsEvents: db.keepsAgedEvents.Load, Now: db.cfg.edges().Now, Stored: stored, State: db.state, Node: db.node, Failing: db.failing})

@@ -63,8 +63,8 @@ func (t *txnRun) stageSum(key []byte, before *row.Version, delta int64, lease, t
 			return 0, nil, kv.ErrOverflow
 		}
 	}
-	lease, ttl = t.a.leaseAfter(before, lease, ttl, true, t.rev, t.sub)
-	if err := t.hold(key, lease, before.Lease, ttl); err != nil {
+	lease, ttl, err := t.leaseAfter(key, before, lease, ttl, true)
+	if err != nil {
 		return 0, nil, err
 	}
 	c := t.a.put(t.rev, key, t.sub, before, lease, ttl, strconv.AppendInt(make([]byte, 0, maxIntegerBytes), sum, 10))

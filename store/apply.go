@@ -88,7 +88,7 @@ func (s *Store) ApplyUntil(entries []Entry, until kv.Revision) ([]Result, error)
 			if results[i], err = a.entry(&entries[i]); err != nil {
 				return err
 			}
-			if a.hashesLeases || a.batch.Len() > maxApplyBytes || len(a.over.changes) > maxApplyRows || a.over.deleted > maxApplyDeletions {
+			if a.hashesLeases || a.batchIsFull() {
 				if err = a.commit(); err != nil {
 					return err
 				}
@@ -101,6 +101,11 @@ func (s *Store) ApplyUntil(entries []Entry, until kv.Revision) ([]Result, error)
 		return nil, err
 	}
 	return results, nil
+}
+
+func (a *applier) batchIsFull() bool {
+	rows := max(len(a.over.changes), len(a.leases.changed), len(a.leases.read))
+	return a.batch.Len() > maxApplyBytes || rows > maxApplyRows || a.over.deleted > maxApplyDeletions
 }
 
 // Advance raises the applied index to (index, term). The log contains entries that the state
@@ -213,12 +218,13 @@ func (a *applier) begin(e *database) {
 		a.scratch = nil
 	}
 	a.over.reset()
-	a.leases.keys = collection.ClearMap(a.leases.keys, &a.leases.peaks.keys)
+	a.leases.begin(e)
 	a.openResults = collection.ClearMap(a.openResults, &a.resultsPeak)
 }
 
 // abandon discards the open batch after an error.
 func (a *applier) abandon() {
+	a.leases.reader.close()
 	if a.batch != nil {
 		a.batch.Close()
 		a.batch = nil
@@ -227,13 +233,15 @@ func (a *applier) abandon() {
 
 // commit writes the open batch and publishes its state to readers.
 func (a *applier) commit() error {
-	if a.st == *a.s.state.Load() && a.batch.Empty() && len(a.leases.changed) == 0 {
+	a.leases.reader.close()
+	leases := a.leases.changedLeases()
+	if a.st == *a.s.state.Load() && a.batch.Empty() && len(leases) == 0 {
 		err := a.batch.Close()
 		a.batch = nil
 		return err
 	}
 	a.scratch = a.st.append(a.scratch[:0])
-	err := errors.Join(a.writeLeases(), a.batch.Set(row.StateKey, a.scratch, nil))
+	err := errors.Join(a.writeLeases(leases), a.batch.Set(row.StateKey, a.scratch, nil))
 	if err == nil && a.config != nil {
 		err = a.batch.Set(row.ConfigKey, a.config, nil)
 	}
@@ -255,7 +263,7 @@ func (a *applier) commit() error {
 		a.s.members.Store(&published)
 		a.membersChanged = false
 	}
-	a.publishLeases()
+	a.publishLeases(leases)
 	a.eng.links.add(a.links...)
 	if a.hashesLeases {
 		a.s.beginLeaseHash(a.eng, a.st.Index)
@@ -456,7 +464,7 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 	a.looked()
 	a.began = a.done
 	switch op.Kind {
-	case command.Set, command.Add, command.Delete, command.DeleteRange, command.Txn, command.Grant, command.Revoke:
+	case command.Set, command.Add, command.Delete, command.DeleteRange, command.Txn, command.Grant, command.Recreate, command.Revoke:
 		if !inSession && op.Term == 0 {
 			return res, badEntry{fmt.Errorf("%w: %w: %v", kv.ErrCorrupt, errNeedsSession, op.Kind)}
 		}
@@ -481,12 +489,16 @@ func (a *applier) op(op *command.Op, inSession bool) (command.OpResult, error) {
 		res, err = a.deleteRange(op)
 	case command.Txn:
 		res, err = a.txn(op)
-	case command.Grant:
+	case command.Grant, command.Recreate:
 		res.Status, err = a.grant(op)
 	case command.Revoke:
 		res, err = a.revoke(op)
 	case command.Renew:
 		res.Status, err = a.renew(op)
+	case command.Extend:
+		res, err = a.extend(op)
+	case command.Expire:
+		res, err = a.expire(op)
 	case command.Epoch:
 		res.Status = command.OK // its only effect is on CommandTerm
 		a.hashesLeases = a.hashesLeases || op.HashesLeases()

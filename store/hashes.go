@@ -149,15 +149,19 @@ func hashLeases(snap *pebble.Snapshot) (index uint64, sum [32]byte, err error) {
 		return 0, sum, err
 	}
 	h := sha256.New()
-	lower, _ := row.SpaceBounds(row.SpaceLease)
-	_, upper := row.SpaceBounds(row.SpaceHeld)
 	var b []byte
-	for key, value := range row.All(snap, lower, upper, &err) {
-		b = row.AppendBytes(row.AppendBytes(b[:0], key), value)
-		h.Write(b)
+	for _, space := range [...]byte{row.SpaceLease, row.SpaceHeld, row.SpaceDiskLease, row.SpaceDeadline} {
+		lower, upper := row.SpaceBounds(space)
+		for key, value := range row.All(snap, lower, upper, &err) {
+			b = row.AppendBytes(row.AppendBytes(b[:0], key), value)
+			h.Write(b)
+		}
+		if err != nil {
+			return st.Index, sum, err
+		}
 	}
 	h.Sum(sum[:0])
-	return st.Index, sum, err
+	return st.Index, sum, nil
 }
 
 // leaseHash is the result of a command.HashLeases. The other fields are valid once done is closed.

@@ -85,20 +85,11 @@ func decodeLease(b []byte) (Lease, error) {
 func millis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
 
 func loadLeases(db *pebble.DB) (*leasetable.Table, error) {
-	var err error
 	out := new(leasetable.Table)
-	lower, upper := row.SpaceBounds(row.SpaceLease)
-	for k, b := range row.All(db, lower, upper, &err) {
-		l, err := decodeLease(b)
-		if err == nil && len(k) != row.NumberKeyLen {
-			err = fmt.Errorf("%w: invalid lease key %x", kv.ErrCorrupt, k)
-		}
-		if err != nil {
-			return nil, err
-		}
-		l.ID = kv.LeaseID(binary.BigEndian.Uint64(k[1:]))
+	err := visitLeases(db, row.SpaceLease, 0, func(l Lease) bool {
 		out.Set(l.forTable())
-	}
+		return true
+	})
 	return out, err
 }
 
@@ -112,22 +103,25 @@ func leaseFromTable(x leasetable.Lease) Lease {
 	return l
 }
 
-// leases returns the leases as of the last committed batch. The leader's timers also read them. Only apply changes them.
+// leases returns the leases in memory as of the last committed batch. The leader's timers also read them. Only apply changes them.
 func (s *Store) leases() *leasetable.Table { return &hidden.Of(s).Table }
 
 // adoptLeases replaces all leases.
-func (s *Store) adoptLeases(loaded *leasetable.Table) {
+func (s *Store) adoptLeases(loaded *leasetable.Table, onDisk int64) {
 	t := s.leases()
 	t.Lock()
 	defer t.Unlock()
 	t.Replace(loaded)
-	s.countLeases(t)
+	s.countLeases(t, onDisk)
 	s.apply.applier.leases.adopt(t)
 }
 
 // countLeases publishes the figures that others read without the table's lock, which the caller holds.
-func (s *Store) countLeases(t *leasetable.Table) {
-	s.leaseCount.Store(int64(t.Len()))
+func (s *Store) countLeases(t *leasetable.Table, onDisk int64) {
+	s.leaseCount.Store(int64(t.Len()) + onDisk)
+	t.InMemory.Store(int64(t.Len()))
+	t.FromGrant.Store(int64(t.GrantedLeases()))
+	t.OnDisk.Store(onDisk)
 	if own := *hidden.Of(&s.opts); own != nil {
 		own.Promised.Store(margin.Promised(t.Granted()))
 	}
@@ -135,6 +129,7 @@ func (s *Store) countLeases(t *leasetable.Table) {
 
 // WithLeases calls fn with all leases. Options.OnLease is not called while fn is running. fn must
 // not call the store, and must not keep or change the map. The map is a copy, which takes time and memory for each lease.
+// It is complete under the same condition as the result of Leases.
 func (s *Store) WithLeases(fn func(map[kv.LeaseID]Lease)) {
 	t := s.leases()
 	t.Lock()
@@ -143,10 +138,25 @@ func (s *Store) WithLeases(fn func(map[kv.LeaseID]Lease)) {
 	for l := range t.All() {
 		all[l.ID] = leaseFromTable(l)
 	}
+	s.visitDiskLeases(func(l Lease) { all[l.ID] = l })
 	fn(all)
 }
 
-// Leases returns all leases, sorted by id. Their remaining times are as of the newest entry.
+// visitDiskLeases is for methods that return no error. readLeases reports damage to the store.
+func (s *Store) visitDiskLeases(visit func(Lease)) {
+	if hidden.Of(s).OnDisk.Load() == 0 {
+		return
+	}
+	_ = s.readLeases(func(r *leaseReader) error {
+		return visitLeases(r.from, row.SpaceDiskLease, 0, func(l Lease) bool {
+			visit(l)
+			return true
+		})
+	})
+}
+
+// Leases returns all leases, sorted by id. Their remaining times are as of the newest entry. From format 5 on, those of
+// keys with a TTL are read from the disk, so they are missing if the store is closed or cannot be read.
 func (s *Store) Leases() (out []Lease) {
 	if n := s.LeaseCount(); n > 0 {
 		out = make([]Lease, 0, n+n/16) // before the lock, for which apply waits
@@ -158,12 +168,13 @@ func (s *Store) Leases() (out []Lease) {
 		out = append(out, leaseFromTable(l))
 	}
 	t.Unlock()
+	s.visitDiskLeases(func(l Lease) { out = append(out, l) })
 	for i := range out {
 		l := &out[i]
 		l.Remaining, *l.since() = st.clock().Left(l.Remaining, *l.since()), 0
 	}
 	slices.SortFunc(out, func(a, b Lease) int { return cmp.Compare(a.ID, b.ID) })
-	return out
+	return slices.CompactFunc(out, func(a, b Lease) bool { return a.ID == b.ID }) // one may have moved to the disk meanwhile
 }
 
 // LeaseCount returns the number of leases.
@@ -171,36 +182,35 @@ func (s *Store) LeaseCount() int { return int(s.leaseCount.Load()) }
 
 // LeaseKeys returns the sorted keys of a lease, and whether the lease exists.
 func (s *Store) LeaseKeys(id kv.LeaseID) (keys []string, there bool, err error) {
-	e, err := s.acquire()
-	if err != nil {
-		return nil, false, err
-	}
-	defer e.Release()
-	defer s.notice(e, &err)
-	snap := e.DB.NewSnapshot()
-	defer e.ReleaseSnapshot(snap)
-	b, err := row.Get(snap, row.LeaseKey(id))
-	if b == nil || err != nil {
-		return nil, false, err
-	}
-	keys, err = heldKeys(snap, id)
-	return keys, true, err
+	err = s.readLeases(func(r *leaseReader) (err error) {
+		var l leaseRow
+		if l, there, err = r.find(id, leaseSpaces...); there {
+			keys, err = r.keys(&l)
+		}
+		return err
+	})
+	return keys, there, err
 }
 
 // NextLeaseKey returns the lowest key of a lease that is not below from, or "" if there is none.
 //
 // Deprecated: only replkv itself needs it.
-func (s *Store) NextLeaseKey(id kv.LeaseID, from string) (_ string, err error) {
-	e, err := s.acquire()
-	if err != nil {
-		return "", err
-	}
-	defer e.Release()
-	defer s.notice(e, &err)
-	for k := range row.Keys(e.DB, row.HeldKey(id, from), row.HeldKey(id+1, ""), &err) {
-		return string(k[row.NumberKeyLen:]), nil
-	}
-	return "", err
+func (s *Store) NextLeaseKey(id kv.LeaseID, from string) (next string, err error) {
+	err = s.readLeases(func(r *leaseReader) error {
+		l, there, err := r.find(id, leaseSpaces...)
+		if !there {
+			return err
+		}
+		for k := range row.Keys(r.from, row.HeldKey(id, from), row.HeldKey(id+1, ""), &err) {
+			next = string(k[row.NumberKeyLen:])
+			break
+		}
+		if l.first != "" && l.first >= from {
+			next = min(l.first, cmp.Or(next, l.first))
+		}
+		return err
+	})
+	return next, err
 }
 
 // HashLeases returns a hash of all leases and their keys, along with the applied index at which it

@@ -1,150 +1,144 @@
 package store
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
-	"errors"
-	"maps"
-	"slices"
+	"fmt"
+	"time"
 
-	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/replkv/replkv/internal/base/collection"
-	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// leases contains the leases as apply sees them. Each key attached to a lease has a row in
-// row.SpaceHeld.
-type leases struct {
-	committed *leasetable.Table // the table that readers see
-	count     int               // includes the open batch
-	// The changes in the open batch: leases that have changed, and keys that were attached (true) or
-	// detached (false).
-	changed map[kv.LeaseID]changedLease
-	keys    map[kv.LeaseID]map[string]bool
+// This file applies the operations on leases, and what a change of a key does to them.
 
-	peaks struct{ changed, keys collection.Peak }
-}
-
-type changedLease struct {
-	Lease
-	there bool
-}
-
-func (t *leases) adopt(committed *leasetable.Table) {
-	t.committed, t.count = committed, committed.Len()
-	t.peaks.changed, t.peaks.keys = 0, 0
-	t.changed, t.keys = make(map[kv.LeaseID]changedLease), make(map[kv.LeaseID]map[string]bool)
-}
-
-func (t *leases) get(id kv.LeaseID) (Lease, bool) {
-	if l, ok := t.changed[id]; ok {
-		return l.Lease, l.there
-	}
-	l, ok := t.committed.Get(id)
-	return leaseFromTable(l), ok
-}
-
-// setLease changes or creates a lease. See writeLeases.
-func (a *applier) setLease(l Lease) {
-	if _, ok := a.leases.get(l.ID); !ok {
-		a.leases.count++
-	}
-	a.leases.changed[l.ID] = changedLease{l, true}
-	a.scratch = l.append(append(a.scratch, row.LeaseKey(l.ID)...)) // included in the hash of effects
-}
-
-// writeLeases adds the rows of the changed leases to the open batch. It writes each row once, although a lease
-// changes with each key that is attached or detached.
-func (a *applier) writeLeases() (err error) {
-	for _, id := range slices.Sorted(maps.Keys(a.leases.changed)) {
-		a.looked()
-		if l := a.leases.changed[id]; l.there {
-			err = errors.Join(err, a.batch.Set(row.LeaseKey(id), l.append(nil), nil))
-		} else {
-			err = errors.Join(err, a.batch.Delete(row.LeaseKey(id), nil))
-		}
-	}
-	return err
-}
-
+// grant applies a Grant or a Recreate.
 func (a *applier) grant(op *command.Op) (command.OpStatus, error) {
-	id := kv.LeaseID(op.Lease)
-	switch {
-	case op.Lease == 0 || op.Lease > command.MaxLeaseID || op.TTL < command.MinLeaseTTL || op.TTL > command.MaxLongLeaseTTL:
+	if op.Lease == 0 || op.Lease > command.MaxLeaseID || !validTTL(op.TTL) || op.Remaining > op.TTL {
 		return command.Invalid, nil
-	case a.hasLease(id):
+	}
+	l, err := a.leaseSlot(op.Lease)
+	switch {
+	case err != nil:
+		return 0, err
+	case l.there:
 		return command.Exists, nil
-	case a.leases.count >= a.mostGranted():
+	case op.Kind == command.Grant && !a.roomToGrant():
 		return command.Full, nil
 	case a.st.oldRules:
 		if err := a.oldRules().Granted(op.Lease); err != nil {
 			return 0, err
 		}
 	}
-	a.setLease(Lease{ID: id, Generation: a.at, TTL: millis(op.TTL), Remaining: millis(op.TTL)})
+	l.leaseRow = leaseRow{Lease: Lease{ID: kv.LeaseID(op.Lease), Generation: a.at, TTL: millis(op.TTL), Remaining: millis(op.TTL)}}
+	if op.Kind == command.Recreate {
+		l.Own = true
+		a.start(l, millis(op.Remaining))
+	}
+	a.setLease(l)
 	return command.OK, nil
 }
 
-// mostGranted returns the number of leases at which a Grant fails. From format 4 on, it is a sixteenth above the limit
-// for keys with a TTL, so that those cannot keep sessions and locks from starting.
-func (a *applier) mostGranted() int {
-	if a.st.Format() < command.Format4 {
-		return a.limits.leases
+func (a *applier) roomToGrant() bool {
+	if a.ownLeasesInMemory() {
+		return a.roomBesideOwnLeases()
 	}
-	return a.limits.leases + a.limits.leases/16
+	return a.leases.granted < a.limits.granted()
 }
 
-func (a *applier) hasLease(id kv.LeaseID) bool {
-	_, ok := a.leases.get(id)
-	return ok
+// start makes the time of a lease run from this entry, if the entry tells the time. From format 5 on, a key's own lease is on disk
+// afterwards. setLease must follow.
+func (a *applier) start(l *openLease, remaining time.Duration) {
+	l.Remaining = remaining
+	*l.since() = a.present
+	if l.Own && !a.ownLeasesInMemory() {
+		a.moveToDisk(l)
+	}
 }
 
 // leaseOf returns the lease that op refers to. If op is a decision that a leader made based on its
 // clock, op.Term must be the term of the current entry, because after a change of leader, only the
-// new leader's clock counts.
-func (a *applier) leaseOf(op *command.Op) (Lease, command.OpStatus) {
-	l, ok := a.leases.get(kv.LeaseID(op.Lease))
+// new leader's clock counts. For a lease on disk, only the log counts.
+func (a *applier) leaseOf(op *command.Op) (*openLease, command.OpStatus, error) {
+	l, err := a.lease(op.Lease)
 	switch {
 	case op.Term != 0 && op.Term != a.st.CommandTerm: // CommandTerm is the term of the current entry
-		return l, command.Stale
-	case !ok:
-		return l, command.LeaseNotFound
-	case op.Term != 0 && op.Generation != l.Generation:
-		return l, command.Stale
+		return nil, command.Stale, err
+	case l == nil:
+		return nil, command.LeaseNotFound, err
+	case op.Term != 0 && (op.Generation != l.Generation || l.onDisk):
+		return nil, command.Stale, nil
 	}
-	return l, command.OK
+	return l, command.OK, nil
+}
+
+// diskLeaseOf is like leaseOf, for an operation that is only for leases on disk.
+func (a *applier) diskLeaseOf(op *command.Op) (*openLease, command.OpStatus, error) {
+	l, status, err := a.leaseOf(op)
+	if status == command.OK && !l.onDisk {
+		return nil, command.Stale, nil
+	}
+	return l, status, err
 }
 
 func (a *applier) renew(op *command.Op) (command.OpStatus, error) {
-	l, status := a.leaseOf(op)
+	l, status, err := a.leaseOf(op)
 	if status != command.OK {
-		return status, nil
+		return status, err
 	}
 	if op.Term == 0 || millis(op.TTL) > l.TTL || op.TTL > command.MaxLongLeaseTTL {
 		return command.Invalid, nil
 	}
-	if l.Remaining, *l.since() = millis(op.TTL), a.present; l.Remaining == l.TTL {
+	a.start(l, millis(op.TTL))
+	if l.Remaining == l.TTL && !l.onDisk {
 		*l.since() = 0 // it has been kept alive, and the next keep-alives need no entry
 	}
 	a.setLease(l)
 	return command.OK, nil
 }
 
-// revoke ends a lease and deletes its keys in key order, all at the same revision.
-func (a *applier) revoke(op *command.Op) (res command.OpResult, err error) {
-	l, status := a.leaseOf(op)
-	if res.Status = status; status != command.OK {
-		return res, nil
+// extend applies a keep-alive of a lease on disk.
+func (a *applier) extend(op *command.Op) (command.OpResult, error) {
+	l, status, err := a.diskLeaseOf(op)
+	if status != command.OK {
+		return command.OpResult{Status: status}, err
 	}
+	a.start(l, l.TTL)
+	a.setLease(l)
+	return command.Extended(l.TTL), nil
+}
+
+// expire ends a lease on disk if it still has the deadline that the leader has seen, and the running time has reached that. If
+// it has none yet, its time starts.
+func (a *applier) expire(op *command.Op) (command.OpResult, error) {
+	l, status, err := a.diskLeaseOf(op)
+	switch {
+	case status != command.OK:
+		return command.OpResult{Status: status}, err
+	case op.Deadline != l.listing().At || op.Deadline > a.st.clock().Running:
+		return command.OpResult{Status: command.Stale}, nil
+	case *l.since() == 0:
+		a.start(l, l.Remaining)
+		a.setLease(l)
+		return command.OpResult{Status: command.Stale}, nil
+	}
+	return a.endWithKeys(l)
+}
+
+func (a *applier) revoke(op *command.Op) (command.OpResult, error) {
+	l, status, err := a.leaseOf(op)
+	if status != command.OK {
+		return command.OpResult{Status: status}, err
+	}
+	return a.endWithKeys(l)
+}
+
+// endWithKeys ends a lease and deletes its keys in key order, all at the same revision.
+func (a *applier) endWithKeys(l *openLease) (command.OpResult, error) {
+	res := command.OpResult{Status: command.OK}
 	if err := a.looksAt(int(l.Keys)); err != nil {
 		return res, err
 	}
-	keys, err := a.heldKeys(&l)
+	keys, err := a.heldKeys(l)
 	if err != nil {
 		return res, err
 	}
@@ -161,167 +155,84 @@ func (a *applier) revoke(op *command.Op) (res command.OpResult, err error) {
 			return res, err
 		}
 	}
-	l, ok := a.leases.get(l.ID)
-	if !ok {
-		return res, nil // the lease ended with its last key
+	l, err = a.lease(uint64(l.ID))
+	if l == nil {
+		return res, err // the lease ended with its last key
 	}
 	return res, a.endLease(l)
 }
 
-// endLease deletes a lease that has no keys left.
-func (a *applier) endLease(l Lease) error {
-	if a.st.oldRules {
-		if err := a.oldRules().Revoked(uint64(l.ID)); err != nil {
-			return err
-		}
-	}
-	a.leases.changed[l.ID] = changedLease{l, false}
-	a.leases.count--
-	a.scratch = append(append(a.scratch, row.LeaseKey(l.ID)...), 0) // included in the hash of effects; 0 cannot be mistaken for a row, because a row starts with its version
-	return nil
-}
-
-// leaseAfter returns the lease that a key is attached to after a Set. rev and sub identify the
-// Set's change, and before is the version that it replaces. If the returned TTL is not 0, the Set
-// creates the key's own lease, or renews it, with that TTL.
-func (a *applier) leaseAfter(before *row.Version, lease, ttl uint64, keep bool, rev, sub uint64) (id, after uint64) {
+// leaseAfter returns the lease that a key is attached to after a put, or the reason why it cannot be. before is the version that the
+// put replaces. If the returned TTL is not 0, the put creates the key's own lease, or renews it, with that TTL.
+func (t *txnRun) leaseAfter(key []byte, before *row.Version, lease, ttl uint64, keep bool) (id, after uint64, err error) {
 	switch {
 	case keep && before.Live():
-		return before.Lease, 0
-	case ttl == 0:
-		return lease, 0
+		lease, ttl = before.Lease, 0
+	case ttl != 0:
+		if lease, err = t.ownLease(before); err != nil {
+			return 0, 0, err
+		}
+	}
+	return lease, ttl, t.hold(key, lease, before.Lease, ttl)
+}
+
+// ownLease returns the lease for a put with a TTL.
+func (t *txnRun) ownLease(before *row.Version) (uint64, error) {
+	l, err := t.a.lease(before.Lease)
+	if err != nil {
+		return 0, err
 	}
 	// Renew the lease only if no other keys are attached to it, because the caller may not have access
 	// to the other keys.
-	if l, ok := a.leases.get(kv.LeaseID(before.Lease)); ok && l.Own && l.Keys == 1 {
-		return before.Lease, ttl
+	if l != nil && l.Own && l.Keys == 1 {
+		return before.Lease, nil
 	}
-	// This id is available unless a user has chosen it for a lease. The next candidate is
-	// pseudo-random, so that a user cannot slow down many Sets by occupying consecutive ids.
-	id = a.ownLeaseID(rev, sub)
-	for id == 0 || a.hasLease(kv.LeaseID(id)) {
-		id = (id*0x9e3779b97f4a7c15 + 1) & command.MaxLeaseID
-	}
-	return id, ttl
-}
-
-// ownLeaseID returns the first candidate for the ID of a key's own lease. From format 4 on, it depends on the writer's session, which no
-// other caller knows. Otherwise a caller could have a Revoke of that ID authorized while the lease has no key yet. The high bits
-// follow the revision, so that the rows of new leases lie together. The keys of one transaction get consecutive IDs, because
-// hasLease does not know their leases yet.
-func (a *applier) ownLeaseID(rev, sub uint64) uint64 {
-	if a.st.Format() < command.Format4 || a.writer == command.NoSession {
-		return (rev<<20 + sub) & command.MaxLeaseID
-	}
-	var input [24]byte
-	copy(input[:], a.writer[:])
-	binary.BigEndian.PutUint64(input[16:], rev)
-	sum := sha256.Sum256(input[:])
-	n := (binary.BigEndian.Uint64(sum[:])>>24 + sub) % (1 << 39)
-	return (rev>>10<<40 | n>>19<<20 | verbs.DrawnBit | n%(1<<19)) & command.MaxLeaseID
+	return t.a.freeLeaseID(t.rev, t.sub)
 }
 
 // moveLease detaches a key from one lease and attaches it to another. 0 means no lease. If ttl is
 // not 0, the new lease is the key's own, and moveLease creates or renews it.
 func (a *applier) moveLease(key string, from, to, ttl uint64) error {
-	if from == to && ttl == 0 {
-		return nil
-	}
 	if from != 0 && from != to {
-		l, _ := a.leases.get(kv.LeaseID(from))
-		l.Keys--
-		l.KeyBytes -= uint64(len(key))
-		a.noteHeld(l.ID, key, false)
-		err := a.batch.Delete(row.HeldKey(l.ID, key), nil)
-		if l.Own && l.Keys == 0 {
-			err = errors.Join(err, a.endLease(l))
-		} else {
-			a.setLease(l)
-		}
-		if err != nil {
+		if err := a.leave(key, from); err != nil {
 			return err
 		}
 	}
-	if to != 0 {
-		// The key's own lease may have ended earlier in the same transaction. In that case, get still
-		// returns it, and setLease re-creates it.
-		l, _ := a.leases.get(kv.LeaseID(to))
-		if ttl != 0 {
-			l = Lease{ID: kv.LeaseID(to), Generation: a.at, TTL: millis(ttl), Remaining: millis(ttl), Keys: l.Keys, KeyBytes: l.KeyBytes, Own: true}
-			*l.since() = a.present // most such keys are never kept alive
-		}
-		if from == to {
-			a.setLease(l)
-			return nil
-		}
-		l.Keys++
-		l.KeyBytes += uint64(len(key))
-		a.noteHeld(l.ID, key, true)
-		a.setLease(l)
-		return a.batch.Set(row.HeldKey(l.ID, key), nil, nil)
+	if to == 0 || (from == to && ttl == 0) {
+		return nil
 	}
+	// The key's own lease may have ended earlier in the same transaction. In that case, leaseSlot still
+	// returns it, and setLease re-creates it.
+	l, err := a.leaseSlot(to)
+	if err != nil {
+		return err
+	}
+	if ttl != 0 {
+		l.Lease = Lease{ID: kv.LeaseID(to), Generation: a.at, TTL: millis(ttl), Keys: l.Keys, KeyBytes: l.KeyBytes, Own: true}
+		a.start(l, l.TTL) // most such keys are never kept alive
+	}
+	if from != to {
+		err = a.attach(l, key)
+	}
+	a.setLease(l)
+	return err
+}
+
+// leave detaches a key from its lease. A key's own lease ends with its last key.
+func (a *applier) leave(key string, lease uint64) error {
+	l, err := a.leaseSlot(lease)
+	if err != nil {
+		return err
+	}
+	if !l.there && !a.ownLeasesInMemory() {
+		return fmt.Errorf("%w: a key is attached to lease %d, which does not exist", kv.ErrCorrupt, lease)
+	}
+	if err := a.detach(l, key); err != nil {
+		return err
+	}
+	if l.Own && l.Keys == 0 {
+		return a.endLease(l)
+	}
+	a.setLease(l)
 	return nil
-}
-
-func (a *applier) noteHeld(id kv.LeaseID, key string, there bool) {
-	m := a.leases.keys[id]
-	if m == nil {
-		m = make(map[string]bool)
-		a.leases.keys[id] = m
-	}
-	m[key] = there
-}
-
-// heldKeys returns the sorted keys attached to a lease, taking into account the changes in the open
-// batch.
-func (a *applier) heldKeys(l *Lease) ([]string, error) {
-	if l.Keys == 0 {
-		return nil, nil
-	}
-	open := a.leases.keys[l.ID]
-	committed, err := heldKeys(a.db, l.ID)
-	keys := slices.DeleteFunc(committed, func(key string) bool {
-		_, changed := open[key]
-		return changed
-	})
-	for key, there := range open {
-		if there {
-			keys = append(keys, key)
-		}
-	}
-	slices.Sort(keys)
-	return keys, err
-}
-
-func heldKeys(r pebble.Reader, id kv.LeaseID) (keys []string, err error) {
-	for k := range row.Keys(r, row.HeldKey(id, ""), row.HeldKey(id+1, ""), &err) {
-		keys = append(keys, string(k[row.NumberKeyLen:]))
-	}
-	return keys, err
-}
-
-// publishLeases publishes the lease changes in the open batch. It must be called before readers see
-// the batch's index.
-func (a *applier) publishLeases() {
-	if len(a.leases.changed) == 0 {
-		return
-	}
-	ids := slices.Sorted(maps.Keys(a.leases.changed))
-	t := a.leases.committed
-	t.Lock()
-	defer t.Unlock()
-	for _, id := range ids {
-		l := a.leases.changed[id]
-		if a.s.opts.OnLease != nil { // first, because the leader's timers compare the lease with the table's
-			a.s.opts.OnLease(id, l.Lease, l.there)
-		}
-		if l.there {
-			t.Set(l.forTable())
-		} else {
-			t.Delete(id)
-		}
-		a.s.looks.Add(1)
-	}
-	a.s.countLeases(t)
-	a.leases.changed = collection.ClearMap(a.leases.changed, &a.leases.peaks.changed)
 }

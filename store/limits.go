@@ -34,6 +34,9 @@ func (l *limits) perLease(format kv.Format) (keys, bytes uint64) {
 	return l.leaseKeys2, l.leaseBytes2
 }
 
+// granted returns the number of leases at which a Grant fails, from format 4 on.
+func (l *limits) granted() int { return l.leases + l.leases/16 }
+
 // work measures the cost of operations, apart from their own size. A batch that reaches the limit
 // takes a fraction of a second, and its response fits into a message.
 type work struct {
@@ -53,8 +56,8 @@ const (
 	maxChangesCost = 2 << 20
 )
 
-// MaxLeases is the maximum number of leases. It is enough for a million web sessions with one lease
-// each. A million leases take up 40 MB of memory on each member, and 75 MB on the leader.
+// MaxLeases is the maximum number of leases. From format 4 on, Grant has room for a sixteenth more, and from format 5 on, keys
+// with a TTL do not count. A million leases that count take up 40 MB of memory on each member, and 75 MB on the leader.
 const MaxLeases = 1 << 20
 
 // MaxSessions is the maximum number of remote clients that have a session.

@@ -11,11 +11,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/kvmodel"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
 )
 
 // model is a simple implementation of the store. The real store must have the same data and return
@@ -608,7 +611,7 @@ func checkLeases(t *testing.T, s *Store, want map[uint64]modelLease) {
 		ids = append(ids, kv.LeaseID(id))
 	}
 	for _, id := range ids {
-		keys, err := heldKeys(e.DB, id)
+		keys, err := storedKeys(e.DB, id)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -695,4 +698,21 @@ func dropWrites(t *kv.Txn) {
 			}
 		}
 	}
+}
+
+// storedKeys returns the keys that any row attaches to a lease, even if the lease has ended.
+func storedKeys(db pebble.Reader, id kv.LeaseID) (keys []string, err error) {
+	r := leaseReader{from: db}
+	defer r.close()
+	l, _, err := r.find(id, leaseSpaces...)
+	if err != nil {
+		return nil, err
+	}
+	if l.first != "" {
+		keys = append(keys, l.first)
+	}
+	for k := range row.Keys(db, row.HeldKey(id, ""), row.HeldKey(id+1, ""), &err) {
+		keys = append(keys, string(k[row.NumberKeyLen:]))
+	}
+	return keys, err
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -74,8 +75,8 @@ func (t *txnRun) holdOld(key []byte, lease uint64) error {
 	if lease == 0 {
 		return nil
 	}
-	if !t.a.hasLease(kv.LeaseID(lease)) {
-		return kv.ErrLeaseNotFound
+	if l, err := t.a.lease(lease); l == nil {
+		return cmp.Or(err, kv.ErrLeaseNotFound)
 	}
 	rules := t.a.oldRules()
 	if t.whole == nil { // a single Set; a transaction makes room before it begins

@@ -33,9 +33,10 @@ type State struct {
 	// had different effects on two members.
 	Chain [32]byte
 
-	raised   kv.Format // 0 in format 1; see Format
-	oldRules bool      // see Format0Rules
-	lineage  [16]byte  // see Lineage
+	raised     kv.Format // 0 in format 1; see Format
+	oldRules   bool      // see Format0Rules
+	lineage    [16]byte  // see Lineage
+	diskLeases int64     // the number of rows in row.SpaceDiskLease
 	stateClock
 }
 
@@ -45,10 +46,11 @@ const (
 	stateVersion       = 1
 	stateVersionRaised = 2
 
-	stateOldRules = 1
-	stateLineage  = 2 // the lineage follows
-	stateTimes    = 4 // the times of clock.State follow
-	stateRestored = 8
+	stateOldRules   = 1
+	stateLineage    = 2 // the lineage follows
+	stateTimes      = 4 // the times of clock.State follow
+	stateRestored   = 8
+	stateDiskLeases = 16 // their number follows
 )
 
 func (s *State) append(dst []byte) []byte {
@@ -77,6 +79,9 @@ func (s *State) append(dst []byte) []byte {
 			dst = binary.AppendUvarint(dst, v)
 		}
 	}
+	if flags&stateDiskLeases != 0 {
+		dst = binary.AppendUvarint(dst, uint64(s.diskLeases))
+	}
 	return dst
 }
 
@@ -93,6 +98,9 @@ func (s *State) flags() (f byte) {
 	if c.Restored {
 		f |= stateRestored
 	}
+	if s.diskLeases > 0 {
+		f |= stateDiskLeases
+	}
 	return f
 }
 
@@ -105,6 +113,9 @@ func (s *State) decodeFlags(r *row.Reader) error {
 	if s.raised >= command.Format4 {
 		known |= stateTimes | stateRestored
 	}
+	if s.raised >= command.Format5 {
+		known |= stateDiskLeases
+	}
 	flags, c := r.Byte(), s.clock()
 	if flags&^known != 0 {
 		return fmt.Errorf("%w: state row has unknown flags %#x", kv.ErrFormatTooNew, flags)
@@ -115,6 +126,9 @@ func (s *State) decodeFlags(r *row.Reader) error {
 	}
 	if flags&stateTimes != 0 {
 		c.Running, c.Led, c.Proposed, c.FirstProposed, c.FirstRevision = r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint()
+	}
+	if flags&stateDiskLeases != 0 {
+		s.diskLeases = int64(r.Uvarint())
 	}
 	if r.Short || flags != s.flags() || c.Running > clock.MaxMillis || c.Led > c.Running {
 		return fmt.Errorf("%w: state row does not match its flags %#x", kv.ErrCorrupt, flags)

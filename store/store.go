@@ -68,13 +68,16 @@ type Store struct {
 
 // internals has the parts of a Store that only replkv itself can reach.
 type internals = hidden.Field[struct {
-	leasetable.Table // the committed leases
+	leasetable.Table                     // the committed leases in memory
+	Observer         leasetable.Observer // may be nil; guarded by the table's lock
+	Rows             leasetable.Rows
 	ReadTxn          func(txn *kv.Txn, onLong func() error) (kv.TxnResult, error)
 }]
 
 func newStore(dir string, o Options) *Store {
 	s := &Store{dir: dir, opts: o, nonce: rand.Text()[:8], longReads: wait.ProcessorSlots()}
 	hidden.Of(s).ReadTxn = s.readTxn
+	hidden.Of(s).Rows = leaseRows{s}
 	return s
 }
 
@@ -257,7 +260,7 @@ func (s *Store) load(eng *database) (c contents, err error) {
 
 // adopt makes eng the live engine. c is what load returned for it.
 func (s *Store) adopt(eng *database, c contents) {
-	s.adoptLeases(c.leases)
+	s.adoptLeases(c.leases, c.state.diskLeases)
 	published := maps.Clone(c.members)
 	s.members.Store(&published)
 	s.apply.applier.adopt(s, c.state, c.sessions, c.members)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -184,8 +185,8 @@ func (t *txnRun) set(op *kv.Op, res *kv.OpResult) error {
 			return err
 		}
 	}
-	lease, ttl := t.a.leaseAfter(&before, uint64(op.Lease), command.Millis(op.TTL), op.KeepLease, t.rev, t.sub)
-	if err := t.hold(key, lease, before.Lease, ttl); err != nil {
+	lease, ttl, err := t.leaseAfter(key, &before, uint64(op.Lease), command.Millis(op.TTL), op.KeepLease)
+	if err != nil {
 		return err
 	}
 	t.a.put(t.rev, key, t.sub, &before, lease, ttl, op.Value)
@@ -203,14 +204,15 @@ func (t *txnRun) hold(key []byte, lease, held, ttl uint64) error {
 		return nil
 	}
 	if ttl != 0 {
-		if t.leases++; t.a.leases.count+t.leases > t.a.limits.leases {
+		t.leases++
+		if t.a.ownLeasesInMemory() && !t.a.roomInMemory(t.leases) {
 			return errLeasesFull
 		}
 		return nil
 	}
-	l, ok := t.a.leases.get(kv.LeaseID(lease))
-	if !ok {
-		return kv.ErrLeaseNotFound
+	l, err := t.a.lease(lease)
+	if l == nil {
+		return cmp.Or(err, kv.ErrLeaseNotFound)
 	}
 	if t.held == nil {
 		t.held = map[uint64]*heldCount{}

@@ -25,8 +25,9 @@ func (a *applier) set(op *command.Op) (command.OpResult, error) {
 		res.Status = command.Conflict
 		return res, nil
 	}
-	lease, ttl := a.leaseAfter(&before, op.Lease, op.TTL, op.KeepLease, uint64(a.st.Revision)+1, 0)
-	if err := (&txnRun{a: a}).hold(op.Key, lease, before.Lease, ttl); err != nil {
+	t := txnRun{a: a, rev: uint64(a.st.Revision) + 1}
+	lease, ttl, err := t.leaseAfter(op.Key, &before, op.Lease, op.TTL, op.KeepLease)
+	if err != nil {
 		if res.Status = refusal(err); res.Status == command.OK {
 			return res, err
 		}
@@ -43,7 +44,7 @@ func (a *applier) set(op *command.Op) (command.OpResult, error) {
 
 // validPut checks the key and the TTL of a Set or Add.
 func validPut(op *command.Op) bool {
-	return len(op.Key) > 0 && (op.TTL == 0 || op.TTL >= command.MinLeaseTTL && op.TTL <= command.MaxLongLeaseTTL)
+	return len(op.Key) > 0 && (op.TTL == 0 || validTTL(op.TTL))
 }
 
 // returnPrev adds the key's previous item to the result. It returns errNoRoom if this would make

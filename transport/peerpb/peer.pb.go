@@ -1465,6 +1465,7 @@ type LeaseState struct {
 	TtlMs         int64                  `protobuf:"varint,1,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`                   // 0: the lease does not exist
 	RemainingMs   int64                  `protobuf:"varint,2,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"` // 0: it is about to be revoked
 	Pending       bool                   `protobuf:"varint,3,opt,name=pending,proto3" json:"pending,omitempty"`                            // the log must first decide about the lease; ask again
+	Own           bool                   `protobuf:"varint,4,opt,name=own,proto3" json:"own,omitempty"`                                    // a TTL has created the lease
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1516,6 +1517,13 @@ func (x *LeaseState) GetRemainingMs() int64 {
 func (x *LeaseState) GetPending() bool {
 	if x != nil {
 		return x.Pending
+	}
+	return false
+}
+
+func (x *LeaseState) GetOwn() bool {
+	if x != nil {
+		return x.Own
 	}
 	return false
 }
@@ -2085,12 +2093,13 @@ const file_transport_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"keep_alive\x18\x02 \x01(\bR\tkeepAlive\"D\n" +
 	"\x0eLeasesResponse\x122\n" +
-	"\x06leases\x18\x01 \x03(\v2\x1a.replkv.peer.v1.LeaseStateR\x06leases\"`\n" +
+	"\x06leases\x18\x01 \x03(\v2\x1a.replkv.peer.v1.LeaseStateR\x06leases\"r\n" +
 	"\n" +
 	"LeaseState\x12\x15\n" +
 	"\x06ttl_ms\x18\x01 \x01(\x03R\x05ttlMs\x12!\n" +
 	"\fremaining_ms\x18\x02 \x01(\x03R\vremainingMs\x12\x18\n" +
-	"\apending\x18\x03 \x01(\bR\apending\"\x9a\x02\n" +
+	"\apending\x18\x03 \x01(\bR\apending\x12\x10\n" +
+	"\x03own\x18\x04 \x01(\bR\x03own\"\x9a\x02\n" +
 	"\x0eCompareRequest\x121\n" +
 	"\asubject\x18\x01 \x01(\x0e2\x17.replkv.peer.v1.SubjectR\asubject\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +

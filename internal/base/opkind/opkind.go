@@ -33,6 +33,7 @@ var table = []Row{
 	{Name: "Add", Command: 15, Step: 5, Format: 2, Reads: true, Puts: Number, Grows: true},
 
 	{Name: "Grant", Command: 10, Format: 1, Grows: true},
+	{Name: "Recreate", Command: 20, Format: 5, Grows: true},
 	{Name: "Revoke", Command: 11, Format: 1},
 	{Name: "Compact", Command: 6, Format: 1},
 
@@ -45,6 +46,8 @@ var table = []Row{
 	{Name: "Spare", Command: 14, Format: 2},
 	{Name: "Name", Command: 16, Format: 3},
 	{Name: "Bar", Command: 17, Format: 3},
+	{Name: "Expire", Command: 18, Format: 5},
+	{Name: "Extend", Command: 19, Format: 5},
 }
 
 var commands, steps = func() (commands, steps [256]Row) {

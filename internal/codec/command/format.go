@@ -16,8 +16,10 @@ const (
 	Format3 kv.Format = 3
 	// Format4 has one running time for all leases, raises the revision after a founding, and limits what comparisons read.
 	Format4 kv.Format = 4
+	// Format5 keeps the leases of keys with a TTL on disk, without a limit.
+	Format5 kv.Format = 5
 
-	NewestFormat = Format4
+	NewestFormat = Format5
 )
 
 // The number and total size of the keys that a lease may have in format 2. One deletion has the same limits.

@@ -26,11 +26,23 @@ func Millis(d time.Duration) uint64 {
 	return uint64(ms)
 }
 
+// Extended returns the result of an Extend that has succeeded.
+func Extended(ttl time.Duration) OpResult { return OpResult{Status: OK, Deleted: Millis(ttl)} }
+
+// TTL returns the argument of Extended.
+func (r *OpResult) TTL() time.Duration { return time.Duration(r.Deleted) * time.Millisecond }
+
 // leaseFields returns the fields that follow the lease's ID in the body.
 func (op *Op) leaseFields() []*uint64 {
 	switch op.Kind {
 	case Grant:
 		return []*uint64{&op.TTL}
+	case Recreate:
+		return []*uint64{&op.TTL, &op.Remaining}
+	case Expire:
+		return []*uint64{&op.Deadline}
+	case Extend:
+		return nil
 	case Revoke:
 		return []*uint64{&op.Term, &op.Generation}
 	}

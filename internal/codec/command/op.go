@@ -29,6 +29,9 @@ const (
 	Add         Kind = 15
 	Name        Kind = 16 // gives the history its lineage, unless it has one
 	Bar         Kind = 17 // keeps a member's present and earlier directories out once it is removed
+	Expire      Kind = 18 // ends a lease on disk if it is due
+	Extend      Kind = 19 // keeps a lease on disk alive
+	Recreate    Kind = 20 // like Grant, for a lease that a TTL has created elsewhere
 )
 
 func (k Kind) String() string {
@@ -54,7 +57,7 @@ type Op struct {
 	Conditional bool   // Set, Delete
 	IfRevision  uint64 // Set, Delete with Conditional; 0 means that the key must not exist
 	ReturnPrev  bool   // Set, Delete, DeleteRange
-	Lease       uint64 // Set, Add, Grant, Revoke, Renew
+	Lease       uint64 // Set, Add, and the operations on leases
 	KeepLease   bool   // Set: an existing key keeps its lease
 	MaxKeys     uint64 // DeleteRange: the caller's limit; 0 means none
 
@@ -70,8 +73,10 @@ type Op struct {
 	Fresh       bool     // Admit: the ID is not in the configuration, so discard what was known about it
 	AsSpare     bool     // Admit: the member is a spare
 
-	Txn *kv.Txn // Txn; its values alias the entry
-	TTL uint64  // in milliseconds: Set and Add (see kv.TTL), Grant, Renew (remaining time)
+	Txn       *kv.Txn // Txn; its values alias the entry
+	TTL       uint64  // in milliseconds: Set and Add (see kv.TTL), Grant, Recreate, Renew (remaining time)
+	Remaining uint64  // Recreate: what is left of TTL
+	Deadline  uint64  // Expire: the running time at which the leader has found the lease in the index
 	// Term is the term of the leader that proposed a Renew, or the Revoke of an expired lease. If it
 	// does not match the current term, the operation is refused. It is 0 if a user revoked the lease.
 	Term       uint64
@@ -184,7 +189,7 @@ func (op *Op) appendBody(dst []byte) []byte {
 		dst = appendBytes(dst, op.Member)
 	case Txn:
 		dst = AppendTxn(dst, op.Txn)
-	case Grant, Revoke, Renew:
+	case Grant, Revoke, Renew, Expire, Extend, Recreate:
 		dst = op.appendLease(dst)
 	case Spare:
 		dst = appendBytes(appendBytes(dst, op.Member), op.Replaces)
@@ -271,7 +276,7 @@ func (op *Op) bodyLen() int {
 		n = 1 + len(op.Incarnation) + uvarintLen(uint64(len(op.Member))) + len(op.Member)
 	case Txn:
 		n = len(AppendTxn(nil, op.Txn)) // encodes the transaction twice, which is cheap compared with applying it
-	case Grant, Revoke, Renew:
+	case Grant, Revoke, Renew, Expire, Extend, Recreate:
 		n = op.leaseLen()
 	case Spare:
 		n = uvarintLen(uint64(len(op.Member))) + len(op.Member) + uvarintLen(uint64(len(op.Replaces))) + len(op.Replaces)
@@ -333,7 +338,7 @@ func (op *Op) decodeBody(d *decoder) {
 		op.Member = d.bytes()
 	case Txn:
 		op.Txn = d.txn(1)
-	case Grant, Revoke, Renew:
+	case Grant, Revoke, Renew, Expire, Extend, Recreate:
 		op.decodeLease(d)
 	case Spare:
 		op.Member = d.bytes()

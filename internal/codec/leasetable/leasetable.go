@@ -1,11 +1,12 @@
 // Package leasetable keeps the leases of a state in memory, in a packed form without pointers. The state writes the
-// table, and the leader's timers read it, so that a member holds each lease once.
+// table, and the leader's timers read it, so that a member holds each lease once. It also describes the leases that are only on disk.
 package leasetable
 
 import (
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/collection"
@@ -70,7 +71,7 @@ func (p *packed) unpack(id kv.LeaseID) Lease {
 		Keys: uint64(p.keys), KeyBytes: uint64(p.keyBytes), Own: p.form == own}
 }
 
-// Table is a set of leases. The zero value is empty. Callers of all methods but IDs must hold the lock, except that the only
+// Table is a set of leases. The zero value is empty. Callers of all methods but IDs and IsGranted must hold the lock, except that the only
 // goroutine that changes the table may read it without the lock.
 type Table struct {
 	sync.Mutex
@@ -78,9 +79,15 @@ type Table struct {
 	large collection.Table[kv.LeaseID, Lease]
 	// Replaced counts the calls of Replace.
 	Replaced int
+	// The state publishes these numbers of leases for readers without the lock. Those from Grant are among those in memory.
+	InMemory, FromGrant, OnDisk atomic.Int64
 
+	granted                      int
 	grantedKeys, grantedKeyBytes uint64
 }
+
+// GrantedLeases returns the number of leases from Grant.
+func (t *Table) GrantedLeases() int { return t.granted }
 
 // Granted returns the number and the size of the keys of all leases from Grant.
 func (t *Table) Granted() (keys, keyBytes uint64) { return t.grantedKeys, t.grantedKeyBytes }
@@ -88,6 +95,7 @@ func (t *Table) Granted() (keys, keyBytes uint64) { return t.grantedKeys, t.gran
 // uncount removes a lease from the sums of Granted, if it exists.
 func (t *Table) uncount(id kv.LeaseID) {
 	if l, ok := t.Get(id); ok && !l.Own {
+		t.granted--
 		t.grantedKeys, t.grantedKeyBytes = t.grantedKeys-l.Keys, t.grantedKeyBytes-l.KeyBytes
 	}
 }
@@ -96,6 +104,7 @@ func (t *Table) uncount(id kv.LeaseID) {
 func (t *Table) Replace(other *Table) {
 	t.rows, t.large = other.rows, other.large
 	t.grantedKeys, t.grantedKeyBytes = other.Granted()
+	t.granted = other.granted
 	t.Replaced++
 }
 
@@ -120,9 +129,19 @@ func (t *Table) Get(id kv.LeaseID) (Lease, bool) {
 	return Lease{}, false
 }
 
+// IsGranted reports whether a lease exists and is from Grant. It takes the lock itself.
+func (t *Table) IsGranted(id kv.LeaseID) bool {
+	t.Lock()
+	defer t.Unlock()
+	l, there := t.Get(id)
+	return there && !l.Own
+}
+
 // Set adds or changes a lease.
 func (t *Table) Set(l Lease) {
-	if t.uncount(l.ID); !l.Own {
+	t.uncount(l.ID)
+	if !l.Own {
+		t.granted++
 		t.grantedKeys, t.grantedKeyBytes = t.grantedKeys+l.Keys, t.grantedKeyBytes+l.KeyBytes
 	}
 	p := pack(&l)

@@ -103,7 +103,7 @@ func runningLeases(table *leasetable.Table) (granted []leasetable.Lease, anyOwn 
 			granted = append(granted, l)
 		}
 	}
-	return granted, anyOwn
+	return granted, anyOwn || table.OnDisk.Load() > 0
 }
 
 // renew commits an entry that sets the remaining time of leases.

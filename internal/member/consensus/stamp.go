@@ -24,6 +24,22 @@ func (n *Node) noteTerm(st *store.State) {
 	}
 }
 
+// RunningTime returns the running time, in milliseconds, that an entry would get if it were proposed now. ok is false unless this
+// member leads in term, and has applied a command of it.
+func (n *Node) RunningTime(term uint64) (millis uint64, ok bool) {
+	st := n.cfg.State.State()
+	if st.CommandTerm != term || !n.Leads(term) {
+		return 0, false
+	}
+	running := hidden.Of(&st)
+	running.Advance(n.termStart.Load().tenure(), term)
+	return running.Running, true
+}
+
+func (s *termStart) tenure() command.Tenure {
+	return command.Tenure{Term: s.term, Millis: uint64(time.Since(s.at).Milliseconds())}
+}
+
 // envelope returns the envelope of the next entry, without its batches.
 func (n *Node) envelope() command.Envelope {
 	st, now := n.cfg.State.State(), n.cfg.Now()
@@ -33,7 +49,7 @@ func (n *Node) envelope() command.Envelope {
 		return env
 	}
 	if s := n.termStart.Load(); n.Leads(s.term) {
-		env.Tenure = command.Tenure{Term: s.term, Millis: uint64(time.Since(s.at).Milliseconds())}
+		env.Tenure = s.tenure()
 	}
 	if hidden.Of(&st).Restored {
 		env.FirstRevision = uint64(n.cfg.Dir.FirstRevision(st, now))

@@ -1,4 +1,8 @@
-// Package lease runs the timers for all leases on the leader, and decides when a lease has expired.
+// Package lease decides on the leader when a lease has expired, and answers keep-alives.
+//
+// From format 5 on, the leases of keys with a TTL are only on disk, and the log has their deadlines. The expirer finds those that are
+// due. The Lessor runs the timers of all other leases, and the rest of this comment is about those.
+//
 // Every decision goes through the log, marked with the leader's term. If that term is over by the
 // time a decision is applied, the state machine refuses it.
 //

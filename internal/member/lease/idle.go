@@ -85,7 +85,8 @@ func (l *Lessor) followTableLocked() {
 }
 
 func (l *Lessor) takeOverLocked(now time.Time, running clock.State) {
-	l.idle, l.takeover = idleTimers{}, takeover{at: now, clock: running, cursor: l.table.Start(), replaced: l.table.Replaced}
+	l.granted.idle, l.own.idle = idleTimers{}, idleTimers{}
+	l.takeover = takeover{at: now, clock: running, cursor: l.table.Start(), replaced: l.table.Replaced}
 	l.signal()
 }
 
@@ -95,33 +96,43 @@ func (l *Lessor) startTimersLocked() {
 		if l.leases[x.ID] != nil {
 			continue
 		}
-		if _, started := l.idle.Find(x.ID); !started && x.Runs() {
+		if _, started := l.queueOf(x.Own).idle.Find(x.ID); !started && x.Runs() {
 			l.countRunningLocked(1)
 		}
 		l.armIdleLocked(&x, l.idleDeadlineLocked(&x))
 	}
 }
 
+// deadlineLocked returns when a lease expires.
+func (l *Lessor) deadlineLocked(x *leasetable.Lease) time.Time {
+	if e := l.leases[x.ID]; e != nil {
+		return e.deadline
+	}
+	return l.idleDeadlineLocked(x)
+}
+
 // idleDeadlineLocked returns when a lease without an entry expires.
 func (l *Lessor) idleDeadlineLocked(x *leasetable.Lease) time.Time {
-	if i, ok := l.idle.Find(x.ID); ok {
-		return l.began.Add(l.idle.timer(i).deadline)
+	idle := &l.queueOf(x.Own).idle
+	if i, ok := idle.Find(x.ID); ok {
+		return l.began.Add(idle.timer(i).deadline)
 	}
 	return l.takeover.at.Add(l.takeover.clock.Left(x.Remaining, x.Since))
 }
 
 func (l *Lessor) armIdleLocked(x *leasetable.Lease, deadline time.Time) {
 	e := newEntry(x, deadline)
-	if l.idle.set(x.ID, idleTimer{deadline: deadline.Sub(l.began), next: l.firesLocked(&e).Sub(l.began)}) {
+	if l.queueOf(x.Own).idle.set(x.ID, idleTimer{deadline: deadline.Sub(l.began), next: l.firesLocked(&e).Sub(l.began)}) {
 		l.signal()
 	}
 }
 
 // stopIdleLocked removes the timer of an idle lease, and reports whether there was one.
-func (l *Lessor) stopIdleLocked(id kv.LeaseID) bool {
-	i, ok := l.idle.Find(id)
+func (l *Lessor) stopIdleLocked(x *leasetable.Lease) bool {
+	idle := &l.queueOf(x.Own).idle
+	i, ok := idle.Find(x.ID)
 	if ok {
-		heap.Remove(&l.idle, i)
+		heap.Remove(idle, i)
 	}
 	return ok
 }
@@ -136,7 +147,7 @@ func (l *Lessor) entryLocked(id kv.LeaseID) *entry {
 		return nil
 	}
 	e := new(newEntry(&x, l.idleDeadlineLocked(&x)))
-	if started := l.stopIdleLocked(id); !started && e.Runs {
+	if started := l.stopIdleLocked(&x); !started && e.Runs {
 		l.countRunningLocked(1)
 	}
 	l.leases[id] = e
@@ -152,16 +163,4 @@ func (l *Lessor) compactLocked(e *entry) {
 	}
 	l.forgetLocked(e)
 	l.armIdleLocked(&x, e.deadline)
-}
-
-// firstLocked returns the lease whose timer fires first, and when. ok is false if no timer is running.
-func (l *Lessor) firstLocked() (id kv.LeaseID, next time.Time, ok bool) {
-	if ok = l.idle.Len() > 0; ok {
-		id, _ = l.idle.At(0)
-		next = l.began.Add(l.idle.timer(0).next)
-	}
-	if len(l.timers) > 0 && (!ok || !next.Before(l.timers[0].next)) {
-		return l.timers[0].ID, l.timers[0].next, true
-	}
-	return id, next, ok
 }

@@ -44,8 +44,8 @@ func TestMemoryOfLeases(t *testing.T) {
 	for id := range kv.LeaseID(n - 3) {
 		l.apply(stored{ID: id + 1}, false)
 	}
-	if left := liveHeap() - before; left > 256<<10 || l.idle.Len() != 3 || l.running != 3 {
-		t.Errorf("three leases take %d bytes; %d have a timer, and %d run", left, l.idle.Len(), l.running)
+	if left := liveHeap() - before; left > 256<<10 || l.idleLen() != 3 || l.running != 3 {
+		t.Errorf("three leases take %d bytes; %d have a timer, and %d run", left, l.idleLen(), l.running)
 	}
 }
 
@@ -64,8 +64,8 @@ func TestTakeoverInSteps(t *testing.T) {
 		l.StartClock()
 		l.Begin(1, clock.State{Running: uint64(passed.Milliseconds()) + 1})
 		for steps := 0; !l.takeover.cursor.Done(); steps++ {
-			if l.idle.Len() > steps*(walkStep+200) {
-				t.Fatalf("%d timers after %d steps", l.idle.Len(), steps)
+			if l.idleLen() > steps*(walkStep+200) {
+				t.Fatalf("%d timers after %d steps", l.idleLen(), steps)
 			}
 			time.Sleep(time.Second)
 			for range 200 {
@@ -120,8 +120,8 @@ func TestKeepAliveBeforeItsTimer(t *testing.T) {
 			t.Fatalf("answered %+v while the time runs in the log", s)
 		}
 		l.next(time.Now())
-		if s, _ := l.Look(1, []kv.LeaseID{1}); s[0].Remaining != time.Minute || l.idle.Len() != 0 || l.running != 1 {
-			t.Errorf("%+v, with %d idle timers and %d leases that run", s[0], l.idle.Len(), l.running)
+		if s, _ := l.Look(1, []kv.LeaseID{1}); s[0].Remaining != time.Minute || l.idleLen() != 0 || l.running != 1 {
+			t.Errorf("%+v, with %d idle timers and %d leases that run", s[0], l.idleLen(), l.running)
 		}
 	})
 }
@@ -150,8 +150,10 @@ func TestReplacedTable(t *testing.T) {
 		l.next(time.Now())
 		l.table.Replace(tableOf(session(1, time.Hour), session(2, time.Hour)))
 		time.Sleep(time.Minute)
-		if r, _ := l.next(time.Now()); len(r.ds) != 0 || l.idle.Len() != 2 || l.running != 2 {
-			t.Errorf("decisions %v, %d timers, %d leases that run", r.ds, l.idle.Len(), l.running)
+		if r, _ := l.next(time.Now()); len(r.ds) != 0 || l.idleLen() != 2 || l.running != 2 {
+			t.Errorf("decisions %v, %d timers, %d leases that run", r.ds, l.idleLen(), l.running)
 		}
 	})
 }
+
+func (l *Lessor) idleLen() int { return l.granted.idle.Len() + l.own.idle.Len() }

@@ -2,14 +2,12 @@ package lease
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/member/consensus"
@@ -23,23 +21,43 @@ type Peers interface {
 	Leases(ctx context.Context, id, addr string, req *peerpb.LeasesRequest) (*peerpb.LeasesResponse, error)
 }
 
-// Leases handles lease requests on every member. Only the leader's Lessor can answer them, so the
-// other members forward them to the leader.
-type Leases struct {
-	KeepAlives, Looks *Calls // KeepAlives keeps leases alive; Looks only reads their state
-
-	ctx     context.Context // the member's context
-	node    *consensus.Node
-	state   *store.Store
-	peers   Peers
-	lessor  *Lessor
-	failing *failing.Board
-
-	clocked atomic.Bool // the lessor knows that the log has a running time
-
-	archive  func()       // see NewLeases
-	archived atomic.Int64 // the running time when archive was last called
+// Room knows how full the disks are. Its methods must not block. *quota.Quota implements it.
+type Room interface {
+	// MayExpire reports whether there is room to delete keys with a TTL.
+	MayExpire(keys, keyBytes uint64) bool
+	// Scarce reports whether a member's disk is nearly full.
+	Scarce() bool
 }
+
+// Config configures Leases.
+type Config struct {
+	Ctx     context.Context // the member's context
+	Node    *consensus.Node
+	State   *store.Store
+	Peers   Peers
+	Room    Room
+	Failing *failing.Board
+	Readers *wait.Pool
+	// ReadFailed gets the error of each read of the state, which may be nil.
+	ReadFailed func(error)
+	// Archive is called before an entry that an archive should get although it changes no key or lease.
+	Archive   func()
+	WallClock bool // replkv.Config.WallClockTTL
+}
+
+// Leases handles lease requests on every member. Only the leader can answer them, so the other members forward them.
+type Leases struct {
+	cfg     Config
+	lessor  *Lessor
+	expirer *expirer
+	// Requests about leases on disk may wait for a read or a commit, so those about the others do not queue behind them.
+	inMemory, onDisk lane
+
+	clocked, converts atomic.Bool  // the lessor knows that the log has format 4, and format 5
+	archived          atomic.Int64 // the running time when Archive was last called
+}
+
+type lane struct{ keepAlives, looks *Calls }
 
 const undecided = "could not renew or revoke leases"
 
@@ -47,61 +65,119 @@ const undecided = "could not renew or revoke leases"
 // restore adds at most that much to a lease.
 const archiveEvery = 10 * time.Minute
 
-// NewLeases returns Leases that stop when ctx, the member's context, is done. They call archive before an entry that
-// an archive should get although it changes no key or lease. wallClock is replkv.Config.WallClockTTL.
-func NewLeases(ctx context.Context, node *consensus.Node, state *store.Store, peers Peers, board *failing.Board, archive func(), wallClock bool) *Leases {
-	l := &Leases{ctx: ctx, node: node, state: state, peers: peers, failing: board, archive: archive}
-	l.lessor = New(l.decide, &hidden.Of(state).Table)
-	l.lessor.hurries = wallClock
+// NewLeases returns Leases that observe the state, and stop when the member's context is done.
+func NewLeases(cfg Config) *Leases {
+	l := &Leases{cfg: cfg}
+	table := hidden.Of(cfg.State)
+	l.lessor = New(l.decide, &table.Table)
+	l.lessor.hurries = cfg.WallClock
+	l.lessor.room = cfg.Room
+	l.expirer = &expirer{disk: l, hurries: cfg.WallClock, wake: make(chan struct{}, 1)}
 	calls := func(keepAlive bool) *Calls {
-		return NewCalls(ctx, func(ctx context.Context, ids []kv.LeaseID) ([]State, error) { return l.Ask(ctx, keepAlive, ids) })
+		return NewCalls(cfg.Ctx, func(ctx context.Context, ids []kv.LeaseID) ([]State, error) { return l.Ask(ctx, keepAlive, ids) })
 	}
-	l.KeepAlives, l.Looks = calls(true), calls(false)
+	l.inMemory = lane{keepAlives: calls(true), looks: calls(false)}
+	l.onDisk = lane{keepAlives: calls(true), looks: calls(false)}
+	table.Lock()
+	defer table.Unlock()
+	table.Observer = l
 	return l
 }
 
-// Run starts the goroutines by passing them to background. Keys with a TTL expire only if hasRoom allows it.
-func (l *Leases) Run(background func(func()), hasRoom func(keys, keyBytes uint64) bool) {
-	l.lessor.hasRoom = hasRoom
-	background(func() { l.lessor.Run(l.ctx) })
-	background(l.KeepAlives.Run)
-	background(l.Looks.Run)
+// Run starts the goroutines by passing them to background.
+func (l *Leases) Run(background func(func())) {
+	background(func() { l.lessor.Run(l.cfg.Ctx) })
+	background(func() { l.expirer.run(l.cfg.Ctx) })
+	for _, lane := range []lane{l.inMemory, l.onDisk} {
+		background(lane.keepAlives.Run)
+		background(lane.looks.Run)
+	}
 }
 
-// Update starts the lessor if this member is the leader and has applied a command from its own
-// term, and therefore everything from earlier terms. It stops the lessor if this member is no
+// Calls returns the calls that keep a lease alive, or those that only read its state.
+func (l *Leases) Calls(id kv.LeaseID, keepAlive bool) *Calls {
+	lane := l.inMemory
+	if l.usesDisk() && !hidden.Of(l.cfg.State).IsGranted(id) {
+		lane = l.onDisk
+	}
+	if keepAlive {
+		return lane.keepAlives
+	}
+	return lane.looks
+}
+
+// Update starts the timers if this member is the leader and has applied a command from its own
+// term, and therefore everything from earlier terms. It stops them if this member is no
 // longer the leader. Call Update after each apply and after each change of leader.
 func (l *Leases) Update() {
 	has := l.lessor.Term() // must be read before the state; if the lessor is active in a term, this member has applied a command from that term
-	if has != 0 && !l.node.Leads(has) {
+	if has != 0 && !l.cfg.Node.Leads(has) {
 		l.lessor.End(has)
-		l.failing.Report(undecided, nil)
+		for _, what := range []string{undecided, unread, unexpired} {
+			l.cfg.Failing.Report(what, nil)
+		}
 	}
-	st := l.state.State()
+	l.expirer.endUnless(l.cfg.Node.Leads)
+	st := l.cfg.State.State()
 	if st.Format() >= command.Format4 && !l.clocked.Swap(true) {
 		l.lessor.StartClock()
 	}
+	if st.Format() >= command.Format5 && !l.converts.Swap(true) {
+		l.lessor.StartConversion()
+	}
 	term := st.CommandTerm
-	if term == has || !l.node.Leads(term) || !l.node.LeasesSettled(term) {
+	if !l.cfg.Node.Leads(term) || !l.cfg.Node.LeasesSettled(term) {
 		return
 	}
-	l.lessor.Begin(term, *hidden.Of(&st))
+	st = l.cfg.State.State() // includes the downtime
+	if st.Format() >= command.Format5 {
+		l.expirer.begin(term, hidden.Of(&st).Running)
+	}
+	if term != has {
+		l.lessor.Begin(term, *hidden.Of(&st))
+	}
+}
+
+// Replaced must be called after the state has been replaced.
+func (l *Leases) Replaced() { l.expirer.rewind() }
+
+// Delay returns how long the most overdue lease has been waiting for its end under this leader. It is 0 on a follower.
+func (l *Leases) Delay() time.Duration { return max(l.lessor.Delay(), l.expirer.delay()) }
+
+// Seal precedes the last call of Record, if no other member will lead next. See Lessor.Seal.
+func (l *Leases) Seal() {
+	if l.cfg.WallClock {
+		l.lessor.Seal()
+	}
 }
 
 // Record commits the time that each lease has left, so that the next leader goes on from there. It returns when that is
 // done, has failed, or ctx is done, and at once on a follower.
 func (l *Leases) Record(ctx context.Context) {
+	term := l.lessor.Term()
+	if term == 0 {
+		return
+	}
+	if counts := hidden.Of(l.cfg.State); l.cfg.WallClock && counts.InMemory.Load() > counts.FromGrant.Load() {
+		wait.Pause(ctx, nil, time.Millisecond) // a lease that has its whole TTL left would stay paused, and ignore the downtime
+	}
 	l.archived.Store(-int64(archiveEvery))
 	select {
 	case <-l.lessor.Record():
 	case <-ctx.Done():
-	case <-l.ctx.Done():
+	case <-l.cfg.Ctx.Done():
+	}
+	if l.anyOnDisk() && ctx.Err() == nil {
+		l.expire(ctx, term, nil)
 	}
 }
 
-// Changed implements store.Options.OnLease.
-func (l *Leases) Changed(id kv.LeaseID, x store.Lease, there bool) {
-	l.lessor.Changed(leasetable.Lease{ID: id, Generation: x.Generation, TTL: x.TTL, Remaining: x.Remaining, Since: *hidden.Of(&x), Keys: x.Keys}, there)
+// ChangedInMemory implements leasetable.Observer.
+func (l *Leases) ChangedInMemory(x leasetable.Lease, there bool) { l.lessor.Changed(x, there) }
+
+// ChangedOnDisk implements leasetable.Observer.
+func (l *Leases) ChangedOnDisk(x leasetable.Lease, before leasetable.Listing) {
+	l.expirer.changed(x, before)
 }
 
 // decide implements Log. The operations do not need a session, because applying one twice is
@@ -115,110 +191,32 @@ func (l *Leases) decide(ctx context.Context, term uint64, ds []Decision) ([]bool
 		}
 		raw = command.AppendOp(raw, &op)
 	}
-	st := l.state.State()
+	results, err := l.commit(ctx, raw)
+	l.report(ctx, term, undecided, err)
+	done := make([]bool, len(results))
+	for i := range done {
+		done[i] = results[i].Status == command.OK
+	}
+	return done, err
+}
+
+// commit commits a batch of the leader's own.
+func (l *Leases) commit(ctx context.Context, raw []byte) ([]command.OpResult, error) {
+	st := l.cfg.State.State()
 	if now := int64(hidden.Of(&st).Running) * int64(time.Millisecond); now-l.archived.Load() >= int64(archiveEvery) {
 		l.archived.Store(now)
-		l.archive()
+		l.cfg.Archive()
 	}
-	a := l.node.Submit(ctx, raw)
-	if ctx.Err() == nil && l.node.Leads(term) { // otherwise, the next leader decides
-		l.failing.Report(undecided, a.Err)
-	}
+	a := l.cfg.Node.Submit(ctx, raw)
 	if a.Err != nil {
 		return nil, a.Err
 	}
-	done := make([]bool, len(a.Result.Ops))
-	for i := range done {
-		done[i] = a.Result.Ops[i].Status == command.OK
-	}
-	return done, nil
+	return a.Result.Ops, nil
 }
 
-// Ask asks the leader about leases. It retries until it receives a response or ctx is done.
-func (l *Leases) Ask(ctx context.Context, keepAlive bool, ids []kv.LeaseID) (states []State, err error) {
-	_, err = l.node.AtLeader(ctx, func(ctx context.Context, leader consensus.Leader) (err error) {
-		if leader.Self {
-			states, err = l.serveLocally(ctx, keepAlive, ids)
-			return err
-		}
-		req := &peerpb.LeasesRequest{KeepAlive: keepAlive, Ids: make([]int64, len(ids))}
-		for i, id := range ids {
-			req.Ids[i] = int64(id)
-		}
-		resp, err := l.peers.Leases(ctx, leader.ID, leader.Addr, req)
-		if err != nil {
-			return err
-		}
-		if len(resp.GetLeases()) != len(ids) {
-			return fmt.Errorf("%w: the leader returned %d results for %d leases", kv.ErrCorrupt, len(resp.GetLeases()), len(ids))
-		}
-		states = make([]State, len(ids))
-		for i, x := range resp.GetLeases() {
-			states[i] = State{TTL: time.Duration(x.GetTtlMs()) * time.Millisecond, Remaining: time.Duration(x.GetRemainingMs()) * time.Millisecond,
-				Pending: x.GetPending()}
-		}
-		return nil
-	}, func(err error) bool { return errors.Is(err, kv.ErrInvalidArgument) })
-	return states, err
-}
-
-// AwaitOverdue waits until the leader has ended the leases whose time was over when its term began. A request without
-// leases asks for that. A leader without WallClockTTL answers it at once.
-func (l *Leases) AwaitOverdue(ctx context.Context) error {
-	_, err := l.Ask(ctx, false, nil)
-	return err
-}
-
-// serveLocally confirms that this member is the leader, and then asks its lessor.
-//
-// If the lessor knows a lease, its answer is valid, because this member has applied every grant and
-// revoke that was acknowledged earlier. If a lease is unknown, serveLocally waits until everything
-// that was committed before the call has been applied, and asks again. It does not wait for known
-// leases, because they must not expire during a slow apply while clients are keeping them alive.
-// A look always waits, because its caller may have seen on a follower that the lease's keys are gone.
-func (l *Leases) serveLocally(ctx context.Context, keepAlive bool, ids []kv.LeaseID) ([]State, error) {
-	index, term, err := l.node.ReadIndex(ctx)
-	if err != nil {
-		return nil, err
+// report notes the outcome of the leader's work, unless that is up to the next leader.
+func (l *Leases) report(ctx context.Context, term uint64, what string, err error) {
+	if ctx.Err() == nil && l.cfg.Node.Leads(term) {
+		l.cfg.Failing.Report(what, err)
 	}
-	if len(ids) == 0 {
-		if err := l.node.WaitApplied(ctx, l.ctx, index); err != nil {
-			return nil, err
-		}
-		return nil, l.lessor.AwaitOverdue(ctx, term)
-	}
-	ask := func(ids []kv.LeaseID) ([]State, error) {
-		if keepAlive {
-			return l.lessor.KeepAlive(ctx, term, ids)
-		}
-		return l.lessor.Look(term, ids)
-	}
-	states, err := ask(ids)
-	if keepAlive && err == nil && !slices.ContainsFunc(states, func(s State) bool { return s == State{} }) {
-		return states, nil
-	}
-	if err := l.node.WaitApplied(ctx, l.ctx, index); err != nil {
-		return nil, err
-	}
-	return ask(ids)
-}
-
-// Serve serves a request from another member, which considers this member the leader.
-func (l *Leases) Serve(ctx context.Context, req *peerpb.LeasesRequest) (*peerpb.LeasesResponse, error) {
-	if len(req.GetIds()) > MaxIDs {
-		return nil, fmt.Errorf("%w: the request has %d leases; the limit is %d", kv.ErrInvalidArgument, len(req.GetIds()), MaxIDs)
-	}
-	ids := make([]kv.LeaseID, len(req.GetIds()))
-	for i, id := range req.GetIds() {
-		ids[i] = kv.LeaseID(id)
-	}
-	states, err := l.serveLocally(ctx, req.GetKeepAlive(), ids)
-	if err != nil {
-		return nil, err
-	}
-	out := &peerpb.LeasesResponse{Leases: make([]*peerpb.LeaseState, len(states))}
-	for i, s := range states {
-		out.Leases[i] = &peerpb.LeaseState{TtlMs: s.TTL.Milliseconds(), RemainingMs: s.Remaining.Milliseconds(), Pending: s.Pending}
-	}
-	return out, nil
 }

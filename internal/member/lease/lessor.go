@@ -18,6 +18,7 @@ type Lease struct {
 	Generation uint64 // distinguishes successive leases with the same ID
 	TTL        time.Duration
 	Runs       bool   // the running time in the log counts against its remaining time
+	Own        bool   // a TTL has created it
 	Keys       uint64 // number of attached keys, which a revoke has to delete
 }
 
@@ -37,28 +38,27 @@ type Log func(ctx context.Context, term uint64, ds []Decision) (done []bool, err
 // exist.
 type State struct {
 	TTL, Remaining time.Duration
+	Own            bool // a TTL has created the lease; always false from a leader of v0.5.0 or before
 	// Pending means that the outcome of a proposed revoke is unknown, or that the latest keep-alive is
 	// not in the log yet. Such a state must not be returned to a client.
 	Pending bool
 }
 
-// These constants limit the work in one round, which is one log entry. After each round that
-// revokes leases, there is a pause, so that writes can continue even while ten thousand leases are
-// expiring at once.
+// These constants limit the work in one round, which is one log entry. So writes go on while many leases
+// expire. After a small round that revokes leases, there is a pause, so that more of them share the next entry.
 const (
 	maxWork     = 1024 // number of leases, plus the keys of revoked leases; a round may always contain at least one lease
 	revokePause = 10 * time.Millisecond
 	retryPause  = 50 * time.Millisecond // after a failure
 )
 
-// Lessor runs the timers for all leases while this member is the leader. It is safe for concurrent
+// Lessor runs the timers of the leases in memory while this member is the leader. It is safe for concurrent
 // use. Changed never blocks.
 type Lessor struct {
 	log   Log
 	table *leasetable.Table // the state's leases; its lock comes before mu
 	wake  chan struct{}     // receives a value when something becomes due earlier than expected; capacity 1
-	// hasRoom reports whether the disk has room to delete keys. It must not block, and may be nil.
-	hasRoom func(keys, keyBytes uint64) bool
+	room  Room              // may be nil
 
 	hurries bool // it ends the overdue leases of a new term without pauses, because calls wait for that
 
@@ -69,15 +69,18 @@ type Lessor struct {
 	ended  chan struct{}         // closed when the term ends
 	leases map[kv.LeaseID]*entry // those that are not idle
 	peak   collection.Peak       // of leases
-	timers timers                // entries with a running timer
 	resets []*entry              // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
 	calm   time.Time
 	// overdue is closed and set to nil once no lease is overdue in this term. It is always nil unless hurries is set.
 	overdue chan struct{}
 
-	// See idle.go.
-	idle     idleTimers
-	takeover takeover
+	// A lease from Grant may hold a lock, so it never waits behind the leases of keys with a TTL.
+	granted, own queue
+	takeover     takeover // see idle.go
+
+	// See format4.go.
+	conversion conversion
+	sealed     bool
 
 	// See record.go.
 	clocked   bool      // the log has a running time
@@ -110,7 +113,7 @@ type entry struct {
 }
 
 func newEntry(x *leasetable.Lease, deadline time.Time) entry {
-	e := entry{Lease: Lease{ID: x.ID, Generation: x.Generation, TTL: x.TTL, Runs: x.Runs(), Keys: x.Keys}, deadline: deadline, at: -1}
+	e := entry{Lease: Lease{ID: x.ID, Generation: x.Generation, TTL: x.TTL, Runs: x.Runs(), Own: x.Own, Keys: x.Keys}, deadline: deadline, at: -1}
 	if !e.Runs {
 		e.logged = x.Remaining
 	}
@@ -156,8 +159,13 @@ func (l *Lessor) AwaitOverdue(ctx context.Context, term uint64) error {
 	if overdue == nil {
 		return nil
 	}
+	return awaitInTerm(ctx, overdue, ended)
+}
+
+// awaitInTerm waits for done, unless the term ends first.
+func awaitInTerm(ctx context.Context, done, ended <-chan struct{}) error {
 	select {
-	case <-overdue:
+	case <-done:
 		return nil
 	case <-ended:
 		return kv.ErrNoLeader
@@ -180,8 +188,15 @@ func (l *Lessor) endLocked() {
 		return
 	}
 	close(l.ended)
-	l.term, l.leases, l.timers, l.resets, l.calm = 0, nil, nil, nil, time.Time{}
-	l.idle, l.takeover, l.running, l.failed = idleTimers{}, takeover{}, 0, false
+	l.term = 0
+	l.leases = nil
+	l.granted, l.own = queue{}, queue{}
+	l.resets = nil
+	l.calm = time.Time{}
+	l.takeover = takeover{}
+	l.running = 0
+	l.failed = false
+	l.sealed = false
 	l.recordedLocked()
 }
 
@@ -196,14 +211,14 @@ func (l *Lessor) Changed(x leasetable.Lease, there bool) {
 	l.followTableLocked()
 	e := l.leases[x.ID]
 	before, existed := l.table.Get(x.ID)
-	if e == nil && existed && there && before.Generation == x.Generation {
+	if e == nil && existed && there && before.Generation == x.Generation && before.Own == x.Own {
 		if before.Remaining == x.Remaining && before.Since == x.Since {
 			return // only its keys have changed
 		}
 		e = l.entryLocked(x.ID)
 	}
 	switch {
-	case e != nil && there && e.Generation == x.Generation:
+	case e != nil && there && e.Generation == x.Generation && e.Own == x.Own:
 		e.Keys = x.Keys // ignore x.Remaining, which settle has already handled
 		if l.setRunsLocked(e, x.Runs()) && e.at >= 0 {
 			l.armLocked(e)
@@ -212,7 +227,7 @@ func (l *Lessor) Changed(x leasetable.Lease, there bool) {
 	case e != nil:
 		l.forgetLocked(e)
 		l.setRunsLocked(e, false)
-	case l.stopIdleLocked(x.ID) && before.Runs():
+	case l.stopIdleLocked(&before) && before.Runs():
 		l.countRunningLocked(-1)
 	}
 	if !there {
@@ -264,9 +279,9 @@ func (l *Lessor) firesLocked(e *entry) time.Time {
 func (l *Lessor) armLocked(e *entry) {
 	e.next = l.firesLocked(e)
 	if e.at < 0 {
-		heap.Push(&l.timers, e)
+		heap.Push(&l.queueOf(e.Own).timers, e)
 	} else {
-		heap.Fix(&l.timers, e.at)
+		heap.Fix(&l.queueOf(e.Own).timers, e.at)
 	}
 	if e.at == 0 {
 		l.signal()
@@ -275,7 +290,7 @@ func (l *Lessor) armLocked(e *entry) {
 
 func (l *Lessor) stopLocked(e *entry) {
 	if e.at >= 0 {
-		heap.Remove(&l.timers, e.at)
+		heap.Remove(&l.queueOf(e.Own).timers, e.at)
 	}
 }
 
@@ -301,9 +316,9 @@ func (l *Lessor) Look(term uint64, ids []kv.LeaseID) ([]State, error) {
 			continue
 		}
 		if e := l.leases[id]; e != nil {
-			out[i] = State{TTL: e.TTL, Remaining: max(e.deadline.Sub(now), 0)}
+			out[i] = State{TTL: e.TTL, Remaining: max(e.deadline.Sub(now), 0), Own: e.Own}
 		} else if x, ok := l.table.Get(id); ok {
-			out[i] = State{TTL: x.TTL, Remaining: max(l.idleDeadlineLocked(&x).Sub(now), 0)}
+			out[i] = State{TTL: x.TTL, Remaining: max(l.idleDeadlineLocked(&x).Sub(now), 0), Own: x.Own}
 		}
 	}
 	return out, nil
@@ -364,7 +379,7 @@ func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *pending, error) {
 	switch {
 	case e == nil, l.endedInDowntimeLocked(id):
 		return State{}, nil, nil
-	case e.revoking:
+	case e.revoking, l.sealedLocked(e):
 		return State{Pending: true}, &pending{e.wait(), l.ended}, nil
 	}
 	e.keptAt(time.Now())
@@ -375,7 +390,7 @@ func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *pending, error) {
 	}
 	l.armLocked(e)
 	if e.logged == e.TTL {
-		return State{TTL: e.TTL, Remaining: e.TTL}, nil, nil
+		return State{TTL: e.TTL, Remaining: e.TTL, Own: e.Own}, nil, nil
 	}
 	return State{Pending: true}, &pending{e.wait(), l.ended}, nil
 }

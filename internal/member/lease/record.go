@@ -70,14 +70,19 @@ func (l *Lessor) countRunningLocked(more int) {
 	l.running += more
 }
 
-// tickLocked returns when the running time must be logged. That is sooner in a young term, so that leases also end if
-// no leader lasts long, and if a lease has little time left.
+// tickLocked returns when the running time must be logged.
 func (l *Lessor) tickLocked() time.Time {
-	tick := min(max(firstTick, l.stamped.Sub(l.began)), longestTick)
-	if _, next, ok := l.firstLocked(); ok {
-		tick = min(tick, max(leastStep, next.Sub(l.stamped)/10))
+	left := longestWait
+	if next, ok := l.firstLocked(); ok {
+		left = next.Sub(l.stamped)
 	}
-	return l.stamped.Add(tick)
+	return l.stamped.Add(tickAfter(l.stamped.Sub(l.began), left))
+}
+
+// tickAfter returns how long the running time may stay unlogged. That is shorter in a young term, so that leases also end if
+// no leader lasts long, and if a lease has little time left.
+func tickAfter(led, left time.Duration) time.Duration {
+	return min(max(firstTick, led), max(leastStep, left/10), longestTick)
 }
 
 // StartClock tells the lessor that the log has a running time, so that one entry makes the time of a lease run.
@@ -128,7 +133,7 @@ func (l *Lessor) takeRecordingLocked(r *round, now time.Time) {
 		if x.Runs() || l.leases[x.ID] == nil && l.idleDeadlineLocked(&x).Sub(now) >= x.TTL {
 			continue
 		}
-		if e := l.entryLocked(x.ID); !e.reset && !e.revoking && e.deadline.Sub(now) < e.TTL {
+		if e := l.entryLocked(x.ID); (!e.reset || l.sealedLocked(e)) && !e.revoking && e.deadline.Sub(now) < e.TTL {
 			l.recordLocked(r, e, now)
 		}
 	}

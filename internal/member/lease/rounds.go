@@ -1,12 +1,12 @@
 package lease
 
 import (
-	"container/heap"
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/kv"
 )
 
 // round is a group of decisions that are proposed together. Rounds are proposed one at a time, so
@@ -27,6 +27,12 @@ func (r *round) add(e *entry, d Decision, work uint64) {
 	d.ID, d.Generation = e.ID, e.Generation
 	r.entries, r.ds = append(r.entries, e), append(r.ds, d)
 	r.work += work
+}
+
+// sort puts the decisions into the order of their leases' rows, in which apply finds them faster.
+func (r *round) sort() {
+	slices.SortFunc(r.entries, func(a, b *entry) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortStableFunc(r.ds, func(a, b Decision) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 func (r *round) fits(work uint64) bool { return len(r.ds) == 0 || r.work+work <= maxWork }
@@ -65,7 +71,11 @@ func (l *Lessor) next(now time.Time) (r round, idle time.Duration) {
 	l.takeResetsLocked(&r)
 	l.takeRecordingLocked(&r, now)
 	l.endOverdueLocked()
-	idle = l.takeTimersLocked(&r, now)
+	idle = l.takeTimersLocked(&l.granted, &r, now)
+	if idle != 0 && l.takeover.cursor.Done() { // otherwise, a lease from Grant may be waiting
+		idle = sooner(idle, l.takeTimersLocked(&l.own, &r, now))
+		idle = sooner(idle, l.takeConversionsLocked(&r, now))
+	}
 	if l.running > 0 {
 		until := l.tickLocked().Sub(now)
 		if r.due = r.due || until <= 0; idle < 0 || until < idle {
@@ -78,7 +88,31 @@ func (l *Lessor) next(now time.Time) (r round, idle time.Duration) {
 	if !r.empty() {
 		l.stamped = now
 	}
+	r.sort()
 	return r, idle
+}
+
+// sooner returns the shorter of two waits, of which a negative one never ends.
+func sooner(a, b time.Duration) time.Duration {
+	if a < 0 || b < 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
+
+// Delay returns how long the most overdue lease has been waiting for its end in this term.
+func (l *Lessor) Delay() (delay time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, q := range [...]*queue{&l.granted, &l.own} {
+		if len(q.timers) > 0 {
+			delay = max(delay, time.Since(q.timers[0].deadline))
+		}
+		if q.idle.Len() > 0 {
+			delay = max(delay, time.Since(l.began.Add(q.idle.timer(0).deadline)))
+		}
+	}
+	return delay
 }
 
 // endOverdueLocked ends AwaitOverdue if no timer is left that was due when the term began. Later ones do not count, because
@@ -87,30 +121,15 @@ func (l *Lessor) endOverdueLocked() {
 	if l.overdue == nil || l.term == 0 || !l.takeover.cursor.Done() {
 		return
 	}
-	if _, next, ok := l.firstLocked(); !ok || next.After(l.takeover.at) {
+	if next, ok := l.firstLocked(); !ok || next.After(l.takeover.at) {
 		close(l.overdue)
 		l.overdue = nil
 	}
 }
 
-// endedInDowntimeLocked reports whether WallClockTTL has ended a lease before this term. It only awaits its deletion.
-func (l *Lessor) endedInDowntimeLocked(id kv.LeaseID) bool {
-	if !l.hurries {
-		return false
-	}
-	x, ok := l.table.Get(id)
-	if !ok || !x.Own {
-		return false
-	}
-	if e := l.leases[id]; e != nil {
-		return !e.deadline.After(l.began)
-	}
-	return !l.idleDeadlineLocked(&x).After(l.began)
-}
-
-func (l *Lessor) takeTimersLocked(r *round, now time.Time) (idle time.Duration) {
+func (l *Lessor) takeTimersLocked(q *queue, r *round, now time.Time) (idle time.Duration) {
 	for postponed := 0; ; {
-		id, next, ok := l.firstLocked()
+		id, next, ok := q.first(l.began)
 		if !ok {
 			return -1
 		}
@@ -147,35 +166,15 @@ func (l *Lessor) takeTimersLocked(r *round, now time.Time) (idle time.Duration) 
 	}
 }
 
-// postponeLocked puts off the expiry of a key with a TTL if the disk has no room for its deletion, and reports whether it has. A
-// lease from Grant never waits, because it may hold a lock.
-func (l *Lessor) postponeLocked(e *entry, now time.Time) bool {
-	x, _ := l.table.Get(e.ID)
-	if !x.Own || e.revoking || l.hasRoom == nil || l.hasRoom(x.Keys, x.KeyBytes) {
-		return false
-	}
-	e.next = now.Add(roomPause + time.Duration(l.table.Len())*roomPausePerLease)
-	if e.kept.IsZero() { // there may be very many
-		l.forgetLocked(e)
-		l.idle.set(e.ID, idleTimer{deadline: e.deadline.Sub(l.began), next: e.next.Sub(l.began)})
-	} else {
-		heap.Fix(&l.timers, e.at)
-	}
-	return true
-}
-
-// These set the time until the next attempt. The second one keeps the attempts from taking more than a little of a processor.
-const roomPause, roomPausePerLease = time.Second, 50 * time.Microsecond
-
 func (l *Lessor) takeResetsLocked(r *round) {
 	for len(l.resets) > 0 && r.fits(1) {
 		e := l.resets[0]
 		l.resets = l.resets[1:]
 		// The lease may have ended since the keep-alive, or there may be a new one with the same ID.
-		if l.leases[e.ID] == e && !e.revoking {
+		if l.leases[e.ID] == e && !e.revoking && !l.sealedLocked(e) {
 			r.add(e, Decision{Remaining: e.TTL}, 1)
 		} else {
-			e.reset = false // the lease is being revoked or has ended, so it does not need a timer
+			e.reset = false // the lease is sealed, is being revoked or has ended, so it needs no other timer
 		}
 	}
 }
@@ -191,7 +190,7 @@ func (l *Lessor) settle(r round, done []bool, err error) (again bool) {
 		l.recordedLocked()
 	}
 	l.failed, again = err != nil, err != nil
-	if r.revokes {
+	if r.revokes && r.work < maxWork/2 { // with a backlog, a pause would let the writers get further ahead
 		l.calm = time.Now().Add(revokePause)
 	}
 	for i, e := range r.entries {

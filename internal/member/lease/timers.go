@@ -1,6 +1,46 @@
 package lease
 
-import "github.com/replkv/replkv/internal/base/collection"
+import (
+	"time"
+
+	"github.com/replkv/replkv/internal/base/collection"
+	"github.com/replkv/replkv/kv"
+)
+
+// queue has the timers of one kind of lease.
+type queue struct {
+	timers timers     // entries with a running timer
+	idle   idleTimers // see idle.go
+}
+
+// first returns the lease whose timer fires first, and when. ok is false if no timer is running. began is the start of the term.
+func (q *queue) first(began time.Time) (id kv.LeaseID, next time.Time, ok bool) {
+	ok = q.idle.Len() > 0
+	if ok {
+		id, _ = q.idle.At(0)
+		next = began.Add(q.idle.timer(0).next)
+	}
+	if len(q.timers) > 0 && (!ok || !next.Before(q.timers[0].next)) {
+		return q.timers[0].ID, q.timers[0].next, true
+	}
+	return id, next, ok
+}
+
+func (l *Lessor) queueOf(own bool) *queue {
+	if own {
+		return &l.own
+	}
+	return &l.granted
+}
+
+// firstLocked returns when the first timer of any kind fires. ok is false if none is running.
+func (l *Lessor) firstLocked() (next time.Time, ok bool) {
+	_, next, ok = l.granted.first(l.began)
+	if _, own, runs := l.own.first(l.began); runs && (!ok || own.Before(next)) {
+		return own, true
+	}
+	return next, ok
+}
 
 // timers is a heap of leases, ordered by when their timers fire.
 type timers []*entry

@@ -106,7 +106,7 @@ func checkBatch(raw []byte, from string, limit int) error {
 	sessioned := b.Session != command.NoSession
 	err = b.Ops(func(_ int, op *command.Op) error {
 		switch op.Kind {
-		case command.Set, command.Add, command.Delete, command.DeleteRange, command.Txn, command.Grant, command.Revoke:
+		case command.Set, command.Add, command.Delete, command.DeleteRange, command.Txn, command.Grant, command.Recreate, command.Revoke:
 			if sessioned && op.Term == 0 { // only the leader's lessor sets a term, for its own decisions
 				return nil
 			}

@@ -40,7 +40,7 @@ func (q *Quota) cost(ctx, limit context.Context, op *command.Op) (n need, err er
 		}
 	}
 	switch op.Kind {
-	case command.Set, command.Add, command.Grant:
+	case command.Set, command.Add, command.Grant, command.Recreate:
 		n.bytes = changeBytes(len(op.Key), len(op.Value))
 	case command.Delete:
 		deletes(kv.Key(string(op.Key)))
@@ -98,17 +98,9 @@ func (q *Quota) costOfDeleting(ctx, limit context.Context, ranges []kv.Range, mo
 // costOfKeys leaves out the keys of leases from Grant, so that locks are always released.
 func (q *Quota) costOfKeys(deleted []kv.Item) (bytes int64) {
 	for _, item := range deleted {
-		if item.Lease == 0 || !q.granted(item.Lease) {
+		if item.Lease == 0 || !hidden.Of(q.cfg.Dir.State).IsGranted(item.Lease) {
 			bytes += changeBytes(len(item.Key), 0)
 		}
 	}
 	return bytes
-}
-
-func (q *Quota) granted(id kv.LeaseID) bool {
-	table := hidden.Of(q.cfg.Dir.State)
-	table.Lock()
-	defer table.Unlock()
-	l, _ := table.Get(id)
-	return !l.Own
 }

@@ -24,6 +24,16 @@ func (s *shortage) Error() string {
 // DiskFull reports whether this member's disk is nearly full.
 func (q *Quota) DiskFull() bool { return q.short.Load() != nil }
 
+// Scarce reports whether the disk of this member is nearly full, or that of one of its followers.
+func (q *Quota) Scarce() bool {
+	for id := range q.full.Range {
+		if q.HasFullDisk(id.(string)) {
+			return true
+		}
+	}
+	return q.DiskFull()
+}
+
 // Lacks returns what this member's disk has too little of, or "".
 func (q *Quota) Lacks() disk.Resource {
 	if s := q.short.Load(); s != nil {

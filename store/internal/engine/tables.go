@@ -11,8 +11,8 @@ import (
 
 // spanPolicy returns where a table that begins with key k must end, and how it stores values. Rows
 // that are written in order have their own tables, which do not overlap, so that Pebble can move
-// them from level to level without rewriting them. This applies to changes and to the lists of
-// segments.
+// them from level to level without rewriting them. This applies to changes, to the lists of
+// segments, and largely to leases.
 //
 // Removing history deletes ranges of old rows. If these deletions shared a table with new rows,
 // that table would overlap with the entire history, and compactions would rewrite it.
@@ -28,8 +28,8 @@ func (e *Engine) spanPolicy(k []byte) (policy pebble.SpanPolicy, end []byte, err
 		return policy, end, nil
 	}
 	kept := e.Removing() + 1
-	for _, end := range [...][]byte{{row.SpaceList}, row.NumberKey(row.SpaceList, kept), {row.SpaceKey}, {row.SpaceChange}, row.NumberKey(row.SpaceChange, kept),
-		row.NumberKey(row.SpaceRun, 1)} {
+	for _, end := range [...][]byte{{row.SpaceLease}, {row.SpaceHeld}, {row.SpaceMember}, {row.SpaceList}, row.NumberKey(row.SpaceList, kept),
+		{row.SpaceDiskLease}, {row.SpaceDeadline}, {row.SpaceKey}, {row.SpaceChange}, row.NumberKey(row.SpaceChange, kept), row.NumberKey(row.SpaceRun, 1)} {
 		if bytes.Compare(k, end) < 0 {
 			return policy, end, nil
 		}

@@ -11,22 +11,24 @@ import (
 
 // The first byte of every Pebble key is its space. docs/internals/format.md describes the rows.
 const (
-	SpaceMeta     = 0x01          // individual rows: see StateKey and the keys below it
-	SpaceResult   = 0x02          // session id + seq (8 bytes) -> result of that batch
-	SpaceSession  = 0x03          // session id -> session
-	SpaceLease    = 0x04          // lease id (8) -> lease
-	SpaceHeld     = 0x05          // lease id (8) + user key: a key attached to the lease
-	SpaceMember   = 0x06          // member id -> what is known about the member
-	SpaceTime     = 0x07          // revision (8) -> a replicated time at which this was the newest revision
-	SpaceDeleted  = 0x08          // revision (8) + user key: a key deleted at this revision
-	SpaceSegment  = 0x09          // first revision (8) -> segment of the changes
-	SpaceList     = 0x0a          // first revision of a segment (8) + revision (8) -> part of its list
-	SpaceOldRules = format0.Space // 0x0b: what the rules of format 0 need, for as long as they apply
-	SpaceRemoved  = 0x0c          // member id -> when it was removed; from format 2 on
-	SpaceTerm     = 0x0d          // term modulo a limit (2) -> how that term began; from format 3 on
-	SpaceKey      = 0x10          // user key -> its newest version, without the value
-	SpaceChange   = 0x20          // revision (8) + user key -> version and value
-	SpaceRun      = 0x30          // run id (8) + user key -> revision, version and value; from format 4 on
+	SpaceMeta      = 0x01          // individual rows: see StateKey and the keys below it
+	SpaceResult    = 0x02          // session id + seq (8 bytes) -> result of that batch
+	SpaceSession   = 0x03          // session id -> session
+	SpaceLease     = 0x04          // lease id (8) -> lease
+	SpaceHeld      = 0x05          // lease id (8) + user key: a key attached to the lease
+	SpaceMember    = 0x06          // member id -> what is known about the member
+	SpaceTime      = 0x07          // revision (8) -> a replicated time at which this was the newest revision
+	SpaceDeleted   = 0x08          // revision (8) + user key: a key deleted at this revision
+	SpaceSegment   = 0x09          // first revision (8) -> segment of the changes
+	SpaceList      = 0x0a          // first revision of a segment (8) + revision (8) -> part of its list
+	SpaceOldRules  = format0.Space // 0x0b: what the rules of format 0 need, for as long as they apply
+	SpaceRemoved   = 0x0c          // member id -> when it was removed; from format 2 on
+	SpaceTerm      = 0x0d          // term modulo a limit (2) -> how that term began; from format 3 on
+	SpaceDiskLease = 0x0e          // lease id (8) -> a lease that a TTL has created, and its first key; from format 5 on
+	SpaceDeadline  = 0x0f          // class + running time (8) + lease id (8) -> the size of that lease; from format 5 on
+	SpaceKey       = 0x10          // user key -> its newest version, without the value
+	SpaceChange    = 0x20          // revision (8) + user key -> version and value
+	SpaceRun       = 0x30          // run id (8) + user key -> revision, version and value; from format 4 on
 )
 
 func metaKey(name string) []byte { return append([]byte{SpaceMeta}, name...) }

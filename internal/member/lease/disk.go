@@ -1,0 +1,134 @@
+package lease
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/codec/clock"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/kv"
+)
+
+// This file serves the leases that are only on disk.
+
+// usesDisk reports whether the format keeps the leases of keys with a TTL on disk.
+func (l *Leases) usesDisk() bool { return l.cfg.State.State().Format() >= command.Format5 }
+
+func (l *Leases) anyOnDisk() bool { return hidden.Of(l.cfg.State).OnDisk.Load() > 0 }
+
+func (l *Leases) runningTime(term uint64) (uint64, bool) { return l.cfg.Node.RunningTime(term) }
+
+func (l *Leases) mayExpire(keys, keyBytes uint64) bool { return l.cfg.Room.MayExpire(keys, keyBytes) }
+
+// readRows returns when ctx is done, even if the disk hangs.
+func readRows[T any](ctx context.Context, l *Leases, read func(leasetable.Rows) (T, error)) (T, error) {
+	return wait.Offload(ctx, l.cfg.Ctx, l.cfg.Readers, func() (T, error) {
+		value, err := read(hidden.Of(l.cfg.State).Rows)
+		l.cfg.ReadFailed(err)
+		return value, err
+	}, nil)
+}
+
+const (
+	unread    = "could not read the deadlines of keys with a TTL"
+	unexpired = "could not expire keys with a TTL"
+)
+
+func (l *Leases) deadlines(ctx context.Context, from leasetable.Deadline, visit func(leasetable.Listing) bool) error {
+	_, err := readRows(ctx, l, func(rows leasetable.Rows) (struct{}, error) { return struct{}{}, rows.Deadlines(from, visit) })
+	l.report(ctx, l.lessor.Term(), unread, err)
+	return err
+}
+
+func (l *Leases) expire(ctx context.Context, term uint64, due []leasetable.Deadline) (ended bool) {
+	raw := command.AppendBatchHeader(nil, command.NoSession, 0, 0, len(due))
+	for _, d := range due {
+		raw = command.AppendOp(raw, &command.Op{Kind: command.Expire, Lease: uint64(d.ID), Deadline: d.At})
+	}
+	results, err := l.commit(ctx, raw)
+	l.report(ctx, term, unexpired, err)
+	return slices.ContainsFunc(results, func(r command.OpResult) bool { return r.Status == command.OK })
+}
+
+// askDisk fills in the states that are zero, for the leases that are on disk.
+func (l *Leases) askDisk(ctx context.Context, term uint64, keepAlive bool, ids []kv.LeaseID, states []State) error {
+	var unknown []kv.LeaseID
+	for i, id := range ids {
+		if states[i] == (State{}) {
+			unknown = append(unknown, id)
+		}
+	}
+	if len(unknown) == 0 || !l.usesDisk() {
+		return nil
+	}
+	slices.Sort(unknown)
+	found, err := l.findOnDisk(ctx, term, slices.Compact(unknown))
+	if err != nil || len(found) == 0 {
+		return err
+	}
+	var answers map[kv.LeaseID]State
+	if keepAlive {
+		answers, err = l.extend(ctx, found)
+	} else {
+		answers, err = l.look(term, found)
+	}
+	for i, id := range ids {
+		if s, ok := answers[id]; ok {
+			states[i] = s
+		}
+	}
+	return err
+}
+
+// findOnDisk leaves out the leases that WallClockTTL has ended before this term. They only await their deletion.
+func (l *Leases) findOnDisk(ctx context.Context, term uint64, ids []kv.LeaseID) ([]leasetable.Lease, error) {
+	t, err := l.expirer.in(term)
+	if err != nil {
+		return nil, err
+	}
+	found, err := readRows(ctx, l, func(rows leasetable.Rows) ([]leasetable.Lease, error) { return rows.FindOnDisk(ids) })
+	return slices.DeleteFunc(found, func(x leasetable.Lease) bool {
+		return x.ID == 0 || (l.cfg.WallClock && x.Runs() && x.Deadline().At <= t.began)
+	}), err
+}
+
+func (l *Leases) look(term uint64, leases []leasetable.Lease) (map[kv.LeaseID]State, error) {
+	running, ok := l.runningTime(term)
+	if !ok {
+		return nil, kv.ErrNoLeader
+	}
+	now := clock.State{Running: running + 1} // rounds up, as the start of each lease does
+	states := make(map[kv.LeaseID]State, len(leases))
+	for _, x := range leases {
+		states[x.ID] = State{TTL: x.TTL, Remaining: now.Left(x.Remaining, x.Since), Own: true}
+	}
+	return states, nil
+}
+
+// On a full disk, an entry with keep-alives waits this long. Trimming the log and compactions then keep up with what they write.
+const scarcePause, scarcePausePerLease = 10 * time.Millisecond, 100 * time.Microsecond
+
+// extend logs keep-alives in one entry. They need no session, because a repeated one only makes a lease longer.
+func (l *Leases) extend(ctx context.Context, leases []leasetable.Lease) (map[kv.LeaseID]State, error) {
+	if l.cfg.Room.Scarce() {
+		if err := wait.Pause(ctx, nil, scarcePause+time.Duration(len(leases))*scarcePausePerLease); err != nil {
+			return nil, kv.Ended(ctx)
+		}
+	}
+	raw := command.AppendBatchHeader(nil, command.NoSession, 0, 0, len(leases))
+	for _, x := range leases {
+		raw = command.AppendOp(raw, &command.Op{Kind: command.Extend, Lease: uint64(x.ID)})
+	}
+	results, err := l.commit(ctx, raw)
+	states := make(map[kv.LeaseID]State, len(results))
+	for i, r := range results {
+		if r.Status == command.OK {
+			states[leases[i].ID] = State{TTL: r.TTL(), Remaining: r.TTL(), Own: true}
+		}
+	}
+	return states, err
+}

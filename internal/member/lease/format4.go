@@ -1,0 +1,91 @@
+package lease
+
+import (
+	"container/heap"
+	"time"
+
+	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/kv"
+)
+
+// This file has what the lessor needs only for the leases of keys with a TTL that formats 1 to 4 have put into memory.
+
+// conversion moves those leases to the disk. From format 5 on, a Renew does that. The table says which are left, so a new leader
+// goes on by itself.
+type conversion struct {
+	allowed bool // by the format
+	cursor  leasetable.Cursor
+	rests   time.Time // no walk begins before then
+}
+
+// StartConversion tells the lessor that the log has format 5.
+func (l *Lessor) StartConversion() {
+	l.lock()
+	defer l.unlock()
+	l.conversion.allowed = true
+	l.signal()
+}
+
+// takeConversionsLocked fills the rest of a round. It returns how long to wait for the next step, or -1 if there is none.
+func (l *Lessor) takeConversionsLocked(r *round, now time.Time) (idle time.Duration) {
+	c := &l.conversion
+	switch {
+	case !c.allowed || l.term == 0 || l.table.Len() == l.table.GrantedLeases():
+		return -1
+	case l.room != nil && l.room.Scarce(), c.cursor.Done() && now.Before(c.rests):
+		return roomPause
+	case c.cursor.Done():
+		c.cursor = l.table.Start()
+	}
+	for x := range l.table.Walk(&c.cursor, maxWork-int(r.work)) {
+		if !x.Own || !l.deadlineLocked(&x).After(now) { // one that has expired is revoked instead
+			continue
+		}
+		if e := l.entryLocked(x.ID); !e.reset && !e.revoking {
+			e.logged = 0 // a keep-alive must wait, because the lease will not be paused
+			l.armLocked(e)
+			r.add(e, Decision{Remaining: min(e.TTL, e.deadline.Sub(now))}, 1)
+		}
+	}
+	c.rests = now.Add(roomPause)
+	return 0
+}
+
+// Seal keeps the leases of keys with a TTL from being paused again, so that the downtime after a last call of Record counts for
+// them. Their keep-alives remain pending in this term.
+func (l *Lessor) Seal() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.sealed = l.term != 0
+}
+
+func (l *Lessor) sealedLocked(e *entry) bool { return l.sealed && e.Own }
+
+// endedInDowntimeLocked reports whether WallClockTTL has ended a lease before this term. It only awaits its deletion.
+func (l *Lessor) endedInDowntimeLocked(id kv.LeaseID) bool {
+	if !l.hurries {
+		return false
+	}
+	x, ok := l.table.Get(id)
+	return ok && x.Own && !l.deadlineLocked(&x).After(l.began)
+}
+
+// postponeLocked puts off the expiry of a key with a TTL if the disk has no room for its deletion, and reports whether it has. A
+// lease from Grant never waits, because it may hold a lock.
+func (l *Lessor) postponeLocked(e *entry, now time.Time) bool {
+	x, _ := l.table.Get(e.ID)
+	if !x.Own || e.revoking || l.room == nil || l.room.MayExpire(x.Keys, x.KeyBytes) {
+		return false
+	}
+	e.next = now.Add(roomPause + time.Duration(l.table.Len())*roomPausePerLease)
+	if e.kept.IsZero() { // there may be very many
+		l.forgetLocked(e)
+		l.own.idle.set(e.ID, idleTimer{deadline: e.deadline.Sub(l.began), next: e.next.Sub(l.began)})
+	} else {
+		heap.Fix(&l.own.timers, e.at)
+	}
+	return true
+}
+
+// These set the time until the next attempt. The second one keeps the attempts from taking more than a little of a processor.
+const roomPause, roomPausePerLease = time.Second, 50 * time.Microsecond

@@ -1,0 +1,278 @@
+package store
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/replkv/replkv/internal/codec/clock"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
+)
+
+// This file encodes the rows of the leases that are only on disk, and reads leases from the files.
+
+const (
+	diskLeaseVersion = 1
+	deadlineKeyLen   = 1 + 1 + 8 + 8
+)
+
+// leaseRow is a lease as it is stored.
+type leaseRow struct {
+	Lease
+	first  string // an attached key that has no row in row.SpaceHeld, or ""; only if onDisk
+	onDisk bool   // it is in row.SpaceDiskLease, and not in the table in memory
+}
+
+func (l *leaseRow) space() byte {
+	if l.onDisk {
+		return row.SpaceDiskLease
+	}
+	return row.SpaceLease
+}
+
+func (l *leaseRow) appendKey(dst []byte) []byte {
+	return binary.BigEndian.AppendUint64(append(dst, l.space()), uint64(l.ID))
+}
+
+func (l *leaseRow) appendValue(dst []byte) []byte {
+	if !l.onDisk {
+		return l.Lease.append(dst)
+	}
+	dst = append(dst, diskLeaseVersion)
+	used := l.TTL - l.Remaining
+	for _, v := range [...]uint64{l.Generation, uint64(l.TTL.Milliseconds()), uint64(used.Milliseconds()), uint64(*l.since()), l.Keys, l.KeyBytes} {
+		dst = binary.AppendUvarint(dst, v)
+	}
+	return append(dst, l.first...)
+}
+
+// decodeLeaseRow decodes a row of row.SpaceLease or row.SpaceDiskLease.
+func decodeLeaseRow(key, value []byte) (l leaseRow, err error) {
+	if len(key) != row.NumberKeyLen {
+		return l, fmt.Errorf("%w: invalid lease key %x", kv.ErrCorrupt, key)
+	}
+	if key[0] == row.SpaceDiskLease {
+		l, err = decodeDiskLease(value)
+	} else {
+		l.Lease, err = decodeLease(value)
+	}
+	l.ID = kv.LeaseID(binary.BigEndian.Uint64(key[1:]))
+	return l, err
+}
+
+func decodeDiskLease(b []byte) (leaseRow, error) {
+	v, first, err := row.Decode("lease", b, diskLeaseVersion, 6)
+	if err != nil {
+		return leaseRow{}, err
+	}
+	ttl, used, since := v[1], v[2], v[3]
+	l := Lease{Own: true, Generation: v[0], TTL: millis(ttl), Remaining: millis(ttl - used), Keys: v[4], KeyBytes: v[5]}
+	if !validTTL(ttl) || used > ttl || since > clock.MaxMillis+1 || (len(first) > 0 && l.Keys == 0) {
+		return leaseRow{}, fmt.Errorf("%w: invalid lease row: TTL %d ms, %d ms used, since %d, %d keys", kv.ErrCorrupt, ttl, used, since, l.Keys)
+	}
+	*l.since() = clock.Since(since)
+	return leaseRow{Lease: l, first: string(first), onDisk: true}, nil
+}
+
+func validTTL(ms uint64) bool { return ms >= command.MinLeaseTTL && ms <= command.MaxLongLeaseTTL }
+
+func (l *leaseRow) listing() leasetable.Listing {
+	return leasetable.Listing{Deadline: l.forTable().Deadline(), Keys: l.Keys, KeyBytes: l.KeyBytes}
+}
+
+func appendDeadlineKey(dst []byte, d leasetable.Deadline) []byte {
+	dst = append(dst, row.SpaceDeadline, byte(d.Class))
+	dst = binary.BigEndian.AppendUint64(dst, d.At)
+	return binary.BigEndian.AppendUint64(dst, uint64(d.ID))
+}
+
+func appendListing(dst []byte, l leasetable.Listing) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(dst, l.Keys), l.KeyBytes)
+}
+
+func decodeListing(key, value []byte) (leasetable.Listing, error) {
+	r := row.Reader{Rest: value}
+	l := leasetable.Listing{Keys: r.Uvarint(), KeyBytes: r.Uvarint()}
+	if len(key) != deadlineKeyLen || r.Short || len(r.Rest) > 0 {
+		return l, fmt.Errorf("%w: invalid row of the deadline %x", kv.ErrCorrupt, key)
+	}
+	l.Class = leasetable.Class(key[1])
+	l.At = binary.BigEndian.Uint64(key[2:])
+	l.ID = kv.LeaseID(binary.BigEndian.Uint64(key[10:]))
+	return l, nil
+}
+
+var leaseSpaces = []byte{row.SpaceDiskLease, row.SpaceLease}
+
+// leaseReader reads the rows of many leases with one iterator for each space, because a new iterator would open a table in each level.
+// That is cheapest if the IDs ascend. It does not see what is committed after its first read of a space.
+type leaseReader struct {
+	from      pebble.Reader
+	iterators [row.SpaceDiskLease + 1]*pebble.Iterator
+	bounds    [2][row.NumberKeyLen]byte // buffers
+}
+
+// seek returns an iterator over the rows of a lease in a space, at the first of them.
+func (r *leaseReader) seek(space byte, id kv.LeaseID) (_ *pebble.Iterator, err error) {
+	defer row.Unpanic(&err)
+	if r.iterators[space] == nil {
+		if r.iterators[space], err = r.from.NewIter(nil); err != nil {
+			return nil, row.AsCorrupt(err)
+		}
+	}
+	lower := binary.BigEndian.AppendUint64(append(r.bounds[0][:0], space), uint64(id))
+	upper := binary.BigEndian.AppendUint64(append(r.bounds[1][:0], space), uint64(id)+1)
+	it := r.iterators[space]
+	it.SetBounds(lower, upper)
+	it.SeekGE(lower)
+	return it, row.AsCorrupt(it.Error())
+}
+
+// findIn returns the row of a lease in a space, and whether it has one.
+func (r *leaseReader) findIn(space byte, id kv.LeaseID) (l leaseRow, there bool, err error) {
+	it, err := r.seek(space, id)
+	if err != nil || !it.Valid() {
+		return l, false, err
+	}
+	value, err := row.ReadValue(it)
+	if err != nil {
+		return l, false, err
+	}
+	l, err = decodeLeaseRow(it.Key(), value)
+	return l, err == nil, err
+}
+
+// find is like findIn, for several spaces. r must read a snapshot, because a lease can move.
+func (r *leaseReader) find(id kv.LeaseID, spaces ...byte) (l leaseRow, there bool, err error) {
+	if id <= 0 {
+		return l, false, nil
+	}
+	for _, space := range spaces {
+		l, there, err = r.findIn(space, id)
+		if there || err != nil {
+			break
+		}
+	}
+	return l, there, err
+}
+
+// keys returns the sorted keys of a lease.
+func (r *leaseReader) keys(l *leaseRow) (keys []string, err error) {
+	if l.first != "" {
+		keys = append(keys, l.first)
+	}
+	if uint64(len(keys)) == l.Keys {
+		return keys, nil
+	}
+	it, err := r.seek(row.SpaceHeld, l.ID)
+	if err != nil {
+		return nil, err
+	}
+	for ; it.Valid(); it.Next() {
+		keys = append(keys, string(it.Key()[row.NumberKeyLen:]))
+	}
+	slices.Sort(keys)
+	return keys, row.AsCorrupt(it.Error())
+}
+
+func (r *leaseReader) close() {
+	for _, it := range r.iterators {
+		if it != nil {
+			it.Close() // its error has been returned
+		}
+	}
+	*r = leaseReader{}
+}
+
+// visitLeases visits the leases of a space from an ID onwards, until visit returns false.
+func visitLeases(r pebble.Reader, space byte, from kv.LeaseID, visit func(Lease) bool) (err error) {
+	lower, upper := row.SpaceBounds(space)
+	if from > 0 {
+		lower = row.NumberKey(space, uint64(from))
+	}
+	for key, value := range row.All(r, lower, upper, &err) {
+		l, err := decodeLeaseRow(key, value)
+		if err != nil || !visit(l.Lease) {
+			return err
+		}
+	}
+	return err
+}
+
+// readLeases calls read with a reader of a snapshot.
+func (s *Store) readLeases(read func(*leaseReader) error) (err error) {
+	e, err := s.acquire()
+	if err != nil {
+		return err
+	}
+	defer e.Release()
+	defer s.notice(e, &err)
+	snap := e.DB.NewSnapshot()
+	defer e.ReleaseSnapshot(snap)
+	r := leaseReader{from: snap}
+	defer r.close()
+	return read(&r)
+}
+
+// leaseRows implements leasetable.Rows.
+type leaseRows struct{ s *Store }
+
+func (rows leaseRows) Find(ids []kv.LeaseID) ([]leasetable.Lease, error) {
+	return rows.find(ids, leaseSpaces...)
+}
+
+func (rows leaseRows) FindOnDisk(ids []kv.LeaseID) ([]leasetable.Lease, error) {
+	return rows.find(ids, row.SpaceDiskLease)
+}
+
+func (rows leaseRows) find(ids []kv.LeaseID, spaces ...byte) ([]leasetable.Lease, error) {
+	out := make([]leasetable.Lease, len(ids))
+	err := rows.s.readLeases(func(r *leaseReader) error {
+		for i, id := range ids {
+			l, _, err := r.find(id, spaces...)
+			if err != nil {
+				return err
+			}
+			out[i] = l.forTable()
+		}
+		return nil
+	})
+	return out, err
+}
+
+func (rows leaseRows) Page(from kv.LeaseID, n int) (out []leasetable.Lease, err error) {
+	err = rows.s.readLeases(func(r *leaseReader) error {
+		for _, space := range leaseSpaces {
+			most := len(out) + n
+			err := visitLeases(r.from, space, from, func(l Lease) bool {
+				out = append(out, l.forTable())
+				return len(out) < most
+			})
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	slices.SortFunc(out, func(a, b leasetable.Lease) int { return cmp.Compare(a.ID, b.ID) })
+	return out[:min(n, len(out))], err
+}
+
+func (rows leaseRows) Deadlines(from leasetable.Deadline, visit func(leasetable.Listing) bool) error {
+	return rows.s.readLeases(func(r *leaseReader) (err error) {
+		upper := []byte{row.SpaceDeadline, byte(from.Class) + 1}
+		for key, value := range row.All(r.from, appendDeadlineKey(nil, from), upper, &err) {
+			l, err := decodeListing(key, value)
+			if err != nil || !visit(l) {
+				return err
+			}
+		}
+		return err
+	})
+}
