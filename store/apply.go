@@ -264,6 +264,7 @@ func (a *applier) commit() error {
 		a.membersChanged = false
 	}
 	a.publishLeases(leases)
+	a.eng.SetLeases(a.s.LeaseCount())
 	a.eng.links.add(a.links...)
 	if a.hashesLeases {
 		a.s.beginLeaseHash(a.eng, a.st.Index)

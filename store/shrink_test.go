@@ -17,12 +17,14 @@ func TestSmallBatchesAfterALargeOne(t *testing.T) {
 		return &command.Op{Kind: command.Set, Key: fmt.Append(nil, "k", i), TTL: 60_000}
 	}
 	var ops []*command.Op
-	for i := range 2000 {
-		ops = append(ops, set(i))
+	for i := range 1000 {
+		id := uint64(i + 1)
+		ops = append(ops, set(i), &command.Op{Kind: command.Recreate, Lease: id, TTL: 60_000},
+			&command.Op{Kind: command.Set, Key: fmt.Append(nil, "ka", i), Lease: id}, &command.Op{Kind: command.Set, Key: fmt.Append(nil, "kb", i), Lease: id})
 	}
 	a := &l.s.apply.applier
 	maps := func() map[string]reflect.Value {
-		return map[string]reflect.Value{"changed": reflect.ValueOf(a.leases.changed), "keys": reflect.ValueOf(a.leases.keys)}
+		return map[string]reflect.Value{"changed": reflect.ValueOf(a.leases.changed), "read": reflect.ValueOf(a.leases.read), "keys": reflect.ValueOf(a.leases.keys)}
 	}
 	l.apply(ops)
 	large := maps()
@@ -35,8 +37,8 @@ func TestSmallBatchesAfterALargeOne(t *testing.T) {
 			t.Errorf("the large map %s is still in use", name)
 		}
 	}
-	if n := len(l.s.Leases()); n != 3 || a.leases.committed.Len() != 3 {
-		t.Errorf("readers see %d leases, and apply sees %d", n, a.leases.committed.Len())
+	if n := len(l.s.Leases()); n != 3 || a.st.diskLeases != 3 {
+		t.Errorf("readers see %d leases, and apply sees %d", n, a.st.diskLeases)
 	}
 }
 

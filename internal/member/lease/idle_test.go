@@ -84,7 +84,7 @@ func TestTakeoverInSteps(t *testing.T) {
 					x.Keys++
 					l.apply(x, true)
 				default:
-					if s, _ := l.Look(1, []kv.LeaseID{id}); s[0] != (State{TTL: x.TTL, Remaining: time.Until(due[id])}) {
+					if s, _ := l.Look(1, []kv.LeaseID{id}); s[0] != (State{TTL: x.TTL, Remaining: time.Until(due[id]), Own: x.Own}) {
 						t.Fatalf("lease %d has %+v, but is due in %v", id, s[0], time.Until(due[id]))
 					}
 				}

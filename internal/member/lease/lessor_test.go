@@ -302,7 +302,7 @@ func TestGrantedAgain(t *testing.T) {
 	})
 }
 
-// TestRoundsAreBounded checks the size of rounds, and the pauses after rounds that revoke leases.
+// TestRoundsAreBounded checks the size of rounds, and that only the small ones are followed by a pause.
 func TestRoundsAreBounded(t *testing.T) {
 	var leases []stored
 	for i := range kv.LeaseID(5000) {
@@ -324,8 +324,12 @@ func TestRoundsAreBounded(t *testing.T) {
 			if work > maxWork && len(ds) > 1 {
 				t.Errorf("round %d: %d leases, work %d", i, len(ds), work)
 			}
-			if i > 0 && f.at[i].Sub(f.at[i-1]) < f.takes+revokePause {
-				t.Errorf("round %d started %v after the previous one", i, f.at[i].Sub(f.at[i-1]))
+			if i+1 == len(f.rounds) {
+				break
+			}
+			gap := f.at[i+1].Sub(f.at[i])
+			if paused, small := gap >= f.takes+revokePause, work < maxWork/2; paused != small {
+				t.Errorf("round %d had the work %d, and the next one started %v later", i, work, gap)
 			}
 		}
 	})

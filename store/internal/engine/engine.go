@@ -42,6 +42,7 @@ type Engine struct {
 	scheduler    *disk.Scheduler
 	blocks       *blockCache
 	removing     atomic.Uint64                // see Removing
+	manyLeases   atomic.Bool                  // see SetLeases
 	onBackground func(what string, err error) // see Options
 }
 

@@ -27,8 +27,13 @@ func (e *Engine) spanPolicy(k []byte) (policy pebble.SpanPolicy, end []byte, err
 		_, end = run.Bounds()
 		return policy, end, nil
 	}
+	for _, space := range [...]byte{row.SpaceLease, row.SpaceHeld, row.SpaceMember} {
+		if e.manyLeases.Load() && (len(k) == 0 || k[0] < space) {
+			return policy, []byte{space}, nil
+		}
+	}
 	kept := e.Removing() + 1
-	for _, end := range [...][]byte{{row.SpaceLease}, {row.SpaceHeld}, {row.SpaceMember}, {row.SpaceList}, row.NumberKey(row.SpaceList, kept),
+	for _, end := range [...][]byte{{row.SpaceList}, row.NumberKey(row.SpaceList, kept),
 		{row.SpaceDiskLease}, {row.SpaceDeadline}, {row.SpaceKey}, {row.SpaceChange}, row.NumberKey(row.SpaceChange, kept), row.NumberKey(row.SpaceRun, 1)} {
 		if bytes.Compare(k, end) < 0 {
 			return policy, end, nil
@@ -57,3 +62,6 @@ func (e *Engine) Removing() uint64 { return e.removing.Load() }
 
 // SetRemoving sets what Removing returns. Older and newer changes get separate tables from then on.
 func (e *Engine) SetRemoving(rev uint64) { e.removing.Store(rev) }
+
+// SetLeases tells the engine how many leases the state has. A few are not worth a further table in each flush.
+func (e *Engine) SetLeases(n int) { e.manyLeases.Store(n > 4096) }
