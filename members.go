@@ -1,6 +1,7 @@
 package replkv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,5 +124,5 @@ func (c *Config) release() transport.Release {
 	if c.edges().Format1 {
 		return transport.Release{}
 	}
-	return transport.Release{Format: command.NewestFormat, Version: version()}
+	return transport.Release{Format: cmp.Or(c.edges().NewestFormat, command.NewestFormat), Version: version()}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -30,6 +31,8 @@ type Edges struct {
 	SegmentBytes int64
 	// Format1 makes the member appear to the others as a release of format 1, and found clusters as one.
 	Format1 bool
+	// NewestFormat, unless it is 0, makes the member appear as a release of that format, which it also gives new clusters.
+	NewestFormat kv.Format
 	// Names replaces the look-up of Config.Join, and of the machine's addresses.
 	Names Names
 	// Changed is signaled without blocking when the state has changed, and after each election.
