@@ -142,8 +142,9 @@ func appendItem(b []byte, it *kv.Item) []byte {
 	return b
 }
 
-// hashLeases returns a hash of the leases and their keys, and the index that they belong to.
-func hashLeases(snap *pebble.Snapshot) (index uint64, sum [32]byte, err error) {
+// hashLeases returns a hash of the leases and their keys, and the index that they belong to. snap is of e. It ends early if that is
+// closed or replaced, because the leases have no limit.
+func (s *Store) hashLeases(e *database, snap *pebble.Snapshot) (index uint64, sum [32]byte, err error) {
 	st, err := loadState(snap)
 	if err != nil {
 		return 0, sum, err
@@ -153,6 +154,9 @@ func hashLeases(snap *pebble.Snapshot) (index uint64, sum [32]byte, err error) {
 	for _, space := range [...]byte{row.SpaceLease, row.SpaceHeld, row.SpaceDiskLease, row.SpaceDeadline} {
 		lower, upper := row.SpaceBounds(space)
 		for key, value := range row.All(snap, lower, upper, &err) {
+			if s.eng.Load() != e {
+				return st.Index, sum, kv.ErrClosed
+			}
 			b = row.AppendBytes(row.AppendBytes(b[:0], key), value)
 			h.Write(b)
 		}
@@ -203,7 +207,7 @@ func (s *Store) beginLeaseHash(e *database, index uint64) {
 		defer close(h.done)
 		defer e.Release()
 		defer e.ReleaseSnapshot(snap)
-		_, h.sum, h.err = hashLeases(snap)
+		_, h.sum, h.err = s.hashLeases(e, snap)
 		s.notice(e, &h.err)
 	}()
 }

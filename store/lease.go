@@ -223,5 +223,5 @@ func (s *Store) HashLeases() (index uint64, sum [32]byte, err error) {
 	defer e.Release()
 	snap := e.DB.NewSnapshot()
 	defer e.ReleaseSnapshot(snap)
-	return hashLeases(snap)
+	return s.hashLeases(e, snap)
 }

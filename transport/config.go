@@ -174,7 +174,7 @@ type Timeouts struct {
 	SnapshotFinish time.Duration
 	// Confirm is the timeout for Confirm requests. Default 1 s.
 	Confirm time.Duration
-	// Request is the timeout for all other requests, except for a Change whose ctx has a later
+	// Request is the timeout for all other requests, except for a Change or Compare whose ctx has a later
 	// deadline. Default 10 s.
 	Request time.Duration
 }

@@ -36,15 +36,19 @@ func (t *Transport) Join(ctx context.Context, addr string, m *peerpb.JoinRequest
 // Change asks the leader to change the cluster. Some changes wait for a member to catch up, so a
 // later deadline in ctx overrides Timeouts.Request.
 func (t *Transport) Change(ctx context.Context, id, addr string, m *peerpb.ChangeRequest) (resp *peerpb.ChangeResponse, err error) {
-	timeout := t.cfg.Timeouts.Request
-	if end, ok := ctx.Deadline(); ok {
-		timeout = max(timeout, time.Until(end))
-	}
-	err = t.call(ctx, id, addr, laneControl, timeout, func(ctx context.Context, cc *grpc.ClientConn) error {
+	err = t.call(ctx, id, addr, laneControl, t.longRequest(ctx), func(ctx context.Context, cc *grpc.ClientConn) error {
 		resp, err = peerpb.NewPeerClient(cc).Change(ctx, m)
 		return err
 	})
 	return resp, peerError(err)
+}
+
+// longRequest returns the timeout of a request that may last until its caller's deadline.
+func (t *Transport) longRequest(ctx context.Context) time.Duration {
+	if end, ok := ctx.Deadline(); ok {
+		return max(t.cfg.Timeouts.Request, time.Until(end))
+	}
+	return t.cfg.Timeouts.Request
 }
 
 // Leases asks the leader to describe leases or to keep them alive.

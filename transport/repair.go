@@ -21,7 +21,7 @@ var errTooOld = fmt.Errorf("%w: it runs a release that cannot compare or send it
 //
 // Deprecated: only replkv itself needs it.
 func (t *Transport) Compare(ctx context.Context, id, addr string, req *peerpb.CompareRequest) (resp *peerpb.CompareResponse, err error) {
-	err = t.call(ctx, id, addr, laneControl, t.cfg.Timeouts.Request, func(ctx context.Context, cc *grpc.ClientConn) error {
+	err = t.call(ctx, id, addr, laneControl, t.longRequest(ctx), func(ctx context.Context, cc *grpc.ClientConn) error {
 		if resp, err = peerpb.NewPeerClient(cc).Compare(ctx, req); status.Code(err) == codes.Unimplemented {
 			return errTooOld
 		}

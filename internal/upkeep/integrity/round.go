@@ -99,6 +99,18 @@ func (r *round) next() (key string, last, ok bool) {
 
 var errSkipped = errors.New("it has missed an earlier part of the comparison")
 
+// timePerLease is about twenty times what it takes to hash the rows of a lease.
+const timePerLease = 20 * time.Microsecond
+
+// timeToAnswer returns how long another member may take. All leases are hashed in one step, and those on disk have no limit.
+func (c *comparer) timeToAnswer(req *peerpb.CompareRequest) time.Duration {
+	limit := c.cfg.allows(timeouts.AnswerHash)
+	if req.GetSubject() == peerpb.Subject_SUBJECT_LEASES {
+		limit += time.Duration(c.cfg.Dir.State.LeaseCount()) * timePerLease
+	}
+	return limit
+}
+
 // ask sends a request to all members except those in skip.
 func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []string) *round {
 	members := c.cfg.Peers.Members()
@@ -106,7 +118,7 @@ func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []s
 		err := errors.New("this member has not joined yet")
 		return &round{req: req, own: answer{unknown: err}, absent: []string{c.cfg.ID}, unknown: err.Error()}
 	}
-	ofPeers, cancel := context.WithTimeout(ctx, c.cfg.allows(timeouts.AnswerHash))
+	ofPeers, cancel := context.WithTimeout(ctx, c.timeToAnswer(req))
 	defer cancel()
 	var took time.Duration
 	answers := wait.All(members, func(m kv.Member) answer {
