@@ -111,11 +111,12 @@ func decodeListing(key, value []byte) (leasetable.Listing, error) {
 var leaseSpaces = []byte{row.SpaceDiskLease, row.SpaceLease}
 
 // leaseReader reads the rows of many leases with one iterator for each space, because a new iterator would open a table in each level.
-// That is cheapest if the IDs ascend. It does not see what is committed after its first read of a space.
+// That is cheapest if the IDs ascend. The rows must not change until it is closed.
 type leaseReader struct {
 	from      pebble.Reader
 	iterators [row.SpaceDiskLease + 1]*pebble.Iterator
 	bounds    [2][row.NumberKeyLen]byte // buffers
+	previous  kv.LeaseID
 }
 
 // seek returns an iterator over the rows of a lease in a space, at the first of them.
@@ -136,16 +137,28 @@ func (r *leaseReader) seek(space byte, id kv.LeaseID) (_ *pebble.Iterator, err e
 
 // findIn returns the row of a lease in a space, and whether it has one.
 func (r *leaseReader) findIn(space byte, id kv.LeaseID) (l leaseRow, there bool, err error) {
-	it, err := r.seek(space, id)
-	if err != nil || !it.Valid() {
+	key := row.NumberKey(space, uint64(id))
+	value, err := r.value(key, id)
+	if value == nil || err != nil {
 		return l, false, err
 	}
-	value, err := row.ReadValue(it)
-	if err != nil {
-		return l, false, err
-	}
-	l, err = decodeLeaseRow(it.Key(), value)
+	l, err = decodeLeaseRow(key, value)
 	return l, err == nil, err
+}
+
+// value returns the row of a lease, or nil. It looks up one that is far from the previous one by itself, because an iterator
+// would read a block in each level, and not only in the one that has the row.
+func (r *leaseReader) value(key []byte, id kv.LeaseID) ([]byte, error) {
+	near := id >= r.previous && id-r.previous < drawnRange/16
+	r.previous = id
+	if !near {
+		return row.Get(r.from, key)
+	}
+	it, err := r.seek(key[0], id)
+	if err != nil || !it.Valid() {
+		return nil, err
+	}
+	return row.ReadValue(it)
 }
 
 // find is like findIn, for several spaces. r must read a snapshot, because a lease can move.

@@ -92,6 +92,9 @@ func goldenOps() []Op {
 		{Kind: Name, Lineage: goldenSession},
 		{Kind: Bar, Member: []byte("n1")},
 		{Kind: Admit, Member: []byte("n1"), Incarnation: goldenSession, Fresh: true, AsSpare: true},
+		{Kind: Expire, Lease: 1 << 40, Deadline: 1 << 33},
+		{Kind: Extend, Lease: 1 << 40},
+		{Kind: Recreate, Lease: 1 << 40, TTL: 60_000, Remaining: 300},
 	}
 }
 
