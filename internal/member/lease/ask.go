@@ -49,7 +49,8 @@ func (l *Leases) AwaitOverdue(ctx context.Context) error {
 	return err
 }
 
-// serveLocally confirms that this member is the leader, and then answers.
+// serveLocally confirms that this member is the leader, and then answers. It asks the lessor first, because a lease may
+// move from there to the disk.
 //
 // If it knows a lease, its answer is valid, because this member has applied every grant and
 // revoke that was acknowledged earlier. If a lease is unknown, serveLocally waits until everything
@@ -70,36 +71,37 @@ func (l *Leases) serveLocally(ctx context.Context, keepAlive bool, ids []kv.Leas
 		}
 		return nil, l.expirer.awaitOverdue(ctx, term)
 	}
-	states := make([]State, len(ids))
+	var states []State
 	if keepAlive {
-		if err := l.answer(ctx, term, true, ids, states); err == nil && !slices.Contains(states, State{}) {
+		states, err = l.keepAlive(ctx, term, ids, nil, l.extendUnread)
+		if err == nil && !slices.Contains(states, State{}) {
 			return states, nil
 		}
 	}
 	if err := l.cfg.Node.WaitApplied(ctx, l.cfg.Ctx, index); err != nil {
 		return nil, err
 	}
-	return states, l.answer(ctx, term, keepAlive, ids, states)
+	if keepAlive {
+		return l.keepAlive(ctx, term, ids, states, l.extendFound)
+	}
+	if states, err = l.lessor.Look(term, ids); err != nil {
+		return nil, err
+	}
+	return states, l.askDisk(ctx, term, ids, states, l.look)
 }
 
-// answer fills in states. It asks the lessor first, because a lease may move from there to the disk. It does not repeat the
-// keep-alive of a key with a TTL that has succeeded.
-func (l *Leases) answer(ctx context.Context, term uint64, keepAlive bool, ids []kv.LeaseID, states []State) (err error) {
-	var inMemory []State
-	if keepAlive {
-		inMemory, err = l.lessor.KeepAlive(ctx, term, ids)
-	} else {
-		inMemory, err = l.lessor.Look(term, ids)
-	}
+// keepAlive makes one attempt. It keeps what an earlier one has returned for keys with a TTL.
+func (l *Leases) keepAlive(ctx context.Context, term uint64, ids []kv.LeaseID, earlier []State, extend diskAnswer) ([]State, error) {
+	states, err := l.lessor.KeepAlive(ctx, term, ids)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for i, s := range inMemory {
-		if !states[i].Own {
+	for i, s := range earlier {
+		if s.Own {
 			states[i] = s
 		}
 	}
-	return l.askDisk(ctx, term, keepAlive, ids, states)
+	return states, l.askDisk(ctx, term, ids, states, extend)
 }
 
 // Serve serves a request from another member, which considers this member the leader.

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -54,28 +55,22 @@ func (l *Leases) expire(ctx context.Context, term uint64, due []leasetable.Deadl
 	return slices.ContainsFunc(results, func(r command.OpResult) bool { return r.Status == command.OK })
 }
 
-// askDisk fills in the states that are zero, for the leases that are on disk.
-func (l *Leases) askDisk(ctx context.Context, term uint64, keepAlive bool, ids []kv.LeaseID, states []State) error {
+// diskAnswer returns the states of those leases that are on disk. ids are sorted.
+type diskAnswer func(ctx context.Context, term uint64, ids []kv.LeaseID) (map[kv.LeaseID]State, error)
+
+// askDisk fills in the states that are zero.
+func (l *Leases) askDisk(ctx context.Context, term uint64, ids []kv.LeaseID, states []State, ask diskAnswer) error {
 	var unknown []kv.LeaseID
 	for i, id := range ids {
 		if states[i] == (State{}) {
 			unknown = append(unknown, id)
 		}
 	}
-	if len(unknown) == 0 || !l.usesDisk() {
+	if len(unknown) == 0 || !l.anyOnDisk() {
 		return nil
 	}
 	slices.Sort(unknown)
-	found, err := l.findOnDisk(ctx, term, slices.Compact(unknown))
-	if err != nil || len(found) == 0 {
-		return err
-	}
-	var answers map[kv.LeaseID]State
-	if keepAlive {
-		answers, err = l.extend(ctx, found)
-	} else {
-		answers, err = l.look(term, found)
-	}
+	answers, err := ask(ctx, term, slices.Compact(unknown))
 	for i, id := range ids {
 		if s, ok := answers[id]; ok {
 			states[i] = s
@@ -96,7 +91,11 @@ func (l *Leases) findOnDisk(ctx context.Context, term uint64, ids []kv.LeaseID) 
 	}), err
 }
 
-func (l *Leases) look(term uint64, leases []leasetable.Lease) (map[kv.LeaseID]State, error) {
+func (l *Leases) look(ctx context.Context, term uint64, ids []kv.LeaseID) (map[kv.LeaseID]State, error) {
+	leases, err := l.findOnDisk(ctx, term, ids)
+	if err != nil {
+		return nil, err
+	}
 	running, ok := l.runningTime(term)
 	if !ok {
 		return nil, kv.ErrNoLeader
@@ -109,25 +108,42 @@ func (l *Leases) look(term uint64, leases []leasetable.Lease) (map[kv.LeaseID]St
 	return states, nil
 }
 
+// extendUnread leaves it to apply to find the leases, which saves a read of each. Apply cannot tell that one has ended during the downtime.
+func (l *Leases) extendUnread(ctx context.Context, term uint64, ids []kv.LeaseID) (map[kv.LeaseID]State, error) {
+	if l.cfg.WallClock && l.expirer.mayHaveOverdue(term) {
+		return l.extendFound(ctx, term, ids)
+	}
+	return l.extend(ctx, ids)
+}
+
+// extendFound logs nothing about leases that have ended.
+func (l *Leases) extendFound(ctx context.Context, term uint64, ids []kv.LeaseID) (map[kv.LeaseID]State, error) {
+	found, err := l.look(ctx, term, ids)
+	if len(found) == 0 {
+		return nil, err
+	}
+	return l.extend(ctx, slices.Sorted(maps.Keys(found)))
+}
+
 // On a full disk, an entry with keep-alives waits this long. Trimming the log and compactions then keep up with what they write.
 const scarcePause, scarcePausePerLease = 10 * time.Millisecond, 100 * time.Microsecond
 
 // extend logs keep-alives in one entry. They need no session, because a repeated one only makes a lease longer.
-func (l *Leases) extend(ctx context.Context, leases []leasetable.Lease) (map[kv.LeaseID]State, error) {
+func (l *Leases) extend(ctx context.Context, ids []kv.LeaseID) (map[kv.LeaseID]State, error) {
 	if l.cfg.Room.Scarce() {
-		if err := wait.Pause(ctx, nil, scarcePause+time.Duration(len(leases))*scarcePausePerLease); err != nil {
+		if err := wait.Pause(ctx, nil, scarcePause+time.Duration(len(ids))*scarcePausePerLease); err != nil {
 			return nil, kv.Ended(ctx)
 		}
 	}
-	raw := command.AppendBatchHeader(nil, command.NoSession, 0, 0, len(leases))
-	for _, x := range leases {
-		raw = command.AppendOp(raw, &command.Op{Kind: command.Extend, Lease: uint64(x.ID)})
+	raw := command.AppendBatchHeader(nil, command.NoSession, 0, 0, len(ids))
+	for _, id := range ids {
+		raw = command.AppendOp(raw, &command.Op{Kind: command.Extend, Lease: uint64(id)})
 	}
 	results, err := l.commit(ctx, raw)
 	states := make(map[kv.LeaseID]State, len(results))
 	for i, r := range results {
 		if r.Status == command.OK {
-			states[leases[i].ID] = State{TTL: r.TTL(), Remaining: r.TTL(), Own: true}
+			states[ids[i]] = State{TTL: r.TTL(), Remaining: r.TTL(), Own: true}
 		}
 	}
 	return states, err

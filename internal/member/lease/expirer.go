@@ -114,6 +114,14 @@ func (x *expirer) awaitOverdue(ctx context.Context, term uint64) error {
 	return awaitInTerm(ctx, t.overdue, t.ended)
 }
 
+// mayHaveOverdue reports whether a lease may be left that was due when a term began.
+func (x *expirer) mayHaveOverdue(term uint64) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	t := x.term
+	return t == nil || t.number != term || slices.ContainsFunc(t.classes[leasetable.Unstarted+1:], func(c class) bool { return c.head.At <= t.began })
+}
+
 // changed implements leasetable.Observer.ChangedOnDisk.
 func (x *expirer) changed(l leasetable.Lease, before leasetable.Listing) {
 	x.mu.Lock()
