@@ -192,7 +192,8 @@ type Config struct {
 	// WallClockTTL makes the time in which the store was stopped or had no leader count against a key's TTL, as in Redis. It
 	// trusts the leaders' wall clocks: one that is far ahead deletes keys early. Leases from Grant, and so locks, are not
 	// affected. The first calls after Open wait until the keys whose time is over are gone. Set it on all members, because
-	// only a leader that has it counts. Default false: only time with a leader counts. See docs/usage.md.
+	// only a leader that has it counts. If a clock has gone back by more than 10 s, the leader logs a warning and counts no
+	// downtime. Default false: only time with a leader counts. See docs/usage.md.
 	WallClockTTL bool
 
 	// HistoryAge is how long earlier revisions remain readable. It must be the same on all members

@@ -184,8 +184,7 @@ func (db *DB) Ready(ctx context.Context) error {
 // caughtUp is Ready without the waits for the format and for the comparison.
 func (db *DB) caughtUp(ctx context.Context) error {
 	for {
-		db.expired.Store(false) // there may have been downtime since the first call
-		err := db.await(ctx, "Ready", &kv.ReadOptions{})
+		err := db.awaitCurrent(ctx)
 		if err == nil && db.group.AwaitVoters(ctx) != nil {
 			return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("%v: %w", db.group.Report().Pending, db.node.Ended(ctx, ctx)))
 		}
@@ -207,12 +206,29 @@ func (db *DB) caughtUp(ctx context.Context) error {
 	}
 }
 
+// awaitCurrent waits like the first linearizable read, because there may have been downtime since that read.
+func (db *DB) awaitCurrent(ctx context.Context) error {
+	err := db.group.CheckRivals(ctx)
+	if err == nil && db.cfg.WallClockTTL {
+		err = db.awaitExpiry(ctx)
+	}
+	if err != nil && db.ctx.Err() == nil {
+		return db.calls.Failed(ctx, "Ready", OutcomeNotDone, err)
+	}
+	return db.awaitOwnCluster(ctx, "Ready", &kv.ReadOptions{}) // last, so that a follower has applied the deletions
+}
+
 // awaitServing precedes each write and linearizable read. It refuses them while another cluster serves under the same Peers.
 // With WallClockTTL, the first ones wait until the keys are gone whose time has ended during the downtime.
 func (db *DB) awaitServing(ctx context.Context) error {
 	if err := db.group.CheckRivals(ctx); err != nil || !db.cfg.WallClockTTL || db.expired.Load() {
 		return err
 	}
+	return db.awaitExpiry(ctx)
+}
+
+// awaitExpiry waits until the leader has deleted the keys whose time had ended when its term began.
+func (db *DB) awaitExpiry(ctx context.Context) error {
 	if db.quota.Refusal() != nil || db.dir.Denies(condition.Grade.MayApply) != nil { // the keys may not expire until that ends
 		return nil
 	}

@@ -28,14 +28,37 @@ const renewalsPerEntry = 1024
 // mostDowntime, about 70 years in milliseconds, keeps a wrong clock from using up the running time.
 const mostDowntime = clock.MaxMillis / 4
 
-// downtime returns the time since the newest command. replicated is the highest wall clock of any command. If the newest
-// command lies below that, its clock was wrong, for example in 1970. The age of a backup does not count.
+// maxSkew is by how many milliseconds the leaders' wall clocks may differ before one of them counts as wrong.
+const maxSkew = 10_000
+
+// downtime returns the time since the newest command, or 0 if that is unknown. replicated is the highest wall clock of any command.
 func downtime(c clock.State, replicated uint64, now time.Time) time.Duration {
+	from := c.Proposed
+	if from < replicated {
+		// The last leader's clock was behind, and this member's may be the one that is ahead. Counting from replicated
+		// would then count the last leader's term twice.
+		from += maxSkew
+	}
 	millis := uint64(max(0, now.UnixMilli()))
-	if c.Restored || c.Proposed == 0 || c.Proposed < replicated || millis <= c.Proposed {
+	if whyUncounted(c, replicated, now) != "" || millis <= from {
 		return 0
 	}
-	return time.Duration(min(millis-c.Proposed, mostDowntime)) * time.Millisecond
+	return time.Duration(min(millis-from, mostDowntime)) * time.Millisecond
+}
+
+// whyUncounted returns the reason why no downtime may be counted, or "".
+func whyUncounted(c clock.State, replicated uint64, now time.Time) string {
+	switch {
+	case c.Restored:
+		return "the store was restored, and the age of a backup never counts"
+	case c == clock.State{}:
+		return "WallClockTTL needs format 4; raise the format with DB.Upgrade or \"replkv upgrade\""
+	case c.Proposed == 0 || c.Proposed+maxSkew < replicated: // for example, it has started in 1970
+		return "the last leader's clock was behind that of an earlier entry; check the members' clocks"
+	case now.UnixMilli()+maxSkew < int64(c.Proposed):
+		return "this member's clock is behind the last leader's; check the members' clocks"
+	}
+	return ""
 }
 
 // countDowntime must succeed before this member proposes any other command in its term. Otherwise that command would replace
@@ -68,7 +91,15 @@ func (n *Node) proposeDowntime(term uint64) error {
 	if !n.Leads(term) {
 		return raft.ErrNotLeader
 	}
-	if downtime(old, st.TimeMillis, n.cfg.Now()) == 0 || st.CommandTerm == term && old.Led > 0 { // an earlier attempt has counted it
+	if st.CommandTerm == term && old.Led > 0 { // an earlier attempt has counted it
+		return nil
+	}
+	n.termStart.Store(&termStart{term, time.Now()}) // so that the time of a key in the term's first entry runs
+
+	if why := whyUncounted(old, st.TimeMillis, n.cfg.Now()); why != "" && st.Revision > 1 { // a new store has had no downtime
+		n.cfg.Logger.Warn("the downtime does not count against keys with a TTL", "reason", why, "latest_entry_time", time.UnixMilli(int64(st.TimeMillis)).UTC())
+	}
+	if downtime(old, st.TimeMillis, n.cfg.Now()) == 0 {
 		return nil
 	}
 	granted, anyOwn := runningLeases(n.cfg.WallClockLeases)

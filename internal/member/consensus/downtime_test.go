@@ -16,6 +16,11 @@ func TestDowntime(t *testing.T) {
 		"a stop":                        {clock.State{Proposed: 5000}, 5000, 7000, 2 * time.Second},
 		"a clock that has gone back":    {clock.State{Proposed: 5000}, 5000, 4000, 0},
 		"the start after one in 1970":   {clock.State{Proposed: 1}, 5000, 7000, 0},
+		"a day after a start in 1970":   {clock.State{Proposed: 60_000}, 1e12, 1e12 + 86_400_000, 0},
+		"a small skew":                  {clock.State{Proposed: 1e12}, 1e12 + 50, 1e12 + 60_000, 50 * time.Second},
+		"the largest skew":              {clock.State{Proposed: 1e12}, 1e12 + 10_000, 1e12 + 60_000, 50 * time.Second},
+		"too much skew":                 {clock.State{Proposed: 1e12}, 1e12 + 10_001, 1e12 + 60_000, 0},
+		"a stop within the skew":        {clock.State{Proposed: 1e12}, 1e12 + 50, 1e12 + 9000, 0},
 		"the first start of a restore":  {clock.State{Proposed: 5000, Restored: true}, 5000, 7000, 0},
 		"a format without a wall clock": {clock.State{}, 0, 7000, 0},
 	} {

@@ -10,7 +10,8 @@ import (
 
 // This file writes what only the leader knows into each entry.
 
-// termStart is when this member applied the first command of a term. If it has counted the downtime, that lies after at, too.
+// termStart is when this member applied the first command of a term, or with WallClockTTL, the barrier before that
+// command. If it has counted the downtime, that lies after at, too.
 type termStart struct {
 	term uint64
 	at   time.Time
