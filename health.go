@@ -79,7 +79,7 @@ const (
 	CauseFailing     HealthCause = "failing"      // see Status.Failing
 	CauseCertificate HealthCause = "certificate"  // see Status.CertificateExpires
 	CauseArchive     HealthCause = "archive"      // see Status.Archive
-	CauseLeases      HealthCause = "leases"       // Status.Leases is near its limit, or has reached it
+	CauseLeases      HealthCause = "leases"       // the leases are near their limit or at it, or the leader's Status.ExpiryDelay is above a minute
 )
 
 // HealthHandler returns a handler for the probes of Kubernetes and of load balancers. /livez fails
@@ -226,6 +226,11 @@ func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 		QuotaExceeded: s.QuotaExceeded, Disk: s.Disk, Lacks: db.quota.Lacks(), Shortage: health.Shortage(db.dir.Shortage()),
 		Leases: s.Leases, MaxLeases: store.MaxLeases, GrantsHaveRoom: s.Format >= command.Format4,
 		Archive: health.Archive{Lag: s.Archive.Lag, MaxLoss: db.cfg.Archive.MaxLoss, Err: s.Archive.Err, Restores: db.cfg.revives()}}
+	if s.Format >= command.Format5 {
+		f.OnlyGrantsCount = true
+		f.Leases = int(hidden.Of(db.state).FromGrant.Load())
+		f.MaxLeases += store.MaxLeases / 16 // the room that Grant has from format 4 on
+	}
 	if db.uploader != nil {
 		r := db.uploader.Report()
 		f.Archive.Alarm, f.Archive.Advice = r.Alarm.Err, r.Alarm.Advice
@@ -285,7 +290,7 @@ func (db *DB) condition() transport.Condition {
 	}
 	l := health.Leading{Now: time.Now(), ElectionTimeout: db.busy.Allow(db.cfg.ElectionTimeout), ID: db.cfg.ID, Members: db.peerFacts(db.node.Configuration().Servers),
 		LastIndex: db.node.Raft().LastIndex(), Damaged: db.scrubStatus().Damage != nil, Sending: c.Sending > 0, SlowCommits: db.node.SlowCommits(),
-		Wanted: db.group.Wanted(), CrowdedZone: db.group.CrowdedZone()}
+		Wanted: db.group.Wanted(), CrowdedZone: db.group.CrowdedZone(), ExpiryDelay: db.leases.Delay()}
 	grade, _ := db.dir.Grade()
 	problem, down := l.Report()
 	c.Problem, c.Down, c.Grade = problem.Text, down, uint8(grade)

@@ -82,6 +82,8 @@ type Status struct {
 	// ProcessorWait is the longest time for which a goroutine has waited for a processor, in the samples of the last four
 	// election timeouts. A call takes a few such waits; see docs/sizing.md.
 	ProcessorWait time.Duration
+	// ExpiryDelay is how long the most overdue lease or key with a TTL has waited for its deletion. It is 0 on a follower.
+	ExpiryDelay time.Duration
 }
 
 // Failure describes background work that keeps failing.
@@ -158,6 +160,7 @@ func (db *DB) status() (Status, *health.Facts) {
 	}
 	if leads {
 		s.LastContact = now
+		s.ExpiryDelay = db.leases.Delay()
 	}
 	s.CertificateExpires, s.CertificateWarning = db.certificate.Expiry()
 	if db.gate != nil {

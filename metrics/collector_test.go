@@ -55,6 +55,7 @@ func leader() *fake {
 			{Member: replkv.Member{ID: "d", Addr: "d:1", Nonvoter: true}, LastError: errors.New("refused"), Lag: 91},
 		},
 	}}
+	f.status.ExpiryDelay = 1500 * time.Millisecond
 	f.status.ProcessorWait = 250 * time.Millisecond
 	counts := reflect.ValueOf(&f.metrics).Elem()
 	for i := range counts.NumField() {

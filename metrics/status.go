@@ -39,6 +39,8 @@ var statusFamilies = []statusFamily{
 	gauge("replkv_swept_revision", "Revision up to which the member has freed the space of compacted history.",
 		func(v view) float64 { return float64(v.SweptRevision) }),
 	gauge("replkv_leases", "Leases in the member's state.", func(v view) float64 { return float64(v.Leases) }),
+	ofLeader(gauge("replkv_expiry_delay_seconds", "How long the most overdue lease or key with a TTL has waited for its deletion. Only from the leader.",
+		func(v view) float64 { return v.ExpiryDelay.Seconds() })),
 	gauge("replkv_leader_contact_age_seconds", "Time since the last message from the leader; +Inf if there was none; 0 on the leader.",
 		func(v view) float64 {
 			if v.Role == "leader" {

@@ -41,7 +41,7 @@ func NewWarner(p Process, s Sizes, log *slog.Logger) *Warner {
 // fewLeases take too little memory to be the cause of a shortage.
 const fewLeases = 50_000
 
-// Leases warns if there are too many leases. It warns again after their number has doubled, or has fallen by half and risen again.
+// Leases warns if there are too many leases in memory. It warns again after their number has doubled, or has fallen by half and risen again.
 func (w *Warner) Leases(n int) {
 	if n < w.warned/2 {
 		w.warned = 0
@@ -51,7 +51,7 @@ func (w *Warner) Leases(n int) {
 	}
 	if name, limit := w.process.tight(w.sizes, n); name != "" {
 		w.warned = n
-		w.log.Warn("leases and keys with a TTL bring this member near its memory limit; raise the limit, lower CacheBytes, or use shorter TTLs",
+		w.log.Warn("leases bring this member near its memory limit; raise the limit, lower CacheBytes, or use shorter TTLs; from format 5 on (DB.Upgrade), only leases from Grant take memory",
 			"leases", n, "cache_bytes", w.sizes.Cache, "limit", name, "limit_bytes", limit)
 	}
 }

@@ -82,11 +82,7 @@ func advice(cause Cause, f *Facts) string {
 		}
 		return fmt.Sprintf("check that member %s can write to the archive; it keeps trying", f.ID)
 	case CauseLeases:
-		const fewer = "delete keys with a TTL, shorten their TTLs, or attach many keys to one lease"
-		if f.GrantsHaveRoom {
-			return fewer
-		}
-		return fewer + "; also raise the format, so that locks and workers still get leases at the limit"
+		return forLeases(f)
 	case CauseCertificate:
 		return "renew the certificate of member " + f.ID
 	}

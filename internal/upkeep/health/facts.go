@@ -70,7 +70,9 @@ type Facts struct {
 	Lacks         disk.Resource // what the disk has too little of
 	Shortage      Shortage      // what keeps it from being repaired
 
-	Leases, MaxLeases int // including those of keys with a TTL
+	Leases, MaxLeases int // those that count towards the limit
+	// OnlyGrantsCount is true if the format does not limit keys with a TTL.
+	OnlyGrantsCount bool
 	// GrantsHaveRoom is true if the format lets granted leases exceed MaxLeases.
 	GrantsHaveRoom bool
 

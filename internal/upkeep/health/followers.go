@@ -17,6 +17,7 @@ type Leading struct {
 	Damaged     bool
 	Sending     bool // large entries on their way hold up its commits
 	SlowCommits bool
+	ExpiryDelay time.Duration
 	Wanted      int    // how many voters it keeps by itself, or 0
 	CrowdedZone string // see autopilot.CrowdedZone
 }
@@ -64,6 +65,8 @@ func (l *Leading) Report() (problem Problem, down []string) {
 		problem = cmp.Or(problem, otherProblem("large writes are held up by the network"))
 	case l.SlowCommits:
 		problem = cmp.Or(problem, otherProblem("writes are slow to commit"))
+	case l.ExpiryDelay > lateExpiry:
+		problem = cmp.Or(problem, Problem{Kind: ProblemLateExpiry, Text: fmt.Sprintf("%s %v late", expireLate, l.ExpiryDelay.Round(time.Second))})
 	}
 	return problem, down
 }

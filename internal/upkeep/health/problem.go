@@ -17,11 +17,12 @@ type ProblemKind uint32
 
 // These numbers are part of the protocol between members.
 const (
-	ProblemOther     ProblemKind = 1
-	ProblemNoRoom    ProblemKind = 2 // a member refuses entries, because it waits for a repair and its disk is full
-	ProblemFewStore  ProblemKind = 3 // the cluster cannot commit without such members
-	ProblemFewVoters ProblemKind = 4 // the cluster has fewer voters than it wants
-	ProblemOneZone   ProblemKind = 5 // it would not survive the loss of a zone, although it could
+	ProblemOther      ProblemKind = 1
+	ProblemNoRoom     ProblemKind = 2 // a member refuses entries, because it waits for a repair and its disk is full
+	ProblemFewStore   ProblemKind = 3 // the cluster cannot commit without such members
+	ProblemFewVoters  ProblemKind = 4 // the cluster has fewer voters than it wants
+	ProblemOneZone    ProblemKind = 5 // it would not survive the loss of a zone, although it could
+	ProblemLateExpiry ProblemKind = 6 // leases wait too long for their deletion
 )
 
 // Releases before v0.4.0 send no kind, and look for these words in the text. So the words must never change.

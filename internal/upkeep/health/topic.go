@@ -1,5 +1,7 @@
 package health
 
+import "strings"
+
 // Topic is the anchor of the section of docs/troubleshooting.md that belongs to an advice. Released programs print
 // these, so none may be removed from that page.
 type Topic string
@@ -24,6 +26,7 @@ const (
 	TopicArchive     Topic = "the-archive-lags"
 	TopicCertificate Topic = "a-certificate-expires"
 	TopicLeases      Topic = "there-are-too-many-leases"
+	TopicLateExpiry  Topic = "keys-expire-late"
 	TopicOther       Topic = "other-messages"
 )
 
@@ -55,6 +58,8 @@ func (v Verdict) topic() Topic {
 		return ""
 	case v.State == Healthy, AboutRoom(v.Reason): // a healthy member advises only about a state that it has kept
 		return TopicDamage
+	case strings.HasPrefix(v.Reason, expireLate):
+		return TopicLateExpiry
 	case t != "":
 		return t
 	}

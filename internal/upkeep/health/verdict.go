@@ -149,17 +149,15 @@ func worst(f *Facts) Verdict {
 		return degraded(CauseQuota, "writes that need space are refused, and the disk of member %s is %s", f.ID, full(f.Lacks))
 	case f.QuotaExceeded:
 		return degraded(CauseQuota, "writes that need space are refused")
-	case f.MaxLeases > 0 && f.Leases >= f.MaxLeases && f.GrantsHaveRoom:
-		return degraded(CauseLeases, "new keys with a TTL are refused, because there are %d leases, and the limit is %d", f.Leases, f.MaxLeases)
-	case f.MaxLeases > 0 && f.Leases >= f.MaxLeases:
-		return degraded(CauseLeases, "new leases, locks and keys with a TTL are refused, because there are %d leases, which is the limit", f.Leases)
+	case f.leasesFull():
+		return atLeaseLimit(f)
 	case f.Disk != "ok":
 		return degraded(CauseDisk, "the disk of member %s is %s", f.ID, diskText(f.Disk, f.Lacks))
 	case leader.Delay >= f.takes(timeouts.SlowWrites):
 		return degraded(CauseSlow, "writes are held up for %v", delay)
 	case f.Held != "" && f.MayVote:
 		return degraded(CauseNotReady, "member %s is not ready, because the next replica must not be stopped yet: %s", f.ID, f.Held)
-	case leader.Problem.Text != "":
+	case leader.Problem.Text != "" && leader.Problem.Kind != ProblemLateExpiry:
 		return degraded(CauseMember, "%s", leader.Problem.Text)
 	case !f.MayVote, f.Unapplied > tracker.FarBehindEntries:
 		return degraded(CauseCatchingUp, "member %s is catching up", f.ID)
@@ -177,10 +175,12 @@ func worst(f *Facts) Verdict {
 		return degraded(CauseArchive, "on member %s: %s", f.ID, archive.exposure())
 	case len(f.Failing) > 0:
 		return degraded(CauseFailing, "on member %s: %s: %v", f.ID, f.Failing[0].What, f.Failing[0].Err)
-	case f.Leases > f.MaxLeases/4*3:
-		return degraded(CauseLeases, "there are %d leases, including keys with a TTL, and the limit is %d", f.Leases, f.MaxLeases)
+	case f.leasesScarce():
+		return nearLeaseLimit(f)
 	case !cert.Expires.IsZero() && cert.Expires.Sub(f.Now) < min(cert.Warning, certificateNotice):
 		return degraded(CauseCertificate, "the certificate of member %s expires at %s", f.ID, cert.Expires.UTC().Format(time.RFC3339))
+	case leader.Problem.Kind == ProblemLateExpiry:
+		return degraded(CauseLeases, "%s", leader.Problem.Text)
 	}
 	return Verdict{State: Healthy}
 }

@@ -134,6 +134,14 @@ func TestJudge(t *testing.T) {
 		"no lease is left": {func(f *Facts) { f.Leases, f.MaxLeases = 100, 100 }, Degraded, CauseLeases, "locks and keys with a TTL are refused", "raise the format"},
 		"only grants have room": {func(f *Facts) { f.Leases, f.MaxLeases, f.GrantsHaveRoom = 101, 100, true },
 			Degraded, CauseLeases, "new keys with a TTL are refused", "one lease"},
+		"near the limit of format 4": {func(f *Facts) { f.Leases, f.MaxLeases, f.GrantsHaveRoom = 76, 100, true }, Degraded, CauseLeases, "76 leases", "replkv upgrade"},
+		"at the limit of format 4":   {func(f *Facts) { f.Leases, f.MaxLeases, f.GrantsHaveRoom = 100, 100, true }, Degraded, CauseLeases, "refused", "replkv upgrade"},
+		"many grants":                {func(f *Facts) { f.Leases, f.MaxLeases, f.OnlyGrantsCount = 76, 100, true }, Degraded, CauseLeases, "76 leases from Grant", "revoke"},
+		"no grant is left":           {func(f *Facts) { f.Leases, f.MaxLeases, f.OnlyGrantsCount = 100, 100, true }, Degraded, CauseLeases, "leases and locks are refused", "revoke"},
+		"expiry a minute late":       {func(f *Facts) { f.expiresLate(time.Minute) }, Healthy, "", "", ""},
+		"late expiry":                {func(f *Facts) { f.expiresLate(61 * time.Second) }, Degraded, CauseLeases, "expire 1m1s late", "spread the TTLs"},
+		"late expiry hides nothing":  {func(f *Facts) { f.expiresLate(time.Hour); f.MayVote = false }, Degraded, CauseCatchingUp, "catching up", "wait"},
+
 		"certificate":         {func(f *Facts) { f.Certificate = Certificate{now.Add(time.Hour), 2 * time.Hour} }, Degraded, CauseCertificate, "expires", "renew"},
 		"a brief certificate": {func(f *Facts) { f.Certificate = Certificate{now.Add(time.Hour), time.Minute} }, Healthy, "", "", ""},
 		"kept":                {func(f *Facts) { f.Kept = []string{"kept-1", "kept-7"} }, Healthy, "", "", "delete kept-1 and kept-7"},
@@ -149,6 +157,10 @@ func TestJudge(t *testing.T) {
 			t.Errorf("%s: %q lacks the advice", name, v)
 		}
 	}
+}
+
+func (f *Facts) expiresLate(delay time.Duration) {
+	f.Leader.Problem, _ = (&Leading{ExpiryDelay: delay}).Report()
 }
 
 // has reports whether text contains part. An empty part matches only an empty text.
