@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/upkeep/health"
@@ -211,6 +212,9 @@ func (b bridged) Insides() hook.Insides {
 		Dir:        db.cfg.Dir,
 		HashLeases: db.state.HashLeases,
 		Plant:      db.state.Plant,
+		LeasesInMemory: func() int {
+			return int(hidden.Of(db.state).InMemory.Load())
+		},
 		Knows: func(other bridge.DB) bool {
 			o := bridge.Of(other).(bridged).db
 			m, _ := db.state.Member(o.cfg.ID)

@@ -80,6 +80,8 @@ type Insides struct {
 	// HashLeases returns a hash of all leases with their keys, and the applied index at which it was
 	// computed.
 	HashLeases func() (index uint64, sum [32]byte, err error)
+	// LeasesInMemory returns the number of leases that are not only on disk.
+	LeasesInMemory func() int
 	// Plant writes a value without going through raft, to test that the checks detect it.
 	Plant func(key, value string) error
 	// Knows reports whether this member has applied the log entry in which another member announced
