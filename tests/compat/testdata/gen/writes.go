@@ -49,9 +49,13 @@ func randomWrites(db *replkv.DB, seed uint64, leases ...replkv.LeaseID) {
 	}
 }
 
+// ttlWrites is set by ttl.go, from format 5 on.
+var ttlWrites = func(db *replkv.DB, prefix string) {}
+
 func firstWrites(db *replkv.DB) {
 	grant(db, 1, day)
 	grant(db, 2, year)
+	ttlWrites(db, "first/")
 	randomWrites(db, 1, 1, 2)
 	check(db.Compact(ctx, must(db.Revision(ctx))-30))
 }
@@ -60,6 +64,7 @@ func laterWrites(db *replkv.DB) {
 	grant(db, 3, year)
 	grant(db, 4, day)
 	randomWrites(db, 2, 1, 2, 3, 4)
+	ttlWrites(db, "later/")
 	check(db.Revoke(ctx, 1))
 	must(db.Set(ctx, "for a year", []byte("v"), replkv.WithLease(3)))
 	check(db.Compact(ctx, must(db.Revision(ctx))-90))
