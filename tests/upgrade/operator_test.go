@@ -23,6 +23,8 @@ type operator struct {
 	members   []*member
 	endpoints []string
 	loads     []*load
+	writes    []call // the operator's own, which belong to the history of the loads
+	token     *expiring
 }
 
 func newOperator(t *testing.T, commit string) *operator {
@@ -105,7 +107,7 @@ func (o *operator) lead(m *member) {
 
 // checkLoads stops the clients, and checks what they have seen.
 func (o *operator) checkLoads() {
-	var calls []call
+	calls := o.writes
 	var counts []int
 	for _, l := range o.loads {
 		l.stop()

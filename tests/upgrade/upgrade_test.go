@@ -62,22 +62,23 @@ func TestRollingUpgrade(t *testing.T) {
 
 func TestBesideFormat2(t *testing.T) { raiseFormat(runBeside(t, format2)) }
 func TestBesideFormat3(t *testing.T) { raiseFormat(runBeside(t, format3)) }
-func TestBesideFormat4(t *testing.T) { upgradeAndGoBack(runBeside(t, format4)) }
-func TestBesideV050(t *testing.T)    { upgradeAndGoBack(runBeside(t, v050)) }
+func TestBesideFormat4(t *testing.T) { raiseFormat(goBack(runBeside(t, format4))) }
+func TestBesideV050(t *testing.T)    { raiseFormat(goBack(runBeside(t, v050))) }
 
-// upgradeAndGoBack is for a release with the newest format, to which a member can go back after all have been upgraded.
-func upgradeAndGoBack(op *operator) {
+// goBack returns the last member to the earlier release after all have run this one, which must not raise the format by itself.
+func goBack(op *operator) *operator {
 	c := op.members[2]
 	op.restart(c, op.next)
-	op.until(raised, op.next, "upgrade")
+	op.until("run: replkv upgrade", op.next, "status")
 	op.restart(c, op.old)
-	op.checkLoads()
+	return op
 }
 
 // runBeside runs members of an earlier release beside those of this one. Each kind leads, and compares all members' data.
 // In the end, only the last member runs the earlier release.
 func runBeside(t *testing.T, commit string) *operator {
 	op := startRollout(t, commit)
+	op.token = op.setExpiring("token")
 	a, b, c := op.members[0], op.members[1], op.members[2]
 	op.restart(a, op.next)
 	op.lead(a)
@@ -96,9 +97,13 @@ func raiseFormat(op *operator) {
 	a, c := op.members[0], op.members[2]
 	op.refused("unknown to c", op.next, "upgrade", "-e", a.Addr)
 	op.restart(c, op.next)
+	op.token.check()
 	op.until(raised, op.next, "upgrade")
 	op.work()
+	op.token.check()
+	op.until("member a: passed", op.next, "scrub", "a")
 	op.checkLoads()
+	op.token.expire()
 
 	c.stop()
 	op.refused("format is newer than this version can read", op.old, c.args()...)
