@@ -69,7 +69,7 @@ func (n *nemesis) outlast(ctx context.Context) error {
 	return err
 }
 
-// leaseKeys writes a key with a TTL, one with a granted lease, and one whose lease it keeps alive once.
+// leaseKeys writes a key with a TTL, one with a granted lease, and one of each kind whose lease it keeps alive once.
 func (n *nemesis) leaseKeys(ctx context.Context, rng *rand.Rand, ttl time.Duration) (all []lifetime, err error) {
 	db := n.c.DB(pick(rng, n.c.Up()...))
 	timed := func(key string, call func() error) {
@@ -92,7 +92,13 @@ func (n *nemesis) leaseKeys(ctx context.Context, rng *rand.Rand, ttl time.Durati
 		return err
 	})
 	id, grantErr := attach("lifetime/kept")
+	_, setErr := db.Set(ctx, "lifetime/own and kept", nil, replkv.TTL(ttl))
+	item, getErr := db.Get(ctx, "lifetime/own and kept")
 	pause(ctx, time.Second)
+	timed(item.Key, func() error {
+		_, err := db.KeepAliveOnce(ctx, item.Lease)
+		return errors.Join(setErr, getErr, err)
+	})
 	timed("lifetime/kept", func() error {
 		_, err := db.KeepAliveOnce(ctx, id)
 		return errors.Join(grantErr, err)

@@ -11,8 +11,8 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// rollout upgrades a cluster of format 1 while the nemesis causes its faults. An old member is one
-// that appears as a release of format 1 (hook.Edges.Format1). The rollout restarts members with the
+// rollout upgrades a cluster of format 1, 3 or 4 while the nemesis causes its faults. An old member is one
+// that appears as a release of that format (see hook.Edges). The rollout restarts members with the
 // new release, rolls some back, and tries to raise the format, also too early.
 type rollout struct {
 	n   *nemesis
@@ -82,7 +82,7 @@ func (o *rollout) raise(i int) {
 		switch {
 		case err != nil:
 			r.count(countNotRaised)
-		case before == 1:
+		case before <= r.plan.oldFormat:
 			r.count(countRaised)
 		}
 	})
@@ -96,7 +96,7 @@ func (o *rollout) raise(i int) {
 // check fails the run if an old member has applied a format that it does not know.
 func (o *rollout) check() {
 	for _, i := range o.n.c.Up() {
-		if format := o.n.c.DB(i).Status().Format; format > 1 && o.n.members[i].life.old {
+		if format := o.n.c.DB(i).Status().Format; format > o.n.r.plan.oldFormat && o.n.members[i].life.old {
 			o.n.r.fail("%s runs the old release in a cluster of format %d", o.n.c.Members[i].ID, format)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
-// leases grants leases, and then keeps them alive, revokes them, or lets them expire. A lease and
+// leases creates leases with Grant or TTL, and then keeps them alive, revokes them, or lets them expire. A lease and
 // its key must live for at least the TTL, counted from the start of the last successful keep-alive
 // call, even if members crash. A lease that is not kept alive must end eventually.
 type leases struct{ longest time.Duration }
@@ -79,6 +79,7 @@ type holder struct {
 
 	id      replkv.LeaseID
 	key     string
+	own     bool // the lease is that of the key's TTL
 	written bool
 	renewed time.Time // start of the last successful grant or keep-alive call
 }
@@ -87,21 +88,12 @@ type holder struct {
 func (h *holder) hold(ctx context.Context) {
 	h.n++
 	h.key, h.written = fmt.Sprintf("%s%d/%d", leasePrefix, h.number, h.n), false
-	called := time.Now()
-	if err := h.ask(ctx, func(ctx context.Context, db concurrency.Store) (err error) {
-		h.id, err = db.Grant(ctx, h.ttl)
-		return err
-	}); err != nil {
-		return
+	h.own = h.rng.IntN(2) == 0
+	create := h.grant
+	if h.own {
+		create = h.setWithTTL
 	}
-	h.renewed = called
-	op := &Op{Kind: "set with lease", Key: h.key, Puts: map[string]string{h.key: h.key}}
-	err := h.do(ctx, op, func(ctx context.Context, db concurrency.Store) (err error) {
-		op.Revision, err = db.Set(ctx, h.key, []byte(h.key), replkv.WithLease(h.id))
-		return err
-	})
-	h.written = err == nil
-	if !h.lives(err) {
+	if !create(ctx) {
 		return
 	}
 	for range h.rng.IntN(8) {
@@ -116,6 +108,43 @@ func (h *holder) hold(ctx context.Context) {
 	}
 	wait.Pause(ctx, nil, time.Until(h.renewed.Add(h.ttl))-time.Duration(h.rng.IntN(400))*time.Millisecond)
 	h.look(ctx) // shortly before it expires
+}
+
+// grant creates a lease and attaches the key. It reports whether the lease exists.
+func (h *holder) grant(ctx context.Context) bool {
+	called := time.Now()
+	if err := h.ask(ctx, func(ctx context.Context, db concurrency.Store) (err error) {
+		h.id, err = db.Grant(ctx, h.ttl)
+		return err
+	}); err != nil {
+		return false
+	}
+	h.renewed = called
+	op := &Op{Kind: "set with lease", Key: h.key, Puts: map[string]string{h.key: h.key}}
+	err := h.do(ctx, op, func(ctx context.Context, db concurrency.Store) (err error) {
+		op.Revision, err = db.Set(ctx, h.key, []byte(h.key), replkv.WithLease(h.id))
+		return err
+	})
+	h.written = err == nil
+	return h.lives(err)
+}
+
+// setWithTTL creates or renews the key's own lease. It reports whether the holder knows the lease's ID.
+func (h *holder) setWithTTL(ctx context.Context) bool {
+	called := time.Now()
+	h.n++
+	value := fmt.Sprint(h.key, "#", h.n)
+	op := &Op{Kind: "set with TTL", Key: h.key, Puts: map[string]string{h.key: value}}
+	if err := h.do(ctx, op, func(ctx context.Context, db concurrency.Store) (err error) {
+		op.Revision, err = db.Set(ctx, h.key, []byte(value), replkv.TTL(h.ttl))
+		return err
+	}); err != nil {
+		return false
+	}
+	h.renewed = called
+	h.written = true
+	h.id = 0 // the key may have expired before the Set, and have a new lease
+	return h.look(ctx) && h.id != 0
 }
 
 // ask executes an operation on leases.
@@ -153,6 +182,9 @@ func (h *holder) over(what string) {
 }
 
 func (h *holder) renew(ctx context.Context) bool {
+	if h.own && h.rng.IntN(3) == 0 {
+		return h.setWithTTL(ctx)
+	}
 	called := time.Now()
 	err := h.ask(ctx, func(ctx context.Context, db concurrency.Store) error {
 		_, err := db.KeepAliveOnce(ctx, h.id)
@@ -165,7 +197,7 @@ func (h *holder) renew(ctx context.Context) bool {
 	return h.lives(err)
 }
 
-// look reads the lease's key.
+// look reads the lease's key, and learns the lease's ID.
 func (h *holder) look(ctx context.Context) bool {
 	if !h.written {
 		return true
@@ -182,6 +214,13 @@ func (h *holder) look(ctx context.Context) bool {
 	if err == nil && op.Read[h.key].ModRevision == 0 {
 		h.over("the key")
 		return false
+	}
+	if err == nil {
+		id := op.Read[h.key].Lease
+		if id == 0 || (h.id != 0 && id != h.id) {
+			h.r.fail("the lease of %s has changed from %d to %d", h.key, h.id, id)
+		}
+		h.id = id
 	}
 	return true
 }
