@@ -12,8 +12,8 @@ var ofLeases = []mutant{
 	{
 		name: "the expiry of an old lease ends a newer lease with the same ID",
 		file: "store/lease_apply.go",
-		old:  "case op.Term != 0 && op.Generation != l.Generation:",
-		new:  "case op.Term != 0 && op.Generation > l.Generation:",
+		old:  "case op.Term != 0 && (op.Generation != l.Generation || l.onDisk):",
+		new:  "case op.Term != 0 && (op.Generation > l.Generation || l.onDisk):",
 		by:   trial{pkg: "store", run: "^TestLateDecisions$", why: `status \d+, want \d+|refused decisions made`},
 	},
 	{
@@ -53,24 +53,45 @@ var ofLeases = []mutant{
 	},
 	{
 		name: "a deposed leader acknowledges keep-alives",
-		file: "internal/member/lease/leases.go",
-		old:  "index, term, err := l.node.ReadIndex(ctx)",
-		new:  "index, term, err := l.node.Raft().CommitIndex(), l.node.Raft().CurrentTerm(), error(nil)",
+		file: "internal/member/lease/ask.go",
+		old:  "index, term, err := l.cfg.Node.ReadIndex(ctx)",
+		new:  "index, term, err := l.cfg.Node.Raft().CommitIndex(), l.cfg.Node.Raft().CurrentTerm(), error(nil)",
 		by:   trial{pkg: "tests/cluster", run: "^TestCutOffLeaderCannotKeepAlive$", why: `KeepAliveOnce: <nil>`},
 	},
 	{
 		name: "an expired lease leaves a key behind",
 		file: "store/lease_apply.go",
-		old:  "keys, err := a.heldKeys(&l)",
-		new:  "keys, err := a.heldKeys(&l)\n\tkeys = keys[min(1, len(keys)):]",
+		old:  "keys, err := a.heldKeys(l)",
+		new:  "keys, err := a.heldKeys(l)\n\tkeys = keys[min(1, len(keys)):]",
 		by:   trial{why: `keys of expired leases still exist`},
 	},
 	{
 		name: "ending a lease deletes keys that are no longer attached to it",
-		file: "store/lease_apply.go",
+		file: "store/lease_batch.go",
 		old:  "a.noteHeld(l.ID, key, false)",
 		new:  "a.noteHeld(l.ID, key, true)",
 		by:   trial{pkg: "store", run: "^TestLeaseInOneEntry$|^TestMetamorphic$", why: `revoke:|keys|Get\(|Scan\(|got`},
+	},
+	{
+		name: "a lease on disk expires early",
+		file: "internal/codec/leasetable/deadline.go",
+		old:  "uint64(l.Since) + uint64(l.Remaining.Milliseconds())",
+		new:  "uint64(l.Since) + uint64(l.Remaining.Milliseconds()) - 100",
+		by:   trial{pkg: "tests/expiry", run: "^TestOneUpgrade$", why: `is gone .* before its time`},
+	},
+	{
+		name: "a lease on disk loses its deadline when that moves",
+		file: "store/lease_batch.go",
+		old:  "l.staysOnDisk() && listing != l.listed {",
+		new:  "l.staysOnDisk() && l.listed.ID == 0 {",
+		by:   trial{pkg: "tests/expiry", run: "^TestOneUpgrade$", why: `still exists .* after its time`},
+	},
+	{
+		name: "the conversion to a lease on disk restarts its TTL",
+		file: "internal/member/lease/format4.go",
+		old:  "Remaining: min(e.TTL, e.deadline.Sub(now))",
+		new:  "Remaining: e.TTL",
+		by:   trial{pkg: "tests/expiry", run: "^TestOneUpgrade$", why: `is due .* after its time`},
 	},
 }
 

@@ -79,8 +79,8 @@ var ofTransactions = []mutant{
 	{
 		name: "a conditional Set ignores its condition if the key has been overwritten",
 		file: "store/write.go",
-		old:  "if op.Conditional && !conditionHolds(&before, op.IfRevision) {\n\t\tres.Status = command.Conflict\n\t\treturn res, nil\n\t}\n\tlease, ttl :=",
-		new:  "if op.Conditional && before.Number < 2 && !conditionHolds(&before, op.IfRevision) {\n\t\tres.Status = command.Conflict\n\t\treturn res, nil\n\t}\n\tlease, ttl :=",
+		old:  "if op.Conditional && !conditionHolds(&before, op.IfRevision) {\n\t\tres.Status = command.Conflict\n\t\treturn res, nil\n\t}\n\tt := txnRun",
+		new:  "if op.Conditional && before.Number < 2 && !conditionHolds(&before, op.IfRevision) {\n\t\tres.Status = command.Conflict\n\t\treturn res, nil\n\t}\n\tt := txnRun",
 		by:   trial{why: `the condition did not hold|not linearizable`},
 	},
 	{
