@@ -99,7 +99,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, row := range []string{"| leases, and their TTL | " + count(int64(maxLeases)) + ",", "| watches on a member | " + count(int64(maxWatches)) + " |", "| members | " + count(int64(maxMembers)) + " |"} {
+	for _, row := range []string{"Below format 5, the limit is " + count(int64(maxLeases)) + ",", "| watches on a member | " + count(int64(maxWatches)) + " |", "| members | " + count(int64(maxMembers)) + " |"} {
 		if !strings.Contains(string(doc), row) {
 			t.Errorf("docs/limits.md has no %q", row)
 		}
@@ -120,5 +120,17 @@ func TestEventsOfMembers(t *testing.T) {
 	}
 	if got := r.newest(9); len(got) != 2 || got[0].Text != "member c came back" || got[1].Text != "member c went down" || got[1].Why != refused.Error() {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestLimitOfLeases(t *testing.T) {
+	for format, want := range map[replkv.Format]limit{
+		4: {"Leases", "900,000 of 1,048,576; expiry is 2 min late", 900_000, maxLeases},
+		5: {"Leases", "900,000, including keys with a TTL; expiry is 2 min late", 0, 0},
+	} {
+		s := &replkv.Status{Format: format, Leases: 900_000, ExpiryDelay: 2 * time.Minute}
+		if got := limits(s, replkv.Metrics{}, time.Now())[1]; got != want {
+			t.Errorf("format %d: got %+v, want %+v", format, got, want)
+		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 // These limits apply to every store. docs/limits.md lists them.
 const (
-	maxLeases  = 1 << 20
+	maxLeases  = 1 << 20 // below format 5
 	maxWatches = 1 << 14 // unless the Status has another limit
 	maxMembers = 100
 )
@@ -41,9 +41,16 @@ func limits(s *replkv.Status, m replkv.Metrics, now time.Time) []limit {
 	if !s.CertificateExpires.IsZero() {
 		certificate = "expires " + until(s.CertificateExpires, now) + ", on " + s.CertificateExpires.UTC().Format(time.DateOnly)
 	}
+	leases := counted("Leases", int64(s.Leases), maxLeases)
+	if s.Format >= 5 { // the verdict watches the limit of Grant
+		leases = limit{Name: "Leases", Text: count(s.Leases) + ", including keys with a TTL"}
+	}
+	if s.ExpiryDelay >= time.Second {
+		leases.Text += "; expiry is " + input.FormatDuration(s.ExpiryDelay) + " late"
+	}
 	return []limit{
 		{"State on disk", state, s.StateBytes, s.QuotaBytes},
-		counted("Leases", int64(s.Leases), maxLeases),
+		leases,
 		counted("Watches on this member", int64(s.Watchers), int64(cmp.Or(s.MaxWatches, maxWatches))),
 		counted("Members", int64(len(s.Members)), maxMembers),
 		{"Log on disk", input.FormatBytes(s.LogBytes), 0, 0},
