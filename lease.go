@@ -1,13 +1,14 @@
 package replkv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
@@ -28,13 +29,17 @@ func (db *DB) Grant(ctx context.Context, ttl time.Duration, opts ...GrantOption)
 	if id == 0 {
 		id = verbs.DrawLeaseID()
 	}
+	recreate, recreates := leasemove.RecreateIn(opts)
 	if err == nil {
-		err = id.Validate()
+		err = cmp.Or(id.Validate(), recreate.Validate(ttl))
 	}
 	if err != nil {
 		return 0, db.calls.Wrap("Grant", OutcomeNotDone, err)
 	}
 	op := write.Grant(id, ttl)
+	if recreates {
+		op = write.Recreate(id, ttl, recreate.Remaining)
+	}
 	if _, err := db.writer.Do(ctx, "Grant", &op); err != nil {
 		return 0, err
 	}
@@ -75,6 +80,8 @@ func (db *DB) TimeToLive(ctx context.Context, id LeaseID, opts ...LeaseOption) (
 	if err != nil {
 		return LeaseInfo{}, err
 	}
+	local, _ := db.leaseInMemory(id) // a leader that does not know format 5 does not report the kind
+	leasemove.ReportKind(opts, leasemove.KindOf(s.Own || local.Own))
 	info := LeaseInfo{ID: id, TTL: s.TTL, Remaining: s.Remaining}
 	if !o.Keys {
 		return info, nil
@@ -88,66 +95,12 @@ func (db *DB) TimeToLive(ctx context.Context, id LeaseID, opts ...LeaseOption) (
 	return info, nil
 }
 
-// Leases returns all leases, sorted by ID. See kv.Lessor.
-func (db *DB) Leases(ctx context.Context) ([]LeaseInfo, error) {
-	const name = "Leases"
-	if err := db.awaitOwnCluster(ctx, name, &kv.ReadOptions{}); err != nil {
-		return nil, err
-	}
-	ids, err := db.leaseIDs(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	var out []LeaseInfo
-	for len(ids) > 0 {
-		n := min(len(ids), lease.MaxIDs)
-		states, err := db.lookAtLeases(ctx, name, ids[:n])
-		if err != nil {
-			return nil, err
-		}
-		for i, s := range states {
-			if s.TTL > 0 { // otherwise, the lease has ended since its ID was read
-				out = append(out, LeaseInfo{ID: ids[i], TTL: s.TTL, Remaining: s.Remaining})
-			}
-		}
-		ids = ids[n:]
-	}
-	return out, nil
-}
-
-// leaseIDs returns the sorted IDs of all leases that exist throughout the call.
-func (db *DB) leaseIDs(ctx context.Context, name string) ([]LeaseID, error) {
-	state := hidden.Of(db.state)
-	ids := state.IDs() // first, because a lease may move from memory to the disk
-	if state.OnDisk.Load() == 0 {
-		return ids, nil
-	}
-	for from := LeaseID(1); from > 0; {
-		page, err := fromState(ctx, db, name, func() ([]leasetable.Lease, error) { return state.Rows.Page(from, lease.MaxIDs) }, nil)
-		if err != nil {
-			return nil, err
-		}
-		for _, l := range page {
-			ids = append(ids, l.ID)
-		}
-		if len(page) < lease.MaxIDs {
-			break
-		}
-		from = page[len(page)-1].ID + 1
-	}
-	slices.Sort(ids)
-	return slices.Compact(ids), nil
-}
-
-// lookAtLeases sends one request to the leader. RequestTimeout applies to each, because the leases have no limit.
-func (db *DB) lookAtLeases(ctx context.Context, name string, ids []LeaseID) ([]lease.State, error) {
-	ctx, cancel := db.calls.Deadline(ctx)
-	defer cancel()
-	states, err := db.leases.Ask(ctx, false, ids)
-	if err != nil {
-		return nil, db.calls.Failed(ctx, name, OutcomeNotDone, err)
-	}
-	return states, nil
+// leaseInMemory finds a lease from Grant in this member's state, and below format 5 any lease.
+func (db *DB) leaseInMemory(id LeaseID) (leasetable.Lease, bool) {
+	table := &hidden.Of(db.state).Table
+	table.Lock()
+	defer table.Unlock()
+	return table.Get(id)
 }
 
 // leaseState asks the leader about a lease. Concurrent calls share a request.

@@ -9,12 +9,16 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
 )
 
 // Client is a connection to a store. It is safe for concurrent use.
 type Client struct {
+	//lint:ignore U1000 hidden.Of reaches it
+	leaseListing
+
 	timeout    time.Duration // Config.RequestTimeout
 	silence    time.Duration // Config.WatchTimeout
 	dial       func(addr string) (*endpoint, error)
@@ -49,6 +53,7 @@ func Dial(cfg Config) (*Client, error) {
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.writes.init(c)
 	c.reads.c = c
+	*hidden.Of(c) = leaseLister{c}
 	opts := cfg.dialOptions()
 	c.dial = func(addr string) (*endpoint, error) { return newEndpoint(addr, &cfg, opts) }
 	for _, addr := range cfg.Endpoints {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
 )
@@ -26,15 +28,20 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantO
 	if err == nil && id == 0 {
 		id = verbs.DrawLeaseID()
 	}
+	recreate, recreates := leasemove.RecreateIn(opts)
 	if err == nil {
-		err = id.Validate()
+		err = cmp.Or(id.Validate(), recreate.Validate(ttl))
 	}
 	if err != nil {
 		return 0, refused("Grant", err)
 	}
-	_, err = c.write(ctx, "Grant", &replkvv1.WriteOperation{Operation: &replkvv1.WriteOperation_Grant{
-		Grant: &replkvv1.GrantRequest{Id: int64(id), TtlMs: ttlToProto(ttl)}}})
-	if err != nil {
+	op := &replkvv1.WriteOperation{Operation: &replkvv1.WriteOperation_Grant{
+		Grant: &replkvv1.GrantRequest{Id: int64(id), TtlMs: ttlToProto(ttl)}}}
+	if recreates {
+		op.Operation = &replkvv1.WriteOperation_Recreate{
+			Recreate: &replkvv1.RecreateRequest{Id: int64(id), TtlMs: ttlToProto(ttl), RemainingMs: ttlToProto(recreate.Remaining)}}
+	}
+	if _, err := c.write(ctx, "Grant", op); err != nil {
 		return 0, err
 	}
 	return id, nil
@@ -112,6 +119,7 @@ func (c *Client) TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.Lease
 	if err != nil {
 		return kv.LeaseInfo{}, err
 	}
+	leasemove.ReportKind(opts, kindFromProto(res))
 	return leaseFromProto(res), nil
 }
 
@@ -143,4 +151,14 @@ func leaseFromProto(l *replkvv1.LeaseInfo) kv.LeaseInfo {
 		out.Keys = append(out.Keys, string(k))
 	}
 	return out
+}
+
+func kindFromProto(l *replkvv1.LeaseInfo) leasemove.Kind {
+	switch l.GetKind() {
+	case replkvv1.LeaseKind_LEASE_KIND_GRANT:
+		return leasemove.Granted
+	case replkvv1.LeaseKind_LEASE_KIND_TTL:
+		return leasemove.Own
+	}
+	return leasemove.Unknown
 }

@@ -10,7 +10,7 @@ import (
 const (
 	MinLeaseTTL = time.Second
 	// MaxLeaseTTL is the longest TTL that every cluster accepts from every caller. An abandoned lease
-	// counts towards the limit on leases until it expires, so servers refuse longer ones from remote
+	// takes space until it expires, so servers refuse longer ones from remote
 	// clients with ErrInvalidArgument, unless the application allows them (replkv.LongLeases). In a
 	// cluster of format 1, longer ones fail with ErrUpgradeNeeded.
 	MaxLeaseTTL = 30 * 24 * time.Hour
@@ -35,13 +35,14 @@ type LeaseInfo struct {
 // leader does not count, and the loss of a leader can add a little; see docs/guarantees.md.
 type Lessor interface {
 	// Grant creates a lease. It returns ErrInvalidArgument if ttl is not between MinLeaseTTL and
-	// MaxLongLeaseTTL, ErrOverloaded if there are already 2^20 + 2^16 leases (2^20 below format 4), and
-	// ErrConflict if the requested ID is in use. See MaxLeaseTTL for leases above 30 days.
+	// MaxLongLeaseTTL, ErrConflict if the requested ID is in use, and ErrOverloaded if there are already
+	// 2^20 + 2^16 leases from Grant. Below format 5, the leases of keys with a TTL count too, and below
+	// format 4, the limit is 2^20. See MaxLeaseTTL for leases above 30 days.
 	Grant(ctx context.Context, ttl time.Duration, opts ...GrantOption) (LeaseID, error)
 	// Revoke ends a lease. It returns ErrLeaseNotFound if the lease does not exist.
 	Revoke(ctx context.Context, id LeaseID) error
 	// KeepAliveOnce resets the remaining time of a lease to its full TTL and returns the TTL. It
-	// returns ErrLeaseNotFound if the lease has ended.
+	// returns ErrLeaseNotFound if the lease has ended. For a lease that TTL has created, it costs a write.
 	KeepAliveOnce(ctx context.Context, id LeaseID) (time.Duration, error)
 	// KeepAlive keeps a lease alive until ctx is done or the lease has ended (ErrLeaseNotFound). It
 	// keeps trying while the store is unreachable, because only the store knows whether the lease has
@@ -49,7 +50,8 @@ type Lessor interface {
 	KeepAlive(ctx context.Context, id LeaseID) error
 	// TimeToLive describes a lease. It returns ErrLeaseNotFound if the lease has ended.
 	TimeToLive(ctx context.Context, id LeaseID, opts ...LeaseOption) (LeaseInfo, error)
-	// Leases returns all leases, sorted by ID and without their keys.
+	// Leases returns all leases, sorted by ID and without their keys. That includes the lease of each
+	// key with a TTL, so the result can be large.
 	Leases(ctx context.Context) ([]LeaseInfo, error)
 }
 
@@ -86,12 +88,15 @@ func KeepLease() SetOption { return setOption(func(o *SetOptions) { o.KeepLease 
 // The key has its own lease, which ends with the key. If you attach other keys to that lease
 // (WithLease), they all expire together. In that case, renew it only with KeepAliveOnce, because
 // another Set with TTL would give the key a new lease. The Set fails with ErrInvalidArgument if d
-// is not between MinLeaseTTL and MaxLongLeaseTTL, and with ErrOverloaded if there are already 2^20
-// leases. See MaxLeaseTTL for a d above 30 days.
+// is not between MinLeaseTTL and MaxLongLeaseTTL. See MaxLeaseTTL for a d above 30 days.
 //
-// Each such key costs about 75 bytes of memory on the leader and 60 bytes on every disk, and its
-// Set takes twice as much CPU time. The first keep-alive writes to the log, and regular ones
-// after it do not.
+// Only the disk limits the number of such keys. Their Set takes about twice the CPU time of one without
+// TTL. Each keep-alive waits for a commit, as a write does. Concurrent keep-alives share a log entry, and
+// they also work on a full disk. For a frequent heartbeat, use a lease from Grant, whose regular
+// keep-alives write nothing.
+//
+// Below format 5, each such key takes about 75 bytes of memory on the leader, and the Set fails with
+// ErrOverloaded if there are already 2^20 leases.
 //
 // Time without a leader does not count, so a key of 30 minutes still exists after a weekend of
 // downtime. If a deadline matters, set replkv.Config.WallClockTTL, or store the deadline in the value

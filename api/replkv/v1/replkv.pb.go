@@ -35,6 +35,55 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type LeaseKind int32
+
+const (
+	LeaseKind_LEASE_KIND_UNSPECIFIED LeaseKind = 0 // the member runs a release before v0.6.0
+	LeaseKind_LEASE_KIND_GRANT       LeaseKind = 1
+	LeaseKind_LEASE_KIND_TTL         LeaseKind = 2 // created by a write with a TTL; it also ends when its last key leaves
+)
+
+// Enum value maps for LeaseKind.
+var (
+	LeaseKind_name = map[int32]string{
+		0: "LEASE_KIND_UNSPECIFIED",
+		1: "LEASE_KIND_GRANT",
+		2: "LEASE_KIND_TTL",
+	}
+	LeaseKind_value = map[string]int32{
+		"LEASE_KIND_UNSPECIFIED": 0,
+		"LEASE_KIND_GRANT":       1,
+		"LEASE_KIND_TTL":         2,
+	}
+)
+
+func (x LeaseKind) Enum() *LeaseKind {
+	p := new(LeaseKind)
+	*p = x
+	return p
+}
+
+func (x LeaseKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LeaseKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_api_replkv_v1_replkv_proto_enumTypes[0].Descriptor()
+}
+
+func (LeaseKind) Type() protoreflect.EnumType {
+	return &file_api_replkv_v1_replkv_proto_enumTypes[0]
+}
+
+func (x LeaseKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LeaseKind.Descriptor instead.
+func (LeaseKind) EnumDescriptor() ([]byte, []int) {
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{0}
+}
+
 // What happened to a write that failed.
 type Outcome int32
 
@@ -69,11 +118,11 @@ func (x Outcome) String() string {
 }
 
 func (Outcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_api_replkv_v1_replkv_proto_enumTypes[0].Descriptor()
+	return file_api_replkv_v1_replkv_proto_enumTypes[1].Descriptor()
 }
 
 func (Outcome) Type() protoreflect.EnumType {
-	return &file_api_replkv_v1_replkv_proto_enumTypes[0]
+	return &file_api_replkv_v1_replkv_proto_enumTypes[1]
 }
 
 func (x Outcome) Number() protoreflect.EnumNumber {
@@ -82,7 +131,7 @@ func (x Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Outcome.Descriptor instead.
 func (Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{0}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{1}
 }
 
 type Compare_Target int32
@@ -132,11 +181,11 @@ func (x Compare_Target) String() string {
 }
 
 func (Compare_Target) Descriptor() protoreflect.EnumDescriptor {
-	return file_api_replkv_v1_replkv_proto_enumTypes[1].Descriptor()
+	return file_api_replkv_v1_replkv_proto_enumTypes[2].Descriptor()
 }
 
 func (Compare_Target) Type() protoreflect.EnumType {
-	return &file_api_replkv_v1_replkv_proto_enumTypes[1]
+	return &file_api_replkv_v1_replkv_proto_enumTypes[2]
 }
 
 func (x Compare_Target) Number() protoreflect.EnumNumber {
@@ -187,11 +236,11 @@ func (x Compare_Relation) String() string {
 }
 
 func (Compare_Relation) Descriptor() protoreflect.EnumDescriptor {
-	return file_api_replkv_v1_replkv_proto_enumTypes[2].Descriptor()
+	return file_api_replkv_v1_replkv_proto_enumTypes[3].Descriptor()
 }
 
 func (Compare_Relation) Type() protoreflect.EnumType {
-	return &file_api_replkv_v1_replkv_proto_enumTypes[2]
+	return &file_api_replkv_v1_replkv_proto_enumTypes[3]
 }
 
 func (x Compare_Relation) Number() protoreflect.EnumNumber {
@@ -241,11 +290,11 @@ func (x Event_Kind) String() string {
 }
 
 func (Event_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_api_replkv_v1_replkv_proto_enumTypes[3].Descriptor()
+	return file_api_replkv_v1_replkv_proto_enumTypes[4].Descriptor()
 }
 
 func (Event_Kind) Type() protoreflect.EnumType {
-	return &file_api_replkv_v1_replkv_proto_enumTypes[3]
+	return &file_api_replkv_v1_replkv_proto_enumTypes[4]
 }
 
 func (x Event_Kind) Number() protoreflect.EnumNumber {
@@ -2401,6 +2450,7 @@ type WriteOperation struct {
 	//	*WriteOperation_Txn
 	//	*WriteOperation_Add
 	//	*WriteOperation_Grant
+	//	*WriteOperation_Recreate
 	//	*WriteOperation_Revoke
 	//	*WriteOperation_Compact
 	Operation     isWriteOperation_Operation `protobuf_oneof:"operation"`
@@ -2499,6 +2549,15 @@ func (x *WriteOperation) GetGrant() *GrantRequest {
 	return nil
 }
 
+func (x *WriteOperation) GetRecreate() *RecreateRequest {
+	if x != nil {
+		if x, ok := x.Operation.(*WriteOperation_Recreate); ok {
+			return x.Recreate
+		}
+	}
+	return nil
+}
+
 func (x *WriteOperation) GetRevoke() *RevokeRequest {
 	if x != nil {
 		if x, ok := x.Operation.(*WriteOperation_Revoke); ok {
@@ -2546,6 +2605,10 @@ type WriteOperation_Grant struct {
 	Grant *GrantRequest `protobuf:"bytes,10,opt,name=grant,proto3,oneof"` // id is required
 }
 
+type WriteOperation_Recreate struct {
+	Recreate *RecreateRequest `protobuf:"bytes,14,opt,name=recreate,proto3,oneof"`
+}
+
 type WriteOperation_Revoke struct {
 	Revoke *RevokeRequest `protobuf:"bytes,11,opt,name=revoke,proto3,oneof"`
 }
@@ -2568,6 +2631,8 @@ func (*WriteOperation_Txn) isWriteOperation_Operation() {}
 func (*WriteOperation_Add) isWriteOperation_Operation() {}
 
 func (*WriteOperation_Grant) isWriteOperation_Operation() {}
+
+func (*WriteOperation_Recreate) isWriteOperation_Operation() {}
 
 func (*WriteOperation_Revoke) isWriteOperation_Operation() {}
 
@@ -3068,6 +3133,69 @@ func (x *GrantResponse) GetId() int64 {
 	return 0
 }
 
+// Creates a lease of the kind LEASE_KIND_TTL without keys, in order to move keys from
+// another cluster. It needs the rights of Grant. It fails with UPGRADE_NEEDED below
+// format 5, and with INVALID_ARGUMENT on a member that does not know that format.
+type RecreateRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                      // required
+	TtlMs         int64                  `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`                   // what a keep-alive gives; limited as in GrantRequest
+	RemainingMs   int64                  `protobuf:"varint,3,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"` // 0 to ttl_ms
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecreateRequest) Reset() {
+	*x = RecreateRequest{}
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecreateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecreateRequest) ProtoMessage() {}
+
+func (x *RecreateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecreateRequest.ProtoReflect.Descriptor instead.
+func (*RecreateRequest) Descriptor() ([]byte, []int) {
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *RecreateRequest) GetId() int64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *RecreateRequest) GetTtlMs() int64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *RecreateRequest) GetRemainingMs() int64 {
+	if x != nil {
+		return x.RemainingMs
+	}
+	return 0
+}
+
 type RevokeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3077,7 +3205,7 @@ type RevokeRequest struct {
 
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[44]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3089,7 +3217,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[44]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3102,7 +3230,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{44}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RevokeRequest) GetId() int64 {
@@ -3120,7 +3248,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[45]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3132,7 +3260,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[45]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3145,7 +3273,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{45}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{46}
 }
 
 type KeepAliveRequest struct {
@@ -3157,7 +3285,7 @@ type KeepAliveRequest struct {
 
 func (x *KeepAliveRequest) Reset() {
 	*x = KeepAliveRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[46]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3169,7 +3297,7 @@ func (x *KeepAliveRequest) String() string {
 func (*KeepAliveRequest) ProtoMessage() {}
 
 func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[46]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3182,7 +3310,7 @@ func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
 func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{46}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *KeepAliveRequest) GetId() int64 {
@@ -3201,7 +3329,7 @@ type KeepAliveResponse struct {
 
 func (x *KeepAliveResponse) Reset() {
 	*x = KeepAliveResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[47]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3213,7 +3341,7 @@ func (x *KeepAliveResponse) String() string {
 func (*KeepAliveResponse) ProtoMessage() {}
 
 func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[47]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3226,7 +3354,7 @@ func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
 func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{47}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *KeepAliveResponse) GetTtlMs() int64 {
@@ -3246,7 +3374,7 @@ type TimeToLiveRequest struct {
 
 func (x *TimeToLiveRequest) Reset() {
 	*x = TimeToLiveRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[48]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3258,7 +3386,7 @@ func (x *TimeToLiveRequest) String() string {
 func (*TimeToLiveRequest) ProtoMessage() {}
 
 func (x *TimeToLiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[48]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3271,7 +3399,7 @@ func (x *TimeToLiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeToLiveRequest.ProtoReflect.Descriptor instead.
 func (*TimeToLiveRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{48}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TimeToLiveRequest) GetId() int64 {
@@ -3294,13 +3422,14 @@ type LeaseInfo struct {
 	TtlMs         int64                  `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	RemainingMs   int64                  `protobuf:"varint,3,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"` // 0 if the lease has expired and is about to be revoked
 	Keys          [][]byte               `protobuf:"bytes,4,rep,name=keys,proto3" json:"keys,omitempty"`
+	Kind          LeaseKind              `protobuf:"varint,5,opt,name=kind,proto3,enum=replkv.v1.LeaseKind" json:"kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LeaseInfo) Reset() {
 	*x = LeaseInfo{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[49]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3312,7 +3441,7 @@ func (x *LeaseInfo) String() string {
 func (*LeaseInfo) ProtoMessage() {}
 
 func (x *LeaseInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[49]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3454,7 @@ func (x *LeaseInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseInfo.ProtoReflect.Descriptor instead.
 func (*LeaseInfo) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{49}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LeaseInfo) GetId() int64 {
@@ -3356,6 +3485,13 @@ func (x *LeaseInfo) GetKeys() [][]byte {
 	return nil
 }
 
+func (x *LeaseInfo) GetKind() LeaseKind {
+	if x != nil {
+		return x.Kind
+	}
+	return LeaseKind_LEASE_KIND_UNSPECIFIED
+}
+
 type LeasesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -3364,7 +3500,7 @@ type LeasesRequest struct {
 
 func (x *LeasesRequest) Reset() {
 	*x = LeasesRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[50]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3376,7 +3512,7 @@ func (x *LeasesRequest) String() string {
 func (*LeasesRequest) ProtoMessage() {}
 
 func (x *LeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[50]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3389,7 +3525,7 @@ func (x *LeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasesRequest.ProtoReflect.Descriptor instead.
 func (*LeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{50}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{51}
 }
 
 type LeasesResponse struct {
@@ -3401,7 +3537,7 @@ type LeasesResponse struct {
 
 func (x *LeasesResponse) Reset() {
 	*x = LeasesResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[51]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3413,7 +3549,7 @@ func (x *LeasesResponse) String() string {
 func (*LeasesResponse) ProtoMessage() {}
 
 func (x *LeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[51]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3426,7 +3562,7 @@ func (x *LeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasesResponse.ProtoReflect.Descriptor instead.
 func (*LeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{51}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LeasesResponse) GetLeases() []*LeaseInfo {
@@ -3444,7 +3580,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[52]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3456,7 +3592,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[52]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3469,7 +3605,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{52}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{53}
 }
 
 type StatusResponse struct {
@@ -3538,7 +3674,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[53]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3550,7 +3686,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[53]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3563,7 +3699,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{53}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *StatusResponse) GetId() string {
@@ -3872,7 +4008,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[54]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3884,7 +4020,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[54]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3897,7 +4033,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{54}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Member) GetId() string {
@@ -3957,7 +4093,7 @@ type PeerState struct {
 
 func (x *PeerState) Reset() {
 	*x = PeerState{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[55]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3969,7 +4105,7 @@ func (x *PeerState) String() string {
 func (*PeerState) ProtoMessage() {}
 
 func (x *PeerState) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[55]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3982,7 +4118,7 @@ func (x *PeerState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerState.ProtoReflect.Descriptor instead.
 func (*PeerState) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{55}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PeerState) GetLastError() string {
@@ -4068,7 +4204,7 @@ type Election struct {
 
 func (x *Election) Reset() {
 	*x = Election{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[56]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4080,7 +4216,7 @@ func (x *Election) String() string {
 func (*Election) ProtoMessage() {}
 
 func (x *Election) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[56]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4093,7 +4229,7 @@ func (x *Election) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Election.ProtoReflect.Descriptor instead.
 func (*Election) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{56}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Election) GetAt() *timestamppb.Timestamp {
@@ -4135,7 +4271,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[57]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4147,7 +4283,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[57]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4160,7 +4296,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{57}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Membership) GetIndex() uint64 {
@@ -4185,7 +4321,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[58]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4197,7 +4333,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[58]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4210,7 +4346,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{58}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{59}
 }
 
 // if_index has the same meaning in all changes: if it is set, the change is only made
@@ -4226,7 +4362,7 @@ type AddVoterRequest struct {
 
 func (x *AddVoterRequest) Reset() {
 	*x = AddVoterRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[59]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4238,7 +4374,7 @@ func (x *AddVoterRequest) String() string {
 func (*AddVoterRequest) ProtoMessage() {}
 
 func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[59]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4251,7 +4387,7 @@ func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterRequest.ProtoReflect.Descriptor instead.
 func (*AddVoterRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{59}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *AddVoterRequest) GetId() string {
@@ -4287,7 +4423,7 @@ type AddNonvoterRequest struct {
 
 func (x *AddNonvoterRequest) Reset() {
 	*x = AddNonvoterRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[60]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4299,7 +4435,7 @@ func (x *AddNonvoterRequest) String() string {
 func (*AddNonvoterRequest) ProtoMessage() {}
 
 func (x *AddNonvoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[60]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4312,7 +4448,7 @@ func (x *AddNonvoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNonvoterRequest.ProtoReflect.Descriptor instead.
 func (*AddNonvoterRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{60}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *AddNonvoterRequest) GetId() string {
@@ -4353,7 +4489,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[61]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4365,7 +4501,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[61]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4378,7 +4514,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{61}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PromoteRequest) GetId() string {
@@ -4405,7 +4541,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[62]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4417,7 +4553,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[62]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4430,7 +4566,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{62}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RemoveRequest) GetId() string {
@@ -4456,7 +4592,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[63]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4468,7 +4604,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[63]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4481,7 +4617,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{63}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -4499,7 +4635,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[64]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4511,7 +4647,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[64]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4524,7 +4660,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{64}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{65}
 }
 
 type BackupRequest struct {
@@ -4536,7 +4672,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[65]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4548,7 +4684,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[65]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4561,7 +4697,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{65}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *BackupRequest) GetRead() *ReadOptions {
@@ -4580,7 +4716,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[66]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4592,7 +4728,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[66]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4605,7 +4741,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{66}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -4625,7 +4761,7 @@ type TextSetRequest struct {
 
 func (x *TextSetRequest) Reset() {
 	*x = TextSetRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[67]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4637,7 +4773,7 @@ func (x *TextSetRequest) String() string {
 func (*TextSetRequest) ProtoMessage() {}
 
 func (x *TextSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[67]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4650,7 +4786,7 @@ func (x *TextSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextSetRequest.ProtoReflect.Descriptor instead.
 func (*TextSetRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{67}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *TextSetRequest) GetKey() string {
@@ -4676,7 +4812,7 @@ type TextSetResponse struct {
 
 func (x *TextSetResponse) Reset() {
 	*x = TextSetResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[68]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4688,7 +4824,7 @@ func (x *TextSetResponse) String() string {
 func (*TextSetResponse) ProtoMessage() {}
 
 func (x *TextSetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[68]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4701,7 +4837,7 @@ func (x *TextSetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextSetResponse.ProtoReflect.Descriptor instead.
 func (*TextSetResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{68}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *TextSetResponse) GetSuccess() bool {
@@ -4720,7 +4856,7 @@ type TextGetRequest struct {
 
 func (x *TextGetRequest) Reset() {
 	*x = TextGetRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[69]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4732,7 +4868,7 @@ func (x *TextGetRequest) String() string {
 func (*TextGetRequest) ProtoMessage() {}
 
 func (x *TextGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[69]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4745,7 +4881,7 @@ func (x *TextGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextGetRequest.ProtoReflect.Descriptor instead.
 func (*TextGetRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{69}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *TextGetRequest) GetKey() string {
@@ -4764,7 +4900,7 @@ type TextGetResponse struct {
 
 func (x *TextGetResponse) Reset() {
 	*x = TextGetResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[70]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4776,7 +4912,7 @@ func (x *TextGetResponse) String() string {
 func (*TextGetResponse) ProtoMessage() {}
 
 func (x *TextGetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[70]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4789,7 +4925,7 @@ func (x *TextGetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextGetResponse.ProtoReflect.Descriptor instead.
 func (*TextGetResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{70}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *TextGetResponse) GetValue() string {
@@ -4808,7 +4944,7 @@ type TextDeleteRequest struct {
 
 func (x *TextDeleteRequest) Reset() {
 	*x = TextDeleteRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4820,7 +4956,7 @@ func (x *TextDeleteRequest) String() string {
 func (*TextDeleteRequest) ProtoMessage() {}
 
 func (x *TextDeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[71]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4833,7 +4969,7 @@ func (x *TextDeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextDeleteRequest.ProtoReflect.Descriptor instead.
 func (*TextDeleteRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{71}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *TextDeleteRequest) GetKey() string {
@@ -4852,7 +4988,7 @@ type TextDeleteResponse struct {
 
 func (x *TextDeleteResponse) Reset() {
 	*x = TextDeleteResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4864,7 +5000,7 @@ func (x *TextDeleteResponse) String() string {
 func (*TextDeleteResponse) ProtoMessage() {}
 
 func (x *TextDeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[72]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4877,7 +5013,7 @@ func (x *TextDeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextDeleteResponse.ProtoReflect.Descriptor instead.
 func (*TextDeleteResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{72}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TextDeleteResponse) GetSuccess() bool {
@@ -4903,7 +5039,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[73]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4915,7 +5051,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[73]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4928,7 +5064,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{73}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ErrorDetail) GetReason() string {
@@ -4988,7 +5124,7 @@ type ScrubRequest struct {
 
 func (x *ScrubRequest) Reset() {
 	*x = ScrubRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[74]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5000,7 +5136,7 @@ func (x *ScrubRequest) String() string {
 func (*ScrubRequest) ProtoMessage() {}
 
 func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[74]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5013,7 +5149,7 @@ func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubRequest.ProtoReflect.Descriptor instead.
 func (*ScrubRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{74}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{75}
 }
 
 type ScrubResponse struct {
@@ -5024,7 +5160,7 @@ type ScrubResponse struct {
 
 func (x *ScrubResponse) Reset() {
 	*x = ScrubResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[75]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5036,7 +5172,7 @@ func (x *ScrubResponse) String() string {
 func (*ScrubResponse) ProtoMessage() {}
 
 func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[75]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5049,7 +5185,7 @@ func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubResponse.ProtoReflect.Descriptor instead.
 func (*ScrubResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{75}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{76}
 }
 
 type AcceptDataRequest struct {
@@ -5060,7 +5196,7 @@ type AcceptDataRequest struct {
 
 func (x *AcceptDataRequest) Reset() {
 	*x = AcceptDataRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5072,7 +5208,7 @@ func (x *AcceptDataRequest) String() string {
 func (*AcceptDataRequest) ProtoMessage() {}
 
 func (x *AcceptDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[76]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5085,7 +5221,7 @@ func (x *AcceptDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDataRequest.ProtoReflect.Descriptor instead.
 func (*AcceptDataRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{76}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{77}
 }
 
 type AcceptDataResponse struct {
@@ -5096,7 +5232,7 @@ type AcceptDataResponse struct {
 
 func (x *AcceptDataResponse) Reset() {
 	*x = AcceptDataResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5108,7 +5244,7 @@ func (x *AcceptDataResponse) String() string {
 func (*AcceptDataResponse) ProtoMessage() {}
 
 func (x *AcceptDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[77]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5121,7 +5257,7 @@ func (x *AcceptDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDataResponse.ProtoReflect.Descriptor instead.
 func (*AcceptDataResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{77}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{78}
 }
 
 // ArchiveStatus describes a member's continuous backup. Only the leader sets the fields
@@ -5144,7 +5280,7 @@ type ArchiveStatus struct {
 
 func (x *ArchiveStatus) Reset() {
 	*x = ArchiveStatus{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5156,7 +5292,7 @@ func (x *ArchiveStatus) String() string {
 func (*ArchiveStatus) ProtoMessage() {}
 
 func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[78]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5169,7 +5305,7 @@ func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveStatus.ProtoReflect.Descriptor instead.
 func (*ArchiveStatus) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{78}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ArchiveStatus) GetUploading() bool {
@@ -5253,7 +5389,7 @@ type Upkeep struct {
 
 func (x *Upkeep) Reset() {
 	*x = Upkeep{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[79]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5265,7 +5401,7 @@ func (x *Upkeep) String() string {
 func (*Upkeep) ProtoMessage() {}
 
 func (x *Upkeep) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[79]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5278,7 +5414,7 @@ func (x *Upkeep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upkeep.ProtoReflect.Descriptor instead.
 func (*Upkeep) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{79}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Upkeep) GetScrubbing() bool {
@@ -5380,7 +5516,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[80]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5392,7 +5528,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[80]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5405,7 +5541,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{80}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{81}
 }
 
 type UpgradeResponse struct {
@@ -5416,7 +5552,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[81]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5428,7 +5564,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_replkv_v1_replkv_proto_msgTypes[81]
+	mi := &file_api_replkv_v1_replkv_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5441,7 +5577,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{81}
+	return file_api_replkv_v1_replkv_proto_rawDescGZIP(), []int{82}
 }
 
 var File_api_replkv_v1_replkv_proto protoreflect.FileDescriptor
@@ -5626,7 +5762,7 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\tlow_water\x18\x03 \x01(\x04R\blowWater\x129\n" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x19.replkv.v1.WriteOperationR\n" +
-	"operations\"\xb6\x03\n" +
+	"operations\"\xf0\x03\n" +
 	"\x0eWriteOperation\x12)\n" +
 	"\x03set\x18\x01 \x01(\v2\x15.replkv.v1.SetRequestH\x00R\x03set\x122\n" +
 	"\x06delete\x18\x02 \x01(\v2\x18.replkv.v1.DeleteRequestH\x00R\x06delete\x12B\n" +
@@ -5634,7 +5770,8 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x03txn\x18\x04 \x01(\v2\x15.replkv.v1.TxnRequestH\x00R\x03txn\x12)\n" +
 	"\x03add\x18\r \x01(\v2\x15.replkv.v1.AddRequestH\x00R\x03add\x12/\n" +
 	"\x05grant\x18\n" +
-	" \x01(\v2\x17.replkv.v1.GrantRequestH\x00R\x05grant\x122\n" +
+	" \x01(\v2\x17.replkv.v1.GrantRequestH\x00R\x05grant\x128\n" +
+	"\brecreate\x18\x0e \x01(\v2\x1a.replkv.v1.RecreateRequestH\x00R\brecreate\x122\n" +
 	"\x06revoke\x18\v \x01(\v2\x18.replkv.v1.RevokeRequestH\x00R\x06revoke\x129\n" +
 	"\acompact\x18\f \x01(\v2\x19.replkv.v1.CompactRequestB\x02\x18\x01H\x00R\acompactB\v\n" +
 	"\toperation\"A\n" +
@@ -5663,7 +5800,11 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x01 \x01(\x03R\x05ttlMs\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x03R\x02id\"\x1f\n" +
 	"\rGrantResponse\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\x03R\x02id\"\x1f\n" +
+	"\x02id\x18\x01 \x01(\x03R\x02id\"[\n" +
+	"\x0fRecreateRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x15\n" +
+	"\x06ttl_ms\x18\x02 \x01(\x03R\x05ttlMs\x12!\n" +
+	"\fremaining_ms\x18\x03 \x01(\x03R\vremainingMs\"\x1f\n" +
 	"\rRevokeRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\"\x10\n" +
 	"\x0eRevokeResponse\"\"\n" +
@@ -5673,12 +5814,13 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x01 \x01(\x03R\x05ttlMs\"7\n" +
 	"\x11TimeToLiveRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x12\n" +
-	"\x04keys\x18\x02 \x01(\bR\x04keys\"i\n" +
+	"\x04keys\x18\x02 \x01(\bR\x04keys\"\x93\x01\n" +
 	"\tLeaseInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x03R\x05ttlMs\x12!\n" +
 	"\fremaining_ms\x18\x03 \x01(\x03R\vremainingMs\x12\x12\n" +
-	"\x04keys\x18\x04 \x03(\fR\x04keys\"\x0f\n" +
+	"\x04keys\x18\x04 \x03(\fR\x04keys\x12(\n" +
+	"\x04kind\x18\x05 \x01(\x0e2\x14.replkv.v1.LeaseKindR\x04kind\"\x0f\n" +
 	"\rLeasesRequest\">\n" +
 	"\x0eLeasesResponse\x12,\n" +
 	"\x06leases\x18\x01 \x03(\v2\x14.replkv.v1.LeaseInfoR\x06leases\"\x0f\n" +
@@ -5841,7 +5983,11 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\frepair_error\x18\f \x01(\tR\vrepairError\x12\x12\n" +
 	"\x04kept\x18\r \x03(\tR\x04kept\"\x10\n" +
 	"\x0eUpgradeRequest\"\x11\n" +
-	"\x0fUpgradeResponse*F\n" +
+	"\x0fUpgradeResponse*Q\n" +
+	"\tLeaseKind\x12\x1a\n" +
+	"\x16LEASE_KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10LEASE_KIND_GRANT\x10\x01\x12\x12\n" +
+	"\x0eLEASE_KIND_TTL\x10\x02*F\n" +
 	"\aOutcome\x12\x13\n" +
 	"\x0fOUTCOME_UNKNOWN\x10\x00\x12\x14\n" +
 	"\x10OUTCOME_NOT_DONE\x10\x01\x12\x10\n" +
@@ -5899,236 +6045,240 @@ func file_api_replkv_v1_replkv_proto_rawDescGZIP() []byte {
 	return file_api_replkv_v1_replkv_proto_rawDescData
 }
 
-var file_api_replkv_v1_replkv_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_api_replkv_v1_replkv_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
+var file_api_replkv_v1_replkv_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_api_replkv_v1_replkv_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_api_replkv_v1_replkv_proto_goTypes = []any{
-	(Outcome)(0),                       // 0: replkv.v1.Outcome
-	(Compare_Target)(0),                // 1: replkv.v1.Compare.Target
-	(Compare_Relation)(0),              // 2: replkv.v1.Compare.Relation
-	(Event_Kind)(0),                    // 3: replkv.v1.Event.Kind
-	(*Item)(nil),                       // 4: replkv.v1.Item
-	(*Range)(nil),                      // 5: replkv.v1.Range
-	(*ReadOptions)(nil),                // 6: replkv.v1.ReadOptions
-	(*Condition)(nil),                  // 7: replkv.v1.Condition
-	(*GetRequest)(nil),                 // 8: replkv.v1.GetRequest
-	(*GetResponse)(nil),                // 9: replkv.v1.GetResponse
-	(*GetManyRequest)(nil),             // 10: replkv.v1.GetManyRequest
-	(*GetManyResponse)(nil),            // 11: replkv.v1.GetManyResponse
-	(*GetManyResult)(nil),              // 12: replkv.v1.GetManyResult
-	(*SetRequest)(nil),                 // 13: replkv.v1.SetRequest
-	(*SetResponse)(nil),                // 14: replkv.v1.SetResponse
-	(*AddRequest)(nil),                 // 15: replkv.v1.AddRequest
-	(*AddResponse)(nil),                // 16: replkv.v1.AddResponse
-	(*DeleteRequest)(nil),              // 17: replkv.v1.DeleteRequest
-	(*DeleteRangeRequest)(nil),         // 18: replkv.v1.DeleteRangeRequest
-	(*DeleteResponse)(nil),             // 19: replkv.v1.DeleteResponse
-	(*TxnRequest)(nil),                 // 20: replkv.v1.TxnRequest
-	(*Compare)(nil),                    // 21: replkv.v1.Compare
-	(*Operation)(nil),                  // 22: replkv.v1.Operation
-	(*PutOperation)(nil),               // 23: replkv.v1.PutOperation
-	(*AddOperation)(nil),               // 24: replkv.v1.AddOperation
-	(*GetOperation)(nil),               // 25: replkv.v1.GetOperation
-	(*DeleteOperation)(nil),            // 26: replkv.v1.DeleteOperation
-	(*TxnResponse)(nil),                // 27: replkv.v1.TxnResponse
-	(*OperationResult)(nil),            // 28: replkv.v1.OperationResult
-	(*ScanRequest)(nil),                // 29: replkv.v1.ScanRequest
-	(*ScanResponse)(nil),               // 30: replkv.v1.ScanResponse
-	(*WatchRequest)(nil),               // 31: replkv.v1.WatchRequest
-	(*WatchResponse)(nil),              // 32: replkv.v1.WatchResponse
-	(*Event)(nil),                      // 33: replkv.v1.Event
-	(*OpenSessionRequest)(nil),         // 34: replkv.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),        // 35: replkv.v1.OpenSessionResponse
-	(*WriteRequest)(nil),               // 36: replkv.v1.WriteRequest
-	(*WriteOperation)(nil),             // 37: replkv.v1.WriteOperation
-	(*WriteResponse)(nil),              // 38: replkv.v1.WriteResponse
-	(*WriteResult)(nil),                // 39: replkv.v1.WriteResult
-	(*CountRequest)(nil),               // 40: replkv.v1.CountRequest
-	(*CountResponse)(nil),              // 41: replkv.v1.CountResponse
-	(*RevisionRequest)(nil),            // 42: replkv.v1.RevisionRequest
-	(*RevisionResponse)(nil),           // 43: replkv.v1.RevisionResponse
-	(*CompactRequest)(nil),             // 44: replkv.v1.CompactRequest
-	(*CompactResponse)(nil),            // 45: replkv.v1.CompactResponse
-	(*GrantRequest)(nil),               // 46: replkv.v1.GrantRequest
-	(*GrantResponse)(nil),              // 47: replkv.v1.GrantResponse
-	(*RevokeRequest)(nil),              // 48: replkv.v1.RevokeRequest
-	(*RevokeResponse)(nil),             // 49: replkv.v1.RevokeResponse
-	(*KeepAliveRequest)(nil),           // 50: replkv.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),          // 51: replkv.v1.KeepAliveResponse
-	(*TimeToLiveRequest)(nil),          // 52: replkv.v1.TimeToLiveRequest
-	(*LeaseInfo)(nil),                  // 53: replkv.v1.LeaseInfo
-	(*LeasesRequest)(nil),              // 54: replkv.v1.LeasesRequest
-	(*LeasesResponse)(nil),             // 55: replkv.v1.LeasesResponse
-	(*StatusRequest)(nil),              // 56: replkv.v1.StatusRequest
-	(*StatusResponse)(nil),             // 57: replkv.v1.StatusResponse
-	(*Member)(nil),                     // 58: replkv.v1.Member
-	(*PeerState)(nil),                  // 59: replkv.v1.PeerState
-	(*Election)(nil),                   // 60: replkv.v1.Election
-	(*Membership)(nil),                 // 61: replkv.v1.Membership
-	(*MembersRequest)(nil),             // 62: replkv.v1.MembersRequest
-	(*AddVoterRequest)(nil),            // 63: replkv.v1.AddVoterRequest
-	(*AddNonvoterRequest)(nil),         // 64: replkv.v1.AddNonvoterRequest
-	(*PromoteRequest)(nil),             // 65: replkv.v1.PromoteRequest
-	(*RemoveRequest)(nil),              // 66: replkv.v1.RemoveRequest
-	(*TransferLeadershipRequest)(nil),  // 67: replkv.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 68: replkv.v1.TransferLeadershipResponse
-	(*BackupRequest)(nil),              // 69: replkv.v1.BackupRequest
-	(*BackupResponse)(nil),             // 70: replkv.v1.BackupResponse
-	(*TextSetRequest)(nil),             // 71: replkv.v1.TextSetRequest
-	(*TextSetResponse)(nil),            // 72: replkv.v1.TextSetResponse
-	(*TextGetRequest)(nil),             // 73: replkv.v1.TextGetRequest
-	(*TextGetResponse)(nil),            // 74: replkv.v1.TextGetResponse
-	(*TextDeleteRequest)(nil),          // 75: replkv.v1.TextDeleteRequest
-	(*TextDeleteResponse)(nil),         // 76: replkv.v1.TextDeleteResponse
-	(*ErrorDetail)(nil),                // 77: replkv.v1.ErrorDetail
-	(*ScrubRequest)(nil),               // 78: replkv.v1.ScrubRequest
-	(*ScrubResponse)(nil),              // 79: replkv.v1.ScrubResponse
-	(*AcceptDataRequest)(nil),          // 80: replkv.v1.AcceptDataRequest
-	(*AcceptDataResponse)(nil),         // 81: replkv.v1.AcceptDataResponse
-	(*ArchiveStatus)(nil),              // 82: replkv.v1.ArchiveStatus
-	(*Upkeep)(nil),                     // 83: replkv.v1.Upkeep
-	(*UpgradeRequest)(nil),             // 84: replkv.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),            // 85: replkv.v1.UpgradeResponse
-	(*timestamppb.Timestamp)(nil),      // 86: google.protobuf.Timestamp
+	(LeaseKind)(0),                     // 0: replkv.v1.LeaseKind
+	(Outcome)(0),                       // 1: replkv.v1.Outcome
+	(Compare_Target)(0),                // 2: replkv.v1.Compare.Target
+	(Compare_Relation)(0),              // 3: replkv.v1.Compare.Relation
+	(Event_Kind)(0),                    // 4: replkv.v1.Event.Kind
+	(*Item)(nil),                       // 5: replkv.v1.Item
+	(*Range)(nil),                      // 6: replkv.v1.Range
+	(*ReadOptions)(nil),                // 7: replkv.v1.ReadOptions
+	(*Condition)(nil),                  // 8: replkv.v1.Condition
+	(*GetRequest)(nil),                 // 9: replkv.v1.GetRequest
+	(*GetResponse)(nil),                // 10: replkv.v1.GetResponse
+	(*GetManyRequest)(nil),             // 11: replkv.v1.GetManyRequest
+	(*GetManyResponse)(nil),            // 12: replkv.v1.GetManyResponse
+	(*GetManyResult)(nil),              // 13: replkv.v1.GetManyResult
+	(*SetRequest)(nil),                 // 14: replkv.v1.SetRequest
+	(*SetResponse)(nil),                // 15: replkv.v1.SetResponse
+	(*AddRequest)(nil),                 // 16: replkv.v1.AddRequest
+	(*AddResponse)(nil),                // 17: replkv.v1.AddResponse
+	(*DeleteRequest)(nil),              // 18: replkv.v1.DeleteRequest
+	(*DeleteRangeRequest)(nil),         // 19: replkv.v1.DeleteRangeRequest
+	(*DeleteResponse)(nil),             // 20: replkv.v1.DeleteResponse
+	(*TxnRequest)(nil),                 // 21: replkv.v1.TxnRequest
+	(*Compare)(nil),                    // 22: replkv.v1.Compare
+	(*Operation)(nil),                  // 23: replkv.v1.Operation
+	(*PutOperation)(nil),               // 24: replkv.v1.PutOperation
+	(*AddOperation)(nil),               // 25: replkv.v1.AddOperation
+	(*GetOperation)(nil),               // 26: replkv.v1.GetOperation
+	(*DeleteOperation)(nil),            // 27: replkv.v1.DeleteOperation
+	(*TxnResponse)(nil),                // 28: replkv.v1.TxnResponse
+	(*OperationResult)(nil),            // 29: replkv.v1.OperationResult
+	(*ScanRequest)(nil),                // 30: replkv.v1.ScanRequest
+	(*ScanResponse)(nil),               // 31: replkv.v1.ScanResponse
+	(*WatchRequest)(nil),               // 32: replkv.v1.WatchRequest
+	(*WatchResponse)(nil),              // 33: replkv.v1.WatchResponse
+	(*Event)(nil),                      // 34: replkv.v1.Event
+	(*OpenSessionRequest)(nil),         // 35: replkv.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),        // 36: replkv.v1.OpenSessionResponse
+	(*WriteRequest)(nil),               // 37: replkv.v1.WriteRequest
+	(*WriteOperation)(nil),             // 38: replkv.v1.WriteOperation
+	(*WriteResponse)(nil),              // 39: replkv.v1.WriteResponse
+	(*WriteResult)(nil),                // 40: replkv.v1.WriteResult
+	(*CountRequest)(nil),               // 41: replkv.v1.CountRequest
+	(*CountResponse)(nil),              // 42: replkv.v1.CountResponse
+	(*RevisionRequest)(nil),            // 43: replkv.v1.RevisionRequest
+	(*RevisionResponse)(nil),           // 44: replkv.v1.RevisionResponse
+	(*CompactRequest)(nil),             // 45: replkv.v1.CompactRequest
+	(*CompactResponse)(nil),            // 46: replkv.v1.CompactResponse
+	(*GrantRequest)(nil),               // 47: replkv.v1.GrantRequest
+	(*GrantResponse)(nil),              // 48: replkv.v1.GrantResponse
+	(*RecreateRequest)(nil),            // 49: replkv.v1.RecreateRequest
+	(*RevokeRequest)(nil),              // 50: replkv.v1.RevokeRequest
+	(*RevokeResponse)(nil),             // 51: replkv.v1.RevokeResponse
+	(*KeepAliveRequest)(nil),           // 52: replkv.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),          // 53: replkv.v1.KeepAliveResponse
+	(*TimeToLiveRequest)(nil),          // 54: replkv.v1.TimeToLiveRequest
+	(*LeaseInfo)(nil),                  // 55: replkv.v1.LeaseInfo
+	(*LeasesRequest)(nil),              // 56: replkv.v1.LeasesRequest
+	(*LeasesResponse)(nil),             // 57: replkv.v1.LeasesResponse
+	(*StatusRequest)(nil),              // 58: replkv.v1.StatusRequest
+	(*StatusResponse)(nil),             // 59: replkv.v1.StatusResponse
+	(*Member)(nil),                     // 60: replkv.v1.Member
+	(*PeerState)(nil),                  // 61: replkv.v1.PeerState
+	(*Election)(nil),                   // 62: replkv.v1.Election
+	(*Membership)(nil),                 // 63: replkv.v1.Membership
+	(*MembersRequest)(nil),             // 64: replkv.v1.MembersRequest
+	(*AddVoterRequest)(nil),            // 65: replkv.v1.AddVoterRequest
+	(*AddNonvoterRequest)(nil),         // 66: replkv.v1.AddNonvoterRequest
+	(*PromoteRequest)(nil),             // 67: replkv.v1.PromoteRequest
+	(*RemoveRequest)(nil),              // 68: replkv.v1.RemoveRequest
+	(*TransferLeadershipRequest)(nil),  // 69: replkv.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 70: replkv.v1.TransferLeadershipResponse
+	(*BackupRequest)(nil),              // 71: replkv.v1.BackupRequest
+	(*BackupResponse)(nil),             // 72: replkv.v1.BackupResponse
+	(*TextSetRequest)(nil),             // 73: replkv.v1.TextSetRequest
+	(*TextSetResponse)(nil),            // 74: replkv.v1.TextSetResponse
+	(*TextGetRequest)(nil),             // 75: replkv.v1.TextGetRequest
+	(*TextGetResponse)(nil),            // 76: replkv.v1.TextGetResponse
+	(*TextDeleteRequest)(nil),          // 77: replkv.v1.TextDeleteRequest
+	(*TextDeleteResponse)(nil),         // 78: replkv.v1.TextDeleteResponse
+	(*ErrorDetail)(nil),                // 79: replkv.v1.ErrorDetail
+	(*ScrubRequest)(nil),               // 80: replkv.v1.ScrubRequest
+	(*ScrubResponse)(nil),              // 81: replkv.v1.ScrubResponse
+	(*AcceptDataRequest)(nil),          // 82: replkv.v1.AcceptDataRequest
+	(*AcceptDataResponse)(nil),         // 83: replkv.v1.AcceptDataResponse
+	(*ArchiveStatus)(nil),              // 84: replkv.v1.ArchiveStatus
+	(*Upkeep)(nil),                     // 85: replkv.v1.Upkeep
+	(*UpgradeRequest)(nil),             // 86: replkv.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),            // 87: replkv.v1.UpgradeResponse
+	(*timestamppb.Timestamp)(nil),      // 88: google.protobuf.Timestamp
 }
 var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
-	6,  // 0: replkv.v1.GetRequest.read:type_name -> replkv.v1.ReadOptions
-	4,  // 1: replkv.v1.GetResponse.item:type_name -> replkv.v1.Item
-	12, // 2: replkv.v1.GetManyResponse.results:type_name -> replkv.v1.GetManyResult
-	4,  // 3: replkv.v1.GetManyResult.item:type_name -> replkv.v1.Item
-	7,  // 4: replkv.v1.SetRequest.condition:type_name -> replkv.v1.Condition
-	4,  // 5: replkv.v1.SetResponse.prev:type_name -> replkv.v1.Item
-	7,  // 6: replkv.v1.DeleteRequest.condition:type_name -> replkv.v1.Condition
-	5,  // 7: replkv.v1.DeleteRangeRequest.range:type_name -> replkv.v1.Range
-	4,  // 8: replkv.v1.DeleteResponse.prev:type_name -> replkv.v1.Item
-	21, // 9: replkv.v1.TxnRequest.if:type_name -> replkv.v1.Compare
-	22, // 10: replkv.v1.TxnRequest.then:type_name -> replkv.v1.Operation
-	22, // 11: replkv.v1.TxnRequest.otherwise:type_name -> replkv.v1.Operation
-	5,  // 12: replkv.v1.Compare.range:type_name -> replkv.v1.Range
-	1,  // 13: replkv.v1.Compare.target:type_name -> replkv.v1.Compare.Target
-	2,  // 14: replkv.v1.Compare.is:type_name -> replkv.v1.Compare.Relation
-	23, // 15: replkv.v1.Operation.put:type_name -> replkv.v1.PutOperation
-	25, // 16: replkv.v1.Operation.get:type_name -> replkv.v1.GetOperation
-	26, // 17: replkv.v1.Operation.delete:type_name -> replkv.v1.DeleteOperation
-	20, // 18: replkv.v1.Operation.txn:type_name -> replkv.v1.TxnRequest
-	24, // 19: replkv.v1.Operation.add:type_name -> replkv.v1.AddOperation
-	5,  // 20: replkv.v1.GetOperation.range:type_name -> replkv.v1.Range
-	5,  // 21: replkv.v1.DeleteOperation.range:type_name -> replkv.v1.Range
-	28, // 22: replkv.v1.TxnResponse.results:type_name -> replkv.v1.OperationResult
-	4,  // 23: replkv.v1.OperationResult.items:type_name -> replkv.v1.Item
-	27, // 24: replkv.v1.OperationResult.txn:type_name -> replkv.v1.TxnResponse
-	5,  // 25: replkv.v1.ScanRequest.range:type_name -> replkv.v1.Range
-	6,  // 26: replkv.v1.ScanRequest.read:type_name -> replkv.v1.ReadOptions
-	4,  // 27: replkv.v1.ScanResponse.items:type_name -> replkv.v1.Item
-	5,  // 28: replkv.v1.WatchRequest.range:type_name -> replkv.v1.Range
-	33, // 29: replkv.v1.WatchResponse.events:type_name -> replkv.v1.Event
-	3,  // 30: replkv.v1.Event.kind:type_name -> replkv.v1.Event.Kind
-	4,  // 31: replkv.v1.Event.item:type_name -> replkv.v1.Item
-	4,  // 32: replkv.v1.Event.prev:type_name -> replkv.v1.Item
-	37, // 33: replkv.v1.WriteRequest.operations:type_name -> replkv.v1.WriteOperation
-	13, // 34: replkv.v1.WriteOperation.set:type_name -> replkv.v1.SetRequest
-	17, // 35: replkv.v1.WriteOperation.delete:type_name -> replkv.v1.DeleteRequest
-	18, // 36: replkv.v1.WriteOperation.delete_range:type_name -> replkv.v1.DeleteRangeRequest
-	20, // 37: replkv.v1.WriteOperation.txn:type_name -> replkv.v1.TxnRequest
-	15, // 38: replkv.v1.WriteOperation.add:type_name -> replkv.v1.AddRequest
-	46, // 39: replkv.v1.WriteOperation.grant:type_name -> replkv.v1.GrantRequest
-	48, // 40: replkv.v1.WriteOperation.revoke:type_name -> replkv.v1.RevokeRequest
-	44, // 41: replkv.v1.WriteOperation.compact:type_name -> replkv.v1.CompactRequest
-	39, // 42: replkv.v1.WriteResponse.results:type_name -> replkv.v1.WriteResult
-	4,  // 43: replkv.v1.WriteResult.prev:type_name -> replkv.v1.Item
-	27, // 44: replkv.v1.WriteResult.txn:type_name -> replkv.v1.TxnResponse
-	5,  // 45: replkv.v1.CountRequest.range:type_name -> replkv.v1.Range
-	6,  // 46: replkv.v1.CountRequest.read:type_name -> replkv.v1.ReadOptions
-	6,  // 47: replkv.v1.RevisionRequest.read:type_name -> replkv.v1.ReadOptions
-	53, // 48: replkv.v1.LeasesResponse.leases:type_name -> replkv.v1.LeaseInfo
-	58, // 49: replkv.v1.StatusResponse.members:type_name -> replkv.v1.Member
-	86, // 50: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
-	60, // 51: replkv.v1.StatusResponse.last_election:type_name -> replkv.v1.Election
-	86, // 52: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
-	83, // 53: replkv.v1.StatusResponse.upkeep:type_name -> replkv.v1.Upkeep
-	82, // 54: replkv.v1.StatusResponse.archive:type_name -> replkv.v1.ArchiveStatus
-	59, // 55: replkv.v1.Member.peer:type_name -> replkv.v1.PeerState
-	86, // 56: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
-	86, // 57: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
-	58, // 58: replkv.v1.Membership.members:type_name -> replkv.v1.Member
-	6,  // 59: replkv.v1.BackupRequest.read:type_name -> replkv.v1.ReadOptions
-	0,  // 60: replkv.v1.ErrorDetail.outcome:type_name -> replkv.v1.Outcome
-	86, // 61: replkv.v1.ArchiveStatus.base_time:type_name -> google.protobuf.Timestamp
-	86, // 62: replkv.v1.Upkeep.scrub_passed:type_name -> google.protobuf.Timestamp
-	86, // 63: replkv.v1.Upkeep.agreed:type_name -> google.protobuf.Timestamp
-	86, // 64: replkv.v1.Upkeep.data_agreed:type_name -> google.protobuf.Timestamp
-	8,  // 65: replkv.v1.KV.Get:input_type -> replkv.v1.GetRequest
-	10, // 66: replkv.v1.KV.GetMany:input_type -> replkv.v1.GetManyRequest
-	13, // 67: replkv.v1.KV.Set:input_type -> replkv.v1.SetRequest
-	15, // 68: replkv.v1.KV.Add:input_type -> replkv.v1.AddRequest
-	17, // 69: replkv.v1.KV.Delete:input_type -> replkv.v1.DeleteRequest
-	18, // 70: replkv.v1.KV.DeleteRange:input_type -> replkv.v1.DeleteRangeRequest
-	20, // 71: replkv.v1.KV.Txn:input_type -> replkv.v1.TxnRequest
-	29, // 72: replkv.v1.KV.Scan:input_type -> replkv.v1.ScanRequest
-	31, // 73: replkv.v1.KV.Watch:input_type -> replkv.v1.WatchRequest
-	40, // 74: replkv.v1.KV.Count:input_type -> replkv.v1.CountRequest
-	42, // 75: replkv.v1.KV.Revision:input_type -> replkv.v1.RevisionRequest
-	34, // 76: replkv.v1.KV.OpenSession:input_type -> replkv.v1.OpenSessionRequest
-	36, // 77: replkv.v1.KV.Write:input_type -> replkv.v1.WriteRequest
-	44, // 78: replkv.v1.KV.Compact:input_type -> replkv.v1.CompactRequest
-	46, // 79: replkv.v1.Lease.Grant:input_type -> replkv.v1.GrantRequest
-	48, // 80: replkv.v1.Lease.Revoke:input_type -> replkv.v1.RevokeRequest
-	50, // 81: replkv.v1.Lease.KeepAlive:input_type -> replkv.v1.KeepAliveRequest
-	52, // 82: replkv.v1.Lease.TimeToLive:input_type -> replkv.v1.TimeToLiveRequest
-	54, // 83: replkv.v1.Lease.Leases:input_type -> replkv.v1.LeasesRequest
-	56, // 84: replkv.v1.Cluster.Status:input_type -> replkv.v1.StatusRequest
-	62, // 85: replkv.v1.Cluster.Members:input_type -> replkv.v1.MembersRequest
-	63, // 86: replkv.v1.Cluster.AddVoter:input_type -> replkv.v1.AddVoterRequest
-	64, // 87: replkv.v1.Cluster.AddNonvoter:input_type -> replkv.v1.AddNonvoterRequest
-	65, // 88: replkv.v1.Cluster.Promote:input_type -> replkv.v1.PromoteRequest
-	66, // 89: replkv.v1.Cluster.Remove:input_type -> replkv.v1.RemoveRequest
-	67, // 90: replkv.v1.Cluster.TransferLeadership:input_type -> replkv.v1.TransferLeadershipRequest
-	44, // 91: replkv.v1.Cluster.Compact:input_type -> replkv.v1.CompactRequest
-	69, // 92: replkv.v1.Cluster.Backup:input_type -> replkv.v1.BackupRequest
-	84, // 93: replkv.v1.Cluster.Upgrade:input_type -> replkv.v1.UpgradeRequest
-	78, // 94: replkv.v1.Cluster.Scrub:input_type -> replkv.v1.ScrubRequest
-	80, // 95: replkv.v1.Cluster.AcceptData:input_type -> replkv.v1.AcceptDataRequest
-	71, // 96: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
-	73, // 97: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
-	75, // 98: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
-	9,  // 99: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
-	11, // 100: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
-	14, // 101: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
-	16, // 102: replkv.v1.KV.Add:output_type -> replkv.v1.AddResponse
-	19, // 103: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
-	19, // 104: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
-	27, // 105: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
-	30, // 106: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
-	32, // 107: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
-	41, // 108: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
-	43, // 109: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
-	35, // 110: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
-	38, // 111: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
-	45, // 112: replkv.v1.KV.Compact:output_type -> replkv.v1.CompactResponse
-	47, // 113: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
-	49, // 114: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
-	51, // 115: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
-	53, // 116: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
-	55, // 117: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
-	57, // 118: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
-	61, // 119: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
-	61, // 120: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
-	61, // 121: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
-	61, // 122: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
-	61, // 123: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
-	68, // 124: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
-	45, // 125: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
-	70, // 126: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
-	85, // 127: replkv.v1.Cluster.Upgrade:output_type -> replkv.v1.UpgradeResponse
-	79, // 128: replkv.v1.Cluster.Scrub:output_type -> replkv.v1.ScrubResponse
-	81, // 129: replkv.v1.Cluster.AcceptData:output_type -> replkv.v1.AcceptDataResponse
-	72, // 130: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
-	74, // 131: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
-	76, // 132: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
-	99, // [99:133] is the sub-list for method output_type
-	65, // [65:99] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	7,   // 0: replkv.v1.GetRequest.read:type_name -> replkv.v1.ReadOptions
+	5,   // 1: replkv.v1.GetResponse.item:type_name -> replkv.v1.Item
+	13,  // 2: replkv.v1.GetManyResponse.results:type_name -> replkv.v1.GetManyResult
+	5,   // 3: replkv.v1.GetManyResult.item:type_name -> replkv.v1.Item
+	8,   // 4: replkv.v1.SetRequest.condition:type_name -> replkv.v1.Condition
+	5,   // 5: replkv.v1.SetResponse.prev:type_name -> replkv.v1.Item
+	8,   // 6: replkv.v1.DeleteRequest.condition:type_name -> replkv.v1.Condition
+	6,   // 7: replkv.v1.DeleteRangeRequest.range:type_name -> replkv.v1.Range
+	5,   // 8: replkv.v1.DeleteResponse.prev:type_name -> replkv.v1.Item
+	22,  // 9: replkv.v1.TxnRequest.if:type_name -> replkv.v1.Compare
+	23,  // 10: replkv.v1.TxnRequest.then:type_name -> replkv.v1.Operation
+	23,  // 11: replkv.v1.TxnRequest.otherwise:type_name -> replkv.v1.Operation
+	6,   // 12: replkv.v1.Compare.range:type_name -> replkv.v1.Range
+	2,   // 13: replkv.v1.Compare.target:type_name -> replkv.v1.Compare.Target
+	3,   // 14: replkv.v1.Compare.is:type_name -> replkv.v1.Compare.Relation
+	24,  // 15: replkv.v1.Operation.put:type_name -> replkv.v1.PutOperation
+	26,  // 16: replkv.v1.Operation.get:type_name -> replkv.v1.GetOperation
+	27,  // 17: replkv.v1.Operation.delete:type_name -> replkv.v1.DeleteOperation
+	21,  // 18: replkv.v1.Operation.txn:type_name -> replkv.v1.TxnRequest
+	25,  // 19: replkv.v1.Operation.add:type_name -> replkv.v1.AddOperation
+	6,   // 20: replkv.v1.GetOperation.range:type_name -> replkv.v1.Range
+	6,   // 21: replkv.v1.DeleteOperation.range:type_name -> replkv.v1.Range
+	29,  // 22: replkv.v1.TxnResponse.results:type_name -> replkv.v1.OperationResult
+	5,   // 23: replkv.v1.OperationResult.items:type_name -> replkv.v1.Item
+	28,  // 24: replkv.v1.OperationResult.txn:type_name -> replkv.v1.TxnResponse
+	6,   // 25: replkv.v1.ScanRequest.range:type_name -> replkv.v1.Range
+	7,   // 26: replkv.v1.ScanRequest.read:type_name -> replkv.v1.ReadOptions
+	5,   // 27: replkv.v1.ScanResponse.items:type_name -> replkv.v1.Item
+	6,   // 28: replkv.v1.WatchRequest.range:type_name -> replkv.v1.Range
+	34,  // 29: replkv.v1.WatchResponse.events:type_name -> replkv.v1.Event
+	4,   // 30: replkv.v1.Event.kind:type_name -> replkv.v1.Event.Kind
+	5,   // 31: replkv.v1.Event.item:type_name -> replkv.v1.Item
+	5,   // 32: replkv.v1.Event.prev:type_name -> replkv.v1.Item
+	38,  // 33: replkv.v1.WriteRequest.operations:type_name -> replkv.v1.WriteOperation
+	14,  // 34: replkv.v1.WriteOperation.set:type_name -> replkv.v1.SetRequest
+	18,  // 35: replkv.v1.WriteOperation.delete:type_name -> replkv.v1.DeleteRequest
+	19,  // 36: replkv.v1.WriteOperation.delete_range:type_name -> replkv.v1.DeleteRangeRequest
+	21,  // 37: replkv.v1.WriteOperation.txn:type_name -> replkv.v1.TxnRequest
+	16,  // 38: replkv.v1.WriteOperation.add:type_name -> replkv.v1.AddRequest
+	47,  // 39: replkv.v1.WriteOperation.grant:type_name -> replkv.v1.GrantRequest
+	49,  // 40: replkv.v1.WriteOperation.recreate:type_name -> replkv.v1.RecreateRequest
+	50,  // 41: replkv.v1.WriteOperation.revoke:type_name -> replkv.v1.RevokeRequest
+	45,  // 42: replkv.v1.WriteOperation.compact:type_name -> replkv.v1.CompactRequest
+	40,  // 43: replkv.v1.WriteResponse.results:type_name -> replkv.v1.WriteResult
+	5,   // 44: replkv.v1.WriteResult.prev:type_name -> replkv.v1.Item
+	28,  // 45: replkv.v1.WriteResult.txn:type_name -> replkv.v1.TxnResponse
+	6,   // 46: replkv.v1.CountRequest.range:type_name -> replkv.v1.Range
+	7,   // 47: replkv.v1.CountRequest.read:type_name -> replkv.v1.ReadOptions
+	7,   // 48: replkv.v1.RevisionRequest.read:type_name -> replkv.v1.ReadOptions
+	0,   // 49: replkv.v1.LeaseInfo.kind:type_name -> replkv.v1.LeaseKind
+	55,  // 50: replkv.v1.LeasesResponse.leases:type_name -> replkv.v1.LeaseInfo
+	60,  // 51: replkv.v1.StatusResponse.members:type_name -> replkv.v1.Member
+	88,  // 52: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
+	62,  // 53: replkv.v1.StatusResponse.last_election:type_name -> replkv.v1.Election
+	88,  // 54: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
+	85,  // 55: replkv.v1.StatusResponse.upkeep:type_name -> replkv.v1.Upkeep
+	84,  // 56: replkv.v1.StatusResponse.archive:type_name -> replkv.v1.ArchiveStatus
+	61,  // 57: replkv.v1.Member.peer:type_name -> replkv.v1.PeerState
+	88,  // 58: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
+	88,  // 59: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
+	60,  // 60: replkv.v1.Membership.members:type_name -> replkv.v1.Member
+	7,   // 61: replkv.v1.BackupRequest.read:type_name -> replkv.v1.ReadOptions
+	1,   // 62: replkv.v1.ErrorDetail.outcome:type_name -> replkv.v1.Outcome
+	88,  // 63: replkv.v1.ArchiveStatus.base_time:type_name -> google.protobuf.Timestamp
+	88,  // 64: replkv.v1.Upkeep.scrub_passed:type_name -> google.protobuf.Timestamp
+	88,  // 65: replkv.v1.Upkeep.agreed:type_name -> google.protobuf.Timestamp
+	88,  // 66: replkv.v1.Upkeep.data_agreed:type_name -> google.protobuf.Timestamp
+	9,   // 67: replkv.v1.KV.Get:input_type -> replkv.v1.GetRequest
+	11,  // 68: replkv.v1.KV.GetMany:input_type -> replkv.v1.GetManyRequest
+	14,  // 69: replkv.v1.KV.Set:input_type -> replkv.v1.SetRequest
+	16,  // 70: replkv.v1.KV.Add:input_type -> replkv.v1.AddRequest
+	18,  // 71: replkv.v1.KV.Delete:input_type -> replkv.v1.DeleteRequest
+	19,  // 72: replkv.v1.KV.DeleteRange:input_type -> replkv.v1.DeleteRangeRequest
+	21,  // 73: replkv.v1.KV.Txn:input_type -> replkv.v1.TxnRequest
+	30,  // 74: replkv.v1.KV.Scan:input_type -> replkv.v1.ScanRequest
+	32,  // 75: replkv.v1.KV.Watch:input_type -> replkv.v1.WatchRequest
+	41,  // 76: replkv.v1.KV.Count:input_type -> replkv.v1.CountRequest
+	43,  // 77: replkv.v1.KV.Revision:input_type -> replkv.v1.RevisionRequest
+	35,  // 78: replkv.v1.KV.OpenSession:input_type -> replkv.v1.OpenSessionRequest
+	37,  // 79: replkv.v1.KV.Write:input_type -> replkv.v1.WriteRequest
+	45,  // 80: replkv.v1.KV.Compact:input_type -> replkv.v1.CompactRequest
+	47,  // 81: replkv.v1.Lease.Grant:input_type -> replkv.v1.GrantRequest
+	50,  // 82: replkv.v1.Lease.Revoke:input_type -> replkv.v1.RevokeRequest
+	52,  // 83: replkv.v1.Lease.KeepAlive:input_type -> replkv.v1.KeepAliveRequest
+	54,  // 84: replkv.v1.Lease.TimeToLive:input_type -> replkv.v1.TimeToLiveRequest
+	56,  // 85: replkv.v1.Lease.Leases:input_type -> replkv.v1.LeasesRequest
+	58,  // 86: replkv.v1.Cluster.Status:input_type -> replkv.v1.StatusRequest
+	64,  // 87: replkv.v1.Cluster.Members:input_type -> replkv.v1.MembersRequest
+	65,  // 88: replkv.v1.Cluster.AddVoter:input_type -> replkv.v1.AddVoterRequest
+	66,  // 89: replkv.v1.Cluster.AddNonvoter:input_type -> replkv.v1.AddNonvoterRequest
+	67,  // 90: replkv.v1.Cluster.Promote:input_type -> replkv.v1.PromoteRequest
+	68,  // 91: replkv.v1.Cluster.Remove:input_type -> replkv.v1.RemoveRequest
+	69,  // 92: replkv.v1.Cluster.TransferLeadership:input_type -> replkv.v1.TransferLeadershipRequest
+	45,  // 93: replkv.v1.Cluster.Compact:input_type -> replkv.v1.CompactRequest
+	71,  // 94: replkv.v1.Cluster.Backup:input_type -> replkv.v1.BackupRequest
+	86,  // 95: replkv.v1.Cluster.Upgrade:input_type -> replkv.v1.UpgradeRequest
+	80,  // 96: replkv.v1.Cluster.Scrub:input_type -> replkv.v1.ScrubRequest
+	82,  // 97: replkv.v1.Cluster.AcceptData:input_type -> replkv.v1.AcceptDataRequest
+	73,  // 98: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
+	75,  // 99: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
+	77,  // 100: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
+	10,  // 101: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
+	12,  // 102: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
+	15,  // 103: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
+	17,  // 104: replkv.v1.KV.Add:output_type -> replkv.v1.AddResponse
+	20,  // 105: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
+	20,  // 106: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
+	28,  // 107: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
+	31,  // 108: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
+	33,  // 109: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
+	42,  // 110: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
+	44,  // 111: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
+	36,  // 112: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
+	39,  // 113: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
+	46,  // 114: replkv.v1.KV.Compact:output_type -> replkv.v1.CompactResponse
+	48,  // 115: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
+	51,  // 116: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
+	53,  // 117: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
+	55,  // 118: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
+	57,  // 119: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
+	59,  // 120: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
+	63,  // 121: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
+	63,  // 122: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
+	63,  // 123: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
+	63,  // 124: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
+	63,  // 125: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
+	70,  // 126: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
+	46,  // 127: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
+	72,  // 128: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
+	87,  // 129: replkv.v1.Cluster.Upgrade:output_type -> replkv.v1.UpgradeResponse
+	81,  // 130: replkv.v1.Cluster.Scrub:output_type -> replkv.v1.ScrubResponse
+	83,  // 131: replkv.v1.Cluster.AcceptData:output_type -> replkv.v1.AcceptDataResponse
+	74,  // 132: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
+	76,  // 133: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
+	78,  // 134: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
+	101, // [101:135] is the sub-list for method output_type
+	67,  // [67:101] is the sub-list for method input_type
+	67,  // [67:67] is the sub-list for extension type_name
+	67,  // [67:67] is the sub-list for extension extendee
+	0,   // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_api_replkv_v1_replkv_proto_init() }
@@ -6151,20 +6301,21 @@ func file_api_replkv_v1_replkv_proto_init() {
 		(*WriteOperation_Txn)(nil),
 		(*WriteOperation_Add)(nil),
 		(*WriteOperation_Grant)(nil),
+		(*WriteOperation_Recreate)(nil),
 		(*WriteOperation_Revoke)(nil),
 		(*WriteOperation_Compact)(nil),
 	}
-	file_api_replkv_v1_replkv_proto_msgTypes[59].OneofWrappers = []any{}
 	file_api_replkv_v1_replkv_proto_msgTypes[60].OneofWrappers = []any{}
 	file_api_replkv_v1_replkv_proto_msgTypes[61].OneofWrappers = []any{}
 	file_api_replkv_v1_replkv_proto_msgTypes[62].OneofWrappers = []any{}
+	file_api_replkv_v1_replkv_proto_msgTypes[63].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_replkv_v1_replkv_proto_rawDesc), len(file_api_replkv_v1_replkv_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   82,
+			NumEnums:      5,
+			NumMessages:   83,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

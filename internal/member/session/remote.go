@@ -29,17 +29,18 @@ func (b *RemoteBatch) Single() bool { return b.Seq == 0 }
 
 // RemoteWrite is one operation in a batch.
 type RemoteWrite struct {
-	Kind     command.Kind // 0 if the request has no operation
-	Key      string       // for Set, Add and Delete
-	Value    []byte       // for Set
-	Delta    int64        // for Add
-	Range    kv.Range
-	Set      kv.SetOptions // for Set and Add
-	Delete   kv.DeleteOptions
-	Txn      kv.Txn
-	Lease    kv.LeaseID    // for Grant and Revoke
-	TTL      time.Duration // for Grant
-	Revision kv.Revision   // for Compact
+	Kind      command.Kind // 0 if the request has no operation
+	Key       string       // for Set, Add and Delete
+	Value     []byte       // for Set
+	Delta     int64        // for Add
+	Range     kv.Range
+	Set       kv.SetOptions // for Set and Add
+	Delete    kv.DeleteOptions
+	Txn       kv.Txn
+	Lease     kv.LeaseID    // for Grant, Recreate and Revoke
+	TTL       time.Duration // for Grant and Recreate
+	Remaining time.Duration // for Recreate
+	Revision  kv.Revision   // for Compact
 	// Refused is set if the write is invalid. The write still keeps its place in the batch, so that a
 	// retry on another member returns the same results.
 	Refused error
@@ -47,8 +48,11 @@ type RemoteWrite struct {
 
 // Name returns the name of the call, for errors and for Authorize.
 func (w *RemoteWrite) Name() string {
-	if w.Kind == 0 {
+	switch w.Kind {
+	case 0:
 		return "Write"
+	case command.Recreate: // an application's rule for Grant must cover it
+		return command.Grant.String()
 	}
 	return w.Kind.String()
 }

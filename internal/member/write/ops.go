@@ -89,6 +89,8 @@ func (l Limits) remote(x *session.RemoteWrite) (command.Op, error) {
 		return l.Txn(&x.Txn)
 	case command.Grant:
 		return Grant(x.Lease, x.TTL), nil
+	case command.Recreate:
+		return Recreate(x.Lease, x.TTL, x.Remaining), nil
 	case command.Revoke:
 		return command.Op{Kind: command.Revoke, Lease: uint64(x.Lease)}, nil
 	case command.Compact:
@@ -139,6 +141,11 @@ func (l Limits) DeleteRange(r kv.Range, o *kv.DeleteOptions) (command.Op, error)
 // Grant returns the operation that creates a lease.
 func Grant(id kv.LeaseID, ttl time.Duration) command.Op {
 	return command.Op{Kind: command.Grant, Lease: uint64(id), TTL: command.Millis(ttl)}
+}
+
+// Recreate returns the operation that creates a lease like that of kv.TTL, with only a part of its time left.
+func Recreate(id kv.LeaseID, ttl, remaining time.Duration) command.Op {
+	return command.Op{Kind: command.Recreate, Lease: uint64(id), TTL: command.Millis(ttl), Remaining: command.Millis(remaining)}
 }
 
 // Txn checks a transaction, and returns its operation.

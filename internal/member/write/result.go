@@ -36,7 +36,7 @@ func (w *Writer) statusError(name string, txn *kv.Txn, res *command.OpResult) er
 	case command.NoRoom: // only for remote clients; this member's own writer queues the operation again
 		return w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, wireerr.ErrNoRoom)
 	case command.Full:
-		return w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, fmt.Errorf("%w: there are too many leases; keys with a TTL may have %d, and from format 4 on, Grant has room for a sixteenth more", kv.ErrOverloaded, store.MaxLeases))
+		return w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, tooManyLeases(name, w.cfg.Group.Format()))
 	case command.TooLarge:
 		return w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, w.tooLarge(name, txn))
 	case command.Invalid:
@@ -45,6 +45,16 @@ func (w *Writer) statusError(name string, txn *kv.Txn, res *command.OpResult) er
 		return w.cfg.Calls.Wrap(name, kv.OutcomeDone, fmt.Errorf("%w: applied at revision %d", kv.ErrResultDropped, res.Revision))
 	}
 	return w.cfg.Calls.Wrap(name, kv.OutcomeUnknown, fmt.Errorf("unexpected status %d", res.Status))
+}
+
+// tooManyLeases returns the error at the limit of leases. A call other than Grant was applied below format 5, even if the
+// format has been raised since.
+func tooManyLeases(name string, format kv.Format) error {
+	if format >= command.Format5 && name == "Grant" {
+		return fmt.Errorf("%w: there are too many leases from Grant; the limit is %d", kv.ErrOverloaded, store.MaxLeases+store.MaxLeases/16)
+	}
+	return fmt.Errorf("%w: there are too many leases; keys with a TTL may have %d, and in format 4, Grant has room for a sixteenth more. "+
+		"Format 5 does not count keys with a TTL; %s", kv.ErrOverloaded, store.MaxLeases, howToUpgrade)
 }
 
 // tooLarge returns the error for an operation that exceeds one of the state machine's limits.

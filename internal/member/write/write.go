@@ -138,6 +138,8 @@ func writeTimes(began, sent, ended time.Time) kv.WriteTimes {
 	return kv.WriteTimes{Queued: sent.Sub(began), Commit: ended.Sub(sent)}
 }
 
+const howToUpgrade = `once all members run this release, call DB.Upgrade, run "replkv upgrade", or restart them with --auto-upgrade`
+
 // NeedFormat returns nil once the cluster has at least the given format. It waits for a cluster
 // that raises its format by itself.
 func (w *Writer) NeedFormat(ctx context.Context, format kv.Format) error {
@@ -153,7 +155,7 @@ func (w *Writer) NeedFormat(ctx context.Context, format kv.Format) error {
 	if e, ok := errors.AsType[*kv.Error](err); ok {
 		err = e.Err // the outcome of the upgrade is not that of the call
 	}
-	const advice = "%w: the call needs format %d, but the cluster has format %d; once all members run this release, call DB.Upgrade, run \"replkv upgrade\", or restart them with --auto-upgrade"
+	const advice = "%w: the call needs format %d, but the cluster has format %d; " + howToUpgrade
 	needed := fmt.Errorf(advice, kv.ErrUpgradeNeeded, format, w.cfg.Group.Format())
 	switch {
 	case err == nil, errors.Is(err, kv.ErrUpgradeNeeded):

@@ -17,11 +17,36 @@ import (
 
 // TestLeasesAreLimited checks that a Grant above the limit fails with a retryable error that states the limit.
 func TestLeasesAreLimited(t *testing.T) {
-	w := New(Config{Calls: call.New(t.Context(), time.Second, true, nil)})
+	w := New(Config{Calls: call.New(t.Context(), time.Second, true, nil), Group: groupAt{format: command.Format4}})
 	err := w.statusError("Grant", nil, &command.OpResult{Status: command.Full})
 	if code := status.Code(wireerr.ToStatus(err)); !errors.Is(err, kv.ErrOverloaded) || kv.OutcomeOf(err) != kv.OutcomeNotDone || code != codes.ResourceExhausted ||
 		!strings.Contains(err.Error(), "1048576") {
 		t.Errorf("got %v (%v, %v)", err, kv.OutcomeOf(err), code)
+	}
+}
+
+type groupAt struct {
+	Group
+	format kv.Format
+}
+
+func (g groupAt) Format() kv.Format { return g.format }
+
+func TestLimitOfLeasesNamesTheRemedy(t *testing.T) {
+	for _, c := range []struct {
+		call        string
+		format      kv.Format
+		want, never string
+	}{
+		{"Set", command.Format4, "replkv upgrade", "from Grant"},
+		{"Grant", command.Format3, "DB.Upgrade", "from Grant"},
+		{"Grant", command.Format5, "from Grant; the limit is 1114112", "TTL"},
+	} {
+		w := New(Config{Calls: call.New(t.Context(), time.Second, true, nil), Group: groupAt{format: c.format}})
+		err := w.statusError(c.call, nil, &command.OpResult{Status: command.Full})
+		if !errors.Is(err, kv.ErrOverloaded) || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), c.never) {
+			t.Errorf("%s in format %d: %v", c.call, c.format, err)
+		}
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
@@ -239,11 +240,11 @@ func (a *authorized) mayKnowLease(ctx context.Context, id kv.LeaseID) error {
 	return a.may(ctx, access.Kind, access.Op, access.Ranges...)
 }
 
-func (a *authorized) Leases(ctx context.Context) ([]kv.LeaseInfo, error) {
+func (a *authorized) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.Info, error] {
 	if err := a.may(ctx, kv.AccessAdmin, "Leases"); err != nil {
-		return nil, err
+		return func(yield func([]leasemove.Info, error) bool) { yield(nil, err) }
 	}
-	return a.b.Leases(ctx)
+	return a.b.LeasePages(ctx)
 }
 
 func (a *authorized) OpenSession(ctx context.Context) (session.RemoteID, error) {
@@ -362,8 +363,8 @@ func (a *authorized) mayWrite(ctx context.Context, w *session.RemoteWrite) error
 		return err
 	case w.Kind == command.Txn:
 		return a.mayTxn(ctx, &w.Txn)
-	case w.Kind == command.Grant:
-		return a.may(ctx, kv.AccessWrite, row.Name)
+	case w.Kind == command.Grant, w.Kind == command.Recreate:
+		return a.may(ctx, kv.AccessWrite, w.Name())
 	case w.Kind == command.Revoke:
 		return nil // decide uses leaseAnswers for these
 	case w.Kind == command.Compact:

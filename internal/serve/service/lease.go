@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -19,8 +20,7 @@ type leaseServer struct {
 	lists chan struct{} // holds one element for each Leases call in progress
 }
 
-// maxLeaseLists limits the number of concurrent Leases calls, because each one keeps all leases in
-// memory.
+// maxLeaseLists limits the number of concurrent Leases calls, because each one reads all leases.
 const maxLeaseLists = 4
 
 // leaseTTL converts a TTL from milliseconds. It checks the limits first, because the multiplication
@@ -65,7 +65,8 @@ func (s *leaseServer) TimeToLive(ctx context.Context, req *replkvv1.TimeToLiveRe
 	if err := id.Validate(); err != nil {
 		return nil, notDone("TimeToLive", err)
 	}
-	var opts []kv.LeaseOption
+	var kind leasemove.Kind
+	opts := []kv.LeaseOption{leasemove.KindTo(&kind)}
 	if req.GetKeys() {
 		opts = append(opts, kv.WithKeys())
 	}
@@ -73,15 +74,12 @@ func (s *leaseServer) TimeToLive(ctx context.Context, req *replkvv1.TimeToLiveRe
 	if err != nil {
 		return nil, notDone("TimeToLive", err)
 	}
-	out := leaseToProto(&info)
+	out := leaseToProto(&info, kind)
 	if n := proto.Size(out); n > maxMessageBytes { // possible in format 2
 		return nil, notDone("TimeToLive", fmt.Errorf("%w: the lease has %d keys, so the response of %d bytes exceeds the message limit of %d bytes", kv.ErrTooLarge, len(info.Keys), n, maxMessageBytes))
 	}
 	return out, nil
 }
-
-// leasesPage is the maximum number of leases in one message.
-const leasesPage = 10_000
 
 func (s *leaseServer) Leases(_ *replkvv1.LeasesRequest, stream grpc.ServerStreamingServer[replkvv1.LeasesResponse]) error {
 	select {
@@ -91,16 +89,20 @@ func (s *leaseServer) Leases(_ *replkvv1.LeasesRequest, stream grpc.ServerStream
 		return notDone("Leases", fmt.Errorf("%w: %d clients are already listing leases, which is the limit", kv.ErrOverloaded, maxLeaseLists))
 	}
 	err := whileRead(stream.Context(), func(ctx context.Context, sent func()) error {
-		infos, err := s.b.Leases(ctx)
-		for ; err == nil && len(infos) > 0; sent() {
-			n := min(len(infos), leasesPage)
-			out := &replkvv1.LeasesResponse{Leases: make([]*replkvv1.LeaseInfo, n)}
-			for i := range n {
-				out.Leases[i] = leaseToProto(&infos[i])
+		for page, err := range s.b.LeasePages(ctx) {
+			if err != nil {
+				return err
 			}
-			err, infos = stream.Send(out), infos[n:]
+			out := &replkvv1.LeasesResponse{Leases: make([]*replkvv1.LeaseInfo, len(page))}
+			for i := range page {
+				out.Leases[i] = leaseToProto(&page[i].LeaseInfo, page[i].Kind)
+			}
+			if err := stream.Send(out); err != nil {
+				return err
+			}
+			sent()
 		}
-		return err
+		return nil
 	})
 	if err != nil {
 		return notDone("Leases", err)
@@ -108,8 +110,8 @@ func (s *leaseServer) Leases(_ *replkvv1.LeasesRequest, stream grpc.ServerStream
 	return nil
 }
 
-func leaseToProto(l *kv.LeaseInfo) *replkvv1.LeaseInfo {
-	out := &replkvv1.LeaseInfo{Id: int64(l.ID), TtlMs: l.TTL.Milliseconds(), RemainingMs: l.Remaining.Milliseconds()}
+func leaseToProto(l *kv.LeaseInfo, kind leasemove.Kind) *replkvv1.LeaseInfo {
+	out := &replkvv1.LeaseInfo{Id: int64(l.ID), TtlMs: l.TTL.Milliseconds(), RemainingMs: l.Remaining.Milliseconds(), Kind: replkvv1.LeaseKind(kind)}
 	for _, k := range l.Keys {
 		out.Keys = append(out.Keys, []byte(k))
 	}

@@ -19,6 +19,7 @@ import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
@@ -34,7 +35,7 @@ type Backend interface {
 	Revision(ctx context.Context, opts ...kv.ReadOption) (kv.Revision, error)
 	KeepAliveOnce(ctx context.Context, id kv.LeaseID) (time.Duration, error)
 	TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.LeaseOption) (kv.LeaseInfo, error)
-	Leases(ctx context.Context) ([]kv.LeaseInfo, error)
+	leasemove.Lister
 	// Compact removes the history before a revision.
 	Compact(ctx context.Context, rev kv.Revision) error
 	// Upgrade raises the format.

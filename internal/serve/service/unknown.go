@@ -44,6 +44,8 @@ func knownFields(m proto.Message) error {
 			return knownFields(op.Txn)
 		case *replkvv1.WriteOperation_Grant:
 			return knownFields(op.Grant)
+		case *replkvv1.WriteOperation_Recreate:
+			return knownFields(op.Recreate)
 		case *replkvv1.WriteOperation_Revoke:
 			return knownFields(op.Revoke)
 		case *replkvv1.WriteOperation_Compact:

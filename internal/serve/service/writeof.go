@@ -2,6 +2,7 @@ package service
 
 import (
 	"cmp"
+	"time"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/codec/command"
@@ -26,6 +27,8 @@ func writeOf(m *replkvv1.WriteOperation) (w session.RemoteWrite) {
 	case *replkvv1.WriteOperation_Grant:
 		// The client must choose the ID. Otherwise a retry would create another lease, and the client would never learn the ID of the first.
 		w = grantOf(kv.LeaseID(op.Grant.GetId()), op.Grant.GetTtlMs())
+	case *replkvv1.WriteOperation_Recreate:
+		w = recreateOf(op.Recreate)
 	case *replkvv1.WriteOperation_Revoke:
 		w = revokeOf(op.Revoke)
 	case *replkvv1.WriteOperation_Compact:
@@ -88,6 +91,17 @@ func txnOf(req *replkvv1.TxnRequest) session.RemoteWrite {
 func grantOf(id kv.LeaseID, ttlMs int64) session.RemoteWrite {
 	ttl, err := leaseTTL(ttlMs)
 	return session.RemoteWrite{Kind: command.Grant, Lease: id, TTL: ttl, Refused: cmp.Or(id.Validate(), err)}
+}
+
+func recreateOf(req *replkvv1.RecreateRequest) session.RemoteWrite {
+	w := grantOf(kv.LeaseID(req.GetId()), req.GetTtlMs())
+	w.Kind = command.Recreate
+	ms := req.GetRemainingMs()
+	if w.Refused == nil && (ms < 0 || ms > req.GetTtlMs()) {
+		w.Refused = invalid("the remaining time is %d ms, but must be between 0 and the TTL of %d ms", ms, req.GetTtlMs())
+	}
+	w.Remaining = time.Duration(ms) * time.Millisecond
+	return w
 }
 
 func revokeOf(req *replkvv1.RevokeRequest) session.RemoteWrite {

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
 )
@@ -166,6 +168,21 @@ func (f *Fake) TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.LeaseOp
 
 func (l *fakeLease) info(id kv.LeaseID) kv.LeaseInfo {
 	return kv.LeaseInfo{ID: id, TTL: l.ttl, Remaining: max(0, time.Until(l.deadline))}
+}
+
+// LeasePages implements service.Backend. Each lease is a page, and has no kind.
+func (f *Fake) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.Info, error] {
+	return func(yield func([]leasemove.Info, error) bool) {
+		all, err := f.Leases(ctx)
+		if err != nil {
+			yield(nil, err)
+		}
+		for _, l := range all {
+			if !yield([]leasemove.Info{{LeaseInfo: l}}, nil) {
+				return
+			}
+		}
+	}
 }
 
 // Leases implements kv.Lessor.

@@ -1,0 +1,53 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"iter"
+
+	"google.golang.org/grpc"
+
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/leasemove"
+	"github.com/replkv/replkv/kv"
+)
+
+// leaseListing gives the command a list of leases that need not fit into memory.
+type leaseListing = hidden.Field[leasemove.Lister]
+
+type leaseLister struct{ c *Client }
+
+// LeasePages implements leasemove.Lister. If the stream breaks, it goes on at any endpoint.
+func (l leaseLister) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.Info, error] {
+	return func(yield func([]leasemove.Info, error) bool) {
+		s := newStream[replkvv1.LeasesResponse](ctx, l.c, "Leases")
+		defer s.close()
+		var last int64
+		for {
+			before := last
+			err := s.open(func(ctx context.Context, rpc services) (grpc.ServerStreamingClient[replkvv1.LeasesResponse], error) {
+				return rpc.Leases(ctx, &replkvv1.LeasesRequest{})
+			})
+			for ; err == nil && s.msg != nil; err = s.next() {
+				page := make([]leasemove.Info, 0, len(s.msg.GetLeases()))
+				for _, m := range s.msg.GetLeases() {
+					if m.GetId() > last { // each stream begins with the first lease
+						last = m.GetId()
+						page = append(page, leasemove.Info{LeaseInfo: leaseFromProto(m), Kind: kindFromProto(m)})
+					}
+				}
+				if !yield(page, nil) {
+					return
+				}
+			}
+			if err == nil {
+				return
+			}
+			if last == before || s.ctx.Err() != nil || !errors.Is(err, kv.ErrNoLeader) {
+				yield(nil, err)
+				return
+			}
+		}
+	}
+}

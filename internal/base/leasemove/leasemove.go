@@ -1,0 +1,82 @@
+// Package leasemove has what export, import and copy need to move a lease, beyond kv.Lessor. DB and the remote client
+// recognize its options by their types, so the public structs of kv need no fields for them.
+package leasemove
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+// Kind says what has created a lease. Its numbers are those of the protocol's LeaseKind.
+type Kind uint8
+
+const (
+	Unknown Kind = iota // a server or an export of a release before format 5 does not say it
+	Granted
+	Own // kv.TTL has created it
+)
+
+// KindOf returns Own or Granted.
+func KindOf(own bool) Kind {
+	if own {
+		return Own
+	}
+	return Granted
+}
+
+// Info describes a lease.
+type Info struct {
+	kv.LeaseInfo
+	Kind Kind
+}
+
+// A Lister yields all leases in pages, sorted by ID. It stops after an error.
+type Lister interface {
+	LeasePages(ctx context.Context) iter.Seq2[[]Info, error]
+}
+
+// Recreate makes Grant create a lease like that of kv.TTL, of whose TTL only Remaining is left. The lease also ends when
+// its last key leaves. Grant fails with kv.ErrUpgradeNeeded below format 5, and with kv.ErrInvalidArgument on a server
+// that does not know that format.
+type Recreate struct{ Remaining time.Duration }
+
+// ApplyGrant implements kv.GrantOption.
+func (Recreate) ApplyGrant(*kv.GrantOptions) {}
+
+// Validate checks the remaining time against the lease's TTL.
+func (r Recreate) Validate(ttl time.Duration) error {
+	if r.Remaining < 0 || r.Remaining > ttl {
+		return fmt.Errorf("%w: the remaining time is %v, but must be between 0 and the TTL of %v", kv.ErrInvalidArgument, r.Remaining, ttl)
+	}
+	return nil
+}
+
+// RecreateIn returns the Recreate among opts, if there is one.
+func RecreateIn(opts []kv.GrantOption) (Recreate, bool) {
+	for _, opt := range opts {
+		if r, ok := opt.(Recreate); ok {
+			return r, true
+		}
+	}
+	return Recreate{}, false
+}
+
+type kindTo struct{ kind *Kind }
+
+func (kindTo) ApplyLease(*kv.LeaseOptions) {}
+
+// KindTo makes TimeToLive store the lease's kind in kind.
+func KindTo(kind *Kind) kv.LeaseOption { return kindTo{kind} }
+
+// ReportKind serves each KindTo among opts.
+func ReportKind(opts []kv.LeaseOption, kind Kind) {
+	for _, opt := range opts {
+		if to, ok := opt.(kindTo); ok {
+			*to.kind = kind
+		}
+	}
+}

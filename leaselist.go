@@ -1,0 +1,88 @@
+package replkv
+
+import (
+	"context"
+	"iter"
+	"math"
+
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/leasemove"
+	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/internal/member/lease"
+	"github.com/replkv/replkv/kv"
+)
+
+// Leases returns all leases, sorted by ID. See kv.Lessor.
+func (db *DB) Leases(ctx context.Context) ([]LeaseInfo, error) {
+	var out []LeaseInfo
+	for page, err := range (serviceBackend{db}).LeasePages(ctx) {
+		if err != nil {
+			return nil, err
+		}
+		for _, l := range page {
+			out = append(out, l.LeaseInfo)
+		}
+	}
+	return out, nil
+}
+
+// LeasePages implements service.Backend. RequestTimeout applies to each page.
+func (b serviceBackend) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.Info, error] {
+	const name = "Leases"
+	return func(yield func([]leasemove.Info, error) bool) {
+		if err := b.awaitOwnCluster(ctx, name, &kv.ReadOptions{}); err != nil {
+			yield(nil, err)
+			return
+		}
+		for rows, err := range b.leaseRows(ctx, name) {
+			var page []leasemove.Info
+			if err == nil {
+				page, err = b.liveLeases(ctx, name, rows)
+			}
+			if !yield(page, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// leaseRows yields this member's leases in pages, sorted by ID. It needs no quorum.
+func (db *DB) leaseRows(ctx context.Context, name string) iter.Seq2[[]leasetable.Lease, error] {
+	return func(yield func([]leasetable.Lease, error) bool) {
+		for last := LeaseID(0); last < math.MaxInt64; {
+			rows, err := fromState(ctx, db, name, func() ([]leasetable.Lease, error) {
+				return hidden.Of(db.state).Rows.Page(last+1, lease.MaxIDs)
+			}, nil)
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if len(rows) == 0 || !yield(rows, nil) || len(rows) < lease.MaxIDs {
+				return
+			}
+			last = rows[len(rows)-1].ID
+		}
+	}
+}
+
+// liveLeases asks the leader for the times of leases, and leaves out those that have ended.
+func (db *DB) liveLeases(ctx context.Context, name string, rows []leasetable.Lease) ([]leasemove.Info, error) {
+	ids := make([]LeaseID, len(rows))
+	for i := range rows {
+		ids[i] = rows[i].ID
+	}
+	ctx, cancel := db.calls.Deadline(ctx)
+	defer cancel()
+	states, err := db.leases.Ask(ctx, false, ids)
+	if err != nil {
+		return nil, db.calls.Failed(ctx, name, OutcomeNotDone, err)
+	}
+	live := make([]leasemove.Info, 0, len(rows))
+	for i, s := range states {
+		if s.TTL > 0 {
+			info := LeaseInfo{ID: ids[i], TTL: s.TTL, Remaining: s.Remaining}
+			live = append(live, leasemove.Info{LeaseInfo: info, Kind: leasemove.KindOf(rows[i].Own)})
+		}
+	}
+	return live, nil
+}
