@@ -18,6 +18,8 @@ import (
 	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/upkeep/health"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -63,6 +65,14 @@ func (b bridged) LiveBytes() int64 { return b.db.state.MeasuredSize() }
 
 func (b bridged) NextLeaseKey(ctx context.Context, id LeaseID, from string) (string, error) {
 	return fromState(ctx, b.db, "TimeToLive", func() (string, error) { return b.db.state.NextLeaseKey(id, from) }, nil)
+}
+
+func (b bridged) LogsKeepAlive(ctx context.Context, id LeaseID) bool {
+	if _, found := b.db.leaseInMemory(id); found || b.db.group.Format() < command.Format5 {
+		return false
+	}
+	rows, err := fromDisk(ctx, b.db, "KeepAlive", func() ([]leasetable.Lease, error) { return hidden.Of(b.db.state).Rows.Find([]LeaseID{id}) }, nil)
+	return err == nil && rows[0].Own
 }
 
 func (b bridged) Events(ctx context.Context, rev Revision) ([]Event, error) {
@@ -149,23 +159,46 @@ func (b bridged) Freeze(ctx context.Context) (bridge.Frozen, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &frozen{db: b.db, view: view}
-	for _, l := range b.db.state.Leases() {
-		f.leases = append(f.leases, LeaseInfo{ID: l.ID, TTL: l.TTL, Remaining: l.Remaining})
-	}
-	return f, nil
+	return &frozen{db: b.db, view: view}, nil
 }
 
-// frozen implements bridge.Frozen.
+// frozen implements bridge.Frozen and bridge.Leases.
 type frozen struct {
-	db     *DB
-	view   *store.View
-	leases []LeaseInfo
-	failed bool // a read may still be waiting for the disk
+	db        *DB
+	view      *store.View
+	leasesErr error // of Leases, which cannot return it
+	failed    bool  // a read may still be waiting for the disk
 }
 
-func (f *frozen) Revision() Revision  { return f.view.Revision() }
-func (f *frozen) Leases() []LeaseInfo { return f.leases }
+func (f *frozen) Revision() Revision { return f.view.Revision() }
+
+func (f *frozen) Leases() (all []LeaseInfo) {
+	for l, err := range f.EachLease(f.db.ctx) {
+		if err != nil {
+			f.leasesErr = err
+			return nil
+		}
+		all = append(all, l)
+	}
+	return all
+}
+
+func (f *frozen) EachLease(ctx context.Context) iter.Seq2[LeaseInfo, error] {
+	return func(yield func(LeaseInfo, error) bool) {
+		for rows, err := range f.db.leaseRows(ctx, "Freeze") {
+			if err != nil {
+				yield(LeaseInfo{}, err)
+				return
+			}
+			st := f.db.state.State()
+			for _, l := range rows {
+				if !yield(LeaseInfo{ID: l.ID, TTL: l.TTL, Remaining: hidden.Of(&st).Left(l.Remaining, l.Since)}, nil) {
+					return
+				}
+			}
+		}
+	}
+}
 
 func (f *frozen) Close() {
 	if f.failed {
@@ -177,6 +210,10 @@ func (f *frozen) Close() {
 
 func (f *frozen) Items(ctx context.Context) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
+		if f.leasesErr != nil {
+			yield(Item{}, f.leasesErr)
+			return
+		}
 		for rest := All(); ; {
 			p, err := fromDisk(ctx, f.db, "Scan", func() (p page, err error) {
 				p.items, p.more, err = f.view.Scan(rest, store.Page{Limit: 1000, MaxBytes: 1 << 20})

@@ -3,12 +3,10 @@ package etcd
 import (
 	"context"
 	"errors"
-	"io"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv"
 )
@@ -74,69 +72,6 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 		return nil, grpcError(ctx, err)
 	}
 	return &pb.LeaseRevokeResponse{Header: s.header(rev)}, nil
-}
-
-func (s *leaseServer) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
-	for {
-		r, err := s.receive(stream)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		resp, err := s.keepAlive(limited{stream.Context()}, r)
-		if err != nil {
-			return err
-		}
-		if err := stream.Send(resp); err != nil {
-			return err
-		}
-	}
-}
-
-func (s *leaseServer) keepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
-	err := s.mayLease(ctx, "LeaseKeepAlive", r.ID)
-	if r.ID <= 0 { // mayLease has no keys to check, but the response contains the revision
-		err = s.may(ctx, replkv.AccessWrite, "LeaseKeepAlive")
-	}
-	if err != nil {
-		return nil, err
-	}
-	// Read the revision first, because the header must contain a revision at which the lease still
-	// existed.
-	h, err := s.headerAfter(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	ttl := time.Duration(0)
-	if r.ID > 0 {
-		ttl, err = s.db.KeepAliveOnce(ctx, replkv.LeaseID(r.ID))
-	}
-	if err != nil && !errors.Is(err, replkv.ErrLeaseNotFound) {
-		return nil, grpcError(ctx, err)
-	}
-	return &pb.LeaseKeepAliveResponse{Header: h, ID: r.ID, TTL: int64(ttl / time.Second)}, nil
-}
-
-// receive returns the stream's next request, or an error if the stream's ctx ends or the store is
-// closed first. Recv then returns once LeaseKeepAlive has returned.
-func (s *leaseServer) receive(stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) (*pb.LeaseKeepAliveRequest, error) {
-	var r *pb.LeaseKeepAliveRequest
-	var err error
-	received := make(chan struct{})
-	go func() {
-		defer close(received)
-		r, err = stream.Recv()
-	}()
-	select {
-	case <-received:
-		return r, err
-	case <-stream.Context().Done():
-		return nil, grpcError(stream.Context(), stream.Context().Err())
-	case <-s.db.Done():
-		return nil, rpctypes.ErrGRPCStopped
-	}
 }
 
 func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {

@@ -7,20 +7,17 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
-	"time"
 
 	bolt "go.etcd.io/bbolt"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/server/v3/lease/leasepb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/store"
 )
 
 // An etcd snapshot is a bbolt database followed by its SHA-256. These are the buckets and keys that
@@ -126,9 +123,14 @@ func (s *server) export(ctx context.Context, db *bolt.DB) error {
 		return err
 	}
 	defer state.Close()
-	leases := map[replkv.LeaseID]time.Duration{}
-	for _, l := range state.Leases() {
-		leases[l.ID] = l.TTL
+	byID, err := newSorter()
+	if err != nil {
+		return err
+	}
+	defer byID.Close()
+	leases := snapshotLeases{byID}
+	if err := leases.list(ctx, state); err != nil {
+		return err
 	}
 	// bbolt keeps each page that a transaction changes in memory, so the changes must be written in its order.
 	sorted, err := newSorter()
@@ -147,8 +149,10 @@ func (s *server) export(ctx context.Context, db *bolt.DB) error {
 			}
 			continue
 		}
-		if item.Lease != 0 && leases[item.Lease] == 0 { // the lease has ended since, so grant a short TTL
-			leases[item.Lease] = time.Duration(s.timing.minTTL) * time.Second
+		if item.Lease != 0 { // if the lease has ended since, it gets a short TTL
+			if err := leases.add(item.Lease, leaseUsed, s.timing.minTTL); err != nil {
+				return err
+			}
 		}
 		value, err := proto.Marshal(keyValue(item))
 		if err == nil {
@@ -164,11 +168,12 @@ func (s *server) export(ctx context.Context, db *bolt.DB) error {
 	if err := sorted.Each(func(key, value []byte) error { return cmp.Or(context.Cause(ctx), w.put(keyBucket, key, value)) }); err != nil {
 		return err
 	}
-	for _, id := range slices.Sorted(maps.Keys(leases)) {
-		lease := &leasepb.Lease{ID: int64(id), TTL: int64(leases[id] / time.Second)}
-		if err := w.putMessage(leaseBucket, binary.BigEndian.AppendUint64(nil, uint64(id)), lease); err != nil {
-			return err
-		}
+	n, err := leases.write(ctx, w)
+	if err != nil {
+		return err
+	}
+	if n > store.MaxLeases {
+		s.store.Logger().Warn("the etcd snapshot has more leases than replkv can import; to back up this cluster, use replkv's own backups or an archive", "leases", n, "limit", store.MaxLeases)
 	}
 	if err := errors.Join(w.put(metaBucket, compactedKey, changeKey(rev, 0)), w.put(metaBucket, storageVersionKey, []byte(snapshotVersion))); err != nil {
 		return err
@@ -184,7 +189,10 @@ type boltWriter struct {
 	size int // number of bytes written in tx
 }
 
-const boltTxnBytes = 16 << 20
+const (
+	boltTxnBytes = 16 << 20
+	boltRowBytes = 128 // the memory for a row in addition to its bytes
+)
 
 func (w *boltWriter) put(bucket, key, value []byte) error {
 	if w.size > boltTxnBytes {
@@ -197,7 +205,7 @@ func (w *boltWriter) put(bucket, key, value []byte) error {
 		}
 		w.tx, w.size = tx, 0
 	}
-	w.size += len(key) + len(value)
+	w.size += len(key) + len(value) + boltRowBytes
 	b := w.tx.Bucket(bucket)
 	b.FillPercent = 1 // keys arrive in order
 	return b.Put(key, value)

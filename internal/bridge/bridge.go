@@ -108,10 +108,31 @@ type Frozen interface {
 	Revision() kv.Revision
 	// Items returns all items in the order of their keys.
 	Items(ctx context.Context) iter.Seq2[kv.Item, error]
-	// Leases returns the leases without their keys. They may be slightly newer than the items.
+	// Leases returns the leases without their keys. They may be slightly newer than the items. If it cannot read them,
+	// Items yields the error.
+	//
+	// Deprecated: Its memory grows with the keys that have a TTL. Use LeasesOf.
 	Leases() []kv.LeaseInfo
 	Close()
 }
+
+// Leases is a further part of each Frozen.
+type Leases interface {
+	// EachLease yields the member's current leases without their keys, sorted by ID. They are newer than the items.
+	EachLease(ctx context.Context) iter.Seq2[kv.LeaseInfo, error]
+}
+
+// LeasesOf returns that part of f.
+func LeasesOf(f Frozen) Leases { return f.(Leases) }
+
+// KeepAlives is a further part of each Store.
+type KeepAlives interface {
+	// LogsKeepAlive reports whether this member knows that each keep-alive of a lease waits for a commit.
+	LogsKeepAlive(ctx context.Context, id kv.LeaseID) bool
+}
+
+// KeepAlivesOf returns that part of s.
+func KeepAlivesOf(s Store) KeepAlives { return s.(KeepAlives) }
 
 // SeedReader makes replkv.Restore take the data from a Seed instead of a backup.
 type SeedReader struct{ Seed Seed }
