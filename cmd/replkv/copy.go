@@ -7,7 +7,6 @@ import (
 	"iter"
 	"os"
 	"runtime/debug"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -36,7 +35,7 @@ cluster. The keys get new revisions, and appear in batches. No key is deleted.
 With --from, the data is first restored into $TMPDIR, unencrypted, and removed at the end.
 
 A key that had a lease is attached to that lease again. If the lease has ended, or if the data is from another
-cluster and the lease's ID is taken, the lease is granted again with the time that it had left. The cluster's
+cluster and the lease's ID is taken, the lease is created again with the time that it had left. The cluster's
 own history does not record that time. So without --from, such keys are skipped, and their number is printed.
 
 ` + locationHelp,
@@ -78,7 +77,7 @@ own history does not record that time. So without --from, such keys are skipped,
 			// Founding has raised the revision of the temporary store, as it does in every restored cluster.
 			status, unknown := db.Status(ctx)
 			l.cluster, l.related = hex.EncodeToString(status.GetCluster()), unknown != nil || reached >= state.State().Revision
-			return a.load(ctx, "copy", &l, stateRecords(state, keys, got.cluster()))
+			return a.load(ctx, "copy", &l, stateRecords(ctx, state, keys, got.cluster()))
 		})
 	s = hasSource(cmd)
 	cmd.Flags().StringVar(&from, "from", "", "`location` of an archive, or a backup file")
@@ -97,30 +96,37 @@ func historyRecords(ctx context.Context, db kv.KV, keys kv.Range, rev kv.Revisio
 }
 
 // stateRecords reads a state that no member runs, so none of its leases expires meanwhile.
-func stateRecords(state *store.Store, keys kv.Range, origin string) iter.Seq2[record, error] {
+func stateRecords(ctx context.Context, state *store.Store, keys kv.Range, origin string) iter.Seq2[record, error] {
 	return func(yield func(record, error) bool) {
-		left := map[kv.LeaseID]time.Duration{}
-		for _, l := range state.Leases() {
-			left[l.ID] = l.Remaining
+		for item, err := range withLeases(ctx, stateItems(state, keys), storedLeases{state}) {
+			r := record{key: item.Key, value: item.Value, lease: item.Lease, origin: origin, kind: item.info.Kind, wholeTTL: item.info.TTL}
+			if item.Lease != 0 {
+				r.ttl = roundedTTL(item.info.Remaining)
+			}
+			if !yield(r, err) {
+				return
+			}
 		}
-		for more := true; more; {
-			items, _, rest, err := state.Scan(keys, store.Page{Limit: 5000, MaxBytes: 1 << 20})
+	}
+}
+
+func stateItems(state *store.Store, keys kv.Range) iter.Seq2[kv.Item, error] {
+	return func(yield func(kv.Item, error) bool) {
+		for {
+			items, _, more, err := state.Scan(keys, store.Page{Limit: 5000, MaxBytes: 1 << 20})
 			if err != nil {
-				yield(record{}, err)
+				yield(kv.Item{}, err)
 				return
 			}
 			for _, item := range items {
-				var ttl time.Duration
-				if item.Lease != 0 {
-					ttl = wholeTTL(left[item.Lease])
-				}
-				if !yield(record{key: item.Key, value: item.Value, lease: item.Lease, origin: origin, ttl: ttl}, nil) {
+				if !yield(item, nil) {
 					return
 				}
 			}
-			if more = rest; more {
-				keys = keys.After(items[len(items)-1].Key)
+			if !more {
+				return
 			}
+			keys = keys.After(items[len(items)-1].Key)
 		}
 	}
 }

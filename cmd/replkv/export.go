@@ -6,12 +6,14 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -22,10 +24,15 @@ type exported struct {
 	// LeaseText repeats the lease, because many tools round large JSON numbers. Cluster is the one that has granted it.
 	LeaseText string `json:"leaseText,omitempty"`
 	Cluster   string `json:"cluster,omitempty"`
+	// LeaseKind is one of leaseKinds. WholeTTL is what a keep-alive gives, in milliseconds.
+	LeaseKind string `json:"leaseKind,omitempty"`
+	WholeTTL  int64  `json:"wholeTtlMs,omitempty"`
 }
 
-// wholeTTL rounds the rest of a lease up to what can be granted.
-func wholeTTL(left time.Duration) time.Duration {
+var leaseKinds = []string{leasemove.Unknown: "", leasemove.Granted: "grant", leasemove.Own: "ttl"}
+
+// roundedTTL rounds the rest of a lease up to what can be granted.
+func roundedTTL(left time.Duration) time.Duration {
 	return max(kv.MinLeaseTTL, (left + time.Second - 1).Truncate(time.Second))
 }
 
@@ -35,41 +42,36 @@ func (a *app) exportCommand() *cobra.Command {
 	cmd := withData(&cobra.Command{Use: "export [PREFIX]", Args: cobra.MaximumNArgs(1),
 		Short: "Print keys and values as JSON, for import",
 		Long: `Print keys and values as of one revision, one JSON object per line, as ls --values -o json does.
-Keys with a lease also have "ttl", the seconds that are left, "leaseText" and "cluster". The export must
-end before the cluster compacts that revision (serve --history).`,
+Keys with a lease also have "ttl", the seconds that are left, "wholeTtlMs", "leaseKind" ("ttl" or "grant"),
+"leaseText" and "cluster". The export must end before the cluster compacts that revision (serve --history).`,
 		Example: "  replkv export > data.jsonl\n  replkv export jobs/ --revision 1200"},
 		func(ctx context.Context, db readable, args []string) error {
 			buffered := bufio.NewWriterSize(a.out, 256<<10)
 			out, shown := &app{out: buffered}, a.progress("export", 0)
 			defer shown.done()
-			var left map[kv.LeaseID]time.Duration
-			members, _ := db.(*cluster)
-			eachLease := members != nil && members.rights() != nil // a credential may not list all leases
-			if eachLease {
-				left = map[kv.LeaseID]time.Duration{}
-			}
+			prefix := append(args, "")[0]
+			leases := db.leases(ctx, prefix)
+			defer leases.close()
 			origin := db.origin(ctx)
 			n, expired := 0, 0
 			opts := []kv.ScanOption{kv.AtRevision(kv.Revision(revision))}
 			if *local {
 				opts = append(opts, kv.Local())
 			}
-			for item, err := range db.Scan(audit.AsExport(ctx), kv.Prefix(append(args, "")[0]), opts...) {
-				if err == nil && item.Lease != 0 && left == nil {
-					left, err = remainingTimes(ctx, db)
-				}
-				if _, known := left[item.Lease]; err == nil && eachLease && item.Lease != 0 && !known {
-					err = addRemainingTime(ctx, members, item.Lease, left)
-				}
+			for item, err := range withLeases(ctx, db.Scan(audit.AsExport(ctx), kv.Prefix(prefix), opts...), leases) {
 				if *local && item.Lease != 0 && errors.Is(err, kv.ErrNoLeader) {
 					err = fmt.Errorf("only a leader knows the remaining time of keys with a lease; without one, stop this member and use recover: %w", err)
 				}
 				if err != nil {
 					return errors.Join(fmt.Errorf("the export is incomplete after %d keys: %w", n, err), buffered.Flush())
 				}
-				row := exported{itemReport: itemJSON(withValue(item))}
-				if ttl, alive := left[item.Lease]; alive {
-					row.TTL, row.LeaseText, row.Cluster = int64(wholeTTL(ttl)/time.Second), strconv.FormatInt(int64(item.Lease), 10), origin
+				row := exported{itemReport: itemJSON(withValue(item.Item))}
+				if item.info.TTL > 0 {
+					row.TTL = int64(roundedTTL(item.info.Remaining) / time.Second)
+					row.LeaseText = strconv.FormatInt(int64(item.Lease), 10)
+					row.Cluster = origin
+					row.LeaseKind = leaseKinds[item.info.Kind]
+					row.WholeTTL = item.info.TTL.Milliseconds()
 				} else if item.Lease != 0 {
 					expired++
 					continue
@@ -103,26 +105,18 @@ func (c *cluster) origin(ctx context.Context) string {
 	return hex.EncodeToString(s.GetCluster())
 }
 
-type leaseLister interface {
-	Leases(context.Context) ([]kv.LeaseInfo, error)
-}
+// listedPerLookup is about how many leases can be listed in the time that it takes to look up one.
+const listedPerLookup = 16
 
-func remainingTimes(ctx context.Context, db leaseLister) (map[kv.LeaseID]time.Duration, error) {
-	leases, err := db.Leases(ctx)
-	left := make(map[kv.LeaseID]time.Duration, len(leases))
-	for _, l := range leases {
-		left[l.ID] = l.Remaining
+// leases returns the finder for the keys with a prefix. To list all leases is the fastest way, and leaves them the least
+// time to end during the export. But a prefix may have only a few of them.
+func (c *cluster) leases(ctx context.Context, prefix string) leaseFinder {
+	r := &remoteLeases{db: c.Client}
+	if c.rights() != nil { // a credential may not list all leases
+		r.singles = math.MaxInt64
+	} else if prefix != "" {
+		s, _ := c.Status(ctx) // without it, all leases are listed
+		r.singles = s.GetLeases() / listedPerLookup
 	}
-	return left, err
-}
-
-// addRemainingTime adds a lease to left, unless it has ended.
-func addRemainingTime(ctx context.Context, db kv.Lessor, id kv.LeaseID, left map[kv.LeaseID]time.Duration) error {
-	info, err := db.TimeToLive(ctx, id)
-	if err == nil {
-		left[id] = info.Remaining
-	} else if errors.Is(err, kv.ErrLeaseNotFound) {
-		return nil
-	}
-	return err
+	return r
 }

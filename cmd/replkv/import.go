@@ -25,6 +25,7 @@ import (
 	"golang.org/x/text/transform"
 
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -37,7 +38,8 @@ func (a *app) importCommand() *cobra.Command {
 		Long: `Write the keys from an export, which is read from FILE or stdin. Each line is a JSON object with "key"
 or "keyBase64", "value" or "valueBase64", and optionally "ttl", in seconds or as a text such as "1h".
 The input may also be one JSON array of such objects. Keys with the same "lease"
-share a lease with that ID, or with a new one if an unrelated lease has the ID. The keys get new
+share a lease with that ID, or with a new one if an unrelated lease has the ID. With "leaseKind":"ttl"
+and "wholeTtlMs", the lease is like that of set --ttl, which needs format 5. The keys get new
 revisions, and appear in batches. Other fields are ignored, and named once on stderr.
 
 At a bad line, import stops and names it. Everything before that line is written.`,
@@ -161,6 +163,23 @@ func parseTTL(raw json.RawMessage) (seconds float64, err error) {
 	return seconds, nil
 }
 
+// describeLease sets the kind and the whole TTL of r, which has its ttl.
+func (row *imported) describeLease(r *record) error {
+	kind := slices.Index(leaseKinds, row.LeaseKind)
+	if kind < 0 {
+		return errors.New(`its leaseKind is neither "ttl" nor "grant"`)
+	}
+	if row.WholeTTL < 0 || row.WholeTTL > kv.MaxLongLeaseTTL.Milliseconds() {
+		return errors.New("its wholeTtlMs is out of range")
+	}
+	r.kind = leasemove.Kind(kind)
+	r.wholeTTL = max(kv.MinLeaseTTL, time.Duration(row.WholeTTL)*time.Millisecond)
+	if r.ttl > roundedTTL(r.wholeTTL) { // the line has been edited, and ttl decides when the key ends
+		r.wholeTTL = r.ttl
+	}
+	return nil
+}
+
 // parseRecord reads a line. It calls hasExtra if the line has unknown fields.
 func parseRecord(text []byte, hasExtra func()) (r record, err error) {
 	switch {
@@ -203,6 +222,9 @@ func parseRecord(text []byte, hasExtra func()) (r record, err error) {
 		return r, errors.New("its ttl or lease is out of range")
 	}
 	r = record{key: row.Key, lease: kv.LeaseID(lease), origin: row.Cluster, ttl: time.Duration(ttl) * time.Second}
+	if err := row.describeLease(&r); err != nil {
+		return r, err
+	}
 	if row.Value != nil {
 		r.value = []byte(*row.Value)
 	}

@@ -7,22 +7,23 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 )
 
 // record is a key that copy or import writes.
 type record struct {
-	key    string
-	value  []byte
-	lease  kv.LeaseID
-	origin string        // the cluster that has granted the lease; "" if that is not known
-	ttl    time.Duration // what is left of it; 0 if that is not known
-	line   int64         // of the input; 0 if it has no lines
+	key      string
+	value    []byte
+	lease    kv.LeaseID
+	origin   string        // the cluster that has granted the lease; "" if that is not known
+	ttl      time.Duration // what is left of it; 0 if that is not known
+	wholeTTL time.Duration // what a keep-alive gives
+	kind     leasemove.Kind
+	line     int64 // of the input; 0 if it has no lines
 }
 
 func (r record) String() string {
@@ -61,13 +62,15 @@ type loader struct {
 	ifAbsent bool
 	counts   loadCounts
 	touched  inventory.Touches
-	leases   map[kv.LeaseID]kv.LeaseID // those of the input that have been prepared, and their IDs in the cluster
+	leases   loadedLeases
 }
 
 // A page of records is written while the next one is read.
 const (
 	pageRecords = 20_000
 	pageBytes   = 8 << 20
+	// A lease runs from its creation, and may have only a second left. So its keys must follow soon.
+	pageLeases = 1000
 )
 
 type page struct {
@@ -88,16 +91,21 @@ func readPages(ctx context.Context, records iter.Seq2[record, error], pages chan
 		}
 	}
 	bytes := 0
+	leases := map[kv.LeaseID]bool{}
 	for r, err := range records {
 		if p.err = err; err != nil {
 			break
 		}
 		p.records, bytes = append(p.records, r), bytes+len(r.key)+len(r.value)
-		if len(p.records) == pageRecords || bytes >= pageBytes {
+		if r.lease != 0 {
+			leases[r.lease] = true
+		}
+		if len(p.records) == pageRecords || bytes >= pageBytes || len(leases) == pageLeases {
 			if !send() {
 				return
 			}
 			p, bytes = page{}, 0
+			clear(leases)
 		}
 	}
 	send()
@@ -105,6 +113,8 @@ func readPages(ctx context.Context, records iter.Seq2[record, error], pages chan
 
 // load writes all records, and prints the outcome.
 func (a *app) load(ctx context.Context, what string, l *loader, records iter.Seq2[record, error]) (err error) {
+	l.leases = loadedLeases{began: time.Now(), notes: a.err}
+	defer l.leases.targets.close()
 	reading, cancel := context.WithCancel(ctx)
 	defer cancel()
 	pages, shown := make(chan page), a.progress(what, 0)
@@ -139,21 +149,26 @@ func (a *app) load(ctx context.Context, what string, l *loader, records iter.Seq
 
 // write writes a page. A lease may end at any moment, and then its keys are left out.
 func (l *loader) write(ctx context.Context, records []record) error {
-	ended, usable, failed := l.prepareLeases(ctx, records)
-	records = records[:usable]
+	leases, usable, failed := l.prepareLeases(ctx, records)
+	records = slices.DeleteFunc(records[:usable], func(r record) bool { return r.lease != 0 && leases[r.lease].needless })
+	l.counts.Existed += int64(usable - len(records))
 	for {
 		n := len(records)
-		records = slices.DeleteFunc(records, func(r record) bool { return ended[r.lease] })
+		records = slices.DeleteFunc(records, func(r record) bool { return r.lease != 0 && leases[r.lease].ended })
 		l.counts.Expired += int64(n - len(records))
-		passed, err := l.send(ctx, records)
+		passed, err := l.send(ctx, records, leases)
 		stopped, ok := errors.AsType[*kv.BulkError](err)
 		if !ok {
 			return cmp.Or(err, failed)
 		}
-		if len(stopped.Unknown) > 0 || stopped.Refused == nil || !errors.Is(err, kv.ErrLeaseNotFound) {
+		if len(stopped.Unknown) > 0 || stopped.Refused == nil || !errors.Is(err, kv.ErrLeaseNotFound) || records[stopped.Refused.Number].lease == 0 {
 			return explainStop(stopped, records)
 		}
-		ended[records[stopped.Refused.Number].lease] = true
+		refused := records[stopped.Refused.Number]
+		if err := l.lost(ctx, leases[refused.lease], refused); err != nil {
+			return err
+		}
+		l.findEnded(ctx, leases)
 		var left []record
 		for _, w := range stopped.NotWritten {
 			left = append(left, records[w.Number])
@@ -163,7 +178,7 @@ func (l *loader) write(ctx context.Context, records []record) error {
 }
 
 // send returns how many records it has passed to the bulk writer.
-func (l *loader) send(ctx context.Context, records []record) (passed int, err error) {
+func (l *loader) send(ctx context.Context, records []record, leases map[kv.LeaseID]*pageLease) (passed int, err error) {
 	w := kv.NewBulkWriter(ctx, l.db)
 	defer func() {
 		l.counts.Written += w.Counts().Written
@@ -177,7 +192,7 @@ func (l *loader) send(ctx context.Context, records []record) (passed int, err er
 			opts = append(opts, kv.IfAbsent())
 		}
 		if r.lease != 0 {
-			opts = append(opts, kv.WithLease(cmp.Or(l.leases[r.lease], r.lease)))
+			opts = append(opts, kv.WithLease(leases[r.lease].id))
 		} else if r.ttl != 0 {
 			opts = append(opts, kv.TTL(r.ttl))
 		}
@@ -198,70 +213,4 @@ func explainStop(stopped *kv.BulkError, records []record) error {
 	}
 	first := slices.MinFunc(undone, func(a, b kv.BulkWrite) int { return cmp.Compare(a.Number, b.Number) })
 	return fmt.Errorf("%w; everything before %v is done", stopped.Err, records[first.Number])
-}
-
-// leaseCallers is how many leases are looked up or granted at once.
-const leaseCallers = 128
-
-// prepareLeases grants the records' leases, unless they exist. It returns those that cannot be granted because
-// nothing is known about them, and how many records come before the first one that has failed.
-func (l *loader) prepareLeases(ctx context.Context, records []record) (ended map[kv.LeaseID]bool, usable int, failed error) {
-	ended, usable = map[kv.LeaseID]bool{}, len(records)
-	seen, slots := map[kv.LeaseID]bool{0: true}, make(chan struct{}, leaseCallers)
-	if l.leases == nil {
-		l.leases = map[kv.LeaseID]kv.LeaseID{}
-	}
-	for _, r := range records {
-		seen[r.lease] = seen[r.lease] || l.leases[r.lease] != 0
-	}
-	var stopped atomic.Bool
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for i, r := range records {
-		if seen[r.lease] || stopped.Load() {
-			continue
-		}
-		seen[r.lease] = true
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			id, err := l.leaseFor(ctx, r)
-			mu.Lock()
-			defer mu.Unlock()
-			switch gone := errors.Is(err, kv.ErrLeaseNotFound); {
-			case err == nil:
-				l.leases[r.lease] = id
-			case gone && r.line > 0:
-				err = errors.New("its lease does not exist, and it has no ttl; replkv export writes one")
-			case gone:
-				ended[r.lease], err = true, nil
-			}
-			if err != nil && i < usable {
-				usable, failed = i, fmt.Errorf("%v: %w; everything before that is done", r, err)
-				stopped.Store(true)
-			}
-		})
-	}
-	wg.Wait()
-	return ended, usable, failed
-}
-
-// leaseFor returns the lease that a record's key gets. Clusters choose their IDs independently, so a key shares an
-// existing lease only if it is from this cluster, or has that lease already.
-func (l *loader) leaseFor(ctx context.Context, r record) (kv.LeaseID, error) {
-	if r.ttl == 0 {
-		_, err := l.db.TimeToLive(ctx, r.lease)
-		return r.lease, err
-	}
-	_, err := l.db.Grant(ctx, r.ttl, kv.WithLeaseID(r.lease))
-	switch {
-	case !errors.Is(err, kv.ErrConflict):
-		return r.lease, err
-	case l.related, r.origin != "" && r.origin == l.cluster:
-		return r.lease, nil
-	}
-	if item, err := l.db.Get(ctx, r.key); err == nil && item.Lease == r.lease {
-		return r.lease, nil
-	}
-	return l.db.Grant(ctx, r.ttl)
 }

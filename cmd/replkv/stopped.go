@@ -21,7 +21,7 @@ import (
 // readable is a *cluster or a stoppedStore.
 type readable interface {
 	kv.KV
-	leaseLister
+	leases(ctx context.Context, prefix string) leaseFinder
 	Backup(context.Context, io.Writer, ...kv.ReadOption) (int64, error)
 	origin(context.Context) string
 }
@@ -80,11 +80,8 @@ func openStopped(dir string) (*replkv.Reader, error) {
 // stoppedStore adds what export and backup need to a Reader.
 type stoppedStore struct{ *replkv.Reader }
 
-func (s stoppedStore) Leases(context.Context) (all []kv.LeaseInfo, _ error) {
-	for _, l := range (*hidden.Of(s.Reader)).State.Leases() {
-		all = append(all, kv.LeaseInfo{ID: l.ID, TTL: l.TTL, Remaining: l.Remaining})
-	}
-	return all, nil
+func (s stoppedStore) leases(context.Context, string) leaseFinder {
+	return storedLeases{(*hidden.Of(s.Reader)).State}
 }
 
 func (s stoppedStore) Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) (int64, error) {

@@ -1,0 +1,236 @@
+package main
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/leasemove"
+	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/kv"
+)
+
+// loadedLeases is what a loader knows about leases from one page to the next.
+type loadedLeases struct {
+	began   time.Time
+	targets leaseMap // by the ID in the input
+
+	notes     io.Writer
+	notice    sync.Once
+	grantOnly atomic.Bool // the cluster cannot recreate a lease
+}
+
+// target is the lease in the cluster that stands for a lease of the input.
+type target struct {
+	id    kv.LeaseID
+	until time.Duration // it does not expire earlier than this long after the load began; 0 if that is not known
+}
+
+// pageLease is a lease of the input that the current page uses.
+type pageLease struct {
+	target
+	first int // index of its first record
+	keys  []string
+
+	ended    bool // its keys are left out
+	needless bool // its keys exist, and --if-absent leaves them alone
+	revived  bool
+}
+
+// prepareLeases creates the records' leases, unless they exist. It returns them by their IDs in the input, and how many
+// records come before the first one that has failed.
+func (l *loader) prepareLeases(ctx context.Context, records []record) (leases map[kv.LeaseID]*pageLease, usable int, failed error) {
+	leases = map[kv.LeaseID]*pageLease{}
+	var ordered []*pageLease
+	for i, r := range records {
+		if r.lease == 0 {
+			continue
+		}
+		if leases[r.lease] == nil {
+			note, _, err := l.leases.targets.get(r.lease)
+			if err != nil {
+				return nil, 0, err
+			}
+			leases[r.lease] = &pageLease{target: target{kv.LeaseID(note[0]), time.Duration(note[1])}, first: i}
+			ordered = append(ordered, leases[r.lease])
+		}
+		leases[r.lease].keys = append(leases[r.lease].keys, r.key)
+	}
+	done, failed := concurrently(ordered, func(p *pageLease) error { return l.prepare(ctx, p, records[p.first]) })
+	if failed != nil {
+		usable = ordered[done].first
+		return leases, usable, fmt.Errorf("%v: %w; everything before that is done", records[usable], failed)
+	}
+	for _, p := range ordered {
+		if err := l.leases.targets.put(records[p.first].lease, leaseNote{int64(p.id), int64(p.until)}); err != nil {
+			return nil, 0, err
+		}
+	}
+	return leases, len(records), nil
+}
+
+// prepare completes the lease whose first record in the page is r.
+func (l *loader) prepare(ctx context.Context, p *pageLease, r record) (err error) {
+	switch {
+	case p.id != 0 && (p.until == 0 || time.Since(l.leases.began) < p.until):
+		return nil
+	case p.id != 0: // to ask is much cheaper than a refused batch
+		p.target, err = l.existing(ctx, p.id)
+	case r.ttl == 0:
+		p.target, err = l.existing(ctx, r.lease)
+		if errors.Is(err, kv.ErrLeaseNotFound) && r.line > 0 {
+			return errors.New("its lease does not exist, and it has no ttl; replkv export writes one")
+		}
+	default:
+		err = l.choose(ctx, p, r)
+	}
+	if errors.Is(err, kv.ErrLeaseNotFound) {
+		p.ended = true
+		return nil
+	}
+	return err
+}
+
+func (l *loader) existing(ctx context.Context, id kv.LeaseID) (target, error) {
+	asked := time.Since(l.leases.began)
+	info, err := l.db.TimeToLive(ctx, id)
+	return target{id, asked + info.Remaining}, err
+}
+
+// choose finds or creates the lease for r. Clusters choose their IDs independently, so a key shares an existing lease
+// only if it is from this cluster, or has that lease already.
+func (l *loader) choose(ctx context.Context, p *pageLease, r record) (err error) {
+	if l.ifAbsent {
+		p.id, p.needless = l.attached(ctx, p.keys, r)
+		if p.id != 0 || p.needless {
+			return nil
+		}
+	}
+	p.target, err = l.create(ctx, r, r.lease)
+	if !errors.Is(err, kv.ErrConflict) {
+		return err
+	}
+	if id, _ := l.attached(ctx, p.keys, r); id != 0 {
+		p.target = target{id: id}
+		return nil
+	}
+	if l.related || (r.origin != "" && r.origin == l.cluster) {
+		p.target, err = l.existing(ctx, r.lease)
+		if errors.Is(err, kv.ErrPermissionDenied) { // attaching a key does not need that right
+			p.until = 0
+			return nil
+		}
+		return err
+	}
+	p.target, err = l.create(ctx, r, r.substitute())
+	if errors.Is(err, kv.ErrConflict) {
+		p.target, err = l.create(ctx, r, verbs.DrawLeaseID())
+	}
+	return err
+}
+
+// keysRead limits how many keys of a lease attached reads.
+const keysRead = 32
+
+// attached returns r's lease or its substitute if one of the keys has it in the cluster. Otherwise it reports whether all
+// keys are known to exist. A key that the caller cannot read counts as absent.
+func (l *loader) attached(ctx context.Context, keys []string, r record) (id kv.LeaseID, allExist bool) {
+	found := 0
+	for _, key := range keys[:min(len(keys), keysRead)] {
+		item, err := l.db.Get(ctx, key)
+		switch {
+		case errors.Is(err, kv.ErrNotFound):
+		case err != nil:
+			return 0, false
+		case item.Lease == r.lease, item.Lease == r.substitute():
+			return item.Lease, false
+		default:
+			found++
+		}
+	}
+	return 0, found == len(keys)
+}
+
+// substitute returns the ID for r's lease if an unrelated lease has the original one. It is not random, so that a repeated
+// import recognizes it. It is as easy to guess as the original, so it has the same verbs.DrawnBit.
+func (r record) substitute() kv.LeaseID {
+	sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(r.origin), uint64(r.lease)))
+	id := kv.LeaseID(binary.BigEndian.Uint64(sum[:])&math.MaxInt64) | 1
+	return id&^verbs.DrawnBit | r.lease&verbs.DrawnBit
+}
+
+// create creates r's lease with the given ID. Where it cannot recreate the lease of a TTL, it grants one for the time that is left.
+func (l *loader) create(ctx context.Context, r record, id kv.LeaseID) (target, error) {
+	asked := time.Since(l.leases.began)
+	var whyGranted string
+	switch {
+	case r.kind == leasemove.Unknown:
+		whyGranted = "the input does not say which leases belong to a TTL, as in exports by or from a release before v0.6.0"
+	case r.kind == leasemove.Own && !l.leases.grantOnly.Load():
+		left := min(r.ttl, r.wholeTTL)
+		_, err := l.db.Grant(ctx, r.wholeTTL, kv.WithLeaseID(id), leasemove.Recreate{Remaining: left})
+		switch {
+		case errors.Is(err, kv.ErrUpgradeNeeded):
+			whyGranted = `the cluster's format is below 5, which "replkv upgrade" changes`
+			l.leases.grantOnly.Store(true)
+		case !errors.Is(err, kv.ErrInvalidArgument):
+			return target{id, asked + left}, err
+		case r.wholeTTL > kv.MaxLeaseTTL:
+			whyGranted = "the server refuses a whole TTL above 30 days"
+		default:
+			whyGranted = "the server runs a release before v0.6.0"
+			l.leases.grantOnly.Store(true)
+		}
+	}
+	if whyGranted != "" {
+		l.leases.notice.Do(func() {
+			fmt.Fprintf(l.leases.notes, "replkv: %s. So these keys get leases from Grant: downtime does not count for them, and a keep-alive gives only the time that was left\n", whyGranted)
+		})
+	}
+	_, err := l.db.Grant(ctx, r.ttl, kv.WithLeaseID(id))
+	return target{id, asked + r.ttl}, err
+}
+
+// lost handles a lease that the write of r has not found. The lease of a TTL also ends when its last key leaves, which the
+// load itself can cause by overwriting that key. So if its time is not over, lost recreates it, once in a page.
+func (l *loader) lost(ctx context.Context, p *pageLease, r record) error {
+	left := p.until - time.Since(l.leases.began)
+	if r.kind != leasemove.Own || left <= 0 || p.revived {
+		p.ended = true
+		return nil
+	}
+	p.revived = true
+	r.ttl = roundedTTL(left)
+	if _, err := l.create(ctx, r, p.id); err != nil && !errors.Is(err, kv.ErrConflict) {
+		return fmt.Errorf("%v: %w; everything before that is done", r, err)
+	}
+	return nil
+}
+
+// findEnded marks the leases that have expired since they were prepared. Otherwise each would cost a refused batch.
+func (l *loader) findEnded(ctx context.Context, leases map[kv.LeaseID]*pageLease) {
+	var due []*pageLease
+	for _, p := range leases {
+		if p.id != 0 && !p.ended && p.until <= time.Since(l.leases.began) {
+			due = append(due, p)
+		}
+	}
+	concurrently(due, func(p *pageLease) error { // after an error, the writes find out
+		found, err := l.existing(ctx, p.id)
+		switch {
+		case errors.Is(err, kv.ErrLeaseNotFound):
+			p.ended = true
+			return nil
+		case err == nil:
+			p.target = found
+		}
+		return err
+	})
+}

@@ -1,0 +1,224 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/leasemove"
+	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/replkvtest"
+)
+
+func succeeds(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// ttlLines returns the export of keys that share a TTL of an hour, of which a minute is left.
+func ttlLines(id kv.LeaseID, keys ...string) (text string) {
+	for _, key := range keys {
+		text += fmt.Sprintf(`{"key":%q,"value":"","lease":%d,"ttl":60,"wholeTtlMs":3600000,"leaseKind":"ttl","cluster":"source"}`+"\n", key, id)
+	}
+	return text
+}
+
+// importText returns what the import has printed on stderr.
+func importText(t *testing.T, l *loader, text string, want loadCounts) string {
+	t.Helper()
+	var notes strings.Builder
+	err := (&app{out: io.Discard, err: &notes}).load(t.Context(), "import", l, readRecords(strings.NewReader(text), io.Discard))
+	if err != nil || l.counts != want {
+		t.Fatalf("got %+v and the error %v, want %+v", l.counts, err, want)
+	}
+	return notes.String()
+}
+
+func leaseOfKey(t *testing.T, db kv.Store, key string) (info leasemove.Info) {
+	t.Helper()
+	item, err := db.Get(t.Context(), key)
+	succeeds(t, err)
+	info.LeaseInfo, err = db.TimeToLive(t.Context(), item.Lease, kv.WithKeys(), leasemove.KindTo(&info.Kind))
+	succeeds(t, err)
+	return info
+}
+
+func TestImportRecreatesTTL(t *testing.T) {
+	for _, remote := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			local := replkvtest.Open(t)
+			db := kv.Store(local)
+			if remote {
+				db = replkvtest.Client(t, local)
+			}
+			for range 2 {
+				notes := importText(t, &loader{db: db}, ttlLines(7, "a", "b")+ttlLines(8, "c"), loadCounts{Written: 3})
+				if l := leaseOfKey(t, db, "a"); notes != "" || l.ID != 7 || l.Kind != leasemove.Own || l.TTL != time.Hour || len(l.Keys) != 2 {
+					t.Fatalf("%+v, notes %q", l, notes)
+				}
+			}
+			time.Sleep(59 * time.Second)
+			_, err := db.KeepAliveOnce(t.Context(), 8)
+			succeeds(t, err)
+			time.Sleep(3 * time.Second)
+			if n, err := db.Count(t.Context(), kv.All()); n != 1 || leaseOfKey(t, db, "c").Remaining < 59*time.Minute {
+				t.Errorf("%d keys are left (%v), want only c, with its whole TTL", n, err)
+			}
+		})
+	}
+}
+
+func TestResumedImportSharesLease(t *testing.T) {
+	for _, collides := range []bool{false, true} {
+		for _, ifAbsent := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				db := replkvtest.Open(t)
+				if collides {
+					_, err := db.Grant(t.Context(), time.Hour, kv.WithLeaseID(7))
+					succeeds(t, err)
+				}
+				importText(t, &loader{db: db}, ttlLines(7, "b"), loadCounts{Written: 1})
+				want := loadCounts{Written: 3}
+				if ifAbsent {
+					want = loadCounts{Written: 2, Existed: 1}
+				}
+				importText(t, &loader{db: db, ifAbsent: ifAbsent}, ttlLines(7, "a", "b", "c"), want)
+				if l := leaseOfKey(t, db, "a"); (l.ID != 7) != collides || l.ID&verbs.DrawnBit != 0 || l.Kind != leasemove.Own || len(l.Keys) != 3 {
+					t.Errorf("collision %v, --if-absent %v: %+v", collides, ifAbsent, l)
+				}
+			})
+		}
+	}
+}
+
+func TestImportIfAbsentLeavesNoEmptyLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		_, err := db.Set(t.Context(), "a", nil)
+		succeeds(t, err)
+		importText(t, &loader{db: db, ifAbsent: true}, ttlLines(7, "a")+ttlLines(8, "b"), loadCounts{Written: 1, Existed: 1})
+		if all, err := db.Leases(t.Context()); len(all) != 1 || all[0].ID != 8 {
+			t.Errorf("%+v, %v", all, err)
+		}
+	})
+}
+
+// A lease that the import has emptied comes back for a later page. One whose time is over does not.
+func TestLeaseBetweenPages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		l := &loader{db: db, leases: loadedLeases{began: time.Now()}}
+		page := func(text string) {
+			var records []record
+			for r, err := range readRecords(strings.NewReader(text), io.Discard) {
+				succeeds(t, err)
+				records = append(records, r)
+			}
+			succeeds(t, l.write(t.Context(), records))
+		}
+		page(ttlLines(7, "a"))
+		page(`{"key":"a","value":""}`)
+		time.Sleep(20 * time.Second)
+		page(ttlLines(7, "b"))
+		page(ttlLines(7, "c"))
+		if got := leaseOfKey(t, db, "b"); got.ID != 7 || len(got.Keys) != 2 || (got.Remaining-40*time.Second).Abs() > time.Second {
+			t.Errorf("%+v", got)
+		}
+		time.Sleep(45 * time.Second)
+		page(ttlLines(7, "d"))
+		page(ttlLines(7, "e"))
+		if l.counts != (loadCounts{Written: 4, Expired: 2}) {
+			t.Errorf("%+v", l.counts)
+		}
+	})
+}
+
+// withoutRecreate answers as an older server or format does.
+type withoutRecreate struct {
+	kv.Store
+	refusal error
+}
+
+func (s withoutRecreate) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantOption) (kv.LeaseID, error) {
+	if _, ok := leasemove.RecreateIn(opts); ok && s.refusal != nil {
+		return 0, s.refusal
+	}
+	return s.Store.Grant(ctx, ttl, opts...)
+}
+
+func TestImportFallsBackToGrant(t *testing.T) {
+	text := ttlLines(7, "a") + ttlLines(8, "b")
+	for _, c := range []struct {
+		text    string
+		refusal error
+		want    string
+	}{
+		{strings.ReplaceAll(text, `"wholeTtlMs":3600000,"leaseKind":"ttl",`, ""), nil, "the input does not say"},
+		{text, kv.ErrUpgradeNeeded, "replkv upgrade"},
+		{text, kv.ErrInvalidArgument, "the server runs a release before"},
+		{strings.ReplaceAll(text, "3600000", "3600000000"), nil, "above 30 days"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			db := replkvtest.Client(t, replkvtest.Open(t))
+			notes := importText(t, &loader{db: withoutRecreate{db, c.refusal}}, c.text, loadCounts{Written: 2})
+			if l := leaseOfKey(t, db, "b"); strings.Count(notes, c.want) != 1 || l.ID != 8 || l.Kind != leasemove.Granted || l.TTL != time.Minute {
+				t.Errorf("%+v, notes %q, want %q once", l, notes, c.want)
+			}
+		})
+	}
+}
+
+func TestImportedWholeTTL(t *testing.T) {
+	for fields, want := range map[string]string{
+		`"ttl":2,"wholeTtlMs":1500`:        "1.5s",
+		`"ttl":60,"wholeTtlMs":1500`:       "1m0s",
+		`"ttl":60,"leaseKind":"ttl"`:       "1m0s",
+		`"wholeTtlMs":-1`:                  "its wholeTtlMs is out of range",
+		`"wholeTtlMs":9223372036854775807`: "its wholeTtlMs is out of range",
+		`"leaseKind":"own"`:                `its leaseKind is neither "ttl" nor "grant"`,
+	} {
+		r, err := parseRecord([]byte(`{"key":"a","value":"","lease":7,`+fields+"}"), func() { t.Errorf("%s: unknown field", fields) })
+		got := r.wholeTTL.String()
+		if err != nil {
+			got = err.Error()
+		}
+		if got != want {
+			t.Errorf("%s: got %s, want %s", fields, got, want)
+		}
+	}
+}
+
+// stalling counts transactions, and delays the first by two minutes.
+type stalling struct {
+	kv.Store
+	txns atomic.Int64
+}
+
+func (s *stalling) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
+	if s.txns.Add(1) == 1 {
+		time.Sleep(2 * time.Minute)
+	}
+	return s.Store.Txn(ctx, t)
+}
+
+func TestImportSkipsExpiredLeasesTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := &stalling{Store: replkvtest.Open(t)}
+		var text strings.Builder
+		for id := range kv.LeaseID(pageLeases + 10) {
+			text.WriteString(ttlLines(id+1, fmt.Sprint("k", int(id))))
+		}
+		importText(t, &loader{db: db}, text.String(), loadCounts{Written: 10, Expired: pageLeases})
+		if n := db.txns.Load(); n > 20 {
+			t.Errorf("the import has needed %d transactions", n)
+		}
+	})
+}
