@@ -27,7 +27,7 @@ const unusual = `{"key":"jobs/\n-x *","value":"two\nlines\n"}
 `
 
 var changingFields = regexp.MustCompile(`,"revision":\d+,"version":\d+`)
-var leaseFields = regexp.MustCompile(`"ttl":3[0-9]{3},"leaseText":"77","cluster":"[0-9a-f]+"`)
+var leaseFields = regexp.MustCompile(`"ttl":3[0-9]{3},"leaseText":"77","cluster":"[0-9a-f]+","leaseKind":"grant","wholeTtlMs":3600000`)
 
 // wantUnusual checks that the keys under jobs/ are those of unusual.
 func (s *script) wantUnusual() {
