@@ -13,17 +13,16 @@ import (
 )
 
 // Leases returns all leases, sorted by ID. See kv.Lessor.
-func (db *DB) Leases(ctx context.Context) ([]LeaseInfo, error) {
-	var out []LeaseInfo
+func (db *DB) Leases(ctx context.Context) (all []LeaseInfo, err error) {
 	for page, err := range (serviceBackend{db}).LeasePages(ctx) {
 		if err != nil {
 			return nil, err
 		}
 		for _, l := range page {
-			out = append(out, l.LeaseInfo)
+			all = append(all, l.LeaseInfo)
 		}
 	}
-	return out, nil
+	return all, nil
 }
 
 // LeasePages implements service.Backend. RequestTimeout applies to each page.
