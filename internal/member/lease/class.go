@@ -83,8 +83,8 @@ func (c *class) dueAt(now uint64) uint64 {
 
 // startRound begins a round. While the class is behind, a round ends twice as much as was added since the last one. Apply runs
 // one entry at a time, so that slows the writers until the class has caught up.
-func (c *class) startRound(t *diskTerm, now uint64) *diskRound {
-	r := &diskRound{term: t, class: c, from: c.head, until: now - c.grace(now).length, limit: maxWork, head: endOf(c.head.Class)}
+func (c *class) startRound(t *diskTerm, until uint64) *diskRound {
+	r := &diskRound{term: t, class: c, from: c.head, until: until, limit: maxWork, head: endOf(c.head.Class)}
 	if c.behind {
 		r.limit = min(max(maxWork, 2*c.added), txnlimit.RangeKeys)
 	}

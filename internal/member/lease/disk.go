@@ -130,8 +130,10 @@ const scarcePause, scarcePausePerLease = 10 * time.Millisecond, 100 * time.Micro
 
 // extend logs keep-alives in one entry. They need no session, because a repeated one only makes a lease longer.
 func (l *Leases) extend(ctx context.Context, ids []kv.LeaseID) (map[kv.LeaseID]State, error) {
+	release := l.expirer.hold()
 	if l.cfg.Room.Scarce() {
 		if err := wait.Pause(ctx, nil, scarcePause+time.Duration(len(ids))*scarcePausePerLease); err != nil {
+			release()
 			return nil, kv.Ended(ctx)
 		}
 	}
@@ -139,7 +141,19 @@ func (l *Leases) extend(ctx context.Context, ids []kv.LeaseID) (map[kv.LeaseID]S
 	for _, id := range ids {
 		raw = command.AppendOp(raw, &command.Op{Kind: command.Extend, Lease: uint64(id)})
 	}
-	results, err := l.commit(ctx, raw)
+	var results []command.OpResult
+	var err error
+	done := make(chan struct{})
+	go func() { // callers that give up during a stall try again, so the hold must last as long as the stall
+		defer close(done)
+		defer release()
+		results, err = l.commit(l.cfg.Ctx, raw)
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
+		return nil, kv.Ended(ctx)
+	}
 	states := make(map[kv.LeaseID]State, len(results))
 	for i, r := range results {
 		if r.Status == command.OK {

@@ -45,6 +45,8 @@ type diskTerm struct {
 	hurries bool          // overdue is open
 	turn    leasetable.Class
 	classes [leasetable.Classes]class
+	holds   []*hold // the oldest first
+	held    bool    // a class waits for one of them
 }
 
 // begin is like Lessor.Begin.
@@ -214,12 +216,18 @@ func (x *expirer) next() (_ *diskRound, idle time.Duration) {
 	}
 	t.endOverdue()
 	first := uint64(never)
+	oldest := t.oldestHold(now)
+	t.held = false
 	for range leasetable.Classes {
 		t.turn = (t.turn + 1) % leasetable.Classes
 		c := &t.classes[t.turn]
 		at := c.dueAt(now)
+		if at <= now && c.head.At > oldest.since {
+			at = oldest.until
+			t.held = true
+		}
 		if at <= now {
-			return c.startRound(t, now), 0
+			return c.startRound(t, min(now-c.grace(now).length, oldest.since)), 0
 		}
 		first = min(first, at)
 	}
