@@ -140,11 +140,14 @@ func (a *applier) endLease(l *openLease) error {
 	return nil
 }
 
+// maxFirstKey is part of the format. Each keep-alive writes the row of its lease again, also on a full disk, so that must be small.
+const maxFirstKey = 128
+
 // attach must be followed by setLease.
 func (a *applier) attach(l *openLease, key string) error {
 	l.Keys++
 	l.KeyBytes += uint64(len(key))
-	if l.onDisk && l.Keys == 1 {
+	if l.onDisk && l.Keys == 1 && len(key) <= maxFirstKey {
 		l.first = key
 		return nil
 	}

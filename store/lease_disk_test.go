@@ -356,3 +356,24 @@ func FuzzDiskLeaseRows(f *testing.F) {
 		}
 	})
 }
+
+func TestOnlyAShortKeyIsInTheRowOfItsLease(t *testing.T) {
+	l := newTimedLog(t, Options{}, command.Format5)
+	for i, c := range []struct{ size, inRow int }{{128, 128}, {129, 0}} {
+		key := string(bytes.Repeat([]byte("k"), c.size))
+		now := uint64(1 + 5000*i)
+		l.want(command.OK, now, ttlOp(key, 1000))
+		lease := l.leaseOf(key)
+		var stored leaseRow
+		err := l.s.readLeases(func(r *leaseReader) (err error) {
+			stored, _, err = r.findIn(row.SpaceDiskLease, lease.ID)
+			return err
+		})
+		if err != nil || len(stored.first) != c.inRow {
+			t.Errorf("the row has %d bytes of a key of %d: %v", len(stored.first), c.size, err)
+		}
+		if res := l.at(now+2000, expireOp(lease)); res.Deleted != 1 {
+			t.Errorf("the expiry of a key of %d bytes: %+v", c.size, res)
+		}
+	}
+}

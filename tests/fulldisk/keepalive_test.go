@@ -1,6 +1,7 @@
 package fulldisk
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -53,4 +54,86 @@ func TestKeepAlivesLeaveTheReserve(t *testing.T) {
 			w.Errorf("%d KiB are left of the reserve", usage.AvailBytes>>10)
 		}
 	})
+}
+
+// logins writes keys with a TTL, and returns their leases in a random order.
+func (w *world) logins(n, keyBytes int) []replkv.LeaseInfo {
+	writer := replkv.NewBulkWriter(w.Context(), w.db())
+	key := make([]byte, keyBytes)
+	for range n {
+		w.noise.Read(key)
+		w.must("Set", writer.Set("login/"+string(key), nil, replkv.TTL(time.Hour)))
+	}
+	w.must("Flush", writer.Flush())
+	leases, err := w.db().Leases(w.Context())
+	w.must("Leases", err)
+	w.Shuffle(n, func(i, j int) { leases[i], leases[j] = leases[j], leases[i] })
+	return leases
+}
+
+// keepAlive renews each lease once, with many callers. Each stops at its first error, and one of those is returned.
+func (w *world) keepAlive(db *replkv.DB, leases []replkv.LeaseInfo) error {
+	errs := make([]error, 200)
+	var wg sync.WaitGroup
+	for caller := range errs {
+		wg.Go(func() {
+			for i := caller; i < len(leases) && errs[caller] == nil; i += len(errs) {
+				_, errs[caller] = db.KeepAliveOnce(w.Context(), leases[i].ID)
+			}
+		})
+	}
+	wg.Wait()
+	return cmp.Or(errs...)
+}
+
+// TestKeepAlivesOfLongKeys has less space than a copy of the keys would take.
+func TestKeepAlivesOfLongKeys(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 0, setting{members: 1, total: 256 * mib, free: 256 * mib})
+		leases := w.logins(16_000, 1000)
+		w.sleep(30 * time.Second)
+		w.leave(0, 10*mib)
+		w.must("KeepAliveOnce", w.keepAlive(w.single, leases))
+		w.sleep(5 * time.Second)
+	})
+}
+
+// TestKeepAlivesWaitForRoom has too little space for compactions: in a single store, or on both followers.
+func TestKeepAlivesWaitForRoom(t *testing.T) {
+	sweep.Heavy(t)
+	for _, members := range []int{1, 3} {
+		t.Run(fmt.Sprint(members, " members"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t, 0, setting{members: members, total: 64 * mib, free: 64 * mib})
+				leases := w.logins(20_000, 120)
+				db, roomy := w.single, -1
+				if members > 1 {
+					roomy = w.leader()
+					db = w.cluster.DB(roomy)
+				}
+				lock, err := db.Grant(w.Context(), time.Hour)
+				w.must("Grant", err)
+				for i := range members {
+					if i != roomy {
+						w.leave(i, 3*mib+mib/2)
+					}
+				}
+				for round := 0; round < 3 && err == nil; round++ {
+					err = w.keepAlive(db, leases)
+				}
+				w.say("the keep-alives have ended with %v", err)
+				w.sleep(5 * time.Second)
+				_, err = db.KeepAliveOnce(w.Context(), lock)
+				w.must("the keep-alive of a lock", err)
+				if _, err := db.KeepAliveOnce(w.Context(), lock+1); !errors.Is(err, replkv.ErrLeaseNotFound) {
+					w.Errorf("the keep-alive of an unknown lease: %v", err)
+				}
+				for i := range members {
+					w.enlarge(i)
+				}
+				w.must("KeepAliveOnce with room", w.keepAlive(db, leases[:200]))
+			})
+		})
+	}
 }

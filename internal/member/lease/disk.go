@@ -110,19 +110,28 @@ func (l *Leases) look(ctx context.Context, term uint64, ids []kv.LeaseID) (map[k
 
 // extendUnread leaves it to apply to find the leases, which saves a read of each. Apply cannot tell that one has ended during the downtime.
 func (l *Leases) extendUnread(ctx context.Context, term uint64, ids []kv.LeaseID) (map[kv.LeaseID]State, error) {
-	if l.cfg.WallClock && l.expirer.mayHaveOverdue(term) {
+	if !l.cfg.Room.MayKeepAlive() || (l.cfg.WallClock && l.expirer.mayHaveOverdue(term)) {
 		return l.extendFound(ctx, term, ids)
 	}
 	return l.extend(ctx, ids)
 }
 
-// extendFound logs nothing about leases that have ended.
+// extendFound logs nothing about leases that have ended. The others remain pending while the disk has no room.
 func (l *Leases) extendFound(ctx context.Context, term uint64, ids []kv.LeaseID) (map[kv.LeaseID]State, error) {
 	found, err := l.look(ctx, term, ids)
 	if len(found) == 0 {
 		return nil, err
 	}
-	return l.extend(ctx, slices.Sorted(maps.Keys(found)))
+	if l.cfg.Room.MayKeepAlive() {
+		return l.extend(ctx, slices.Sorted(maps.Keys(found)))
+	}
+	if err := wait.Pause(ctx, nil, patience); err != nil {
+		return nil, kv.Ended(ctx)
+	}
+	for id := range found {
+		found[id] = State{Pending: true, Own: true}
+	}
+	return found, nil
 }
 
 // On a full disk, an entry with keep-alives waits this long. Trimming the log and compactions then keep up with what they write.

@@ -25,6 +25,8 @@ type Peers interface {
 type Room interface {
 	// MayExpire reports whether there is room to delete keys with a TTL.
 	MayExpire(keys, keyBytes uint64) bool
+	// MayKeepAlive reports whether there is room to log keep-alives of such keys.
+	MayKeepAlive() bool
 	// Scarce reports whether a member's disk is nearly full.
 	Scarce() bool
 }

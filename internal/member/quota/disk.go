@@ -34,6 +34,22 @@ func (q *Quota) Scarce() bool {
 	return q.DiskFull()
 }
 
+// MayKeepAlive reports whether the disks have room to log keep-alives of keys with a TTL. Only a compaction frees the rows that those
+// replace, and it may lack room itself. So they leave enough for flushes and deletions. It does not block.
+func (q *Quota) MayKeepAlive() bool {
+	b := &q.budget
+	if !b.tight.Load() {
+		return true
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	least := 2*margin.Last + 2*margin.Step(b.disk.Total)
+	if b.limit.active.Load() && b.limit.room < lastDeletionRoom(least) {
+		return false
+	}
+	return b.disk.Total == 0 || b.disk.Free >= least
+}
+
 // Lacks returns what this member's disk has too little of, or "".
 func (q *Quota) Lacks() disk.Resource {
 	if s := q.short.Load(); s != nil {

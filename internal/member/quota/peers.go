@@ -35,8 +35,11 @@ func deletionRoom(disk datadir.Supply) uint64 {
 	if disk.Total == 0 || disk.Free >= max(2*disk.Reserve, largestDeletion) {
 		return 0
 	}
-	return uint64(max(disk.Free-disk.Reserve/4, (disk.Free-margin.Last/2)/8, 2*noRoom) / 2)
+	return uint64(max((disk.Free-disk.Reserve/4)/2, lastDeletionRoom(disk.Free), noRoom))
 }
+
+// lastDeletionRoom returns the least that a member with so many free bytes reports.
+func lastDeletionRoom(free int64) int64 { return (free - margin.Last/2) / 16 }
 
 // peerReports has the leader's latest report from each follower that is low on space.
 type peerReports struct {
