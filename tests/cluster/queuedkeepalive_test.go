@@ -67,3 +67,30 @@ func TestKeepAliveOutlastsAStall(t *testing.T) {
 		wg.Wait()
 	})
 }
+
+func TestKeepAliveOfAnEndedLockDelaysNoOther(t *testing.T) {
+	inFormats(t, []replkv.Format{4, 5}, func(t *testing.T, s *expiringStore) {
+		db := s.DB(0)
+		s.login("login", time.Hour)
+		lock := hold(t, db, "lock", time.Minute)
+		ending := hold(t, db, "ending", time.Second)
+		s.commitsTake(2 * time.Second)
+		defer s.commitsTake(0)
+		time.Sleep(1050 * time.Millisecond)
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			if _, err := db.KeepAliveOnce(t.Context(), ending); !errors.Is(err, replkv.ErrLeaseNotFound) {
+				t.Errorf("the late keep-alive: %v", err)
+			}
+		})
+		for range 40 {
+			began := time.Now()
+			_, err := db.KeepAliveOnce(t.Context(), lock)
+			if took := time.Since(began); err != nil || took > 500*time.Millisecond {
+				t.Errorf("a keep-alive has taken %v: %v", took, err)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		wg.Wait()
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/hidden"
@@ -108,9 +109,17 @@ func (l *Leases) look(ctx context.Context, term uint64, ids []kv.LeaseID) (map[k
 	return states, nil
 }
 
+// recentIDs remembers an ID until another one takes its slot.
+type recentIDs [1021]atomic.Int64
+
+func (r *recentIDs) slot(id kv.LeaseID) *atomic.Int64 { return &r[uint64(id)%uint64(len(r))] }
+func (r *recentIDs) add(id kv.LeaseID)                { r.slot(id).Store(int64(id)) }
+func (r *recentIDs) has(id kv.LeaseID) bool           { return r.slot(id).Load() == int64(id) }
+
 // extendUnread leaves it to apply to find the leases, which saves a read of each. Apply cannot tell that one has ended during the downtime.
 func (l *Leases) extendUnread(ctx context.Context, term uint64, ids []kv.LeaseID) (map[kv.LeaseID]State, error) {
-	if !l.cfg.Room.MayKeepAlive() || (l.cfg.WallClock && l.expirer.mayHaveOverdue(term)) {
+	besideLocks := slices.ContainsFunc(ids, l.endedGrants.has) // their keep-alives share its lane, and must not wait for a commit
+	if besideLocks || !l.cfg.Room.MayKeepAlive() || (l.cfg.WallClock && l.expirer.mayHaveOverdue(term)) {
 		return l.extendFound(ctx, term, ids)
 	}
 	return l.extend(ctx, ids)

@@ -54,6 +54,7 @@ type Leases struct {
 	expirer *expirer
 	// Requests about leases on disk may wait for a read or a commit, so those about the others do not queue behind them.
 	inMemory, onDisk lane
+	endedGrants      recentIDs
 
 	clocked, converts atomic.Bool  // the lessor knows that the log has format 4, and format 5
 	archived          atomic.Int64 // the running time when Archive was last called
@@ -175,7 +176,12 @@ func (l *Leases) Record(ctx context.Context) {
 }
 
 // ChangedInMemory implements leasetable.Observer.
-func (l *Leases) ChangedInMemory(x leasetable.Lease, there bool) { l.lessor.Changed(x, there) }
+func (l *Leases) ChangedInMemory(x leasetable.Lease, there bool) {
+	if !there && !x.Own {
+		l.endedGrants.add(x.ID)
+	}
+	l.lessor.Changed(x, there)
+}
 
 // ChangedOnDisk implements leasetable.Observer.
 func (l *Leases) ChangedOnDisk(x leasetable.Lease, before leasetable.Listing) {
