@@ -94,3 +94,28 @@ func TestKeepAliveOfAnEndedLockDelaysNoOther(t *testing.T) {
 		wg.Wait()
 	})
 }
+
+func TestLockEndsDuringManyKeepAlives(t *testing.T) {
+	inFormats(t, []replkv.Format{4, 5}, func(t *testing.T, s *expiringStore) {
+		db := s.DB(0)
+		s.fill("login/", 7000, time.Hour)
+		logins, err := db.Leases(t.Context())
+		noErrors(t, err)
+		hold(t, db, "lock", time.Second)
+		deadline := time.Now().Add(time.Second)
+		time.Sleep(900 * time.Millisecond)
+		s.commitsTake(200 * time.Millisecond)
+		var wg sync.WaitGroup
+		for _, login := range logins {
+			wg.Go(func() {
+				if _, err := db.KeepAliveOnce(t.Context(), login.ID); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		if late := s.ends(0, "lock").Sub(deadline); late > time.Second {
+			t.Errorf("the lock has ended %v late", late)
+		}
+		wg.Wait()
+	})
+}

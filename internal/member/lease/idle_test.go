@@ -40,7 +40,7 @@ func TestMemoryOfLeases(t *testing.T) {
 	for id := range kv.LeaseID(n / 2) {
 		l.keep(1, id+1)
 	}
-	l.resets = nil // as their rounds would
+	l.granted.resets, l.own.resets = nil, nil // as their rounds would
 	for id := range kv.LeaseID(n - 3) {
 		l.apply(stored{ID: id + 1}, false)
 	}

@@ -69,7 +69,6 @@ type Lessor struct {
 	ended  chan struct{}         // closed when the term ends
 	leases map[kv.LeaseID]*entry // those that are not idle
 	peak   collection.Peak       // of leases
-	resets []*entry              // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
 	calm   time.Time
 	// overdue is closed and set to nil once no lease is overdue in this term. It is always nil unless hurries is set.
 	overdue chan struct{}
@@ -191,7 +190,6 @@ func (l *Lessor) endLocked() {
 	l.term = 0
 	l.leases = nil
 	l.granted, l.own = queue{}, queue{}
-	l.resets = nil
 	l.calm = time.Time{}
 	l.takeover = takeover{}
 	l.running = 0
@@ -385,7 +383,7 @@ func (l *Lessor) keep(term uint64, id kv.LeaseID) (State, *pending, error) {
 	e.keptAt(time.Now())
 	if e.logged < e.TTL && !e.reset {
 		e.reset = true
-		l.resets = append(l.resets, e)
+		l.queueOf(e.Own).addReset(e)
 		l.signal()
 	}
 	l.armLocked(e)

@@ -68,10 +68,12 @@ func (l *Lessor) next(now time.Time) (r round, idle time.Duration) {
 	defer l.unlock()
 	l.startTimersLocked()
 	r.term, r.due = l.term, l.failed
-	l.takeResetsLocked(&r)
+	l.takeResetsLocked(&l.granted, &r, maxWork)
+	l.takeResetsLocked(&l.own, &r, maxWork/8) // so that their callers get answers while many leases from Grant end
 	l.takeRecordingLocked(&r, now)
 	l.endOverdueLocked()
 	idle = l.takeTimersLocked(&l.granted, &r, now)
+	l.takeResetsLocked(&l.own, &r, maxWork)
 	if idle != 0 && l.takeover.cursor.Done() { // otherwise, a lease from Grant may be waiting
 		idle = sooner(idle, l.takeTimersLocked(&l.own, &r, now))
 		idle = sooner(idle, l.takeConversionsLocked(&r, now))
@@ -166,10 +168,11 @@ func (l *Lessor) takeTimersLocked(q *queue, r *round, now time.Time) (idle time.
 	}
 }
 
-func (l *Lessor) takeResetsLocked(r *round) {
-	for len(l.resets) > 0 && r.fits(1) {
-		e := l.resets[0]
-		l.resets = l.resets[1:]
+// takeResetsLocked fills a round until its work has reached limit.
+func (l *Lessor) takeResetsLocked(q *queue, r *round, limit uint64) {
+	for len(q.resets) > 0 && r.work < limit {
+		e := q.resets[0]
+		q.resets = q.resets[1:]
 		// The lease may have ended since the keep-alive, or there may be a new one with the same ID.
 		if l.leases[e.ID] == e && !e.revoking && !l.sealedLocked(e) {
 			r.add(e, Decision{Remaining: e.TTL}, 1)
@@ -231,6 +234,6 @@ func (l *Lessor) redoLocked(e *entry, d Decision) {
 		}
 		l.armLocked(e)
 	case e.reset && d.Remaining == e.TTL:
-		l.resets = append(l.resets, e)
+		l.queueOf(e.Own).addReset(e)
 	}
 }

@@ -11,7 +11,10 @@ import (
 type queue struct {
 	timers timers     // entries with a running timer
 	idle   idleTimers // see idle.go
+	resets []*entry   // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
 }
+
+func (q *queue) addReset(e *entry) { q.resets = append(q.resets, e) }
 
 // first returns the lease whose timer fires first, and when. ok is false if no timer is running. began is the start of the term.
 func (q *queue) first(began time.Time) (id kv.LeaseID, next time.Time, ok bool) {
