@@ -195,7 +195,8 @@ func (s *Store) LeaseKeys(id kv.LeaseID) (keys []string, there bool, err error) 
 // NextLeaseKey returns the lowest key of a lease that is not below from, or "" if there is none.
 //
 // Deprecated: only replkv itself needs it.
-func (s *Store) NextLeaseKey(id kv.LeaseID, from string) (next string, err error) {
+func (s *Store) NextLeaseKey(id kv.LeaseID, from string) (_ string, err error) {
+	next := ""
 	err = s.readLeases(func(r *leaseReader) error {
 		l, there, err := r.find(id, leaseSpaces...)
 		if !there {

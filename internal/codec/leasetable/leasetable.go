@@ -4,7 +4,6 @@ package leasetable
 
 import (
 	"iter"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -71,7 +70,7 @@ func (p *packed) unpack(id kv.LeaseID) Lease {
 		Keys: uint64(p.keys), KeyBytes: uint64(p.keyBytes), Own: p.form == own}
 }
 
-// Table is a set of leases. The zero value is empty. Callers of all methods but IDs and IsGranted must hold the lock, except that the only
+// Table is a set of leases. The zero value is empty. Callers of all methods but IsGranted must hold the lock, except that the only
 // goroutine that changes the table may read it without the lock.
 type Table struct {
 	sync.Mutex
@@ -187,26 +186,3 @@ func (t *Table) Walk(c *Cursor, n int) iter.Seq[Lease] {
 
 // All visits every lease once, in no particular order.
 func (t *Table) All() iter.Seq[Lease] { return t.Walk(new(t.Start()), t.Len()) }
-
-// idsStep is how many leases IDs visits while it holds the lock.
-const idsStep = 4096
-
-// IDs returns the sorted IDs of all leases that exist throughout the call, and of some that begin or end during it.
-// It takes the lock itself, and only briefly at a time.
-func (t *Table) IDs() (ids []kv.LeaseID) {
-	var c Cursor
-	step := make([]kv.LeaseID, 0, idsStep)
-	for replaced := -1; replaced < 0 || !c.Done(); {
-		t.Lock()
-		if replaced != t.Replaced {
-			ids, c, replaced = nil, t.Start(), t.Replaced
-		}
-		for l := range t.Walk(&c, idsStep) {
-			step = append(step, l.ID)
-		}
-		t.Unlock()
-		ids, step = append(ids, step...), step[:0]
-	}
-	slices.Sort(ids)
-	return slices.Compact(ids)
-}

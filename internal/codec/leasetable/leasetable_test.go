@@ -1,8 +1,6 @@
 package leasetable
 
 import (
-	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -37,25 +35,22 @@ func TestLargeLeases(t *testing.T) {
 	}
 }
 
-func TestIDsWhileTheTableChanges(t *testing.T) {
+func TestWalkWhileTheTableChanges(t *testing.T) {
+	const leases = 1000
 	var table Table
-	var lasting []kv.LeaseID
-	for id := range kv.LeaseID(6 * idsStep) {
-		if table.Set(Lease{ID: id}); id%2 == 1 {
-			lasting = append(lasting, id)
-		}
+	for id := range kv.LeaseID(leases) {
+		table.Set(Lease{ID: id})
 	}
-	var deleting sync.WaitGroup
-	deleting.Go(func() {
-		for _, id := range lasting {
-			table.Lock()
-			table.Delete(id - 1)
-			table.Unlock()
+	seen := map[kv.LeaseID]bool{}
+	for cursor, even := table.Start(), kv.LeaseID(0); !cursor.Done(); even += 2 {
+		for l := range table.Walk(&cursor, 3) {
+			seen[l.ID] = true
 		}
-	})
-	during := slices.DeleteFunc(table.IDs(), func(id kv.LeaseID) bool { return id%2 == 0 })
-	deleting.Wait()
-	if after := table.IDs(); !slices.Equal(during, lasting) || !slices.Equal(after, lasting) {
-		t.Errorf("%d IDs during the deletions and %d after them, want %d", len(during), len(after), len(lasting))
+		table.Delete(even)
+	}
+	for id := kv.LeaseID(1); id < leases; id += 2 {
+		if !seen[id] {
+			t.Errorf("the walk has missed lease %d", id)
+		}
 	}
 }
