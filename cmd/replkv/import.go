@@ -104,8 +104,9 @@ func readRecords(in io.Reader, notes io.Writer) iter.Seq2[record, error] {
 // imported is a line of an export, after other tools may have changed it.
 type imported struct {
 	exported
-	Lease json.Number     `json:"lease"` // a tool may have rounded it
-	TTL   json.RawMessage `json:"ttl"`
+	Lease    json.Number     `json:"lease"` // a tool may have rounded it
+	TTL      json.RawMessage `json:"ttl"`
+	WholeTTL json.RawMessage `json:"wholeTtlMs"` // a tool may have added ".0" or quotes
 	// These are not used.
 	Revision json.RawMessage `json:"revision"`
 	Version  json.RawMessage `json:"version"`
@@ -169,11 +170,16 @@ func (row *imported) describeLease(r *record) error {
 	if kind < 0 {
 		return errors.New(`its leaseKind is neither "ttl" nor "grant"`)
 	}
-	if row.WholeTTL < 0 || row.WholeTTL > kv.MaxLongLeaseTTL.Milliseconds() {
+	var number json.Number
+	if row.WholeTTL != nil && json.Unmarshal(row.WholeTTL, &number) != nil {
+		return errors.New("its wholeTtlMs is not a number")
+	}
+	ms, err := cmp.Or(number, "0").Float64()
+	if err != nil || ms < 0 || ms > float64(kv.MaxLongLeaseTTL.Milliseconds()) {
 		return errors.New("its wholeTtlMs is out of range")
 	}
 	r.kind = leasemove.Kind(kind)
-	r.wholeTTL = max(kv.MinLeaseTTL, time.Duration(row.WholeTTL)*time.Millisecond)
+	r.wholeTTL = max(kv.MinLeaseTTL, time.Duration(math.Ceil(ms))*time.Millisecond)
 	if r.ttl > roundedTTL(r.wholeTTL) { // the line has been edited, and ttl decides when the key ends
 		r.wholeTTL = r.ttl
 	}

@@ -22,7 +22,7 @@ type leaseNote [3]int64
 type leaseMap struct {
 	memory map[kv.LeaseID]leaseNote
 	file   *os.File
-	noFile bool // there is no temporary directory, as in some containers, so all leases stay in memory
+	noFile bool // the temporary directory is missing or full, as in some containers, so further leases stay in memory
 	seed   maphash.Seed
 	bucket [bucketBytes]byte
 }
@@ -66,12 +66,13 @@ func (m *leaseMap) put(id kv.LeaseID, note leaseNote) error {
 		binary.LittleEndian.PutUint64(slot[8+8*i:], uint64(n))
 	}
 	if _, err := m.file.WriteAt(slot, offset); err != nil {
-		return fmt.Errorf("write the list of leases to $TMPDIR: %w", err)
+		m.noFile = true
+		m.memory[id] = note
 	}
 	return nil
 }
 
-// openFile creates the file at the first call, and reports whether there is one.
+// openFile creates the file at the first call, and reports whether it takes more leases.
 func (m *leaseMap) openFile() bool {
 	if m.file != nil || m.noFile {
 		return !m.noFile

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -47,5 +49,23 @@ func TestLeaseMapWithoutTemporaryDirectory(t *testing.T) {
 	t.Setenv("TMP", missing)
 	if m := fillLeaseMap(t, leasesInMemory+100); m.file != nil {
 		t.Errorf("the map uses %s", m.file.Name())
+	}
+}
+
+func TestLeaseMapWithFullTemporaryDirectory(t *testing.T) {
+	const last = leasesInMemory + 2
+	m := fillLeaseMap(t, last)
+	readOnly, err := os.OpenFile(filepath.Join(t.TempDir(), "full"), os.O_CREATE|os.O_RDONLY, 0o600)
+	succeeds(t, err)
+	writable := m.file
+	m.file = readOnly
+	changed := m.put(last<<20, leaseNote{1})
+	added := m.put(1, leaseNote{2})
+	m.file = writable
+	succeeds(t, errors.Join(changed, added, readOnly.Close()))
+	for id, want := range map[kv.LeaseID]int64{last << 20: 1, 1: 2, (last - 1) << 20: last - 1} {
+		if note, found, err := m.get(id); !found || note[0] != want {
+			t.Errorf("lease %d: %v, %v, %v", id, note, found, err)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -24,7 +25,7 @@ type loadedLeases struct {
 
 	notes     io.Writer
 	notice    sync.Once
-	grantOnly atomic.Bool // the cluster cannot recreate a lease
+	grantOnly atomic.Pointer[string] // why the cluster cannot recreate a lease
 }
 
 // target is the lease in the cluster that stands for a lease of the input.
@@ -41,7 +42,8 @@ type pageLease struct {
 
 	ended    bool // its keys are left out
 	needless bool // its keys exist, and --if-absent leaves them alone
-	revived  bool
+
+	revivedFor string // the record for which lost has last recreated it
 }
 
 // prepareLeases creates the records' leases, unless they exist. It returns them by their IDs in the input, and how many
@@ -117,12 +119,8 @@ func (l *loader) choose(ctx context.Context, p *pageLease, r record) (err error)
 	if !errors.Is(err, kv.ErrConflict) {
 		return err
 	}
-	if id, _ := l.attached(ctx, p.keys, r); id != 0 {
-		p.target = target{id: id}
-		return nil
-	}
-	if l.related || (r.origin != "" && r.origin == l.cluster) {
-		p.target, err = l.existing(ctx, r.lease)
+	if id, _ := l.attached(ctx, p.keys, r); id != 0 || l.related || (r.origin != "" && r.origin == l.cluster) {
+		p.target, err = l.existing(ctx, cmp.Or(id, r.lease))
 		if errors.Is(err, kv.ErrPermissionDenied) { // attaching a key does not need that right
 			p.until = 0
 			return nil
@@ -170,43 +168,45 @@ func (r record) substitute() kv.LeaseID {
 func (l *loader) create(ctx context.Context, r record, id kv.LeaseID) (target, error) {
 	asked := time.Since(l.leases.began)
 	var whyGranted string
-	switch {
+	switch grantOnly := l.leases.grantOnly.Load(); {
 	case r.kind == leasemove.Unknown:
 		whyGranted = "the input does not say which leases belong to a TTL, as in exports by or from a release before v0.6.0"
-	case r.kind == leasemove.Own && !l.leases.grantOnly.Load():
+	case r.kind == leasemove.Own && grantOnly != nil:
+		whyGranted = *grantOnly
+	case r.kind == leasemove.Own:
 		left := min(r.ttl, r.wholeTTL)
 		_, err := l.db.Grant(ctx, r.wholeTTL, kv.WithLeaseID(id), leasemove.Recreate{Remaining: left})
 		switch {
 		case errors.Is(err, kv.ErrUpgradeNeeded):
 			whyGranted = `the cluster's format is below 5, which "replkv upgrade" changes`
-			l.leases.grantOnly.Store(true)
+			l.leases.grantOnly.Store(&whyGranted)
 		case !errors.Is(err, kv.ErrInvalidArgument):
 			return target{id, asked + left}, err
 		case r.wholeTTL > kv.MaxLeaseTTL:
 			whyGranted = "the server refuses a whole TTL above 30 days"
 		default:
 			whyGranted = "the server runs a release before v0.6.0"
-			l.leases.grantOnly.Store(true)
+			l.leases.grantOnly.Store(&whyGranted)
 		}
 	}
-	if whyGranted != "" {
+	_, err := l.db.Grant(ctx, r.ttl, kv.WithLeaseID(id))
+	if err == nil && whyGranted != "" {
 		l.leases.notice.Do(func() {
 			fmt.Fprintf(l.leases.notes, "replkv: %s. So these keys get leases from Grant: downtime does not count for them, and a keep-alive gives only the time that was left\n", whyGranted)
 		})
 	}
-	_, err := l.db.Grant(ctx, r.ttl, kv.WithLeaseID(id))
 	return target{id, asked + r.ttl}, err
 }
 
 // lost handles a lease that the write of r has not found. The lease of a TTL also ends when its last key leaves, which the
-// load itself can cause by overwriting that key. So if its time is not over, lost recreates it, once in a page.
+// load itself can cause by overwriting that key. So if its time is not over, lost recreates it, once for a record.
 func (l *loader) lost(ctx context.Context, p *pageLease, r record) error {
 	left := p.until - time.Since(l.leases.began)
-	if r.kind != leasemove.Own || left <= 0 || p.revived {
+	if r.kind != leasemove.Own || left <= 0 || p.revivedFor == r.String() {
 		p.ended = true
 		return nil
 	}
-	p.revived = true
+	p.revivedFor = r.String()
 	r.ttl = roundedTTL(left)
 	if _, err := l.create(ctx, r, p.id); err != nil && !errors.Is(err, kv.ErrConflict) {
 		return fmt.Errorf("%v: %w; everything before that is done", r, err)

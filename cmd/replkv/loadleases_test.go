@@ -181,6 +181,11 @@ func TestImportedWholeTTL(t *testing.T) {
 		`"ttl":2,"wholeTtlMs":1500`:        "1.5s",
 		`"ttl":60,"wholeTtlMs":1500`:       "1m0s",
 		`"ttl":60,"leaseKind":"ttl"`:       "1m0s",
+		`"wholeTtlMs":1500.0`:              "1.5s",
+		`"wholeTtlMs":"1500"`:              "1.5s",
+		`"wholeTtlMs":3.6e6`:               "1h0m0s",
+		`"ttl":2,"wholeTtlMs":null`:        "2s",
+		`"wholeTtlMs":"NaN"`:               "its wholeTtlMs is not a number",
 		`"wholeTtlMs":-1`:                  "its wholeTtlMs is out of range",
 		`"wholeTtlMs":9223372036854775807`: "its wholeTtlMs is out of range",
 		`"leaseKind":"own"`:                `its leaseKind is neither "ttl" nor "grant"`,
@@ -219,6 +224,39 @@ func TestImportSkipsExpiredLeasesTogether(t *testing.T) {
 		importText(t, &loader{db: db}, text.String(), loadCounts{Written: 10, Expired: pageLeases})
 		if n := db.txns.Load(); n > 20 {
 			t.Errorf("the import has needed %d transactions", n)
+		}
+	})
+}
+
+// Exports of several days, joined into one file, move a key from lease to lease. Each move ends the lease that it leaves.
+func TestImportOfJoinedExports(t *testing.T) {
+	for _, ids := range [][]kv.LeaseID{{7, 8}, {7, 8, 7, 8, 7}} {
+		synctest.Test(t, func(t *testing.T) {
+			db := replkvtest.Open(t)
+			var text strings.Builder
+			for _, id := range ids {
+				text.WriteString(ttlLines(id, "a"))
+			}
+			for range 2 {
+				importText(t, &loader{db: db}, text.String(), loadCounts{Written: int64(len(ids))})
+				if got := leaseOfKey(t, db, "a"); got.ID != ids[len(ids)-1] {
+					t.Errorf("after the leases %v: %+v", ids, got)
+				}
+			}
+		})
+	}
+}
+
+func TestImportNoticeNeedsAGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		importText(t, &loader{db: db}, ttlLines(7, "a"), loadCounts{Written: 1})
+		old := withoutRecreate{db, kv.ErrUpgradeNeeded}
+		if notes := importText(t, &loader{db: old}, ttlLines(7, "a"), loadCounts{Written: 1}); notes != "" {
+			t.Errorf("the key has kept its lease, but import says: %s", notes)
+		}
+		if notes := importText(t, &loader{db: old}, ttlLines(7, "b"), loadCounts{Written: 1}); !strings.Contains(notes, "from Grant") {
+			t.Errorf("the key has got a granted lease, but import says %q", notes)
 		}
 	})
 }
