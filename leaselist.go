@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"math"
+	"slices"
 
 	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/leasemove"
@@ -46,19 +47,33 @@ func (b serviceBackend) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.In
 }
 
 // leaseRows yields this member's leases in pages, sorted by ID. It needs no quorum.
+//
+// New leases mostly have higher IDs, so a slow reader might never reach the end. After twice as many leases as there were
+// at the start, leaseRows therefore reads all the rest at once.
 func (db *DB) leaseRows(ctx context.Context, name string) iter.Seq2[[]leasetable.Lease, error] {
 	return func(yield func([]leasetable.Lease, error) bool) {
+		paged := 2 * db.state.LeaseCount()
 		for last := LeaseID(0); last < math.MaxInt64; {
+			limit := lease.MaxIDs
+			if paged < 0 {
+				limit = math.MaxInt / 2
+			}
 			rows, err := fromState(ctx, db, name, func() ([]leasetable.Lease, error) {
-				return hidden.Of(db.state).Rows.Page(last+1, lease.MaxIDs)
+				return hidden.Of(db.state).Rows.Page(last+1, limit)
 			}, nil)
 			if err != nil {
 				yield(nil, err)
 				return
 			}
-			if len(rows) == 0 || !yield(rows, nil) || len(rows) < lease.MaxIDs {
+			for page := range slices.Chunk(rows, lease.MaxIDs) {
+				if !yield(page, nil) {
+					return
+				}
+			}
+			if len(rows) < limit {
 				return
 			}
+			paged -= len(rows)
 			last = rows[len(rows)-1].ID
 		}
 	}

@@ -50,14 +50,14 @@ Keys with a lease also have "ttl", the seconds that are left, "wholeTtlMs", "lea
 			out, shown := &app{out: buffered}, a.progress("export", 0)
 			defer shown.done()
 			prefix := append(args, "")[0]
-			leases := db.leases(ctx, prefix)
-			defer leases.close()
 			origin := db.origin(ctx)
 			n, expired := 0, 0
 			opts := []kv.ScanOption{kv.AtRevision(kv.Revision(revision))}
 			if *local {
 				opts = append(opts, kv.Local())
 			}
+			leases := db.leases(ctx, prefix, opts...)
+			defer leases.close()
 			for item, err := range withLeases(ctx, db.Scan(audit.AsExport(ctx), kv.Prefix(prefix), opts...), leases) {
 				if *local && item.Lease != 0 && errors.Is(err, kv.ErrNoLeader) {
 					err = fmt.Errorf("only a leader knows the remaining time of keys with a lease; without one, stop this member and use recover: %w", err)
@@ -110,13 +110,14 @@ const listedPerLookup = 16
 
 // leases returns the finder for the keys with a prefix. To list all leases is the fastest way, and leaves them the least
 // time to end during the export. But a prefix may have only a few of them.
-func (c *cluster) leases(ctx context.Context, prefix string) leaseFinder {
+func (c *cluster) leases(ctx context.Context, prefix string, opts ...kv.ScanOption) leaseFinder {
 	r := &remoteLeases{db: c.Client}
 	if c.rights() != nil { // a credential may not list all leases
 		r.singles = math.MaxInt64
 	} else if prefix != "" {
 		s, _ := c.Status(ctx) // without it, all leases are listed
 		r.singles = s.GetLeases() / listedPerLookup
+		r.ahead = c.Scan(ctx, kv.Prefix(prefix), append([]kv.ScanOption{kv.KeysOnly()}, opts...)...)
 	}
 	return r
 }

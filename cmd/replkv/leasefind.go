@@ -118,11 +118,35 @@ type remoteLeases struct {
 	singles int64 // how many more leases it looks up individually, before it lists all
 	listed  bool
 	known   leaseMap
+	ahead   iter.Seq2[kv.Item, error] // the keys for lookAhead; nil once it has run, or if the caller may not list leases
 }
 
 func (r *remoteLeases) close() { r.known.close() }
 
+// lookAhead finds the leases of all keys, without waiting for the export's output. A lease may end as soon as its key is
+// overwritten, and a later lookup would then leave out that key.
+func (r *remoteLeases) lookAhead(ctx context.Context) error {
+	keys := r.ahead
+	r.ahead = nil
+	worthwhile := r.singles * listedPerLookup // with more keys than this, the list is faster
+	for _, err := range withLeases(ctx, keys, r) {
+		if err != nil || r.listed {
+			return err
+		}
+		worthwhile--
+		if worthwhile < 0 {
+			return r.list(ctx)
+		}
+	}
+	return nil
+}
+
 func (r *remoteLeases) find(ctx context.Context, ids []kv.LeaseID) ([]leasemove.Info, error) {
+	if r.ahead != nil {
+		if err := r.lookAhead(ctx); err != nil {
+			return nil, err
+		}
+	}
 	infos := make([]leasemove.Info, len(ids))
 	var missing []*leasemove.Info
 	for i, id := range ids {

@@ -15,6 +15,8 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/member/lease"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
@@ -116,4 +118,97 @@ func TestExportFindsLeasesInPages(t *testing.T) {
 			}
 		})
 	}
+}
+
+// interrupted calls meanwhile before it accepts the first bytes.
+type interrupted struct {
+	text      strings.Builder
+	meanwhile func()
+}
+
+func (w *interrupted) Write(p []byte) (int, error) {
+	if w.text.Len() == 0 {
+		w.meanwhile()
+	}
+	return w.text.Write(p)
+}
+
+// A write can end the lease that a key had at the export's revision, although the key lives on.
+func TestSlowExportKeepsOverwrittenKey(t *testing.T) {
+	sweep.Heavy(t)
+	ctx := t.Context()
+	text := secret.Generate()
+	file := filepath.Join(t.TempDir(), "secret")
+	succeeds(t, os.WriteFile(file, []byte(text), 0o600))
+	l, addr := listenLocally(t)
+	db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: text, Listener: l})
+	w := kv.NewBulkWriter(ctx, db)
+	for i := range 10 * listedPerLookup {
+		succeeds(t, w.Set(fmt.Sprint("other/", i), nil, kv.TTL(time.Hour)))
+	}
+	for _, c := range []struct {
+		prefix string
+		plain  int
+	}{{"", 0}, {"app/", 0}, {"app/", 20 * listedPerLookup}} {
+		for _, key := range []string{"app/a", "app/b", "app/z"} {
+			succeeds(t, w.Set(key, []byte(strings.Repeat("x", findBytes/2)), kv.TTL(time.Hour)))
+		}
+		for i := range c.plain {
+			succeeds(t, w.Set(fmt.Sprint("app/plain", i), nil))
+		}
+		succeeds(t, w.Flush())
+		out := &interrupted{meanwhile: func() {
+			_, err := db.Set(ctx, "app/z", nil)
+			succeeds(t, err)
+		}}
+		var notes strings.Builder
+		code := run(ctx, []string{"export", c.prefix, "-e", addr, "--secret-file", file}, strings.NewReader(""), out, &notes)
+		if code != 0 || !strings.Contains(out.text.String(), `"app/z"`) {
+			t.Errorf("%+v: app/z is missing; exit code %d: %s", c, code, &notes)
+		}
+	}
+}
+
+// New leases have higher IDs, so a slow reader of the list always has more of them ahead.
+func TestLeaseListEndsBesideWrites(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		db := replkvtest.Open(t)
+		var last kv.LeaseID
+		addPage := func() {
+			ids := make([]kv.LeaseID, lease.MaxIDs)
+			for i := range ids {
+				last++
+				ids[i] = last
+			}
+			_, err := concurrently(ids, func(id kv.LeaseID) error {
+				_, err := db.Grant(ctx, time.Hour, kv.WithLeaseID(id), leasemove.Recreate{Remaining: time.Hour})
+				return err
+			})
+			succeeds(t, err)
+		}
+		addPage()
+		_, err := db.Grant(ctx, time.Hour, kv.WithLeaseID(math.MaxInt64))
+		succeeds(t, err)
+		state, err := bridge.Of(db).Freeze(ctx)
+		succeeds(t, err)
+		defer state.Close()
+		var seen kv.LeaseID
+		for l, err := range bridge.LeasesOf(state).EachLease(ctx) {
+			if err != nil || (l.ID != seen+1 && l.ID != math.MaxInt64) {
+				t.Fatalf("after lease %d: %+v, %v", seen, l, err)
+			}
+			seen = l.ID
+			if seen == 6*lease.MaxIDs {
+				t.Fatal("the list follows the new leases")
+			}
+			if seen == last {
+				addPage()
+			}
+		}
+		if seen != math.MaxInt64 {
+			t.Errorf("the list ends at lease %d", seen)
+		}
+	})
 }

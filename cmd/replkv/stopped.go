@@ -21,7 +21,7 @@ import (
 // readable is a *cluster or a stoppedStore.
 type readable interface {
 	kv.KV
-	leases(ctx context.Context, prefix string) leaseFinder
+	leases(ctx context.Context, prefix string, opts ...kv.ScanOption) leaseFinder
 	Backup(context.Context, io.Writer, ...kv.ReadOption) (int64, error)
 	origin(context.Context) string
 }
@@ -80,7 +80,7 @@ func openStopped(dir string) (*replkv.Reader, error) {
 // stoppedStore adds what export and backup need to a Reader.
 type stoppedStore struct{ *replkv.Reader }
 
-func (s stoppedStore) leases(context.Context, string) leaseFinder {
+func (s stoppedStore) leases(context.Context, string, ...kv.ScanOption) leaseFinder {
 	return storedLeases{(*hidden.Of(s.Reader)).State}
 }
 
