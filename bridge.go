@@ -159,15 +159,22 @@ func (b bridged) Freeze(ctx context.Context) (bridge.Frozen, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &frozen{db: b.db, view: view}, nil
+	leases, release, err := b.db.freezeLeases(ctx, "Freeze")
+	if err != nil {
+		view.Close()
+		return nil, err
+	}
+	return &frozen{db: b.db, view: view, leases: leases, releaseLeases: release}, nil
 }
 
 // frozen implements bridge.Frozen and bridge.Leases.
 type frozen struct {
-	db        *DB
-	view      *store.View
-	leasesErr error // of Leases, which cannot return it
-	failed    bool  // a read may still be waiting for the disk
+	db            *DB
+	view          *store.View
+	leases        leasetable.Frozen
+	releaseLeases func()
+	leasesErr     error // of Leases, which cannot return it
+	failed        bool  // a read may still be waiting for the disk
 }
 
 func (f *frozen) Revision() Revision { return f.view.Revision() }
@@ -185,7 +192,7 @@ func (f *frozen) Leases() (all []LeaseInfo) {
 
 func (f *frozen) EachLease(ctx context.Context) iter.Seq2[LeaseInfo, error] {
 	return func(yield func(LeaseInfo, error) bool) {
-		for rows, err := range f.db.leaseRows(ctx, "Freeze") {
+		for rows, err := range f.db.leaseRows(ctx, "Freeze", f.leases) {
 			if err != nil {
 				yield(LeaseInfo{}, err)
 				return
@@ -201,6 +208,7 @@ func (f *frozen) EachLease(ctx context.Context) iter.Seq2[LeaseInfo, error] {
 }
 
 func (f *frozen) Close() {
+	f.releaseLeases()
 	if f.failed {
 		go f.view.Close()
 		return

@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"math"
-	"slices"
 
 	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/leasemove"
@@ -34,7 +33,13 @@ func (b serviceBackend) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.In
 			yield(nil, err)
 			return
 		}
-		for rows, err := range b.leaseRows(ctx, name) {
+		leases, release, err := b.freezeLeases(ctx, name)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		defer release()
+		for rows, err := range b.leaseRows(ctx, name, leases) {
 			var page []leasemove.Info
 			if err == nil {
 				page, err = b.liveLeases(ctx, name, rows)
@@ -46,34 +51,30 @@ func (b serviceBackend) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.In
 	}
 }
 
-// leaseRows yields this member's leases in pages, sorted by ID. It needs no quorum.
-//
-// New leases mostly have higher IDs, so a slow reader might never reach the end. After twice as many leases as there were
-// at the start, leaseRows therefore reads all the rest at once.
-func (db *DB) leaseRows(ctx context.Context, name string) iter.Seq2[[]leasetable.Lease, error] {
+// freezeLeases returns this member's leases, so that a list of them ends beside writers. They are closed in the background,
+// because a read may be waiting for the disk, when release is called or the DB stops.
+func (db *DB) freezeLeases(ctx context.Context, name string) (_ leasetable.Frozen, release func(), _ error) {
+	leases, err := fromState(ctx, db, name, hidden.Of(db.state).Rows.Freeze, leasetable.Frozen.Close)
+	if err != nil {
+		return nil, nil, err
+	}
+	needed, release := context.WithCancel(db.ctx)
+	context.AfterFunc(needed, leases.Close)
+	return leases, release, nil
+}
+
+// leaseRows yields leases in pages, sorted by ID. It needs no quorum.
+func (db *DB) leaseRows(ctx context.Context, name string, leases leasetable.Frozen) iter.Seq2[[]leasetable.Lease, error] {
 	return func(yield func([]leasetable.Lease, error) bool) {
-		paged := 2 * db.state.LeaseCount()
 		for last := LeaseID(0); last < math.MaxInt64; {
-			limit := lease.MaxIDs
-			if paged < 0 {
-				limit = math.MaxInt / 2
-			}
-			rows, err := fromState(ctx, db, name, func() ([]leasetable.Lease, error) {
-				return hidden.Of(db.state).Rows.Page(last+1, limit)
-			}, nil)
+			rows, err := fromDisk(ctx, db, name, func() ([]leasetable.Lease, error) { return leases.Page(last+1, lease.MaxIDs) }, nil)
 			if err != nil {
 				yield(nil, err)
 				return
 			}
-			for page := range slices.Chunk(rows, lease.MaxIDs) {
-				if !yield(page, nil) {
-					return
-				}
-			}
-			if len(rows) < limit {
+			if len(rows) == 0 || !yield(rows, nil) || len(rows) < lease.MaxIDs {
 				return
 			}
-			paged -= len(rows)
 			last = rows[len(rows)-1].ID
 		}
 	}

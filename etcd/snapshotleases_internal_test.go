@@ -48,13 +48,13 @@ func (s *afterFreeze) export(t *testing.T) (*bolt.DB, error) {
 func TestSnapshotHasTheLeasesOfTTLs(t *testing.T) {
 	db := replkvtest.Open(t)
 	want := map[replkv.LeaseID]int64{}
-	for key, ttl := range map[string]int64{"stays": 3600, "ends": 2} {
+	for _, key := range []string{"stays", "ends"} {
 		_, setErr := db.Set(t.Context(), key, nil, replkv.TTL(time.Hour))
 		item, err := db.Get(t.Context(), key)
 		if err := errors.Join(setErr, err); err != nil {
 			t.Fatal(err)
 		}
-		want[item.Lease] = ttl
+		want[item.Lease] = 3600
 	}
 	s := &afterFreeze{Store: bridge.Of(db), then: func(f bridge.Frozen) bridge.Frozen {
 		//lint:ignore SA1019 released versions of this module call it

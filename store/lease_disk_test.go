@@ -216,7 +216,10 @@ func checkLeaseRows(t *testing.T, s *Store) {
 			return true
 		}))
 	}
-	leases, err := inner.Rows.Page(0, 1000)
+	frozen, err := inner.Rows.Freeze()
+	must(err)
+	defer frozen.Close()
+	leases, err := frozen.Page(0, 1000)
 	must(err)
 	if n := len(leases); n != s.LeaseCount() || n != len(s.Leases()) || n != inner.Len()+len(listed) {
 		t.Fatalf("%d leases have rows, %d are counted, %d are in memory, and %d have a deadline", n, s.LeaseCount(), inner.Len(), len(listed))

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -15,7 +14,7 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file encodes the rows of the leases that are only on disk, and reads leases from the files.
+// This file encodes the rows of the leases that are only on disk, and finds the rows of any lease.
 
 const (
 	diskLeaseVersion = 1
@@ -216,76 +215,4 @@ func visitLeases(r pebble.Reader, space byte, from kv.LeaseID, visit func(Lease)
 		}
 	}
 	return err
-}
-
-// readLeases calls read with a reader of a snapshot.
-func (s *Store) readLeases(read func(*leaseReader) error) (err error) {
-	e, err := s.acquire()
-	if err != nil {
-		return err
-	}
-	defer e.Release()
-	defer s.notice(e, &err)
-	snap := e.DB.NewSnapshot()
-	defer e.ReleaseSnapshot(snap)
-	r := leaseReader{from: snap}
-	defer r.close()
-	return read(&r)
-}
-
-// leaseRows implements leasetable.Rows.
-type leaseRows struct{ s *Store }
-
-func (rows leaseRows) Find(ids []kv.LeaseID) ([]leasetable.Lease, error) {
-	return rows.find(ids, leaseSpaces...)
-}
-
-func (rows leaseRows) FindOnDisk(ids []kv.LeaseID) ([]leasetable.Lease, error) {
-	return rows.find(ids, row.SpaceDiskLease)
-}
-
-func (rows leaseRows) find(ids []kv.LeaseID, spaces ...byte) ([]leasetable.Lease, error) {
-	out := make([]leasetable.Lease, len(ids))
-	err := rows.s.readLeases(func(r *leaseReader) error {
-		for i, id := range ids {
-			l, _, err := r.find(id, spaces...)
-			if err != nil {
-				return err
-			}
-			out[i] = l.forTable()
-		}
-		return nil
-	})
-	return out, err
-}
-
-func (rows leaseRows) Page(from kv.LeaseID, n int) (out []leasetable.Lease, err error) {
-	err = rows.s.readLeases(func(r *leaseReader) error {
-		for _, space := range leaseSpaces {
-			most := len(out) + n
-			err := visitLeases(r.from, space, from, func(l Lease) bool {
-				out = append(out, l.forTable())
-				return len(out) < most
-			})
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	slices.SortFunc(out, func(a, b leasetable.Lease) int { return cmp.Compare(a.ID, b.ID) })
-	return out[:min(n, len(out))], err
-}
-
-func (rows leaseRows) Deadlines(from leasetable.Deadline, visit func(leasetable.Listing) bool) error {
-	return rows.s.readLeases(func(r *leaseReader) (err error) {
-		upper := []byte{row.SpaceDeadline, byte(from.Class) + 1}
-		for key, value := range row.All(r.from, appendDeadlineKey(nil, from), upper, &err) {
-			l, err := decodeListing(key, value)
-			if err != nil || !visit(l) {
-				return err
-			}
-		}
-		return err
-	})
 }

@@ -118,7 +118,7 @@ type Frozen interface {
 
 // Leases is a further part of each Frozen.
 type Leases interface {
-	// EachLease yields the member's current leases without their keys, sorted by ID. They are newer than the items.
+	// EachLease yields the leases without their keys, sorted by ID. They may be slightly newer than the items.
 	EachLease(ctx context.Context) iter.Seq2[kv.LeaseInfo, error]
 }
 

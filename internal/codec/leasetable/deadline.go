@@ -54,10 +54,18 @@ type Rows interface {
 	Find(ids []kv.LeaseID) ([]Lease, error)
 	// FindOnDisk is like Find, but ignores the leases in memory.
 	FindOnDisk(ids []kv.LeaseID) ([]Lease, error)
-	// Page returns the first n leases of any kind whose IDs are not below from.
-	Page(from kv.LeaseID, n int) ([]Lease, error)
+	// Freeze returns the leases as they are at present.
+	Freeze() (Frozen, error)
 	// Deadlines visits the rest of a class in the index, until visit returns false.
 	Deadlines(from Deadline, visit func(Listing) bool) error
+}
+
+// Frozen has leases of any kind that no write changes. The state cannot close before it does.
+type Frozen interface {
+	// Page returns the first n leases whose IDs are not below from.
+	Page(from kv.LeaseID, n int) ([]Lease, error)
+	// Close waits for a call of Page. Calling it again has no effect.
+	Close()
 }
 
 // Observer learns what apply has committed. Its methods are called while the table is locked, and must not block.
