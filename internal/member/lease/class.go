@@ -34,6 +34,9 @@ type stall struct{ length, until uint64 }
 // stallShare says which part of a TTL may be lost to a stall. Otherwise one stall would delay leases of a month for a month.
 const stallShare = 100
 
+// longestGrace limits the length of a stall. It delays the whole class, and a delay of a minute degrades the verdict.
+const longestGrace = 30_000
+
 func endOf(c leasetable.Class) leasetable.Deadline { return leasetable.Deadline{Class: c, At: never} }
 
 func (c *class) rewind(number leasetable.Class) {
@@ -59,7 +62,7 @@ func (c *class) applied(number leasetable.Class, since, now uint64) {
 	if now <= since+shortestTTL/stallShare {
 		return
 	}
-	latest := stall{length: now - since + 1, until: now + 2*shortestTTL}
+	latest := stall{length: min(now-since+1, longestGrace), until: now + 2*shortestTTL}
 	c.stalls = slices.DeleteFunc(c.stalls, func(s stall) bool { return s.length <= latest.length })
 	c.stalls = append(c.stalls, latest)
 }
