@@ -134,6 +134,7 @@ func (l *Leases) extendFound(ctx context.Context, term uint64, ids []kv.LeaseID)
 	if l.cfg.Room.MayKeepAlive() {
 		return l.extend(ctx, slices.Sorted(maps.Keys(found)))
 	}
+	l.expirer.spare(maps.Keys(found))
 	if err := wait.Pause(ctx, nil, patience); err != nil {
 		return nil, kv.Ended(ctx)
 	}

@@ -22,6 +22,7 @@ type expirer struct {
 	mu     sync.Mutex // protects the fields below, and those of term
 	term   *diskTerm  // nil while this member does not lead
 	newest uint64     // the latest term passed to begin
+	spared spared
 }
 
 // expiring is what an expirer needs of its member.
@@ -199,6 +200,7 @@ type diskRound struct {
 	due     []leasetable.Deadline
 	work    uint64
 	refused uint64 // leases for whose deletion the disk has no room
+	spared  bool   // a lease is due, but its keep-alive waits for room
 	full    bool   // more leases are due
 }
 
@@ -206,6 +208,7 @@ type diskRound struct {
 func (x *expirer) next() (_ *diskRound, idle time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	x.spared.age()
 	t := x.term
 	if t == nil {
 		return nil, longestWait
@@ -261,7 +264,7 @@ func (t *diskTerm) endOverdue() {
 }
 
 func (x *expirer) serve(ctx context.Context, r *diskRound) {
-	err := x.disk.deadlines(ctx, r.from, func(l leasetable.Listing) bool { return r.take(l, x.disk) })
+	err := x.disk.deadlines(ctx, r.from, func(l leasetable.Listing) bool { return r.take(l, x) })
 	if err != nil {
 		x.rest(r, roomPause)
 		return
@@ -270,7 +273,7 @@ func (x *expirer) serve(ctx context.Context, r *diskRound) {
 	r.class.read(r)
 	x.mu.Unlock()
 	if len(r.due) == 0 {
-		if r.refused > 0 {
+		if r.refused > 0 || r.spared {
 			x.rest(r, roomPause)
 		}
 		return
@@ -285,17 +288,20 @@ func (x *expirer) serve(ctx context.Context, r *diskRound) {
 }
 
 // take adds a lease to the round if it is due, and reports whether the next one is needed.
-func (r *diskRound) take(l leasetable.Listing, disk expiring) bool {
+func (r *diskRound) take(l leasetable.Listing, x *expirer) bool {
 	if r.head.At == never {
 		r.head = l.Deadline
 	}
 	switch {
 	case l.At > r.until:
 		return false
+	case x.spares(l.ID):
+		r.spared = true
+		return true
 	case len(r.due) > 0 && r.work+1+l.Keys > r.limit:
 		r.full = true
 		return false
-	case l.Class != leasetable.Unstarted && !disk.mayExpire(l.Keys, l.KeyBytes):
+	case l.Class != leasetable.Unstarted && !x.disk.mayExpire(l.Keys, l.KeyBytes):
 		r.refused++
 		return r.refused < maxWork // a smaller lease may have room
 	}
