@@ -57,12 +57,12 @@ func TestKeepAlivesLeaveTheReserve(t *testing.T) {
 }
 
 // logins writes keys with a TTL, and returns their leases in a random order.
-func (w *world) logins(n, keyBytes int) []replkv.LeaseInfo {
+func (w *world) logins(ttl time.Duration, n, keyBytes int) []replkv.LeaseInfo {
 	writer := replkv.NewBulkWriter(w.Context(), w.db())
 	key := make([]byte, keyBytes)
 	for range n {
 		w.noise.Read(key)
-		w.must("Set", writer.Set("login/"+string(key), nil, replkv.TTL(time.Hour)))
+		w.must("Set", writer.Set("login/"+string(key), nil, replkv.TTL(ttl)))
 	}
 	w.must("Flush", writer.Flush())
 	leases, err := w.db().Leases(w.Context())
@@ -91,7 +91,7 @@ func TestKeepAlivesOfLongKeys(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 0, setting{members: 1, total: 256 * mib, free: 256 * mib})
-		leases := w.logins(16_000, 1000)
+		leases := w.logins(time.Hour, 16_000, 1000)
 		w.sleep(30 * time.Second)
 		w.leave(0, 10*mib)
 		w.must("KeepAliveOnce", w.keepAlive(w.single, leases))
@@ -106,7 +106,7 @@ func TestKeepAlivesWaitForRoom(t *testing.T) {
 		t.Run(fmt.Sprint(members, " members"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, 0, setting{members: members, total: 64 * mib, free: 64 * mib})
-				leases := w.logins(20_000, 120)
+				leases := w.logins(time.Hour, 20_000, 120)
 				db, roomy := w.single, -1
 				if members > 1 {
 					roomy = w.leader()
@@ -136,4 +136,25 @@ func TestKeepAlivesWaitForRoom(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestKeepAlivesLeaveRoomToExpire has just enough space for the compactions that the expiry of all keys needs.
+func TestKeepAlivesLeaveRoomToExpire(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 0, smallest)
+		leases := w.logins(time.Minute, 20_000, 120)
+		w.leave(0, 5*mib)
+		for range 2 {
+			w.say("the keep-alives have ended with %v", w.keepAlive(w.single, leases))
+		}
+		w.await("the keys do not expire", 3*time.Minute, func() error {
+			w.compact()
+			w.sleep(15 * time.Second)
+			if n := w.single.Status().Leases; n > 0 {
+				return fmt.Errorf("%d are left", n)
+			}
+			return nil
+		})
+	})
 }

@@ -35,7 +35,7 @@ func (q *Quota) Scarce() bool {
 }
 
 // MayKeepAlive reports whether the disks have room to log keep-alives of keys with a TTL. Only a compaction frees the rows that those
-// replace, and it may lack room itself. So they leave enough for flushes and deletions. It does not block.
+// replace, and it may lack room itself. So they leave enough for flushes, deletions and small compactions. It does not block.
 func (q *Quota) MayKeepAlive() bool {
 	b := &q.budget
 	if !b.tight.Load() {
@@ -43,7 +43,7 @@ func (q *Quota) MayKeepAlive() bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	least := 2*margin.Last + 2*margin.Step(b.disk.Total)
+	least := 4*margin.Last + 2*margin.Step(b.disk.Total)
 	if b.limit.active.Load() && b.limit.room < lastDeletionRoom(least) {
 		return false
 	}
