@@ -207,7 +207,7 @@ func TestLocksEndWhileDeletionsWait(t *testing.T) {
 		go func() { _, err := mutexes[1].Lock(ctx); locked <- err }()
 		w.sleep(time.Second)
 
-		w.take(mib / 2)
+		w.take(mib/2 - 64<<10) // deletions leave half a MiB, and a compaction may free a few blocks
 		w.sleep(20 * time.Second)
 		if _, err := db.Delete(ctx, "ttl"); !errors.Is(err, replkv.ErrQuota) {
 			w.Errorf("deleting a key whose expiry must wait: %v", err)
