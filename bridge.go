@@ -192,7 +192,7 @@ func (f *frozen) Leases() (all []LeaseInfo) {
 
 func (f *frozen) EachLease(ctx context.Context) iter.Seq2[LeaseInfo, error] {
 	return func(yield func(LeaseInfo, error) bool) {
-		for rows, err := range f.db.leaseRows(ctx, "Freeze", f.leases) {
+		for rows, err := range f.db.leaseRows(ctx, "Freeze", f.leases, 0) {
 			if err != nil {
 				yield(LeaseInfo{}, err)
 				return

@@ -33,20 +33,27 @@ func (b serviceBackend) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.In
 			yield(nil, err)
 			return
 		}
-		leases, release, err := b.freezeLeases(ctx, name)
+		var last LeaseID // after a repair, the list goes on behind it
+		_, err := despiteDamage(ctx, b.DB, func() (none struct{}, _ error) {
+			leases, release, err := b.freezeLeases(ctx, name)
+			if err != nil {
+				return none, err
+			}
+			defer release()
+			for rows, err := range b.leaseRows(ctx, name, leases, last) {
+				if err != nil {
+					return none, err
+				}
+				page, err := b.liveLeases(ctx, name, rows)
+				if !yield(page, err) || err != nil {
+					break
+				}
+				last = rows[len(rows)-1].ID
+			}
+			return none, nil
+		})
 		if err != nil {
 			yield(nil, err)
-			return
-		}
-		defer release()
-		for rows, err := range b.leaseRows(ctx, name, leases) {
-			var page []leasemove.Info
-			if err == nil {
-				page, err = b.liveLeases(ctx, name, rows)
-			}
-			if !yield(page, err) || err != nil {
-				return
-			}
 		}
 	}
 }
@@ -54,7 +61,7 @@ func (b serviceBackend) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.In
 // freezeLeases returns this member's leases, so that a list of them ends beside writers. They are closed in the background,
 // because a read may be waiting for the disk, when release is called or the DB stops.
 func (db *DB) freezeLeases(ctx context.Context, name string) (_ leasetable.Frozen, release func(), _ error) {
-	leases, err := fromState(ctx, db, name, hidden.Of(db.state).Rows.Freeze, leasetable.Frozen.Close)
+	leases, err := fromDisk(ctx, db, name, hidden.Of(db.state).Rows.Freeze, leasetable.Frozen.Close)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -63,10 +70,10 @@ func (db *DB) freezeLeases(ctx context.Context, name string) (_ leasetable.Froze
 	return leases, release, nil
 }
 
-// leaseRows yields leases in pages, sorted by ID. It needs no quorum.
-func (db *DB) leaseRows(ctx context.Context, name string, leases leasetable.Frozen) iter.Seq2[[]leasetable.Lease, error] {
+// leaseRows yields the leases above an ID in pages, sorted by ID. It needs no quorum.
+func (db *DB) leaseRows(ctx context.Context, name string, leases leasetable.Frozen, after LeaseID) iter.Seq2[[]leasetable.Lease, error] {
 	return func(yield func([]leasetable.Lease, error) bool) {
-		for last := LeaseID(0); last < math.MaxInt64; {
+		for last := after; last < math.MaxInt64; {
 			rows, err := fromDisk(ctx, db, name, func() ([]leasetable.Lease, error) { return leases.Page(last+1, lease.MaxIDs) }, nil)
 			if err != nil {
 				yield(nil, err)
