@@ -13,7 +13,8 @@ import (
 )
 
 // Leases returns all leases, sorted by ID. See kv.Lessor.
-func (db *DB) Leases(ctx context.Context) (all []LeaseInfo, err error) {
+func (db *DB) Leases(ctx context.Context) ([]LeaseInfo, error) {
+	var all []LeaseInfo
 	for page, err := range (serviceBackend{db}).LeasePages(ctx) {
 		if err != nil {
 			return nil, err
