@@ -90,10 +90,10 @@ func KeepLease() SetOption { return setOption(func(o *SetOptions) { o.KeepLease 
 // another Set with TTL would give the key a new lease. The Set fails with ErrInvalidArgument if d
 // is not between MinLeaseTTL and MaxLongLeaseTTL. See MaxLeaseTTL for a d above 30 days.
 //
-// Only the disk limits the number of such keys. Their Set takes about twice the CPU time of one without
+// Only the disk limits the number of such keys. Their Set takes more CPU time than one without
 // TTL. Each keep-alive waits for a commit, as a write does. Concurrent keep-alives share a log entry, and
-// they also work on a full disk. For a frequent heartbeat, use a lease from Grant, whose regular
-// keep-alives write nothing.
+// they work on a full disk unless it has almost no space left. For a frequent heartbeat, use a lease
+// from Grant, whose regular keep-alives write nothing.
 //
 // Below format 5, each such key takes about 75 bytes of memory on the leader, and the Set fails with
 // ErrOverloaded if there are already 2^20 leases.
