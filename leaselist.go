@@ -14,8 +14,12 @@ import (
 
 // Leases returns all leases, sorted by ID. See kv.Lessor.
 func (db *DB) Leases(ctx context.Context) ([]LeaseInfo, error) {
+	return joinLeasePages(serviceBackend{db}.LeasePages(ctx))
+}
+
+func joinLeasePages(pages iter.Seq2[[]leasemove.Info, error]) ([]LeaseInfo, error) {
 	var all []LeaseInfo
-	for page, err := range (serviceBackend{db}).LeasePages(ctx) {
+	for page, err := range pages {
 		if err != nil {
 			return nil, err
 		}

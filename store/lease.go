@@ -196,22 +196,27 @@ func (s *Store) LeaseKeys(id kv.LeaseID) (keys []string, there bool, err error) 
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) NextLeaseKey(id kv.LeaseID, from string) (_ string, err error) {
-	next := ""
-	err = s.readLeases(func(r *leaseReader) error {
-		l, there, err := r.find(id, leaseSpaces...)
-		if !there {
-			return err
-		}
-		for k := range row.Keys(r.from, row.HeldKey(id, from), row.HeldKey(id+1, ""), &err) {
-			next = string(k[row.NumberKeyLen:])
-			break
-		}
-		if l.first != "" && l.first >= from {
-			next = min(l.first, cmp.Or(next, l.first))
-		}
-		return err
-	})
-	return next, err
+	f, err := s.freezeLeases()
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	defer s.notice(f.e, &err)
+	r := leaseReader{from: f.snap}
+	defer r.close()
+	l, there, err := r.find(id, leaseSpaces...)
+	if !there {
+		return "", err
+	}
+	first := ""
+	if l.first >= from {
+		first = l.first
+	}
+	for k := range row.Keys(f.snap, row.HeldKey(id, from), row.HeldKey(id+1, ""), &err) {
+		held := string(k[row.NumberKeyLen:])
+		return min(held, cmp.Or(first, held)), nil
+	}
+	return first, err
 }
 
 // HashLeases returns a hash of all leases and their keys, along with the applied index at which it

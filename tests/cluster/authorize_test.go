@@ -131,6 +131,7 @@ func everyWrite() []*replkvv1.WriteOperation {
 		{Operation: &replkvv1.WriteOperation_Txn{Txn: &replkvv1.TxnRequest{Then: []*replkvv1.Operation{{Operation: &replkvv1.Operation_Delete{Delete: &replkvv1.DeleteOperation{Range: all}}}}}}},
 		{Operation: &replkvv1.WriteOperation_Grant{Grant: &replkvv1.GrantRequest{Id: 8, TtlMs: 60_000}}},
 		{Operation: &replkvv1.WriteOperation_Revoke{Revoke: &replkvv1.RevokeRequest{Id: 7}}},
+		{Operation: &replkvv1.WriteOperation_Recreate{Recreate: &replkvv1.RecreateRequest{Id: 9, TtlMs: 60_000, RemainingMs: 30_000}}},
 		compactOperation(1),
 	}
 }
