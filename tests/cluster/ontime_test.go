@@ -82,7 +82,8 @@ func TestBacklogDelaysNoOtherLease(t *testing.T) {
 	})
 }
 
-// TestExpiryKeepsUpWithWriters creates more keys with each commit than a usual round ends.
+// TestExpiryKeepsUpWithWriters creates more keys with each commit than a usual round ends. The writers go on until the keys of ten
+// TTLs have been checked, because rounds return to their usual size without them.
 func TestExpiryKeepsUpWithWriters(t *testing.T) {
 	sweep.Heavy(t)
 	inFormats(t, []replkv.Format{5}, func(t *testing.T, s *expiringStore) {
@@ -93,7 +94,7 @@ func TestExpiryKeepsUpWithWriters(t *testing.T) {
 		var wg sync.WaitGroup
 		for writer := range writers {
 			wg.Go(func() {
-				for n := 0; time.Now().Before(end); n++ {
+				for n := 0; time.Now().Before(end.Add(ttl + mostDelay)); n++ {
 					prefix := fmt.Sprint(writer, "/", n, "/")
 					var txn replkv.Txn
 					for i := range keys {
@@ -104,6 +105,9 @@ func TestExpiryKeepsUpWithWriters(t *testing.T) {
 					if _, err := db.Txn(t.Context(), txn); err != nil {
 						t.Error(err)
 						return
+					}
+					if time.Now().After(end) {
+						continue
 					}
 					wg.Go(func() {
 						time.Sleep(ttl + mostDelay)
