@@ -102,15 +102,28 @@ func (k *link) reset(err error) {
 	k.net.forget(k)
 }
 
-// kill makes the ends on host h fail, and notifies the other ends unless the path is cut.
+// silence resets all that host h sends on these links, at one instant. Otherwise a peer could notice the loss of h on one
+// link, and still get an answer on another. The caller must hold the network's lock.
+func silence(links []*link, h string) {
+	for _, k := range links {
+		k.mu.Lock()
+	}
+	for _, k := range links {
+		for i, c := range k.ends {
+			if c.host == h {
+				k.halves[i].failed = syscall.ECONNRESET
+				k.wakeLocked()
+			}
+		}
+		k.mu.Unlock()
+	}
+}
+
+// kill makes the ends on host h fail.
 func (k *link) kill(h string) {
-	for i, c := range k.ends {
+	for _, c := range k.ends {
 		if c.host == h {
 			c.fail(syscall.ENETDOWN)
-			k.mu.Lock()
-			k.halves[i].failed = syscall.ECONNRESET
-			k.wakeLocked()
-			k.mu.Unlock()
 		}
 	}
 	k.forgetIfDone()

@@ -223,6 +223,7 @@ func (n *Network) Kill(h string) {
 	var closing []*listener
 	n.update(func() {
 		n.mu.dead[h] = true
+		silence(n.mu.links, h)
 		for addr, l := range n.mu.listeners {
 			if host(addr) == h {
 				closing = append(closing, l)
