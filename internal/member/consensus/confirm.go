@@ -51,6 +51,9 @@ func (c *confirmer) init(node *Node) {
 // the commit index at the time of the call.
 func (c *confirmer) confirm(ctx context.Context) (index, term uint64, err error) {
 	n := c.node
+	if !n.Leading() {
+		c.awaitFirstCommand(ctx)
+	}
 	voters, index, term, err := c.unconfirmed()
 	if err != nil {
 		return 0, 0, err
@@ -73,6 +76,20 @@ func (c *confirmer) confirm(ctx context.Context) (index, term uint64, err error)
 			return 0, 0, fmt.Errorf("%w: only %d of %d voters confirmed the leader of term %d", kv.ErrNoLeader, yes, len(voters), term)
 		case <-ctx.Done():
 			return 0, 0, kv.Ended(ctx)
+		}
+	}
+}
+
+// awaitFirstCommand waits until a new leader has applied a command of its term, or no longer leads.
+func (c *confirmer) awaitFirstCommand(ctx context.Context) {
+	n := c.node
+	ctx, cancel := context.WithTimeout(ctx, n.patience())
+	defer cancel()
+	leader, leadership := n.leader.current()
+	for leader.Self {
+		next := n.applied.known.Load() + 1
+		if n.Leading() || n.applied.wait(ctx, leadership, next) != nil {
+			return
 		}
 	}
 }
