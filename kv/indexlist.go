@@ -50,7 +50,7 @@ func (t IndexedTable[T]) readList(tx txReader) (*indexList, error) {
 	l := new(indexList)
 	item, err := tx.Get(t.listKey())
 	if err == nil {
-		if json.Unmarshal(item.Value, l) != nil || len(l.CursorKey) != cursorKeyBytes {
+		if l.decode(item.Value) != nil || len(l.CursorKey) != cursorKeyBytes {
 			return nil, notDone("", fmt.Errorf("%w: key %q is not a list of indexes; delete it and call Build, or choose another IndexPrefix", ErrCorrupt, t.listKey()))
 		}
 		return l, nil
