@@ -233,6 +233,9 @@ const (
 // holds no lock while the loop body runs, so the body may write to the store. Its options are [Limit], [Reverse],
 // [KeysOnly], [ReadAt], and those of [DB.Get].
 //
+// The items belong to the caller. Small neighbours may share an allocation of up to 1 KiB, so copy the key and the value
+// if you keep only a few of many items for long.
+//
 // An error is yielded in the last pair. It is ErrInvalidArgument if r ends before it begins, and ErrCompacted if the
 // history of the revision is removed before the scan has ended. An empty range is no error.
 func (db *DB) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Item, error] {
@@ -302,8 +305,8 @@ func pages(r Range, o kv.ScanOptions, yield func(Item, error) bool, read func(Ra
 }
 
 // The rest of this file contains the reads of the local state. They may wait for the disk, or for a write stall,
-// so they run on other goroutines. Their errors are ready for the caller, with op as the name of the
-// call.
+// so they run on other goroutines unless the answer is in memory. Their errors are ready for the caller, with op as the
+// name of the call.
 
 // fromDisk returns the results of read, unless the call ends first. read may then keep running, so it
 // must not use the caller's memory. See wait.Offload for discard.
@@ -359,13 +362,12 @@ func despiteDamage[T any](ctx context.Context, db *DB, read func() (T, error)) (
 
 // getLocal returns the item stored under key at revision rev, or at the newest revision if rev is 0.
 func (db *DB) getLocal(ctx context.Context, key string, rev Revision) (Item, error) {
-	if rev == 0 {
-		//lint:ignore SA1019 replkv itself may use it
-		if item, ok, err := db.state.GetCached(key); ok && err == nil {
-			return item, nil
-		} else if err != nil && !errors.Is(err, ErrCorrupt) {
-			return Item{}, db.readError("Get", err)
-		}
+	item, ok, err := hidden.Of(db.state).Cached.Get(key, rev)
+	if ok && err == nil {
+		return item, nil
+	}
+	if err != nil && !errors.Is(err, ErrCorrupt) {
+		return Item{}, db.readError("Get", err)
 	}
 	return fromState(ctx, db, "Get", func() (Item, error) { return db.state.Get(key, rev) }, nil)
 }
@@ -378,6 +380,9 @@ type page struct {
 }
 
 func (db *DB) scanLocal(ctx context.Context, r Range, p store.Page) (page, error) {
+	if found, ok := hidden.Of(db.state).Cached.Scan(r, p); ok {
+		return page{found.Items, found.Revision, found.More}, nil
+	}
 	return fromState(ctx, db, "Scan", func() (out page, err error) {
 		out.items, out.rev, out.more, err = db.state.Scan(r, p)
 		return out, err

@@ -147,6 +147,9 @@ func (r *Reader) Scan(ctx context.Context, keys Range, opts ...ScanOption) iter.
 			if o.ReadAt != nil {
 				*o.ReadAt = p.Revision
 			}
+			if found, ok := hidden.Of(r.dir.State).Cached.Scan(rest, *p); ok {
+				return found.Items, found.More, nil
+			}
 			items, _, more, err = r.dir.State.Scan(rest, *p)
 			return items, more, notDone("Scan", err)
 		})

@@ -136,6 +136,11 @@ func (s *snapshot) Scan(ctx context.Context, r Range, o kv.ScanOptions) iter.Seq
 			if err := kv.Ended(ctx); err != nil {
 				return nil, false, s.db.readError("Scan", call.WithCtx(ctx, err))
 			}
+			if s.db.calls.Check(ctx) == nil { // otherwise fromDisk has the error
+				if found, ok := (*hidden.Of(s.view)).Scan(r, *p); ok {
+					return found.Items, found.More, nil
+				}
+			}
 			s.reads.Add(1)
 			read, err := fromDisk(ctx, s.db, "Scan", func() (out page, err error) {
 				defer s.reads.Add(-1)

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -191,10 +192,17 @@ func (m *mirror) first(ctx context.Context, rev Revision) error {
 				return err
 			}
 		}
-		c.Events = append(c.Events, Event{Kind: EventPut, Item: item})
+		c.Events = append(c.Events, Event{Kind: EventPut, Item: detached(item)})
 		bytes += size
 	}
 	return flush()
+}
+
+// detached returns a copy of a scanned item that shares no memory with its neighbours, because it may outlive them by far.
+func detached(item Item) Item {
+	item.Key = strings.Clone(item.Key)
+	item.Value = slices.Clone(item.Value)
+	return item
 }
 
 // difference yields one Change that brings the caller's copy to rev.
@@ -205,7 +213,7 @@ func (m *mirror) difference(ctx context.Context, rev Revision) error {
 			return err
 		}
 		if m.known[item.Key] != item.ModRevision {
-			c.Events = append(c.Events, Event{Kind: EventPut, Item: item})
+			c.Events = append(c.Events, Event{Kind: EventPut, Item: detached(item)})
 		}
 		now[item.Key] = item.ModRevision
 	}

@@ -103,7 +103,7 @@ func (s *Store) HashSlice(rev kv.Revision, from string) (out Slice, err error) {
 }
 
 func hashSlice(src index.Source, rev kv.Revision, from string) (out Slice, err error) {
-	items, more, err := scanPage(src, kv.From(from), Page{Revision: rev, Limit: sliceItems, KeysOnly: true})
+	items, more, err := scanPage(src, kv.From(from), Page{Revision: rev, Limit: sliceItems, KeysOnly: true}, false)
 	if err != nil {
 		return out, err
 	}

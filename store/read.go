@@ -70,12 +70,22 @@ type Page struct {
 // Scan returns a page of the items in r in key order (or in reverse order), the revision at which
 // it was read, and whether there may be more items. The caller owns the items.
 func (s *Store) Scan(r kv.Range, p Page) (items []kv.Item, rev kv.Revision, more bool, err error) {
+	return s.scan(r, p, true)
+}
+
+// inspect is like Scan, but caches nothing. It is for reads that the application has not asked for.
+func (s *Store) inspect(r kv.Range, p Page) (items []kv.Item, more bool, err error) {
+	items, _, more, err = s.scan(r, p, false)
+	return items, more, err
+}
+
+func (s *Store) scan(r kv.Range, p Page, fill bool) (items []kv.Item, rev kv.Revision, more bool, err error) {
 	v, err := s.View(p.Revision)
 	if err != nil {
 		return nil, 0, false, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	items, more, err = v.Scan(r, p)
+	items, more, err = v.scan(r, p, fill)
 	return items, v.rev, more, err
 }
 
@@ -88,7 +98,7 @@ func (s *Store) HashAt(rev kv.Revision) (sum [32]byte, items int, err error) {
 	var b []byte
 	from := kv.All()
 	for {
-		page, _, more, err := s.Scan(from, Page{Revision: rev, Limit: sliceItems, MaxBytes: sliceBytes})
+		page, more, err := s.inspect(from, Page{Revision: rev, Limit: sliceItems, MaxBytes: sliceBytes})
 		if err != nil {
 			return sum, 0, err
 		}

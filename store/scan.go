@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -23,8 +22,6 @@ const (
 	mostMissing = 64
 	// firstItems is the most items that a page has room for at first. A short range may have a high limit.
 	firstItems = 128
-	// keyBlockBytes is the size of the blocks that neighbouring keys share. A caller that keeps one key keeps its block.
-	keyBlockBytes = 512
 	// scanReaders is how many goroutines share them if a value has taken longer than slowValue, and so has probably come
 	// from the disk. Otherwise, starting them would take longer than the reads.
 	scanReaders = 8
@@ -35,11 +32,11 @@ const (
 type pager struct {
 	Page
 	src     index.Source
-	fill    index.CacheFiller
+	fill    *index.Filler
 	changes row.ChangeReader
 
 	items       []kv.Item
-	keys        strings.Builder
+	copies      row.Copier
 	sized, size int // how many of them are known to fit into the page, and their size
 	missing     []missingValue
 	pending     atomic.Int64 // size of the values of the other items, as far as they have been read
@@ -48,28 +45,36 @@ type pager struct {
 
 // missingValue is an item whose value has yet to be read.
 type missingValue struct {
-	item   int
-	v      row.Version
-	newest bool
-	place  uint64 // its revision, or the first one of its run
+	item  int
+	mod   uint64
+	place uint64 // its revision, or the first one of its run
 }
 
-// scanPage reads a page of r.
-func scanPage(src index.Source, r kv.Range, p Page) (items []kv.Item, more bool, err error) {
-	g := pager{Page: p, src: src, fill: src.Filler(), changes: src.Changes()}
+// scanPage reads a page of r from the index rows. If fill is true, it offers the page to the cache.
+func scanPage(src index.Source, r kv.Range, p Page, fill bool) (items []kv.Item, more bool, err error) {
+	g := pager{Page: p, src: src, changes: src.Changes()}
+	if fill {
+		g.fill = src.Filler()
+	}
 	defer func() { err = errors.Join(err, g.changes.Close()) }()
-	for key, newest := range src.Versions(index.Course{Span: row.SpanOf(r.Bounds()), Reverse: p.Reverse, After: uint64(p.Revision)}, &err) {
+	span := row.SpanOf(r.Bounds())
+	for key, newest := range src.Versions(index.Course{Span: span, Reverse: p.Reverse, After: uint64(p.Revision)}, &err) {
 		v, value, err := row.VersionAt(g.changes.From, key, *newest, uint64(p.Revision))
 		if err != nil {
 			return nil, false, err
 		}
 		if !v.Live() {
+			if newest.Mod > uint64(p.Revision) {
+				g.fill.Skipped(key)
+			}
 			continue
 		}
 		if more = g.full(); more {
 			break
 		}
-		if g.add(key, &v, value, v.Mod == newest.Mod); g.due() {
+		g.fill.Added(newest)
+		g.add(key, &v, value)
+		if g.due() {
 			if err := g.complete(); err != nil {
 				return nil, false, err
 			}
@@ -81,15 +86,18 @@ func scanPage(src index.Source, r kv.Range, p Page) (items []kv.Item, more bool,
 	if err != nil {
 		return nil, false, err
 	}
-	return g.items[:g.sized], more || g.sized < len(g.items), nil
+	items = g.items[:g.sized]
+	more = more || g.sized < len(g.items)
+	g.fill.Finish(span, index.Page(p), items, more)
+	return items, more, nil
 }
 
 // add appends an item. value is nil if it has not been read.
-func (g *pager) add(key []byte, v *row.Version, value []byte, newest bool) {
+func (g *pager) add(key []byte, v *row.Version, value []byte) {
 	if len(g.items) == cap(g.items) {
 		g.items = slices.Grow(g.items, g.expected())
 	}
-	item := v.Item(g.copyKey(key))
+	item := v.Item(g.copies.Key(key, cap(g.items)-len(g.items)))
 	switch {
 	case g.KeysOnly:
 	case value != nil:
@@ -99,7 +107,7 @@ func (g *pager) add(key []byte, v *row.Version, value []byte, newest bool) {
 		if g.missing == nil {
 			g.missing = make([]missingValue, 0, min(cap(g.items), mostMissing))
 		}
-		g.missing = append(g.missing, missingValue{item: len(g.items), v: *v, newest: newest})
+		g.missing = append(g.missing, missingValue{item: len(g.items), mod: v.Mod})
 	}
 	g.items = append(g.items, item)
 }
@@ -114,16 +122,6 @@ func (g *pager) expected() int {
 		n = min(n, (g.MaxBytes-g.size)/(g.size/g.sized)+mostMissing)
 	}
 	return n
-}
-
-// copyKey returns key as a string in the current block, which saves an allocation for each key.
-func (g *pager) copyKey(key []byte) string {
-	if g.keys.Cap()-g.keys.Len() < len(key) {
-		g.keys.Reset()
-		g.keys.Grow(max(len(key), min(keyBlockBytes, len(key)*(cap(g.items)-len(g.items)))))
-	}
-	g.keys.Write(key)
-	return g.keys.String()[g.keys.Len()-len(key):]
 }
 
 func (g *pager) full() bool {
@@ -152,6 +150,7 @@ func (g *pager) complete() (err error) {
 		item := &g.items[g.sized]
 		if item.Value == nil && !g.KeysOnly { // the values were larger than expected
 			item.Value, err = g.changes.Value(uint64(item.ModRevision), []byte(item.Key))
+			g.fill.Loaded(item)
 		}
 		g.size += len(item.Key) + len(item.Value)
 	}
@@ -172,7 +171,7 @@ func (g *pager) readMissing() (err error) {
 	g.missing = g.missing[:0]
 	for i := range all {
 		m := &all[i]
-		m.place = cmp.Or(g.changes.Layout.Find(m.v.Mod, []byte(g.items[m.item].Key)).First, m.v.Mod)
+		m.place = cmp.Or(g.changes.Layout.Find(m.mod, []byte(g.items[m.item].Key)).First, m.mod)
 	}
 	if g.Reverse {
 		slices.Reverse(all)
@@ -192,12 +191,10 @@ func (g *pager) readMissing() (err error) {
 		return err
 	}
 	// The first value of a run also pays for its iterator and for the block of its neighbours.
-	telling := len(all) > 1 || g.changes.Layout.Find(all[0].v.Mod, nil).ID == row.InPlace
+	telling := len(all) > 1 || g.changes.Layout.Find(all[0].mod, nil).ID == row.InPlace
 	g.slow = telling && time.Since(began)*time.Duration(readers) > slowValue*time.Duration(len(all))
 	for i := range all {
-		if m := &all[i]; m.newest && g.items[m.item].Value != nil {
-			g.fill.Offer(g.items[m.item].Key, &m.v, g.items[m.item].Value)
-		}
+		g.fill.Loaded(&g.items[all[i].item])
 	}
 	return nil
 }
@@ -206,7 +203,7 @@ func (g *pager) readMissing() (err error) {
 func (g *pager) read(changes *row.ChangeReader, part []missingValue) (err error) {
 	for i := 0; i < len(part) && err == nil && !g.overflows(); i++ {
 		item := &g.items[part[i].item]
-		item.Value, err = changes.Value(part[i].v.Mod, []byte(item.Key))
+		item.Value, err = changes.Value(part[i].mod, []byte(item.Key))
 		g.pending.Add(int64(len(item.Value)))
 	}
 	return err

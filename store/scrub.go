@@ -31,7 +31,9 @@ func (s *Store) Scrub(progress func(done, total int64) error) error {
 		if err = e.Scrub(s.opts.FS, report); err == nil && errors.Is(loadError(known), row.ErrNoChange) {
 			err = s.readItems(func(bytes int64) error { return report(read+bytes, read+bytes) })
 		}
-		if s.notice(e, &err); err == nil && s.Refusal() == nil {
+		s.notice(e, &err)
+		if known != nil && err == nil && s.Refusal() == nil {
+			e.index.DropRanges()
 			e.damage.CompareAndSwap(known, nil)
 		}
 		e.Release()

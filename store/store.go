@@ -72,11 +72,15 @@ type internals = hidden.Field[struct {
 	Observer         leasetable.Observer // may be nil; guarded by the table's lock
 	Rows             leasetable.Rows
 	ReadTxn          func(txn *kv.Txn, onLong func() error) (kv.TxnResult, error)
+	Inspect          func(r kv.Range, p Page) (items []kv.Item, more bool, err error)
+	Cached           cachedStore
 }]
 
 func newStore(dir string, o Options) *Store {
 	s := &Store{dir: dir, opts: o, nonce: rand.Text()[:8], longReads: wait.ProcessorSlots()}
 	hidden.Of(s).ReadTxn = s.readTxn
+	hidden.Of(s).Inspect = s.inspect
+	hidden.Of(s).Cached = cachedStore{s}
 	hidden.Of(s).Rows = leaseRows{s}
 	return s
 }

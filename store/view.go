@@ -23,26 +23,6 @@ type View struct {
 	cachedReads
 }
 
-// cachedReads gives replkv itself access to the methods of cachedView.
-type cachedReads = hidden.Field[interface {
-	Get(key string) (item kv.Item, ok bool, err error)
-}]
-
-// cachedView reads only what is in memory, so its caller never waits for the disk.
-type cachedView View
-
-// Get is like View.Get, but ok is false if the answer is not in memory.
-func (v *cachedView) Get(key string) (item kv.Item, ok bool, err error) {
-	if !v.mu.TryLock() { // another read may be waiting for the disk
-		return item, false, nil
-	}
-	defer v.mu.Unlock()
-	if v.e == nil || v.e.refusal.Load() != nil {
-		return item, false, nil
-	}
-	return v.e.index.GetHeld(&v.hold, key, uint64(v.rev))
-}
-
 // View opens a view of revision rev, or of the newest revision if rev is 0.
 func (s *Store) View(rev kv.Revision) (*View, error) { return s.view(rev, false) }
 
@@ -117,9 +97,14 @@ func (v *View) Get(key string) (item kv.Item, err error) {
 
 // Scan returns a page of the items in r. It ignores Page.Revision. The caller owns the items.
 func (v *View) Scan(r kv.Range, p Page) (items []kv.Item, more bool, err error) {
+	return v.scan(r, p, true)
+}
+
+// scan is Scan. It caches the page only if fill is true.
+func (v *View) scan(r kv.Range, p Page, fill bool) (items []kv.Item, more bool, err error) {
 	p.Revision = v.rev
 	err = v.read(func(src index.Source) (err error) {
-		items, more, err = scanPage(src, r, p)
+		items, more, err = scanPage(src, r, p, fill)
 		return err
 	})
 	if err != nil {

@@ -19,6 +19,7 @@ var allowed = map[string]string{
 	"github.com/cockroachdb/pebble/v2":      "storage engine for the state",
 	"github.com/Jille/raft-grpc-transport":  "generated messages for the protocol between members",
 	"github.com/hashicorp/raft-boltdb/v2":   "used by store/boltlog; linked only into programs that import that package",
+	"github.com/RaduBerinde/btreemap":       "the ordered map of the cached ranges; Pebble links it anyway",
 	"github.com/klauspost/compress":         "zstd for archives; Pebble links it anyway",
 	"github.com/prometheus/client_golang":   "used by package metrics; Pebble needs it anyway",
 	"go.etcd.io/bbolt":                      "used by store/boltlog, in a newer version than raft-boltdb requires",

@@ -52,6 +52,27 @@ var ofApply = []mutant{
 		by:   trial{pkg: "store", run: "^TestViewsOverGaps$", why: `at revision \d+: got|deleted \d+ keys, want`},
 	},
 	{
+		name: "a cached range misses a new key",
+		file: "store/internal/index/memory.go",
+		old:  "if c.First() || !c.Live() {",
+		new:  "if !c.Live() {",
+		by:   trial{pkg: "store", run: "^TestCachedScansMatchTheDisk$", why: `the memory has`},
+	},
+	{
+		name: "a cached range answers for a revision before a deletion",
+		file: "store/internal/index/ranges.go",
+		old:  "\t\tc.since = change.Mod\n",
+		new:  "",
+		by:   trial{pkg: "store", run: "^TestCachedScansMatchTheDisk$", why: `the memory has`},
+	},
+	{
+		name: "a cached range misses a key that was created during its scan",
+		file: "store/internal/index/fill.go",
+		old:  "for b := f.births; b != nil;",
+		new:  "for b := m.births; b != nil;",
+		by:   trial{pkg: "store", run: "^TestPageIsCachedAfterLaterWrites$", why: `the memory has`},
+	},
+	{
 		name: "a view loses the history that it needs",
 		file: "store/internal/index/hold.go",
 		old:  "if v.oldest < compacted {",

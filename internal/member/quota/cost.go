@@ -81,7 +81,7 @@ func (q *Quota) costOfDeleting(ctx, limit context.Context, ranges []kv.Range, mo
 					}
 				}
 				// After an error, apply has the last word.
-				items, _, more, _ := q.cfg.Dir.State.Scan(r, store.Page{KeysOnly: true, Limit: min(left, pageKeys), MaxBytes: 1 << 20})
+				items, more, _ := hidden.Of(q.cfg.Dir.State).Inspect(r, store.Page{KeysOnly: true, Limit: min(left, pageKeys), MaxBytes: 1 << 20})
 				bytes += q.costOfKeys(items)
 				keys += max(1, len(items)) // an empty range takes time too
 				if !more {

@@ -20,6 +20,7 @@
 //   - A run is a settled segment whose remaining changes have been moved into the order of their user keys, like a sorted
 //     run of an LSM tree. The layout lists the runs. Changes that have not been moved are in place.
 //   - A gap is a range of user keys that is known to contain no live key.
+//   - A cached range is a range of user keys whose live keys are all in memory, and whose order is known.
 //   - A view is an open read transaction at a fixed revision.
 //   - The janitor is the store's background goroutines. The index starts none of its own.
 //
@@ -36,6 +37,9 @@
 // gaps that earlier scans have found (gaps.go). The janitor rebuilds the filter with [Index.Survey], looks for new gaps
 // with [Index.Explore], and saves both for the next start (saved_filter.go). Watches find their changes through a [Digest]
 // (digest.go). A [Hold] keeps the history of a view readable (hold.go).
+//
+// A [Filler] caches what a scan has read (fill.go). Publish keeps the cached ranges complete (ranges.go), and
+// [Index.ScanCached] answers from them (cached_scan.go).
 //
 // # Garbage collection
 //

@@ -12,6 +12,20 @@ import (
 func (x *Index) GetCached(key string, rev uint64) (item kv.Item, ok bool, err error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
+	return x.getCachedLocked(key, rev, false)
+}
+
+// GetCachedAt is like GetCached, but ok is also false if rev is outside the history.
+func (x *Index) GetCachedAt(key string, rev kv.Revision) (item kv.Item, ok bool, err error) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	if !x.mu.state.has(rev) {
+		return item, false, nil
+	}
+	return x.getCachedLocked(key, uint64(rev), false)
+}
+
+func (x *Index) getCachedLocked(key string, rev uint64, keyOnly bool) (item kv.Item, ok bool, err error) {
 	r := x.mu.find([]byte(key))
 	switch {
 	case r == nil && x.absentLocked([]byte(key)):
@@ -20,6 +34,9 @@ func (x *Index) GetCached(key string, rev uint64) (item kv.Item, ok bool, err er
 		return item, false, nil
 	}
 	v := r.head()
+	if keyOnly && v.Live() {
+		return v.Item(key), true, nil
+	}
 	if value := r.value(); value != nil {
 		item = v.Item(key)
 		item.Value = row.Clone(value)

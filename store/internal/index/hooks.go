@@ -20,6 +20,7 @@ type TestStats struct {
 	Rotations                         int // how often the cache has evicted a generation of keys
 	YoungBytes, AllocatedBytes        int // the cache's bytes in its young generation, and outside the Go heap
 	CacheBytes, GapBytes, FilterBytes int // how MemoryLimit is divided
+	Ranges                            int // whose order is cached
 	Gaps, SurveyedKeys, DigestBytes   int
 	Replay                            int64 // the cost of recovering the index after a crash; see behind
 
@@ -48,6 +49,7 @@ func (h TestHooks) Stats() TestStats {
 		MemoryLimit: x.sizes.memory, RowsPerStep: x.sizes.rowsPerWrite, MergedKeys: x.sizes.maxKeysFromMemory,
 		ReplayAllowed: replayAllowed, ReplayPerRow: replayPerRow, SpareSmallFiles: toleratedSmallFiles,
 	}
+	s.Ranges = m.young.ranges.len() + m.old.ranges.len()
 	for _, b := range m.allocated {
 		s.AllocatedBytes += len(b)
 	}

@@ -46,6 +46,7 @@ type Index struct {
 
 	views   views
 	digests digests
+	recent  recentPages
 
 	// indexed is the revision up to which the rows of all keys and segments have been written. It
 	// changes only while writing is held.
@@ -86,6 +87,9 @@ type Position struct {
 	Runs      bool        // the state's format permits runs
 }
 
+// has reports whether rev is within the history.
+func (p *Position) has(rev kv.Revision) bool { return max(1, p.Compacted) <= rev && rev <= p.Revision }
+
 // keyRow is a row in row.SpaceKey.
 type keyRow struct{ key, value []byte }
 
@@ -94,6 +98,7 @@ type keyRow struct{ key, value []byte }
 func New(e *engine.Engine, o Options, full func()) *Index {
 	x := &Index{eng: e, db: e.DB, sizes: o.sizes(), full: full, measureRoom: o.Room}
 	x.mu.memory, x.mu.gaps.limit, x.mu.births = newMemory(x.sizes.memory/2), x.sizes.gaps, new(births)
+	x.recent.limit = x.sizes.memory / 2
 	x.digests.building = wait.NewLock()
 	runtime.AddCleanup(x, blocks.free, x.mu.allocated) // runs once x is unreachable, so no method of x can still be using the blocks
 	return x
@@ -191,21 +196,22 @@ func (x *Index) read(key string, v *row.Version, value []byte, rotations int) {
 		x.full()
 		return
 	}
-	x.readLocked(key, v, value, rotations)
+	x.readLocked(x.mu.spot([]byte(key)), key, v, value, rotations)
 }
 
-func (x *Index) readLocked(key string, v *row.Version, value []byte, rotations int) {
+// readLocked does the work of read for the key at a spot, and returns its spot afterwards.
+func (x *Index) readLocked(at spot, key string, v *row.Version, value []byte, rotations int) spot {
 	if !x.mu.keeps(value) {
 		value = nil
 	}
-	at := x.mu.spot([]byte(key))
 	switch r := at.record; {
 	case r != nil && r.mod() != v.Mod:
-		return
+		return at
 	case r == nil && x.mu.rotations > rotations+1:
-		return // since the read, a newer change may have been added and dropped again
+		return at // since the read, a newer change may have been added and dropped again
 	}
-	x.mu.put(at, []byte(key), v, value)
+	p, r := x.mu.put(at, []byte(key), v, value)
+	return spot{record: r, place: p, number: at.number}
 }
 
 // Load reads what has to be in memory: the segments, and any keys whose rows may not have been

@@ -54,6 +54,9 @@ type generation struct {
 	used   int // bytes used in that block
 	bytes  int
 	alone  int // only for old: number of its keys that are not in young
+
+	number uint32 // one higher than that of the generation before
+	ranges rangeSet
 }
 
 type place struct{ block, offset uint32 }
@@ -71,8 +74,9 @@ type record []byte
 const (
 	recordHead = 8 + 4 + 2*2 + 2*4 + 1
 
-	recordChanged = 1 << 0 // its row has not been written yet
-	recordValued  = 1 << 1 // it contains the value
+	recordChanged  = 1 << 0 // its row has not been written yet
+	recordValued   = 1 << 1 // it contains the value
+	recordReplaced = 1 << 2 // its key has a newer record
 
 	// versionRoom is the minimum space reserved for a version. It is enough for a few hundred changes
 	// to a key. After that, the key needs a new record.
@@ -143,23 +147,32 @@ func (m *memory) preload(n int, hash func(i int) uint64) {
 	runtime.KeepAlive(sum) // otherwise, the compiler would remove the loop
 }
 
-// change records a change. It caches the value if the previous value was cached, or if there is
+// change records a change. It caches the value if that is in demand, or if there is
 // plenty of room. While the index is loaded, nothing can be dropped.
 func (m *memory) change(c *row.Change) {
 	key := []byte(c.Key)
 	s := m.spot(key)
 	var value []byte
-	if c.Live() && m.keeps(c.Value) && (m.roomy() || s.record.value() != nil && m.young.bytes < m.limit*5/4) {
+	if c.Live() && m.keeps(c.Value) && (m.roomy() || (m.young.bytes < m.limit*5/4 && m.inDemand(c, s.record))) {
 		value = c.Value
 		if value == nil {
 			value = []byte{}
 		}
 	}
 	p, r := m.put(s, key, &c.Version, value)
+	if c.First() || !c.Live() {
+		m.reorder(&m.young.ranges, c, p)
+		m.reorder(&m.old.ranges, c, p)
+	}
 	if r.flags()&recordChanged == 0 {
 		r.setFlags(r.flags() | recordChanged)
 		m.changed = append(m.changed, p)
 	}
+}
+
+// inDemand reports whether a change replaces a cached value, or creates a key in a cached range.
+func (m *memory) inDemand(c *row.Change, before record) bool {
+	return before.value() != nil || (c.First() && m.inRange(c.Key))
 }
 
 // put writes a version and its value into key's record in young. If value is nil, only the version
@@ -178,9 +191,11 @@ func (m *memory) put(s spot, key []byte, v *row.Version, value []byte) (place, r
 	p, r := m.add(s.number, key, len(m.encoded), len(value))
 	r.write(v.Mod, m.encoded, value)
 	if before != nil && before.flags()&recordChanged != 0 {
-		before.setFlags(0)
 		r.setFlags(r.flags() | recordChanged)
 		m.changed = append(m.changed, p)
+	}
+	if s.record != nil {
+		s.record.setFlags(recordReplaced)
 	}
 	return p, r
 }
@@ -267,7 +282,7 @@ func (m *memory) tidy(mostKeys int) (unused blocks) {
 	case m.full() || len(m.young.places) > mostKeys:
 		unused = m.allocated.take(m.free) // blocks that young did not need
 		m.free, m.overflowed = m.old.blocks, m.overflowed || m.full()
-		m.old, m.young = m.young, generation{places: map[uint64]place{}}
+		m.old, m.young = m.young, generation{places: map[uint64]place{}, number: m.young.number + 1}
 		m.old.alone = len(m.old.places)
 	case 8*m.old.alone < len(m.old.places):
 		unused = m.allocated.take(append(m.old.blocks, m.free...))

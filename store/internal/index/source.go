@@ -87,34 +87,3 @@ func (s Source) Get(key string, rev uint64) (kv.Item, error) {
 	}
 	return row.ItemAt(s.snap, key, newest, rev)
 }
-
-// A CacheFiller adds the values that a range scan has read to the cache, as long as that has plenty of free space. So a scan of
-// a large range does not evict the keys that are in use.
-type CacheFiller struct {
-	x         *Index // nil for a snapshot
-	rotations int
-}
-
-// Filler returns a CacheFiller for the range scans that begin after this call.
-func (s Source) Filler() CacheFiller {
-	if s.snap != nil {
-		return CacheFiller{}
-	}
-	s.x.mu.RLock()
-	defer s.x.mu.RUnlock()
-	return CacheFiller{s.x, s.x.mu.rotations}
-}
-
-// Offer caches the value of a version that the scan has returned, if there is space and the index is not locked.
-func (f CacheFiller) Offer(key string, v *row.Version, value []byte) {
-	if f.x == nil || !f.x.mu.TryLock() {
-		return
-	}
-	defer f.x.mu.Unlock()
-	if f.x.mu.roomy() {
-		f.x.readLocked(key, v, value, f.rotations)
-	}
-	if f.x.mu.full() {
-		f.x.full()
-	}
-}

@@ -1,0 +1,76 @@
+package store
+
+import (
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/index"
+)
+
+// This file has the reads that use only the memory, so that their caller never waits for the disk. If ok is false, the
+// ordinary read has the answer or the error. They take no reference to the engine, because the last one would close it.
+
+// cachedStore reads a store's live engine.
+type cachedStore struct{ s *Store }
+
+// Get is like Store.Get.
+func (c cachedStore) Get(key string, rev kv.Revision) (item kv.Item, ok bool, err error) {
+	if rev == 0 {
+		return c.s.GetCached(key)
+	}
+	e, err := c.s.engine()
+	if err != nil {
+		return item, false, nil
+	}
+	return e.index.GetCachedAt(key, rev)
+}
+
+// Scan is like Store.Scan.
+func (c cachedStore) Scan(r kv.Range, p Page) (_ index.Found, ok bool) {
+	e, err := c.s.engine()
+	if err != nil {
+		return index.Found{}, false
+	}
+	return e.scanCached(r, p)
+}
+
+// scanCached trusts no range of a damaged state. Scrub drops them before it clears the damage.
+func (e *database) scanCached(r kv.Range, p Page) (_ index.Found, ok bool) {
+	if e.damage.Load() != nil || e.refusal.Load() != nil || e.HasFailed() {
+		return index.Found{}, false
+	}
+	return e.index.ScanCached(r, index.Page(p))
+}
+
+// cachedReads gives replkv itself access to the methods of cachedView.
+type cachedReads = hidden.Field[interface {
+	Get(key string) (item kv.Item, ok bool, err error)
+	Scan(r kv.Range, p Page) (_ index.Found, ok bool)
+}]
+
+// cachedView reads a view's engine.
+type cachedView View
+
+// Get is like View.Get.
+func (v *cachedView) Get(key string) (item kv.Item, ok bool, err error) {
+	if !v.mu.TryLock() { // another read may be waiting for the disk
+		return item, false, nil
+	}
+	defer v.mu.Unlock()
+	if v.e == nil || v.e.refusal.Load() != nil {
+		return item, false, nil
+	}
+	return v.e.index.GetHeld(&v.hold, key, uint64(v.rev))
+}
+
+// Scan is like View.Scan.
+func (v *cachedView) Scan(r kv.Range, p Page) (_ index.Found, ok bool) {
+	if !v.mu.TryLock() {
+		return index.Found{}, false
+	}
+	defer v.mu.Unlock()
+	if v.e == nil {
+		return index.Found{}, false
+	}
+	p.Revision = v.rev
+	return v.e.scanCached(r, p)
+}

@@ -1,0 +1,242 @@
+package index
+
+import (
+	"hash/maphash"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/internal/row"
+)
+
+// This file adds what a range scan has read to the memory: versions, values, and the order of the keys. A page that is
+// read for the first time gets only space that is plentiful, so that an export evicts nothing. A page that is read again
+// is cached like a key that Get has read.
+
+const (
+	// mostFilled is the most items of a page that are cached, because the index is locked meanwhile.
+	mostFilled = 2048
+	// mostUnlisted is how many other keys may have changed since a page's revision for its range to be cached.
+	mostUnlisted = 64
+	// mostBirths is how many keys may be created during a scan, anywhere, for its range to be cached.
+	mostBirths = 16 << 10
+)
+
+// A Filler follows the scan of one page. A nil Filler caches nothing.
+type Filler struct {
+	x         *Index
+	rotations int     // when the scan began
+	births    *births // since then
+
+	versions  []row.Version // the newest one of each item
+	unlisted  []string      // keys that are not in the page, but have changed after its revision
+	readBytes int           // what the values from the disk would take in memory
+	refs      []reference   // a buffer
+}
+
+var fillers = sync.Pool{New: func() any { return new(Filler) }}
+
+// Filler returns a Filler for a scan that begins after this call, or nil if the source is a snapshot.
+func (s Source) Filler() *Filler {
+	if s.snap != nil {
+		return nil
+	}
+	f := fillers.Get().(*Filler)
+	s.x.mu.RLock()
+	defer s.x.mu.RUnlock()
+	f.x = s.x
+	f.rotations = s.x.mu.rotations
+	f.births = s.x.mu.births
+	return f
+}
+
+// Added notes the newest version of the page's next item.
+func (f *Filler) Added(newest *row.Version) {
+	if f != nil && len(f.versions) < mostFilled {
+		f.versions = append(f.versions, *newest)
+	}
+}
+
+// Skipped notes a key that does not exist at the page's revision, but has changed since.
+func (f *Filler) Skipped(key []byte) {
+	if f != nil && len(f.unlisted) <= mostUnlisted {
+		f.unlisted = append(f.unlisted, string(key))
+	}
+}
+
+// Loaded notes that the value of an item has come from the disk.
+func (f *Filler) Loaded(item *kv.Item) {
+	if f != nil {
+		f.readBytes += recordBytes(item)
+	}
+}
+
+func recordBytes(item *kv.Item) int {
+	return recordHead + versionRoom + placeBytes + len(item.Key) + len(item.Value)
+}
+
+// Finish offers the page that the scan of span has found. f must not be used afterwards.
+func (f *Filler) Finish(span row.Span, p Page, items []kv.Item, more bool) {
+	if f == nil {
+		return
+	}
+	if more || len(items) > mostFilled {
+		items = items[:min(len(items), mostFilled)]
+		span = span.Through(items[len(items)-1].Key, p.Reverse)
+	}
+	if !span.Empty() {
+		f.offer(span, p, items)
+	}
+	clear(f.versions)
+	*f = Filler{versions: f.versions[:0], refs: f.refs[:0]}
+	fillers.Put(f)
+}
+
+func (f *Filler) offer(span row.Span, p Page, items []kv.Item) {
+	m := &f.x.mu
+	if p.KeysOnly {
+		for i := range items {
+			f.Loaded(&items[i])
+		}
+	}
+	again := f.x.recent.note(pageHash(m.seed, span, p, items), f.readBytes)
+	switch {
+	case again:
+		m.Lock() // among busy readers, TryLock may never succeed
+	case p.KeysOnly, len(items) == 0: // caching these costs about as much as reading them
+		return
+	case !m.TryLock():
+		return
+	}
+	defer m.Unlock()
+	c := cachedRange{Span: span, since: uint64(p.Revision), keys: f.refs}
+	if f.addItems(&c, items, again) {
+		if p.Reverse {
+			slices.Reverse(c.keys)
+		}
+		if f.addUnlisted(&c) {
+			m.addRange(c)
+		}
+	}
+	f.refs = c.keys
+	if m.full() {
+		f.x.full()
+	}
+}
+
+// addItems caches the items, and appends to c those that are still live. It reports whether the memory has taken all.
+func (f *Filler) addItems(c *cachedRange, items []kv.Item, again bool) bool {
+	m := &f.x.mu
+	for i := range items {
+		if m.full() || (!again && !m.roomy()) {
+			return false
+		}
+		item := &items[i]
+		newest := &f.versions[i]
+		var value []byte
+		if newest.Mod == uint64(item.ModRevision) && m.keeps(item.Value) {
+			value = item.Value
+		}
+		at := m.spot([]byte(item.Key))
+		if at.record == nil || (value != nil && at.record.value() == nil) {
+			at = f.x.readLocked(at, item.Key, newest, value, f.rotations)
+		}
+		if at.record == nil {
+			return false
+		}
+		if at.record.mod() == uint64(item.ModRevision) || c.allowFor(at.record) {
+			c.keys = append(c.keys, m.refer(at))
+		}
+	}
+	return !m.full()
+}
+
+// addUnlisted inserts into c the keys that have been created after the page's revision. It reports whether it knows them all.
+func (f *Filler) addUnlisted(c *cachedRange) bool {
+	m := &f.x.mu
+	if m.births.before-f.births.before > mostBirths {
+		return false
+	}
+	for b := f.births; b != nil; b = b.next {
+		for _, key := range b.keys {
+			if c.Has([]byte(key)) {
+				f.Skipped([]byte(key))
+			}
+		}
+	}
+	if len(f.unlisted) > mostUnlisted {
+		return false
+	}
+	for _, key := range f.unlisted {
+		if !c.Has([]byte(key)) { // the scan has looked beyond its page
+			continue
+		}
+		at := m.spot([]byte(key))
+		if at.record == nil {
+			return false
+		}
+		if ref := m.refer(at); c.allowFor(at.record) && !slices.Contains(c.keys, ref) {
+			c.keys = slices.Insert(c.keys, m.position(c, key), ref)
+		}
+	}
+	return true
+}
+
+// allowFor raises c.since past any deletion of r's key, and reports whether that key is live.
+func (c *cachedRange) allowFor(r record) (live bool) {
+	v := r.head()
+	if v.Live() {
+		c.since = max(c.since, v.Create)
+	} else {
+		c.since = max(c.since, v.Mod)
+	}
+	return v.Live()
+}
+
+// pageHash returns the lowest hash of a page's keys (MinHash). The more two pages overlap, the likelier they share it.
+func pageHash(seed maphash.Seed, span row.Span, p Page, items []kv.Item) uint64 {
+	if len(items) == 0 {
+		return maphash.String(seed, span.Lower)
+	}
+	lowest := uint64(math.MaxUint64)
+	for i := range items {
+		lowest = min(lowest, maphash.String(seed, items[i].Key))
+	}
+	if p.KeysOnly { // an export that follows a Count is still the first read of its values
+		return ^lowest
+	}
+	return lowest
+}
+
+// recentPages remembers the pages that scans have read lately. It forgets them when they have reached limit bytes, because
+// a loop over more would only evict itself and everything else.
+type recentPages struct {
+	limit int
+
+	mu     sync.Mutex
+	hashes map[uint64]struct{}
+	bytes  int
+}
+
+const (
+	// A page counts as at least leastPageBytes, and mostRecentPages are kept, so that their hashes take little memory.
+	leastPageBytes  = 1 << 10
+	mostRecentPages = 64 << 10
+)
+
+// note records a page that would take so many bytes of the memory, and reports whether it was known.
+func (r *recentPages) note(hash uint64, bytes int) (again bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if _, known := r.hashes[hash]; known {
+		return true
+	}
+	if r.hashes == nil || r.bytes >= r.limit || len(r.hashes) >= mostRecentPages {
+		r.hashes = map[uint64]struct{}{}
+		r.bytes = 0
+	}
+	r.hashes[hash] = struct{}{}
+	r.bytes += max(bytes, leastPageBytes)
+	return false
+}
