@@ -26,6 +26,7 @@ const (
 	empty   phase = "empty"
 	reading phase = "read"
 	writing phase = "write"
+	using   phase = "use"
 )
 
 // An order tells a process what to do.
@@ -77,12 +78,13 @@ func (o order) run(open Open) ([]result, error) {
 	case loading:
 		t.load()
 	case empty:
-		t.Dir = filepath.Join(t.Dir, "..", "empty")
-		t.fail(errors.Join(os.RemoveAll(t.Dir), os.MkdirAll(t.Dir, 0o700)))
+		t.useEmpty()
 		t.with(func() { t.fail(t.store.Set(keyOf(0), recordOf(0))) })
 		t.start("Open and first Get, empty: ms")
 	case reading:
 		t.read()
+	case using:
+		t.use()
 	case writing:
 		t.with(func() {
 			t.fail(t.store.Set(keyOf(0), recordOf(0)))

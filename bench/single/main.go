@@ -54,7 +54,7 @@ func Main(args []string) (err error) {
 		return fmt.Errorf("build: %w", err)
 	}
 	var rows []string
-	phases := slices.Concat([]phase{loading}, slices.Repeat([]phase{empty, reading}, *rounds), slices.Repeat([]phase{writing}, *rounds))
+	phases := slices.Concat([]phase{loading}, slices.Repeat([]phase{empty, reading}, *rounds), slices.Repeat([]phase{writing, using}, *rounds))
 	for turn, phase := range phases {
 		for i := range columns {
 			o.Phase = phase
@@ -116,6 +116,10 @@ func printTable(rows []string, columns []column) error {
 	for _, row := range rows {
 		fmt.Fprint(w, "\n", row)
 		for _, c := range columns {
+			if len(c.samples[row]) == 0 {
+				fmt.Fprint(w, "\t-")
+				continue
+			}
 			fmt.Fprintf(w, "\t%.2f", load.Median(c.samples[row]))
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"iter"
 	"log"
+	"time"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -25,6 +26,10 @@ type store struct{ *badger.DB }
 
 func (s store) Set(key string, value []byte) error {
 	return s.Update(func(tx *badger.Txn) error { return tx.Set([]byte(key), value) })
+}
+
+func (s store) SetTTL(key string, value []byte, ttl time.Duration) error {
+	return s.Update(func(tx *badger.Txn) error { return tx.SetEntry(badger.NewEntry([]byte(key), value).WithTTL(ttl)) })
 }
 
 func (s store) Load(items iter.Seq2[string, []byte]) error {

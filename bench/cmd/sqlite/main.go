@@ -37,7 +37,7 @@ func open(dir string) (single.Store, error) {
 	}
 	s := store{db, prepare("REPLACE INTO records VALUES (?, ?)"), prepare("SELECT value FROM records WHERE key = ?"),
 		prepare("SELECT key, value FROM records WHERE key >= ? ORDER BY key")}
-	return s, err
+	return &withUsers{store: s}, err
 }
 
 // inTx runs fn with a statement in a transaction.
