@@ -19,9 +19,10 @@ type Options struct {
 	FS     vfs.FS       // default: the operating system's file system
 	Logger *slog.Logger // default: no logging
 	// CacheBytes limits the memory used for caches. Up to a quarter goes to Pebble, for memtables and
-	// blocks of its files. The rest is for recently used keys and values, a filter of all keys, and a list
+	// blocks of its files. The rest is for recently used keys and values, their order, a filter of all keys, and a list
 	// of the ranges whose keys have all been deleted. If the memtables alone fill Pebble's quarter, it may keep
-	// 4 MiB of blocks in addition. The default is 128 MiB.
+	// 4 MiB of blocks in addition. In a large state, blocks get a whole quarter, at the expense of the keys and values.
+	// The default is 128 MiB.
 	CacheBytes int64
 	// MemTableBytes is the size of a memtable. Up to 8 memtables can exist, but there are usually 2.
 	// Each becomes a table and a file of values, so it sets the number of files in a large state. The default is

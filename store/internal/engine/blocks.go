@@ -7,46 +7,61 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// blockCache is Pebble's cache, of which only a part may be in use.
+// blockCache is Pebble's cache, of which only a part may be in use. Pebble also takes the memory of its memtables from it.
+// There are usually two, of which one is being flushed or kept for reuse, and at times three.
 //
 // Pebble caches every block that an iterator reads. So a scan would leave each value in memory twice, and the collection of
 // garbage would fill the cache with history that no caller reads.
 type blockCache struct {
 	*pebble.Cache
-	least     int64 // for blocks
-	memTables int64 // the most that the memtables take
+	least    int64 // for blocks
+	memTable int64 // the size of a full one
+	quarter  int64 // of Options.CacheBytes
+	usual    int64 // the most that is in use, unless the essential blocks need more
 
 	mu      sync.Mutex // protects the fields below
-	blocks  int64      // beyond least
-	written int64      // the largest argument of noteWritten
+	demand  BlockDemand
+	written int64 // the largest argument of noteWritten
 	size    int64
 	release func() // ends the reservation of the rest
 }
 
+// BlockDemand says how many bytes of blocks a state can use.
+type BlockDemand struct {
+	Essential int64 // what most reads pass through, such as the filters and indexes of the files
+	Useful    int64 // all that is worth caching, beyond what every state needs
+}
+
 func newBlockCache(o *Options) *blockCache {
-	// Pebble takes the memory of its memtables from this cache. There are usually two, and one more is kept for reuse.
-	size := min(o.CacheBytes/4, max(16<<20, o.CacheBytes/8)+2*o.MemTableBytes)
-	// In a small cache, they would leave no room for the filters and index blocks, which each read needs.
-	size = max(size, min(o.CacheBytes/2, 3*o.MemTableBytes+4<<20))
+	c := &blockCache{memTable: o.MemTableBytes, quarter: o.CacheBytes / 4, release: func() {}}
 	// The cache has four shards for each processor, and a block must fit into its shard.
-	c := &blockCache{Cache: pebble.NewCache(size), least: max(16<<20, int64(runtime.GOMAXPROCS(0))*4<<20), memTables: 3 * o.MemTableBytes, release: func() {}}
-	c.size, c.blocks = c.MaxSize(), c.MaxSize()
+	c.least = max(16<<20, int64(runtime.GOMAXPROCS(0))*4<<20)
+	c.usual = min(c.quarter, max(16<<20, o.CacheBytes/8)+2*c.memTable)
+	c.usual = max(c.usual, min(o.CacheBytes/2, 3*c.memTable+4<<20))
+	c.Cache = pebble.NewCache(max(c.usual, 2*c.memTable+c.quarter))
+	c.fit(BlockDemand{Useful: c.usual})
 	return c
 }
 
-// LimitBlocks limits the cached blocks to about this size, beyond what every state needs. The limit never exceeds the
-// engine's share of Options.CacheBytes.
-func (e *Engine) LimitBlocks(bytes int64) {
-	c := e.blocks
+// FitBlocks sizes the cache of blocks. The essential blocks get up to a quarter of Options.CacheBytes, even if the memtables
+// have taken the engine's share. FitBlocks returns how much the store's other caches must give up for that.
+func (e *Engine) FitBlocks(d BlockDemand) (borrowed int64) { return e.blocks.fit(d) }
+
+func (c *blockCache) fit(d BlockDemand) (borrowed int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.blocks = bytes
+	c.demand = d
 	c.resize()
+	// The memtables take their memory whether the cache has room for them or not.
+	return max(0, c.size-max(c.usual, c.quarter, c.memTables(2)))
 }
 
 // memTableFactor is about the most that the memtables take for each byte that has been written. They begin small, and double
 // when they are full.
 const memTableFactor = 8
+
+// memTables returns the most that n memtables can take so far.
+func (c *blockCache) memTables(n int64) int64 { return min(memTableFactor*c.written, n*c.memTable) }
 
 // noteWritten makes room for the memtables of an engine that has committed so many bytes since it was opened. Blocks
 // would fill any room that the memtables do not need yet.
@@ -58,10 +73,13 @@ func (c *blockCache) noteWritten(bytes int64) {
 }
 
 func (c *blockCache) resize() {
-	more := c.blocks + min(memTableFactor*c.written, c.memTables)
-	size := min(c.least+more&^(1<<20-1), c.MaxSize()) // in whole MiB, so that it changes rarely
+	const mib = 1 << 20 // the unit of the size, so that it changes rarely
+	useful := c.least + (c.demand.Useful+c.memTables(3))/mib*mib
+	essential := (min(c.demand.Essential+mib, c.quarter) + c.memTables(2)) / mib * mib
+	size := max(min(useful, c.usual), essential)
 	if size != c.size {
 		c.release()
-		c.size, c.release = size, c.Reserve(int(c.MaxSize()-size))
+		c.size = size
+		c.release = c.Reserve(int(c.MaxSize() - size))
 	}
 }

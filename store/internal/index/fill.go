@@ -27,6 +27,7 @@ const (
 type Filler struct {
 	x         *Index
 	rotations int     // when the scan began
+	limit     int     // memory.limit at that time
 	births    *births // since then
 
 	versions  []row.Version // the newest one of each item
@@ -47,6 +48,7 @@ func (s Source) Filler() *Filler {
 	defer s.x.mu.RUnlock()
 	f.x = s.x
 	f.rotations = s.x.mu.rotations
+	f.limit = s.x.mu.limit
 	f.births = s.x.mu.births
 	return f
 }
@@ -100,7 +102,7 @@ func (f *Filler) offer(span row.Span, p Page, items []kv.Item) {
 			f.Loaded(&items[i])
 		}
 	}
-	again := f.x.recent.note(pageHash(m.seed, span, p, items), f.readBytes)
+	again := f.x.recent.note(pageHash(m.seed, span, p, items), f.readBytes, f.limit)
 	switch {
 	case again:
 		m.Lock() // among busy readers, TryLock may never succeed
@@ -209,11 +211,9 @@ func pageHash(seed maphash.Seed, span row.Span, p Page, items []kv.Item) uint64 
 	return lowest
 }
 
-// recentPages remembers the pages that scans have read lately. It forgets them when they have reached limit bytes, because
+// recentPages remembers the pages that scans have read lately. It forgets them when they would fill a generation, because
 // a loop over more would only evict itself and everything else.
 type recentPages struct {
-	limit int
-
 	mu     sync.Mutex
 	hashes map[uint64]struct{}
 	bytes  int
@@ -225,14 +225,15 @@ const (
 	mostRecentPages = 64 << 10
 )
 
-// note records a page that would take so many bytes of the memory, and reports whether it was known.
-func (r *recentPages) note(hash uint64, bytes int) (again bool) {
+// note records a page that would take so many bytes of the memory, and reports whether it was known. limit is the size
+// of a generation.
+func (r *recentPages) note(hash uint64, bytes, limit int) (again bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if _, known := r.hashes[hash]; known {
 		return true
 	}
-	if r.hashes == nil || r.bytes >= r.limit || len(r.hashes) >= mostRecentPages {
+	if r.hashes == nil || r.bytes >= limit || len(r.hashes) >= mostRecentPages {
 		r.hashes = map[uint64]struct{}{}
 		r.bytes = 0
 	}

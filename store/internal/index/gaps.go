@@ -43,10 +43,12 @@ type gaps struct {
 // shareMemoryLocked. A gap saves far more work than a cached key of the same size.
 func maxGapBytes(cache int) int { return cache / 4 }
 
-// shareMemoryLocked sets the limit of the key and value cache to the memory that the Bloom filters and the gaps do not use.
+// shareMemoryLocked sets the limit of the key and value cache to the memory that the Bloom filters, the gaps and the
+// engine do not use. It keeps a little even if all of those are at their limits.
 func (x *Index) shareMemoryLocked() {
 	c := &x.mu.census
-	x.mu.limit = (x.sizes.memory - c.filter.size() - c.next.size() - x.mu.gaps.bytes) / 2
+	left := x.sizes.memory - c.filter.size() - c.next.size() - x.mu.gaps.bytes - x.mu.lent
+	x.mu.limit = max(left, x.sizes.lendable/4) / 2
 }
 
 // first returns the first gap that overlaps s, or the last one if reverse is true.

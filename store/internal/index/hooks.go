@@ -28,7 +28,7 @@ type TestStats struct {
 	SegmentFull bool   // the newest segment has reached its maximum size
 	Edge        uint64 // the GC watermark: the last revision whose obsolete changes have been counted
 
-	MemoryLimit, RowsPerStep, MergedKeys int // sizes.memory, sizes.rowsPerWrite and sizes.maxKeysFromMemory
+	MemoryLimit, RowsPerStep, MergedKeys int // what is not lent of sizes.memory, sizes.rowsPerWrite and sizes.maxKeysFromMemory
 	ReplayAllowed, ReplayPerRow          int64
 	SpareSmallFiles                      int
 }
@@ -46,7 +46,7 @@ func (h TestHooks) Stats() TestStats {
 		YoungBytes: m.young.bytes, CacheBytes: 2 * m.limit, GapBytes: m.gaps.bytes, FilterBytes: m.census.filter.size(),
 		SurveyedKeys: m.census.rows, DigestBytes: digestBytes, Replay: m.replay,
 		Segments: len(m.segments), SegmentFull: x.sizes.ends(&m.segments[len(m.segments)-1]), Edge: m.segments.edge(),
-		MemoryLimit: x.sizes.memory, RowsPerStep: x.sizes.rowsPerWrite, MergedKeys: x.sizes.maxKeysFromMemory,
+		MemoryLimit: x.sizes.memory - m.lent, RowsPerStep: x.sizes.rowsPerWrite, MergedKeys: x.sizes.maxKeysFromMemory,
 		ReplayAllowed: replayAllowed, ReplayPerRow: replayPerRow, SpareSmallFiles: toleratedSmallFiles,
 	}
 	s.Ranges = m.young.ranges.len() + m.old.ranges.len()

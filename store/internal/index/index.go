@@ -77,6 +77,7 @@ type Index struct {
 		births   *births
 		emptied  emptied
 		census   census
+		lent     int // bytes of sizes.memory that the engine uses for blocks
 	}
 }
 
@@ -98,7 +99,6 @@ type keyRow struct{ key, value []byte }
 func New(e *engine.Engine, o Options, full func()) *Index {
 	x := &Index{eng: e, db: e.DB, sizes: o.sizes(), full: full, measureRoom: o.Room}
 	x.mu.memory, x.mu.gaps.limit, x.mu.births = newMemory(x.sizes.memory/2), x.sizes.gaps, new(births)
-	x.recent.limit = x.sizes.memory / 2
 	x.digests.building = wait.NewLock()
 	runtime.AddCleanup(x, blocks.free, x.mu.allocated) // runs once x is unreachable, so no method of x can still be using the blocks
 	return x
@@ -246,19 +246,30 @@ func (x *Index) Load(st Position) error {
 // Indexed returns the revision up to which the rows of all keys and segments have been written.
 func (x *Index) Indexed() uint64 { return x.indexed.Load() }
 
-// cachedRowBytes is a generous estimate of what the row of a key takes in a cached block.
-const cachedRowBytes = 128
+// These estimate what the row of a key takes in a cached block: usually, and at most.
+const (
+	usualRowBytes = 32
+	largeRowBytes = 128
+)
 
-// FitBlocks tells the engine how many blocks are worth caching. As long as the memory has room for all values in use,
-// those are the rows of the keys, and the indexes and filters of the files.
+// FitBlocks tells the engine how many blocks are worth caching. The rows of the keys, and the indexes and filters of the
+// files, come first. Other blocks are of use only once the memory has lacked room for the values in use.
 func (x *Index) FitBlocks() {
 	x.mu.RLock()
-	keys, overflowed := x.mu.census.rows+x.mu.census.created, x.mu.overflowed
+	keys := int64(x.mu.census.rows + x.mu.census.created)
+	overflowed := x.mu.overflowed
+	lent := x.mu.lent
 	x.mu.RUnlock()
+	indexes := x.eng.LiveSize() / 64
+	demand := engine.BlockDemand{Essential: keys*usualRowBytes + indexes, Useful: keys*largeRowBytes + indexes}
 	if overflowed {
-		x.eng.LimitBlocks(math.MaxInt64 / 2)
-	} else {
-		x.eng.LimitBlocks(int64(keys)*cachedRowBytes + x.eng.LiveSize()/64)
+		demand.Useful = math.MaxInt64 / 2
+	}
+	if borrowed := min(int(x.eng.FitBlocks(demand)), x.sizes.lendable); borrowed != lent {
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		x.mu.lent = borrowed
+		x.shareMemoryLocked()
 	}
 }
 

@@ -18,7 +18,8 @@ type Options struct {
 // sizes contains an index's tuning parameters, which limit how much is kept in memory and how much work is done in one
 // step. They may differ between members.
 type sizes struct {
-	memory int // total bytes for the key and value cache, the Bloom filters and the gaps
+	memory   int // total bytes for the key and value cache, the Bloom filters and the gaps
+	lendable int // the most of that memory that the engine borrows; see Engine.FitBlocks
 	// These are the size limits in bytes of one Bloom filter, of the cache of empty key ranges, and of the cache of
 	// digests.
 	filter, gaps, digests int
@@ -60,6 +61,7 @@ func (o *Options) sizes() sizes {
 	z := sizes{filter: cache / 8, gaps: maxGapBytes(cache), digests: min(cache/16, 32<<20), rowsPerWrite: 4 << 10, maxWaitingKeys: 128 << 10,
 		maxKeysFromMemory: 256, minGapSteps: 32, digestChanges: 2 << 10, segmentChanges: 64 << 10, segmentBytes: 64 << 20, slack: 4 << 20, step: 256,
 		sortBytes: min(max(cache/16, 8<<20), 32<<20), fanIn: 32, releaseBytes: 16 << 20}
+	z.lendable = cache / 4
 	if o.MemTableBytes > 0 {
 		z.sortBytes = min(z.sortBytes, int(2*o.MemTableBytes))
 	}
