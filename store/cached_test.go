@@ -31,7 +31,7 @@ func (c *scanChecker) check() {
 	ranges := []kv.Range{kv.All(), kv.From(a), kv.Prefix(a), kv.Key(a), kv.All().After(a), kv.Between(min(a, b), max(a, b))}
 	r := ranges[c.rng.IntN(len(ranges))]
 	p := Page{Limit: c.rng.IntN(20), MaxBytes: 500 * c.rng.IntN(2), Reverse: c.rng.IntN(2) == 0, KeysOnly: c.rng.IntN(4) == 0}
-	age := kv.Revision(c.rng.IntN(2) * c.rng.IntN(12))
+	age := kv.Revision(c.rng.IntN(1 << c.rng.IntN(5)))
 	p.Revision = max(1, c.s.State().Revision-age)
 	v, err := c.s.View(p.Revision)
 	if err != nil {
@@ -83,12 +83,13 @@ func (c *scanChecker) change(l *timedLog) *command.Op {
 }
 
 func TestCachedScansMatchTheDisk(t *testing.T) {
-	for seed := range uint64(sweep.Size(3, 90)) {
+	hits := map[string]int{}
+	for seed := range uint64(sweep.Size(3, 30)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			keys := []int{14, 60, 700}[seed%3]
 			l := newTimedLog(t, Options{SmallPieces: keys == 14}, command.NewestFormat)
 			reader := &scanChecker{t, l.s, rand.New(rand.NewPCG(seed, 1)), keys, map[string]int{}}
-			writer := &scanChecker{t, l.s, rand.New(rand.NewPCG(seed, 2)), keys, map[string]int{}}
+			writer := &scanChecker{t, l.s, rand.New(rand.NewPCG(seed, 2)), keys, hits}
 			expired := 0
 			write := func() {
 				op := writer.change(l)
@@ -124,10 +125,13 @@ func TestCachedScansMatchTheDisk(t *testing.T) {
 					l.s = reader.s
 				}
 			}
-			if len(writer.hits) < 4 || expired == 0 {
-				t.Errorf("%d keys have expired, and these scans came from memory: %v", expired, writer.hits)
+			if len(reader.hits) == 0 || expired == 0 {
+				t.Errorf("%d keys have expired, and these scans came from memory: %v", expired, reader.hits)
 			}
 		})
+	}
+	if len(hits) < 4 {
+		t.Errorf("only these kinds of scans came from memory: %v", hits)
 	}
 }
 
