@@ -159,22 +159,27 @@ func (x boundIndex[T]) row(value, record string) (key string, content []byte) {
 
 // parse is the inverse of row. record is empty if the item is not a valid row.
 func (x boundIndex[T]) parse(row Item) (value, record string) {
-	encoded := row.Key[len(x.prefix):]
 	const end = "\x00\x01" // of a tuple.String
-	encoded, record, _ = strings.Cut(encoded, end)
-	elements, err := tuple.Decode(encoded + end)
-	if err != nil {
+	encoded, record, ended := strings.Cut(row.Key[len(x.prefix):], end)
+	value, isString := strings.CutPrefix(encoded, stringTag)
+	if !ended || !isString || (x.Unique && record != "") {
 		return "", ""
 	}
-	value, _ = elements[0].(string)
+	if strings.Contains(value, "\x00") { // nothing else is escaped, and decoding takes several allocations
+		elements, err := tuple.Decode(encoded + end)
+		if err != nil {
+			return "", ""
+		}
+		value, _ = elements[0].(string)
+	}
 	if x.Unique {
 		record = string(row.Value)
 	}
-	if key, _ := x.row(value, record); key != row.Key {
-		return "", ""
-	}
 	return value, record
 }
+
+// stringTag begins each tuple.String.
+var stringTag = tuple.String("")[:1]
 
 // rows returns the range of the rows whose values are in r.
 func (x boundIndex[T]) rows(r Range) Range {

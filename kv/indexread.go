@@ -213,6 +213,7 @@ func (s *indexSearch[T]) run(found func(e Entry[T], row string, undecodable erro
 }
 
 func (s *indexSearch[T]) next(size int) (rows []Item, err error) {
+	rows = make([]Item, 0, min(size, searchRows/2))
 	for row, err := range s.tx.Scan(s.rows, scanOption(func(o *ScanOptions) { o.Limit, o.Reverse = size, s.reverse })) {
 		if err != nil {
 			return nil, err
@@ -225,7 +226,7 @@ func (s *indexSearch[T]) next(size int) (rows []Item, err error) {
 		rows = slices.CompactFunc(rows, func(a, b Item) bool { return a.Key == b.Key })
 		rows = rows[:min(size, len(rows))]
 	}
-	var keys []string
+	keys := make([]string, 0, len(rows))
 	for _, row := range rows {
 		if _, record := s.index.parse(row); record != "" {
 			keys = append(keys, s.table.Prefix+record)
