@@ -99,14 +99,20 @@ func (m *memory) collect(refs []reference, rest row.Span, p Page) (_ []reference
 	return refs, false, true
 }
 
-// rangeAt returns a range in which a scan of span at revision rev can begin, or nil.
-func (m *memory) rangeAt(span row.Span, reverse bool, rev uint64) *cachedRange {
+// rangeAt returns a range in which a scan of span at revision rev can begin, or nil. An empty range gives way to one
+// that has keys or reaches further, because ranges of different generations are not merged.
+func (m *memory) rangeAt(span row.Span, reverse bool, rev uint64) (found *cachedRange) {
 	for _, set := range [...]*rangeSet{&m.young.ranges, &m.old.ranges} {
-		if c := set.atStart(span, reverse); c != nil && c.since <= rev {
+		c := set.atStart(span, reverse)
+		switch {
+		case c == nil || c.since > rev:
+		case len(c.keys) > 0:
 			return c
+		case found == nil, reverse && c.Lower < found.Lower, !reverse && c.Upper > found.Upper:
+			found = c
 		}
 	}
-	return nil
+	return found
 }
 
 // current returns the newest record of the key that ref leads to.

@@ -1,8 +1,6 @@
 package index
 
 import (
-	"hash/maphash"
-	"math"
 	"slices"
 	"sync"
 
@@ -102,7 +100,7 @@ func (f *Filler) offer(span row.Span, p Page, items []kv.Item) {
 			f.Loaded(&items[i])
 		}
 	}
-	again := f.x.recent.note(pageHash(m.seed, span, p, items), f.readBytes, f.limit)
+	again := f.x.recent.note(markOf(m.seed, span, p, items), f.readBytes, f.limit)
 	switch {
 	case again:
 		m.Lock() // among busy readers, TryLock may never succeed
@@ -118,7 +116,7 @@ func (f *Filler) offer(span row.Span, p Page, items []kv.Item) {
 			slices.Reverse(c.keys)
 		}
 		if f.addUnlisted(&c) {
-			m.addRange(c)
+			m.addRange(c, again)
 		}
 	}
 	f.refs = c.keys
@@ -194,50 +192,4 @@ func (c *cachedRange) allowFor(r record) (live bool) {
 		c.since = max(c.since, v.Mod)
 	}
 	return v.Live()
-}
-
-// pageHash returns the lowest hash of a page's keys (MinHash). The more two pages overlap, the likelier they share it.
-func pageHash(seed maphash.Seed, span row.Span, p Page, items []kv.Item) uint64 {
-	if len(items) == 0 {
-		return maphash.String(seed, span.Lower)
-	}
-	lowest := uint64(math.MaxUint64)
-	for i := range items {
-		lowest = min(lowest, maphash.String(seed, items[i].Key))
-	}
-	if p.KeysOnly { // an export that follows a Count is still the first read of its values
-		return ^lowest
-	}
-	return lowest
-}
-
-// recentPages remembers the pages that scans have read lately. It forgets them when they would fill a generation, because
-// a loop over more would only evict itself and everything else.
-type recentPages struct {
-	mu     sync.Mutex
-	hashes map[uint64]struct{}
-	bytes  int
-}
-
-const (
-	// A page counts as at least leastPageBytes, and mostRecentPages are kept, so that their hashes take little memory.
-	leastPageBytes  = 1 << 10
-	mostRecentPages = 64 << 10
-)
-
-// note records a page that would take so many bytes of the memory, and reports whether it was known. limit is the size
-// of a generation.
-func (r *recentPages) note(hash uint64, bytes, limit int) (again bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if _, known := r.hashes[hash]; known {
-		return true
-	}
-	if r.hashes == nil || r.bytes >= limit || len(r.hashes) >= mostRecentPages {
-		r.hashes = map[uint64]struct{}{}
-		r.bytes = 0
-	}
-	r.hashes[hash] = struct{}{}
-	r.bytes += max(bytes, leastPageBytes)
-	return false
 }

@@ -157,14 +157,20 @@ func (m *memory) charge(s *rangeSet) {
 	}
 }
 
-// addRange caches c, and merges it with the ranges that it touches. It does not keep c.keys.
-func (m *memory) addRange(c cachedRange) {
+// addRange caches c, and merges it with the ranges that it touches. It does not keep c.keys. Unless c has been read
+// again, it evicts no range, and leaves room for those that have.
+func (m *memory) addRange(c cachedRange, again bool) {
 	set := &m.young.ranges
 	if slices.ContainsFunc(c.keys, func(ref reference) bool { return ref.generation != m.young.number }) {
 		set = &m.old.ranges
 	}
 	// The ranges lie on the Go heap, and even a small store has any number of empty ones.
-	if set.bytes > max(m.limit/3, 2<<10) || set.len() > spareRanges+len(m.young.places)+len(m.old.places) {
+	room := max(m.limit/3, 2<<10)
+	tooMany := set.len() > spareRanges+len(m.young.places)+len(m.old.places)
+	if !again && (tooMany || set.bytes > room/4*3) {
+		return
+	}
+	if tooMany || set.bytes > room {
 		set.clear()
 	}
 	scanned := c.Span
