@@ -215,7 +215,7 @@ func (m *mirror) difference(ctx context.Context, rev Revision) error {
 		if m.known[item.Key] != item.ModRevision {
 			c.Events = append(c.Events, Event{Kind: EventPut, Item: detached(item)})
 		}
-		now[item.Key] = item.ModRevision
+		now[strings.Clone(item.Key)] = item.ModRevision
 	}
 	for _, key := range slices.Sorted(maps.Keys(m.known)) {
 		if _, ok := now[key]; !ok {
