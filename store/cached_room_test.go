@@ -92,3 +92,17 @@ func TestEmptiedRangesDoNotHideALongerOne(t *testing.T) {
 		}
 	})
 }
+
+// A user of this package may ask for a page of any size, which is cached in parts.
+func TestHugePageIsCachedWhole(t *testing.T) {
+	for _, p := range []Page{{}, {Reverse: true}} {
+		synctest.Test(t, func(t *testing.T) {
+			s := coldStore(t, Options{}, 5000, func(key int) int { return key / 4000 * 2000 }).s
+			mustScan(t, s, kv.All(), p)
+			want, _ := mustScan(t, s, kv.All(), p)
+			if got, _ := (cachedStore{s}).Scan(kv.All(), p); !equalItems(got.Items, want) {
+				t.Errorf("%+v: the memory has %d of %d items", p, len(got.Items), len(want))
+			}
+		})
+	}
+}

@@ -13,8 +13,9 @@ import (
 // is cached like a key that Get has read.
 
 const (
-	// mostFilled is the most items of a page that are cached, because the index is locked meanwhile.
-	mostFilled = 2048
+	// A large page is cached in parts of these sizes, because the index is locked meanwhile.
+	partItems = 2048
+	partBytes = 1 << 20
 	// mostUnlisted is how many other keys may have changed since a page's revision for its range to be cached.
 	mostUnlisted = 64
 	// mostBirths is how many keys may be created during a scan, anywhere, for its range to be cached.
@@ -53,7 +54,7 @@ func (s Source) Filler() *Filler {
 
 // Added notes the newest version of the page's next item.
 func (f *Filler) Added(newest *row.Version) {
-	if f != nil && len(f.versions) < mostFilled {
+	if f != nil {
 		f.versions = append(f.versions, *newest)
 	}
 }
@@ -81,12 +82,14 @@ func (f *Filler) Finish(span row.Span, p Page, items []kv.Item, more bool) {
 	if f == nil {
 		return
 	}
-	if more || len(items) > mostFilled {
-		items = items[:min(len(items), mostFilled)]
+	if more {
 		span = span.Through(items[len(items)-1].Key, p.Reverse)
 	}
 	if !span.Empty() {
 		f.offer(span, p, items)
+	}
+	if len(f.versions) > partItems { // too large for the pool
+		return
 	}
 	clear(f.versions)
 	*f = Filler{versions: f.versions[:0], refs: f.refs[:0]}
@@ -110,8 +113,39 @@ func (f *Filler) offer(span row.Span, p Page, items []kv.Item) {
 		return
 	}
 	defer m.Unlock()
-	c := cachedRange{Span: span, since: uint64(p.Revision), keys: f.refs}
-	if f.addItems(&c, items, again) {
+	versions := f.versions
+	for n := partLen(items); n < len(items); n = partLen(items) {
+		part := span.Through(items[n-1].Key, p.Reverse)
+		if !f.addPart(part, p, items[:n], versions, again) {
+			return
+		}
+		m.Unlock() // lets others in
+		items = items[n:]
+		versions = versions[n:]
+		if p.Reverse {
+			span.Upper = part.Lower
+		} else {
+			span.Lower = part.Upper
+		}
+		m.Lock()
+	}
+	f.addPart(span, p, items, versions, again)
+}
+
+// partLen returns how many of the first items are cached together.
+func partLen(items []kv.Item) (n int) {
+	for bytes := 0; n < min(len(items), partItems) && bytes < partBytes; n++ {
+		bytes += len(items[n].Key) + len(items[n].Value)
+	}
+	return n
+}
+
+// addPart caches the items of a span, and their order. It reports whether the memory has taken all items.
+func (f *Filler) addPart(span row.Span, p Page, items []kv.Item, versions []row.Version, again bool) bool {
+	m := &f.x.mu
+	c := cachedRange{Span: span, since: uint64(p.Revision), keys: f.refs[:0]}
+	taken := f.addItems(&c, items, versions, again)
+	if taken {
 		if p.Reverse {
 			slices.Reverse(c.keys)
 		}
@@ -123,17 +157,18 @@ func (f *Filler) offer(span row.Span, p Page, items []kv.Item) {
 	if m.full() {
 		f.x.full()
 	}
+	return taken
 }
 
 // addItems caches the items, and appends to c those that are still live. It reports whether the memory has taken all.
-func (f *Filler) addItems(c *cachedRange, items []kv.Item, again bool) bool {
+func (f *Filler) addItems(c *cachedRange, items []kv.Item, versions []row.Version, again bool) bool {
 	m := &f.x.mu
 	for i := range items {
 		if m.full() || (!again && !m.roomy()) {
 			return false
 		}
 		item := &items[i]
-		newest := &f.versions[i]
+		newest := &versions[i]
 		var value []byte
 		if newest.Mod == uint64(item.ModRevision) && m.keeps(item.Value) {
 			value = item.Value
