@@ -17,6 +17,33 @@ type batchJob[P any] struct {
 	do     func(tx *Tx, keys []string) ([]P, error)
 	// subject returns the key whose writers make the work for key unnecessary. If it is nil, that is key itself.
 	subject func(key string) string
+	flags   flagKeys
+}
+
+// flagKeys recognizes keys that the work for any record may set, and that do no harm if they are set without need. It may be nil.
+type flagKeys func(key string) bool
+
+// hoist moves the writes of flags from the nested transactions of txn to its end, because it may set each key only once.
+func (isFlag flagKeys) hoist(txn *Txn) {
+	if isFlag == nil {
+		return
+	}
+	var flags []string
+	for _, nested := range txn.Then {
+		var rest []Op
+		for _, op := range nested.Txn.Then {
+			if op.Kind == OpSet && isFlag(op.Range.from) {
+				flags = append(flags, op.Range.from)
+			} else {
+				rest = append(rest, op)
+			}
+		}
+		nested.Txn.Then = rest
+	}
+	slices.Sort(flags)
+	for _, key := range slices.Compact(flags) {
+		txn.Then = append(txn.Then, SetOp(key, nil))
+	}
 }
 
 // busyAttempts is how often the work for a key is tried before the key is left to its writers.
@@ -116,6 +143,7 @@ func (j batchJob[P]) separately(ctx context.Context, g *guessing, keys []string)
 	for _, w := range work {
 		txn.Then = append(txn.Then, TxnOp(w.tx.Txn()))
 	}
+	j.flags.hoist(&txn)
 	res, err := commitOrConflict(ctx, j.store, txn) // ErrInvalidArgument if the work for two keys writes the same row
 	if err != nil {
 		return nil, nil, err

@@ -14,6 +14,7 @@ import (
 // The table can be read and written meanwhile, also by programs that do not declare these indexes. Only a
 // unique index refuses their writes (ErrUnknownIndex), from shortly before Build returns; see Index.Dormant.
 // Build goes through the records that exist when it begins. Lookups find later records, too, because their writers index or mark them.
+// It also removes the copies of records that the library keeps up to v0.5.0 for indexes that a writer does not declare.
 //
 // Build returns immediately if all indexes are ready, so you can call it whenever your program starts,
 // on any number of members. If it fails, call it again. If two records have the same value in a new unique index,
@@ -48,6 +49,10 @@ func (t IndexedTable[T]) build(ctx context.Context, all bool) (err error) {
 func (t IndexedTable[T]) buildOnce(ctx context.Context, all bool) error {
 	indexes, listedAt, err := t.enlist(ctx)
 	if err != nil {
+		return err
+	}
+	// A program must be able to start if it may only read, or in order to free a full disk.
+	if err := t.removeCopies(ctx); err != nil && !errors.Is(err, ErrPermissionDenied) && !errors.Is(err, ErrQuota) {
 		return err
 	}
 	unchecked := slices.DeleteFunc(slices.Clone(indexes), func(x enlisted[T]) bool { return x.Built && !all })
@@ -108,22 +113,6 @@ func (t IndexedTable[T]) complete(ctx context.Context, x enlisted[T]) (problem, 
 		return nil, err
 	}
 	return nil, t.finish(ctx, x.boundIndex, x.First)
-}
-
-// sweep removes the rows of records that had no usable stale copy, if there have been any.
-func (t IndexedTable[T]) sweep(ctx context.Context, x enlisted[T]) error {
-	flag, err := optional(t.Store.Get(ctx, t.stalePrefix(x.Name)))
-	if err != nil || flag.Key == "" {
-		return err
-	}
-	// A record that is newer than the flag may have an obsolete row of a deleted record with the same key.
-	if err := t.check(ctx, []enlisted[T]{x}, fromNow, true, func(p IndexProblem) bool { return !sealed.NeedsOtherKeys(p.Err) }); err == errLeft {
-		return nil // the flag stays for a process that can read all records
-	} else if err != nil {
-		return err
-	}
-	_, err = commitTxn(ctx, t.Store, Txn{If: []Compare{RevisionIs(flag.Key, flag.ModRevision)}, Then: []Op{DeleteOp(Key(flag.Key))}})
-	return err
 }
 
 // finish records that an index has been built. It becomes Ready if it has no marks.
@@ -222,7 +211,7 @@ func (t IndexedTable[T]) drop(ctx context.Context, name string, may func(listedI
 		l.Indexes = slices.DeleteFunc(l.Indexes, func(x listedIndex) bool { return x.Name == name })
 		return t.writeList(tx, l)
 	})
-	for _, r := range []Range{Prefix(t.rowPrefix(name)), Prefix(t.markPrefix(name)), Prefix(t.stalePrefix(name)), Key(t.stateKey(name))} {
+	for _, r := range []Range{Prefix(t.rowPrefix(name)), Prefix(t.markPrefix(name)), Prefix(t.stalePrefix(name)), Key(t.sweepKey(name)), Key(t.stateKey(name))} {
 		if err != nil || stays {
 			break
 		}

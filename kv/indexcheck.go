@@ -103,38 +103,42 @@ func (t IndexedTable[T]) check(ctx context.Context, indexes []enlisted[T], began
 	if len(indexes) == 0 {
 		return nil
 	}
+	for i, x := range indexes {
+		visit := func(c *indexCheck[T], row Item) error { return c.row(c.indexes[i], row) }
+		if err := inBatches(ctx, t.Store, Prefix(x.prefix), began, t.checker(ctx, indexes, repair, report, visit)); err != nil {
+			return err
+		}
+	}
+	return inBatches(ctx, t.Store, All().under(t.Prefix), began, t.checker(ctx, indexes, repair, report, (*indexCheck[T]).record))
+}
+
+// checker returns a function that visits a batch of rows or records for check.
+func (t IndexedTable[T]) checker(ctx context.Context, indexes []enlisted[T], repair bool, report func(IndexProblem) bool,
+	visit func(*indexCheck[T], Item) error) func(keys []string) error {
 	likely := []string{t.listKey()}
 	for _, x := range indexes {
 		likely = append(likely, t.stateKey(x.Name))
 	}
-	each := func(r Range, visit func(*indexCheck[T], Item) error) error {
-		job := batchJob[IndexProblem]{store: t.Store, shared: likely, do: func(tx *Tx, keys []string) ([]IndexProblem, error) {
-			c := &indexCheck[T]{table: t, tx: tx, repair: repair}
-			err := c.begin(indexes)
-			for i := 0; i < len(keys) && err == nil; i++ {
-				var item Item
-				if item, err = optional(tx.Get(keys[i])); err == nil && item.Key != "" {
-					err = visit(c, item)
-				}
+	job := batchJob[IndexProblem]{store: t.Store, shared: likely, do: func(tx *Tx, keys []string) ([]IndexProblem, error) {
+		c := &indexCheck[T]{table: t, tx: tx, repair: repair}
+		err := c.begin(indexes)
+		for i := 0; i < len(keys) && err == nil; i++ {
+			var item Item
+			if item, err = optional(tx.Get(keys[i])); err == nil && item.Key != "" {
+				err = visit(c, item)
 			}
-			return c.problems, err
-		}}
-		return inBatches(ctx, t.Store, r, began, func(keys []string) error {
-			problems, err := job.run(ctx, keys)
-			for i := 0; err == nil && i < len(problems); i++ {
-				if !report(problems[i]) {
-					return errLeft
-				}
-			}
-			return err
-		})
-	}
-	for i, x := range indexes {
-		if err := each(Prefix(x.prefix), func(c *indexCheck[T], row Item) error { return c.row(c.indexes[i], row) }); err != nil {
-			return err
 		}
+		return c.problems, err
+	}}
+	return func(keys []string) error {
+		problems, err := job.run(ctx, keys)
+		for i := 0; err == nil && i < len(problems); i++ {
+			if !report(problems[i]) {
+				return errLeft
+			}
+		}
+		return err
 	}
-	return each(All().under(t.Prefix), (*indexCheck[T]).record)
 }
 
 // indexCheck is one transaction of check.
@@ -181,13 +185,13 @@ func (c *indexCheck[T]) row(x boundIndex[T], row Item) error {
 			from = snapshotTx{&c.tx.ReadTx}
 		}
 		has, undecodable, err := c.table.has(from, x, record, value)
-		if c.repair && undecodable != nil { // sweep must learn of this row, even if the record is gone before check reaches it
+		if c.repair && undecodable != nil { // sweep must learn of this row
 			c.problems = append(c.problems, IndexProblem{Key: record, Err: undecodable})
 		}
 		if has || err != nil {
 			return err
 		}
-		for _, noted := range []string{record, ""} { // see staleBytes
+		for _, noted := range []string{record, ""} { // "" finds the sweep flag
 			if c.repair {
 				break
 			}

@@ -15,6 +15,7 @@ func (t IndexedTable[T]) Clear(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	copiesErr := t.removeCopies(ctx) // if the disk is full, deleting the records must still be tried
 	err = inBatches(ctx, t.Store, All().under(t.Prefix), began, func(keys []string) error {
 		err := t.deleteRecords(ctx, keys, recordWrite[T]{delete: true})
 		if len(keys) == 1 && errors.Is(err, ErrTooLarge) && OutcomeOf(err) == OutcomeNotDone { // the record has too many rows
@@ -22,6 +23,9 @@ func (t IndexedTable[T]) Clear(ctx context.Context) error {
 		}
 		return err
 	})
+	if err == nil && copiesErr != nil {
+		err = t.removeCopies(ctx)
+	}
 	var listed []enlisted[T]
 	if err == nil {
 		err = t.Store.View(ctx, func(tx *ReadTx) error {
@@ -43,7 +47,7 @@ func (t IndexedTable[T]) Clear(ctx context.Context) error {
 
 // deleteRecords applies deletion to each of the keys, which include Prefix.
 func (t IndexedTable[T]) deleteRecords(ctx context.Context, keys []string, deletion recordWrite[T]) error {
-	job := batchJob[struct{}]{store: t.Store, shared: []string{t.listKey()}, do: func(tx *Tx, keys []string) ([]struct{}, error) {
+	job := batchJob[struct{}]{store: t.Store, shared: []string{t.listKey()}, flags: t.isSweepFlag, do: func(tx *Tx, keys []string) ([]struct{}, error) {
 		indexes, err := t.maintained(tx)
 		for i := 0; i < len(keys) && err == nil; i++ {
 			deletion.key = keys[i][len(t.Prefix):]

@@ -130,6 +130,7 @@ func (t IndexedTable[T]) position(name string) int {
 //	rows/NAME/VALUE             a row of a unique index; its value is KEY
 //	leases/...                  see ownLeases
 //	state/, marks/, stale/      see indexmarks.go
+//	sweep/                      see indexsweep.go
 //
 // VALUE is encoded with tuple.String, and KEY is the key of the record without Prefix.
 func (t IndexedTable[T]) indexPrefix() string { return cmp.Or(t.IndexPrefix, "_index/"+t.Prefix) }

@@ -16,8 +16,9 @@ import (
 // for the programs that do, in the transaction of the write. These keys are below IndexPrefix:
 //
 //	marks/NAME/KEY    the record may lack its rows; has the record's lease
-//	stale/NAME/KEY    the record as it was when it got its rows; has the lease of those
-//	stale/NAME/       exists if such a copy would have been too large or could not be decrypted, so that Build must look at all rows
+//	stale/NAME/       the sweep flag: the index may have obsolete rows; see indexsweep.go
+//	stale/NAME/KEY    a stale copy: the record as it was when it got its rows; see indexcopies.go
+//	sweep/NAME        the sweepProgress
 //	state/NAME        the indexState
 //	rows/NAME/\x00    the tripwire
 //
@@ -65,30 +66,41 @@ func (t IndexedTable[T]) writeState(tx *Tx, name string, s indexState) error {
 	return tx.Set(t.stateKey(name), raw)
 }
 
-// staleBytes keeps stale copies from making a write too large.
-const staleBytes = 64 << 10
-
 // mark notes for the index x of the list l that a write replaces old, which may be the zero Item.
 func (t IndexedTable[T]) mark(tx *Tx, l *indexList, x *listedIndex, w *recordWrite[T], old Item, lease SetOption) error {
 	if err := t.lag(tx, l, x); err != nil {
 		return err
 	}
-	key := t.markPrefix(x.Name) + w.key
-	marked, err := optional(tx.Get(key))
-	switch {
-	case err != nil || old.Key == "" || marked.Key != "":
-	case len(old.Value)+len(w.raw) > staleBytes:
-		err = tx.Set(t.stalePrefix(x.Name), nil)
-	default:
-		err = tx.Set(t.stalePrefix(x.Name)+w.key, old.Value, WithLease(old.Lease))
+	if old.Key != "" {
+		if err := t.abandonRows(tx, x.Name, w); err != nil {
+			return err
+		}
 	}
-	switch {
-	case err != nil:
-		return err
-	case w.delete:
+	key := t.markPrefix(x.Name) + w.key
+	if w.delete {
 		return tx.Delete(key)
 	}
 	return tx.Set(key, nil, lease)
+}
+
+// abandonRows leaves the rows of a record to a sweep. Its first mark has done so already, unless that came with a stale copy.
+// Only a deletion relies on that, so that the quota lets it pass: the sweep of v0.5.0 keeps the rows of marked records.
+func (t IndexedTable[T]) abandonRows(tx *Tx, name string, w *recordWrite[T]) error {
+	staleKey := t.stalePrefix(name) + w.key
+	if w.delete {
+		mark, err := optional(tx.Get(t.markPrefix(name) + w.key))
+		if err != nil {
+			return err
+		}
+		stale, err := optional(snapshotTx{&tx.ReadTx}.Get(staleKey)) // only a write of the record creates it
+		if err != nil || (mark.Key != "" && stale.Key == "") {
+			return err
+		}
+	}
+	if err := tx.Set(t.sweepFlag(name), nil); err != nil {
+		return err
+	}
+	return tx.Delete(staleKey)
 }
 
 // lag prepares an index for marks.
@@ -116,16 +128,16 @@ func (t IndexedTable[T]) noted(tx txReader, x boundIndex[T], record string) (boo
 }
 
 // unmark returns the keys that are obsolete once a record has the rows that are wanted. If it cannot decrypt the stale
-// copy, it leaves the copy's rows to sweep. A deletion must not need space, so it leaves that step to catchUp.
-func (t IndexedTable[T]) unmark(tx *Tx, x boundIndex[T], record string, wanted []indexRow, deletion bool) (obsolete []string, err error) {
+// copy, it leaves the copy's rows to sweep.
+func (t IndexedTable[T]) unmark(tx *Tx, x boundIndex[T], record string, wanted []indexRow) (obsolete []string, err error) {
 	stale, err := optional(tx.Get(t.stalePrefix(x.Name) + record))
 	switch {
 	case err != nil || stale.Key == "":
 	case !t.needsOtherKeys(stale):
 		obsolete, err = t.obsoleteRows(tx, []boundIndex[T]{x}, Item{Key: record, Value: stale.Value}, wanted)
 		obsolete = append(obsolete, stale.Key)
-	case !deletion:
-		err = tx.Set(t.stalePrefix(x.Name), nil)
+	default:
+		err = tx.Set(t.sweepFlag(x.Name), nil)
 		obsolete = []string{stale.Key}
 	}
 	return append(obsolete, t.markPrefix(x.Name)+record), err
@@ -157,7 +169,7 @@ func (t IndexedTable[T]) catchUp(tx *Tx, x boundIndex[T], record string) (proble
 	}
 	var obsolete []string
 	if err == nil {
-		obsolete, err = t.unmark(tx, x, record, wanted, false)
+		obsolete, err = t.unmark(tx, x, record, wanted)
 	}
 	if err != nil {
 		return nil, err
@@ -284,7 +296,11 @@ func (t IndexedTable[T]) tidy(ctx context.Context, x boundIndex[T], listed liste
 	if err != nil || !state.Built {
 		return
 	}
-	if problem, err := t.catchUpAll(ctx, x, state.First); problem == nil && err == nil && settle {
+	problem, err := t.catchUpAll(ctx, x, state.First)
+	if err == nil {
+		err = t.continueSweep(ctx, enlisted[T]{x, state}, marks, now)
+	}
+	if problem == nil && err == nil && settle {
 		t.finish(ctx, x, state.First)
 	}
 }

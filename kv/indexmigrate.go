@@ -16,6 +16,7 @@ func (t IndexedTable[T]) Migrate(ctx context.Context, progress string, change fu
 	}
 	target := migrationTarget[T]{
 		shared:          []string{t.listKey()},
+		flags:           t.isSweepFlag,
 		newWrite:        func(key string, value T) (*recordWrite[T], error) { return t.newWrite(key, value, nil) },
 		replace:         t.replace,
 		otherConditions: t.otherConditions,
@@ -50,18 +51,6 @@ func (t IndexedTable[T]) otherConditions(tx *Tx, old Item) (conditions []Compare
 			row, _ := x.row(value, record)
 			implied[Key(row)] = !x.lags
 		}
-	}
-	for _, x := range indexes.unknown {
-		// Only a write of the record creates a mark. If catchUp removes the mark, the record needs a stale copy.
-		key := t.markPrefix(x.Name) + record
-		mark, err := optional(snapshotTx{&tx.ReadTx}.Get(key))
-		if err != nil {
-			return nil, err
-		}
-		if mark.Key != "" {
-			conditions = append(conditions, Exists(key))
-		}
-		implied[Key(key)] = true
 	}
 	for _, c := range tx.Txn().If {
 		if !implied[c.Range] {

@@ -175,13 +175,15 @@ func (t IndexedTable[T]) apply(tx *Tx, indexes upkeep[T], w *recordWrite[T]) (ol
 		}
 	}
 	var obsolete []string
-	if !w.leaveRows {
+	if w.leaveRows {
+		err = t.deleteCopies(tx, indexes.list, w.key)
+	} else {
 		obsolete, err = t.obsoleteRows(tx, indexes.declared, old, wanted)
 	}
 	for _, x := range indexes.declared {
 		if x.lags && err == nil && !w.leaveRows {
 			var notes []string
-			notes, err = t.unmark(tx, x, w.key, wanted, w.delete)
+			notes, err = t.unmark(tx, x, w.key, wanted)
 			obsolete = append(obsolete, notes...)
 		}
 	}
@@ -321,7 +323,7 @@ func (t IndexedTable[T]) obsoleteRows(tx *Tx, indexes []boundIndex[T], old Item,
 		x := indexes[i]
 		for _, value := range values {
 			key, _ := x.row(value, old.Key)
-			if limit := tx.limits.KeyBytes; keep[key] || limit > 0 && len(tx.prefix)+len(key) > limit {
+			if keep[key] || !keyFits(tx, key) {
 				continue
 			}
 			if x.Unique { // the row belongs to another record if old is a duplicate that bypassed the index
@@ -337,6 +339,10 @@ func (t IndexedTable[T]) obsoleteRows(tx *Tx, indexes []boundIndex[T], old Item,
 		}
 	}
 	return keys, nil
+}
+
+func keyFits(tx *Tx, key string) bool {
+	return tx.limits.KeyBytes <= 0 || len(tx.prefix)+len(key) <= tx.limits.KeyBytes
 }
 
 // ownLeases gives each write with a TTL a lease. A transaction cannot attach other keys to a lease that

@@ -30,6 +30,7 @@ func (t Table[T]) Migrate(ctx context.Context, progress string, change func(T) T
 // migrationTarget is the part of a migration that differs between a Table and an IndexedTable.
 type migrationTarget[T any] struct {
 	shared   []string // keys that replace reads for any record
+	flags    flagKeys
 	newWrite func(key string, value T) (*recordWrite[T], error)
 	// replace stores records that exist.
 	replace func(tx *Tx, writes []*recordWrite[T]) error
@@ -180,6 +181,7 @@ func (m *migration[T]) separately(ctx context.Context, keys []string, reached st
 	if err != nil {
 		return nil, err
 	}
+	m.target.flags.hoist(&txn)
 	res, err := m.commit(ctx, txn, reached)
 	for i, result := range res.Results {
 		if result.Txn != nil && !result.Txn.Succeeded {
