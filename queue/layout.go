@@ -62,6 +62,8 @@ type history struct {
 	Alone bool `json:"alone,omitempty"`
 	// Waits is how often a busy worker has set the job aside in order to run it alone.
 	Waits int `json:"waits,omitempty"`
+	// WrongKeys is how often the job's function has lacked an encryption key since the last attempt that counted.
+	WrongKeys int `json:"wrongKeys,omitempty"`
 }
 
 func (h history) setOp(key string) kv.Op {

@@ -8,13 +8,14 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/sealed"
 	"github.com/replkv/replkv/kv"
 )
 
 // This file records how an attempt has ended.
 
 // RetryAfter returns an error that wraps err. If a job returns it, the pause before the next attempt is d instead of
-// Queue.Backoff. The attempt still counts.
+// Queue.Backoff. The attempt counts as it would for err.
 func RetryAfter(d time.Duration, err error) error { return &retryAfter{d, cmp.Or(err, errAgain)} }
 
 var errAgain = errors.New("the job wants to run again")
@@ -62,7 +63,7 @@ const maxErrorBytes, shortErrorBytes = 2048, 32
 
 // setback judges the error of an attempt. It calls the program's code, so it needs a guard.
 func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
-	permanent, uncounted := errors.Is(err, ErrPermanent), history{Attempts: p.Attempts - 1, Error: p.Error}
+	permanent, uncounted := errors.Is(err, ErrPermanent), history{Attempts: p.Attempts - 1, Error: p.Error, WrongKeys: p.WrongKeys}
 	uncounted.Alone = p.Alone && p.Attempts >= q.maxAttempts() // or the next death would earn the job yet another attempt
 	delay, putOff := errors.AsType[postponed](err)
 	switch {
@@ -77,6 +78,8 @@ func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
 	case errors.As(err, new(lacksKey)): // another worker may have it
 		uncounted.Error = err.Error()
 		return setback{history: uncounted, pause: defaultBackoff(3), reported: true}
+	case sealed.NeedsOtherKeys(err) && !errors.Is(err, sealed.ErrChanged):
+		return afterWrongKey(uncounted, err)
 	}
 	s := q.counted(p, err.Error())
 	if errors.Is(err, errOrphan) {
@@ -91,6 +94,20 @@ func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
 		s.pause = q.Backoff(p.Attempts)
 	}
 	return s
+}
+
+const maxWrongKeyPause = 10 * time.Minute
+
+// afterWrongKey returns the setback for a function that has lacked a key. Each run may have had effects, so the pauses grow.
+func afterWrongKey(h history, err error) setback {
+	reason := err.Error()
+	h.Error = reason[:min(len(reason), maxErrorBytes)]
+	h.WrongKeys++
+	pause := min(defaultBackoff(h.WrongKeys), maxWrongKeyPause)
+	if after, chosen := errors.AsType[*retryAfter](err); chosen {
+		pause = max(pause, after.pause)
+	}
+	return setback{history: h, pause: pause, reported: true}
 }
 
 // counted returns the default setback for an attempt that counts.

@@ -17,7 +17,8 @@ import (
 //
 // If do returns nil, the job is finished. If it returns an error or panics, the attempt has failed, and
 // Work goes on. A value that cannot be decoded fails in the same way. If the worker only has the wrong keys of package
-// encrypt, the failure is reported, but the attempt does not count.
+// encrypt, the failure is reported, but the attempt does not count. That also holds if do returns an error that wraps
+// encrypt.ErrWrongKey or encrypt.ErrNotEncrypted. The pauses between such runs grow to ten minutes.
 //
 // When ctx is done, Work takes no more jobs. The contexts of those that are running end after Queue.Drain. They stay claimed
 // until do has returned. A job's context also ends when the worker's lease may have ended, so that another worker may get the job.
