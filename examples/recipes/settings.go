@@ -14,6 +14,7 @@ import (
 // Follow calls use with all settings, and again after each change, until ctx is done. The settings
 // are the values of a table, in JSON. Follow saves a copy in file and starts
 // with that copy, so that a process has its settings even if the cluster is unreachable.
+// While a value cannot be decrypted, it neither calls use nor changes the file.
 func Follow(ctx context.Context, db replkv.KV, file string, use func(settings map[string]string)) error {
 	if saved, err := load(file); err != nil {
 		slog.Warn("cannot load the saved settings", "err", err) // the cluster still has them
@@ -25,9 +26,14 @@ func Follow(ctx context.Context, db replkv.KV, file string, use func(settings ma
 		return err
 	}
 	for {
-		settings, changed, stopped := mirror.All()
-		if stopped != nil {
-			return stopped
+		settings, changed, err := mirror.All()
+		if errors.Is(err, replkv.ErrUndecodable) { // the error names the key
+			slog.Warn("cannot decrypt a setting; keeping the last complete settings", "err", err)
+			<-changed
+			continue
+		}
+		if err != nil {
+			return err
 		}
 		if err := save(file, settings); err != nil {
 			slog.Warn("cannot save the settings", "err", err)
