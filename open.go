@@ -18,6 +18,7 @@ import (
 	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/base/wait"
@@ -70,6 +71,7 @@ func open(cfg Config) (_ *DB, err error) {
 			backlog.Flush(cfg.Logger)
 		}
 	}()
+	input.WarnOfSecrets(cfg.Logger, cfg.Secret)
 	guard, err := cfg.gate()
 	if err != nil {
 		return nil, fmt.Errorf("replkv: Open: %w", err)

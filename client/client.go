@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
 )
@@ -49,6 +51,7 @@ func Dial(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	input.WarnOfSecrets(slog.Default(), cfg.Secret)
 	c := &Client{timeout: cfg.RequestTimeout, silence: cfg.WatchTimeout}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.writes.init(c)

@@ -36,6 +36,8 @@ type Config struct {
 	//
 	// It can also be a credential from "replkv secret issue", which gives fewer rights. Of several credentials, the
 	// client uses the one that expires last among those whose secret a member has.
+	//
+	// If it is the path of a file, or a placeholder such as ${NAME}, Dial warns through slog.Default.
 	Secret string
 	// Insecure disables encryption. Exactly one of TLS, Secret and Insecure is required.
 	Insecure bool

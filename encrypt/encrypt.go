@@ -17,6 +17,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"log/slog"
 	"reflect"
 	"regexp"
 	"slices"
@@ -85,6 +86,8 @@ var afterPadding = strings.NewReplacer("= ", "=, ", "=\t", "=, ")
 // New returns a Cipher for one or more keys, which commas, spaces or line ends separate. The first key encrypts, and all
 // decrypt. A key has at least 32 characters, and must be random: generate it with "replkv secret". The word "plain" in
 // the list stands for values that are not encrypted. Errors never show a key.
+//
+// New reads no file and no variable. If a key is a path, or a placeholder such as ${NAME}, it warns through [slog.Default].
 func New(keys string) (*Cipher, error) {
 	list, err := input.Secrets(afterPadding.Replace(keys))
 	if err == nil && lacksKey(keys, list) {
@@ -101,6 +104,7 @@ func New(keys string) (*Cipher, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encrypt: %w: %w", kv.ErrInvalidConfig, err)
 	}
+	input.WarnOfKeys(slog.Default(), list)
 	return c, nil
 }
 

@@ -71,6 +71,7 @@ every gRPC library takes: ca.crt, client.crt and client.key. Such a client must 
 		if err != nil {
 			return err
 		}
+		input.WarnOfSecrets(a.warnings(), s.text)
 		rights.Name, rights.Expires = args[0], time.Now().Add(lifetime).UTC().Truncate(time.Second)
 		for _, prefix := range slices.Concat(rights.Read, rights.Write) {
 			if strings.Contains(prefix, ",") {

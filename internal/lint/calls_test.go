@@ -56,6 +56,9 @@ func checkCalls(p pkg) (complaints []string) {
 		}
 		names := importNames(f)
 		ast.Inspect(f, func(n ast.Node) bool {
+			if warnsOfSecret(p, n, names) {
+				return false
+			}
 			from, name := used(n, names)
 			for _, rule := range forbidden {
 				if name != "" && rule.path == from && regexp.MustCompile(`^(`+rule.names+`)$`).MatchString(name) {
@@ -67,6 +70,16 @@ func checkCalls(p pkg) (complaints []string) {
 		complaints = append(complaints, dotImports(p, f)...)
 	}
 	return complaints
+}
+
+// warnsOfSecret recognizes the one use of the global logger: two packages without a logger warn of a secret that can be guessed.
+func warnsOfSecret(p pkg, n ast.Node, names map[string]string) bool {
+	call, ok := n.(*ast.CallExpr)
+	if !ok || !p.in("encrypt", "client") {
+		return false
+	}
+	from, name := used(call.Fun, names)
+	return from == module+"/internal/base/input" && (name == "WarnOfKeys" || name == "WarnOfSecrets")
 }
 
 // used returns the import path and the name that n refers to. n may be a qualified name or a call
