@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -142,6 +143,7 @@ func TestCopiesAreRemovedAboveTheQuota(t *testing.T) {
 }
 
 func TestLookupsSweepWithoutBuild(t *testing.T) {
+	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		const records = 200
 		ctx, db := t.Context(), replkvtest.Open(t)
