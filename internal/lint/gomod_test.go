@@ -14,7 +14,7 @@ import (
 // docs/internals/dependencies.md.
 var allowed = map[string]string{
 	"github.com/hashicorp/raft":             "consensus",
-	"github.com/KimMachineGun/automemlimit": "memory of the machine or container, for the default of Config.CacheBytes",
+	"github.com/KimMachineGun/automemlimit": "memory of the machine, for the default of Config.CacheBytes",
 	"github.com/hashicorp/go-hclog":         "raft's logger interface, which is bridged to slog",
 	"github.com/cockroachdb/pebble/v2":      "storage engine for the state",
 	"github.com/Jille/raft-grpc-transport":  "generated messages for the protocol between members",

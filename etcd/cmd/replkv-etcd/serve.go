@@ -14,7 +14,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -29,6 +28,7 @@ import (
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/cli"
+	"github.com/replkv/replkv/internal/member/budget"
 	"github.com/replkv/replkv/internal/serve/netlimit"
 )
 
@@ -326,10 +326,4 @@ type stoppedStream struct {
 func (s stoppedStream) Context() context.Context { return s.ctx }
 
 // memory returns the memory of the machine or container in bytes, or 0 if it is unknown.
-func memory() int64 {
-	n, _ := memlimit.FromSystem()
-	if limit, err := memlimit.FromCgroup(); err == nil {
-		n = min(n, limit)
-	}
-	return int64(min(n, math.MaxInt64))
-}
+func memory() int64 { return budget.Here().Memory }

@@ -3,7 +3,9 @@
 package budget
 
 import (
+	"cmp"
 	"math"
+	"os"
 	"runtime"
 	"runtime/debug"
 
@@ -19,15 +21,21 @@ type Process struct {
 	// HeapQuarters is how many quarters of the cache lie on the Go heap, at most. One is for the maps of the cached keys,
 	// and one for Pebble's memory in a program without cgo. The cached values are on the heap if the system has no mmap.
 	HeapQuarters int64
+	CgroupErr    error // why the container may have less than Memory
 }
 
 // Here describes this process.
 func Here() Process {
 	memory, _ := memlimit.FromSystem() // 0 if it is unknown
-	if limit, err := memlimit.FromCgroup(); err == nil && limit > 0 && (memory == 0 || limit < memory) {
+	limit := noLimit
+	var err error
+	if runtime.GOOS == "linux" {
+		limit, err = cgroupLimit(os.DirFS("/"))
+	}
+	if limit < cmp.Or(memory, 1<<60) {
 		memory = limit
 	}
-	p := Process{Memory: int64(min(memory, 1<<60)), HeapQuarters: 1 + engineQuarters}
+	p := Process{Memory: int64(min(memory, 1<<60)), HeapQuarters: 1 + engineQuarters, CgroupErr: err}
 	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 {
 		p.HeapLimit = min(max(limit, 1), 1<<60)
 	}

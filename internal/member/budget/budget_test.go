@@ -26,7 +26,7 @@ func TestDefaultCache(t *testing.T) {
 		{8192, 100, withoutCgo, 200, 96},
 		{8192, 100, 4, 100, 38},
 	} {
-		s := Process{c.memory * mib, c.heapLimit * mib, c.quarters}.Sizes(0)
+		s := Process{Memory: c.memory * mib, HeapLimit: c.heapLimit * mib, HeapQuarters: c.quarters}.Sizes(0)
 		if s.Budget != c.budget*mib || s.Cache != c.cache*mib {
 			t.Errorf("%+v: the budget is %d MiB, and the cache %d MiB", c, s.Budget/mib, s.Cache/mib)
 		}
@@ -72,7 +72,7 @@ func TestWarnings(t *testing.T) {
 		{memory: 128, leases: []int{400_000, 800_000, 0, 400_000}, want: "shorter TTLs", lines: 3},
 	} {
 		var out strings.Builder
-		p := Process{c.memory * mib, c.heapLimit * mib, withoutCgo}
+		p := Process{Memory: c.memory * mib, HeapLimit: c.heapLimit * mib, HeapQuarters: withoutCgo}
 		w := NewWarner(p, p.Sizes(c.cache*mib), slog.New(slog.NewTextHandler(&out, nil)))
 		for _, n := range c.leases {
 			w.Leases(n)

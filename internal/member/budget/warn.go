@@ -29,8 +29,12 @@ type Warner struct {
 	warned  int // the number of leases at the last warning about them, or 0
 }
 
-// NewWarner returns a Warner. It warns at once if the program has set a cache that is too large.
+// NewWarner returns a Warner. It warns at once if the program has set a cache that is too large, or if the default may be.
 func NewWarner(p Process, s Sizes, log *slog.Logger) *Warner {
+	if p.CgroupErr != nil && s.Cache == p.Sizes(0).Cache {
+		log.Warn("cannot read the memory limit of the cgroup, so the default cache may be too large; set CacheBytes",
+			"cache_bytes", s.Cache, "error", p.CgroupErr)
+	}
 	if name, limit := p.tight(s, 0); name != "" && s.Cache > p.Sizes(0).Cache {
 		log.Warn("the cache may grow beyond the memory limit; lower CacheBytes or leave it at its default, or raise the limit",
 			"cache_bytes", s.Cache, "default_bytes", p.Sizes(0).Cache, "limit", name, "limit_bytes", limit)
