@@ -33,6 +33,7 @@ const ifAbsentHelp = "leave keys alone that exist"
 
 func (a *app) importCommand() *cobra.Command {
 	var l loader
+	format := formatOwn
 	cmd := withClient(patience, &cobra.Command{Use: "import [FILE]", Args: cobra.MaximumNArgs(1),
 		Short: "Write the keys from an export",
 		Long: `Write the keys from an export, which is read from FILE or stdin. Each line is a JSON object with "key"
@@ -42,8 +43,11 @@ share a lease with that ID, or with a new one if an unrelated lease has the ID. 
 and "wholeTtlMs", the lease is like that of set --ttl, which needs format 5. The keys get new
 revisions, and appear in batches. Other fields are ignored, and named once on stderr.
 
+With --format consul, import reads the output of "consul kv export". With --format etcd, it reads that
+of "etcdctl get -w json". It decodes their base64. Neither has TTLs, so those keys do not expire.
+
 At a bad line, import stops and names it. Everything before that line is written.`,
-		Example: "  replkv import < data.jsonl\n  replkv import data.jsonl --if-absent"},
+		Example: "  replkv import < data.jsonl\n  replkv import data.jsonl --if-absent\n  consul kv export app/ | replkv import --format consul"},
 		func(ctx context.Context, db *cluster, args []string) error {
 			in := a.in
 			if len(args) == 1 && args[0] != "-" {
@@ -55,25 +59,42 @@ At a bad line, import stops and names it. Everything before that line is written
 				in = f
 			}
 			l.db, l.cluster = db, db.origin(ctx)
+			if format != formatOwn {
+				return a.load(ctx, "import", &l, readForeign(in, format, a.err))
+			}
 			return a.load(ctx, "import", &l, readRecords(in, a.err))
 		})
 	cmd.Flags().BoolVar(&l.ifAbsent, "if-absent", false, ifAbsentHelp)
+	cmd.Flags().Var(&format, "format", "`name` of the input's format: replkv, consul or etcd")
+	onlyOnCommandLine(cmd.Flags().Lookup("format"))
 	return cmd
 }
 
 // maxLineBytes fits the largest key and value, even if JSON spends six bytes on each of theirs.
 const maxLineBytes = 20 << 20
 
+// fromUTF16 converts an input in UTF-16, as PowerShell redirects it. It leaves other input unchanged.
+func fromUTF16(in io.Reader) io.Reader {
+	buffered := bufio.NewReaderSize(in, 256<<10)
+	if mark, _ := buffered.Peek(2); string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff" {
+		return transform.NewReader(buffered, unicode.BOMOverride(transform.Nop))
+	}
+	return buffered
+}
+
 // readRecords reads an export. It names unknown fields on notes.
 func readRecords(in io.Reader, notes io.Writer) iter.Seq2[record, error] {
 	return func(yield func(record, error) bool) {
 		extra := extraFields{notes: notes, named: map[string]bool{}}
-		buffered := bufio.NewReaderSize(in, 256<<10)
-		in = buffered
-		if mark, _ := buffered.Peek(2); string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff" { // as PowerShell redirects it
-			in = transform.NewReader(in, unicode.BOMOverride(transform.Nop))
+		var head inputHead
+		failed := func(err error) {
+			if etcdResponse.Match(head) {
+				extra.hint(formatEtcd)
+			}
+			yield(record{}, err)
 		}
-		lines, array := bufio.NewScanner(in), &arraySplitter{line: 1}
+		lines := bufio.NewScanner(io.TeeReader(fromUTF16(in), &head))
+		array := &arraySplitter{line: 1}
 		lines.Split(array.split)
 		lines.Buffer(make([]byte, 256<<10), maxLineBytes)
 		for lines.Scan() {
@@ -83,10 +104,12 @@ func readRecords(in io.Reader, notes io.Writer) iter.Seq2[record, error] {
 				continue
 			}
 			r, err := parseRecord(text, func() { extra.name(n, text) })
-			if r.line = n; err != nil {
-				err = badUsage("line %d: %v", n, err)
+			if err != nil {
+				failed(badUsage("line %d: %v", n, err))
+				return
 			}
-			if !yield(r, err) || err != nil {
+			r.line = n
+			if !yield(r, nil) {
 				return
 			}
 		}
@@ -94,7 +117,7 @@ func readRecords(in io.Reader, notes io.Writer) iter.Seq2[record, error] {
 		if err := lines.Err(); errors.As(err, new(usageError)) {
 			yield(record{}, err)
 		} else if errors.Is(err, bufio.ErrTooLong) {
-			yield(record{}, badUsage("line %d is longer than %s", n, input.FormatBytes(maxLineBytes)))
+			failed(badUsage("line %d is longer than %s", n, input.FormatBytes(maxLineBytes)))
 		} else if err != nil {
 			yield(record{}, fmt.Errorf("line %d: %w", n, err))
 		}
@@ -127,12 +150,13 @@ const maxExtraFields = 100
 
 // extraFields names each field that import does not know, once.
 type extraFields struct {
-	notes io.Writer
-	named map[string]bool
+	notes  io.Writer
+	named  map[string]bool
+	hinted bool
 }
 
-func (e extraFields) name(n int64, text []byte) {
-	var fields map[string]json.RawMessage
+func (e *extraFields) name(n int64, text []byte) {
+	var fields jsonFields
 	json.Unmarshal(text, &fields) // parseRecord reports a bad line
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if e.named[name] || len(e.named) == maxExtraFields {
@@ -140,9 +164,32 @@ func (e extraFields) name(n int64, text []byte) {
 		}
 		alone, _ := json.Marshal(map[string]any{name: nil})
 		if _, err := new(imported).decode(alone, true); err != nil {
-			e.named[name] = true
-			fmt.Fprintf(e.notes, "replkv: ignoring the field %.100q, first seen on line %d\n", name, n)
+			e.once(name, "on line", n)
 		}
+	}
+	if e.hinted {
+		return
+	}
+	fields = fields.lowerCase()
+	if format := fields.format(); format == formatConsul || format == formatEtcd {
+		if _, err := fields.base64("value"); err == nil {
+			e.hint(format)
+		}
+	}
+}
+
+func (e *extraFields) once(name, where string, n int64) {
+	if !e.named[name] && len(e.named) < maxExtraFields {
+		e.named[name] = true
+		fmt.Fprintf(e.notes, "replkv: ignoring the field %.100q, first seen %s %d\n", name, where, n)
+	}
+}
+
+// hint names the flag for an input that seems to have a foreign format.
+func (e *extraFields) hint(f importFormat) {
+	if !e.hinted {
+		e.hinted = true
+		fmt.Fprintf(e.notes, "replkv: this looks like the output of %q, whose values are in base64; import decodes them only with --format %s\n", f.source(), f)
 	}
 }
 

@@ -1,0 +1,258 @@
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"strings"
+
+	"github.com/replkv/replkv/internal/base/input"
+)
+
+// foreignReader reads the JSON of Consul or etcdctl. It holds one entry at a time, because etcdctl prints all keys on one line.
+//
+// Consul prints an array of impexp.Entry. etcdctl prints an etcdserverpb.RangeResponse, whose field kvs is an array
+// of mvccpb.KeyValue without their empty fields. Several outputs may follow each other, and jq may have unwrapped their entries.
+type foreignReader struct {
+	format importFormat
+	limit  io.LimitedReader // renewed for each entry
+	json   *json.Decoder
+	yield  func(record, error) bool
+
+	entries, values int64 // values counts those that are not empty
+	flagged, leased someKeys
+	incomplete      bool
+	scope           [2]string // Consul's partition and namespace
+	extra           extraFields
+}
+
+// someKeys counts keys, and keeps the first as an example.
+type someKeys struct {
+	n     int64
+	first string
+}
+
+func (s *someKeys) add(key string) {
+	if s.n == 0 {
+		s.first = key
+	}
+	s.n++
+}
+
+func (s someKeys) String() string {
+	if s.n == 1 {
+		return fmt.Sprintf("the key %.100q", s.first)
+	}
+	return fmt.Sprintf("%d keys, such as %.100q", s.n, s.first)
+}
+
+var errNoMoreWanted = errors.New("the caller has stopped reading")
+
+// readForeign reads the export of another store. It reports on notes what the import loses.
+func readForeign(in io.Reader, format importFormat, notes io.Writer) iter.Seq2[record, error] {
+	return func(yield func(record, error) bool) {
+		text := bufio.NewReader(fromUTF16(in))
+		if mark, _ := text.Peek(3); string(mark) == "\uFEFF" {
+			text.Discard(len(mark))
+		}
+		f := &foreignReader{format: format, yield: yield, limit: io.LimitedReader{R: text, N: maxLineBytes},
+			extra: extraFields{notes: notes, named: map[string]bool{}}}
+		f.json = json.NewDecoder(&f.limit)
+		err := f.read()
+		if err == errNoMoreWanted {
+			return
+		}
+		f.warn(notes)
+		if err != nil {
+			yield(record{}, f.explain(err))
+		}
+	}
+}
+
+func (f *foreignReader) read() error {
+	for first := true; ; first = false {
+		token, err := f.json.Token()
+		switch {
+		case err == io.EOF && !first && f.limit.N > 0:
+			return nil
+		case err != nil:
+		case token == json.Delim('['):
+			err = f.array()
+		case token == json.Delim('{'):
+			err = f.object()
+		default:
+			err = f.notTheFormat("it is neither a JSON array nor an object")
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// array reads entries up to the closing bracket.
+func (f *foreignReader) array() error {
+	for f.json.More() {
+		var entry jsonFields
+		if err := f.json.Decode(&entry); err != nil {
+			return err
+		}
+		if err := f.emit(entry.lowerCase()); err != nil {
+			return err
+		}
+	}
+	_, err := f.json.Token()
+	return err
+}
+
+// object reads a response of etcd or a single entry, up to the closing brace.
+func (f *foreignReader) object() error {
+	fields := jsonFields{}
+	for f.json.More() {
+		token, err := f.json.Token()
+		if err != nil {
+			return err
+		}
+		name := strings.ToLower(fmt.Sprint(token))
+		var raw json.RawMessage
+		if name == "kvs" {
+			err = f.kvs()
+		} else {
+			err = f.json.Decode(&raw)
+		}
+		if err != nil {
+			return err
+		}
+		fields[name] = raw
+	}
+	if _, err := f.json.Token(); err != nil {
+		return err
+	}
+	switch {
+	case fields.has("kvs"):
+		f.incomplete = f.incomplete || fields.isSet("more")
+		return nil
+	case f.format != formatEtcd || !fields.has("header") || len(fields.except("header", "count", "more")) > 0:
+		return f.emit(fields)
+	case fields.isSet("count"):
+		return badUsage("the input only counts keys; run etcdctl get without --count-only")
+	}
+	return nil // no key has matched
+}
+
+func (f *foreignReader) kvs() error {
+	if f.format != formatEtcd {
+		return formatEtcd.needed()
+	}
+	token, err := f.json.Token()
+	if err != nil || token == nil {
+		return err
+	}
+	if token != json.Delim('[') {
+		return f.notTheFormat("kvs is not an array")
+	}
+	return f.array()
+}
+
+// foreignFields are those of an entry. Consul's include what its HTTP API adds.
+var foreignFields = map[importFormat][]string{
+	formatConsul: {"key", "value", "flags", "namespace", "partition", "session", "createindex", "modifyindex", "lockindex"},
+	formatEtcd:   {"key", "value", "lease", "create_revision", "mod_revision", "version"},
+}
+
+func (f *foreignReader) emit(entry jsonFields) error {
+	r, err := f.parse(entry)
+	if err != nil {
+		return err
+	}
+	var scope [2]string
+	for i, name := range []string{"partition", "namespace"} {
+		if text, _ := entry.text(name); text != "default" {
+			scope[i] = text
+		}
+	}
+	if f.entries > 0 && scope != f.scope {
+		return badUsage("%v is from another namespace or partition than the keys before it, and could overwrite one; export each namespace on its own", r)
+	}
+	f.scope = scope
+	f.entries++
+	f.limit.N = maxLineBytes
+	if len(r.value) > 0 {
+		f.values++
+	}
+	if entry.isSet("flags") {
+		f.flagged.add(r.key)
+	}
+	if entry.isSet("lease") || entry.isSet("session") {
+		f.leased.add(r.key)
+	}
+	for _, name := range entry.except(foreignFields[f.format]...) {
+		f.extra.once(name, "in entry", f.entries)
+	}
+	if !f.yield(r, nil) {
+		return errNoMoreWanted
+	}
+	return nil
+}
+
+func (f *foreignReader) parse(entry jsonFields) (r record, err error) {
+	if format := entry.format(); format != "" && format != f.format {
+		return r, format.needed()
+	}
+	var key []byte
+	if f.format == formatEtcd {
+		key, err = entry.base64("key")
+		r.key = string(key)
+	} else {
+		r.key, err = entry.text("key")
+	}
+	switch {
+	case err != nil:
+		return r, badUsage("%v", err)
+	case r.key == "":
+		return r, f.notTheFormat("it has no key")
+	case f.format == formatConsul && !entry.has("value"):
+		return r, f.notTheFormat("it has no value")
+	}
+	r.value, err = entry.base64("value")
+	if err != nil {
+		return r, badUsage("%v: %v", r, err)
+	}
+	return r, nil
+}
+
+func (f *foreignReader) notTheFormat(why string) error {
+	return badUsage("%s; --format %s reads the output of %q", why, f.format, f.format.source())
+}
+
+// explain words an error of package json for the user, and adds the place.
+func (f *foreignReader) explain(err error) error {
+	switch {
+	case f.limit.N == 0:
+		err = badUsage("it is longer than %s", input.FormatBytes(maxLineBytes))
+	case err == io.EOF, err == io.ErrUnexpectedEOF:
+		err = badUsage("the input ends too early; check that the export has succeeded")
+	case errors.As(err, new(*json.SyntaxError)):
+		err = f.notTheFormat("it is not JSON: " + err.Error())
+	case errors.As(err, new(*json.UnmarshalTypeError)):
+		err = f.notTheFormat("it is not a JSON object")
+	}
+	return fmt.Errorf("entry %d: %w", f.entries+1, err)
+}
+
+func (f *foreignReader) warn(notes io.Writer) {
+	if f.flagged.n > 0 {
+		fmt.Fprintf(notes, "replkv: ignoring Consul's flags of %v\n", f.flagged)
+	}
+	if f.leased.n > 0 {
+		fmt.Fprintf(notes, "replkv: ignoring the lease or session of %v, because the input has no TTLs; such keys will not expire\n", f.leased)
+	}
+	if f.incomplete {
+		fmt.Fprintln(notes, "replkv: etcd has more keys than the input; run etcdctl get without --limit")
+	}
+	if f.format == formatEtcd && f.entries > 0 && f.values == 0 {
+		fmt.Fprintln(notes, "replkv: all values are empty; if that is wrong, run etcdctl get without --keys-only")
+	}
+}
