@@ -143,7 +143,7 @@ func (p *keysPage) fail(err error) {
 // keyText returns a key as it is shown on the page. A key that contains unprintable characters is
 // quoted as in Go.
 func keyText(key string) string {
-	if strings.HasPrefix(key, `"`) || !printable(key, "") {
+	if strings.HasPrefix(key, `"`) || !printable(key) {
 		return strconv.Quote(key)
 	}
 	return key
@@ -159,10 +159,9 @@ func parseKey(text string) string {
 	return text
 }
 
-// printable reports whether s is valid UTF-8 and contains only characters that are printable or
-// listed in also.
-func printable(s, also string) bool {
-	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) && !strings.ContainsRune(also, r) })
+// printable is stricter than isText, because two keys that differ in a space or a joiner must not look the same.
+func printable(key string) bool {
+	return utf8.ValidString(key) && !strings.ContainsFunc(key, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
 // preview returns the beginning of a value on one line.
@@ -171,24 +170,27 @@ func preview(value []byte) string {
 	if sealed.Is(value) {
 		return sealed.Describe(value)
 	}
-	text := strings.Map(visible, string(value[:min(len(value), 4*most)]))
+	text := strings.Map(onOneLine, string(value[:min(len(value), 4*most)]))
 	if runes := []rune(text); len(runes) > most {
-		return string(runes[:most]) + "..."
+		text = string(runes[:most]) + "..."
 	}
-	return text
+	return reveal(text)
 }
 
-func visible(r rune) rune {
-	if unicode.IsPrint(r) {
-		return r
+func onOneLine(r rune) rune {
+	switch {
+	case isLayout(r):
+		return ' '
+	case r < ' ':
+		return '\uFFFD'
 	}
-	return '\uFFFD'
+	return r
 }
 
 // AsHex reports whether to show a value as a hex dump, because the user requested it or
 // because it is not text.
 func (p *keysPage) AsHex(value []byte) bool {
-	return p.Hex || !sealed.Is(value) && !printable(string(value), "\r\n\t")
+	return p.Hex || (!sealed.Is(value) && !isText(value))
 }
 
 // JSON returns a value indented, or "" unless it is JSON that can be shown as text.
@@ -196,7 +198,7 @@ func (p *keysPage) JSON(value []byte) string {
 	if p.AsHex(value) {
 		return ""
 	}
-	return indentJSON(value)
+	return reveal(indentJSON(value))
 }
 
 // Value returns the beginning of a value as shown on the page.
@@ -208,7 +210,7 @@ func (p *keysPage) Value(value []byte) string {
 	if sealed.Is(value) {
 		return sealed.Describe(value)
 	}
-	return strings.ToValidUTF8(string(shown), "") // the last character may have been cut off
+	return reveal(strings.ToValidUTF8(string(shown), "")) // the last character may have been cut off
 }
 
 // Rest returns how many bytes Value leaves out.

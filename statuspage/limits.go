@@ -37,10 +37,6 @@ func limits(s *replkv.Status, m replkv.Metrics, now time.Time) []limit {
 	if s.QuotaBytes > 0 {
 		state = input.FormatBytes(s.StateBytes) + " of " + input.FormatBytes(s.QuotaBytes)
 	}
-	certificate := "none"
-	if !s.CertificateExpires.IsZero() {
-		certificate = "expires " + until(s.CertificateExpires, now) + ", on " + s.CertificateExpires.UTC().Format(time.DateOnly)
-	}
 	leases := counted("Leases", int64(s.Leases), maxLeases)
 	if s.Format >= 5 { // the verdict watches the limit of Grant
 		leases = limit{Name: "Leases", Text: count(s.Leases) + ", including keys with a TTL"}
@@ -48,7 +44,7 @@ func limits(s *replkv.Status, m replkv.Metrics, now time.Time) []limit {
 	if s.ExpiryDelay >= time.Second {
 		leases.Text += "; expiry is " + input.FormatDuration(s.ExpiryDelay) + " late"
 	}
-	return []limit{
+	rows := []limit{
 		{"State on disk", state, s.StateBytes, s.QuotaBytes},
 		leases,
 		counted("Watches on this member", int64(s.Watchers), int64(cmp.Or(s.MaxWatches, maxWatches))),
@@ -57,9 +53,11 @@ func limits(s *replkv.Status, m replkv.Metrics, now time.Time) []limit {
 		{"Revisions that can be read", count(max(1, s.CompactedRevision)) + " to " + count(s.Revision), 0, 0},
 		{"Calls refused because of overload", count(m.Overloaded) + " since the start", 0, 0},
 		{"Format", count(int(s.Format)), 0, 0},
-		{"Certificate", certificate, 0, 0},
-		{"Archive", archiveText(s.Archive), 0, 0},
 	}
+	if end := s.CertificateExpires; !end.IsZero() { // the certificates that come from a secret never expire
+		rows = append(rows, limit{Name: "Certificate", Text: "expires " + until(end, now) + ", on " + end.UTC().Format(time.DateOnly)})
+	}
+	return append(rows, limit{Name: "Archive", Text: archiveText(s.Archive)})
 }
 
 func archiveText(a archive.Status) (text string) {
