@@ -125,6 +125,10 @@ func (c *connection) tls(names ...string) (*tls.Config, error) {
 		return nil, err
 	}
 	names = slices.Concat(c.names, names)
+	if pemRights(out) != nil { // a member shows the certificate that ca.crt verifies only if it is asked for this name
+		out.ServerName = secret.ServerName
+		names = append(names, secret.ServerName)
+	}
 	for _, addr := range c.endpoints {
 		names = append(names, hostOf(addr))
 	}
@@ -254,8 +258,27 @@ type notAccepted struct{ error }
 
 // rights returns those of the credential, or nil if the command has none.
 func (c *connection) rights() *secret.Rights {
-	s, _ := c.secret()
-	return s.caller.Rights
+	if c.cert == "" {
+		s, _ := c.secret()
+		return s.caller.Rights
+	}
+	cfg, _, err := c.tlsFiles()
+	if err != nil { // connection.tls reports it
+		return nil
+	}
+	return pemRights(cfg)
+}
+
+// pemRights returns the rights in a result of tlsFiles, or nil unless the files are from "secret issue --pem".
+func pemRights(cfg *tls.Config) *secret.Rights {
+	if cfg.GetClientCertificate == nil {
+		return nil
+	}
+	own, err := cfg.GetClientCertificate(&tls.CertificateRequestInfo{})
+	if err != nil || !secret.FromPEMCredential(own.Leaf) {
+		return nil
+	}
+	return secret.RightsOf(own.Leaf)
 }
 
 // reason returns why a call has failed, in a text that fits in a table.

@@ -75,6 +75,8 @@ func (c *connection) diagnose(ctx context.Context, err error) error {
 	defer cancel()
 	s, why := brief.survey(ctx)
 	switch {
+	case unreached && c.rights() != nil && time.Now().After(c.rights().Expires) && errors.As(why, new(usageError)):
+		return why
 	case unreached && why == nil && s.report().Refused:
 		return cannotConnect{s.report().Summary, err}
 	case unreached:

@@ -31,7 +31,8 @@ logs. To lock it out before it expires, add the name to the file of "replkv serv
 
 For a client in another language or for grpcurl, give --pem. The command then writes three files that
 every gRPC library takes: ca.crt, client.crt and client.key. Such a client must ask for the server name
-` + secret.ServerName + `, whichever member it connects to.`,
+` + secret.ServerName + `, whichever member it connects to. To test the files, give them to any command
+as --ca, --cert and --key.`,
 		Example: `  replkv secret issue billing --write billing/ --read config/ --expires 90d > billing.credential
   replkv secret issue monitor --status > monitor.credential
   replkv check --secret-file monitor.credential

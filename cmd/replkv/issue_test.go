@@ -112,3 +112,28 @@ func TestIssuePEM(t *testing.T) {
 		t.Errorf("the directory has %v, and its key is %q", left, text)
 	}
 }
+
+func TestConnectWithPEM(t *testing.T) {
+	t.Parallel()
+	s := &script{t: t, dir: t.TempDir()}
+	s.run(0, "secret ours")
+	s.run(0, "secret theirs")
+	issue := func(name, flags string) string {
+		s.run(0, "secret issue "+name+" --pem "+name+" "+flags)
+		return " --ca " + name + "/ca.crt --cert " + name + "/client.crt --key " + name + "/client.key"
+	}
+	brief := issue("brief", "--secret-file ours --read-all --expires 1s")
+	shop := issue("shop", "--secret-file ours --write shop/")
+	monitor := issue("monitor", "--secret-file ours --status")
+	stranger := issue("stranger", "--secret-file theirs --status")
+	s.endpoints = s.serve("--id a --dir data --addr 127.0.0.1:0 --secret-file ours").addr
+	s.run(0, "set shop/k plums --ttl 1h"+shop)
+	s.run(0, "get shop/k --server-name replkv.invalid"+shop, "plums")
+	s.run(0, "export shop/"+shop, `"ttl"`)
+	s.run(exitUsage, "get other"+shop, "replkv: Get: permission denied")
+	s.run(exitUsage, "status"+shop, "without --status")
+	s.run(0, "member ls"+monitor, s.endpoints)
+	s.run(exitNoQuorum, "status"+stranger, "check your --ca")
+	s.until("get shop/k"+brief, "the credential brief expired")
+	s.run(exitUsage, "get shop/k"+brief, "the credential brief expired")
+}

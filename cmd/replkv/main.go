@@ -221,7 +221,8 @@ func badUsage(format string, args ...any) error { return cli.BadUsage(format, ar
 // errorText formats an error as a single line. It removes the prefix "replkv: ", because run prints
 // that itself.
 func errorText(err error) string {
-	return escaped(strings.ReplaceAll(strings.TrimPrefix(err.Error(), "replkv: "), "\n", "; "))
+	text := strings.Replace(err.Error(), "replkv: GetMany: ", "replkv: Get: ", 1) // package client sends a Get as a GetMany
+	return escaped(strings.ReplaceAll(strings.TrimPrefix(text, "replkv: "), "\n", "; "))
 }
 
 // explain returns the exit code for an error, along with advice for the operator.

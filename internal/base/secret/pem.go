@@ -13,6 +13,7 @@ import (
 	"encoding/hex"
 	"encoding/pem"
 	"fmt"
+	"regexp"
 )
 
 // This file serves clients that use an ordinary gRPC library. Such a library checks the server's name, and often cannot use Ed25519.
@@ -54,6 +55,14 @@ func (a *Authorities) IssuePEM(r Rights) (PEMCredential, error) {
 		c.Authorities = append(c.Authorities, certificatePEM(d.pemServers.cert)...)
 	}
 	return c, nil
+}
+
+// pemAuthority matches the subject that deriveP256 gives the authority for clients.
+var pemAuthority = regexp.MustCompile(`^replkv clients [0-9a-f]{16}$`)
+
+// FromPEMCredential reports whether a client's own certificate claims to be from a PEMCredential. It verifies nothing.
+func FromPEMCredential(cert *x509.Certificate) bool {
+	return pemAuthority.MatchString(cert.Issuer.CommonName)
 }
 
 func certificatePEM(cert *x509.Certificate) []byte {
