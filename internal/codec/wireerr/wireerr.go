@@ -83,6 +83,10 @@ func ToStatus(err error) error {
 		e, err = &c, &c
 	}
 	code, reason := classify(err)
+	// Whatever has stopped this member, another one can serve the call. Package client and the peers go by the reason.
+	if errors.Is(err, kv.ErrClosed) && code != codes.PermissionDenied {
+		code = codes.Unavailable
+	}
 	if _, isStatus := status.FromError(err); isStatus && !isKV && reason == "" {
 		return err
 	}

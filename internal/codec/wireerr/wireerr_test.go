@@ -194,3 +194,21 @@ func TestSentinelPrecedence(t *testing.T) {
 		}
 	}
 }
+
+func TestStoppedMemberIsUnavailable(t *testing.T) {
+	send := wire(t)
+	for cause, want := range map[error]codes.Code{
+		kv.ErrRemoved: codes.Unavailable, kv.ErrStaleIdentity: codes.Unavailable, kv.ErrInvalidConfig: codes.Unavailable, kv.ErrQuota: codes.Unavailable,
+		kv.ErrPermissionDenied: codes.PermissionDenied, // peers and the command act on this code
+	} {
+		sent := &kv.Error{Op: "Set", Err: fmt.Errorf("%w: %w", kv.ErrClosed, cause)}
+		raw := send(ToStatus(sent))
+		if status.Code(raw) != want {
+			t.Errorf("%v: code %v, want %v", cause, status.Code(raw), want)
+		}
+		got := FromStatus(raw)
+		if !errors.Is(got, cause) || !errors.Is(got, kv.ErrOutcomeUnknown) || errors.Is(got, kv.ErrNoLeader) || got.Error() != sent.Error() {
+			t.Errorf("sent %v, got %v", sent, got)
+		}
+	}
+}
