@@ -161,3 +161,18 @@ func TestReport(t *testing.T) {
 		})
 	}
 }
+
+func TestSummaryNamesTheMemberOnce(t *testing.T) {
+	for reason, want := range map[string]string{
+		"on member 1: could not compact": "member 1: could not compact",
+		"member 1 has damaged files":     "member 1 has damaged files",
+		"member 12 differs":              "member 1: member 12 differs",
+	} {
+		s := threeMembers()
+		own := s.Answers["1"]
+		own.Health, own.HealthCause, own.HealthReason, own.HealthAdvice = "degraded", string(health.CauseFailing), reason, "read the log"
+		if r := s.report(); r.Summary != want || r.Members[0].Problem != reason {
+			t.Errorf("%q gives the summary %q and the problem %q", reason, r.Summary, r.Members[0].Problem)
+		}
+	}
+}

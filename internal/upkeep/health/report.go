@@ -167,6 +167,15 @@ func (r *Report) notServing(v Voters) {
 	}
 }
 
+// aboutMember begins a problem with the name of its member. The reason of a verdict may begin with that name already.
+func aboutMember(id, problem string) string {
+	name := "member " + id
+	if strings.HasPrefix(problem, name+" ") {
+		return problem
+	}
+	return name + ": " + strings.TrimPrefix(problem, "on "+name+": ")
+}
+
 // serving concludes for a cluster that has a quorum.
 func (r *Report) serving(v Voters, managed bool, either func(replkv, etcd string) string) {
 	var worst *Row // the member to deal with first
@@ -192,7 +201,7 @@ func (r *Report) serving(v Voters, managed bool, either func(replkv, etcd string
 	case worst != nil && !worst.Up:
 		r.Summary = fmt.Sprintf("member %s is %s: %s", worst.ID, worst.Role, worst.Problem)
 	case worst != nil:
-		r.Summary = fmt.Sprintf("member %s: %s", worst.ID, worst.Problem)
+		r.Summary = aboutMember(worst.ID, worst.Problem)
 	case v.All == 1:
 		r.Health, r.Summary = ClusterHealthy, "the only voter answers"
 	default:
