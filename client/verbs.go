@@ -24,7 +24,7 @@ func refused(op string, err error) error {
 
 func checkSize(n int) error {
 	if n > maxRequestBytes {
-		return fmt.Errorf("%w: the request is %d bytes long; the limit is %d bytes", kv.ErrTooLarge, n, maxRequestBytes)
+		return fmt.Errorf("%w: the request is %d bytes long; the limit is %d bytes, and the member's MaxKeyBytes and MaxValueBytes are lower", kv.ErrTooLarge, n, maxRequestBytes)
 	}
 	return nil
 }

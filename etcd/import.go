@@ -182,7 +182,7 @@ func (im *importer) keep(c surveyed) error {
 	case len(c.key) > mostKeyBytes:
 		return fmt.Errorf("%w: key %.200q is %d bytes long; the limit is %d bytes", replkv.ErrTooLarge, c.key, len(c.key), mostKeyBytes)
 	case c.valueBytes > mostValueBytes:
-		return fmt.Errorf("%w: the value of key %.200q is %d bytes long; the limit is %d bytes", replkv.ErrTooLarge, c.key, c.valueBytes, mostValueBytes)
+		return fmt.Errorf("%w: the value of key %.200q is %d bytes long; the limit is %d bytes (the highest MaxValueBytes)", replkv.ErrTooLarge, c.key, c.valueBytes, mostValueBytes)
 	}
 	if l := im.leases[c.lease]; l != nil {
 		l.keys, l.bytes = l.keys+1, l.bytes+uint64(len(c.key))

@@ -203,10 +203,10 @@ func (t *Tx) Set(key string, value []byte, opts ...SetOption) error {
 		return txError(err)
 	}
 	if n := t.limits.KeyBytes; n > 0 && len(t.prefix)+len(key) > n {
-		return txError(fmt.Errorf("%w: the key is %d bytes long; the limit is %d bytes", ErrTooLarge, len(t.prefix)+len(key), n))
+		return txError(fmt.Errorf("%w: the key is %d bytes long; the limit is %d bytes (MaxKeyBytes)", ErrTooLarge, len(t.prefix)+len(key), n))
 	}
 	if n := t.limits.ValueBytes; n > 0 && len(value) > n {
-		return txError(fmt.Errorf("%w: the value is %d bytes long; the limit is %d bytes", ErrTooLarge, len(value), n))
+		return txError(fmt.Errorf("%w: the value is %d bytes long; the limit is %d bytes (MaxValueBytes)", ErrTooLarge, len(value), n))
 	}
 	if o.KeepLease || o.Prev != nil {
 		switch item, err := t.Get(key); {
@@ -242,7 +242,7 @@ func (t *Tx) write(key string, w txWrite) error {
 	t.writes.put(key, w)
 	t.bytes += len(key) + len(w.value)
 	if n := t.limits.Bytes; n > 0 && t.bytes > n {
-		return txError(fmt.Errorf("%w: the transaction writes more than %d bytes", ErrTooLarge, n))
+		return txError(fmt.Errorf("%w: the transaction writes more than %d bytes; MaxValueBytes limits each value, and a BulkWriter writes any number of them", ErrTooLarge, n))
 	}
 	return t.room()
 }

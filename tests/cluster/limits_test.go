@@ -10,6 +10,8 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/sweep"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/replkvtest"
 )
 
 // TestMembersWithDifferentLimits raises the limits on one member. An operation that this member
@@ -106,6 +108,28 @@ func TestLoweredKeyLimit(t *testing.T) {
 		}
 		if res, err := db.ClearRange(ctx, replkv.All()); err != nil || res.Deleted != 2 {
 			t.Errorf("ClearRange: %+v, %v", res, err)
+		}
+	})
+}
+
+func TestErrorsNameTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := replkvtest.NewCluster(t, 1), t.Context()
+		for _, db := range []kv.KV{c.DB(0), c.Client()} {
+			for _, w := range []struct {
+				key, value int
+				want       string
+			}{{1, 1<<20 + 1, "MaxValueBytes"}, {1, 5 << 20, "MaxValueBytes"}, {5000, 1, "MaxKeyBytes"}} {
+				key, value := strings.Repeat("k", w.key), make([]byte, w.value)
+				_, set := db.Set(ctx, key, value)
+				_, txn := db.Txn(ctx, kv.Txn{Then: []kv.Op{kv.SetOp(key, value)}})
+				_, update := db.Update(ctx, func(tx *kv.Tx) error { return tx.Set(key, value) })
+				for _, err := range []error{set, txn, update} {
+					if !errors.Is(err, kv.ErrTooLarge) || !strings.Contains(err.Error(), w.want) {
+						t.Errorf("%T, %+v: %v", db, w, err)
+					}
+				}
+			}
 		}
 	})
 }

@@ -40,14 +40,14 @@ const batchOverhead = command.MaxBatchHeader + 64
 
 // CheckKey checks a key that is to be read or deleted. The limits in Config apply only to writes,
 // because data written under higher limits must remain accessible.
-func CheckKey(key string) error { return checkKeyBytes(key, MostKeyBytes) }
+func CheckKey(key string) error { return checkKeyBytes(key, MostKeyBytes, "the highest MaxKeyBytes") }
 
-func checkKeyBytes(key string, limit int) error {
+func checkKeyBytes(key string, limit int, setting string) error {
 	switch {
 	case key == "":
 		return fmt.Errorf("%w: the key is empty", kv.ErrInvalidArgument)
 	case len(key) > limit:
-		return fmt.Errorf("%w: the key is %d bytes long; the limit is %d bytes", kv.ErrTooLarge, len(key), limit)
+		return fmt.Errorf("%w: the key is %d bytes long; the limit is %d bytes (%s)", kv.ErrTooLarge, len(key), limit, setting)
 	}
 	return nil
 }
@@ -62,11 +62,11 @@ func CheckRange(r kv.Range) error {
 
 // checkPut checks a key and a value before they are written.
 func (l Limits) checkPut(key string, value []byte) error {
-	if err := checkKeyBytes(key, l.KeyBytes); err != nil {
+	if err := checkKeyBytes(key, l.KeyBytes, "MaxKeyBytes"); err != nil {
 		return err
 	}
 	if len(value) > l.ValueBytes {
-		return fmt.Errorf("%w: the value is %d bytes long; the limit is %d bytes", kv.ErrTooLarge, len(value), l.ValueBytes)
+		return fmt.Errorf("%w: the value is %d bytes long; the limit is %d bytes (MaxValueBytes)", kv.ErrTooLarge, len(value), l.ValueBytes)
 	}
 	return nil
 }
