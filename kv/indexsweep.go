@@ -64,8 +64,21 @@ func (c *indexCheck[T]) sweepRow(row Item) error {
 	if err := c.row(x, row); err != nil || mark.Key == "" {
 		return err
 	}
-	_, undecodable, err := c.table.has(from, x, record, "")
-	if err != nil || sealed.Refused(undecodable) {
+	item, err := optional(from.Get(c.table.Prefix + record))
+	if err != nil || item.Key == "" {
+		return err
+	}
+	if item.Lease != mark.Lease { // a writer has ignored the mark, so the record may outlive it
+		return nil
+	}
+	if _, undecodable := c.table.records().Decode(item, nil); sealed.Refused(undecodable) {
+		return nil
+	}
+	l, err := c.table.readList(c.tx)
+	if err != nil {
+		return err
+	}
+	if err := c.table.lag(c.tx, l, l.find(x.Name)); err != nil { // a Build of v0.1.0 may have seen the row
 		return err
 	}
 	return c.tx.Delete(row.Key)
