@@ -73,12 +73,17 @@ func (t IndexedTable[T]) commitRecords(ctx context.Context, batch []*queued[bulk
 		return err
 	}
 	skipped := make([]bool, len(batch))
-	err = updateMany(ctx, t.Store, len(batch), likely, func(tx *Tx) error {
-		indexes, err := t.maintained(tx)
-		for i := 0; i < len(writes) && err == nil; i++ {
-			_, skipped[i], err = t.apply(tx, indexes, writes[i])
-		}
-		return err
+	err = t.evenIfFull(ctx, func(room deletionRoom) error {
+		return updateMany(ctx, t.Store, len(batch), likely, func(tx *Tx) error {
+			indexes, err := t.maintained(tx)
+			for i := 0; i < len(writes) && err == nil; i++ {
+				if writes[i].delete {
+					writes[i].room = room
+				}
+				_, skipped[i], err = t.apply(tx, indexes, writes[i])
+			}
+			return err
+		})
 	})
 	for i, q := range batch {
 		q.skipped = err == nil && skipped[i]

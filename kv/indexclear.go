@@ -55,6 +55,9 @@ func (t IndexedTable[T]) deleteRecords(ctx context.Context, keys []string, delet
 		}
 		return nil, err
 	}}
-	_, err := job.run(ctx, keys)
-	return err
+	return t.evenIfFull(ctx, func(room deletionRoom) error {
+		deletion.room = room
+		_, err := job.run(ctx, keys)
+		return err
+	})
 }

@@ -72,7 +72,7 @@ func (t IndexedTable[T]) mark(tx *Tx, l *indexList, x *listedIndex, w *recordWri
 		return err
 	}
 	if old.Key != "" {
-		if err := t.abandonRows(tx, x.Name, w); err != nil {
+		if err := t.abandonRows(tx, x.Name, old, w.room); err != nil {
 			return err
 		}
 	}
@@ -83,24 +83,15 @@ func (t IndexedTable[T]) mark(tx *Tx, l *indexList, x *listedIndex, w *recordWri
 	return tx.Set(key, nil, lease)
 }
 
-// abandonRows leaves the rows of a record to a sweep. Its first mark has done so already, unless that came with a stale copy.
-// Only a deletion relies on that, so that the quota lets it pass: the sweep of v0.5.0 keeps the rows of marked records.
-func (t IndexedTable[T]) abandonRows(tx *Tx, name string, w *recordWrite[T]) error {
-	staleKey := t.stalePrefix(name) + w.key
-	if w.delete {
-		mark, err := optional(tx.Get(t.markPrefix(name) + w.key))
-		if err != nil {
-			return err
-		}
-		stale, err := optional(snapshotTx{&tx.ReadTx}.Get(staleKey)) // only a write of the record creates it
-		if err != nil || (mark.Key != "" && stale.Key == "") {
-			return err
-		}
+// abandonRows leaves the rows of old to a sweep.
+func (t IndexedTable[T]) abandonRows(tx *Tx, name string, old Item, room deletionRoom) error {
+	if spared, err := t.sparesFlag(tx, name, old, room); spared || err != nil {
+		return err
 	}
 	if err := tx.Set(t.sweepFlag(name), nil); err != nil {
 		return err
 	}
-	return tx.Delete(staleKey)
+	return tx.Delete(t.stalePrefix(name) + old.Key)
 }
 
 // lag prepares an index for marks.
@@ -128,15 +119,15 @@ func (t IndexedTable[T]) noted(tx txReader, x boundIndex[T], record string) (boo
 }
 
 // unmark returns the keys that are obsolete once a record has the rows that are wanted. If it cannot decrypt the stale
-// copy, it leaves the copy's rows to sweep.
-func (t IndexedTable[T]) unmark(tx *Tx, x boundIndex[T], record string, wanted []indexRow) (obsolete []string, err error) {
+// copy, it leaves the copy's rows to sweep. Without room for the flag, the copy stays.
+func (t IndexedTable[T]) unmark(tx *Tx, x boundIndex[T], record string, wanted []indexRow, room deletionRoom) (obsolete []string, err error) {
 	stale, err := optional(tx.Get(t.stalePrefix(x.Name) + record))
 	switch {
 	case err != nil || stale.Key == "":
 	case !t.needsOtherKeys(stale):
 		obsolete, err = t.obsoleteRows(tx, []boundIndex[T]{x}, Item{Key: record, Value: stale.Value}, wanted)
 		obsolete = append(obsolete, stale.Key)
-	default:
+	case room != noRoom:
 		err = tx.Set(t.sweepFlag(x.Name), nil)
 		obsolete = []string{stale.Key}
 	}
@@ -169,7 +160,7 @@ func (t IndexedTable[T]) catchUp(tx *Tx, x boundIndex[T], record string) (proble
 	}
 	var obsolete []string
 	if err == nil {
-		obsolete, err = t.unmark(tx, x, record, wanted)
+		obsolete, err = t.unmark(tx, x, record, wanted, hasRoom)
 	}
 	if err != nil {
 		return nil, err

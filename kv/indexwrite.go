@@ -40,7 +40,13 @@ func (t IndexedTable[T]) Delete(ctx context.Context, key string, opts ...DeleteO
 	if err := w.validate(); err != nil {
 		return DeleteResult{}, err
 	}
-	rev, old, err := t.writeOne(ctx, "Delete", w)
+	var rev Revision
+	var old Item
+	err := t.evenIfFull(ctx, func(room deletionRoom) (err error) {
+		w.room = room
+		rev, old, err = t.writeOne(ctx, "Delete", w)
+		return err
+	})
 	if errors.Is(err, ErrTooLarge) && OutcomeOf(err) == OutcomeNotDone {
 		w.leaveRows = true
 		rev, old, err = t.writeOne(ctx, "Delete", w)
@@ -108,7 +114,7 @@ func (t IndexedTx[T]) Set(key string, value T, opts ...SetOption) error {
 
 // Delete deletes key and its index rows when the transaction commits.
 func (t IndexedTx[T]) Delete(key string) error {
-	w := &recordWrite[T]{key: key, delete: true}
+	w := &recordWrite[T]{key: key, delete: true, room: unknownRoom}
 	err := w.validate()
 	if err == nil {
 		_, err = t.indexed.writeIn(t.tx, "Delete", w)
@@ -125,6 +131,7 @@ type recordWrite[T any] struct {
 	value  T
 
 	leaveRows bool // of the old record
+	room      deletionRoom
 }
 
 func (w *recordWrite[T]) validate() error {
@@ -183,7 +190,7 @@ func (t IndexedTable[T]) apply(tx *Tx, indexes upkeep[T], w *recordWrite[T]) (ol
 	for _, x := range indexes.declared {
 		if x.lags && err == nil && !w.leaveRows {
 			var notes []string
-			notes, err = t.unmark(tx, x, w.key, wanted)
+			notes, err = t.unmark(tx, x, w.key, wanted, w.room)
 			obsolete = append(obsolete, notes...)
 		}
 	}
