@@ -80,16 +80,13 @@ func lacksKey(text string, entries []string) bool {
 	return emptyEntry.MatchString(text)
 }
 
-// afterPadding keeps a key in base64 apart from the next one. input.Secrets ignores spaces around "=".
-var afterPadding = strings.NewReplacer("= ", "=, ", "=\t", "=, ")
-
 // New returns a Cipher for one or more keys, which commas, spaces or line ends separate. The first key encrypts, and all
 // decrypt. A key has at least 32 characters, and must be random: generate it with "replkv secret". The word "plain" in
 // the list stands for values that are not encrypted. Errors never show a key.
 //
 // New reads no file and no variable. If a key is a path, or a placeholder such as ${NAME}, it warns through [slog.Default].
 func New(keys string) (*Cipher, error) {
-	list, err := input.Secrets(afterPadding.Replace(keys))
+	list, err := input.Keys(keys)
 	if err == nil && lacksKey(keys, list) {
 		err = errors.New("a key is empty; generate one with: replkv secret")
 	}

@@ -17,3 +17,9 @@ func Secrets(text string) (secrets []string, err error) {
 	}
 	return secrets, nil
 }
+
+// afterPadding keeps a key in base64 apart from the next one. Secrets ignores spaces around "=".
+var afterPadding = strings.NewReplacer("= ", "=, ", "=\t", "=, ")
+
+// Keys is like Secrets, for the keys of package encrypt.
+func Keys(text string) ([]string, error) { return Secrets(afterPadding.Replace(text)) }
