@@ -24,7 +24,9 @@ func (t IndexedTable[T]) Clear(ctx context.Context) error {
 		return err
 	})
 	if err == nil && copiesErr != nil {
-		err = t.removeCopies(ctx)
+		if err = t.removeCopies(ctx); errors.Is(err, ErrQuota) { // the copies are left to Build
+			err = nil
+		}
 	}
 	var listed []enlisted[T]
 	if err == nil {

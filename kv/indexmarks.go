@@ -85,11 +85,16 @@ func (t IndexedTable[T]) mark(tx *Tx, l *indexList, x *listedIndex, w *recordWri
 
 // abandonRows leaves the rows of old to a sweep.
 func (t IndexedTable[T]) abandonRows(tx *Tx, name string, old Item, room deletionRoom) error {
-	if spared, err := t.sparesFlag(tx, name, old, room); spared || err != nil {
-		return err
+	if room == noRoom {
+		if mark, err := optional(tx.Get(t.markPrefix(name) + old.Key)); err != nil || mark.Key != "" {
+			return err
+		}
 	}
 	if err := tx.Set(t.sweepFlag(name), nil); err != nil {
 		return err
+	}
+	if room == noRoom { // a copy without a mark is rare, and each further key counts against MaxTxnOps
+		return nil
 	}
 	return tx.Delete(t.stalePrefix(name) + old.Key)
 }

@@ -9,13 +9,14 @@ import (
 // The record's first mark came with that flag or with a stale copy. A deletion relies on that only if it must, because a
 // sweep of v0.5.0 keeps the rows of marked records.
 
-// deletionRoom is what a deletion assumes about the quota and the disks.
+// deletionRoom is what a write assumes about the quota and the disks.
 type deletionRoom int
 
 const (
-	hasRoom     deletionRoom = iota
-	unknownRoom              // it has no second attempt, so it sets the flag only if it sees the need
-	noRoom                   // it leaves a stale copy to removeCopies
+	hasRoom deletionRoom = iota
+	// noRoom sets no flag for a marked record, and leaves its stale copy to removeCopies. The writes in a caller's Update
+	// always assume it, because they have no second attempt.
+	noRoom
 )
 
 // evenIfFull runs a deletion, and once more if the store is full.
@@ -28,28 +29,4 @@ func (t IndexedTable[T]) evenIfFull(ctx context.Context, remove func(deletionRoo
 		return withOutcome(err, OutcomeNotDone)
 	}
 	return remove(noRoom)
-}
-
-// sparesFlag reports whether the deletion of old goes without the sweep flag of an index that is not declared.
-func (t IndexedTable[T]) sparesFlag(tx *Tx, name string, old Item, room deletionRoom) (bool, error) {
-	if room == hasRoom {
-		return false, nil
-	}
-	mark, err := optional(tx.Get(t.markPrefix(name) + old.Key))
-	if err != nil || mark.Key == "" {
-		return false, err
-	}
-	if room == noRoom {
-		return true, nil
-	}
-	from := snapshotTx{&tx.ReadTx} // only a write of the record creates a copy, and all writers set the flag
-	stale, err := optional(from.Get(t.stalePrefix(name) + old.Key))
-	if err != nil || stale.Key != "" {
-		return false, err
-	}
-	if mark.CreateRevision <= old.CreateRevision { // the record has never got its rows
-		return true, nil
-	}
-	flag, err := optional(from.Get(t.sweepFlag(name)))
-	return flag.Key != "", err
 }

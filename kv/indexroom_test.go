@@ -44,7 +44,7 @@ func TestDeletionWithACopyAboveTheQuota(t *testing.T) {
 		if !errors.Is(err, kv.ErrQuota) {
 			t.Fatal(err)
 		}
-		must(t, users(kv.Sub(db, "Update")).Build(ctx)) // a deletion within an Update has no second attempt
+		must(t, users(kv.Sub(db, "Update")).Build(ctx)) // an Update leaves the copy
 		for name, remove := range deletions {
 			if err := remove(users(kv.Sub(db, name)), ctx); err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -84,7 +84,7 @@ func (s fullDisk) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revisio
 func TestDeletionWithACopyOnAFullDisk(t *testing.T) {
 	cipher, err := encrypt.New(rand.Text() + rand.Text()) // cannot read the copy
 	must(t, err)
-	for _, name := range []string{"Delete", "BulkWriter", "Clear"} {
+	for _, name := range []string{"Delete", "BulkWriter", "Clear", "Update"} {
 		for _, declared := range [][]kv.Index[user]{nil, {byAge}} {
 			t.Run(fmt.Sprint(name, len(declared)), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
@@ -92,13 +92,7 @@ func TestDeletionWithACopyOnAFullDisk(t *testing.T) {
 					plantCopy(t, db, "0")
 					table := users(fullDisk{db}, declared...)
 					table.Codec = cipher.Codec(nil)
-					var want error
-					if name == "Clear" { // it reports that the copy is left
-						want = kv.ErrQuota
-					}
-					if err := deletions[name](table, t.Context()); !errors.Is(err, want) {
-						t.Errorf("got %v, want %v", err, want)
-					}
+					must(t, deletions[name](table, t.Context()))
 					wantKeys(t, users(db).Scan(t.Context(), kv.All()), "")
 					wantCleanIndex(t, db)
 					wantNoValueWith(t, db, "private")
@@ -118,6 +112,12 @@ func TestDeletionAfterAnOlderSweep(t *testing.T) {
 				put(t, users(db), "0", user{})
 				must(t, errOnly(db.Delete(t.Context(), ageFlag)))
 				must(t, remove(users(db), t.Context()))
+				if name == "Update" { // it must pass in a full store, so it cannot ask for a sweep
+					table := users(db, byAge)
+					must(t, table.Build(t.Context()))
+					wantKeys(t, table.Find(t.Context(), "age", kv.All()), "")
+					must(t, table.Rebuild(t.Context()))
+				}
 				wantCleanIndex(t, db)
 			})
 		})

@@ -107,6 +107,7 @@ func (t IndexedTx[T]) Set(key string, value T, opts ...SetOption) error {
 	case w.TTL != 0:
 		err = invalid("a record and its index rows share a lease, which a transaction cannot create; use Grant and WithLease instead of TTL")
 	default:
+		w.room = noRoom // the transaction may yet delete the record
 		_, err = t.indexed.writeIn(t.tx, "Set", w)
 	}
 	return err
@@ -114,7 +115,7 @@ func (t IndexedTx[T]) Set(key string, value T, opts ...SetOption) error {
 
 // Delete deletes key and its index rows when the transaction commits.
 func (t IndexedTx[T]) Delete(key string) error {
-	w := &recordWrite[T]{key: key, delete: true, room: unknownRoom}
+	w := &recordWrite[T]{key: key, delete: true, room: noRoom}
 	err := w.validate()
 	if err == nil {
 		_, err = t.indexed.writeIn(t.tx, "Delete", w)
