@@ -69,6 +69,7 @@ type Index struct {
 
 	mu struct {
 		sync.RWMutex
+		_ [64]byte // each reader writes the lock's cache line, so the fields that it reads lie on another
 		memory
 		state    Position // as of the newest committed batch
 		segments segments
