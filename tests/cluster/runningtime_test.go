@@ -33,7 +33,9 @@ func threeLeases(t *testing.T, db *replkv.DB, ttl time.Duration) {
 // wantLeft checks the time that the leases of threeLeases have left.
 func wantLeft(t *testing.T, db *replkv.DB, least, most time.Duration) {
 	t.Helper()
+	asked := time.Now()
 	leases, err := db.Leases(t.Context())
+	least -= time.Since(asked) // a new leader may not answer at once
 	if err != nil || len(leases) != 3 {
 		t.Fatalf("the leases are %v, %v", leases, err)
 	}
